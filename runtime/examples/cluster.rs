@@ -51,7 +51,7 @@ async fn start(name: &str, seeds: Vec<String>) -> Result<Node, OpenError> {
 
 /// Whether the registry reports three replicas of every shard, with no move in progress.
 fn is_replicated(node: &Node) -> bool {
-    node.directory().is_some_and(|registry| {
+    node.registry().is_some_and(|registry| {
         registry.groups.iter().all(|group| group.settled && group.voters.len() == 3)
     })
 }

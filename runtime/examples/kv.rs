@@ -38,7 +38,7 @@ async fn run() -> Result<(), Box<dyn Error>> {
     // A watch reports the put, and then the expiry as a removal.
     let sessions = node.partition("sessions");
     let mut watch = sessions.watch(Range::all()).await?;
-    sessions.put_for("ada", "logged in", Duration::from_millis(200)).await?;
+    sessions.put_with_ttl("ada", "logged in", Duration::from_millis(200)).await?;
     assert!(watch.next().await?.value.is_some());
     assert!(watch.next().await?.value.is_none());
     println!("the session has expired");

@@ -7,7 +7,7 @@
 use std::error::Error;
 use std::time::Duration;
 
-use libring::{Bytes, Claim, Data, Node, Options, ProcessorOptions};
+use libring::{Bytes, Claim, Data, Node, Options, ProcessorSettings};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -26,10 +26,10 @@ async fn run() -> Result<(), Box<dyn Error>> {
     let shout = |claim: Claim| async move {
         Ok(claim.records().iter().map(|word| word.body.to_ascii_uppercase().into()).collect())
     };
-    let first =
-        node.processor("split", ProcessorOptions::new(&["lines"], &["words"]), split).await?;
-    let second =
-        node.processor("shout", ProcessorOptions::new(&["words"], &["loud"]), shout).await?;
+    let settings = ProcessorSettings::new(&["lines"]).to(&["words"]);
+    let first = node.processor_with("split", settings, split).await?;
+    let settings = ProcessorSettings::new(&["words"]).to(&["loud"]);
+    let second = node.processor_with("shout", settings, shout).await?;
 
     node.topic("lines").commit_all(["hello world", "hello again"]).await?;
     for stage in ["split", "shout"] {

@@ -1,39 +1,194 @@
 //! An embeddable clustering library: SWIM membership, a hash ring, Raft-replicated key-value
-//! partitions, two-phase-commit transactions, semaphores with fencing tokens, and topics.
+//! partitions, two-phase-commit transactions, semaphores with fencing tokens, topics and job
+//! queues.
 //!
 //! A program that opens a [`Node`] is a cluster member. There is no server or coordinator to
 //! install. A single member is its own majority, so every feature works on disk without a network.
 //! Three members form a cluster that survives the loss of any one of them, with the same API.
 //!
 //! ```
-//! use libring::{Data, Node, Options, Range};
+//! use libring::{Data, Node, Options};
 //!
-//! # #[tokio::main]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! // In memory, for this example; by default the data is in the directory `ring-data`.
-//! let options = Options { data: Data::Memory, ..Options::default() };
-//! let node = Node::open(options).await?;
-//!
-//! let fruit = node.partition("fruit");
-//! fruit.put("apple", "red").await?;
-//! fruit.put("plum", "blue").await?;
-//!
-//! let apple = fruit.get("apple").await?.expect("just written");
-//! assert_eq!(apple.value, "red");
-//!
-//! let mut scan = fruit.scan(Range::prefix("p"));
-//! while let Some(item) = scan.next().await? {
-//!     println!("{:?} = {:?}", item.key, item.value);
+//! #[tokio::main]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     // In memory, for this example; by default the data is in the directory `ring-data`.
+//!     let node = Node::open(Options { data: Data::Memory, ..Options::default() }).await?;
+//!     node.partition("fruit").put("apple", "red").await?;
+//!     Ok(node.close().await?)
 //! }
-//! # drop(scan);
-//! node.close().await?;
-//! # Ok(())
-//! # }
 //! ```
 //!
 //! For a cluster of three, set `members` to the same three names and addresses on every member, and
 //! give each its own name and data directory. A program that only makes calls is a client: set
 //! `client: true` and `join`.
+//!
+//! If your program uses rustls, read [Adding the crate](#adding-the-crate) first.
+//!
+//! # A tour
+//!
+//! A node runs six state machines, and job queues on top of the last one.
+//!
+//! ## Membership
+//!
+//! Members detect each other's failures with SWIM. [`Node::members`] lists them, and [`Events`]
+//! reports the changes.
+//!
+//! ```
+//! # #[tokio::main]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+//! # let node = libring::Node::open(options).await?;
+//! for member in node.members() {
+//!     println!("{} at {} is {:?}", member.name, member.address, member.state);
+//! }
+//! # assert_eq!(node.members().len(), 1);
+//! # Ok(node.close().await?) }
+//! ```
+//!
+//! ## The hash ring
+//!
+//! The ring assigns each key to a live member, its owner. A [`Request`] runs a handler there, and a
+//! [`Track`] reports when a key moves. Members can disagree about an owner during a failure, so use
+//! a lock for mutual exclusion.
+//!
+//! ```
+//! # #[tokio::main]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+//! # let node = libring::Node::open(options).await?;
+//! use libring::{Incoming, Request};
+//!
+//! node.handle("shout", |request: Incoming| async move {
+//!     Ok(request.body().to_ascii_uppercase())
+//! })?;
+//! let response = node.request("room-7", Request::new("shout").body("hello")).await?;
+//! assert_eq!(response.body, "HELLO");
+//! # Ok(node.close().await?) }
+//! ```
+//!
+//! ## Keys and values
+//!
+//! A [`Partition`] is an ordered map that Raft replicates. A [`Scan`] reads a range of its keys,
+//! and a [`Watch`] follows their changes.
+//!
+//! ```
+//! # #[tokio::main]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+//! # let node = libring::Node::open(options).await?;
+//! let fruit = node.partition("fruit");
+//! let mut watch = fruit.watch(libring::Range::prefix("p")).await?;
+//! fruit.put("plum", "blue").await?;
+//!
+//! assert_eq!(fruit.get("plum").await?.expect("just written").value, "blue");
+//! assert_eq!(watch.next().await?.key, "plum");
+//! # Ok(node.close().await?) }
+//! ```
+//!
+//! ## Transactions
+//!
+//! A [`Transaction`] changes any partitions, topics and queues atomically, with two-phase commit.
+//! [`Node::transact`] runs its closure again if a read has become stale.
+//!
+//! ```
+//! # #[tokio::main]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+//! # let node = libring::Node::open(options).await?;
+//! node.partition("open").put("17", "plums").await?;
+//! node.transact(async |t| {
+//!     if let Some(order) = t.get("open", "17").await? {
+//!         t.delete("open", "17");
+//!         t.put("shipped", "17", order);
+//!     }
+//!     Ok::<_, libring::Error>(())
+//! })
+//! .await?;
+//! assert!(node.partition("shipped").get("17").await?.is_some());
+//! # Ok(node.close().await?) }
+//! ```
+//!
+//! ## Semaphores, locks and elections
+//!
+//! A [`Semaphore`], a [`Lock`] and an [`Election`] each grant a [`Lease`] with a fencing token. The
+//! node renews the lease until it is released or dropped.
+//!
+//! ```
+//! # #[tokio::main]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+//! # let node = libring::Node::open(options).await?;
+//! let lock = node.lock("backup");
+//! let lease = lock.exclusive().await?;
+//! assert!(lock.try_exclusive().await?.is_none());
+//! lease.release().await?;
+//! # Ok(node.close().await?) }
+//! ```
+//!
+//! ## Topics
+//!
+//! A [`Topic`] is a replicated sequence of records. [`Records`] reads or follows it, a [`Proc`]
+//! stores a consumer's progress, and a [`Processor`] turns its records into those of other topics,
+//! exactly once.
+//!
+//! ```
+//! # #[tokio::main]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+//! # let node = libring::Node::open(options).await?;
+//! let clicks = node.topic("clicks");
+//! clicks.commit("/home").await?;
+//!
+//! let mut tail = clicks.tail(libring::Offset::All).await?;
+//! assert_eq!(tail.next().await?.expect("a tail has no end").body, "/home");
+//! # Ok(node.close().await?) }
+//! ```
+//!
+//! ## Job queues
+//!
+//! A [`Queue`] delivers each job to a [`Worker`] on any node, with retries, delays, priorities,
+//! rate limits and [schedules](Schedule).
+//!
+//! ```
+//! # #[tokio::main]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+//! # let node = libring::Node::open(options).await?;
+//! use libring::{Job, WorkerOptions};
+//!
+//! let mails = node.queue::<String>("mails");
+//! mails.add("Welcome, Ada".into()).await?;
+//!
+//! let send = |job: Job<String>| async move {
+//!     println!("sending {}", job.data);
+//!     Ok(())
+//! };
+//! let worker = mails.work(WorkerOptions::new(), send).await?;
+//! mails.wait_until_done(std::time::Duration::from_secs(60)).await?;
+//! worker.stop().await;
+//! # Ok(node.close().await?) }
+//! ```
+//!
+//! # Adding the crate
+//!
+//! | feature | adds |
+//! |---|---|
+//! | `json` | JSON for values, records, requests and jobs |
+//! | `simulation` | the module `simulation`, which tests a program in virtual time, under faults |
+//! | `fork-safe` | locks that let a child of `fork()` open a node while its parent has one |
+//!
+//! **rustls.** libring enables the provider `aws_lc_rs` of rustls 0.23. If your program or another
+//! dependency enables `ring`, rustls has no default provider, and `ClientConfig::builder()` and
+//! `ServerConfig::builder()` panic. Install either provider at the start of `main`. libring neither
+//! uses nor sets this default.
+//!
+//! ```
+//! let provider = rustls::crypto::aws_lc_rs::default_provider(); // or `crypto::ring`
+//! provider.install_default().expect("no provider is installed yet");
+//! ```
+//!
+//! **Profiles.** Cargo builds libring with your program's profiles. Set `opt-level = 2` under
+//! `[profile.dev.package."*"]`, especially for simulations.
 //!
 //! # Guarantees
 //!
@@ -92,6 +247,7 @@
 //! | 7 | `json` | JSON in values, records, requests and jobs, with the feature of this name |
 //! | 7 | `status_json` | the JSON of statuses that the C library and the command share |
 //! | 7 | `simulation` | applications on simulated hosts, with the feature of this name |
+//! | 7 | [`diagnostics`], [`errors`], [`raw`], [`transport`] | re-exports only |
 //! | 7 | `bench` | internals exposed to the library's own benchmarks |
 
 pub mod backup;
@@ -99,7 +255,9 @@ pub mod backup;
 #[doc(hidden)]
 pub mod bench;
 mod data_dir;
+pub mod diagnostics;
 mod error;
+pub mod errors;
 #[cfg(feature = "json")]
 mod json;
 mod logger;
@@ -107,6 +265,7 @@ mod net;
 mod node;
 mod options;
 mod partition;
+pub mod raw;
 mod request;
 mod ring;
 pub mod security;
@@ -121,114 +280,103 @@ mod store;
 mod sys;
 mod topic;
 mod transaction;
+pub mod transport;
 mod wal;
 
-pub use crate::error::incomplete::Incomplete;
-pub use crate::error::input::InvalidInput;
 pub use crate::partition::keys::expires_at;
 pub use bytes::Bytes;
-pub use error::operation::Operation;
-pub use error::proc_warnings::{explain_disabled, explain_ignored_offset};
-pub use error::{Error, OpenError, ScanError, SemaphoreError, explain};
+pub use error::{Error, OpenError, ScanError};
 #[cfg(feature = "json")]
 pub use json::Json;
-#[doc(hidden)]
-pub use logger::is_hidden;
-pub use net::listen::Listening;
-pub use net::{Connections, DatagramCounts};
 pub use node::Node;
-pub use node::activity::Activity;
-pub use node::compaction::{Compaction, DiskUsage};
-pub use node::diagnostics::Diagnostics;
-pub use node::metrics::Metrics;
-pub use node::view::{Member, View};
-pub use options::address::{AddressError, parse_address};
+pub use node::view::Member;
 pub use options::file::NodeConfig;
-#[doc(hidden)]
-pub use options::preflight::{SHARDS_ADVISED, explain_many_shards};
-pub use options::transport::{Acceptor, Connection, Pending, Transport};
 #[doc(hidden)]
 pub use options::units;
 pub use options::{Data, Options};
 pub use partition::scan::{Item, Range, Scan};
 pub use partition::watch::{Watch, WatchError};
-pub use partition::{Compared, Info, Local, Partition, Value};
+pub use partition::{Compared, Local, Partition, Value};
 pub use request::{
-    Call, Canceller, HandleError, HandlerError, Incoming, Request, Response, StreamReader,
-    StreamWriter,
+    Call, Canceller, HandlerError, Incoming, Request, Response, StreamReader, StreamWriter,
 };
 pub use ring::{Track, Tracked};
-#[doc(hidden)]
-pub use ring_core::call::ClaimWish;
-pub use ring_core::call::{
-    AHEAD_RUN_TIME, Action, ClaimRequest, Claimed, Conflict, Consistency, Delivery, Failure,
-    GivenOptions, KeyAction, KeyLife, Reply, SemaphoreAction, Source, TopicAction,
-    TransactionAction,
-};
-pub use ring_core::config::{ConfigError, Detector, Limits, Timers};
-pub use ring_core::disk::{DiskFull, DiskLevel, DiskSpace};
+pub use ring_core::call::{Conflict, Consistency, Failure};
+pub use ring_core::config::{Detector, Limits, Timers};
 pub use ring_core::error::Refused;
 pub use ring_core::event::{Event, Halt, MemberChange, Peer};
-pub use ring_core::ids::{
-    Boot, ClusterId, CursorId, GroupId, LogIndex, MemberId, ReplicaId, RequestId, Revision, Term,
-    Token,
-};
-pub use ring_core::membership::{Counters as GossipCounts, State as MemberState};
+pub use ring_core::ids::{ClusterId, MemberId, Revision, Token};
+pub use ring_core::membership::State as MemberState;
 pub use ring_core::node::Unready;
-pub use ring_core::raft::Loss;
-pub use ring_core::raft::message::Replica;
-pub use ring_core::raft::message::Role;
-pub use ring_core::registry::genesis::{Founder, Founder as InitialMember};
-pub use ring_core::registry::{Assignment, ChangeRefused, Registered, Standing, Table, Zones};
-pub use ring_core::request::{
-    Broken, Failure as RequestFailure, Large, RequestName, STREAM_WINDOW, Waited, Way,
-};
-pub use ring_core::ring::{Placement, RingEvent, SLOTS, TrackError, slot_of};
+pub use ring_core::request::{RequestName, Way};
+pub use ring_core::ring::{Placement, RingEvent, SLOTS, slot_of};
 pub use ring_core::shard::command::{Change, Changed, Expect};
-pub use ring_core::shard::kv::command::{Expiry, KeyCommand, KeyError, Write};
+pub use ring_core::shard::kv::command::{Expiry, Write};
 pub use ring_core::shard::kv::query::Ttl;
-pub use ring_core::shard::semaphore::command::{
-    Holder, Kind, SemaphoreAnswer, SemaphoreInfo, SemaphoreOutcome, Want,
-};
-pub use ring_core::shard::topic::ProcCounts;
-pub use ring_core::shard::topic::command::{
-    DEDUPE_WINDOW_DEFAULT, Dedupe, Due, Excess, OnMaxReclaims, ProcOp, ProcRules, Publish, Receipt,
-    Retention, TopicCommand, TopicError, TopicOp, TopicOutcome,
-};
+pub use ring_core::shard::topic::command::OnMaxReclaims;
 pub use ring_core::shard::topic::headers::Headers;
-pub use ring_core::shard::topic::id::{ClaimId, ClaimToken, LogId, Offset, Position, ScheduleId};
-pub use ring_core::shard::topic::job::cron::{CronSpec, Recurrence};
-pub use ring_core::shard::topic::job::options::{
-    KeyLimits, KeySettings, QueueOptions, QueueSettings, Rate,
-};
-pub use ring_core::shard::topic::job::query::{
-    JobCounts, JobCursor, JobState, JobTotals, KeyStatus, QueueStatus, ScheduleStatus,
-};
-pub use ring_core::shard::topic::options::Backoff;
-pub use ring_core::shard::topic::query::{
-    LastFailure, Log, ProcInfo, ProcStatus, RecordPage, ScheduleInfo, Timeouts, TopicAnswer,
-    TopicInfo, TopicQuery, TopicStatus,
-};
-pub use ring_core::shard::transaction::TransactionCounts;
-pub use ring_core::shard::transaction::command::{InDoubt, LockedKey, Op, OpenTransactions, TxnId};
-pub use ring_core::wire::message::{GroupStatus, MemberStatus, Refusal};
-pub use security::{Denied, Keys, KeysError, Right, Right as Permission, Secret};
+pub use ring_core::shard::topic::id::{ClaimToken, LogId, Offset, Position, ScheduleId};
+pub use ring_core::shard::topic::job::options::{KeySettings, QueueSettings, Rate};
+pub use ring_core::shard::topic::job::query::{JobCursor, JobState};
+pub use ring_core::shard::topic::query::Log;
+#[doc(inline)]
+pub use security::{Keys, Right as Permission, Secret};
 pub use semaphore::{Election, Holding, Leader, Lease, Lock, Observer, Semaphore};
-pub use shared::calls::CallCounts;
 pub use shared::events::Events;
-pub use shared::meters::Histogram;
-pub use store::{DirectoryProblem, DirectoryReport, TableReport, inspect_directory};
 pub use sys::fd_limit::raise_descriptor_limit;
-#[doc(hidden)]
-pub use topic::job::calendar::BUNDLED_CALENDAR;
 pub use topic::job::{
     Added, Job, JobError, JobFilter, JobInfo, JobOptions, JobPage, Jobs, KeyPage, Payload, Queue,
     QueueKey, Schedule, Worker, WorkerOptions,
 };
 pub use topic::{
-    Appends, Claim, CommitOptions, Committed, Logs, Proc, ProcOptions, ProcSettings, Processor,
-    ProcessorOptions, ProcessorSettings, Prune, Record, RecordId, Records, Subscription, Topic,
-    WorstProcs, Written, work,
+    Claim, CommitOptions, Committed, Logs, Proc, ProcOptions, ProcSettings, Processor,
+    ProcessorSettings, Prune, Record, RecordId, Records, Subscription, Topic,
 };
 pub use tracing::Dispatch;
 pub use transaction::Transaction;
+
+// Older names, and items for the command and the C library.
+#[doc(hidden)]
+pub use logger::is_hidden;
+#[doc(hidden)]
+pub use options::preflight::{SHARDS_ADVISED, explain_many_shards};
+#[doc(hidden)]
+pub use ring_core::call::ClaimWish;
+#[doc(hidden)]
+pub use ring_core::registry::genesis::Founder;
+#[doc(hidden)]
+pub use security::{Denied, KeysError, Right};
+#[doc(hidden)]
+pub use topic::job::calendar::BUNDLED_CALENDAR;
+#[doc(hidden)]
+pub use topic::{ProcessorOptions, WorstProcs};
+
+// Re-exports that keep the import paths of releases 0.1.0 to 0.4.0 working.
+#[doc(hidden)]
+pub use diagnostics::{
+    Activity, Assignment, Backoff, Boot, CallCounts, Compaction, Connections, CronSpec,
+    DatagramCounts, Diagnostics, DirectoryProblem, DirectoryReport, DiskLevel, DiskSpace,
+    DiskUsage, Excess, GossipCounts, GroupId, GroupStatus, Histogram, Holder, InDoubt, Info,
+    InitialMember, JobCounts, JobTotals, KeyLimits, KeyStatus, Kind, LastFailure, LockedKey,
+    LogIndex, Loss, MemberStatus, Metrics, OpenTransactions, ProcCounts, ProcInfo, ProcStatus,
+    QueueOptions, QueueStatus, Recurrence, Registered, Replica, ReplicaId, Retention, Role,
+    ScheduleInfo, ScheduleStatus, SemaphoreInfo, Standing, Table, TableReport, Term, Timeouts,
+    TopicInfo, TopicStatus, TransactionCounts, TxnId, View, Zones, explain, inspect_directory,
+};
+#[doc(hidden)]
+pub use errors::{
+    AddressError, Broken, ChangeRefused, ConfigError, DiskFull, HandleError, Incomplete,
+    InvalidInput, KeyError, Large, Refusal, RequestFailure, SemaphoreError, TopicError, TrackError,
+    Waited,
+};
+#[doc(hidden)]
+pub use raw::{
+    AHEAD_RUN_TIME, Action, Appends, ClaimId, ClaimRequest, Claimed, CursorId,
+    DEDUPE_WINDOW_DEFAULT, Dedupe, Delivery, Due, GivenOptions, KeyAction, KeyCommand, KeyLife, Op,
+    Operation, ProcOp, ProcRules, Publish, Receipt, RecordPage, Reply, RequestId, STREAM_WINDOW,
+    SemaphoreAction, SemaphoreAnswer, SemaphoreOutcome, Source, TopicAction, TopicAnswer,
+    TopicCommand, TopicOp, TopicOutcome, TopicQuery, TransactionAction, Want, Written,
+    explain_disabled, explain_ignored_offset, work,
+};
+#[doc(hidden)]
+pub use transport::{Acceptor, Connection, Listening, Pending, Transport, parse_address};

@@ -52,6 +52,7 @@ impl Node {
     }
 
     /// The first `count` members in line for a slot, starting with its owner.
+    #[doc(hidden)]
     #[must_use]
     pub fn slot_owners(&self, slot: u16, count: usize) -> Vec<MemberId> {
         self.ring().owners(slot, count)
@@ -118,6 +119,7 @@ fn closed() -> Error {
 
 /// A tracked key. Dropping it stops the tracking.
 ///
+/// # Examples
 /// ```
 /// # #[tokio::main]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -125,10 +127,10 @@ fn closed() -> Error {
 /// # let node = libring::Node::open(options).await?;
 /// let mut track = node.track("room-7").await?;
 ///
+/// // A member that closes loses its keys. Here no other member takes them.
 /// node.close().await?;
 /// assert_eq!(track.next().await, Some(libring::Tracked::Left { to: None }));
-/// # Ok(())
-/// # }
+/// # Ok(()) }
 /// ```
 pub struct Track {
     id: TrackId,

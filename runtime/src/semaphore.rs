@@ -31,6 +31,22 @@ use crate::sys::stream::try_unfold;
 /// A permit is held as a [`Lease`], which this node renews. If the process dies or is disconnected,
 /// the lease expires after the duration set by [`Semaphore::with_lease`] (default: 10 s). Calls
 /// fail with an [`Error`]; errors specific to semaphores are [`Error::Semaphore`].
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+/// # let node = libring::Node::open(options).await?;
+/// let exports = node.semaphore("exports", 2);
+/// let first = exports.acquire().await?;
+/// let _second = exports.acquire().await?;
+/// assert!(exports.try_acquire().await?.is_none());
+///
+/// first.release().await?;
+/// exports.run(async |_lease| println!("exporting")).await?;
+/// # Ok(node.close().await?) }
+/// ```
 #[derive(Clone, Debug)]
 pub struct Semaphore {
     place: Place,
@@ -41,6 +57,21 @@ pub struct Semaphore {
 /// clone.
 ///
 /// Waiters are served in FIFO order, so none starves. See [`Semaphore`] for leases and errors.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+/// # let node = libring::Node::open(options).await?;
+/// let schema = node.lock("schema");
+/// let reader = schema.shared().await?;
+/// assert!(schema.try_exclusive().await?.is_none());
+///
+/// reader.release().await?;
+/// schema.run(async |_lease| println!("migrating")).await?;
+/// # Ok(node.close().await?) }
+/// ```
 #[derive(Clone, Debug)]
 pub struct Lock {
     place: Place,
@@ -50,6 +81,21 @@ pub struct Lock {
 /// Cheap to clone.
 ///
 /// See [`Semaphore`] for leases and errors.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+/// # let node = libring::Node::open(options).await?;
+/// let election = node.election("scheduler");
+/// let leadership = election.elect("worker-1").await?;
+///
+/// let leader = election.observe().next().await?.expect("just elected");
+/// assert_eq!(leader.value, "worker-1");
+/// leadership.release().await?;
+/// # Ok(node.close().await?) }
+/// ```
 #[derive(Clone, Debug)]
 pub struct Election {
     place: Place,
@@ -69,6 +115,23 @@ struct Place {
 /// A holder that is paused for longer than its lease may resume work before it notices the loss. To
 /// protect a resource, pass the [fencing token](Lease::token) with each access, and have the
 /// resource reject any token lower than the last one it saw.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+/// # let node = libring::Node::open(options).await?;
+/// let lease = node.lock("report").exclusive().await?;
+///
+/// // The write fails if the lease is lost first, for example while this process is paused.
+/// let transaction = node.transaction();
+/// transaction.expect_held(&lease);
+/// transaction.put("reports", "monday", "17 orders");
+/// transaction.commit().await?;
+/// lease.release().await?;
+/// # Ok(node.close().await?) }
+/// ```
 #[must_use = "a lease is released when it is dropped"]
 pub struct Lease {
     shared: Arc<Shared>,

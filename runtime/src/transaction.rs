@@ -34,6 +34,22 @@ use crate::topic::{Appends, CommitOptions, accepted};
 ///
 /// Reads see the transaction's own writes. Two reads may see inconsistent states, in which case the
 /// commit fails.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+/// # let node = libring::Node::open(options).await?;
+/// node.partition("accounts").put("ada", "100").await?;
+///
+/// let payment = node.transaction();
+/// payment.increment("accounts", "ada", -30, 0..); // The balance must not become negative.
+/// payment.append("payments", "ada paid 30");
+/// payment.commit().await?;
+/// assert_eq!(node.partition("accounts").get("ada").await?.expect("it exists").value, "70");
+/// # Ok(node.close().await?) }
+/// ```
 #[derive(Debug)]
 #[must_use = "nothing changes before it is committed"]
 pub struct Transaction {

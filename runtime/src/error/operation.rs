@@ -53,7 +53,7 @@ impl Operation {
         Self { has_others: subjects.any(|other| other != first), ..Self::on(call, first) }
     }
 
-    /// The call that [`Node::submit`](crate::Node::submit) makes with these arguments.
+    /// The call that `Node::submit` makes with these arguments.
     #[must_use]
     pub fn of(partition: &str, action: &Action) -> Self {
         let call = match action {

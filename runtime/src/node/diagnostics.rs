@@ -22,6 +22,19 @@ use crate::sys::time;
 
 /// Explains errors using the current state of a node's connections. Cheap to clone. It does not
 /// keep the node running.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+/// # let node = libring::Node::open(options).await?;
+/// let error = node.topic("missing").length().await.expect_err("no record was committed");
+/// let diagnostics = node.diagnostics();
+/// eprintln!("{}", diagnostics.explain(&error));
+/// assert!(!diagnostics.is_transient(&error));
+/// # Ok(node.close().await?) }
+/// ```
 #[derive(Clone)]
 pub struct Diagnostics {
     shared: Arc<Shared>,

@@ -75,6 +75,34 @@ use crate::sys::time;
 ///
 /// Dropping the last handle blocks until the node's threads exit, which takes as long as an fsync
 /// and at most 5 s. In an async task, await [`Node::close`] first to avoid blocking the executor.
+///
+/// | to | start with |
+/// |---|---|
+/// | start and stop | [`Node::open`], [`Node::close`], [`Node::leave`] |
+/// | store data | [`Node::partition`], [`Node::transact`], [`Node::backup`] |
+/// | coordinate | [`Node::lock`], [`Node::semaphore`], [`Node::election`] |
+/// | pass on work | [`Node::queue`], [`Node::topic`], [`Node::processor_with`] |
+/// | call other members | [`Node::handle`], [`Node::request`], [`Node::owner`] |
+/// | follow the cluster | [`Node::members`], [`Node::events`] |
+/// | check health | [`Node::readiness`], [`Node::halted`], [`Node::metrics`] |
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let directory = tempfile::tempdir()?;
+/// # let path = directory.path().to_owned();
+/// use libring::{Data, Node, Options};
+///
+/// let options = Options { data: Data::Dir(path), ..Options::default() };
+/// let node = Node::open(options.clone()).await?;
+/// node.partition("users").put("ada", "countess").await?;
+/// node.close().await?;
+///
+/// let node = Node::open(options).await?;
+/// assert!(node.partition("users").get("ada").await?.is_some());
+/// # Ok(node.close().await?) }
+/// ```
 #[derive(Clone, Debug)]
 pub struct Node {
     pub(crate) inner: Arc<Inner>,
@@ -103,9 +131,10 @@ impl Node {
         Self::open_with(options, None).await
     }
 
-    /// Like [`Node::open`], but passes every event to `listener` from startup until the node stops
-    /// (see [`Node::listen`]). While the node is not yet up, [`Event::Gathering`],
-    /// [`Event::PeerFailed`] and [`Event::PeerRefused`] give the reason.
+    /// Like [`Node::open`], but passes every event to `listener` from startup until the node stops.
+    /// The listener runs on one of the node's threads, and must not block. If it panics, the node
+    /// halts. While the node is not yet up, [`Event::Gathering`], [`Event::PeerFailed`] and
+    /// [`Event::PeerRefused`] give the reason.
     ///
     /// # Errors
     /// The same as [`Node::open`].
@@ -161,6 +190,7 @@ impl Node {
     }
 
     /// Datagram counters, or `None` if this node does not gossip.
+    #[doc(hidden)]
     #[must_use]
     pub fn datagrams(&self) -> Option<DatagramCounts> {
         self.inner.shared.datagrams.get().map(|datagrams| datagrams.counts())
@@ -301,6 +331,7 @@ impl Node {
     }
 
     /// Connection counters.
+    #[doc(hidden)]
     #[must_use]
     pub fn connections(&self) -> Connections {
         self.inner.shared.counters.read()

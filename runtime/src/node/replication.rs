@@ -10,6 +10,7 @@ impl Node {
     /// This node's cached value of the replication factor. Just after startup it may still be the
     /// cluster's initial value; [`Node::read_replication`] queries the cluster. A shard has fewer
     /// replicas if there are too few members.
+    #[doc(hidden)]
     #[must_use]
     pub fn replication(&self) -> u32 {
         let shared = &self.inner.shared;

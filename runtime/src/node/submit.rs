@@ -34,6 +34,7 @@ impl Node {
     /// # Errors
     /// [`Error::Refused`] if a limit is reached or the node has stopped. The call then has no
     /// effect.
+    #[doc(hidden)]
     pub fn submit(
         &self,
         partition: &str,
@@ -51,6 +52,7 @@ impl Node {
     ///
     /// # Errors
     /// The same as [`Node::submit`].
+    #[doc(hidden)]
     pub fn submit_transaction(
         &self,
         ops: Vec<Op<Bytes>>,
@@ -83,6 +85,7 @@ impl Node {
     ///
     /// A call that claims records or acquires a lease is also cancelled inside the node, and any
     /// claim or lease that it obtained is released.
+    #[doc(hidden)]
     pub fn abandon(&self, request: RequestId) -> bool {
         let Some((done, write)) = self.inner.shared.calls.abandon(request) else {
             return false;
@@ -105,6 +108,7 @@ impl Node {
     /// exiting. If a shutdown has already begun, this waits for its end.
     ///
     /// Do not call this on a node's thread or inside an executor.
+    #[doc(hidden)]
     pub fn shut_down(&self, in_order: bool) -> bool {
         let threads = self.inner.threads.lock().take();
         match (threads, self.inner.shared.lane.get()) {
@@ -120,6 +124,7 @@ impl Node {
 
     /// Stops the node without waiting. Nothing more is written to its data directory, and its calls
     /// fail with [`Failure::Closed`].
+    #[doc(hidden)]
     pub fn fail_stop(&self) {
         self.inner.shared.seal();
         self.inner.shared.inbox.close();
@@ -128,12 +133,14 @@ impl Node {
     /// Halts the node because a binding has detected a bug in libring. The node stops as with
     /// [`Node::fail_stop`], and emits [`Event::Halted`] with a [`Halt::Defect`] that describes the
     /// first bug reported.
+    #[doc(hidden)]
     pub fn halt_on_defect(&self, what: impl Into<String>) {
         self.inner.shared.halt_on_defect(what.into());
     }
 
     /// Passes each event to `listener`, on one of the node's threads, until the node stops. The
     /// listener must not block. If it panics, the node halts.
+    #[doc(hidden)]
     pub fn listen(&self, listener: impl FnMut(Event) + Send + 'static) {
         if let Some(threads) = &*self.inner.threads.lock() {
             threads.listen(self.events(), Box::new(listener));
@@ -141,6 +148,7 @@ impl Node {
     }
 
     /// Generates a unique holder name for a semaphore.
+    #[doc(hidden)]
     #[must_use]
     pub fn new_holder(&self) -> Bytes {
         new_holder(&self.inner.shared)
@@ -148,6 +156,7 @@ impl Node {
 
     /// Registers a lease that a binding has acquired, and returns its remaining validity. Call this
     /// from the callback that reported the grant.
+    #[doc(hidden)]
     pub fn note_held(&self, holder: Bytes, token: Token, until: Instant) -> Duration {
         let shared = &self.inner.shared;
         shared.events.held.add(holder, token, until);
@@ -155,11 +164,13 @@ impl Node {
     }
 
     /// Unregisters a lease that a binding has released.
+    #[doc(hidden)]
     pub fn note_released(&self, holder: &Bytes) {
         self.inner.shared.events.held.remove(holder);
     }
 
     /// The remaining validity of a holder's lease, or zero if it has none.
+    #[doc(hidden)]
     #[must_use]
     pub fn lease_left(&self, holder: &[u8]) -> Duration {
         let shared = &self.inner.shared;
@@ -169,6 +180,7 @@ impl Node {
 
     /// Runs a task on the node's own threads. The task is dropped when the node stops, or
     /// immediately if it has already stopped.
+    #[doc(hidden)]
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         match (self.inner.own_executor(), self.inner.shared.lane.get()) {
             (Some(_), Some(lane)) => lane.spawn(task),
@@ -178,6 +190,7 @@ impl Node {
     }
 
     /// Why the node has halted, if it has.
+    #[doc(hidden)]
     #[must_use]
     pub fn halt(&self) -> Option<Halt> {
         match &*self.inner.shared.events.phase().borrow() {
@@ -187,6 +200,7 @@ impl Node {
     }
 
     /// The bug in libring, if any, that has halted the node or is about to halt it.
+    #[doc(hidden)]
     #[must_use]
     pub fn defect(&self) -> Option<&str> {
         self.inner.shared.defect.get().map(String::as_str)

@@ -30,6 +30,24 @@ use crate::shared::calls::{Answer, wrong};
 /// through any member or client, and end within their deadline. They fail with an [`Error`]. A
 /// failed write may have taken effect if [`Error::is_outcome_unknown`] is true, and otherwise did
 /// not.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+/// # let node = libring::Node::open(options).await?;
+/// use libring::Expect;
+///
+/// let users = node.partition("users");
+/// let revision = users.put("ada", "countess").await?;
+///
+/// // Only the first of two writers that have seen this revision succeeds.
+/// let seen = Expect::Revision(revision);
+/// assert!(users.compare_and_set("ada", seen.clone(), Some("author".into())).await?.swapped);
+/// assert!(!users.compare_and_set("ada", seen, Some("poet".into())).await?.swapped);
+/// # Ok(node.close().await?) }
+/// ```
 #[derive(Clone, Debug)]
 pub struct Partition {
     node: Arc<Inner>,
@@ -153,11 +171,8 @@ impl Partition {
         Ok(revision)
     }
 
-    /// Sets a key with a TTL of `time`. Unless it is written again, the key expires shortly after
-    /// the TTL has elapsed, and never before. A watch reports the expiry as a deletion.
-    ///
-    /// # Errors
-    /// See [`Partition`].
+    /// The older name of [`Partition::put_with_ttl`].
+    #[doc(hidden)]
     pub async fn put_for(
         &self,
         key: impl Into<Bytes>,
@@ -167,7 +182,8 @@ impl Partition {
         self.put_with(key, value, Expiry::After(time)).await
     }
 
-    /// Sets a key with a time to live (TTL). This is an alias of [`Partition::put_for`].
+    /// Sets a key with a time to live. Unless it is written again, the key expires shortly after
+    /// the TTL has elapsed, and never before. A watch reports the expiry as a deletion.
     ///
     /// # Errors
     /// See [`Partition`].

@@ -108,6 +108,24 @@ impl fmt::Display for HandleError {
 impl std::error::Error for HandleError {}
 
 /// An incoming request, as passed to its handler.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+/// # let node = libring::Node::open(options).await?;
+/// use libring::{HandlerError, Incoming, Request};
+///
+/// node.handle("visit", |request: Incoming| async move {
+///     // A captured clone of the node would keep it open forever.
+///     let node = request.node().ok_or_else(|| HandlerError::new(1, "the node is closing"))?;
+///     let visits = node.partition("visits").increment(request.body().clone(), 1).await?;
+///     Ok(visits.to_string())
+/// })?;
+/// assert_eq!(node.request("ada", Request::new("visit").body("/home")).await?.body, "1");
+/// # Ok(node.close().await?) }
+/// ```
 pub struct Incoming {
     handle: Box<core::Handle>,
     streams: Open,

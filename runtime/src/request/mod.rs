@@ -159,6 +159,24 @@ impl<T: Into<Bytes>> From<T> for Response {
 }
 
 /// A request in flight. Dropping it before the response arrives cancels it.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+/// # let node = libring::Node::open(options).await?;
+/// use libring::{Incoming, Request};
+///
+/// node.handle("echo", |request: Incoming| async move { Ok(request.body().clone()) })?;
+///
+/// // Both requests are in flight at once.
+/// let first = node.call("ada", Request::new("echo").body("one"))?;
+/// let second = node.call("bob", Request::new("echo").body("two"))?;
+/// assert_eq!(first.response().await?.body, "one");
+/// assert_eq!(second.response().await?.body, "two");
+/// # Ok(node.close().await?) }
+/// ```
 #[must_use = "a request is cancelled when its call is dropped"]
 pub struct Call {
     request: RequestId,
@@ -219,6 +237,26 @@ impl fmt::Debug for Call {
 }
 
 /// Cancels a request. See [`Call::canceller`].
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+/// # let node = libring::Node::open(options).await?;
+/// use libring::errors::RequestFailure;
+/// use libring::{Error, Incoming, Request};
+///
+/// node.handle("wait", |request: Incoming| async move {
+///     request.cancelled().await;
+///     Ok("too late")
+/// })?;
+/// let call = node.call("ada", Request::new("wait"))?;
+/// call.canceller().cancel();
+/// let result = call.response().await;
+/// assert!(matches!(result, Err(Error::Request(RequestFailure::Cancelled { .. }))));
+/// # Ok(node.close().await?) }
+/// ```
 #[derive(Clone)]
 pub struct Canceller {
     request: RequestId,

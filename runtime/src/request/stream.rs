@@ -91,29 +91,31 @@ impl Open {
 /// The reading end of a stream. It buffers at most [`STREAM_WINDOW`] bytes, after which the writer
 /// waits. Dropping it before the end of the stream notifies the writer.
 ///
+/// # Examples
 /// ```
 /// # #[tokio::main]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
 /// # let node = libring::Node::open(options).await?;
-/// use libring::{HandlerError, Incoming, Request, Way};
+/// use libring::{Incoming, Request};
 ///
 /// node.handle("download", |mut request: Incoming| async move {
-///     let mut file = request.writer("file").ok_or(HandlerError::new(1, "no stream"))?;
-///     file.write("contents").await?;
-///     file.finish().await?;
-///     Ok::<_, HandlerError>("done")
+///     let mut file = request.add_writer("file").expect("the name is unused");
+///     tokio::spawn(async move {
+///         file.write("contents").await?;
+///         file.finish().await
+///     });
+///     Ok("")
 /// })?;
 ///
-/// let mut call = node.call("ada", Request::new("download").stream("file", Way::Down))?;
-/// let mut file = call.reader("file").expect("the request opens it");
-/// let mut contents = Vec::new();
+/// let mut response = node.request("ada", Request::new("download")).await?;
+/// let mut file = response.reader("file").expect("the handler adds it");
+/// let mut received = Vec::new();
 /// while let Some(chunk) = file.next().await? {
-///     contents.extend(chunk);
+///     received.extend(chunk);
 /// }
-/// assert_eq!(contents, b"contents");
-/// # Ok(())
-/// # }
+/// assert_eq!(received, b"contents");
+/// # Ok(node.close().await?) }
 /// ```
 pub struct StreamReader {
     stream: StreamId,
@@ -196,6 +198,31 @@ impl Drop for StreamReader {
 /// The writing end of a stream. Writes wait while the reader is [`STREAM_WINDOW`] bytes behind.
 /// [`StreamWriter::finish`] (or `shutdown`) ends the stream cleanly. Dropping the writer without
 /// finishing breaks the stream.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+/// # let node = libring::Node::open(options).await?;
+/// use libring::{HandlerError, Incoming, Request, Way};
+///
+/// node.handle("upload", |mut request: Incoming| async move {
+///     let mut file = request.reader("file").ok_or_else(|| HandlerError::new(1, "no file"))?;
+///     let mut size = 0;
+///     while let Some(chunk) = file.next().await? {
+///         size += chunk.len();
+///     }
+///     Ok(size.to_string())
+/// })?;
+///
+/// let mut call = node.call("ada", Request::new("upload").stream("file", Way::Up))?;
+/// let mut file = call.writer("file").expect("the request opens it");
+/// file.write("contents").await?;
+/// file.finish().await?;
+/// assert_eq!(call.response().await?.body, "8");
+/// # Ok(node.close().await?) }
+/// ```
 pub struct StreamWriter {
     stream: StreamId,
     inbox: Arc<Inbox>,

@@ -260,6 +260,7 @@ impl Publisher {
 /// A stream of a node's events, starting at its creation. The buffer is bounded: a slow reader
 /// misses the oldest events.
 ///
+/// # Examples
 /// ```
 /// # #[tokio::main]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -271,11 +272,9 @@ impl Publisher {
 ///         println!("{event:?}");
 ///     }
 /// });
-///
 /// node.close().await?;
-/// printer.await?;
-/// # Ok(())
-/// # }
+/// printer.await?; // The events end with the node.
+/// # Ok(()) }
 /// ```
 #[derive(Debug)]
 pub struct Events {

@@ -44,12 +44,13 @@ impl Node {
     ///
     /// # Errors
     /// See [`Topic`].
+    #[doc(hidden)]
     pub async fn topics(&self) -> Result<Vec<TopicInfo>, Error> {
         Ok(self.list_topics(TopicQuery::Topics).await?.into_iter().map(|it| it.info).collect())
     }
 
-    /// Like [`Node::topics`], with the details of [`Topic::status`], and with the topics that have
-    /// only scheduled records.
+    /// Lists the topics to which a record was appended, or that have scheduled records, sorted by
+    /// name. The list is not a consistent snapshot.
     ///
     /// # Errors
     /// See [`Topic`].
@@ -76,11 +77,13 @@ impl Node {
     ///
     /// # Errors
     /// See [`Topic`].
+    #[doc(hidden)]
     pub async fn procs(&self) -> Result<Vec<ProcInfo>, Error> {
         self.proc_statuses().await.map(infos)
     }
 
-    /// Like [`Node::procs`], with the details of [`Proc::status`].
+    /// Lists all procs and subscriptions, sorted by topic and name. The list is not a consistent
+    /// snapshot.
     ///
     /// # Errors
     /// See [`Topic`].
@@ -93,6 +96,7 @@ impl Node {
     ///
     /// # Errors
     /// See [`Topic`].
+    #[doc(hidden)]
     pub async fn procs_within(
         &self,
         within: Duration,
@@ -104,6 +108,7 @@ impl Node {
     ///
     /// # Errors
     /// See [`Topic`].
+    #[doc(hidden)]
     pub async fn proc_statuses_within(
         &self,
         within: Duration,
@@ -117,6 +122,7 @@ impl Node {
     ///
     /// # Errors
     /// See [`Node::proc_statuses_within`].
+    #[doc(hidden)]
     pub async fn worst_procs(&self, limit: u32, within: Duration) -> Result<WorstProcs, Error> {
         let end = Some(self.inner.shared.clock.instant() + within);
         let mut worst = WorstProcs::default();
@@ -342,11 +348,12 @@ impl Topic {
     ///
     /// # Errors
     /// See [`Topic`].
+    #[doc(hidden)]
     pub async fn procs(&self) -> Result<Vec<ProcInfo>, Error> {
         self.proc_statuses().await.map(infos)
     }
 
-    /// Like [`Topic::procs`], with the details of [`Proc::status`].
+    /// Lists the topic's procs and subscriptions, sorted by name.
     ///
     /// # Errors
     /// See [`Topic`].

@@ -53,6 +53,21 @@ use crate::shared::calls::wrong;
 ///
 /// Calls are linearizable, except that listing and pruning may miss a very recent ack. Calls fail
 /// with an [`Error`]; errors specific to topics are [`Error::Topic`].
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+/// # let node = libring::Node::open(options).await?;
+/// let clicks = node.topic("clicks");
+/// let ids = clicks.commit_all(["/home", "/cart"]).await?;
+///
+/// let newest = clicks.revrange(..).next().await?.expect("just committed");
+/// assert_eq!(newest.id, ids[1]);
+/// assert_eq!(newest.body, "/cart");
+/// # Ok(node.close().await?) }
+/// ```
 #[derive(Clone, Debug)]
 pub struct Topic {
     node: Node,
@@ -151,7 +166,7 @@ impl Topic {
     /// Returns the number of retained records.
     ///
     /// # Errors
-    /// The same as [`Topic::info`].
+    /// [`TopicError::NoTopic`] before the first record. See also [`Topic`].
     pub async fn length(&self) -> Result<u64, Error> {
         Ok(self.info().await?.length)
     }
@@ -160,16 +175,16 @@ impl Topic {
     ///
     /// # Errors
     /// [`TopicError::NoTopic`] before the first record. See also [`Topic`].
+    #[doc(hidden)]
     pub async fn info(&self) -> Result<TopicInfo, Error> {
         let answer = self.ask(TopicQuery::Info).await?;
         if let TopicAnswer::Topic(info) = answer { Ok(info) } else { wrong_answer(answer) }
     }
 
-    /// Like [`Topic::info`], with the number of scheduled records. It also succeeds for a topic
-    /// that has only scheduled records.
+    /// Returns the topic's length, size, last id, retention rule and number of scheduled records.
     ///
     /// # Errors
-    /// The same as [`Topic::info`].
+    /// [`TopicError::NoTopic`] if no record was appended and none is scheduled. See also [`Topic`].
     pub async fn status(&self) -> Result<TopicStatus, Error> {
         let answer = self.ask(TopicQuery::Describe).await?.since_7();
         let TopicAnswer::Described(mut all) = answer else { return wrong_answer(answer) };
@@ -179,7 +194,7 @@ impl Topic {
     /// Prunes the topic once, and returns the number of records removed.
     ///
     /// # Errors
-    /// The same as [`Topic::info`].
+    /// [`TopicError::NoTopic`] before the first record. See also [`Topic`].
     pub async fn gc(&self, prune: Prune) -> Result<u64, Error> {
         let (reply, _) = self.write(TopicCommand::Collect(prune.into())).await?;
         let Reply::Topic(TopicOutcome::Collected(count)) = reply else { return wrong(&reply) };

@@ -39,6 +39,26 @@ use crate::transaction::Transaction;
 /// its records in order, to one holder at a time. A [shared](ProcSettings::shared) proc delivers
 /// different records to many holders at once. A proc's name is unique in the cluster. Cheap to
 /// clone.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+/// # let node = libring::Node::open(options).await?;
+/// use std::time::Duration;
+///
+/// let orders = node.topic("orders");
+/// orders.commit_all(["apples", "plums"]).await?;
+///
+/// let billing = orders.proc_with("billing", libring::ProcSettings::new());
+/// for expected in ["apples", "plums"] {
+///     let claim = billing.claim(1, Duration::from_secs(5)).await?.expect("a record waits");
+///     assert_eq!(claim.records()[0].body, expected);
+///     claim.ack().await?;
+/// }
+/// # Ok(node.close().await?) }
+/// ```
 #[derive(Clone, Debug)]
 #[doc(alias("consumer", "DurableConsumer"))]
 pub struct Proc {
@@ -50,6 +70,25 @@ pub struct Proc {
 /// Records that the caller holds exclusively. The claim ends when it is acked, is *reclaimed*
 /// (marked as failed), or times out. Dropping a claim has no effect, because its token may have
 /// been passed to another process.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+/// # let node = libring::Node::open(options).await?;
+/// use std::time::Duration;
+///
+/// let orders = node.topic("orders");
+/// orders.commit("plums").await?;
+/// let billing = orders.proc_with("billing", libring::ProcSettings::new());
+/// let claim = billing.claim(1, Duration::from_secs(5)).await?.expect("a record waits");
+///
+/// // The invoice and the ack are atomic, so each order is billed once.
+/// claim.ack_commit([("invoices", claim.records()[0].body.clone())]).await?;
+/// assert_eq!(node.topic("invoices").length().await?, 1);
+/// # Ok(node.close().await?) }
+/// ```
 #[derive(Clone, Debug)]
 #[must_use = "the records stay unfinished until the claim has ended"]
 pub struct Claim {
@@ -124,12 +163,14 @@ pub(super) enum Claimer {
 impl Topic {
     /// Returns a handle to a proc of this topic. If the proc does not exist, the first claim
     /// creates it with these options. For an existing proc, see [`ProcOptions`].
+    #[doc(hidden)]
     #[must_use]
     pub fn proc(&self, name: &str, options: ProcOptions) -> Proc {
         self.proc_with(name, options.into())
     }
 
-    /// Like [`Topic::proc`], with all options, including those of a shared proc.
+    /// Returns a handle to a proc of this topic. If the proc does not exist, the first claim
+    /// creates it with these settings. For an existing proc, see [`ProcSettings`].
     #[must_use]
     pub fn proc_with(&self, name: &str, ProcSettings(given): ProcSettings) -> Proc {
         let mut proc = self.existing_proc(name);
@@ -280,6 +321,7 @@ impl Node {
 
     /// Returns the earliest instant at which a claim can time out after a successful extension by
     /// `time`. Call this before requesting the extension. Used by bindings.
+    #[doc(hidden)]
     #[must_use]
     pub fn extended_until(&self, time: Duration) -> Instant {
         self.inner.shared.clock.instant() + countable(nanos(time))
@@ -298,12 +340,14 @@ impl Node {
     }
 
     /// Generates a unique subscription name. Used by bindings.
+    #[doc(hidden)]
     #[must_use]
     pub fn new_subscription(&self) -> String {
         format!("~{:016x}", self.inner.shared.random())
     }
 
     /// The time until an instant of this node's clock, such as a claim's expiry. Used by bindings.
+    #[doc(hidden)]
     #[must_use]
     pub fn time_until(&self, moment: Instant) -> Duration {
         moment.since(self.inner.shared.clock.instant())
@@ -372,7 +416,7 @@ impl Proc {
     ///
     /// # Errors
     /// [`TopicError::WrongKind`] if an option is not valid for this kind of proc (serial or
-    /// shared), and [`Refused::Invalid`] if `settings` has an offset. See also [`Proc::inspect`].
+    /// shared), and [`Refused::Invalid`] if `settings` has an offset. See also [`Proc::status`].
     pub async fn update(&self, settings: ProcSettings) -> Result<(), Error> {
         self.change(ProcOp::Configure { options: settings.0.into(), creates: false }).await
     }
@@ -391,7 +435,7 @@ impl Proc {
     /// retries and failure counts are dropped.
     ///
     /// # Errors
-    /// The same as [`Proc::inspect`].
+    /// The same as [`Proc::status`].
     pub async fn seek(&self, offset: Offset) -> Result<(), Error> {
         self.change(ProcOp::Seek(offset)).await
     }
@@ -411,16 +455,17 @@ impl Proc {
     ///
     /// # Errors
     /// [`TopicError::NoProc`] if the proc does not exist. See also [`Topic`].
+    #[doc(hidden)]
     pub async fn inspect(&self) -> Result<ProcInfo, Error> {
         let answer = self.topic.ask(self.question(false)).await?;
         if let TopicAnswer::Proc(info) = answer { Ok(info) } else { wrong_answer(answer) }
     }
 
-    /// Like [`Proc::inspect`], but also returns the options that `inspect` omits, the numbers of
-    /// pending records and retries, and the oldest unfinished record.
+    /// Returns the proc's state and options, the numbers of pending records and retries, and the
+    /// oldest unfinished record.
     ///
     /// # Errors
-    /// The same as [`Proc::inspect`].
+    /// [`TopicError::NoProc`] if the proc does not exist. See also [`Topic`].
     pub async fn status(&self) -> Result<ProcStatus, Error> {
         let query = TopicQuery::Inspect { name: self.source.name.clone() };
         let answer = self.topic.ask(query).await?.since_6();
@@ -432,7 +477,7 @@ impl Proc {
     /// data format.
     ///
     /// # Errors
-    /// The same as [`Proc::inspect`].
+    /// The same as [`Proc::status`].
     pub async fn diagnose(&self) -> Result<(ProcStatus, Option<LastFailure>), Error> {
         let query = TopicQuery::Diagnose { name: self.source.name.clone() };
         let answer = self.topic.ask(query).await?.since_7();
@@ -443,7 +488,7 @@ impl Proc {
     /// Stops delivery. Unacked records are retained, and an open claim stays valid.
     ///
     /// # Errors
-    /// The same as [`Proc::inspect`].
+    /// The same as [`Proc::status`].
     pub async fn disable(&self) -> Result<(), Error> {
         self.change(ProcOp::Disable).await
     }
@@ -451,7 +496,7 @@ impl Proc {
     /// Resumes delivery and resets the failure count.
     ///
     /// # Errors
-    /// The same as [`Proc::inspect`].
+    /// The same as [`Proc::status`].
     pub async fn resume(&self) -> Result<(), Error> {
         self.change(ProcOp::Resume).await
     }
@@ -459,7 +504,7 @@ impl Proc {
     /// Removes the proc, ends its claims, and frees its name.
     ///
     /// # Errors
-    /// The same as [`Proc::inspect`].
+    /// The same as [`Proc::status`].
     pub async fn destroy(&self) -> Result<(), Error> {
         self.change(ProcOp::Destroy).await
     }

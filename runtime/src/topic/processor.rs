@@ -30,9 +30,7 @@ use crate::sys::watched::Watched;
 /// The inputs, outputs and limits of a serial processor. [`ProcessorSettings`] has all options.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProcessorOptions {
-    /// The input topics. With one topic, the proc has the processor's name. With several topics,
-    /// each topic has a proc named `{name}__{topic}`. If that proc does not exist, but the topic
-    /// has a proc with the other of these two names, the processor uses the existing proc.
+    /// The input topics. [`ProcessorSettings::new`] gives the names of their procs.
     pub from: Vec<String>,
     /// The output topics. Each receives all of the output.
     pub to: Vec<String>,
@@ -58,6 +56,27 @@ pub struct ProcessorSettings {
 }
 
 /// A processor running on this node. Dropping it stops it without waiting. Its procs remain.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+/// # let node = libring::Node::open(options).await?;
+/// use libring::{Claim, Offset, ProcessorSettings};
+///
+/// let shout = |claim: Claim| async move {
+///     Ok(claim.records().iter().map(|word| word.body.to_ascii_uppercase().into()).collect())
+/// };
+/// let settings = ProcessorSettings::new(&["words"]).to(&["loud"]);
+/// let processor = node.processor_with("shout", settings, shout).await?;
+///
+/// node.topic("words").commit("hello").await?;
+/// let mut loud = node.topic("loud").tail(Offset::All).await?;
+/// assert_eq!(loud.next().await?.expect("a tail has no end").body, "HELLO");
+/// processor.stop().await;
+/// # Ok(node.close().await?) }
+/// ```
 #[derive(Debug)]
 #[must_use = "a processor stops when it is dropped"]
 pub struct Processor {
@@ -90,17 +109,8 @@ tokio::task_local! {
 }
 
 impl Node {
-    /// Starts a processor that runs `handler` on the records of the input topics. The bodies that
-    /// the handler returns are committed atomically with the ack, so each record produces its
-    /// output exactly once. Any number of nodes may run the same processor.
-    ///
-    /// After an error, a panic or a claim timeout, the records are redelivered, and a handler that
-    /// is still running is cancelled by dropping its future. The handler's other side effects may
-    /// therefore happen twice. The handler runs on the same executor as request handlers, and
-    /// should not block: a handler that does cannot be cancelled.
-    ///
-    /// # Errors
-    /// [`Refused::Invalid`] for invalid options, and the errors of [`Proc::create`].
+    /// The older form of [`Node::processor_with`], for serial processors only.
+    #[doc(hidden)]
     pub async fn processor<F>(
         &self,
         name: &str,
@@ -113,8 +123,16 @@ impl Node {
         self.processor_with(name, options.into(), handler).await
     }
 
-    /// Like [`Node::processor`], with all options. A shared processor is a pool of workers for a
-    /// job queue.
+    /// Starts a processor that runs `handler` on the records of the input topics. The bodies that
+    /// the handler returns are committed atomically with the ack, so each record produces its
+    /// output exactly once. Any number of nodes may run the same processor.
+    ///
+    /// After an error, a panic or a claim timeout, the records are redelivered, and a handler that
+    /// is still running is cancelled by dropping its future. The handler's other side effects may
+    /// therefore happen twice. The handler runs on the same executor as request handlers, and
+    /// should not block: a handler that does cannot be cancelled.
+    ///
+    /// A shared processor is a pool of workers:
     ///
     /// ```
     /// # use libring::{Claim, Error, Node, ProcessorSettings};
@@ -130,7 +148,7 @@ impl Node {
     /// ```
     ///
     /// # Errors
-    /// The same as [`Node::processor`].
+    /// [`Refused::Invalid`] for invalid options, and the errors of [`Proc::create`].
     pub async fn processor_with<F>(
         &self,
         name: &str,
@@ -192,10 +210,11 @@ impl From<ProcessorOptions> for ProcessorSettings {
 }
 
 impl ProcessorSettings {
-    /// Returns the default options for these input topics. [`ProcessorOptions::from`] describes the
-    /// names of their procs.
+    /// Returns the default settings for these input topics.
     ///
-    /// [`ProcessorOptions::from`]: ProcessorOptions#structfield.from
+    /// With one topic, the proc has the processor's name. With several topics, each topic has a
+    /// proc named `{name}__{topic}`. If that proc does not exist, but the topic has a proc with the
+    /// other of these two names, the processor uses the existing proc.
     pub fn new(from: &[&str]) -> Self {
         ProcessorOptions::new(from, &[]).into()
     }

@@ -40,7 +40,7 @@ impl Topic {
     ///
     /// # Errors
     /// [`Refused::Invalid`] if a record names no source topic and `to` is `None`. See also
-    /// [`Topic::info`]. A failure after the first record has moved is [`Error::Incomplete`].
+    /// [`Topic::length`]. A failure after the first record has moved is [`Error::Incomplete`].
     pub async fn replay(&self, to: Option<&str>) -> Result<u64, Error> {
         Replay::run(self, to, None).await
     }

@@ -41,6 +41,7 @@ impl Node {
     ///
     /// # Errors
     /// The same as [`Node::submit`].
+    #[doc(hidden)]
     pub fn submit_write(
         &self,
         topic: &str,

@@ -73,6 +73,7 @@ impl<T: Payload> Queue<T> {
     ///
     /// # Errors
     /// A payload cannot be encoded, or the options contradict each other.
+    #[doc(hidden)]
     pub fn add_action(
         &self,
         all: impl IntoIterator<Item = (T, JobOptions)>,
@@ -115,6 +116,7 @@ impl Added {
     ///
     /// # Errors
     /// The queue has refused the jobs.
+    #[doc(hidden)]
     pub fn of(reply: Reply) -> Result<Self, Error> {
         let reply = accepted(reply)?;
         let Reply::Topic(TopicOutcome::Published(receipt)) = reply else { return wrong(&reply) };

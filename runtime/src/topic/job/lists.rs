@@ -90,6 +90,7 @@ pub struct KeyPage {
 
 /// The jobs that match a filter.
 ///
+/// # Examples
 /// ```
 /// # #[tokio::main]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -98,14 +99,12 @@ pub struct KeyPage {
 /// use libring::{JobFilter, JobState};
 ///
 /// let mails = node.queue::<String>("mails");
-/// mails.add("welcome".into()).await?;
+/// let id = mails.add("Welcome".into()).await?;
 ///
 /// let mut waiting = mails.jobs(JobFilter::new().state(JobState::Waiting));
-/// while let Some(job) = waiting.next().await? {
-///     assert_eq!(job.payload, "welcome");
-/// }
-/// # Ok(())
-/// # }
+/// assert_eq!(waiting.next().await?.expect("just added").id, id);
+/// assert!(waiting.next().await?.is_none());
+/// # Ok(node.close().await?) }
 /// ```
 #[derive(Debug)]
 #[must_use = "nothing is read before `next`"]
@@ -134,6 +133,7 @@ impl Node {
     ///
     /// # Errors
     /// See [`Queue`].
+    #[doc(hidden)]
     pub async fn queues_within(
         &self,
         within: Duration,

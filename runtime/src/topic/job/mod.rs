@@ -49,20 +49,24 @@ use crate::shared::calls::wrong;
 /// [`Failure::Older`] until all members run 0.4.0, and [`TopicError::HasWorkers`] if the queue
 /// would be created on a topic that has another shared proc.
 ///
+/// # Examples
 /// ```
-/// # async fn mail(node: &libring::Node) -> Result<(), libring::Error> {
-/// use libring::{Job, JobOptions, WorkerOptions};
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+/// # let node = libring::Node::open(options).await?;
+/// use std::time::Duration;
+///
+/// use libring::{JobOptions, JobState, QueueSettings};
 ///
 /// let mails = node.queue::<String>("mails");
-/// mails.add_with("Welcome".into(), JobOptions::new().key("ada")).await?;
-/// let send = |job: Job<String>| async move {
-///     println!("{}", job.data);
-///     Ok(())
-/// };
-/// let worker = mails.work(WorkerOptions::new(), send).await?;
-/// # worker.stop().await;
-/// # Ok(())
-/// # }
+/// mails.configure(QueueSettings::new().attempts(5)).await?;
+///
+/// let later = JobOptions::new().key("ada").delay(Duration::from_secs(3600));
+/// let id = mails.add_with("Reminder".into(), later).await?;
+/// assert_eq!(mails.get(id).await?.expect("just added").state, JobState::Delayed);
+/// assert!(mails.remove(id).await?);
+/// # Ok(node.close().await?) }
 /// ```
 pub struct Queue<T: Payload = Bytes> {
     topic: Topic,
@@ -71,6 +75,20 @@ pub struct Queue<T: Payload = Bytes> {
 }
 
 /// One key of a queue. Its settings stay until [`QueueKey::reset`].
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+/// # let node = libring::Node::open(options).await?;
+/// let mails = node.queue::<String>("mails");
+/// let ada = mails.key("ada");
+/// ada.pause().await?; // The jobs of other keys still start.
+/// assert_eq!(mails.keys().await?[0].key, "ada");
+/// ada.resume().await?;
+/// # Ok(node.close().await?) }
+/// ```
 #[derive(Clone, Debug)]
 pub struct QueueKey {
     queue: Queue,

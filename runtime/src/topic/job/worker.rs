@@ -69,6 +69,33 @@ pub struct WorkerOptions {
 type OnError = Arc<dyn Fn(LogId, &str) + Send + Sync>;
 
 /// A running worker.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+/// # let node = libring::Node::open(options).await?;
+/// use std::time::Duration;
+///
+/// use libring::{Job, JobError, JobState, WorkerOptions};
+///
+/// async fn send(job: Job<String>) -> Result<(), JobError> {
+///     if job.data.is_empty() {
+///         return Err(JobError::permanent("no text"));
+///     }
+///     println!("sending {}", job.data);
+///     Ok(())
+/// }
+///
+/// let mails = node.queue::<String>("mails");
+/// let worker = mails.work(WorkerOptions::new().concurrency(64), send).await?;
+/// let id = mails.add(String::new()).await?;
+/// mails.wait_until_done(Duration::from_secs(60)).await?;
+/// assert_eq!(mails.get(id).await?.expect("dead jobs are kept").state, JobState::Dead);
+/// worker.stop().await;
+/// # Ok(node.close().await?) }
+/// ```
 #[derive(Debug)]
 #[must_use = "a worker stops when it is dropped"]
 pub struct Worker(Processor);
@@ -106,6 +133,7 @@ impl<T: Payload> Queue<T> {
     ///
     /// # Errors
     /// The same as [`Queue::work`].
+    #[doc(hidden)]
     pub async fn prepare_work(&self, options: &WorkerOptions) -> Result<Prepared, Error> {
         let mut settings = ProcessorSettings::new(&[self.name()]).shared();
         (settings.concurrency, settings.max_run_time) = (options.concurrency, options.max_run_time);
@@ -117,6 +145,7 @@ impl<T: Payload> Queue<T> {
 
 impl Job {
     /// The job that a queue's worker loop has offered. Used by bindings.
+    #[doc(hidden)]
     #[must_use]
     pub fn of(run: &Run) -> Self {
         let Delivery { claimed, headers, job, .. } = run.delivery();

@@ -42,6 +42,7 @@ impl Node {
     /// # Errors
     /// [`TopicError::WrongKind`] if a proc exists and differs in `shared`. See also
     /// [`Node::processor`].
+    #[doc(hidden)]
     pub async fn prepare_work(
         &self,
         name: &str,

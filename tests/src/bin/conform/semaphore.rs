@@ -31,7 +31,7 @@ pub(crate) const CALLS: &[(&str, &str)] = &[
     ("holders", "Semaphore::read"),
     ("contended", "Node::contended"),
     ("destroy", "Semaphore::destroy"),
-    ("put_for", "Partition::put_for"),
+    ("put_for", "Partition::put_with_ttl"),
     ("put_while_up", "Partition::put_while_up"),
 ];
 
@@ -119,7 +119,7 @@ impl Held {
         let partition = node.partition(&call.text("in"));
         let (key, value) = (call.bytes("key"), call.bytes("value"));
         let revision = match call.number("ms") {
-            Some(time) => partition.put_for(key, value, Duration::from_millis(time)).await?,
+            Some(time) => partition.put_with_ttl(key, value, Duration::from_millis(time)).await?,
             None => partition.put_while_up(key, value).await?,
         };
         Ok(Answer::default().with("revision", revision.0))

@@ -21,10 +21,10 @@ pub(crate) const CALLS: &[(&str, &str)] = &[
     ("revrange", "Topic::revrange"),
     ("tail", "Topic::tail"),
     ("length", "Topic::length"),
-    ("topics", "Node::topics"),
+    ("topics", "Node::topic_statuses"),
     ("gc", "Topic::gc"),
     ("retain", "Topic::retain"),
-    ("procs", "Topic::procs"),
+    ("procs", "Topic::proc_statuses"),
     ("proc_create", "Proc::create"),
     ("claim", "Proc::claim"),
     ("available", "Node::available"),
@@ -32,14 +32,14 @@ pub(crate) const CALLS: &[(&str, &str)] = &[
     ("ack_commit", "Node::ack_commit"),
     ("reclaim", "Node::reclaim"),
     ("give_back", "Node::release_claim"),
-    ("inspect", "Proc::inspect"),
+    ("inspect", "Proc::status"),
     ("disable", "Proc::disable"),
     ("resume", "Proc::resume"),
     ("proc_destroy", "Proc::destroy"),
     ("find_proc", "Node::find_proc"),
     ("wait_for_procs", "Node::wait_for_procs"),
     ("subscribe", "Topic::subscribe"),
-    ("processor", "Node::processor"),
+    ("processor", "Node::processor_with"),
 ];
 
 pub(crate) async fn call(node: &Node, call: &Call) -> Result<Answer, Error> {
@@ -64,12 +64,14 @@ pub(crate) async fn call(node: &Node, call: &Call) -> Result<Answer, Error> {
         "revrange" => logs(call, topic.revrange(bounds).limit(limit)).await?,
         "tail" => logs(call, topic.tail(offset(call)?).await?.limit(limit)).await?,
         "length" => done.with("length", topic.length().await?),
-        "topics" => names(node.topics().await?.iter().map(|info| &info.topic)),
+        "topics" => names(node.topic_statuses().await?.iter().map(|status| &status.info.topic)),
         "gc" if topic.name().is_empty() => done.with("removed", node.gc(prune).await?),
         "gc" => done.with("removed", topic.gc(prune).await?),
         "retain" => topic.retain(prune, Duration::from_millis(100)).await.map(|()| done)?,
-        "procs" if topic.name().is_empty() => names(node.procs().await?.iter().map(|p| &p.name)),
-        "procs" => names(topic.procs().await?.iter().map(|info| &info.name)),
+        "procs" if topic.name().is_empty() => {
+            names(node.proc_statuses().await?.iter().map(|status| &status.info.name))
+        }
+        "procs" => names(topic.proc_statuses().await?.iter().map(|status| &status.info.name)),
         _ => on_proc(node, call).await?,
     })
 }
@@ -127,7 +129,7 @@ async fn on_proc(node: &Node, call: &Call) -> Result<Answer, Error> {
         "reclaim" => node.reclaim(&parse(call, "token")?).await?,
         "give_back" => node.give_back(&parse(call, "token")?),
         "inspect" => {
-            let info = proc.inspect().await?;
+            let info = proc.status().await?.info;
             done = done.with("lag", info.lag).with("disabled", info.is_disabled);
         }
         "disable" => proc.disable().await?,

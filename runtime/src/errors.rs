@@ -1,0 +1,21 @@
+//! The causes inside [`Error`](crate::Error) and [`OpenError`](crate::OpenError), and the errors of
+//! single calls.
+//!
+//! Most programs only pass an error on, or test
+//! [`is_outcome_unknown`](crate::Error::is_outcome_unknown). These types are for a `match` on one
+//! cause.
+
+pub use ring_core::config::ConfigError;
+pub use ring_core::disk::DiskFull;
+pub use ring_core::registry::ChangeRefused;
+pub use ring_core::request::{Broken, Failure as RequestFailure, Large, Waited};
+pub use ring_core::ring::TrackError;
+pub use ring_core::shard::kv::command::KeyError;
+pub use ring_core::shard::topic::command::TopicError;
+pub use ring_core::wire::message::Refusal;
+
+pub use crate::error::SemaphoreError;
+pub use crate::error::incomplete::Incomplete;
+pub use crate::error::input::InvalidInput;
+pub use crate::options::address::AddressError;
+pub use crate::request::HandleError;

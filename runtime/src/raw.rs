@@ -1,0 +1,35 @@
+//! The calls and replies of core as plain data, for bindings to other languages.
+//!
+//! Applications do not need this module. A binding passes an [`Action`] to `Node::submit`, and
+//! receives a [`Reply`] in a callback. It runs the handlers of processors and queues through
+//! [`work`].
+//!
+//! The methods for bindings are as stable as all others, but hidden from this documentation:
+//!
+//! | methods of `Node` | purpose |
+//! |---|---|
+//! | `submit`, `submit_transaction`, `submit_write`, `abandon` | calls with callbacks |
+//! | `listen`, `spawn` | callbacks and tasks on the node's threads |
+//! | `new_holder`, `note_held`, `note_released`, `lease_left` | leases |
+//! | `prepare_work`, `new_subscription`, `extended_until`, `time_until` | workers and claims |
+//! | `shut_down`, `fail_stop`, `halt_on_defect`, `halt`, `defect` | stopping without an executor |
+
+pub use ring_core::call::{
+    AHEAD_RUN_TIME, Action, ClaimRequest, Claimed, Delivery, GivenOptions, KeyAction, KeyLife,
+    Reply, SemaphoreAction, Source, TopicAction, TransactionAction,
+};
+pub use ring_core::ids::{CursorId, RequestId};
+pub use ring_core::request::STREAM_WINDOW;
+pub use ring_core::shard::kv::command::KeyCommand;
+pub use ring_core::shard::semaphore::command::{SemaphoreAnswer, SemaphoreOutcome, Want};
+pub use ring_core::shard::topic::command::{
+    DEDUPE_WINDOW_DEFAULT, Dedupe, Due, ProcOp, ProcRules, Publish, Receipt, TopicCommand, TopicOp,
+    TopicOutcome,
+};
+pub use ring_core::shard::topic::id::ClaimId;
+pub use ring_core::shard::topic::query::{RecordPage, TopicAnswer, TopicQuery};
+pub use ring_core::shard::transaction::command::Op;
+
+pub use crate::error::operation::Operation;
+pub use crate::error::proc_warnings::{explain_disabled, explain_ignored_offset};
+pub use crate::topic::{Appends, Written, work};
