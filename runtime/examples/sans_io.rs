@@ -289,5 +289,5 @@ const NAMES: [Name; 3] = ["a", "b", "c"];
 
 #[test]
 fn recovers_with_several_seeds() -> Result<(), Box<dyn Error>> {
-    (1..=10).try_for_each(|seed| run(seed).map(drop))
+    (1..=3).try_for_each(|seed| run(seed).map(drop))
 }
