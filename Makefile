@@ -41,7 +41,7 @@ planted:
 
 # Generates include/ring.h and include/ring.cdef.h from the sources of ffi.
 header:
-	RING_WRITE_HEADER=1 cargo test -p ring-ffi --test header the_header_is_fresh
+	RING_WRITE_HEADER=1 cargo test -p ring-ffi --lib --test header _is_fresh
 
 # Installs the C library, its header and the command: make install PREFIX=/usr/local DESTDIR=
 install:

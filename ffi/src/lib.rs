@@ -1,4 +1,4 @@
-//! `libring.so`, `libring.a` and `include/ring.h`: libring for C, and through it for every other
+//! `libring.so`, `libring.a` and their headers: libring for C, and through it for every other
 //! language.
 //!
 //! A module imports only from its own layer and from lower ones. The one exception is the opaque
@@ -12,7 +12,8 @@
 //! | 3 | [`queue`] | completion queues |
 //! | 3 | [`node`] | a node: its life cycle, pending operations, events and log output |
 //! | 3 | [`op`] | operations: from the header's structs to core's actions |
-//! | 4 | [`export`] | the exported C functions |
+//! | 4 | [`export`] | the exported functions of `include/ring.h` |
+//! | 5 | [`typed`] | the typed API of `include/libring.h` |
 //!
 //! `unsafe` code is denied except in these modules:
 //!
@@ -20,6 +21,7 @@
 //! - `op` itself, `op::args`, `op::keys`, `op::options`, `op::semaphore`, `op::transaction`,
 //!   `op::topic::commit` and `op::topic::read`: they read the byte views and arrays in an
 //!   operation;
+//! - `typed::export`, `typed::constructors`, `typed::arguments` and `typed::operation`: likewise;
 //! - `sys::guard`, `sys::wake` and `node::transport::socket`: they make system calls.
 
 #![cfg_attr(
@@ -37,3 +39,4 @@ mod node;
 mod op;
 mod queue;
 mod sys;
+mod typed;

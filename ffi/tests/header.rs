@@ -1,6 +1,7 @@
 //! Checks that `include/ring.h` and the packages' tables of errors match the sources, and that
-//! `exports.txt` matches the header.
+//! `exports.txt` matches both headers.
 
+mod generate;
 #[path = "../src/header/status.rs"]
 #[allow(dead_code, non_camel_case_types, unreachable_pub, reason = "a module of the library")]
 mod status;
@@ -8,12 +9,11 @@ mod status;
 mod status_table;
 
 use std::collections::BTreeSet;
-use std::env;
 use std::fs;
-use std::path::{Path, PathBuf};
 
-use cbindgen::{Builder, Config, DocumentationStyle, Language, Style};
+use cbindgen::Config;
 
+use self::generate::{check_fresh, root, run_cbindgen, source};
 use self::status_table::STATUSES;
 
 #[test]
@@ -22,20 +22,14 @@ fn the_header_is_fresh() {
     let declarations = declarations(&header);
     let includes = [("include/ring.h", header), ("include/ring.cdef.h", declarations)];
     for (name, made) in includes.into_iter().chain(error_tables()) {
-        let place = root().join(name);
-        if env::var_os("RING_WRITE_HEADER").is_some() {
-            fs::write(&place, &made).expect("the header can be written");
-            continue;
-        }
-        let found = fs::read_to_string(&place).expect("the header is committed");
-        assert!(found == made, "{name} does not match the sources: run `make header`");
+        check_fresh(name, &made);
     }
 }
 
 #[test]
 fn the_list_of_exports_is_what_the_header_declares() {
     let listed = include_str!("../exports.txt").lines().map(String::from).collect();
-    let header = header();
+    let header = header() + &fs::read_to_string(root().join("include/libring.h")).unwrap();
     let mut declared = BTreeSet::new();
     for declaration in header.split("\nRING_API").skip(1) {
         let name = declaration.split_once('(').and_then(|(left, _)| left.rsplit([' ', '*']).next());
@@ -72,7 +66,6 @@ fn error_tables() -> [(&'static str, String); 2] {
 }
 
 fn header() -> String {
-    let mut builder = Builder::new().with_config(config());
     let types = [
         "header/status",
         "header/args",
@@ -97,13 +90,7 @@ fn header() -> String {
         "header/simulation",
         "export/simulation",
     ];
-    for module in types.into_iter().chain(exports) {
-        let file = format!("src/{module}.rs");
-        builder = builder.with_src(Path::new(env!("CARGO_MANIFEST_DIR")).join(file));
-    }
-    let mut text = Vec::new();
-    builder.generate().expect("cbindgen understands the sources").write(&mut text);
-    let text = String::from_utf8(text).expect("a header is text");
+    let text = run_cbindgen(config(), types.into_iter().chain(exports).map(source));
     let end = text.rfind("#ifdef __cplusplus").expect("the end of extern \"C\"");
     let (head, tail) = text.split_at(end);
     format!("{head}{}\n{tail}", include_str!("../src/header/trailer.txt"))
@@ -116,26 +103,7 @@ fn declarations(header: &str) -> String {
     let inline =
         include_str!("../src/header/trailer.txt").lines().next().expect("it has a first line");
     let (body, _) = body.split_once(inline).expect("inline functions follow the others");
-    let mut bare = String::new();
-    for part in body.split("/*") {
-        bare.push_str(part.split_once("*/").map_or(part, |(_, code)| code));
-    }
-    let mut made = String::from(DECLARATIONS);
-    for line in bare.lines() {
-        let line = line.split("//").next().unwrap_or_default().trim_end();
-        let line = line.strip_prefix("RING_API").map_or(line, str::trim_start);
-        let is_constant = || {
-            let words: Vec<&str> = line.split(' ').collect();
-            matches!(*words, ["#define", name, value]
-                if name.starts_with("RING_") && value.parse::<i64>().is_ok())
-        };
-        if line.is_empty() || line == "extern \"C\" {" || line.starts_with('#') && !is_constant() {
-            continue;
-        }
-        made.push_str(line);
-        made.push('\n');
-    }
-    made
+    format!("{DECLARATIONS}{}", generate::declarations(body))
 }
 
 const DECLARATIONS: &str = "/* Made from ring.h by `make header`: only its constants, structs and \
@@ -143,25 +111,11 @@ functions, for tools\n * that read C declarations, such as Python's cffi. Not fo
 */\n";
 
 fn config() -> Config {
-    let mut config = Config {
-        language: Language::C,
-        cpp_compat: true,
+    Config {
         header: Some(include_str!("../src/header/guide.txt").trim_end().into()),
         include_guard: Some("RING_H".into()),
-        no_includes: true,
         sys_includes: vec!["stddef.h".into(), "stdint.h".into(), "string.h".into()],
         after_includes: Some("\n#ifndef RING_API\n#define RING_API\n#endif".into()),
-        style: Style::Type,
-        usize_is_size_t: true,
-        documentation_style: DocumentationStyle::Doxy,
-        line_length: 110,
-        tab_width: 2,
-        ..Config::default()
-    };
-    config.function.prefix = Some("RING_API".into());
-    config
-}
-
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+        ..generate::config()
+    }
 }

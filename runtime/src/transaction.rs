@@ -300,13 +300,8 @@ impl Transaction {
         };
         let both = inclusive(bounds.start_bound(), 1).zip(inclusive(bounds.end_bound(), -1));
         let (min, max) = both.unwrap_or((Some(1), Some(0))); // No integer is within the bounds.
-        let (partition, key) = (name(partition), key.into());
-        let (place, gathered) = ((partition.clone(), key.clone()), &mut *self.gathered.lock());
-        if let Some(value) = gathered.changes.remove(&place) {
-            gathered.stated.push(write(place.clone(), value, gathered.expiries.remove(&place)));
-        }
-        gathered.stated.push(Op::Increment { partition, key, by, min, max });
-        gathered.incremented.insert(place);
+        let op = Op::Increment { partition: name(partition), key: key.into(), by, min, max };
+        self.gathered.lock().state(op);
     }
 
     /// Makes the commit conditional on the key matching `expect`, ignoring the transaction's own
@@ -392,6 +387,29 @@ impl Transaction {
         self.gathered.lock().stated.push(Op::Topic { topic: token.topic.clone(), op });
     }
 
+    /// Adds a step that a binding has decoded. `decode` returns it, or adds a record or a job.
+    #[doc(hidden)]
+    pub fn add_raw<E>(
+        &self,
+        decode: impl FnOnce(&mut Appends) -> Result<Option<Op<Bytes>>, E>,
+    ) -> Result<(), E> {
+        let gathered = &mut *self.gathered.lock();
+        match decode(&mut gathered.logs)? {
+            Some(Op::Put { partition, key, value }) => {
+                gathered.change((partition, key), Some(value), Expiry::Never);
+            }
+            Some(Op::PutWith { partition, key, value, expiry }) => {
+                gathered.change((partition, key), Some(value), expiry);
+            }
+            Some(Op::Delete { partition, key }) => {
+                gathered.change((partition, key), None, Expiry::Never);
+            }
+            Some(op) => gathered.state(op),
+            None => {}
+        }
+        Ok(())
+    }
+
     /// Applies all writes atomically. A read-only commit verifies that all reads are consistent.
     ///
     /// # Errors
@@ -473,6 +491,18 @@ impl Transaction {
 }
 
 impl Gathered {
+    /// Adds an operation other than a write. An increment follows the earlier write of its key.
+    fn state(&mut self, op: Op<Bytes>) {
+        if let Op::Increment { partition, key, .. } = &op {
+            let place = (partition.clone(), key.clone());
+            if let Some(value) = self.changes.remove(&place) {
+                self.stated.push(write(place.clone(), value, self.expiries.remove(&place)));
+            }
+            self.incremented.insert(place);
+        }
+        self.stated.push(op);
+    }
+
     fn change(&mut self, place: (Bytes, Bytes), value: Option<Bytes>, expiry: Expiry) {
         match expiry {
             // The key keeps the expiry of the transaction's earlier write.

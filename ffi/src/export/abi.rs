@@ -9,6 +9,7 @@ use libring::slot_of;
 use crate::header::args::ring_op_info_t;
 use crate::header::status::{self, ring_status_t};
 use crate::header::status_table::STATUSES;
+use crate::header::typed_status::{LIBRING_ABORTED, LIBRING_END};
 use crate::header::types::ring_bytes_t;
 use crate::op::table::Row;
 use crate::sys::{guard, raw};
@@ -44,7 +45,12 @@ pub extern "C" fn ring_version() -> *const c_char {
 #[unsafe(no_mangle)]
 pub extern "C" fn ring_status_name(s: ring_status_t) -> *const c_char {
     let found = STATUSES.iter().find(|status| status.code == s);
-    found.map_or("RING_UNKNOWN_STATUS\0", |status| status.symbol).as_ptr().cast()
+    let otherwise = match s {
+        LIBRING_END => "LIBRING_END\0",
+        LIBRING_ABORTED => "LIBRING_ABORTED\0",
+        _ => "RING_UNKNOWN_STATUS\0",
+    };
+    found.map_or(otherwise, |status| status.symbol).as_ptr().cast()
 }
 
 /// Describes the operation `op`, one of RING_OP_*. The codes of operations count up from 1.

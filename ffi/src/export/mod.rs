@@ -15,7 +15,7 @@ mod abi;
 mod backup;
 mod cq;
 mod limits;
-mod node;
+pub(crate) mod node;
 mod sans_io;
 mod simulation;
 pub(crate) mod transport;

@@ -6,7 +6,7 @@ use std::ffi::c_void;
 use std::mem::size_of;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use libring::{Data, Detector, OpenError, Options, Secret, Timers, Unready};
 use ring_core::ConfigError;
@@ -36,6 +36,13 @@ pub struct ring_node_t {
     forks: u32,
     /// Dropped after the node has stopped, even if one of its threads hangs.
     log: Log,
+}
+
+impl ring_node_t {
+    /// A reference that has the node from when it is up until it is freed.
+    pub(crate) fn downgrade(&self) -> Result<Weak<OnceLock<Arc<Handle>>>, Fault> {
+        guard::same_process(self.forks).map(|()| Arc::downgrade(&self.handle))
+    }
 }
 
 /// The host program's callbacks for log output, and their argument.
@@ -98,7 +105,7 @@ pub(crate) unsafe fn node<'a>(n: *const ring_node_t) -> Result<&'a Arc<Handle>, 
 ///
 /// # Safety
 /// As for [`node`], and `err` as in [`raw::write_error`].
-unsafe fn on_node(
+pub(crate) unsafe fn on_node(
     n: *const ring_node_t,
     err: *mut ring_error_t,
     body: impl FnOnce(&Arc<Handle>) -> Result<(), Fault>,

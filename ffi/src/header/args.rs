@@ -6,7 +6,7 @@ use super::types::ring_bytes_t;
 /// An argument that does not apply to the operation is refused. So is a repeated argument, unless
 /// its description allows that.
 #[repr(C)]
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct ring_arg_t {
     /// One of RING_ARG_*.
     pub name: u32,

@@ -7,7 +7,7 @@ use super::types::ring_pair_t;
 /// `write_options` of ring_op_t. A zeroed struct sets no option. Options that do not apply to the
 /// element are refused.
 #[repr(C)]
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub struct ring_write_options_t {
     /// For a put: RING_WHILE_UP or RING_KEEP_TTL. For a record: RING_DELAYED.
     pub flags: u32,

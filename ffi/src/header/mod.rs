@@ -7,6 +7,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `status`, `status_table` | status codes, and their names in each language |
+//! | `typed_status` | the status codes that only `libring.h` has |
 //! | `types` | options, operations and events |
 //! | `args` | tagged arguments, and the description of an operation |
 //! | `keys`, `topic`, `work`, `job`, `backup`, `limits`, `transport`, `sans_io` | their features |
@@ -25,5 +26,6 @@ pub(crate) mod status;
 pub(crate) mod status_table;
 pub(crate) mod topic;
 pub(crate) mod transport;
+pub(crate) mod typed_status;
 pub(crate) mod types;
 pub(crate) mod work;

@@ -9,7 +9,7 @@ use super::types::ring_bytes_t;
 /// and takes its default. With RING_OP_CLAIM on an existing proc, an unset option keeps its current
 /// value instead.
 #[repr(C)]
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub struct ring_proc_t {
     /// Any of RING_PROC_*.
     pub flags: u32,
@@ -34,7 +34,7 @@ pub struct ring_proc_t {
 /// Further options of a proc: see `proc_options` of ring_op_t. An option that is 0 is unset: an
 /// existing proc keeps its value, and a new proc takes the default.
 #[repr(C)]
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub struct ring_proc_options_t {
     /// The maximum number of records in the open claims of a shared proc, up to 100,000. Default:
     /// 10,000.

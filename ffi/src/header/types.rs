@@ -12,7 +12,7 @@ pub type ring_id_t = u64;
 
 /// A view of borrowed bytes. `ptr` may be NULL if `len` is 0: that is an empty view.
 #[repr(C)]
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct ring_bytes_t {
     /// The first byte.
     pub ptr: *const u8,
@@ -248,7 +248,7 @@ pub const RING_MEMBER_UPDATED: u64 = 6;
 
 /// Options of a node. Initialize them with ring_options_init().
 #[repr(C)]
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub struct ring_options_t {
     /// sizeof(ring_options_t), set by ring_options_init().
     pub size: u32,
@@ -458,7 +458,7 @@ pub const RING_STEP_EXPECT_HELD: u16 = 9;
 /// An operation. Zero the struct, then set `size`, `op` and the fields that the operation needs.
 /// Everything that it points to is copied before the call returns.
 #[repr(C)]
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub struct ring_op_t {
     /// sizeof(ring_op_t).
     pub size: u32,

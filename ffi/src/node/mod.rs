@@ -79,7 +79,7 @@ pub(crate) struct Handle {
     pub(crate) tracks_max: usize,
     closer: Mutex<Option<JoinHandle<()>>>,
     /// Whether the node is on a simulated host. A task then replaces the closing thread.
-    is_simulated: bool,
+    pub(crate) is_simulated: bool,
     closing_task: Mutex<Option<Task>>,
     /// The node's logger, which this layer's threads also use.
     logger: Option<Dispatch>,

@@ -4,13 +4,14 @@
 #![expect(unsafe_code, reason = "reads the host's views")]
 
 use bytes::Bytes;
-use libring::{Appends, Conflict, Error, Expect, Expiry, Op, Revision, Token};
+use libring::{Appends, Conflict, Error, Expect, Expiry, Op, Revision, Token, Transaction};
 use ring_core::ids::len_usize;
 use ring_core::shard::transaction::command::OPS_MAX;
 
 use super::args::Args;
 use super::job::read::{KEY_IS_AN_ARGUMENT, take_job, take_proc};
 use super::options::WriteOptions;
+use super::table::Row;
 use super::topic::read::ack;
 use super::topic::{Call, Ending};
 use super::{Command, range};
@@ -19,9 +20,9 @@ use crate::header::args::{RING_ARG_AMOUNT, RING_ARG_MAX, RING_ARG_MIN};
 use crate::header::job::RING_STEP_ADD;
 use crate::header::topic::{RING_STEP_ACK, RING_STEP_APPEND};
 use crate::header::types::{
-    RING_IF_VALUE, RING_PREFIX, RING_STEP_DELETE, RING_STEP_EXPECT, RING_STEP_EXPECT_HELD,
-    RING_STEP_EXPECT_RANGE, RING_STEP_INCREMENT, RING_STEP_PUT, RING_STEP_RELEASE, ring_op_t,
-    ring_step_t,
+    RING_IF_VALUE, RING_OP_TRANSACT, RING_PREFIX, RING_STEP_DELETE, RING_STEP_EXPECT,
+    RING_STEP_EXPECT_HELD, RING_STEP_EXPECT_RANGE, RING_STEP_INCREMENT, RING_STEP_PUT,
+    RING_STEP_RELEASE, ring_op_t, ring_step_t,
 };
 use crate::node::event::failed;
 use crate::queue::Event;
@@ -49,6 +50,22 @@ pub(crate) unsafe fn read(op: &ring_op_t, mut args: Args<'_>) -> Result<Command,
     args.check_taken("steps")?;
     ops.extend(logs.take_ops());
     Ok(Command::Topic(Box::new(Call::transaction(ops, Ending::Steps(logs, places)))))
+}
+
+/// Adds one step to a transaction of the Rust API. `op` has the step's options and arguments.
+///
+/// # Safety
+/// Every view and array in `op` and `step` is readable.
+pub(crate) unsafe fn add_step(
+    to: &Transaction,
+    op: &ring_op_t,
+    step: &ring_step_t,
+) -> Result<(), Fault> {
+    let row = Row::of(RING_OP_TRANSACT).ok_or_else(|| Fault::panicked("a missing row"))?;
+    // SAFETY: the caller guarantees all views and arrays.
+    to.add_raw(|logs| unsafe {
+        read_step(step, (WriteOptions::read(op, 1)?, &mut Args::read(op, row)?, 0), logs)
+    })
 }
 
 /// The completion event of a transaction whose condition failed.

@@ -131,6 +131,8 @@ pub(crate) enum Added {
 /// The result of offering an event to a drain.
 pub(crate) enum Take {
     Took,
+    /// The event was taken, and the drain ends without a look at the next one.
+    TookLast,
     /// There is no room; the event stays queued.
     Full,
 }
@@ -274,14 +276,16 @@ impl Queue {
                     ready.pop_front();
                     continue;
                 }
-                match take(event) {
-                    Take::Took => {
-                        source.iter().for_each(|source| source.on_shown());
-                        followers.extend(event.then.take());
-                        ready.pop_front();
-                        taken += 1;
-                    }
-                    Take::Full => break 'all,
+                let verdict = take(event);
+                if matches!(verdict, Take::Full) {
+                    break 'all;
+                }
+                source.iter().for_each(|source| source.on_shown());
+                followers.extend(event.then.take());
+                ready.pop_front();
+                taken += 1;
+                if matches!(verdict, Take::TookLast) {
+                    break 'all;
                 }
             }
             let mut incoming = self.lock();
@@ -300,6 +304,17 @@ impl Queue {
         for follower in followers {
             follower.on_taken();
         }
+        Ok(taken)
+    }
+
+    /// Drains one event. The queue stays signalled until a drain finds none.
+    pub(crate) fn take_one(&self) -> Result<Option<Event>, Fault> {
+        let mut taken = None;
+        self.drain(|event| {
+            let data = std::mem::take(&mut event.data);
+            taken = Some(Event { data, source: None, then: None, ..*event });
+            Take::TookLast
+        })?;
         Ok(taken)
     }
 

@@ -178,6 +178,14 @@ impl Node {
         until.map_or(Duration::ZERO, |until| until.since(shared.clock.instant()))
     }
 
+    /// Whether a holder's lease is valid, and is the one with this token.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_lease_held(&self, holder: &[u8], token: Token) -> bool {
+        let shared = &self.inner.shared;
+        shared.events.held.is_valid(holder, token, shared.clock.instant())
+    }
+
     /// Runs a task on the node's own threads. The task is dropped when the node stops, or
     /// immediately if it has already stopped.
     #[doc(hidden)]

@@ -121,6 +121,10 @@ impl Table {
         self.all.lock().get(holder).map(|held| held.until())
     }
 
+    pub(crate) fn is_valid(&self, holder: &[u8], token: Token, now: Instant) -> bool {
+        self.all.lock().get(holder).is_some_and(|held| held.token == token && now < held.until())
+    }
+
     pub(crate) fn renew(&self, holder: &Bytes, token: Token, until: Instant) {
         if let Some(held) = self.all.lock().get(holder).filter(|held| held.token == token) {
             held.until.store(until.0, Ordering::Release);

@@ -15,7 +15,7 @@
 //! request gets an error response. Cancelling the handler fails only the undrained requests in this
 //! way. Closing the node sends the undrained ones to other members, and drops the others.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Instant;
 
@@ -148,6 +148,7 @@ impl Route {
             queue: Arc::clone(&self.queue),
             handle: Weak::clone(&self.handle),
             streams: opened,
+            is_gone: AtomicBool::new(false),
             state: Mutex::new(State { shown: Shown::No(Box::new(head)), answer: Some(answer) }),
         });
         let is_closed = lock(&self.is_closed);
@@ -213,6 +214,8 @@ pub(crate) struct Session {
     queue: Arc<Queue>,
     handle: Weak<Handle>,
     streams: Vec<Arc<Stream>>,
+    /// Whether the caller no longer waits.
+    is_gone: AtomicBool,
     state: Mutex<State>,
 }
 
@@ -386,6 +389,7 @@ impl Session {
     /// Pushes GONE, unless the node is closing: the host is done with requests then, and no event
     /// may follow CLOSED.
     fn push_gone(&self, a: u64) {
+        self.is_gone.store(true, Ordering::SeqCst);
         let is_open = |handle: Arc<Handle>| !handle.closing.load(Ordering::SeqCst);
         if self.handle.upgrade().is_some_and(is_open) {
             let (tag, id, kind) = (self.tag, self.id, RING_EV_GONE);
@@ -512,6 +516,12 @@ impl Drop for Answer {
 }
 
 impl Handle {
+    /// Whether a delivered request is unanswered, and its caller still waits.
+    pub(crate) fn is_awaited(&self, request: u64) -> bool {
+        let sessions = lock(&self.pending.sessions);
+        sessions.open.get(&request).is_some_and(|it| !it.is_gone.load(Ordering::SeqCst))
+    }
+
     /// Withdraws the requests that the host has not drained, for one route or for all.
     pub(crate) fn withdraw_waiting_requests(&self, route: Option<u64>) {
         let mut sessions = lock(&self.pending.sessions);

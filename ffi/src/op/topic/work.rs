@@ -186,7 +186,7 @@ impl Handle {
                 }
                 done
             }
-            WorkOp::Begin { run } => match self.begin_run(self.known(run)?)? {
+            WorkOp::Begin { run } => match self.begin_reported_run(self.known(run)?)? {
                 Some(b) => Event { b, ..done },
                 None => failed(tag, 0, &Fault::new(status::RING_CANCELLED, "the run is withdrawn")),
             },
@@ -276,16 +276,25 @@ impl Handle {
         self.end_op(worker.id, result);
     }
 
+    /// Begins a run whose cancellation becomes an event.
+    fn begin_reported_run(self: &Arc<Self>, id: u64) -> Result<Option<u64>, Fault> {
+        let this = Arc::clone(self);
+        self.begin_run(id, move |worker, cause| worker.emit(&this, cancellation(id, cause)))
+    }
+
     /// Returns the nanoseconds that the claim has left, or `None` if the run was withdrawn.
-    fn begin_run(self: &Arc<Self>, id: u64) -> Result<Option<u64>, Fault> {
+    pub(crate) fn begin_run(
+        &self,
+        id: u64,
+        on_cancel: impl FnOnce(&Worker, &Cancellation) + Send + 'static,
+    ) -> Result<Option<u64>, Fault> {
         let mut runs = lock(&self.pending.runs);
         let Some(offer) = runs.get_mut(&id) else { return Ok(None) };
         if offer.has_begun {
             return Err(Fault::new(status::RING_MISUSE, "the run has begun already"));
         }
-        let (this, worker) = (Arc::clone(self), Arc::clone(&offer.worker));
-        offer.has_begun =
-            offer.run.begin(move |cause| worker.emit(&this, cancellation(id, &cause)));
+        let worker = Arc::clone(&offer.worker);
+        offer.has_begun = offer.run.begin(move |cause| on_cancel(&worker, &cause));
         if offer.has_begun {
             return Ok(Some(encode::nanos_left(offer.run.left())));
         }

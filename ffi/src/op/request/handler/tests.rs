@@ -23,6 +23,7 @@ fn hand_out(queue: &Arc<Queue>, places: &Arc<Semaphore>, id: u64) -> Arc<Session
         queue: Arc::clone(queue),
         handle: Weak::new(),
         streams: Vec::new(),
+        is_gone: false.into(),
         state: Mutex::new(State { shown: Shown::No(Box::new(head)), answer: None }),
     });
     queue.announce(queue.line.push(Arc::clone(&session), queue));

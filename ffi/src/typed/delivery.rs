@@ -1,0 +1,153 @@
+//! A job or a request that the program has received. Its result and the operations that refer to it
+//! share it. If the last of them is freed before an answer, the job or the request fails.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+
+use libring::HandlerError;
+use libring::work::Outcome;
+
+use super::packed::Packed;
+use crate::error::Fault;
+use crate::header::args::{RING_ARG_OUTPUT, ring_arg_t};
+use crate::header::job::{RING_ARG_PERMANENT, RING_ARG_POSTPONE};
+use crate::header::status::RING_MISUSE;
+use crate::node::Handle;
+use crate::op::request::handler::Reply;
+use crate::op::topic::work::WorkOp;
+use crate::op::{Command, Op};
+use crate::queue::Event;
+use crate::queue::sink::Target;
+use crate::sys::guard;
+
+pub(super) struct Delivery {
+    handle: Weak<Handle>,
+    forks: u32,
+    id: u64,
+    /// `None` for a request.
+    run: Option<Run>,
+    is_answered: AtomicBool,
+}
+
+struct Run {
+    origin: Origin,
+    token: Vec<u8>,
+    is_cancelled: Arc<AtomicBool>,
+}
+
+/// The kind of worker loop that a run belongs to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    Queue,
+    Processor { has_output: bool },
+}
+
+impl Delivery {
+    pub(super) fn of_request(handle: &Arc<Handle>, event: &Event) -> Self {
+        Self::new(handle, event.id, None)
+    }
+
+    /// Begins the run that an event offers. Returns `None` if the offer was withdrawn.
+    pub(super) fn of_run(handle: &Arc<Handle>, event: &Event, origin: Origin) -> Option<Self> {
+        // The program checks for a cancellation without reading further events.
+        let is_cancelled = Arc::new(AtomicBool::new(false));
+        let flag = Arc::clone(&is_cancelled);
+        handle.begin_run(event.id, move |_, _| flag.store(true, Ordering::SeqCst)).ok()??;
+        let token = Packed(&event.data).sized().to_vec();
+        Some(Self::new(handle, event.id, Some(Run { origin, token, is_cancelled })))
+    }
+
+    pub(super) fn id(&self) -> u64 {
+        self.id
+    }
+
+    /// The token of a run's claim.
+    pub(super) fn token(&self) -> &[u8] {
+        self.run.as_ref().map_or(&[], |run| &run.token)
+    }
+
+    /// Whether the work has become pointless.
+    pub(super) fn is_cancelled(&self) -> bool {
+        self.handle().is_none_or(|handle| match &self.run {
+            Some(run) => {
+                run.is_cancelled.load(Ordering::SeqCst) || handle.closing.load(Ordering::SeqCst)
+            }
+            None => !handle.is_awaited(self.id),
+        })
+    }
+
+    /// Names an argument of an answer that this kind of run would ignore.
+    pub(super) fn problem(&self, args: &[ring_arg_t]) -> Option<&'static str> {
+        let origin = self.run.as_ref()?.origin;
+        args.iter().find_map(|arg| match (arg.name, arg.number) {
+            (RING_ARG_OUTPUT, _) if origin != (Origin::Processor { has_output: true }) => {
+                Some("LIBRING_OUTPUT needs a processor with a LIBRING_OUTPUT_TOPIC")
+            }
+            (RING_ARG_POSTPONE, _) | (RING_ARG_PERMANENT, 1) if origin != Origin::Queue => {
+                Some("only the job of a queue can be postponed or fail permanently")
+            }
+            _ => None,
+        })
+    }
+
+    /// Fails unless this node may still answer. On another node, the id would name another job.
+    pub(super) fn check(&self, handle: &Arc<Handle>) -> Result<(), Fault> {
+        if !std::ptr::eq(self.handle.as_ptr(), Arc::as_ptr(handle)) {
+            return Err(Fault::invalid("answer a job or a request on the node that delivered it"));
+        }
+        if self.is_answered.load(Ordering::SeqCst) {
+            return Err(Fault::new(RING_MISUSE, "the job or request has been answered already"));
+        }
+        Ok(())
+    }
+
+    pub(super) fn on_answered(&self) {
+        self.is_answered.store(true, Ordering::SeqCst);
+    }
+
+    /// Ends the run of a job that a transaction has completed, which frees its slot.
+    pub(super) fn on_committed(&self) {
+        self.finish(Outcome::Succeeded(Vec::new()));
+    }
+
+    fn new(handle: &Arc<Handle>, id: u64, run: Option<Run>) -> Self {
+        let handle = Arc::downgrade(handle);
+        Self { handle, forks: guard::forks(), id, run, is_answered: AtomicBool::new(false) }
+    }
+
+    fn handle(&self) -> Option<Arc<Handle>> {
+        guard::same_process(self.forks).ok().and_then(|()| self.handle.upgrade())
+    }
+
+    fn finish(&self, outcome: Outcome) {
+        self.answer(Command::Work(WorkOp::Finish { run: self.id, outcome }));
+    }
+
+    fn answer(&self, command: Command) {
+        if !self.is_answered.swap(true, Ordering::SeqCst)
+            && let Some(handle) = self.handle()
+        {
+            submit_detached(&handle, command);
+        }
+    }
+}
+
+impl Drop for Delivery {
+    fn drop(&mut self) {
+        if self.run.is_some() {
+            let error = "the program freed the job without completing it".into();
+            self.finish(Outcome::Failed { error, delay: None });
+        } else {
+            let text = "the program freed the request without a response";
+            let result = Err(HandlerError::new(HandlerError::DROPPED, text));
+            self.answer(Command::Respond(Box::new(Reply { session: self.id, result })));
+        }
+    }
+}
+
+/// Submits a command that ends a run, a request or a worker loop, without awaiting its result. It
+/// is refused only if its object has ended already, or ends with the node.
+pub(super) fn submit_detached(handle: &Arc<Handle>, command: Command) {
+    let op = Op { tag: 0, partition: "", timeout: None, command };
+    let _: Result<u64, Fault> = handle.submit(op, Target::Call(Arc::default()));
+}

@@ -1,0 +1,196 @@
+//! An operation that has been submitted. Calls, iterators and loops all pass its events here.
+
+use std::ptr;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use super::arena::OwnedResult;
+use super::decode::{Decoder, Shape};
+use super::delivery::{Delivery, Origin, submit_detached};
+use super::node_event;
+use super::operation::libring_op_t;
+use super::options::OUTPUT_TOPIC;
+use super::types::libring_result_t;
+use crate::error::Fault;
+use crate::header::status::{RING_CANCELLED, RING_CLOSED, RING_OK, RING_OUTCOME_UNKNOWN};
+use crate::header::topic::{RING_EV_LOG, RING_EV_RECORD};
+use crate::header::typed_status::LIBRING_END;
+use crate::header::types::*;
+use crate::header::work::{RING_EV_RUN, RING_EV_WORKING};
+use crate::node::{Handle, would_block};
+use crate::op::topic::work::WorkOp;
+use crate::op::{Command, Op};
+use crate::queue::Event;
+use crate::queue::sink::{OneEvent, Target};
+
+pub(super) struct Running {
+    handle: Weak<Handle>,
+    id: u64,
+    decoder: Decoder,
+    /// Set for a worker loop.
+    origin: Option<Origin>,
+    reports_start: bool,
+    stop_within: Option<Duration>,
+    is_stopped: bool,
+    /// The jobs that are completed if this transaction commits.
+    completed: Vec<Arc<Delivery>>,
+}
+
+/// What an event means to the program. Some events mean nothing.
+#[derive(Default)]
+pub(super) struct Progress {
+    pub(super) result: Option<Box<OwnedResult>>,
+    /// The last status, which need not be a failure.
+    pub(super) end: Option<Fault>,
+}
+
+/// Runs an operation with one result, and waits for it.
+pub(super) fn call(
+    handle: &Arc<Handle>,
+    op: &mut libring_op_t,
+    needs_result: bool,
+) -> Result<Option<Box<OwnedResult>>, Fault> {
+    let shape = op.constructor.shape;
+    if shape.has_many() {
+        return Err(op.invalid("it has many results: use libring_iter_open or a loop"));
+    }
+    let acquires = op.constructor.code == RING_OP_ACQUIRE;
+    if !needs_result && (acquires || matches!(shape, Shape::Claim | Shape::Name)) {
+        return Err(op.invalid("out must not be NULL, or nothing could release what it returns"));
+    }
+    let slot = Arc::new(OneEvent::default());
+    let running = Running::start(handle, op, 0, Target::Call(Arc::clone(&slot)))?;
+    if handle.is_simulated && !slot.has_come() {
+        return Err(would_block("libring_call()", "libring_loop_start()"));
+    }
+    let done = slot.wait();
+    running.complete(&done)?;
+    Ok(needs_result.then(|| running.decode(&done, None)))
+}
+
+impl Running {
+    pub(super) fn start(
+        handle: &Arc<Handle>,
+        op: &mut libring_op_t,
+        tag: u64,
+        target: Target,
+    ) -> Result<Self, Fault> {
+        let decoder = Decoder::of(op);
+        let mut deliveries = op.deliveries();
+        deliveries.iter().try_for_each(|delivery| delivery.check(handle))?;
+        let id = if decoder.shape == Shape::Events {
+            op.check()?;
+            node_event::follow(handle, tag, target)?
+        } else {
+            handle.submit(Op { tag, ..op.parse()? }, target)?
+        };
+        if op.constructor.code != RING_OP_TRANSACT {
+            deliveries.drain(..).for_each(|delivery| delivery.on_answered());
+        }
+        let origin = if decoder.shape == Shape::ClaimRuns {
+            Some(Origin::Processor { has_output: op.has(OUTPUT_TOPIC) })
+        } else {
+            (decoder.shape == Shape::JobRuns).then_some(Origin::Queue)
+        };
+        Ok(Self {
+            handle: Arc::downgrade(handle),
+            id,
+            decoder,
+            origin,
+            reports_start: op.draft.reports_start,
+            stop_within: op.draft.stop_within_ns.map(|it| Duration::from_nanos(it.unsigned_abs())),
+            is_stopped: false,
+            completed: deliveries,
+        })
+    }
+
+    pub(super) fn shape(&self) -> Shape {
+        self.decoder.shape
+    }
+
+    /// Ends the operation. A worker loop first lets its running jobs finish.
+    pub(super) fn stop(&mut self) {
+        if self.origin.is_none() {
+            self.cancel();
+        } else if let Some(handle) = self.handle.upgrade() {
+            self.is_stopped = true;
+            let stop = WorkOp::Stop { work: self.id, limit: self.stop_within };
+            submit_detached(&handle, Command::Work(stop));
+        }
+    }
+
+    pub(super) fn cancel(&mut self) {
+        self.is_stopped = true;
+        if let Some(handle) = self.handle.upgrade().filter(|_| self.id != 0) {
+            // It fails only if the operation has ended.
+            let _: Result<(), Fault> = handle.cancel(self.id);
+        }
+    }
+
+    /// The end of a cancelled operation whose completion event will not be awaited.
+    pub(super) fn abandoned(&self) -> Fault {
+        if self.shape().has_many() {
+            clean_end(0)
+        } else {
+            Fault::new(RING_OUTCOME_UNKNOWN, "the loop was freed; the operation may take effect")
+        }
+    }
+
+    pub(super) fn on_event(&mut self, event: &Event) -> Progress {
+        if event.kind != RING_EV_DONE {
+            return Progress { result: self.item(event), end: None };
+        }
+        let shape = self.shape();
+        let (has_result, end) = match self.complete(event) {
+            Ok(()) if !shape.has_many() => (true, Fault::new(RING_OK, "")),
+            Ok(()) if shape == Shape::Keys => (false, clean_end(event.a)),
+            Ok(()) => (shape == Shape::Moves, clean_end(0)),
+            Err(fault) if fault.code != RING_CANCELLED || !shape.has_many() => (false, fault),
+            Err(_) if self.is_stopped => (false, clean_end(0)),
+            Err(_) => (false, Fault::new(RING_CLOSED, "the node was closed")),
+        };
+        Progress { result: has_result.then(|| self.decode(event, None)), end: Some(end) }
+    }
+
+    fn complete(&self, done: &Event) -> Result<(), Fault> {
+        self.decoder.check(done)?;
+        self.completed.iter().for_each(|job| job.on_committed());
+        Ok(())
+    }
+
+    /// The result in an event before the last.
+    fn item(&mut self, event: &Event) -> Option<Box<OwnedResult>> {
+        let delivery = match event.kind {
+            // A request that has left the queue needs a response, even after a stop.
+            RING_EV_REQUEST => Some(Delivery::of_request(&self.handle.upgrade()?, event)),
+            // After a stop, this withdraws the offer.
+            RING_EV_RUN => Some(Delivery::of_run(&self.handle.upgrade()?, event, self.origin?)?),
+            _ if self.is_stopped => return None,
+            RING_EV_WATCHING | RING_EV_WORKING if self.reports_start => {
+                let revision = if self.shape() == Shape::Changes { event.a } else { 0 };
+                let start = libring_result_t { started: true, revision, ..Default::default() };
+                return Some(OwnedResult::build(|_| start));
+            }
+            RING_EV_STALENESS => {
+                self.decoder.staleness_ns = event.a;
+                return None;
+            }
+            RING_EV_ITEM | RING_EV_CHANGED | RING_EV_REMOVED | RING_EV_ELECTED | RING_EV_NEXT
+            | RING_EV_LOG | RING_EV_RECORD => None,
+            _ if self.shape() == Shape::Events => None,
+            _ => return None,
+        };
+        Some(self.decode(event, delivery))
+    }
+
+    fn decode(&self, event: &Event, delivery: Option<Delivery>) -> Box<OwnedResult> {
+        OwnedResult::build(|arena| {
+            let internal = delivery.map_or(ptr::null(), |it| arena.keep(Arc::new(it)));
+            self.decoder.result(event, internal.cast(), arena)
+        })
+    }
+}
+
+fn clean_end(detail: u64) -> Fault {
+    Fault { detail, ..Fault::new(LIBRING_END, "there are no more results") }
+}

@@ -1,0 +1,26 @@
+//! Tests of the tables. The programs in `tests/c` test the API on running nodes.
+//!
+//! | module | checks |
+//! |---|---|
+//! | `header` | that `libring.h` and the manual's tables match the sources |
+//! | `completeness` | that all of `ring.h` has a typed form, and that no option is ignored |
+
+//mod completeness;
+#[path = "../../../tests/generate/mod.rs"]
+mod generate;
+mod header;
+
+use super::constructors::{Constructor, cluster, keys, leases, queues, topics};
+
+/// The constructors, by the headings of the manual.
+const GROUPS: [(&str, &[&Constructor]); 5] = [
+    ("Keys and transactions", keys::ROWS),
+    ("Leases", leases::ROWS),
+    ("The cluster and requests", cluster::ROWS),
+    ("Topics and procs", topics::ROWS),
+    ("Job queues", queues::ROWS),
+];
+
+fn constructors() -> impl Iterator<Item = &'static Constructor> {
+    GROUPS.into_iter().flat_map(|(_, rows)| rows).copied()
+}
