@@ -15,6 +15,7 @@ use crate::queue::sink::Sink;
 
 /// An operation that makes several calls. The `partition` field of `ring_op_t` holds the name of a
 /// partition, the name of a topic, or a prefix of partition names.
+#[derive(Debug)]
 pub(crate) enum Loop {
     /// Removes the keys in a range, given as an inclusive start and an optional exclusive end.
     DeleteRange(Bytes, Option<Bytes>),

@@ -83,6 +83,7 @@ use crate::queue::Event;
 use crate::sys::raw;
 
 /// A parsed operation. Only the partition's name still points to the host program's memory.
+#[derive(Debug)]
 pub(crate) struct Op<'a> {
     pub(crate) tag: u64,
     pub(crate) partition: &'a str,
@@ -92,6 +93,7 @@ pub(crate) struct Op<'a> {
 }
 
 /// The kind of an operation, with its arguments.
+#[derive(Debug)]
 pub(crate) enum Command {
     Call(Action),
     Topic(Box<topic::Call>),
@@ -152,6 +154,7 @@ impl Command {
 }
 
 /// A query that a node answers from its local state.
+#[derive(Debug)]
 pub(crate) enum LocalQuery {
     Owners { key: Bytes, count: usize },
     SlotOwners { slot: u16, count: usize },

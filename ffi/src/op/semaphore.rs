@@ -31,6 +31,7 @@ use crate::queue::sink::Sink;
 use crate::sys::raw;
 
 /// The host program's request to acquire a lease.
+#[derive(Debug)]
 pub(crate) struct Hold {
     /// The holder's name. If it is empty, the library generates one.
     pub(crate) holder: Bytes,

@@ -224,7 +224,9 @@ impl libring_op_t {
         if self.constructor.parameters.iter().any(|parameter| parameter.kind == Kind::Ops) {
             self.check_parts()?;
             self.attach_parts(&mut op);
-            args.extend((0..).zip(&self.parts).flat_map(|(index, part)| part.args_at(index)));
+            if matches!(op.op, RING_OP_TRANSACT | RING_OP_JOB_ADD) {
+                args.extend((0..).zip(&self.parts).flat_map(|(index, part)| part.args_at(index)));
+            }
         } else {
             self.attach_arrays(&mut op);
         }
@@ -307,10 +309,7 @@ impl libring_op_t {
         if whole == RING_OP_JOB_ADD {
             self.refuse(&[PROC], context)?;
         }
-        self.refuse(
-            &[TIMEOUT_MS, DEDUPE_KEY, OUTPUT, LIMIT, WAIT_MS, PREFETCH, SKIP_DISABLED],
-            context,
-        )
+        self.refuse(OF_WHOLE_CALL, context)
     }
 
     fn attach_parts(&mut self, op: &mut ring_op_t) {
@@ -374,3 +373,7 @@ impl libring_op_t {
         self.draft.args.iter().copied().chain(amount).map(move |arg| ring_arg_t { index, ..arg })
     }
 }
+
+/// The options that a part cannot have.
+const OF_WHOLE_CALL: &[&Setting] =
+    &[TIMEOUT_MS, DEDUPE_KEY, OUTPUT, LIMIT, WAIT_MS, PREFETCH, SKIP_DISABLED, SKIP_TRANSIENT];

@@ -256,6 +256,8 @@ settings! {
     EVERY_MS: Period = 62;
     /// The schedule adds a job even if its last job is unfinished.
     OVERLAP: Switch = 63;
+    /// A transient error, such as an outage, becomes RING_NOT_FOUND after 100 ms.
+    SKIP_TRANSIENT: Switch = 64;
 }
 
 settings! {

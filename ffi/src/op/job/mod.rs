@@ -25,6 +25,7 @@ use crate::node::Handle;
 use crate::queue::sink::Sink;
 
 /// An operation on a job queue that needs a full node.
+#[derive(Debug)]
 pub(crate) struct QueueOp {
     /// The operation's name for error messages.
     pub(crate) operation: Operation,
@@ -33,12 +34,14 @@ pub(crate) struct QueueOp {
 }
 
 /// Identifies a job queue.
+#[derive(Debug)]
 pub(crate) struct QueueName {
     pub(crate) name: String,
     /// `None` is the default proc.
     proc: Option<String>,
 }
 
+#[derive(Debug)]
 enum QueueCall {
     Get(LogId),
     Jobs(JobFilter, JobCursor, u32),

@@ -39,6 +39,7 @@ use crate::queue::sink::{Sink, Target};
 use crate::queue::{Added, Event, Queue, Source, Taken};
 use crate::sys::sync::lock;
 
+#[derive(Debug)]
 pub(crate) struct HandlerSpec {
     /// `None` stands for all routes without a handler.
     pub(crate) route: Option<String>,
@@ -47,6 +48,7 @@ pub(crate) struct HandlerSpec {
 }
 
 /// A response, and the request that it answers.
+#[derive(Debug)]
 pub(crate) struct Reply {
     pub(crate) session: u64,
     pub(crate) result: Result<Parts, HandlerError>,

@@ -36,6 +36,7 @@ use crate::queue::{Event, Queue, Taken};
 use crate::sys::sync::lock;
 
 /// An outgoing request.
+#[derive(Debug)]
 pub(crate) struct OutgoingRequest {
     pub(crate) to: To,
     pub(crate) route: String,
@@ -47,6 +48,7 @@ pub(crate) struct OutgoingRequest {
 }
 
 /// The target of a request.
+#[derive(Debug)]
 pub(crate) enum To {
     Owner(Bytes),
     /// `None` is this member.
@@ -56,7 +58,7 @@ pub(crate) enum To {
 }
 
 /// The parts common to requests and responses.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(crate) struct Parts {
     pub(crate) headers: Vec<(String, Bytes)>,
     pub(crate) body: Bytes,
@@ -64,7 +66,7 @@ pub(crate) struct Parts {
 }
 
 /// Which change of a key's owner to wait for.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) enum Awaited {
     Leaving,
     LeavingOrNext,

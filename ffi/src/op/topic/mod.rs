@@ -33,6 +33,7 @@ use crate::queue::Event;
 use crate::queue::sink::Sink;
 
 /// A call to core that operates on topics.
+#[derive(Debug)]
 pub(crate) struct Call {
     pub(crate) topic: String,
     pub(crate) action: Action,
@@ -40,6 +41,7 @@ pub(crate) struct Call {
 }
 
 /// The post-processing that an operation applies to core's reply.
+#[derive(Debug)]
 pub(crate) enum Ending {
     Plain,
     /// A commit of this number of records to one topic.

@@ -25,6 +25,7 @@ use crate::queue::sink::Sink;
 use crate::queue::{Event, Queue};
 
 /// An operation on topics or procs that needs a full node.
+#[derive(Debug)]
 pub(crate) enum TopicTask {
     Read {
         reading: Reading,
@@ -44,6 +45,7 @@ pub(crate) enum TopicTask {
 }
 
 /// The records to read.
+#[derive(Debug)]
 pub(crate) enum Reading {
     Range { bounds: (Bound<Position>, Bound<Position>), reverse: bool },
     Tail(Offset),

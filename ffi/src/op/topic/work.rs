@@ -34,6 +34,7 @@ use crate::queue::{Event, Queue};
 use crate::sys::sync::lock;
 
 /// An operation on a loop or on a run.
+#[derive(Debug)]
 pub(crate) enum WorkOp {
     Start(Box<Start>),
     Stop { work: u64, limit: Option<Duration> },
@@ -41,12 +42,14 @@ pub(crate) enum WorkOp {
     Finish { run: u64, outcome: Outcome },
 }
 
+#[derive(Debug)]
 pub(crate) struct Start {
     input: Input,
     waits_for_cancelled: bool,
 }
 
 /// What a loop works on.
+#[derive(Debug)]
 enum Input {
     /// The topics of the processor with this name.
     Topics(String, Box<ProcessorSettings>),

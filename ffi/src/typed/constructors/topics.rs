@@ -205,5 +205,6 @@ const CLAIM_OPTIONS: &[Accepted] = &[
     LIMIT.at(Limit),
     WAIT_MS.at(WaitNs),
     PREFETCH.at(Ahead),
+    SKIP_TRANSIENT.at(Arg(RING_ARG_SKIP_TRANSIENT)),
     SKIP_DISABLED.at(MoreFlag(RING_SKIP_DISABLED)),
 ];

@@ -5,7 +5,7 @@
 //! | `header` | that `libring.h` and the manual's tables match the sources |
 //! | `completeness` | that all of `ring.h` has a typed form, and that no option is ignored |
 
-//mod completeness;
+mod completeness;
 #[path = "../../../tests/generate/mod.rs"]
 mod generate;
 mod header;
