@@ -1,80 +1,75 @@
-/* The worker loop of a shared proc. The first attempt of each record fails. This program handles
- * the runs on one thread; any thread may begin and finish a run.
+/* A processor on a shared proc. The first attempt of each record fails.
  *
- *   cc pool.c $(pkg-config --cflags --libs ring) -o pool && ./pool
+ *   cc pool.c $(pkg-config --cflags --libs ring) -pthread -o pool && ./pool
  */
-#include <stdio.h>
+#include <pthread.h>
 
-#include "ring.h"
-
-#define MS 1000000LL
+#include "example.h"
 
 static ring_node_t *node;
 
-static ring_status_t call(ring_op_t op) {
-  ring_event_t done;
-  ring_status_t status = ring_call(node, &op, &done, NULL);
-  ring_events_release(&done, 1);
-  return status;
+static libring_op_t *send_mail(const libring_job_t *job) {
+  if (job->failures == 0) return libring_op_job_fail(job, "the mail server is busy");
+  // The output is appended to `sent`, atomically with the ack.
+  libring_op_t *complete = libring_op_job_complete(job);
+  libring_set_bytes(complete, LIBRING_OUTPUT, libring_bytes(job->payload, job->payload_len));
+  return complete;
 }
 
-// Returns 1 if the job is done.
-static int send_mail(const ring_event_t *run) {
-  ring_op_t op = ring_op(RING_OP_RUN_BEGIN);
-  op.target = run->id;
-  if (call(op) != RING_OK) return 0; // The run was withdrawn, and costs no attempt.
+static void *work(void *jobs) {
+  ring_error_t err;
+  libring_result_t *next;
+  while (libring_iter_next((libring_iter_t *)jobs, LIBRING_FOREVER, &next, &err) == RING_OK) {
+    call(node, send_mail(next->job), NULL);
+    libring_result_free(next);
+  }
+  check(err.code, &err);
+  return NULL;
+}
 
-  ring_bytes_t rest = ring_records(run);
-  ring_record_t job;
-  ring_record_next(&rest, &job);
-  int is_busy = ring_event_reclaims(run) == 0;
-  ring_arg_t error = ring_arg_bytes(RING_ARG_ERROR, ring_text("the mail server is busy"));
-  if (!is_busy) printf("%.*s\n", (int)job.body.len, (const char *)job.body.ptr);
-
-  op.op = RING_OP_RUN_FINISH; // Without an argument, it acks the job.
-  op.args = &error;
-  op.n_args = is_busy ? 1 : 0;
-  return call(op) == RING_OK && !is_busy;
+static void print_sent(int64_t count) {
+  libring_op_t *tail = libring_op_topic_tail("sent");
+  libring_set_bytes(tail, LIBRING_OFFSET, ring_text(">"));
+  libring_set_int(tail, LIBRING_LIMIT, count);
+  ring_error_t err;
+  libring_iter_t *records;
+  check(libring_iter_open(node, tail, &records, &err), &err);
+  libring_result_t *record;
+  while (libring_iter_next(records, LIBRING_FOREVER, &record, &err) == RING_OK) {
+    puts(record->value);
+    libring_result_free(record);
+  }
+  check(err.code, &err);
+  libring_iter_free(records);
 }
 
 int main(void) {
-  ring_options_t options;
-  ring_options_init(&options, sizeof options);
-  options.flags = RING_MEMORY;
-  ring_cq_t *cq;
-  if (ring_cq_open(NULL, &cq, NULL) || ring_node_open(&options, NULL, &node, NULL)) return 1;
-  ring_proc_t proc = ring_proc(ring_text("emails"), ring_text("mail"));
-  proc.flags = RING_PROC_SHARED;
-  ring_proc_options_t retries = {.backoff_min_ns = 50 * MS, .backoff_max_ns = 60000 * MS};
-  ring_op_t work = ring_op(RING_OP_WORK), stop = ring_op(RING_OP_WORK_STOP);
-  work.procs = &proc;
-  work.proc_options = &retries;
-  work.n_procs = work.n_proc_options = 1;
-  if (ring_submit(node, cq, &work, &stop.target) != RING_OK) return 1;
+  node = open_in_memory();
+  libring_op_t *pool = libring_op_topic_work("emails", "mail", 1);
+  libring_set_int(pool, LIBRING_SHARED, 1);
+  libring_set_int(pool, LIBRING_BACKOFF_MIN_MS, 50);
+  libring_set_int(pool, LIBRING_BACKOFF_MAX_MS, 60000);
+  libring_set_bytes(pool, LIBRING_OUTPUT_TOPIC, ring_text("sent"));
+  ring_error_t err;
+  libring_iter_t *jobs;
+  check(libring_iter_open(node, pool, &jobs, &err), &err);
+  pthread_t worker;
+  if (pthread_create(&worker, NULL, work, jobs) != 0) return 1;
 
-  // The user and the job are stored together, or not at all.
-  ring_step_t steps[] = {ring_step(RING_STEP_PUT, ring_text("users"), ring_text("ada")),
-                         ring_step(RING_STEP_APPEND, ring_text("emails"), ring_text(NULL))};
-  steps[0].value = ring_text("ada@example.com");
-  steps[1].value = ring_text("welcome ada");
-  ring_op_t sign_up = ring_op(RING_OP_TRANSACT);
-  sign_up.steps = steps;
-  sign_up.n_steps = 2;
-  ring_write_options_t later = {.delay_ns = 200 * MS};
-  ring_op_t remind = ring_op(RING_OP_COMMIT);
-  remind.partition = ring_text("emails");
-  remind.value = ring_text("remind ada");
-  remind.write_options = &later;
-  remind.n_write_options = 1;
-  if (call(sign_up) != RING_OK || call(remind) != RING_OK) return 1;
+  // The user and the record are stored together, or not at all.
+  libring_op_t *steps[] = {
+      libring_op_put("users", ring_text("ada"), ring_text("ada@example.com")),
+      libring_op_topic_commit("emails", ring_text("welcome ada")),
+  };
+  call(node, libring_op_atomic(steps, 2), NULL);
+  libring_op_t *later = libring_op_topic_commit("emails", ring_text("remind ada"));
+  libring_set_int(later, LIBRING_DELAY_MS, 200);
+  call(node, later, NULL);
+  print_sent(2);
 
-  int sent = 0;
-  for (ring_event_t ev = {0}; ev.kind != RING_EV_DONE && ring_cq_wait(cq, -1) == RING_OK;) {
-    if (ring_cq_drain(cq, &ev, 1) != 1) continue;
-    if (ev.kind == RING_EV_RUN && send_mail(&ev) && ++sent == 2) call(stop);
-    ring_events_release(&ev, 1);
-  }
-  ring_node_free(node);
-  ring_cq_free(cq);
+  libring_iter_stop(jobs);
+  pthread_join(worker, NULL);
+  libring_iter_free(jobs);
+  libring_close(node);
   return 0;
 }
