@@ -21,6 +21,15 @@ expect() {
   fi
 }
 
+# has_c_files PREFIX: checks that an installation has the headers and valgrind's suppressions.
+has_c_files() {
+  local header
+  for header in {libring,ring}.h {libring,ring}.cdef.h; do
+    cmp "${root:?}/include/$header" "$1/include/$header"
+  done
+  cmp "$root/bindings/c/ring.supp" "$1/share/ring/ring.supp"
+}
+
 # folder NAME: creates an empty directory and changes into it.
 folder() {
   mkdir "$work/$1"
