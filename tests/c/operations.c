@@ -1,6 +1,4 @@
-/* One example for each operation of ring.h, on a one-member cluster in memory:
- *
- *   cc operations.c $(pkg-config --cflags --libs ring) -o operations && ./operations
+/* Runs each operation of ring.h, on a one-member cluster in memory.
  *
  * Each function is self-contained. `call` waits for an operation that has a single result.
  * Operations that emit several events, or that wait for a request, use a completion queue. */

@@ -1,8 +1,10 @@
-//! Compiles and runs the C programs: those in `tests/c`, the examples, and those in the header and
-//! the documentation.
+//! Compiles and runs the C programs: those in `tests/c`, and the examples of `ring.h`. The module
+//! `manual` has those of `libring.h`.
 //!
 //! Each program runs natively. With `RING_VALGRIND=some`, as in `make verify`, some also run under
 //! valgrind, which must report no error and no leak. With `RING_VALGRIND=all` all of them do.
+
+mod manual;
 
 use std::env;
 use std::fs;
@@ -14,7 +16,7 @@ use tests::WAIT_TIMEOUT;
 use tests::library::{compile, libraries};
 use tests::members::Members;
 use tests::ports::Ports;
-use tests::program::{Program, ring};
+use tests::program::Program;
 use tests::skip::skip;
 
 /// A program under `tests/c`, its arguments, and whether `RING_VALGRIND=some` includes it.
@@ -66,6 +68,13 @@ programs! {
     topic: [], valgrind: false;
     transaction: [], valgrind: false;
     transport: [], valgrind: false;
+    typed_calls: [], valgrind: true;
+    typed_errors: [], valgrind: true;
+    typed_iterators: [], valgrind: true;
+    typed_jobs: [], valgrind: true;
+    typed_loops: [], valgrind: true;
+    typed_simulation: [], valgrind: true;
+    typed_transactions: [], valgrind: true;
     waiting: [], valgrind: true;
     watch: ["ADDRESS", "SECOND"], valgrind: false;
     work: [], valgrind: true;
@@ -89,17 +98,7 @@ fn run_case(case: &Case) {
     if Command::new("valgrind").arg("--version").output().is_err() {
         return skip(&format!("{test} (valgrind)"), "valgrind is not installed");
     }
-    let words = [
-        "valgrind",
-        "--quiet",
-        "--leak-check=full",
-        "--show-leak-kinds=definite,indirect,possible",
-        "--errors-for-leak-kinds=definite,indirect,possible",
-        "--error-exitcode=9",
-        "--fair-sched=try",
-        &binary,
-    ];
-    place.run(case, &words);
+    place.run(case, &[VALGRIND, &[&*binary]].concat());
 }
 
 /// A write to a broken TLS connection from a thread of the C program raises no SIGPIPE.
@@ -119,7 +118,7 @@ fn a_broken_secured_connection_is_no_signal() {
     assert_eq!(exit.code, Some(0), "{exit:#?}");
 }
 
-/// The header and the assertions on struct layouts compile as C and as C++, with all warnings.
+/// The headers and the assertions on struct layouts compile as C and as C++, with all warnings.
 #[test]
 fn the_header_compiles_as_c_and_as_cpp() {
     let Some(place) = Place::new("the_header_compiles_as_c_and_as_cpp", Library::Plain) else {
@@ -130,10 +129,13 @@ fn the_header_compiles_as_c_and_as_cpp() {
     let bare =
         place.write("bare.c", "#include \"ring.h\"\nint main(void) { return (int)ring_abi(); }\n");
     place.compile(&bare, "c99", "bare");
+    let typed = "#include \"libring.h\"\nint main(void) { libring_op_free(libring_op_gc()); }\n";
+    let typed = place.write("typed.c", typed);
+    place.compile(&typed, "c99", "typed");
     if Command::new("c++").arg("--version").output().is_err() {
         return skip("the_header_compiles_as_c_and_as_cpp (C++)", "no C++ compiler");
     }
-    for (from, name) in [(&layout, "layout-cpp"), (&bare, "bare-cpp")] {
+    for (from, name) in [(&layout, "layout-cpp"), (&bare, "bare-cpp"), (&typed, "typed-cpp")] {
         place.compile_with(&["c++", "-x", "c++"], from, "c++11", name);
     }
 }
@@ -156,13 +158,14 @@ fn nothing_else_is_exported() {
     exported.sort_unstable();
     let listed: Vec<&str> = include_str!("../../ffi/exports.txt").lines().collect();
     assert_eq!(exported, listed);
+    for symbol in exported {
+        assert!(symbol.starts_with("ring_") || symbol.starts_with("libring_"), "{symbol}");
+    }
 }
 
-/// Runs the C programs of the documentation. One example connects to a `ring dev` cluster, and the
-/// others need no cluster.
 #[test]
-fn what_the_documents_show_works() {
-    let Some(place) = Place::new("what_the_documents_show_works", Library::Plain) else {
+fn the_program_in_the_header_works() {
+    let Some(place) = Place::new("the_program_in_the_header_works", Library::Plain) else {
         return;
     };
     let (_, page) = HEADER.split_once("@code\n").expect("the header's page has a program");
@@ -178,22 +181,9 @@ fn what_the_documents_show_works() {
         Program::spawn(place.command(&[&*page.to_string_lossy()])).wait_exit().ok(),
         "countess\n"
     );
-
-    let ports = Ports::reserve(3);
-    let mut dev = ring();
-    dev.args(["dev", "--port", &ports.first().to_string(), "--shards", "8"]);
-    dev.env("XDG_STATE_HOME", place.dir.path()).current_dir(place.dir.path());
-    let dev = Program::spawn(dev);
-    drop(dev.wait_line("ready."));
-    let example = place.compile(&root().join("bindings/c/examples/kv.c"), "c99", "kv-example");
-    let exit = Program::spawn(place.command(&[&*example.to_string_lossy(), &ports.address(0)]))
-        .wait_exit();
-    assert_eq!(exit.ok(), "apple is red\npear is green\nplum is blue\n");
-
-    place.type_program(include_str!("../../docs/reference/c.md"), "## Quick start");
 }
 
-/// Runs the examples that open a node of their own.
+/// Runs the examples of what only `ring.h` has.
 #[test]
 fn the_examples_print_their_results() {
     let Some(place) = Place::new("the_examples_print_their_results", Library::Plain) else {
@@ -205,16 +195,7 @@ fn the_examples_print_their_results() {
         Program::spawn(place.command(&[&*binary.to_string_lossy()])).wait_exit().ok().to_owned()
     };
     assert_eq!(run("backup").lines().next_back(), Some("RING_OK"));
-    assert_eq!(run("lock").lines().next_back(), Some("part 3 of the backup"));
-    assert_eq!(run("pipeline"), "HELLO\nWORLD\n");
-    assert_eq!(run("queue"), "attempt 1: welcome\n");
-    assert_eq!(run("request"), "hello, Ada\n");
     assert_eq!(run("simulation"), "written without m2\n");
-    assert_eq!(run("transfer"), "70 left\n");
-    let output = run("pool");
-    let mut sent: Vec<&str> = output.lines().collect();
-    sent.sort_unstable(); // records finish in any order
-    assert_eq!(sent, ["remind ada", "welcome ada"]);
 }
 
 /// `operations.c` has each operation of the header, in C and in C++.
@@ -224,7 +205,7 @@ fn every_operation_has_an_example() {
     let Some(place) = Place::new(name, Library::Plain) else {
         return;
     };
-    let source = root().join("bindings/c/examples/operations.c");
+    let source = source("operations");
     let text = fs::read_to_string(&source).expect("the example is committed");
     let operations = HEADER.lines().filter_map(|line| {
         line.strip_prefix("#define ").filter(|line| line.starts_with("RING_OP_"))?.split(' ').next()
@@ -335,35 +316,6 @@ impl Place {
         let exit = exit.unwrap_or_else(|| panic!("{} hangs:\n{}", case.name, program.output()));
         assert_eq!(exit.code, Some(0), "{}: {exit:#?}", case.name);
     }
-
-    /// Finds the program that follows a heading in a documentation page, and saves it. Then runs
-    /// the page's commands for that program, with this test's libraries instead of the checkout's.
-    fn type_program(&self, page: &str, heading: &str) {
-        let (_, section) = page.split_once(heading).expect("the page has the heading");
-        let (program, _) = block(section, "c");
-        let (commands, _) = block(section, "sh");
-        let name = commands.split_whitespace().find(|word| word.ends_with(".c"));
-        self.write(name.expect("a program is compiled"), program);
-        let mut typed = 0;
-        for line in commands.lines().filter(|line| !line.is_empty() && !line.starts_with("cargo "))
-        {
-            let (words, expected) = match line.split_once(" # ") {
-                Some((words, expected)) => (words, Some(expected.trim())),
-                None => (line, None),
-            };
-            let words = words
-                .replace("$PWD/target/release", &self.libraries.to_string_lossy())
-                .replace("target/release", &self.libraries.to_string_lossy())
-                .replace("-Iinclude", &format!("-I{}", root().join("include").display()));
-            let exit = Program::spawn(self.command(&["sh", "-c", &words])).wait_exit();
-            let output = exit.ok();
-            if let Some(expected) = expected {
-                assert_eq!(output.lines().next_back(), Some(expected), "{line}");
-            }
-            typed += 1;
-        }
-        assert!(typed >= 2, "the program is compiled and run");
-    }
 }
 
 impl Library {
@@ -376,13 +328,6 @@ impl Library {
     }
 }
 
-/// Returns the first code block in a language, and the text after it.
-fn block<'a>(text: &'a str, language: &str) -> (&'a str, &'a str) {
-    let (_, block) =
-        text.split_once(&format!("```{language}\n")).expect("a block of this language");
-    block.split_once("```").expect("the block has an end")
-}
-
 fn source(name: &str) -> PathBuf {
     root().join("tests/c").join(name).with_extension("c")
 }
@@ -390,5 +335,15 @@ fn source(name: &str) -> PathBuf {
 fn root() -> &'static Path {
     Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
 }
+
+const VALGRIND: &[&str] = &[
+    "valgrind",
+    "--quiet",
+    "--leak-check=full",
+    "--show-leak-kinds=definite,indirect,possible",
+    "--errors-for-leak-kinds=definite,indirect,possible",
+    "--error-exitcode=9",
+    "--fair-sched=try",
+];
 
 const HEADER: &str = include_str!("../../include/ring.h");

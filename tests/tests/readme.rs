@@ -2,8 +2,8 @@
 //!
 //! The `sh` blocks of a page run in order, in one directory. A server runs until its section ends.
 //! The text after ` # ` is the last line that a command prints. A `toml` block is a file, named in
-//! the text before it. Rust blocks are doctests of this crate, `c.rs` runs the C programs, and
-//! `tls.rs` runs the commands for several machines. `# Destroyed: NAME` kills a member.
+//! the text before it. Rust blocks are doctests of this crate, `c/manual.rs` runs the C programs,
+//! and `tls.rs` runs the commands for several machines. `# Destroyed: NAME` kills a member.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -62,20 +62,21 @@ fn the_configuration_file_of_the_pages_is_taken() {
 /// Some test must run every code block, or the block could become outdated unnoticed.
 #[test]
 fn every_block_is_under_test() {
-    let (c, tls) = (include_str!("c.rs"), include_str!("tls.rs"));
+    let (c, tls) = (include_str!("c/manual.rs"), include_str!("tls.rs"));
     for page in crate::tidy::pages().into_iter().chain([String::from("README.md")]) {
         // The tests of the Node.js and Python packages run these pages.
         if ["docs/reference/node.md", "docs/reference/python.md"].contains(&&*page) {
             continue;
         }
         let included = format!("include_str!(\"../../{page}\")");
+        let is_compiled = c.contains(&format!("include_str!(\"../../../{page}\")"));
         let is_typed = include_str!("readme.rs").contains(&format!("type_page(\"{page}\")"));
         for block in blocks(&read(&page)) {
             let is_tested = match &*block.language {
                 "text" => true,
                 "rust" => include_str!("../src/lib.rs").contains(&included),
-                "c" => c.contains(&included),
-                "sh" => is_typed || c.contains(&included) || tls.contains(&included),
+                "c" | "cpp" => is_compiled,
+                "sh" => is_typed || is_compiled || tls.contains(&included),
                 "toml" => is_typed,
                 "js" => read("bindings/node/test/docs.test.js").contains(&page),
                 "python" => read("bindings/python/tests/test_docs.py").contains(&page),

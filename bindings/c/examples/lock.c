@@ -10,7 +10,7 @@ int main(void) {
   ring_node_t *node = open_in_memory();
   libring_result_t *held;
   call(node, libring_op_lock("backup"), &held);
-  for (int part = 1; part <= 3 && libring_lease_held(node, held->lease); part++) {
+  for (int part = 1; part <= 2 && libring_lease_held(node, held->lease); part++) {
     // A resource outside the cluster must reject tokens below the highest that it has seen.
     printf("part %d, with token %" PRIu64 "\n", part, held->lease->token);
   }
