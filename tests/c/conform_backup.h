@@ -1,42 +1,55 @@
-/* Backups, and the number of replicas: a part of conform.c. */
+/* Backups, which only ring.h has: a part of conform.c. */
 
-static void with_job(member_t *on, uint16_t kind) {
+static void put_backup_report(uint16_t kind, const char *json) {
+  if (kind == RING_BACKUP_RECOVER)
+    put_json_of_each(" missing=", json_get(json, "shards"), "missing");
+  else
+    put_json(" checksum=", kind == RING_BACKUP_LIST ? json_get(json, "summary") : json, "checksum");
+}
+
+static void run_backup(node_t *on, uint16_t kind) {
   ring_bytes_t dir = bytes("dir");
   ring_backup_t job = ring_backup(kind, bytes("file"));
-  job.tag = ++last_tag;
-  job.flags = raw("replace") ? RING_REPLACE : 0;
+  job.flags = has("replace") ? RING_REPLACE : 0;
   job.data_dir = bytes("data");
   job.name = bytes("name");
   job.partition = bytes("in");
   job.source = bytes("source");
   job.dirs = &dir;
-  job.n_dirs = dir.len != 0;
-  CHECK_STATUS(ring_backup_start(on->node, queue, &job, NULL, NULL), RING_OK);
-  ring_event_t ev;
-  while ((ev = take(job.tag, 0)).kind != RING_EV_DONE) ring_events_release(&ev, 1);
-  if (ev.status != RING_OK) failed(&ev, ev.status);
-  else if (kind == RING_BACKUP_RESTORE_PARTITION) put_number("keys", ring_event_restored(&ev));
-  else if (kind == RING_BACKUP_RECOVER) put_texts(&ev, "\"missing\":", "missing");
-  else put_texts(&ev, "\"checksum\":", "checksum");
-  ring_events_release(&ev, 1);
+  job.n_dirs = has("dir");
+
+  static char json[TEXT_MAX * 16];
+  ring_cq_t *queue = new_queue();
+  ring_event_t event;
+  CHECK_STATUS(ring_backup_start(on->handle, queue, &job, NULL, NULL), RING_OK);
+  do {
+    event = next_event(queue, json, sizeof json);
+  } while (event.kind != RING_EV_DONE);
+  ring_cq_free(queue);
+
+  if (event.status != RING_OK) put_failure(event.status);
+  else if (kind == RING_BACKUP_RESTORE_PARTITION) put_number("keys", ring_event_restored(&event));
+  else put_backup_report(kind, json);
 }
 
-static void with_replicas(member_t *on, uint16_t code) {
-  ring_event_t ev;
-  ring_op_t op = ring_op(code);
-  op.limit = number("replicas");
-  if (done(on, &op, &ev) && is("replication")) put_number("replicas", ring_event_replicas(&ev));
-  ring_events_release(&ev, 1);
-}
+static void call_backup(node_t *on) { run_backup(on, RING_BACKUP_TAKE); }
 
-static const struct listed_call BACKUP_CALLS[] = {
-    LISTED("backup", RING_BACKUP_TAKE, with_job),
-    LISTED("check_backup", RING_BACKUP_CHECK, with_job),
-    LISTED("list_backup", RING_BACKUP_LIST, with_job),
-    LISTED("restore", RING_BACKUP_RESTORE, with_job),
-    LISTED("restore_partition", RING_BACKUP_RESTORE_PARTITION, with_job),
-    LISTED("recover", RING_BACKUP_RECOVER, with_job),
-    LISTED("replication", RING_OP_REPLICATION, with_replicas),
-    LISTED("set_replication", RING_OP_SET_REPLICATION, with_replicas),
-    {NULL, NULL, 0, NULL},
+static void call_check_backup(node_t *on) { run_backup(on, RING_BACKUP_CHECK); }
+
+static void call_list_backup(node_t *on) { run_backup(on, RING_BACKUP_LIST); }
+
+static void call_restore(node_t *on) { run_backup(on, RING_BACKUP_RESTORE); }
+
+static void call_restore_partition(node_t *on) { run_backup(on, RING_BACKUP_RESTORE_PARTITION); }
+
+static void call_recover(node_t *on) { run_backup(on, RING_BACKUP_RECOVER); }
+
+static const call_t BACKUP_CALLS[] = {
+    {"backup", "RING_BACKUP_TAKE", call_backup},
+    {"check_backup", "RING_BACKUP_CHECK", call_check_backup},
+    {"list_backup", "RING_BACKUP_LIST", call_list_backup},
+    {"restore", "RING_BACKUP_RESTORE", call_restore},
+    {"restore_partition", "RING_BACKUP_RESTORE_PARTITION", call_restore_partition},
+    {"recover", "RING_BACKUP_RECOVER", call_recover},
+    {NULL, NULL, NULL},
 };

@@ -1,144 +1,126 @@
-/* Transactions: a part of conform.c. With the C API, the program itself must turn each read into a
- * condition of the transaction. */
+/* Transactions: a part of conform.c.
+ *
+ * The call `txn_commit` must report a stale read, which libring_transact() would retry. The driver
+ * therefore reads outside the transaction, and adds each read as a condition. */
 
-static ring_step_t steps[WORDS];
-static ring_write_options_t step_options[WORDS];
-static ring_pair_t step_headers[WORDS][WORDS];
-static ring_arg_t step_args[WORDS];
-static size_t n_steps, n_step_args, step_bytes;
+static step_t txn_steps[PAIRS_MAX];
+static size_t txn_step_count;
 
-/* Copies bytes to storage that stays valid until the next transaction begins. */
-static ring_bytes_t lasting(ring_bytes_t view) {
-  static uint8_t room[TEXT];
-  CHECK(step_bytes + view.len <= sizeof room);
-  if (view.len) view.ptr = (const uint8_t *)memcpy(room + step_bytes, view.ptr, view.len);
-  step_bytes += view.len;
-  return view;
+static step_t *add_step_at(libring_op_t *op, const char *partition, ring_bytes_t key) {
+  CHECK(txn_step_count < COUNT(txn_steps) && key.len <= TEXT_MAX);
+  step_t *step = &txn_steps[txn_step_count++];
+  *step = (step_t){.op = op, .key_len = key.len};
+  copy_name(step->partition, partition);
+  memcpy(step->key, key.ptr, key.len);
+  return step;
 }
 
-static ring_step_t *add_step(uint16_t kind, ring_bytes_t name, ring_bytes_t key) {
-  CHECK(n_steps < WORDS);
-  steps[n_steps] = ring_step(kind, lasting(name), lasting(key));
-  ring_write_options_t *options = &step_options[n_steps];
-  *options = write_options();
-  for (size_t k = 0; k < options->n_headers; k++) {
-    step_headers[n_steps][k].name = lasting(options->headers[k].name);
-    step_headers[n_steps][k].value = lasting(options->headers[k].value);
+static void call_transaction(node_t *on) {
+  (void)on;
+  while (txn_step_count > 0) libring_op_free(txn_steps[--txn_step_count].op);
+}
+
+static void call_txn_get(node_t *on) {
+  const char *partition = text("in");
+  ring_bytes_t key = bytes("key");
+  const libring_result_t *found = run_allowing(on, libring_op_get(partition, key), RING_NOT_FOUND);
+  if (found) put_bytes("value", found->value, found->value_len);
+  add_step_at(libring_op_expect(partition, key, found ? found->revision : 0), partition, key);
+}
+
+static void call_txn_scan(node_t *on) {
+  running_t *scan = start(on, with_range(libring_op_scan(text("in"))), NULL);
+  if (!scan) return;
+  uint32_t count = 0;
+  uint64_t newest = 0;
+  for (const libring_result_t *item; (item = next(scan)); count++) {
+    put_bytes("item", item->key, item->key_len);
+    put_part(item->value, item->value_len);
+    if (item->revision > newest) newest = item->revision;
   }
-  options->headers = step_headers[n_steps];
-  return &steps[n_steps++];
+  runner->free(scan);
+  libring_op_t *op = with_range(libring_op_expect_range(text("in"), count, newest));
+  add_step_at(op, text("in"), bytes(has("prefix") ? "prefix" : "from"));
 }
 
-/* Gives the last step an argument, if the call has this pair. */
-static void add_arg(uint32_t name, const char *pair) {
-  if (!raw(pair)) return;
-  CHECK(n_step_args < WORDS);
-  step_args[n_step_args] = ring_arg(name, strtoll(raw(pair), NULL, 10));
-  step_args[n_step_args++].index = (uint32_t)n_steps - 1;
+static libring_op_t *new_step(void) {
+  if (is_call("txn_put")) return new_put();
+  if (is_call("txn_delete")) return libring_op_delete(text("in"), bytes("key"));
+  if (is_call("txn_increment")) return new_increment();
+  if (is_call("txn_append")) return new_record(text("topic"), bytes("body"));
+  if (is_call("txn_add")) return new_job();
+  if (is_call("txn_ack")) return libring_op_ack(text("token"));
+  CHECK(is_call("txn_expect"));
+  if (has("expect")) return libring_op_expect_value(text("in"), bytes("key"), bytes("expect"));
+  return libring_op_expect(text("in"), bytes("key"), number("revision"));
 }
 
-static ring_bytes_t read_key(member_t *on) {
-  ring_event_t ev;
-  ring_op_t op = on_partition(RING_OP_GET);
-  CHECK(done(on, &op, &ev));
-  add_step(RING_STEP_EXPECT, op.partition, op.key)->expect = ring_event_revision(&ev);
-  ring_bytes_t value = lasting(ring_event_value(&ev));
-  if (ev.status == RING_OK) put_bytes("value", value);
-  ring_events_release(&ev, 1);
-  return value;
+static void call_step(node_t *on) {
+  (void)on;
+  add_step_at(new_step(), text("in"), bytes("key"));
 }
 
-static void read_range(member_t *on) {
-  ring_event_t ev;
-  ring_op_t op = on_partition(RING_OP_SCAN);
-  range(&op);
-  ring_step_t *step = add_step(RING_STEP_EXPECT_RANGE, op.partition, op.key);
-  step->value = lasting(op.value);
-  step->flags = op.flags;
-  CHECK(begin(on, &op));
-  while ((ev = take(op.tag, 0)).kind == RING_EV_ITEM) {
-    put_bytes("item", ring_event_key(&ev));
-    put_text(",");
-    put_encoded(ring_event_value(&ev));
-    step->keys++;
-    if (ring_event_revision(&ev) > step->expect) step->expect = ring_event_revision(&ev);
-    ring_events_release(&ev, 1);
-  }
-  CHECK_STATUS(ev.status, RING_OK);
-  ring_events_release(&ev, 1);
+static void call_lease_step(node_t *on) {
+  const libring_lease_t *lease = named_lease(on);
+  libring_op_t *op =
+      is_call("txn_release") ? libring_op_release(lease) : libring_op_expect_held(lease);
+  add_step_at(op, lease->name, libring_bytes(lease->holder, lease->holder_len))->needs_lease = true;
 }
 
-static void commit(member_t *on) {
-  ring_event_t ev;
-  ring_op_t op = ring_op(RING_OP_TRANSACT);
-  op.steps = steps;
-  op.args = step_args;
-  op.n_args = n_step_args;
-  op.write_options = step_options;
-  op.n_steps = op.n_write_options = n_steps;
-  if (!well(on, &op, &ev) && ev.status == RING_CONFLICT) {
-    const ring_step_t *step = &steps[ring_event_step(&ev)];
-    put_bytes("in", step->partition);
-    put_bytes("key", step->key);
-    if (step->kind == RING_STEP_RELEASE || step->kind == RING_STEP_EXPECT_HELD) failed(NULL, RING_NOT_HELD);
-  }
-  ring_events_release(&ev, 1);
+static void call_holder_step(node_t *on) {
+  (void)on;
+  const char *name = text("name");
+  ring_bytes_t holder = bytes("holder");
+  uint64_t token = number("token");
+  libring_op_t *op = is_call("txn_release_as") ? libring_op_release_as(name, holder, token)
+                                               : libring_op_expect_held_as(name, holder, token);
+  add_step_at(op, name, holder)->needs_lease = true;
 }
 
-static int transaction(member_t *on) {
-  if (is("transact")) {
-    n_steps = n_step_args = step_bytes = 0;
-    ring_bytes_t value = read_key(on);
-    add_step(RING_STEP_DELETE, bytes("in"), bytes("key"));
-    add_step(RING_STEP_PUT, bytes("to"), bytes("key"))->value = value;
-    commit(on);
-  } else if (is("transaction")) {
-    n_steps = n_step_args = step_bytes = 0;
-  } else if (is("txn_get")) {
-    read_key(on);
-  } else if (is("txn_scan")) {
-    read_range(on);
-  } else if (is("txn_put")) {
-    add_step(RING_STEP_PUT, bytes("in"), bytes("key"))->value = lasting(bytes("value"));
-  } else if (is("txn_delete")) {
-    add_step(RING_STEP_DELETE, bytes("in"), bytes("key"));
-  } else if (is("txn_expect")) {
-    ring_step_t *step = add_step(RING_STEP_EXPECT, bytes("in"), bytes("key"));
-    step->expect = number("revision");
-    step->value = lasting(bytes("expect"));
-    if (raw("expect")) step->flags = RING_IF_VALUE;
-  } else if (is("txn_increment")) {
-    add_step(RING_STEP_INCREMENT, bytes("in"), bytes("key"));
-    add_arg(RING_ARG_AMOUNT, "by");
-    add_arg(RING_ARG_MIN, "min");
-    add_arg(RING_ARG_MAX, "max");
-  } else if (is("txn_expect_held_as")) {
-    add_step(RING_STEP_EXPECT_HELD, bytes("name"), bytes("holder"))->expect = number("token");
-  } else if (is("txn_release") || is("txn_expect_held")) {
-    uint16_t kind = is("txn_release") ? RING_STEP_RELEASE : RING_STEP_EXPECT_HELD;
-    held_t *at = held_as(on);
-    CHECK(at);
-    ring_bytes_t holder = {(const uint8_t *)at->holder, at->holder_len};
-    add_step(kind, ring_text(at->name), holder)->expect = at->token;
-  } else if (is("txn_release_as")) {
-    add_step(RING_STEP_RELEASE, bytes("name"), bytes("holder"))->expect = number("token");
-  } else if (is("txn_append")) {
-    add_step(RING_STEP_APPEND, bytes("topic"), none())->value = lasting(bytes("body"));
-  } else if (is("txn_add")) {
-    ring_op_t job = on_job_queue(RING_OP_JOB_ADD);
-    add_step(RING_STEP_ADD, job.partition, none())->value = lasting(job.value);
-    for (size_t k = 0; k < job.n_args; k++) {
-      CHECK(n_step_args < WORDS);
-      step_args[n_step_args] = job.args[k];
-      step_args[n_step_args].bytes = lasting(job.args[k].bytes);
-      step_args[n_step_args++].index = (uint32_t)n_steps - 1;
-    }
-  } else if (is("txn_ack")) {
-    add_step(RING_STEP_ACK, none(), bytes("token"));
-  } else if (is("txn_commit")) {
-    commit(on);
+static void call_txn_commit(node_t *on) {
+  size_t count = txn_step_count;
+  size_t failed;
+  txn_step_count = 0;
+  ring_status_t status = runner->commit(on, txn_steps, count, &failed);
+  if (succeeded(status) || status != RING_CONFLICT) return;
+  CHECK(failed < count);
+  const step_t *step = &txn_steps[failed];
+  if (step->needs_lease) {
+    put_failure(RING_NOT_HELD);
   } else {
-    return 0;
+    put_text("in", step->partition);
+    put_bytes("key", step->key, step->key_len);
   }
-  return 1;
 }
+
+static size_t move_key(ring_bytes_t value, libring_op_t **steps) {
+  strcpy(response, "ok"); /* an earlier attempt may have added its value */
+  put_bytes("value", value.ptr, value.len);
+  steps[0] = libring_op_delete(text("in"), bytes("key"));
+  steps[1] = libring_op_put(text("to"), bytes("key"), value);
+  return 2;
+}
+
+static void call_transact(node_t *on) {
+  succeeded(runner->transact(on, text("in"), bytes("key"), move_key));
+}
+
+static const call_t TRANSACTION_CALLS[] = {
+    {"transact", "libring_transact", call_transact},
+    {"transaction", "libring_op_atomic", call_transaction},
+    {"txn_get", "libring_op_get", call_txn_get},
+    {"txn_scan", "libring_op_scan", call_txn_scan},
+    {"txn_put", "libring_op_put", call_step},
+    {"txn_delete", "libring_op_delete", call_step},
+    {"txn_expect", "libring_op_expect", call_step},
+    {"txn_increment", "libring_op_increment", call_step},
+    {"txn_append", "libring_op_topic_commit", call_step},
+    {"txn_add", "libring_op_job_add", call_step},
+    {"txn_ack", "libring_op_ack", call_step},
+    {"txn_release", "libring_op_release", call_lease_step},
+    {"txn_expect_held", "libring_op_expect_held", call_lease_step},
+    {"txn_release_as", "libring_op_release_as", call_holder_step},
+    {"txn_expect_held_as", "libring_op_expect_held_as", call_holder_step},
+    {"txn_commit", "libring_op_atomic", call_txn_commit},
+    {NULL, NULL, NULL},
+};

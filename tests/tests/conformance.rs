@@ -27,8 +27,36 @@ fn rust_answers_as_all_do() {
 
 #[test]
 fn c_answers_as_all_do() {
-    let Some((_dir, driver)) = c("c_answers_as_all_do") else { return };
-    all_calls("C", driver);
+    let Some((_dir, driver)) = c("c_answers_as_all_do", "blocking") else { return };
+    all_calls("C, blocking", driver);
+}
+
+#[test]
+fn c_in_a_loop_answers_as_all_do() {
+    let Some((_dir, driver)) = c("c_in_a_loop_answers_as_all_do", "loop") else { return };
+    all_calls("C, in a loop", driver);
+}
+
+/// `libring.h` suffices for every call, apart from byte streams and backups.
+#[test]
+fn the_c_driver_uses_only_typed_operations() {
+    let exempt = ["conform_stream.h", "conform_backup.h"];
+    let untyped = ["RING_OP_", "RING_STEP_", "ring_op_t", "ring_submit", "ring_call"];
+    let mut checked = 0;
+    for entry in fs::read_dir(root().join("tests/c")).expect("the checkout can be read") {
+        let entry = entry.expect("the checkout can be read");
+        let file = entry.file_name().to_string_lossy().into_owned();
+        if !file.starts_with("conform") || exempt.contains(&file.as_str()) {
+            continue;
+        }
+        let source = fs::read_to_string(entry.path()).expect("the driver can be read");
+        for name in source.split(|c: char| !c.is_alphanumeric() && c != '_') {
+            let is_untyped = untyped.iter().any(|prefix| name.starts_with(*prefix));
+            assert!(!is_untyped, "tests/c/{file} uses {name}: use libring.h instead");
+        }
+        checked += 1;
+    }
+    assert!(checked > 1, "the driver's files were not found");
 }
 
 #[test]
@@ -48,7 +76,7 @@ fn python_answers_as_all_do() {
 #[test]
 fn the_table_of_calls_has_no_hole() {
     let name = "the_table_of_calls_has_no_hole";
-    let Some((_dir, c)) = c(name) else { return };
+    let Some((_dir, c)) = c(name, "blocking") else { return };
     let (Some(node), Some(python)) = (node(name), python(name)) else { return };
     let rust = Command::new(env!("CARGO_BIN_EXE_conform"));
     let languages = [("Rust", rust), ("C", c), ("Node.js", node), ("Python", python)];
@@ -249,7 +277,8 @@ fn compare(
     Some(known)
 }
 
-fn c(test: &str) -> Option<(tempfile::TempDir, Command)> {
+/// The command for the C driver, which runs its operations with `runner`.
+fn c(test: &str, runner: &str) -> Option<(tempfile::TempDir, Command)> {
     if Command::new("cc").arg("--version").output().is_err() {
         skip(test, "no C compiler (cc)");
         return None;
@@ -259,6 +288,7 @@ fn c(test: &str) -> Option<(tempfile::TempDir, Command)> {
     let folder = env::var_os("RING_CONFORM_LIB_DIR").map_or_else(libraries, PathBuf::from);
     compile(&["cc"], &source, "c99", &binary, (&folder, "ring"));
     let mut command = Command::new(binary);
+    command.arg(runner);
     command.env("LD_LIBRARY_PATH", folder); // Cargo's value would select cargo's library.
     Some((dir, command))
 }
