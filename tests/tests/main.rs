@@ -32,3 +32,4 @@ mod tidy;
 mod tls;
 mod topic;
 mod transaction;
+mod typed_c;
