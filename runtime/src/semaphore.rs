@@ -652,7 +652,7 @@ impl Place {
             move |result: Result<Reply, Error>| {
                 let result = result.and_then(|reply| {
                     let Reply::Held { token, until } = reply else { return refused(&reply) };
-                    let held = shared.events.held.add(holder.clone(), token, until);
+                    let held = shared.events.held.add(String::new(), holder.clone(), token, until);
                     Ok(Lease { shared, name, holder, held, released: false })
                 });
                 // If the caller is gone, the lease is dropped here and thereby released.

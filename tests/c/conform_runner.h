@@ -27,7 +27,6 @@ typedef struct {
   char partition[NAME_BYTES];
   uint8_t key[TEXT_MAX];
   size_t key_len;
-  bool needs_lease;
 } step_t;
 
 /* Returns the operation that responds to a request or finishes a job. Any thread may call it. */

@@ -64,7 +64,7 @@ static void call_lease_step(node_t *on) {
   const libring_lease_t *lease = named_lease(on);
   libring_op_t *op =
       is_call("txn_release") ? libring_op_release(lease) : libring_op_expect_held(lease);
-  add_step_at(op, lease->name, libring_bytes(lease->holder, lease->holder_len))->needs_lease = true;
+  add_step_at(op, lease->name, libring_bytes(lease->holder, lease->holder_len));
 }
 
 static void call_holder_step(node_t *on) {
@@ -74,7 +74,7 @@ static void call_holder_step(node_t *on) {
   uint64_t token = number("token");
   libring_op_t *op = is_call("txn_release_as") ? libring_op_release_as(name, holder, token)
                                                : libring_op_expect_held_as(name, holder, token);
-  add_step_at(op, name, holder)->needs_lease = true;
+  add_step_at(op, name, holder);
 }
 
 static void call_txn_commit(node_t *on) {
@@ -85,12 +85,8 @@ static void call_txn_commit(node_t *on) {
   if (succeeded(status) || status != RING_CONFLICT) return;
   CHECK(failed < count);
   const step_t *step = &txn_steps[failed];
-  if (step->needs_lease) {
-    put_failure(RING_NOT_HELD);
-  } else {
-    put_text("in", step->partition);
-    put_bytes("key", step->key, step->key_len);
-  }
+  put_text("in", step->partition);
+  put_bytes("key", step->key, step->key_len);
 }
 
 static size_t move_key(ring_bytes_t value, libring_op_t **steps) {

@@ -141,6 +141,27 @@ static void a_manual_lease_lasts_as_long_as_requested(ring_node_t *node) {
   libring_result_free(expired);
 }
 
+/* Tokens count per shard, so the first leases of a node include some with equal tokens. */
+static void the_leases_of_one_holder_are_distinct(void) {
+  ring_node_t *node = open_member();
+  libring_result_t *old = CALL(node, with_text(libring_op_lock("a"), LIBRING_HOLDER, "host"));
+  RUN(node, libring_op_release(old->lease));
+  const char *names[] = {"b", "c", "d", "a"};
+  for (size_t i = 0; i < COUNT(names); i++) {
+    libring_op_t *op = with_text(libring_op_lock(names[i]), LIBRING_HOLDER, "host");
+    libring_result_t *held = CALL(node, op);
+    CHECK(!libring_lease_held(node, old->lease));
+    op = with_text(libring_op_lock("other"), LIBRING_HOLDER, "host");
+    FAILS(node, op, RING_INVALID, "already holds");
+    CHECK(libring_call(node, libring_op_release(old->lease), NULL, NULL) != RING_OK);
+    CHECK(libring_lease_held(node, held->lease));
+    RUN(node, libring_op_release(held->lease));
+    libring_result_free(held);
+  }
+  libring_result_free(old);
+  libring_close(node);
+}
+
 static libring_result_t *next_of_kind(libring_iter_t *events, uint32_t kind) {
   for (;;) {
     libring_result_t *result = NEXT(events);
@@ -254,6 +275,7 @@ int main(void) {
   libring_close(node);
 
   a_member_is_a_struct();
+  the_leases_of_one_holder_are_distinct();
   a_close_ends_the_wait_of_another_thread();
   return 0;
 }

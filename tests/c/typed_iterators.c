@@ -124,6 +124,27 @@ static void a_stop_or_a_close_wakes_all_threads(void) {
   finish_readers(closed, RING_CLOSED);
 }
 
+/* A final RING_AGAIN would make the program call again forever. */
+static void an_overload_interrupts_a_scan(void) {
+  outcome_t waiters[16];
+  ring_options_t options = memory_options();
+  options.max_inflight = COUNT(waiters);
+  ring_node_t *node;
+  CHECK_STATUS(libring_open(&options, &node, NULL), RING_OK);
+  write_numbers(node);
+  RUN(node, libring_op_lock("lock"));
+  reader_t reader = {.iter = ITERATE(node, libring_op_scan("numbers"))};
+  libring_result_free(NEXT(reader.iter));
+
+  libring_loop_t *loop = open_loop(node);
+  for (size_t i = 0; i < COUNT(waiters); i++) start(loop, libring_op_lock("lock"), &waiters[i]);
+  read_to_the_end(&reader);
+  CHECK_STATUS(reader.end, RING_INTERRUPTED);
+  libring_iter_free(reader.iter);
+  libring_loop_free(loop);
+  libring_close(node);
+}
+
 /* A request that a handler has received. */
 typedef struct {
   libring_iter_t *handler;
@@ -194,6 +215,7 @@ static void freeing_a_handler_fails_its_requests(ring_node_t *node) {
   libring_iter_free(exchange.handler);
   exchange.handler = NULL;
   CHECK(libring_request_cancelled(request));
+  FAILS(node, libring_op_respond(request, none()), RING_CANCELLED, "");
   finish_exchange(&exchange, RING_HANDLER_ERROR);
   CHECK(exchange.reply.end.detail == RING_CODE_DROPPED);
 }
@@ -222,5 +244,6 @@ int main(void) {
   libring_close(node);
 
   a_stop_or_a_close_wakes_all_threads();
+  an_overload_interrupts_a_scan();
   return 0;
 }

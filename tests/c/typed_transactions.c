@@ -67,7 +67,7 @@ static void a_refused_or_failed_step_commits_nothing(ring_node_t *node, commit_t
   }
 }
 
-static void a_lease_fences_a_commit(ring_node_t *node, commit_t *commit, ring_status_t fenced) {
+static void a_lease_fences_a_commit(ring_node_t *node, commit_t *commit) {
   ring_error_t err;
   RUN(node, libring_op_clear("test"));
   libring_result_t *held = CALL(node, libring_op_lock("fence"));
@@ -77,7 +77,7 @@ static void a_lease_fences_a_commit(ring_node_t *node, commit_t *commit, ring_st
   CHECK(!libring_lease_held(node, held->lease) && has_value(node, "released", "written"));
 
   libring_result_t *successor = CALL(node, try_lock("fence"));
-  CHECK_ERROR(commit(node, "fenced", libring_op_release(held->lease), &err), err, fenced, "");
+  CHECK_ERROR(commit(node, "fenced", libring_op_release(held->lease), &err), err, RING_NOT_HELD, "");
   CHECK(is_missing(node, "fenced"));
   RUN(node, libring_op_release(successor->lease));
   libring_result_free(successor);
@@ -193,9 +193,8 @@ int main(void) {
   for (size_t i = 0; i < COUNT(commits); i++) {
     a_refused_or_failed_step_commits_nothing(node, commits[i]);
     only_a_commit_completes_a_job(node, commits[i]);
+    a_lease_fences_a_commit(node, commits[i]);
   }
-  a_lease_fences_a_commit(node, commit_with_body, RING_NOT_HELD);
-  a_lease_fences_a_commit(node, commit_with_atomic, RING_CONFLICT);
   any_status_of_the_body_aborts(node);
   a_body_reads_its_own_writes(node);
   a_stale_read_repeats_the_body(node);

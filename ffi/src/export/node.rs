@@ -105,7 +105,7 @@ pub(crate) unsafe fn node<'a>(n: *const ring_node_t) -> Result<&'a Arc<Handle>, 
 ///
 /// # Safety
 /// As for [`node`], and `err` as in [`raw::write_error`].
-pub(crate) unsafe fn on_node(
+unsafe fn on_node(
     n: *const ring_node_t,
     err: *mut ring_error_t,
     body: impl FnOnce(&Arc<Handle>) -> Result<(), Fault>,
@@ -271,7 +271,7 @@ pub unsafe extern "C" fn ring_node_close(
         // SAFETY: the caller passes a valid handle or NULL.
         let queue = Arc::clone(unsafe { cq::queue(cq)? });
         let timeout = u64::try_from(timeout_ns).ok().map(std::time::Duration::from_nanos);
-        handle.close(queue, tag, timeout)
+        handle.close(Some(queue), tag, timeout)
     };
     // SAFETY: the caller passes a valid handle or NULL.
     unsafe { on_node(n, std::ptr::null_mut(), close) }

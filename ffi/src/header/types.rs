@@ -56,7 +56,8 @@ pub struct ring_error_t {
     pub size: u32,
     /// The code that the call returned.
     pub code: ring_status_t,
-    /// One of RING_UNREADY_* after ring_node_readiness() and ring_node_liveness(); otherwise 0.
+    /// One of RING_UNREADY_* after ring_node_readiness() and ring_node_liveness(). The manual of
+    /// libring.h lists its other uses. Otherwise 0.
     pub detail: u64,
     /// The cause, location and remedy: UTF-8, NUL-terminated, truncated to fit.
     pub text: [c_char; 240],

@@ -95,7 +95,7 @@ struct Audience {
 /// Emits a node's last event when it is dropped, also by the crash of a simulated host.
 struct Closing {
     handle: Arc<Handle>,
-    queue: Arc<Queue>,
+    queue: Option<Arc<Queue>>,
     tag: u64,
     /// Whether all of the node's threads have exited.
     is_gone: bool,
@@ -105,7 +105,9 @@ impl Drop for Closing {
     fn drop(&mut self) {
         self.handle.stop_now();
         let status = if self.is_gone { status::RING_OK } else { status::RING_OUTCOME_UNKNOWN };
-        self.queue.push(Event { tag: self.tag, kind: RING_EV_CLOSED, status, ..Event::default() });
+        if let Some(queue) = &self.queue {
+            queue.push(Event { tag: self.tag, kind: RING_EV_CLOSED, status, ..Event::default() });
+        }
     }
 }
 
@@ -204,7 +206,7 @@ impl Handle {
     /// `timeout` has passed.
     pub(crate) fn close(
         self: &Arc<Self>,
-        queue: Arc<Queue>,
+        queue: Option<Arc<Queue>>,
         tag: u64,
         timeout: Option<Duration>,
     ) -> Result<(), Fault> {
@@ -241,6 +243,14 @@ impl Handle {
             }
         }
         Ok(())
+    }
+
+    /// Waits for the end of a close that has begun.
+    pub(crate) fn await_close(&self) {
+        let thread = lock(&self.closer).take();
+        if let Some(Err(panic)) = thread.map(JoinHandle::join) {
+            guard::let_go(panic);
+        }
     }
 
     /// Stops the node unless it has stopped, and ends all that is pending.
@@ -454,13 +464,18 @@ impl Handle {
         sink: Sink,
     ) -> Result<u64, Fault> {
         let this = Arc::clone(self);
-        let holder = holder_of(&action);
-        if let Action::Semaphore(SemaphoreAction::Release { holder, .. }) = &action {
+        let renewed = holder_of(&action).map(|holder| (partition.to_owned(), holder));
+        // A late release of an earlier lease leaves the holder's current one valid.
+        if let Action::Semaphore(SemaphoreAction::Release { holder, token }) = &action
+            && self.node.valid_lease(holder).is_none_or(|(name, current)| {
+                name == partition && token.is_none_or(|token| token == current)
+            })
+        {
             self.node.note_released(holder);
         }
-        let callback = move |request: RequestId, answer| match (answer, holder) {
-            (Ok(Reply::Held { token, until }), Some(holder)) => {
-                sink.push(this.held((tag, request.0), holder, token, until));
+        let callback = move |request: RequestId, answer| match (answer, renewed) {
+            (Ok(Reply::Held { token, until }), Some((name, holder))) => {
+                sink.push(this.held((tag, request.0), name, holder, token, until));
                 this.end_one();
             }
             (answer, _) => this.end(tag, request, answer, &sink),

@@ -99,12 +99,17 @@ pub(super) struct Decoder {
     lease_name: Vec<u8>,
     limit: u64,
     is_deduplicated: bool,
+    /// The indexes of the steps that require a lease.
+    lease_steps: Vec<u64>,
 }
 
 impl Decoder {
     pub(super) fn of(op: &libring_op_t) -> Self {
         let shape = op.constructor.shape;
         let lease_name = if shape == Shape::Lease { op.bytes(|op| op.partition) } else { &[] };
+        let steps = (0..).zip(&op.parts).filter(|(_, part)| {
+            matches!(part.constructor.step, Some(RING_STEP_RELEASE | RING_STEP_EXPECT_HELD))
+        });
         Self {
             shape,
             staleness_ns: 0,
@@ -112,6 +117,7 @@ impl Decoder {
             lease_name: lease_name.to_vec(),
             limit: op.draft.op.limit,
             is_deduplicated: op.has(DEDUPE_KEY),
+            lease_steps: steps.map(|(index, _)| index).collect(),
         }
     }
 
@@ -124,6 +130,10 @@ impl Decoder {
             }
             (RING_OK, _) => return Ok(()),
             (RING_NOT_FOUND, []) => own(done.status, "there is no such key"),
+            // Programs retry after a conflict, but no retry brings a lease back.
+            (RING_CONFLICT, _) if self.lease_steps.contains(&done.a) => {
+                own(RING_NOT_HELD, &format!("owned[{}]: the lease has ended", done.a))
+            }
             (RING_CONFLICT, []) => own(done.status, "the key is not as expected"),
             (RING_INTERRUPTED, _) if self.shape == Shape::Keys => {
                 own(done.status, "the snapshot is gone; scan again after the last key")

@@ -273,7 +273,7 @@ impl libring_op_t {
     fn check_parts(&self) -> Result<(), Fault> {
         let code = self.constructor.code;
         let Some(first) = self.parts.first() else {
-            let may_be_empty = matches!(code, RING_OP_TRANSACT | RING_OP_ACK);
+            let may_be_empty = matches!(code, RING_OP_TRANSACT | RING_OP_ACK | RING_OP_COMMIT);
             return if may_be_empty { Ok(()) } else { Err(self.invalid("count must not be 0")) };
         };
         for (index, part) in self.parts.iter().enumerate() {

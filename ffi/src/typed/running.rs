@@ -9,10 +9,10 @@ use super::decode::{Decoder, Shape};
 use super::delivery::{Delivery, Origin, submit_detached};
 use super::node_event;
 use super::operation::libring_op_t;
-use super::options::OUTPUT_TOPIC;
+use super::options::{HOLDER, OUTPUT_TOPIC};
 use super::types::libring_result_t;
 use crate::error::Fault;
-use crate::header::status::{RING_CANCELLED, RING_CLOSED, RING_OK, RING_OUTCOME_UNKNOWN};
+use crate::header::status::*;
 use crate::header::topic::{RING_EV_LOG, RING_EV_RECORD};
 use crate::header::typed_status::LIBRING_END;
 use crate::header::types::*;
@@ -78,13 +78,20 @@ impl Running {
         let decoder = Decoder::of(op);
         let mut deliveries = op.deliveries();
         deliveries.iter().try_for_each(|delivery| delivery.check(handle))?;
+        check_holder(handle, op)?;
+        let code = op.constructor.code;
         let id = if decoder.shape == Shape::Events {
             op.check()?;
             node_event::follow(handle, tag, target)?
         } else {
-            handle.submit(Op { tag, ..op.parse()? }, target)?
+            handle.submit(Op { tag, ..op.parse()? }, target).map_err(|fault| match fault.code {
+                RING_MISUSE if code == RING_OP_RESPOND => {
+                    Fault::new(RING_CANCELLED, "the request has ended with its handler")
+                }
+                _ => fault,
+            })?
         };
-        if op.constructor.code != RING_OP_TRANSACT {
+        if code != RING_OP_TRANSACT {
             deliveries.drain(..).for_each(|delivery| delivery.on_answered());
         }
         let origin = if decoder.shape == Shape::ClaimRuns {
@@ -145,6 +152,10 @@ impl Running {
             Ok(()) if !shape.has_many() => (true, Fault::new(RING_OK, "")),
             Ok(()) if shape == Shape::Keys => (false, clean_end(event.a)),
             Ok(()) => (shape == Shape::Moves, clean_end(0)),
+            // To the caller of an iterator, RING_AGAIN means that more results may follow.
+            Err(fault) if fault.code == RING_AGAIN && shape.has_many() => {
+                (false, Fault { code: RING_INTERRUPTED, ..fault })
+            }
             Err(fault) if fault.code != RING_CANCELLED || !shape.has_many() => (false, fault),
             Err(_) if self.is_stopped => (false, clean_end(0)),
             Err(_) => (false, Fault::new(RING_CLOSED, "the node was closed")),
@@ -189,6 +200,17 @@ impl Running {
             self.decoder.result(event, internal.cast(), arena)
         })
     }
+}
+
+/// The node tracks one lease for each holder, so a second one would hide the first.
+fn check_holder(handle: &Handle, op: &libring_op_t) -> Result<(), Fault> {
+    if op.has(HOLDER)
+        && let Some((name, _)) = handle.node.valid_lease(op.bytes(|op| op.key))
+        && name.as_bytes() != op.bytes(|op| op.partition)
+    {
+        return Err(op.invalid(&format!("LIBRING_HOLDER already holds {name:?}: use another name")));
+    }
+    Ok(())
 }
 
 fn clean_end(detail: u64) -> Fault {

@@ -158,8 +158,20 @@ impl Node {
     /// from the callback that reported the grant.
     #[doc(hidden)]
     pub fn note_held(&self, holder: Bytes, token: Token, until: Instant) -> Duration {
+        self.note_held_on(String::new(), holder, token, until)
+    }
+
+    /// Like `note_held`, with the name of the semaphore, lock or election.
+    #[doc(hidden)]
+    pub fn note_held_on(
+        &self,
+        name: String,
+        holder: Bytes,
+        token: Token,
+        until: Instant,
+    ) -> Duration {
         let shared = &self.inner.shared;
-        shared.events.held.add(holder, token, until);
+        shared.events.held.add(name, holder, token, until);
         until.since(shared.clock.instant())
     }
 
@@ -178,12 +190,13 @@ impl Node {
         until.map_or(Duration::ZERO, |until| until.since(shared.clock.instant()))
     }
 
-    /// Whether a holder's lease is valid, and is the one with this token.
+    /// The name and the token of a holder's lease, while it is valid. Tokens count per shard, so
+    /// only both identify a lease.
     #[doc(hidden)]
     #[must_use]
-    pub fn is_lease_held(&self, holder: &[u8], token: Token) -> bool {
+    pub fn valid_lease(&self, holder: &[u8]) -> Option<(String, Token)> {
         let shared = &self.inner.shared;
-        shared.events.held.is_valid(holder, token, shared.clock.instant())
+        shared.events.held.valid(holder, shared.clock.instant())
     }
 
     /// Runs a task on the node's own threads. The task is dropped when the node stops, or

@@ -24,6 +24,8 @@ pub(crate) struct Table {
 /// The state of one lease.
 #[derive(Debug)]
 pub(crate) struct Held {
+    /// The semaphore, lock or election. It may be empty if the holder's name is used only once.
+    name: String,
     pub(crate) token: Token,
     until: AtomicU64,
     is_lost: AtomicBool,
@@ -82,9 +84,16 @@ impl Held {
 impl Table {
     /// Adds a lease. Called as soon as core reports the grant, so that no later event for the lease
     /// is missed.
-    pub(crate) fn add(&self, holder: Bytes, token: Token, until: Instant) -> Arc<Held> {
+    pub(crate) fn add(
+        &self,
+        name: String,
+        holder: Bytes,
+        token: Token,
+        until: Instant,
+    ) -> Arc<Held> {
         let (until, is_lost) = (AtomicU64::new(until.0), AtomicBool::new(false));
         let held = Arc::new(Held {
+            name,
             token,
             until,
             is_lost,
@@ -121,8 +130,11 @@ impl Table {
         self.all.lock().get(holder).map(|held| held.until())
     }
 
-    pub(crate) fn is_valid(&self, holder: &[u8], token: Token, now: Instant) -> bool {
-        self.all.lock().get(holder).is_some_and(|held| held.token == token && now < held.until())
+    /// The name and the token of a holder's lease, while it is valid.
+    pub(crate) fn valid(&self, holder: &[u8], now: Instant) -> Option<(String, Token)> {
+        let all = self.all.lock();
+        let held = all.get(holder).filter(|held| now < held.until())?;
+        Some((held.name.clone(), held.token))
     }
 
     pub(crate) fn renew(&self, holder: &Bytes, token: Token, until: Instant) {

@@ -33,7 +33,7 @@ constructors! {
     libring_op_release_as(name: Name = Partition, holder: SomeData = Key, token: Natural = Expect)
         => RELEASE;
 
-    /// Extends a lease.
+    /// Extends a lease, by default to 10 s from now.
     libring_op_renew(lease: Lease = Several) => RENEW;
 
     /// Extends the lease of a named holder.

@@ -61,8 +61,8 @@ pub unsafe extern "C" fn libring_iter_open(
     }
 }
 
-/// Waits for the next result. Returns RING_AGAIN if none came in time. Any other status than
-/// RING_OK is final: LIBRING_END, or the operation's failure. Threads may share an iterator.
+/// Waits for the next result. Returns RING_AGAIN if none came in time. After the last result,
+/// every call returns LIBRING_END or the operation's failure. Threads may share an iterator.
 // SAFETY: the prefix `libring_` keeps the symbol unique.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn libring_iter_next(
@@ -85,8 +85,8 @@ pub unsafe extern "C" fn libring_iter_next(
     guard::run(err, |_| {}, next)
 }
 
-/// Ends an iterator with LIBRING_END, once its running jobs are answered. Does not block. Any thread
-/// may call it, but not a signal handler. NULL is ignored.
+/// Ends an iterator with LIBRING_END, once its running jobs are answered. Does not block. Any
+/// thread may call it, but not a signal handler. NULL is ignored.
 // SAFETY: the prefix `libring_` keeps the symbol unique.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn libring_iter_stop(iter: *mut libring_iter_t) {

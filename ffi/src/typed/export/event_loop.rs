@@ -115,8 +115,9 @@ pub unsafe extern "C" fn libring_loop_dispatch(event_loop: *mut libring_loop_t) 
     guard::run_or(|fault| fault.code, || unsafe { shared(event_loop) }?.dispatch())
 }
 
-/// Cancels all operations and their jobs, runs their last callbacks, and frees the loop. Inside a
-/// callback, that happens when the callback has returned. NULL is ignored.
+/// Cancels all operations and their jobs, runs their last callbacks, and frees the loop. Call it on
+/// the thread that dispatches. Inside a callback, it acts when the callback has returned. NULL is
+/// ignored.
 // SAFETY: the prefix `libring_` keeps the symbol unique.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn libring_loop_free(owned: *mut libring_loop_t) {

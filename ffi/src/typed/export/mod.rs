@@ -18,7 +18,7 @@ use std::ptr;
 use std::sync::Arc;
 
 use crate::error::Fault;
-use crate::export::node::{on_node, ring_node_t};
+use crate::export::node::ring_node_t;
 use crate::header::status::{RING_OK, ring_status_t};
 use crate::header::types::ring_error_t;
 use crate::node::Handle;
@@ -50,8 +50,10 @@ unsafe fn wait_on_node(
     err: *mut ring_error_t,
     body: impl FnOnce(&Arc<Handle>) -> Result<(), Fault>,
 ) -> ring_status_t {
-    // SAFETY: the caller guarantees both pointers.
-    unsafe { on_node(node, err, |handle| body(&Arc::clone(handle))) }
+    // SAFETY: the caller passes a valid node or NULL.
+    let handle = unsafe { crate::export::node::node(node) }.cloned();
+    let defect = |text: &str| handle.iter().for_each(|handle| handle.defect(text));
+    guard::run(err, defect, || body(handle.as_ref().map_err(Fault::clone)?))
 }
 
 /// Takes a reference to an iterator or a loop, so that it may be freed during the call.

@@ -9,8 +9,7 @@ use crate::error::Fault;
 use crate::export::node::{ring_node_free, ring_node_open, ring_node_t};
 use crate::header::status::{RING_OK, ring_status_t};
 use crate::header::types::{RING_CLIENT, ring_bytes_t, ring_error_t, ring_options_t};
-use crate::node::{Handle, system, would_block};
-use crate::queue::Queue;
+use crate::node::{Handle, would_block};
 use crate::sys::{guard, raw};
 use crate::typed::arguments::string;
 
@@ -76,17 +75,18 @@ pub unsafe extern "C" fn libring_open(
 
 /// Closes and frees a node. It ends iterators and waits, gives other operations the node's timeout
 /// to finish, and releases the leases that the node renews. Results, iterators and loops may
-/// outlive their node. NULL is ignored.
+/// outlive their node. NULL is ignored. It blocks, so a simulation needs ring_node_close().
 // SAFETY: the prefix `libring_` keeps the symbol unique.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn libring_close(owned: *mut ring_node_t) {
     let close = |handle: &Arc<Handle>| {
-        let queue = Arc::new(Queue::new(None).map_err(system)?);
-        handle.close(Arc::clone(&queue), 0, Some(handle.deadline))?;
-        if handle.is_simulated {
+        let begun = handle.close(None, 0, Some(handle.deadline));
+        if handle.is_simulated && begun.is_ok() {
             return Err(would_block("libring_close()", "ring_node_close() or ring_node_free()"));
         }
-        queue.wait(None)
+        // An earlier ring_node_close() may still be releasing the leases.
+        handle.await_close();
+        begun
     };
     // SAFETY: the caller passes ownership of a valid node, or NULL. A node that cannot be closed
     // stops as if it had been killed.

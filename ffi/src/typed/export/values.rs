@@ -98,7 +98,9 @@ pub unsafe extern "C" fn libring_lease_held(
     let check = || unsafe {
         let handle = crate::export::node::node(node)?;
         let lease = borrow(lease, "lease")?;
-        Ok(handle.node.is_lease_held(holder(lease)?, Token(lease.token)))
+        let name = string(lease.name, "lease")?;
+        let valid = handle.node.valid_lease(holder(lease)?);
+        Ok(valid.is_some_and(|(of, token)| of.as_bytes() == name && token == Token(lease.token)))
     };
     guard::run_or(|_| false, check)
 }

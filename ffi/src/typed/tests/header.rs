@@ -49,7 +49,7 @@ fn header() -> String {
     };
     config.function.must_use = Some("LIBRING_MUST_USE".into());
     let header = run_cbindgen(config, MODULES.into_iter().map(source).chain([tables]));
-    // Rust has only pointers to functions. With a function type, a program can declare its callbacks.
+    // Rust has only pointers to functions. A function type can also declare a callback.
     header
         .replace("(*libring_callback_t)", "libring_callback_t")
         .replace("libring_callback_t callback", "libring_callback_t *callback")

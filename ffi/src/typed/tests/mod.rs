@@ -1,9 +1,10 @@
 //! Tests of the tables. The programs in `tests/c` test the API on running nodes.
 //!
-//! | module | checks |
+//! | module | contents |
 //! |---|---|
-//! | `header` | that `libring.h` and the manual's tables match the sources |
-//! | `completeness` | that all of `ring.h` has a typed form, and that no option is ignored |
+//! | `generate` | what the generators of both headers share |
+//! | `header` | checks that `libring.h` and the manual's tables match the sources |
+//! | `completeness` | checks that all of `ring.h` has a typed form, and that no option is ignored |
 
 mod completeness;
 #[path = "../../../tests/generate/mod.rs"]
