@@ -6,13 +6,12 @@
 static step_t txn_steps[PAIRS_MAX];
 static size_t txn_step_count;
 
-static step_t *add_step_at(libring_op_t *op, const char *partition, ring_bytes_t key) {
+static void add_step_at(libring_op_t *op, const char *partition, ring_bytes_t key) {
   CHECK(txn_step_count < COUNT(txn_steps) && key.len <= TEXT_MAX);
   step_t *step = &txn_steps[txn_step_count++];
   *step = (step_t){.op = op, .key_len = key.len};
   copy_name(step->partition, partition);
   memcpy(step->key, key.ptr, key.len);
-  return step;
 }
 
 static void call_transaction(node_t *on) {

@@ -27,13 +27,6 @@ const EXAMPLES: [(&str, &str); 11] = [
 ];
 
 #[test]
-fn the_examples_work_as_c() {
-    if let Some(place) = Place::new("the_examples_work_as_c", Library::Plain) {
-        run_examples(&place, &["cc"], "c11", &[]);
-    }
-}
-
-#[test]
 fn the_examples_work_as_cpp() {
     let name = "the_examples_work_as_cpp";
     if Command::new("c++").arg("--version").output().is_err() {
@@ -44,17 +37,18 @@ fn the_examples_work_as_cpp() {
     }
 }
 
+/// With `RING_OPTIMIZED_LIB_DIR`, as in `make verify`, valgrind also runs them on that library.
 #[test]
-#[ignore = "needs an optimized library: run `.ci/run valgrind`"]
-fn the_examples_pass_valgrind_with_an_optimized_library() {
-    let name = "the_examples_pass_valgrind_with_an_optimized_library";
-    if Command::new("valgrind").arg("--version").output().is_err() {
-        return skip(name, "valgrind is not installed");
-    }
-    let Some(mut place) = Place::new(name, Library::Plain) else {
+fn the_examples_work_as_c11() {
+    let Some(mut place) = Place::new("the_examples_work_as_c11", Library::Plain) else {
         return;
     };
-    let optimized = env::var("RING_OPTIMIZED_LIB_DIR").expect("RING_OPTIMIZED_LIB_DIR is set");
+    run_examples(&place, &["cc"], "c11", &[]);
+
+    let Ok(optimized) = env::var("RING_OPTIMIZED_LIB_DIR") else { return };
+    if Command::new("valgrind").arg("--version").output().is_err() {
+        return skip("the_examples_work_as_c11 (valgrind)", "valgrind is not installed");
+    }
     // Cargo puts the debug library on this path, which takes precedence over a program's own.
     let search = format!("LD_LIBRARY_PATH={optimized}");
     place.libraries = optimized.into();
