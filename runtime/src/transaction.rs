@@ -275,6 +275,9 @@ impl Transaction {
     /// conflict. An absent key counts as 0, and an existing key keeps its expiry. The transaction
     /// cannot read the key afterwards. This needs version 7 of the cluster's data format.
     ///
+    /// Transactions that also use a lease, a job or a record of another shard lock the key, and
+    /// commit one at a time. A name that begins with `{partition}` keeps those in the key's shard.
+    ///
     /// The commit fails with [`Error::Conflict`] if the value is not an integer, or if the sum
     /// overflows or is outside `bounds`. [`Conflict::increment`] then gives the cause.
     ///
