@@ -65,6 +65,7 @@ typedef enum libring_int_option_t {
   LIBRING_KEEP_COMPLETED_MS = 61,
   LIBRING_EVERY_MS = 62,
   LIBRING_OVERLAP = 63,
+  LIBRING_SKIP_TRANSIENT = 64,
 } libring_int_option_t;
 typedef enum libring_bytes_option_t {
   LIBRING_PREFIX = 1001,

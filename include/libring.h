@@ -291,6 +291,10 @@ typedef enum libring_int_option_t {
    * The schedule adds a job even if its last job is unfinished.
    */
   LIBRING_OVERLAP = 63,
+  /**
+   * A transient error, such as an outage, becomes RING_NOT_FOUND after 100 ms.
+   */
+  LIBRING_SKIP_TRANSIENT = 64,
 } libring_int_option_t;
 
 /**
@@ -913,7 +917,7 @@ RING_API ring_status_t libring_open(const ring_options_t *options, ring_node_t *
 /**
  * Closes and frees a node. It ends iterators and waits, gives other operations the node's timeout
  * to finish, and releases the leases that the node renews. Results, iterators and loops may
- * outlive their node. NULL is ignored.
+ * outlive their node. NULL is ignored. It blocks, so a simulation needs ring_node_close().
  */
 RING_API void libring_close(ring_node_t *owned);
 
@@ -938,8 +942,8 @@ ring_status_t libring_iter_open(ring_node_t *node,
                                 ring_error_t *err);
 
 /**
- * Waits for the next result. Returns RING_AGAIN if none came in time. Any other status than
- * RING_OK is final: LIBRING_END, or the operation's failure. Threads may share an iterator.
+ * Waits for the next result. Returns RING_AGAIN if none came in time. After the last result,
+ * every call returns LIBRING_END or the operation's failure. Threads may share an iterator.
  */
 RING_API
 ring_status_t libring_iter_next(struct libring_iter_t *iter,
@@ -948,8 +952,8 @@ ring_status_t libring_iter_next(struct libring_iter_t *iter,
                                 ring_error_t *err);
 
 /**
- * Ends an iterator with LIBRING_END, once its running jobs are answered. Does not block. Any thread
- * may call it, but not a signal handler. NULL is ignored.
+ * Ends an iterator with LIBRING_END, once its running jobs are answered. Does not block. Any
+ * thread may call it, but not a signal handler. NULL is ignored.
  */
 RING_API void libring_iter_stop(struct libring_iter_t *iter);
 
@@ -1014,8 +1018,9 @@ RING_API void libring_loop_stop(struct libring_loop_t *event_loop, ring_id_t id)
 RING_API int32_t libring_loop_dispatch(struct libring_loop_t *event_loop);
 
 /**
- * Cancels all operations and their jobs, runs their last callbacks, and frees the loop. Inside a
- * callback, that happens when the callback has returned. NULL is ignored.
+ * Cancels all operations and their jobs, runs their last callbacks, and frees the loop. Call it on
+ * the thread that dispatches. Inside a callback, it acts when the callback has returned. NULL is
+ * ignored.
  */
 RING_API void libring_loop_free(struct libring_loop_t *owned);
 
@@ -1323,7 +1328,7 @@ struct libring_op_t *libring_op_release_as(const char *name,
                                            uint64_t token);
 
 /**
- * Extends a lease.
+ * Extends a lease, by default to 10 s from now.
  * Options: LIBRING_TTL_MS, LIBRING_TIMEOUT_MS.
  * Result: lease.
  */
@@ -1742,16 +1747,16 @@ RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_subscribe(const char *
  * Options: LIBRING_SHARED, LIBRING_SERIAL, LIBRING_MAX_RECLAIMS, LIBRING_CONTINUE_ON_FAILURE,
  * LIBRING_DISABLE_ON_FAILURE, LIBRING_DEAD_LETTER, LIBRING_RECLAIM_TIMEOUT_MS,
  * LIBRING_MAX_PENDING, LIBRING_BACKOFF_MIN_MS, LIBRING_BACKOFF_MAX_MS, LIBRING_OFFSET,
- * LIBRING_LIMIT, LIBRING_WAIT_MS, LIBRING_PREFETCH, LIBRING_SKIP_DISABLED, LIBRING_MUST_EXIST,
- * LIBRING_TIMEOUT_MS.
+ * LIBRING_LIMIT, LIBRING_WAIT_MS, LIBRING_PREFETCH, LIBRING_SKIP_TRANSIENT,
+ * LIBRING_SKIP_DISABLED, LIBRING_MUST_EXIST, LIBRING_TIMEOUT_MS.
  * Result: claim, ttl_ms, items (id, value, headers).
  */
 RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_claim(const char *topic, const char *name);
 
 /**
  * Runs one of several libring_op_claim() whose proc has records.
- * Options: LIBRING_LIMIT, LIBRING_WAIT_MS, LIBRING_PREFETCH, LIBRING_SKIP_DISABLED,
- * LIBRING_TIMEOUT_MS.
+ * Options: LIBRING_LIMIT, LIBRING_WAIT_MS, LIBRING_PREFETCH, LIBRING_SKIP_TRANSIENT,
+ * LIBRING_SKIP_DISABLED, LIBRING_TIMEOUT_MS.
  * Result: claim, ttl_ms, items (id, value, headers).
  */
 RING_API

@@ -46,6 +46,7 @@ pub(in crate::shard) fn answer(
         true => TopicAnswer::Records { page, rest, generation: head.extras.generation },
         false => TopicAnswer::Logs { logs: page.logs, rest },
     };
+
     Ok(match *query {
         TopicQuery::Range { .. } | TopicQuery::Page { .. } | TopicQuery::Info if !head.exists() => {
             TopicAnswer::Refused(TopicError::NoTopic)
@@ -85,8 +86,7 @@ pub(in crate::shard) fn answer(
         TopicQuery::WorstProcs { limit } => {
             let (worst, disabled, behind) =
                 topics.worst_procs(len_usize(limit.into()).min(LISTED_MAX / 2));
-            let procs =
-                worst.into_iter().map(|(proc_key, proc)| status(state, view, proc_key, proc));
+            let procs = worst.into_iter().map(|(key, proc)| status(state, view, key, proc));
             TopicAnswer::Worst { procs: procs.collect::<Result<_, _>>()?, disabled, behind }
         }
         TopicQuery::Job { ref name, ref query } => {

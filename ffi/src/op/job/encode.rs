@@ -16,7 +16,7 @@ use crate::header::job::*;
 use crate::header::topic::RING_CLAIM_HEADERS;
 use crate::header::types::RING_FIELD_KEY;
 use crate::op::request::fields::Fields;
-use crate::op::topic::encode::{nanos_left, with};
+use crate::op::topic::encode::{nanos_left, set, with};
 use crate::op::topic::text;
 use crate::queue::Event;
 
@@ -64,8 +64,8 @@ pub(super) fn schedules(all: &[ScheduleStatus]) -> (u64, Bytes) {
 
 pub(super) fn queue_json(queue: &QueueStatus) -> Value {
     let mut json = status_json::queue(queue);
-    json["name"] = json!(text(&queue.name));
-    json["waiting_since_ms"] = json!(queue.waiting_since_ms);
+    set(&mut json, "name", text(&queue.name));
+    set(&mut json, "waiting_since_ms", queue.waiting_since_ms);
     json
 }
 
@@ -118,7 +118,7 @@ fn described<'a>(key: Option<&[u8]>, json: &Value, body: &'a [u8]) -> Item<'a> {
 fn key_json(key: &KeyStatus) -> Value {
     let overrides = with(json!({}), "concurrency", key.overrides.concurrency);
     let mut json = status_json::key(key);
-    json["overrides"] = with(overrides, "rate", key.overrides.rate.map(status_json::rate));
+    set(&mut json, "overrides", with(overrides, "rate", key.overrides.rate.map(status_json::rate)));
     json
 }
 

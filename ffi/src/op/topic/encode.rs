@@ -12,7 +12,7 @@ use ring_core::call::Delivery;
 use ring_core::ids::len_u64;
 use ring_core::shard::topic::headers::Headers;
 use ring_core::shard::topic::query::ProcStatus;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::error::Fault;
 use crate::header::status;
@@ -135,8 +135,8 @@ pub(crate) fn nanos_left(left: Option<Duration>) -> u64 {
 /// Fields that release 0.3.0 lacks are present only on request, or if their feature is in use.
 pub(super) fn topic_json(topic: &TopicStatus, has_scheduled: bool) -> Value {
     let mut json = status_json::topic(topic);
-    if topic.info.retention.is_some() && topic.removes_only_finished {
-        json["retention"]["finished"] = json!(true);
+    if let Some(retention) = json.get_mut("retention").filter(|_| topic.removes_only_finished) {
+        set(retention, "finished", true);
     }
     with(json, "scheduled", has_scheduled.then_some(topic.scheduled))
 }
@@ -148,19 +148,26 @@ pub(super) fn diagnosis_json(proc: &ProcStatus, failure: Option<&LastFailure>) -
 pub(super) fn proc_json(proc: &ProcStatus) -> Value {
     let info = &proc.info;
     let mut json = status_json::proc(proc);
-    json["disabled"] = json!(info.is_disabled);
-    json["claimed"] = json!(info.claim.map_or(0, |(_, count)| count));
-    json["token"] = json!(status_json::claim_token(info));
-    json["oldest"] = json!(proc.oldest.map(|id| id.to_string()));
-    json["oldest_ms"] = json!(proc.oldest.map(|id| id.ms));
+    set(&mut json, "disabled", info.is_disabled);
+    set(&mut json, "claimed", info.claim.map_or(0, |(_, count)| count));
+    set(&mut json, "token", status_json::claim_token(info));
+    set(&mut json, "oldest", proc.oldest.map(|id| id.to_string()));
+    set(&mut json, "oldest_ms", proc.oldest.map(|id| id.ms));
     json
 }
 
 pub(crate) fn with(mut object: Value, name: &str, value: Option<impl Into<Value>>) -> Value {
-    if let (Value::Object(fields), Some(value)) = (&mut object, value) {
-        fields.insert(name.into(), value.into());
+    if let Some(value) = value {
+        set(&mut object, name, value);
     }
     object
+}
+
+/// Sets a field of an object. Null stays null.
+pub(crate) fn set(object: &mut Value, name: &str, value: impl Into<Value>) {
+    if let Value::Object(fields) = object {
+        fields.insert(name.into(), value.into());
+    }
 }
 
 fn fields_of(headers: &Headers) -> Bytes {

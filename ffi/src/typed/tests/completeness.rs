@@ -49,6 +49,7 @@ fn every_operation_step_flag_argument_and_event_has_a_typed_form() {
 
 #[test]
 fn every_option_changes_the_parsed_command_or_is_refused() {
+    let mut ignored = Vec::new();
     let mut effective = BTreeSet::new();
     for (row, whole) in uses() {
         for setting in settings() {
@@ -60,8 +61,8 @@ fn every_option_changes_the_parsed_command_or_is_refused() {
                 parsed(op, whole)
             });
             match second {
+                Ok(_) if first == second => ignored.push(context),
                 Ok(_) => {
-                    assert_ne!(first, second, "{context} is ignored");
                     effective.insert((row.name, setting.name));
                 }
                 Err(text) => {
@@ -70,6 +71,7 @@ fn every_option_changes_the_parsed_command_or_is_refused() {
             }
         }
     }
+    assert!(ignored.is_empty(), "ignored: {ignored:#?}");
     for row in constructors() {
         for Accepted { setting, .. } in row.accepted() {
             let pair = (row.name, setting.name);
@@ -174,10 +176,17 @@ fn without_parts(row: &'static Constructor) -> libring_op_t {
 
 fn set_with_prerequisites(op: &mut libring_op_t, setting: &'static Setting, variant: u8) {
     set(op, setting, variant);
-    // A limit needs its period unless it is unlimited.
-    let periods = [[RATE_LIMIT, RATE_PER_MS], [KEY_RATE_LIMIT, KEY_RATE_PER_MS]];
-    for &[dependent, needed] in PREREQUISITES.iter().chain(&periods) {
-        if dependent == setting && op.has(setting) && !op.has(needed) {
+    if op.constructor.accepted().all(|accepted| accepted.setting != setting) {
+        return;
+    }
+    // A limit needs its period unless it is unlimited, and a serial proc is disabled by default.
+    let more = [
+        [DISABLE_ON_FAILURE, SHARED],
+        [RATE_LIMIT, RATE_PER_MS],
+        [KEY_RATE_LIMIT, KEY_RATE_PER_MS],
+    ];
+    for &[dependent, needed] in PREREQUISITES.iter().chain(&more) {
+        if dependent == setting && !op.has(needed) {
             set_with_prerequisites(op, needed, 1);
         }
     }
