@@ -194,7 +194,11 @@ fn set_with_prerequisites(op: &mut libring_op_t, setting: &'static Setting, vari
 
 /// Gives an option one of two valid values.
 fn set(op: &mut libring_op_t, setting: &'static Setting, variant: u8) {
-    let texts = if setting == JOB_STATE { ["dead", "waiting"] } else { ["2-2", "3-3"] };
+    let texts = match setting {
+        JOB_STATE => ["dead", "waiting"],
+        CURSOR => ["2.2", "3.3"],
+        _ => ["2-2", "3-3"],
+    };
     let bytes = texts[usize::from(variant)].as_bytes();
     op.attempt(|op| {
         if setting == HEADER {
