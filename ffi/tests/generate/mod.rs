@@ -5,8 +5,10 @@ use std::{env, fs};
 
 use cbindgen::{Builder, Config, DocumentationStyle, Language, Style};
 
+/// The workspace. Two packages, at different depths, compile this file.
 pub(crate) fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+    let mut directories = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
+    directories.find(|it| it.join("Cargo.lock").exists()).expect("a workspace").into()
 }
 
 /// Checks that a file of the repository has this text, or writes it for `make header`.
