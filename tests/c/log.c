@@ -11,7 +11,7 @@
 /* The log output of one node. */
 struct seen {
   pthread_mutex_t lock;
-  int lines, warnings, errors, frees, up, closed, panics;
+  int lines, warnings, errors, frees, up, closed, panics, refused, refusing;
   char warning[512];
 };
 
@@ -38,6 +38,8 @@ static void on_log(void *arg, int32_t level, ring_bytes_t line) {
     memcpy(seen->warning, line.ptr, len);
     seen->warning[len] = 0;
     seen->warnings++;
+    seen->refused += has(line, "its cluster is called \"ring\"");
+    seen->refusing += has(line, "it was refused, because");
   }
   seen->up += has(line, "up cluster=") && has(line, " name=\"ring\"");
   seen->closed += line.len > 7 && memcmp(line.ptr, "closed ", 7) == 0;
@@ -206,11 +208,14 @@ static void refused_peer(const char *address) {
   o.join = &join;
   o.n_join = 1;
   o.open_timeout_ns = 2 * SECONDS;
-  ring_status_t s = ring_node_open(&o, NULL, &client, NULL);
-  CHECK(s != RING_OK && there.frees == 1);
-  CHECK(there.warnings >= 1 && strstr(there.warning, "its cluster is called \"ring\""));
+  /* Under valgrind, an open can time out before the refusal arrives. */
+  for (int opens = 1; !there.refused; opens++) {
+    CHECK(opens <= 10);
+    CHECK(ring_node_open(&o, NULL, &client, NULL) != RING_OK && there.frees == 1);
+    there.frees = 0;
+  }
   ring_node_free(node);
-  CHECK(here.frees == 1 && here.warnings >= 1 && strstr(here.warning, "it was refused, because"));
+  CHECK(here.frees == 1 && here.refusing >= 1);
 }
 
 /* A panic is logged where it occurs, and again as the cause of the halt. */
