@@ -8,6 +8,7 @@ use crate::header::args::ring_arg_t;
 use crate::header::keys::ring_write_options_t;
 use crate::header::topic::{ring_proc_options_t, ring_proc_t};
 use crate::header::types::{RING_TRY, ring_bytes_t, ring_op_t, ring_pair_t};
+use crate::op::topic::tasks::NO_LIMIT;
 
 /// The values of an operation. Every view points into `arena`. The arrays of `op` are empty until
 /// the operation runs.
@@ -169,5 +170,5 @@ where
     *flags = if is_on { *flags | flag } else { *flags & !flag };
 }
 
-/// The time that stands for forever where `ring.h` has no such value: 100 years.
-const FOREVER_NS: i128 = 100 * 365 * 24 * 3600 * 1_000_000_000;
+/// The time that stands for forever where `ring.h` has no such value.
+const FOREVER_NS: i128 = NO_LIMIT.as_nanos().cast_signed();

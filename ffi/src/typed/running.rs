@@ -37,7 +37,6 @@ pub(super) struct Running {
 }
 
 /// What an event means to the program. Some events mean nothing.
-#[derive(Default)]
 pub(super) struct Progress {
     pub(super) result: Option<Box<OwnedResult>>,
     /// The last status, which need not be a failure.
