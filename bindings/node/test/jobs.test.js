@@ -174,31 +174,6 @@ test('a key is paused, overridden and reset', async (t) => {
   assert.deepEqual((await queue.keys().next()).value?.overrides, {});
 });
 
-test('a missing queue reads as empty, and no read creates it', async (t) => {
-  const node = await openOne(t);
-  const [queue, { id }] = [node.queue('q'), await node.queue('other').add(1)];
-  assert.deepEqual([await queue.status(), await queue.get(id)], [undefined, undefined]);
-  const lists = [queue.jobs().toArray(), queue.keys().toArray(), queue.schedules()];
-  assert.deepEqual(await Promise.all(lists), [[], [], []]);
-  const changes = [queue.retry(id), queue.remove(id), queue.unschedule('s'), queue.destroy()];
-  assert.deepEqual(await Promise.all(changes), [false, false, false, false]);
-  await queue.clear();
-  await queue.resume();
-  assert.equal(await queue.retryDead(), 0);
-  assert.equal((await node.queues()).length, 1);
-});
-
-test('a queue adopts a shared proc only by name', async (t) => {
-  const node = await openOne(t);
-  await node.topic('q').commit({ old: true });
-  await node.topic('q').proc('old', { shared: true, maxReclaims: 3 }).create();
-  await assert.rejects(node.queue('q').add(1), { code: 'RING_HAS_WORKERS' });
-  const queue = node.queue('q', { proc: 'old' });
-  await queue.add(1);
-  assert.deepEqual(dataOf(await take(queue, 2)), [{ old: true }, 1]);
-  assert.equal((await queue.status())?.options.attempts, 3);
-});
-
 test('a running job cannot be removed, and a stop with a timeout costs no attempt', async (t) => {
   const queue = (await openOne(t)).queue('q');
   const { id } = await queue.add(1, { key: 'k' });

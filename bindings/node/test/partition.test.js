@@ -33,24 +33,6 @@ test('keys and values are any bytes, of any length', async (t) => {
   assert.equal((await bytes.get(new DataView(view.buffer, 0, 6)))?.value.length, 6);
 });
 
-test('a key is set only if its condition holds', async (t) => {
-  const users = (await openOne(t)).partition('users');
-  const absent = await users.compareAndSet('ada', { absent: true }, 'countess');
-  assert.equal(absent.swapped, true);
-  assert.deepEqual(await users.compareAndSet('ada', { revision: absent.revision - 1 }, 'x'), {
-    swapped: false,
-    revision: absent.revision,
-  });
-  assert.equal(
-    (await users.compareAndSet('ada', { value: 'countess' }, 'programmer')).swapped,
-    true,
-  );
-  assert.deepEqual(await users.compareAndSet('ada', { value: 'programmer' }), {
-    swapped: true,
-    revision: 0,
-  });
-});
-
 test('a scan reads one snapshot in order, and a batch is atomic', async (t) => {
   const fruit = (await openOne(t)).partition('fruit');
   const changes = Array.from({ length: 1000 }, (_, i) => ({

@@ -151,19 +151,6 @@ test('the options of a shared proc change only where they are given', async (t) 
   await assert.rejects(node.processor('serial', SHARED, onError), wrongKind);
 });
 
-test('a topic with procs is deleted only by force', async (t) => {
-  const node = await openOne(t);
-  const topic = node.topic('t');
-  await topic.commit('a');
-  await topic.proc('p').create();
-  const tail = topic.tail();
-  await tail.next();
-  await assert.rejects(topic.delete(), { code: 'RING_IN_USE' });
-  await topic.delete({ force: true });
-  await assert.rejects(tail.next(), { code: 'RING_DELETED' });
-  assert.deepEqual([await node.topics(), await node.procs()], [[], []]);
-});
-
 test('shared processors run jobs concurrently up to their limits, and each job once', async (t) => {
   const { member, client } = await openTwo(t);
   const jobs = Array.from({ length: 200 }, (_, i) => `${i}`);

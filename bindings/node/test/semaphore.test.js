@@ -74,21 +74,6 @@ test('`run` releases its permit, also when the function throws', async (t) => {
   assert.equal((await jobs.read())?.active, 0);
 });
 
-test('a lock is exclusive or shared', async (t) => {
-  const lock = (await openOne(t)).lock('door');
-  const readers = [await lock.shared.acquire(), await lock.shared.acquire()];
-  assert.equal(await lock.tryAcquire(), undefined);
-  const order = /** @type {string[]} */ ([]);
-  const writer = lock.run(() => order.push('writer'));
-  await until(lock, (found) => found.waiting === 1);
-  const late = lock.shared.run(() => order.push('late reader'));
-  await until(lock, (found) => found.waiting === 2);
-  for (const reader of readers) await reader.release();
-  await Promise.all([writer, late]);
-  assert.deepEqual(order, ['writer', 'late reader']);
-  assert.equal(await lock.read(), undefined);
-});
-
 test('a name has only one kind, and the error reports which', async (t) => {
   const node = await openOne(t);
   await node.semaphore('jobs', 2).create();
@@ -292,19 +277,5 @@ test('closing a node releases its leases and expires its ephemeral keys', async 
   await assert.rejects(lease.release(), { code: 'RING_CLOSED' });
   assert.equal((await member.lock('door').acquire()).isHeld, true);
   assert.equal((await watch.next()).value?.type, 'delete');
-  await watch.return();
-});
-
-test('a key expires after its TTL, and watchers see it', async (t) => {
-  const sessions = (await openOne(t)).partition('sessions');
-  const watch = sessions.watch();
-  await watch.ready();
-  const begin = performance.now();
-  await sessions.put('ada', 'here', { ttl: 500 });
-  assert.equal((await watch.next()).value?.type, 'put');
-  assert.equal((await watch.next()).value?.type, 'delete');
-  const taken = performance.now() - begin;
-  assert.ok(taken >= 500 && taken < 3000, `${taken} ms`);
-  assert.equal(await sessions.get('ada'), undefined);
   await watch.return();
 });

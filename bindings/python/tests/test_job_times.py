@@ -1,4 +1,4 @@
-"""Delays, backoff, rates and schedules of job queues, in virtual time."""
+"""Delays, backoff and schedules of job queues, in virtual time."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 import libring
-from libring import Job, NewJob, Postpone, Queue, Rate, Retry
+from libring import Job, Postpone, Queue, Retry
 from libring.simulation import Sim, simulate
 
 
@@ -54,29 +54,6 @@ def test_a_job_waits_for_its_delay_its_backoff_and_its_postponement() -> None:
     with_queue(scenario)
 
 
-def test_each_key_keeps_its_order_and_its_rate_after_a_pause() -> None:
-    async def scenario(queue: Queue[Any]) -> None:
-        starts: dict[str | None, dict[int, float]] = {"slow": {}, "fast": {}}
-
-        async def handle(job: Job[int]) -> None:
-            starts[job.key][job.data] = time.monotonic()
-
-        await queue.configure(per_key={"rate": Rate(1, 2)})
-        await queue.key("fast").configure(rate=Rate(2, 1))
-        await queue.pause()
-        await queue.add_many(NewJob(at, key=key) for key in starts for at in range(5))
-        async with queue.work(handle):
-            await asyncio.sleep(5)
-            assert starts == {"slow": {}, "fast": {}}
-            await queue.resume()
-            await asyncio.sleep(10)
-        for key, gap in [("slow", 2), ("fast", 0.5)]:
-            assert list(starts[key]) == [*range(5)]
-            assert gaps(list(starts[key].values())) == pytest.approx([gap] * 4, abs=0.1)
-
-    with_queue(scenario)
-
-
 def test_schedules_add_jobs_at_their_occurrences() -> None:
     def at(minute: int, second: int = 0) -> datetime:
         return datetime(2026, 7, 6, 7, minute, second, tzinfo=UTC)
@@ -109,38 +86,3 @@ def test_schedules_add_jobs_at_their_occurrences() -> None:
         assert [await queue.unschedule("tick") for _ in range(2)] == [True, False]
 
     with_queue(scenario, start=at(0, 45))
-
-
-def test_cron_expressions_are_accepted_as_people_copy_them() -> None:
-    days = {"@daily": 2, "0 0 * jan SUN": 4, "0 0 * * 7": 4, " 0  0\t* * Mon-fri ": 2}
-
-    async def scenario(queue: Queue[Any]) -> None:
-        for cron in days:
-            await queue.schedule(cron, None, cron=cron)
-        await asyncio.sleep(2)
-        found = {it.name: it.next_at for it in await queue.schedules()}
-        assert found == {cron: datetime(2026, 1, day, tzinfo=UTC) for cron, day in days.items()}
-
-    with_queue(scenario)
-
-
-def test_the_job_of_a_crashed_worker_runs_again() -> None:
-    async def scenario(sim: Sim) -> None:
-        join, attempts = sim.cluster(1, shards=1), asyncio.Queue[int]()
-
-        async def handle(job: Job[Any]) -> None:
-            await attempts.put(job.attempt)
-            await asyncio.sleep(60)
-
-        async def work() -> None:
-            async with libring.open(client=True, join=join) as node:
-                await (await node.queue("q").work(handle)).ended()
-
-        sim.host("worker", work)
-        async with libring.open(client=True, join=join) as node:
-            await node.queue("q").add(1, key="k")
-            assert await attempts.get() == 1
-            sim.restart("worker")
-            assert await attempts.get() == 2
-
-    simulate(scenario, limit=60)

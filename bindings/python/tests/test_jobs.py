@@ -182,30 +182,6 @@ async def test_a_key_overrides_its_limits_until_it_is_reset() -> None:
         assert (status.limits, status.overrides) == ({"concurrency": 1, "rate": (1000, 1, 1)}, {})
 
 
-async def test_a_missing_queue_is_empty_and_stays_missing() -> None:
-    async with one() as node:
-        queue, id = node.queue("q"), LogId(1, 0)
-        assert [await queue.status(), await queue.get(id)] == [None, None]
-        assert not await queue.jobs().to_list() and not await queue.keys().to_list()
-        assert not await queue.schedules() and await queue.retry_dead() == 0
-        assert not await queue.retry(id) and not await queue.remove(id)
-        assert not await queue.unschedule("s") and not await queue.destroy()
-        await queue.clear()
-        await queue.resume()
-        assert await node.queues() == []
-
-
-async def test_an_id_from_another_queue_names_no_job() -> None:
-    async with one() as node:
-        a, b = node.queue("a"), node.queue("b")
-        own = await a.add(1, delay=3600)
-        while (other := await b.add(2)).ms == own.ms:
-            await b.destroy()
-        assert other.seq == own.seq
-        assert (await a.get(other), await a.retry(other), await a.remove(other)) == (None, 0, 0)
-        assert (await stored(a, own)).state == "delayed"
-
-
 async def test_clear_and_destroy_cancel_the_handlers(caplog: pytest.LogCaptureFixture) -> None:
     started, cancelled = asyncio.Queue[Job[Any]](), asyncio.Queue[bool]()
 

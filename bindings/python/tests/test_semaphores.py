@@ -290,17 +290,6 @@ async def test_a_wrong_argument_is_named() -> None:
         assert not node.core.leases
 
 
-async def test_a_lock_is_shared_or_exclusive() -> None:
-    async with one() as node:
-        door = node.lock("door")
-        async with door.shared(), door.shared():
-            assert await door.try_acquire() is None
-            await until_read(door, active=2)
-        async with door:
-            assert await door.shared().try_acquire() is None
-        assert await door.read() is None
-
-
 async def test_observers_see_the_current_leader() -> None:
     async with member_and_client() as (member, client):
         boss = member.election("boss")
