@@ -95,7 +95,7 @@ fn uncache(dir: &Path) -> io::Result<()> {
         if path.is_dir() {
             uncache(&path)?;
         } else if let Ok(file) = File::open(path) {
-            rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed)?;
+            crate::machine::evict(&file)?;
         }
     }
     Ok(())

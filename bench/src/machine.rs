@@ -1,6 +1,7 @@
 //! A description of the machine, which is needed to interpret the figures.
 
 use std::fs;
+use std::io;
 use std::path::Path;
 use std::process::Command;
 use std::thread;
@@ -92,6 +93,17 @@ fn filesystem(path: &Path, mounts: &str) -> String {
 }
 
 const PEERS: [&str; 3] = ["etcd", "nats-server", "redis-server"];
+/// Drops the clean pages of a file from the page cache.
+#[cfg(target_os = "linux")]
+pub(crate) fn evict(file: &fs::File) -> io::Result<()> {
+    Ok(rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed)?)
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn evict(_: &fs::File) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 /// The load average at which the report marks the machine as busy.
 const BUSY: f64 = 1.0;
 
@@ -100,6 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg(target_os = "linux")]
     fn the_innermost_mount_counts() {
         let mounts = "1 0 8:1 / / rw,relatime - ext4 /dev/a rw\n\
                       2 1 0:5 / /proc rw - proc proc rw\n\

@@ -7,18 +7,14 @@ mod cost;
 mod idle;
 mod latency;
 mod locks;
-mod log;
 mod machine;
-mod membership;
 mod moving;
 mod piped;
 mod process;
 mod queues;
-mod raft;
 mod recovery;
 mod report;
 mod requests;
-mod ring;
 mod scale;
 mod simulator;
 mod topics;
@@ -71,10 +67,6 @@ struct Common {
 enum Benchmark {
     /// Everything except `scale`, one after another.
     All,
-    /// Raft alone: three replicas in one thread, compared with raft-rs.
-    Raft(RaftArguments),
-    /// Durable appends through the WAL thread, compared with write and fdatasync.
-    Log,
     /// A cluster of three processes, compared with etcd and redis.
     Cluster(ClusterArguments),
     /// Puts at a fixed rate, with a delay between the members, compared with etcd.
@@ -98,12 +90,8 @@ enum Benchmark {
     Queues(QueuesArguments),
     /// How fast the simulator is.
     Sim,
-    /// The hash ring: lookups, balance, and data moved by a join or a leave.
-    Ring,
     /// Requests and streams between two processes, compared with bare sockets and NATS.
     Requests(RequestsArguments),
-    /// The failure detector, compared with foca.
-    Membership,
     /// The cost of an idle cluster.
     Idle,
     /// The time to start a member from a long WAL.
@@ -158,21 +146,6 @@ enum Benchmark {
     /// Time one step of `recovery`.
     #[command(name = recovery::COMMAND, hide = true)]
     RecoveryStep { step: recovery::Step, place: PathBuf },
-}
-
-#[derive(clap::Args)]
-struct RaftArguments {
-    /// Proposals in flight.
-    #[arg(long, value_delimiter = ',', default_values_t = [1, 64, 256])]
-    in_flight: Vec<usize>,
-    /// Bytes of a proposal.
-    #[arg(long, default_value_t = 64)]
-    bytes: usize,
-    /// Proposals to commit in one measurement.
-    #[arg(long)]
-    proposals: Option<u64>,
-    #[arg(long)]
-    rounds: Option<usize>,
 }
 
 #[derive(clap::Args)]
@@ -264,8 +237,6 @@ fn main() -> ExitCode {
         }
         Benchmark::Report { file } => read(file).map(|report| print(&report.markdown())),
         Benchmark::All
-        | Benchmark::Raft(_)
-        | Benchmark::Log
         | Benchmark::Cluster(_)
         | Benchmark::Latency(_)
         | Benchmark::Cost { .. }
@@ -274,9 +245,7 @@ fn main() -> ExitCode {
         | Benchmark::Topics(_)
         | Benchmark::Queues(_)
         | Benchmark::Sim
-        | Benchmark::Ring
         | Benchmark::Requests(_)
-        | Benchmark::Membership
         | Benchmark::Idle
         | Benchmark::Move { .. }
         | Benchmark::Backup { .. }
@@ -293,6 +262,9 @@ fn main() -> ExitCode {
 }
 
 fn run(arguments: &Arguments) -> Result<(), String> {
+    if !cfg!(target_os = "linux") {
+        return Err(String::from("the benchmarks read /proc: run them on Linux"));
+    }
     let common = &arguments.common;
     let made = fs::create_dir_all(&common.data);
     made.map_err(|e| format!("cannot make {}: {e}", common.data.display()))?;
@@ -300,8 +272,6 @@ fn run(arguments: &Arguments) -> Result<(), String> {
     let machine = Machine::here(&common.data);
     let mut report = Report { machine, sections: Vec::new() };
     let all = [
-        "raft",
-        "log",
         "cluster",
         "latency",
         "cost",
@@ -311,8 +281,6 @@ fn run(arguments: &Arguments) -> Result<(), String> {
         "queues",
         "requests",
         "sim",
-        "ring",
-        "membership",
         "idle",
         "recovery",
         "move",
@@ -343,19 +311,6 @@ impl Common {
         let data = self.data.clone();
         let seconds = Duration::from_secs_f64;
         let section = match what {
-            Benchmark::Raft(given) => raft::run(&raft::Plan {
-                in_flight: given.in_flight.clone(),
-                bytes: given.bytes,
-                proposals: given.proposals.unwrap_or(self.pick(1_000_000, 200_000)),
-                rounds: given.rounds.unwrap_or(self.pick(7, 3)),
-            }),
-            Benchmark::Log => log::run(&log::Plan {
-                writers: vec![1, 64, 256],
-                bytes: 64,
-                window: seconds(self.pick(1.0, 0.5)),
-                rounds: self.pick(5, 3),
-                data,
-            })?,
             Benchmark::Cluster(given) => cluster::run(&self.cluster(given), &self.ring()?)?,
             Benchmark::Latency(given) => {
                 latency::run(given, self.pick(160, 8), &self.ring()?, &data)?
@@ -374,13 +329,6 @@ impl Common {
             }
             Benchmark::Scale(given) => scale::run(given, self.ring()?, data)?,
             Benchmark::Sim => simulator::run(self.pick(40, 10))?,
-            Benchmark::Ring => ring::run(&ring::Plan {
-                members: vec![3, 10, 100, 1000],
-                draws: self.pick(20, 3),
-                rounds: self.pick(100, 20),
-                shards: ring_core::config::SHARDS_DEFAULT,
-                replicas: 3,
-            }),
             Benchmark::Requests(given) => requests::run(&requests::Plan {
                 systems: given.systems.clone(),
                 in_flight: given.in_flight.clone(),
@@ -390,11 +338,6 @@ impl Common {
                 stream_bytes: given.stream_mib << 20,
                 data,
             })?,
-            Benchmark::Membership => membership::run(&membership::Plan {
-                members: vec![100, 1000],
-                rounds: self.pick(7, 3),
-                member_periods: self.pick(200_000, 50_000),
-            }),
             Benchmark::Idle => {
                 let [settle, watch] = self.pick([10.0, 30.0], [5.0, 10.0]).map(seconds);
                 idle::run(&self.ring()?, &data, settle, watch)?

@@ -10,7 +10,6 @@ use std::path::{Path, PathBuf};
 use std::process::{self, Child, Command, Stdio};
 use std::time::Duration;
 
-use rustix::process::{Signal, set_parent_process_death_signal};
 use rustix::time::{ClockId, clock_gettime};
 
 /// A running server. Dropping this value kills the server. If the benchmark dies first, the kernel
@@ -140,8 +139,9 @@ pub(crate) fn build(package: &str, program: &str) -> Result<PathBuf, String> {
 
 /// Executes the server in place of this process, which [`Server::spawn`] started.
 pub(crate) fn run_server(words: &[String]) -> Result<(), String> {
-    let bound = set_parent_process_death_signal(Some(Signal::KILL));
-    bound.map_err(|e| format!("cannot bind this process to its parent: {e}"))?;
+    #[cfg(target_os = "linux")]
+    rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))
+        .map_err(|e| format!("cannot bind this process to its parent: {e}"))?;
     let (program, words) = words.split_first().ok_or("no program named")?;
     Err(format!("cannot run {program}: {}", Command::new(program).args(words).exec()))
 }
@@ -241,6 +241,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(target_os = "linux")]
     fn only_directories_of_dead_processes_are_removed() {
         let place = tempfile::tempdir().expect("the temporary directory can be written");
         let own = Directory::new(place.path(), "own").expect("a new directory");

@@ -21,7 +21,6 @@ use std::{env, io};
 use bytes::Bytes;
 use libring::{Data, Node, Options};
 use ring_core::config::Limits;
-use rustix::fs::{Advice, fadvise};
 use serde_json::{Value, json};
 
 use crate::process::{Directory, Server};
@@ -102,7 +101,7 @@ fn time(step: Step, place: &Path, member: &Path, cold: bool) -> Result<Value, St
         // Only clean pages can be dropped.
         file.sync_all().map_err(problem)?;
         if cold {
-            fadvise(&file, 0, None, Advice::DontNeed).map_err(|e| problem(e.into()))?;
+            crate::machine::evict(&file).map_err(problem)?;
         } else {
             io::copy(&mut &file, &mut io::sink()).map_err(problem)?;
         }

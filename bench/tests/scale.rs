@@ -1,5 +1,7 @@
 //! `bench scale --quick` runs the selected parts, and reports a failure of libring as a table row.
 
+#![cfg(target_os = "linux")]
+
 use std::ffi::OsStr;
 use std::process::Command;
 

@@ -305,9 +305,8 @@ impl Inbox {
         self.note_room(self.items.take_now(into))
     }
 
-    /// Takes all queued items, waiting until `until` for the first. For tests and benchmarks
-    /// that run without core.
-    #[cfg(any(test, feature = "__bench"))]
+    /// Takes all queued items, waiting until `until` for the first. For tests without core.
+    #[cfg(test)]
     pub(crate) fn take(&self, into: &mut Vec<Item>, until: Option<std::time::Instant>) -> Taken {
         self.note_room(self.items.take(into, until))
     }
