@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
+use std::time::Instant;
 
 use libring::{Bytes, Data, Job, JobError, JobOptions, Node, Options, WorkerOptions};
 use serde_json::{Value, json};
 use tests::WAIT_TIMEOUT;
 use tests::members::Members;
 use tests::program::{Exit, Program};
+use tests::skip::skip;
 
 struct Cluster(Members);
 
@@ -178,6 +180,33 @@ fn a_schedule_adds_jobs_for_a_worker() {
     let all = cluster.json("schedules q")["schedules"].clone();
     assert_eq!((&all[0]["cron"], &all[1]), (&json!("0 9 1 1 *"), &Value::Null));
     assert!(cluster.text("schedules q").ends_with("0 9 1 1 * (Europe/Paris)"));
+}
+
+/// In the system's files of this test, Tokyo has the rules of UTC.
+#[test]
+fn a_schedule_follows_the_newer_time_zone_database() {
+    let zones = tempfile::tempdir().expect("the temporary directory can be written");
+    fs::create_dir(zones.path().join("Asia")).expect("the directory is writable");
+    if fs::copy("/usr/share/zoneinfo/UTC", zones.path().join("Asia/Tokyo")).is_err() {
+        return skip("a_schedule_follows_the_newer_time_zone_database", "no time zone files");
+    }
+    let mut members = Members::new(1, 2);
+    members.set_env("TZDIR", zones.path());
+    members.start_all();
+    let cluster = Cluster(members);
+    for (release, hour_in_utc) in [("2025b", 15), ("2999a", 0)] {
+        fs::write(zones.path().join("+VERSION"), release).expect("the directory is writable");
+        cluster.run(&format!("schedule {release} s x --cron @daily --time-zone Asia/Tokyo")).ok();
+        let deadline = Instant::now() + WAIT_TIMEOUT;
+        let next_ms = loop {
+            let listed = cluster.json(&format!("schedules {release}"));
+            match listed["schedules"][0]["next_ms"].as_u64() {
+                Some(next_ms) => break next_ms,
+                None => assert!(Instant::now() < deadline, "no next occurrence: {listed}"),
+            }
+        };
+        assert_eq!(next_ms / 3_600_000 % 24, hour_in_utc, "{release}");
+    }
 }
 
 #[test]
