@@ -337,6 +337,8 @@ pub use transaction::Transaction;
 
 // Older names, and items for the command and the C library.
 #[doc(hidden)]
+pub use data_dir::is_system_file;
+#[doc(hidden)]
 pub use logger::is_hidden;
 #[doc(hidden)]
 pub use options::preflight::{SHARDS_ADVISED, explain_many_shards};

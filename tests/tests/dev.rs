@@ -109,7 +109,18 @@ fn a_data_directory_keeps_the_shape_that_it_was_made_with() {
     fs::write(user.home.path().join("photos").join("cat.jpg"), "cat")
         .expect("the directory is writable");
     let photos = user.dev(&["--data", "photos"]).wait_exit();
-    photos.refused(6, &["photos", "not made by `ring dev`"]);
+    photos.refused(6, &["photos", "cat.jpg", "not made by `ring dev`"]);
+}
+
+#[test]
+fn a_folder_with_only_a_file_of_the_finder_counts_as_empty() {
+    let user = User::new();
+    for folder in ["data", "keys"].map(|name| user.home.path().join(name)) {
+        fs::create_dir(&folder).expect("the directory is writable");
+        fs::write(folder.join(".DS_Store"), "").expect("the directory is writable");
+    }
+    drop(user.dev(&["-n", "1", "--data", "data"]).wait_line("ready."));
+    user.run(&["keys", "new", "keys", "--member", "a"]).ok();
 }
 
 #[test]

@@ -295,11 +295,11 @@ impl Shape {
                 Ok(shape) => Ok(Some(shape)),
                 Err(e) => refuse(format!("its {SHAPE_FILE} is damaged ({e})")),
             },
-            Err(e) if e.kind() == ErrorKind::NotFound => match fs::read_dir(data) {
-                Ok(mut entries) => match entries.next() {
-                    None => Ok(None),
-                    Some(_) => refuse(String::from("not empty, and not made by `ring dev`")),
-                },
+            Err(e) if e.kind() == ErrorKind::NotFound => match foreign_entry(data) {
+                Ok(None) => Ok(None),
+                Ok(Some(name)) => {
+                    refuse(format!("not empty (it holds {name:?}), and not made by `ring dev`"))
+                }
                 Err(e) if e.kind() == ErrorKind::NotFound => Ok(None),
                 Err(e) => refuse(format!("cannot be read ({e})")),
             },
@@ -396,6 +396,17 @@ impl Shape {
             })
             .collect()
     }
+}
+
+/// The name of an entry that keeps a directory from counting as empty.
+fn foreign_entry(dir: &Path) -> io::Result<Option<String>> {
+    for entry in fs::read_dir(dir)? {
+        let name = entry?.file_name();
+        if !libring::is_system_file(&name) {
+            return Ok(Some(name.to_string_lossy().into_owned()));
+        }
+    }
+    Ok(None)
 }
 
 /// The state file, while this process owns it.

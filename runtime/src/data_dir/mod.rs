@@ -18,6 +18,7 @@ mod unfinished;
 
 pub(crate) use unfinished::Unfinished;
 
+use std::ffi::OsStr;
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::DirBuilderExt;
@@ -26,6 +27,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use ring_core::ids::{SegmentId, len_u64};
 use ring_core::wal::{self, Recovered, SegmentSource};
+use rustix::io::Errno;
 
 use crate::error::OpenError;
 
@@ -134,14 +136,18 @@ fn sync_above(path: &Path) -> Result<(), OpenError> {
     for above in path.ancestors().skip(1) {
         match sync_directory(above) {
             Ok(()) => {}
-            // This ancestor is unreadable or cannot be synced, so this process did not create it.
-            Err(e) if matches!(e.kind(), ErrorKind::PermissionDenied | ErrorKind::InvalidInput) => {
-                break;
-            }
+            Err(e) if is_foreign_ancestor(&e) => break,
             Err(e) => return Err(OpenError::directory(above, "sync")(e)),
         }
     }
     Ok(())
+}
+
+/// Whether a failed sync shows that this process did not create an ancestor: it is unreadable, or
+/// its file system cannot be synced, like the sealed root volume of macOS.
+fn is_foreign_ancestor(error: &io::Error) -> bool {
+    let causes = [Errno::ACCESS, Errno::PERM, Errno::INVAL, Errno::ROFS, Errno::NOTSUP];
+    Errno::from_io_error(error).is_some_and(|cause| causes.contains(&cause))
 }
 
 /// The segments in a WAL directory, oldest first.
@@ -151,6 +157,7 @@ pub(crate) fn segment_ids(dir: &Path) -> io::Result<Vec<SegmentId>> {
         let name = entry?.file_name();
         match name.to_str().and_then(wal::parse_segment_name) {
             Some(id) => ids.push(id),
+            None if is_system_file(&name) => {}
             None => {
                 tracing::warn!(?name, dir = %dir.display(), "not a WAL segment: ignored")
             }
@@ -216,11 +223,23 @@ fn foreign_entry(path: &Path) -> Result<Option<String>, OpenError> {
     for entry in fs::read_dir(path).map_err(OpenError::directory(path, "read"))? {
         let name = entry.map_err(OpenError::directory(path, "read"))?.file_name();
         let is_ours = name == LOCK || name == MARKER_ASIDE || name == MARKER;
-        if !is_ours && !OF_FILE_SYSTEMS.iter().any(|of| name == *of) {
+        if !is_ours && !is_system_file(&name) {
             return Ok(Some(name.to_string_lossy().into_owned()));
         }
     }
     Ok(None)
+}
+
+/// Whether the operating system creates files of this name by itself. A directory that holds only
+/// such files counts as empty.
+#[must_use]
+pub fn is_system_file(name: &OsStr) -> bool {
+    is_finder_file(name) || OF_FILE_SYSTEMS.iter().any(|of| name == *of)
+}
+
+/// Whether macOS keeps the view of a folder, or the attributes of a file, under this name.
+pub(crate) fn is_finder_file(name: &OsStr) -> bool {
+    name == ".DS_Store" || name.as_encoded_bytes().starts_with(b"._")
 }
 
 fn take_lock(dir: &Path) -> Result<File, OpenError> {
@@ -292,8 +311,16 @@ const WAL_DIR: &str = "log";
 const STORE: &str = "store";
 const STORE_ASIDE: &str = "store.new";
 /// The files that a file system keeps in its root directory: see mke2fs(8), quotacheck(8),
-/// tune2fs(8). A new volume that holds only these counts as empty.
-const OF_FILE_SYSTEMS: [&str; 4] = ["lost+found", "aquota.user", "aquota.group", ".journal"];
+/// tune2fs(8). The last three are those of macOS.
+const OF_FILE_SYSTEMS: [&str; 7] = [
+    "lost+found",
+    "aquota.user",
+    "aquota.group",
+    ".journal",
+    ".fseventsd",
+    ".Spotlight-V100",
+    ".Trashes",
+];
 
 #[cfg(test)]
 mod tests;

@@ -47,6 +47,24 @@ fn a_new_volume_is_taken() {
     assert!(matches!(&error, OpenError::Foreign { found, .. } if found == "thesis.doc"), "{error}");
 }
 
+#[test]
+fn files_of_the_finder_do_not_prevent_a_start_or_a_restore() {
+    let [started, restored] = [(); 2].map(|()| {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join(".DS_Store"), "").unwrap();
+        fs::write(dir.path().join("._.DS_Store"), "").unwrap();
+        dir
+    });
+    Directory::open(started.path()).unwrap();
+    assert!(Unfinished::open(restored.path()).unwrap().is_some());
+}
+
+#[test]
+fn a_read_only_ancestor_is_accepted_and_a_failing_disk_is_not() {
+    let causes = [Errno::ROFS, Errno::NOTSUP, Errno::IO, Errno::NOSPC];
+    assert_eq!(causes.map(|cause| is_foreign_ancestor(&cause.into())), [true, true, false, false]);
+}
+
 /// Dropping the directory releases the lock even if a forked child has a copy of the lock file's
 /// descriptor.
 #[test]

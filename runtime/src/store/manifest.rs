@@ -13,7 +13,7 @@ use std::io::{self, Cursor, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use super::archive::{self, Flaw, Section, number, put_number};
-use crate::data_dir::sync_directory;
+use crate::data_dir::{is_finder_file, sync_directory};
 use crate::error::hint::hint;
 
 /// The current manifest.
@@ -309,10 +309,9 @@ pub(super) fn foreign(dir: &Path) -> Result<Vec<Problem>, Problem> {
     for entry in entries {
         let entry = entry.map_err(Problem::io(&tables))?;
         let (name, path) = (entry.file_name(), entry.path());
-        let is_passed_over = name == ".DS_Store" || name.as_encoded_bytes().starts_with(b"._");
         let id = name.to_str().and_then(|name| name.parse::<u64>().ok());
         let is_table = id.is_some_and(|id| *name == *id.to_string()) && !path.is_dir();
-        if !is_table && !is_passed_over {
+        if !is_table && !is_finder_file(&name) {
             found.push(Problem { path, what: ProblemKind::Foreign });
         }
     }

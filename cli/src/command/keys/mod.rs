@@ -222,8 +222,11 @@ pub(crate) fn make(dir: &Path, cluster: &str, names: &Names) -> Result<(), Stop>
     check_name("--cluster", cluster)?;
     names.check()?;
     let stop = |e: &io::Error| Stop::io(dir.display().to_string(), e);
+    let finder_file = dir.join(".DS_Store");
     match fs::read_dir(dir).map(Iterator::count) {
         Ok(0) => {}
+        // The rename below replaces only a directory without any entry.
+        Ok(1) if finder_file.is_file() => fs::remove_file(finder_file).map_err(|e| stop(&e))?,
         Ok(_) => {
             return Err(usage(&format!(
                 "{} is not empty, and keys are never overwritten: choose a new directory, or \
