@@ -12,6 +12,9 @@ use crate::sys::platform::file_system;
 /// The name of the operation that creates a temporary directory.
 pub(crate) const USE_TEMPORARY: &str = "make a temporary directory in";
 
+/// The limits that give the error of a full disk although bytes are free.
+pub(crate) const OTHER_LIMITS: &str = "if bytes are free, check inodes (`df -i`) and quotas";
+
 /// The remedy after `attempt` failed on a file or directory.
 pub(crate) fn hint(attempt: &str, path: &Path, error: &io::Error) -> String {
     if error.is_fd_exhausted() {
@@ -27,7 +30,7 @@ pub(crate) fn hint(attempt: &str, path: &Path, error: &io::Error) -> String {
     } else if kind == ErrorKind::ReadOnlyFilesystem {
         String::from("mount its file system read-write")
     } else if [ErrorKind::StorageFull, ErrorKind::QuotaExceeded].contains(&kind) {
-        String::from("free some space there")
+        format!("free some space there; {OTHER_LIMITS}")
     } else if attempt == "sync" && cannot_sync {
         let kind = file_system(path).map_or(String::new(), |kind| format!(" ({kind})"));
         format!(
@@ -111,8 +114,10 @@ mod tests {
         let place = dir.path().to_string_lossy();
         let denied = advise("write to", &format!("{place}/nowhere/at all"), eacces);
         assert!(denied.starts_with(&*place) && denied.contains(" has mode "), "{denied}");
-        let folder = advise("sync", "/proc/self", einval);
-        assert!(folder.contains("its file system (proc) cannot"), "{folder}");
+        if cfg!(target_os = "linux") {
+            let folder = advise("sync", "/proc/self", einval);
+            assert!(folder.contains("its file system (proc) cannot"), "{folder}");
+        }
         assert!(advise("open", "/", emfile).contains("ulimit -n"));
         assert!(advise("write", "/", enospc).contains("free some space"));
         assert!(advise("write", "/", eio).contains("its disk"));

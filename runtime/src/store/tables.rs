@@ -29,6 +29,7 @@ use super::sweep::Placed;
 use super::version::{self, Version};
 use crate::data_dir::{check_access, create_private, sync_directory};
 use crate::error::OpenError;
+use crate::error::hint::OTHER_LIMITS;
 use crate::sys::fd_retry::{FdRetry, IsFdExhausted, RAISE};
 use crate::sys::locks::Mutex;
 use crate::sys::panics::panic_text;
@@ -452,6 +453,8 @@ pub(super) fn text(error: &lsm_tree::Error) -> String {
     let what = if let lsm_tree::Error::Io(e) = error {
         if error.is_fd_exhausted() {
             return format!("{e}: {RAISE}");
+        } else if is_full(error) {
+            return format!("{e} ({OTHER_LIMITS})");
         } else if !is_damage(error) {
             return e.to_string();
         }

@@ -34,6 +34,7 @@ use ring_core::wal::{self, Tail};
 
 use crate::data_dir::{segment_ids, sync_directory};
 use crate::error::OpenError;
+use crate::error::hint::OTHER_LIMITS;
 use crate::shared::Shared;
 use crate::shared::inbox::Item;
 use crate::sys::fd_retry::FdRetry;
@@ -245,7 +246,7 @@ impl<D: Disk> Writer<D> {
     fn problem(&self, attempt: &str, segment: Option<SegmentId>, error: &io::Error) -> String {
         let full = [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded];
         let hint = if full.contains(&error.kind()) {
-            format!(" (free some space in {} first)", self.disk.show(None))
+            format!(" (free some space in {} first; {OTHER_LIMITS})", self.disk.show(None))
         } else {
             String::new()
         };

@@ -156,7 +156,11 @@ fn after_a_failure_nothing_is_done() {
 fn a_full_disk_is_reported_with_the_remedy() {
     let disk = Paper { fails: Some((1, io::ErrorKind::StorageFull)), ..Paper::default() };
     let problem = Writer::new(disk).work_off(&mut appends(&batches(&[true]))).unwrap_err();
-    assert_eq!(problem, "cannot write seg1: no storage space (free some space in log first)");
+    assert_eq!(
+        problem,
+        "cannot write seg1: no storage space (free some space in log first; if bytes are free, \
+         check inodes (`df -i`) and quotas)"
+    );
 }
 
 #[test]
