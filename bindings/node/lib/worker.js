@@ -3,7 +3,7 @@
 // The thread of a processor or a worker. It loads the handler's module, and replies to each batch
 // of records or job.
 
-const { AsyncLocalStorage, AsyncResource } = require('node:async_hooks');
+const { AsyncResource, createHook, executionAsyncResource } = require('node:async_hooks');
 const { inspect } = require('node:util');
 const { parentPort, workerData } = require('node:worker_threads');
 const { ownTask } = require('./children.js');
@@ -12,8 +12,17 @@ const { outputOf } = require('./result.js');
 const { textOf, verdictOf } = require('./thrown.js');
 
 const port = /** @type {import('node:worker_threads').MessagePort} */ (parentPort);
-/** The run that has started the current work. @type {AsyncLocalStorage<{ hasEnded: boolean }>} */
-const runs = new AsyncLocalStorage();
+const RUN = Symbol('run');
+/** @typedef {{ [RUN]?: { hasEnded: boolean } }} Resource */
+const currentResource = /** @type {() => Resource} */ (executionAsyncResource);
+
+// Marks each promise, timer and socket with the run that creates it. `AsyncLocalStorage` cannot do
+// this: since Node.js 24, an unhandled rejection has the store of the code that rejects.
+const ownership = createHook({
+  init(_id, _type, _trigger, /** @type {Resource} */ resource) {
+    resource[RUN] = currentResource()[RUN];
+  },
+});
 
 /**
  * Rebuilds a `Log`, whose Buffers arrive from the parent as plain `Uint8Array`s.
@@ -55,7 +64,9 @@ async function run(handler, message) {
   try {
     // This signal is never aborted: if the handler times out, the whole thread is terminated.
     const { signal } = new AbortController();
-    const bodies = await runs.run(state, () => {
+    // With a scope for each run, a store that a handler enters does not outlive its run.
+    const bodies = await new AsyncResource('RingRun').runInAsyncScope(() => {
+      currentResource()[RUN] = state;
       const returned = handler(argumentOf(message, signal));
       return outputOf(returned, workerData.hasOutput, { signal });
     });
@@ -88,7 +99,7 @@ function answerError(error, details) {
  */
 function onUncaught(error) {
   if (process.listenerCount('uncaughtException') > 1) return;
-  if (!runs.getStore()?.hasEnded) throw error;
+  if (!currentResource()[RUN]?.hasEnded) throw error;
   answerError(error, { isLate: true });
 }
 
@@ -98,10 +109,8 @@ async function main() {
   if (typeof handler !== 'function')
     throw new TypeError(`${workerData.url}: the default export is not a function`);
   process.on('uncaughtException', onUncaught);
-  // With a scope for each run, a store that a handler enters does not outlive its run.
-  port.on('message', (message) =>
-    new AsyncResource('RingRun').runInAsyncScope(run, undefined, handler, message),
-  );
+  ownership.enable();
+  port.on('message', (message) => run(handler, message));
   await answer({ task: ownTask() });
 }
 
