@@ -70,7 +70,7 @@ impl Drop for Disk {
 /// # Errors
 /// The machine does not support this.
 pub fn cut_power<'a>(disks: impl IntoIterator<Item = &'a Disk>) -> Result<(), String> {
-    let program = native::power_cut().ok_or("there is no C compiler")?;
+    let program = native::power_cut().ok_or("needs Linux and a C compiler")?;
     run(Command::new(program).args(disks.into_iter().map(|disk| &disk.place)))
 }
 

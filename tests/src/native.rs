@@ -8,14 +8,14 @@ use std::process::{self, Command, Stdio};
 use std::sync::OnceLock;
 
 /// The library that injects crashes and errors into system calls on data files; see its source.
-/// `None` if there is no C compiler.
+/// `None` without Linux and a C compiler.
 #[must_use]
 pub fn faults() -> Option<PathBuf> {
     static BUILT: OnceLock<Option<PathBuf>> = OnceLock::new();
     BUILT.get_or_init(|| compile("faults", "libfaults.so", &["-shared", "-fPIC"])).clone()
 }
 
-/// The program that cuts the power of file systems. None if there is no C compiler.
+/// The program that cuts the power of file systems. `None` without Linux and a C compiler.
 #[must_use]
 pub fn power_cut() -> Option<PathBuf> {
     static BUILT: OnceLock<Option<PathBuf>> = OnceLock::new();
@@ -23,6 +23,9 @@ pub fn power_cut() -> Option<PathBuf> {
 }
 
 fn compile(source: &str, name: &str, flags: &[&str]) -> Option<PathBuf> {
+    if !cfg!(target_os = "linux") {
+        return None;
+    }
     let test = env::current_exe().expect("the test binary has a path");
     let dir = test.ancestors().nth(2).expect("tests are in target/PROFILE/deps").join("native");
     fs::create_dir_all(&dir).expect("the target directory can be written");

@@ -182,7 +182,9 @@ fn a_backup_goes_through_a_pipe_and_a_full_disk_costs_nothing() {
     let pipe = backup.stdout.take().expect("stdout is piped").into();
     assert!(Program::spawn_with_input(restore, pipe).wait_exit().ok().contains("--cluster other"));
     assert!(backup.wait().expect("the command runs").success());
-    run(&old, "backup /dev/full").refused(7, &["No space"]);
+    if cfg!(target_os = "linux") {
+        run(&old, "backup /dev/full").refused(7, &["No space"]);
+    }
 
     let _disk = match Disk::mount(&at("small"), 8 << 20) {
         Ok(disk) => disk,
@@ -207,7 +209,7 @@ fn a_backup_goes_through_a_pipe_and_a_full_disk_costs_nothing() {
 #[test]
 fn a_backup_to_a_redirected_stdout_is_synced() {
     let Some(faults) = tests::native::faults() else {
-        return skip("a_backup_to_a_redirected_stdout_is_synced", "there is no C compiler");
+        return skip("a_backup_to_a_redirected_stdout_is_synced", "needs Linux and a C compiler");
     };
     let mut members = Members::new(1, 4);
     members.start_all();

@@ -22,7 +22,7 @@ use tokio::runtime::Runtime;
 fn a_crash_at_any_call_loses_nothing() {
     const NAME: &str = "a_crash_at_any_call_loses_nothing";
     let Some(faults) = native::faults() else {
-        return skip(NAME, "there is no C compiler");
+        return skip(NAME, "needs Linux and a C compiler");
     };
     let report = run_all(&faults, &[Kind::Kill, Kind::Torn]);
     eprintln!("{report:?}");
@@ -34,7 +34,7 @@ fn a_crash_at_any_call_loses_nothing() {
 fn an_error_at_any_call_loses_nothing() {
     const NAME: &str = "an_error_at_any_call_loses_nothing";
     let Some(faults) = native::faults() else {
-        return skip(NAME, "there is no C compiler");
+        return skip(NAME, "needs Linux and a C compiler");
     };
     let report = run_all(&faults, &[Kind::Eio, Kind::Enospc, Kind::Short, Kind::Lost]);
     eprintln!("{report:?}");
@@ -47,7 +47,7 @@ fn an_error_at_any_call_loses_nothing() {
 fn a_want_of_descriptors_halts_no_member() {
     const NAME: &str = "a_want_of_descriptors_halts_no_member";
     let Some(faults) = native::faults() else {
-        return skip(NAME, "there is no C compiler");
+        return skip(NAME, "needs Linux and a C compiler");
     };
     let report = run_all(&faults, &[Kind::Emfile]);
     eprintln!("{report:?}");
@@ -63,7 +63,7 @@ fn a_want_of_descriptors_halts_no_member() {
 fn what_no_batch_knew_durable_is_written_anew() {
     const NAME: &str = "what_no_batch_knew_durable_is_written_anew";
     let Some(faults) = native::faults() else {
-        return skip(NAME, "there is no C compiler");
+        return skip(NAME, "needs Linux and a C compiler");
     };
     let again = Scenario::again(&faults);
     let run = Run::of(&again);
@@ -83,7 +83,7 @@ fn what_no_batch_knew_durable_is_written_anew() {
 fn a_sync_that_lies_is_seen() {
     const NAME: &str = "a_sync_that_lies_is_seen";
     let Some(faults) = native::faults() else {
-        return skip(NAME, "there is no C compiler");
+        return skip(NAME, "needs Linux and a C compiler");
     };
     let life = Scenario::life();
     let clean = Run::of(&life);
@@ -112,7 +112,7 @@ fn a_sync_that_lies_is_seen() {
 fn no_call_on_a_data_file_is_left_out() {
     const NAME: &str = "no_call_on_a_data_file_is_left_out";
     let Some(faults) = native::faults() else {
-        return skip(NAME, "there is no C compiler");
+        return skip(NAME, "needs Linux and a C compiler");
     };
     let traced = Command::new("strace").args(["-qq", "-o", "/dev/null", "true"]).output();
     if !traced.is_ok_and(|ended| ended.status.success()) {
@@ -151,7 +151,7 @@ fn no_call_on_a_data_file_is_left_out() {
 fn new_directories_are_made_durable() {
     const NAME: &str = "new_directories_are_made_durable";
     let Some(faults) = native::faults() else {
-        return skip(NAME, "there is no C compiler");
+        return skip(NAME, "needs Linux and a C compiler");
     };
     let life = Scenario { count: 1, ..Scenario::life() };
     let run = Run::of(&life);

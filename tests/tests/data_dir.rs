@@ -139,7 +139,7 @@ fn a_missing_temporary_directory_is_named_with_its_variable() {
 fn a_file_system_that_cannot_keep_the_promise_is_named() {
     const NAME: &str = "a_file_system_that_cannot_keep_the_promise_is_named";
     let Some(faults) = native::faults() else {
-        return skip(NAME, "there is no C compiler");
+        return skip(NAME, "needs Linux and a C compiler");
     };
     let dir = tempfile::tempdir().expect("the temporary directory can be written");
     let place = dir.path().canonicalize().expect("the path exists");

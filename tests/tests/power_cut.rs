@@ -93,7 +93,7 @@ fn a_power_cut_of_disks_that_lie_is_seen() {
         return;
     };
     let Some(faults) = native::faults() else {
-        return skip(NAME, "there is no C compiler");
+        return skip(NAME, "needs Linux and a C compiler");
     };
     members.set_env("LD_PRELOAD", faults);
     members.set_env("RING_FAULT_DIR", members.dir().canonicalize().expect("the path exists"));

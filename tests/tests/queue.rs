@@ -272,7 +272,11 @@ fn a_fault_or_a_stop_of_the_worker_costs_no_attempt() {
     assert!(String::from_utf8_lossy(&closed.stderr).contains("stdout is closed"), "{closed:?}");
 
     // A supervisor signals every process of the service. The script's grandparent is the worker.
-    let worker = "$(cut -d ' ' -f 4 /proc/$PPID/stat)";
+    let worker = if cfg!(target_os = "linux") {
+        "$(cut -d ' ' -f 4 /proc/$PPID/stat)"
+    } else {
+        "$(ps -o ppid= -p $PPID)"
+    };
     for signal in ["TERM", "HUP"] {
         cluster.work("", &format!("kill -{signal} {worker} $$; sleep 600")).wait_exit().ok();
     }

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use tests::WAIT_TIMEOUT;
 use tests::members::Members;
 use tests::program::{Exit, Program};
+use tests::skip::skip_unless_linux;
 
 /// A cluster of one, which is up.
 fn cluster() -> Members {
@@ -165,6 +166,10 @@ fn a_killed_holder_takes_its_command_along_and_its_permit_is_free_after_the_leas
 /// file.
 #[test]
 fn after_a_signal_the_lock_is_held_until_the_children_have_ended() {
+    let name = "after_a_signal_the_lock_is_held_until_the_children_have_ended";
+    if skip_unless_linux(name, "subreapers and `timeout`") {
+        return;
+    }
     let members = cluster();
     let child =
         "trap 'echo cleaning' TERM USR1; echo ready; while [ -e \"$0\" ]; do sleep 0.05; done";
@@ -362,6 +367,10 @@ fn a_key_can_expire() {
 /// A command can prompt on the terminal, and so can the shell after it.
 #[test]
 fn a_command_under_a_lock_has_the_terminal() {
+    let name = "a_command_under_a_lock_has_the_terminal";
+    if skip_unless_linux(name, "the options of `script`") {
+        return;
+    }
     let members = cluster();
     let ring = members.calling(&[0], &["lock", "l", "--", "sh", "-c"]);
     let words = [ring.get_program()].into_iter().chain(ring.get_args());

@@ -17,7 +17,7 @@ use tests::WAIT_TIMEOUT;
 use tests::network::Network;
 use tests::ports::Ports;
 use tests::program::{Program, ring, run_ring};
-use tests::skip::skip;
+use tests::skip::{skip, skip_unless_linux};
 use tokio::runtime::Runtime;
 
 /// Wraps a command in a shell that first runs `words`.
@@ -91,6 +91,10 @@ fn clients_cannot_take_the_descriptors_that_a_member_needs() {
 /// limit is too low.
 #[test]
 fn a_member_takes_the_descriptors_that_it_may_have() {
+    let name = "a_member_takes_the_descriptors_that_it_may_have";
+    if skip_unless_linux(name, "/proc") {
+        return;
+    }
     let dir = tempfile::tempdir().expect("the temporary directory can be written");
     let ports = Ports::reserve(1);
     let member = serve("a", &dir.path().join("a"), &["--listen", &ports.address(0)]);

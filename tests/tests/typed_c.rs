@@ -85,7 +85,8 @@ fn has_python_module(name: &str) -> bool {
 
 fn run_script(name: &str) -> Exit {
     let mut command = python();
-    command.arg(root().join("tests/c").join(name)).arg(libraries().join("libring.so"));
+    let library = libraries().join("libring").with_extension(env::consts::DLL_EXTENSION);
+    command.arg(root().join("tests/c").join(name)).arg(library);
     run(command)
 }
 

@@ -8,7 +8,7 @@ const { once } = require('node:events');
 const { test } = require('node:test');
 const { Worker } = require('node:worker_threads');
 const { open } = require('../index.js');
-const { lonely, openOne, runAlone } = require('./nodes.js');
+const { LINUX, lonely, openOne, runAlone } = require('./nodes.js');
 
 const MEMORY = { memory: true, shards: 4 };
 
@@ -61,7 +61,7 @@ test('a closed node rejects calls', async () => {
   assert.equal(node.unhandle('greet'), true);
 });
 
-test('a child process opens its own node and inherits nothing from its parent', async (t) => {
+test('a child process opens its own node and inherits nothing', LINUX, async (t) => {
   const node = await openOne(t, { listen: '127.0.0.1:0' });
   const child = fork(require.resolve('./child.js'));
   const [found] = await once(child, 'message');
@@ -182,7 +182,7 @@ test('an exception in a listener reaches the application, and no event is lost',
   assert.equal(out, 'close,log,steal\n');
 });
 
-test('a thousand rounds of open and close leak nothing', () => {
+test('a thousand rounds of open and close leak nothing', LINUX, () => {
   // Measure in a separate process with one malloc arena, after a garbage collection, so that
   // garbage, earlier tests and the number of cores do not affect the result.
   const program = require.resolve('./rounds.js');

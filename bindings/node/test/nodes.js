@@ -13,6 +13,9 @@ const { open } = require('../index.js');
 /** @typedef {import('node:test').TestContext} TestContext */
 /** @typedef {import('../index.js').Options} Options */
 
+/** The options of a test that needs /proc, `LD_PRELOAD` or `LD_LIBRARY_PATH`. */
+const LINUX = { skip: process.platform !== 'linux' && 'needs Linux' };
+
 /**
  * Opens a single-member cluster in memory. The node keeps the process alive, so that a test can
  * wait for one of its events with no call in flight.
@@ -124,6 +127,7 @@ function warnings(t) {
   };
 }
 
+exports.LINUX = LINUX;
 exports.findBuilt = findBuilt;
 exports.makeFolder = makeFolder;
 exports.neighbours = neighbours;

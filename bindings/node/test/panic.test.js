@@ -7,7 +7,7 @@ const fs = require('node:fs');
 const path = require('node:path');
 const { test } = require('node:test');
 const { ADDON } = require('../build.js');
-const { findBuilt, makeFolder, runAlone } = require('./nodes.js');
+const { LINUX, findBuilt, makeFolder, runAlone } = require('./nodes.js');
 
 /**
  * Creates a directory that has the test build of the library under the regular name.
@@ -21,7 +21,7 @@ function replaceLibrary(t) {
   return folder;
 }
 
-test('a panic in a call or in a completion fails only the affected node', async (t) => {
+test('a panic in a call or in a completion fails only the affected node', LINUX, async (t) => {
   const program = `
     const { openCalls } = require(${JSON.stringify(require.resolve('./calls.js'))});
     const other = await open({ memory: true });

@@ -10,7 +10,7 @@ const path = require('node:path');
 const { PassThrough, Readable, Writable } = require('node:stream');
 const { test } = require('node:test');
 const { setImmediate: turn } = require('node:timers/promises');
-const { makeFolder, openOne, warnings } = require('./nodes.js');
+const { LINUX, makeFolder, openOne, warnings } = require('./nodes.js');
 
 /** @typedef {import('../index.js').RingNode} RingNode */
 
@@ -102,7 +102,7 @@ test('a generator runs on a worker thread, too', async (t) => {
   assert.deepEqual(await texts(node, 'out'), ['x', '1']);
 });
 
-test('the child processes of a worker end with its run', { timeout: 60_000 }, async (t) => {
+test('the children of a worker end with its run', { ...LINUX, timeout: 60_000 }, async (t) => {
   const folder = makeFolder(t);
   const server = net.createServer().listen(`${folder}/socket`);
   t.after(() => server.close());

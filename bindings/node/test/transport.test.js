@@ -351,7 +351,7 @@ const ALONE = `
     await client.close();
     await member.close();
   };
-  const count = () => fs.readdirSync('/proc/self/fd').length;
+  const count = () => fs.readdirSync('/dev/fd').length;
   await round();
   const before = count();
   for (let i = 0; i < 3; i++) await round();
@@ -375,7 +375,7 @@ const TERMINATED = `
     const worker = new Worker(${JSON.stringify(IN_WORKER)}, { eval: true });
     await require('node:events').once(worker, 'message');
     await worker.terminate();
-    return require('node:fs').readdirSync('/proc/self/fd').length;
+    return require('node:fs').readdirSync('/dev/fd').length;
   };
   const before = await round();
   console.log((await round()) - before);

@@ -66,12 +66,12 @@ async def test_a_restored_cluster_has_large_numbers_and_can_be_recovered(tmp_pat
 
 async def test_bad_files_and_arguments_raise_the_right_exceptions(tmp_path: Path) -> None:
     (file := tmp_path / "letter").write_text("a letter that somebody wants to keep")
-    descriptors = os.listdir("/proc/self/fd")
+    descriptors = os.listdir("/dev/fd")
     with pytest.raises(libring.BadBackup):
         await libring.check_backup(file)
     with pytest.raises(ValueError, match="dirs"):
         await libring.recover([], data=file)
-    assert len(os.listdir("/proc/self/fd")) <= len(descriptors)
+    assert len(os.listdir("/dev/fd")) <= len(descriptors)
     wrong: Any = 7
     async with one() as node:
         with pytest.raises(libring.Exists):

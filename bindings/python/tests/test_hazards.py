@@ -6,6 +6,7 @@ import asyncio
 import gc
 import multiprocessing
 import os
+import sys
 import threading
 from pathlib import Path
 
@@ -15,6 +16,8 @@ from helpers import find_built, one, run_python, until
 
 import libring
 from libring import RingClosed, RingForked, RingPanicked
+
+needs_linux = pytest.mark.skipif(sys.platform != "linux", reason="needs /proc or LD_PRELOAD")
 
 OPEN = """
 import asyncio, os, signal, threading, libring
@@ -80,6 +83,7 @@ async def test_an_unreferenced_node_stops() -> None:
     assert not core.queue
 
 
+@needs_linux
 async def test_a_cancelled_open_leaks_nothing() -> None:
     threads = count_threads()
     opening = asyncio.ensure_future(one().__aenter__())
@@ -102,6 +106,7 @@ def resident_pages() -> int:
     return int(Path("/proc/self/statm").read_text().split()[1])
 
 
+@needs_linux
 async def test_a_thousand_nodes_one_after_the_other_leak_nothing() -> None:
     async def round(at: int) -> None:
         async with one() as node:
@@ -308,6 +313,7 @@ def test_uvloop_works_unchanged() -> None:
         runner.run(use())
 
 
+@needs_linux
 def test_a_panic_in_the_library_stops_only_its_node() -> None:
     program = """
 from libring._native.values import Op

@@ -31,13 +31,13 @@ async def test_runs_overlap_up_to_the_concurrency_without_a_descriptor_each() ->
         return batch.logs
 
     async with one() as node:
-        descriptors = len(os.listdir("/proc/self/fd"))
+        descriptors = len(os.listdir("/dev/fd"))
         async with node.processor(
             "p", copy, source=["a", "b.c"], to="out", shared=True, concurrency=32
         ):
             await node.commit((("a", "b.c")[at % 2], at) for at in range(50))
             await node.wait_for_procs()
-            assert len(os.listdir("/proc/self/fd")) < descriptors + 10
+            assert len(os.listdir("/dev/fd")) < descriptors + 10
         assert sorted([log.json() async for log in node.topic("out").range()]) == [*range(50)]
     assert most == 32
 

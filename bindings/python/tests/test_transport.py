@@ -151,7 +151,7 @@ async def test_a_transport_is_reused_and_leaves_no_descriptor_behind() -> None:
             with pytest.raises(libring.InvalidArgument, match="another node uses it"):
                 await wires.member("a")
             await replicates(client, member)
-        return len(os.listdir("/proc/self/fd"))
+        return len(os.listdir("/dev/fd"))
 
     assert await one_round() >= await one_round()
 

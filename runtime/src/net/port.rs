@@ -89,6 +89,7 @@ pub(crate) async fn bind_datagrams(address: SocketAddr) -> io::Result<UdpSocket>
 const DISCARD: u16 = 9;
 
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use super::*;
 

@@ -5,6 +5,7 @@
 
 const assert = require('node:assert/strict');
 const { describe, test } = require('node:test');
+const { LINUX } = require('../nodes.js');
 const processes = require('./processes.js');
 
 const { ROUNDS, seeded, settled, split, until } = processes;
@@ -119,7 +120,7 @@ const FAULTS = {
 };
 
 describe('processes', { concurrency: 2 }, () => {
-  test('no more holders than n, and no writer beside another holder', async (t) => {
+  test('no more holders than n, and no writer beside another holder', LINUX, async (t) => {
     const { below, pick } = seeded(t);
     const ring = new Ring(t);
     const first = await ring.add();

@@ -8,6 +8,7 @@ const os = require('node:os');
 const path = require('node:path');
 const { test } = require('node:test');
 const { setTimeout: delay } = require('node:timers/promises');
+const { LINUX } = require('../nodes.js');
 const { isLinearizable } = require('./linearizable.js');
 const { reservePort } = require('../reserve-port.js');
 const { Program, ROUNDS, seeded, split, until } = require('./processes.js');
@@ -154,7 +155,7 @@ function checkFailure(error) {
   return error;
 }
 
-test('databases end equal and each key is linearizable under kills, pauses and cuts', async (t) => {
+test('databases end equal and each key is linearizable under faults', LINUX, async (t) => {
   const random = seeded(t);
   const all = [0, 1, 2];
   const [cluster, clients] = [new Cluster(t), new Clients()];

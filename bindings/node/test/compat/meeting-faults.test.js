@@ -11,6 +11,7 @@ const path = require('node:path');
 const { describe, test } = require('node:test');
 const { setTimeout: delay } = require('node:timers/promises');
 const { reservePort } = require('../reserve-port.js');
+const { LINUX } = require('../nodes.js');
 const { Program, ROUNDS, seeded, settled, split, until } = require('./processes.js');
 
 /** @typedef {import('node:test').TestContext} TestContext */
@@ -116,7 +117,7 @@ async function lost(peers, added) {
   return added.filter((key) => !kept.has(key));
 }
 
-describe('meetings under faults', { concurrency: 3 }, () => {
+describe('meetings under faults', { ...LINUX, concurrency: 3 }, () => {
   for (let round = 0; round < ROUNDS; round++) {
     test('members that have met end in one cluster', async (t) => {
       const { peers, met, meet } = await shuffle(t, 'stateless', round);

@@ -9,6 +9,7 @@ const { once } = require('node:events');
 const net = require('node:net');
 const { test } = require('node:test');
 const { setTimeout: delay } = require('node:timers/promises');
+const { LINUX } = require('../nodes.js');
 const { PATIENT, freshPath, isRunning, numbers, workersOf } = require('./pipeproc-nodes.js');
 const { Program, ROUNDS, seeded, until } = require('./processes.js');
 
@@ -167,7 +168,7 @@ class Spawner {
   }
 }
 
-test("a pipeline's effects happen exactly once and in order while processes fail", async (t) => {
+test("a pipeline's effects happen exactly once and in order under faults", LINUX, async (t) => {
   const { below, pick } = seeded(t);
   const file = freshPath();
   const link = await relay(t, file);

@@ -6,6 +6,7 @@ const fs = require('node:fs');
 const path = require('node:path');
 const { describe, test } = require('node:test');
 const { open } = require('../../index.js');
+const { LINUX } = require('../nodes.js');
 const { connected, fill, freshPath, isRunning, numbers, spawned } = require('./pipeproc-nodes.js');
 const { Program, until } = require('./processes.js');
 
@@ -142,7 +143,7 @@ describe('systemProcs', { concurrency: 3 }, () => {
     await assert.rejects(client.length('a1'), { message: 'invalid_topic' });
   });
 
-  test('a worker claims only while it has spare capacity, and ends at shutdown', async (t) => {
+  test('a worker claims only with spare capacity, and ends at shutdown', LINUX, async (t) => {
     const client = await spawned(t, { workers: 1, workerConcurrency: 2 });
     const files = { a: freshPath(), b: freshPath(), c: freshPath() };
     for (const [at, name] of Object.keys(files).entries())
@@ -184,7 +185,7 @@ describe('systemProcs', { concurrency: 3 }, () => {
     assert.equal((await client.inspectProc('held')).lastAckedRange, '');
   });
 
-  test('a worker that is blocked past its reclaimTimeout is replaced', async (t) => {
+  test('a worker that is blocked past its reclaimTimeout is replaced', LINUX, async (t) => {
     const client = await spawned(t, { workers: 1 });
     const file = freshPath();
     const options = { ...COPY, name: 'blocks', from: 'u', to: [], maxReclaims: -1 };
@@ -198,7 +199,7 @@ describe('systemProcs', { concurrency: 3 }, () => {
     assert.deepEqual(numbers(await client.range('out')), [0]);
   });
 
-  test('a blocked worker ends with its killed parent, and a restart frees its claim', async (t) => {
+  test('a blocked worker ends with its parent, and a restart frees its claim', LINUX, async (t) => {
     const options = { socket: `ipc://${freshPath()}`, location: freshPath(), workers: 1 };
     const [parent, file] = [new Program(t, require.resolve('./pipeproc-program.js')), freshPath()];
     await parent.call('spawn', options);

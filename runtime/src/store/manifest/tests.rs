@@ -75,7 +75,8 @@ fn problems(dir: &Path) -> DirectoryReport {
 /// The test runs itself again in a process with limited memory.
 #[test]
 fn every_flipped_byte_of_a_store_is_refused_or_harmless() {
-    if env::var_os(CHILD).is_some() {
+    // macOS cannot limit the address space of a child.
+    if env::var_os(CHILD).is_some() || !cfg!(target_os = "linux") {
         return flip_all();
     }
     let name = "store::manifest::tests::every_flipped_byte_of_a_store_is_refused_or_harmless";
