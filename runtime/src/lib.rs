@@ -245,6 +245,7 @@
 //! | 6 | `ring` | the hash ring: key ownership and its changes |
 //! | 7 | [`backup`] | backup, restore and recovery |
 //! | 7 | `json` | JSON in values, records, requests and jobs, with the feature of this name |
+//! | 7 | `sans_io` | the store and the files of the C library's sans-IO member |
 //! | 7 | `status_json` | the JSON of statuses that the C library and the command share |
 //! | 7 | `simulation` | applications on simulated hosts, with the feature of this name |
 //! | 7 | [`diagnostics`], [`errors`], [`raw`], [`transport`] | re-exports only |
@@ -268,6 +269,9 @@ mod partition;
 pub mod raw;
 mod request;
 mod ring;
+#[cfg(feature = "__sans-io")]
+#[doc(hidden)]
+pub mod sans_io;
 pub mod security;
 mod semaphore;
 mod shared;

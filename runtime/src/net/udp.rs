@@ -288,7 +288,7 @@ fn start_of(boot: Boot) -> Start {
     Start { counter: boot.count(), drawn: u64::from(boot.drawn()) }
 }
 
-fn checksum(name: &crc32fast::Hasher, plain: &[u8]) -> [u8; SUM_BYTES] {
+pub(crate) fn checksum(name: &crc32fast::Hasher, plain: &[u8]) -> [u8; SUM_BYTES] {
     let mut hasher = name.clone();
     hasher.update(plain);
     hasher.finalize().to_le_bytes()

@@ -1,0 +1,93 @@
+//! What the seeded C test of whole members does not reach.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use ring_core::config::Limits;
+use ring_core::ids::{GroupId, LogIndex, ReplicaId, len_usize};
+use ring_core::raft::Loss;
+use ring_core::store::{MemoryStore, Store, SyncNumber, View, WriteBatch};
+use ring_core::wal::record::Checkpoint;
+use ring_core::wal::{Log, Tail};
+
+use super::format::Kind;
+use super::reopen::reopen;
+use super::store::Delta;
+use super::{FileEffect, Files};
+
+#[derive(Default)]
+struct Disk(BTreeMap<u64, Vec<u8>>);
+
+impl Disk {
+    fn carry_out(&mut self, files: &mut Files) {
+        for effect in files.take_effects() {
+            match effect {
+                FileEffect::Write { file, offset, data } => {
+                    let bytes = self.0.entry(file).or_default();
+                    assert_eq!(bytes.len(), len_usize(offset));
+                    bytes.extend(data);
+                }
+                FileEffect::Sync { token, .. } => drop(files.on_synced(token)),
+                FileEffect::Delete { file } => assert!(self.0.remove(&file).is_some()),
+            }
+        }
+    }
+
+    fn contents(&self) -> BTreeMap<u64, &[u8]> {
+        self.0.iter().map(|(number, bytes)| (*number, &bytes[..])).collect()
+    }
+}
+
+fn files_with_a_wal() -> Files {
+    let mut log = Log::new(&Tail::default(), 4096);
+    log.open_segment(Checkpoint { birth: 7, ..Checkpoint::default() });
+    let mut files = Files::default();
+    files.append(&log.seal().unwrap());
+    files
+}
+
+#[test]
+fn a_quarantine_is_stored_at_once_and_only_once() {
+    let loss = Loss::Forgotten { replica: ReplicaId(3), first: LogIndex(4), last: LogIndex(9) };
+    let mut disk = Disk::default();
+    let mut files = files_with_a_wal();
+    files.quarantine(&[GroupId(1), GroupId(2)], loss);
+    files.quarantine(&[GroupId(5)], loss);
+    disk.carry_out(&mut files);
+
+    let (_, mut files, restored) = reopen(&disk.contents(), &Limits::default()).unwrap();
+    assert_eq!(restored.forgotten, [1, 2, 5].map(|group| (GroupId(group), loss)));
+
+    files.take_effects();
+    files.quarantine(&[GroupId(2)], loss);
+    assert_eq!(files.take_effects(), []);
+}
+
+#[test]
+fn a_large_store_is_written_in_steps_and_is_whole_once_it_is_synced() {
+    let keys: Vec<Bytes> = (0..20).map(|key| vec![2, key].into()).collect();
+    let value = Bytes::from(vec![9; 300_000]);
+    let writes = keys.iter().map(|key| (key.clone(), Some(value.clone()))).collect();
+    let mut snapshot = MemoryStore::new();
+    snapshot.write(WriteBatch { writes, whole: true }).unwrap();
+    let mut disk = Disk::default();
+    let mut files = files_with_a_wal();
+    let changed = keys.iter().cloned().collect();
+    files.add_delta(Delta { number: SyncNumber(1), snapshot, changed });
+
+    let mut steps = 0;
+    let mut is_synced = false;
+    while files.can_step() {
+        files.step();
+        steps += 1;
+        assert!(!files.can_step() && files.take_synced().is_none(), "the host has not confirmed");
+        disk.carry_out(&mut files);
+        is_synced |= files.take_synced().is_some();
+
+        let (worker, ..) = reopen(&disk.contents(), &Limits::default()).unwrap();
+        let expected = Ok(is_synced.then(|| value.clone()));
+        assert!(keys.iter().all(|key| worker.store().get(key) == expected), "step {steps}");
+    }
+    assert!(is_synced && steps > 3);
+    assert!(disk.0.into_keys().eq([Kind::Segment, Kind::Image].map(|kind| kind.file(1).number())));
+}
