@@ -219,7 +219,7 @@ AT(ring_proc_t, name, 32);
 AT(ring_proc_t, offset, 48);
 AT(ring_proc_t, dead_letter, 64);
 
-SIZE(ring_core_options_t, 96);
+SIZE(ring_core_options_t, 232);
 AT(ring_core_options_t, size, 0);
 AT(ring_core_options_t, flags, 4);
 AT(ring_core_options_t, name, 8);
@@ -232,6 +232,25 @@ AT(ring_core_options_t, shards, 72);
 AT(ring_core_options_t, replication, 76);
 AT(ring_core_options_t, seed, 80);
 AT(ring_core_options_t, now_ns, 88);
+AT(ring_core_options_t, address, 96);
+AT(ring_core_options_t, gossip, 112);
+AT(ring_core_options_t, files, 128);
+AT(ring_core_options_t, n_files, 136);
+AT(ring_core_options_t, limits, 144);
+AT(ring_core_options_t, n_limits, 152);
+AT(ring_core_options_t, tags, 160);
+AT(ring_core_options_t, n_tags, 168);
+AT(ring_core_options_t, zone, 176);
+AT(ring_core_options_t, weight, 192);
+AT(ring_core_options_t, expect, 196);
+AT(ring_core_options_t, timeout_ns, 200);
+AT(ring_core_options_t, election_timeout_ns, 208);
+AT(ring_core_options_t, probe_interval_ns, 216);
+AT(ring_core_options_t, replace_after_ns, 224);
+
+SIZE(ring_file_t, 24);
+AT(ring_file_t, number, 0);
+AT(ring_file_t, data, 8);
 
 SIZE(ring_fault_t, 48);
 AT(ring_fault_t, size, 0);
@@ -255,12 +274,13 @@ AT(ring_host_t, life, 16);
 AT(ring_host_t, is_running, 20);
 AT(ring_host_t, resumes_ns, 24);
 
-SIZE(ring_input_t, 40);
+SIZE(ring_input_t, 56);
 AT(ring_input_t, size, 0);
 AT(ring_input_t, kind, 4);
 AT(ring_input_t, peer, 8);
 AT(ring_input_t, token, 16);
 AT(ring_input_t, data, 24);
+AT(ring_input_t, address, 40);
 
 SIZE(ring_effect_t, 104);
 AT(ring_effect_t, size, 0);

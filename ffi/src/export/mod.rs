@@ -16,6 +16,6 @@ mod backup;
 mod cq;
 mod limits;
 pub(crate) mod node;
-mod sans_io;
+pub(crate) mod sans_io;
 mod simulation;
 pub(crate) mod transport;

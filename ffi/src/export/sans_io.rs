@@ -4,39 +4,85 @@
 
 #![expect(unsafe_code, reason = "dereferences C pointers")]
 
-use std::mem::size_of;
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::ptr::null_mut;
 
 use bytes::Bytes;
-use ring_core::Config;
+use ring_core::time::{Instant, nanos};
 
-use super::node::{EMPTY, read_members, read_texts};
+use super::node::{EMPTY, read_options};
 use crate::error::Fault;
-use crate::header::sans_io::{RING_FX_NONE, ring_core_options_t, ring_effect_t, ring_input_t};
+use crate::header::sans_io::*;
 use crate::header::status::ring_status_t;
-use crate::header::types::{
-    RING_CLIENT, ring_bytes_t, ring_error_t, ring_event_t, ring_id_t, ring_op_t,
-};
-use crate::node::sans_io::Machine;
+use crate::header::types::*;
+use crate::node::sans_io::{Effect, HostInput, Machine, Setup, parse_address};
 use crate::op::Op;
+use crate::queue::Event;
 use crate::sys::{guard, raw};
 
 /// A sans-IO member, which the host drives: it has no clock, socket, file or thread. Its state is a
-/// function of its options and inputs. The replicated data is in memory. WAL batches go to the
-/// host, but a member cannot yet be opened from them.
+/// function of its options and inputs. Its data must fit in memory, and the host secures its links.
 pub struct ring_core_t {
-    machine: Machine,
+    pub(crate) machine: Machine,
+    /// The typed operations in flight.
+    pub(crate) decoders: BTreeMap<u64, Box<dyn Decode>>,
+    pub(crate) last_event: Option<LastEvent>,
     /// The data that the last effect points to.
     lent: Bytes,
+    last_fault: Option<Fault>,
     /// The panic message, once the member is unusable.
     broken: Option<String>,
+}
+
+/// An operation of the typed API, which is a higher layer. It sees each of its events, whether or
+/// not the host asks for the result.
+pub(crate) trait Decode {
+    fn on_event(&mut self, event: &Event) -> Box<dyn Any>;
+    fn on_cancelled(&mut self);
+}
+
+/// The event of the last effect, until the host takes its result.
+pub(crate) enum LastEvent {
+    OfMember(Event),
+    Decoded(Box<dyn Any>),
+}
+
+impl ring_core_t {
+    fn next(&mut self) -> ring_effect_t {
+        self.last_event = None;
+        let Effect { kind, peer, token, data, event, op, .. } =
+            self.machine.next().unwrap_or_default();
+        self.lent = event.as_ref().map_or(data, |event| event.data.clone());
+        let data = ring_bytes_t::lend(&self.lent);
+        let size = u32::try_from(size_of::<ring_effect_t>()).unwrap_or(0);
+        let mut effect = ring_effect_t { size, kind, peer, token, data, event: EMPTY };
+        if let Some(event) = event {
+            let Event { tag, id, kind, status, a, b, .. } = event;
+            effect.data = ring_bytes_t::lend(&[]);
+            effect.event = ring_event_t { tag, id, kind, status, a, b, data, ..EMPTY };
+            self.last_event = self.decode(op, event);
+        }
+        effect
+    }
+
+    fn decode(&mut self, op: Option<u64>, event: Event) -> Option<LastEvent> {
+        let Some(op) = op else { return Some(LastEvent::OfMember(event)) };
+        let decoded = self.decoders.get_mut(&op)?.on_event(&event);
+        if event.kind == RING_EV_DONE {
+            self.decoders.remove(&op);
+        }
+        Some(LastEvent::Decoded(decoded))
+    }
 }
 
 /// Runs the body of an exported function on a member; a panic makes the member unusable.
 ///
 /// # Safety
 /// `c` is NULL or came from ring_core_open(), was not freed, and no other thread uses it now.
-unsafe fn on_core(
+pub(crate) unsafe fn on_core(
     c: *mut ring_core_t,
+    err: *mut ring_error_t,
     body: impl FnOnce(&mut ring_core_t) -> Result<(), Fault>,
 ) -> ring_status_t {
     let defect = |text: &str| {
@@ -46,7 +92,7 @@ unsafe fn on_core(
             core.broken = Some(text.to_owned());
         }
     };
-    guard::run(std::ptr::null_mut(), defect, || {
+    guard::run(err, defect, || {
         guard::outside_callbacks()?;
         raw::check_pointer(c, "ring_core_t")?;
         // SAFETY: the pointer is not NULL, and the caller guarantees that it is a valid handle.
@@ -54,17 +100,15 @@ unsafe fn on_core(
         if let Some(text) = &core.broken {
             return Err(Fault::panicked(text));
         }
-        // An argument, such as a claim's token, may point into the data of the last effect. That
-        // data is therefore freed only after this call.
-        let _lent = std::mem::take(&mut core.lent);
-        body(core)
+        body(core).inspect_err(|fault| core.last_fault = Some(fault.clone()))
     })
 }
 
-/// Creates a sans-IO member.
+/// Creates a sans-IO member, or restarts one from its files.
 /// Ownership: the caller owns *out and frees it with ring_core_free(). `o` is copied.
 /// Threads: any; does not block.
-/// Returns: RING_OK, RING_INVALID, RING_PANICKED.
+/// Returns: RING_OK, RING_INVALID, RING_IO (a file is damaged, missing or foreign), RING_HALTED,
+/// RING_PANICKED.
 // SAFETY: the prefix `ring_` keeps the symbol unique.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_core_open(
@@ -79,12 +123,15 @@ pub unsafe extern "C" fn ring_core_open(
             guard::begin();
             raw::check_pointer(out, "out")?;
             // SAFETY: the caller's struct is readable for its `size`, and so are its views.
-            let (config, o) = unsafe {
-                let o = raw::read(o, "ring_core_options_t")?;
-                (read_config(&o)?, o)
-            };
-            let machine = Machine::new(config, o.seed, o.now_ns)?;
-            let core = Box::new(ring_core_t { machine, lent: Bytes::new(), broken: None });
+            let setup = unsafe { read_setup(&raw::read(o, "ring_core_options_t")?)? };
+            let core = Box::new(ring_core_t {
+                machine: Machine::new(setup)?,
+                decoders: BTreeMap::new(),
+                last_event: None,
+                lent: Bytes::new(),
+                last_fault: None,
+                broken: None,
+            });
             // SAFETY: `out` is not NULL, and the caller guarantees that it is writable.
             unsafe { raw::write(out, Box::into_raw(core), "out") }
         },
@@ -107,10 +154,14 @@ pub unsafe extern "C" fn ring_core_input(
         let input = unsafe { raw::read(input, "ring_input_t")? };
         // SAFETY: the caller passes a readable view.
         let data = unsafe { raw::bytes(input.data, "data")? };
-        core.machine.input(now_ns, input.kind, input.peer, input.token, data)
+        // SAFETY: the caller passes a readable view.
+        let address = unsafe { raw::text(input.address, "address")? };
+        let ring_input_t { kind, peer, token, .. } = input;
+        core.machine.advance(now_ns);
+        core.machine.input(HostInput { kind, peer, token, data, address })
     };
     // SAFETY: the caller passes a valid handle or NULL.
-    unsafe { on_core(c, handle_input) }
+    unsafe { on_core(c, null_mut(), handle_input) }
 }
 
 /// Starts an operation, whose events arrive as RING_FX_EVENT. *id receives its id; `id` may be
@@ -118,8 +169,7 @@ pub unsafe extern "C" fn ring_core_input(
 /// Ownership: `op` and everything it points to are copied.
 /// Threads: one at a time; does not block.
 /// Returns: RING_OK, and exactly one RING_EV_DONE follows. After any other status nothing happened:
-/// RING_AGAIN, RING_INVALID, RING_UNSUPPORTED (RING_OP_REQUEST, RING_OP_RESPOND, RING_OP_HANDLE,
-/// RING_OP_TRACK, RING_OP_REPLICA, RING_OP_METRICS), RING_HALTED, RING_MISUSE, RING_PANICKED.
+/// RING_AGAIN, RING_INVALID, RING_CONFLICT, RING_UNSUPPORTED, RING_HALTED, RING_MISUSE, RING_PANICKED.
 // SAFETY: the prefix `ring_` keeps the symbol unique.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_core_submit(
@@ -131,13 +181,84 @@ pub unsafe extern "C" fn ring_core_submit(
     let submit = |core: &mut ring_core_t| {
         // SAFETY: the caller's struct is readable for its `size`, and so are its views.
         let op = unsafe { Op::read(op)? };
-        let begun = core.machine.submit(now_ns, op)?;
+        core.machine.advance(now_ns);
+        let begun = core.machine.submit(op)?;
         // SAFETY: the caller passes a writable pointer or NULL.
         unsafe { raw::offer(id, begun) };
         Ok(())
     };
     // SAFETY: the caller passes a valid handle or NULL.
-    unsafe { on_core(c, submit) }
+    unsafe { on_core(c, null_mut(), submit) }
+}
+
+/// Cancels an operation or drops a received request, as ring_cancel() does on a node.
+/// Ownership: none.
+/// Threads: one at a time; does not block.
+/// Returns: RING_OK, RING_INVALID (it has ended), RING_MISUSE, RING_PANICKED.
+// SAFETY: the prefix `ring_` keeps the symbol unique.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ring_core_cancel(
+    c: *mut ring_core_t,
+    now_ns: u64,
+    id: ring_id_t,
+) -> ring_status_t {
+    let cancel = |core: &mut ring_core_t| {
+        core.machine.advance(now_ns);
+        core.machine.cancel(id)?;
+        if let Some(decoder) = core.decoders.get_mut(&id) {
+            decoder.on_cancelled();
+        }
+        Ok(())
+    };
+    // SAFETY: the caller passes a valid handle or NULL.
+    unsafe { on_core(c, null_mut(), cancel) }
+}
+
+/// Returns how long a holder's lease on `name` is certainly valid after `now_ns`. If a holder has
+/// several leases at once, the time may lack their renewals.
+/// Ownership: none.
+/// Threads: one at a time; does not block.
+/// Returns: nanoseconds, or 0 if the lease has ended or an argument is invalid.
+// SAFETY: the prefix `ring_` keeps the symbol unique.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ring_core_lease_left(
+    c: *mut ring_core_t,
+    now_ns: u64,
+    name: ring_bytes_t,
+    holder: ring_bytes_t,
+) -> i64 {
+    let mut left = 0;
+    // SAFETY: the caller passes a valid handle or NULL, and readable views.
+    unsafe {
+        on_core(c, null_mut(), |core| {
+            let name = raw::bytes(name, "name")?;
+            core.machine.advance(now_ns);
+            let mut valid = core.machine.valid_leases(raw::bytes(holder, "holder")?);
+            left = valid.find(|(of, ..)| *of == name).map_or(0, |(.., left)| nanos(left));
+            Ok(())
+        });
+    }
+    i64::try_from(left).unwrap_or(i64::MAX)
+}
+
+/// Describes the last status other than RING_OK of a function on this member in *err, whose `size`
+/// must be set.
+/// Ownership: none.
+/// Threads: one at a time; does not block.
+/// Returns: that status, or RING_OK if there was none.
+// SAFETY: the prefix `ring_` keeps the symbol unique.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ring_core_error(
+    c: *const ring_core_t,
+    err: *mut ring_error_t,
+) -> ring_status_t {
+    let last = || {
+        raw::check_pointer(c, "ring_core_t")?;
+        // SAFETY: the handle is not NULL, and the caller guarantees that it is valid.
+        let core = unsafe { &*c };
+        core.broken.as_deref().map(Fault::panicked).or(core.last_fault.clone()).map_or(Ok(()), Err)
+    };
+    guard::run(err, |_| {}, last)
 }
 
 /// Returns the time at which RING_IN_WAKEUP is due, on the clock of `now_ns`. Call it when no
@@ -155,14 +276,14 @@ pub unsafe extern "C" fn ring_core_deadline(c: *const ring_core_t) -> i64 {
             // SAFETY: the handle is not NULL, and the caller guarantees that it is valid.
             let core = unsafe { &*c };
             let at = core.machine.deadline().filter(|_| core.broken.is_none());
-            Ok(at.map_or(-1, |at| i64::try_from(at).unwrap_or(i64::MAX)))
+            Ok(at.map_or(-1, |at| i64::try_from(at.0).unwrap_or(i64::MAX)))
         },
     )
 }
 
 /// Stores the next effect in *out. Call it until the kind is RING_FX_NONE, and carry out the
 /// effects in the order returned.
-/// Ownership: the views in *out are valid until the next call on `c`.
+/// Ownership: the views in *out are valid until the next call of this function.
 /// Threads: one at a time; does not block.
 /// Returns: RING_OK, RING_INVALID, RING_MISUSE, RING_PANICKED.
 // SAFETY: the prefix `ring_` keeps the symbol unique.
@@ -173,32 +294,11 @@ pub unsafe extern "C" fn ring_core_next(
 ) -> ring_status_t {
     let next = |core: &mut ring_core_t| {
         raw::check_pointer(out, "out")?;
-        let mut effect = core.machine.next().unwrap_or_default();
-        let mut event = EMPTY;
-        let mut data = ring_bytes_t::lend(&[]);
-        if let Some(happened) = effect.event.take() {
-            core.lent = happened.data;
-            event = ring_event_t {
-                tag: happened.tag,
-                id: happened.id,
-                kind: happened.kind,
-                status: happened.status,
-                a: happened.a,
-                b: happened.b,
-                data: ring_bytes_t::lend(&core.lent),
-                ..EMPTY
-            };
-        } else {
-            core.lent = effect.data;
-            data = ring_bytes_t::lend(&core.lent);
-        }
-        let size = u32::try_from(size_of::<ring_effect_t>()).unwrap_or(0);
-        let (kind, peer, token) = (effect.kind, effect.peer, effect.token);
         // SAFETY: the caller passes a writable pointer or NULL.
-        unsafe { raw::write(out, ring_effect_t { size, kind, peer, token, data, event }, "out") }
+        unsafe { raw::write(out, core.next(), "out") }
     };
     // SAFETY: the caller passes a valid handle or NULL.
-    unsafe { on_core(c, next) }
+    unsafe { on_core(c, null_mut(), next) }
 }
 
 /// Hashes the member's state and all effects so far. The same options, inputs and library version
@@ -237,32 +337,85 @@ pub unsafe extern "C" fn ring_core_free(c: *mut ring_core_t) {
 
 /// # Safety
 /// Every view in `o` meets the requirements of [`raw::bytes`].
-unsafe fn read_config(o: &ring_core_options_t) -> Result<Config, Fault> {
-    if o.flags & !RING_CLIENT != 0 {
-        return Err(Fault::invalid("ring_core_options_t: unknown flags"));
+unsafe fn read_setup<'a>(o: &ring_core_options_t) -> Result<Setup<'a>, Fault> {
+    let unknown = o.flags & !(NODE_FLAGS | RING_CORE_DURABLE | RING_CORE_EXTENDED);
+    if unknown != 0 {
+        return Err(Fault::invalid(format!("ring_core_options_t: unknown flags {unknown:#x}")));
     }
-    let defaults = Config::default();
-    // SAFETY: it reads only the caller's views, which are readable.
-    let text = |view, what| unsafe { raw::text(view, what) }.map(str::to_owned);
-    let given = |text: String| Some(text).filter(|text| !text.is_empty());
-    let client = o.flags & RING_CLIENT != 0;
+    // SAFETY: these options have only the caller's views, which are readable.
+    let (options, _) = unsafe { read_options(&node_options(o))? };
+    let mut config = libring::sans_io::config(&options);
+    let is_extended = o.flags & RING_CORE_EXTENDED != 0;
+    if !is_extended {
+        if !config.client && (o.address.len > 0 || o.expect > 0) && o.n_join > 0 {
+            return Err(Fault::invalid("join: a member needs the flag RING_CORE_EXTENDED"));
+        }
+        // Programs of release 0.4.0 may set `join` on a member, where it had no effect.
+        config.join.clear();
+    }
+    // SAFETY: the caller guarantees that the view is readable.
+    let gossip = unsafe { raw::text(o.gossip, "gossip")? };
+    config.gossip = (!gossip.is_empty()).then(|| parse_address(gossip, "gossip")).transpose()?;
+    if config.gossip.is_some_and(|address| address.ip().is_unspecified() || address.port() == 0) {
+        return Err(Fault::invalid(format!("gossip: other members cannot send to {gossip}")));
+    }
     // SAFETY: the caller passes a readable array of readable views.
-    let (members, join) =
-        unsafe { (read_members(o.members, o.n_members)?, read_texts(o.join, o.n_join, "join")?) };
-    let members = if client {
-        join.into_iter().map(|address| (String::new(), address)).collect()
-    } else {
-        members
-    };
-    Ok(Config {
-        cluster: given(text(o.cluster, "cluster")?).unwrap_or(defaults.cluster),
-        name: given(text(o.name, "name")?).unwrap_or(defaults.name),
-        client,
-        members,
-        shards: o.shards,
-        replication: if o.replication == 0 { defaults.replication } else { o.replication },
-        ..Config::default()
-    })
+    let files = unsafe { read_files(o)? };
+    if config.client && (files.is_some() || config.gossip.is_some()) {
+        return Err(Fault::invalid("a client has neither RING_CORE_DURABLE nor `gossip`"));
+    }
+    let now = Instant(o.now_ns);
+    Ok(Setup { config, seed: o.seed, now, timeout: options.deadline, is_extended, files })
 }
 
+/// The options that a sans-IO member shares with a node.
+fn node_options(o: &ring_core_options_t) -> ring_options_t {
+    ring_options_t {
+        flags: (o.flags & NODE_FLAGS) | RING_MEMORY,
+        advertise: o.address,
+        name: o.name,
+        cluster: o.cluster,
+        members: o.members,
+        n_members: o.n_members,
+        join: o.join,
+        n_join: o.n_join,
+        shards: o.shards,
+        replication: o.replication,
+        limits: o.limits,
+        n_limits: o.n_limits,
+        tags: o.tags,
+        n_tags: o.n_tags,
+        zone: o.zone,
+        weight: o.weight,
+        expect: o.expect,
+        timeout_ns: o.timeout_ns,
+        election_timeout_ns: o.election_timeout_ns,
+        probe_interval_ns: o.probe_interval_ns,
+        replace_after_ns: o.replace_after_ns,
+        ..ring_options_t::default()
+    }
+}
+
+/// # Safety
+/// The array of files is readable, and so are its views.
+unsafe fn read_files<'a>(
+    o: &ring_core_options_t,
+) -> Result<Option<BTreeMap<u64, &'a [u8]>>, Fault> {
+    let is_durable = o.flags & RING_CORE_DURABLE != 0;
+    if !is_durable && o.n_files > 0 {
+        return Err(Fault::invalid("files: set the flag RING_CORE_DURABLE"));
+    }
+    let mut files = BTreeMap::new();
+    // SAFETY: the caller guarantees that the array is readable.
+    for file in unsafe { raw::array(o.files, o.n_files, FILES_MAX, "files")? } {
+        // SAFETY: the caller guarantees that the view is readable.
+        if files.insert(file.number, unsafe { raw::bytes(file.data, "files")? }).is_some() {
+            return Err(Fault::invalid(format!("files: {:016x} is given twice", file.number)));
+        }
+    }
+    Ok(is_durable.then_some(files))
+}
+
+const NODE_FLAGS: u32 = RING_CLIENT | RING_ZERO_WEIGHT;
+const FILES_MAX: usize = 1 << 20;
 const _: () = assert!(RING_FX_NONE == 0, "the default of an effect");

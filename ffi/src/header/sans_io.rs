@@ -1,6 +1,25 @@
 //! The constants and structs of the sans-IO interface, in which the host program performs all I/O.
 
-use super::types::{ring_bytes_t, ring_event_t};
+use super::limits::ring_limit_t;
+use super::types::{ring_bytes_t, ring_event_t, ring_pair_t};
+
+/// A sans-IO member keeps its data in files, and can restart from them. It emits RING_FX_WRITE,
+/// RING_FX_SYNC and RING_FX_DELETE instead of RING_FX_STORE and RING_FX_DISCARD. The host must
+/// complete each of these before it begins the next, and none after one has failed.
+pub const RING_CORE_DURABLE: u32 = 128;
+/// A sans-IO member also supports `join`, requests, tracked keys, ranges and tails of topics, and
+/// generated holder names.
+pub const RING_CORE_EXTENDED: u32 = 256;
+
+/// A file of a sans-IO member.
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct ring_file_t {
+    /// The `peer` of the effects that wrote it.
+    pub number: u64,
+    /// Its whole content.
+    pub data: ring_bytes_t,
+}
 
 /// Options of a sans-IO member.
 #[repr(C)]
@@ -8,7 +27,7 @@ use super::types::{ring_bytes_t, ring_event_t};
 pub struct ring_core_options_t {
     /// sizeof(ring_core_options_t).
     pub size: u32,
-    /// RING_CLIENT or 0.
+    /// RING_CLIENT, RING_ZERO_WEIGHT, RING_CORE_DURABLE, RING_CORE_EXTENDED.
     pub flags: u32,
     /// As in ring_options_t.
     pub name: ring_bytes_t,
@@ -18,7 +37,7 @@ pub struct ring_core_options_t {
     pub members: *const ring_bytes_t,
     /// The number of members.
     pub n_members: usize,
-    /// As in ring_options_t.
+    /// As in ring_options_t, with RING_CLIENT or RING_CORE_EXTENDED.
     pub join: *const ring_bytes_t,
     /// The number of addresses.
     pub n_join: usize,
@@ -30,6 +49,37 @@ pub struct ring_core_options_t {
     pub seed: u64,
     /// The current time on the host's monotonic clock, in nanoseconds.
     pub now_ns: u64,
+    /// The address at which other nodes reach this member; empty: its address in `members`.
+    pub address: ring_bytes_t,
+    /// The numeric "ip:port" at which other members reach this one with datagrams. Empty: it sends
+    /// none, and considers a member alive while that member is connected.
+    pub gossip: ring_bytes_t,
+    /// With RING_CORE_DURABLE: all files of this member, in any order.
+    pub files: *const ring_file_t,
+    /// The number of files; 0 for a new member.
+    pub n_files: usize,
+    /// As in ring_options_t.
+    pub limits: *const ring_limit_t,
+    /// The number of limits.
+    pub n_limits: usize,
+    /// As in ring_options_t.
+    pub tags: *const ring_pair_t,
+    /// The number of tags.
+    pub n_tags: usize,
+    /// As in ring_options_t.
+    pub zone: ring_bytes_t,
+    /// As in ring_options_t.
+    pub weight: u32,
+    /// As in ring_options_t.
+    pub expect: u32,
+    /// As in ring_options_t.
+    pub timeout_ns: i64,
+    /// As in ring_options_t.
+    pub election_timeout_ns: i64,
+    /// As in ring_options_t.
+    pub probe_interval_ns: i64,
+    /// As in ring_options_t.
+    pub replace_after_ns: i64,
 }
 
 /// An input from the host to a sans-IO member. Zero the struct, then set the fields that the kind
@@ -47,6 +97,8 @@ pub struct ring_input_t {
     pub token: u64,
     /// Depends on `kind`.
     pub data: ring_bytes_t,
+    /// RING_IN_DATAGRAM: the sender's numeric "ip:port".
+    pub address: ring_bytes_t,
 }
 
 /// The time from ring_core_deadline() has been reached.
@@ -62,16 +114,23 @@ pub const RING_IN_BYTES: u32 = 4;
 pub const RING_IN_DISCONNECTED: u32 = 5;
 /// Everything up to the RING_FX_STORE with this `token` is durable.
 pub const RING_IN_STORED: u32 = 6;
-/// A WAL write failed; `data` gives the cause. The member halts.
+/// RING_FX_STORE or an effect on a file failed; `data` gives the cause. The member halts.
 pub const RING_IN_STORE_FAILED: u32 = 7;
 /// The wall clock is at `token` milliseconds since 1970. The member extrapolates later wall-clock
 /// times with the monotonic clock. Pass this input after ring_core_open() and whenever the clock is
 /// set. Only record ids and the timestamps of procs use the wall clock; without this input, both
 /// use the monotonic clock.
 pub const RING_IN_WALL_CLOCK: u32 = 8;
+/// The datagram `data` arrived from `address`. A corrupt or foreign datagram is dropped.
+pub const RING_IN_DATAGRAM: u32 = 9;
+/// The RING_FX_SYNC with this `token`, and all earlier effects on files, have succeeded.
+pub const RING_IN_SYNCED: u32 = 10;
+/// Compacts the WAL if it has grown by at least `token` bytes since the last compaction. Without
+/// this input, that happens at 256 MiB.
+pub const RING_IN_COMPACT_WAL: u32 = 11;
 
-/// An action that a sans-IO member requests from the host. Views are valid until the next call on
-/// the member.
+/// An action that a sans-IO member requests from the host. Views are valid until the next call of
+/// ring_core_next().
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 pub struct ring_effect_t {
@@ -79,7 +138,7 @@ pub struct ring_effect_t {
     pub size: u32,
     /// One of RING_FX_*.
     pub kind: u32,
-    /// The connection, or for RING_FX_STORE the WAL segment.
+    /// The connection, the file, or for RING_FX_STORE the WAL segment.
     pub peer: u64,
     /// Depends on `kind`.
     pub token: u64,
@@ -106,3 +165,12 @@ pub const RING_FX_DISCARD: u32 = 5;
 pub const RING_FX_EVENT: u32 = 6;
 /// The member has halted permanently; `data` gives the cause.
 pub const RING_FX_HALT: u32 = 7;
+/// Send a datagram, or drop it. The first `token` bytes of `data` are the numeric "ip:port" of its
+/// destination, and the others are its payload.
+pub const RING_FX_DATAGRAM: u32 = 8;
+/// Write `data` at the offset `token` of file `peer`. Create the file if it does not exist.
+pub const RING_FX_WRITE: u32 = 9;
+/// Sync file `peer`, or the directory if `peer` is 0, then pass RING_IN_SYNCED with `token`.
+pub const RING_FX_SYNC: u32 = 10;
+/// Delete file `peer`.
+pub const RING_FX_DELETE: u32 = 11;

@@ -437,7 +437,7 @@ fn check_room(what: &'static str, count: usize, most: usize) -> Result<(), Fault
 /// The maximum number of handlers and tracked keys, unless `limits.tracks` is higher.
 const LASTING_MAX: usize = 1 << 16;
 /// The number of expired requests that are remembered.
-const LATE_MAX: usize = 1 << 16;
+pub(crate) const LATE_MAX: usize = 1 << 16;
 
 #[cfg(test)]
 mod tests {

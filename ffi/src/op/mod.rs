@@ -46,6 +46,7 @@ use libring::{
     Range, Revision, Standing, Way, slot_of,
 };
 use ring_core::ids::len_u64;
+use ring_core::node::Awaited;
 use ring_core::reader::{ScanReader, WatchReader};
 use ring_core::request::{HEADERS_MAX, STREAMS_MAX};
 use ring_core::shard::command::WATCH_WAIT;
@@ -54,7 +55,7 @@ use serde_json::{Value, json};
 use self::args::Args;
 use self::loops::Loop;
 use self::request::handler::{HandlerSpec, Reply};
-use self::request::{Awaited, OutgoingRequest, Parts, To};
+use self::request::{OutgoingRequest, Parts, To};
 use self::scan::{PAGE_KEYS, Paging};
 use self::semaphore::Hold;
 use self::table::Row;

@@ -1,14 +1,17 @@
-//! Converts the pages of scans, watches and observers to events.
+//! Converts the pages of scans, watches, observers, ranges and tails to events.
 
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use libring::{Action, Changed, Error, Failure, Reply, WatchError};
+use libring::{Action, Changed, Error, Failure, Reply, TopicError, TopicOutcome, WatchError};
 use ring_core::ids::len_u64;
-use ring_core::reader::{LeaderReader, Reader, ScanReader, WatchReader};
+use ring_core::reader::{LeaderReader, Reader, RecordReader, ScanReader, WatchReader};
+use ring_core::shard::topic::headers::Headers;
 
+use super::topic::encode::record;
 use crate::error::Fault;
 use crate::header::status;
+use crate::header::topic::RING_EV_LOG;
 use crate::header::types::{
     RING_EV_CHANGED, RING_EV_DONE, RING_EV_ELECTED, RING_EV_ITEM, RING_EV_REMOVED,
     RING_EV_STALENESS, RING_EV_WATCHING,
@@ -22,6 +25,7 @@ pub(crate) enum Paging {
     Scan(ScanReader),
     Watch(WatchReader),
     Election(LeaderReader),
+    Records { reader: RecordReader, has_headers: bool },
 }
 
 impl Paging {
@@ -33,6 +37,9 @@ impl Paging {
     /// The timeout for one page. `limit` is the operation's own timeout, and `default` is the
     /// node's.
     pub(crate) fn timeout(&self, limit: Option<Duration>, default: Duration) -> Duration {
+        if let Self::Records { reader, .. } = self {
+            return limit.unwrap_or(default).saturating_add(reader.wait());
+        }
         limit.unwrap_or(default.saturating_add(self.reader().wait()))
     }
 
@@ -45,7 +52,7 @@ impl Paging {
     pub(crate) fn close(&mut self) -> Option<Action> {
         match self {
             Self::Scan(scan) => scan.close(),
-            Self::Watch(_) | Self::Election(_) => None,
+            Self::Watch(_) | Self::Election(_) | Self::Records { .. } => None,
         }
     }
 
@@ -64,6 +71,9 @@ impl Paging {
             (Self::Election(observer), Ok(reply)) => {
                 events.on_leader(observer, reply).map(|()| None)
             }
+            (Self::Records { reader, has_headers }, Ok(reply)) => {
+                events.on_records(reader, reply, *has_headers)
+            }
             (Self::Scan(scan), Err(Error::Failed(Failure::Interrupted))) => {
                 Ok(events.on_interrupted(scan))
             }
@@ -80,7 +90,7 @@ impl Paging {
     /// adds the revision to resume after.
     pub(crate) fn ended(&self, event: Event) -> Event {
         match self {
-            Self::Scan(_) | Self::Election(_) => event,
+            Self::Scan(_) | Self::Election(_) | Self::Records { .. } => event,
             Self::Watch(watch) => Event { a: watch.revision().unwrap_or_default().0, ..event },
         }
     }
@@ -90,6 +100,7 @@ impl Paging {
             Self::Scan(scan) => scan,
             Self::Watch(watch) => watch,
             Self::Election(observer) => observer,
+            Self::Records { reader, .. } => reader,
         }
     }
 }
@@ -163,8 +174,33 @@ impl Events<'_> {
         Ok(())
     }
 
+    /// Returns DONE after the last record.
+    fn on_records(
+        &mut self,
+        reader: &mut RecordReader,
+        reply: Reply,
+        has_headers: bool,
+    ) -> Result<Option<Event>, Box<Reply>> {
+        let was_opening = reader.is_opening();
+        let batch = reader.on_reply(reply)?;
+        if batch.follows_gap {
+            return Err(Reply::Topic(TopicOutcome::Refused(TopicError::Collected)).into());
+        }
+        if was_opening && !reader.is_opening() {
+            self.out.push(self.event(RING_EV_WATCHING));
+        }
+        for (log, headers) in batch.records {
+            let headers = if has_headers { headers } else { Headers::default() };
+            self.out.push(record(self.event(RING_EV_LOG), log, &headers));
+        }
+        Ok(reader.is_done().then(|| self.event(RING_EV_DONE)))
+    }
+
     /// The DONE for a reply that is not a page.
     fn failure(&self, reply: &Reply) -> Event {
+        if let &Reply::Topic(TopicOutcome::Refused(error)) = reply {
+            return failed(self.tag, self.id, &Error::Topic(error).into());
+        }
         let &Reply::Compacted { first } = reply else {
             return failed(self.tag, self.id, &Error::Failed(Failure::Malformed).into());
         };

@@ -44,14 +44,6 @@ pub(crate) struct Hold {
 }
 
 impl Hold {
-    /// Fails if the holder has no name. A sans-IO member cannot generate a name.
-    pub(crate) fn named(self) -> Result<Self, Fault> {
-        match self.holder.is_empty() {
-            true => Err(Fault::invalid("key: a sans-IO member does not generate holder names")),
-            false => Ok(self),
-        }
-    }
-
     /// Returns the `Action` and its timeout. The holder must already have a name.
     pub(crate) fn action(
         self,

@@ -2,7 +2,7 @@
 //! however long it was queued.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use libring::simulation::embedding::now;
 use ring_core::time::nanos;
@@ -26,6 +26,16 @@ struct Ageing {
 }
 
 impl Time {
+    /// Accounts for the time that an event has waited.
+    pub(crate) fn pass(self, event: &mut Event, waited: Duration) {
+        let field = self.field(event);
+        *field = match self {
+            _ if *field == u64::MAX => return,
+            Self::LeftInA | Self::LeftInB => field.saturating_sub(nanos(waited)),
+            Self::AgeInA | Self::AgeInB => field.saturating_add(nanos(waited)).min(u64::MAX - 1),
+        };
+    }
+
     fn field(self, event: &mut Event) -> &mut u64 {
         match self {
             Self::LeftInA | Self::AgeInA => &mut event.a,
@@ -46,11 +56,8 @@ impl Event {
 
 impl Source for Ageing {
     fn fill(&self, event: &mut Event) -> bool {
-        let waited = nanos(now() - self.since);
-        *self.time.field(event) = match self.time {
-            Time::LeftInA | Time::LeftInB => self.value.saturating_sub(waited),
-            Time::AgeInA | Time::AgeInB => self.value.saturating_add(waited).min(u64::MAX - 1),
-        };
+        *self.time.field(event) = self.value;
+        self.time.pass(event, now() - self.since);
         true
     }
 

@@ -12,7 +12,7 @@ use crate::header::args::ring_arg_t;
 use crate::header::backup::ring_backup_t;
 use crate::header::keys::ring_write_options_t;
 use crate::header::limits::ring_limit_t;
-use crate::header::sans_io::{ring_core_options_t, ring_input_t};
+use crate::header::sans_io::{ring_core_options_t, ring_file_t, ring_input_t};
 use crate::header::simulation::{ring_fault_t, ring_sim_options_t};
 use crate::header::topic::{ring_proc_options_t, ring_proc_t};
 use crate::header::types::{
@@ -55,9 +55,13 @@ unsafe impl Sized32 for ring_op_t {
     ];
 }
 // SAFETY: `size` comes first, and the integers and nullable pointers accept any bits.
-unsafe impl Sized32 for ring_core_options_t {}
+unsafe impl Sized32 for ring_core_options_t {
+    const FORMER: &'static [usize] = &[offset_of!(ring_core_options_t, address)];
+}
 // SAFETY: `size` comes first, and the integers and nullable pointers accept any bits.
-unsafe impl Sized32 for ring_input_t {}
+unsafe impl Sized32 for ring_input_t {
+    const FORMER: &'static [usize] = &[offset_of!(ring_input_t, address)];
+}
 // SAFETY: `size` comes first, and the integers and nullable pointers accept any bits.
 unsafe impl Sized32 for ring_fault_t {}
 // SAFETY: `size` comes first, and the integers and nullable pointers accept any bits.
@@ -165,6 +169,8 @@ unsafe impl Plain for ring_arg_t {}
 unsafe impl Plain for ring_limit_t {}
 // SAFETY: integers and views accept any bits.
 unsafe impl Plain for ring_stream_t {}
+// SAFETY: integers and views accept any bits.
+unsafe impl Plain for ring_file_t {}
 
 /// Borrows an array from the host, and refuses one with more than `most` elements.
 ///

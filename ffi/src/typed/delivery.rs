@@ -2,7 +2,7 @@
 //! share it. If the last of them is freed before an answer, the job or the request fails.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use libring::HandlerError;
 use libring::work::Outcome;
@@ -13,20 +13,29 @@ use crate::header::args::{RING_ARG_OUTPUT, ring_arg_t};
 use crate::header::job::{RING_ARG_PERMANENT, RING_ARG_POSTPONE};
 use crate::header::status::RING_MISUSE;
 use crate::node::Handle;
+use crate::node::sans_io::Delivered;
 use crate::op::request::handler::Reply;
 use crate::op::topic::work::WorkOp;
 use crate::op::{Command, Op};
 use crate::queue::Event;
 use crate::queue::sink::Target;
 use crate::sys::guard;
+use crate::sys::sync::lock;
 
 pub(super) struct Delivery {
-    handle: Weak<Handle>,
+    owner: Owner,
     forks: u32,
     id: u64,
     /// `None` for a request.
     run: Option<Run>,
     is_answered: AtomicBool,
+}
+
+/// The node that runs an operation.
+#[derive(Clone)]
+pub(super) enum Owner {
+    Node(Weak<Handle>),
+    SansIo(Weak<Mutex<Delivered>>),
 }
 
 struct Run {
@@ -42,19 +51,39 @@ pub(super) enum Origin {
     Processor { has_output: bool },
 }
 
+impl Owner {
+    pub(super) fn handle(&self) -> Option<Arc<Handle>> {
+        let Self::Node(handle) = self else { return None };
+        handle.upgrade()
+    }
+
+    fn delivered(&self) -> Option<Arc<Mutex<Delivered>>> {
+        let Self::SansIo(delivered) = self else { return None };
+        delivered.upgrade()
+    }
+
+    fn address(&self) -> usize {
+        match self {
+            Self::Node(handle) => handle.as_ptr().addr(),
+            Self::SansIo(delivered) => delivered.as_ptr().addr(),
+        }
+    }
+}
+
 impl Delivery {
-    pub(super) fn of_request(handle: &Arc<Handle>, event: &Event) -> Self {
-        Self::new(handle, event.id, None)
+    pub(super) fn of_request(owner: &Owner, event: &Event) -> Self {
+        Self::new(owner, event.id, None)
     }
 
     /// Begins the run that an event offers. Returns `None` if the offer was withdrawn.
-    pub(super) fn of_run(handle: &Arc<Handle>, event: &Event, origin: Origin) -> Option<Self> {
+    pub(super) fn of_run(owner: &Owner, event: &Event, origin: Origin) -> Option<Self> {
         // The program checks for a cancellation without reading further events.
         let is_cancelled = Arc::new(AtomicBool::new(false));
         let flag = Arc::clone(&is_cancelled);
+        let handle = owner.handle()?;
         handle.begin_run(event.id, move |_, _| flag.store(true, Ordering::SeqCst)).ok()??;
         let token = Packed(&event.data).sized().to_vec();
-        Some(Self::new(handle, event.id, Some(Run { origin, token, is_cancelled })))
+        Some(Self::new(owner, event.id, Some(Run { origin, token, is_cancelled })))
     }
 
     pub(super) fn id(&self) -> u64 {
@@ -68,6 +97,9 @@ impl Delivery {
 
     /// Whether the work has become pointless.
     pub(super) fn is_cancelled(&self) -> bool {
+        if let Some(delivered) = self.owner.delivered() {
+            return !lock(&delivered).awaited.contains(&self.id);
+        }
         self.handle().is_none_or(|handle| match &self.run {
             Some(run) => {
                 run.is_cancelled.load(Ordering::SeqCst) || handle.closing.load(Ordering::SeqCst)
@@ -91,8 +123,8 @@ impl Delivery {
     }
 
     /// Fails unless this node may still answer. On another node, the id would name another job.
-    pub(super) fn check(&self, handle: &Arc<Handle>) -> Result<(), Fault> {
-        if !std::ptr::eq(self.handle.as_ptr(), Arc::as_ptr(handle)) {
+    pub(super) fn check(&self, owner: &Owner) -> Result<(), Fault> {
+        if self.owner.address() != owner.address() {
             return Err(Fault::invalid("answer a job or a request on the node that delivered it"));
         }
         if self.is_answered.load(Ordering::SeqCst) {
@@ -110,13 +142,13 @@ impl Delivery {
         self.finish(Outcome::Succeeded(Vec::new()));
     }
 
-    fn new(handle: &Arc<Handle>, id: u64, run: Option<Run>) -> Self {
-        let handle = Arc::downgrade(handle);
-        Self { handle, forks: guard::forks(), id, run, is_answered: AtomicBool::new(false) }
+    fn new(owner: &Owner, id: u64, run: Option<Run>) -> Self {
+        let owner = owner.clone();
+        Self { owner, forks: guard::forks(), id, run, is_answered: AtomicBool::new(false) }
     }
 
     fn handle(&self) -> Option<Arc<Handle>> {
-        guard::same_process(self.forks).ok().and_then(|()| self.handle.upgrade())
+        guard::same_process(self.forks).ok().and_then(|()| self.owner.handle())
     }
 
     fn finish(&self, outcome: Outcome) {
@@ -137,6 +169,10 @@ impl Drop for Delivery {
         if self.run.is_some() {
             let error = "the program freed the job without completing it".into();
             self.finish(Outcome::Failed { error, delay: None });
+        } else if let Some(delivered) = self.owner.delivered() {
+            if !*self.is_answered.get_mut() {
+                lock(&delivered).dropped.push(self.id);
+            }
         } else {
             let text = "the program freed the request without a response";
             let result = Err(HandlerError::new(HandlerError::DROPPED, text));

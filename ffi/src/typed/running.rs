@@ -1,12 +1,12 @@
 //! An operation that has been submitted. Calls, iterators and loops all pass its events here.
 
 use std::ptr;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::arena::OwnedResult;
 use super::decode::{Decoder, Shape};
-use super::delivery::{Delivery, Origin, submit_detached};
+use super::delivery::{Delivery, Origin, Owner, submit_detached};
 use super::node_event;
 use super::operation::libring_op_t;
 use super::options::{HOLDER, OUTPUT_TOPIC};
@@ -17,6 +17,7 @@ use crate::header::topic::{RING_EV_LOG, RING_EV_RECORD};
 use crate::header::typed_status::LIBRING_END;
 use crate::header::types::*;
 use crate::header::work::{RING_EV_RUN, RING_EV_WORKING};
+use crate::node::sans_io::Machine;
 use crate::node::{Handle, would_block};
 use crate::op::topic::work::WorkOp;
 use crate::op::{Command, Op};
@@ -24,7 +25,7 @@ use crate::queue::Event;
 use crate::queue::sink::{OneEvent, Target};
 
 pub(super) struct Running {
-    handle: Weak<Handle>,
+    owner: Owner,
     id: u64,
     decoder: Decoder,
     /// Set for a worker loop.
@@ -74,22 +75,49 @@ impl Running {
         tag: u64,
         target: Target,
     ) -> Result<Self, Fault> {
+        Self::submit(Owner::Node(Arc::downgrade(handle)), op, |op| {
+            check_holder(op, |holder| handle.node.valid_lease(holder).map(|(name, _)| name))?;
+            if op.constructor.shape == Shape::Events {
+                op.check()?;
+                return node_event::follow(handle, tag, target);
+            }
+            handle.submit(Op { tag, ..op.parse()? }, target)
+        })
+    }
+
+    pub(super) fn start_sans_io(
+        machine: &mut Machine,
+        op: &mut libring_op_t,
+        tag: u64,
+    ) -> Result<Self, Fault> {
+        Self::submit(Owner::SansIo(machine.delivered()), op, |op| {
+            check_holder(op, |holder| {
+                let (name, ..) = machine.valid_leases(holder).next()?;
+                Some(String::from_utf8_lossy(name).into_owned())
+            })?;
+            if op.constructor.shape == Shape::Events {
+                let fault = op.invalid("a sans-IO member always emits its events, with the tag 0");
+                return Err(Fault { code: RING_UNSUPPORTED, ..fault });
+            }
+            machine.submit(Op { tag, ..op.parse()? })
+        })
+    }
+
+    fn submit(
+        owner: Owner,
+        op: &mut libring_op_t,
+        submit: impl FnOnce(&mut libring_op_t) -> Result<u64, Fault>,
+    ) -> Result<Self, Fault> {
         let decoder = Decoder::of(op);
         let mut deliveries = op.deliveries();
-        deliveries.iter().try_for_each(|delivery| delivery.check(handle))?;
-        check_holder(handle, op)?;
+        deliveries.iter().try_for_each(|delivery| delivery.check(&owner))?;
         let code = op.constructor.code;
-        let id = if decoder.shape == Shape::Events {
-            op.check()?;
-            node_event::follow(handle, tag, target)?
-        } else {
-            handle.submit(Op { tag, ..op.parse()? }, target).map_err(|fault| match fault.code {
-                RING_MISUSE if code == RING_OP_RESPOND => {
-                    Fault::new(RING_CANCELLED, "the request has ended with its handler")
-                }
-                _ => fault,
-            })?
-        };
+        let id = submit(op).map_err(|fault| match fault.code {
+            RING_MISUSE if code == RING_OP_RESPOND => {
+                Fault::new(RING_CANCELLED, "the request has ended with its handler")
+            }
+            _ => fault,
+        })?;
         if code != RING_OP_TRANSACT {
             deliveries.drain(..).for_each(|delivery| delivery.on_answered());
         }
@@ -99,7 +127,7 @@ impl Running {
             (decoder.shape == Shape::JobRuns).then_some(Origin::Queue)
         };
         Ok(Self {
-            handle: Arc::downgrade(handle),
+            owner,
             id,
             decoder,
             origin,
@@ -110,6 +138,10 @@ impl Running {
         })
     }
 
+    pub(super) fn id(&self) -> u64 {
+        self.id
+    }
+
     pub(super) fn shape(&self) -> Shape {
         self.decoder.shape
     }
@@ -118,7 +150,7 @@ impl Running {
     pub(super) fn stop(&mut self) {
         if self.origin.is_none() {
             self.cancel();
-        } else if let Some(handle) = self.handle.upgrade() {
+        } else if let Some(handle) = self.owner.handle() {
             self.is_stopped = true;
             let stop = WorkOp::Stop { work: self.id, limit: self.stop_within };
             submit_detached(&handle, Command::Work(stop));
@@ -127,7 +159,7 @@ impl Running {
 
     pub(super) fn cancel(&mut self) {
         self.is_stopped = true;
-        if let Some(handle) = self.handle.upgrade().filter(|_| self.id != 0) {
+        if let Some(handle) = self.owner.handle().filter(|_| self.id != 0) {
             // It fails only if the operation has ended.
             let _: Result<(), Fault> = handle.cancel(self.id);
         }
@@ -172,9 +204,9 @@ impl Running {
     fn item(&mut self, event: &Event) -> Option<Box<OwnedResult>> {
         let delivery = match event.kind {
             // A request that has left the queue needs a response, even after a stop.
-            RING_EV_REQUEST => Some(Delivery::of_request(&self.handle.upgrade()?, event)),
+            RING_EV_REQUEST => Some(Delivery::of_request(&self.owner, event)),
             // After a stop, this withdraws the offer.
-            RING_EV_RUN => Some(Delivery::of_run(&self.handle.upgrade()?, event, self.origin?)?),
+            RING_EV_RUN => Some(Delivery::of_run(&self.owner, event, self.origin?)?),
             _ if self.is_stopped => return None,
             RING_EV_WATCHING | RING_EV_WORKING if self.reports_start => {
                 let revision = if self.shape() == Shape::Changes { event.a } else { 0 };
@@ -202,9 +234,12 @@ impl Running {
 }
 
 /// The node tracks one lease for each holder, so a second one would hide the first.
-fn check_holder(handle: &Handle, op: &libring_op_t) -> Result<(), Fault> {
+fn check_holder(
+    op: &libring_op_t,
+    held_by: impl FnOnce(&[u8]) -> Option<String>,
+) -> Result<(), Fault> {
     if op.has(HOLDER)
-        && let Some((name, _)) = handle.node.valid_lease(op.bytes(|op| op.key))
+        && let Some(name) = held_by(op.bytes(|op| op.key))
         && name.as_bytes() != op.bytes(|op| op.partition)
     {
         return Err(op.invalid(&format!("LIBRING_HOLDER already holds {name:?}: use another name")));

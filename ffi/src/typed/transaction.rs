@@ -8,7 +8,7 @@ use bytes::Bytes;
 use libring::{Error, Range, Transaction};
 
 use super::arena::Arena;
-use super::delivery::Delivery;
+use super::delivery::{Delivery, Owner};
 use super::operation::libring_op_t;
 use super::options::{LIMIT, LOCAL, REVERSE, TIMEOUT_MS};
 use super::types::libring_result_t;
@@ -82,7 +82,8 @@ impl libring_txn_t<'_> {
             RING_OP_GET | RING_OP_SCAN => self.read(&op, &mut attempt.results),
             _ => {
                 let jobs = op.deliveries();
-                jobs.iter().try_for_each(|job| job.check(self.handle))?;
+                let owner = Owner::Node(Arc::downgrade(self.handle));
+                jobs.iter().try_for_each(|job| job.check(&owner))?;
                 op.add_to(self.transaction)?;
                 attempt.completed.extend(jobs);
                 Ok(ptr::null())

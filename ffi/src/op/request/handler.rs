@@ -17,11 +17,12 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use libring::simulation::embedding;
 use libring::{Error, HandlerError, Incoming, RequestFailure, Response, Way};
+use ring_core::request;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::Parts;
@@ -256,7 +257,7 @@ impl Shown {
 }
 
 /// The content of a request.
-struct RequestHead {
+pub(crate) struct RequestHead {
     route: String,
     target: Option<(u32, Bytes)>,
     headers: Vec<(String, Bytes)>,
@@ -286,7 +287,20 @@ impl RequestHead {
         }
     }
 
-    fn fields(self, id: u64) -> (Bytes, u64) {
+    /// A request of a sans-IO member, whose deadline is on the host's clock.
+    pub(crate) fn of_core(handle: request::Handle) -> Self {
+        let request::Handle { id: name, target, one_way, route, headers, body, streams, .. } =
+            handle;
+        let target = match target {
+            request::Target::Key(key) => Some((RING_FIELD_KEY, key)),
+            request::Target::Partition(name) => Some((RING_FIELD_PARTITION, name)),
+            request::Target::Member(_) => None,
+        };
+        Self { route, target, headers, streams, name, deadline: None, one_way, body }
+    }
+
+    /// The data of the request's event, and the offset of its body.
+    pub(crate) fn encode(self, id: u64, left: Option<Duration>) -> (Bytes, u64) {
         let mut fields = Fields::default();
         fields.bytes(RING_FIELD_ROUTE, self.route.as_bytes());
         if let Some((kind, target)) = &self.target {
@@ -299,7 +313,6 @@ impl RequestHead {
             fields.stream(name, stream, ways(*way));
         }
         fields.request(self.name.caller.0, self.name.boot.0, self.name.number);
-        let left = self.deadline.map(|at| at.saturating_duration_since(embedding::now()));
         let left = left.and_then(|left| u64::try_from(left.as_nanos()).ok());
         fields.time_left(left.unwrap_or(u64::MAX));
         if self.one_way {
@@ -417,7 +430,8 @@ impl Source for Placed {
                 return false;
             }
         };
-        (event.data, event.a) = head.fields(self.session.id);
+        let left = head.deadline.map(|at| at.saturating_duration_since(embedding::now()));
+        (event.data, event.a) = head.encode(self.session.id, left);
         true
     }
 

@@ -21,6 +21,7 @@ use libring::{
     Error, Failure, MemberId, Refused, Request, RequestFailure, Response, StreamReader,
     StreamWriter, Tracked, Way,
 };
+use ring_core::node::Awaited;
 use tokio::sync::oneshot;
 
 use self::fields::Fields;
@@ -63,14 +64,6 @@ pub(crate) struct Parts {
     pub(crate) headers: Vec<(String, Bytes)>,
     pub(crate) body: Bytes,
     pub(crate) streams: Vec<(String, Way)>,
-}
-
-/// Which change of a key's owner to wait for.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Awaited {
-    Leaving,
-    LeavingOrNext,
-    Coming,
 }
 
 /// An operation that a task must complete. If the task is dropped, this guard ends the operation.
@@ -202,8 +195,7 @@ impl Handle {
         let make = || match result {
             Ok(response) => self.response(tag, id, response, takers, &mut opened),
             Err(Error::Request(RequestFailure::Handler { code, text })) => {
-                let fault = Fault::new(status::RING_HANDLER_ERROR, text);
-                Event { a: u64::from(code), ..failed(tag, id, &fault) }
+                handler_error(tag, id, code, text)
             }
             Err(error) => failed(tag, id, &self.fault(error)),
         };
@@ -364,6 +356,11 @@ impl Handle {
         }
         Ok(id)
     }
+}
+
+/// The DONE of a request whose handler has failed.
+pub(crate) fn handler_error(tag: u64, id: u64, code: u32, text: String) -> Event {
+    Event { a: code.into(), ..failed(tag, id, &Fault::new(status::RING_HANDLER_ERROR, text)) }
 }
 
 /// Emits an event and waits until the host has drained it.

@@ -120,7 +120,7 @@ impl Handle {
         let (claimed, now) = (&delivery.claimed, embedding::now());
         let left = claimed.until.map(|until| self.node.time_until(until));
         let until = left.and_then(|left| now.checked_add(left));
-        let undo = Undo::new(self, Call::give_back(&claimed.token), until);
+        let undo = Undo::new(self, Call::release(&claimed.token), until);
         let event = Event { tag, id, kind: RING_EV_DONE, ..Event::default() };
         self.hand_over(encode::claimed(event, &delivery, left, has_headers), Some(undo));
     }

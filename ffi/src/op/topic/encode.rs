@@ -79,7 +79,7 @@ pub(super) fn described(
 }
 
 /// The event for a record that was read from a topic, in the format that ring_event_record() reads.
-pub(super) fn record(event: Event, Log { id, body }: Log, headers: &Headers) -> Event {
+pub(crate) fn record(event: Event, Log { id, body }: Log, headers: &Headers) -> Event {
     let event = Event { a: id.ms, b: id.seq, ..event };
     if headers.is_empty() {
         return Event { data: body, ..event };

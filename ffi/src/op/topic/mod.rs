@@ -89,7 +89,8 @@ impl Call {
         Self::new(topic, TopicAction::Proc { name, op })
     }
 
-    fn give_back(token: &ClaimToken) -> Self {
+    /// Returns a claim that never reached the host.
+    pub(crate) fn release(token: &ClaimToken) -> Self {
         let op = ProcOp::Return { id: token.id, holder: None };
         Self::on_proc(&token.topic, token.name.clone(), op)
     }

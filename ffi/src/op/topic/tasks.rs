@@ -1,5 +1,5 @@
-//! The operations on topics and procs that need the node's threads, and so are unavailable in a
-//! sans-IO member. Most of them run a future of the Rust API.
+//! The operations on topics and procs that take several calls. On a node, most of them run a future
+//! of the Rust API.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use libring::{Error, GivenOptions, Offset, Operation, Position, ProcOp, Prune, Source, Topic};
 use ring_core::ids::len_u64;
+use ring_core::reader::RecordReader;
 use ring_core::shard::topic::headers::Headers;
 use serde_json::Value;
 use tokio::sync::oneshot;
@@ -24,7 +25,7 @@ use crate::op::request::when_taken;
 use crate::queue::sink::Sink;
 use crate::queue::{Event, Queue};
 
-/// An operation on topics or procs that needs a full node.
+/// An operation on topics or procs that is more than one call.
 #[derive(Debug)]
 pub(crate) enum TopicTask {
     Read {
@@ -61,6 +62,20 @@ struct Reader {
     resumes: bool,
     /// Whether the host has requested the headers of the records.
     has_headers: bool,
+}
+
+impl Reading {
+    /// A `limit` of 0 reads all records.
+    pub(crate) fn reader(self, limit: u64) -> RecordReader {
+        let mut reader = match self {
+            Self::Range { bounds: (from, to), reverse } => RecordReader::range(from, to, reverse),
+            Self::Tail(offset) => RecordReader::tail(offset),
+        };
+        if limit > 0 {
+            reader.set_limit(limit);
+        }
+        reader
+    }
 }
 
 impl TopicTask {
