@@ -3,7 +3,12 @@
 // The thread of a processor or a worker. It loads the handler's module, and replies to each batch
 // of records or job.
 
-const { AsyncResource, createHook, executionAsyncResource } = require('node:async_hooks');
+const {
+  AsyncLocalStorage,
+  AsyncResource,
+  createHook,
+  executionAsyncResource,
+} = require('node:async_hooks');
 const { inspect } = require('node:util');
 const { parentPort, workerData } = require('node:worker_threads');
 const { ownTask } = require('./children.js');
@@ -12,15 +17,16 @@ const { outputOf } = require('./result.js');
 const { textOf, verdictOf } = require('./thrown.js');
 
 const port = /** @type {import('node:worker_threads').MessagePort} */ (parentPort);
-const RUN = Symbol('run');
-/** @typedef {{ [RUN]?: { hasEnded: boolean } }} Resource */
-const currentResource = /** @type {() => Resource} */ (executionAsyncResource);
+/** The run that has started the current work. @type {AsyncLocalStorage<{ hasEnded: boolean }>} */
+const runs = new AsyncLocalStorage();
+const CREATOR = Symbol('creator');
+/** @typedef {{ [CREATOR]?: { hasEnded: boolean } }} Resource */
 
-// Marks each promise, timer and socket with the run that creates it. `AsyncLocalStorage` cannot do
-// this: since Node.js 24, an unhandled rejection has the store of the code that rejects.
-const ownership = createHook({
-  init(_id, _type, _trigger, /** @type {Resource} */ resource) {
-    resource[RUN] = currentResource()[RUN];
+// Marks each promise with the run that creates it. Since Node.js 24, the store of an unhandled
+// rejection is that of the code that rejects.
+const creators = createHook({
+  init(_id, type, _trigger, /** @type {Resource} */ resource) {
+    if (type === 'PROMISE') resource[CREATOR] = runs.getStore();
   },
 });
 
@@ -64,9 +70,7 @@ async function run(handler, message) {
   try {
     // This signal is never aborted: if the handler times out, the whole thread is terminated.
     const { signal } = new AbortController();
-    // With a scope for each run, a store that a handler enters does not outlive its run.
-    const bodies = await new AsyncResource('RingRun').runInAsyncScope(() => {
-      currentResource()[RUN] = state;
+    const bodies = await runs.run(state, () => {
       const returned = handler(argumentOf(message, signal));
       return outputOf(returned, workerData.hasOutput, { signal });
     });
@@ -96,10 +100,13 @@ function answerError(error, details) {
  * An error from an earlier run must not fail the current one. Any other error ends the thread,
  * unless the handler's module has a listener of its own.
  * @param {unknown} error
+ * @param {NodeJS.UncaughtExceptionOrigin} origin
  */
-function onUncaught(error) {
+function onUncaught(error, origin) {
   if (process.listenerCount('uncaughtException') > 1) return;
-  if (!currentResource()[RUN]?.hasEnded) throw error;
+  const resource = /** @type {Resource} */ (executionAsyncResource());
+  const owner = origin === 'unhandledRejection' ? resource[CREATOR] : runs.getStore();
+  if (!owner?.hasEnded) throw error;
   answerError(error, { isLate: true });
 }
 
@@ -109,8 +116,11 @@ async function main() {
   if (typeof handler !== 'function')
     throw new TypeError(`${workerData.url}: the default export is not a function`);
   process.on('uncaughtException', onUncaught);
-  ownership.enable();
-  port.on('message', (message) => run(handler, message));
+  creators.enable();
+  // With a scope for each run, a store that a handler enters does not outlive its run.
+  port.on('message', (message) =>
+    new AsyncResource('RingRun').runInAsyncScope(run, undefined, handler, message),
+  );
   await answer({ task: ownTask() });
 }
 

@@ -130,6 +130,20 @@ test('a late error on a worker is reported, and fails no other run', async (t) =
   assert.deepEqual([await texts(node, 'out'), reports], [['0', '0'], [['Error: late', undefined]]]);
 });
 
+test('a forgotten promise fails its own run, even if an earlier run rejects it', async (t) => {
+  const node = await openOne(t);
+  await node.topic('in').commitAll(['connects', 'forgets']);
+  const source = `let fail, timer;
+  export default async ({ logs: [log], reclaims }) => {
+    if (log.text() === 'connects') timer = setInterval(() => fail?.(new Error('lost')), 1);
+    else if (timer) await new Promise(() => new Promise((_, reject) => (fail = reject)));
+    return reclaims;
+  };`;
+  await node.processor('p', { from: 'in', to: 'out', onError }, moduleOf(t, source));
+  await node.waitForProcs();
+  assert.deepEqual(await texts(node, 'out'), ['0', '1']);
+});
+
 test('any thrown value gives a dead letter with a text', async (t) => {
   const node = await openOne(t);
   await node.topic('in').commitAll([0, 1, 2]);
