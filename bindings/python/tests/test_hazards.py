@@ -132,6 +132,7 @@ async def test_a_thousand_nodes_one_after_the_other_leak_nothing() -> None:
     assert grown < 800 * 10_000, f"{grown // 800} bytes for each node"
 
 
+@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded:DeprecationWarning")
 async def test_a_child_of_fork_does_not_affect_the_node() -> None:
     async with one() as node:
         await node.partition("users").put("ada", "countess")
