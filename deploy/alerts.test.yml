@@ -335,19 +335,19 @@ tests:
   # The leader of the queues moves from a to b in minute 3, which must not restart the alerts.
   - interval: 1m
     input_series:
-      - series: 'ring_queue_jobs{job="ring", instance="a", queue="mails", state="dead"}'
+      - series: 'ring_queue_jobs{job="ring", instance="a", pod="a", queue="mails", state="dead"}'
         values: 2x2 stale
-      - series: 'ring_queue_jobs{job="ring", instance="b", queue="mails", state="dead"}'
+      - series: 'ring_queue_jobs{job="ring", instance="b", pod="b", queue="mails", state="dead"}'
         values: _x3 2x60
-      - series: 'ring_queue_jobs{job="ring", instance="b", queue="hooks", state="dead"}'
+      - series: 'ring_queue_jobs{job="ring", instance="b", pod="b", queue="hooks", state="dead"}'
         values: 0x60
-      - series: 'ring_queue_jobs{job="ring", instance="b", queue="hooks", state="waiting"}'
+      - series: 'ring_queue_jobs{job="ring", instance="b", pod="b", queue="hooks", state="waiting"}'
         values: 9x60
-      - series: 'ring_queue_wait_seconds{job="ring", instance="a", queue="hooks"}'
+      - series: 'ring_queue_wait_seconds{job="ring", instance="a", pod="a", queue="hooks"}'
         values: 1000x2 stale
-      - series: 'ring_queue_wait_seconds{job="ring", instance="b", queue="hooks"}'
+      - series: 'ring_queue_wait_seconds{job="ring", instance="b", pod="b", queue="hooks"}'
         values: _x3 1000x60
-      - series: 'ring_queue_wait_seconds{job="ring", instance="b", queue="mails"}'
+      - series: 'ring_queue_wait_seconds{job="ring", instance="b", pod="b", queue="mails"}'
         values: 60x60
     alert_rule_test:
       - {eval_time: 4m, alertname: RingQueueHasDeadJobs, exp_alerts: []}
@@ -369,15 +369,15 @@ tests:
   # The occurrences that an outage drops are counted by the next leader.
   - interval: 1m
     input_series:
-      - series: 'ring_queue_skipped_occurrences_total{instance="a", queue="mails"}'
+      - series: 'ring_queue_skipped_occurrences_total{instance="a", pod="a", queue="mails"}'
         values: 2x5 stale
-      - series: 'ring_queue_skipped_occurrences_total{instance="b", queue="mails"}'
+      - series: 'ring_queue_skipped_occurrences_total{instance="b", pod="b", queue="mails"}'
         values: _x10 6x90
-      - series: 'ring_queue_next_occurrence_timestamp_seconds{instance="b", queue="mails"}'
+      - series: 'ring_queue_next_occurrence_timestamp_seconds{instance="b", pod="b", queue="mails"}'
         values: 60+60x60
-      - series: 'ring_queue_next_occurrence_timestamp_seconds{instance="b", queue="hooks"}'
+      - series: 'ring_queue_next_occurrence_timestamp_seconds{instance="b", pod="b", queue="hooks"}'
         values: 0x60
-      - series: 'ring_queue_next_occurrence_timestamp_seconds{instance="b", queue="reports"}'
+      - series: 'ring_queue_next_occurrence_timestamp_seconds{instance="b", pod="b", queue="reports"}'
         values: 60x60
     alert_rule_test:
       - {eval_time: 5m, alertname: RingScheduleSkips, exp_alerts: []}

@@ -131,21 +131,22 @@ groups:
           summary: A record has waited for more than an hour. `ring topic procs` names the proc.
 
       - alert: RingQueueHasDeadJobs
-        expr: max without (instance, state) (ring_queue_jobs{state="dead"}) > 0
+        expr: max by (job, queue, proc) (ring_queue_jobs{state="dead"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: This queue has dead jobs. `ring queue jobs --state dead` shows their errors.
 
       - alert: RingQueueWaitsLong
-        expr: max without (instance) (ring_queue_wait_seconds) > 900
+        expr: max by (job, queue, proc) (ring_queue_wait_seconds) > 900
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: A job has waited over 15 minutes to start. Check this queue's workers and limits.
 
       - alert: RingScheduleOverdue
-        expr: time() - max without (instance) (ring_queue_next_occurrence_timestamp_seconds > 0) > 300
+        expr: >-
+          time() - max by (job, queue, proc) (ring_queue_next_occurrence_timestamp_seconds > 0) > 300
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -153,7 +154,7 @@ groups:
 
       # Exclude the queues whose scheduled jobs are meant to outlast their interval.
       - alert: RingScheduleSkips
-        expr: delta((max without (instance) (ring_queue_skipped_occurrences_total))[1h:1m]) > 0
+        expr: delta((max by (job, queue, proc) (ring_queue_skipped_occurrences_total))[1h:1m]) > 0
         labels: {severity: warning}
         annotations:
           summary: >-

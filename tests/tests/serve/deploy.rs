@@ -83,8 +83,8 @@ fn the_image_starts_a_member_with_every_metric_that_alerts_and_dashboard_query()
     launch.variables.insert("RING_SECRET".into(), SECRET.into());
     let member = site.start(0, &launch);
     site.wait_for(0, "/readyz", &member);
-    // The metrics of queues have samples only if a queue exists.
-    launch.words = [PROGRAM, "queue", "add", "q", "x"].map(String::from).into();
+    // The metrics of queues have samples only if a queue exists, and a label only for a named proc.
+    launch.words = [PROGRAM, "queue", "add", "q", "x", "--proc", "p"].map(String::from).into();
     launch.variables.insert("RING_CONNECT".into(), "127.0.0.1:4701".into());
     site.start(0, &launch).wait_exit().ok();
     let metrics = site.get(0, "/metrics").expect("the port is open");
