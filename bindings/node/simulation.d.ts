@@ -12,6 +12,14 @@ export interface SimulationOptions {
   start?: Date;
   /** The virtual time in milliseconds at which a run fails. Default: 1 day. */
   limit?: number;
+  /**
+   * Seeds `randomBytes` and `randomInt` of `crypto`, and `getRandomValues`, `randomFill` and
+   * `randomFillSync` for buffers of up to 64 bytes. Ids then repeat with their seed, so each run
+   * needs empty real files and tables. Default: false.
+   */
+  entropy?: boolean;
+  /** An abort ends the simulation, which then rejects with the signal's reason. */
+  signal?: AbortSignal;
 }
 
 /** The names of hosts or zones. */
@@ -71,6 +79,12 @@ export interface Sim {
   partition(left: Hosts, right: Hosts, options?: { oneWay?: boolean }): void;
   /** Ends all partitions. */
   heal(): void;
+  /**
+   * With this probability, a write of the host's nodes succeeds, but fails with an unknown outcome.
+   * That covers keys, transactions, records and added jobs. The host may be `scenario`. A
+   * probability of 0 ends the fault, and `chaos` never begins it.
+   */
+  loseResponses(host: string, probability: number): void;
   /**
    * Draws faults from the seed for this time, with lengths from 10 ms to 60 s. Afterwards all links
    * are healed, and all hosts that have not exited run. A host with a member in memory does not

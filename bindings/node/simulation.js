@@ -2,11 +2,18 @@
 'use strict';
 // Runs an application on simulated hosts. simulation.d.ts documents the API.
 
-const path = require('node:path');
+const check = require('./lib/check.js');
+
+// Their hooks miss errors and I/O of hosts, so a run that should fail could pass.
+if (process.versions.bun || process.versions.deno)
+  throw check.invalid('libring/simulation does not support Bun or Deno: run this test in Node.js');
+
+require('./lib/simulation/globals.js');
+
 const timers = require('node:timers/promises');
 const addon = require('./lib/addon.js');
-const check = require('./lib/check.js');
 const { read: readOptions } = require('./lib/options.js');
+const { findCaller } = require('./lib/simulation/caller.js');
 const { contexts } = require('./lib/simulation/context.js');
 const { install } = require('./lib/simulation/hooks.js');
 const { Run } = require('./lib/simulation/run.js');
@@ -19,10 +26,11 @@ const OWN_OPTIONS = [
   ...'name members join listen advertise data memory client zone'.split(' '),
   ...'transport log logLevel signal onGathering'.split(' '),
 ];
-const KNOWN = ['seeds', 'seed', 'start', 'limit'];
+const KNOWN = ['seeds', 'seed', 'start', 'limit', 'entropy', 'signal'];
 const CAUSES =
-  '`import()`, random numbers from `crypto`, real I/O, timer functions that were captured before ' +
-  '`libring/simulation` was loaded';
+  'first imports during a run, random numbers from `crypto`, native addons outside of ' +
+  '`sim.outside`, functions that were captured before `libring/simulation` was loaded';
+const ENTROPY_ADVICE = '\nPass `entropy: true` to `simulate` to seed the random bytes of `crypto`.';
 
 /** Resolves when the latest series has ended. A thread runs one at a time. */
 let latest = Promise.resolve();
@@ -115,6 +123,13 @@ class Sim {
     this.#fault(constants.RING_FAULT_HEAL, '');
   }
 
+  /** @type {(host: string, probability: number) => void} */
+  loseResponses(host, probability) {
+    if (typeof probability !== 'number')
+      throw check.wrong('probability', 'a number from 0 to 1', probability);
+    this.#run.call(() => simulation.loseResponses(check.text('host', host), probability));
+  }
+
   /**
    * @param {number} time
    * @param {{ signal?: AbortSignal }} [options]
@@ -179,8 +194,10 @@ class Sim {
  */
 async function simulate(options, scenario) {
   if (typeof options === 'function') return simulate({}, options);
-  const { seeds = 1, seed, start, limit } = check.options(options, KNOWN);
+  const { seeds = 1, seed, start, limit, entropy = false, signal } = check.options(options, KNOWN);
   check.callable('scenario', scenario);
+  check.flag('entropy', entropy);
+  if (signal !== undefined) check.signal('signal', signal);
   if (contexts.getStore()) throw new Error('a simulation is already running here');
   if (start !== undefined && !(Number(start) > 0))
     throw check.invalid('start: expected a Date after 1970');
@@ -190,17 +207,25 @@ async function simulate(options, scenario) {
     Number(start ?? 0),
     limit === undefined ? 0 : check.milliseconds('limit', limit),
   ]);
+  const { command, isCancelled } = findCaller();
+  const throwIfCancelled = (/** @type {Run} */ run) => {
+    if (isCancelled()) throw reportCancellation(run);
+    signal?.throwIfAborted();
+  };
   const series = latest.then(async () => {
-    const opened = simulation.open(...settings, replayCommand(), CAUSES);
+    const opened = simulation.open(...settings, command, CAUSES + (entropy ? '' : ENTROPY_ADVICE));
     if (Array.isArray(opened)) throw check.invalid(opened[1]);
-    await runSeries(/** @type {(sim: Sim) => unknown} */ (scenario));
+    await runSeries(/** @type {(sim: Sim) => unknown} */ (scenario), { entropy, throwIfCancelled });
   });
   latest = series.catch(() => {});
   await series;
 }
 
-/** @param {(sim: Sim) => unknown} scenario */
-async function runSeries(scenario) {
+/**
+ * @param {(sim: Sim) => unknown} scenario
+ * @param {import('./lib/simulation/run.js').Settings} settings
+ */
+async function runSeries(scenario, settings) {
   /** @type {Run | undefined} */
   let run;
   const uninstall = install(() => run);
@@ -208,9 +233,13 @@ async function runSeries(scenario) {
     for (;;) {
       const [status, seed, report] = simulation.next();
       if (status === constants.RING_OK) return;
-      if (status !== constants.RING_AGAIN) throw new SimulationError(report, seed);
-      const sim = new Sim((run = new Run(seed)));
-      await run.perform(() => scenario(sim));
+      if (status !== constants.RING_AGAIN)
+        throw new SimulationError(run?.output.addTo(report) ?? report, seed);
+      // A seed that has failed runs again.
+      const recordsWaits = Boolean(run?.hasReachedLimit);
+      run = new Run(seed, settings);
+      const sim = new Sim(run);
+      await run.perform(() => scenario(sim), recordsWaits);
     }
   } finally {
     uninstall();
@@ -218,10 +247,13 @@ async function runSeries(scenario) {
   }
 }
 
-function replayCommand() {
-  const file = process.argv[1] ? path.relative('.', process.argv[1]) : '';
-  const isOwnProgram = file && !file.includes('node_modules');
-  return isOwnProgram ? `node '${file.replaceAll("'", "'\\''")}'` : 'npm test';
+/** The runner ignores the error of a test that has timed out, so print it. @param {Run} run */
+function reportCancellation({ seed, now }) {
+  const text =
+    `the test runner has stopped seed ${seed} at ${now} ms of virtual time: raise the test's ` +
+    'timeout, or set a lower `limit` to see where the scenario waits';
+  process.stderr.write(`libring: ${text}\n`);
+  return new SimulationError(text, seed);
 }
 
 /** @param {Hosts} hosts */

@@ -136,6 +136,12 @@ static napi_value sim_fault(napi_env env, napi_callback_info info) {
   return finish(&call, ring_sim_fault(call.host->sim, &fault));
 }
 
+/* (host, probability) */
+static napi_value sim_lose_responses(napi_env env, napi_callback_info info) {
+  call_t call = read_call(env, info);
+  return finish(&call, ring_sim_lose_responses(call.host->sim, call.texts[0], call.numbers[1]));
+}
+
 /* () => [name, life, is running, resumes], or undefined if no host has changed */
 static napi_value sim_changed(napi_env env, napi_callback_info info) {
   ring_host_t host;
@@ -158,14 +164,22 @@ static napi_value sim_fail(napi_env env, napi_callback_info info) {
   return finish(&call, ring_sim_fail(call.host->sim, call.texts[0]));
 }
 
+/* (text) */
+static napi_value sim_explain_limit(napi_env env, napi_callback_info info) {
+  call_t call = read_call(env, info);
+  return finish(&call, ring_sim_explain_limit(call.host->sim, call.texts[0]));
+}
+
 /* () => a number in [0, 1) */
 static napi_value sim_random(napi_env env, napi_callback_info info) {
   uint64_t bits = ring_sim_random(read_call(env, info).host->sim);
   return make_number(env, (double)(bits >> 11) * 0x1p-53);
 }
 
+/* (host) => its wall clock */
 static napi_value sim_wall(napi_env env, napi_callback_info info) {
-  return make_number(env, (double)ring_sim_wall_ms(read_call(env, info).host->sim));
+  call_t call = read_call(env, info);
+  return finish(&call, (double)ring_sim_host_wall_ms(call.host->sim, call.texts[0]));
 }
 
 /* () => a bigint */
@@ -198,6 +212,7 @@ napi_value make_simulation(napi_env env) {
       {"run", sim_run},         {"fault", sim_fault}, {"note", sim_note},   {"fail", sim_fail},
       {"changed", sim_changed}, {"wall", sim_wall},   {"random", sim_random},
       {"digest", sim_digest},   {"messages", sim_messages}, {"pending", sim_pending},
+      {"loseResponses", sim_lose_responses}, {"explainLimit", sim_explain_limit},
   };
   napi_value all, value;
   napi_create_object(env, &all);

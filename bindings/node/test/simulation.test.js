@@ -173,7 +173,7 @@ test('work for the thread pool takes no virtual time', () =>
 
 test('real I/O, threads and timers fail the run', async () => {
   assert.match(await failureOf(() => net.connect(1, '127.0.0.1').destroy()), /real sockets/);
-  assert.match(await failureOf(() => fs.promises.stat('.')), /asynchronous file calls/);
+  assert.match(await failureOf(() => fs.watch('.').close()), /file watchers/);
   assert.match(await failureOf(() => capturedEarly(() => {}, 1)), /a real timer/);
   const inWorker = async () => {
     const node = await open({ memory: true });

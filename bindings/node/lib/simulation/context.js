@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Which simulated process the running code belongs to.
+// Which simulated process the running code belongs to, and functions that depend on it.
 
 const { AsyncLocalStorage } = require('node:async_hooks');
 const simulated = require('../simulated.js');
@@ -9,8 +9,9 @@ const simulated = require('../simulated.js');
  * `host` gets the nodes that the code opens. It differs from the process's own host in `sim.on`.
  * @typedef {{ process: import('./process.js').Process, host: string }} Context
  */
+/** @typedef {(...args: any[]) => any} Real */
 
-/** @type {AsyncLocalStorage<Context>} */
+/** @type {AsyncLocalStorage<Context | undefined>} */
 const contexts = new AsyncLocalStorage();
 
 simulated.current = () => {
@@ -24,4 +25,36 @@ simulated.current = () => {
   };
 };
 
+/**
+ * Passes the calls that simulated hosts make of a method to `simulate`.
+ * @param {any} owner
+ * @param {string} name
+ * @param {(context: Context, real: Real, args: any[]) => unknown} simulate
+ */
+function intercept(owner, name, simulate) {
+  // A test environment may lack the method.
+  if (typeof owner[name] !== 'function') return;
+  const value = new Proxy(owner[name], {
+    apply(real, self, args) {
+      const context = contexts.getStore();
+      if (!context) return Reflect.apply(real, self, args);
+      return simulate(context, (...given) => Reflect.apply(real, self, given), args);
+    },
+  });
+  Object.defineProperty(owner, name, { value, writable: true, configurable: true });
+}
+
+/**
+ * Replaces a method of each owner for simulated hosts.
+ * @param {any[]} owners
+ * @param {string} name
+ * @param {(context: Context, ...args: any[]) => unknown} simulate
+ */
+function replace(owners, name, simulate) {
+  for (const owner of owners)
+    intercept(owner, name, (context, _, args) => simulate(context, ...args));
+}
+
 exports.contexts = contexts;
+exports.intercept = intercept;
+exports.replace = replace;

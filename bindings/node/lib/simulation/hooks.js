@@ -4,10 +4,10 @@
 // it does not handle, and whether it starts real I/O.
 
 const { createHook } = require('node:async_hooks');
-const { inspect } = require('node:util');
+const { runInThisContext } = require('node:vm');
 const addon = require('../addon.js');
-const { contexts } = require('./context.js');
-const { replaceDate } = require('./globals.js');
+const { replaceDate } = require('./clocks.js');
+const { contexts, intercept } = require('./context.js');
 
 /** @typedef {import('../addon.js').Addon} Addon */
 /** @typedef {import('./run.js').Run} Run */
@@ -17,24 +17,58 @@ const STUB = 'replace them with a stub in this test, or use `sim.outside`';
 const REAL = /** @type {const} */ ([
   [/^(TCP|UDP|GETADDR|GETNAME|QUERY|PIPE(CONN|SERV))/, `real sockets are not simulated: ${STUB}`],
   [/^(PROCESSWRAP|WORKER)$/, `processes and threads are not simulated: ${STUB}`],
-  [
-    /^(FSREQ|FSEVENT|STATWATCHER)/,
-    'asynchronous file calls are not simulated: use their synchronous forms, import modules ' +
-      'before the run, or use `sim.outside`',
-  ],
+  [/^(FSEVENT|STATWATCHER)/, `file watchers are not simulated: ${STUB}`],
   [
     /^(Timeout|Immediate)$/,
     'a real timer was started: load `libring/simulation` before the modules of the application',
   ],
 ]);
 
+/** The process of a promise. From Node.js 24, a rejection has the context of its cause instead. */
+const CREATOR = Symbol('creator');
+/** Jest gives a test only a copy of `process`, which gets no events. @type {NodeJS.Process} */
+const realProcess = runInThisContext('process');
+
 const realIo = createHook({
-  init(_, type) {
-    const process = type === 'PROMISE' ? undefined : contexts.getStore()?.process;
-    const found = process?.isAlive && REAL.find(([types]) => types.test(type));
+  init(id, type, _, /** @type {any} */ resource) {
+    const process = contexts.getStore()?.process;
+    if (process && type === 'PROMISE') return void (resource[CREATOR] = process);
+    if (!process?.isAlive) return;
+    if (/^(FSREQ|FILEHANDLECLOSE)/.test(type)) return trackFileRequest(process.run, resource, id);
+    if (type === 'ZLIB') return trackWrites(resource, id);
+    // Node.js expires its caches, such as that of the HTTP header `Date`, with such timers.
+    if (type === 'Timeout' && !resource.hasRef()) return;
+    const found = REAL.find(([types]) => types.test(type));
     if (found) process.run.refuse(found[1]);
   },
 });
+
+/**
+ * @param {Run} run
+ * @param {any} request
+ * @param {number} id
+ */
+function trackFileRequest(run, request, id) {
+  // A request gets its callback after its creation. No hook reports the end of one that has none.
+  queueMicrotask(() => {
+    if (request.oncomplete || !/^(FSReqCallback|Object)$/.test(request.constructor.name)) return;
+    run.refuse(`blobs and web streams of files are not simulated: ${STUB}`);
+    run.work.remove(id);
+  });
+  run.work.addRequest(id);
+}
+
+/**
+ * Each write to the handle of a `zlib` stream is a request to the thread pool.
+ * @param {object} handle
+ * @param {number} id
+ */
+function trackWrites(handle, id) {
+  intercept(handle, 'write', ({ process }, real, args) => {
+    real(...args);
+    if (process.isAlive) process.run.work.addRequest(id);
+  });
+}
 
 /**
  * @param {() => Run | undefined} currentRun
@@ -68,14 +102,14 @@ function install(currentRun) {
     return queue;
   };
 
-  // An error that would end a real process fails the run. The test runner must not see it.
-  const { emit } = process;
-  process.emit = /** @type {any} */ (
+  // The test runner must not see the errors of hosts.
+  const { emit } = realProcess;
+  realProcess.emit = /** @type {any} */ (
     (/** @type {string} */ event, /** @type {any[]} */ ...args) => {
       const isError = event === 'uncaughtException' || event === 'unhandledRejection';
-      const failed = isError && contexts.getStore()?.process;
-      if (!failed) return Reflect.apply(emit, process, [event, ...args]);
-      if (failed.isAlive) failed.run.fail(inspect(args[0]));
+      const failed = isError && (args[1]?.[CREATOR] ?? contexts.getStore()?.process);
+      if (!failed) return Reflect.apply(emit, realProcess, [event, ...args]);
+      failed.onError(args[0]);
       return true;
     }
   );
@@ -84,7 +118,7 @@ function install(currentRun) {
   return () => {
     realIo.disable();
     restoreDate();
-    process.emit = emit;
+    realProcess.emit = emit;
     Object.assign(addon, { hold, openNode, openQueue, freeNode, freeQueue });
     contexts.disable();
   };

@@ -6,6 +6,7 @@
 const { AsyncResource } = require('node:async_hooks');
 const addon = require('../addon.js');
 const { removeReader } = require('../dispatch.js');
+const { describe } = require('./stacks.js');
 
 /** @typedef {import('../addon.js').Handle} Handle */
 
@@ -123,6 +124,26 @@ class Process {
     const due = this.timers[0]?.due ?? Infinity;
     if (due < now || this.ready.length === 0) this.timers.shift()?.fire();
     else this.ready.shift()?.();
+  }
+
+  /** @param {() => void} callback */
+  attempt(callback) {
+    try {
+      callback();
+    } catch (error) {
+      this.onError(error);
+    }
+  }
+
+  /** An error that would end a real process fails the run. @param {unknown} error */
+  onError(error) {
+    if (this.isAlive) this.run.fail(describe(error));
+  }
+
+  /** Lets a millisecond pass before a callback. @param {() => void} callback */
+  postpone(callback) {
+    this.ready.push(callback);
+    this.resumes = Math.max(this.resumes, this.run.now + 1);
   }
 
   /**

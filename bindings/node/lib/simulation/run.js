@@ -1,23 +1,36 @@
 // @ts-check
 'use strict';
 // One run: gives turns to the processes of the hosts, and lets the library advance virtual time. A
-// turn is one callback, with the promise reactions that follow from it.
+// turn is one callback, with the promise reactions and the real work that follow from it.
 
-const { inspect } = require('node:util');
 const addon = require('../addon.js');
 const check = require('../check.js');
 const { FREED, deliver } = require('../dispatch.js');
 const { contexts } = require('./context.js');
-const { untilIdle } = require('./globals.js');
+const { Entropy } = require('./entropy.js');
+const { Output } = require('./output.js');
 const { Process } = require('./process.js');
+const { Waits, deepError, trim } = require('./stacks.js');
+const { Work, untilIdle } = require('./work.js');
 
 /** @typedef {import('../addon.js').Handle} Handle */
+/**
+ * @typedef {object} Settings
+ * @property {boolean} entropy whether `crypto` is seeded
+ * @property {(run: Run) => void} throwIfCancelled
+ */
 
 const { simulation } = addon;
 const { RING_FAULT_EXIT } = addon.constants;
 const SCENARIO = 'scenario';
-/** Milliseconds. Every limit of virtual time comes earlier. */
-const FOREVER = 2 ** 43;
+/** The virtual milliseconds that one call of the library covers at most. */
+const SLICE = 10_000;
+/** The real nanoseconds without a turn after which signals and the test runner's timers run. */
+const BLOCKING_MAX = 20_000_000n;
+const realNanos = process.hrtime.bigint;
+const UNFINISHED =
+  'If it waits for a native addon, or for a function that was captured before ' +
+  '`libring/simulation` was loaded, real work may not have finished: use `sim.outside`';
 
 class Run {
   /** The virtual time in milliseconds. */
@@ -26,10 +39,16 @@ class Run {
   chaosBegan = NaN;
   /** Work for the real world. @type {(() => Promise<void>)[]} */
   outside = [];
+  work = new Work((text) => this.fail(text));
+  output = new Output();
+  hasEnded = false;
+  hasReachedLimit = false;
+  #settings;
+  /** @type {Waits | undefined} */
+  #waits;
   /** The library's current host. The empty name stands for the real world. */
   #host = '';
   #isOver = false;
-  #hasEnded = false;
   #lastNumber = 0;
   /** @type {Map<string, () => unknown>} */
   #mains = new Map();
@@ -38,26 +57,34 @@ class Run {
   /** The owners of the queues, by the queues' numbers. @type {Map<number, Process>} */
   #owners = new Map();
 
-  /** @param {number} seed */
-  constructor(seed) {
+  /**
+   * @param {number} seed
+   * @param {Settings} settings
+   */
+  constructor(seed, settings) {
     this.seed = seed;
+    this.entropy = settings.entropy ? new Entropy(seed) : undefined;
+    this.#settings = settings;
   }
 
   /**
    * Runs until the scenario ends or the run fails.
    * @param {() => unknown} scenario
+   * @param {boolean} recordsWaits whether to find out where the scenario waits at the limit
    */
-  async perform(scenario) {
+  async perform(scenario, recordsWaits) {
     try {
-      this.#start(SCENARIO, 0, async () => {
-        await scenario();
-        if (this.chaosBegan === this.now) this.fail('the scenario must await `sim.chaos`');
-        this.#isOver = true;
-      });
-      while (!this.#isOver) await this.#step();
+      const process = this.#start(SCENARIO, 0, () => this.#awaitScenario(scenario));
+      if (recordsWaits) this.#waits = new Waits(process);
+      while (!this.#isOver) {
+        this.#settings.throwIfCancelled(this);
+        await this.#step();
+      }
     } finally {
+      this.#waits?.stop();
+      this.work.close();
       simulation.end();
-      this.#hasEnded = true;
+      this.hasEnded = true;
       for (const process of this.#running.values()) process.end();
       simulation.messages(() => {});
     }
@@ -70,7 +97,7 @@ class Run {
    * @returns {T}
    */
   call(call) {
-    if (this.#hasEnded) throw new Error('the run of this `sim` has ended');
+    if (this.hasEnded) throw new Error('the run of this `sim` has ended');
     const result = call();
     if (Array.isArray(result)) throw check.invalid(result[1]);
     return result;
@@ -87,14 +114,14 @@ class Run {
 
   /** @param {string} text */
   fail(text) {
-    if (!this.#hasEnded) simulation.fail(text);
+    if (!this.hasEnded) simulation.fail(text);
     this.#isOver = true;
   }
 
   /** @param {string} problem */
   refuse(problem) {
-    const error = new Error(problem);
-    this.fail(String(error.stack).replace(/^Error: /, ''));
+    const error = deepError(problem);
+    this.fail(trim(String(error.stack)).replace(/^Error: /, ''));
     return error;
   }
 
@@ -122,7 +149,7 @@ class Run {
 
   /** @param {string} host */
   wallClock(host) {
-    return this.entered(host, simulation.wall);
+    return simulation.wall(host);
   }
 
   /**
@@ -132,7 +159,7 @@ class Run {
    */
   entered(host, work) {
     const previous = this.#host;
-    if (host === previous || this.#hasEnded) return work();
+    if (host === previous || this.hasEnded) return work();
     this.#enter(host);
     try {
       return work();
@@ -161,9 +188,16 @@ class Run {
     }
   }
 
+  /** @param {() => unknown} scenario */
+  async #awaitScenario(scenario) {
+    await scenario();
+    if (this.chaosBegan === this.now) this.fail('the scenario must await `sim.chaos`');
+    this.#isOver = true;
+  }
+
   /** Gives one turn, or lets time pass until one is due. */
   async #step() {
-    for (;;) {
+    for (const deadline = realNanos() + BLOCKING_MAX; ;) {
       this.#updateHosts();
       simulation.messages(this.#onMessage);
       const processes = [...this.#running.values()];
@@ -174,22 +208,29 @@ class Run {
         await this.outside.shift()?.();
         return this.#enter(SCENARIO);
       }
-      const now = simulation.run(Math.min(FOREVER, ...processes.map((process) => process.due)));
-      if (Array.isArray(now)) return void (this.#isOver = true);
+      const until = Math.min(this.now + SLICE, ...processes.map((process) => process.due));
+      const now = simulation.run(until);
+      if (Array.isArray(now)) return this.#onFailure(now[1]);
       this.now = now;
+      if (realNanos() > deadline) return untilIdle();
     }
+  }
+
+  /** @param {string} text why the library has failed the run */
+  #onFailure(text) {
+    this.#isOver = true;
+    this.hasReachedLimit = text.includes('limit of virtual time');
+    const stacks = this.#waits?.describe(this.#awaitScenario.name);
+    simulation.explainLimit(`${stacks ? `the scenario waits at:\n${stacks}\n` : ''}${UNFINISHED}`);
   }
 
   /** @param {Process} process */
   async #turn(process) {
     const { host } = process;
     this.#enter(host);
-    try {
-      contexts.run({ process, host }, () => process.step());
-    } catch (error) {
-      if (process.isAlive) this.fail(inspect(error));
-    }
+    process.attempt(() => contexts.run({ process, host }, () => process.step()));
     await untilIdle();
+    if (this.work.isBusy) await this.work.finish();
     this.#updateHosts();
     simulation.messages(this.#onMessage);
     // The turn may have settled a promise of another process.
@@ -237,7 +278,7 @@ class Run {
         await main();
         process.holds--;
       } catch (error) {
-        if (process.isAlive) this.fail(inspect(error));
+        process.onError(error);
       }
     });
     return process;
