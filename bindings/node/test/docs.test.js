@@ -34,8 +34,11 @@ async function run(t, program) {
   const folder = makeFolder(t);
   fs.mkdirSync(path.join(folder, 'node_modules'));
   fs.symlinkSync(path.resolve(__dirname, '..'), path.join(folder, 'node_modules/libring'));
+  const fastify = 'node_modules/fastify';
+  fs.symlinkSync(path.join(__dirname, fastify), path.join(folder, fastify));
   fs.writeFileSync(path.join(folder, 'quick.mjs'), program);
-  const child = spawn(process.execPath, ['quick.mjs'], { cwd: folder, timeout: 60_000 });
+  const env = { ...process.env, NODE_TEST_CONTEXT: undefined };
+  const child = spawn(process.execPath, ['quick.mjs'], { cwd: folder, env, timeout: 60_000 });
   const [out, err] = await Promise.all([text(child.stdout), text(child.stderr)]);
   assert.equal(err, '');
   return out;
@@ -66,10 +69,12 @@ for (const [page, expected] of Object.entries({
   });
 }
 
-test('the simulation of the testing guide passes', async (t) => {
+test('the Fastify test of the testing guide passes, and fails without `dedupe`', async (t) => {
   const [program, ...others] = programsOf('docs/guide/testing.md');
   assert.equal(others.length, 0);
-  assert.equal(await run(t, `${program}console.log('passed');`), 'passed\n');
+  assert.match(await run(t, program), /^. pass 1$/m);
+  const blind = program.replace(', { dedupe: id }', '');
+  assert.match(await run(t, blind), /seed \d failed .*AssertionError/);
 });
 
 test('the web server of the guide responds, and exits on SIGTERM', async (t) => {
