@@ -14,7 +14,7 @@ from libring._errors import InvalidArgument
 from libring._limits import Limits, to_limits
 from libring._native.core import Core
 from libring._native.log import LogReader, open_log
-from libring._native.simulated import simulated_loop
+from libring._native.simulated import simulated_process
 from libring._native.values import Data, Duration, to_bytes, to_count, to_nanos, to_text, to_view
 from libring._ring import ffi, lib
 from libring._transport import Connections, Transport
@@ -248,8 +248,8 @@ class NodeOptions:
 
 
 def process_name() -> str:
-    loop = simulated_loop()
-    return f"{socket.gethostname()}:{os.getpid()}" if loop is None else loop.process_name()
+    process = simulated_process()
+    return f"{socket.gethostname()}:{os.getpid()}" if process is None else process.name()
 
 
 def to_secret(value: Data) -> bytes:

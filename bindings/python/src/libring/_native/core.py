@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeAlias, T
 
 from libring._errors import RingError, RingForked, error_of
 from libring._native.fields import Fields
-from libring._native.simulated import SimulatedLoop, simulated_loop
+from libring._native.simulated import SimulatedLoop, simulated_process
 from libring._native.streams import End
 from libring._native.subjects import describe
 from libring._native.values import Op
@@ -195,14 +195,32 @@ class Core:
 
     async def start(self, options: Any) -> None:
         """Opens the node. It must be freed also if this fails."""
-        (tag, queue, opened), error, loop = self.begin(), new_error(), simulated_loop()
-        with nullcontext() if loop is None else loop.starting(self):
+        tag, queue, opened = self.begin()
+        error = new_error()
+        process = simulated_process()
+        with nullcontext() if process is None else process.starting(self):
             status = lib.py_node_start(self.node, options, queue, tag, error)
         if status:
             raise error_of(status, ffi.string(error.text))
-        status, _, _, text, _ = await opened
+        try:
+            status, _, _, text, _ = await asyncio.shield(opened)
+        except asyncio.CancelledError as cancelled:
+            status, _, _, text, _ = await self._cancel_open(opened)
+            if status == lib.RING_OUTCOME_UNKNOWN:
+                cancelled.add_note(text.decode())
+            raise
         if status:
             raise error_of(status, text)
+
+    async def _cancel_open(self, opened: Future[Answer]) -> Answer:
+        """Cancels an open, which may have succeeded already, and waits until it is undone."""
+        lib.ring_node_cancel_open(self.queue)
+        answer = await opened
+        if answer[0] == lib.RING_OK:
+            tag, queue, withdrawn = self.begin()
+            if lib.py_node_withdraw(self.node, queue, tag) == lib.RING_OK:
+                answer = await withdrawn
+        return answer
 
     def begin(self, split: int = 0) -> tuple[int, Any, Any]:
         """Returns the tag, the queue and the future for a new operation."""
@@ -412,11 +430,11 @@ def refusal(id: int, op: Op | None) -> RingError:
 
 
 async def in_thread(loop: AbstractEventLoop, work: Callable[[], T], undo: Callable[[T], None]) -> T:
-    """Runs a blocking function on a new thread, or on a simulated host inline.
+    """Runs a blocking function on a new thread, or inline in a simulation without threads.
 
     If the caller has stopped waiting, the result is passed to `undo`, which may run on any thread.
     """
-    if isinstance(loop, SimulatedLoop):
+    if isinstance(loop, SimulatedLoop) and not loop.process.simulates_threads():
         return work()
     future: Future[T] = loop.create_future()
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import atexit
 import multiprocessing.util  # noqa: F401  # so that its exit hook runs after this module's
-import os
 import warnings
 import weakref
 from collections.abc import Callable
+from os import getpid  # the real one, which a simulation does not replace
 from typing import Final
 
 from libring._native.core import Core
@@ -16,7 +16,7 @@ from libring._native.core import Core
 def watch(node: object, core: Core, name: str) -> None:
     """Stops `core` when `node` is collected or the process exits, unless `unwatch` comes first."""
     finalizer = weakref.finalize(node, stop, core)
-    unclosed[core] = name, os.getpid(), finalizer.detach
+    unclosed[core] = name, getpid(), finalizer.detach
     # Do not finalize at exit: the exit hook of `weakref` is registered at its first use, so it
     # could stop the node before the program's own exit hooks have run.
     finalizer.atexit = False
@@ -41,7 +41,7 @@ def stop(core: Core) -> None:
     name, pid, _ = unclosed.pop(core, ("", 0, None))
     # Compare process ids, because a child of fork() garbage-collects the objects of its parent's
     # threads before any fork hook has run.
-    if pid == os.getpid():
+    if pid == getpid():
         core.stop()
         warnings.warn(f"the node {name!r} was not closed", ResourceWarning, stacklevel=3)
 

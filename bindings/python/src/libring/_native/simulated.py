@@ -3,23 +3,30 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import random
-from abc import abstractmethod
+import select
+from abc import ABC, abstractmethod
 from collections.abc import Callable
-from contextlib import AbstractContextManager
-from typing import TYPE_CHECKING, Final, NoReturn
+from contextlib import AbstractContextManager, ExitStack
+from threading import get_ident
+from typing import TYPE_CHECKING, Final, NoReturn, TypeVar
 
 if TYPE_CHECKING:
     from libring._native.core import Core
 
+T = TypeVar("T")
 
-class SimulatedLoop(asyncio.BaseEventLoop):
-    """The event loop of a process on a simulated host."""
+
+class SimulatedProcess(ABC):
+    """A process on a simulated host."""
 
     random: random.Random
+    cleanup: ExitStack
+    """Closed when the process has ended."""
 
     @abstractmethod
-    def process_name(self) -> str:
+    def name(self) -> str:
         """The host's name and a number that stands for the process id."""
 
     @abstractmethod
@@ -27,29 +34,61 @@ class SimulatedLoop(asyncio.BaseEventLoop):
         """A context in which a node starts on the current host."""
 
     @abstractmethod
-    def log_callback(self, write: Callable[[int, str], object]) -> object:
-        """A value for `ring_options_t.log` that passes each line to `write` on this loop."""
+    def simulates_threads(self) -> bool:
+        """Whether a thread that the caller starts is simulated."""
+
+    @abstractmethod
+    def own(self, shared: T, create: Callable[[], T]) -> T:
+        """This process's copy of a global object."""
+
+    @abstractmethod
+    def wait(self, is_ready: Callable[[], object], timeout: float | None = None) -> None:
+        """Blocks the caller. `is_ready` is polled on any thread, and must have no effect."""
+
+    @abstractmethod
+    def require_thread(self, problem: str) -> None:
+        """Refuses a caller that runs on the host's own event loop."""
 
     @abstractmethod
     def refuse(self, problem: str) -> NoReturn:
         """Fails the run, and raises."""
 
 
-def simulated_loop() -> SimulatedLoop | None:
-    """The running event loop, if it is simulated."""
-    loop = asyncio._get_running_loop()
-    return loop if isinstance(loop, SimulatedLoop) else None
+class SimulatedLoop(asyncio.BaseEventLoop):
+    """An event loop of a simulated process."""
+
+    process: SimulatedProcess
+
+    @abstractmethod
+    def log_callback(self, write: Callable[[int, str], object]) -> object:
+        """A value for `ring_options_t.log` that passes each line to `write` on this loop."""
+
+
+def simulated_process() -> SimulatedProcess | None:
+    """The caller's process, if it is simulated."""
+    return processes.get(get_ident())
 
 
 def refuse_if_simulated(problem: str) -> None:
-    if loop := simulated_loop():
-        loop.refuse(problem)
+    if process := simulated_process():
+        process.refuse(problem)
+
+
+def wait_for_input(poll: select.poll) -> None:
+    if process := simulated_process():
+        process.wait(lambda: poll.poll(0))
+    else:
+        poll.poll()
 
 
 def randomness() -> random.Random:
     """Numbers that differ between processes, also if those seed `random` identically."""
-    loop = simulated_loop()
-    return SYSTEM if loop is None else loop.random
+    process = simulated_process()
+    return SYSTEM if process is None else process.random
 
+
+# By thread id. A `threading.local` would be empty for the destructors of a thread that exits.
+processes: Final[dict[int, SimulatedProcess]] = {}
+os.register_at_fork(after_in_child=processes.clear)
 
 SYSTEM: Final = random.SystemRandom()

@@ -12,25 +12,28 @@ with faults, and with a seed that replays the run.
 A *host* is a machine with a name, a disk and at most one process. The *scenario* runs on a host of
 its own, which has no faults. Hosts share the global variables of the test's process, and a restart
 does not reset those.
+
+Import this module before the application, so that its global locks work on simulated threads.
 """
 
 from __future__ import annotations
 
 import asyncio
 import inspect
-import os
-import shlex
-import sys
 from collections.abc import Awaitable, Callable, Iterable
 from datetime import datetime
 from typing import Any, TypeAlias, TypeVar, Unpack
 
-from libring._native.values import Duration, to_count, to_nanos, to_nanos_or_zero
+from libring._native.values import Duration, to_count, to_flag, to_nanos, to_nanos_or_zero
 from libring._options import NodeOptions, Options
 from libring._ring import lib
-from libring.simulation._loop import chosen_host
-from libring.simulation._run import Run
+from libring.simulation import _order, _pools, _waits
+from libring.simulation._process import chosen_host, current_process
+from libring.simulation._report import LastRunLog
+from libring.simulation._run import Features, Run
+from libring.simulation._runners import replay_command
 from libring.simulation._series import Series, SimulationError, view
+from libring.simulation._threads import relayed_library
 
 __all__ = ["Sim", "SimulationError", "simulate"]
 
@@ -76,7 +79,10 @@ class Sim:
             self._run.call(lib.ring_sim_zone, view(name), view(host))
 
     def crash(self, host: str) -> None:
-        """Ends a host's process. Its peers see closed connections. No `finally` block runs."""
+        """Ends a host's process. Its peers see closed connections.
+
+        No `finally` block of a task runs. Those of threads do, but cannot reach the cluster.
+        """
         self._run.fault(lib.RING_FAULT_CRASH, host)
 
     def power_cut(self, host: str) -> None:
@@ -92,7 +98,7 @@ class Sim:
         self._run.fault(lib.RING_FAULT_PAUSE, host, nanos=to_nanos_or_zero(time, "time"))
 
     def stall(self, host: str, time: Duration) -> None:
-        """Blocks a host's event loop for this time, while its nodes run on."""
+        """Blocks a host's event loop and threads for this time, while its nodes run on."""
         self._run.fault(lib.RING_FAULT_STALL, host, nanos=to_nanos_or_zero(time, "time"))
 
     def step_clock(self, host: str, seconds: float) -> None:
@@ -107,6 +113,16 @@ class Sim:
     def heal(self) -> None:
         """Ends all partitions."""
         self._run.fault(lib.RING_FAULT_HEAL)
+
+    def lose_responses(self, host: str, probability: float) -> None:
+        """Makes successful writes of a host's nodes raise `OutcomeUnknown` with this probability.
+
+        This covers keys, transactions, records and added jobs. The host may be "scenario". A
+        probability of 0 ends the fault, and `chaos` never uses it.
+        """
+        if isinstance(probability, bool) or not isinstance(probability, int | float):
+            raise TypeError(f"probability: expected a number, not {type(probability).__name__}")
+        self._run.call(lib.ring_sim_lose_responses, view(host), probability)
 
     async def chaos(self, time: Duration) -> None:
         """Draws faults from the seed for this time, with lengths from 10 ms to 60 s.
@@ -163,6 +179,9 @@ def simulate(
     seed: int | None = None,
     start: datetime | None = None,
     limit: Duration | None = None,
+    threads: bool = False,
+    entropy: bool = False,
+    dates: bool = False,
 ) -> None:
     """Runs the scenario for the seeds from 1 to `seeds`, or only for `seed`.
 
@@ -170,11 +189,16 @@ def simulate(
     one that fails. `start` is the wall clock at the start of a run, by default 2026-01-01 UTC. A
     run fails at the virtual time `limit`, by default a day.
 
+    With `threads`, the threads that hosts start are simulated, as `libring.sync` requires, and each
+    process has its own `os.getpid()`. With `entropy`, `os.urandom`, `uuid.uuid4` and `secrets`
+    repeat with the seed. With `dates`, `datetime.now` is virtual; this needs `libring[simulation]`.
+
     Raises `SimulationError` if the scenario or a host raises, if a node halts, or if two runs of a
     seed differ.
     """
+    __tracebackhide__ = True
     check_function(scenario, "scenario")
-    if asyncio._get_running_loop() is not None:
+    if asyncio._get_running_loop() or current_process():
         raise RuntimeError("a simulation has its own event loops: call it from a plain function")
     if start is not None and (not isinstance(start, datetime) or start.utcoffset() is None):
         raise TypeError("start: expected a datetime with a time zone")
@@ -184,16 +208,19 @@ def simulate(
         "start_ms": 0 if start is None else max(1, round(start.timestamp() * 1000)),
         "limit_ns": to_nanos(limit, "limit"),
     }
-    with Series(settings, replay_command(), CAUSES) as series:
+    features = Features(
+        to_flag(threads, "threads"), to_flag(entropy, "entropy"), to_flag(dates, "dates")
+    )
+    series = Series(settings, replay_command(), usual_causes(features))
+    with series, relayed_library(), LastRunLog() as log:
         while (number := series.next_seed()) is not None:
-            Run(series, number).perform(lambda run: scenario(Sim(run)))
+            log.begin_run()
+            Run(series, number, features).perform(lambda run: scenario(Sim(run)))
 
 
-def replay_command() -> str:
-    test = os.environ.get("PYTEST_CURRENT_TEST", "").rpartition(" (")[0]
-    command = shlex.join(["pytest", test] if test else ["python", *sys.orig_argv[1:]])
-    hash_seed = os.environ.get("PYTHONHASHSEED", "")
-    return f"PYTHONHASHSEED={hash_seed} {command}" if hash_seed.isdigit() else command
+def usual_causes(features: Features) -> str:
+    """What may break a replay, apart from what is simulated."""
+    return ", ".join(text for name, text in CAUSES if name is None or not getattr(features, name))
 
 
 def check_function(value: object, name: str) -> None:
@@ -225,6 +252,14 @@ OWN_OPTIONS = frozenset(
     ]
 )
 CAUSES = (
-    "threads, `datetime.now`, `os.urandom`, `uuid`, functions imported from `time` before the run,"
-    " the order of a set of objects"
+    ("threads", "threads (pass `threads=True`)"),
+    ("entropy", "`uuid`, `secrets` and `os.urandom` (pass `entropy=True`)"),
+    ("dates", "`datetime.now` (install `libring[simulation]`, and pass `dates=True`)"),
+    (None, "functions imported from `time` before the run"),
+    (None, "the order of a set of objects"),
+    (None, "rows that an earlier run has left in a database"),
 )
+
+_waits.install()
+_pools.install()
+_order.install()

@@ -1,6 +1,6 @@
-"""The event loop of one process on a simulated host.
+"""The event loops of a simulated process.
 
-The loop runs in *turns*. A turn ends when the loop would wait; it then records when its next timer
+A loop runs in *turns*. A turn ends when the loop would wait; it then records when its next timer
 is due. A crashed process gets no more turns, and its tasks stay referenced until the run ends.
 """
 
@@ -9,21 +9,21 @@ from __future__ import annotations
 import asyncio
 import math
 import threading
-import traceback
-from collections.abc import Callable, Coroutine, Iterator
-from contextlib import contextmanager, nullcontext, suppress
-from contextvars import ContextVar, copy_context
+from collections.abc import Callable, Coroutine
+from concurrent.futures import ProcessPoolExecutor
+from contextlib import nullcontext, suppress
+from contextvars import copy_context
 from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVarTuple
 from weakref import WeakSet
 
-from libring._native.core import Core
-from libring._native.exit import opening, unwatch
 from libring._native.simulated import SimulatedLoop
-from libring._ring import ffi
-from libring.simulation._series import text_of
+from libring._ring import ffi, lib
+from libring.simulation._report import format_error, format_task
+from libring.simulation._series import SCENARIO, text_of
+from libring.simulation._threads import SPINS_MAX, ProcessEnded, current_thread
 
 if TYPE_CHECKING:
-    from libring.simulation._run import Run
+    from libring.simulation._process import Process
 
 Ts = TypeVarTuple("Ts")
 
@@ -33,7 +33,7 @@ class Numbered:
 
     number = 0
 
-    def __new__(cls, *_: Any, loop: HostLoop, **__: Any) -> Any:
+    def __new__(cls, *_: Any, loop: ProcessLoop, **__: Any) -> Any:
         this = super().__new__(cls)
         this.number = next(loop.run.numbers)
         return this
@@ -50,43 +50,29 @@ class Task(Numbered, asyncio.Task[Any]):
     pass
 
 
-class HostLoop(SimulatedLoop):
+class ProcessLoop(SimulatedLoop):
     """Times are virtual nanoseconds, except in the methods of `asyncio`."""
 
-    def __init__(self, run: Run, host: str, life: int) -> None:
+    process: Process
+
+    def __init__(self, process: Process) -> None:
         super().__init__()
-        self.run = run
-        self.host = host
-        self.life = life
-        self.random = run.random
+        self.process = process
+        self.run = process.run
+        self.host = process.host
         self.due: float = 0
         """When the loop has its next callback."""
-        self.resumes = 0
-        """The time before which it gets no turn."""
-        self._tasks: dict[asyncio.Future[Any], None] = {}
-        self._failed: WeakSet[asyncio.Future[Any]] = WeakSet()
-        self._cores: list[Core] = []
+        self._tasks: dict[asyncio.Task[Any], None] = {}
+        self._failed: WeakSet[asyncio.Task[Any]] = WeakSet()
         self._log_callbacks: list[object] = []
-        self._iterations = (0, 0)
         # `BaseEventLoop` reads these two, and calls `_process_events` and `_write_to_self`.
         self._selector = self
         self._clock_resolution = RESOLUTION
         self.set_debug(False)
+        process.loops.append(self)
 
-    # Turns
-
-    def select(self, timeout: float | None) -> list[asyncio.Handle]:
-        run = self.run
-        ready = [handle for loop, handle in run.readable() if loop is self]
-        at, count = self._iterations
-        self._iterations = (run.now, count + 1 if at == run.now else 0)
-        if not ready and (timeout is None or timeout >= RESOLUTION):
-            self.due = math.inf if timeout is None else run.now + round(timeout * 1e6) * 1000
-            self.stop()
-        elif self._iterations[1] >= ITERATIONS_MAX:
-            self.due, self.resumes = 0, max(self.resumes, run.now + 1_000_000)
-            self.stop()
-        return ready
+    def _readable(self) -> list[asyncio.Handle]:
+        return [handle for loop, handle in self.run.readable() if loop is self]
 
     def _process_events(self, ready: list[asyncio.Handle]) -> None:
         self._ready.extend(ready)  # type: ignore[attr-defined]
@@ -94,36 +80,18 @@ class HostLoop(SimulatedLoop):
     def _write_to_self(self) -> None:
         self.due = 0
 
-    def end(self) -> None:
-        """Frees the nodes of a process that has ended. No code of the application runs."""
-        self.stop()
-        self.run.forget_readers(self)
-        cores, self._cores = self._cores, []
-        for core in cores:
-            opening.discard(core)
-            unwatch(core)
-            core.stop()
+    def stacks(self) -> list[str]:
+        return [format_task(task) for task in self._tasks]
 
     def discard(self) -> None:
-        """Drops the tasks, after the run. Their `finally` blocks reach nothing."""
-        self.end()
+        if self.is_running():  # on an abandoned thread
+            return
         self.close()
         tasks, self._tasks = self._tasks, {}
         for task in tasks:
             task._log_destroy_pending = False  # type: ignore[attr-defined]
-            with suppress(Exception, BaseExceptionGroup, SystemExit):
-                task.get_coro().close()  # type: ignore[attr-defined]
-
-    # The package
-
-    def process_name(self) -> str:
-        return f"{chosen_host.get() or self.host}:{self.life + 1}"
-
-    @contextmanager
-    def starting(self, core: Core) -> Iterator[None]:
-        self._cores = [*(other for other in self._cores if other.queue), core]
-        with self.run.entered(chosen_host.get() or self.host):
-            yield
+            with suppress(Exception, BaseExceptionGroup, SystemExit, asyncio.CancelledError):
+                task.get_coro().close()
 
     def log_callback(self, write: Callable[[int, str], object]) -> object:
         def on_line(_: object, level: int, line: Any) -> None:
@@ -134,10 +102,6 @@ class HostLoop(SimulatedLoop):
         context = copy_context()
         self._log_callbacks.append(ffi.callback("void(void *, int32_t, ring_bytes_t)", on_line))
         return self._log_callbacks[-1]
-
-    def refuse(self, problem: str) -> NoReturn:
-        self.run.fail(f"{problem}\n{''.join(traceback.format_stack(limit=6)[:-1])}")
-        raise RuntimeError(problem)
 
     # asyncio
 
@@ -159,7 +123,7 @@ class HostLoop(SimulatedLoop):
     def call_soon_threadsafe(
         self, callback: Callable[[*Ts], object], *args: *Ts, context: Any = None
     ) -> Any:
-        if threading.get_ident() == self.run.thread:
+        if threading.get_ident() == self.run.thread or current_thread():
             return self.call_soon(callback, *args, context=context)
         self.run.intruded = self
         return asyncio.Handle(callback, args, self, context)
@@ -177,7 +141,7 @@ class HostLoop(SimulatedLoop):
         task.add_done_callback(self._on_done)
         return task
 
-    def _on_done(self, task: asyncio.Future[Any]) -> None:
+    def _on_done(self, task: asyncio.Task[Any]) -> None:
         self._tasks.pop(task, None)
         if task._log_traceback:
             self._failed.add(task)
@@ -192,7 +156,10 @@ class HostLoop(SimulatedLoop):
     def run_in_executor(
         self, executor: Any, func: Callable[[*Ts], Any], *args: *Ts
     ) -> asyncio.Future[Any]:
-        """Runs the function now, on this thread."""
+        """Runs the function on a simulated thread, or else now, on this thread."""
+        if self.process.simulates_threads():
+            pool = None if isinstance(executor, ProcessPoolExecutor) else executor
+            return super().run_in_executor(pool, func, *args)
         future = self.create_future()
         try:
             self.call_soon(settle, future, func(*args))
@@ -202,7 +169,7 @@ class HostLoop(SimulatedLoop):
 
     def add_reader(self, fd: Any, callback: Callable[[*Ts], object], *args: *Ts) -> None:
         if not str(getattr(callback, "__module__", "")).startswith("libring."):
-            self.refuse(f"add_reader(): {REAL_IO}")
+            self.process.refuse(f"add_reader(): {REAL_IO}")
         self.run.add_reader(number_of(fd), self, asyncio.Handle(callback, args, self))
 
     def remove_reader(self, fd: Any) -> bool:
@@ -217,9 +184,60 @@ class HostLoop(SimulatedLoop):
     def call_exception_handler(self, context: dict[str, Any]) -> None:
         if isinstance(error := context.get("exception"), AssertionError):
             with self.run.entered(self.host) if not self.run.has_ended else nullcontext():
-                self.run.fail("".join(traceback.format_exception(error)))
-        elif not self.run.has_ended:
+                self.run.fail(format_error(error))
+        elif not self.run.has_ended and not isinstance(error, ProcessEnded):
             super().call_exception_handler(context)
+
+
+class HostLoop(ProcessLoop):
+    """The loop of a process's `main`. It runs on the scheduler, and stops to end a turn."""
+
+    def __init__(self, process: Process) -> None:
+        super().__init__(process)
+        self._resumes = 0
+        self._iterations = (0, 0)
+
+    def next_turn(self) -> float:
+        return max(self.process.resumes, self._resumes, self.due)
+
+    def turn(self) -> None:
+        try:
+            self.run_forever()
+        except SystemExit as error:
+            if error.code or self.host == SCENARIO:
+                self.run.fail(format_error(error))
+            else:
+                self.run.fault(lib.RING_FAULT_EXIT, self.host)
+
+    def select(self, timeout: float | None) -> list[asyncio.Handle]:
+        now = self.run.now
+        ready = self._readable()
+        at, count = self._iterations
+        self._iterations = (now, count + 1 if at == now else 0)
+        if not ready and (timeout is None or timeout >= RESOLUTION):
+            self.due = math.inf if timeout is None else now + round(timeout * 1e6) * 1000
+            self.stop()
+        elif self._iterations[1] >= SPINS_MAX:
+            self.due = 0
+            self._resumes = now + 1_000_000
+            self.stop()
+        return ready
+
+
+class ThreadLoop(ProcessLoop):
+    """A loop that the program has created. It runs in the turns of a thread."""
+
+    def select(self, timeout: float | None) -> list[asyncio.Handle]:
+        self.due = 0 if timeout is not None and timeout < RESOLUTION else math.inf
+        self.process.wait(lambda: self.due == 0, timeout)
+        return self._readable()
+
+    def close(self) -> None:
+        super().close()
+        self.run.forget_readers(self)
+        # A program may create a loop for each request.
+        if self in self.process.loops and not self._tasks and not self._failed:
+            self.process.loops.remove(self)
 
 
 def settle(future: asyncio.Future[Any], result: object) -> None:
@@ -232,8 +250,8 @@ def number_of(fd: Any) -> int:
 
 
 def refusal(name: str) -> Callable[..., Coroutine[Any, Any, None]]:
-    def refuse(loop: HostLoop, *_: object, **__: object) -> NoReturn:
-        loop.refuse(f"{name}(): {REAL_IO}")
+    def refuse(loop: ProcessLoop, *_: object, **__: object) -> NoReturn:
+        loop.process.refuse(f"{name}(): {REAL_IO}")
 
     return refuse
 
@@ -251,11 +269,7 @@ for method in dir(asyncio.AbstractEventLoop):
         "getnameinfo",
         "add_writer",
     ):
-        setattr(HostLoop, method, refusal(method))
+        setattr(ProcessLoop, method, refusal(method))
 
-# The host on which `Sim.on` starts nodes.
-chosen_host: Final[ContextVar[str | None]] = ContextVar("chosen_host", default=None)
 # Seconds. Timers that are closer than this are due.
 RESOLUTION: Final = 1e-6
-# After this many iterations without a wait, a loop lets a millisecond pass.
-ITERATIONS_MAX: Final = 1000

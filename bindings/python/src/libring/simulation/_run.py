@@ -1,4 +1,4 @@
-"""One run: gives turns to the hosts' event loops, and lets the library advance virtual time."""
+"""One run: gives turns to event loops and threads, and lets the library advance virtual time."""
 
 from __future__ import annotations
 
@@ -11,60 +11,105 @@ import random
 import select
 import sys
 import threading
-import traceback
 import warnings
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager
-from typing import Any, Final, TypeAlias
+from contextlib import ExitStack, contextmanager
+from typing import Any, Final, NamedTuple, TypeAlias
 from unittest.mock import patch
 
 from libring._ring import ffi, lib
-from libring.simulation._clocks import virtual_clocks
-from libring.simulation._loop import HostLoop
-from libring.simulation._series import Series, text_of, view
+from libring.simulation._anyio import adapted_anyio, forget_anyio_loops
+from libring.simulation._clocks import virtual_clocks, virtual_dates
+from libring.simulation._ids import seeded_entropy, simulated_process_ids
+from libring.simulation._loop import HostLoop, ProcessLoop
+from libring.simulation._order import ordered_as_completed
+from libring.simulation._process import Process, acting_as
+from libring.simulation._report import format_error, silence
+from libring.simulation._runners import watched_signals
+from libring.simulation._series import SCENARIO, Series, text_of, view
+from libring.simulation._threads import HostThread, ProcessEnded, current_thread
 
 Main: TypeAlias = Callable[[], Awaitable[object]]
+
+
+class Features(NamedTuple):
+    """The optional parts of a simulation. `simulate` describes them."""
+
+    threads: bool
+    entropy: bool
+    dates: bool
 
 
 class Run:
     """Times are virtual nanoseconds."""
 
-    def __init__(self, series: Series, seed: int) -> None:
+    def __init__(self, series: Series, seed: int, features: Features) -> None:
         self.seed = seed
+        self.features = features
         self.now = 0
         self.thread = threading.get_ident()
         self.random = random.Random(lib.ring_sim_random(series.handle))
         self.numbers = itertools.count(1)
+        self.process_ids = itertools.count(FIRST_PROCESS_ID)
+        self.entropy = random.Random(f"entropy of seed {seed}")
+        """A separate stream, so that drawing an id does not change the schedule."""
+        self.threads: dict[threading.Thread, HostThread] = {}
+        self.has_real_threads = False
         self.has_ended = False
-        self.intruded: HostLoop | None = None
+        self.intruded: ProcessLoop | None = None
         """A loop that another thread has called."""
         self.outside_work: list[tuple[Main, asyncio.Future[Any]]] = []
         self._series = series
         self._context = contextvars.copy_context()
         self._host = SCENARIO
         self._is_over = False
-        self._skip: BaseException | None = None
+        self._aborted_by: BaseException | None = None
         self._mains: dict[str, Main] = {}
-        self._running: dict[str, HostLoop] = {}
-        self._loops: list[HostLoop] = []
+        self._running: dict[str, Process] = {}
+        self._processes: list[Process] = []
         self._poll = select.poll()
-        self._readers: dict[int, tuple[int, HostLoop, asyncio.Handle]] = {}
+        self._readers: dict[int, tuple[int, ProcessLoop, asyncio.Handle]] = {}
         self._change = ffi.new("ring_host_t *")
+        # The garbage collector runs destructors in this process, where they cannot wait.
+        self._collector = Process(self, SCENARIO, 0)
+        self._collector.end()
+        self._collector.discard()
 
     def perform(self, scenario: Callable[[Run], Awaitable[object]]) -> None:
         """Runs until the scenario ends or the run fails."""
         random.seed(self.random.random())
-        try:
-            with virtual_clocks(self), warnings.catch_warnings():
-                warnings.filterwarnings("ignore", "the node .* was not closed")
-                self._start(SCENARIO, 0, lambda: scenario(self))
-                self._take_turns()
-                for loop in self._loops:
-                    loop.report_failed_tasks()
-        finally:
-            self._end()
-        if self._skip is not None:
-            raise self._skip
+        with self._replacements():
+            try:
+                with watched_signals(self._abort), virtual_clocks(self):
+                    self._start(SCENARIO, 0, lambda: scenario(self))
+                    self._take_turns()
+                    for loop in [loop for process in self._processes for loop in process.loops]:
+                        loop.report_failed_tasks()
+            finally:
+                self._end()
+        if self._aborted_by is not None:
+            raise self._aborted_by
+
+    @contextmanager
+    def _replacements(self) -> Iterator[None]:
+        def on_unraisable(event: sys.UnraisableHookArgs) -> None:
+            if event.exc_type is not ProcessEnded:
+                report_unraisable(event)
+
+        report_unraisable = sys.unraisablehook
+        with ExitStack() as stack:
+            stack.enter_context(patch.object(sys, "unraisablehook", on_unraisable))
+            stack.enter_context(warnings.catch_warnings())
+            warnings.filterwarnings("ignore", "the node .* was not closed")
+            stack.enter_context(ordered_as_completed())
+            stack.enter_context(adapted_anyio())
+            if self.features.threads:
+                stack.enter_context(simulated_process_ids())
+            if self.features.entropy:
+                stack.enter_context(seeded_entropy())
+            if self.features.dates:
+                stack.enter_context(virtual_dates(self))
+            yield
 
     # The scenario's calls
 
@@ -102,7 +147,9 @@ class Run:
     @property
     def is_inside(self) -> bool:
         """Whether the calling code runs on a simulated host."""
-        return bool(self._host) and threading.get_ident() == self.thread
+        if self.has_ended or not self._host:
+            return False
+        return threading.get_ident() == self.thread or current_thread() is not None
 
     def wall_clock(self) -> int:
         """The current host's wall clock."""
@@ -110,59 +157,86 @@ class Run:
 
     # Descriptors
 
-    def add_reader(self, fd: int, loop: HostLoop, handle: asyncio.Handle) -> None:
+    def add_reader(self, fd: int, loop: ProcessLoop, handle: asyncio.Handle) -> None:
         self.remove_reader(fd, loop)
         self._readers[fd] = next(self.numbers), loop, handle
         self._poll.register(fd, select.POLLIN)
 
-    def remove_reader(self, fd: int, loop: HostLoop) -> bool:
+    def remove_reader(self, fd: int, loop: ProcessLoop) -> bool:
         if fd not in self._readers or self._readers[fd][1] is not loop:
             return False
         self._readers.pop(fd)[2].cancel()
         self._poll.unregister(fd)
         return True
 
-    def forget_readers(self, loop: HostLoop) -> None:
+    def forget_readers(self, loop: ProcessLoop) -> None:
         for fd in list(self._readers):
             self.remove_reader(fd, loop)
 
-    def readable(self) -> list[tuple[HostLoop, asyncio.Handle]]:
+    def readable(self) -> list[tuple[ProcessLoop, asyncio.Handle]]:
         """The readers that have input, in the order of their registration."""
         return [found[1:] for found in sorted(self._readers[fd] for fd, _ in self._poll.poll(0))]
+
+    def wake_readers(self) -> None:
+        for loop, _ in self.readable():
+            loop.due = 0
 
     # Turns
 
     def _take_turns(self) -> None:
         next_collection = COLLECT_EVERY
+        last_turn = 0
         while not self._is_over:
             self._update_hosts()
-            for loop, _ in self.readable():
-                loop.due = 0
-            turns = {loop: max(loop.due, loop.resumes) for loop in self._running.values()}
-            due = [loop for loop, at in turns.items() if at <= self.now]
+            self.wake_readers()
+            runners: list[HostLoop | HostThread] = [it.loop for it in self._running.values()]
+            runners += self.threads.values()
+            turns = {runner: runner.next_turn() for runner in runners}
+            due = [runner for runner, at in turns.items() if at <= self.now]
             if self.intruded is not None:
                 self._enter(self.intruded.host)
                 self.fail(OTHER_THREAD)
             elif due:
+                last_turn = self.now
                 self._turn(self.random.choice(due))
             elif self.outside_work:
                 self._work_outside(*self.outside_work.pop(0))
-            elif self.now >= next_collection:
-                next_collection = self.now + COLLECT_EVERY
-                gc.collect()
+            elif last_turn >= next_collection:
+                next_collection = last_turn + COLLECT_EVERY
+                self._collect()
             else:
-                now = lib.ring_sim_run(self._series.handle, int(min(*turns.values(), FOREVER)))
-                self._is_over, self.now = now < 0, max(now, self.now)
+                self._advance(int(min(*turns.values(), self.now + ADVANCE_MAX)))
 
-    def _turn(self, loop: HostLoop) -> None:
-        self._enter(loop.host)
-        try:
-            loop.run_forever()
-        except SystemExit as error:
-            if error.code or loop.host == SCENARIO:
-                self.fail(traceback.format_exc())
-            else:
-                self.fault(lib.RING_FAULT_EXIT, loop.host)
+    def _turn(self, runner: HostLoop | HostThread) -> None:
+        self._enter(runner.process.host)
+        with acting_as(runner.process):
+            runner.turn()
+
+    def _collect(self) -> None:
+        with acting_as(self._collector):
+            gc.collect()
+
+    def _advance(self, until: int) -> None:
+        now = lib.ring_sim_run(self._series.handle, until)
+        if now >= 0:
+            self.now = now
+            return
+        self._is_over = True
+        self.call(lib.ring_sim_explain_limit, view(self._describe_waits()))
+
+    def _describe_waits(self) -> str:
+        scenario = self._running[SCENARIO]
+        stacks = [stack for loop in scenario.loops for stack in loop.stacks()]
+        stacks += [thread.stack() for thread in scenario.threads()]
+        distinct = list(dict.fromkeys(filter(None, stacks)))[:STACKS_MAX]
+        text = "the scenario waits at:\n" + "and at:\n".join(distinct) if distinct else ""
+        return text + REAL_THREADS if self.has_real_threads else text
+
+    def _abort(self, error: BaseException) -> None:
+        """Ends the whole series, with an exception that is meant for the test runner."""
+        self._aborted_by = error
+        self._is_over = True
+        self._interrupt()
 
     def _enter(self, host: str) -> None:
         self.call(lib.ring_sim_enter, view(host))
@@ -181,14 +255,15 @@ class Run:
             if name in self._running and self._running[name].life != change.life:
                 self._running.pop(name).end()
             if change.is_running:
-                loop = self._running.get(name) or self._start(name, change.life, self._mains[name])
-                loop.resumes = change.resumes_ns
+                if name not in self._running:
+                    self._start(name, change.life, self._mains[name])
+                self._running[name].resumes = change.resumes_ns
 
-    def _start(self, name: str, life: int, main: Main) -> HostLoop:
-        loop = self._running[name] = HostLoop(self, name, life)
-        self._loops.append(loop)
-        loop.create_task(self._run_main(name, main), name=name, context=self._context.copy())
-        return loop
+    def _start(self, name: str, life: int, main: Main) -> None:
+        process = self._running[name] = Process(self, name, life)
+        self._processes.append(process)
+        work = self._run_main(name, main)
+        process.loop.create_task(work, name=name, context=self._context.copy())
 
     async def _run_main(self, name: str, main: Main) -> None:
         try:
@@ -199,10 +274,8 @@ class Run:
             raise
         except BaseException as error:
             if type(error).__name__ in SKIPS:
-                self._skip, self._is_over = error, True
-                return self._interrupt()
-            trace = error.__traceback__ and error.__traceback__.tb_next
-            return self.fail("".join(traceback.format_exception(None, error, trace)))
+                return self._abort(error)
+            return self.fail(format_error(error))
         if name == SCENARIO:
             self._is_over = True
             self._interrupt()
@@ -224,22 +297,30 @@ class Run:
         """Ends all processes. What their cleanup code reports is of no interest."""
         lib.ring_sim_end(self._series.handle)
         self.has_ended = True
-        ignore_unraisable = patch.object(sys, "unraisablehook", lambda _: None)
-        with warnings.catch_warnings(action="ignore"), ignore_unraisable:
-            while self._loops:
-                self._loops.pop().discard()
+        with silence():
+            for process in reversed(self._processes):
+                process.end()
+            while self._processes:
+                self._processes.pop().discard()
             self._running.clear()
             self._mains.clear()
             self.outside_work.clear()
-            gc.collect()
+            forget_anyio_loops()
+            self._collect()
 
 
-SCENARIO: Final = "scenario"
 SKIPS: Final = ("Skipped", "SkipTest")
 """The exceptions with which pytest and unittest skip a test."""
 COLLECT_EVERY: Final = 10 * 10**9
-FOREVER: Final = 2**62
+# Signals, and calls from other threads, are noticed only between two calls of the library.
+ADVANCE_MAX: Final = 10 * 10**9
+FIRST_PROCESS_ID: Final = 2**30  # above the id of any real process
+STACKS_MAX: Final = 5
 OTHER_THREAD: Final = (
-    "another thread has called the host's event loop, and threads are not simulated: use"
-    " `asyncio.to_thread`, which runs inline, or `sim.outside`"
+    "another thread has called the host's event loop: pass `threads=True` to `simulate`, and start"
+    " the thread inside the host"
+)
+REAL_THREADS: Final = (
+    "a host has started a thread, for which virtual time does not wait: pass `threads=True` to"
+    " `simulate`"
 )

@@ -55,6 +55,7 @@ class Series:
 
     def next_seed(self) -> int | None:
         """Begins the next run. Returns None once all have passed."""
+        __tracebackhide__ = True
         seed = ffi.new("uint64_t *")
         status = lib.ring_sim_next(self.handle, seed)
         if status == lib.RING_HALTED:
@@ -83,5 +84,6 @@ def text_of(lent: Any) -> str:
     return str(ffi.buffer(lent.ptr, lent.len)[:], "utf-8") if lent.len else ""
 
 
+SCENARIO: Final = "scenario"
 # A run replaces functions of `time`, and seeds `random`, for the whole process.
 ONE_AT_A_TIME: Final = threading.RLock()

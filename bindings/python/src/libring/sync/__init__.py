@@ -15,7 +15,7 @@ from typing import Any, TypeAlias, TypeVar, Unpack, overload
 import libring
 from libring._backups import BackupSummary, backup_job
 from libring._native.backups import OnProgress, Path
-from libring._native.simulated import refuse_if_simulated
+from libring._native.simulated import simulated_process
 from libring._native.values import Data, Duration, Json, to_count, to_view
 from libring._node import check_handler, slot
 from libring._options import Options
@@ -85,7 +85,8 @@ __all__ = [
 
 def open(**options: Unpack[Options]) -> Node:
     """Opens a node, and waits until it is up. The options are those of `libring.open()`."""
-    refuse_if_simulated("libring.sync needs real threads: use `libring.open` in a simulation")
+    if process := simulated_process():
+        process.require_thread("libring.sync needs real threads")
     opening = libring.open(**options)
 
     async def wait() -> libring.Node:

@@ -30,6 +30,7 @@ from libring._native.core import (
     open_queue,
     refusal,
 )
+from libring._native.simulated import simulated_process, wait_for_input
 from libring._native.values import Op
 from libring._ring import lib
 
@@ -54,7 +55,7 @@ class Turn:
         """Waits for the operation to complete."""
         events = self._events
         while lib.ring_cq_drain(self.queue, events.array, 1) != 1:
-            self._poll.poll()
+            wait_for_input(self._poll)
         _, _, _, status, a, b, at, size, _ = EVENT.unpack(events.bytes)
         data, _ = cut(at, size, 0)
         lib.ring_events_release(events.array, 1)
@@ -70,7 +71,7 @@ class PolledFeed(Feed):
     async def wait(self) -> None:
         poll = select.poll()
         poll.register(self.fd, select.POLLIN)
-        poll.poll()
+        wait_for_input(poll)
 
 
 class Blocking:
@@ -79,6 +80,9 @@ class Blocking:
     def __init__(self, core: Core) -> None:
         self.node = core.node
         self._spare: list[Turn] = []
+        if process := simulated_process():
+            # The queues hold descriptors, and a global variable may keep the node after the run.
+            process.cleanup.callback(self._spare.clear)
 
     def begin(self, split: int = 0) -> tuple[int, Any, Turn]:
         try:
@@ -276,8 +280,9 @@ class Background:
         if sys.is_finalizing():  # other threads no longer run
             work.close()
             raise error_of(lib.RING_CLOSED, "the interpreter is exiting; the call had no effect")
-        loop = self.loop()
-        if threading.current_thread() is self._thread:
+        own = self._of_process()
+        loop = own.loop()
+        if threading.current_thread() is own._thread:
             work.close()
             raise RuntimeError("a `log` callback must not wait for the node")
         future = asyncio.run_coroutine_threadsafe(work, loop)
@@ -296,13 +301,18 @@ class Background:
 
     async def call(self, work: Callable[..., T], *arguments: Any) -> T:
         """Calls a function that may block, on a worker thread."""
-        return await asyncio.wrap_future(self._workers.submit(work, *arguments))
+        return await asyncio.wrap_future(self._of_process()._workers.submit(work, *arguments))
 
     async def each(self, items: Iterator[T]) -> AsyncIterator[T]:
         """Adapts a blocking iterator to an asynchronous one."""
         end = object()
         while (item := await self.call(next, items, end)) is not end:
             yield item
+
+    def _of_process(self) -> Background:
+        """Each simulated process has its own loop and workers."""
+        process = simulated_process()
+        return self if process is None else process.own(self, Background)
 
 
 background: Final = Background()
