@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import subprocess
+import sys
 import textwrap
 from collections.abc import Iterator
 from pathlib import Path
@@ -72,10 +73,16 @@ def test_the_simulation_of_the_readme() -> None:
     assert run_python(program).returncode == 0
 
 
-def test_the_failing_seed_of_the_testing_guide() -> None:
-    [program] = programs_of((CHECKOUT / "docs/guide/testing.md").read_text())
-    report = "AssertionError: a card was charged twice\nreplay: RING_SEED="
-    assert report in run_python(program).stderr
+def test_the_failing_seed_of_the_testing_guide(tmp_path: Path) -> None:
+    # django_shop/under_pytest_django.py runs the second program.
+    program, _ = programs_of((CHECKOUT / "docs/guide/testing.md").read_text())
+    (tmp_path / "test_shop.py").write_text(program)
+    command = [sys.executable, "-m", "pytest", "--quiet", "--tb=auto", "-rN"]
+    report = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True).stdout
+    assert "AssertionError: a card was charged twice\n" in report
+    assert re.search(r"replay: RING_SEED=.* test_shop.py::test_each_order_is_charged_once", report)
+    assert "not deterministic" not in report
+    assert "def simulate(" not in report
 
 
 @pytest.mark.parametrize(
