@@ -36,7 +36,7 @@ struct process {
   struct disk_task *tasks;
   uint64_t disk_busy_until;
   uint64_t tasks_until_crash; /* 0: no crash is planned */
-  bool has_recovered, has_disk_failed, has_halted;
+  bool has_recovered, has_disk_failed, has_halted, is_quarantined;
   uint64_t last_delta, last_image;
   bool has_synced_delta;     /* since the last round that compacted a Raft log */
   bool has_begun_compaction; /* since the last delta began */
@@ -141,7 +141,6 @@ static void on_delta_begun(struct process *process) {
 
 static void on_write(struct process *process, const ring_effect_t *effect) {
   enum file_kind kind = kind_of(effect->peer);
-  EXPECT(kind != QUARANTINE, "a shard is quarantined");
   if (!process->has_recovered) return;
   if (kind == SEGMENT) {
     on_wal_batch(process, effect->data);
@@ -175,6 +174,7 @@ static void on_event(struct member *member, const ring_event_t *event) {
   }
   EXPECT(event->kind != RING_EV_LOST && event->kind != RING_EV_FAULT, "member %zu reports: %.*s",
          member->index, (int)event->data.len, (const char *)event->data.ptr);
+  if (event->kind == RING_EV_LOST && event->a == 0) member->process.is_quarantined = true;
   if (event->kind == RING_EV_STATE && event->b == RING_MEMBER_FAILED) {
     world.reached[MEMBERS_DECLARED_FAILED]++;
   }
@@ -417,12 +417,16 @@ static void run_audit(void) {
   }
 }
 
+static void run_idle(uint64_t duration) {
+  for (uint64_t end = world.net.now + duration; world.net.now < end; world.net.now += TICK) {
+    for (size_t i = 0; i < MEMBERS; i++) step_member(&world.members[i]);
+  }
+}
+
 /* Checks that a compaction leaves only one image, about as much in deltas, and a short WAL. */
 static void check_files_are_bounded(void) {
   for (size_t i = 0; i < MEMBERS; i++) compact(&world.members[i]);
-  for (uint64_t end = world.net.now + 1000 * MS; world.net.now < end; world.net.now += TICK) {
-    for (size_t i = 0; i < MEMBERS; i++) step_member(&world.members[i]);
-  }
+  run_idle(1000 * MS);
   for (struct member *member = world.members; member < world.members + MEMBERS; member++) {
     ring_file_t files[FILES_MAX];
     size_t counts[QUARANTINE + 1] = {0};
@@ -439,21 +443,28 @@ static void check_files_are_bounded(void) {
   }
 }
 
-/* Returns false after a violation. */
-static bool run(struct plan plan) {
+static void create_world(struct plan plan) {
   memset(&world, 0, sizeof world);
   world.plan = plan;
   random_state = plan.seed;
   violation[0] = 0;
   for (size_t i = 0; i < MEMBERS; i++) world.members[i].index = i;
+}
 
+static void free_world(void) {
+  crash_all(false);
+  for (size_t i = 0; i < MEMBERS; i++) disk_erase(&world.members[i].disk);
+}
+
+/* Returns false after a violation. */
+static bool run(struct plan plan) {
+  create_world(plan);
   run_faults();
   crash_all(true);
   run_audit();
   if (!violation[0]) check_files_are_bounded();
 
-  crash_all(false);
-  for (size_t i = 0; i < MEMBERS; i++) disk_erase(&world.members[i].disk);
+  free_world();
   world.reached[PUTS] = world.load.puts;
   world.reached[DELETIONS] = world.load.deletions;
   world.reached[GRANTS] = world.load.grants;
@@ -473,6 +484,32 @@ static void check_that_skipped_syncs_are_detected(void) {
   struct plan plan = {.seed = 1, .skips_delta_syncs = true};
   while (run(plan)) CHECK(++plan.seed <= 5);
   printf("the control fails as expected: %s\n", violation);
+}
+
+/* A member with the only copy of a committed write reports that, also after it restarts alone. */
+static void check_that_a_quarantine_is_durable(void) {
+  create_world((struct plan){.seed = 2}); /* with an even seed, each member has every shard */
+  run_idle(3000 * MS);
+  size_t wal_lengths[MEMBERS];
+  for (size_t i = 1; i < MEMBERS; i++) wal_lengths[i] = disk_find(&world.members[i].disk, 1)->len;
+  put_ballast(caller_on(&world.members[0]));
+  run_idle(1000 * MS);
+
+  world.net.isolated_until[0] = world.net.now + 4000 * MS;
+  for (size_t i = 1; i < MEMBERS; i++) {
+    crash(&world.members[i], false);
+    disk_find(&world.members[i].disk, 1)->len = wal_lengths[i];
+  }
+  run_idle(3000 * MS);
+  put_ballast(caller_on(&world.members[1]));
+  run_idle(9000 * MS);
+  CHECK(world.members[0].process.is_quarantined);
+
+  crash_all(true);
+  for (size_t i = 1; i < MEMBERS; i++) world.members[i].restart_at = UINT64_MAX;
+  run_idle(3000 * MS);
+  CHECK(world.members[0].process.is_quarantined);
+  free_world();
 }
 
 int main(int argc, char **argv) {
@@ -499,5 +536,6 @@ int main(int argc, char **argv) {
   for (size_t goal = 0; goal < GOAL_COUNT; goal++) printf("%s: %u\n", names[goal], totals[goal]);
   for (size_t goal = 0; goal < GOAL_COUNT; goal++) CHECK(totals[goal] > 0);
   check_that_skipped_syncs_are_detected();
+  check_that_a_quarantine_is_durable();
   return 0;
 }
