@@ -6,6 +6,7 @@
 //! | [`frames`] | the decoder of a connection, and that of single frames |
 //! | [`handshake`] | a member, from the first message of a connection on |
 //! | [`log_recovery`] | WAL recovery |
+//! | [`reopen`] | the restart of a sans-IO member from its files |
 //! | [`snapshot_chunks`] | the store thread's installation of snapshots |
 //! | [`entries`] | the store thread, as it applies committed entries |
 //! | [`node`] | a whole member among hostile peers, with an honest disk and store |
@@ -25,6 +26,7 @@ pub mod keys;
 pub mod log_recovery;
 pub mod membership;
 pub mod node;
+pub mod reopen;
 pub mod snapshot_chunks;
 pub mod topics;
 pub mod world;

@@ -19,6 +19,7 @@ fn main() -> std::io::Result<()> {
     for (target, longest) in [
         ("handshake", 256),
         ("log_recovery", 512),
+        ("reopen", 64),
         ("snapshot_chunks", 1024),
         ("entries", 512),
         ("node", 1024),
