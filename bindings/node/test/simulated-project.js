@@ -24,6 +24,7 @@ describe('orders', () => {
   test("a host's error (1 + 1)", () => simulate({ seeds: 3 }, async (sim) => {
     sim.host('a', () => {
       pino().info('line of seed ' + sim.seed);
+      process.emitWarning('0.000 s on a:1: line of seed ' + sim.seed, 'RingWarning');
       console.log('printed');
       process.stdout.write('written\\n');
       sleep(10).then(() => assert.notEqual(sim.seed, 2, 'no apples'));
@@ -63,7 +64,8 @@ function checkReports(folder, { file, imports, command, withTimeout }) {
   assert.equal(status, 1, output);
   assert.match(output, /the test runner has stopped seed 1 at \d+ ms/);
   assert.match(output, /seed 2 failed at 0\.010 s on host "a": .*no apples/);
-  assert.match(output, /0\.000 s a: .*line of seed 2/);
+  assert.match(output, /0\.000 s a: \{.*line of seed 2/);
+  assert.match(output, /0\.000 s a: .*RingWarning.*line of seed 2/);
   assert.match(output, /the scenario waits at:\s+.*waitForPears/);
   assert.doesNotMatch(output, /line of seed [13]|not deterministic/);
 

@@ -10,6 +10,8 @@ const { contexts, intercept } = require('./context.js');
 
 const LINES_MAX = 20;
 const LINE_LENGTH_MAX = 300;
+/** A failed job, or a node's log line that Node.js prints as a warning. */
+const OWN_LINE = /^libring: |^\(node:\d+\) RingWarning: [\d.]+ s on /;
 
 class Output {
   /** The latest lines. @type {string[]} */
@@ -82,11 +84,14 @@ if (Object.hasOwn(process.stdout, 'write')) {
   });
 }
 
-intercept(console, 'error', (context, real, args) => {
-  const { output, hasEnded } = context.process.run;
-  const isOwn = typeof args[0] === 'string' && args[0].startsWith('libring: ');
-  if (!isOwn || hasEnded || output.isPrinted) return real(...args);
-  return output.add(context, format(...args).split('\n')[0]);
-});
+// Test runners replace the global console, but Node.js prints warnings on its own.
+for (const owner of new Set([console, require('node:console')])) {
+  intercept(owner, 'error', (context, real, args) => {
+    const { output, hasEnded } = context.process.run;
+    const isOwn = typeof args[0] === 'string' && OWN_LINE.test(args[0]);
+    if (!isOwn || hasEnded || output.isPrinted) return real(...args);
+    return output.add(context, format(...args).split('\n')[0]);
+  });
+}
 
 exports.Output = Output;
