@@ -1,7 +1,9 @@
 //! Tests of `libring::simulation`: its faults, its replay and its reports.
 
 mod faults;
+mod lost_responses;
 mod reports;
+mod timeline;
 
 use std::cell::RefCell;
 use std::error::Error;
@@ -14,6 +16,10 @@ use tokio::time::sleep;
 use crate::common::hosts::{client, client_options, open, seconds, small};
 
 type Outcome = Result<(), Box<dyn Error>>;
+
+fn quick() -> Simulation {
+    Simulation::new().tick(Duration::from_millis(10))
+}
 
 /// Takes a lock, writes a key and commits a job, again and again, while it processes such jobs.
 async fn work(options: Options) {

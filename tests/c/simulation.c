@@ -1,5 +1,5 @@
-/* A simulation: a client that restarts under chaos, the replay of its seed, and the calls that
- * would block. Also ring_node_start() in the real world. */
+/* A simulation: a client that restarts under chaos, the replay of its seed, lost responses, and the
+ * calls that would block. Also ring_node_start() in the real world. */
 #include "check.h"
 
 /* Lets virtual time pass until the queue has an event of this kind. */
@@ -88,6 +88,61 @@ static void check_replay(void) {
   ring_sim_free(sim);
 }
 
+/* Returns the digest after 12 s of chaos, which pass in calls of at most `slice_ns`. */
+static uint64_t run_in_slices(int64_t slice_ns) {
+  const int64_t end = 12 * SECONDS;
+  ring_sim_t *sim = NULL;
+  CHECK_STATUS(ring_sim_open(2, &sim, NULL), RING_OK);
+  CHECK_STATUS(ring_sim_cluster(sim, 3, NULL), RING_OK);
+  inject(sim, RING_FAULT_CHAOS, "", end);
+  for (int64_t now = 0; now < end;) {
+    now = ring_sim_run(sim, end - now < slice_ns ? end : now + slice_ns);
+    CHECK(now >= 0);
+  }
+  uint64_t digest = ring_sim_digest(sim);
+  ring_sim_free(sim);
+  return digest;
+}
+
+static void check_clocks_and_lost_responses(void) {
+  ring_sim_t *sim = NULL;
+  ring_cq_t *cq = new_queue();
+  CHECK_STATUS(ring_sim_open(1, &sim, NULL), RING_OK);
+  CHECK_STATUS(ring_sim_cluster(sim, 1, NULL), RING_OK);
+  ring_node_t *node = start_client(sim, cq);
+
+  inject(sim, RING_FAULT_STEP_CLOCK, "m1", 5 * SECONDS);
+  uint64_t digest = ring_sim_digest(sim);
+  CHECK(ring_sim_host_wall_ms(sim, ring_text("m1")) == ring_sim_wall_ms(sim) + 5000);
+  CHECK(ring_sim_host_wall_ms(sim, ring_text("b")) == ring_sim_wall_ms(sim));
+  CHECK(ring_sim_digest(sim) == digest);
+
+  ring_op_t put = new_op(RING_OP_PUT, 1, "apple", "red");
+  CHECK_STATUS(ring_sim_lose_responses(sim, ring_text("b"), 1), RING_INVALID);
+  CHECK_STATUS(ring_sim_lose_responses(sim, ring_text("a"), 1), RING_OK);
+  CHECK_STATUS(perform(sim, node, cq, put), RING_OUTCOME_UNKNOWN);
+  CHECK_STATUS(perform(sim, node, cq, new_op(RING_OP_GET, 2, "apple", "")), RING_OK);
+  CHECK_STATUS(ring_sim_lose_responses(sim, ring_text("a"), 0), RING_OK);
+  CHECK_STATUS(perform(sim, node, cq, put), RING_OK);
+  ring_sim_free(sim);
+  ring_node_free(node);
+  ring_cq_free(cq);
+}
+
+/* Only the report of a run that has reached its limit gets the explanation. */
+static void check_explanation(int reaches_limit) {
+  ring_sim_t *sim = NULL;
+  ring_sim_options_t options = {.size = sizeof options, .limit_ns = SECONDS};
+  CHECK_STATUS(ring_sim_open_series(&options, &sim, NULL), RING_OK);
+  while (ring_sim_next(sim, NULL) == RING_AGAIN) {
+    if (!reaches_limit) CHECK_STATUS(ring_sim_fail(sim, ring_text("no apples")), RING_OK);
+    CHECK(ring_sim_run(sim, INT64_MAX) == RING_HALTED);
+    CHECK_STATUS(ring_sim_explain_limit(sim, ring_text("it waits here")), RING_OK);
+  }
+  CHECK(contains(ring_sim_message(sim), "\nit waits here\nreplay: ") == reaches_limit);
+  ring_sim_free(sim);
+}
+
 static void check_blocking_calls(void) {
   ring_sim_t *sim = NULL, *second = NULL;
   ring_cq_t *cq = new_queue();
@@ -122,6 +177,10 @@ static void check_real_start(void) {
 
 int main(void) {
   check_replay();
+  CHECK(run_in_slices(SECONDS / 137) == run_in_slices(INT64_MAX));
+  check_clocks_and_lost_responses();
+  check_explanation(1);
+  check_explanation(0);
   check_blocking_calls();
   check_real_start();
   return 0;

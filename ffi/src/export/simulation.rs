@@ -326,7 +326,8 @@ pub unsafe extern "C" fn ring_sim_enter(sim: *mut ring_sim_t, host: ring_bytes_t
 
 /// Runs the nodes until the virtual time `until_ns`. Returns earlier once a completion queue has
 /// got its first event, or ring_sim_changed() has something to report. The clock counts whole
-/// milliseconds. The callbacks of queues and logs run inside this call.
+/// milliseconds. The callbacks of queues and logs run inside this call. Several short calls make
+/// the same run as one long call, and let the program handle signals between them.
 /// Ownership: none.
 /// Threads: the simulation's.
 /// Returns: the virtual time in nanoseconds, or RING_HALTED if the run has failed.
@@ -384,6 +385,29 @@ pub unsafe extern "C" fn ring_sim_fault(
     unsafe { on_run(sim, inject) }
 }
 
+/// Makes a successful write of a host's nodes end with RING_OUTCOME_UNKNOWN, with a probability
+/// from 0 to 1. `host` is a host, a zone or "scenario". The fault outlasts restarts, and 0 ends it.
+/// It affects writes of keys, records and jobs, also in transactions, but no lease, claim or ack of
+/// a worker. RING_FAULT_CHAOS neither begins nor ends it.
+/// Ownership: none.
+/// Threads: the simulation's.
+/// Returns: RING_OK.
+// SAFETY: the prefix `ring_` keeps the symbol unique.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ring_sim_lose_responses(
+    sim: *mut ring_sim_t,
+    host: ring_bytes_t,
+    probability: f64,
+) -> ring_status_t {
+    let lose = |run: Run| {
+        // SAFETY: the caller passes a readable view.
+        let host = unsafe { raw::text(host, "host")? };
+        run.lose_responses(host, probability).map_err(Fault::invalid)
+    };
+    // SAFETY: the caller passes a valid handle or NULL.
+    unsafe { on_run(sim, lose) }
+}
+
 /// Reports a host of ring_sim_host() that was added, stopped, restarted, paused or resumed. Call it
 /// until it reports none: ring_sim_run() returns at once while one is waiting.
 /// Ownership: none.
@@ -438,6 +462,26 @@ pub unsafe extern "C" fn ring_sim_fail(sim: *mut ring_sim_t, text: ring_bytes_t)
     unsafe { on_run(sim, fail) }
 }
 
+/// Adds lines to the report of a run that has failed at its limit of virtual time, such as the
+/// place where the scenario waits. It does nothing in any other run.
+/// Ownership: the text is copied.
+/// Threads: the simulation's.
+/// Returns: RING_OK.
+// SAFETY: the prefix `ring_` keeps the symbol unique.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ring_sim_explain_limit(
+    sim: *mut ring_sim_t,
+    text: ring_bytes_t,
+) -> ring_status_t {
+    let explain = |run: Run| {
+        // SAFETY: the caller passes a readable view.
+        run.explain_limit(&String::from_utf8_lossy(unsafe { raw::bytes(text, "text")? }));
+        Ok(())
+    };
+    // SAFETY: the caller passes a valid handle or NULL.
+    unsafe { on_run(sim, explain) }
+}
+
 /// Draws a number from the seed.
 /// Ownership: none.
 /// Threads: the simulation's.
@@ -460,8 +504,20 @@ pub unsafe extern "C" fn ring_sim_wall_ms(sim: *mut ring_sim_t) -> u64 {
     unsafe { on_sim(sim, |_| 0, |sim| Ok(sim.run()?.wall_ms())) }
 }
 
+/// Reads the wall clock of any host. Unlike ring_sim_enter(), it does not change the digest. A new
+/// name adds no host, and has the clock of "scenario".
+/// Ownership: none.
+/// Threads: the simulation's.
+/// Returns: milliseconds since 1970; 0 without a run.
+// SAFETY: the prefix `ring_` keeps the symbol unique.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ring_sim_host_wall_ms(sim: *mut ring_sim_t, host: ring_bytes_t) -> u64 {
+    // SAFETY: the caller passes a readable view, and a valid handle or NULL.
+    unsafe { on_sim(sim, |_| 0, |sim| Ok(sim.run()?.host_wall_ms(raw::text(host, "host")?))) }
+}
+
 /// Returns a hash of the run's turns, packets, faults and notes so far. It is equal in all runs of
-/// a seed, for one version of the library and of the program.
+/// a seed that send the same keys and values, for one version of the library and of the program.
 /// Ownership: none.
 /// Threads: the simulation's.
 /// Returns: the hash; 0 without a run.

@@ -59,7 +59,8 @@ pub struct ring_sim_options_t {
     pub limit_ns: i64,
     /// The shell command that runs this test, for the report.
     pub command: ring_bytes_t,
-    /// The usual causes of nondeterminism in the program's language, for the report.
+    /// The usual causes of nondeterminism in the program's language, for the report. Further lines
+    /// are advice, which the report prints as it is.
     pub causes: ring_bytes_t,
 }
 

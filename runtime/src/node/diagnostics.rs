@@ -124,7 +124,6 @@ impl Shared {
             | Error::Incomplete(_)
             | Error::Denied(_) => format!("{operation}: {}", self.explain(error)),
         };
-        self.lane.get().into_iter().for_each(|lane| lane.record_failure(&text));
         let notices = if is_warning { &self.call_warnings } else { &self.call_details };
         let Some(suppressed) = notices.admit(time::now(), NoticeSource::Member(None), text.clone())
         else {

@@ -519,6 +519,9 @@ impl Host {
         {
             datagrams.begin(self.shared.clock.instant(), genesis.cluster);
         }
+        if let Some(observer) = self.shared.calls.observer.get() {
+            observer.on_event(&event);
+        }
         self.shared.events.emit(event);
     }
 

@@ -33,9 +33,11 @@ use crate::node::{Inner, Node};
 use crate::partition::Partition;
 use crate::shared::Shared;
 use crate::shared::inbox::{Inbox, Item};
+use crate::shared::observer::{report_error, text};
 use crate::shared::request_command::{OutgoingRequest, RequestCommand};
 use crate::sys::coop::on_any_executor;
 use crate::sys::mailbox::PushError;
+use crate::sys::world::timeline::{Bar, Verdict};
 
 /// A request to a handler: a route with headers, a body and streams.
 ///
@@ -184,6 +186,8 @@ pub struct Call {
     shared: Arc<Shared>,
     answer: Option<oneshot::Receiver<Result<Response, Error>>>,
     streams: Open,
+    /// Set if a simulation records a timeline.
+    bar: Option<Bar>,
 }
 
 impl Call {
@@ -215,6 +219,11 @@ impl Call {
         let closed = Err(Failure::Closed { maybe: false }.into());
         let result = on_any_executor(answer).await.unwrap_or(closed);
         self.answer = None;
+        match (&self.bar, &result) {
+            (Some(bar), Ok(response)) => bar.report(Verdict::Ok, &text::shown(&response.body)),
+            (Some(bar), Err(error)) => report_error(bar, error),
+            (None, _) => {}
+        }
         let mut response =
             result.inspect_err(|error| self.shared.log_failure(&self.operation, error))?;
         response.streams.extend(std::mem::take(&mut self.streams));
@@ -466,7 +475,7 @@ impl Requests {
 
     /// The node, unless it is being dropped.
     fn node(&self) -> Option<Node> {
-        Some(Node { inner: self.inner.get()?.upgrade()? })
+        self.inner.get()?.upgrade().map(Node::of)
     }
 
     /// Whether no outgoing request is in flight.
@@ -483,6 +492,10 @@ impl Requests {
         let inbox = &self.shared.inbox;
         let Request { route, headers, body, streams, kind, deadline } = request;
         let operation = Operation::on("request to route", &route);
+        let lane = self.shared.lane.get();
+        let bar = lane.and_then(|lane| {
+            lane.record_call(&operation.to_string(), &text::request(&target, &body))
+        });
         let number = RequestId(self.next.fetch_add(1, Ordering::Relaxed));
         let mut open = Open::default();
         let mut ends = Vec::with_capacity(streams.len());
@@ -506,15 +519,17 @@ impl Requests {
         let put = inbox.put_if_room(item, held + ITEM_BYTES, is_alone);
         if let Err(error) = put {
             drop(self.pending.end(number));
-            return Err(match error {
+            let error = match error {
                 PushError::Full { limit } => {
                     Refused::Full { what: "the core's inbox", limit }.into()
                 }
                 PushError::Closed => Failure::Closed { maybe: false }.into(),
-            });
+            };
+            bar.iter().for_each(|bar| report_error(bar, &error));
+            return Err(error);
         }
         let shared = Arc::clone(&self.shared);
-        Ok(Call { request: number, operation, shared, answer: Some(receiver), streams: open })
+        Ok(Call { request: number, operation, shared, answer: Some(receiver), streams: open, bar })
     }
 }
 

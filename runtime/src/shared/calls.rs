@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, OnceLock, mpsc};
 use std::time::Duration;
 
 use ring_core::call::{Action, Call, Failure, KeyAction, Reply, SemaphoreAction, TopicAction};
@@ -14,13 +14,15 @@ use ring_core::ids::{RequestId, len_u64};
 use ring_core::shard::command::show_name;
 use ring_core::shard::kv::command::KeyCommand;
 use ring_core::shard::kv::query::Ttl;
-use ring_core::shard::topic::command::{ProcOp, TopicOutcome};
+use ring_core::shard::topic::command::{ProcOp, TopicError, TopicOutcome};
 use ring_core::shard::topic::id::ClaimToken;
+use ring_core::shard::topic::query::TopicQuery;
 use ring_core::time::Instant;
 use tokio::sync::{Notify, oneshot};
 
 use super::inbox::{Inbox, Item};
 use super::meters::Histogram;
+use super::observer::{Observed, Observer};
 use crate::error::operation::Operation;
 use crate::error::{Error, SemaphoreError};
 use crate::sys::clock::Clock;
@@ -45,6 +47,8 @@ pub(crate) struct Calls {
     rounds: AtomicU64,
     /// Wakes the watchdog when the first call or request begins.
     pub(crate) began: Arc<Notify>,
+    /// Set on a simulated host.
+    pub(crate) observer: OnceLock<Arc<Observer>>,
 }
 
 /// The result of a call.
@@ -88,6 +92,19 @@ struct Waiting {
     began: Option<Instant>,
     /// The fallback deadline, in case the core thread does not end the call.
     guard: Instant,
+    origin: Origin,
+    /// Whether the call [is a lookup](is_lookup).
+    is_lookup: bool,
+    /// Set on a simulated host, while the program waits for the call.
+    observed: Option<Box<Observed>>,
+}
+
+/// The receiver of a call's result.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Origin {
+    Program,
+    /// A worker loop, which handles refusals and repeats its calls by itself.
+    WorkLoop,
 }
 
 /// Describes which other calls are in flight when a call starts.
@@ -125,6 +142,7 @@ impl Calls {
             holds: AtomicBool::new(false),
             rounds: AtomicU64::new(0),
             began: Arc::default(),
+            observer: OnceLock::new(),
         }
     }
 
@@ -154,7 +172,7 @@ impl Calls {
             drop(sender.send((result, has_time.then(|| clock.instant()))));
         });
         let rounds = self.rounds.load(Ordering::Relaxed);
-        let deferred = match self.enter(partition, action, deadline, done)? {
+        let deferred = match self.enter(Origin::Program, partition, action, deadline, done)? {
             // Callers whose calls completed in the same turn tend to call again together. Defer the
             // next turn, so that it processes their new calls as a batch.
             (_, item, Concurrency::Quick) => self.inbox.put_deferred(item, 0).ok(),
@@ -200,7 +218,20 @@ impl Calls {
         deadline: Duration,
         answer: Completion,
     ) -> Result<RequestId, Error> {
-        let (request, item, concurrency) = self.enter(partition, action, deadline, answer)?;
+        self.begin_for(Origin::Program, partition, action, deadline, answer)
+    }
+
+    /// Like `begin`, for any origin.
+    pub(crate) fn begin_for(
+        &self,
+        origin: Origin,
+        partition: &str,
+        action: Action,
+        deadline: Duration,
+        answer: Completion,
+    ) -> Result<RequestId, Error> {
+        let (request, item, concurrency) =
+            self.enter(origin, partition, action, deadline, answer)?;
         self.hand_over(item, concurrency);
         Ok(request)
     }
@@ -218,6 +249,7 @@ impl Calls {
     /// Adds a call to the table.
     fn enter(
         &self,
+        origin: Origin,
         partition: &str,
         action: Action,
         deadline: Duration,
@@ -239,23 +271,15 @@ impl Calls {
                     KeyCommand::Put { .. } | KeyCommand::Increment { .. }
                 ))
         );
-        let times = if action.frees() { 2 } else { 1 };
         if bytes > self.bytes_max {
             bytes = 0; // Core will reject the call and name the part that is too long.
         }
         let operation = Operation::of(partition, &action);
+        let observer = self.observer.get().filter(|_| origin == Origin::Program);
+        let observed = observer.and_then(|observer| observer.on_call(partition, &action));
         let mut table = self.table.lock();
-        if let Some(error) = &table.ended {
-            return Err(error.clone());
-        }
-        if table.waiting.len() >= self.calls_max * times {
-            let limit = len_u64(self.calls_max);
-            return Err(Refused::Full { what: "the call table", limit }.into());
-        }
-        if table.bytes + bytes > self.bytes_max * times {
-            let limit = len_u64(self.bytes_max);
-            return Err(Refused::Full { what: "the call buffer", limit }.into());
-        }
+        self.admit(&table, &action, bytes)
+            .inspect_err(|error| observed.iter().for_each(|observed| observed.fail(error)))?;
         table.last = table.last.next();
         table.bytes += bytes;
         let request = table.last;
@@ -267,7 +291,19 @@ impl Calls {
             _ => Concurrency::Quick,
         };
         table.quick += usize::from(quick);
-        let waiting = Waiting { answer, operation, write, cancel, quick, bytes, began, guard };
+        let waiting = Waiting {
+            answer,
+            operation,
+            write,
+            cancel,
+            quick,
+            bytes,
+            began,
+            guard,
+            origin,
+            is_lookup: is_lookup(&action),
+            observed,
+        };
         table.waiting.insert(request, waiting);
         drop(table);
         if matches!(concurrency, Concurrency::None) {
@@ -275,6 +311,23 @@ impl Calls {
         }
         let call = Call { deadline, partition: partition.to_owned(), action };
         Ok((request, Item::Call { request, call }, concurrency))
+    }
+
+    /// Rejects a call if the node has stopped, or if a limit is reached.
+    fn admit(&self, table: &Table, action: &Action, bytes: usize) -> Result<(), Error> {
+        let times = if action.frees() { 2 } else { 1 };
+        if let Some(error) = &table.ended {
+            return Err(error.clone());
+        }
+        if table.waiting.len() >= self.calls_max * times {
+            let limit = len_u64(self.calls_max);
+            return Err(Refused::Full { what: "the call table", limit }.into());
+        }
+        if table.bytes + bytes > self.bytes_max * times {
+            let limit = len_u64(self.bytes_max);
+            return Err(Refused::Full { what: "the call buffer", limit }.into());
+        }
+        Ok(())
     }
 
     /// Whether the node may hold a lease or a claim.
@@ -306,6 +359,7 @@ impl Calls {
         let mut table = self.table.lock();
         let waiting = table.waiting.get_mut(&request)?;
         let (answer, write, cancel) = (waiting.answer.take()?, waiting.write, waiting.cancel);
+        waiting.observed = None;
         drop(table);
         self.cancel(request, cancel);
         Some((answer, write))
@@ -351,14 +405,17 @@ impl Calls {
         let mut table = self.table.lock();
         self.rounds.fetch_add(1, Ordering::Relaxed);
         let mut ready = Vec::with_capacity(answers.len());
-        for (request, answer) in answers.drain(..) {
+        for (request, mut answer) in answers.drain(..) {
             if let Some(waiting) = table.waiting.remove(&request) {
                 table.on_ended(&waiting, now);
+                if let Some(observed) = &waiting.observed {
+                    answer = observed.end(request, answer);
+                }
                 match &answer {
                     Ok(_) => table.answered += 1,
                     Err(_) => table.failed += 1,
                 }
-                if let Some(error) = error_in(&answer).filter(|_| waiting.answer.is_some()) {
+                if let Some(error) = error_in(&answer).filter(|error| waiting.logs(error)) {
                     failures.push((waiting.operation, error));
                 }
                 ready.push((waiting.answer, request, answer));
@@ -414,11 +471,11 @@ impl Calls {
         if !late.is_empty() {
             tracing::error!(calls = late.len(), "the core thread does not answer: calls cancelled");
         }
-        for (request, Waiting { answer, write, cancel, .. }) in late {
+        for (request, Waiting { answer, write, cancel, observed, .. }) in late {
             let failure = if write { Failure::OutcomeUnknown } else { Failure::Deadline };
             if let Some(answer) = answer {
                 self.cancel(request, cancel);
-                answer(request, Err(failure.into()));
+                fail(request, answer, observed.as_deref(), failure);
             }
         }
     }
@@ -432,9 +489,9 @@ impl Calls {
         drop(table);
         let mut waiting: Vec<(RequestId, Waiting)> = waiting.into_iter().collect();
         waiting.sort_unstable_by_key(|(request, _)| *request); // in the order in which they began
-        for (request, Waiting { answer, write, .. }) in waiting {
+        for (request, Waiting { answer, write, observed, .. }) in waiting {
             if let Some(answer) = answer {
-                answer(request, Err(Failure::Closed { maybe: write }.into()));
+                fail(request, answer, observed.as_deref(), Failure::Closed { maybe: write });
             }
         }
     }
@@ -452,6 +509,40 @@ impl Table {
     }
 }
 
+impl Waiting {
+    /// Whether the call's error is logged. A refusal that the library expects and handles is not.
+    fn logs(&self, error: &Error) -> bool {
+        let is_expected = match self.origin {
+            Origin::Program => self.is_lookup && *error == TopicError::NoProc.into(),
+            Origin::WorkLoop => matches!(error, Error::Topic(_)),
+        };
+        self.answer.is_some() && !is_expected && error.is_logged()
+    }
+}
+
+/// Ends a call for which core has no result.
+fn fail(request: RequestId, answer: Completion, observed: Option<&Observed>, failure: Failure) {
+    let error = failure.into();
+    observed.iter().for_each(|observed| observed.fail(&error));
+    answer(request, Err(error));
+}
+
+/// Whether a missing proc or queue is an ordinary result of the call. The library makes such calls
+/// before it creates one.
+pub(super) fn is_lookup(action: &Action) -> bool {
+    if let Action::Topic(TopicAction::Job { command, .. }) = action {
+        return !command.appends();
+    }
+    let Action::Topic(TopicAction::Ask { query, .. }) = action else { return false };
+    matches!(
+        query,
+        TopicQuery::Find
+            | TopicQuery::Job { .. }
+            | TopicQuery::Proc { .. }
+            | TopicQuery::Inspect { .. }
+    )
+}
+
 /// Whether a call counts towards the latency metrics. Calls that wait for other callers by design,
 /// such as watches and lock acquisitions, do not count: their waits would hide the cluster's own
 /// latency.
@@ -463,8 +554,8 @@ fn is_timed(action: &Action) -> bool {
     is_on_keys || (action.is_write() && !matches!(action, Action::Backup { .. }))
 }
 
-/// Returns the error that the caller sees for this result, or `None` if there is no error to log.
-fn error_in(answer: &Answer) -> Option<Error> {
+/// Returns the error that the caller sees for this result.
+pub(super) fn error_in(answer: &Answer) -> Option<Error> {
     let error = match answer {
         Err(error) => error.clone(),
         Ok(Reply::Topic(TopicOutcome::Refused(error))) => Error::Topic(*error),
@@ -472,7 +563,7 @@ fn error_in(answer: &Answer) -> Option<Error> {
         Ok(Reply::Conflict(conflict)) => Error::Conflict(conflict.clone()),
         Ok(_) => return None,
     };
-    error.is_logged().then_some(error)
+    Some(error)
 }
 
 fn cancel_of(action: &Action) -> Option<fn(RequestId) -> Action> {

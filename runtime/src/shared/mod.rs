@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `inbox` | core's input queue, and the core lock |
 //! | `calls` | calls in flight |
+//! | `observer` | on a simulated host: the timeline of the calls, and lost responses |
 //! | `events` | events, and the node state derived from them |
 //! | `health` | readiness and liveness |
 //! | `leases` | the permits, locks and leaderships that this node holds |
@@ -21,6 +22,7 @@ mod health;
 pub(crate) mod inbox;
 pub(crate) mod leases;
 pub(crate) mod meters;
+pub(crate) mod observer;
 pub(crate) mod rejections;
 pub(crate) mod request_command;
 pub(crate) mod resolved;

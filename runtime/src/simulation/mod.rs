@@ -27,14 +27,14 @@
 //! # Limits
 //!
 //! Threads, `std::time`, the order of a `HashMap`, unseeded random numbers and `select!` without
-//! `biased` make a run nondeterministic, which the second run of the first seed reports. Backups
-//! and custom transports are refused. The metrics port is not opened, and key files are not
-//! reloaded.
+//! `biased` make a run nondeterministic, which the second run of the first seed reports. Keys and
+//! values may differ between the two runs. Backups and custom transports are refused. The metrics
+//! port is not opened, and key files are not reloaded.
 //!
 //! | module | contents |
 //! |---|---|
 //! | `run`, `chaos` | the hosts and faults of one run; faults drawn from the seed |
-//! | `series` | the seeds of a test, their replay, and the report |
+//! | `series`, `report` | the seeds of a test; the comparison of two runs, and the report |
 //! | `applications` | the futures of Rust hosts |
 //! | `timeline`, `watchdog` | the timeline page; the report of a run that hangs |
 //! | `embedding` | the interface of the C library |
@@ -43,6 +43,7 @@ mod applications;
 mod chaos;
 #[doc(hidden)]
 pub mod embedding;
+mod report;
 mod run;
 mod series;
 mod timeline;
@@ -89,8 +90,10 @@ impl Simulation {
     pub fn new() -> Self {
         let test = std::thread::current().name().filter(|name| *name != "main").map(String::from);
         let program = || Vec::from_iter(std::env::args_os()).join(" ".as_ref());
-        let command = test
-            .map_or_else(|| program().display().to_string(), |test| format!("cargo test {test}"));
+        let command = test.map_or_else(
+            || program().display().to_string(),
+            |test| format!("cargo test {test} -- --exact"),
+        );
         let causes = "threads, `std::time`, the order of a `HashMap`, unseeded random numbers, \
                       `select!` without `biased`";
         let settings = Settings { command, causes: causes.into(), ..Settings::default() };
@@ -247,6 +250,18 @@ impl Sim {
         expect(self.0.inject(Fault::StepClock(host, milliseconds)));
     }
 
+    /// Makes a successful write of a host's nodes fail with [`Failure::OutcomeUnknown`], with this
+    /// probability. The host may be `"scenario"`. The fault outlasts restarts, and 0 ends it.
+    ///
+    /// It affects writes of keys, records and jobs, also in transactions, but no lease, claim or
+    /// ack of a worker. [`Sim::chaos`] neither begins nor ends it.
+    ///
+    /// [`Failure::OutcomeUnknown`]: crate::Failure::OutcomeUnknown
+    #[track_caller]
+    pub fn lose_responses(&self, host: &str, probability: f64) {
+        expect(self.0.lose_responses(host, probability));
+    }
+
     /// Cuts the links between two sets of hosts. Streams stall, and datagrams are lost.
     #[track_caller]
     pub fn partition(&self, left: &[&str], right: &[&str]) {
@@ -321,7 +336,8 @@ impl Sim {
         self.0.seed()
     }
 
-    /// A hash of the turns, packets, faults and notes so far. It is equal in all runs of a seed.
+    /// A hash of the turns, packets, faults and notes so far. It is equal in all runs of a seed
+    /// that send the same keys and values.
     #[must_use]
     pub fn digest(&self) -> u64 {
         self.0.digest()

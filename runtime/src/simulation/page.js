@@ -1,16 +1,21 @@
 // Draws the timeline of a run. Times are nanoseconds of virtual time. Strings from the run's data
 // are inserted into the document only through `textContent` and attributes.
+//
+// The run of an application opens on its calls, attempts and leases, with a list of them. A run of
+// the core's simulator opens on its failure and its leaders.
 
 /**
- * @typedef {object} Item A bar: a leadership, a fault or a call.
+ * @typedef {object} Item A bar: a leadership, a fault, a call, an attempt, a lease or a note.
  * @property {number} machine Counted from 0.
  * @property {number} from
  * @property {number} to In the data, null if the item was open at the end of the run.
  * @property {string} kind Its CSS class.
  * @property {string} text
+ * @property {string} [band] What it stands for. An item of `calls` without a band is a call.
  * @property {?number} [group]
  * @property {number} [term]
  * @property {boolean} [isOpen]
+ * @property {boolean} [isRepeated] Whether the job of this attempt has other attempts.
  * @property {string} [why] Why the failure involves this call.
  * @property {number} [row]
  *
@@ -22,14 +27,21 @@
  * @property {number} end
  * @property {number} machines
  * @property {number} members The machines after the members are client nodes.
- * @property {string[]} [names] The names of the machines, if they are not n1, n2 and so on.
+ * @property {string[]} [names] The hosts of an application. Other machines are n1, n2 and so on.
  * @property {[number, string][]} faults The time and description of each injected fault.
  * @property {Item[]} spans
  * @property {Item[]} calls
  * @property {[number, string][]} involved Positions in `calls`, each with its reason.
+ * @property {[string, number][]} [omitted] The bands that lack their first items, and how many.
  *
  * @typedef {{ items: Item[], rows: number }} Band
- * @typedef {{ machine: number, faults: Band, leaders: Band, marked: Item[], calls: Band }} Lane
+ *
+ * @typedef {object} Lane
+ * @property {number} machine
+ * @property {Band} faults
+ * @property {Band} leaders
+ * @property {Item[]} marked The items that have a row of their own.
+ * @property {[string, Band][]} bands The other items, by the name of their band.
  */
 
 const SECOND = 1e9;
@@ -40,8 +52,13 @@ const CALL_ROWS_MAX = 6;
 const LEADER_ROWS_MAX = 6;
 /** If a lane has more calls in view than this, they are drawn as a histogram. */
 const CALLS_MAX = 500;
-/** How many of the failure's calls get their own row. The rest are only highlighted. */
+/** How many of the failure's calls, or results of a search, get their own row. */
 const MARKED_MAX = 20;
+/** The lengths of the list of events, and of the list of jobs that ran more than once. */
+const [EVENTS_MAX, REPEATED_MAX] = [300, 6];
+/** The title of a traceback, and the margin of an exception group. */
+const PYTHON_DECORATION = / *(\+ Exception Group )?Traceback \(most recent call last\):|^ *\| /gm;
+const BANDS = ['attempt', 'lease', 'call', 'note'];
 
 /** @type {(id: string) => any} */
 const $ = (id) => document.getElementById(id);
@@ -49,8 +66,10 @@ const $ = (id) => document.getElementById(id);
 const data = JSON.parse($('data').textContent);
 /** @type {(machine: number) => string} */
 const nameOf = (machine) => data.names?.[machine] ?? `n${machine + 1}`;
+const isApplication = data.names !== undefined;
+const longestName = Math.max(5, ...(data.names ?? []).map((name) => name.length));
 /** The width of the name column, in pixels. */
-const LEFT = Math.max(64, ...(data.names ?? []).map((name) => 20 + 9 * name.length));
+const LEFT = isApplication ? 84 + 9 * longestName : 64;
 for (const item of [...data.spans, ...data.calls]) {
   item.isOpen = item.to === null;
   item.to ??= data.end;
@@ -58,13 +77,23 @@ for (const item of [...data.spans, ...data.calls]) {
 const involved = data.involved.map(([place, why]) => Object.assign(data.calls[place], { why }));
 const marked = [...new Set(involved)].slice(0, MARKED_MAX);
 data.calls.sort((a, b) => a.from - b.from);
-const leaders = data.spans.filter((span) => span.kind === 'leader');
+const leaders = data.spans.filter((span) => span.kind === 'leader').sort((a, b) => a.from - b.from);
 const spans = data.spans.flatMap(splitIfDeposed).sort((a, b) => a.from - b.from);
+/** @type {Item[]} */
+const faults = data.faults.map(([at, text]) => {
+  return { machine: -1, from: at, to: at, kind: 'fault', text };
+});
+/** The order of the lanes. An application's hosts with calls come first. */
+const machines = [...Array(data.machines).keys()];
+const callers = new Set(data.calls.map((call) => call.machine));
+if (isApplication) machines.sort((a, b) => Number(callers.has(b)) - Number(callers.has(a)));
 const headline = data.failure?.split('\n')[0] ?? '';
 
 let view = { from: 0, to: data.end };
 /** @type {Lane[]} */
 let lanes = [];
+/** The selected items, and the faults between them. @type {Item[]} */
+let events = [];
 /** @type {Map<Element, Item>} */
 let drawn = new Map();
 let width = 0;
@@ -94,22 +123,46 @@ function pack(items, rowsMax = Infinity) {
   return { items, rows: ends.length };
 }
 
+/** Finds a text. Whole words take precedence, so that `order-1` does not find `order-12`.
+ * @type {(items: Item[], text: string) => Item[]} */
+function search(items, text) {
+  if (!text) return items;
+  const literal = text.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&');
+  const matching = (pattern) => items.filter((item) => pattern.test(item.text));
+  const words = matching(new RegExp(`(?<!\\w)${literal}(?!\\w)`, 'i'));
+  return words.length ? words : matching(new RegExp(literal, 'i'));
+}
+
+/** The period that some items cover. @type {(items: Item[]) => { from: number, to: number }} */
+const periodOf = (items) => ({
+  from: items.reduce((first, item) => Math.min(first, item.from), Infinity),
+  to: items.reduce((last, item) => Math.max(last, item.to), 0),
+});
+
 /** Builds the lanes from the items that the filters select. */
 function select() {
   const groups = $('groups').value.split(' ').filter(Boolean).map(Number);
   const shown = (item) => !groups.length || item.group === null || groups.includes(item.group);
-  const filter = $('filter').value;
-  const calls = data.calls.filter((call) => shown(call) && call.text.includes(filter));
-  lanes = Array.from({ length: data.machines }, (_, machine) => {
+  const filter = $('filter').value.trim();
+  const calls = search(data.calls.filter(shown), filter);
+  const marksAll = isApplication && filter && calls.length <= MARKED_MAX;
+  const showsLeaders = !isApplication || $('leaders').checked;
+  const leaderships = spans.filter((span) => showsLeaders && span.term !== undefined);
+  lanes = machines.map((machine) => {
     const own = (items) => items.filter((item) => item.machine === machine);
+    const bands = Map.groupBy(marksAll ? [] : own(calls), (item) => item.band ?? 'call');
+    const names = BANDS.filter((name) => bands.has(name));
     return {
       machine,
       faults: pack(own(spans).filter((span) => span.term === undefined)),
-      leaders: pack(own(spans).filter((span) => span.term !== undefined && shown(span))),
-      marked: own(marked),
-      calls: pack(own(calls), CALL_ROWS_MAX),
+      leaders: pack(own(leaderships).filter(shown)),
+      marked: own(marksAll ? calls : marked),
+      bands: names.map((name) => [name, pack(bands.get(name), CALL_ROWS_MAX)]),
     };
   });
+  const { from, to } = periodOf(calls);
+  const between = faults.filter((fault) => !filter || (fault.from >= from && fault.from <= to));
+  events = [...between, ...calls].sort((a, b) => a.from - b.from);
   draw();
 }
 
@@ -118,7 +171,7 @@ const x = (time) => LEFT + ((time - view.from) / (view.to - view.from)) * (width
 /** @type {(item: Item) => boolean} */
 const inView = (item) => item.to >= view.from && item.from <= view.to;
 /** @type {(time: number, digits?: number) => string} */
-const seconds = (time, digits = 6) => `${(time / SECOND).toFixed(digits)} s`;
+const seconds = (time, digits = isApplication ? 3 : 6) => `${(time / SECOND).toFixed(digits)} s`;
 
 /** @type {(item: Item) => string} */
 function describe(item) {
@@ -144,7 +197,8 @@ function bar(item, y, height, least = 2) {
   const right = Math.max(left + least, Math.min(width, x(item.to)) - 1);
   const shape = { x: left, y, width: right - left, height, rx: 2 };
   const access = { tabindex: 0, role: 'img', 'aria-label': describe(item) };
-  drawn.set(add('rect', { ...shape, ...access, class: item.why ? 'involved' : item.kind }), item);
+  const kind = item.why ? 'involved' : `${item.kind}${item.isRepeated ? ' repeated' : ''}`;
+  drawn.set(add('rect', { ...shape, ...access, class: kind }), item);
   return [left, right];
 }
 
@@ -155,13 +209,14 @@ function label(text, room, attributes) {
   if (fits >= 5) add('text', attributes, text.length > fits ? `${text.slice(0, fits - 1)}…` : text);
 }
 
-/** Like the next two functions, draws at `y` and returns the height.
+/** Like the next three functions, draws at `y` and returns the height.
  * @type {(band: Band, y: number, row: number) => number} */
 function drawSpans(band, y, row) {
   for (const item of band.items.filter(inView)) {
     const top = y + item.row * row;
     const [left, right] = bar(item, top, row - 2);
-    if (row === ROW) label(item.text, right - left - 4, { x: left + 4, y: top + 12 });
+    const text = item.band === 'attempt' ? splitAttempt(item).rest : item.text;
+    if (row === ROW) label(text, right - left - 4, { x: left + 4, y: top + 12 });
   }
   return band.rows * row;
 }
@@ -171,34 +226,40 @@ function drawMarked(calls, y) {
   calls.forEach((call, row) => {
     if (!inView(call)) return;
     const [left, right] = bar(call, y + row * ROW + 1, ROW - 4, 6);
-    const text = `${marked.indexOf(call) + 1}. ${call.text}`;
-    const style = { y: y + row * ROW + 12, class: 'alarm halo' };
+    const text = call.why ? `${marked.indexOf(call) + 1}. ${call.text}` : call.text;
+    const style = { y: y + row * ROW + 12, class: call.why ? 'alarm halo' : '' };
     const [before, after] = [left - LEFT, width - right];
-    if (Math.max(before, after) < right - left) label(text, right - left, { ...style, x: left });
+    const inside = right - left - 4;
+    if (Math.max(before, after) < inside) label(text, inside, { ...style, x: left + 4 });
     else if (after > before) label(text, after * 0.85, { ...style, x: right + 6 });
     else label(text, before * 0.85, { ...style, x: left - 6, 'text-anchor': 'end' });
   });
   return calls.length * ROW;
 }
 
-/** @type {(band: Band, y: number) => number} */
-function drawCalls(band, y) {
+/** @type {(name: string, band: Band, y: number) => number} */
+function drawBand(name, band, y) {
+  if (!isApplication) return drawCalls(name, band, y, THIN);
+  add('text', { x: LEFT - 6, y: y + 12, class: 'faint', 'text-anchor': 'end' }, `${name}s`);
+  const row = name === 'call' ? Math.max(THIN, ROW / band.rows) : ROW;
+  return drawCalls(name, band, y, row);
+}
+
+/** @type {(name: string, band: Band, y: number, row: number) => number} */
+function drawCalls(name, band, y, row) {
   const calls = band.items.filter(inView);
-  const height = band.rows * THIN;
-  if (calls.length <= CALLS_MAX) {
-    for (const call of calls) bar(call, y + call.row * THIN, THIN - 1);
-    return height;
-  }
+  if (calls.length <= CALLS_MAX) return drawSpans(band, y, row);
+  const height = band.rows * row;
   const columnOf = (call) => Math.floor(Math.max(0, x(call.from) - LEFT) / COLUMN);
   const columns = [...Map.groupBy(calls, columnOf)];
   const most = Math.max(...columns.map(([, members]) => members.length));
   for (const [column, members] of columns) {
-    const bad = members.filter((call) => call.kind !== 'ok').length;
-    const text = `${members.length} calls begin, ${bad} of them not ok. Zoom in to see each.`;
+    const bad = members.filter((call) => !['ok', 'note'].includes(call.kind)).length;
+    const text = `${members.length} ${name}s begin, ${bad} of them not ok. Zoom in to see each.`;
     const item = { machine: members[0].machine, from: members[0].from, to: 0, kind: 'ok', text };
     for (const [kind, count] of [['ok', members.length], ['unknown', bad]]) {
-      const tall = Math.ceil((height * count) / most);
-      const shape = { x: LEFT + column * COLUMN, y: y + height - tall, height: tall };
+      const tall = Math.ceil(((height - 2) * count) / most);
+      const shape = { x: LEFT + column * COLUMN, y: y + height - 2 - tall, height: tall };
       if (count) drawn.set(add('rect', { ...shape, width: COLUMN - 1, class: kind }), item);
     }
   }
@@ -218,13 +279,33 @@ function drawAxis() {
 
 function drawFaults() {
   add('text', { x: 12, y: 17, class: 'faint' }, 'faults');
-  const faults = data.faults.filter(([at]) => at >= view.from && at <= view.to);
-  faults.forEach(([at, text], n) => {
-    const [, right] = bar({ machine: -1, from: at, to: at, kind: 'fault', text }, 5, ROW - 2, 4);
-    const next = n + 1 < faults.length ? x(faults[n + 1][0]) : width;
+  faults.filter(inView).forEach((fault, n, visible) => {
+    const { from: at, text } = fault;
+    const [, right] = bar(fault, 5, ROW - 2, 4);
+    const next = n + 1 < visible.length ? x(visible[n + 1].from) : width;
     const limit = data.moment !== null && at < data.moment ? x(data.moment) : width;
     label(text, Math.min(next, limit) - right - 4, { x: right + 4, y: 17, class: 'faint' });
   });
+}
+
+/** Lists the first events in view. */
+function drawEvents() {
+  const visible = events.filter(inView);
+  $('events').replaceChildren();
+  for (const item of visible.slice(0, EVENTS_MAX)) {
+    const button = add('button', {}, '', add('li', { class: item.kind }, '', $('events')));
+    add('span', {}, seconds(item.from), button);
+    add('span', {}, item.machine < 0 ? 'fault' : nameOf(item.machine), button);
+    add('span', {}, item.isOpen ? `${item.text} (open at the end of the run)` : item.text, button);
+    button.onclick = () => {
+      $('details').textContent = describe(item);
+      $('chart').focus();
+      showAround([item]);
+    };
+  }
+  const others = visible.length - EVENTS_MAX;
+  if (others > 0) add('li', {}, `${others} more: search, or zoom in.`, $('events'));
+  if (!visible.length) add('li', {}, 'No event in view matches.', $('events'));
 }
 
 function draw() {
@@ -235,10 +316,11 @@ function draw() {
   $('lanes').replaceChildren();
   drawAxis();
   drawFaults();
+  if (isApplication) drawEvents();
   let y = ROW + 8;
   for (const lane of lanes) {
     const top = y;
-    const isNamed = data.names
+    const isNamed = isApplication
       ? headline.startsWith(`"${nameOf(lane.machine)}"`)
       : new RegExp(`\\b[mn]${lane.machine + 1}\\b`).test(headline);
     const name = { x: 12, y: y + 18, class: isNamed ? 'name alarm' : 'name' };
@@ -250,7 +332,7 @@ function draw() {
     y += drawSpans(lane.leaders, y, lane.leaders.rows > LEADER_ROWS_MAX ? THIN : ROW);
     y += drawSpans(lane.faults, y, ROW);
     y += drawMarked(lane.marked, y);
-    y += drawCalls(lane.calls, y);
+    for (const [title, band] of lane.bands) y += drawBand(title, band, y);
     y = Math.max(y + 4, top + (isClient ? 40 : 26));
   }
   if (data.moment !== null && x(data.moment) >= LEFT) {
@@ -287,6 +369,13 @@ function pan(pixels) {
 
 function showAll() {
   show(0, data.end * 1.06 + 1e6);
+}
+
+/** @type {(items: Item[]) => void} */
+function showAround(items) {
+  const { from, to } = periodOf(items);
+  const margin = Math.max((to - from) / 3, SECOND / 10);
+  show(Math.max(0, from - margin), to + margin);
 }
 
 /** Zooms to the failure, the calls that it involves, and the last fault before those calls. */
@@ -326,7 +415,11 @@ function listen() {
   $('all').onclick = showAll;
   $('in').onclick = keys['+'];
   $('out').onclick = keys['-'];
-  $('groups').onchange = $('filter').oninput = select;
+  $('groups').onchange = $('leaders').onchange = select;
+  $('filter').oninput = () => {
+    if (isApplication && $('filter').value) showAll();
+    select();
+  };
   window.onresize = draw;
 }
 
@@ -339,9 +432,51 @@ function offerGroups() {
   const named = [...headline.matchAll(/\bg(\d+)\b/g)].map((match) => Number(match[1]));
   const suspects = sorted([...named, ...involved.map((call) => call.group)]);
   const offer = (text, groups) => add('option', { value: groups.join(' ') }, text, $('groups'));
-  if (suspects.length) offer(`involved: g${suspects.join(' g')}`, suspects);
+  if (suspects.length && !isApplication) offer(`involved: g${suspects.join(' g')}`, suspects);
   offer('all', []);
   for (const group of sorted(leaders.map((span) => span.group))) offer(`g${group}`, [group]);
+}
+
+/** Splits a text such as `job 17-0 of "orders", attempt 2: ...`.
+ * @type {(attempt: Item) => { subject: string, id: string, rest: string }} */
+function splitAttempt({ text }) {
+  const [subject] = text.split(/(?<="), attempt \d/, 1);
+  return { subject, id: subject.split(' ')[1], rest: text.slice(subject.length + 2) };
+}
+
+/** Offers the jobs that ran more than once, first those with an attempt of unknown outcome. */
+function offerRepeated() {
+  const attempts = data.calls.filter((item) => item.band === 'attempt');
+  const jobs = Map.groupBy(attempts, (attempt) => splitAttempt(attempt).subject);
+  const repeated = [...jobs.values()].filter((job) => job.length > 1);
+  const rank = (job) => (job.some((attempt) => attempt.kind === 'unknown') ? 0 : 1);
+  for (const attempt of repeated.flat()) attempt.isRepeated = true;
+  for (const job of repeated.sort((a, b) => rank(a) - rank(b)).slice(0, REPEATED_MAX)) {
+    const { subject, id } = splitAttempt(job[0]);
+    add('button', {}, subject, $('repeated')).onclick = () => {
+      $('filter').value = id;
+      showAround(job);
+      select();
+    };
+  }
+  const others = repeated.length - REPEATED_MAX;
+  if (others > 0) $('repeated').append(` and ${others} more`);
+  $('repeated').hidden = !repeated.length;
+}
+
+/** Shows the failure without its stack, and what a long run has not kept. */
+function introduceApplication() {
+  document.body.className = 'application';
+  document.body.style.setProperty('--names', `${longestName + 2}ch`);
+  const message = (data.failure ?? '').replace(PYTHON_DECORATION, '');
+  const lines = message.split('\n').filter((line) => /^\S/.test(line));
+  $('failure').textContent = lines.slice(0, 3).join('\n').replace(':\n', ': ');
+  $('more').textContent = 'Full report';
+  $('plan').textContent = `${data.failure ?? ''}\n${data.plan}`.trim();
+  const omitted = data.omitted.map(([band, count]) => `the first ${count} ${band}s`);
+  $('omitted').textContent = `This run is long, so the page lacks ${omitted.join(' and ')}.`;
+  $('omitted').hidden = !omitted.length;
+  offerRepeated();
 }
 
 const verdict = data.failure === null ? 'passed' : `failed at ${seconds(data.moment, 3)}`;
@@ -354,9 +489,12 @@ for (const call of marked) {
   const button = add('button', {}, describe(call), add('li', {}, '', $('involved')));
   button.onclick = () => show(call.from - margin, call.to + margin);
 }
+if (isApplication) introduceApplication();
 offerGroups();
 listen();
-if (data.failure === null) showAll();
+if (isApplication || data.failure === null) showAll();
 else showFailure();
 select();
-$('lanes').querySelector('.involved, .name.alarm')?.scrollIntoView({ block: 'nearest' });
+if (!isApplication) {
+  $('lanes').querySelector('.involved, .name.alarm')?.scrollIntoView({ block: 'nearest' });
+}

@@ -14,7 +14,8 @@ use crate::node::Node;
 use crate::options::{Data, Options};
 use crate::sys::locks::{Mutex, MutexGuard};
 use crate::sys::world::lane::Lane;
-use crate::sys::world::record::{Cause, Item, Record};
+use crate::sys::world::record::Record;
+use crate::sys::world::timeline::{Band, Cause, Item};
 use crate::sys::world::{self, Context, HostId, State, Status, World};
 
 /// A handle to a run. An error is a sentence that names a wrong argument.
@@ -119,6 +120,14 @@ impl Run {
         self.world.process(self.current_host()).wall_ms()
     }
 
+    /// The wall clock of a host. Unlike [`Run::enter`], this neither adds the host nor changes the
+    /// digest.
+    #[must_use]
+    pub fn host_wall_ms(&self, name: &str) -> u64 {
+        let host = self.world.lock().host_named(name).unwrap_or(SCENARIO_HOST);
+        self.world.process(host).wall_ms()
+    }
+
     /// A hash of everything that has happened so far.
     #[must_use]
     pub fn digest(&self) -> u64 {
@@ -135,8 +144,7 @@ impl Run {
     pub fn note(&self, text: &str) {
         let (host, mut state) = (self.current_host(), self.world.lock());
         let now = state.now;
-        state.record.mix_bytes(now, host, text.as_bytes());
-        state.record.mark(now, host, "ok", text);
+        state.record.note(now, host, text);
     }
 
     /// Fails the run on the current host, unless it has already failed.
@@ -144,6 +152,15 @@ impl Run {
         let (host, mut state) = (self.current_host(), self.world.lock());
         let now = state.now;
         state.record.fail(now, host, text);
+    }
+
+    /// Adds lines to the failure, if the run has failed at its limit.
+    pub fn explain_limit(&self, text: &str) {
+        if let Some(failure) = &mut self.world.lock().record.failure
+            && failure.text.starts_with(AT_LIMIT)
+        {
+            failure.text.extend(["\n", text]);
+        }
     }
 
     /// Why the run has failed, if it has.
@@ -239,6 +256,20 @@ impl Run {
         Ok(())
     }
 
+    /// Sets the probability that a successful write of a host reports an unknown outcome.
+    pub fn lose_responses(&self, name: &str, probability: f64) -> Result<(), String> {
+        if !(0.0..=1.0).contains(&probability) {
+            return Err(format!("probability: {probability}; must be between 0 and 1"));
+        }
+        let mut state = self.world.lock();
+        let hosts = match name {
+            SCENARIO => BTreeSet::from([SCENARIO_HOST]),
+            name => hosts_named(&state, &[name])?,
+        };
+        hosts.into_iter().for_each(|host| set_response_loss(&mut state, host, probability));
+        Ok(())
+    }
+
     /// Returns the next application host whose state has changed.
     #[must_use]
     pub fn next_change(&self) -> Option<HostState> {
@@ -255,7 +286,7 @@ impl Run {
     }
 
     /// Runs the library until `until`. Returns earlier if the caller has events or changes to
-    /// handle, or if the run has failed.
+    /// handle, or if the run has failed. Several short calls make the same run as one long call.
     pub fn advance(&self, until: Duration) {
         self.advance_with(millis(until), |lane| self.world.turn(lane, &mut |_| {}));
     }
@@ -278,9 +309,7 @@ impl Run {
                 return;
             }
             if state.now >= self.limit {
-                let text = "the scenario has not ended at the limit of virtual time: look for a \
-                            wait that cannot end, or raise the limit";
-                return state.record.fail(self.limit, SCENARIO_HOST, text.to_owned());
+                return state.record.fail(self.limit, SCENARIO_HOST, AT_LIMIT.to_owned());
             }
             let next_fault = programs.chaos.as_ref().map_or(u64::MAX, Chaos::next_event);
             state.advance(until.min(self.limit).min(next_fault));
@@ -408,7 +437,7 @@ impl Programs {
         let (now, Some(what)) = (state.now, describe(status)) else { return };
         record(state, host, what);
         state.record.end(now, |cause| [Cause::Down(host), Cause::Pause(host)].contains(&cause));
-        state.record.begin(Cause::Down(host), Item::new(host, now, "down", what.to_owned()));
+        state.record.begin(Cause::Down(host), Item::new(Band::Condition, host, now, "down", what));
         state.stop_host(host, status);
         self.changed.insert(host);
     }
@@ -432,7 +461,8 @@ impl Programs {
         }
         let what = format!("{} of {time} ms", if is_whole { "pause" } else { "stall" });
         record(state, host, &what);
-        let item = Item { to: Some(until), ..Item::new(host, now, "paused", what) };
+        let item =
+            Item { to: Some(until), ..Item::new(Band::Condition, host, now, "paused", &what) };
         state.record.begin(Cause::Pause(host), item);
     }
 }
@@ -448,6 +478,19 @@ pub(super) fn step_clock(state: &mut State, host: HostId, ms: i64) {
     state.hosts[host].clock_offset = state.hosts[host].clock_offset.saturating_add(ms);
 }
 
+fn set_response_loss(state: &mut State, host: HostId, probability: f64) {
+    let before = std::mem::replace(&mut state.hosts[host].response_loss, probability);
+    state.record.end(state.now, |cause| cause == Cause::LostResponses(host));
+    if probability > 0.0 {
+        let what = format!("loses responses with probability {probability}");
+        record(state, host, &what);
+        let item = Item::new(Band::Condition, host, state.now, "links", &what);
+        state.record.begin(Cause::LostResponses(host), item);
+    } else if before > 0.0 {
+        record(state, host, "loses no more responses");
+    }
+}
+
 /// Begins a partition, and returns its id.
 pub(super) fn partition(state: &mut State, sides: [BTreeSet<HostId>; 2], is_one_way: bool) -> u64 {
     let [left, right] = sides.each_ref().map(|side| {
@@ -460,23 +503,24 @@ pub(super) fn partition(state: &mut State, sides: [BTreeSet<HostId>; 2], is_one_
     let hosts: Vec<HostId> = sides.iter().flatten().copied().collect();
     let (id, now) = (state.partition(sides, is_one_way), state.now);
     for host in hosts {
-        state.record.begin(Cause::Partition(id), Item::new(host, now, "split", text.clone()));
+        let item = Item::new(Band::Condition, host, now, "split", &text);
+        state.record.begin(Cause::Partition(id), item);
     }
-    state.record.fault(now, SCENARIO_HOST, text);
+    state.record.fault(now, SCENARIO_HOST, &text);
     id
 }
 
 /// Ends one partition, or all.
 pub(super) fn heal(state: &mut State, only: Option<u64>) {
     let (now, ends) = (state.now, |id| only.is_none_or(|only| only == id));
-    state.record.fault(now, SCENARIO_HOST, String::from("heal"));
+    state.record.fault(now, SCENARIO_HOST, "heal");
     state.record.end(now, |cause| matches!(cause, Cause::Partition(id) if ends(id)));
     state.heal(ends);
 }
 
 fn record(state: &mut State, host: HostId, what: &str) {
     let text = format!("{}: {what}", state.hosts[host].name);
-    state.record.fault(state.now, host, text);
+    state.record.fault(state.now, host, &text);
 }
 
 fn describe(status: Status) -> Option<&'static str> {
@@ -546,5 +590,7 @@ impl fmt::Debug for Run {
 /// The name of the host that runs the scenario. It has no faults.
 pub const SCENARIO: &str = "scenario";
 pub(super) const SCENARIO_HOST: HostId = 0;
+const AT_LIMIT: &str = "the scenario has not ended at the limit of virtual time: look for a wait \
+                        that cannot end, or raise the limit";
 const MEMBERS_MAX: usize = 256;
 const MEMBER_PORT: u16 = 7000;

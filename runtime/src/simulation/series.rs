@@ -1,15 +1,15 @@
-//! The runs of one test: which seeds run, the proof of their determinism, and the report.
+//! The runs of one test: which seeds run, and which of them are repeated.
 //!
 //! The first seed runs twice, and so does a seed that fails. The second run records a timeline.
 
-use std::fmt::Write as _;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use super::report::{Ended, compare};
 use super::run::Run;
-use super::timeline;
 use super::watchdog::Watchdog;
-use crate::sys::world::record::{Failure, Record, TRAIL_MAX, Timeline};
+use crate::sys::world::record::Record;
+use crate::sys::world::timeline::Timeline;
 
 /// The settings of a [`Series`].
 #[derive(Clone, Debug)]
@@ -24,7 +24,7 @@ pub struct Settings {
     pub limit: Duration,
     /// The shell command that runs this test.
     pub command: String,
-    /// The usual causes of nondeterminism in the caller's language.
+    /// The usual causes of nondeterminism in the caller's language. Further lines are advice.
     pub causes: String,
 }
 
@@ -36,14 +36,9 @@ pub struct Series {
     run: Option<Run>,
     has_replayed: bool,
     /// A run that is to be repeated.
-    original: Option<Box<Original>>,
+    original: Option<Box<Ended>>,
     failure: Option<SimulationError>,
     watchdog: Watchdog,
-}
-
-struct Original {
-    seed: u64,
-    record: Record,
 }
 
 /// Why a simulation has failed. Its text is a report for people.
@@ -52,7 +47,7 @@ struct Original {
 pub struct SimulationError {
     /// The seed that failed.
     pub seed: u64,
-    /// Whether a second run of that seed was identical to the first.
+    /// Whether a second run of that seed was identical to the first, apart from stored contents.
     pub is_deterministic: bool,
     /// The failure, the command that replays it, and the path of its timeline.
     pub report: String,
@@ -110,7 +105,7 @@ impl Series {
         if let Some(failure) = &self.failure {
             return Err(failure.clone());
         }
-        let repeated = self.original.as_ref().map(|original| original.seed);
+        let repeated = self.original.as_ref().map(|original| original.run.seed);
         let seed = repeated.or_else(|| self.seeds.next());
         Ok(seed.map(|seed| self.begin(seed, repeated.is_some())))
     }
@@ -125,76 +120,22 @@ impl Series {
     /// Ends all processes of the run in progress, if there is one.
     pub fn end_run(&mut self) {
         let Some(run) = self.run.take() else { return };
-        let (seed, record) = (run.seed, run.end());
+        let ended = Ended { record: run.end(), run };
         match self.original.take() {
-            Some(original) => self.failure = self.compare(&run, &original.record, &record),
-            None if record.timeline.is_some() => {}
-            None if !self.has_replayed || record.failure.is_some() => {
-                self.original = Some(Box::new(Original { seed, record }));
+            Some(original) => self.failure = compare(&self.settings, [&original, &ended]),
+            None if ended.record.timeline.is_some() => {}
+            None if !self.has_replayed || ended.record.failure.is_some() => {
+                self.original = Some(Box::new(ended));
             }
             None => {}
         }
         self.has_replayed = true;
-    }
-
-    fn compare(&self, run: &Run, first: &Record, second: &Record) -> Option<SimulationError> {
-        let seed = run.seed;
-        let place = |record: &Record| record.failure.as_ref().map(|it| (it.at, it.host));
-        let is_deterministic = first.digest == second.digest && place(first) == place(second);
-        let failure = second.failure.as_ref().or(first.failure.as_ref());
-        if is_deterministic && failure.is_none() {
-            return None;
-        }
-        let name = |host: usize| run.world.lock().hosts.get(host).map(|host| host.name.clone());
-        let at = |ms: u64, host| {
-            format!(
-                "at {}.{:03} s on host {:?}",
-                ms / 1000,
-                ms % 1000,
-                name(host).unwrap_or_default()
-            )
-        };
-        let mut report = String::new();
-        if !is_deterministic {
-            let steps = [first, second].map(|record| &record.trail);
-            let same =
-                steps[0].iter().zip(steps[1]).take_while(|(one, other)| one == other).count();
-            let step = steps.iter().filter_map(|trail| trail.get(same)).min_by_key(|step| step.at);
-            let place = match step {
-                Some(step) => at(step.at, step.host),
-                None if same == TRAIL_MAX => String::from("late in the run"),
-                None => String::from("in their result"),
-            };
-            let causes = &self.settings.causes;
-            let _ = writeln!(
-                report,
-                "seed {seed} is not deterministic: two runs differ {place}\nThe usual causes are \
-                 {causes}, and global variables that keep their values between runs."
-            );
-        }
-        if let Some(Failure { at: ms, host, text }) = failure {
-            let _ = writeln!(report, "seed {seed} failed {}: {}", at(*ms, *host), text.trim_end());
-        }
-        let command = format!("RING_SEED={seed} {}", self.settings.command);
-        let timeline = timeline::save(seed, &timeline::page(run, second, &command));
-        let timeline = timeline.map_or_else(
-            |error| format!("not written: {error}"),
-            |path| path.display().to_string(),
-        );
-        let _ = write!(report, "replay: {command}\ntimeline: {timeline}");
-        Some(SimulationError { seed, is_deterministic, report })
     }
 }
 
 impl Drop for Series {
     fn drop(&mut self) {
         self.run.take().iter().for_each(|run| drop(run.end()));
-    }
-}
-
-impl std::fmt::Debug for Original {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "seed {}", self.seed)
     }
 }
 

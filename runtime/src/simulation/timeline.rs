@@ -7,7 +7,8 @@ use std::path::PathBuf;
 
 use super::run::Run;
 use crate::request::monitoring::quoted;
-use crate::sys::world::record::{Item, Record, Timeline};
+use crate::sys::world::record::Record;
+use crate::sys::world::timeline::{Band, Item, Timeline};
 
 impl Run {
     /// The timeline so far, as an HTML page. It is empty unless the run records one.
@@ -23,28 +24,35 @@ impl Run {
 pub(super) fn page(run: &Run, record: &Record, command: &str) -> String {
     let state = run.world.lock();
     let empty = Timeline::default();
-    let Timeline { faults, spans, open, marks } = record.timeline.as_ref().unwrap_or(&empty);
+    let timeline = record.timeline.as_ref().unwrap_or(&empty);
     let failure = record.failure.as_ref();
     let text = failure.map(|it| quoted(&format!("{:?}: {}", state.hosts[it.host].name, it.text)));
-    let notes = marks.iter().enumerate().filter(|(_, mark)| mark.kind == "ok");
-    let mut last_notes: Vec<usize> =
-        notes.rev().take(NOTES_SHOWN).map(|(place, _)| place).collect();
-    last_notes.retain(|_| failure.is_some());
-    let involved = last_notes.iter().rev().map(|place| format!("[{place},\"a note\"]"));
+    let items = |bands: &[Band]| {
+        let ended = timeline.ended.values().flat_map(|latest| &latest.items);
+        let open = timeline.open().map(|item| (item, item.to.filter(|_| item.is_over(state.now))));
+        let all = ended.map(|item| (item, item.to)).chain(open);
+        let mut items = Vec::from_iter(all.filter(|(item, _)| bands.contains(&item.band)));
+        items.sort_by_key(|(item, _)| item.number);
+        items.into_iter()
+    };
+    let faults =
+        items(&[Band::Fault]).map(|(fault, at)| format!("[{},{}]", nanos(at), quoted(&fault.text)));
+    let omitted = timeline.ended.iter().filter(|(_, latest)| latest.omitted > 0);
+    let omitted = omitted.map(|(band, latest)| format!("[\"{}\",{}]", name(*band), latest.omitted));
     let data = format!(
         "{{\"seed\":\"{}\",\"plan\":{},\"failure\":{},\"moment\":{},\"end\":{},\
          \"machines\":{hosts},\"members\":{hosts},\"names\":{},\"faults\":{},\"spans\":{},\
-         \"calls\":{},\"involved\":{}}}",
+         \"calls\":{},\"involved\":[],\"omitted\":{}}}",
         run.seed,
         quoted(command),
         text.as_deref().unwrap_or("null"),
         nanos(failure.map(|failure| failure.at)),
         nanos(Some(state.now)),
         list(state.hosts.iter().map(|host| quoted(&host.name))),
-        list(faults.iter().map(|(at, text)| format!("[{},{}]", nanos(Some(*at)), quoted(text)))),
-        list(spans.iter().chain(open.iter().map(|(_, item)| item)).map(json)),
-        list(marks.iter().map(json)),
-        list(involved),
+        list(faults),
+        list(items(&[Band::Condition, Band::Leadership]).map(json)),
+        list(items(&[Band::Attempt, Band::Lease, Band::Note, Band::Call]).map(json)),
+        list(omitted),
         hosts = state.hosts.len(),
     );
     // Escape `<`, so that no string in the data can close the script element.
@@ -69,16 +77,38 @@ pub(super) fn save(seed: u64, page: &str) -> io::Result<PathBuf> {
     }
 }
 
-fn json(Item { host, from, to, kind, text, leads }: &Item) -> String {
+/// `to` is `None` if the item is still open.
+fn json((item, to): (&Item, Option<u64>)) -> String {
+    let Item { band, host, from, kind, text, outcomes, leads, .. } = item;
+    let (kind, text) = if !outcomes.is_empty() {
+        (*kind, format!("{text} → {}", outcomes.join("; ")))
+    } else if *band == Band::Lease && to.is_some() {
+        ("failed", format!("{text} → expired"))
+    } else {
+        (*kind, text.clone())
+    };
     let leads = leads
         .map_or(String::from("null"), |(group, term)| format!("{},\"term\":{}", group.0, term.0));
     format!(
-        "{{\"machine\":{host},\"from\":{},\"to\":{},\"kind\":\"{kind}\",\"text\":{},\
-         \"group\":{leads}}}",
+        "{{\"machine\":{host},\"from\":{},\"to\":{},\"band\":\"{}\",\"kind\":\"{kind}\",\
+         \"text\":{},\"group\":{leads}}}",
         nanos(Some(*from)),
-        nanos(*to),
-        quoted(text)
+        nanos(to),
+        name(*band),
+        quoted(&text)
     )
+}
+
+fn name(band: Band) -> &'static str {
+    match band {
+        Band::Fault => "fault",
+        Band::Condition => "fault period",
+        Band::Leadership => "leadership",
+        Band::Call => "call",
+        Band::Attempt => "attempt",
+        Band::Lease => "lease",
+        Band::Note => "note",
+    }
 }
 
 fn list(items: impl Iterator<Item = String>) -> String {
@@ -89,7 +119,5 @@ fn nanos(ms: Option<u64>) -> String {
     ms.map_or(String::from("null"), |ms| format!("{ms}e6"))
 }
 
-/// The page lists this number of notes before a failure.
-const NOTES_SHOWN: usize = 8;
 const PAGE: &str = include_str!("page.html");
 const SCRIPT: &str = include_str!("page.js");

@@ -5,15 +5,11 @@ use std::future::pending;
 use std::rc::Rc;
 use std::time::Duration;
 
-use libring::simulation::{Sim, Simulation};
+use libring::simulation::Sim;
 use libring::{Data, Node, OpenError, Options};
 use tokio::time::{sleep, timeout};
 
-use super::{Outcome, client, client_options, seconds, small};
-
-fn quick() -> Simulation {
-    Simulation::new().tick(Duration::from_millis(10))
-}
+use super::{Outcome, client, client_options, quick, seconds, small};
 
 /// Starts the host `a`, which holds the lock `door` with a lease of 10 s. Returns another client.
 async fn lock_on_a_host(sim: &Sim) -> Node {

@@ -1,5 +1,6 @@
 //! How a run fails, and what its report says.
 
+use std::cell::RefCell;
 use std::future::pending;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -7,7 +8,7 @@ use std::time::Duration;
 use libring::simulation::{Sim, Simulation, SimulationError};
 use tokio::time::sleep;
 
-use super::{client, seconds};
+use super::{client, quick, seconds, small};
 
 fn failure_of_host<F: Future<Output = ()> + 'static>(main: fn() -> F) -> SimulationError {
     let scenario = async |sim: Sim| {
@@ -86,4 +87,44 @@ fn a_sleep_that_differs_between_runs_is_reported() {
         failure_of_host(|| sleep(Duration::from_millis(LENGTH.fetch_add(7, Ordering::Relaxed))));
     assert!(!error.is_deterministic);
     assert_reports(&error, &["not deterministic", "on host \"a\"", "unseeded random numbers"]);
+}
+
+/// Stores an id that differs between runs, and ends with `result`.
+fn store_an_id(result: Result<(), &str>) -> Result<(), SimulationError> {
+    let digests = RefCell::new(Vec::new());
+    let outcome = quick().try_run(async |sim| {
+        let node = client(&sim.cluster_with(1, &small())).await;
+        let id = format!("id-{}", digests.borrow().len());
+        node.partition("users").put(id, "ada").await.unwrap();
+        digests.borrow_mut().push(sim.digest());
+        result
+    });
+    assert_ne!(digests.borrow()[0], digests.borrow()[1], "the digest covers contents");
+    outcome
+}
+
+#[test]
+fn other_contents_pass_and_are_mentioned_after_a_failure() {
+    assert_eq!(store_an_id(Ok(())), Ok(()));
+    let error = store_an_id(Err("no apples")).unwrap_err();
+    assert!(error.is_deterministic, "{error}");
+    assert_reports(&error, &["no apples", "other contents", "id-0 = ada", "id-1 = ada"]);
+}
+
+#[test]
+fn the_calls_that_differ_are_reported_also_after_a_harmless_id() {
+    let runs = AtomicU64::new(0);
+    let error = quick().try_run(async |sim| {
+        let users = client(&sim.cluster_with(1, &small())).await.partition("users");
+        let run = runs.fetch_add(1, Ordering::Relaxed);
+        users.put("same", "value").await?;
+        users.put("id", run.to_string()).await?;
+        match run {
+            0 => users.get("ada").await.map(drop),
+            _ => users.delete("bob").await.map(drop),
+        }
+    });
+    let error = error.unwrap_err();
+    assert!(!error.is_deterministic && !error.report.contains("same = value"), "{error}");
+    assert_reports(&error, &["get in \"users\": ada\n  second run:", "delete in \"users\": bob"]);
 }

@@ -20,7 +20,7 @@ use ring_core::ids::{len_u64, len_usize};
 use tokio::runtime::{Builder, Handle, Runtime, RuntimeMetrics};
 use tokio::task::AbortHandle;
 
-use super::{Context, Process, State, World};
+use super::{Context, Process, State, Status, World};
 use crate::sys::locks::Mutex;
 
 /// A runtime that takes turns.
@@ -246,7 +246,15 @@ impl State {
         for lane in ended {
             self.disconnect(lane.id);
             self.hosts[lane.process.host].unmount(lane.id);
-            self.record.end_leaderships(self.now, lane.id);
+            let reason = match self.hosts[lane.process.host].status {
+                Status::Running => "its node has closed",
+                Status::Crashed => "interrupted by a crash",
+                Status::PoweredOff => "interrupted by a power cut",
+                Status::Exited => "its process has exited",
+            };
+            if let Some(timeline) = &mut self.record.timeline {
+                timeline.end_lane(self.now, lane.id, reason);
+            }
             self.lanes.ended.push(lane);
         }
     }

@@ -11,13 +11,15 @@
 //! | `lane` | the runtimes that take turns, and their scheduler |
 //! | `network` | streams, datagrams, addresses and partitions |
 //! | `volume` | the data directories of a host |
-//! | `record` | the digest, the timeline and the first failure of a run |
+//! | `record` | the digest and the first failure of a run |
+//! | `timeline` | its faults, calls, attempts and leases, for the timeline page |
 
 #![cfg_attr(not(feature = "simulation"), allow(dead_code, reason = "nothing creates a world"))]
 
 pub(crate) mod lane;
 pub(crate) mod network;
 pub(crate) mod record;
+pub(crate) mod timeline;
 pub(crate) mod volume;
 
 use std::cell::{Cell, RefCell};
@@ -77,6 +79,8 @@ pub(crate) struct Host {
     pub(crate) stalled_until: u64,
     /// How far its wall clock is ahead, in milliseconds.
     pub(crate) clock_offset: i64,
+    /// The probability that a successful write of its nodes reports an unknown outcome.
+    pub(crate) response_loss: f64,
     /// Whether its process has opened a member that a restart would wipe.
     pub(crate) has_memory_member: bool,
     volumes: BTreeMap<PathBuf, Volume>,
@@ -256,6 +260,15 @@ impl Process {
 
     pub(crate) fn random(&self) -> u64 {
         self.world.lock().rng.next()
+    }
+
+    /// Decides whether a response is lost. Draws no number unless the host has that fault.
+    pub(crate) fn loses_response(&self) -> bool {
+        let probability = self.world.lock().hosts[self.host].response_loss;
+        probability > 0.0 && {
+            let drawn = u32::try_from(self.random() >> 32).expect("32 bits remain");
+            f64::from(drawn) <= probability * f64::from(u32::MAX)
+        }
     }
 
     /// The host's name and a number that stands for the process id.

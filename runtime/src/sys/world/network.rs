@@ -395,7 +395,7 @@ impl Endpoint {
         }
         if self.is_plain {
             let now = state.now;
-            state.record.mix_bytes(now, host, bytes);
+            state.record.mix_contents(now, host, bytes);
         }
         let body = Body::Datagram { from, port: to.port(), bytes: bytes.to_vec() };
         state.send(Packet { from: host, to: peer, body }, 0);
@@ -472,7 +472,7 @@ impl AsyncWrite for Stream {
         end.unread += len;
         if end.is_plain {
             let now = state.now;
-            state.record.mix_bytes(now, host, &bytes);
+            state.record.mix_contents(now, host, &bytes);
         }
         state.send_from(self.end, |end| Body::Data { end, sender: self.end, bytes });
         Poll::Ready(Ok(len))

@@ -5,6 +5,7 @@
 //! The loop runs on the node's threads, so a host that is blocked loses no claim. `state.rs` holds
 //! its rules, and this file performs their effects.
 
+mod attempt;
 mod setup;
 mod state;
 
@@ -12,8 +13,8 @@ pub use setup::{Prepared, SetupError};
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -28,11 +29,13 @@ use ring_core::shard::transaction::command::Op;
 use ring_core::time::{Instant, nanos};
 use tokio::sync::Notify;
 
+use self::attempt::Attempt;
 use self::state::{ABANDON_TIME, Effect, RunId, State, Terms};
 use super::proc::{Claimer, LONG_WAIT, claim_action, delivery_in};
 use super::{Claim, Proc, accepted};
 use crate::error::Error;
 use crate::node::Node;
+use crate::shared::calls::{Completion, Origin};
 use crate::shared::meters::Histogram;
 use crate::sys::locks::Mutex;
 use crate::sys::time::timeout;
@@ -51,6 +54,7 @@ pub struct Run {
     delivery: Box<Delivery>,
     until: Option<Arc<AtomicU64>>,
     node: Node,
+    attempt: OnceLock<Attempt>,
 }
 
 /// The result of a handler.
@@ -218,9 +222,20 @@ impl Run {
     #[must_use]
     pub fn begin(&self, on_cancel: impl FnOnce(Cancellation) + Send + 'static) -> bool {
         let Some(driver) = &self.driver else { return false };
+        let attempt = Attempt::begin(driver, &self.delivery);
+        let cancelled = attempt.clone();
+        let on_cancel = move |cause| {
+            cancelled.iter().for_each(|attempt| attempt.on_cancelled(&cause));
+            on_cancel(cause);
+        };
         let mut inner = driver.inner.lock();
         let has_begun = inner.state.begin(driver.now(), self.id, Box::new(on_cancel));
         driver.wake_timer(&mut inner);
+        match attempt {
+            Some(attempt) if has_begun => drop(self.attempt.set(attempt)),
+            Some(attempt) => attempt.on_withdrawn(),
+            None => {}
+        }
         has_begun
     }
 
@@ -231,6 +246,11 @@ impl Run {
         if let (Outcome::Succeeded(bodies), []) = (&mut outcome, &driver.outputs[..]) {
             bodies.clear();
         }
+        let attempt = self.attempt.take().inspect(|attempt| attempt.on_finished(&outcome));
+        let report = move |result| {
+            attempt.iter().for_each(|attempt| attempt.on_report(&result));
+            report(result);
+        };
         driver.step(|state, now| {
             if let Some((times, time)) =
                 driver.run_times.as_ref().zip(state.running_for(now, self.id))
@@ -286,7 +306,7 @@ impl Driver {
             }
             Effect::Offer { id, claim: delivery, until } => {
                 let (driver, node) = (Some(Arc::clone(self)), self.node.clone());
-                (self.on_run)(Run { driver, id, delivery, until, node });
+                (self.on_run)(Run { driver, id, delivery, until, node, attempt: OnceLock::new() });
             }
             Effect::Cancel(on_cancel, cause) => on_cancel(cause),
             Effect::Extend { id, token, time } => {
@@ -346,7 +366,7 @@ impl Driver {
             let claim = result.and_then(delivery_in).map(|it| it.map(|it| (terms_of(&it), it)));
             this.step(|state, now| state.on_claimed(now, lane, claim));
         };
-        match self.node.submit("", action, Some(deadline), done) {
+        match self.submit("", action, Some(deadline), Box::new(done)) {
             Ok(request) => self.toggle(request),
             Err(error) => self.step(|state, now| state.on_claimed(now, lane, Err(error))),
         }
@@ -414,9 +434,21 @@ impl Driver {
         let done = move |_, result: Result<Reply, Error>| {
             this.step(|state, now| input(state, now, result.and_then(accepted)));
         };
-        if let Err(error) = self.node.submit(&show_name(topic), action, timeout, done) {
+        if let Err(error) = self.submit(&show_name(topic), action, timeout, Box::new(done)) {
             self.step(|state, now| input(state, now, Err(error)));
         }
+    }
+
+    fn submit(
+        &self,
+        topic: &str,
+        action: Action,
+        timeout: Option<Duration>,
+        done: Completion,
+    ) -> Result<RequestId, Error> {
+        let shared = &self.node.inner.shared;
+        let timeout = timeout.unwrap_or(shared.options.deadline);
+        shared.calls.begin_for(Origin::WorkLoop, topic, action, timeout, done)
     }
 
     fn now(&self) -> Instant {
