@@ -185,7 +185,7 @@ class ProcessLoop(SimulatedLoop):
         if isinstance(error := context.get("exception"), AssertionError):
             with self.run.entered(self.host) if not self.run.has_ended else nullcontext():
                 self.run.fail(format_error(error))
-        elif not self.run.has_ended and not isinstance(error, ProcessEnded):
+        elif not (self.run.has_ended or self.run.aborted_by or isinstance(error, ProcessEnded)):
             super().call_exception_handler(context)
 
 

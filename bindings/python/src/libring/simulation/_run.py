@@ -56,6 +56,7 @@ class Run:
         self.threads: dict[threading.Thread, HostThread] = {}
         self.has_real_threads = False
         self.has_ended = False
+        self.aborted_by: BaseException | None = None
         self.intruded: ProcessLoop | None = None
         """A loop that another thread has called."""
         self.outside_work: list[tuple[Main, asyncio.Future[Any]]] = []
@@ -63,7 +64,6 @@ class Run:
         self._context = contextvars.copy_context()
         self._host = SCENARIO
         self._is_over = False
-        self._aborted_by: BaseException | None = None
         self._mains: dict[str, Main] = {}
         self._running: dict[str, Process] = {}
         self._processes: list[Process] = []
@@ -87,8 +87,8 @@ class Run:
                         loop.report_failed_tasks()
             finally:
                 self._end()
-        if self._aborted_by is not None:
-            raise self._aborted_by
+        if self.aborted_by is not None:
+            raise self.aborted_by
 
     @contextmanager
     def _replacements(self) -> Iterator[None]:
@@ -234,7 +234,7 @@ class Run:
 
     def _abort(self, error: BaseException) -> None:
         """Ends the whole series, with an exception that is meant for the test runner."""
-        self._aborted_by = error
+        self.aborted_by = error
         self._is_over = True
         self._interrupt()
 
