@@ -10,6 +10,7 @@
 //! | [`disks`] | loop-mounted disks for members, with simulated power loss |
 //! | [`native`] | C helpers for failing system calls and power loss |
 //! | [`library`] | the C library, and programs that are linked with it |
+//! | [`sans_io_hosts`] | a cluster of processes of the example `sans_io_host.c` |
 //! | [`load`] | writing clients, and the check of their acknowledged writes |
 //! | [`churn`] | large values and compactions beside that load |
 //! | [`answers`] | code shared by the conformance suite |
@@ -40,6 +41,7 @@ pub mod one;
 pub mod ports;
 pub mod program;
 pub mod recovery;
+pub mod sans_io_hosts;
 pub mod skip;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
