@@ -2035,6 +2035,9 @@ struct libring_op_t *libring_op_schedule_remove(const char *queue,
  */
 RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_schedules(const char *queue);
 
+RING_API ring_status_t libring_core_submit(ring_core_t *, uint64_t now_ns, libring_op_t *owned, uint64_t tag, ring_id_t *id, ring_error_t *err);
+RING_API ring_status_t libring_core_result(ring_core_t *, libring_result_t **out, ring_error_t *err);
+RING_API bool libring_core_lease_held(ring_core_t *, uint64_t now_ns, const libring_lease_t *);
 #ifdef __cplusplus
 }  // extern "C"
 #endif  // __cplusplus

@@ -9,6 +9,12 @@
 #define RING_UNREADY_STOPPING 7
 #define RING_UNREADY_HALTED 8
 #define RING_UNREADY_STALLED 9
+#define RING_CAUSE_CONNECTION_REFUSED 1
+#define RING_CAUSE_CLUSTER_NAME 2
+#define RING_CAUSE_OTHER_CLUSTER 3
+#define RING_CAUSE_ROLLED_BACK 4
+#define RING_CAUSE_CANNOT_LISTEN 5
+#define RING_CAUSE_UNPROTECTED 6
 #define RING_ARG_FROM 1
 #define RING_ARG_TO 2
 #define RING_ARG_CONCURRENCY 3
@@ -96,6 +102,8 @@
 #define RING_HOLD 16
 #define RING_SINGLE_CONNECTION 32
 #define RING_ZERO_WEIGHT 64
+#define RING_KEEP_ADMITTED 512
+#define RING_REFUSAL_CAUSES 1024
 #define RING_STEP_EXPECT 1
 #define RING_STEP_EXPECT_RANGE 2
 #define RING_STEP_PUT 3
@@ -158,6 +166,8 @@
 #define RING_FORCE 16384
 #define RING_WITH_CLIENTS 32768
 #define RING_STREAMS 8192
+#define RING_CORE_DURABLE 128
+#define RING_CORE_EXTENDED 256
 #define RING_IN_WAKEUP 1
 #define RING_IN_CONNECTED 2
 #define RING_IN_CONNECT_FAILED 3
@@ -166,6 +176,9 @@
 #define RING_IN_STORED 6
 #define RING_IN_STORE_FAILED 7
 #define RING_IN_WALL_CLOCK 8
+#define RING_IN_DATAGRAM 9
+#define RING_IN_SYNCED 10
+#define RING_IN_COMPACT_WAL 11
 #define RING_FX_NONE 0
 #define RING_FX_CONNECT 1
 #define RING_FX_SEND 2
@@ -174,6 +187,10 @@
 #define RING_FX_DISCARD 5
 #define RING_FX_EVENT 6
 #define RING_FX_HALT 7
+#define RING_FX_DATAGRAM 8
+#define RING_FX_WRITE 9
+#define RING_FX_SYNC 10
+#define RING_FX_DELETE 11
 #define RING_OP_TTL 58
 #define RING_OP_INCREMENT 59
 #define RING_OP_GET_MANY 60
@@ -532,6 +549,10 @@ typedef struct {
   uint32_t reserved;
 } ring_backup_t;
 typedef struct {
+  uint64_t number;
+  ring_bytes_t data;
+} ring_file_t;
+typedef struct {
   uint32_t size;
   uint32_t flags;
   ring_bytes_t name;
@@ -544,6 +565,21 @@ typedef struct {
   uint32_t replication;
   uint64_t seed;
   uint64_t now_ns;
+  ring_bytes_t address;
+  ring_bytes_t gossip;
+  const ring_file_t *files;
+  size_t n_files;
+  const ring_limit_t *limits;
+  size_t n_limits;
+  const ring_pair_t *tags;
+  size_t n_tags;
+  ring_bytes_t zone;
+  uint32_t weight;
+  uint32_t expect;
+  int64_t timeout_ns;
+  int64_t election_timeout_ns;
+  int64_t probe_interval_ns;
+  int64_t replace_after_ns;
 } ring_core_options_t;
 typedef struct {
   uint32_t size;
@@ -551,6 +587,7 @@ typedef struct {
   uint64_t peer;
   uint64_t token;
   ring_bytes_t data;
+  ring_bytes_t address;
 } ring_input_t;
 typedef struct {
   uint32_t size;
@@ -654,6 +691,7 @@ ring_status_t ring_node_start(const ring_options_t *o,
                               ring_node_t **out,
                               ring_error_t *err);
 ring_status_t ring_node_cancel_open(ring_cq_t *events);
+ring_status_t ring_node_withdraw(ring_node_t *n, ring_cq_t *cq, uint64_t tag);
 ring_status_t ring_node_close(ring_node_t *n, ring_cq_t *cq, uint64_t tag, int64_t timeout_ns);
 void ring_node_free(ring_node_t *n);
 ring_status_t ring_submit(ring_node_t *n, ring_cq_t *cq, const ring_op_t *op, ring_id_t *id);
@@ -697,6 +735,12 @@ void ring_transport_free(ring_transport_t *t);
 ring_status_t ring_core_open(const ring_core_options_t *o, ring_core_t **out, ring_error_t *err);
 ring_status_t ring_core_input(ring_core_t *c, uint64_t now_ns, const ring_input_t *input);
 ring_status_t ring_core_submit(ring_core_t *c, uint64_t now_ns, const ring_op_t *op, ring_id_t *id);
+ring_status_t ring_core_cancel(ring_core_t *c, uint64_t now_ns, ring_id_t id);
+int64_t ring_core_lease_left(ring_core_t *c,
+                             uint64_t now_ns,
+                             ring_bytes_t name,
+                             ring_bytes_t holder);
+ring_status_t ring_core_error(const ring_core_t *c, ring_error_t *err);
 int64_t ring_core_deadline(const ring_core_t *c);
 ring_status_t ring_core_next(ring_core_t *c, ring_effect_t *out);
 uint64_t ring_core_digest(const ring_core_t *c);
@@ -713,10 +757,13 @@ ring_status_t ring_sim_zone(ring_sim_t *sim, ring_bytes_t zone, ring_bytes_t hos
 ring_status_t ring_sim_enter(ring_sim_t *sim, ring_bytes_t host);
 int64_t ring_sim_run(ring_sim_t *sim, int64_t until_ns);
 ring_status_t ring_sim_fault(ring_sim_t *sim, const ring_fault_t *fault);
+ring_status_t ring_sim_lose_responses(ring_sim_t *sim, ring_bytes_t host, double probability);
 ring_status_t ring_sim_changed(ring_sim_t *sim, ring_host_t *out);
 ring_status_t ring_sim_note(ring_sim_t *sim, ring_bytes_t text);
 ring_status_t ring_sim_fail(ring_sim_t *sim, ring_bytes_t text);
+ring_status_t ring_sim_explain_limit(ring_sim_t *sim, ring_bytes_t text);
 uint64_t ring_sim_random(ring_sim_t *sim);
 uint64_t ring_sim_wall_ms(ring_sim_t *sim);
+uint64_t ring_sim_host_wall_ms(ring_sim_t *sim, ring_bytes_t host);
 uint64_t ring_sim_digest(ring_sim_t *sim);
 ring_bytes_t ring_sim_timeline(ring_sim_t *sim);

@@ -2,9 +2,10 @@
 
 use std::borrow::Cow;
 
+use libring::raw::{OpenCause, OpenFailure};
 use libring::{
-    ConfigError, Error, Failure, HandleError, KeyError, OpenError, Operation, Refused,
-    RequestFailure, SemaphoreError, TopicError, TrackError, Unready,
+    ConfigError, Error, Failure, Halt, HandleError, KeyError, OpenError, Operation, Refusal,
+    Refused, RequestFailure, SemaphoreError, TopicError, TrackError, Unready,
 };
 
 use crate::header::status::{self, ring_status_t};
@@ -39,6 +40,15 @@ impl Fault {
     /// Prefixes the message with the name of the call and of the object that it acted on.
     pub(crate) fn of(self, operation: &Operation) -> Self {
         Self::new(self.code, format!("{operation}: {}", self.text))
+    }
+
+    pub(crate) fn open_timed_out() -> Self {
+        let text = "the node was not up in time: is a majority of the members running?";
+        Self::new(status::RING_TIMEOUT, text)
+    }
+
+    pub(crate) fn open_cancelled() -> Self {
+        Self::new(status::RING_CANCELLED, "the open was cancelled")
     }
 
     pub(crate) fn closed() -> Self {
@@ -197,6 +207,58 @@ impl From<OpenError> for Fault {
             OpenError::Halted(_) => status::RING_HALTED,
             OpenError::Closed => status::RING_CLOSED,
         };
-        Self::new(code, error.to_string())
+        Self { detail: cause_of_open(&error), ..Self::new(code, error.to_string()) }
+    }
+}
+
+impl From<OpenFailure> for Fault {
+    fn from(failure: OpenFailure) -> Self {
+        let fault = Self::from(failure.error);
+        match failure.cause {
+            Some(OpenCause::Cancelled) => Self::open_cancelled(),
+            Some(OpenCause::TimedOut) => Self::open_timed_out(),
+            Some(OpenCause::NotLeft) => Self { code: status::RING_OUTCOME_UNKNOWN, ..fault },
+            Some(OpenCause::ConnectionRefused) => {
+                Self { detail: status::RING_CAUSE_CONNECTION_REFUSED, ..fault }
+            }
+            Some(OpenCause::ClusterName) => {
+                Self { detail: status::RING_CAUSE_CLUSTER_NAME, ..fault }
+            }
+            Some(_) | None => fault,
+        }
+    }
+}
+
+fn cause_of_open(error: &OpenError) -> u64 {
+    if let OpenError::Halted(halt) = error {
+        cause_of_halt(halt)
+    } else if matches!(error, OpenError::Listen { .. }) {
+        status::RING_CAUSE_CANNOT_LISTEN
+    } else if matches!(error, OpenError::NotLoopback { .. }) {
+        status::RING_CAUSE_UNPROTECTED
+    } else {
+        0
+    }
+}
+
+pub(crate) fn cause_of_halt(halt: &Halt) -> u64 {
+    if matches!(halt, Halt::RolledBack { .. }) {
+        status::RING_CAUSE_ROLLED_BACK
+    } else if matches!(halt, Halt::OtherCluster { .. }) {
+        status::RING_CAUSE_OTHER_CLUSTER
+    } else {
+        0
+    }
+}
+
+pub(crate) fn cause_of_refusal(refusal: &Refusal) -> u64 {
+    if matches!(refusal, Refusal::RolledBack { .. }) {
+        status::RING_CAUSE_ROLLED_BACK
+    } else if matches!(refusal, Refusal::Cluster { .. }) {
+        status::RING_CAUSE_OTHER_CLUSTER
+    } else if matches!(refusal, Refusal::ClusterName { .. }) {
+        status::RING_CAUSE_CLUSTER_NAME
+    } else {
+        0
     }
 }

@@ -32,4 +32,6 @@ pub use ring_core::shard::transaction::command::Op;
 
 pub use crate::error::operation::Operation;
 pub use crate::error::proc_warnings::{explain_disabled, explain_ignored_offset};
+#[doc(hidden)]
+pub use crate::node::opening::{OpenCause, OpenFailure, Opening};
 pub use crate::topic::{Appends, Written, work};

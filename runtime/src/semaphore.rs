@@ -217,7 +217,7 @@ impl Node {
         let mut asked = Vec::new();
         for shard in shared.shards() {
             let action = Action::Semaphore(SemaphoreAction::Busiest { shard });
-            asked.push(shared.calls.call("", action, shared.options.deadline)?);
+            asked.push(shared.calls.call("", action, self.deadline)?);
         }
         let mut all = Vec::new();
         for answer in asked {

@@ -85,7 +85,7 @@ enum NotCommitted {
 impl Node {
     /// Begins a transaction that the caller must commit. [`Node::transact`] adds automatic retries.
     pub fn transaction(&self) -> Transaction {
-        let deadline = self.inner.shared.options.deadline;
+        let deadline = self.deadline;
         Transaction { node: self.clone(), deadline, gathered: Mutex::default() }
     }
 
@@ -114,7 +114,7 @@ impl Node {
         &self,
         work: impl AsyncFnOnce(&Transaction) -> Result<T, E> + Clone,
     ) -> Result<T, E> {
-        self.transact_within(self.inner.shared.options.deadline, work).await
+        self.transact_within(self.deadline, work).await
     }
 
     /// Like [`Node::transact`], but no attempt starts after `deadline` has elapsed. Each call

@@ -8,6 +8,7 @@ mod backpressure;
 mod backup;
 mod bad_input;
 mod block_on;
+mod cancelled_join;
 mod closing;
 mod cluster;
 mod common;

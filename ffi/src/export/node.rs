@@ -16,9 +16,9 @@ use super::cq::{self, lend, ring_cq_t};
 use crate::error::Fault;
 use crate::header::status::{self, ring_status_t};
 use crate::header::types::{
-    RING_CLIENT, RING_DOWN, RING_HOLD, RING_INSECURE, RING_MEMORY, RING_NO_GOSSIP,
-    RING_SINGLE_CONNECTION, RING_UP, RING_ZERO_WEIGHT, ring_bytes_t, ring_error_t, ring_event_t,
-    ring_id_t, ring_op_t, ring_options_t, ring_pair_t,
+    RING_CLIENT, RING_DOWN, RING_HOLD, RING_INSECURE, RING_KEEP_ADMITTED, RING_MEMORY,
+    RING_NO_GOSSIP, RING_REFUSAL_CAUSES, RING_SINGLE_CONNECTION, RING_UP, RING_ZERO_WEIGHT,
+    ring_bytes_t, ring_error_t, ring_event_t, ring_id_t, ring_op_t, ring_options_t, ring_pair_t,
 };
 use crate::node::Handle;
 use crate::node::logger::{Free, Log, LogFn};
@@ -148,9 +148,10 @@ pub unsafe extern "C" fn ring_options_init(o: *mut ring_options_t, size: u32) {
 /// keeps the queue.
 /// Threads: any, but not in callbacks. Blocks until the node is up, `open_timeout_ns` has passed,
 /// or ring_node_cancel_open() is called. A failing call also waits until the node has stopped,
-/// which takes up to 5 s after a timeout.
+/// which takes up to 5 s after a timeout. A member in memory that is joining a cluster first tries
+/// for up to 10 s to leave it, because it may be a voter already.
 /// Returns: RING_OK, RING_INVALID, RING_IO, RING_TIMEOUT, RING_CANCELLED, RING_HALTED, RING_FORKED,
-/// RING_MISUSE, RING_PANICKED.
+/// RING_MISUSE, RING_PANICKED, RING_OUTCOME_UNKNOWN (such a member could not leave).
 // SAFETY: the prefix `ring_` keeps the symbol unique.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_node_open(
@@ -173,7 +174,7 @@ pub unsafe extern "C" fn ring_node_open(
 /// Like ring_node_open(), but does not wait: RING_EV_OPENED arrives in `events` with `tag`. Until
 /// it has reported RING_OK, calls on the node return RING_CLOSED.
 /// Ownership: the caller owns *out and frees it with ring_node_free(), also if the open fails. That
-/// call cancels an open in progress. `o` is copied; the caller keeps the queue.
+/// call ends an open in progress like a crash. `o` is copied; the caller keeps the queue.
 /// Threads: any, but not in callbacks; does not block.
 /// Returns: RING_OK, and exactly one RING_EV_OPENED follows. Otherwise RING_INVALID, RING_IO,
 /// RING_FORKED, RING_MISUSE.
@@ -221,12 +222,16 @@ unsafe fn read_request(
     let events = (!events.is_null()).then(|| unsafe { cq::queue(events) }.cloned()).transpose()?;
     // SAFETY: the caller passes a valid handle or NULL.
     let attached = unsafe { crate::export::transport::attach(o.transport, &mut options)? };
-    Ok((Request { options, keys_dir, timeout: nanos(o.open_timeout_ns), events }, attached, log))
+    let timeout = nanos(o.open_timeout_ns);
+    let keeps_admitted = o.flags & RING_KEEP_ADMITTED != 0;
+    let has_causes = o.flags & RING_REFUSAL_CAUSES != 0;
+    Ok((Request { options, keys_dir, timeout, keeps_admitted, has_causes, events }, attached, log))
 }
 
 /// Cancels every current and future ring_node_open() and ring_node_start() that has `events` as its
 /// queue. Such an open ends with RING_CANCELLED once its port and data directory are free, or with
-/// RING_OK if its node was up first. Open nodes and other uses of the queue are not affected.
+/// RING_OK if its node was up first; ring_node_open() describes how a join is undone. Open nodes
+/// and other uses of the queue are not affected.
 /// Ownership: none.
 /// Threads: any, but not in callbacks; does not block.
 /// Returns: RING_OK, RING_INVALID, RING_FORKED, RING_MISUSE.
@@ -244,6 +249,28 @@ pub unsafe extern "C" fn ring_node_cancel_open(events: *mut ring_cq_t) -> ring_s
             Ok(())
         },
     )
+}
+
+/// Undoes an open that ring_node_cancel_open() came too late for: a member in memory that has
+/// joined a cluster tries for up to 10 s to leave it. Other nodes do nothing. Then RING_EV_OPENED
+/// arrives in `cq` with `tag`, and RING_CANCELLED or RING_OUTCOME_UNKNOWN (it could not leave).
+/// Ownership: call ring_node_free() after that event.
+/// Threads: any, but not in callbacks; does not block.
+/// Returns: RING_OK, RING_CLOSED (the node is not up), RING_INVALID, RING_FORKED, RING_MISUSE.
+// SAFETY: the prefix `ring_` keeps the symbol unique.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ring_node_withdraw(
+    n: *mut ring_node_t,
+    cq: *mut ring_cq_t,
+    tag: u64,
+) -> ring_status_t {
+    let withdraw = |handle: &Arc<Handle>| {
+        // SAFETY: the caller passes a valid handle or NULL.
+        handle.withdraw(Arc::clone(unsafe { cq::queue(cq)? }), tag);
+        Ok(())
+    };
+    // SAFETY: the caller passes a valid handle or NULL.
+    unsafe { on_node(n, std::ptr::null_mut(), withdraw) }
 }
 
 /// Starts a graceful shutdown. The node accepts no new operations. It cancels scans, watches,
@@ -535,7 +562,8 @@ pub unsafe extern "C" fn ring_stream_reset(
 /// Every view in `o` meets the requirements of [`raw::bytes`].
 pub(super) unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option<String>), Fault> {
     let known = RING_CLIENT | RING_MEMORY | RING_INSECURE | RING_NO_GOSSIP | RING_HOLD;
-    let unknown = o.flags & !(known | RING_SINGLE_CONNECTION | RING_ZERO_WEIGHT);
+    let known = known | RING_SINGLE_CONNECTION | RING_ZERO_WEIGHT;
+    let unknown = o.flags & !(known | RING_KEEP_ADMITTED | RING_REFUSAL_CAUSES);
     if unknown != 0 {
         return Err(Fault::invalid(format!("ring_options_t: unknown flags {unknown:#x}")));
     }

@@ -169,7 +169,8 @@ pub unsafe extern "C" fn ring_core_input(
 /// Ownership: `op` and everything it points to are copied.
 /// Threads: one at a time; does not block.
 /// Returns: RING_OK, and exactly one RING_EV_DONE follows. After any other status nothing happened:
-/// RING_AGAIN, RING_INVALID, RING_CONFLICT, RING_UNSUPPORTED, RING_HALTED, RING_MISUSE, RING_PANICKED.
+/// RING_AGAIN, RING_INVALID, RING_CONFLICT, RING_UNSUPPORTED, RING_HALTED, RING_MISUSE,
+/// RING_PANICKED.
 // SAFETY: the prefix `ring_` keeps the symbol unique.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_core_submit(

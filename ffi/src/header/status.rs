@@ -66,8 +66,10 @@ pub const RING_RESET: ring_status_t = -20;
 /// This kind of member never supports the operation. Nothing happened. A sans-IO member
 /// (ring_core_t) does not support:
 ///
-/// - sending or handling requests, tracking keys, and metrics;
-/// - ranges, tails and subscriptions of topics;
+/// - without RING_CORE_EXTENDED: requests, tracked keys, and ranges and tails of topics;
+/// - byte streams, subscriptions and metrics;
+/// - operations of several steps: RING_OP_DELETE_RANGE, RING_OP_PARTITIONS, RING_OP_REPLAY,
+///   RING_OP_PROC_APPLY, and RING_OP_TOPIC_DELETE with RING_FORCE;
 /// - listing procs, inspecting a proc without naming its topic, and waiting for procs;
 /// - worker loops, and the operations on job queues other than additions;
 /// - operations on all topics or all semaphores at once.
@@ -152,3 +154,16 @@ pub const RING_UNREADY_STOPPING: u64 = 7;
 pub const RING_UNREADY_HALTED: u64 = 8;
 /// The node's core thread makes no progress.
 pub const RING_UNREADY_STALLED: u64 = 9;
+
+/// Nothing listens at a client's seeds: the last five connections to each were refused.
+pub const RING_CAUSE_CONNECTION_REFUSED: u64 = 1;
+/// The peer, or each of a client's seeds, belongs to a cluster of another name.
+pub const RING_CAUSE_CLUSTER_NAME: u64 = 2;
+/// The peer belongs to another cluster of the same name.
+pub const RING_CAUSE_OTHER_CLUSTER: u64 = 3;
+/// A data directory is older than what a peer has seen of it.
+pub const RING_CAUSE_ROLLED_BACK: u64 = 4;
+/// A listening address cannot be bound.
+pub const RING_CAUSE_CANNOT_LISTEN: u64 = 5;
+/// An address beyond loopback needs a secret, keys or RING_INSECURE.
+pub const RING_CAUSE_UNPROTECTED: u64 = 6;

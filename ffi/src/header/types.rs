@@ -56,8 +56,8 @@ pub struct ring_error_t {
     pub size: u32,
     /// The code that the call returned.
     pub code: ring_status_t,
-    /// One of RING_UNREADY_* after ring_node_readiness() and ring_node_liveness(). The manual of
-    /// libring.h lists its other uses. Otherwise 0.
+    /// One of RING_UNREADY_* after ring_node_readiness() and ring_node_liveness(). A failed open
+    /// may have one of RING_CAUSE_*. The manual of libring.h lists its other uses. Otherwise 0.
     pub detail: u64,
     /// The cause, location and remedy: UTF-8, NUL-terminated, truncated to fit.
     pub text: [c_char; 240],
@@ -117,7 +117,7 @@ pub const RING_EV_LEADER: u32 = 4;
 /// the data directory stays locked until the process exits.
 pub const RING_EV_CLOSED: u32 = 5;
 /// ring_node_start() has ended. `status` is what ring_node_open() would have returned, and `data`
-/// explains a failure.
+/// explains a failure. `b` is one of RING_CAUSE_*, or 0.
 pub const RING_EV_OPENED: u32 = 41;
 /// Keys moved away from this member. `a` is their new owner (0: none), `b` the number of slots, and
 /// `data` the ranges of slots, each a pair of uint32_t: start (inclusive), end (exclusive).
@@ -163,6 +163,7 @@ pub const RING_EV_NEXT: u32 = 17;
 /// The node has halted. The status is RING_HALTED if the node cannot continue safely, or
 /// RING_PANICKED if it hit a bug in the library. `data` gives the cause and the remedy. The node's
 /// operations end, and it accepts and writes nothing more. The host must still free the node.
+/// `b` is one of RING_CAUSE_*, or 0.
 pub const RING_EV_HALTED: u32 = 18;
 /// Precedes the first key of a scan with RING_LOCAL: the scan sees every write acknowledged more
 /// than `a` nanoseconds earlier. UINT64_MAX: the bound is unknown, because the replica has not
@@ -254,7 +255,7 @@ pub struct ring_options_t {
     /// sizeof(ring_options_t), set by ring_options_init().
     pub size: u32,
     /// RING_CLIENT, RING_MEMORY, RING_INSECURE, RING_NO_GOSSIP, RING_HOLD, RING_SINGLE_CONNECTION,
-    /// RING_ZERO_WEIGHT.
+    /// RING_ZERO_WEIGHT, RING_KEEP_ADMITTED, RING_REFUSAL_CAUSES.
     pub flags: u32,
     /// This member's own name, one of `members`; empty: "one". A client may have any name; empty:
     /// its host name and process id.
@@ -401,6 +402,11 @@ pub const RING_HOLD: u32 = 16;
 pub const RING_SINGLE_CONNECTION: u32 = 32;
 /// A `weight` of 0 means 0: the member gets no share of the shards and keys.
 pub const RING_ZERO_WEIGHT: u32 = 64;
+/// A cancellation or a timeout ends the open only if the node is not up yet, and thus holds no
+/// replicas. Otherwise the open succeeds. The node never leaves by itself.
+pub const RING_KEEP_ADMITTED: u32 = 512;
+/// The `id` of RING_EV_REFUSED and RING_EV_REFUSED_BY is one of RING_CAUSE_*, or 0.
+pub const RING_REFUSAL_CAUSES: u32 = 1024;
 
 /// One change of a batch.
 #[repr(C)]

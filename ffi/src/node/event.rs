@@ -12,7 +12,7 @@ use libring::{
 use ring_core::ids::len_u64;
 use serde_json::{Value, json};
 
-use crate::error::Fault;
+use crate::error::{Fault, cause_of_halt};
 use crate::header::job::RING_EV_SCHEDULE_STALLED;
 use crate::header::status::{self, ring_status_t};
 use crate::header::topic::RING_EV_PROC_DISABLED;
@@ -86,9 +86,6 @@ pub(crate) fn done(tag: u64, id: u64, answer: Result<Reply, Error>) -> Event {
             Ok(data) => Event { a: status.member.0, data: data.into(), ..event },
             Err(e) => failed(tag, id, &Fault::new(status::RING_IO, e.to_string())),
         },
-        // `b` is the lease's deadline here. Converting the deadline to the time left requires the
-        // node's clock, which this function does not have.
-        Ok(Reply::Held { token, until }) => Event { a: token.0, b: until.0, ..event },
         Ok(Reply::Semaphore(outcome)) => semaphore::done(event, &outcome),
         Ok(Reply::SemaphoreAnswer(answer)) => semaphore::found(event, &answer),
         Ok(Reply::Committed) => event,
@@ -107,6 +104,7 @@ pub(crate) fn done(tag: u64, id: u64, answer: Result<Reply, Error>) -> Event {
         Ok(Reply::KeyRefused(error)) => failed(tag, id, &Error::Key(error).into()),
         Ok(
             Reply::Page { .. }
+            | Reply::Held { .. }
             | Reply::Changes { .. }
             | Reply::Compacted { .. }
             | Reply::Transactions(_)
@@ -206,7 +204,8 @@ pub(crate) fn event_from(event: &NodeEvent) -> Option<Event> {
         NodeEvent::Halted { reason } => {
             let status = code_of_halt(reason);
             let data = Bytes::from(reason.to_string());
-            Some(Event { kind: RING_EV_HALTED, status, data, ..Event::default() })
+            let b = cause_of_halt(reason);
+            Some(Event { kind: RING_EV_HALTED, status, b, data, ..Event::default() })
         }
         NodeEvent::Ring(RingEvent::Move { to, slots }) => Some(slots_of(RING_EV_MOVE, *to, slots)),
         NodeEvent::Ring(RingEvent::Steal { from, slots }) => {

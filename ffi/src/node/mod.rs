@@ -44,7 +44,7 @@ use tracing::dispatcher::with_default;
 
 use self::event::{done, event_from, failed};
 use self::pending::{PENDING_BIT, PendingOps};
-use crate::error::{Fault, code_of};
+use crate::error::{Fault, cause_of_refusal, code_of};
 use crate::header::status;
 use crate::header::types::{RING_EV_CLOSED, RING_EV_DONE};
 use crate::op::backup::Jobs;
@@ -90,6 +90,8 @@ struct Audience {
     queue: Arc<Queue>,
     /// Whether the node's halt event has been emitted. It is emitted at most once.
     is_halt_emitted: AtomicBool,
+    /// Whether refusals have their cause in `id`.
+    has_causes: bool,
 }
 
 /// Emits a node's last event when it is dropped, also by the crash of a simulated host.
@@ -112,8 +114,8 @@ impl Drop for Closing {
 }
 
 impl Audience {
-    fn new(queue: Arc<Queue>) -> Self {
-        Self { queue, is_halt_emitted: AtomicBool::new(false) }
+    fn new(queue: Arc<Queue>, has_causes: bool) -> Self {
+        Self { queue, is_halt_emitted: AtomicBool::new(false), has_causes }
     }
 
     fn emit(&self, event: &NodeEvent) {
@@ -122,7 +124,13 @@ impl Audience {
         {
             return;
         }
-        event_from(event).into_iter().for_each(|event| self.queue.push(event));
+        let Some(mut converted) = event_from(event) else { return };
+        if let NodeEvent::PeerRefused { reason, .. } = event
+            && self.has_causes
+        {
+            converted.id = cause_of_refusal(reason);
+        }
+        self.queue.push(converted);
     }
 }
 

@@ -5,8 +5,9 @@ use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use libring::raw::Opening;
 use libring::simulation::embedding::{self, Task, Watched};
-use libring::{Keys, Node, Options};
+use libring::{Event as NodeEvent, Keys, Options};
 use ring_core::config::{LIMITS, Scope};
 use tracing::dispatcher::with_default;
 
@@ -24,16 +25,26 @@ pub(crate) struct Request {
     pub(crate) options: Options,
     pub(crate) keys_dir: Option<String>,
     pub(crate) timeout: Option<Duration>,
+    /// Whether RING_KEEP_ADMITTED is set.
+    pub(crate) keeps_admitted: bool,
+    /// Whether RING_REFUSAL_CAUSES is set.
+    pub(crate) has_causes: bool,
     /// The queue for the node's own events.
     pub(crate) events: Option<Arc<Queue>>,
 }
 
-/// An open in the background. Dropping it cancels the open, and waits until it has ended.
+/// An open in the background. Dropping it stops the node, and waits until the open has ended.
 pub(crate) struct Opener {
-    is_cancelled: Arc<Watched<bool>>,
+    is_freed: Arc<Watched<bool>>,
     thread: Option<JoinHandle<()>>,
     /// Replaces the thread on a simulated host.
     _task: Option<Task>,
+}
+
+/// A node that may not be up yet.
+struct Started {
+    opening: Opening,
+    audience: Option<Arc<Audience>>,
 }
 
 /// Emits the event that ends an open in the background, at the latest when it is dropped.
@@ -63,18 +74,24 @@ impl Request {
         slot: Arc<OnceLock<Arc<Handle>>>,
         attached: Option<Attached>,
     ) -> Result<Opener, Fault> {
-        let (is_cancelled, logger) = (Arc::new(Watched::default()), self.options.logger.clone());
-        let cancel = Arc::clone(&is_cancelled);
-        let completion =
-            move || Completion { queue, tag, slot, failure: Some(cancelled()), attached };
+        let is_freed = Arc::new(Watched::default());
+        let logger = self.options.logger.clone();
+        let freed = Arc::clone(&is_freed);
+        let completion = move || Completion {
+            queue,
+            tag,
+            slot,
+            failure: Some(Fault::open_cancelled()),
+            attached,
+        };
         if !embedding::is_active() {
             let open = move || {
                 let opened =
-                    std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| self.block(&cancel)));
+                    std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| self.block(&freed)));
                 completion().end(opened.unwrap_or_else(|panic| Err(panicked(panic))));
             };
             let thread = spawn("ring-open", &logger, open).map_err(system)?;
-            return Ok(Opener { is_cancelled, thread: Some(thread), _task: None });
+            return Ok(Opener { is_freed, thread: Some(thread), _task: None });
         }
         let prepared = match &logger {
             Some(logger) => with_default(logger, || self.prepare()),
@@ -82,17 +99,21 @@ impl Request {
         };
         let completion = completion();
         let task = Task::spawn(async move {
-            let time = self.timeout.unwrap_or(Duration::MAX);
-            let opening = async { prepared.map(|()| self)?.until_up(&cancel).await };
-            completion.end(embedding::timeout(time, opening).await.unwrap_or_else(|_| Err(late())));
+            let opening = async {
+                prepared?;
+                self.until_up(self.start_node().await?, &freed).await
+            };
+            completion.end(opening.await);
         });
-        Ok(Opener { is_cancelled, thread: None, _task: Some(task) })
+        Ok(Opener { is_freed, thread: None, _task: Some(task) })
     }
 
-    fn block(mut self, is_cancelled: &Watched<bool>) -> Result<Arc<Handle>, Fault> {
+    fn block(mut self, is_freed: &Watched<bool>) -> Result<Arc<Handle>, Fault> {
         self.prepare()?;
-        let timeout = self.timeout;
-        block_on(self.until_up(is_cancelled), timeout).ok_or_else(late)?
+        // A node has no timers until it has started.
+        let started =
+            block_on(self.start_node(), self.timeout).ok_or_else(Fault::open_timed_out)??;
+        block_on(self.until_up(started, is_freed), None).ok_or_else(Fault::open_timed_out)?
     }
 
     fn prepare(&mut self) -> Result<(), Fault> {
@@ -100,34 +121,43 @@ impl Request {
         read_keys(&mut self.options, self.keys_dir.take())
     }
 
-    /// If a queue receives the node's events, the host can also cancel the wait through that queue.
-    async fn until_up(self, is_cancelled: &Watched<bool>) -> Result<Arc<Handle>, Fault> {
-        let Self { options, events, timeout, .. } = self;
-        let Some(queue) = events else {
-            let opened = Node::open_within(options.clone(), None, std::future::pending(), timeout);
-            return Ok(Handle::new(opened.await?.ok_or_else(cancelled)?, &options, None));
-        };
-        if *queue.cancels_opens.borrow() {
-            return Err(cancelled());
+    async fn start_node(&self) -> Result<Started, Fault> {
+        if self.events.as_ref().is_some_and(|queue| *queue.cancels_opens.borrow()) {
+            return Err(Fault::open_cancelled());
         }
-        let audience = Arc::new(Audience::new(Arc::clone(&queue)));
-        let cancel = async {
-            tokio::select! {
-                biased;
-                () = queue.cancels_opens.until(|is_set| is_set.then_some(())) => {}
-                () = is_cancelled.until(|is_set| is_set.then_some(())) => {}
+        let audience =
+            self.events.clone().map(|queue| Arc::new(Audience::new(queue, self.has_causes)));
+        let listener = audience.clone().map(|audience| -> Box<dyn FnMut(NodeEvent) + Send> {
+            Box::new(move |event| audience.emit(&event))
+        });
+        Ok(Started { opening: Opening::start(self.options.clone(), listener).await?, audience })
+    }
+
+    /// If a queue receives the node's events, the host can cancel the wait through that queue.
+    async fn until_up(
+        &self,
+        started: Started,
+        is_freed: &Watched<bool>,
+    ) -> Result<Arc<Handle>, Fault> {
+        let cancelled = async {
+            match &self.events {
+                Some(queue) => queue.cancels_opens.until(|is_set| is_set.then_some(())).await,
+                None => pending().await,
             }
         };
-        let listener = Arc::clone(&audience);
-        let listener = Box::new(move |event| listener.emit(&event));
-        let opened = Node::open_within(options.clone(), Some(listener), cancel, timeout);
-        Ok(Handle::new(opened.await?.ok_or_else(cancelled)?, &options, Some(audience)))
+        tokio::select! {
+            biased;
+            () = is_freed.until(|is_set| is_set.then_some(())) => Err(Fault::open_cancelled()),
+            node = started.opening.finish(cancelled, self.timeout, self.keeps_admitted) => {
+                Ok(Handle::new(node?, &self.options, started.audience))
+            }
+        }
     }
 }
 
 impl Drop for Opener {
     fn drop(&mut self) {
-        self.is_cancelled.set(true);
+        self.is_freed.set(true);
         if let Some(Err(panic)) = self.thread.take().map(JoinHandle::join) {
             guard::let_go(panic);
         }
@@ -143,12 +173,25 @@ impl Completion {
 impl Drop for Completion {
     fn drop(&mut self) {
         self.attached = None;
-        let event = self.failure.as_ref().map(|fault| failed(self.tag, 0, fault));
+        let event_of = |fault: &Fault| Event { b: fault.detail, ..failed(self.tag, 0, fault) };
+        let event = self.failure.as_ref().map(event_of);
         self.queue.push(Event { tag: self.tag, kind: RING_EV_OPENED, ..event.unwrap_or_default() });
     }
 }
 
 impl Handle {
+    /// Cancels an open that has already succeeded, and then emits OPENED again.
+    pub(crate) fn withdraw(self: &Arc<Self>, queue: Arc<Queue>, tag: u64) {
+        let text = "the node stopped before it had left its cluster";
+        let failure = Some(Fault::new(status::RING_OUTCOME_UNKNOWN, text));
+        let completion = Completion { queue, tag, slot: Arc::default(), failure, attached: None };
+        let node = self.node.clone();
+        self.spawn(async move {
+            let failure = node.withdraw().await.err();
+            completion.end(Err(failure.map_or_else(Fault::open_cancelled, Fault::from)));
+        });
+    }
+
     /// On a simulated host, ends the pending operations when a crash drops the node's tasks.
     pub(super) fn end_with_host(self: &Arc<Self>) {
         struct Ending(std::sync::Weak<Handle>);
@@ -179,15 +222,6 @@ fn warn_of_unused(options: &Options) {
             tracing::warn!("limits.{} has no effect on a client: set it on members", limit.name);
         }
     }
-}
-
-fn late() -> Fault {
-    let text = "the node was not up in time: is a majority of the members running?";
-    Fault::new(status::RING_TIMEOUT, text)
-}
-
-fn cancelled() -> Fault {
-    Fault::new(status::RING_CANCELLED, "the open was cancelled")
 }
 
 fn panicked(panic: Box<dyn std::any::Any + Send>) -> Fault {

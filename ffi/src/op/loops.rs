@@ -52,7 +52,8 @@ impl Handle {
         work: Loop,
         sink: Sink,
     ) -> Result<u64, Fault> {
-        let (node, deadline) = (self.node.clone(), timeout.unwrap_or(self.deadline));
+        let node = self.node.allowing(timeout);
+        let deadline = timeout.unwrap_or(self.deadline);
         let topic = node.topic(subject).with_deadline(deadline);
         match work {
             Loop::DeleteRange(from, to) => {

@@ -54,7 +54,7 @@ impl Hold {
         let time_limit = if want == Want::Lead { A_YEAR } else { deadline };
         let wait = wait.or(timeout).unwrap_or(time_limit);
         let action = SemaphoreAction::Acquire { holder, want, lease, wait, keep, value };
-        (Action::Semaphore(action), wait.max(deadline))
+        (Action::Semaphore(action), wait.max(deadline).max(timeout.unwrap_or_default()))
     }
 }
 
@@ -237,7 +237,7 @@ impl Handle {
         about: (u64, Option<Duration>),
         sink: Sink,
     ) -> Result<u64, Fault> {
-        let node = self.node.clone();
+        let node = self.node.allowing(about.1);
         let asked = async move {
             let all = node.contended().await?;
             let all = Value::from(all.iter().map(json_of).collect::<Vec<_>>());

@@ -422,7 +422,8 @@ pub enum OpenError {
     },
     /// The operating system could not provide a thread, random numbers or an event queue.
     System(io::Error),
-    /// A client could not connect to any member within its deadline.
+    /// A client could not connect to any member within its deadline, or a member could not leave
+    /// after [`crate::Node::open_until`] was cancelled.
     Unreachable {
         /// The seed addresses.
         join: Vec<String>,
@@ -508,6 +509,7 @@ impl fmt::Display for OpenError {
                 write!(f, "cannot open the store in {}: {problem}", path.display())
             }
             Self::System(source) => write!(f, "the system refused a resource: {source}"),
+            Self::Unreachable { refused: Some(why), .. } if why == NOT_LEFT => f.write_str(why),
             Self::Unreachable { join, refused } => {
                 write!(f, "no member answers at {}", join.join(", "))?;
                 match refused {
@@ -590,6 +592,11 @@ pub fn explain(refusal: &Refusal) -> String {
         }
     }
 }
+
+/// The text of an [`OpenError::Unreachable`] after an interrupted join.
+pub(crate) const NOT_LEFT: &str = "the open was interrupted, and this member could not leave the \
+                                   cluster that had admitted it: its replicas are lost. Check with \
+                                   `ring status` that every shard still has a majority";
 
 /// The remedy when part of the data directory is missing.
 pub(crate) const COMPLETE: &str =

@@ -166,6 +166,11 @@ impl Net {
                 () = net.shared.events.is_over() => return,
                 connected = timeout(net.dial_time, connecting) => connected,
             };
+            if options.join.contains(&address) {
+                let refused = io::ErrorKind::ConnectionRefused;
+                let is_closed = matches!(&connected, Ok(Err(error)) if error.kind() == refused);
+                net.shared.rejections.record_dial(&address, is_closed);
+            }
             let problem = match connected {
                 Ok(Ok(socket)) if net.room(&socket) == Room::Files => {
                     Some("too many files and connections are open in this process".to_owned())

@@ -3,6 +3,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `starting`, `threads`, `stopped` | starting and stopping a node's threads |
+//! | `opening` | the wait until a node is up, and its cancellation |
 //! | `engine` | feeds inputs to core and carries out its outputs |
 //! | `connection`, `access` | accepting, dialling and serving connections; permission checks |
 //! | `datagrams`, `resolve` | the tasks that carry UDP datagrams; repeated host name lookups |
@@ -25,6 +26,7 @@ mod engine;
 pub(crate) mod fetch;
 mod http;
 pub(crate) mod metrics;
+pub(crate) mod opening;
 mod placements;
 mod replication;
 mod resolve;
@@ -50,7 +52,7 @@ use tokio::runtime::{self, RuntimeFlavor};
 use tokio::sync::oneshot;
 
 use self::metrics::{Metrics, measure};
-use self::starting::Starting;
+use self::opening::{OpenCause, Opening};
 use self::stopped::Stopped;
 use self::threads::{DRAIN_TIME, Threads};
 use crate::error::{Error, OpenError};
@@ -106,6 +108,8 @@ use crate::sys::time;
 #[derive(Clone, Debug)]
 pub struct Node {
     pub(crate) inner: Arc<Inner>,
+    /// The deadline of this handle's listings, topics and transactions.
+    pub(crate) deadline: Duration,
 }
 
 /// The state behind all handles to a node. Dropping it stops the node.
@@ -149,38 +153,36 @@ impl Node {
     /// first. Unlike dropping the future, this also waits for a long recovery of the data
     /// directory, so the port and the directory are free afterwards.
     ///
+    /// A member in memory that is joining a cluster first tries for up to 10 s to leave it, because
+    /// it may be a voter already. A member with a data directory stays registered.
+    ///
     /// # Errors
-    /// The same as [`Node::open`].
+    /// The same as [`Node::open`], and [`OpenError::Unreachable`] if such a member could not leave.
     pub async fn open_until(
         options: Options,
         listener: impl FnMut(Event) + Send + 'static,
         cancelled: impl Future<Output = ()>,
     ) -> Result<Option<Self>, OpenError> {
-        Self::open_within(options, Some(Box::new(listener)), cancelled, None).await
-    }
-
-    /// Like [`Node::open_until`], for a caller that cancels the open after `timeout`. A client that
-    /// is up stops waiting for a majority early enough to succeed. Only for the C library.
-    #[doc(hidden)]
-    pub async fn open_within(
-        options: Options,
-        listener: Option<Box<dyn FnMut(Event) + Send>>,
-        cancelled: impl Future<Output = ()>,
-        timeout: Option<Duration>,
-    ) -> Result<Option<Self>, OpenError> {
-        let node = Starting::begin(options, listener)?.node().await?;
-        tokio::select! {
-            biased;
-            () = on_any_executor(cancelled) => return Ok(None),
-            up = on_any_executor(node.wait_until_up(timeout)) => up?,
+        let opening = Opening::start(options, Some(Box::new(listener))).await?;
+        match opening.finish(cancelled, None, false).await {
+            Ok(node) => Ok(Some(node)),
+            Err(failure) if failure.cause == Some(OpenCause::Cancelled) => Ok(None),
+            Err(failure) => Err(failure.error),
         }
-        Ok(Some(node))
     }
 
     async fn open_with(options: Options, listener: Option<Listener>) -> Result<Self, OpenError> {
-        let node = Starting::begin(options, listener)?.node().await?;
-        on_any_executor(node.wait_until_up(None)).await?;
-        Ok(node)
+        let opening = Opening::start(options, listener).await?;
+        opening.finish(std::future::pending(), None, false).await.map_err(|failure| failure.error)
+    }
+
+    /// Returns a handle for an operation of several calls that may take `timeout`, so that the
+    /// default deadline of those calls does not end it earlier. Only for the C library.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn allowing(&self, timeout: Option<Duration>) -> Self {
+        let deadline = self.inner.shared.options.deadline.max(timeout.unwrap_or_default());
+        Self { deadline, ..self.clone() }
     }
 
     /// This node's id.
@@ -436,71 +438,11 @@ impl Node {
         let inner = Arc::new(inner);
         inner.requests.hand_out(&inner);
         request::add_monitoring(&inner).expect("a new node has no routes");
-        Ok(Self { inner })
+        Ok(Self::of(inner))
     }
 
-    async fn wait_until_up(&self, timeout: Option<Duration>) -> Result<(), OpenError> {
-        let shared = &self.inner.shared;
-        let up = shared.events.phase().until(open_result);
-        if !shared.options.client {
-            return up.await;
-        }
-        let begun = time::now();
-        let late = self.inner.alarm(shared.options.deadline);
-        let given_up = async {
-            tokio::select! {
-                biased;
-                () = late => {}
-                () = secret_mismatch(shared), if shared.options.secret.is_some() => {}
-            }
-        };
-        tokio::select! {
-            biased;
-            done = up => done?,
-            () = given_up => {
-                let refused = match &*shared.events.phase().borrow() {
-                    Phase::Opening { refused } => refused.clone(),
-                    Phase::Up | Phase::Halted(_) | Phase::Closed => None,
-                };
-                return Err(OpenError::Unreachable { join: shared.options.join.clone(), refused });
-            }
-        }
-        let left = timeout.unwrap_or(Duration::MAX).saturating_sub(time::now() - begun);
-        tokio::select! {
-            biased;
-            () = self.connected() => {}
-            () = self.inner.alarm(CONNECT_TIME.min(left / 2)) => {}
-        }
-        Ok(())
-    }
-
-    /// Resolves once a client is connected to a majority and knows the owners of keys.
-    async fn connected(&self) {
-        let (mut events, state) = (self.events(), &self.inner.shared.events);
-        while !(state.is_ready() && state.placement().members().len() > 0) {
-            if events.next().await.is_none() {
-                return;
-            }
-        }
-    }
-}
-
-/// Resolves once every peer in `join` has turned out to use another secret or cluster name than
-/// this client. Unlike TLS keys, these settings cannot change while a node runs, so the client can
-/// fail without waiting for its deadline.
-async fn secret_mismatch(shared: &Shared) {
-    // Each rejection also changes the phase.
-    let is_foreign = || shared.rejections.are_all_foreign(time::now(), &shared.options.join);
-    shared.events.phase().until(|_| is_foreign().then_some(())).await;
-}
-
-/// The result of opening, once a node has left the phase `Opening`.
-fn open_result(phase: &Phase) -> Option<Result<(), OpenError>> {
-    match phase {
-        Phase::Opening { .. } => None,
-        Phase::Up => Some(Ok(())),
-        Phase::Halted(halt) => Some(Err(OpenError::Halted(halt.clone()))),
-        Phase::Closed => Some(Err(OpenError::Closed)),
+    pub(crate) fn of(inner: Arc<Inner>) -> Self {
+        Self { deadline: inner.shared.options.deadline, inner }
     }
 }
 
@@ -560,6 +502,3 @@ impl fmt::Debug for Inner {
             .finish_non_exhaustive()
     }
 }
-
-/// How long a client that is up waits for its other connections before `open` returns.
-const CONNECT_TIME: Duration = Duration::from_millis(500);

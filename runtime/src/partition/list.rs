@@ -51,7 +51,7 @@ impl Node {
         let ask = |shard, from, limit: usize| {
             let limit = u32::try_from(limit).unwrap_or(u32::MAX);
             let action = Action::Key(KeyAction::Partitions { shard, from, limit });
-            shared.calls.call(prefix, action, shared.options.deadline).map(|reply| (shard, reply))
+            shared.calls.call(prefix, action, self.deadline).map(|reply| (shard, reply))
         };
         let mut shards = shared.shards().filter(|&shard| shard >= first);
         let (mut all, mut asked, mut ahead) = (Vec::new(), VecDeque::new(), 1);

@@ -15,6 +15,8 @@ use crate::sys::locks::Mutex;
 pub(crate) struct Rejections {
     by_address: Mutex<BTreeMap<String, (Instant, Rejection)>>,
     ttl: Duration,
+    /// For each seed, the number of consecutive dials that found nothing listening.
+    closed_dials: Mutex<BTreeMap<String, u32>>,
 }
 
 /// Why a connection was not established.
@@ -25,6 +27,8 @@ pub(crate) struct Rejection {
     pub(crate) why: String,
     /// Whether the peer's certificate is from another CA or for another cluster.
     pub(crate) is_foreign: bool,
+    /// Whether the peer's cluster has another name.
+    pub(crate) has_other_name: bool,
 }
 
 /// Which side rejected the connection.
@@ -40,7 +44,8 @@ pub(crate) enum Kind {
 
 impl Rejections {
     pub(crate) fn new(redial_max: Duration) -> Self {
-        Self { by_address: Mutex::default(), ttl: redial_max.saturating_mul(2).max(TTL_MIN) }
+        let ttl = redial_max.saturating_mul(2).max(TTL_MIN);
+        Self { by_address: Mutex::default(), ttl, closed_dials: Mutex::default() }
     }
 
     pub(crate) fn record(&self, now: Instant, address: &str, rejection: Rejection) {
@@ -49,11 +54,28 @@ impl Rejections {
         all.insert(address.to_owned(), (now, rejection));
     }
 
-    /// Whether the latest rejection at each of these addresses was caused by a certificate from
-    /// another CA or for another cluster.
-    pub(crate) fn are_all_foreign(&self, now: Instant, addresses: &[String]) -> bool {
+    /// Records whether the operating system refused a connection to a seed.
+    pub(crate) fn record_dial(&self, seed: &str, is_closed: bool) {
+        let mut all = self.closed_dials.lock();
+        let count = all.entry(seed.to_owned()).or_default();
+        *count = if is_closed { count.saturating_add(1) } else { 0 };
+    }
+
+    /// Whether nothing listens at any of these seeds.
+    pub(crate) fn are_all_closed(&self, seeds: &[String]) -> bool {
+        let all = self.closed_dials.lock();
+        seeds.iter().all(|seed| all.get(seed).is_some_and(|count| *count >= CLOSED_DIALS_MIN))
+    }
+
+    /// Whether each of these addresses has a recent rejection that passes `check`.
+    pub(crate) fn are_all(
+        &self,
+        now: Instant,
+        addresses: &[String],
+        check: fn(&Rejection) -> bool,
+    ) -> bool {
         let recent = self.recent(now);
-        addresses.iter().all(|address| recent.get(address).is_some_and(|last| last.is_foreign))
+        addresses.iter().all(|address| recent.get(address).is_some_and(check))
     }
 
     /// The entries that have not expired, by address.
@@ -71,6 +93,7 @@ impl From<&Refusal> for Rejection {
             kind: if is_other { Kind::OtherCluster } else { Kind::ByPeer },
             why: explain(refusal),
             is_foreign: false,
+            has_other_name: matches!(refusal, Refusal::ClusterName { .. }),
         }
     }
 }
@@ -85,11 +108,18 @@ impl Rejection {
                 | Fault::RefusedOther { .. }
         );
         let is_foreign = matches!(fault, Fault::Foreign | Fault::OtherCluster { .. });
-        Self { kind: if by_peer { Kind::ByPeer } else { Kind::Handshake }, why, is_foreign }
+        Self {
+            kind: if by_peer { Kind::ByPeer } else { Kind::Handshake },
+            why,
+            is_foreign,
+            has_other_name: matches!(fault, Fault::OtherCluster { .. }),
+        }
     }
 }
 
 const TTL_MIN: Duration = Duration::from_secs(3);
+/// An address counts as closed after this many refused dials, which span about 0.7 s.
+const CLOSED_DIALS_MIN: u32 = 5;
 
 #[cfg(test)]
 mod tests {
@@ -98,7 +128,7 @@ mod tests {
     #[test]
     fn a_rejection_expires_unless_it_is_repeated() {
         let (rejections, start) = (Rejections::new(Duration::from_secs(1)), Instant::now());
-        let rejection = Rejection { kind: Kind::ByPeer, why: "full".into(), is_foreign: false };
+        let rejection = Rejection::from(&Refusal::Full);
         rejections.record(start, "a", rejection.clone());
         rejections.record(start, "b", rejection.clone());
         rejections.record(start + Duration::from_secs(1), "b", rejection.clone());

@@ -322,7 +322,7 @@ impl Node {
         let shared = &self.inner.shared;
         let ask = |shard: GroupId, topic: &[u8], query| {
             let action = Action::Topic(TopicAction::Ask { query, shard: Some(shard) });
-            let deadline = end.map_or(shared.options.deadline, |end| self.time_until(end));
+            let deadline = end.map_or(self.deadline, |end| self.time_until(end));
             shared.calls.call(&show_name(topic), action, deadline).map(|answer| (shard, answer))
         };
         let mut asked: VecDeque<_> = shared

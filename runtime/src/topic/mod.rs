@@ -92,11 +92,7 @@ impl Node {
     /// `{partition}`, the topic is stored in the shard of that partition.
     #[must_use]
     pub fn topic(&self, name: &str) -> Topic {
-        Topic {
-            node: self.clone(),
-            name: name.into(),
-            deadline: self.inner.shared.options.deadline,
-        }
+        Topic { node: self.clone(), name: name.into(), deadline: self.deadline }
     }
 
     /// Appends records to any topics atomically, and returns their ids in the same order. A commit
@@ -132,7 +128,7 @@ impl Topic {
     /// Sets the deadline of each call.
     #[must_use]
     pub fn with_deadline(self, deadline: Duration) -> Self {
-        Self { deadline, ..self }
+        Self { node: self.node.allowing(Some(deadline)), deadline, ..self }
     }
 
     /// The topic's name.

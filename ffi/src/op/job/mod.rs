@@ -75,7 +75,7 @@ impl Handle {
     ) -> Result<u64, Fault> {
         let queue = queue.on(&self.node).with_deadline(timeout.unwrap_or(self.deadline));
         let (changes, is_of_cluster) = (call.changes(), matches!(call, QueueCall::Queues));
-        let work = call.run(self.node.clone(), queue, timeout);
+        let work = call.run(self.node.allowing(timeout), queue, timeout);
         if is_of_cluster {
             // The Rust call has no deadline of its own.
             return self.begin_counting((tag, timeout), sink, changes, work);

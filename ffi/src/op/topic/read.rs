@@ -196,7 +196,7 @@ fn call(
         RING_OP_UNSCHEDULE => TopicAction::Write(TopicCommand::Cancel(parse(key)?)),
         RING_OP_SCHEDULED => ask(TopicQuery::Schedule),
         RING_OP_TOPIC_DELETE => TopicAction::Write(TopicCommand::Delete),
-        RING_OP_GIVE_BACK => return Ok(Call::give_back(&parse(key)?)),
+        RING_OP_GIVE_BACK => return Ok(Call::release(&parse(key)?)),
         RING_OP_PROC_DISABLE => TopicAction::Proc { name: owned(key), op: ProcOp::Disable },
         RING_OP_PROC_RESUME => TopicAction::Proc { name: owned(key), op: ProcOp::Resume },
         RING_OP_PROC_DESTROY => TopicAction::Proc { name: owned(key), op: ProcOp::Destroy },

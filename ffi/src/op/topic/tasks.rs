@@ -106,7 +106,8 @@ impl Handle {
         task: TopicTask,
         sink: Sink,
     ) -> Result<u64, Fault> {
-        let (node, about) = (self.node.clone(), (tag, timeout));
+        let node = self.node.allowing(timeout);
+        let about = (tag, timeout);
         let deadline = timeout.unwrap_or(self.deadline);
         let topic = node.topic(topic).with_deadline(deadline);
         match task {

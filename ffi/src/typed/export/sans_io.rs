@@ -27,7 +27,7 @@ impl Decode for Running {
 }
 
 /// Starts an operation on a sans-IO member. Its events arrive as RING_FX_EVENT with this `tag`, and
-/// the last is RING_EV_DONE. None follows a refusal. *id is for ring_core_cancel(), and may be NULL.
+/// the last is RING_EV_DONE. None follows a refusal. `id`, for ring_core_cancel(), may be NULL.
 // SAFETY: the prefix `libring_` keeps the symbol unique.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn libring_core_submit(

@@ -1,0 +1,258 @@
+//! The wait until a started node is up, and its cancellation.
+//!
+//! A joining member receives replicas as soon as it is up, and soon becomes a voter. If it runs in
+//! memory, it can never return. Stopping it would then cost a small cluster its majority for good,
+//! so a cancelled open leaves the cluster first.
+
+use std::future::pending;
+use std::pin::pin;
+use std::time::{Duration, Instant};
+
+use super::Node;
+use super::starting::Starting;
+use crate::error::{Error, NOT_LEFT, OpenError};
+use crate::options::{Data, Options};
+use crate::shared::Shared;
+use crate::shared::events::{Listener, Phase};
+use crate::sys::coop::on_any_executor;
+use crate::sys::time;
+
+/// A node that has started, and may not be up yet. Dropping it stops the node at once. Only for the
+/// C library.
+#[derive(Debug)]
+pub struct Opening {
+    node: Node,
+    begun: Instant,
+}
+
+impl Opening {
+    /// Starts a node, which includes the recovery of its data directory.
+    ///
+    /// # Errors
+    /// The same as [`Node::open`].
+    pub async fn start(options: Options, listener: Option<Listener>) -> Result<Self, OpenError> {
+        let begun = time::now();
+        let node = Starting::begin(options, listener)?.node().await?;
+        Ok(Self { node, begun })
+    }
+
+    /// Waits until the node is up, `cancelled` resolves, or `timeout` has passed since the start.
+    /// With `keeps_admitted`, the open succeeds unless the node can be stopped before it is up.
+    ///
+    /// # Errors
+    /// The same as [`Node::open_until`]. An interrupted open has [`OpenError::Closed`].
+    pub async fn finish(
+        self,
+        cancelled: impl Future<Output = ()>,
+        timeout: Option<Duration>,
+        keeps_admitted: bool,
+    ) -> Result<Node, OpenFailure> {
+        let Self { node, begun } = self;
+        let timeout = timeout.map(|timeout| timeout.saturating_sub(time::now() - begun));
+        let late = async {
+            match timeout {
+                Some(timeout) if !node.inner.shared.options.client => {
+                    node.inner.alarm(timeout).await;
+                }
+                Some(_) | None => pending().await,
+            }
+        };
+        let interruption = tokio::select! {
+            biased;
+            () = on_any_executor(cancelled) => Some(OpenCause::Cancelled),
+            up = on_any_executor(node.wait_until_up(timeout)) => up.map(|()| None)?,
+            () = late => Some(OpenCause::TimedOut),
+        };
+        if interruption.is_none() || (keeps_admitted && !node.stop_unless_up()) {
+            return Ok(node);
+        }
+        if !keeps_admitted && node.withdraw().await? {
+            // A clean shutdown delivers the request that revokes a registration in flight.
+            let _: Result<(), Error> = node.close_within(Duration::ZERO).await;
+        }
+        Err(OpenFailure { error: OpenError::Closed, cause: interruption })
+    }
+}
+
+impl Node {
+    /// Undoes the join of a member in memory whose open was cancelled, and returns whether it has
+    /// left a cluster. The caller then stops the node. Only for the C library.
+    ///
+    /// # Errors
+    /// [`OpenCause::NotLeft`] if the member may still hold replicas after 10 s.
+    #[doc(hidden)]
+    pub async fn withdraw(&self) -> Result<bool, OpenFailure> {
+        let shared = &self.inner.shared;
+        if !self.is_joiner_in_memory() {
+            return Ok(false);
+        }
+        let late = self.inner.alarm(LEAVE_TIME);
+        let mut left = pin!(self.leave_with_retries());
+        let is_discovering = shared.options.expect.is_some() && self.registry().is_none();
+        if !is_discovering && !shared.events.connected().is_empty() {
+            tokio::select! {
+                biased;
+                () = &mut left => return Ok(true),
+                () = self.inner.alarm(UNREGISTER_TIME) => {}
+            }
+        }
+        if self.stop_unless_up() {
+            return Ok(false);
+        }
+        tokio::select! {
+            biased;
+            () = left => return Ok(true),
+            () = late => {}
+        }
+        shared.logger.run(|| tracing::error!("{NOT_LEFT}"));
+        let join = shared.options.join.clone();
+        let error = OpenError::Unreachable { join, refused: Some(NOT_LEFT.to_owned()) };
+        Err(OpenFailure { error, cause: Some(OpenCause::NotLeft) })
+    }
+
+    fn is_joiner_in_memory(&self) -> bool {
+        let shared = &self.inner.shared;
+        let me = self.whoami();
+        let initial = shared.events.genesis().and_then(|genesis| genesis.founder(me));
+        shared.options.data == Data::Memory && me.is_joiner() && initial.is_none()
+    }
+
+    /// Resolves once this member has left. A refusal is transient while links are coming up.
+    async fn leave_with_retries(&self) {
+        while self.leave().await.is_err() {
+            if self.inner.own_executor().is_none() {
+                // The alarms of a stopped node do not wait.
+                return pending().await;
+            }
+            self.inner.alarm(self.inner.shared.options.timers.heartbeat).await;
+        }
+    }
+
+    /// Stops the node and returns true, unless it is up. The lock on the phase keeps the node from
+    /// coming up in between, so a node that is stopped here never becomes a voter.
+    fn stop_unless_up(&self) -> bool {
+        let phase = self.inner.shared.events.phase().borrow();
+        if *phase == Phase::Up {
+            return false;
+        }
+        self.fail_stop();
+        true
+    }
+
+    /// Only a client observes `timeout`. Its default is the deadline of calls.
+    async fn wait_until_up(&self, timeout: Option<Duration>) -> Result<(), OpenFailure> {
+        let shared = &self.inner.shared;
+        let up = shared.events.phase().until(open_result);
+        if !shared.options.client {
+            return Ok(up.await?);
+        }
+        let begun = time::now();
+        let has_secret = shared.options.secret.is_some();
+        tokio::select! {
+            biased;
+            done = up => done?,
+            () = self.inner.alarm(timeout.unwrap_or(shared.options.deadline)) => {
+                return Err(OpenFailure::unreachable(shared));
+            }
+            () = secret_mismatch(shared), if has_secret => {
+                return Err(OpenFailure::unreachable(shared));
+            }
+        }
+        let left = timeout.unwrap_or(Duration::MAX).saturating_sub(time::now() - begun);
+        tokio::select! {
+            biased;
+            () = self.connected() => {}
+            () = self.inner.alarm(CONNECT_TIME.min(left / 2)) => {}
+        }
+        Ok(())
+    }
+
+    /// Resolves once a client is connected to a majority and knows the owners of keys.
+    async fn connected(&self) {
+        let mut events = self.events();
+        let state = &self.inner.shared.events;
+        while !(state.is_ready() && state.placement().members().len() > 0) {
+            if events.next().await.is_none() {
+                return;
+            }
+        }
+    }
+}
+
+/// Resolves once every peer in `join` has turned out to use another secret or cluster name than
+/// this client. Unlike TLS keys, these settings cannot change while a node runs, so the client can
+/// fail without waiting for its deadline.
+async fn secret_mismatch(shared: &Shared) {
+    // Each rejection also changes the phase.
+    let join = &shared.options.join;
+    let is_foreign = || shared.rejections.are_all(time::now(), join, |last| last.is_foreign);
+    shared.events.phase().until(|_| is_foreign().then_some(())).await;
+}
+
+/// The result of opening, once a node has left the phase `Opening`.
+fn open_result(phase: &Phase) -> Option<Result<(), OpenError>> {
+    match phase {
+        Phase::Opening { .. } => None,
+        Phase::Up => Some(Ok(())),
+        Phase::Halted(halt) => Some(Err(OpenError::Halted(halt.clone()))),
+        Phase::Closed => Some(Err(OpenError::Closed)),
+    }
+}
+
+/// The error of an [`Opening`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct OpenFailure {
+    /// The error for the application.
+    pub error: OpenError,
+    /// What `error` has no variant or field for.
+    pub cause: Option<OpenCause>,
+}
+
+/// The cause of an [`OpenFailure`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum OpenCause {
+    /// The caller cancelled the open.
+    Cancelled,
+    /// A member was not up in time.
+    TimedOut,
+    /// The open was interrupted, and the member could not leave the cluster that had admitted it.
+    NotLeft,
+    /// Nothing listens at any of a client's seeds.
+    ConnectionRefused,
+    /// All of a client's seeds belong to clusters of other names.
+    ClusterName,
+}
+
+impl OpenFailure {
+    /// The failure of a client that no member has admitted.
+    fn unreachable(shared: &Shared) -> Self {
+        let join = shared.options.join.clone();
+        let refused = match &*shared.events.phase().borrow() {
+            Phase::Opening { refused } => refused.clone(),
+            Phase::Up | Phase::Halted(_) | Phase::Closed => None,
+        };
+        let cause = if shared.rejections.are_all_closed(&join) {
+            Some(OpenCause::ConnectionRefused)
+        } else if shared.rejections.are_all(time::now(), &join, |last| last.has_other_name) {
+            Some(OpenCause::ClusterName)
+        } else {
+            None
+        };
+        Self { error: OpenError::Unreachable { join, refused }, cause }
+    }
+}
+
+impl From<OpenError> for OpenFailure {
+    fn from(error: OpenError) -> Self {
+        Self { error, cause: None }
+    }
+}
+
+/// How long a client that is up waits for its other connections before `open` returns.
+const CONNECT_TIME: Duration = Duration::from_millis(500);
+/// How long a member whose open was interrupted tries to leave.
+const LEAVE_TIME: Duration = Duration::from_secs(10);
+/// The same limit for a member that is not up. It holds no replicas, but may be registered.
+const UNREGISTER_TIME: Duration = Duration::from_secs(1);

@@ -1,0 +1,162 @@
+//! Opens that are cancelled or time out, in virtual time.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use libring::raw::{OpenCause, Opening};
+use libring::simulation::{Sim, Simulation};
+use libring::{Data, Node, OpenError, Options};
+use tokio::time::sleep;
+
+use crate::common::hosts::{client, client_options, seconds, small};
+
+/// Starts a cluster of one that holds a key. Returns a client, and the options of a second member.
+async fn cluster_of_one(sim: &Sim) -> (Node, Options) {
+    let join = sim.cluster_with(1, &small());
+    let client = client(&join).await;
+    client.partition("p").put("key", "value").await.unwrap();
+    sleep(seconds(1)).await;
+    let listen = Some("joiner:7000".into());
+    (client, Options { name: "joiner".into(), listen, data: Data::Memory, join, ..small() })
+}
+
+async fn voters(client: &Node) -> usize {
+    client.partition("p").info().await.unwrap().voters.len()
+}
+
+async fn start(sim: &Sim, options: Options) -> Opening {
+    sim.on("joiner", Opening::start(options, None)).await.unwrap()
+}
+
+fn has_two_voters_everywhere(client: &Node) -> bool {
+    client.registry().unwrap().groups.iter().all(|group| group.settled && group.voters.len() == 2)
+}
+
+/// Starts a join, and returns after `steps` milliseconds in which the joiner has emitted events.
+/// The open is not polled meanwhile, so the join runs on past the admission.
+async fn join_partly(sim: &Sim, client: &Node, options: Options, steps: usize) -> Opening {
+    let events = Arc::new(AtomicUsize::new(0));
+    let counted = Arc::clone(&events);
+    let listener = Box::new(move |_| {
+        counted.fetch_add(1, Ordering::Relaxed);
+    });
+    let opening = sim.on("joiner", Opening::start(options, Some(listener))).await.unwrap();
+    for _ in 0..steps {
+        while events.swap(0, Ordering::Relaxed) == 0 && !has_two_voters_everywhere(client) {
+            sleep(Duration::from_millis(1)).await;
+        }
+    }
+    opening
+}
+
+#[test]
+fn a_cancellation_at_any_step_of_a_join_leaves_the_cluster_as_it_was() {
+    Simulation::new().seeds(1).run(async |sim| {
+        let (client, options) = cluster_of_one(&sim).await;
+        let mut is_complete = false;
+        let mut steps = 0;
+        while !is_complete {
+            // The delays cover the messages and the heartbeat between two steps.
+            for delay in [0, 2, 100] {
+                let opening = join_partly(&sim, &client, options.clone(), steps).await;
+                is_complete = has_two_voters_everywhere(&client);
+                sleep(Duration::from_millis(delay)).await;
+                let cancelled = sim.on("joiner", opening.finish(async {}, None, false)).await;
+                let when = format!("{delay} ms after step {steps}");
+                assert_eq!(cancelled.unwrap_err().cause, Some(OpenCause::Cancelled), "{when}");
+
+                sleep(Duration::from_millis(500)).await;
+                assert!(client.partition("p").get("key").await.unwrap().is_some(), "{when}");
+                assert_eq!(client.members().len(), 1, "{when}");
+            }
+            steps += 1;
+        }
+        assert!(steps > 4, "a join has a connection, a table, an admission and a promotion");
+    });
+}
+
+#[test]
+fn a_joiner_that_cannot_leave_reports_it_after_ten_seconds() {
+    Simulation::new().seeds(1).run(async |sim| {
+        let (client, options) = cluster_of_one(&sim).await;
+        let opening = start(&sim, options).await;
+        sleep(seconds(3)).await;
+        sim.pause(&client.members()[0].name, seconds(30));
+
+        let begun = sim.now();
+        let failure = sim.on("joiner", opening.finish(async {}, None, false)).await.unwrap_err();
+        assert_eq!((sim.now() - begun).as_secs(), 10);
+        assert_eq!(failure.cause, Some(OpenCause::NotLeft));
+        assert!(failure.error.to_string().contains("could not leave"), "{}", failure.error);
+    });
+}
+
+#[test]
+fn a_joiner_that_has_reached_no_member_stops_at_once() {
+    Simulation::new().seeds(1).run(async |sim| {
+        let (client, options) = cluster_of_one(&sim).await;
+        sim.pause(&client.members()[0].name, seconds(30));
+        let begun = sim.now();
+        let opening = Node::open_until(options, drop, sleep(seconds(2)));
+        assert!(sim.on("joiner", opening).await.unwrap().is_none());
+        assert_eq!((sim.now() - begun).as_secs(), 2);
+    });
+}
+
+#[test]
+fn a_joiner_with_a_directory_stays_a_member() {
+    Simulation::new().seeds(1).run(async |sim| {
+        let (client, options) = cluster_of_one(&sim).await;
+        let options = Options { data: Data::Dir("data".into()), ..options };
+        let opening = start(&sim, options.clone()).await;
+        sleep(seconds(3)).await;
+        sim.on("joiner", opening.finish(async {}, None, false)).await.unwrap_err();
+        sleep(seconds(3)).await;
+        assert_eq!(client.members().len(), 2);
+
+        let _member = sim.on("joiner", Node::open(options)).await.unwrap();
+        assert_eq!(voters(&client).await, 2);
+    });
+}
+
+#[test]
+fn an_admitted_joiner_is_kept_on_request_and_dropping_it_is_a_crash() {
+    Simulation::new().seeds(1).run(async |sim| {
+        let (client, options) = cluster_of_one(&sim).await;
+        let opening = start(&sim, options).await;
+        sleep(seconds(3)).await;
+        let member = sim.on("joiner", opening.finish(async {}, None, true)).await.unwrap();
+        sleep(seconds(3)).await;
+        assert_eq!(voters(&client).await, 2);
+
+        drop(member);
+        assert!(client.partition("p").put("key", "other").await.is_err());
+    });
+}
+
+#[test]
+fn a_client_waits_for_the_timeout_of_its_open_and_reports_the_cause() {
+    Simulation::new().seeds(1).run(async |sim| {
+        let (client, Options { join, .. }) = cluster_of_one(&sim).await;
+        let host = client.members()[0].name.clone();
+        let cause_with = async |options: Options| {
+            let begun = sim.now();
+            let opening = start(&sim, Options { deadline: seconds(1), ..options }).await;
+            let opened = opening.finish(pending(), Some(seconds(4)), false);
+            let failure = sim.on("joiner", opened).await.unwrap_err();
+            assert_eq!((sim.now() - begun).as_secs(), 4);
+            assert!(matches!(failure.error, OpenError::Unreachable { .. }));
+            failure.cause
+        };
+        let misnamed = Options { cluster: "other".into(), ..client_options(&join) };
+        assert_eq!(cause_with(misnamed).await, Some(OpenCause::ClusterName));
+
+        let closed = [format!("{host}:1")];
+        assert_eq!(cause_with(client_options(&closed)).await, Some(OpenCause::ConnectionRefused));
+
+        sim.pause(&host, seconds(30));
+        assert_eq!(cause_with(client_options(&join)).await, None, "a silent member is not gone");
+    });
+}
