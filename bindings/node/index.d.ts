@@ -122,7 +122,9 @@ export interface Options {
   logLevel?: LogLevel | undefined;
   /** Called with the members discovered so far, while the initial members wait for each other. */
   onGathering?: ((event: { found: string[]; expect: number }) => void) | undefined;
-  /** Cancels opening. */
+  /** `signal` and `openTimeout` have no effect once the cluster has admitted the node. */
+  keepAdmitted?: boolean | undefined;
+  /** Cancels opening. A joining member in memory first tries for up to 10 s to leave. */
   signal?: AbortSignal | undefined;
 }
 
@@ -451,7 +453,14 @@ export interface Events {
   reconnecting: [{ member: MemberId; address: string }];
   unreachable: [{ member: MemberId | undefined; address: string }];
   refused: [
-    { member: MemberId | undefined; address: string | undefined; reason: string; byUs: boolean },
+    {
+      member: MemberId | undefined;
+      address: string | undefined;
+      reason: string;
+      byUs: boolean;
+      /** The name of a `RING_CAUSE_*` in ring.h, if one applies. */
+      causeCode?: string;
+    },
   ];
   fault: [{ member: MemberId | undefined; address: string | undefined; reason: string }];
   member: [

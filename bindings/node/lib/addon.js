@@ -33,7 +33,9 @@ const { PLATFORM } = require('./platform.js');
  * @property {(text: string) => Outcome} note
  * @property {(text: string) => Outcome} fail
  * @property {() => number} random
- * @property {() => number} wall
+ * @property {(host: string) => number} wall
+ * @property {(host: string, probability: number) => Outcome} loseResponses
+ * @property {(text: string) => Outcome} explainLimit
  * @property {() => bigint} digest
  * @property {(callback: (kind: number, number: number, ...line: any[]) => void) => void} messages
  * @property {(queue: Handle) => number} pending
@@ -48,6 +50,7 @@ const { PLATFORM } = require('./platform.js');
  *   members: string[], join: string[], tags: string[], limits: Float64Array,
  *   hasTransport?: boolean) => Handle | [status: number, text: string]} openNode
  * @property {(queue: Handle) => void} cancelOpen
+ * @property {(queue: Handle) => number} withdraw
  * @property {(queue: Handle, timeout: number) => number} closeNode
  * @property {(queue: Handle) => void} freeNode
  * @property {(queue: Handle | undefined, number: number) => Handle | undefined} openQueue

@@ -227,7 +227,7 @@ class Calls {
   /** The number of event records read since this object last yielded to the event loop. */
   #records = 0;
   isClosing = false;
-  /** @type {[status: number, text: string] | undefined} */
+  /** @type {[status: number, text: string, cause?: number] | undefined} */
   openFailure = undefined;
   /** Receives the node's own events. @type {(record: Record) => void} */
   onEvent = () => {};
@@ -301,7 +301,7 @@ class Calls {
     } else if (kind === RING_EV_GONE) {
       this.handlers?.onGone(record.id, record.a === 1);
     } else if (kind === RING_EV_OPENED) {
-      if (record.status !== RING_OK) this.openFailure = [record.status, record.text()];
+      if (record.status !== RING_OK) this.openFailure = [record.status, record.text(), record.b];
     } else if (CALL_EVENTS.has(kind)) {
       this.#calls[record.tag]?.onEvent?.(record);
     } else {

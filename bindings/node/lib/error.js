@@ -5,6 +5,8 @@ const addon = require('./addon.js');
 
 const { RING_CANCELLED, RING_OUTCOME_UNKNOWN, RING_PANICKED } = addon.constants;
 
+const CAUSES = Object.entries(addon.constants).filter(([name]) => name.startsWith('RING_CAUSE_'));
+
 /**
  * The message for each status when the library supplies none.
  * @type {{ [code: string]: string }}
@@ -66,6 +68,18 @@ function cancelled(call, signal) {
   return new RingError(RING_CANCELLED, undefined, call).causedBy(signal);
 }
 
+/**
+ * Sets the field `causeCode` of an error or an event, if the library has reported a cause.
+ * @template {object} T
+ * @param {T} target
+ * @param {number} cause one of RING_CAUSE_*, or 0
+ * @returns {T}
+ */
+function withCause(target, cause) {
+  const [causeCode] = CAUSES.find(([, value]) => value === cause) ?? [];
+  return causeCode ? Object.assign(target, { causeCode }) : target;
+}
+
 /** An error for a handler to respond with. The caller receives its code and message. */
 class HandlerError extends Error {
   /**
@@ -82,3 +96,4 @@ HandlerError.prototype.name = 'HandlerError';
 exports.RingError = RingError;
 exports.HandlerError = HandlerError;
 exports.cancelled = cancelled;
+exports.withCause = withCause;

@@ -3,7 +3,7 @@
 // Converts the addon's packed event records to the events that a `RingNode` emits.
 
 const addon = require('./addon.js');
-const { RingError } = require('./error.js');
+const { RingError, withCause } = require('./error.js');
 
 const constants = addon.constants;
 
@@ -52,6 +52,14 @@ function peerOf(record) {
 }
 
 /**
+ * @param {Record} record
+ * @param {boolean} byUs
+ */
+function refusalOf(record, byUs) {
+  return withCause({ ...peerOf(record), byUs }, Number(record.id));
+}
+
+/**
  * For each kind, a function that returns the event's name and payload.
  * @type {{ [kind: number]: (record: Record) => [string, unknown] }}
  */
@@ -71,7 +79,10 @@ const EVENTS = {
     'member',
     { member: record.aId, name: record.text(), change: CHANGES[record.b] },
   ],
-  [constants.RING_EV_HALTED]: (record) => ['halt', new RingError(record.status, record.text())],
+  [constants.RING_EV_HALTED]: (record) => [
+    'halt',
+    withCause(new RingError(record.status, record.text()), record.b),
+  ],
   [constants.RING_EV_READY]: (record) => [record.b === 1 ? 'ready' : 'notReady', undefined],
   [constants.RING_EV_RECONNECTING]: (record) => [
     'reconnecting',
@@ -81,8 +92,8 @@ const EVENTS = {
     'unreachable',
     { member: some(record.aId), address: record.text() },
   ],
-  [constants.RING_EV_REFUSED]: (record) => ['refused', { ...peerOf(record), byUs: true }],
-  [constants.RING_EV_REFUSED_BY]: (record) => ['refused', { ...peerOf(record), byUs: false }],
+  [constants.RING_EV_REFUSED]: (record) => ['refused', refusalOf(record, true)],
+  [constants.RING_EV_REFUSED_BY]: (record) => ['refused', refusalOf(record, false)],
   [constants.RING_EV_FAULT]: (record) => ['fault', peerOf(record)],
   [constants.RING_EV_STAYS]: (record) => ['stays', { reason: record.text() }],
   [constants.RING_EV_LEASE_LOST]: (record) => {

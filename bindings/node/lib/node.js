@@ -6,7 +6,7 @@ const { backup } = require('./backup.js');
 const { Call, Calls } = require('./calls.js');
 const check = require('./check.js');
 const { safely } = require('./dispatch.js');
-const { RingError, cancelled } = require('./error.js');
+const { RingError, cancelled, withCause } = require('./error.js');
 const { toEvent } = require('./events.js');
 const { Handlers } = require('./handlers.js');
 const { toIds, withJson } = require('./json.js');
@@ -20,6 +20,7 @@ const { Transaction } = require('./transaction.js');
 const { Connections } = require('./transport.js');
 
 const { RING_OK, RING_INVALID, RING_CLOSED, RING_EV_CLOSED } = addon.constants;
+const { RING_OUTCOME_UNKNOWN } = addon.constants;
 const {
   RING_OP_OWNERS,
   RING_OP_SLOT_OWNERS,
@@ -122,9 +123,17 @@ function toHealth(failure) {
   return { ok: false, reason: name.slice(UNREADY_PREFIX.length).toLowerCase(), message };
 }
 
-/** @param {[status: number, text: string]} failure */
-function openError([status, text]) {
-  return status === RING_INVALID ? check.invalid(text) : new RingError(status, text);
+/**
+ * @param {[status: number, text: string, cause?: number]} failure
+ * @param {AbortSignal} [signal]
+ */
+function openError([status, text, cause = 0], signal) {
+  if (signal?.aborted) {
+    const isUndone = status !== RING_OUTCOME_UNKNOWN;
+    return isUndone ? cancelled('open', signal) : new RingError(status, text).causedBy(signal);
+  }
+  const error = status === RING_INVALID ? check.invalid(text) : new RingError(status, text);
+  return withCause(error, cause);
 }
 
 /**
@@ -163,8 +172,12 @@ function open(given) {
     };
     calls.reader.onOpened = () => {
       signal?.removeEventListener('abort', onAbort);
-      const failure = calls.openFailure && openError(calls.openFailure);
-      const error = signal?.aborted ? cancelled('open', signal) : failure;
+      if (!calls.openFailure && signal?.aborted && !options.keepsAdmitted) {
+        // The node was up before the abort. This function is called again once that is undone.
+        if (addon.withdraw(queue) === RING_OK) return;
+        calls.openFailure = [RING_OUTCOME_UNKNOWN, 'the open could not be undone'];
+      }
+      const error = calls.openFailure && openError(calls.openFailure, signal);
       if (!error) {
         addon.hold(-1);
         resolve(node);

@@ -10,6 +10,7 @@ const { checkTransport } = require('./transport.js');
 const simulated = require('./simulated.js');
 
 const { RING_CLIENT, RING_MEMORY, RING_INSECURE, RING_NO_GOSSIP, RING_HOLD } = addon.constants;
+const { RING_KEEP_ADMITTED, RING_REFUSAL_CAUSES } = addon.constants;
 const { RING_SINGLE_CONNECTION, RING_ZERO_WEIGHT } = addon.constants;
 
 /** Log levels. A level's number is its index plus 1. */
@@ -97,6 +98,7 @@ const FLAGS = {
   gossip: [false, RING_NO_GOSSIP],
   holdRequests: [true, RING_HOLD],
   singleConnection: [true, RING_SINGLE_CONNECTION],
+  keepAdmitted: [true, RING_KEEP_ADMITTED],
 };
 
 const OTHERS = ['members', 'join', 'tags', 'limits', 'log', 'signal', 'onGathering', 'transport'];
@@ -138,7 +140,7 @@ function read(given) {
     /** @type {string} */ field,
     /** @type {(field: string, value: unknown) => any} */ test,
   ) => (options[field] === undefined ? undefined : test(field, options[field]));
-  let flags = 0;
+  let flags = RING_REFUSAL_CAUSES;
   for (const [field, [when, flag]] of Object.entries(FLAGS))
     if (of(field, check.flag) === when) flags |= flag;
   if (options.weight === 0) flags |= RING_ZERO_WEIGHT;
@@ -156,6 +158,7 @@ function read(given) {
     timeout: /** @type {number | undefined} */ (options.timeout),
     numbers: Float64Array.from([flags, ...numbers]),
     texts,
+    keepsAdmitted: options.keepAdmitted === true,
     members: (of('members', check.pairs) ?? []).map((/** @type {string[]} */ pair) =>
       pair.join('='),
     ),

@@ -70,7 +70,7 @@ NAPI_MODULE_INIT() {
     napi_callback function;
   } functions[] = {
       {"start", host_start},       {"hold", host_hold_more},    {"openNode", node_open},
-      {"cancelOpen", node_cancel_open}, {"closeNode", node_close},
+      {"cancelOpen", node_cancel_open}, {"closeNode", node_close}, {"withdraw", node_withdraw},
       {"freeNode", node_free},     {"openQueue", queue_open},   {"freeQueue", queue_free},
       {"drain", queue_drain},      {"submit", op_submit},       {"ask", op_ask},
       {"cancel", op_cancel},       {"write", stream_write},     {"credit", stream_credit},

@@ -134,6 +134,7 @@ queue_t *read_queue(napi_env env, napi_callback_info info);
 napi_value host_start(napi_env env, napi_callback_info info);
 napi_value host_hold_more(napi_env env, napi_callback_info info);
 napi_value node_open(napi_env env, napi_callback_info info);
+napi_value node_withdraw(napi_env env, napi_callback_info info);
 napi_value node_cancel_open(napi_env env, napi_callback_info info);
 napi_value node_close(napi_env env, napi_callback_info info);
 napi_value node_free(napi_env env, napi_callback_info info);

@@ -169,6 +169,13 @@ napi_value node_cancel_open(napi_env env, napi_callback_info info) {
   return NULL;
 }
 
+/* (queue) => status: undoes an open that has succeeded. MESSAGE_OPENED follows again. */
+napi_value node_withdraw(napi_env env, napi_callback_info info) {
+  queue_t *queue = read_queue(env, info);
+  if (!queue || !queue->node->handle) return make_number(env, RING_CLOSED);
+  return make_number(env, ring_node_withdraw(queue->node->handle, queue->cq, 0));
+}
+
 /* (queue, milliseconds) => status. RING_EV_CLOSED follows. A negative time means no limit. */
 napi_value node_close(napi_env env, napi_callback_info info) {
   size_t argc = 2;

@@ -146,6 +146,7 @@ def open(**options: Unpack[Options]) -> Opening:
 
     The defaults give a one-member cluster with its data in the directory "ring-data". See `Options`
     for the keywords. A cancelled call releases the node's port and directory before it raises.
+    A joining member in memory first tries for up to 10 s to leave its cluster.
     """
     return Opening(options)
 

@@ -59,6 +59,11 @@ static ring_status_t py_node_close(py_node_t *n, ring_cq_t *cq, uint64_t tag,
   return status;
 }
 
+static ring_status_t py_node_withdraw(py_node_t *n, ring_cq_t *cq, uint64_t tag) {
+  CALL(n, ring_node_withdraw(n->node, cq, tag));
+  return status;
+}
+
 static _Thread_local ring_error_t refusal;
 
 /* Why the library last refused an operation of this thread. */

@@ -5,6 +5,7 @@ void py_node_forked(py_node_t *n);
 ring_status_t py_node_start(py_node_t *n, const ring_options_t *o, ring_cq_t *events,
                             uint64_t tag, ring_error_t *err);
 void py_node_free(py_node_t *n);
+ring_status_t py_node_withdraw(py_node_t *n, ring_cq_t *cq, uint64_t tag);
 ring_status_t py_node_close(py_node_t *n, ring_cq_t *cq, uint64_t tag,
                             int64_t timeout_ns);
 uint64_t py_submit(py_node_t *n, ring_cq_t *cq, const ring_op_t *op);
