@@ -17,7 +17,6 @@ const { Session } = require('./session.js');
 const RETRY = 250;
 const RETRY_MAX = 8000;
 const REFRESH = 250;
-const ROLLED_BACK = /older than what a peer has seen/;
 
 class Membership {
   /** @type {Session | undefined} */
@@ -48,7 +47,8 @@ class Membership {
         if (!this.#signal.aborted) report(toError(error));
         // A member restored from an old copy can never run again. Replace it with a new member,
         // which gets all data from its peers.
-        if (ROLLED_BACK.test(toError(error).message)) await directory.forgetMember().catch(report);
+        const causes = [error, life.signal.reason].map((failure) => failure?.causeCode);
+        if (causes.includes('RING_CAUSE_ROLLED_BACK')) await directory.forgetMember().catch(report);
         await pause(delay, this.#signal);
         delay = Math.min(2 * delay, RETRY_MAX);
       }
@@ -147,7 +147,9 @@ class Membership {
       cluster
         ? !joining(mesh.others(), cluster)
         : choosePlan(mesh)?.join.some((other) => !join.includes(other));
-    const unwatch = changed.watch(() => !isOpened && isStale() && life.abort());
+    // A member that has been admitted is kept, and needs its transport.
+    const attempt = scope(life.signal);
+    const unwatch = changed.watch(() => !isOpened && isStale() && attempt.abort());
     const ring = { ...settings.ring, data: undefined, memory: undefined };
     const own = name && {
       ...directory.optionsOf(name),
@@ -157,6 +159,7 @@ class Membership {
       shards: ring.shards ?? 1,
       replication: ring.replication ?? 9,
       holdRequests: true,
+      keepAdmitted: true,
     };
     try {
       return await open({
@@ -167,10 +170,10 @@ class Membership {
         gossip: false,
         join,
         transport,
-        signal: life.signal,
+        signal: attempt.signal,
       });
     } catch (error) {
-      if (life.signal.aborted) return undefined;
+      if (attempt.signal.aborted) return undefined;
       throw error;
     } finally {
       unwatch();

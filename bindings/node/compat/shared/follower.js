@@ -3,8 +3,7 @@
 // Reconnects a client when the members that it uses move to another cluster.
 
 const { setTimeout: delay } = require('node:timers/promises');
-const { toError } = require('./callbacks.js');
-const { JOIN_TIMEOUT, PROBE_TIMEOUT, joinFailed, probe } = require('./probe.js');
+const { JOIN_TIMEOUT, PROBE_TIMEOUT, joinFailed } = require('./probe.js');
 
 /** Milliseconds between two checks that the client still has a connection. */
 const CHECK_INTERVAL = 250;
@@ -35,12 +34,8 @@ class Follower {
   async meet(addresses, timeout = JOIN_TIMEOUT) {
     if (addresses.length === 0) return;
     for (const address of addresses) this.#base.add(address);
-    await this.#follow(addresses, Math.max(timeout, PROBE_TIMEOUT)).catch(async (error) => {
-      if (error.code !== 'RING_TIMEOUT') throw error;
-      // When `open` times out, it reports no cause. Probe the addresses to find the cause.
-      const { opener, signal } = this.#host;
-      const cause = await probe(opener, addresses[0], signal).catch(toError);
-      throw joinFailed(addresses, cause instanceof Error ? cause : error);
+    await this.#follow(addresses, Math.max(timeout, PROBE_TIMEOUT)).catch((error) => {
+      throw error.code === 'RING_TIMEOUT' ? joinFailed(addresses, error) : error;
     });
   }
 

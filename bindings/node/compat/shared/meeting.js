@@ -101,11 +101,11 @@ class Meeting {
     const { awaited, left } = this.#host.opener.notes;
     const isNew = this.#history.length === 1 && left.length === 0;
     const newUntil = isNew ? performance.now() + MEETING_TIMEOUT : 0;
-    node.on('refused', ({ address = '', byUs, reason }) => {
+    node.on('refused', ({ address = '', byUs, causeCode }) => {
       if (node !== this.#host.node()) return;
       const [others, now] = [addressesOf(othersOf(node)), performance.now()];
       if (!byUs && others.includes(address)) this.#miss(address, id);
-      const isMistaken = byUs && /of the same name/.test(reason);
+      const isMistaken = byUs && causeCode === 'RING_CAUSE_OTHER_CLUSTER';
       if (isMistaken && now < newUntil && others.length === 0) this.#dialedAt = now;
     });
     this.#dialedAt = -Infinity;

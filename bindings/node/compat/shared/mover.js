@@ -195,7 +195,8 @@ class Mover {
 
   /**
    * Joins the destination, but stops trying once the destination is silent or has no majority.
-   * Otherwise two clusters that move into each other would wait forever.
+   * Otherwise two clusters that move into each other would wait forever. A node that the
+   * destination has admitted by then is kept.
    * @param {string[]} to
    * @param {string} into
    * @returns {Promise<RingNode>}
@@ -207,7 +208,10 @@ class Mover {
     const abort = () => stop.abort();
     /** @type {Rank | undefined} */
     let successor;
-    const ask = (/** @type {string} */ address) => probe(opener, address, signal);
+    // A member that is itself joining accepts connections, but reports no rank. It admits no member
+    // either, so it counts as silent.
+    const ask = async (/** @type {string} */ address) =>
+      (await probe(opener, address, signal)) ?? Promise.reject(new Error('no rank'));
     const watch = async () => {
       const end = performance.now() + JOIN_LIMIT;
       for (let silences = 0; silences <= this.#failedJoins && performance.now() < end;) {

@@ -70,7 +70,7 @@ function unprotected(address, cause) {
  */
 function explainOpen(thrown, options) {
   const error = toError(thrown);
-  const isRefusal = !mayBePublic(options) && /\binsecure\b/.test(error.message);
+  const isRefusal = Object(error).causeCode === 'RING_CAUSE_UNPROTECTED';
   return isRefusal ? unprotected(String(options.listen ?? options.join), error) : error;
 }
 

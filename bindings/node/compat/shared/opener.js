@@ -90,15 +90,8 @@ class Opener {
   async resume(signal) {
     if (this.directory === undefined) return this.#open({ memory: true, signal }, this.#newName());
     signal.throwIfAborted(); // a member that is closing would wait for itself
-    await earlierClosed(this.directory);
-    const seat = (this.#seat = await Seat.take(this.directory));
-    const { name = this.#newName(), port = this.#port, notes } = seat.saved ?? {};
-    this.notes.cargo.push(...(notes?.cargo ?? []));
-    Object.assign(this.notes.awaited, notes?.awaited);
-    this.notes.dissolved.push(...(notes?.dissolved ?? []));
-    this.notes.left.push(...(notes?.left ?? []));
-    await seat.commit({ name, port, notes: this.notes });
-    const options = { data: seat.current, signal };
+    const { data, name, port } = await this.#holdPort(this.#takeSeat(this.directory));
+    const options = { data, signal };
     if (this.#port !== 0 || port === 0) return this.#open(options, name);
     // Try the previous port first, because the other members expect this member there.
     return this.#open(options, name, port).catch(async (error) => {
@@ -112,14 +105,16 @@ class Opener {
   /**
    * Opens a member without data.
    * @param {string[]} join members of the cluster to join; if empty, starts a cluster of one
-   * @param {AbortSignal} signal
+   * @param {AbortSignal} signal has no effect once the cluster has admitted the member, which may
+   *   then be a voter
    * @returns {Promise<RingNode>}
    */
   async restart(join, signal) {
     const name = this.#newName();
-    await this.#seat?.commit({ name, port: this.#port, notes: this.notes }, true);
+    const member = { name, port: this.#port, notes: this.notes };
+    if (this.#seat) await this.#holdPort(this.#seat.commit(member, true));
     const store = this.#seat ? { data: this.#seat.current } : { memory: true };
-    const cluster = join.length > 0 ? { join, shards: undefined } : {};
+    const cluster = join.length > 0 ? { join, shards: undefined, keepAdmitted: true } : {};
     // While the node is being replaced, the system may give its port to another socket.
     for (const end = performance.now() + PORT_TIMEOUT; ; await delay(50)) {
       const isLast = performance.now() > end;
@@ -154,6 +149,38 @@ class Opener {
 
   async release() {
     await this.#seat?.release();
+  }
+
+  /** Takes a seat, and adds the notes that it has stored. @param {string} directory */
+  async #takeSeat(directory) {
+    await earlierClosed(directory);
+    const seat = (this.#seat = await Seat.take(directory));
+    const { name = this.#newName(), port = this.#port, notes } = seat.saved ?? {};
+    this.notes.cargo.push(...(notes?.cargo ?? []));
+    Object.assign(this.notes.awaited, notes?.awaited);
+    this.notes.dissolved.push(...(notes?.dissolved ?? []));
+    this.notes.left.push(...(notes?.left ?? []));
+    await seat.commit({ name, port, notes: this.notes });
+    return { data: seat.current, name, port };
+  }
+
+  /**
+   * Listens on the former node's port until `work` has ended. A slow disk would otherwise keep the
+   * port closed for so long that the peers count this member, and its cargo, as gone.
+   * @template T
+   * @param {Promise<T>} work
+   * @returns {Promise<T>}
+   */
+  async #holdPort(work) {
+    const hasListened = this.#name !== '' && !this.#options.transport;
+    if (!hasListened) return work;
+    const server = net.createServer((socket) => socket.destroy());
+    server.listen({ host: this.#host, port: this.#port, exclusive: true });
+    // The next open reports a port that is taken.
+    server.on('error', () => {});
+    await Promise.allSettled([once(server, 'listening'), work]);
+    await new Promise((resolve) => server.close(resolve));
+    return work;
   }
 
   /**
@@ -191,8 +218,7 @@ class Opener {
 
 /** @param {unknown} error */
 function isPortTaken(error) {
-  const { code, message } = Object(error);
-  return code === 'RING_IO' && message.includes('cannot listen');
+  return Object(error).causeCode === 'RING_CAUSE_CANNOT_LISTEN';
 }
 
 /** @param {string} host @returns {Promise<number>} a port that was free a moment ago */

@@ -20,8 +20,8 @@ const GREET = 'meeting/greet';
 const JOIN_TIMEOUT = 5000;
 /** Milliseconds to wait for a connection. */
 const PROBE_TIMEOUT = 1500;
-/** An address counts as closed after this many refused connections, which span 0.7 s. */
-const REFUSALS = 5;
+/** The causes that show that no member of a cluster of this name listens at an address. */
+const CLOSED = ['RING_CAUSE_CONNECTION_REFUSED', 'RING_CAUSE_CLUSTER_NAME'];
 
 /**
  * @param {import('./opener.js').Opener} opener
@@ -32,15 +32,10 @@ const REFUSALS = 5;
  *   leaving. An error has `isClosed` if no member of a cluster of this name listens there
  */
 async function probe(opener, address, signal, greeting) {
-  let refusals = 0;
-  /** @type {(level: string, line: string) => void} */
-  const log = (_, line) => void (refusals += Number(/cannot connect.*refused/i.test(line)));
-  const quiet = { metrics: undefined, log, logLevel: /** @type {const} */ ('debug') };
+  const quiet = { metrics: undefined, log: () => {}, logLevel: /** @type {const} */ ('error') };
   const options = { ...quiet, timeout: PROBE_TIMEOUT, openTimeout: undefined, signal };
   const client = await opener.openClient([address], options).catch((error) => {
-    throw Object.assign(error, {
-      isClosed: refusals >= REFUSALS || /is called/.test(error.message),
-    });
+    throw Object.assign(error, { isClosed: CLOSED.includes(error.causeCode) });
   });
   // The member disconnects when it moves to another cluster. Abort the request at that point, or
   // the request would wait until its timeout.

@@ -10,6 +10,9 @@ const net = require('node:net');
 const os = require('node:os');
 const path = require('node:path');
 const { after, describe, test } = require('node:test');
+const { markClosing } = require('../../compat/shared/directory.js');
+const { Opener } = require('../../compat/shared/opener.js');
+const { probe } = require('../../compat/shared/probe.js');
 const { compareRanks } = require('../../compat/shared/rank.js');
 const { findBuilt } = require('../nodes.js');
 const { CARRY, Keys } = require('./meeting-program.js');
@@ -277,6 +280,16 @@ describe('meeting', { concurrency: 6, timeout: 120_000 }, () => {
     await Promise.all(all.map((member) => member.reopen({ directory: path.join(root, 'late') })));
     await united(all);
     assert.deepEqual(await a.keys(), ['kept']);
+  });
+
+  test('a member that waits for its disk between two nodes does not look gone', async (t) => {
+    const a = await members(t, 'carried').start();
+    const directory = path.join(root, 'slow');
+    const closed = once(/** @type {import('../../index.js').RingNode} */ (a.node), 'close');
+    const probed = closed.then(() => probe(new Opener({}), a.address, t.signal));
+    markClosing(directory, probed);
+    await a.reopen({ directory });
+    await assert.rejects(probed, { code: 'RING_TIMEOUT', isClosed: false });
   });
 
   test('data on disk survives a close in the middle of its move', async (t) => {

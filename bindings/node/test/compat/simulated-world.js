@@ -6,6 +6,7 @@
 require('../../simulation.js');
 
 const assert = require('node:assert/strict');
+const { AsyncResource } = require('node:async_hooks');
 const path = require('node:path');
 const { setTimeout: sleep } = require('node:timers/promises');
 const libring = require('../../index.js');
@@ -33,8 +34,9 @@ const lives = new Map();
 // The checks need to know each node's cluster, which the modules do not reveal.
 const { open } = libring;
 libring.open = async (options) => {
-  const node = await open(options);
-  lives.get(String(options?.listen))?.onOpen(node);
+  const life = lives.get(String(options?.listen));
+  const node = await (life && options?.join ? life.world.join(life, options) : open(options));
+  life?.onOpen(node);
   return node;
 };
 
@@ -51,6 +53,8 @@ class Life {
   reports = [];
   /** @type {Driver | undefined} */
   driver;
+  /** @type {import('../../index.js').RingNode | undefined} */
+  node;
 
   /**
    * @param {World} world
@@ -65,6 +69,8 @@ class Life {
 
   /** @param {import('../../index.js').RingNode} node */
   onOpen(node) {
+    this.node = node;
+    this.world.opened.add(node.whoami());
     this.clusters.unshift(node.clusterId());
     this.note(`is in cluster ${node.clusterId()}`);
     this.hasHadPeers ||= node.members().length > 1;
@@ -89,11 +95,15 @@ class World {
   isCalm = false;
   /** Whether a node has been killed, or has reported that it took data with it. */
   hasDeath = false;
+  /** The ids of the members whose open has succeeded. @type {Set<bigint>} */
+  opened = new Set();
   #lastNumber = 0;
   #layout = pick(['all', 'first', 'none']);
   /** Until this time, the even hosts and the odd hosts form two large clusters. */
   #unitesAt = pick([0, 0, 0, 40_000]);
   #create;
+  /** The context of the scenario, whose timers also run while a host is blocked. */
+  #scenario = new AsyncResource('scenario');
 
   /**
    * @param {Sim} sim
@@ -134,6 +144,54 @@ class World {
       await sleep(1000);
     }
     for (const { host, driver } of this.running) await this.sim.on(host, () => driver?.check?.());
+  }
+
+  /**
+   * Often abandons a join at a random step, as its timers may. The program is blocked until then,
+   * so its node may already be a voter. The destination may fall silent at that moment.
+   * @param {Life} life
+   * @param {import('../../index.js').OpenOptions} options
+   */
+  join(life, options) {
+    if (this.isCalm || below(3) > 0) return open(options);
+    const abandoned = new AbortController();
+    const time = 1 + below(pick([20, 400, 4000, 4000]));
+    const [destination] = String(options.join).split(':');
+    this.sim.stall(life.host, time + 1);
+    const abandon = () => {
+      life.note('abandons its join');
+      if (!this.isCalm && below(3) === 0) this.sim.pause(destination, pick([3000, 15_000]));
+      abandoned.abort();
+    };
+    let isVoter = false;
+    const inspect = async () => (isVoter = await this.#hasOpeningVoter(destination, life));
+    this.#scenario.runInAsyncScope(() => {
+      setTimeout(inspect, time - Math.min(time, 50));
+      setTimeout(abandon, time);
+    });
+    if (options.signal?.aborted) abandoned.abort();
+    options.signal?.addEventListener('abort', () => abandoned.abort());
+    return open({ ...options, signal: abandoned.signal }).catch((error) => {
+      // The module would catch an error that is thrown here.
+      if (isVoter) setImmediate(() => assert.fail(`${life.id} has abandoned a voter`));
+      throw error;
+    });
+  }
+
+  /**
+   * Whether the cluster of `host` counts on the vote of a node that `life` is still opening.
+   * @type {(host: string, life: Life) => Promise<boolean>}
+   */
+  async #hasOpeningVoter(host, life) {
+    const { node, stage } = lives.get(addressOf(host)) ?? {};
+    // A killed host may have left such a voter behind.
+    if (!node || stage === 'ended' || this.hasDeath) return false;
+    const check = async () => {
+      const { voters } = await node.partition('p').info();
+      const own = node.members().filter(({ address }) => address === addressOf(life.host));
+      return own.some(({ id }) => voters.includes(id) && !this.opened.has(id));
+    };
+    return this.sim.on(host, check).catch(() => false); // the node may be closed or cut off
   }
 
   async #kill() {

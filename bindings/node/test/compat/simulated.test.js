@@ -212,6 +212,31 @@ test('the last member waits for a silent one that the registry has forgotten', (
     assert.deepEqual(await sim.on('c', () => c.keys()), ['kept']);
   }));
 
+test('two clusters that move into each other soon form one', () =>
+  simulate({ seeds: 1 }, async (sim) => {
+    const { Keys } = require('./meeting-program.js');
+    const start = (/** @type {string} */ host) =>
+      sim.on(host, async () => {
+        const keys = new Keys('stateless', { host, port: PORT, ring: RING });
+        await keys.start();
+        return { host, keys, id: keys.view().id };
+      });
+    for (const host of ['a', 'b']) sim.host(host, () => new Promise(() => {}));
+    const a = await start('a');
+    const b = await start('b');
+    /** @type {(from: typeof a, into: typeof a) => Promise<unknown>} */
+    const move = ({ host, keys, id }, into) => {
+      const body = { from: id, into: into.id, to: [addressOf(into.host)], isWhole: true };
+      return sim.on(host, () => keys.node?.requestTo(keys.node.whoami(), 'meeting/move', body));
+    };
+    await move(a, b);
+    await sleep(40); // `a` has connected to `b`, and is not registered yet
+    await move(b, a);
+    await sleep(12_000);
+    for (const { host, keys } of [a, b])
+      assert.equal(await sim.on(host, () => keys.view().live), 2);
+  }));
+
 for (const [failures, warnings] of [
   [2, 0],
   [60, 1],
