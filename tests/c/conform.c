@@ -1,13 +1,18 @@
 /* The C driver of the suite that all languages share: see tests/conformance/README.md.
  *
- * Usage: conform blocking|loop
+ * Usage: conform blocking|loop|sans-io
  *
  * Each call constructs operations of libring.h and reports their results. The argument selects the
  * runner, which decides how operations run: see conform_runner.h. */
+#include <arpa/inet.h>
 #include <ctype.h>
 #include <inttypes.h>
+#include <netinet/tcp.h>
 #include <poll.h>
 #include <stdarg.h>
+#include <sys/socket.h>
+#include <time.h>
+#include <unistd.h>
 
 #include "check.h"
 #include "libring.h"
@@ -18,6 +23,8 @@
 #include "conform_runner.h"
 #include "conform_loop.h"
 #include "conform_blocking.h"
+#include "conform_host.h"
+#include "conform_sans_io.h"
 #include "conform_cluster.h"
 #include "conform_stream.h"
 #include "conform_request.h"
@@ -28,7 +35,7 @@
 #include "conform_transaction.h"
 #include "conform_backup.h"
 
-static const runner_t *const RUNNERS[] = {&BLOCKING_RUNNER, &LOOP_RUNNER};
+static const runner_t *const RUNNERS[] = {&BLOCKING_RUNNER, &LOOP_RUNNER, &SANS_IO_RUNNER};
 
 static const call_t *const AREAS[] = {
     CLUSTER_CALLS, STREAM_CALLS, REQUEST_CALLS,     KEY_CALLS,    SEMAPHORE_CALLS,
@@ -61,7 +68,7 @@ int main(int argc, char **argv) {
   for (size_t k = 0; k < COUNT(RUNNERS); k++)
     if (argc == 2 && equal(argv[1], RUNNERS[k]->name)) runner = RUNNERS[k];
   if (!runner) {
-    fprintf(stderr, "usage: conform blocking|loop\n");
+    fprintf(stderr, "usage: conform blocking|loop|sans-io\n");
     return 2;
   }
   while (read_call()) {
@@ -69,6 +76,7 @@ int main(int argc, char **argv) {
     else current_call()->make(current_node());
     free_call_results();
     send_response();
+    if (runner->await_input) runner->await_input();
   }
   free_leases();
   for (size_t k = 0; k < node_count; k++) free_node(&nodes[k]);

@@ -120,6 +120,7 @@ static ring_status_t blocking_transact(node_t *on, const char *partition, ring_b
 static const runner_t BLOCKING_RUNNER = {
     .name = "blocking",
     .open = hosted_open,
+    .events = hosted_events,
     .close = blocking_close,
     .holds = hosted_holds,
     .call = blocking_call,

@@ -35,7 +35,7 @@ static void call_open(node_t *on) {
     fprintf(stderr, "%s\n", last_error.text);
     exit(1);
   }
-  keep_named(on, "events", "", start(on, libring_op_events(), NULL));
+  keep_named(on, "events", "", runner->events(on));
   put_number("id", own_id(on));
 }
 

@@ -163,6 +163,7 @@ static ring_status_t atomic_transact(node_t *on, const char *partition, ring_byt
 static const runner_t LOOP_RUNNER = {
     .name = "loop",
     .open = hosted_open,
+    .events = hosted_events,
     .close = loop_close,
     .holds = hosted_holds,
     .call = loop_call,

@@ -40,8 +40,12 @@ typedef size_t update_t(ring_bytes_t value, libring_op_t **steps);
 typedef struct {
   const char *name;
   ring_status_t (*open)(node_t *, const ring_options_t *);
-  /* Later operations on the node fail with RING_CLOSED. */
+  /* Returns the events of a node that has just opened, as an operation with many results. */
+  running_t *(*events)(node_t *);
+  /* Later operations on an ordinary node fail with RING_CLOSED. */
   void (*close)(node_t *);
+  /* Runs the nodes until the next call arrives. NULL if they have threads of their own. */
+  void (*await_input)(void);
   bool (*holds)(node_t *, const libring_lease_t *);
   /* Runs an operation with one result. */
   ring_status_t (*call)(node_t *, libring_op_t *, libring_result_t **out);
@@ -191,6 +195,8 @@ static ring_status_t hosted_open(node_t *on, const ring_options_t *options) {
   others.n_join = 0;
   return libring_connect((const char *)options->join->ptr, &others, &on->handle, &last_error);
 }
+
+static running_t *hosted_events(node_t *on) { return start(on, libring_op_events(), NULL); }
 
 static bool hosted_holds(node_t *on, const libring_lease_t *lease) {
   return libring_lease_held(on->handle, lease);

@@ -1,5 +1,7 @@
 //! The same calls give the same results in every language: see `tests/conformance/README.md`.
 
+mod sans_io;
+
 use std::collections::BTreeMap;
 use std::env;
 use std::ffi::OsString;
@@ -118,8 +120,14 @@ fn the_table_of_calls_has_no_hole() {
     assert!(found == table, "docs/reference/calls.md does not match the drivers: {how}");
 }
 
-/// Makes every call of `calls.txt`, on a cluster of its own.
 fn all_calls(language: &str, driver: Command) {
+    let mut driver = Driver::start(driver);
+    check_calls(language, &[], |call| driver.call(call));
+    driver.end();
+}
+
+/// Makes every call of `calls.txt` apart from the `omitted` lines, on a cluster of its own.
+fn check_calls(language: &str, omitted: &[&str], mut make: impl FnMut(&str) -> String) {
     let runtime = Runtime::new().expect("threads can be started");
     let ports = Ports::reserve(4);
     let members = runtime.block_on(members(&ports));
@@ -131,10 +139,9 @@ fn all_calls(language: &str, driver: Command) {
     for name in ["data", "file", "restored", "recovered"] {
         known.insert(name.into(), data.path().join(name).to_string_lossy().into_owned());
     }
-    let mut driver = Driver::start(driver);
     let mut made = 0;
     for (number, line) in (1..).zip(CALLS.lines()) {
-        if line.is_empty() || line.starts_with('#') {
+        if line.is_empty() || line.starts_with('#') || omitted.contains(&line) {
             continue;
         }
         let (call, expected) = line.split_once(" => ").expect("a call has an answer");
@@ -145,7 +152,7 @@ fn all_calls(language: &str, driver: Command) {
         let call = insert(call, &known);
         let begun = Instant::now();
         loop {
-            let answer = driver.call(&call);
+            let answer = make(&call);
             if let Some(learned) = compare(expected, &answer, &known) {
                 known = learned;
                 break;
@@ -161,7 +168,6 @@ fn all_calls(language: &str, driver: Command) {
         made += 1;
     }
     assert!(made > 50, "{made} calls were made");
-    driver.end();
     drop(members);
 }
 
@@ -285,12 +291,21 @@ fn c(test: &str, runner: &str) -> Option<(tempfile::TempDir, Command)> {
     }
     let dir = tempfile::tempdir().expect("the temporary directory can be written");
     let (source, binary) = (root().join("tests/c/conform.c"), dir.path().join("conform"));
-    let folder = env::var_os("RING_CONFORM_LIB_DIR").map_or_else(libraries, PathBuf::from);
-    compile(&["cc"], &source, "c99", &binary, (&folder, "ring"));
-    let mut command = Command::new(binary);
-    command.arg(runner);
-    command.env("LD_LIBRARY_PATH", folder); // Cargo's value would select cargo's library.
+    compile(&["cc"], &source, "c99", &binary, (&c_libraries(), "ring"));
+    let command = c_command(dir.path(), runner);
     Some((dir, command))
+}
+
+/// The command for the C driver that [`c`] has compiled in `dir`.
+fn c_command(dir: &Path, runner: &str) -> Command {
+    let mut command = Command::new(dir.join("conform"));
+    command.arg(runner);
+    command.env("LD_LIBRARY_PATH", c_libraries()); // Cargo's value would select cargo's library.
+    command
+}
+
+fn c_libraries() -> PathBuf {
+    env::var_os("RING_CONFORM_LIB_DIR").map_or_else(libraries, PathBuf::from)
 }
 
 /// The command for the Node.js driver: `RING_CONFORM_JS`, or else the one in this checkout.
