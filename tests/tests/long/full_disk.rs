@@ -1,5 +1,7 @@
 //! Members on volumes that fill up: none halts, and no acknowledged write is lost.
 
+#![cfg(target_os = "linux")]
+
 use std::env;
 use std::fs::File;
 use std::io::Write;
