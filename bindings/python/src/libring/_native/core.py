@@ -379,7 +379,8 @@ class Core:
         futures, self.futures = self.futures, {}
         for future in futures.values():
             if not future.done():
-                future.set_result((lib.RING_CLOSED, 0, 0, b"the node is closed", None))
+                with suppress(RuntimeError):  # a closed loop runs no callbacks
+                    future.set_result((lib.RING_CLOSED, 0, 0, b"the node is closed", None))
 
     async def free(self) -> None:
         """Stops the node, and waits for its threads without blocking the event loop."""
