@@ -30,8 +30,8 @@ async fn start(sim: &Sim, options: Options) -> Opening {
     sim.on("joiner", Opening::start(options, None)).await.unwrap()
 }
 
-fn has_two_voters_everywhere(client: &Node) -> bool {
-    client.registry().unwrap().groups.iter().all(|group| group.settled && group.voters.len() == 2)
+fn has_second_voter(client: &Node) -> bool {
+    client.registry().unwrap().groups.iter().any(|group| group.settled && group.voters.len() == 2)
 }
 
 /// Starts a join, and returns after `steps` milliseconds in which the joiner has emitted events.
@@ -44,7 +44,7 @@ async fn join_partly(sim: &Sim, client: &Node, options: Options, steps: usize) -
     });
     let opening = sim.on("joiner", Opening::start(options, Some(listener))).await.unwrap();
     for _ in 0..steps {
-        while events.swap(0, Ordering::Relaxed) == 0 && !has_two_voters_everywhere(client) {
+        while events.swap(0, Ordering::Relaxed) == 0 && !has_second_voter(client) {
             sleep(Duration::from_millis(1)).await;
         }
     }
@@ -61,7 +61,7 @@ fn a_cancellation_at_any_step_of_a_join_leaves_the_cluster_as_it_was() {
             // The delays cover the messages and the heartbeat between two steps.
             for delay in [0, 2, 100] {
                 let opening = join_partly(&sim, &client, options.clone(), steps).await;
-                is_complete = has_two_voters_everywhere(&client);
+                is_complete = has_second_voter(&client);
                 sleep(Duration::from_millis(delay)).await;
                 let cancelled = sim.on("joiner", opening.finish(async {}, None, false)).await;
                 let when = format!("{delay} ms after step {steps}");
