@@ -5,6 +5,7 @@
 //! valgrind, which must report no error and no leak. With `RING_VALGRIND=all` all of them do.
 
 mod manual;
+mod sans_io_host;
 
 use std::env;
 use std::fs;
@@ -17,7 +18,7 @@ use tests::library::{compile, libraries};
 use tests::members::Members;
 use tests::ports::Ports;
 use tests::program::Program;
-use tests::skip::skip;
+use tests::skip::{skip, skip_unless_linux};
 
 /// A program under `tests/c`, its arguments, and whether `RING_VALGRIND=some` includes it.
 struct Case {
@@ -61,6 +62,9 @@ programs! {
     queue: [], valgrind: false;
     requests: [], valgrind: true;
     sans: ["1", "2", "3", "4", "5"], valgrind: false;
+    sans_calls: [], valgrind: false;
+    sans_crashes: ["1", "10"], valgrind: false;
+    sans_reopen: [concat!(env!("CARGO_MANIFEST_DIR"), "/formats/sans-io-1")], valgrind: false;
     secret: ["ADDRESS"], valgrind: false;
     sigpipe: ["ADDRESS"], valgrind: false;
     simulation: [], valgrind: false;
@@ -82,6 +86,10 @@ programs! {
 
 fn run_case(case: &Case) {
     let test = format!("c::programs::{}", case.name);
+    let needs = NEED_LINUX.iter().find(|(name, _)| *name == case.name);
+    if needs.is_some_and(|(_, needs)| skip_unless_linux(&test, needs)) {
+        return;
+    }
     let Some(place) = Place::new(&test, Library::WithTestOps) else {
         return;
     };
@@ -144,6 +152,9 @@ fn the_header_compiles_as_c_and_as_cpp() {
 #[test]
 fn nothing_else_is_exported() {
     let name = "nothing_else_is_exported";
+    if skip_unless_linux(name, "`nm -D`") {
+        return;
+    }
     if Command::new("nm").arg("--version").output().is_err() {
         return skip(name, "nm is not installed");
     }
@@ -335,6 +346,14 @@ fn source(name: &str) -> PathBuf {
 fn root() -> &'static Path {
     Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
 }
+
+/// The programs that run only on Linux, and what each needs.
+const NEED_LINUX: [(&str, &str); 4] = [
+    ("backup", "unnamed semaphores"),
+    ("ends", "thread barriers"),
+    ("forked", "a shared port"),
+    ("many", "/proc"),
+];
 
 const VALGRIND: &[&str] = &[
     "valgrind",

@@ -3,4 +3,6 @@
 
 mod full_disk;
 mod grow;
+mod sans_io;
+mod sans_io_host;
 mod zones;
