@@ -196,11 +196,14 @@ impl SegmentSource for Found<'_> {
 }
 
 impl ReopenError {
-    /// The C library's errors are too short for the WAL's own text about damage.
+    /// The C library's errors are too short for the WAL's own texts about damage.
     fn of_wal(error: &RecoveryError) -> Self {
         if let RecoveryError::Damaged { segment, offset, what } = error {
             let file = Kind::Segment.file(segment.0);
             return untrusted(format!("WAL {file} is damaged at byte {offset}: {what}"));
+        }
+        if let RecoveryError::Missing { segment, .. } = error {
+            return untrusted(format!("WAL {} is missing", Kind::Segment.file(segment.0)));
         }
         Self(error.to_string())
     }
