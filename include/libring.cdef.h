@@ -266,6 +266,18 @@ void libring_result_free(struct libring_result_t *owned);
 bool libring_lease_held(ring_node_t *node, const struct libring_lease_t *lease);
 bool libring_job_cancelled(const struct libring_job_t *job);
 bool libring_request_cancelled(const struct libring_request_t *request);
+ring_status_t libring_core_submit(ring_core_t *core,
+                                  uint64_t now_ns,
+                                  struct libring_op_t *owned,
+                                  uint64_t tag,
+                                  ring_id_t *id,
+                                  ring_error_t *err);
+ring_status_t libring_core_result(ring_core_t *core,
+                                  struct libring_result_t **out,
+                                  ring_error_t *err);
+bool libring_core_lease_held(ring_core_t *core,
+                             uint64_t now_ns,
+                             const struct libring_lease_t *lease);
 struct libring_op_t *libring_op_get(const char *partition, ring_bytes_t key);
 struct libring_op_t *libring_op_get_many(const char *partition,
                                          const ring_bytes_t *keys,

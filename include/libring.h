@@ -1075,6 +1075,36 @@ RING_API bool libring_job_cancelled(const struct libring_job_t *job);
 RING_API bool libring_request_cancelled(const struct libring_request_t *request);
 
 /**
+ * Starts an operation on a sans-IO member. Its events arrive as RING_FX_EVENT with this `tag`, and
+ * the last is RING_EV_DONE. None follows a refusal. `id`, for ring_core_cancel(), may be NULL.
+ */
+RING_API
+ring_status_t libring_core_submit(ring_core_t *core,
+                                  uint64_t now_ns,
+                                  struct libring_op_t *owned,
+                                  uint64_t tag,
+                                  ring_id_t *id,
+                                  ring_error_t *err);
+
+/**
+ * Decodes the event in the last effect of ring_core_next(), once. It must belong to the member or
+ * to libring_core_submit(). Returns RING_OK with a result, RING_AGAIN for an event without one,
+ * LIBRING_END after many results, or the operation's failure. `out` may be NULL.
+ */
+RING_API
+ring_status_t libring_core_result(ring_core_t *core,
+                                  struct libring_result_t **out,
+                                  ring_error_t *err);
+
+/**
+ * Whether a sans-IO member certainly holds the lease at `now_ns`. False for NULL.
+ */
+RING_API
+bool libring_core_lease_held(ring_core_t *core,
+                             uint64_t now_ns,
+                             const struct libring_lease_t *lease);
+
+/**
  * Reads a key, or fails with RING_NOT_FOUND.
  * Options: LIBRING_LOCAL, LIBRING_TIMEOUT_MS.
  * Result: value, revision, staleness_ms.
@@ -2035,9 +2065,6 @@ struct libring_op_t *libring_op_schedule_remove(const char *queue,
  */
 RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_schedules(const char *queue);
 
-RING_API ring_status_t libring_core_submit(ring_core_t *, uint64_t now_ns, libring_op_t *owned, uint64_t tag, ring_id_t *id, ring_error_t *err);
-RING_API ring_status_t libring_core_result(ring_core_t *, libring_result_t **out, ring_error_t *err);
-RING_API bool libring_core_lease_held(ring_core_t *, uint64_t now_ns, const libring_lease_t *);
 #ifdef __cplusplus
 }  // extern "C"
 #endif  // __cplusplus
