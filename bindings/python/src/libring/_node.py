@@ -17,6 +17,7 @@ from libring._health import STOPPING, Health, check_health
 from libring._native.backups import OnProgress, Path
 from libring._native.core import CAUSES, Answer, Core, RawEvent, new_error
 from libring._native.exit import opening, stop_abandoned, unwatch, watch
+from libring._native.simulated import refuse_on_real_thread
 from libring._native.streams import wake
 from libring._native.subjects import describe
 from libring._native.values import (
@@ -104,6 +105,7 @@ class Opening:
     """A node that is being opened: `await` it, or use it in `async with`, which also closes it."""
 
     def __init__(self, options: Options) -> None:
+        refuse_on_real_thread()
         self._options = NodeOptions(options)
         self._node: Node | None = None
 

@@ -340,6 +340,9 @@ class Core:
     def misplaced(self) -> RingError | RuntimeError:
         if self.loop is None:
             return RingForked(FORKED, code=lib.RING_FORKED)
+        process = simulated_process()
+        if process and isinstance(self.loop, SimulatedLoop) and self.loop.process is not process:
+            return RuntimeError(OTHER_PROCESS.format(self.loop.process.host, process.host))
         return RuntimeError(OTHER_LOOP)
 
     def new_future(self) -> Future[None]:
@@ -484,6 +487,11 @@ CAUSES: Final = {
 OTHER_LOOP: Final = (
     "the node belongs to another event loop: open one on this loop, or use libring.sync in threads;"
     " with pytest-asyncio, give the fixture and its tests the same `loop_scope`"
+)
+OTHER_PROCESS: Final = (
+    'the node belongs to another event loop: it was opened on host "{}", and is used by another'
+    ' process on host "{}"; hosts, restarts and runs share global variables, so create the'
+    " application inside the host, as with an app factory"
 )
 # A ring_event_t: tag, id, kind, status, a, b, data pointer, data length, owner.
 EVENT: Final = struct.Struct("@QQIiQQPNP")

@@ -9,8 +9,9 @@ import select
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack
-from threading import get_ident
+from threading import Thread, current_thread, get_ident
 from typing import TYPE_CHECKING, Final, NoReturn, TypeVar
+from weakref import WeakKeyDictionary
 
 if TYPE_CHECKING:
     from libring._native.core import Core
@@ -21,6 +22,7 @@ T = TypeVar("T")
 class SimulatedProcess(ABC):
     """A process on a simulated host."""
 
+    host: str
     random: random.Random
     cleanup: ExitStack
     """Closed when the process has ended."""
@@ -50,6 +52,10 @@ class SimulatedProcess(ABC):
         """Refuses a caller that runs on the host's own event loop."""
 
     @abstractmethod
+    def refuse_real_node(self) -> None:
+        """Fails the run from one of the process's real threads, except during `Sim.outside`."""
+
+    @abstractmethod
     def refuse(self, problem: str) -> NoReturn:
         """Fails the run, and raises."""
 
@@ -74,6 +80,12 @@ def refuse_if_simulated(problem: str) -> None:
         process.refuse(problem)
 
 
+def refuse_on_real_thread() -> None:
+    """Keeps a host's real threads from opening a node, which would use the real network."""
+    if real_threads and (process := real_threads.get(current_thread())):
+        process.refuse_real_node()
+
+
 def wait_for_input(poll: select.poll) -> None:
     if process := simulated_process():
         process.wait(lambda: poll.poll(0))
@@ -90,5 +102,8 @@ def randomness() -> random.Random:
 # By thread id. A `threading.local` would be empty for the destructors of a thread that exits.
 processes: Final[dict[int, SimulatedProcess]] = {}
 os.register_at_fork(after_in_child=processes.clear)
+# The real threads that hosts have started in the current run, directly or through other threads.
+real_threads: Final[WeakKeyDictionary[Thread, SimulatedProcess]] = WeakKeyDictionary()
+os.register_at_fork(after_in_child=real_threads.clear)
 
 SYSTEM: Final = random.SystemRandom()

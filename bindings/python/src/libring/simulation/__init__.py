@@ -219,8 +219,9 @@ def simulate(
 
 
 def usual_causes(features: Features) -> str:
-    """What may break a replay, apart from what is simulated."""
-    return ", ".join(text for name, text in CAUSES if name is None or not getattr(features, name))
+    """What may break a replay, apart from what is simulated. Further lines are advice."""
+    causes = [text for name, text in CAUSES if name is None or not getattr(features, name)]
+    return ", ".join(causes) + ("" if features.entropy else ENTROPY_ADVICE)
 
 
 def check_function(value: object, name: str) -> None:
@@ -259,6 +260,7 @@ CAUSES = (
     (None, "the order of a set of objects"),
     (None, "rows that an earlier run has left in a database"),
 )
+ENTROPY_ADVICE = "\nPass `entropy=True` to `simulate` to seed `uuid4`, `secrets` and `os.urandom`."
 
 _waits.install()
 _pools.install()

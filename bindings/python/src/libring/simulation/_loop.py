@@ -81,7 +81,7 @@ class ProcessLoop(SimulatedLoop):
         self.due = 0
 
     def stacks(self) -> list[str]:
-        return [format_task(task) for task in self._tasks]
+        return [format_task(task) for task in list(self._tasks)]
 
     def discard(self) -> None:
         if self.is_running():  # on an abandoned thread

@@ -18,7 +18,8 @@ from libring._native.simulated import SimulatedProcess, processes
 from libring._ring import lib
 from libring.simulation._loop import HostLoop, ProcessLoop
 from libring.simulation._report import format_frames, silence
-from libring.simulation._threads import HostThread, ProcessEnded, current_thread
+from libring.simulation._runners import print_uncaptured
+from libring.simulation._threads import STUCK_AFTER, HostThread, ProcessEnded, current_thread
 
 if TYPE_CHECKING:
     from libring.simulation._run import Run
@@ -40,6 +41,8 @@ class Process(SimulatedProcess):
         self.has_ended = False
         self.resumes = 0
         """The end of a pause or a stall."""
+        self.slept = 0.0
+        """The real seconds for which `time.sleep` has blocked the current turn."""
         self.loops: list[ProcessLoop] = []
         self.loop = HostLoop(self)
         self._cores: list[Core] = []
@@ -73,6 +76,15 @@ class Process(SimulatedProcess):
             while self.loops:
                 self.loops.pop().discard()
             self._copies.clear()
+
+    def after_real_sleep(self, seconds: float) -> None:
+        """Keeps a loop around `time.sleep` from blocking the scheduler silently."""
+        if self.run.real_open is not None:
+            raise ProcessEnded
+        if self.slept < STUCK_AFTER <= self.slept + seconds:
+            stack = format_frames(traceback.extract_stack())
+            print_uncaptured(f'libring: on host "{self.host}", {BLOCKED_LOOP}\n{stack}')
+        self.slept += seconds
 
     # The package
 
@@ -109,6 +121,12 @@ class Process(SimulatedProcess):
     def require_thread(self, problem: str) -> None:
         if current_thread() is None:
             self.refuse(f"{problem}, and {BLOCKED_LOOP}")
+
+    def refuse_real_node(self) -> None:
+        if not self.run.is_outside:
+            stack = format_frames(traceback.extract_stack())
+            self.run.real_open = (self.host, f"{REAL_NODE}\n{stack}")
+            raise RuntimeError(REAL_NODE)
 
     def refuse(self, problem: str) -> NoReturn:
         if not self.has_ended:
@@ -156,4 +174,8 @@ chosen_host: Final[ContextVar[str | None]] = ContextVar("chosen_host", default=N
 BLOCKED_LOOP: Final = (
     "this call blocks the host's event loop: pass `threads=True` to `simulate`, and use"
     " `asyncio.to_thread(work)` or `asyncio.to_thread(asyncio.run, main())`"
+)
+REAL_NODE: Final = (
+    "a real thread, such as that of a test client, cannot open a simulated node: pass"
+    " `threads=True` to `simulate`, or open a real node in `sim.outside`"
 )

@@ -17,6 +17,7 @@ from contextlib import ExitStack, contextmanager
 from typing import Any, Final, NamedTuple, TypeAlias
 from unittest.mock import patch
 
+from libring._native.simulated import real_threads
 from libring._ring import ffi, lib
 from libring.simulation._anyio import adapted_anyio, forget_anyio_loops
 from libring.simulation._clocks import virtual_clocks, virtual_dates
@@ -59,6 +60,8 @@ class Run:
         self.aborted_by: BaseException | None = None
         self.intruded: ProcessLoop | None = None
         """A loop that another thread has called."""
+        self.real_open: tuple[str, str] | None = None
+        """The host whose real thread has tried to open a node, and the report."""
         self.outside_work: list[tuple[Main, asyncio.Future[Any]]] = []
         self._series = series
         self._context = contextvars.copy_context()
@@ -80,9 +83,10 @@ class Run:
         random.seed(self.random.random())
         with self._replacements():
             try:
-                with watched_signals(self._abort), virtual_clocks(self):
+                with watched_signals(self._on_signal), virtual_clocks(self):
                     self._start(SCENARIO, 0, lambda: scenario(self))
                     self._take_turns()
+                    self._report_real_open()
                     for loop in [loop for process in self._processes for loop in process.loops]:
                         loop.report_failed_tasks()
             finally:
@@ -93,7 +97,9 @@ class Run:
     @contextmanager
     def _replacements(self) -> Iterator[None]:
         def on_unraisable(event: sys.UnraisableHookArgs) -> None:
-            if event.exc_type is not ProcessEnded:
+            if self.is_inside and getattr(event.exc_value, "args", ()) == (UNAWAITED_CHAOS,):
+                self.fail("the scenario must await `sim.chaos`")
+            elif event.exc_type is not ProcessEnded:
                 report_unraisable(event)
 
         report_unraisable = sys.unraisablehook
@@ -101,6 +107,7 @@ class Run:
             stack.enter_context(patch.object(sys, "unraisablehook", on_unraisable))
             stack.enter_context(warnings.catch_warnings())
             warnings.filterwarnings("ignore", "the node .* was not closed")
+            warnings.filterwarnings("error", UNAWAITED_CHAOS)
             stack.enter_context(ordered_as_completed())
             stack.enter_context(adapted_anyio())
             if self.features.threads:
@@ -130,9 +137,17 @@ class Run:
 
     def fail(self, text: str) -> None:
         if not self.has_ended:
+            self._report_real_open()
             self.call(lib.ring_sim_fail, view(text))
             self._is_over = True
             self._interrupt()
+
+    def _report_real_open(self) -> None:
+        """Acts for the thread, which cannot call the library. A run keeps its first failure."""
+        if self.real_open is not None:
+            host, text = self.real_open
+            with self.entered(host):
+                self.call(lib.ring_sim_fail, view(text))
 
     @contextmanager
     def entered(self, host: str) -> Iterator[None]:
@@ -145,9 +160,14 @@ class Run:
             self._enter(previous)
 
     @property
+    def is_outside(self) -> bool:
+        """Whether the real world has the turn: in `Sim.outside`, and after the run."""
+        return self.has_ended or not self._host
+
+    @property
     def is_inside(self) -> bool:
         """Whether the calling code runs on a simulated host."""
-        if self.has_ended or not self._host:
+        if self.is_outside:
             return False
         return threading.get_ident() == self.thread or current_thread() is not None
 
@@ -186,7 +206,7 @@ class Run:
     def _take_turns(self) -> None:
         next_collection = COLLECT_EVERY
         last_turn = 0
-        while not self._is_over:
+        while not self._is_over and self.real_open is None:
             self._update_hosts()
             self.wake_readers()
             runners: list[HostLoop | HostThread] = [it.loop for it in self._running.values()]
@@ -209,6 +229,7 @@ class Run:
 
     def _turn(self, runner: HostLoop | HostThread) -> None:
         self._enter(runner.process.host)
+        runner.process.slept = 0
         with acting_as(runner.process):
             runner.turn()
 
@@ -231,6 +252,12 @@ class Run:
         distinct = list(dict.fromkeys(filter(None, stacks)))[:STACKS_MAX]
         text = "the scenario waits at:\n" + "and at:\n".join(distinct) if distinct else ""
         return text + REAL_THREADS if self.has_real_threads else text
+
+    def _on_signal(self, error: BaseException) -> None:
+        self._abort(error)
+        error.add_note(f"seed {self.seed} was stopped at {self.now / 1e9:.3f} s of virtual time")
+        if SCENARIO in self._running:
+            error.add_note(self._describe_waits().rstrip())
 
     def _abort(self, error: BaseException) -> None:
         """Ends the whole series, with an exception that is meant for the test runner."""
@@ -304,6 +331,7 @@ class Run:
                 self._processes.pop().discard()
             self._running.clear()
             self._mains.clear()
+            real_threads.clear()
             self.outside_work.clear()
             forget_anyio_loops()
             self._collect()
@@ -316,6 +344,7 @@ COLLECT_EVERY: Final = 10 * 10**9
 ADVANCE_MAX: Final = 10 * 10**9
 FIRST_PROCESS_ID: Final = 2**30  # above the id of any real process
 STACKS_MAX: Final = 5
+UNAWAITED_CHAOS: Final = "coroutine 'Sim.chaos' was never awaited"
 OTHER_THREAD: Final = (
     "another thread has called the host's event loop: pass `threads=True` to `simulate`, and start"
     " the thread inside the host"

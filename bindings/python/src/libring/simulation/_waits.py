@@ -14,6 +14,7 @@ from collections.abc import Callable
 from operator import attrgetter
 from typing import Any, Final, TypeVar
 
+from libring._native.simulated import real_threads
 from libring.simulation._loop import ThreadLoop
 from libring.simulation._patches import Builtin, replace
 from libring.simulation._process import Process, acting_as, current_process
@@ -145,16 +146,22 @@ def sleep(real: Callable[[float], None], seconds: float) -> None:
         thread.wait(never, seconds)
     else:
         real(seconds)
+        if process := current_process():
+            process.after_real_sleep(seconds)
 
 
 def start(real: Callable[[threading.Thread], None], thread: threading.Thread) -> None:
     process = current_process()
+    if real_threads and (owner := real_threads.get(threading.current_thread())):
+        real_threads[thread] = owner
     if process is None or thread.ident is not None:
         return real(thread)
     is_simulated = process.simulates_threads() or type(thread).__module__.startswith("anyio.")
     if is_simulated and process.has_ended:
         raise ProcessEnded
     simulated = HostThread(process, thread) if is_simulated else None
+    if simulated is None:
+        real_threads[thread] = process
     # `start` waits for the new thread. That must not end the turn, since callers hold real locks.
     with acting_as(None):
         real(thread)
