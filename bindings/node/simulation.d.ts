@@ -119,4 +119,7 @@ export function simulate(
   options: SimulationOptions,
   scenario: (sim: Sim) => unknown,
 ): Promise<void>;
-export function simulate(scenario: (sim: Sim) => unknown): Promise<void>;
+export function simulate(
+  scenario: (sim: Sim) => unknown,
+  options?: SimulationOptions,
+): Promise<void>;

@@ -19,6 +19,8 @@ const { install } = require('./lib/simulation/hooks.js');
 const { Run } = require('./lib/simulation/run.js');
 
 /** @typedef {import('./simulation.js').Hosts} Hosts */
+/** @typedef {import('./simulation.js').SimulationOptions} SimulationOptions */
+/** @typedef {(sim: Sim) => unknown} Scenario */
 
 const { simulation, constants } = addon;
 /** The options of `open` that differ between members. */
@@ -31,6 +33,9 @@ const CAUSES =
   'first imports during a run, random numbers from `crypto`, native addons outside of ' +
   '`sim.outside`, functions that were captured before `libring/simulation` was loaded';
 const ENTROPY_ADVICE = '\nPass `entropy: true` to `simulate` to seed the random bytes of `crypto`.';
+const POOL_ADVICE =
+  '\n`entropy` does not seed libraries that keep a pool of random bytes, such as nanoid: for ids ' +
+  'that repeat, use `crypto.randomUUID` or `nanoid/non-secure` in this test.';
 
 /** Resolves when the latest series has ended. A thread runs one at a time. */
 let latest = Promise.resolve();
@@ -137,7 +142,7 @@ class Sim {
   async chaos(time, options) {
     const { signal } = check.options(options, ['signal']);
     this.#fault(constants.RING_FAULT_CHAOS, '', '', time ?? NaN);
-    this.#run.chaosBegan = time > 0 ? this.now() : NaN;
+    this.#run.onChaos(time);
     const end = () => this.#fault(constants.RING_FAULT_CHAOS, '');
     await timers.setTimeout(Math.ceil(time), undefined, { signal }).catch(end);
   }
@@ -188,12 +193,14 @@ class Sim {
 }
 
 /**
- * @param {import('./simulation.js').SimulationOptions | ((sim: Sim) => unknown)} options
- * @param {(sim: Sim) => unknown} [scenario]
+ * @param {SimulationOptions | Scenario} first
+ * @param {SimulationOptions | Scenario} [second]
  * @returns {Promise<void>}
  */
-async function simulate(options, scenario) {
-  if (typeof options === 'function') return simulate({}, options);
+async function simulate(first, second) {
+  const [options, scenario] = /** @type {[SimulationOptions | undefined, Scenario]} */ (
+    typeof first === 'function' ? [second, first] : [first, second]
+  );
   const { seeds = 1, seed, start, limit, entropy = false, signal } = check.options(options, KNOWN);
   check.callable('scenario', scenario);
   check.flag('entropy', entropy);
@@ -213,16 +220,17 @@ async function simulate(options, scenario) {
     signal?.throwIfAborted();
   };
   const series = latest.then(async () => {
-    const opened = simulation.open(...settings, command, CAUSES + (entropy ? '' : ENTROPY_ADVICE));
+    const advice = (entropy ? '' : ENTROPY_ADVICE) + POOL_ADVICE;
+    const opened = simulation.open(...settings, command, CAUSES + advice);
     if (Array.isArray(opened)) throw check.invalid(opened[1]);
-    await runSeries(/** @type {(sim: Sim) => unknown} */ (scenario), { entropy, throwIfCancelled });
+    await runSeries(scenario, { entropy, throwIfCancelled, notify: createNotifier() });
   });
   latest = series.catch(() => {});
   await series;
 }
 
 /**
- * @param {(sim: Sim) => unknown} scenario
+ * @param {Scenario} scenario
  * @param {import('./lib/simulation/run.js').Settings} settings
  */
 async function runSeries(scenario, settings) {
@@ -245,6 +253,16 @@ async function runSeries(scenario, settings) {
     uninstall();
     simulation.free();
   }
+}
+
+/** @returns {import('./lib/simulation/run.js').Settings['notify']} */
+function createNotifier() {
+  const topics = new Set();
+  return (topic, text) => {
+    if (topics.has(topic)) return;
+    topics.add(topic);
+    contexts.run(undefined, () => process.stderr.write(`libring: ${text}\n`));
+  };
 }
 
 /** The runner ignores the error of a test that has timed out, so print it. @param {Run} run */

@@ -90,6 +90,40 @@ test('a stuck run lets the handler of Ctrl-C abort it', async (t) => {
   assert.deepEqual(await once(child, 'exit'), [130, null]);
 });
 
+test('the options may follow the scenario', async () => {
+  /** @type {number[]} */
+  const seeds = [];
+  await simulate((sim) => seeds.push(sim.seed), { seeds: 3 });
+  assert.deepEqual(seeds, [1, 1, 2, 3]);
+  for (const wrong of /** @type {any[]} */ ([30, { seads: 3 }, () => {}])) {
+    const series = simulate(() => {}, wrong);
+    await assert.rejects(series, /TypeError.*options/);
+  }
+});
+
+test('a report explains ids that `entropy` does not seed', async () => {
+  const series = simulate({ entropy: true }, async (sim) => {
+    const node = await open({ client: true, join: sim.cluster(1, { shards: 1 }) });
+    const pool = crypto.getRandomValues(Buffer.alloc(1024));
+    await node.partition('orders').put('last', pool.toString('hex', 0, 16));
+    assert.fail();
+  });
+  assert.match(await reportOf(series), /sent other contents.*does not seed.*nanoid/s);
+});
+
+test('a very short chaos and a slow run are each reported once', () => {
+  const program = `let nanos = 0n;
+    process.hrtime.bigint = () => nanos;
+    require('../simulation.js').simulate({ seed: 7 }, async (sim) => {
+      await sim.chaos(30);
+      nanos += 11_000_000_000n;
+      await sim.chaos(1000);
+    });`;
+  const { status, stderr } = spawnSync(process.execPath, ['-e', program], { cwd: __dirname });
+  assert.match(String(stderr), /^.*chaos\(30\).*milliseconds\n.*seed 7 .* 30 ms .*`limit`.*\n$/);
+  assert.equal(status, 0);
+});
+
 test('Bun and Deno are refused', () => {
   for (const runtime of ['bun', 'deno']) {
     const program = `process.versions.${runtime} = '1.0.0'; require('../simulation.js');`;

@@ -18,6 +18,7 @@ const { Work, untilIdle } = require('./work.js');
  * @typedef {object} Settings
  * @property {boolean} entropy whether `crypto` is seeded
  * @property {(run: Run) => void} throwIfCancelled
+ * @property {(topic: string, text: string) => void} notify prints once for each topic
  */
 
 const { simulation } = addon;
@@ -27,6 +28,8 @@ const SCENARIO = 'scenario';
 const SLICE = 10_000;
 /** The real nanoseconds without a turn after which signals and the test runner's timers run. */
 const BLOCKING_MAX = 20_000_000n;
+/** The real nanoseconds after which a run may be hanging. */
+const SLOW_AFTER = 10_000_000_000n;
 const realNanos = process.hrtime.bigint;
 const UNFINISHED =
   'If it waits for a native addon, or for a function that was captured before ' +
@@ -36,7 +39,7 @@ class Run {
   /** The virtual time in milliseconds. */
   now = 0;
   /** When the latest chaos began. */
-  chaosBegan = NaN;
+  #chaosBegan = NaN;
   /** Work for the real world. @type {(() => Promise<void>)[]} */
   outside = [];
   work = new Work((text) => this.fail(text));
@@ -76,7 +79,9 @@ class Run {
     try {
       const process = this.#start(SCENARIO, 0, () => this.#awaitScenario(scenario));
       if (recordsWaits) this.#waits = new Waits(process);
+      const slowAt = realNanos() + SLOW_AFTER;
       while (!this.#isOver) {
+        if (realNanos() > slowAt) this.#reportProgress();
         this.#settings.throwIfCancelled(this);
         await this.#step();
       }
@@ -110,6 +115,13 @@ class Run {
   addHost(name, main) {
     this.call(() => simulation.host(name));
     this.#mains.set(name, main);
+  }
+
+  /** @param {number} time */
+  onChaos(time) {
+    this.#chaosBegan = time > 0 ? this.now : NaN;
+    if (time > 0 && time < 1000)
+      this.#settings.notify('chaos', `sim.chaos(${time}) is very short: times are milliseconds`);
   }
 
   /** @param {string} text */
@@ -191,8 +203,16 @@ class Run {
   /** @param {() => unknown} scenario */
   async #awaitScenario(scenario) {
     await scenario();
-    if (this.chaosBegan === this.now) this.fail('the scenario must await `sim.chaos`');
+    if (this.#chaosBegan === this.now) this.fail('the scenario must await `sim.chaos`');
     this.#isOver = true;
+  }
+
+  /** Does not wait for Ctrl-C: with a handler of SIGINT, that could not end an endless loop. */
+  #reportProgress() {
+    const text =
+      `seed ${this.seed} is still running, at ${this.now} ms of virtual time: if it hangs, set a ` +
+      'lower `limit` to see where the scenario waits';
+    this.#settings.notify('progress', text);
   }
 
   /** Gives one turn, or lets time pass until one is due. */
