@@ -47,6 +47,16 @@ impl Opening {
         timeout: Option<Duration>,
         keeps_admitted: bool,
     ) -> Result<Node, OpenFailure> {
+        // `select!` itself stays pending while the task's budget is spent.
+        on_any_executor(self.wait(cancelled, timeout, keeps_admitted)).await
+    }
+
+    async fn wait(
+        self,
+        cancelled: impl Future<Output = ()>,
+        timeout: Option<Duration>,
+        keeps_admitted: bool,
+    ) -> Result<Node, OpenFailure> {
         let Self { node, begun } = self;
         let timeout = timeout.map(|timeout| timeout.saturating_sub(time::now() - begun));
         let late = async {
@@ -59,8 +69,8 @@ impl Opening {
         };
         let interruption = tokio::select! {
             biased;
-            () = on_any_executor(cancelled) => Some(OpenCause::Cancelled),
-            up = on_any_executor(node.wait_until_up(timeout)) => up.map(|()| None)?,
+            () = cancelled => Some(OpenCause::Cancelled),
+            up = node.wait_until_up(timeout) => up.map(|()| None)?,
             () = late => Some(OpenCause::TimedOut),
         };
         if interruption.is_none() || (keeps_admitted && !node.stop_unless_up()) {
