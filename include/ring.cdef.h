@@ -587,7 +587,6 @@ typedef struct {
   uint64_t peer;
   uint64_t token;
   ring_bytes_t data;
-  ring_bytes_t address;
 } ring_input_t;
 typedef struct {
   uint32_t size;

@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "check.h"
+#include "sans_datagram.h"
 #include "libring.h"
 
 /* Each part uses only those before it. */

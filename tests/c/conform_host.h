@@ -167,9 +167,8 @@ static void receive_datagram(host_t *host) {
   CHECK(len >= 0);
   char sender[NAME_BYTES];
   snprintf(sender, sizeof sender, "%s:%d", inet_ntoa(from.sin_addr), ntohs(from.sin_port));
-  ring_input_t input = {.kind = RING_IN_DATAGRAM, .data = {buffer, (size_t)len}};
-  input.address = ring_text(sender);
-  pass_input(host, input);
+  datagram_t datagram;
+  pass_input(host, datagram_from(sender, libring_bytes(buffer, (size_t)len), &datagram));
 }
 
 static void on_readable(host_t *host, int fd) {

@@ -274,13 +274,12 @@ AT(ring_host_t, life, 16);
 AT(ring_host_t, is_running, 20);
 AT(ring_host_t, resumes_ns, 24);
 
-SIZE(ring_input_t, 56);
+SIZE(ring_input_t, 40);
 AT(ring_input_t, size, 0);
 AT(ring_input_t, kind, 4);
 AT(ring_input_t, peer, 8);
 AT(ring_input_t, token, 16);
 AT(ring_input_t, data, 24);
-AT(ring_input_t, address, 40);
 
 SIZE(ring_effect_t, 104);
 AT(ring_effect_t, size, 0);

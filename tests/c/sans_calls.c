@@ -3,6 +3,7 @@
 #include <stddef.h>
 
 #include "typed_check.h"
+#include "sans_datagram.h"
 
 #include "sans_calls_cluster.h"
 
@@ -487,7 +488,8 @@ static void bad_inputs_change_nothing(void) {
   BAD_INPUT("token", .kind = RING_IN_SYNCED, .token = UINT64_MAX);
   BAD_INPUT("RING_", .kind = RING_IN_STORED, .token = 1);
   BAD_INPUT("data", .kind = RING_IN_BYTES, .peer = 1, .data = {NULL, 1});
-  BAD_INPUT("address", .kind = RING_IN_DATAGRAM, .address = ring_text("m1"));
+  BAD_INPUT("address", .kind = RING_IN_DATAGRAM, .token = 2, .data = ring_text("m1"));
+  BAD_INPUT("token", .kind = RING_IN_DATAGRAM, .token = 3, .data = ring_text("m1"));
   EXPLAINED(ring_core_input(m0->core, now, NULL), RING_INVALID, "NULL");
   CHECK(!carry_out(m0) && ring_core_digest(m0->core) == digest);
 

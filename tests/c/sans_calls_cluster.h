@@ -105,8 +105,9 @@ static void send_datagram(member_t *from, const ring_effect_t *effect) {
   member_t *to = &members[effect->data.ptr[split - 1] - '0'];
   if (from->is_isolated || to->is_isolated) return;
   ring_bytes_t payload = {effect->data.ptr + split, effect->data.len - split};
-  enqueue(to, RING_IN_DATAGRAM, 0, 0, payload);
-  inputs[(inputs_queued - 1) % INPUTS_MAX].input.address = ring_text(GOSSIP[from - members]);
+  datagram_t datagram;
+  ring_input_t input = datagram_from(GOSSIP[from - members], payload, &datagram);
+  enqueue(to, input.kind, 0, input.token, input.data);
 }
 
 static void on_event(member_t *member, const ring_event_t *event) {

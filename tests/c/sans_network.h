@@ -5,6 +5,7 @@
 #ifndef SANS_NETWORK_H
 #define SANS_NETWORK_H
 #include "sans_random.h"
+#include "sans_datagram.h"
 
 enum { MEMBERS = 5, CONNECTIONS_MAX = 4096 };
 
@@ -98,8 +99,9 @@ static void network_send_datagram(struct network *net, size_t from, const ring_e
   CHECK(effect->token < effect->data.len);
   size_t to = member_at(view_of(effect->data.ptr, effect->token));
   if (!can_reach(net, from, to) || (net->is_faulty && one_in(10))) return;
-  ring_input_t input = {.kind = RING_IN_DATAGRAM, .address = ring_text(ADDRESSES[from])};
-  input.data = view_of(effect->data.ptr + effect->token, effect->data.len - effect->token);
+  ring_bytes_t payload = {effect->data.ptr + effect->token, effect->data.len - effect->token};
+  datagram_t datagram;
+  ring_input_t input = datagram_from(ADDRESSES[from], payload, &datagram);
   enqueue(net, to, random_arrival(net), input);
   if (net->is_faulty && one_in(10)) enqueue(net, to, random_arrival(net), input);
 }

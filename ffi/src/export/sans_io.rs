@@ -154,11 +154,9 @@ pub unsafe extern "C" fn ring_core_input(
         let input = unsafe { raw::read(input, "ring_input_t")? };
         // SAFETY: the caller passes a readable view.
         let data = unsafe { raw::bytes(input.data, "data")? };
-        // SAFETY: the caller passes a readable view.
-        let address = unsafe { raw::text(input.address, "address")? };
         let ring_input_t { kind, peer, token, .. } = input;
         core.machine.advance(now_ns);
-        core.machine.input(HostInput { kind, peer, token, data, address })
+        core.machine.input(HostInput { kind, peer, token, data })
     };
     // SAFETY: the caller passes a valid handle or NULL.
     unsafe { on_core(c, null_mut(), handle_input) }

@@ -97,8 +97,6 @@ pub struct ring_input_t {
     pub token: u64,
     /// Depends on `kind`.
     pub data: ring_bytes_t,
-    /// RING_IN_DATAGRAM: the sender's numeric "ip:port".
-    pub address: ring_bytes_t,
 }
 
 /// The time from ring_core_deadline() has been reached.
@@ -121,7 +119,8 @@ pub const RING_IN_STORE_FAILED: u32 = 7;
 /// set. Only record ids and the timestamps of procs use the wall clock; without this input, both
 /// use the monotonic clock.
 pub const RING_IN_WALL_CLOCK: u32 = 8;
-/// The datagram `data` arrived from `address`. A corrupt or foreign datagram is dropped.
+/// A datagram arrived. The first `token` bytes of `data` are the numeric "ip:port" of its sender,
+/// and the others are its payload. A corrupt or foreign datagram is dropped.
 pub const RING_IN_DATAGRAM: u32 = 9;
 /// The RING_FX_SYNC with this `token`, and all earlier effects on files, have succeeded.
 pub const RING_IN_SYNCED: u32 = 10;

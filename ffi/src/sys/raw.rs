@@ -59,9 +59,7 @@ unsafe impl Sized32 for ring_core_options_t {
     const FORMER: &'static [usize] = &[offset_of!(ring_core_options_t, address)];
 }
 // SAFETY: `size` comes first, and the integers and nullable pointers accept any bits.
-unsafe impl Sized32 for ring_input_t {
-    const FORMER: &'static [usize] = &[offset_of!(ring_input_t, address)];
-}
+unsafe impl Sized32 for ring_input_t {}
 // SAFETY: `size` comes first, and the integers and nullable pointers accept any bits.
 unsafe impl Sized32 for ring_fault_t {}
 // SAFETY: `size` comes first, and the integers and nullable pointers accept any bits.

@@ -266,11 +266,16 @@ static void serve_connection(connection_t *connection, int events) {
 static void receive_datagrams(void) {
   for (int i = 0; i < DATAGRAMS_PER_ROUND; i++) {
     address_t sender = {.length = sizeof sender.storage};
-    ssize_t size = recvfrom(gossip, received, sizeof received, 0, &sender.any, &sender.length);
+    size_t room = sizeof received - ADDRESS_TEXT_MAX;
+    ssize_t size = recvfrom(gossip, received, room, 0, &sender.any, &sender.length);
     char text[ADDRESS_TEXT_MAX];
     if (size < 0 || !format_address(&sender, text)) return;
-    ring_bytes_t data = libring_bytes(received, (size_t)size);
-    pass_input((ring_input_t){.kind = RING_IN_DATAGRAM, .data = data, .address = ring_text(text)});
+    // The input has the sender's address before the payload.
+    size_t split = strlen(text);
+    memmove(received + split, received, (size_t)size);
+    memcpy(received, text, split);
+    ring_bytes_t data = libring_bytes(received, split + (size_t)size);
+    pass_input((ring_input_t){.kind = RING_IN_DATAGRAM, .token = split, .data = data});
   }
 }
 

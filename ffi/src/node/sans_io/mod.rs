@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use libring::sans_io::Storage;
 use libring::{Event as NodeEvent, Halt, OpenError};
-use ring_core::ids::{ConnId, LogSeq};
+use ring_core::ids::{ConnId, LogSeq, len_usize};
 use ring_core::time::{Instant, Now};
 use ring_core::{Config, Input, Node, Outbox, Restored, carry_out};
 
@@ -83,7 +83,6 @@ pub(crate) struct HostInput<'a> {
     pub(crate) peer: u64,
     pub(crate) token: u64,
     pub(crate) data: &'a [u8],
-    pub(crate) address: &'a str,
 }
 
 impl Machine {
@@ -128,7 +127,7 @@ impl Machine {
     }
 
     pub(crate) fn input(&mut self, input: HostInput<'_>) -> Result<(), Fault> {
-        let HostInput { kind, peer, token, data, address } = input;
+        let HostInput { kind, peer, token, data } = input;
         let conn = ConnId(peer);
         match kind {
             RING_IN_WAKEUP => self.handle(Input::Wakeup),
@@ -152,7 +151,10 @@ impl Machine {
                 }
             }
             RING_IN_DATAGRAM => {
-                let from = parse_address(address, "address")?;
+                let too_long = Fault::invalid("token: the sender's address is longer than `data`");
+                let (address, data) = data.split_at_checked(len_usize(token)).ok_or(too_long)?;
+                let from =
+                    parse_address(&String::from_utf8_lossy(address), "the sender's address")?;
                 if let Some(payload) = self.world.checksum.decode(data) {
                     self.handle(Input::Datagram { from, bytes: payload.to_vec() });
                 }
