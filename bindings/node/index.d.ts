@@ -122,8 +122,6 @@ export interface Options {
   logLevel?: LogLevel | undefined;
   /** Called with the members discovered so far, while the initial members wait for each other. */
   onGathering?: ((event: { found: string[]; expect: number }) => void) | undefined;
-  /** `signal` and `openTimeout` have no effect once the cluster has admitted the node. */
-  keepAdmitted?: boolean | undefined;
   /** Cancels opening. A joining member in memory first tries for up to 10 s to leave. */
   signal?: AbortSignal | undefined;
 }
@@ -131,6 +129,8 @@ export interface Options {
 /** The options of `open`. Here `join` may also be one address or a readonly array. */
 export interface OpenOptions extends Omit<Options, 'join'> {
   join?: string | readonly string[] | undefined;
+  /** `signal` and `openTimeout` have no effect once the cluster has admitted the node. */
+  keepAdmitted?: boolean | undefined;
 }
 
 /** Options of every call. */
