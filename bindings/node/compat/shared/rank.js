@@ -74,6 +74,9 @@ function compareRanks(ours, theirs) {
   const [winner, loser] = weWin ? [ours, theirs] : [theirs, ours];
   if (ours.data === 'fixed' && theirs.data === 'fixed') return 'conflict';
   if (!winner.hasMajority || isPinned(loser, winner)) return 'no majority';
+  // A cluster that has moved can still admit members if a straggler alone holds its registry. Data
+  // that moved into it could never be restored.
+  if (winner.data === 'unknown' && loser.data === 'movable') return 'no majority';
   return weWin ? 'they move' : 'we move';
 }
 

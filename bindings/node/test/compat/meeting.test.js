@@ -401,6 +401,7 @@ test('both sides reach the same verdict, and it never moves data that must stay'
       if (verdict !== 'we move') continue;
       assert.ok(theirs.hasMajority && ours.data !== 'fixed');
       assert.ok(ours.data !== 'unknown' || theirs.dissolved.includes('a'));
+      assert.ok(ours.data !== 'movable' || theirs.data !== 'unknown');
     }
   }
 });
