@@ -2,11 +2,19 @@
 //! stability guarantee.
 
 use std::path::Path;
+use std::sync::atomic::Ordering;
 
 use ring_core::wal::Recovered;
 
 use crate::data_dir::Segments;
 use crate::error::OpenError;
+use crate::shared::observer::IS_DISABLED;
+
+/// Keeps simulated nodes that open later from describing their calls for reports and timelines,
+/// which real nodes never do. Such nodes lose no responses either.
+pub fn disable_call_records() {
+    IS_DISABLED.store(true, Ordering::Relaxed);
+}
 
 /// Recovers a WAL, as a node does at startup. The result has all the state that Raft needs.
 ///

@@ -47,6 +47,7 @@ type Problem = Box<dyn std::error::Error>;
 
 fn main() {
     let is_check = std::env::args().nth(1).as_deref() == Some("--check");
+    libring::bench::disable_call_records();
     // The scenario exits, because a simulation would run it again to check its determinism.
     Simulation::new().seed(1).run::<()>(async |sim| match measure(&sim, is_check).await {
         Ok(()) => exit(0),

@@ -5,6 +5,7 @@ pub(crate) mod text;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
 use ring_core::call::{
@@ -27,6 +28,9 @@ use crate::sys::clock::Clock;
 use crate::sys::locks::Mutex;
 use crate::sys::world::lane::Lane;
 use crate::sys::world::timeline::{Band, Bar, Verdict};
+
+/// Set by the benchmark that counts the cost of calls on simulated hosts.
+pub(crate) static IS_DISABLED: AtomicBool = AtomicBool::new(false);
 
 /// The observer of one node.
 pub(crate) struct Observer {

@@ -15,7 +15,7 @@ use crate::logger::Logger;
 use crate::net::listen::{Listeners, listen_simulated};
 use crate::options::Data;
 use crate::shared::Shared;
-use crate::shared::observer::Observer;
+use crate::shared::observer::{IS_DISABLED, Observer};
 use crate::store::VolumeStore;
 use crate::sys::world::Process;
 use crate::sys::world::lane::{Lane, Owner, Role};
@@ -48,7 +48,10 @@ pub(super) fn bind(
     let owner = LaneOwner { shared: Arc::downgrade(shared), logger: shared.logger.clone() };
     let lane = process.add_lane(Role::Node(Box::new(owner))).map_err(OpenError::System)?;
     let bound = listen_simulated(&lane, &shared.options).inspect_err(|_| lane.end())?;
-    shared.calls.observer.get_or_init(|| Observer::new(Arc::clone(&lane), shared.clock.clone()));
+    if !IS_DISABLED.load(Ordering::Relaxed) {
+        let observer = || Observer::new(Arc::clone(&lane), shared.clock.clone());
+        shared.calls.observer.get_or_init(observer);
+    }
     Ok((shared.lane.get_or_init(|| lane).handle.clone(), bound))
 }
 

@@ -15,6 +15,7 @@ pub(super) struct Attempt(Arc<Bar>);
 impl Attempt {
     /// Returns `None` unless the node's run records a timeline.
     pub(super) fn begin(driver: &Driver, delivery: &Delivery) -> Option<Self> {
+        driver.node.inner.shared.calls.observer.get()?;
         let lane = driver.node.inner.shared.lane.get()?;
         let Delivery { claimed, job, .. } = delivery;
         let id = claimed.logs.first()?.id;
