@@ -229,7 +229,9 @@ describe('the ring of upring', { concurrency: 4 }, () => {
       return calls.flatMap((call) => [call, call]);
     });
     await Promise.all(both.map(close));
-    assert.deepEqual(reported, expected);
+    // The ring can change during a pass over the trackers, so the keys have no order.
+    const sorted = (/** @type {unknown[]} */ calls) => [...calls].sort();
+    assert.deepEqual(reported.map(sorted), expected.map(sorted));
   });
 
   test('track and replica refuse the wrong keys, and replica reports an arrival', async (t) => {
