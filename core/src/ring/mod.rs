@@ -25,8 +25,7 @@
 //! The table compares algorithms over 20 member sets of equal weight, with 10, 100 and 1,000
 //! members. "Busiest" is the highest load in any set divided by the fair share. "Leave" is the
 //! average number of slots moved by a departure, divided by the number of slots that the departing
-//! member owned. "ms" is the time to compute a placement. `bench ring` gives current figures for
-//! the chosen algorithm.
+//! member owned. "ms" is the time to compute a placement.
 //!
 //! | | busiest, 10 | 100 | 1,000 | leave, 10 | 100 | 1,000 | ms, 1,000 |
 //! |---|---|---|---|---|---|---|---|
