@@ -80,6 +80,7 @@ caps! {
     RememberedProcs: "Procs whose state a consumer caches.",
     // Replicated, and added later.
     HoldMs: "Milliseconds for which a job holds its record in the log.",
+    QueueFailures: "Failures that a queue keeps.",
 }
 
 /// The caps in force. The default leaves every constant as it is, and records nothing.

@@ -20,6 +20,7 @@ use twox_hash::XxHash64;
 use crate::call::{Action, KeyAction, SemaphoreAction, TopicAction, TransactionAction};
 use crate::ids::GroupId;
 use crate::shard::command::{BACKUP_VARIANT, COMMAND_VARIANTS, Query};
+use crate::shard::topic::job::query::JobQuery;
 use crate::wire::message::{Leave, Message};
 use crate::wire::request::Part;
 use crate::wire::tunnel::Tunneled;
@@ -233,6 +234,7 @@ impl Right {
 
     fn of_query(query: &Query) -> Self {
         match query {
+            _ if matches!(query.of_queue(), Some(JobQuery::Workers(_))) => Self::Write,
             Query::Get { .. }
             | Query::Scan(_)
             | Query::ScanNext { .. }

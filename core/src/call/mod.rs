@@ -31,7 +31,8 @@ use crate::shard::kv::query::Ttl;
 use crate::shard::semaphore::command::{SemaphoreAnswer, SemaphoreOutcome, Want};
 use crate::shard::topic::command::{Ending, ProcOp, TopicOutcome, name_since};
 use crate::shard::topic::id::LogId;
-use crate::shard::topic::query::TopicAnswer;
+use crate::shard::topic::job::query::JobQuery;
+use crate::shard::topic::query::{TopicAnswer, TopicQuery};
 use crate::shard::transaction::command::{Op, OpenTransactions, TransactionOutcome};
 use crate::time::Instant;
 use crate::wire::message::MemberStatus;
@@ -674,6 +675,10 @@ impl Action {
             Self::Semaphore(SemaphoreAction::Release { .. } | SemaphoreAction::Cancel(_))
                 | Self::Topic(
                     TopicAction::Cancel(_)
+                        | TopicAction::Ask {
+                            query: TopicQuery::Job { query: JobQuery::WorkerStopped, .. },
+                            ..
+                        }
                         | TopicAction::Proc {
                             op: ProcOp::Return { .. }
                                 | ProcOp::End { ending: Ending::Return, .. }

@@ -11,9 +11,10 @@ use crate::ids::{GroupId, RequestId};
 use crate::shard::topic::command::{ProcOp, ProcRules, TopicCommand, name_since};
 use crate::shard::topic::headers::Headers;
 use crate::shard::topic::id::{ClaimId, ClaimToken, Offset};
-use crate::shard::topic::job::command::JobCommand;
+use crate::shard::topic::job::command::{JobCommand, QUEUES_SINCE};
 use crate::shard::topic::job::expression::WRAPPING_SINCE;
 use crate::shard::topic::job::query::JobDetails;
+use crate::shard::topic::job::view::Relations;
 use crate::shard::topic::options::GivenOptions;
 use crate::shard::topic::query::{Log, TopicQuery};
 use crate::time::Instant;
@@ -159,6 +160,8 @@ pub struct Delivery {
     pub timeout: Option<Duration>,
     /// The details of a queue's job, unless it is plain and has never failed.
     pub job: Option<Box<JobDetails>>,
+    /// The job's ref, parent and children, if it has any.
+    pub relations: Option<Box<Relations>>,
 }
 
 impl TopicAction {
@@ -208,8 +211,13 @@ impl TopicAction {
             Self::Job { command: JobCommand::SetCron { spec, .. }, .. } if spec.rule.wraps() => {
                 WRAPPING_SINCE
             }
+            // In an older cluster, the node drops progress and the details of failures.
+            Self::Job {
+                command: JobCommand::Fail { .. } | JobCommand::Report { result: None, .. },
+                ..
+            } => QUEUES_SINCE,
             Self::Job { command, .. } => command.since(),
-            Self::Ask { query: TopicQuery::Job { .. }, .. } => 7,
+            Self::Ask { query: TopicQuery::Job { query, .. }, .. } => query.since(),
             Self::Proc { op, .. } => op.since(),
             Self::Claim(request) => request.procs.iter().map(source).fold(4, u8::max),
             Self::ClaimWith { wish: request, given, .. } => {

@@ -29,14 +29,19 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use bytes::Bytes;
+
 use super::Node;
 use crate::disk::{DiskFull, DiskLevel, DiskSpace, RESERVE_BYTES_MAX};
+use crate::encoding::encode;
 use crate::ids::{GroupId, MemberId, ReplicaId, len_u64, len_usize};
 use crate::io::Output;
 use crate::raft::Flow;
 use crate::raft::message::{Body, Membership, Replica};
 use crate::shard::Growth;
+use crate::shard::command::Command;
 use crate::shard::task::StoreTask;
+use crate::shard::topic::job::command::JobCommand;
 use crate::time::Instant;
 use crate::wire::message::Message;
 
@@ -331,6 +336,19 @@ impl Node {
         id == GroupId::DIRECTORY || self.has_room_for_entries(len_u64(self.groups[&id].staged().1))
     }
 
+    /// Rule 2: a job's failure loses its details while the group refuses data. Copies of a command
+    /// may then differ, but its session applies only the first.
+    pub(super) fn drop_failure_details(&self, id: GroupId, encoded: &mut Bytes) {
+        if !self.disks.are_normal()
+            && let Ok(Command::Job { topic, name, command: command @ JobCommand::Fail { .. } }) =
+                postcard::from_bytes::<Command<&[u8]>>(encoded)
+            && self.shortage(id, |_, level| level >= DiskLevel::Full).is_some()
+        {
+            let command = command.without_details();
+            *encoded = encode(&Command::Job { topic, name, command }).into();
+        }
+    }
+
     /// Rules 2 and 6, for a group that this member leads.
     pub(super) fn admit_to_disk(
         &mut self,
@@ -345,7 +363,8 @@ impl Node {
         }
         let fits = self.has_room_for_entries(staged);
         let has_queues = self.groups[&id].news.jobs.queues > 0;
-        let level = match Growth::of(command) {
+        let growth = Growth::of(command);
+        let level = match growth {
             Growth::Claims if has_queues && self.decodes_disk_full(caller) => {
                 return self.admit_rows(id, staged, 4);
             }
@@ -355,7 +374,7 @@ impl Node {
             }
             Growth::Bounded | Growth::Claims | Growth::Lease if fits => return Admission::Accept,
             Growth::Bounded | Growth::Claims | Growth::Lease => return Admission::Delay,
-            Growth::DeadLetter => DiskLevel::Critical,
+            Growth::DeadLetter | Growth::JobResult => DiskLevel::Critical,
             Growth::Data => DiskLevel::Full,
         };
         let is_compacting = self.persist.compaction.is_running();
@@ -375,6 +394,13 @@ impl Node {
                 if disk.free_bytes < self.disks.room_needed(len_u64(command.len())) =>
             {
                 Admission::Refuse(self.disk_full(self.me, disk))
+            }
+            // A result must leave the room for deletions, however large it is.
+            (None, Some((disk, _))) if growth == Growth::JobResult => {
+                if disk.free_bytes < disk.reserve_bytes() / 4 + 2 * len_u64(command.len()) {
+                    return Admission::Refuse(self.disk_full(self.me, disk));
+                }
+                self.admit_rows(id, staged, 4)
             }
             (None, _) if fits => Admission::Accept,
             (None, _) => {

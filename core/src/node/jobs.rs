@@ -6,18 +6,22 @@ use alloc::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::calls::within;
+use super::reads::PendingRead;
 use super::topic::check_due;
 use super::{Node, Purpose};
+use crate::call::Reply;
 use crate::config::Limits;
 use crate::error::Refused;
 use crate::event::Event;
-use crate::ids::GroupId;
+use crate::ids::{GroupId, RequestId};
+use crate::io::Output;
+use crate::shard::command::Command;
+use crate::shard::topic::command::TopicOutcome;
 use crate::shard::topic::headers::Headers;
-use crate::shard::topic::job::command::{
-    JobCommand, NewJob, problem_of_jobs, problem_of_key, problem_of_names,
-};
+use crate::shard::topic::job::REVISED;
+use crate::shard::topic::job::command::{JobCommand, NewJob, problem_of_jobs, problem_of_names};
 use crate::shard::topic::job::cron::Calendar;
-use crate::shard::topic::job::query::JobQuery;
+use crate::shard::topic::job::query::{JobAnswer, JobQuery};
 use crate::time::Instant;
 use crate::topic::scheduler::Step;
 use crate::transaction::coordinator::STEP_TIME;
@@ -43,6 +47,43 @@ impl Node {
     pub(super) fn on_job_timers(&mut self, now: Instant) {
         let due = self.job_timers.extract_if(.., |_, at| *at <= now).map(|(id, _)| id);
         due.filter(|id| self.groups.contains_key(id)).for_each(|id| self.dirty.insert(id));
+    }
+
+    /// Sends a command to a queue. An older cluster gets no progress, and no details of failures.
+    pub(super) fn route_job(
+        &mut self,
+        now: Instant,
+        call: (RequestId, Instant, GroupId),
+        names: (Bytes, Bytes),
+        mut command: JobCommand<Bytes>,
+    ) {
+        let (request, deadline, group) = call;
+        let (topic, name) = names;
+        if self.versions.cluster < REVISED {
+            if let JobCommand::Report { .. } = command {
+                let result = Ok(Reply::Topic(TopicOutcome::Done));
+                return self.outputs.0.push(Output::Reply { request, result });
+            }
+            command = command.without_details();
+        }
+        self.router.write(now, request, deadline, group, &Command::Job { topic, name, command });
+    }
+
+    /// Adds to a response what the store does not know, and removes what the caller cannot decode.
+    pub(super) fn adapt_job_answer(
+        &self,
+        now: Instant,
+        read: &PendingRead,
+        answer: &mut JobAnswer,
+    ) {
+        if let JobAnswer::Measured { queues, .. } = answer {
+            for (status, usage) in queues {
+                let names = (status.name.clone(), status.proc.clone());
+                usage.workers = self.count_workers(now, read.group, &names);
+            }
+        } else if !self.decodes(read.caller, REVISED) {
+            answer.take_relations();
+        }
     }
 
     /// Executes the pending steps of schedules. Returns true if there were any.
@@ -96,8 +137,7 @@ pub(super) fn check_added(
 }
 
 pub(super) fn check_query((topic, proc): (&[u8], &[u8]), query: &JobQuery) -> Result<(), Refused> {
-    let key = if let JobQuery::Jobs { key, .. } = query { key.as_deref() } else { None };
-    refuse(problem_of_names(topic, proc).or(key.and_then(problem_of_key)))
+    refuse(problem_of_names(topic, proc).or(query.problem()))
 }
 
 fn refuse(problem: Option<&'static str>) -> Result<(), Refused> {

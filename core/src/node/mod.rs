@@ -48,6 +48,7 @@
 //! | `transaction.rs` | runs the steps of transactions |
 //! | `topic.rs` | calls on topics and procs |
 //! | `jobs.rs` | calls on queues; a leader's timers and schedules for them |
+//! | `workers.rs` | the number of each queue's workers |
 //! | `majority.rs` | reports the gain and the loss of a connected majority |
 //! | `readiness.rs` | whether the node has a majority and has caught up |
 //! | `offers.rs` | transfers leadership, after asking whether the target is ready |
@@ -97,6 +98,7 @@ mod turn;
 mod version;
 mod view;
 mod wal;
+mod workers;
 mod writes;
 mod zones;
 
@@ -150,6 +152,7 @@ use stopping::Stopping;
 use transfer::Transfers;
 use tunnel::Tunnels;
 use version::Versions;
+use workers::Workers;
 
 pub(crate) use readiness::CatchUp;
 pub use readiness::Unready;
@@ -289,6 +292,7 @@ pub struct Node {
     subscriptions: Subscriptions,
     scheduler: Scheduler,
     job_timers: JobTimers,
+    workers: Workers,
     versions: Versions,
     /// The wall-clock time of the current or the last turn. It stamps Raft entries and reads.
     wall_ms: u64,
@@ -326,6 +330,8 @@ enum Purpose {
     Subscription,
     /// A query or a command for the schedules of a shard that this member leads.
     Schedule(scheduler::CallPurpose),
+    /// The list of this node's workers for a shard.
+    Workers(GroupId),
 }
 
 impl Purpose {

@@ -6,11 +6,13 @@ use alloc::vec::Vec;
 use core::mem;
 
 use super::Node;
+use super::workers::noted;
 use crate::ids::{CursorId, GroupId, LogIndex, MemberId, ReadId};
 use crate::io::Output;
 use crate::outstanding::Outstanding;
 use crate::shard::command::{Answer, Query, WATCH_WAIT};
 use crate::shard::task::StoreTask;
+use crate::shard::topic::job::query::JobQuery;
 use crate::shard::topic::query::TopicQuery;
 use crate::time::Instant;
 use crate::wire::message::{AskError, Message};
@@ -47,6 +49,10 @@ impl Node {
         if let Some(error) = refuse {
             self.send(caller, Message::Answer { call, result: Err(error) });
             return;
+        }
+        if let Some(JobQuery::Workers(list)) = query.of_queue() {
+            self.workers.on_list(now, id, caller, list);
+            return self.send(caller, Message::Answer { call, result: Ok(Answer::Topic(noted())) });
         }
         let read = self.next_read;
         self.next_read = read.next();

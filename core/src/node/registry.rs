@@ -172,6 +172,10 @@ impl Node {
                     self.resolver.on_answer(now, asked, &outcome_of(result));
                 }
                 Some(Purpose::Claim(asked)) => self.consumer.on_answer(now, asked, result),
+                Some(Purpose::Workers(group)) => {
+                    self.workers.on_sent(group);
+                    self.send_worker_lists(now);
+                }
                 Some(Purpose::Schedule(what)) => {
                     self.scheduler.on_reply(
                         Now { instant: now, wall_ms: self.wall_ms },

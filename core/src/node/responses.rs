@@ -24,6 +24,7 @@ use crate::outstanding::Outstanding;
 use crate::shard::command::{Answer, Description, WATCH_WAIT};
 use crate::shard::is_large;
 use crate::shard::task::StoreTask;
+use crate::shard::topic::query::TopicAnswer;
 use crate::time::{Instant, nanos};
 use crate::wire::message::{AskError, Message};
 
@@ -62,6 +63,11 @@ impl Node {
             let voters = BTreeSet::from_iter(voters).into_iter().collect();
             let (info, leader) = (info.clone(), raft.leader().map(|leader| leader.member));
             answer = Answer::Described(Box::new(Description { info, leader, voters }));
+        }
+        if let Answer::Topic(answer) = &mut answer
+            && let TopicAnswer::Job(answer) = &mut **answer
+        {
+            self.adapt_job_answer(now, &read, answer);
         }
         if let Some(cursor) = read.cursor {
             self.on_page_done(now, caller, cursor, &answer);

@@ -168,6 +168,7 @@ impl Node {
             subscriptions: Subscriptions::default(),
             scheduler: Scheduler::default(),
             job_timers: BTreeMap::new(),
+            workers: Default::default(),
             wall_ms: now.wall_ms,
             coordinator: Coordinator::new(rng.fork(7)),
             resolver: Resolver::default(),

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::calls::within;
+use super::workers::noted;
 use super::{Node, Purpose, jobs};
 use crate::call::{ClaimRequest, GivenOptions, Reply, TopicAction};
 use crate::config::Limits;
@@ -20,6 +21,7 @@ use crate::shard::topic::command::{
 use crate::shard::topic::headers::Headers;
 use crate::shard::topic::id::{Offset, is_proc, is_subscription, is_topic};
 use crate::shard::topic::job::REVISED;
+use crate::shard::topic::job::query::JobQuery;
 use crate::shard::topic::query::TopicQuery;
 use crate::shard::transaction::command::Op;
 use crate::shard::ttl::LIFE_MAX;
@@ -45,6 +47,14 @@ impl Node {
                     group,
                     &Command::Topic { topic, command },
                 );
+            }
+            TopicAction::Ask { query: TopicQuery::Job { name, query }, .. }
+                if matches!(query, JobQuery::WorkerStarted | JobQuery::WorkerStopped) =>
+            {
+                self.workers.on_change(group, (topic, name), query == JobQuery::WorkerStarted);
+                self.send_worker_lists(now);
+                let result = Ok(Reply::TopicAnswer(noted()));
+                self.outputs.0.push(Output::Reply { request, result });
             }
             TopicAction::Ask { query, shard } => {
                 let query = self.topic_query(topic, query);
@@ -76,13 +86,7 @@ impl Node {
                 );
             }
             TopicAction::Job { name, command } => {
-                self.router.write(
-                    now,
-                    request,
-                    deadline,
-                    group,
-                    &Command::Job { topic, name, command },
-                );
+                self.route_job(now, (request, deadline, group), (topic, name), command);
             }
             TopicAction::Claim(spec) => {
                 self.consumer.claim(now, request, deadline, spec, (Vec::new(), None));
@@ -92,6 +96,8 @@ impl Node {
             }
             TopicAction::Close => {
                 self.consumer.begin_closing(request, deadline);
+                self.workers.on_close();
+                self.send_worker_lists(now);
                 for proc in self.subscriptions.take_all() {
                     let request = self.own_call(Purpose::Subscription);
                     self.commit(now, request, deadline, ops_of(proc, ProcOp::Destroy));
@@ -155,7 +161,7 @@ impl Node {
         self.consumer.knows_failures = self.versions.cluster >= 7;
         self.consumer.drive(now);
         let holds = |purpose: &Purpose| {
-            matches!(purpose, Purpose::Subscription)
+            matches!(purpose, Purpose::Subscription | Purpose::Workers(_))
                 || matches!(purpose, Purpose::Claim(what) if what.holds_claims())
         };
         self.consumer.end_closing(now, || self.own.asked.values().any(holds));
@@ -222,6 +228,11 @@ pub(super) fn check(topic: &[u8], action: &TopicAction, limits: &Limits) -> Resu
             return all.try_for_each(|(it, given)| check_options(&it.topic, &it.name, given));
         }
         TopicAction::Ask { query: TopicQuery::Find, .. } => return check_name(topic),
+        TopicAction::Ask { query: TopicQuery::Job { name, query }, shard: Some(_) }
+            if query.problem().is_some() =>
+        {
+            return jobs::check_query((topic, name), query);
+        }
         TopicAction::Ask { query, shard: Some(_) } => {
             return within("proc's name", query.proc().len(), limits.name_bytes).map(|_| ());
         }

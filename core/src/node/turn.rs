@@ -117,6 +117,8 @@ impl Node {
             return;
         }
         self.keep_alive(now);
+        self.send_worker_lists(now);
+        self.workers.expire(now);
         if self.config.client {
             // An idle client's CPU time is spent on wake-ups. With a gateway it needs one per ping.
             let ticks = if self.links.gateway().is_some() { 1 } else { 2 };

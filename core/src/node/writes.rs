@@ -59,6 +59,7 @@ impl Node {
                 self.peer_fault(Some(from), "a command too large for a Raft append");
                 break;
             }
+            self.drop_failure_details(id, &mut command.1);
             match self.admit_to_disk(from, id, &command.1) {
                 Admission::Accept => {}
                 Admission::Refuse(full) if self.has_room_for_item(id) => {

@@ -20,6 +20,7 @@ use super::semaphore::command::{
 use super::topic::command::{APPENDS_MAX, ProcStep, TopicCommand, TopicOutcome, name_since};
 use super::topic::id::LogId;
 use super::topic::job::command::JobCommand;
+use super::topic::job::query::JobQuery;
 use super::topic::query::{TopicAnswer, TopicQuery};
 use super::transaction::command::{Op, OpenTransactions, TransactionCommand, TransactionOutcome};
 use super::ttl::Life;
@@ -432,6 +433,13 @@ impl Query {
     /// Whether only the leader can respond, because the response depends on the current shard time.
     pub(crate) fn needs_leader(&self) -> bool {
         matches!(self, Self::Key { query, .. } if matches!(**query, KeyQuery::Ttl { .. }))
+            || self.of_queue().is_some_and(JobQuery::needs_leader)
+    }
+
+    /// The query, if it is about queues.
+    pub(crate) fn of_queue(&self) -> Option<&JobQuery> {
+        let Self::Topic { query, .. } = self else { return None };
+        if let TopicQuery::Job { query, .. } = &**query { Some(query) } else { None }
     }
 
     /// Whether this is a long poll, whose response may wait for a future change.

@@ -18,13 +18,15 @@ pub(crate) enum Growth {
     Bounded,
     /// A lease or a place in a queue, and the lock or semaphore if it is new.
     Lease,
-    /// The row of a failed job, with its error.
+    /// The row of a failed or cancelled job.
     JobError,
     /// Claims. In a queue, each may leave a row when it is acked or times out.
     Claims,
     /// A dead letter, which the failure of a job needs.
     DeadLetter,
-    /// Keys, values, records or semaphores.
+    /// A job's result, without which it cannot complete.
+    JobResult,
+    /// Keys, values, records, semaphores or a job's progress.
     Data,
 }
 
@@ -42,7 +44,15 @@ impl Growth {
                 writes.iter().any(|write| matches!(write, Write::Put { .. }))
             }
             Command::Key { .. } => true,
-            Command::Job { command: JobCommand::Finish { .. }, .. } => return Self::JobError,
+            Command::Job {
+                command: JobCommand::Finish { .. } | JobCommand::Fail { .. } | JobCommand::Cancel(_),
+                ..
+            } => return Self::JobError,
+            Command::Job {
+                command: JobCommand::Complete { .. } | JobCommand::Report { result: Some(_), .. },
+                ..
+            } => return Self::JobResult,
+            Command::Job { command: JobCommand::Report { .. }, .. } => true,
             Command::Proc { step: ProcStep::Take { .. }, .. } => return Self::Claims,
             Command::Semaphore(
                 SemaphoreCommand::Acquire(_)

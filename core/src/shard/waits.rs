@@ -1,5 +1,5 @@
 //! Long polls: queries that wait for a semaphore grant, a new leader in an application's election,
-//! or new records in a topic.
+//! new records in a topic, or the end of a job.
 //!
 //! A long poll is answered when an applied entry satisfies it. If it times out, it gets the current
 //! state, and the caller polls again. A replica keeps long polls only in memory. Losing a long poll
@@ -10,6 +10,7 @@
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use bytes::Bytes;
 
@@ -32,6 +33,8 @@ pub(super) struct Waits {
     elections: BTreeMap<(Bytes, ReadId), Option<Token>>,
     /// By topic and proc. The name is empty for a query that names no proc.
     topics: BTreeMap<((Bytes, Bytes), ReadId), Read>,
+    /// By topic, proc and `seq`, so that the end of a job visits only its own waiters.
+    jobs: BTreeMap<(Names, u64, ReadId), Read>,
     /// The subject of each long poll.
     asked: BTreeMap<ReadId, WaitKind>,
     waves: BTreeMap<Names, Wave>,
@@ -47,6 +50,7 @@ enum WaitKind {
     Turn(Token),
     Election(Bytes),
     Topic((Bytes, Bytes)),
+    Job(Names, u64),
 }
 
 impl Waits {
@@ -75,6 +79,28 @@ impl Waits {
     pub(super) fn keep_topic(&mut self, names: (Bytes, Bytes), read: Read) {
         self.asked.insert(read.id, WaitKind::Topic(names.clone()));
         self.topics.insert((names, read.id), read);
+    }
+
+    /// Parks a wait for a job that has not ended.
+    pub(super) fn keep_job(&mut self, names: Names, seq: u64, read: Read) {
+        self.asked.insert(read.id, WaitKind::Job(names.clone(), seq));
+        self.jobs.insert((names, seq, read.id), read);
+    }
+
+    /// Takes the waits for the jobs that `ended` names, or for all jobs if it is `None`.
+    pub(super) fn take_job_waits(&mut self, ended: Option<&[(Names, Range<u64>)]>) -> Vec<Read> {
+        let mut woken = Vec::new();
+        if ended.is_none() {
+            woken.extend(core::mem::take(&mut self.jobs).into_values());
+        }
+        for (names, seqs) in ended.filter(|_| !self.jobs.is_empty()).unwrap_or_default() {
+            let [from, to] = [seqs.start, seqs.end].map(|seq| (names.clone(), seq, ReadId(0)));
+            woken.extend(self.jobs.extract_if(from..to, |_, _| true).map(|(_, read)| read));
+        }
+        for read in &woken {
+            self.asked.remove(&read.id);
+        }
+        woken
     }
 
     /// Whether a new query must wait, although it has something to report.
@@ -194,7 +220,7 @@ impl Waits {
             match asked {
                 WaitKind::Turn(token) => self.notify_turn(token, state, answers),
                 WaitKind::Election(name) => self.notify_election(&name, state, answers),
-                WaitKind::Topic(_) => {}
+                WaitKind::Topic(_) | WaitKind::Job(..) => {}
             }
         }
     }
@@ -238,6 +264,10 @@ impl Waits {
                 self.topics.remove(&(names, read));
                 Answer::Topic(Box::new(TopicAnswer::Again))
             }
+            WaitKind::Job(names, seq) => {
+                self.jobs.remove(&(names, seq, read));
+                Answer::Topic(Box::new(TopicAnswer::Again))
+            }
             WaitKind::Election(name) => {
                 let leader =
                     state.and_then(|state| state.semaphores.leader(&name, state.meta.stamp));
@@ -254,7 +284,10 @@ impl Waits {
 
     pub(super) fn count_outstanding(&self, all: &mut Outstanding) {
         all.add("long polls", self.asked.len());
-        all.add("indexed long polls", self.turns.len() + self.elections.len() + self.topics.len());
+        all.add(
+            "indexed long polls",
+            self.turns.len() + self.elections.len() + self.topics.len() + self.jobs.len(),
+        );
     }
 }
 

@@ -590,6 +590,7 @@ impl Consumer {
             has_backoff,
             runs_alone: false,
             job: None,
+            relations: None,
             timeout: timeout.map(Duration::from_nanos),
         }));
         let ops = ops_of(proc.clone(), ProcOp::Claim { id, count, holder, timeout });

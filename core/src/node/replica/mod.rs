@@ -384,6 +384,11 @@ impl Group {
         self.clock.0.saturating_add(led)
     }
 
+    /// When this replica became the leader, if it is one.
+    pub(crate) fn led_since(&self) -> Option<Instant> {
+        self.raft.is_leader().then_some(self.clock.1)
+    }
+
     /// Starts leading. Shard time continues from the greatest stamp in the Raft log, and the
     /// version never decreases.
     pub(crate) fn on_lead(&mut self, now: Instant) {

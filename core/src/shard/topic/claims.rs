@@ -92,7 +92,10 @@ impl Topics {
             None => (proc.next, proc.claimed(), proc.reclaims),
         };
         let (mut claims, attempts) = (Vec::new(), failures.saturating_add(1));
-        if count == 1 && is_dead(proc, attempts) {
+        if count == 1
+            && is_dead(proc, attempts)
+            && self.check_uncancelled(proc_key, proc, id).is_ok()
+        {
             let page = self.read_claimed(blocks, proc_key, first..first + 1, usize::MAX)?;
             let dead_letter = proc.dead_letter_topic().cloned();
             claims.push(OpenClaim { number: id.number, attempts, dead_letter, page });

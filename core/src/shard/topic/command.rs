@@ -11,7 +11,7 @@ use core::{fmt, iter};
 use serde::{Deserialize, Serialize};
 
 use super::id::{ClaimId, LogId, Offset, ScheduleId, needs_version_6};
-use super::job::command::{JOBS_MAX, NewJob};
+use super::job::command::{JOBS_MAX, NewJob, jobs_since};
 use super::options::GivenOptions;
 use crate::bounded;
 
@@ -355,11 +355,11 @@ pub enum TopicError {
     /// There is no such proc, or the subscription's lease has ended.
     NoProc,
     /// Either a proc of another topic has this name, or the proc is shared and the caller supports
-    /// only serial procs.
+    /// only serial procs. For a transaction: another job has the ref of one that it adds.
     NameTaken,
     /// The proc is disabled.
     Disabled,
-    /// The claim has ended.
+    /// The claim has ended, or its job was cancelled.
     Fenced,
     /// The claim was already acked. The proc forgets the ack once a later claim has ended without
     /// an ack and 64 further claims have been issued. From then on, the error is `Fenced`.
@@ -377,7 +377,8 @@ pub enum TopicError {
     InUse,
     /// The request needs a shared proc but the proc is serial, or vice versa.
     WrongKind,
-    /// The job cannot be removed, because it is running. Since version 7.
+    /// The job cannot be removed, because it is running, or cancelled, because its claim has several
+    /// records. Since version 7.
     Running,
     /// The queue cannot be created, because its topic has another shared proc. Since version 7.
     HasWorkers,
@@ -435,7 +436,7 @@ impl<B: AsRef<[u8]>> TopicOp<B> {
             Self::Append { .. } | Self::ReadEnd | Self::Register(_) | Self::Unregister(_) => 4,
             Self::Proc { op, .. } => op.since(),
             Self::Publish { .. } => 6,
-            Self::Add { .. } => 7,
+            Self::Add { jobs, .. } => jobs_since(jobs),
         }
     }
 }
@@ -496,8 +497,9 @@ impl fmt::Display for TopicError {
                 "there is no such proc: it was destroyed, has ended, or was never created"
             }
             Self::NameTaken => {
-                "a proc of another topic, or a shared proc, has this name: choose another name, \
-                 destroy that proc, or set the option shared"
+                "the name is taken. For a job's ref: the job was added before, so get it by that \
+                 ref. For a proc: a proc of another topic, or a shared proc, has this name: choose \
+                 another name, destroy that proc, or set the option shared"
             }
             Self::Disabled => "the proc is disabled: resume it",
             Self::Fenced => "the claim has ended, and this call changed nothing: claim again",

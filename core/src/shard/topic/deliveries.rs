@@ -70,15 +70,27 @@ pub(super) struct Trailer {
     pub(super) timeouts: u32,
     /// Whether the record is a job with a row.
     pub(super) has_row: bool,
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "or_default")]
+    pub(super) marks: Marks,
+}
+
+/// The fields of a job's claim that version 8 added. They are stored only if one of them is set.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Marks {
+    /// Whether the job was cancelled, so that the claim can only be released, fail or time out.
+    pub(super) is_cancelled: bool,
+    /// Whether the queue stores a report for the claim.
+    pub(super) has_report: bool,
 }
 
 /// The records of a claim or a retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Held {
     pub(super) first: u64,
-    count: u32,
+    pub(super) count: u32,
     pub(super) attempts: u32,
-    pub(super) is_claimed: bool,
+    /// The number of the claim.
+    claim: Option<u64>,
 }
 
 /// Consecutive records that wait to be delivered again.
@@ -206,8 +218,8 @@ impl Deliveries {
 
     /// The proc's open claim that contains a record, and its number.
     pub(super) fn claim_of_record(&self, proc_key: &ProcKey, seq: u64) -> Option<(u64, Open)> {
-        let held = self.held(proc_key, seq).filter(|held| held.is_claimed)?;
-        self.claims_of(proc_key, 0).find(|(_, claim)| claim.first == held.first)
+        let number = self.held(proc_key, seq)?.claim?;
+        Some((number, self.claim(&(proc_key.clone(), number))?))
     }
 
     pub(super) fn retry(&self, key: &RowKey) -> Option<Retry> {
@@ -226,6 +238,14 @@ impl Deliveries {
     pub(super) fn put_claim(&mut self, key: RowKey, claim: Open) {
         self.index_claim(&key, claim);
         self.claims.insert(key, claim);
+    }
+
+    /// Changes the marks of an open claim.
+    pub(super) fn mark(&mut self, key: RowKey, change: fn(&mut Marks)) {
+        if let Some(mut claim) = self.claim(&key) {
+            change(&mut claim.trailer.marks);
+            self.claims.insert(key, claim);
+        }
     }
 
     pub(super) fn take_claim(&mut self, key: &RowKey) -> Option<Open> {
@@ -320,7 +340,7 @@ impl Deliveries {
         self.claims_due.insert((claim.ends, key.clone()));
         let index = self.indexes.entry(key.0.clone()).or_default();
         let Open { first, count, attempts, .. } = claim;
-        index.firsts.insert(first, Held { first, count, attempts, is_claimed: true });
+        index.firsts.insert(first, Held { first, count, attempts, claim: Some(key.1) });
         index.load.pending += u64::from(claim.count);
         self.records += u64::from(claim.count);
     }
@@ -329,7 +349,7 @@ impl Deliveries {
         self.retries_due.insert((retry.due, key.clone()));
         let index = self.indexes.entry(key.0.clone()).or_default();
         let Retry { count, attempts, .. } = retry;
-        index.firsts.insert(key.1, Held { first: key.1, count, attempts, is_claimed: false });
+        index.firsts.insert(key.1, Held { first: key.1, count, attempts, claim: None });
         index.retries.insert((retry.due, key.1));
         index.load.retrying += u64::from(retry.count);
         self.records += u64::from(retry.count);
@@ -346,6 +366,10 @@ impl Deliveries {
 }
 
 impl Open {
+    pub(super) fn is_cancelled(self) -> bool {
+        self.trailer.marks.is_cancelled
+    }
+
     pub(super) fn seqs(self) -> Range<u64> {
         self.first..self.first + u64::from(self.count)
     }
@@ -359,6 +383,10 @@ impl Open {
 }
 
 impl Held {
+    pub(super) fn is_claimed(self) -> bool {
+        self.claim.is_some()
+    }
+
     pub(super) fn seqs(self) -> Range<u64> {
         self.first..self.first + u64::from(self.count)
     }

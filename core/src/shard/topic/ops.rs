@@ -152,6 +152,11 @@ impl Topics {
             TopicOp::Proc { name, op } => {
                 if let Some((proc_key, proc)) = self.procs.get_key_value(&ProcKey::new(topic, name))
                 {
+                    // The commit of a prepared ack does not repeat this check, because other shards
+                    // may have applied their parts before the job was cancelled.
+                    if let ProcOp::End { id, ending: Ending::Ack | Ending::Bury } = *op {
+                        return self.check_uncancelled(proc_key, proc, id);
+                    }
                     return self.allows_change(proc_key, proc, op, self.head(topic).next);
                 }
                 check_creation(topic, op)?;

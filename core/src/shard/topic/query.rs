@@ -456,6 +456,7 @@ impl TopicQuery {
                 | Self::Next { known: Some(_), .. }
                 | Self::Poll { known: Some(_), .. }
                 | Self::Proc { waits: true, .. }
+                | Self::Job { query: JobQuery::Wait(_), .. }
         )
     }
 

@@ -273,7 +273,7 @@ impl Topics {
     }
 
     /// Looks up the queried proc. The names come from a peer and may have any length.
-    fn asked_proc(&self, topic: &[u8], query: &TopicQuery) -> Option<(&ProcKey, &Proc)> {
+    pub(super) fn asked_proc(&self, topic: &[u8], query: &TopicQuery) -> Option<(&ProcKey, &Proc)> {
         self.heads.get(topic)?;
         self.procs.get_key_value(&ProcKey::new(topic, query.proc()))
     }

@@ -55,6 +55,21 @@ impl Topics {
         }
     }
 
+    /// Like `check_claim`, but also refuses the claim of a cancelled job.
+    pub(super) fn check_uncancelled(
+        &self,
+        proc_key: &ProcKey,
+        proc: &Proc,
+        id: ClaimId,
+    ) -> Result<(), TopicError> {
+        proc.check_issued(id)?;
+        match self.deliveries.claim(&(proc_key.clone(), id.number)) {
+            Some(claim) if claim.is_cancelled() => Err(TopicError::Fenced),
+            Some(_) => Ok(()),
+            None => self.check_claim(proc_key, proc, id),
+        }
+    }
+
     /// Returns why a shared proc has nothing to grant at `now`, or `None` if it has records to
     /// grant. `end` is the topic's next `seq`.
     pub(super) fn shared_idle(
@@ -282,7 +297,7 @@ impl<V: View> Applier<'_, V> {
                 is_dead: is_dead(proc, attempts),
                 holder,
                 ends: now.saturating_add(timeout),
-                trailer: Trailer { timeouts, has_row: false },
+                trailer: Trailer { timeouts, ..Trailer::default() },
             };
             note(&mut self.trail, &claim);
             self.state
@@ -356,7 +371,7 @@ impl<V: View> Applier<'_, V> {
         id: ClaimId,
         time: u64,
     ) -> TopicOutcome {
-        if let Err(error) = self.state.topics.check_claim(proc_key, proc, id) {
+        if let Err(error) = self.state.topics.check_uncancelled(proc_key, proc, id) {
             return TopicOutcome::Refused(error);
         }
         let until = self.state.meta.stamp.saturating_add(time);

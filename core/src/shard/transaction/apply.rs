@@ -180,6 +180,9 @@ impl<V: View> Applier<'_, V> {
         if let Some(op) = self.first_conflict(ops)? {
             return Ok(TransactionOutcome::Conflict { op });
         }
+        if let Some(refusal) = self.ref_refusal(ops)? {
+            return Ok(refusal);
+        }
         let sums = match self.sums(ops)? {
             Ok(sums) => sums,
             Err(refusal) => return Ok(refusal),
@@ -223,6 +226,9 @@ impl<V: View> Applier<'_, V> {
         }
         if let Some(op) = self.first_conflict(ops)? {
             return Ok(TransactionOutcome::Conflict { op });
+        }
+        if let Some(refusal) = self.ref_refusal(ops)? {
+            return Ok(refusal);
         }
         let sums = match self.sums(ops)? {
             Ok(sums) => sums,

@@ -2,6 +2,7 @@
 //!
 //! | condition | the read waits for | kept in |
 //! |---|---|---|
+//! | an awaited job has not ended | its end | `waits.rs` |
 //! | a topic has nothing to report | records, or a change of a consumer | `waits.rs` |
 //! | other nodes were woken for a proc's records | their `Take`, or a heartbeat | `waits.rs` |
 //! | a prepared transaction writes the data | the lock | `shard/transaction/blocked_reads.rs` |
@@ -20,6 +21,7 @@ use crate::shard::command::{Answer, Query};
 use crate::shard::kv;
 use crate::shard::read::{Progress, value_len};
 use crate::shard::task::StoreDone;
+use crate::shard::topic::job::awaited_job;
 use crate::shard::watches::Watches;
 use crate::store::Store;
 
@@ -38,6 +40,13 @@ impl<S: Store> Worker<S> {
         done: &mut Vec<StoreDone>,
     ) -> Result<(), Stop> {
         let state = state_of(&mut self.groups, read.group);
+        if let Query::Topic { topic, query } = &read.query
+            && let Some(seq) = awaited_job(state, &self.store, &mut self.pending, topic, query)?
+        {
+            let names = (topic.clone(), bytes::Bytes::copy_from_slice(query.proc()));
+            self.waits.entry(read.group).or_default().keep_job(names, seq, read);
+            return Ok(());
+        }
         if let Query::Topic { topic, query } = &read.query
             && query.may_wait()
             && let head = state.find_head(&self.store, &mut self.pending, topic)?

@@ -26,7 +26,24 @@ impl<S: Store> Worker<S> {
         if as_whole {
             self.begin_search(group);
         }
+        self.wake_job_waits(group, as_whole, done)?;
         self.wake_polls(group, changed, done)
+    }
+
+    fn wake_job_waits(
+        &mut self,
+        group: GroupId,
+        as_whole: bool,
+        done: &mut Vec<StoreDone>,
+    ) -> Result<(), Stop> {
+        let ended = &mut state_of(&mut self.groups, group).topics.jobs.ended;
+        if ended.is_empty() && !as_whole {
+            return Ok(());
+        }
+        let waits = self.waits.get_mut(&group);
+        let woken = waits.map(|waits| waits.take_job_waits((!as_whole).then_some(ended)));
+        ended.clear();
+        woken.into_iter().flatten().try_for_each(|read| self.admit(read, Turn::New, done))
     }
 
     /// Wakes further nodes for the records that the nodes woken so far have not taken.

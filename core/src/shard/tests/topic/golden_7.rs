@@ -276,7 +276,7 @@ fn job(command: JobCommand<Bytes>) -> Command<Bytes> {
 
 fn keyed(key: &str, priority: i8) -> NewJob<Bytes> {
     let key = Some(bytes(key));
-    NewJob { body: bytes("a"), headers: bytes("\x01h\0"), key, priority, due: None }
+    NewJob { body: bytes("a"), headers: bytes("\x01h\0"), key, priority, ..NewJob::default() }
 }
 
 fn configure_queue() -> Command<Bytes> {

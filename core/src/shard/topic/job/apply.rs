@@ -1,4 +1,4 @@
-//! Applies the commands of queues, apart from claims and schedules.
+//! Applies the commands of queues, apart from those on single jobs, claims and schedules.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -6,23 +6,26 @@ use core::mem;
 
 use bytes::Bytes;
 
-use super::command::{JobCommand, JobFailure, NewJob, default_proc};
+use super::ALL_SEQS;
+use super::command::{JobCommand, NOT_KEPT, NewJob, default_proc};
 use super::editor::Editor;
 use super::options::{KeySettings, QueueSettings};
-use super::query::{JobDetails, JobState};
+use super::query::JobDetails;
 use super::read::Place;
-use super::rows::{Override, Table};
+use super::refs::Owner;
+use super::reports::FailureDetails;
+use super::rows::{Attributes, Override, Table};
 use super::summary::Queue;
+use super::view::{ChildCounts, Relations};
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::command::Outcome;
 use crate::shard::topic::command::{
     Dedupe, Excess, OnMaxReclaims, ProcOp, Receipt, Retention, TopicError, TopicOutcome,
 };
-use crate::shard::topic::id::{ClaimId, LogId};
-use crate::shard::topic::ops::{end_lock, proc_lock};
+use crate::shard::topic::id::LogId;
+use crate::shard::topic::ops::proc_lock;
 use crate::shard::topic::options::{Backoff, GivenOptions};
 use crate::shard::topic::proc_key::ProcKey;
-use crate::shard::topic::query::LastFailure;
 use crate::shard::topic::{RECORDS_MAX, Topics};
 use crate::store::{StoreError, View};
 use crate::time::nanos;
@@ -58,16 +61,18 @@ impl<V: View> Applier<'_, V> {
         (topic, name): (&[u8], &[u8]),
         command: &JobCommand<&[u8]>,
     ) -> Result<Outcome, Stop> {
+        if let JobCommand::Report { attempt, progress, result } = command {
+            let outcome = self.report(&ProcKey::new(topic, name), attempt, *progress, *result)?;
+            return Ok(Outcome::Topic(outcome));
+        }
         // A prepared seek or destruction may have committed already.
         if self.has_writer(|| proc_lock(topic, name)) {
             return Ok(Outcome::Skipped);
         }
         self.load_head(topic)?;
-        if let JobCommand::Retry(id) | JobCommand::Remove(id) = command
-            && self.is_revised()
-            && self.is_in_doubt(topic, name, id.seq)
-        {
-            return Ok(Outcome::Skipped);
+        if let Some(target) = command.target() {
+            let outcome = self.manage_job(&ProcKey::new(topic, name), target, command)?;
+            return Ok(outcome.map_or(Outcome::Skipped, Outcome::Topic));
         }
         if let Err(error) = self.state.topics.check_queue(topic, name, command.creates()) {
             return Ok(Outcome::Topic(TopicOutcome::Refused(error)));
@@ -75,11 +80,26 @@ impl<V: View> Applier<'_, V> {
         if let JobCommand::Defer { id, delay } = *command {
             return self.defer(topic, name, id, delay);
         }
+        if let JobCommand::Add { jobs, .. } = command
+            && jobs[0].reference.is_some()
+            && !self.allows_refs(&ProcKey::new(topic, name))
+        {
+            return Ok(Outcome::Topic(TopicOutcome::Refused(NOT_KEPT)));
+        }
         let proc_key = self.open_queue(topic, name)?;
+        Ok(self.change_queue(proc_key, command)?.map_or(Outcome::Skipped, Outcome::Topic))
+    }
+
+    /// Returns `None` if the command must be repeated later.
+    fn change_queue(
+        &mut self,
+        proc_key: ProcKey,
+        command: &JobCommand<&[u8]>,
+    ) -> Result<Option<TopicOutcome>, Stop> {
         let copy = Bytes::copy_from_slice;
-        let outcome = match command {
+        Ok(match command {
             JobCommand::Add { jobs, dedupe } => {
-                Some(TopicOutcome::Published(self.add_once(&proc_key, jobs, dedupe.as_ref())?))
+                self.add_once(&proc_key, jobs, dedupe.as_ref())?.map(TopicOutcome::Published)
             }
             JobCommand::Configure { settings, paused, .. } => {
                 self.edit_queue(&proc_key, |editor| {
@@ -88,16 +108,25 @@ impl<V: View> Applier<'_, V> {
                 })?
             }
             JobCommand::Finish { id, failure, error } => {
-                let error = LastFailure::Error(copy(error));
-                self.edit_queue(&proc_key, |editor| editor.finish(*id, *failure, error))?.flatten()
+                self.edit_queue(&proc_key, |it| it.finish(*id, *failure, error, None))?.flatten()
             }
-            JobCommand::Defer { .. } => unreachable!("it was applied above"),
-            JobCommand::Retry(id) => {
-                self.edit_queue(&proc_key, |editor| editor.retry(*id))?.flatten()
+            JobCommand::Fail { attempt, failure, cause } => {
+                let details = Some(FailureDetails { attempt, cause });
+                self.edit_queue(&proc_key, |it| {
+                    it.finish(attempt.id, *failure, cause.error, details)
+                })?
+                .flatten()
             }
-            JobCommand::Remove(id) => {
-                self.edit_queue(&proc_key, |editor| editor.remove(*id))?.flatten()
+            JobCommand::Complete { attempt, result } => {
+                self.edit_queue(&proc_key, |editor| editor.complete(attempt, result))?.flatten()
             }
+            JobCommand::Defer { .. }
+            | JobCommand::Report { .. }
+            | JobCommand::Retry(_)
+            | JobCommand::RetryRef(_)
+            | JobCommand::Remove(_)
+            | JobCommand::RemoveRef(_)
+            | JobCommand::Cancel(_) => unreachable!("`apply_job` has applied it"),
             JobCommand::SetKey { key, settings, paused } => {
                 self.edit_queue(&proc_key, |editor| {
                     editor.change_override(&copy(key), |old| old.with(*settings, *paused))?;
@@ -123,8 +152,7 @@ impl<V: View> Applier<'_, V> {
             JobCommand::RewindCron { name, step } => {
                 Some(self.rewind_cron((proc_key, copy(name)), *step))
             }
-        };
-        Ok(outcome.map_or(Outcome::Skipped, Outcome::Topic))
+        })
     }
 
     /// Adds the jobs of a committed transaction.
@@ -153,29 +181,41 @@ impl<V: View> Applier<'_, V> {
         let first = self.append(topic, ms, &bodies, &headers);
         // `ms` may come from another leader's clock. A delay of 0 is over by either clock.
         let is_delayed = |due_ms: &u64| !self.is_revised() || *due_ms > ms.max(self.wall_ms);
-        let details = jobs.iter().map(|job| JobDetails {
-            key: job.key.map(Bytes::copy_from_slice),
-            priority: job.priority,
-            due_ms: job.due.map(|due| due.at(ms)).filter(is_delayed),
-            schedule: schedule.clone(),
-            last_error: None,
-        });
-        let attributed: Vec<(u64, JobDetails)> =
-            (first.seq..).zip(details).filter(|(_, it)| *it != JobDetails::default()).collect();
+        let mut attributed = Vec::new();
+        let mut children = 0..0;
+        for (seq, job) in (first.seq..).zip(jobs) {
+            let details = JobDetails {
+                key: job.key.map(Bytes::copy_from_slice),
+                priority: job.priority,
+                due_ms: job.due.map(|due| due.at(ms)).filter(is_delayed),
+                schedule: schedule.clone(),
+                last_error: None,
+            };
+            let relations = Relations {
+                reference: job.reference.map(Bytes::copy_from_slice),
+                parent: children.contains(&seq).then(|| children.start - 1),
+                children: job.children.map(|pending| ChildCounts { pending, ..Default::default() }),
+            };
+            if job.children.is_some() {
+                children = relations.child_seqs(seq);
+            }
+            let attributes = Attributes { details, relations };
+            if attributes != Attributes::default() {
+                attributed.push((seq, attributes));
+            }
+        }
         let Some(&(last, _)) = attributed.last() else { return Ok(first) };
         let mut head = self.state.topics.head(topic);
         head.extras.jobs.attributed_end = last + 1;
         self.state.topics.set_head(topic, head);
         self.edit_queue(proc_key, |editor| {
-            attributed
-                .iter()
-                .for_each(|(seq, details)| editor.rows().put_attributes(*seq, details));
+            attributed.iter().for_each(|(seq, row)| editor.rows().put_attributes(*seq, row));
             if editor.queue.round.is_behind {
                 return Ok(editor.index(attributed.len())?);
             }
             let next = editor.proc.next;
             let mut own = attributed.into_iter().filter(|(seq, _)| *seq >= next);
-            Ok(own.try_for_each(|(seq, details)| editor.index_job(seq, details))?)
+            Ok(own.try_for_each(|(seq, row)| editor.index_job(seq, row))?)
         })?;
         let others = self.state.topics.jobs.queues_of(topic);
         let others = others.filter(|(other, queue)| *other != proc_key && !queue.round.is_behind);
@@ -193,21 +233,8 @@ impl<V: View> Applier<'_, V> {
         head.extras.jobs.serial
     }
 
-    /// Whether a prepared transaction, which may have committed already, adds or acks a job.
-    fn is_in_doubt(&self, topic: &[u8], name: &[u8], seq: u64) -> bool {
-        let topics = &self.state.topics;
-        if seq >= topics.head(topic).next {
-            return self.has_writer(|| end_lock(topic));
-        }
-        let Some((proc_key, proc)) = topics.procs.get_key_value(&ProcKey::new(topic, name)) else {
-            return false;
-        };
-        let claim = topics.deliveries.claim_of_record(proc_key, seq);
-        claim.is_some_and(|(number, _)| self.is_claim_locked(&(proc_key.clone(), number), proc))
-    }
-
     /// Creates the proc unless it exists, and makes it a queue unless it is one. Returns its key.
-    fn open_queue(&mut self, topic: &[u8], name: &[u8]) -> Result<ProcKey, Stop> {
+    pub(super) fn open_queue(&mut self, topic: &[u8], name: &[u8]) -> Result<ProcKey, Stop> {
         let proc_key = ProcKey::new(topic, name);
         if self.state.topics.jobs.queue(&proc_key).is_some() {
             return Ok(proc_key);
@@ -238,27 +265,36 @@ impl<V: View> Applier<'_, V> {
         Ok(proc_key)
     }
 
+    /// Returns `None` while it is unknown whether the first job's ref is free.
     fn add_once(
         &mut self,
         proc_key: &ProcKey,
         jobs: &[NewJob<&[u8]>],
         dedupe: Option<&Dedupe<&[u8]>>,
-    ) -> Result<Receipt, Stop> {
+    ) -> Result<Option<Receipt>, Stop> {
         let topic = proc_key.topic();
         if let Some(dedupe) = dedupe
             && let Some(receipt) = self.duplicate(topic, dedupe.key)?
         {
-            return Ok(receipt);
+            return Ok(Some(receipt));
+        }
+        match jobs[0].reference.map_or(Ok(Owner::None), |name| self.owner(proc_key, name))? {
+            Owner::None => {}
+            Owner::Unknown => return Ok(None),
+            Owner::Job(first) => {
+                let is_duplicate = true;
+                return Ok(Some(Receipt { first, count: 1, is_scheduled: false, is_duplicate }));
+            }
         }
         let first = self.add(proc_key, self.wall_ms, jobs, None)?;
         let count = u32::try_from(jobs.len()).expect("at most `JOBS_MAX`");
+        let count = count - jobs[0].children.unwrap_or(0);
         let receipt = Receipt { first, count, is_scheduled: false, is_duplicate: false };
         dedupe.into_iter().for_each(|dedupe| self.remember(topic, dedupe, receipt));
-        Ok(receipt)
+        Ok(Some(receipt))
     }
 }
 
-/// The commands that return `None` must be repeated later.
 impl<V: View> Editor<'_, '_, V> {
     /// Indexes up to `most` attribute rows.
     pub(super) fn index(&mut self, most: usize) -> Result<(), StoreError> {
@@ -266,9 +302,9 @@ impl<V: View> Editor<'_, '_, V> {
         let seqs = self.proc.next.min(end)..end;
         let found = self.rows().attributes_in(seqs, most)?;
         let is_complete = found.len() < most;
-        found.into_iter().try_for_each(|(seq, details)| self.index_job(seq, details))?;
+        found.into_iter().try_for_each(|(seq, row)| self.index_job(seq, row))?;
         if is_complete && self.proc.next < end {
-            self.index_job(end - 1, JobDetails::default())?; // Only a faulty snapshot lacks the row.
+            self.index_job(end - 1, Attributes::default())?; // Only a faulty snapshot lacks the row.
         }
         Ok(())
     }
@@ -308,63 +344,10 @@ impl<V: View> Editor<'_, '_, V> {
         if mem::replace(&mut queue.per_key, per_key) != per_key {
             queue.round.pass = Some(Bytes::new());
         }
+        if !queue.keeps_ended(self.proc) {
+            self.applier.state.topics.jobs.wake_waiters(self.proc_key, ALL_SEQS);
+        }
         self.settle_rate();
-    }
-
-    fn finish(
-        &mut self,
-        id: ClaimId,
-        failure: JobFailure,
-        error: LastFailure,
-    ) -> Result<Option<TopicOutcome>, Stop> {
-        if let Err(error) = self.applier.state.topics.check_claim(self.proc_key, self.proc, id) {
-            return Ok(Some(TopicOutcome::Refused(error)));
-        }
-        if self.applier.is_claim_locked(&(self.proc_key.clone(), id.number), self.proc) {
-            return Ok(None);
-        }
-        self.fail(id.number, failure, Some(error))?;
-        Ok(Some(TopicOutcome::Done))
-    }
-
-    fn retry(&mut self, id: LogId) -> Result<Option<TopicOutcome>, Stop> {
-        let is_changed = match self.find(id)? {
-            Some(Place::Log) if self.queue.round.is_behind => return Ok(None),
-            Some(Place::Row(job))
-                if matches!(job.state, JobState::Delayed | JobState::Retrying | JobState::Dead) =>
-            {
-                self.make_waiting(id.seq, *job)?;
-                true
-            }
-            Some(_) | None => false,
-        };
-        Ok(Some(TopicOutcome::Changed(is_changed)))
-    }
-
-    fn remove(&mut self, id: LogId) -> Result<Option<TopicOutcome>, Stop> {
-        match self.find(id)? {
-            None => return Ok(Some(TopicOutcome::Changed(false))),
-            Some(place) if place.state() == JobState::Running => {
-                return Ok(Some(TopicOutcome::Refused(TopicError::Running)));
-            }
-            Some(Place::Log) if self.queue.round.is_behind => return Ok(None),
-            Some(Place::Log) => self.pass_over(id.seq),
-            Some(Place::Range(range)) => self.split_range(range, id.seq)?,
-            Some(Place::Row(job)) => self.move_job(id.seq, Some(*job), None)?,
-            Some(Place::Held(held)) => {
-                let key = (self.proc_key.clone(), held.first);
-                self.applier.state.topics.remove_from_retry(key, id.seq);
-            }
-        }
-        Ok(Some(TopicOutcome::Changed(true)))
-    }
-
-    /// Compares both parts of the id, because a restored cluster can reuse a `seq`.
-    fn find(&mut self, id: LogId) -> Result<Option<Place>, StoreError> {
-        let Some(place) = self.locate(id.seq)? else { return Ok(None) };
-        let first = self.applier.state.topics.head(self.topic).first;
-        let (log, _) = self.rows().record(id.seq, first)?;
-        Ok(Some(place).filter(|_| log.id == id))
     }
 
     /// Returns whether the override has changed.

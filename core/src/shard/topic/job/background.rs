@@ -1,5 +1,5 @@
 //! The work that queues do at the start of an entry, within a budget of rows: indexing, delays,
-//! timers, expiry, and the pass that applies changed limits to the keys.
+//! timers, expiry, the deletion of outcomes, and the pass that applies changed limits to the keys.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -83,6 +83,7 @@ impl<V: View> Editor<'_, '_, V> {
                 _ if most == 0 => {}
                 Work::Index => self.index(most)?,
                 Work::Pass => self.pass_keys(most)?,
+                Work::Timed(Table::Orphans, _) => self.sweep_orphans(most)?,
                 Work::Timed(table, until) => self.handle_timed(table, until, most)?,
             }
         }

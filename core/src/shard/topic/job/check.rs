@@ -9,7 +9,10 @@ use serde::de::DeserializeOwned;
 use super::Jobs;
 use super::query::{JobCounts, JobState};
 use super::read::Reader;
-use super::rows::{Job, Key, Override, Record, Table, number, timed_subject};
+use super::reports::QUEUE_FAILURES_MAX;
+use super::rows::{Job, Key, OutcomeRow, Override, Record, Report, Table, number, timed_subject};
+use super::view::{ChildCounts, ChildOutcome, FailureRecord};
+use crate::caps::Cap;
 use crate::ids::len_u64;
 use crate::shard::pending::Pending;
 use crate::shard::state::State;
@@ -43,6 +46,8 @@ impl State {
             reader.check_copies(&jobs)?;
             reader.check_places(&jobs)?;
             reader.check_keys(&jobs)?;
+            reader.check_families(&jobs)?;
+            reader.check_dependents(&jobs)?;
         }
         Ok(())
     }
@@ -69,6 +74,7 @@ impl<V: View> Reader<'_, V> {
         for table in Table::ALL
             .into_iter()
             .filter(|table| (Table::Delays..=Table::Completed).contains(table))
+            .chain([Table::Orphans])
         {
             let rows = self.all::<()>(table)?;
             let first = round.firsts.get(&table).map(|(time, rest)| timed_subject(*time, rest));
@@ -84,7 +90,8 @@ impl<V: View> Reader<'_, V> {
 
     fn check_copies(&mut self, jobs: &BTreeMap<u64, Job>) -> Result<(), StoreError> {
         let extras = &self.queue.round.extras;
-        let bytes: u64 = jobs.values().filter_map(|job| job.copy).map(|copy| copy.bytes).sum();
+        let bytes: u64 =
+            jobs.values().filter_map(|job| job.extras.copy).map(|copy| copy.bytes).sum();
         assert_eq!(extras.copy_bytes, bytes, "5: the size of the copies");
         let active = jobs.iter().filter_map(|(seq, job)| Some((*seq, job.active_copy()?)));
         let index = self.by_seq::<u64>(Table::ActiveCopies)?;
@@ -162,6 +169,67 @@ impl<V: View> Reader<'_, V> {
             assert!(is_placed || is_paused || key.next_job(limits).is_none(), "3: {name:?} sleeps");
         }
         assert!(recounts.values().all(Key::is_idle), "5: a key with jobs has no row");
+        Ok(())
+    }
+
+    fn check_families(&mut self, jobs: &BTreeMap<u64, Job>) -> Result<(), StoreError> {
+        let outcomes = self.by_seq::<OutcomeRow>(Table::Outcomes)?;
+        let mut children = BTreeSet::new();
+        for (&seq, job) in jobs {
+            let row = outcomes.get(&seq);
+            let is_current =
+                |row: &OutcomeRow| job.state.is_finished() && row.outcome == job.outcome();
+            assert!(row.is_none_or(is_current), "7: the outcome of job {seq}");
+            let has_result = row.is_some_and(|row| row.result.is_some());
+            assert_eq!(job.extras.has_result, has_result, "7: the result of job {seq}");
+            let Some(counts) = job.extras.relations.children else { continue };
+            let mut recount = ChildCounts::default();
+            for child in job.extras.relations.child_seqs(seq) {
+                *recount.of_mut(self.outcome(child)?.outcome) += 1;
+                children.insert(child);
+            }
+            assert_eq!(counts, recount, "6: the children of job {seq}");
+            let must_wait = counts.pending > 0 && job.outcome() == ChildOutcome::Pending;
+            assert_eq!(job.is_blocked(), must_wait, "6: job {seq} is {}", job.state);
+        }
+        for subject in self.all::<()>(Table::Orphans)?.keys() {
+            children.extend(number(&subject[8..])..number(&subject[16..]));
+        }
+        for seq in outcomes.keys() {
+            assert!(
+                jobs.contains_key(seq) || children.contains(seq),
+                "7: outcome {seq} has leaked"
+            );
+        }
+        let listed = self.by_seq::<()>(Table::Blocked)?;
+        let blocked = jobs.iter().filter(|(_, job)| job.is_blocked()).map(|(seq, _)| seq);
+        assert!(blocked.eq(listed.keys()), "6: the list of blocked jobs");
+        assert_eq!(self.queue.round.extras.blocked, len_u64(listed.len()), "5: blocked jobs");
+        Ok(())
+    }
+
+    fn check_dependents(&mut self, jobs: &BTreeMap<u64, Job>) -> Result<(), StoreError> {
+        let extras = &self.queue.round.extras;
+        let cancelled = jobs.values().filter(|job| job.outcome() == ChildOutcome::Cancelled);
+        assert_eq!(extras.cancelled, len_u64(cancelled.count()), "5: cancelled jobs");
+
+        let mut refs = self.all::<u64>(Table::Refs)?;
+        for (seq, job) in jobs {
+            if let Some(name) = &job.extras.relations.reference {
+                assert_eq!(refs.remove(name), Some(*seq), "7: the owner of the ref {name:?}");
+            }
+        }
+        assert!(refs.is_empty(), "7: the refs {refs:?} have leaked");
+
+        let most = self.state.caps.get(Cap::QueueFailures, QUEUE_FAILURES_MAX);
+        let named = jobs.values().flat_map(|job| &job.extras.failures);
+        let kept: BTreeSet<_> = named.filter(|&it| it + most >= extras.next_failure).collect();
+        assert!(self.by_seq::<FailureRecord>(Table::Failures)?.keys().eq(kept), "7: the failures");
+
+        let claims = self.state.topics.deliveries.claims_of(self.proc_key, 0);
+        let reported = claims.filter(|(_, claim)| claim.trailer.marks.has_report);
+        let reported: BTreeSet<u64> = reported.map(|(_, claim)| claim.first).collect();
+        assert!(self.by_seq::<Report>(Table::Reports)?.keys().eq(&reported), "7: the reports");
         Ok(())
     }
 

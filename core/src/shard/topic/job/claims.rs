@@ -7,8 +7,10 @@ use bytes::Bytes;
 use super::command::JobFailure;
 use super::editor::Editor;
 use super::query::JobState;
-use super::rows::{Job, Table};
+use super::reports::FailureDetails;
+use super::rows::{Job, Report};
 use super::summary::{Queue, Source};
+use super::view::ChildOutcome;
 use crate::caps::Cap;
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::topic::Topics;
@@ -68,7 +70,9 @@ impl<V: View> Applier<'_, V> {
     ) -> Result<(), Stop> {
         let error = is_timeout.then_some(LastFailure::TimedOut);
         let ended = self.edit(&key.0, proc, |editor| match ending {
-            Ending::Fail { delay } => Ok(editor.fail(key.1, JobFailure::Retry(delay), error)?),
+            Ending::Fail { delay } => {
+                Ok(editor.fail(key.1, JobFailure::Retry(delay), error, None)?)
+            }
             Ending::Ack | Ending::Bury | Ending::Return => Ok(editor.end(key.1, ending)?),
         })?;
         if ended.is_none() {
@@ -192,7 +196,7 @@ impl<V: View> Editor<'_, '_, V> {
         let claim = Open {
             attempts: job.attempts,
             is_dead: is_doomed || is_dead(self.proc, job.attempts),
-            trailer: Trailer { timeouts: job.timeouts, has_row: true },
+            trailer: Trailer { timeouts: job.timeouts, has_row: true, ..Trailer::default() },
             ..self.claim_of(seq, holder)
         };
         self.open(claim);
@@ -226,22 +230,44 @@ impl<V: View> Editor<'_, '_, V> {
     /// Ends a claim by an ack, a return, or a move to the dead-letter topic.
     fn end(&mut self, number: u64, ending: Ending) -> Result<(), StoreError> {
         let Some(claim) = self.claim(number) else { return Ok(()) };
+        let report = self.take_report(claim)?;
+        self.end_reported(number, claim, ending, report)
+    }
+
+    /// As `end`, once the claim's report has been taken.
+    pub(super) fn end_reported(
+        &mut self,
+        number: u64,
+        claim: Open,
+        ending: Ending,
+        report: Report,
+    ) -> Result<(), StoreError> {
         let totals = &mut self.queue.totals;
         totals.completed += if ending == Ending::Ack { claim.count.into() } else { 0 };
         totals.dead += u64::from(ending == Ending::Bury);
         let is_kept = ending == Ending::Ack && self.queue.keep_completed > 0 && claim.count == 1;
-        if !claim.trailer.has_row && !is_kept {
+        if !claim.trailer.has_row && !is_kept && !claim.is_cancelled() {
             self.close(number, ending, false);
+            self.wake_waiters(claim.seqs());
             return Ok(());
         }
-        let (old, job) = self.close_with_row(number, claim, ending == Ending::Ack)?;
-        let state = match ending {
-            Ending::Return => Some(JobState::Waiting),
-            Ending::Ack | Ending::Bury | Ending::Fail { .. } => {
-                is_kept.then_some(JobState::Completed)
-            }
+        let (old, mut job) = self.close_with_row(number, claim, ending == Ending::Ack)?;
+        let has_reader = is_kept || self.parent(job.extras.relations.parent)?.is_some();
+        let result = report.result.filter(|_| ending == Ending::Ack && has_reader);
+        job.extras.start = report.start;
+        job.extras.has_result = result.is_some();
+        let job = match ending {
+            // A cancelled claim gets here only by an ack that was prepared before its mark.
+            Ending::Ack => Job { state: JobState::Completed, ..job },
+            Ending::Bury => Job { state: JobState::Dead, is_doomed: true, ..job },
+            Ending::Return | Ending::Fail { .. } if claim.is_cancelled() => job.cancelled(),
+            Ending::Return | Ending::Fail { .. } => Job { state: JobState::Waiting, ..job },
         };
-        self.move_job(claim.first, old, state.map(|state| Job { state, ..job }))
+        self.move_job(claim.first, old, Some(job))?;
+        if result.is_some() {
+            self.put_outcome(claim.first, ChildOutcome::Completed, result);
+        }
+        Ok(())
     }
 
     /// Ends a claim whose job has not completed.
@@ -250,6 +276,7 @@ impl<V: View> Editor<'_, '_, V> {
         number: u64,
         failure: JobFailure,
         error: Option<LastFailure>,
+        details: Option<FailureDetails<'_>>,
     ) -> Result<(), StoreError> {
         let Some(claim) = self.claim(number) else { return Ok(()) };
         let is_timeout = error == Some(LastFailure::TimedOut);
@@ -260,6 +287,11 @@ impl<V: View> Editor<'_, '_, V> {
             return Ok(());
         }
         let (old, mut job) = self.close_with_row(number, claim, false)?;
+        let own_start = details.as_ref().map(|it| it.attempt.start(self.applier.wall_ms));
+        job.extras.start = self.take_report(claim)?.start.or(own_start);
+        if claim.is_cancelled() {
+            return self.move_job(claim.first, old, Some(job.cancelled()));
+        }
         let delay = match failure {
             // No handler has run: the move to the dead-letter topic has failed.
             _ if claim.is_dead => Some(self.proc.backoff().delay(job.attempts).max(POSTPONED)),
@@ -274,12 +306,13 @@ impl<V: View> Editor<'_, '_, V> {
                 job.attempts = job.attempts.saturating_add(1);
                 job.timeouts = if is_timeout { job.timeouts.saturating_add(1) } else { 0 };
                 job.details.last_error = error;
+                self.record_failure(&mut job, details);
                 self.queue.totals.failed += 1;
                 self.retry_delay(claim.first, job.attempts, failure)
             }
         };
         let job = self.after_attempt(job, delay);
-        self.move_job(claim.first, old, job)
+        self.move_job(claim.first, old, Some(job))
     }
 
     /// The delay after a failed attempt, or `None` if it was the last.
@@ -290,7 +323,7 @@ impl<V: View> Editor<'_, '_, V> {
     }
 
     /// The row of a job that runs again after `delay`, or that is dead.
-    pub(super) fn after_attempt(&mut self, mut job: Job, delay: Option<u64>) -> Option<Job> {
+    pub(super) fn after_attempt(&mut self, mut job: Job, delay: Option<u64>) -> Job {
         match delay {
             Some(0) => job.state = JobState::Waiting,
             Some(delay) => {
@@ -304,10 +337,9 @@ impl<V: View> Editor<'_, '_, V> {
             None => {
                 self.queue.totals.dead += 1;
                 (job.state, job.is_doomed) = (JobState::Dead, false);
-                return Some(job).filter(|_| self.queue.keep(Table::Dead) > 0);
             }
         }
-        Some(job)
+        job
     }
 
     /// Ends a claim without a retry in memory. Returns the job's row, if any, and the content for
@@ -331,7 +363,7 @@ impl<V: View> Editor<'_, '_, V> {
         state.topics.end_claim(key, self.proc, ending, state.meta.stamp, is_timeout);
     }
 
-    fn claim(&self, number: u64) -> Option<Open> {
+    pub(super) fn claim(&self, number: u64) -> Option<Open> {
         self.applier.state.topics.deliveries.claim(&(self.proc_key.clone(), number))
     }
 }

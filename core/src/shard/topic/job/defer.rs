@@ -33,11 +33,11 @@ impl<V: View> Applier<'_, V> {
         if let Some(retry) = self.state.topics.deliveries.take_retry(&retry_key) {
             let due = self.state.meta.stamp.saturating_add(delay);
             self.state.topics.deliveries.put_retry(retry_key, Retry { due, ..retry });
-        } else if delay > 0 {
+        } else if delay > 0 && !claim.is_cancelled() {
             self.edit(&proc_key, &mut proc, |editor| {
                 let job = editor.existing_job(claim.first)?;
                 let deferred = editor.after_attempt(job.clone(), Some(delay));
-                Ok(editor.move_job(claim.first, Some(job), deferred)?)
+                Ok(editor.move_job(claim.first, Some(job), Some(deferred))?)
             })?;
         }
         self.keep_proc(topic, self.state.topics.head(topic), proc_key, Some(proc));

@@ -8,11 +8,12 @@ use core::ops::Range;
 use bytes::Bytes;
 
 use super::REVISED;
+use super::family::ChildChange;
 use super::lines::{Elements, Links};
 use super::meter::Meter;
 use super::options::KeyLimits;
-use super::query::{JobDetails, JobState};
-use super::rows::{Job, Key, Override, Ready, Rows, Table, timed_subject};
+use super::query::JobState;
+use super::rows::{Attributes, Job, Key, Override, Ready, Rows, Table, timed_subject};
 use super::summary::Queue;
 use crate::shard::apply::{Applier, Stop, note};
 use crate::shard::topic::proc::Proc;
@@ -118,14 +119,14 @@ impl<V: View> Editor<'_, '_, V> {
     pub(super) fn index_job(
         &mut self,
         seq: u64,
-        mut details: JobDetails,
+        mut attributes: Attributes,
     ) -> Result<(), StoreError> {
         self.pass_over(seq);
+        let details = &mut attributes.details;
         details.due_ms.take_if(|due| self.applier.is_revised() && *due <= self.applier.wall_ms);
         // A due time in the past would put the row among those that have already been deleted.
         details.due_ms = details.due_ms.map(|due| due.max(self.applier.wall_ms));
-        let state = if details.due_ms.is_some() { JobState::Delayed } else { JobState::Waiting };
-        self.move_job(seq, None, Some(Job::new(state, details)))
+        self.move_job(seq, None, Some(Job::of_attributes(attributes)))
     }
 
     /// Advances the proc past `seq`, and keeps the plain jobs before it in a range.
@@ -155,9 +156,11 @@ impl<V: View> Editor<'_, '_, V> {
         Ok(())
     }
 
-    /// Makes a job row wait for a worker.
+    /// Makes a job row wait for a worker, or for its pending children.
     pub(super) fn make_waiting(&mut self, seq: u64, job: Job) -> Result<(), StoreError> {
-        let mut waiting = Job { state: JobState::Waiting, ..job.clone() };
+        let is_blocked = job.extras.relations.has_pending_children();
+        let state = if is_blocked { JobState::Delayed } else { JobState::Waiting };
+        let mut waiting = Job { state, ..job.clone() };
         if job.state == JobState::Dead {
             (waiting.attempts, waiting.timeouts, waiting.has_started) = (0, 0, false);
         }
@@ -165,8 +168,48 @@ impl<V: View> Editor<'_, '_, V> {
         self.move_job(seq, Some(job), Some(waiting))
     }
 
-    /// Replaces the row of a job. `old` must be its current row.
+    /// Replaces the row of a job, and updates all that depends on it. `old` must be its current
+    /// row. An ended job that the queue does not keep is removed.
     pub(super) fn move_job(
+        &mut self,
+        seq: u64,
+        old: Option<Job>,
+        mut new: Option<Job>,
+    ) -> Result<(), StoreError> {
+        let change = ChildChange::of(old.as_ref(), new.as_ref());
+        if new.as_ref().is_none_or(|job| job.state.is_finished()) {
+            self.wake_waiters(seq..seq + 1);
+        }
+        let unkept = new.take_if(|job| !self.queue.keeps(job));
+        match (unkept.as_ref().or(old.as_ref()), &new) {
+            (Some(last), None) => self.delete_dependents(seq, last)?,
+            (None, Some(first)) => self.assign_ref(seq, first)?,
+            (Some(_), Some(_)) | (None, None) => {}
+        }
+        self.replace_row(seq, old, new)?;
+        change.map_or(Ok(()), |change| self.count_child(seq, change))
+    }
+
+    /// Makes the callers that wait for these jobs look again. None waits in a queue that keeps no
+    /// completed jobs.
+    pub(super) fn wake_waiters(&mut self, seqs: Range<u64>) {
+        if self.queue.keep_completed > 0 {
+            self.applier.state.topics.jobs.wake_waiters(self.proc_key, seqs);
+        }
+    }
+
+    /// Deletes the rows that last as long as a job.
+    fn delete_dependents(&mut self, seq: u64, job: &Job) -> Result<(), StoreError> {
+        if let Some(name) = &job.extras.relations.reference {
+            self.rows().delete(Table::Refs, name);
+        }
+        for number in &job.extras.failures {
+            self.rows().delete(Table::Failures, &number.to_be_bytes());
+        }
+        self.leave_family(seq, job)
+    }
+
+    fn replace_row(
         &mut self,
         seq: u64,
         old: Option<Job>,
@@ -255,6 +298,9 @@ impl<V: View> Editor<'_, '_, V> {
         is_removed: bool,
     ) -> Result<(), StoreError> {
         let key = self.count(&job, key, |count| *count = count.saturating_sub(1));
+        if job.is_blocked() {
+            self.rows().delete(Table::Blocked, &seq.to_be_bytes());
+        }
         if job.is_copied && is_removed {
             self.rows().delete(Table::Copies, &seq.to_be_bytes());
         }
@@ -281,6 +327,10 @@ impl<V: View> Editor<'_, '_, V> {
     ) -> Result<(), StoreError> {
         (job.since, job.since_ms, job.links) = (self.now, self.applier.wall_ms, Links::default());
         let key = self.count(job, key, |count| *count = count.saturating_add(1));
+        job.extras.start.take_if(|_| !job.state.is_finished());
+        if job.is_blocked() {
+            self.rows().put(Table::Blocked, &seq.to_be_bytes(), Some(&()));
+        }
         if let Some((table, time)) = job.timed() {
             self.put_timed(table, time, &seq.to_be_bytes());
         }
@@ -305,6 +355,12 @@ impl<V: View> Editor<'_, '_, V> {
     ) -> Option<&'k mut Key> {
         let round = &mut self.queue.round;
         change(round.rows.of_mut(job.state));
+        if job.is_blocked() {
+            change(&mut round.extras.blocked);
+        }
+        if job.extras.is_cancelled {
+            change(&mut round.extras.cancelled);
+        }
         if job.is_copied {
             change(&mut round.copies);
             if !job.state.is_finished() {
@@ -317,7 +373,7 @@ impl<V: View> Editor<'_, '_, V> {
         key
     }
 
-    fn put_timed(&mut self, table: Table, time: u64, rest: &[u8]) {
+    pub(super) fn put_timed(&mut self, table: Table, time: u64, rest: &[u8]) {
         self.rows().put(table, &timed_subject(time, rest), Some(&()));
         let firsts = &mut self.queue.round.firsts;
         if firsts.get(&table).is_none_or(|first| (time, rest) < (first.0, &first.1[..])) {

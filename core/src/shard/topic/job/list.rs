@@ -22,7 +22,8 @@ type Filter<'a> = (Option<JobState>, Option<&'a Bytes>);
 type Candidates = (Vec<JobCursor>, Option<JobCursor>);
 
 impl<V: View> Reader<'_, V> {
-    /// Jobs in a state that has a table are ordered by its time, and all others by id.
+    /// Jobs in a state that has a table are ordered by its time, and all others by id. Blocked jobs
+    /// follow the other delayed jobs.
     pub(super) fn list_jobs(
         &mut self,
         (state, key): Filter<'_>,
@@ -30,13 +31,17 @@ impl<V: View> Reader<'_, V> {
         (limit, bytes_max): (u32, usize),
     ) -> Result<JobAnswer, StoreError> {
         let limit = self.page_limit(limit);
-        let (candidates, mut next) = match state.and_then(Table::of) {
+        let (mut candidates, mut next) = match state.and_then(Table::of) {
             Some(_) if state.is_some_and(|it| self.queue.round.rows.of(it) == 0) => {
                 (Vec::new(), None)
             }
             Some(table) => self.timed_candidates(table, key, (from, until), limit)?,
             None => self.candidates((state, key), from.seq, limit)?,
         };
+        if state == Some(JobState::Delayed) && next.is_none() && self.queue.round.extras.blocked > 0
+        {
+            next = self.add_blocked(&mut candidates, from, limit)?;
+        }
         let (mut jobs, mut bytes) = (Vec::new(), 0);
         for at in candidates {
             if jobs.len() >= limit || bytes > bytes_max {
@@ -81,6 +86,24 @@ impl<V: View> Reader<'_, V> {
             is_paused,
         });
         Ok(JobAnswer::Keys { keys: keys.collect(), next })
+    }
+
+    /// Returns the first position that was not examined.
+    fn add_blocked(
+        &self,
+        found: &mut Vec<JobCursor>,
+        from: JobCursor,
+        limit: usize,
+    ) -> Result<Option<JobCursor>, StoreError> {
+        let cursor = |subject: &[u8]| JobCursor { time: u64::MAX, seq: seq_from(subject) };
+        let from = if from.time == u64::MAX { from.seq } else { 0 };
+        let bounds = (&from.to_be_bytes()[..], self.examined_max());
+        let rest = self.rows.page(Table::Blocked, bounds, |subject, ()| {
+            let has_room = found.len() < limit;
+            found.extend(has_room.then(|| cursor(subject)));
+            has_room
+        })?;
+        Ok(rest.as_deref().map(cursor))
     }
 
     fn timed_candidates(
@@ -180,7 +203,7 @@ impl<V: View> Reader<'_, V> {
         };
         let (round, is_running) = (&self.queue.round, state == Some(JobState::Running));
         let held = self.state.topics.deliveries.held_from(self.proc_key, from);
-        let held = held.filter(|held| state.is_none() || held.is_claimed == is_running);
+        let held = held.filter(|held| state.is_none() || held.is_claimed() == is_running);
         merge(&mut held.flat_map(|held| held.seqs()).filter(|seq| *seq >= from));
         let (mut after_ranges, mut after_rows) = (None, None);
         if !is_running {

@@ -15,48 +15,64 @@
 //!    over the keys, this holds only for the keys that the pass has visited.
 //! 4. A job row has a copy of its record if and only if its `seq` is below the topic's `first`.
 //! 5. The summary's counts equal a recount of the rows.
+//! 6. A parent's counts equal a recount of its children. An unfinished parent is blocked exactly
+//!    while children are pending.
+//! 7. Each ref, failure and report belongs to one job or claim. Each outcome belongs to an ended
+//!    job or to its parent, or awaits deletion.
 //!
 //! | file | what it is |
 //! |---|---|
 //! | [`command`], [`query`], [`options`] | commands, queries, their results, and options |
+//! | [`attempt`], [`view`], `codec` | what version 8 adds to commands; to responses; to a new job |
 //! | [`cron`] | schedules, and the rules that the leader applies to them |
 //! | [`expression`], `fired` | the text of cron expressions; the occurrences that have fired |
 //! | `rows`, `lines` | the rows in the store; the lists that they form |
 //! | `summary` | a queue's state in memory |
 //! | `editor` | moves a job between states, and places its key |
-//! | `apply`, `schedules` | applies commands on jobs and queues; on schedules |
+//! | `apply`, `schedules` | applies additions and settings; commands on schedules |
+//! | `manage`, `reports` | retries, removes and cancels a job; stores what its worker reports |
+//! | `family`, `refs` | counts children for their parent; keeps refs unique |
 //! | `claims`, `defer` | grants and ends claims; returns one with a delay |
 //! | `meter` | counts starts against a rate |
 //! | `seek`, `destroy` | what outlasts a seek; what outlasts a queue |
 //! | `background` | indexing, timers, expiry, and the pass over the keys |
 //! | `retention` | copies the records that retention removes |
-//! | `read`, `list` | answers queries; lists jobs and keys |
+//! | `read`, `list`, `inspect` | answers queries; lists jobs and keys; reads all about one job |
 //! | `check` | recounts the rows, for the simulator |
 
+pub mod attempt;
 pub mod command;
 pub mod cron;
 pub mod expression;
 pub mod options;
 pub mod query;
+pub mod view;
 
 mod apply;
 mod background;
 mod check;
 mod claims;
+mod codec;
 mod defer;
 mod destroy;
 mod editor;
+mod family;
 mod fired;
+mod inspect;
 mod lines;
 mod list;
+mod manage;
 mod meter;
 mod read;
+mod refs;
+mod reports;
 mod retention;
 mod rows;
 mod schedules;
 mod seek;
 mod summary;
 
+pub(in crate::shard) use inspect::awaited_job;
 pub(super) use read::{answer, granted, read_copy};
 pub(in crate::shard) use rows::is_job_row;
 pub(super) use schedules::Cron;
@@ -65,6 +81,7 @@ pub(super) use summary::Queue;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use bytes::Bytes;
 
@@ -77,6 +94,9 @@ use crate::shard::topic::proc_key::ProcKey;
 
 /// The entry version that revised the rules of queues, as `docs/internals/jobs.md` lists.
 pub(crate) const REVISED: u8 = 8;
+
+/// Stands for every job of a queue.
+const ALL_SEQS: Range<u64> = 0..u64::MAX;
 
 /// A queue's key in `Topics::procs`, and the name of one of its schedules.
 pub(super) type CronKey = (ProcKey, Bytes);
@@ -99,6 +119,8 @@ pub(in crate::shard) struct Jobs {
     deferred_ms: u64,
     /// Ranges of suffixes to delete. The worker takes them after an apply.
     pub(in crate::shard) garbage: Vec<(Vec<u8>, Vec<u8>)>,
+    /// The jobs that may have ended, with their topic and proc. The worker takes them too.
+    pub(in crate::shard) ended: Vec<((Bytes, Bytes), Range<u64>)>,
 }
 
 /// What a shard's leader must know of its queues.
@@ -186,6 +208,7 @@ impl Jobs {
     /// Removes a queue with its schedules and rows, if the proc is one.
     pub(super) fn destroy(&mut self, topic: &[u8], proc_key: &ProcKey) {
         let Some(queue) = self.take_queue(proc_key) else { return };
+        self.wake_waiters(proc_key, ALL_SEQS);
         self.drop_rows(topic, Space { round: 0, ..queue.space });
         self.drop_rows(topic, queue.space);
         for key in
@@ -207,6 +230,10 @@ impl Jobs {
         let is_live = space == Space::of_topic(generation)
             || self.queues_of(topic).any(|(_, queue)| owns(queue.space));
         Some((is_live, space.suffix(topic)))
+    }
+
+    fn wake_waiters(&mut self, proc_key: &ProcKey, seqs: Range<u64>) {
+        self.ended.push((proc_key.to_names(), seqs));
     }
 
     fn drop_rows(&mut self, topic: &[u8], space: Space) {

@@ -3,14 +3,17 @@
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
-use core::fmt;
 use core::str::FromStr;
+use core::{fmt, mem};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::REVISED;
+use super::command::{JobTarget, QUEUES_SINCE, problem_of_key};
 use super::cron::{CronSpec, Timing};
 use super::options::{KeyLimits, KeySettings, QueueOptions};
+use super::view::{Child, ChildPage, JobView, Relations};
 use crate::bounded;
 use crate::error::Refused;
 use crate::shard::topic::headers::Headers;
@@ -76,7 +79,42 @@ pub enum JobQuery {
     },
     /// As `Status`, but answered with `LeftTopic` if that applies.
     Remains,
+    /// One job. Answered with `Views`. While the queue is indexing, each query for a ref is
+    /// answered with `TopicAnswer::Again`.
+    Inspect(JobTarget<Bytes>),
+    /// As `Jobs`, but answered with `Views`.
+    #[non_exhaustive]
+    List {
+        /// Only jobs in this state.
+        state: Option<JobState>,
+        /// Only jobs with this key.
+        key: Option<Bytes>,
+        /// Where the page begins.
+        from: JobCursor,
+        /// The maximum number of jobs.
+        limit: u32,
+    },
+    /// A long poll that is answered like `Inspect` once the job has ended or is missing, and
+    /// otherwise with `TopicAnswer::Again`. See also [`NOT_KEPT`](super::command::NOT_KEPT).
+    Wait(JobTarget<Bytes>),
+    /// One page of a job's children. Answered with `Children`.
+    #[non_exhaustive]
+    Children {
+        /// The job.
+        parent: JobTarget<Bytes>,
+        /// The index of the first child.
+        from: u32,
+    },
+    /// Notifies the local node that a worker of the queue has started. It replies with `Noted`.
+    WorkerStarted,
+    /// Likewise for a worker that has stopped.
+    WorkerStopped,
+    /// All workers that the sender runs for the shard's queues. The leader answers with `Noted`.
+    Workers(#[serde(deserialize_with = "bounded::list::<WORKERS_MAX, _, _>")] Vec<QueueWorkers>),
 }
+
+/// A queue's topic and proc, and the number of its workers on one node.
+pub type QueueWorkers = ((Bytes, Bytes), u32);
 
 /// The response to a [`JobQuery`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -146,13 +184,42 @@ pub enum JobAnswer {
     },
     /// The queue is destroyed, but its topic remains, and has received no record since.
     LeftTopic,
+    /// As `Jobs`, with the fields of version 8. [`JobAnswer::into_views`] reads both.
+    #[non_exhaustive]
+    Views {
+        /// The jobs.
+        #[serde(deserialize_with = "bounded::list::<LISTED_MAX, _, _>")]
+        jobs: Vec<JobView>,
+        /// Where the next page begins, unless this is the last.
+        next: Option<JobCursor>,
+        /// The queue's clock.
+        now: u64,
+    },
+    /// One page of children, unless the parent is missing.
+    Children(Option<ChildPage>),
+    /// As `Granted`, if a job has relations. A node of an earlier version gets `Granted`.
+    #[non_exhaustive]
+    GrantedRelated {
+        /// As in `Granted`.
+        #[serde(deserialize_with = "bounded::list::<LISTED_MAX, _, _>")]
+        claims: Vec<(OpenClaim, Timeouts, Option<Box<JobDetails>>)>,
+        /// As in `Granted`.
+        next: u64,
+        /// As in `Granted`.
+        has_rate: bool,
+        /// The relations, by the number of the claim.
+        #[serde(deserialize_with = "bounded::list::<LISTED_MAX, _, _>")]
+        relations: Vec<(u64, Relations)>,
+    },
+    /// The response to a notice about workers.
+    Noted,
 }
 
 /// The state of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum JobState {
-    /// Its due time has not come.
+    /// Its due time has not come, or it is *blocked*: it has children that have not ended.
     Delayed,
     /// It waits for a worker, or for its key.
     Waiting,
@@ -160,7 +227,7 @@ pub enum JobState {
     Running,
     /// It has failed or was postponed, and waits for its delay to end.
     Retrying,
-    /// It has no attempts left.
+    /// It has no attempts left, or was cancelled.
     Dead,
     /// It has succeeded.
     Completed,
@@ -238,6 +305,13 @@ pub struct QueueStatus {
     /// over 1,000 other retained records may be missed until retention has passed those.
     #[serde(skip)]
     pub oldest_job: Option<LogId>,
+    /// How many of the dead jobs in `counts` were cancelled.
+    #[serde(skip)]
+    pub cancelled: u64,
+    /// The number of workers of 0.5.0 or later. One that has crashed counts for up to 30 s. `None`
+    /// before format 8, for 15 s after an election, and if the shard's leader knows too many.
+    #[serde(skip)]
+    pub workers: Option<u32>,
 }
 
 /// The fields of a [`QueueStatus`] that version 8 added, as encoded on the wire.
@@ -245,6 +319,9 @@ pub struct QueueStatus {
 pub struct Usage {
     pub(super) bytes: u64,
     pub(super) oldest_job: Option<LogId>,
+    pub(super) cancelled: u64,
+    /// The leader's node sets it.
+    pub(crate) workers: Option<u32>,
 }
 
 /// A number of jobs for each [`JobState`].
@@ -335,6 +412,51 @@ impl JobQuery {
         Self::Dead { from, until }
     }
 
+    /// Returns the query [`JobQuery::List`].
+    #[must_use]
+    pub fn list(state: Option<JobState>, key: Option<Bytes>, from: JobCursor, limit: u32) -> Self {
+        Self::List { state, key, from, limit }
+    }
+
+    /// Returns the query [`JobQuery::Children`].
+    #[must_use]
+    pub fn children(parent: JobTarget<Bytes>, from: u32) -> Self {
+        Self::Children { parent, from }
+    }
+
+    /// The lowest version that has this query, or one that is close to it.
+    pub(crate) fn since(&self) -> u8 {
+        let is_new = matches!(
+            self,
+            Self::Inspect(JobTarget::Ref(_)) | Self::Wait(_) | Self::Children { .. }
+        );
+        if is_new { REVISED } else { QUEUES_SINCE }
+    }
+
+    /// Describes why an application may not send the query.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "all other queries take any argument")]
+    pub(crate) fn problem(&self) -> Option<&'static str> {
+        match self {
+            Self::Jobs { key, .. } | Self::List { key, .. } => problem_of_key(key.as_ref()?),
+            Self::Workers(_) => Some("a list of workers, which is reserved for internal use"),
+            _ => self.target()?.problem(),
+        }
+    }
+
+    pub(super) fn target(&self) -> Option<JobTarget<&[u8]>> {
+        let (Self::Inspect(target) | Self::Wait(target) | Self::Children { parent: target, .. }) =
+            self
+        else {
+            return None;
+        };
+        Some(target.borrowed())
+    }
+
+    /// Whether the query involves the counts of workers, which only the leader has.
+    pub(crate) fn needs_leader(&self) -> bool {
+        matches!(self, Self::Measure | Self::MeasureAll | Self::Workers(_))
+    }
+
     #[expect(clippy::wildcard_enum_match_arm, reason = "all other queries stay as they are")]
     pub(crate) fn before_8(self) -> Self {
         match self {
@@ -343,13 +465,20 @@ impl JobQuery {
             Self::Dead { from, until } => {
                 Self::Jobs { state: Some(JobState::Dead), key: None, from, until, limit: u32::MAX }
             }
+            Self::Inspect(JobTarget::Id(id)) => Self::Get(id),
+            Self::List { state, key, from, limit } => {
+                Self::Jobs { state, key, from, until: None, limit }
+            }
             older => older,
         }
     }
 
     /// Whether the response may carry payloads.
     pub(crate) fn reads_payloads(&self) -> bool {
-        matches!(self, Self::Get(_) | Self::Jobs { .. } | Self::Schedules { .. })
+        matches!(
+            self,
+            Self::Get(_) | Self::Jobs { .. } | Self::List { .. } | Self::Schedules { .. }
+        ) || self.target().is_some()
     }
 
     /// Whether the query is about all queues of a shard.
@@ -363,12 +492,31 @@ impl JobAnswer {
     #[must_use]
     pub fn into_queues(self) -> Self {
         let Self::Measured { queues, has_more } = self else { return self };
-        let queues = queues.into_iter().map(|(status, Usage { bytes, oldest_job })| QueueStatus {
-            bytes: Some(bytes),
-            oldest_job,
+        let queues = queues.into_iter().map(|(status, usage)| QueueStatus {
+            bytes: Some(usage.bytes),
+            oldest_job: usage.oldest_job,
+            cancelled: usage.cancelled,
+            workers: usage.workers,
             ..status
         });
         Self::Queues { queues: queues.collect(), has_more }
+    }
+
+    /// Converts `Jobs` into `Views`.
+    #[must_use]
+    pub fn into_views(self) -> Self {
+        let Self::Jobs { jobs, next, now } = self else { return self };
+        Self::Views { jobs: jobs.into_iter().map(JobView::from).collect(), next, now }
+    }
+
+    /// Converts `GrantedRelated` into `Granted`, and returns the relations.
+    pub fn take_relations(&mut self) -> Vec<(u64, Relations)> {
+        let Self::GrantedRelated { claims, next, has_rate, relations } = self else {
+            return Vec::new();
+        };
+        let relations = mem::take(relations);
+        *self = Self::Granted { claims: mem::take(claims), next: *next, has_rate: *has_rate };
+        relations
     }
 
     /// Estimates the memory that the response holds.
@@ -380,14 +528,16 @@ impl JobAnswer {
             Self::Measured { queues, .. } => {
                 queues.iter().map(|it| size_of_val(it) + it.0.name.len() + it.0.proc.len()).sum()
             }
-            Self::LeftTopic => 0,
+            Self::LeftTopic | Self::Noted | Self::Children(None) => 0,
+            Self::Children(Some(page)) => page.children.iter().map(Child::size).sum(),
+            Self::Views { jobs, .. } => jobs.iter().map(JobView::size).sum(),
             Self::Jobs { jobs, .. } => jobs.iter().map(JobRecord::size).sum(),
             Self::Keys { keys, .. } => keys.iter().map(|it| size_of_val(it) + it.key.len()).sum(),
             Self::Schedules { schedules, .. } => {
                 schedules.iter().map(|it| size_of_val(it) + it.payload.len()).sum()
             }
             Self::Due { schedules, .. } => size_of_val(&**schedules),
-            Self::Granted { claims, .. } => {
+            Self::Granted { claims, .. } | Self::GrantedRelated { claims, .. } => {
                 let size = |it: &(OpenClaim, _, Option<Box<JobDetails>>)| {
                     size_of_val(it) + it.0.page.size() + it.2.as_ref().map_or(0, |it| it.size())
                 };
@@ -489,3 +639,6 @@ impl FromStr for JobCursor {
         numbers.map(|(time, seq)| Self { time, seq }).ok_or(Refused::Invalid { what })
     }
 }
+
+/// The maximum number of pairs of a node and a queue whose workers one member counts.
+pub(crate) const WORKERS_MAX: usize = 65_536;

@@ -16,7 +16,6 @@ use super::summary::Queue;
 use crate::caps::Cap;
 use crate::shard::pending::Pending;
 use crate::shard::state::State;
-use crate::shard::topic::Head;
 use crate::shard::topic::blocks::Blocks;
 use crate::shard::topic::command::TopicError;
 use crate::shard::topic::deliveries::Held;
@@ -24,6 +23,7 @@ use crate::shard::topic::id::{LogId, is_proc, is_topic};
 use crate::shard::topic::proc::Proc;
 use crate::shard::topic::proc_key::ProcKey;
 use crate::shard::topic::query::{LISTED_MAX, OpenClaim, Timeouts, TopicAnswer};
+use crate::shard::topic::{Head, is_default};
 use crate::store::{StoreError, View};
 
 /// One queue, for a query.
@@ -82,7 +82,11 @@ pub(in crate::shard::topic) fn answer(
         }
         (_, Some((proc_key, proc))) => {
             let queue = topics.jobs.queue(proc_key).unwrap_or(&new);
-            Reader::new(state, (view, pending), (proc_key, proc, queue)).answer(query, bytes_max)?
+            let mut reader = Reader::new(state, (view, pending), (proc_key, proc, queue));
+            if let Some(target) = query.target() {
+                return reader.inspect(target, query, bytes_max);
+            }
+            reader.answer(query, bytes_max)?
         }
     };
     Ok(TopicAnswer::Job(Box::new(answer)))
@@ -96,12 +100,18 @@ pub(in crate::shard::topic) fn granted(
     (claims, next): (Vec<(OpenClaim, Timeouts)>, u64),
 ) -> Result<TopicAnswer, StoreError> {
     let pending = &mut Pending::default();
-    let mut rows = Reader::new(state, (view, pending), (proc_key, proc, queue)).rows;
+    let mut reader = Reader::new(state, (view, pending), (proc_key, proc, queue));
+    let mut relations = Vec::new();
     let mut has_last_attempt = false;
     let claims = claims.into_iter().map(|(claim, mut timeouts)| {
         let open = state.topics.deliveries.claim(&(proc_key.clone(), claim.number));
         let row = open.filter(|open| open.trailer.has_row).map(|open| open.first.to_be_bytes());
-        let job = row.map(|seq| rows.existing::<Job>(Table::Jobs, &seq)).transpose()?;
+        let job = row.map(|seq| reader.rows.existing::<Job>(Table::Jobs, &seq)).transpose()?;
+        if let Some(its) =
+            job.as_ref().map(|job| &job.extras.relations).filter(|it| !is_default(*it))
+        {
+            relations.push((claim.number, reader.current_relations(its.clone())?));
+        }
         let is_last = queue.attempts(proc).is_some_and(|most| claim.attempts >= most - 1);
         has_last_attempt |= is_last;
         timeouts.runs_alone |= is_last && timeouts.count > 0;
@@ -109,7 +119,10 @@ pub(in crate::shard::topic) fn granted(
     });
     let claims = claims.collect::<Result<_, StoreError>>()?;
     let has_rate = queue.has_rate() || has_last_attempt;
-    Ok(TopicAnswer::Job(Box::new(JobAnswer::Granted { claims, next, has_rate })))
+    Ok(TopicAnswer::Job(Box::new(match relations.is_empty() {
+        true => JobAnswer::Granted { claims, next, has_rate },
+        false => JobAnswer::GrantedRelated { claims, next, has_rate, relations },
+    })))
 }
 
 /// Reads the record of a job that retention has passed.
@@ -182,9 +195,9 @@ impl<'a, V: View> Reader<'a, V> {
             Place::Row(job) => (job.attempts, job.details),
             Place::Held(held) => (held.attempts, JobDetails::default()),
             Place::Log if seq < self.head.extras.jobs.attributed_end => {
-                let details = self.rows.attributes(seq)?.unwrap_or_default();
-                state = if details.due_ms.is_some() { JobState::Delayed } else { state };
-                (0, details)
+                let job = Job::of_attributes(self.rows.attributes(seq)?.unwrap_or_default());
+                state = job.state;
+                (0, job.details)
             }
             Place::Log | Place::Range(_) => (0, JobDetails::default()),
         };
@@ -213,6 +226,19 @@ impl<'a, V: View> Reader<'a, V> {
                     jobs.iter_mut().for_each(|job| job.payload = Bytes::new());
                 }
                 answer
+            }
+            JobQuery::List { .. } => {
+                let answer = self.answer(&query.clone().before_8(), bytes_max)?;
+                let JobAnswer::Jobs { jobs, next, now } = answer else { return Ok(answer) };
+                let views = jobs.into_iter().map(|job| self.view(job, false));
+                JobAnswer::Views { jobs: views.collect::<Result<_, _>>()?, next, now }
+            }
+            JobQuery::Inspect(_) | JobQuery::Wait(_) | JobQuery::Children { .. } => {
+                unreachable!("`inspect` answers it")
+            }
+            // Nodes answer these themselves.
+            JobQuery::WorkerStarted | JobQuery::WorkerStopped | JobQuery::Workers(_) => {
+                JobAnswer::Noted
             }
             JobQuery::Measure | JobQuery::MeasureAll => {
                 JobAnswer::Measured { queues: Vec::from([self.measure()?]), has_more: false }
@@ -245,6 +271,8 @@ impl<'a, V: View> Reader<'a, V> {
             next_occurrence_ms,
             bytes: None,
             oldest_job: None,
+            cancelled: 0,
+            workers: None,
             waiting_since_ms: if queue.is_paused { None } else { self.waiting_since_ms()? },
         })
     }
@@ -252,7 +280,9 @@ impl<'a, V: View> Reader<'a, V> {
     fn measure(&mut self) -> Result<(QueueStatus, Usage), StoreError> {
         let in_log = self.head.bytes - self.head.removed_bytes;
         let bytes = in_log.saturating_add(self.queue.round.extras.copy_bytes);
-        Ok((self.status()?, Usage { bytes, oldest_job: self.oldest_job()? }))
+        let cancelled = self.queue.round.extras.cancelled;
+        let usage = Usage { bytes, oldest_job: self.oldest_job()?, cancelled, workers: None };
+        Ok((self.status()?, usage))
     }
 
     /// Finds the oldest active job, with a bounded number of reads.
@@ -351,7 +381,7 @@ impl Place {
     pub(super) fn state(&self) -> JobState {
         match self {
             Self::Row(job) => job.state,
-            Self::Held(held) if held.is_claimed => JobState::Running,
+            Self::Held(held) if held.is_claimed() => JobState::Running,
             Self::Held(_) | Self::Range(_) | Self::Log => JobState::Waiting,
         }
     }

@@ -280,7 +280,7 @@ impl<V: View> Editor<'_, '_, V> {
         let mut copied = Job { is_copied: true, ..job };
         if self.applier.is_revised() {
             let bytes = len_u64(record.0.body.len() + record.1.encoded().len());
-            copied.copy = Some(CopyInfo { ms: record.0.id.ms, bytes });
+            copied.extras.copy = Some(CopyInfo { ms: record.0.id.ms, bytes });
             round.extras.last_copy = record.0.id;
             self.track_copy(seq, None, Some(&copied));
         }
@@ -291,7 +291,8 @@ impl<V: View> Editor<'_, '_, V> {
     /// Updates the sizes and the index of copies when a job's row changes.
     pub(super) fn track_copy(&mut self, seq: u64, old: Option<&Job>, new: Option<&Job>) {
         let extras = &mut self.queue.round.extras;
-        let bytes = |job: Option<&Job>| job.and_then(|job| job.copy).map_or(0, |copy| copy.bytes);
+        let bytes =
+            |job: Option<&Job>| job.and_then(|job| job.extras.copy).map_or(0, |copy| copy.bytes);
         extras.copy_bytes = extras.copy_bytes.saturating_add(bytes(new)).saturating_sub(bytes(old));
         match (old.and_then(Job::active_copy), new.and_then(Job::active_copy)) {
             (None, Some(copy)) => {

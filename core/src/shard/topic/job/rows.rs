@@ -14,6 +14,12 @@
 //! | `09 time:8 seq:8`, `0a time:8 seq:8` | empty: a job died, or completed, at this time |
 //! | `0b seq:8` | the `ms` of the id of an active job that has a [`CopyInfo`] |
 //! | `0c proc` | the topic's end when the queue of this proc was destroyed |
+//! | `0d ref` | the `seq` of the job with this ref |
+//! | `0e seq:8` | the [`Report`] of the job's open claim |
+//! | `0f seq:8` | the [`OutcomeRow`] of a job that has a result or a parent |
+//! | `10 seq:8` | empty: the job is blocked |
+//! | `11 number:8` | a [`FailureRecord`] |
+//! | `12 time:8 first:8 end:8` | empty: the parent of these jobs was removed at this time |
 //!
 //! A *space* numbers the queues of a topic, and a *round* the seeks of a queue. Overrides and
 //! schedules have round 0, so they outlast seeks. Neither number is reused, so obsolete rows are
@@ -26,11 +32,12 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::command::{problem_of_key, problem_of_options};
+use super::command::{CHILDREN_MAX, problem_of_key, problem_of_options, problem_of_ref};
 use super::lines::{Lines, Links};
 use super::meter::LastStart;
 use super::options::KeySettings;
 use super::query::{JobDetails, JobState};
+use super::view::{ChildOutcome, FailureRecord, JOB_FAILURES_MAX, Relations, Start};
 use crate::encoding::encode;
 use crate::shard::key;
 use crate::shard::partition::damaged;
@@ -70,6 +77,20 @@ pub(super) enum Table {
     Completed,
     ActiveCopies,
     Destroyed,
+    Refs,
+    Reports,
+    Outcomes,
+    Blocked,
+    Failures,
+    Orphans,
+}
+
+/// An attribute row: the options with which a record was added.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Attributes {
+    pub(super) details: JobDetails,
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "or_default")]
+    pub(super) relations: Relations,
 }
 
 /// The state of a job that is not plain, or has failed, or is kept after its end.
@@ -93,9 +114,38 @@ pub(super) struct Job {
     pub(super) retry_at: u64,
     /// The neighbours of a waiting job.
     pub(super) links: Links<u64>,
-    /// Set if version 8 or later has copied the record.
     #[serde(skip_serializing_if = "is_default", deserialize_with = "or_default")]
+    pub(super) extras: JobExtras,
+}
+
+/// The fields of a [`Job`] that version 8 added. They are stored only if one of them is set.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct JobExtras {
+    /// Set if version 8 or later has copied the record.
     pub(super) copy: Option<CopyInfo>,
+    pub(super) relations: Relations,
+    /// Whether a dead job was cancelled. For a running job, its claim has the mark.
+    pub(super) is_cancelled: bool,
+    pub(super) has_result: bool,
+    /// The attempt that ended a dead or completed job.
+    pub(super) start: Option<Start>,
+    /// The numbers of its rows in `Table::Failures`. The queue may have evicted some.
+    pub(super) failures: Vec<u64>,
+}
+
+/// What the holder of a claim has reported.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Report {
+    pub(super) start: Option<Start>,
+    pub(super) progress: Option<Bytes>,
+    pub(super) result: Option<Bytes>,
+}
+
+/// How a job has ended. The row lasts as long as the job or its parent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct OutcomeRow {
+    pub(super) outcome: ChildOutcome,
+    pub(super) result: Option<Bytes>,
 }
 
 /// What is known of a copy without reading it.
@@ -224,12 +274,12 @@ impl<V: View> Rows<'_, V> {
     }
 
     /// Reads the attributes with which a record was added. A plain job has none.
-    pub(super) fn attributes(&mut self, seq: u64) -> Result<Option<JobDetails>, StoreError> {
+    pub(super) fn attributes(&mut self, seq: u64) -> Result<Option<Attributes>, StoreError> {
         self.read(&self.attribute_key(seq))
     }
 
-    pub(super) fn put_attributes(&mut self, seq: u64, details: &JobDetails) {
-        self.blocks.pending.put(&[&self.attribute_key(seq)], Some(&[&encode(details)]));
+    pub(super) fn put_attributes(&mut self, seq: u64, attributes: &Attributes) {
+        self.blocks.pending.put(&[&self.attribute_key(seq)], Some(&[&encode(attributes)]));
     }
 
     /// Reads the first `most` attribute rows among `seqs`.
@@ -237,11 +287,11 @@ impl<V: View> Rows<'_, V> {
         &mut self,
         seqs: Range<u64>,
         most: usize,
-    ) -> Result<Vec<(u64, JobDetails)>, StoreError> {
+    ) -> Result<Vec<(u64, Attributes)>, StoreError> {
         let (from, to) = (self.attribute_key(seqs.start), self.attribute_key(seqs.end));
         let mut found = Vec::new();
-        self.visit_range(from.len() - size_of::<u64>(), (&from, &to), |seq, details| {
-            found.push((number(seq), details));
+        self.visit_range(from.len() - size_of::<u64>(), (&from, &to), |seq, attributes| {
+            found.push((number(seq), attributes));
             found.len() < most
         })?;
         Ok(found)
@@ -310,7 +360,7 @@ impl Space {
 }
 
 impl Table {
-    pub(super) const ALL: [Self; 13] = [
+    pub(super) const ALL: [Self; 19] = [
         Self::Jobs,
         Self::Keys,
         Self::Ranges,
@@ -324,6 +374,12 @@ impl Table {
         Self::Completed,
         Self::ActiveCopies,
         Self::Destroyed,
+        Self::Refs,
+        Self::Reports,
+        Self::Outcomes,
+        Self::Blocked,
+        Self::Failures,
+        Self::Orphans,
     ];
 
     /// The table that orders the jobs of a state by time.
@@ -357,8 +413,23 @@ impl Job {
             since_ms: 0,
             retry_at: 0,
             links: Links::default(),
-            copy: None,
+            extras: JobExtras::default(),
         }
+    }
+
+    /// The first row of a job that was added with attributes.
+    pub(super) fn of_attributes(attributes: Attributes) -> Self {
+        let Attributes { details, relations } = attributes;
+        let is_delayed = details.due_ms.is_some() || relations.has_pending_children();
+        let state = if is_delayed { JobState::Delayed } else { JobState::Waiting };
+        Self {
+            extras: JobExtras { relations, ..JobExtras::default() },
+            ..Self::new(state, details)
+        }
+    }
+
+    pub(super) fn is_blocked(&self) -> bool {
+        self.state == JobState::Delayed && self.extras.relations.children.is_some()
     }
 
     /// The row of a plain job that has been granted.
@@ -380,12 +451,13 @@ impl Job {
 
     /// The copy, if the job has a row in `Table::ActiveCopies`.
     pub(super) fn active_copy(&self) -> Option<CopyInfo> {
-        self.copy.filter(|_| self.state.is_active())
+        self.extras.copy.filter(|_| self.state.is_active())
     }
 
     /// The table and the time under which the job is listed, if its state has such a table.
     pub(super) fn timed(&self) -> Option<(Table, u64)> {
         let time = match self.state {
+            JobState::Delayed if self.is_blocked() => return None,
             JobState::Delayed => self.details.due_ms.unwrap_or(0),
             JobState::Retrying => self.retry_at,
             JobState::Waiting | JobState::Running | JobState::Dead | JobState::Completed => {
@@ -412,9 +484,17 @@ pub(in crate::shard) fn is_job_row(suffix: &[u8], value: &[u8]) -> bool {
     let is_key = |key: &[u8]| problem_of_key(key).is_none();
     let are_details =
         |it: &JobDetails| problem_of_options(it.key.as_deref(), it.priority).is_none();
+    let are_relations = |it: &Relations| {
+        it.reference.as_deref().and_then(problem_of_ref).is_none()
+            && it
+                .children
+                .is_none_or(|counts| counts.total() <= CHILDREN_MAX && it.parent.is_none())
+    };
     if let [key::ATTRIBUTES, joined @ ..] = suffix {
         return key::split_name(joined).is_some_and(|(topic, seq)| is_topic(topic) && is_seq(seq))
-            && decode(value).is_some_and(|details| are_details(&details));
+            && decode(value).is_some_and(|it: Attributes| {
+                are_details(&it.details) && are_relations(&it.relations)
+            });
     }
     let Some((topic, _, [table, subject @ ..])) = Space::split(suffix) else { return false };
     let Some(table) = Table::ALL.get(usize::from(*table)) else { return false };
@@ -422,7 +502,12 @@ pub(in crate::shard) fn is_job_row(suffix: &[u8], value: &[u8]) -> bool {
     is_topic(topic)
         && match table {
             Table::Jobs => {
-                is_seq(subject) && decode(value).is_some_and(|job: Job| are_details(&job.details))
+                is_seq(subject)
+                    && decode(value).is_some_and(|job: Job| {
+                        are_details(&job.details)
+                            && are_relations(&job.extras.relations)
+                            && job.extras.failures.len() <= JOB_FAILURES_MAX
+                    })
             }
             Table::Keys => is_key(subject) && decode::<Key>(value).is_some(),
             Table::Ranges => {
@@ -439,6 +524,16 @@ pub(in crate::shard) fn is_job_row(suffix: &[u8], value: &[u8]) -> bool {
             Table::Templates => is_key(subject) && decode::<Bytes>(value).is_some(),
             Table::ActiveCopies => is_seq(subject) && decode::<u64>(value).is_some(),
             Table::Destroyed => is_proc(subject) && decode::<u64>(value).is_some(),
+            Table::Refs => {
+                is_key(subject) && decode(value).is_some_and(|seq: u64| seq < COUNTER_MAX)
+            }
+            Table::Reports => is_seq(subject) && decode::<Report>(value).is_some(),
+            Table::Outcomes => is_seq(subject) && decode::<OutcomeRow>(value).is_some(),
+            Table::Blocked => is_seq(subject) && value.is_empty(),
+            Table::Failures => is_seq(subject) && decode::<FailureRecord>(value).is_some(),
+            Table::Orphans => {
+                after_time.is_some_and(|seqs| seqs.len() == 16 && seqs.chunks(8).all(is_seq))
+            }
             Table::KeyTimers => after_time.is_some_and(is_key),
             Table::Delays | Table::Retries | Table::Dead | Table::Completed => {
                 after_time.is_some_and(is_seq)

@@ -6,11 +6,13 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use super::ALL_SEQS;
 use super::editor::Editor;
 use super::meter::Meter;
-use super::query::{JobDetails, JobState};
-use super::rows::{Job, Key, Record, Table, number};
+use super::query::JobDetails;
+use super::rows::{Attributes, Job, Key, Record, Table, number};
 use super::summary::{Queue, Round};
+use super::view::ChildCounts;
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::topic::id::{LogId, Offset, Position};
 use crate::shard::topic::proc::Proc;
@@ -58,17 +60,31 @@ impl<V: View> Editor<'_, '_, V> {
             key.set_meter(meter);
             self.settle(&name, key)?;
         }
-        for (details, record) in copies {
-            let details = JobDetails { due_ms: None, last_error: None, ..details };
+        for (job, record) in copies {
             let seq = record.0.id.seq;
-            self.move_job(seq, None, Some(Job::new(JobState::Waiting, details)))?;
+            self.move_job(seq, None, Some(self.revived(seq, job)))?;
             let job = self.existing_job(seq)?;
             self.put_copy(job, &record);
         }
         Ok(())
     }
 
+    /// The new row of an active copy. An active parent's children have all ended: those that are
+    /// still in the log run again, and the others count as removed.
+    fn revived(&self, seq: u64, job: Job) -> Job {
+        let details = JobDetails { due_ms: None, last_error: None, ..job.details };
+        let mut relations = job.extras.relations;
+        let in_log = relations.child_seqs(seq).end.saturating_sub(self.proc.next);
+        if let Some(counts) = &mut relations.children {
+            let pending = counts.total().min(in_log.try_into().unwrap_or(u32::MAX));
+            let removed = counts.total() - pending;
+            *counts = ChildCounts { pending, removed, ..ChildCounts::default() };
+        }
+        Job::of_attributes(Attributes { details, relations })
+    }
+
     fn begin_round(&mut self) {
+        self.wake_waiters(ALL_SEQS);
         self.applier.state.topics.jobs.drop_rows(self.topic, self.queue.space);
         self.queue.space.round += 1;
         self.queue.round = Round::default();
@@ -85,7 +101,7 @@ impl<V: View> Editor<'_, '_, V> {
         Ok(meters)
     }
 
-    fn active_copies(&mut self, offset: Offset) -> Result<Vec<(JobDetails, Record)>, StoreError> {
+    fn active_copies(&mut self, offset: Offset) -> Result<Vec<(Job, Record)>, StoreError> {
         let extras = &self.queue.round.extras;
         let mut ids = Vec::new();
         if extras.active_copies > 0 && includes(offset, extras.last_copy) {
@@ -96,7 +112,7 @@ impl<V: View> Editor<'_, '_, V> {
         }
         let read = |id: LogId| {
             let record = self.rows().existing(Table::Copies, &id.seq.to_be_bytes())?;
-            Ok((self.existing_job(id.seq)?.details, record))
+            Ok((self.existing_job(id.seq)?, record))
         };
         ids.into_iter().filter(|id| includes(offset, *id)).map(read).collect()
     }

@@ -12,7 +12,7 @@ use super::lines::Lines;
 use super::meter::{LastStart, Meter};
 use super::options::{KeyLimits, QueueOptions, Rate};
 use super::query::{JobCounts, JobState, JobTotals};
-use super::rows::{Rank, Space, Table};
+use super::rows::{Job, Rank, Space, Table};
 use crate::shard::state::COUNTER_MAX;
 use crate::shard::topic::id::LogId;
 use crate::shard::topic::proc::Proc;
@@ -90,6 +90,11 @@ pub(super) struct RoundExtras {
     pub(super) sampled_at: u64,
     /// The previous sample. The active jobs below it have held their records for long enough.
     pub(super) aged_end: u64,
+    /// The number of delayed jobs that are blocked, and of dead jobs that were cancelled.
+    pub(super) blocked: u64,
+    pub(super) cancelled: u64,
+    /// The number of the next row in `Table::Failures`.
+    pub(super) next_failure: u64,
 }
 
 /// Where the next job to start comes from.
@@ -145,6 +150,20 @@ impl Queue {
     pub(super) fn keep(&self, table: Table) -> u64 {
         let keeps = [(Table::Dead, self.keep_dead), (Table::Completed, self.keep_completed)];
         keeps.into_iter().find(|(its, _)| *its == table).map_or(0, |(_, keep)| keep)
+    }
+
+    /// Whether the queue stores a job in this state. A dead letter has left the queue.
+    pub(super) fn keeps(&self, job: &Job) -> bool {
+        match job.state {
+            JobState::Completed => self.keep_completed > 0,
+            JobState::Dead => self.keep_dead > 0 && !job.is_doomed,
+            JobState::Delayed | JobState::Waiting | JobState::Running | JobState::Retrying => true,
+        }
+    }
+
+    /// Whether every job can be read after its end, as refs and waits require.
+    pub(super) fn keeps_ended(&self, proc: &Proc) -> bool {
+        self.keep_completed > 0 && self.keep_dead > 0 && proc.dead_letter_topic().is_none()
     }
 
     /// Chooses the next job by priority. At one priority, keys alternate with jobs without a key.
@@ -239,6 +258,7 @@ impl Queue {
             [*copies, *unfinished_copies, *ranged, self.overrides, self.overridden_rates];
         let all = counters.into_iter().chain([completed, failed, dead, skipped, self.space.round]);
         all.chain(JobState::ALL.map(|state| rows.of(state))).all(|it| it < COUNTER_MAX / 8)
+            && self.round.extras.next_failure < COUNTER_MAX / 8
             && first_range.as_ref().is_none_or(|it| it.start < it.end && it.end < COUNTER_MAX)
     }
 }

@@ -13,6 +13,7 @@ use crate::shard::semaphore::command::countable;
 use crate::shard::topic::command::{Ending, Grant, ProcOp, ProcStep, TopicOutcome};
 use crate::shard::topic::id::{ClaimId, ClaimToken};
 use crate::shard::topic::job::query::{JobAnswer, JobDetails};
+use crate::shard::topic::job::view::Relations;
 use crate::shard::topic::query::{LastFailure, OpenClaim, Timeouts, TopicAnswer, TopicQuery};
 use crate::time::{Instant, nanos};
 use crate::topic::consumer::{CallPurpose, Consumer, Step};
@@ -43,6 +44,7 @@ pub(super) struct Unread {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Page {
     claims: Vec<(OpenClaim, Timeouts, Option<Box<JobDetails>>)>,
+    relations: Vec<(u64, Relations)>,
     next: u64,
     forbids_stock: bool,
     arrived_at: Instant,
@@ -188,7 +190,7 @@ impl Consumer {
             return self.demand(&key).unread.push(Unread { early_page: Some(page), ..unread });
         }
         let Unread { first, claims: count, timeout, .. } = unread;
-        let Page { claims, next, .. } = page;
+        let Page { claims, relations, next, .. } = page;
         for (claim, timeouts, job) in claims.into_iter().filter(|it| !it.0.page.logs.is_empty()) {
             let id = ClaimId { number: claim.number, ..first };
             let until = unread.until(id.number);
@@ -206,12 +208,14 @@ impl Consumer {
             let OpenClaim { attempts: reclaims, page, .. } = claim;
             let token = ClaimToken { topic: key.0.0.clone(), name: key.0.1.clone(), id };
             let claimed = Claimed { token, logs: page.logs, reclaims, until: Some(until) };
+            let related = relations.iter().find(|(number, _)| *number == id.number);
             let delivery = Delivery {
                 claimed,
                 headers: page.headers,
                 has_backoff: true,
                 runs_alone: timeouts.runs_alone,
                 job,
+                relations: related.map(|(_, relations)| Box::new(relations.clone())),
                 timeout: Some(Duration::from_nanos(timeout)),
             };
             let expires = now + STOCK_TIME.min(until.since(now) / 4).max(Duration::from_nanos(1));
@@ -247,11 +251,18 @@ fn page_in(reply: Reply, arrived_at: Instant) -> Option<Page> {
     let answer = answer.since_7();
     if let TopicAnswer::Granted { claims, next } = answer {
         let claims = claims.into_iter().map(|(claim, timeouts)| (claim, timeouts, None)).collect();
-        return Some(Page { claims, next, forbids_stock: false, arrived_at });
+        return Some(Page {
+            claims,
+            relations: Vec::new(),
+            next,
+            forbids_stock: false,
+            arrived_at,
+        });
     }
-    let TopicAnswer::Job(answer) = answer else { return None };
+    let TopicAnswer::Job(mut answer) = answer else { return None };
+    let relations = answer.take_relations();
     let JobAnswer::Granted { claims, next, has_rate } = *answer else { return None };
-    Some(Page { claims, next, forbids_stock: has_rate, arrived_at })
+    Some(Page { claims, relations, next, forbids_stock: has_rate, arrived_at })
 }
 
 fn size_of_claim(claim: &OpenClaim) -> usize {
