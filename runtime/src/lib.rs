@@ -322,6 +322,7 @@ pub use ring_core::shard::topic::headers::Headers;
 pub use ring_core::shard::topic::id::{ClaimToken, LogId, Offset, Position, ScheduleId};
 pub use ring_core::shard::topic::job::options::{KeySettings, QueueSettings, Rate};
 pub use ring_core::shard::topic::job::query::{JobCursor, JobState};
+pub use ring_core::shard::topic::job::view::{Child, ChildCounts, ChildOutcome, ChildPage};
 pub use ring_core::shard::topic::query::Log;
 #[doc(inline)]
 pub use security::{Keys, Right as Permission, Secret};
@@ -329,9 +330,10 @@ pub use semaphore::{Election, Holding, Leader, Lease, Lock, Observer, Semaphore}
 pub use shared::events::Events;
 pub use sys::fd_limit::raise_descriptor_limit;
 pub use topic::job::{
-    Added, Job, JobError, JobFilter, JobInfo, JobOptions, JobPage, Jobs, KeyPage, Payload, Queue,
-    QueueKey, Schedule, Worker, WorkerOptions,
+    Added, FailedAttempt, Job, JobError, JobFilter, JobInfo, JobOptions, JobPage, Jobs, KeyPage,
+    Payload, Queue, QueueKey, Schedule, Worker, WorkerOptions,
 };
+pub use topic::work::JobReporter;
 pub use topic::{
     Claim, CommitOptions, Committed, Logs, Proc, ProcOptions, ProcSettings, Processor,
     ProcessorSettings, Prune, Record, RecordId, Records, Subscription, Topic,

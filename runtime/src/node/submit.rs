@@ -9,6 +9,8 @@ use bytes::Bytes;
 use ring_core::call::{Action, Failure, Reply, TransactionAction};
 use ring_core::event::{Event, Halt};
 use ring_core::ids::{RequestId, Token};
+use ring_core::shard::topic::command::TopicOutcome;
+use ring_core::shard::topic::job::command::NOT_KEPT;
 use ring_core::shard::transaction::command::Op;
 use ring_core::time::Instant;
 
@@ -19,6 +21,8 @@ use crate::shared::events::Phase;
 use crate::shared::inbox::Item;
 use crate::shared::leases::Offer;
 use crate::sys::mailbox::Closed;
+use crate::topic::job::not_kept;
+use crate::topic::work::staging::stage_and_commit;
 
 impl Node {
     /// Starts a call on a partition and returns its id, which is unique within this node. Writes to
@@ -48,7 +52,8 @@ impl Node {
     }
 
     /// Like [`Node::submit`], for a transaction. If the transaction releases leases, this node
-    /// stops tracking them once the commit succeeds.
+    /// stops tracking them once the commit succeeds. It publishes the results of the jobs that
+    /// it acks.
     ///
     /// # Errors
     /// The same as [`Node::submit`].
@@ -65,8 +70,10 @@ impl Node {
         });
         let released: Vec<Offer> = released.collect();
         let shared = Arc::clone(&self.inner.shared);
+        let deadline = deadline.unwrap_or(shared.options.deadline);
+        let results = self.unstaged_results(&ops);
         let action = Action::Transaction(TransactionAction::Commit { ops });
-        self.submit("", action, deadline, move |request, result| {
+        let done = move |request, result: Result<Reply, Error>| {
             for offer in released {
                 if result.as_ref().is_ok_and(Reply::is_committed) {
                     shared.events.held.end(&offer);
@@ -74,8 +81,12 @@ impl Node {
                     offer.lose();
                 }
             }
-            done(request, result);
-        })
+            match result {
+                Ok(Reply::Topic(TopicOutcome::Refused(NOT_KEPT))) => done(request, Err(not_kept())),
+                result => done(request, result),
+            }
+        };
+        stage_and_commit(&self.inner.shared, results, action, deadline, Box::new(done))
     }
 
     /// Abandons a call and runs its callback on this thread. The callback receives

@@ -17,6 +17,7 @@ use ring_core::shard::command::show_name;
 use ring_core::shard::semaphore::command::Want;
 use ring_core::shard::topic::command::{ProcOp, TopicCommand, TopicError, TopicOutcome};
 use ring_core::shard::topic::job::command::JobCommand;
+use ring_core::shard::topic::job::query::JobQuery;
 use ring_core::shard::topic::query::TopicQuery;
 use ring_core::shard::transaction::command::Op;
 use ring_core::time::Instant;
@@ -229,6 +230,7 @@ fn is_poll(action: &Action) -> bool {
             | Action::Topic(TopicAction::Ask {
                 query: TopicQuery::Tail { .. }
                     | TopicQuery::Follow { .. }
+                    | TopicQuery::Job { query: JobQuery::Wait(_), .. }
                     | TopicQuery::Proc { waits: true, .. },
                 ..
             })

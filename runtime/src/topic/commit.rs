@@ -277,13 +277,25 @@ impl Appends {
 
     /// Adds a job to the queue with this topic and this proc.
     pub fn push_new_job(&mut self, topic: &[u8], proc: &Bytes, job: NewJob<Bytes>) {
+        self.push_family(topic, proc, [job]);
+    }
+
+    /// Like [`Appends::push_new_job`], for a job that its children follow. Only that job has an id
+    /// in [`Appends::ids`].
+    #[doc(hidden)]
+    pub fn push_family(
+        &mut self,
+        topic: &[u8],
+        proc: &Bytes,
+        jobs: impl IntoIterator<Item = NewJob<Bytes>>,
+    ) {
         let known = self.queues.iter().position(|queue| queue.0 == topic && queue.1 == proc);
         let place = known.unwrap_or_else(|| {
             self.queues.push((Bytes::copy_from_slice(topic), proc.clone(), Vec::new()));
             self.queues.len() - 1
         });
         self.order.push((Group::Jobs(place), len_u64(self.queues[place].2.len())));
-        self.queues[place].2.push(job);
+        self.queues[place].2.extend(jobs);
     }
 
     /// Takes the records as one operation per topic and due time, and one per queue.

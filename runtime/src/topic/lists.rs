@@ -209,11 +209,11 @@ impl Node {
     }
 
     /// Repeats a wait after each transient error. `wait` receives the end of `within`.
-    pub(super) async fn wait_through_outages<F: Future<Output = Result<(), Error>>>(
+    pub(super) async fn wait_through_outages<T, F: Future<Output = Result<T, Error>>>(
         &self,
         within: Duration,
         wait: impl Fn(Instant) -> F,
-    ) -> Result<(), Error> {
+    ) -> Result<T, Error> {
         let end = self.inner.shared.clock.instant() + within;
         loop {
             match wait(end).await {

@@ -366,7 +366,7 @@ where
         }
     };
     run.finish(outcome, move |report| match report {
-        Report::Done | Report::Ignored => {}
+        Report::Done | Report::Ignored | Report::JobCancelled => {}
         Report::OutputDiscarded => warn(
             "a handler's output is discarded: append the output in the transaction that acks",
             "its claim was already acked",

@@ -377,8 +377,8 @@ pub enum TopicError {
     InUse,
     /// The request needs a shared proc but the proc is serial, or vice versa.
     WrongKind,
-    /// The job cannot be removed, because it is running, or cancelled, because its claim has several
-    /// records. Since version 7.
+    /// The job cannot be removed, because it is running, or cancelled, because its claim has
+    /// several records. Since version 7.
     Running,
     /// The queue cannot be created, because its topic has another shared proc. Since version 7.
     HasWorkers,

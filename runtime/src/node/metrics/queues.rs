@@ -54,7 +54,15 @@ impl Text {
         for (labels, queue) in &queues {
             for state in JobState::ALL {
                 let labels = format!("{{{labels},state=\"{state}\"}}");
-                self.sample("ring_queue_jobs", &labels, queue.counts.of(state));
+                let cancelled = if state == JobState::Dead { queue.cancelled } else { 0 };
+                let count = queue.counts.of(state).saturating_sub(cancelled);
+                self.sample("ring_queue_jobs", &labels, count);
+            }
+        }
+        self.head("ring_queue_workers", "gauge", "Workers of the queue; absent while unknown");
+        for (labels, queue) in &queues {
+            if let Some(workers) = queue.workers {
+                self.sample("ring_queue_workers", &format!("{{{labels}}}"), u64::from(workers));
             }
         }
         let mut by_queue = |name, kind, help, value: &dyn Fn(&QueueStatus) -> u64| {

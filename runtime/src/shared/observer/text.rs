@@ -9,7 +9,7 @@ use ring_core::request::Target;
 use ring_core::shard::kv::command::KeyCommand;
 use ring_core::shard::semaphore::command::Want;
 use ring_core::shard::topic::command::{ProcOp, TopicCommand, TopicOp, TopicOutcome};
-use ring_core::shard::topic::job::command::{JobCommand, NewJob};
+use ring_core::shard::topic::job::command::{JobCommand, JobTarget, NewJob};
 use ring_core::shard::transaction::command::Op;
 
 use crate::sys::world::timeline::Verdict;
@@ -92,6 +92,11 @@ pub(super) fn arguments(action: &Action) -> String {
             JobCommand::Add { jobs: added, .. } => jobs(added),
             JobCommand::Retry(id) => format!("retry {id}"),
             JobCommand::Remove(id) => format!("remove {id}"),
+            JobCommand::RetryRef(name) => format!("retry {}", shown(name)),
+            JobCommand::RemoveRef(name) => format!("remove {}", shown(name)),
+            JobCommand::Cancel(JobTarget::Id(id)) => format!("cancel {id}"),
+            JobCommand::Cancel(JobTarget::Ref(name)) => format!("cancel {}", shown(name)),
+            JobCommand::Report { result: Some(result), .. } => format!("result {}", shown(result)),
             _ => String::new(),
         },
         _ => String::new(),

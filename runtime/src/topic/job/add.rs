@@ -1,5 +1,6 @@
 //! Adds jobs to a queue.
 
+use std::iter;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -10,7 +11,7 @@ use ring_core::shard::topic::headers::Headers;
 use ring_core::shard::topic::id::LogId;
 use ring_core::shard::topic::job::command::{JobCommand, NewJob};
 
-use super::{Payload, Queue};
+use super::{Payload, Queue, explain_not_kept};
 use crate::error::Error;
 use crate::shared::calls::wrong;
 use crate::topic::{Appends, CommitOptions, accepted};
@@ -22,16 +23,18 @@ pub struct JobOptions {
     key: Option<Bytes>,
     priority: i8,
     commit: CommitOptions,
+    reference: Option<Bytes>,
+    children: Option<Box<Result<Vec<NewJob<Bytes>>, Error>>>,
 }
 
 /// The result of adding jobs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Added {
-    /// The ids of the jobs, in order.
+    /// The ids of the jobs, in order, without those of children.
     pub ids: Vec<LogId>,
-    /// True if an earlier call had the same deduplication key. Nothing was added then, and the ids
-    /// are those of that call.
+    /// True if an earlier call had the same deduplication key or ref. Nothing was added then, and
+    /// the ids are those of that call.
     pub is_duplicate: bool,
 }
 
@@ -55,7 +58,7 @@ impl<T: Payload> Queue<T> {
     }
 
     /// Adds up to 1,000 jobs atomically. A deduplication key covers the whole call, so the jobs
-    /// that have one must agree on it.
+    /// that have one must agree on it. A job with a ref or children must be the only one.
     ///
     /// # Errors
     /// The same as [`Queue::add_with`].
@@ -64,6 +67,13 @@ impl<T: Payload> Queue<T> {
         jobs: impl IntoIterator<Item = (T, JobOptions)>,
     ) -> Result<Added, Error> {
         let Some(action) = self.add_action(jobs)? else { return Ok(Added::default()) };
+        // A ref cannot be checked while the queue is indexing, which `write` waits for.
+        if let Action::Topic(TopicAction::Job { command, .. }) = &action
+            && matches!(command, JobCommand::Add { jobs, .. } if jobs[0].reference.is_some())
+        {
+            let outcome = Box::pin(self.write(command.clone())).await.map_err(explain_not_kept)?;
+            return Added::of(Reply::Topic(outcome));
+        }
         let calls = &self.topic.node.inner.shared.calls;
         Added::of(calls.ask(self.name(), action, self.topic.deadline).await?)
     }
@@ -86,7 +96,7 @@ impl<T: Payload> Queue<T> {
                 let what = "different deduplication keys in one call: add the jobs separately";
                 return Err(Refused::Invalid { what }.into());
             }
-            jobs.push(options.into_job(data)?);
+            jobs.extend(options.into_jobs(data)?);
         }
         let (name, is_empty) = (self.proc.clone(), jobs.is_empty());
         let action = TopicAction::Job { name, command: JobCommand::Add { jobs, dedupe } };
@@ -106,7 +116,7 @@ impl Appends {
         options: JobOptions,
     ) -> Result<(), Error> {
         options.commit.check_in_transaction()?;
-        self.push_new_job(queue.name().as_bytes(), &queue.proc, options.into_job(data)?);
+        self.push_family(queue.name().as_bytes(), &queue.proc, options.into_jobs(data)?);
         Ok(())
     }
 }
@@ -118,7 +128,7 @@ impl Added {
     /// The queue has refused the jobs.
     #[doc(hidden)]
     pub fn of(reply: Reply) -> Result<Self, Error> {
-        let reply = accepted(reply)?;
+        let reply = accepted(reply).map_err(explain_not_kept)?;
         let Reply::Topic(TopicOutcome::Published(receipt)) = reply else { return wrong(&reply) };
         let Receipt { first, count, is_duplicate, .. } = receipt;
         Ok(Self { ids: (0..count.into()).map(|place| first.plus(place)).collect(), is_duplicate })
@@ -167,12 +177,40 @@ impl JobOptions {
         Self { commit: self.commit.dedupe_window(window), ..self }
     }
 
-    fn into_job(self, data: impl Payload) -> Result<NewJob<Bytes>, Error> {
+    /// Sets a *ref*: a name of 1 to 255 bytes, which is unique among the queue's unfinished and
+    /// kept jobs. If it is taken, an addition returns the earlier job, and a transaction fails with
+    /// [`TopicError::NameTaken`](crate::TopicError::NameTaken). The queue must keep its completed
+    /// and dead jobs.
+    #[doc(alias = "ref")]
+    pub fn reference(self, name: impl Into<Bytes>) -> Self {
+        Self { reference: Some(name.into()), ..self }
+    }
+
+    /// Adds up to 999 children with the job, to the same queue. The job stays delayed until all of
+    /// them have ended, in any way, and can have no other delay. A child has no ref, children or
+    /// deduplication key. The addition fails if a child is invalid or cannot be encoded.
+    pub fn children<T: Payload>(self, children: impl IntoIterator<Item = (T, Self)>) -> Self {
+        let encoded = children.into_iter().try_fold(Vec::new(), |mut jobs, (data, options)| {
+            if options.commit.key()?.is_some() {
+                let what = "a deduplication key for a child: give it to the parent";
+                return Err(Refused::Invalid { what }.into());
+            }
+            jobs.extend(options.into_jobs(data)?);
+            Ok(jobs)
+        });
+        Self { children: Some(Box::new(encoded)), ..self }
+    }
+
+    /// The job, followed by its children.
+    fn into_jobs<T: Payload>(self, data: T) -> Result<impl Iterator<Item = NewJob<Bytes>>, Error> {
+        let children = self.children.map(|children| *children).transpose()?;
         let mut job = NewJob::default();
         (job.body, job.due) = (data.encode()?, self.commit.due()?);
         (job.key, job.priority) = (self.key, self.priority);
         job.headers = self.commit.headers.encoded().clone();
-        Ok(job)
+        job.reference = self.reference;
+        job.children = children.as_ref().map(|all| all.len().try_into().unwrap_or(u32::MAX));
+        Ok(iter::once(job).chain(children.unwrap_or_default()))
     }
 }
 

@@ -1,8 +1,7 @@
 //! Lists jobs, keys and queues. A list is read in pages, and is not a consistent snapshot.
 
 use std::collections::VecDeque;
-use std::marker::PhantomData;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_core::Stream;
@@ -10,57 +9,24 @@ use ring_core::call::{Action, Reply, TopicAction};
 use ring_core::error::Refused;
 use ring_core::ids::GroupId;
 use ring_core::reader::Reader;
-use ring_core::shard::command::show_name;
 use ring_core::shard::topic::command::TopicOutcome;
-use ring_core::shard::topic::headers::Headers;
-use ring_core::shard::topic::id::LogId;
 use ring_core::shard::topic::job::command::JobCommand;
 use ring_core::shard::topic::job::query::{
-    JobAnswer, JobCursor, JobQuery, JobRecord, JobState, KeyStatus, QueueStatus,
+    JobAnswer, JobCursor, JobQuery, JobState, KeyStatus, QueueStatus,
 };
 use ring_core::shard::topic::query::{TopicAnswer, TopicQuery};
 use ring_core::time::Instant;
 
-use super::{Payload, Queue, job_answer, unexpected};
+use super::{JobInfo, Payload, Queue, job_answer, unexpected};
 use crate::error::Error;
-use crate::error::input::InvalidInput;
 use crate::node::Node;
 use crate::node::fetch::Fetch;
 use crate::sys::coop::on_any_executor;
 use crate::sys::stream::try_unfold;
 use crate::topic::{Topic, accepted, answer_in, unless_gone};
 
-/// A job as its queue has stored it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct JobInfo<T = Bytes> {
-    /// The id.
-    pub id: LogId,
-    /// The state.
-    pub state: JobState,
-    /// The number of failed attempts.
-    pub attempts: u32,
-    /// The first KiB of the error of the last failed attempt.
-    pub last_error: Option<String>,
-    /// The key.
-    pub key: Option<Bytes>,
-    /// The priority.
-    pub priority: i8,
-    /// When a delayed or retrying job is due.
-    pub due_at: Option<SystemTime>,
-    /// The schedule that added the job.
-    pub schedule: Option<String>,
-    /// The occurrence of that schedule.
-    pub scheduled_at: Option<SystemTime>,
-    /// The headers.
-    pub headers: Headers,
-    /// The encoded payload, which [`JobInfo::data`] decodes.
-    pub payload: Bytes,
-    data: PhantomData<fn() -> T>,
-}
-
 /// Selects jobs. Delayed and retrying jobs are listed by due time, dead and completed ones by the
-/// time of their end, and all others by id.
+/// time of their end, and all others by id. Blocked parents follow the other delayed jobs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[must_use]
 pub struct JobFilter {
@@ -205,7 +171,7 @@ impl<T: Payload> Queue<T> {
     }
 
     /// Retries the jobs that are dead when the call begins, in the order in which they died.
-    /// Returns their number.
+    /// Returns the number of those that [`Queue::retry`] accepts.
     ///
     /// # Errors
     /// [`Error::Incomplete`] after the first job. See also [`Queue`].
@@ -297,46 +263,14 @@ impl JobFilter {
     }
 
     fn query(&self, from: JobCursor, limit: u32) -> JobQuery {
-        JobQuery::Jobs { state: self.state, key: self.key.clone(), from, until: None, limit }
+        JobQuery::list(self.state, self.key.clone(), from, limit)
     }
-}
-
-impl<T: Payload> JobInfo<T> {
-    /// Decodes the payload.
-    ///
-    /// # Errors
-    /// The payload is not of type `T`.
-    pub fn data(&self) -> Result<T, InvalidInput> {
-        T::decode(self.payload.clone())
-    }
-
-    pub(super) fn new(record: JobRecord) -> Self {
-        let JobRecord { id, state, attempts, details, headers, payload, .. } = record;
-        Self {
-            id,
-            state,
-            attempts,
-            last_error: details.last_error.map(|error| error.to_string()),
-            key: details.key,
-            priority: details.priority,
-            due_at: details.due_ms.map(system_time),
-            schedule: details.schedule.as_ref().map(|(name, _)| show_name(name)),
-            scheduled_at: details.schedule.map(|(_, ms)| system_time(ms)),
-            headers,
-            payload,
-            data: PhantomData,
-        }
-    }
-}
-
-pub(super) fn system_time(ms: u64) -> SystemTime {
-    UNIX_EPOCH + Duration::from_millis(ms)
 }
 
 /// Returns a page and the queue's clock. A missing queue has no jobs.
 fn page_in<T: Payload>(answer: Option<JobAnswer>) -> Result<(JobPage<T>, u64), Error> {
     match answer {
-        Some(JobAnswer::Jobs { jobs, next, now }) => {
+        Some(JobAnswer::Views { jobs, next, now, .. }) => {
             Ok((JobPage { jobs: jobs.into_iter().map(JobInfo::new).collect(), next }, now))
         }
         other => other.map_or(Ok((JobPage { jobs: Vec::new(), next: None }, 0)), unexpected),

@@ -2,7 +2,8 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `mod.rs` | a queue's options, its keys, and calls on one job |
+//! | `mod.rs` | a queue's options and keys |
+//! | `single.rs`, `info.rs` | calls on one job; what they report |
 //! | `add.rs` | adding jobs |
 //! | `payload.rs` | the encoding of payloads |
 //! | `lists.rs` | lists of jobs, keys and queues |
@@ -12,14 +13,17 @@
 
 mod add;
 pub(crate) mod calendar;
+mod info;
 mod lists;
 mod payload;
 mod schedule;
+mod single;
 mod wait;
 mod worker;
 
 pub use add::{Added, JobOptions};
-pub use lists::{JobFilter, JobInfo, JobPage, Jobs, KeyPage};
+pub use info::{FailedAttempt, JobInfo};
+pub use lists::{JobFilter, JobPage, Jobs, KeyPage};
 pub use payload::Payload;
 pub use schedule::Schedule;
 pub use worker::{Job, JobError, Worker, WorkerOptions};
@@ -30,9 +34,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ring_core::call::{Failure, Reply, TopicAction};
+use ring_core::error::Refused;
 use ring_core::shard::topic::command::{TopicError, TopicOutcome};
-use ring_core::shard::topic::id::{LogId, Offset};
-use ring_core::shard::topic::job::command::{JobCommand, default_proc};
+use ring_core::shard::topic::id::Offset;
+use ring_core::shard::topic::job::command::{JobCommand, NOT_KEPT, default_proc};
 use ring_core::shard::topic::job::options::{KeySettings, QueueSettings};
 use ring_core::shard::topic::job::query::{JobAnswer, JobQuery, QueueStatus};
 use ring_core::shard::topic::query::{TopicAnswer, TopicQuery};
@@ -46,8 +51,9 @@ use crate::shared::calls::wrong;
 ///
 /// The first call that adds a job, sets an option or starts a worker creates the queue. A read of a
 /// missing queue is empty. Calls are linearizable, apart from lists, and fail with an [`Error`]:
-/// [`Failure::Older`] until all members run 0.4.0, and [`TopicError::HasWorkers`] if the queue
-/// would be created on a topic that has another shared proc.
+/// [`Failure::Older`] until all members run 0.4.0, or 0.5.0 for results, waits, cancellation, refs
+/// and children; and [`TopicError::HasWorkers`] if the queue would be created on a topic that has
+/// another shared proc.
 ///
 /// # Examples
 /// ```
@@ -156,34 +162,6 @@ impl<T: Payload> Queue<T> {
         }
     }
 
-    /// Returns a job, or `None` if it is unknown, removed or no longer kept.
-    ///
-    /// # Errors
-    /// See [`Queue`].
-    pub async fn get(&self, id: LogId) -> Result<Option<JobInfo<T>>, Error> {
-        match self.query(JobQuery::Get(id)).await? {
-            Some(JobAnswer::Jobs { mut jobs, .. }) => Ok(jobs.pop().map(JobInfo::new)),
-            other => other.map_or(Ok(None), unexpected),
-        }
-    }
-
-    /// Makes a delayed or retrying job due now, or restarts a dead job with no attempts at the back
-    /// of its key. Returns false for any other job.
-    ///
-    /// # Errors
-    /// See [`Queue`].
-    pub async fn retry(&self, id: LogId) -> Result<bool, Error> {
-        self.change(JobCommand::Retry(id)).await
-    }
-
-    /// Removes a job. If the result is true, the job never starts again.
-    ///
-    /// # Errors
-    /// [`TopicError::Running`] if a worker has claimed the job.
-    pub async fn remove(&self, id: LogId) -> Result<bool, Error> {
-        self.change(JobCommand::Remove(id)).await
-    }
-
     /// Stops new starts. Running jobs finish, and jobs can still be added.
     ///
     /// # Errors
@@ -270,10 +248,22 @@ impl<T: Payload> Queue<T> {
         }
     }
 
-    /// Returns `None` if the queue does not exist.
+    /// Returns `None` if the queue does not exist. Repeats a long poll, and a query for a ref while
+    /// the queue is indexing.
     async fn query(&self, query: JobQuery) -> Result<Option<JobAnswer>, Error> {
-        let answer = self.topic.ask(TopicQuery::Job { name: self.proc.clone(), query }).await;
-        unless_gone(answer)?.map(job_answer).transpose()
+        let query = TopicQuery::Job { name: self.proc.clone(), query };
+        let node = &self.topic.node;
+        let end = node.inner.shared.clock.instant() + self.topic.deadline;
+        loop {
+            let topic = self.topic.clone().with_deadline(node.time_until(end));
+            match unless_gone(topic.ask(query.clone()).await)? {
+                Some(TopicAnswer::Again) if node.time_until(end).is_zero() => {
+                    return Err(Failure::Deadline.into());
+                }
+                Some(TopicAnswer::Again) => node.inner.alarm(REPEAT_PAUSE).await,
+                answer => return answer.map(job_answer).transpose(),
+            }
+        }
     }
 }
 
@@ -342,9 +332,20 @@ impl<T: Payload> fmt::Debug for Queue<T> {
     }
 }
 
+/// The error of a ref or a wait on a queue that does not keep its ended jobs.
+pub(crate) fn not_kept() -> Error {
+    let what = "a ref or a wait on a queue that does not keep its ended jobs: configure it with \
+                keep_completed and keep_dead above 0, which also ends its dead-letter topic";
+    Refused::Invalid { what }.into()
+}
+
+fn explain_not_kept(error: Error) -> Error {
+    if error == NOT_KEPT.into() { not_kept() } else { error }
+}
+
 fn job_answer(answer: TopicAnswer) -> Result<JobAnswer, Error> {
     if let TopicAnswer::Job(answer) = answer {
-        Ok(answer.into_queues())
+        Ok(answer.into_queues().into_views())
     } else {
         wrong_answer(answer)
     }
@@ -355,3 +356,4 @@ fn unexpected<T>(answer: JobAnswer) -> Result<T, Error> {
 }
 
 const LOCKED_PAUSE: Duration = Duration::from_millis(50);
+const REPEAT_PAUSE: Duration = Duration::from_millis(5);

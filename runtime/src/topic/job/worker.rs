@@ -1,5 +1,6 @@
 //! Workers: handlers that run on the jobs of a queue, each as a task.
 
+use std::any::type_name;
 use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -10,14 +11,15 @@ use ring_core::shard::command::show_name;
 use ring_core::shard::topic::headers::Headers;
 use ring_core::shard::topic::id::{ClaimToken, LogId};
 use ring_core::shard::topic::job::options::QueueSettings;
+use ring_core::shard::topic::job::view::ChildCounts;
 
-use super::lists::system_time;
+use super::info::system_time;
 use super::{Payload, Queue};
 use crate::error::Error;
 use crate::error::causes::{is_disk_full, with_causes};
 use crate::error::input::InvalidInput;
 use crate::topic::processor::run_handler;
-use crate::topic::work::{Cancellation, Outcome, Prepared, Report, Run};
+use crate::topic::work::{Cancellation, JobReporter, Outcome, Prepared, Report, Run};
 use crate::topic::{Processor, ProcessorSettings};
 
 /// One attempt of a job.
@@ -44,6 +46,14 @@ pub struct Job<T = Bytes> {
     pub headers: Headers,
     /// Completes the job in a transaction, through [`Transaction::ack`](crate::Transaction::ack).
     pub token: ClaimToken,
+    /// The [ref](crate::JobOptions::reference).
+    pub reference: Option<Bytes>,
+    /// The parent, while the queue has it.
+    pub parent: Option<LogId>,
+    /// The outcomes of a parent's children, none of which is pending.
+    pub children: Option<ChildCounts>,
+    /// Sets the progress and the result after `data` has been moved, or on another thread.
+    pub reporter: JobReporter,
 }
 
 /// Why a handler has not completed its job.
@@ -53,9 +63,14 @@ pub struct Job<T = Bytes> {
 /// full disk, the job is postponed instead.
 ///
 /// The constructors format their argument with `{:#}`, which includes the causes of an
-/// `anyhow::Error`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct JobError(Outcome);
+/// `anyhow::Error`. A [failure](crate::FailedAttempt) has the argument's type, and after `?` its
+/// `{:?}` text as the stack. Equality ignores both.
+#[derive(Clone, Debug, Eq)]
+pub struct JobError {
+    outcome: Outcome,
+    kind: &'static str,
+    stack: String,
+}
 
 /// The options of one worker.
 #[derive(Clone, Default)]
@@ -103,8 +118,8 @@ pub struct Worker(Processor);
 impl<T: Payload> Queue<T> {
     /// Runs `handler` on the queue's jobs, as tasks of the current tokio runtime. A job completes
     /// when its handler returns `Ok`. A panic, or a payload that cannot be decoded, is a failed
-    /// attempt. The handler's future is dropped if its job is lost to another worker, or after
-    /// `max_run_time`.
+    /// attempt. The handler's future is dropped if its job is cancelled or lost to another worker,
+    /// or after `max_run_time`.
     ///
     /// # Errors
     /// [`Refused::Invalid`](crate::Refused::Invalid) for an option that is out of range. See also
@@ -143,12 +158,31 @@ impl<T: Payload> Queue<T> {
     }
 }
 
+impl<T> Job<T> {
+    /// As [`JobReporter::set_progress`].
+    ///
+    /// # Errors
+    /// The progress exceeds 1 KiB.
+    pub fn set_progress(&self, progress: impl Into<Bytes>) -> Result<(), Error> {
+        self.reporter.set_progress(progress)
+    }
+
+    /// As [`JobReporter::set_result`].
+    ///
+    /// # Errors
+    /// The result exceeds 64 KiB, differs from an earlier one, or follows the handler's end.
+    pub fn set_result(&self, result: impl Into<Bytes>) -> Result<(), Error> {
+        self.reporter.set_result(result)
+    }
+}
+
 impl Job {
     /// The job that a queue's worker loop has offered. Used by bindings.
     #[doc(hidden)]
     #[must_use]
     pub fn of(run: &Run) -> Self {
-        let Delivery { claimed, headers, job, .. } = run.delivery();
+        let Delivery { claimed, headers, job, relations, .. } = run.delivery();
+        let relations = relations.as_deref().cloned().unwrap_or_default();
         let details = job.as_deref().cloned().unwrap_or_default();
         Self {
             id: claimed.logs[0].id,
@@ -161,34 +195,29 @@ impl Job {
             scheduled_at: details.schedule.map(|(_, ms)| system_time(ms)),
             headers: headers.first().cloned().unwrap_or_default(),
             token: claimed.token.clone(),
+            reference: relations.reference,
+            parent: relations.parent.map(|seq| LogId { seq, ..claimed.logs[0].id }),
+            children: relations.children,
+            reporter: run.reporter(),
         }
     }
 
     fn decode<T: Payload>(self) -> Result<Job<T>, InvalidInput> {
-        let Self {
-            id,
-            data,
-            key,
-            priority,
-            attempt,
-            last_error,
-            schedule,
-            scheduled_at,
-            headers,
-            token,
-        } = self;
-        let data = T::decode(data)?;
         Ok(Job {
-            id,
-            data,
-            key,
-            priority,
-            attempt,
-            last_error,
-            schedule,
-            scheduled_at,
-            headers,
-            token,
+            id: self.id,
+            data: T::decode(self.data)?,
+            key: self.key,
+            priority: self.priority,
+            attempt: self.attempt,
+            last_error: self.last_error,
+            schedule: self.schedule,
+            scheduled_at: self.scheduled_at,
+            headers: self.headers,
+            token: self.token,
+            reference: self.reference,
+            parent: self.parent,
+            children: self.children,
+            reporter: self.reporter,
         })
     }
 }
@@ -196,34 +225,54 @@ impl Job {
 impl JobError {
     /// A failed attempt. The job is retried after the queue's backoff.
     pub fn new(error: impl fmt::Display) -> Self {
-        Self(Outcome::Failed { error: format!("{error:#}"), delay: None })
+        Self::of(Outcome::Failed { error: format!("{error:#}"), delay: None }, kind_of(&error))
     }
 
     /// A failed attempt, after which the job is retried in `delay`.
     pub fn retry_after(delay: Duration, error: impl fmt::Display) -> Self {
-        Self(Outcome::Failed { error: format!("{error:#}"), delay: Some(delay) })
+        Self::of(
+            Outcome::Failed { error: format!("{error:#}"), delay: Some(delay) },
+            kind_of(&error),
+        )
     }
 
     /// A failure that makes the job dead at once.
     pub fn permanent(error: impl fmt::Display) -> Self {
-        Self(Outcome::FailedPermanently { error: format!("{error:#}") })
+        Self::of(Outcome::FailedPermanently { error: format!("{error:#}") }, kind_of(&error))
     }
 
     /// Runs the job again after `delay`, without counting an attempt.
     #[must_use]
     pub fn postpone(delay: Duration) -> Self {
-        Self(Outcome::Postponed(delay))
+        Self::of(Outcome::Postponed(delay), "")
+    }
+
+    /// Sets the stack of the failure, such as a [`Backtrace`](std::backtrace::Backtrace).
+    #[must_use]
+    pub fn with_stack(self, stack: impl fmt::Display) -> Self {
+        Self { stack: stack.to_string(), ..self }
+    }
+
+    fn of(outcome: Outcome, kind: &'static str) -> Self {
+        Self { outcome, kind, stack: String::new() }
     }
 }
 
 impl<E: Into<Box<dyn std::error::Error>>> From<E> for JobError {
     fn from(error: E) -> Self {
+        let kind = kind_of(&error);
         let error = error.into();
         if is_disk_full(&*error) {
-            Self(Outcome::DISK_FULL)
-        } else {
-            Self::new(with_causes(&*error))
+            return Self::of(Outcome::DISK_FULL, "");
         }
+        let stack = if kind.is_empty() { String::new() } else { format!("{error:?}") };
+        Self { kind, stack, ..Self::new(with_causes(&*error)) }
+    }
+}
+
+impl PartialEq for JobError {
+    fn eq(&self, other: &Self) -> bool {
+        self.outcome == other.outcome
     }
 }
 
@@ -276,6 +325,12 @@ impl fmt::Debug for WorkerOptions {
     }
 }
 
+/// The name of an error's type, which is empty for mere text.
+fn kind_of<E>(_: &E) -> &'static str {
+    let name = type_name::<E>().trim_start_matches('&');
+    if [type_name::<str>(), type_name::<String>()].contains(&name) { "" } else { name }
+}
+
 async fn process<T: Payload, F>(run: Run, handler: Arc<impl Fn(Job<T>) -> F>, on_error: OnError)
 where
     F: Future<Output = Result<(), JobError>>,
@@ -284,20 +339,32 @@ where
     let id = job.id;
     let outcome = match run_handler(&run, async move { handler(job.decode()?).await }).await {
         Ok(Ok(Ok(()))) => Outcome::Succeeded(Vec::new()),
-        Ok(Ok(Err(JobError(outcome)))) => outcome,
-        Ok(Err(panic)) => Outcome::Failed { error: panic, delay: None },
-        Err(None | Some(Cancellation::Aborted)) => return,
+        Ok(Ok(Err(JobError { outcome, kind, stack }))) => {
+            run.describe_failure(kind, &stack);
+            outcome
+        }
+        Ok(Err(panic)) => {
+            run.describe_failure("panic", "");
+            Outcome::Failed { error: panic, delay: None }
+        }
+        Err(None | Some(Cancellation::Aborted | Cancellation::JobCancelled)) => return,
         Err(Some(cause)) => return on_error(id, &cause.to_string()),
     };
-    let error = match &outcome {
+    let mut error = match &outcome {
         Outcome::Failed { error, .. } | Outcome::FailedPermanently { error } => Some(error.clone()),
         Outcome::Succeeded(_) | Outcome::Released | Outcome::Postponed(_) => None,
     };
     let on_report = Arc::clone(&on_error);
-    run.finish(outcome, move |report| {
-        if let Report::NotAcked(error) | Report::OutputRejected(error) = report {
+    let doubtful = error.take_if(|_| outcome.may_be_cancellation());
+    run.finish(outcome, move |report| match report {
+        Report::NotAcked(error) | Report::OutputRejected(error) => {
             on_report(id, &format!("the handler succeeded, but the job may run again: {error}"));
         }
+        Report::OutputDiscarded => {
+            on_report(id, "the result is discarded: set it before the commit that acks the job");
+        }
+        Report::Done | Report::Ignored => doubtful.iter().for_each(|error| on_report(id, error)),
+        Report::JobCancelled => {}
     });
     error.into_iter().for_each(|error| on_error(id, &error));
 }

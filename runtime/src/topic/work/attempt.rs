@@ -61,6 +61,7 @@ impl Attempt {
     pub(super) fn on_report(&self, report: &Report) {
         let (verdict, text) = match report {
             Report::Done | Report::Ignored => return,
+            Report::JobCancelled => (Verdict::Failed, "the job was cancelled".into()),
             Report::OutputDiscarded => (Verdict::Ok, "output discarded".into()),
             Report::OutputRejected(error) => (Verdict::Failed, format!("output rejected: {error}")),
             Report::NotAcked(error) => (Verdict::Unknown, format!("not acked: {error}")),

@@ -6,9 +6,12 @@
 //! its rules, and this file performs their effects.
 
 mod attempt;
+mod reporter;
 mod setup;
+pub(crate) mod staging;
 mod state;
 
+pub use reporter::JobReporter;
 pub use setup::{Prepared, SetupError};
 
 use std::collections::BTreeSet;
@@ -21,10 +24,12 @@ use bytes::Bytes;
 use ring_core::call::{Action, Delivery, Failure, Reply, TopicAction, TransactionAction};
 use ring_core::ids::RequestId;
 use ring_core::shard::command::show_name;
-use ring_core::shard::topic::command::{ProcOp, TopicOp};
+use ring_core::shard::topic::command::{ProcOp, TopicError, TopicOp, TopicOutcome};
 use ring_core::shard::topic::headers::ERROR_BYTES_MAX;
 use ring_core::shard::topic::id::ClaimToken;
 use ring_core::shard::topic::job::command::{JobCommand, JobFailure};
+use ring_core::shard::topic::job::query::JobQuery;
+use ring_core::shard::topic::query::LastFailure;
 use ring_core::shard::transaction::command::Op;
 use ring_core::time::{Instant, nanos};
 use tokio::sync::Notify;
@@ -85,6 +90,15 @@ pub enum Outcome {
 impl Outcome {
     /// The outcome of a job whose handler has failed because a disk is full.
     pub const DISK_FULL: Self = Self::Postponed(Duration::from_secs(5));
+
+    /// Whether the outcome is a failure that the job's cancellation may have caused, by refusing
+    /// the handler's own ack. A host should report it unless [`Report::JobCancelled`] follows.
+    #[must_use]
+    pub fn may_be_cancellation(&self) -> bool {
+        // The text outlasts the application's wrappers, which the error's type does not.
+        matches!(self, Self::Failed { error, .. } | Self::FailedPermanently { error }
+            if error.contains(&TopicError::Fenced.to_string()))
+    }
 }
 
 /// What has become of an [`Outcome`].
@@ -93,7 +107,7 @@ impl Outcome {
 pub enum Report {
     /// The loop has acted on the outcome.
     Done,
-    /// The handler had acked the claim itself, so its output is discarded.
+    /// The handler had acked the claim itself, so its output, or its job's result, is discarded.
     OutputDiscarded,
     /// The output cannot be committed, and the attempt has failed.
     OutputRejected(Error),
@@ -101,6 +115,8 @@ pub enum Report {
     NotAcked(Error),
     /// The run was cancelled or withdrawn before, so the outcome is ignored.
     Ignored,
+    /// The job was cancelled, so the outcome is ignored. This is no error of the worker.
+    JobCancelled,
 }
 
 /// Why a handler must stop.
@@ -115,6 +131,9 @@ pub enum Cancellation {
     Lost(Error),
     /// The loop was aborted, and the claim is released.
     Aborted,
+    /// The job was cancelled, which is no error of the worker. The claim is released when the
+    /// handler has ended.
+    JobCancelled,
 }
 
 struct Driver {
@@ -142,6 +161,8 @@ struct Inner {
     /// The claim calls in flight. A call may complete before `submit` has returned its id, so both
     /// moments toggle the id.
     claim_calls: BTreeSet<RequestId>,
+    /// Whether the node counts this loop among its queue's workers.
+    is_counted: bool,
     on_end: Option<Box<dyn FnOnce(Option<Error>) + Send>>,
 }
 
@@ -163,6 +184,7 @@ impl Prepared {
             is_performing: false,
             wakes_at: None,
             claim_calls: BTreeSet::new(),
+            is_counted: false,
             on_end: Some(Box::new(on_end)),
         });
         let (on_run, timer) = (Box::new(on_run), Notify::new());
@@ -178,6 +200,8 @@ impl Prepared {
             inner,
             timer,
         });
+        let is_counted = is_queue && driver.notify_node(JobQuery::WorkerStarted);
+        driver.inner.lock().is_counted = is_counted;
         driver.step(State::on_timer);
         driver.node.spawn(Timer(Arc::clone(&driver)).run());
         WorkLoop(driver)
@@ -312,20 +336,38 @@ impl Driver {
             Effect::Extend { id, token, time } => {
                 let until = self.node.extended_until(time);
                 let action = TopicAction::Extend { name: token.name, id: token.id, time };
-                self.call(&token.topic, Action::Topic(action), None, move |state, now, result| {
-                    state.on_extended(now, id, result.map(|_| until));
+                self.call(
+                    id,
+                    &token.topic,
+                    Action::Topic(action),
+                    None,
+                    move |state, now, result| {
+                        state.on_extended(now, id, result.map(|_| until));
+                    },
+                );
+            }
+            Effect::Progress { id, token, value } => {
+                let command = self.attempt(id, &token).report(value, None);
+                let action = Action::Topic(TopicAction::Job { name: token.name, command });
+                self.call(id, &token.topic, action, None, move |state, now, result| {
+                    state.on_reported(now, id, result.map(drop));
                 });
             }
-            Effect::Ack { id, token, output, timeout } => {
-                self.end(id, b"", self.ack(token, &output), timeout);
-            }
+            Effect::Ack { id, token, output, timeout } => match &output[..] {
+                [result] if self.is_queue => {
+                    let command = self.attempt(id, &token).complete(result.clone());
+                    let action = TopicAction::Job { name: token.name, command };
+                    self.end(id, &token.topic, Action::Topic(action), timeout);
+                }
+                output => self.end(id, b"", self.ack(token, output), timeout),
+            },
             Effect::Fail { id, token, error, failure, timeout } => {
-                let action = self.failure(&token, error, failure);
+                let action = self.failure(id, &token, error, failure);
                 self.end(id, &token.topic, Action::Topic(action), timeout);
             }
             Effect::Release { id, token, has_begun, timeout } => {
                 if self.is_queue && !has_begun {
-                    self.refund(&token, timeout);
+                    self.refund(id, &token, timeout);
                 }
                 let op = ProcOp::Return { id: token.id, holder: None };
                 let action = TopicAction::Proc { name: token.name, op };
@@ -348,12 +390,18 @@ impl Driver {
                 "the handler of claim {token} still runs {ABANDON_TIME:?} after its cancellation, \
                  and no longer counts towards `concurrency`: make it observe the cancellation"
             )),
-            Effect::End(error) => {
-                let on_end = self.inner.lock().on_end.take();
-                self.timer.notify_one();
-                on_end.into_iter().for_each(|on_end| on_end(error.clone()));
-            }
+            Effect::End(error) => self.on_end(error),
         }
+    }
+
+    fn on_end(&self, error: Option<Error>) {
+        let is_counted = self.inner.lock().is_counted;
+        if is_counted {
+            self.notify_node(JobQuery::WorkerStopped);
+        }
+        let on_end = self.inner.lock().on_end.take();
+        self.timer.notify_one();
+        on_end.into_iter().for_each(|on_end| on_end(error.clone()));
     }
 
     fn claim(self: &Arc<Self>, lane: usize, ahead: u32, waits: bool) {
@@ -363,7 +411,9 @@ impl Driver {
         let this = Arc::clone(self);
         let done = move |request, result: Result<Reply, Error>| {
             this.toggle(request);
-            let claim = result.and_then(delivery_in).map(|it| it.map(|it| (terms_of(&it), it)));
+            let claim = result
+                .and_then(delivery_in)
+                .map(|it| it.map(|it| (terms_of(&it, this.is_queue), it)));
             this.step(|state, now| state.on_claimed(now, lane, claim));
         };
         match self.submit("", action, Some(deadline), Box::new(done)) {
@@ -388,13 +438,21 @@ impl Driver {
         Action::Transaction(TransactionAction::Commit { ops })
     }
 
-    fn failure(&self, token: &ClaimToken, mut error: String, failure: JobFailure) -> TopicAction {
+    fn failure(
+        &self,
+        run: RunId,
+        token: &ClaimToken,
+        mut error: String,
+        failure: JobFailure,
+    ) -> TopicAction {
         let (name, id) = (token.name.clone(), token.id);
         error.truncate(error.floor_char_boundary(ERROR_BYTES_MAX));
         if self.is_queue {
+            let mut cause = self.inner.lock().state.cause(run).unwrap_or_default();
+            cause.error = error.into();
             return TopicAction::Job {
                 name,
-                command: JobCommand::Finish { id, failure, error: error.into() },
+                command: self.attempt(run, token).fail(failure, cause),
             };
         }
         let delay = if let JobFailure::Retry(Some(delay)) | JobFailure::Postponed(delay) = failure {
@@ -407,21 +465,24 @@ impl Driver {
 
     /// Returns a claim so that it costs no start of a rate. An older cluster cannot do this, so the
     /// ordinary release follows in the same session, and usually finds the claim ended.
-    fn refund(self: &Arc<Self>, token: &ClaimToken, timeout: Duration) {
+    fn refund(self: &Arc<Self>, id: RunId, token: &ClaimToken, timeout: Duration) {
         let command = JobCommand::defer(token.id, 0);
         let action = Action::Topic(TopicAction::Job { name: token.name.clone(), command });
-        self.call(&token.topic, action, Some(timeout), |_, _, _| ());
+        self.call(id, &token.topic, action, Some(timeout), |_, _, _| ());
     }
 
     /// Makes a call that ends a claim.
     fn end(self: &Arc<Self>, id: RunId, topic: &[u8], action: Action, timeout: Duration) {
-        self.call(topic, action, Some(timeout), move |state, now, result| {
+        self.call(id, topic, action, Some(timeout), move |state, now, result| {
             state.on_ended(now, id, result.map(drop));
         });
     }
 
+    /// Makes a call on the claim of a run. If that reveals its job's cancellation, the state learns
+    /// of it first.
     fn call(
         self: &Arc<Self>,
+        id: RunId,
         topic: &[u8],
         action: Action,
         timeout: Option<Duration>,
@@ -432,7 +493,23 @@ impl Driver {
     ) {
         let this = Arc::clone(self);
         let done = move |_, result: Result<Reply, Error>| {
-            this.step(|state, now| input(state, now, result.and_then(accepted)));
+            let result = result.and_then(accepted);
+            let is_fenced = matches!(result, Err(Error::Topic(TopicError::Fenced)));
+            let is_cancelled = matches!(result, Ok(Reply::Topic(TopicOutcome::Cancelled(true))));
+            let job = if is_fenced { this.inner.lock().state.job_to_check(id) } else { None };
+            let driver = Arc::clone(&this);
+            let proceed = move |is_cancelled| {
+                driver.step(|state, now| {
+                    if is_cancelled {
+                        state.on_job_cancelled(id);
+                    }
+                    input(state, now, result);
+                });
+            };
+            match job {
+                Some(job) => this.check_cancelled(job, proceed),
+                None => proceed(is_cancelled),
+            }
         };
         if let Err(error) = self.submit(&show_name(topic), action, timeout, Box::new(done)) {
             self.step(|state, now| input(state, now, Err(error)));
@@ -503,12 +580,14 @@ impl fmt::Display for Cancellation {
             Self::TimedOut => f.write_str("the handler took longer than reclaim_timeout"),
             Self::Lost(error) => write!(f, "the claim could not be extended: {error}"),
             Self::Aborted => f.write_str("the worker or its node is stopping"),
+            Self::JobCancelled => f.write_str("the job was cancelled"),
         }
     }
 }
 
-fn terms_of(delivery: &Delivery) -> Terms {
-    let Delivery { claimed, has_backoff, runs_alone, timeout, .. } = delivery;
+fn terms_of(delivery: &Delivery, is_queue: bool) -> Terms {
+    let Delivery { claimed, has_backoff, runs_alone, timeout, job, .. } = delivery;
+    let has_stalled = job.as_ref().is_some_and(|job| job.last_error == Some(LastFailure::TimedOut));
     Terms {
         token: claimed.token.clone(),
         until: claimed.until.map(|until| Arc::new(until.0.into())),
@@ -516,5 +595,7 @@ fn terms_of(delivery: &Delivery) -> Terms {
         failures: claimed.reclaims,
         has_backoff: *has_backoff,
         runs_alone: *runs_alone,
+        job: claimed.logs.first().filter(|_| is_queue).map(|log| log.id),
+        follows_stall: is_queue && has_stalled,
     }
 }

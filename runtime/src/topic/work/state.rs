@@ -10,6 +10,7 @@
 //! 3. While a run with `runs_alone` is offered or running, the loop holds no other claim.
 
 mod budget;
+mod progress;
 mod run;
 mod window;
 
@@ -20,7 +21,7 @@ use std::time::Duration;
 
 use ring_core::call::{AHEAD_RUN_TIME, Failure};
 use ring_core::error::Refused;
-use ring_core::shard::topic::id::ClaimToken;
+use ring_core::shard::topic::id::{ClaimToken, LogId};
 use ring_core::shard::topic::job::command::JobFailure;
 use ring_core::time::Instant;
 
@@ -89,20 +90,24 @@ pub(super) struct Terms {
     pub(super) failures: u32,
     pub(super) has_backoff: bool,
     pub(super) runs_alone: bool,
+    /// The id of a queue's job, and whether its last failure was a stall.
+    pub(super) job: Option<LogId>,
+    pub(super) follows_stall: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct RunId(u64);
 
-/// Work for the driver. `Claim` completes with `on_claimed`, `Extend` with `on_extended`, and
-/// `Ack`, `Fail`, `Release` and `Defer` with `on_ended`. `CancelClaimCalls` spares the `keeps`
-/// oldest calls.
+/// Work for the driver. `Claim` completes with `on_claimed`, `Extend` with `on_extended`,
+/// `Progress` with `on_reported`, and `Ack`, `Fail`, `Release` and `Defer` with `on_ended`. The
+/// output of a job's `Ack` is its result. `CancelClaimCalls` spares the `keeps` oldest calls.
 pub(super) enum Effect<C> {
     Claim { lane: usize, ahead: u32, waits: bool },
     CancelClaimCalls { keeps: usize },
     Offer { id: RunId, claim: C, until: Option<Arc<AtomicU64>> },
     Cancel(OnCancel, Cancellation),
     Extend { id: RunId, token: ClaimToken, time: Duration },
+    Progress { id: RunId, token: ClaimToken, value: Option<bytes::Bytes> },
     Ack { id: RunId, token: ClaimToken, output: Vec<bytes::Bytes>, timeout: Duration },
     Fail { id: RunId, token: ClaimToken, error: String, failure: JobFailure, timeout: Duration },
     Release { id: RunId, token: ClaimToken, has_begun: bool, timeout: Duration },

@@ -1,5 +1,7 @@
 //! One run: the stages of its handler and of its claim, which end independently.
 
+mod job;
+
 use std::collections::VecDeque;
 use std::mem;
 use std::sync::atomic::Ordering;
@@ -12,6 +14,7 @@ use ring_core::shard::topic::job::command::JobFailure;
 use ring_core::shard::ttl::LIFE_MAX;
 use ring_core::time::{Instant, nanos};
 
+use self::job::Notes;
 use super::{
     ABANDON_TIME, Effect, Host, LAST_TRY, OnCancel, OnReport, Phase, Plan, RETRY_PAUSE, RunId,
     Terms, is_node_stopped, pause_after, read,
@@ -26,8 +29,11 @@ pub(super) struct Run<C> {
     pub(super) due: Option<Instant>,
     terms: Terms,
     handler: Handler<C>,
-    has_begun: bool,
+    began_at: Option<Instant>,
     claim: Claim,
+    notes: Option<Box<Notes>>,
+    /// Whether the run's job is known to be cancelled.
+    is_cancelled: bool,
     /// The receiver and the content of the report that follows the end of the claim.
     report: Option<(OnReport, Report)>,
 }
@@ -54,6 +60,8 @@ pub(super) enum Gate {
     Until(Instant),
     /// An extension must succeed. It follows all earlier releases in the node's session.
     Extension,
+    /// The start is being reported, so that a further stall names its worker.
+    Report,
 }
 
 enum Handler<C> {
@@ -88,6 +96,8 @@ enum Claim {
         last_error: Option<Error>,
     },
     AckedByHandler,
+    /// A job's claim was refused. That of a cancelled job stays open until the run releases it.
+    Fenced,
     /// `sends_at` is `None` while the call is in flight.
     Ending {
         ending: Ending,
@@ -109,6 +119,8 @@ enum Ending {
 ///
 /// An extension first shows that the claim's own shard is available. After an outage of that shard,
 /// a release would precede the repeated ack, and finished work would run again.
+///
+/// A job's result is in the claim's own shard, so that claim is only extended.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fallback {
     None,
@@ -132,7 +144,18 @@ impl<C> Run<C> {
         }
         let (handler, claim) =
             (Handler::Waiting(content, gate), Claim::Open { extends_at, last_error: None });
-        Self { id, lane, due: None, terms, handler, has_begun: false, claim, report: None }
+        Self {
+            id,
+            lane,
+            due: None,
+            terms,
+            handler,
+            began_at: None,
+            claim,
+            notes: None,
+            is_cancelled: false,
+            report: None,
+        }
     }
 
     pub(super) fn is_offered(&self) -> bool {
@@ -155,6 +178,14 @@ impl<C> Run<C> {
         )
     }
 
+    /// Whether the handler has begun, and has not ended.
+    fn is_handling(&self) -> bool {
+        matches!(
+            self.handler,
+            Handler::Running { .. } | Handler::Overdue { .. } | Handler::Cancelled { .. }
+        )
+    }
+
     pub(super) fn running_for(&self, now: Instant) -> Option<Duration> {
         if let Handler::Running { since, .. } = self.handler {
             Some(now.since(since))
@@ -165,7 +196,11 @@ impl<C> Run<C> {
 
     /// A serial proc offers nothing before its claim has ended, so its slot waits for that too.
     pub(super) fn occupies_slot(&self, plan: &Plan) -> bool {
-        if plan.is_shared { !matches!(self.handler, Handler::Ended) } else { !self.is_over() }
+        if plan.is_shared {
+            !matches!(self.handler, Handler::Ended) || self.is_completing()
+        } else {
+            !self.is_over()
+        }
     }
 
     pub(super) fn is_over(&self) -> bool {
@@ -188,26 +223,34 @@ impl<C> Run<C> {
             Handler::Ended => None,
         };
         let claim = match self.claim {
-            Claim::Open { extends_at, .. } => extends_at,
+            Claim::Open { extends_at, .. } => earliest(extends_at, self.progress_due()),
             Claim::Ending { ending: Ending::Ack { fallback, .. }, sends_at, .. } => {
                 earliest(fallback.due(), sends_at)
             }
             Claim::Ending { sends_at, .. } => sends_at,
-            Claim::AckedByHandler | Claim::Ended => None,
+            Claim::AckedByHandler | Claim::Fenced | Claim::Ended => None,
         };
         earliest(handler, claim)
     }
 
     pub(super) fn begin(&mut self, now: Instant, on_cancel: OnCancel) {
-        self.has_begun = true;
+        self.began_at = Some(now);
         self.handler = Handler::Running { since: now, on_cancel };
     }
 
-    pub(super) fn finish(&mut self, context: &mut Context<C>, outcome: Outcome, report: OnReport) {
+    pub(super) fn finish(
+        &mut self,
+        context: &mut Context<C>,
+        mut outcome: Outcome,
+        report: OnReport,
+    ) {
         let is_expected = self.expects_outcome();
         self.handler = Handler::Ended;
         if !is_expected {
             return context.effects.push_back(Effect::Report(report, Report::Ignored));
+        }
+        if let (Outcome::Succeeded(output), Some(result)) = (&mut outcome, self.unstaged_result()) {
+            output.push(result);
         }
         let has_output = matches!(&outcome, Outcome::Succeeded(output) if !output.is_empty());
         let is_discarded = has_output && matches!(self.claim, Claim::AckedByHandler);
@@ -257,11 +300,7 @@ impl<C> Run<C> {
 
     pub(super) fn on_stopping(&mut self, context: &mut Context<C>) {
         let is_aborted = context.phase == Phase::Aborted;
-        let has_begun = matches!(
-            self.handler,
-            Handler::Running { .. } | Handler::Overdue { .. } | Handler::Cancelled { .. }
-        );
-        if is_aborted || !has_begun {
+        if is_aborted || !self.is_handling() {
             if let Handler::Running { on_cancel, .. } =
                 mem::replace(&mut self.handler, Handler::Ended)
             {
@@ -279,6 +318,9 @@ impl<C> Run<C> {
             && *fallback == Fallback::Extending
         {
             *fallback = match result {
+                _ if self.terms.job.is_some() => {
+                    Fallback::ExtendsAt(context.now + period(&self.terms) / 4)
+                }
                 Ok(_) => Fallback::ReleasesAt(context.now + period(&self.terms) / 4),
                 Err(Error::Failed(Failure::Deadline | Failure::OutcomeUnknown)) => {
                     Fallback::ExtendsAt(context.now + RETRY_PAUSE)
@@ -304,13 +346,19 @@ impl<C> Run<C> {
                 self.claim = Claim::AckedByHandler;
             }
             (Err(error @ Error::Topic(_)), Handler::Running { .. }) => {
-                self.claim = Claim::Ended;
-                self.cancel(context, Cancellation::Lost(error));
+                self.claim = self.lost_claim(&error);
+                let cause = match self.is_cancelled {
+                    true => Cancellation::JobCancelled,
+                    false => Cancellation::Lost(error),
+                };
+                self.cancel(context, cause);
             }
             (Err(Error::Topic(_)), Handler::Offered { withdraws_at, .. }) => {
                 *withdraws_at = context.now;
             }
-            (Err(Error::Topic(_)), Handler::Overdue { .. }) => self.claim = Claim::Ended,
+            (Err(error @ Error::Topic(_)), Handler::Overdue { .. }) => {
+                self.claim = self.lost_claim(&error);
+            }
             (Err(error), _) => {
                 let extends_at = Some(context.now + RETRY_PAUSE);
                 self.claim = Claim::Open { extends_at, last_error: Some(error) };
@@ -320,6 +368,7 @@ impl<C> Run<C> {
 
     /// Handles the result of an ack, a failure or a release.
     pub(super) fn on_ended(&mut self, context: &mut Context<C>, result: Result<(), Error>) {
+        let is_completing = self.is_completing();
         let Claim::Ending { mut ending, since, .. } = mem::replace(&mut self.claim, Claim::Ended)
         else {
             return;
@@ -330,11 +379,15 @@ impl<C> Run<C> {
         }
         // The node itself repeats a release.
         let repeats = !matches!(ending, Ending::Release) && !context.time_for(since).is_zero();
-        if error.is_transient() && repeats {
+        let limit = self.began_at.zip(context.plan.max_run_time).map(|(at, time)| at + time);
+        let is_overdue = is_completing
+            && !error.is_outcome_unknown()
+            && limit.is_some_and(|limit| limit <= context.now);
+        if error.is_transient() && repeats && !is_overdue {
             let mut pause = pause_after(&error);
             if let Ending::Ack { is_repeated, .. } = &mut ending {
-                *is_repeated = true;
-                pause = RETRY_PAUSE;
+                *is_repeated |= !is_completing || error.is_outcome_unknown();
+                pause = if is_completing { pause } else { RETRY_PAUSE };
             }
             self.claim = Claim::Ending { ending, since, sends_at: Some(context.now + pause) };
             return;
@@ -346,8 +399,9 @@ impl<C> Run<C> {
         } else if error == TopicError::NoProc.into() {
             Report::Done
         } else if error == TopicError::Fenced.into() || is_node_stopped(&error) {
+            self.claim = self.lost_claim(&error);
             Report::NotAcked(error)
-        } else if error.is_transient() {
+        } else if error.is_transient() && !is_overdue {
             context.effects.push_back(Effect::ReleaseUnawaited(self.terms.token.clone()));
             Report::NotAcked(error)
         } else {
@@ -360,10 +414,12 @@ impl<C> Run<C> {
     /// Acts on the deadlines that have passed.
     pub(super) fn advance(&mut self, context: &mut Context<C>) {
         self.advance_handler(context);
+        self.advance_job(context);
         self.advance_claim(context);
         if let Claim::Ended = self.claim
             && let Some((receiver, report)) = self.report.take()
         {
+            let report = if self.is_cancelled { Report::JobCancelled } else { report };
             context.effects.push_back(Effect::Report(receiver, report));
         }
     }
@@ -460,9 +516,12 @@ impl<C> Run<C> {
                             failure: *failure,
                             timeout,
                         },
-                        Ending::Release => {
-                            Effect::Release { id, token, has_begun: self.has_begun, timeout }
-                        }
+                        Ending::Release => Effect::Release {
+                            id,
+                            token,
+                            has_begun: self.began_at.is_some(),
+                            timeout,
+                        },
                         &mut Ending::Defer(delay) => {
                             // In an older cluster the call may wait, and a release must follow.
                             let left = left(&self.terms, context.now).unwrap_or(timeout);
@@ -482,11 +541,18 @@ impl<C> Run<C> {
                     }
                 }
             }
-            Claim::AckedByHandler | Claim::Ended => {}
+            Claim::AckedByHandler | Claim::Fenced | Claim::Ended => {}
         }
     }
 
     fn offer(&mut self, context: &mut Context<C>) {
+        if mem::take(&mut self.terms.follows_stall)
+            && let Handler::Waiting(_, gate) = &mut self.handler
+        {
+            *gate = Gate::Report;
+            let token = self.terms.token.clone();
+            return context.effects.push_back(Effect::Progress { id: self.id, token, value: None });
+        }
         let since = context.now;
         let left = left(&self.terms, since).unwrap_or(Duration::MAX);
         let is_extended = context.plan.max_run_time.is_some();
@@ -523,7 +589,7 @@ impl<C> Run<C> {
         match self.claim {
             Claim::Open { .. } => self.start_ending(context, ending),
             Claim::AckedByHandler => self.claim = Claim::Ended,
-            Claim::Ending { .. } | Claim::Ended => {}
+            Claim::Ending { .. } | Claim::Fenced | Claim::Ended => {}
         }
     }
 

@@ -1,5 +1,6 @@
 //! The rules of the worker loop. Times are in milliseconds, and a claim times out after 900 ms.
 
+mod job;
 mod random;
 
 use std::sync::mpsc;
@@ -114,6 +115,7 @@ impl Fixture {
             Effect::Defer { id, delay, .. } => format!("defer {} by {delay:?}", id.0),
             Effect::Offer { id, .. } => format!("offer {}", id.0),
             Effect::Extend { id, .. } => format!("extend {}", id.0),
+            Effect::Progress { id, value, .. } => format!("progress {}: {value:?}", id.0),
             Effect::Ack { id, .. } => format!("ack {}", id.0),
             Effect::Fail { id, error, .. } => format!("fail {}: {error}", id.0),
             Effect::Release { id, .. } => format!("release {}", id.0),
@@ -143,6 +145,8 @@ fn terms(number: u64, now: Instant) -> Terms {
         failures: 0,
         has_backoff: true,
         runs_alone: false,
+        job: None,
+        follows_stall: false,
     }
 }
 

@@ -10,6 +10,7 @@ struct World {
     state: State<u64>,
     now: Instant,
     slots: usize,
+    is_queue: bool,
     /// The calls in flight.
     calls: Vec<Call>,
     granted: u64,
@@ -26,6 +27,7 @@ struct World {
 enum Call {
     Claim(usize),
     Extend(RunId),
+    Progress(RunId),
     End(RunId),
 }
 
@@ -59,6 +61,10 @@ impl World {
                 assert!(self.state.deadline().is_none_or(|due| due > self.now), "a busy timer");
             }
             20 if choice.is_multiple_of(16) => self.state.stop(now, Some(CLAIM_TIME)),
+            20 if self.is_queue && !self.running.is_empty() => {
+                let (id, _) = self.running[choice % self.running.len()];
+                self.state.set_progress(now, id, "half".into());
+            }
             _ => {}
         }
         while let Some(effect) = self.state.next_effect() {
@@ -69,13 +75,22 @@ impl World {
     }
 
     fn complete(&mut self, call: &Call, luck: usize) {
-        let (now, result) = (self.now, if luck == 1 { TIMEOUT } else { Ok(()) });
+        let now = self.now;
+        let result = match (luck, call) {
+            (1, _) => TIMEOUT,
+            // The claim of a cancelled job is refused, but stays open.
+            (5, Call::Extend(_) | Call::Progress(_)) if self.is_queue => {
+                Err(TopicError::Fenced.into())
+            }
+            _ => Ok(()),
+        };
         match *call {
             Call::Claim(lane) => {
                 let claim = result.map(|()| (luck != 0).then(|| self.grant(luck)));
                 self.state.on_claimed(now, lane, claim);
             }
             Call::Extend(id) => self.state.on_extended(now, id, result.map(|()| now + CLAIM_TIME)),
+            Call::Progress(id) => self.state.on_reported(now, id, result),
             Call::End(id) => self.state.on_ended(now, id, result),
         }
     }
@@ -84,7 +99,10 @@ impl World {
         self.granted += 1;
         let (runs_alone, has_backoff) = (luck == 2, luck != 3);
         self.open.insert(self.granted, runs_alone);
-        (Terms { runs_alone, has_backoff, ..terms(self.granted, self.now) }, self.granted)
+        let job = self.is_queue.then(LogId::default);
+        let follows_stall = self.is_queue && matches!(luck, 2 | 4);
+        let plain = terms(self.granted, self.now);
+        (Terms { runs_alone, has_backoff, job, follows_stall, ..plain }, self.granted)
     }
 
     fn perform(&mut self, effect: Effect<u64>) {
@@ -94,6 +112,7 @@ impl World {
         match effect {
             Effect::Claim { lane, .. } => self.calls.push(Call::Claim(lane)),
             Effect::Extend { id, .. } => self.calls.push(Call::Extend(id)),
+            Effect::Progress { id, .. } => self.calls.push(Call::Progress(id)),
             Effect::Ack { id, token, .. }
             | Effect::Fail { id, token, .. }
             | Effect::Defer { id, token, .. }
@@ -132,6 +151,7 @@ proptest! {
             state: State::new(plan, lanes),
             now: Instant(0),
             slots: width,
+            is_queue: is_shared && extends,
             calls: Vec::new(),
             granted: 0,
             open: BTreeMap::new(),
