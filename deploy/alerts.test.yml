@@ -366,6 +366,39 @@ tests:
               summary: >-
                 A job has waited over 15 minutes to start. Check this queue's workers and limits.
 
+  # Each queue is named after its case.
+  - interval: 1m
+    input_series:
+      - {series: 'ring_queue_jobs{queue="waiting", state="waiting"}', values: 3x20}
+      - {series: 'ring_queue_workers{queue="waiting"}', values: 0x10 1x10}
+      - {series: 'ring_queue_paused{queue="waiting"}', values: 0x20}
+      - {series: 'ring_queue_jobs{queue="retrying", state="retrying"}', values: 1x20}
+      - {series: 'ring_queue_workers{queue="retrying"}', values: 0x10 1x10}
+      - {series: 'ring_queue_paused{queue="retrying"}', values: 0x20}
+      - {series: 'ring_queue_jobs{queue="empty", state="waiting"}', values: 0x20}
+      - {series: 'ring_queue_workers{queue="empty"}', values: 0x20}
+      - {series: 'ring_queue_paused{queue="empty"}', values: 0x20}
+      - {series: 'ring_queue_jobs{queue="delayed", state="delayed"}', values: 3x20}
+      - {series: 'ring_queue_workers{queue="delayed"}', values: 0x20}
+      - {series: 'ring_queue_paused{queue="delayed"}', values: 0x20}
+      - {series: 'ring_queue_jobs{queue="paused", state="waiting"}', values: 3x20}
+      - {series: 'ring_queue_workers{queue="paused"}', values: 0x20}
+      - {series: 'ring_queue_paused{queue="paused"}', values: 1x20}
+      - {series: 'ring_queue_jobs{queue="unknown", state="waiting"}', values: 3x20}
+      - {series: 'ring_queue_paused{queue="unknown"}', values: 0x20}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: RingQueueHasNoWorkers, exp_alerts: []}
+      - eval_time: 6m
+        alertname: RingQueueHasNoWorkers
+        exp_alerts:
+          - exp_labels: {severity: warning, queue: waiting}
+            exp_annotations:
+              summary: Jobs are waiting, and this queue has no workers. Start one.
+          - exp_labels: {severity: warning, queue: retrying}
+            exp_annotations:
+              summary: Jobs are waiting, and this queue has no workers. Start one.
+      - {eval_time: 12m, alertname: RingQueueHasNoWorkers, exp_alerts: []}
+
   # The occurrences that an outage drops are counted by the next leader.
   - interval: 1m
     input_series:

@@ -137,6 +137,17 @@ groups:
         annotations:
           summary: This queue has dead jobs. `ring queue jobs --state dead` shows their errors.
 
+      # Workers of release 0.4.0 are not counted, so exclude their queues.
+      - alert: RingQueueHasNoWorkers
+        expr: >-
+          max by (job, queue, proc) (ring_queue_jobs{state=~"waiting|retrying"}) > 0
+          and max by (job, queue, proc) (ring_queue_workers) == 0
+          and max by (job, queue, proc) (ring_queue_paused) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Jobs are waiting, and this queue has no workers. Start one.
+
       - alert: RingQueueWaitsLong
         expr: max by (job, queue, proc) (ring_queue_wait_seconds) > 900
         for: 5m

@@ -92,7 +92,9 @@ fn the_image_starts_a_member_with_every_metric_that_alerts_and_dashboard_query()
 
     let has = |name: &str| {
         let mut names = metrics.lines().filter_map(|line| line.split(['{', ' ']).next());
+        // This gauge has no sample for 15 s after an election.
         names.any(|known| known == name)
+            || (name == "ring_queue_workers" && metrics.contains(&format!("# TYPE {name} gauge")))
     };
     serde_json::from_str::<Value>(DASHBOARD).expect("the dashboard is JSON");
     for file in [ALERTS, DASHBOARD] {
