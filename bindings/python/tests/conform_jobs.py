@@ -24,6 +24,9 @@ JOB_CALLS: Final = {
     "job_retry": "queue.retry",
     "job_retry_dead": "queue.retry_dead",
     "job_remove": "queue.remove",
+    "job_cancel": "queue.cancel",
+    "job_wait": "queue.wait",
+    "job_children": "queue.children",
     "work": "queue.work",
     "worker_ended": "worker.ended",
     "queue_configure": "queue.configure",
@@ -48,27 +51,32 @@ JOB_CALLS: Final = {
 async def job_call(call: str, node: Node, args: Args) -> Pairs | None:
     if call == "queues":
         return [("queue", (it.name, it.proc)) for it in await node.queues()]
-    queue, id, body = queue_of(node, args), args.text("id"), args.data("body")
+    queue, body = queue_of(node, args), args.data("body")
+    id, ref = args.text("id") or None, args.get("ref")
     match call:
         case "job_add":
             return [("id", str(await queue.add(body, dedupe=args.get("dedupe"), **job(args))))]
         case "job_add_many":
-            jobs = [
-                NewJob(it, key=key or None, priority=int(n)) for it, key, n in args.parts("job")
-            ]
-            return [("id", str(id)) for id in await queue.add_many(jobs)]
+            return [("id", str(id)) for id in await queue.add_many(new_jobs(args, "job"))]
         case "job_get":
-            return described(found) if (found := await queue.get(id)) else None
+            return described(found) if (found := await queue.get(id, ref=ref)) else None
         case "jobs":
             state: Any = args.text("state") or None
             listed = queue.jobs(state=state, key=args.get("key"))
             return [("job", (it.data, it.state)) async for it in listed]
         case "job_retry":
-            return [("retried", await queue.retry(id))]
+            return [("retried", await queue.retry(id, ref=ref))]
         case "job_retry_dead":
             return [("retried", await queue.retry_dead())]
         case "job_remove":
-            return [("removed", await queue.remove(id))]
+            return [("removed", await queue.remove(id, ref=ref))]
+        case "job_cancel":
+            return [("cancelled", await queue.cancel(id, ref=ref))]
+        case "job_wait":
+            found = await queue.wait(id, ref=ref, timeout=args.seconds("wait_ms"))
+            return ended(found) if found else None
+        case "job_children":
+            return [pair async for it in queue.children(id, ref=ref) for pair in child(it)]
         case "work":
             return await work(node, queue, args)
         case "worker_ended":
@@ -109,9 +117,17 @@ async def work(node: Node, queue: Queue[bytes], args: Args) -> Pairs:
         report = [
             *present(job=job.data, attempt=job.attempt, key=job.key, priority=job.priority or None),
             *present(error=job.last_error),
+            *relations(job),
             *present(schedule=job.schedule and (job.schedule, to_ms(job.scheduled_at))),
             *(("header", header) for header in job.headers.items()),
         ]
+        if args.has("progress"):
+            job.set_progress(args.number("progress"))
+            while (found := await queue.get(job.id)) and found.progress is None:
+                await asyncio.sleep(0.002)
+            report.append(("progress", found and found.progress))
+        if args.has("result"):
+            job.set_result(args.number("result"))
         if does == "remove":
             try:
                 await queue.remove(job.id)
@@ -136,7 +152,17 @@ def queue_of(node: Node, args: Args) -> Queue[bytes]:
 
 
 def job(args: Args) -> dict[str, Any]:
-    return {"key": args.get("key"), "priority": args.number("priority"), **args.record()}
+    return {
+        "key": args.get("key"),
+        "priority": args.number("priority"),
+        "ref": args.get("ref"),
+        "children": new_jobs(args, "child") or None,
+        **args.record(),
+    }
+
+
+def new_jobs(args: Args, name: str) -> list[NewJob[bytes]]:
+    return [NewJob(it, key=key or None, priority=int(n)) for it, key, n in args.parts(name)]
 
 
 def schedule(args: Args) -> dict[str, Any]:
@@ -179,8 +205,24 @@ def to_rate(limit: bytes, per_ms: bytes = b"", *burst: bytes) -> Rate | None:
 def described(job: libring.JobInfo[bytes]) -> Pairs:
     yield from present(job=(job.data, job.state), id=str(job.id), attempts=job.attempts)
     yield from present(key=job.key, priority=job.priority or None, error=job.last_error)
+    yield from relations(job)
     yield from present(due=to_ms(job.due_at))
     yield from (("header", header) for header in job.headers.items())
+
+
+def relations(job: Job[bytes] | libring.JobInfo[bytes]) -> Pairs:
+    children = job.children and astuple(job.children)
+    return present(ref=job.ref, parent=job.parent and str(job.parent), children=children)
+
+
+def ended(job: libring.JobInfo[bytes]) -> Pairs:
+    yield from present(job=(job.data, job.state), cancelled=job.cancelled)
+    yield from present(result=job.result, worker=job.worker)
+    yield from (("failure", (failure.attempt, failure.worker)) for failure in job.failures)
+
+
+def child(found: libring.Child) -> Pairs:
+    return present(child=(str(found.id), found.outcome), result=found.result)
 
 
 def counts(status: libring.QueueStatus) -> Pairs:

@@ -109,7 +109,17 @@ from libring._partition import (
     Value,
     Watch,
 )
-from libring._queue.jobs import Codec, Job, JobInfo, JobState, NewJob
+from libring._queue.jobs import (
+    Child,
+    ChildCounts,
+    ChildOutcome,
+    Codec,
+    FailedAttempt,
+    Job,
+    JobInfo,
+    JobState,
+    NewJob,
+)
 from libring._queue.queues import Listing, Queue, QueueKey
 from libring._queue.settings import KeySettings, QueueSettings, Rate
 from libring._queue.status import (
@@ -176,6 +186,9 @@ __all__ = [
     "Cancelled",
     "Candidacy",
     "Change",
+    "Child",
+    "ChildCounts",
+    "ChildOutcome",
     "Claim",
     "Codec",
     "Collected",
@@ -193,6 +206,7 @@ __all__ = [
     "EventKind",
     "Events",
     "Exists",
+    "FailedAttempt",
     "Fenced",
     "GroupStatus",
     "HandlerError",

@@ -113,7 +113,7 @@ class NoProc(NotFound):
 
 
 class NameTaken(RingError):
-    """A proc of another topic has this name."""
+    """A proc of another topic has this name, or another job has this ref."""
 
 
 class Disabled(RingError):
@@ -145,7 +145,7 @@ class WrongKind(RingError):
 
 
 class Running(RingError):
-    """The job is running, and so cannot be removed."""
+    """The job is running, and so cannot be removed; in a batch, it cannot be cancelled."""
 
 
 class HasWorkers(RingError):
@@ -180,7 +180,7 @@ class DiskFull(RingError):
 
 
 class TooLarge(RingError):
-    """The requested values are too large for one response: get fewer keys."""
+    """The requested values exceed one response, or a job's result or progress its limit."""
 
 
 class Denied(RingError):

@@ -28,7 +28,7 @@ from libring._native.values import (
     to_text,
 )
 from libring._partition import Partition, Value
-from libring._queue.jobs import Job, NewJob
+from libring._queue.jobs import Job, NewJob, to_family
 from libring._queue.queues import Queue
 from libring._results import unfinished_users
 from libring._ring import lib
@@ -41,6 +41,7 @@ from libring._topic.records import (
     to_record_options,
     to_token,
 )
+from libring._topic.reporters import PoolReporter
 
 if TYPE_CHECKING:
     from libring._node import Node
@@ -85,6 +86,7 @@ class Transaction:
         self._stated: list[Step] = []
         self._incremented: set[Place] = set()
         self._ids: list[LogId] = []
+        self._is_scheduled: list[bool] = []  # for each id that the commit will return
         self._changes: dict[Place, bytes | None] = {}
         self._expiries: dict[Place, WriteOptions] = {}  # for each key in `_changes`
         self._leases: list[Lease] = []  # kept, since a dropped lease is released
@@ -257,7 +259,9 @@ class Transaction:
         """Appends or schedules a record as part of the commit, which returns the ids."""
         self._must_be_open()
         step = Step(lib.RING_STEP_APPEND, to_text(topic, "topic"), b"", to_log_body(body))
-        self._stated.append(step._replace(options=to_record_options(headers, delay, at)))
+        options = to_record_options(headers, delay, at)
+        self._stated.append(step._replace(options=options))
+        self._is_scheduled.append(options.is_scheduled)
 
     def add(
         self,
@@ -269,13 +273,19 @@ class Transaction:
         delay: Duration | None = None,
         at: Moment | None = None,
         headers: Mapping[str, Data] | None = None,
+        ref: Data | None = None,
+        children: Iterable[T | NewJob[T]] | None = None,
     ) -> None:
-        """Adds a job as part of the commit, which returns the ids. See `Queue.add`."""
+        """Adds a job as part of the commit, which returns its id. See `Queue.add`.
+
+        The commit raises `NameTaken` if `ref` is taken.
+        """
         self._must_be_open()
         if not isinstance(queue, Queue):
             raise TypeError(f"queue: expected a libring.Queue, not {type(queue).__name__}")
         job = NewJob(data, key=key, priority=priority, delay=delay, at=at, headers=headers)
-        self._stated.append(queue._to_step(job))
+        self._stated += map(queue._to_step, to_family(job, ref, children, queue._codec))
+        self._is_scheduled.append(False)  # a delayed job has an ordinary id
 
     def ack(self, token: str | Job[Any]) -> None:
         """Completes a job, or acks a claim, with the commit, which fails if the claim has ended."""
@@ -334,6 +344,9 @@ class Transaction:
         if self._reading:  # writes that depend on the pending read would be lost
             text = "a read was not awaited before the commit; nothing changed"
             raise error_of(lib.RING_MISUSE, text)
+        if reporter := PoolReporter.current:
+            acked = [step.key for step in self._stated if step.kind == lib.RING_STEP_ACK]
+            await reporter.stage(self._calls, acked, self._timeout)
         return await self._send(self._stated + [self._change(place) for place in self._changes])
 
     async def _check_reads(self) -> Conflict | None:
@@ -367,12 +380,7 @@ class Transaction:
                     lease.abandon()
             raise
         if not status:
-            scheduled = [  # a delayed job has an ordinary id
-                step.kind == lib.RING_STEP_APPEND and step.options.is_scheduled
-                for step in further
-                if step.kind in (lib.RING_STEP_APPEND, lib.RING_STEP_ADD)
-            ]
-            self._ids = to_ids(text, scheduled)
+            self._ids = to_ids(text, self._is_scheduled)
             for lease in leases:
                 lease.forget()
             return None

@@ -119,6 +119,18 @@ static ring_status_t py_stream_write(py_node_t *n, ring_id_t s, const char *chun
   return status;
 }
 
+static ring_status_t py_run_set_progress(py_node_t *n, ring_id_t run, const char *progress,
+                                         size_t len) {
+  CALL(n, ring_run_set_progress(n->node, run, py_view(progress, len), NULL));
+  return status;
+}
+
+static ring_status_t py_run_set_result(py_node_t *n, ring_id_t run, const char *result, size_t len,
+                                       ring_error_t *err) {
+  CALL(n, ring_run_set_result(n->node, run, py_view(result, len), err));
+  return status;
+}
+
 static ring_status_t py_health(py_node_t *n, int is_readiness, ring_error_t *err) {
   CALL(n, (is_readiness ? ring_node_readiness : ring_node_liveness)(n->node, err));
   return status;

@@ -18,6 +18,9 @@ ring_status_t py_stream_credit(py_node_t *n, ring_id_t s, uint64_t bytes);
 ring_status_t py_stream_reset(py_node_t *n, ring_id_t s, uint32_t ways);
 ring_status_t py_stream_write(py_node_t *n, ring_id_t s, const char *chunk, size_t len,
                               uint32_t fin, size_t *taken);
+ring_status_t py_run_set_progress(py_node_t *n, ring_id_t run, const char *progress, size_t len);
+ring_status_t py_run_set_result(py_node_t *n, ring_id_t run, const char *result, size_t len,
+                                ring_error_t *err);
 ring_status_t py_health(py_node_t *n, int is_readiness, ring_error_t *err);
 int64_t py_lease_left(py_node_t *n, const char *holder, size_t len);
 uint64_t py_op(py_node_t *n, ring_cq_t *cq, uint64_t tag, uint16_t code, uint16_t flags,

@@ -21,16 +21,19 @@ from libring._native.values import (
 )
 from libring._queue.jobs import (
     JSON,
+    Child,
     Codec,
     Details,
     Job,
     JobInfo,
     JobState,
     NewJob,
+    Parts,
     encode,
+    to_batch,
+    to_family,
     to_key,
     to_number,
-    to_parts,
     to_placement,
 )
 from libring._queue.settings import (
@@ -63,7 +66,7 @@ class Queue(Generic[T]):
     """A queue of jobs with payloads of type `T`.
 
     The first call that adds a job, sets an option or starts a worker creates the queue. A read of a
-    missing queue is empty.
+    missing queue is empty. A call on one job takes either its id or its `ref`.
     """
 
     def __init__(self, link: Link, name: str, proc: str | None, codec: Codec[T]) -> None:
@@ -89,6 +92,8 @@ class Queue(Generic[T]):
         delay: Duration | None = None,
         at: Moment | None = None,
         headers: Mapping[str, Data] | None = None,
+        ref: Data | None = None,
+        children: Iterable[T | NewJob[T]] | None = None,
         dedupe: Data | None = None,
         dedupe_window: Duration | None = None,
         timeout: Duration | None = None,
@@ -97,12 +102,16 @@ class Queue(Generic[T]):
 
         By default the jobs of one `key` run one at a time, in order. `priority` is from -5 to 5,
         and higher runs first. `dedupe` and `dedupe_window` work as in `Topic.commit`.
+
+        `ref` is a name of 1 to 255 bytes, unique among the queue's unfinished and kept jobs. If it
+        is taken, the call returns the earlier job's id as a duplicate. It needs `keep_completed`.
+
+        Up to 999 `children`, each a payload or a `NewJob`, are added with the job. It stays delayed
+        until all of them have ended, in any way.
         """
         job = NewJob(data, key=key, priority=priority, delay=delay, at=at, headers=headers)
-        ids = await self.add_many(
-            [job], dedupe=dedupe, dedupe_window=dedupe_window, timeout=timeout
-        )
-        return ids[0]
+        family = to_family(job, ref, children, self._codec)
+        return (await self._add(family, dedupe, dedupe_window, timeout))[0]
 
     async def add_many(
         self,
@@ -113,21 +122,7 @@ class Queue(Generic[T]):
         timeout: Duration | None = None,
     ) -> list[LogId]:
         """Adds up to 1,000 jobs atomically. Each is a payload, or a `NewJob` with options."""
-        if isinstance(jobs, (str, bytes, bytearray, memoryview, Mapping)):
-            raise TypeError(f"jobs: expected a list, not {type(jobs).__name__}")
-        records, args = [], []
-        for at, job in enumerate(jobs):
-            new = job if isinstance(job, NewJob) else NewJob(job)
-            payload, options, placement = to_parts(new, self._codec)
-            records.append((b"", payload, options))
-            args += [arg._replace(step=at) for arg in placement if arg.value is not None]
-        op = self._new(lib.RING_OP_JOB_ADD, timeout, b"", *args)
-        set_dedupe(op, dedupe, dedupe_window)
-        if not records:
-            return []
-        op.logs(records)
-        _, duplicate, _, ids, _ = await self._link.perform(op)
-        return to_ids(ids, repeat(False), duplicate)
+        return await self._add(to_batch(jobs, "jobs", self._codec), dedupe, dedupe_window, timeout)
 
     def work(
         self,
@@ -160,10 +155,41 @@ class Queue(Generic[T]):
         pool = new_pool(handler, False, processes, restart_after)
         return Worker(Link(node, node.core), op, pool, self.name, self._codec, on_error)
 
-    async def get(self, id: LogId | str, *, timeout: Duration | None = None) -> JobInfo[T] | None:
+    async def get(
+        self,
+        id: LogId | str | None = None,
+        *,
+        ref: Data | None = None,
+        timeout: Duration | None = None,
+    ) -> JobInfo[T] | None:
         """Returns a job, or None if it is unknown, removed or no longer kept."""
-        op = self._new(lib.RING_OP_JOB_GET, timeout, to_id(id))
+        op = self._new(lib.RING_OP_JOB_GET, timeout, *to_target(id, ref))
         return await anext(Listing(self._link, op, self._to_job), None)
+
+    async def wait(
+        self,
+        id: LogId | str | None = None,
+        *,
+        ref: Data | None = None,
+        timeout: Duration | None = None,
+    ) -> JobInfo[T] | None:
+        """Returns a job once it is completed or dead, or None once it is unknown or removed.
+
+        The queue needs `keep_completed`. Without `timeout` the wait has no limit.
+        """
+        op = self._new(lib.RING_OP_JOB_WAIT, timeout, *to_target(id, ref))
+        return await anext(Listing(self._link, op, self._to_job), None)
+
+    def children(
+        self,
+        id: LogId | str | None = None,
+        *,
+        ref: Data | None = None,
+        timeout: Duration | None = None,
+    ) -> Listing[Child]:
+        """Yields a job's children in order. Raises `Interrupted` if it is removed meanwhile."""
+        op = self._new(lib.RING_OP_JOB_CHILDREN, timeout, *to_target(id, ref))
+        return Listing(self._link, op, lambda id, details, _: details.to_child(id), op.c.value)
 
     def jobs(
         self,
@@ -180,20 +206,47 @@ class Queue(Generic[T]):
         op = self._new(lib.RING_OP_JOB_LIST, timeout, b"", *args)
         return Listing(self._link, op, self._to_job)
 
-    async def retry(self, id: LogId | str, *, timeout: Duration | None = None) -> bool:
+    async def retry(
+        self,
+        id: LogId | str | None = None,
+        *,
+        ref: Data | None = None,
+        timeout: Duration | None = None,
+    ) -> bool:
         """Makes a delayed or retrying job due now, or restarts a dead one with no attempts.
 
-        Returns False for any other job.
+        Returns False for any other job, for a cancelled job, for a blocked parent,
+        and for a child whose parent is waiting, running, retrying or cancelled.
         """
-        return await self._perform(lib.RING_OP_JOB_RETRY, timeout, to_id(id)) == 1
+        return await self._perform(lib.RING_OP_JOB_RETRY, timeout, *to_target(id, ref)) == 1
 
     async def retry_dead(self, *, timeout: Duration | None = None) -> int:
         """Retries the jobs that are dead when the call begins, and returns their number."""
         return await self._perform(lib.RING_OP_JOB_RETRY_DEAD, timeout)
 
-    async def remove(self, id: LogId | str, *, timeout: Duration | None = None) -> bool:
+    async def remove(
+        self,
+        id: LogId | str | None = None,
+        *,
+        ref: Data | None = None,
+        timeout: Duration | None = None,
+    ) -> bool:
         """Removes a job. After True it never starts again. Raises `Running` for a running job."""
-        return await self._perform(lib.RING_OP_JOB_REMOVE, timeout, to_id(id)) == 1
+        return await self._perform(lib.RING_OP_JOB_REMOVE, timeout, *to_target(id, ref)) == 1
+
+    async def cancel(
+        self,
+        id: LogId | str | None = None,
+        *,
+        ref: Data | None = None,
+        timeout: Duration | None = None,
+    ) -> bool:
+        """Cancels a job and its unfinished children. Returns False if it has ended otherwise.
+
+        After True no worker claims the job again, it never completes, and no transaction that acks
+        it commits. It becomes dead; a running handler is first cancelled, within 5 s.
+        """
+        return await self._perform(lib.RING_OP_JOB_CANCEL, timeout, *to_target(id, ref)) == 1
 
     # The queue
 
@@ -290,8 +343,27 @@ class Queue(Generic[T]):
 
     # Internals
 
-    def _to_step(self, job: NewJob[T]) -> Step:
-        payload, options, args = to_parts(job, self._codec)
+    async def _add(
+        self,
+        jobs: list[Parts],
+        dedupe: Data | None,
+        window: Duration | None,
+        timeout: Duration | None,
+    ) -> list[LogId]:
+        records, args = [], []
+        for at, (payload, options, own_args) in enumerate(jobs):
+            records.append((b"", payload, options))
+            args += [arg._replace(step=at) for arg in own_args if arg.value is not None]
+        op = self._new(lib.RING_OP_JOB_ADD, timeout, b"", *args)
+        set_dedupe(op, dedupe, window)
+        if not records:
+            return []
+        op.logs(records)
+        _, duplicate, _, ids, _ = await self._link.perform(op)
+        return to_ids(ids, repeat(False), duplicate)
+
+    def _to_step(self, job: Parts) -> Step:
+        payload, options, args = job
         step = Step(lib.RING_STEP_ADD, self._name, b"", payload)
         return step._replace(options=options, args=(self._proc, *args))
 
@@ -340,15 +412,19 @@ class QueueKey:
 
 
 class Listing(Generic[T]):
-    """An iterator over jobs or keys. It reads them in pages, and is not a consistent snapshot.
+    """An iterator over jobs, children or keys. It reads pages, and is not a consistent snapshot.
 
     After an error, the iteration can continue.
     """
 
-    def __init__(self, link: Link, op: Op, convert: Callable[[LogId, Details, bytes], T]) -> None:
+    def __init__(
+        self, link: Link, op: Op, convert: Callable[[LogId, Details, bytes], T], cursor: Any = None
+    ) -> None:
+        """`cursor` is the field of `op` that selects a page, by default its key."""
         self._link = link
         self._op = op
         self._convert = convert
+        self._cursor = op.c.key if cursor is None else cursor
         self._page: deque[T] = deque()
         self._has_more = True
 
@@ -361,7 +437,7 @@ class Listing(Generic[T]):
                 raise StopAsyncIteration
             cursor, records = split_records((await self._link.perform(self._op))[3])
             self._page += (self._convert(id, Details(it), body) for id, it, body in records)
-            self._op.view(self._op.c.key, cursor)
+            self._op.view(self._cursor, cursor)
             self._has_more = bool(cursor)
         return self._page.popleft()
 
@@ -395,10 +471,15 @@ class Queues:
         return [to_queue_status(one) for one in json.loads(answer[3])]
 
 
-def to_id(id: LogId | str) -> bytes:
+def to_target(id: LogId | str | None, ref: Data | None) -> tuple[bytes, Arg]:
+    """The key and the argument with which an operation names a job."""
+    if (id is None) == (ref is None):
+        raise TypeError("id: expected either a job's id or `ref`")
+    if ref is not None:
+        return b"", Arg(lib.RING_ARG_REF, to_key(ref, "ref"))
     if not isinstance(id, (LogId, str)):
         raise TypeError(f"id: expected a job's id or its text, not {type(id).__name__}")
-    return to_text(str(id), "id")
+    return to_text(str(id), "id"), Arg(lib.RING_ARG_REF, None)
 
 
 def _zone_name(zone: str | tzinfo) -> str:

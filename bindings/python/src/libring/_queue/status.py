@@ -7,7 +7,7 @@ from datetime import datetime
 from typing import Any, TypeVar
 
 from libring._native.values import to_known
-from libring._queue.jobs import Codec, Details, Encoded, to_datetime
+from libring._queue.jobs import Codec, Details, Encoded, to_datetime, to_job_id
 from libring._queue.settings import KeySettings, Rate
 from libring._topic.proc_options import Backoff
 from libring._topic.procs import to_seconds
@@ -35,6 +35,14 @@ class QueueStatus:
     """The size of the payloads and headers that the queue keeps; `None` before format 8."""
     oldest_job: LogId | None = None
     """The id of the oldest job that is waiting, running or retrying; `None` before format 8."""
+    workers: int | None = None
+    """The number of workers; `None` while it is unknown, as for 15 s after an election."""
+    cancelled: int = 0
+    """The number of cancelled jobs, which `counts.dead` includes."""
+
+    def __setstate__(self, state: list[Any]) -> None:
+        """Uses defaults for the fields that a pickle from an earlier release does not contain."""
+        QueueStatus.__init__(self, *state)
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,11 +145,9 @@ def to_queue_status(found: dict[str, Any]) -> QueueStatus:
         next_occurrence=to_datetime(found["next_occurrence_ms"]),
         bytes=found["bytes"],
         oldest_job=to_job_id(found["oldest_job"]),
+        workers=found["workers"],
+        cancelled=found["cancelled"],
     )
-
-
-def to_job_id(text: str | None) -> LogId | None:
-    return LogId(*map(int, text.split("-"))) if text else None
 
 
 def to_key_status(details: Details) -> KeyStatus:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import inspect
 from collections.abc import Awaitable, Callable
 from contextvars import copy_context
@@ -13,10 +14,11 @@ from libring._native.values import Arg, Op, to_nanos_or_zero
 from libring._queue.jobs import Codec, Details, Job, decode
 from libring._request.handlers import logger
 from libring._ring import lib
-from libring._topic.failures import failure_of
+from libring._topic.failures import failure_of, trace_of
 from libring._topic.procs import Link, split_records
+from libring._topic.reporters import LocalReporter, reporters
 from libring._topic.runners import Pool
-from libring._topic.work import Run, Work
+from libring._topic.work import JOB_CANCELLED, Run, Work
 
 OnError: TypeAlias = Callable[[BaseException, Job[Any]], object]
 """Receives each failed attempt of a worker. It runs on the event loop, and must not block."""
@@ -27,6 +29,7 @@ class Offer(NamedTuple):
 
     job: Job[Any]
     payload: bytes
+    run: int
 
 
 class Worker(Work[Offer]):
@@ -46,20 +49,32 @@ class Worker(Work[Offer]):
         self._queue = queue
         self._codec = codec
         self._on_error = on_error
+        # By run: the failures that are reported only if the job turns out not to be cancelled.
+        self._fenced: dict[int, BaseException] = {}
 
     def __repr__(self) -> str:
         return f"<libring.Worker of {self._queue!r}>"
 
+    def _on_event(self, working: asyncio.Future[None], event: RawEvent) -> None:
+        if event.kind == lib.RING_EV_RUN_CANCELLED and event.b == JOB_CANCELLED:
+            self._fenced.pop(event.id, None)
+        super()._on_event(working, event)
+
     def _to_claim(self, offer: RawEvent) -> Offer:
         token, [(id, fields, payload)] = split_records(offer.head + offer.data)
-        return Offer(Details(fields).to_job(id, token.decode()), payload)
+        return Offer(Details(fields).to_job(id, token.decode()), payload, offer.id)
 
     def _to_input(self, claim: Offer) -> Job[Any]:
         return claim.job
 
     async def _call(self, run: Run[Offer]) -> list[bytes]:
         run.claim.job.data = decode(self._codec, run.claim.payload)
-        return await super()._call(run)
+        token = run.claim.job.token
+        reporters[id(token)] = LocalReporter(self._core.node, run.claim.run)
+        try:
+            return await super()._call(run)
+        finally:
+            del reporters[id(token)]
 
     def _fail(self, claim: Offer, error: BaseException) -> list[Arg]:
         failed = failure_of(error)
@@ -67,11 +82,26 @@ class Worker(Work[Offer]):
             return [Arg(lib.RING_ARG_POSTPONE, to_nanos_or_zero(failed.delay or 0, "delay"))]
         if failed.kind == "disk_full":
             return [Arg(lib.RING_ARG_DISK_FULL, 1)]
-        self._report(claim, error)
-        return [*failed.to_args(), Arg(lib.RING_ARG_PERMANENT, failed.kind == "permanent" or None)]
+        outcome = [
+            *failed.to_args(),
+            Arg(lib.RING_ARG_PERMANENT, failed.kind == "permanent" or None),
+            Arg(lib.RING_ARG_ERROR_TYPE, failed.type.encode(errors="backslashreplace")),
+            Arg(lib.RING_ARG_STACK, trace_of(error).encode(errors="backslashreplace")),
+        ]
+        if failed.is_fenced:
+            self._fenced[claim.run] = error
+        else:
+            self._report(claim, error)
+        return outcome
 
     def _on_finished(self, claim: Offer, end: RawEvent) -> None:
-        if end.status not in (0, lib.RING_CANCELLED):
+        fenced = self._fenced.pop(claim.run, None)
+        if fenced is not None and end.b != JOB_CANCELLED:
+            self._report(claim, fenced)
+        if end.status == lib.RING_ACKED:
+            text = "the result is discarded: set it before the commit that acks the job"
+            self._report(claim, error_of(end.status, text))
+        elif end.status not in (0, lib.RING_CANCELLED):
             text = f"the job's outcome was not stored, and it may run again: {end.data.decode()}"
             self._report(claim, error_of(end.status, text))
 

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Literal, NamedTuple
+import traceback
+from typing import Final, Literal, NamedTuple
 
-from libring._errors import DiskFull
+from libring._errors import DiskFull, Fenced
+from libring._native.simulated import simulated_process
 from libring._native.values import Arg, Duration, to_nanos_or_zero
 from libring._ring import lib
 from libring._topic.procs import to_error_text
@@ -46,6 +48,9 @@ class Failed(NamedTuple):
     """What the library needs of a handler's exception, which itself may not be picklable."""
 
     summary: str
+    type: str
+    is_fenced: bool
+    """Whether a call of the handler was fenced, as the ack of a cancelled job is."""
     kind: Literal["failed", "permanent", "postponed", "disk_full"] = "failed"
     delay: float | None = None
 
@@ -64,6 +69,7 @@ class FailedInProcess(RuntimeError):
     def __init__(self, failed: Failed, trace: str) -> None:
         super().__init__(f"the handler has failed in its process:\n{trace}")
         self.failed = failed
+        self.trace = trace
 
 
 def failure_of(error: BaseException) -> Failed:
@@ -72,11 +78,49 @@ def failure_of(error: BaseException) -> Failed:
         error = error.exceptions[0]
     if isinstance(error, FailedInProcess):
         return error.failed
-    summary = to_error_text(error)
+    failed = Failed(to_error_text(error), type_of(error), is_fenced(error))
     if isinstance(error, Retry):
-        return Failed(summary, "failed", error.delay)
+        return failed._replace(delay=error.delay)
     if isinstance(error, Postpone):
-        return Failed(summary, "postponed", error.delay)
+        return failed._replace(kind="postponed", delay=error.delay)
     if isinstance(error, PermanentError):
-        return Failed(summary, "permanent")
-    return Failed(summary, "disk_full" if isinstance(error, DiskFull) else "failed")
+        return failed._replace(kind="permanent")
+    return failed._replace(kind="disk_full") if isinstance(error, DiskFull) else failed
+
+
+def type_of(error: BaseException) -> str:
+    """The name of an exception's class, or of the cause that it merely wraps."""
+    if type(error) in (PermanentError, Retry) and error.__cause__ is not None:
+        error = error.__cause__
+    module = type(error).__module__
+    return PREFIXES.get(module, f"{module}.") + type(error).__qualname__
+
+
+def is_fenced(error: BaseException) -> bool:
+    pending: list[BaseException | None] = [error]
+    seen = set()  # causes can form a cycle
+    while pending:
+        if isinstance(cause := pending.pop(), Fenced):
+            return True
+        if cause is not None and id(cause) not in seen:
+            seen.add(id(cause))
+            pending += [cause.__cause__, cause.__context__]
+            pending += cause.exceptions if isinstance(cause, BaseExceptionGroup) else ()
+    return False
+
+
+def trace_of(error: BaseException) -> str:
+    """The traceback with all causes, without the frames of this package above the handler."""
+    if isinstance(error, FailedInProcess):
+        return error.trace
+    trace = error.__traceback__
+    while trace and trace.tb_frame.f_globals.get("__name__", "").startswith(CALLERS):
+        trace = trace.tb_next
+    # Frames have paths and line numbers, on which a simulation's digest must not depend.
+    limit = 0 if simulated_process() else None
+    return "".join(traceback.format_exception(type(error), error, trace, limit))
+
+
+# The modules whose classes are known by another name. A pool's process renames the main module.
+PREFIXES: Final = {"builtins": "", "libring._errors": "libring.", "__mp_main__": "__main__."}
+CALLERS: Final = ("libring._", "asyncio.")

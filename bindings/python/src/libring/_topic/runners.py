@@ -16,7 +16,6 @@ import socket
 import struct
 import sys
 import threading
-import traceback
 from collections.abc import Callable
 from contextlib import suppress
 from contextvars import copy_context
@@ -29,8 +28,9 @@ from libring._native.simulated import refuse_if_simulated
 from libring._native.values import to_count
 from libring._request.handlers import logger
 from libring._results import collect, complete
-from libring._topic.failures import Failed, FailedInProcess, failure_of
+from libring._topic.failures import Failed, FailedInProcess, failure_of, trace_of
 from libring._topic.records import Batch, to_bodies
+from libring._topic.reporters import PoolReporter, Reporter, reporters
 
 BatchHandler: TypeAlias = Callable[[Batch], object]
 """A handler returns None, a body or a list of bodies, or yields bodies. It may be async."""
@@ -42,6 +42,9 @@ class Input(Protocol):
     """The argument of a handler: a batch or a job."""
 
     _is_cancelled: bool
+
+    @property
+    def token(self) -> str: ...
 
 
 class Runner:
@@ -206,22 +209,25 @@ class ProcessRunner:
         # process ignores that signal.
         self._at_exit = multiprocessing.util.Finalize(None, self._kill, exitpriority=0)
         self._child[1].setblocking(False)
-        if problem := await self._ask(self._setup):
+        if isinstance(problem := await self._ask(self._setup), Raised):
             self.close()
             raise RuntimeError(f"the handler cannot be loaded in its process:\n{problem.trace}")
 
     async def run(self, input: Input) -> list[bytes]:
         self._runs += 1
         self._is_running = True
+        reporter = reporters.get(id(input.token))
         try:
-            answer: list[bytes] | Raised = await self._ask(frame(input))
+            answer = await self._ask(frame(input), reporter)
             if isinstance(answer, Raised) and answer.ends_process:
                 self.close()
         finally:
             self._is_running = False
         if isinstance(answer, Raised):
             raise FailedInProcess(answer.failed, answer.trace)
-        return answer
+        if reporter and answer.result is not None:
+            reporter.set_result(answer.result)
+        return answer.output
 
     def close(self) -> None:
         if self._child is not None and self._at_exit is not None:
@@ -238,19 +244,32 @@ class ProcessRunner:
                     os.killpg(process.pid, signal.SIGKILL)
             process.kill()
 
-    async def _ask(self, message: bytes) -> Any:
+    async def _ask(self, message: bytes, reporter: Reporter | None = None) -> Returned | Raised:
+        """Sends a message, and passes on the progress that precedes its response."""
         assert self._child is not None
         process, channel = self._child
         try:
             await asyncio.get_running_loop().sock_sendall(channel, message)
-            [size] = SIZE.unpack(await receive(channel, SIZE.size))
-            return pickle.loads(await receive(channel, size))
+            while True:
+                [size] = SIZE.unpack(await receive(channel, SIZE.size))
+                received: Returned | Raised | bytes = pickle.loads(await receive(channel, size))
+                if not isinstance(received, bytes):
+                    return received
+                if reporter:
+                    reporter.set_progress(received)
         except (OSError, EOFError):
             self.close()
             raise RuntimeError(f"the handler's process has ended: {process.exitcode}") from None
         except BaseException:
             self.close()
             raise
+
+
+class Returned(NamedTuple):
+    """The success of a handler in a process, with a processor's output or a job's result."""
+
+    output: list[bytes]
+    result: bytes | None = None
 
 
 class Raised(NamedTuple):
@@ -297,9 +316,13 @@ def serve(channel: socket.socket) -> None:
     channel.setblocking(True)
     channel.set_inheritable(False)
     handler, has_output = None, False
+
+    def send(message: Returned | Raised | bytes) -> None:
+        channel.sendall(frame(message))
+
     with channel, channel.makefile("rb") as messages, asyncio.Runner() as loop:
         while head := messages.read(SIZE.size):
-            answer: list[bytes] | Raised = []
+            answer: Returned | Raised = Returned([])
             try:
                 message = pickle.loads(messages.read(SIZE.unpack(head)[0]))
                 if handler is None:
@@ -307,16 +330,18 @@ def serve(channel: socket.socket) -> None:
                 else:
                     running.set()
                     context = copy_context()
-                    output = context.run(collect, context.run(handler, message))
-                    output = loop.run(complete(output), context=context)
-                    answer = to_bodies(output) if has_output else []
+                    with PoolReporter(message.token, send) as reporter:
+                        output = context.run(collect, context.run(handler, message))
+                        output = loop.run(complete(output), context=context)
+                    bodies = to_bodies(output) if has_output else []
+                    answer = Returned(bodies, reporter.unstaged_result)
             except BaseException as error:
-                failed, trace = failure_of(error), traceback.format_exc()
+                failed, trace = failure_of(error), trace_of(error)
                 answer = Raised(failed, trace, not isinstance(error, Exception))
             running.clear()
             print(end="", flush=True)  # the process may be killed after its answer
             print(end="", flush=True, file=sys.stderr)
-            channel.sendall(frame(answer))
+            send(answer)
 
 
 def leave_signals_to_parent() -> None:

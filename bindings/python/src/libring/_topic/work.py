@@ -185,7 +185,7 @@ class Work(ABC, Generic[C]):
             run.input._is_cancelled, self._runs[event.id] = True, run._replace(cause=data)
             if event.status == lib.RING_TIMEOUT:
                 self._report(run.claim, TimeoutError(data.decode()))
-            elif event.status != lib.RING_CANCELLED:
+            elif event.status != lib.RING_CANCELLED and event.b != JOB_CANCELLED:
                 self._report(run.claim, error_of(event.status, data))
             if not run.runner.is_on_thread:
                 run.task.cancel()
@@ -273,6 +273,8 @@ def to_run_time(given: Duration | str | None) -> int | None:
 
 # Set in the task of a handler, and inherited by the tasks that it starts.
 current_run: Final[ContextVar[Run[Any]]] = ContextVar("current_run")
+# The field `b` of a run's events if its job was cancelled, which is no failure of the worker.
+JOB_CANCELLED: Final = 1
 # Seconds after which `stop` warns that it may wait for its own caller.
 DEADLOCK_TIME: Final = 2.0
 # Seconds that cancelled handlers get for their cleanup after an abort.

@@ -32,7 +32,7 @@ class QueueKey:
 
 
 class Listing(Generic[T]):
-    """An iterator over jobs or keys. See `libring.Listing`."""
+    """An iterator over jobs, children or keys. See `libring.Listing`."""
 
     def __init__(self, listing: libring.Listing[T]) -> None:
         self._inner = listing
@@ -60,6 +60,8 @@ class Queue(Generic[T]):
     retry = waiting(libring.Queue.retry)
     retry_dead = waiting(libring.Queue.retry_dead)
     remove = waiting(libring.Queue.remove)
+    cancel = waiting(libring.Queue.cancel)
+    children = wrapping(libring.Queue.children, Listing[libring.Child])
     configure = waiting(libring.Queue.configure)
     status = waiting(libring.Queue.status)
     pause = waiting(libring.Queue.pause)
@@ -81,13 +83,27 @@ class Queue(Generic[T]):
         delay: Duration | None = None,
         at: Moment | None = None,
         headers: Mapping[str, Data] | None = None,
+        ref: Data | None = None,
+        children: Iterable[T | libring.NewJob[T]] | None = None,
         dedupe: Data | None = None,
         dedupe_window: Duration | None = None,
         timeout: Duration | None = None,
     ) -> libring.LogId:
         """Adds a job, and returns its id. See `libring.Queue.add`."""
-        job = libring.NewJob(data, key=key, priority=priority, delay=delay, at=at, headers=headers)
-        return self.add_many([job], dedupe=dedupe, dedupe_window=dedupe_window, timeout=timeout)[0]
+        call = self._inner.add(
+            data,
+            key=key,
+            priority=priority,
+            delay=delay,
+            at=at,
+            headers=headers,
+            ref=ref,
+            children=children,
+            dedupe=dedupe,
+            dedupe_window=dedupe_window,
+            timeout=timeout,
+        )
+        return now(call)
 
     def add_many(
         self,
@@ -123,10 +139,24 @@ class Queue(Generic[T]):
         return Worker(worker)
 
     def get(
-        self, id: libring.LogId | str, *, timeout: Duration | None = None
+        self,
+        id: libring.LogId | str | None = None,
+        *,
+        ref: Data | None = None,
+        timeout: Duration | None = None,
     ) -> libring.JobInfo[T] | None:
         """Returns a job, or None if it is unknown, removed or no longer kept."""
-        return now(self._inner.get(id, timeout=timeout))
+        return now(self._inner.get(id, ref=ref, timeout=timeout))
+
+    def wait(
+        self,
+        id: libring.LogId | str | None = None,
+        *,
+        ref: Data | None = None,
+        timeout: Duration | None = None,
+    ) -> libring.JobInfo[T] | None:
+        """Returns a job once it is completed or dead. See `libring.Queue.wait`."""
+        return now(self._inner.wait(id, ref=ref, timeout=timeout))
 
     def jobs(
         self,

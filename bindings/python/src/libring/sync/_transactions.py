@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, TypeVar
 
 import libring
@@ -92,12 +92,23 @@ class Transaction:
         delay: Duration | None = None,
         at: Moment | None = None,
         headers: Mapping[str, Data] | None = None,
+        ref: Data | None = None,
+        children: Iterable[T | libring.NewJob[T]] | None = None,
     ) -> None:
-        """Adds a job as part of the commit, which returns the ids. See `libring.Queue.add`."""
+        """Adds a job as part of the commit, which returns its id. See `libring.Queue.add`."""
         if not isinstance(queue, Queue):
             raise TypeError(f"queue: expected a libring.sync.Queue, not {type(queue).__name__}")
-        add = self._inner.add
-        add(queue._inner, data, key=key, priority=priority, delay=delay, at=at, headers=headers)
+        self._inner.add(
+            queue._inner,
+            data,
+            key=key,
+            priority=priority,
+            delay=delay,
+            at=at,
+            headers=headers,
+            ref=ref,
+            children=children,
+        )
 
     def ack(self, token: str | libring.Job[Any]) -> None:
         """Completes a job, or acks a claim, with the commit, which fails if the claim has ended."""
