@@ -63,7 +63,9 @@ pub(crate) fn run(
         about: vec![String::from(
             "Sums over a client and three members on simulated hosts, with 64 callers in 64 \
              partitions, and values of 64 bytes. A lock is acquired and released. A transaction \
-             has two puts, usually in two shards. A job is added, run and completed.",
+             has two puts, usually in two shards. A job is added, run and completed. The last \
+             four rows run and complete a job with a result: as a child, and while callers wait \
+             for other jobs.",
         )],
         tables: vec![table],
         notes: Vec::new(),

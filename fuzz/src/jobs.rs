@@ -7,7 +7,8 @@ use arbitrary::{Result, Unstructured};
 use bytes::Bytes;
 use ring_core::shard::topic::command::{Dedupe, Due};
 use ring_core::shard::topic::id::LogId;
-use ring_core::shard::topic::job::command::{JobCommand, JobFailure, NewJob};
+use ring_core::shard::topic::job::attempt::{Attempt, Cause};
+use ring_core::shard::topic::job::command::{JobCommand, JobFailure, JobTarget, NewJob};
 use ring_core::shard::topic::job::cron::{CronStep, Recurrence};
 use ring_core::shard::topic::job::options::{KeySettings, QueueSettings, Rate};
 use ring_core::shard::topic::job::query::{JobQuery, JobState};
@@ -18,7 +19,7 @@ use crate::topics::{TIME, claim, count, name, number, optional, rarely};
 
 /// Generates a command on a queue.
 pub fn command(u: &mut Unstructured<'_>) -> Result<JobCommand<Bytes>> {
-    Ok(match u.int_in_range(0..=15)? {
+    Ok(match u.int_in_range(0..=18)? {
         0 | 1 => JobCommand::Configure {
             settings: Box::new(settings(u)?),
             paused: rarely(u, Unstructured::arbitrary)?,
@@ -28,7 +29,10 @@ pub fn command(u: &mut Unstructured<'_>) -> Result<JobCommand<Bytes>> {
             let (retry, later) = (JobFailure::Retry(optional(u, TIME)?), number(u, TIME)?);
             let failure =
                 *u.choose(&[retry, JobFailure::Permanent, JobFailure::Postponed(later)])?;
-            JobCommand::Finish { id: claim(u)?, failure, error: name(u)? }
+            match u.arbitrary()? {
+                true => attempt(u)?.fail(failure, Cause::new(name(u)?, name(u)?, name(u)?)),
+                false => JobCommand::Finish { id: claim(u)?, failure, error: name(u)? },
+            }
         }
         5 if u.arbitrary()? => JobCommand::defer(claim(u)?, number(u, TIME)?),
         5 => JobCommand::Retry(id(u)?),
@@ -45,6 +49,11 @@ pub fn command(u: &mut Unstructured<'_>) -> Result<JobCommand<Bytes>> {
         10 => JobCommand::PlanCron { name: name(u)?, step: step(u)? },
         11 if u.ratio(1, 4)? => from_fields(&(FIRE_LATE, name(u)?, step(u)?, count(u)?)),
         11 => JobCommand::Fire { name: name(u)?, step: step(u)? },
+        12 if u.arbitrary()? => attempt(u)?.complete(name(u)?),
+        12 => attempt(u)?.report(rarely(u, name)?, rarely(u, name)?),
+        13 => JobCommand::Cancel(target(u)?),
+        14 if u.arbitrary()? => JobCommand::RetryRef(name(u)?),
+        14 => JobCommand::RemoveRef(name(u)?),
         _ => {
             let dedupe = rarely(u, |u| Ok(Dedupe { key: name(u)?, window: number(u, TIME)? }))?;
             JobCommand::Add { jobs: jobs(u)?, dedupe }
@@ -55,13 +64,21 @@ pub fn command(u: &mut Unstructured<'_>) -> Result<JobCommand<Bytes>> {
 /// Generates a query of a queue.
 pub fn query(u: &mut Unstructured<'_>) -> Result<JobQuery> {
     use JobState::{Completed, Dead, Delayed, Retrying, Running, Waiting};
-    Ok(match u.int_in_range(0..=7)? {
+    Ok(match u.int_in_range(0..=10)? {
         0 => u.choose(&[JobQuery::Status, JobQuery::Measure, JobQuery::Remains])?.clone(),
         1 => u.choose(&[JobQuery::Queues, JobQuery::MeasureAll])?.clone(),
         2 => JobQuery::Get(id(u)?),
         3 => JobQuery::Keys { from: name(u)?, limit: count(u)? },
         4 => JobQuery::Schedules { from: name(u)? },
         5 => JobQuery::Due { after: None, until_ms: number(u, 8)? },
+        6 if u.arbitrary()? => JobQuery::Wait(target(u)?),
+        6 => JobQuery::Inspect(target(u)?),
+        7 => JobQuery::children(target(u)?, count(u)?),
+        8 if u.arbitrary()? => JobQuery::Workers(vec![((name(u)?, name(u)?), count(u)?)]),
+        8 => {
+            let from = from_fields(&(number(u, 1)?, number(u, 3)?));
+            JobQuery::list(u.arbitrary::<bool>()?.then_some(Delayed), None, from, count(u)?)
+        }
         _ => JobQuery::Jobs {
             state: rarely(u, |u| {
                 u.choose(&[Delayed, Waiting, Running, Retrying, Dead, Completed]).copied()
@@ -83,7 +100,21 @@ pub fn jobs(u: &mut Unstructured<'_>) -> Result<Vec<NewJob<Bytes>>> {
         job.due = *u.choose(&[None, None, Some(Due::At(at)), Some(Due::After(at))])?;
         Ok(job)
     };
-    (0..u.int_in_range(0..=4)?).map(|_| job(u)).collect()
+    let count = u.int_in_range(0..=4)?;
+    let mut jobs = (0..count).map(|_| job(u)).collect::<Result<Vec<_>>>()?;
+    if let Some(first) = jobs.first_mut() {
+        first.reference = rarely(u, name)?;
+        first.children = rarely(u, |u| u.choose(&[count - 1, count - 1, 0, u32::MAX]).copied())?;
+    }
+    Ok(jobs)
+}
+
+fn attempt(u: &mut Unstructured<'_>) -> Result<Attempt<Bytes>> {
+    Ok(Attempt::new(claim(u)?, name(u)?, number(u, 8)?))
+}
+
+fn target(u: &mut Unstructured<'_>) -> Result<JobTarget<Bytes>> {
+    Ok(if u.arbitrary()? { JobTarget::Id(id(u)?) } else { JobTarget::Ref(name(u)?) })
 }
 
 fn settings(u: &mut Unstructured<'_>) -> Result<QueueSettings> {

@@ -1,10 +1,13 @@
 //! `Queue` through the whole runtime: the life of a job, and the calls on a whole queue.
 
+mod cancellation;
+mod children;
 mod idle;
 mod input;
 mod keys;
 mod procs;
 mod restore;
+mod results;
 mod schedules;
 
 use std::future::pending;
@@ -92,6 +95,38 @@ fn with_queue(test: impl AsyncFn(&Sim, &Node, Texts)) {
         let node = one(2).await;
         test(&sim, &node, node.queue("mail")).await;
     });
+}
+
+/// Like `with_queue`, for a queue that keeps its completed jobs.
+fn with_keeping_queue(test: impl AsyncFn(&Sim, &Node, Texts)) {
+    with_queue(async |sim, node, queue| {
+        queue.configure(QueueSettings::new().keep_completed(DAY)).await.unwrap();
+        test(sim, node, queue).await;
+    });
+}
+
+/// Options that collect what a worker reports to `on_error`.
+fn collecting_errors() -> (WorkerOptions, mpsc::UnboundedReceiver<String>) {
+    let (sender, errors) = mpsc::unbounded_channel();
+    (WorkerOptions::new().on_error(move |_, error| drop(sender.send(error.into()))), errors)
+}
+
+/// Acks a job in a transaction that writes to every shard.
+async fn charge(node: &Node, job: &Job<String>) -> Result<(), Error> {
+    let transaction = node.transaction();
+    (0..8).for_each(|number| transaction.put(&format!("charges-{number}"), job.data.clone(), "1"));
+    transaction.ack(&job.token);
+    transaction.commit().await
+}
+
+async fn ended(queue: &Texts, id: LogId) -> JobInfo<String> {
+    queue.wait(id, seconds(100)).await.unwrap().expect("the job is kept")
+}
+
+#[track_caller]
+fn assert_refused<T: std::fmt::Debug>(result: Result<T, Error>, reason: &str) {
+    let error = result.unwrap_err();
+    assert!(matches!(error, Error::Refused(_)) && error.to_string().contains(reason), "{error}");
 }
 
 const fn millis(count: u64) -> Duration {

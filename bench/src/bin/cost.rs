@@ -3,16 +3,18 @@
 //!
 //! It prints one line for each kind: the name, the number of calls, their allocations, and their
 //! allocated bytes. With `--check` it fails if the allocations of a kind exceed those that are
-//! recorded here by more than 5 %.
+//! recorded here by more than 5 %, and omits the completions among other work.
 
 use std::alloc::System;
 use std::hint::black_box;
 use std::process::exit;
+use std::time::Duration;
 
 use bytes::Bytes;
 use libring::simulation::{Sim, Simulation};
 use libring::{
-    Data, Error, HandlerError, Incoming, Job, JobError, Node, Options, Request, WorkerOptions,
+    Data, Error, HandlerError, Incoming, Job, JobError, JobOptions, Node, Options, Queue,
+    QueueSettings, Request, WorkerOptions,
 };
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 use tokio::sync::mpsc;
@@ -58,31 +60,100 @@ fn main() {
     });
 }
 
-#[expect(clippy::print_stdout, reason = "the result of a benchmark is what it prints")]
 async fn measure(sim: &Sim, is_check: bool) -> Result<(), Problem> {
     let (members, client) = start(sim).await?;
     let mut increases = Vec::new();
     for (kind, name, recorded) in KINDS {
         let callers = if matches!(kind, Kind::PutInMember) { &members[..] } else { &client[..] };
         run(kind, callers, WARM_UP_CALLS).await?;
-        callgrind_mark();
-        let region = Region::new(ALLOCATOR);
-        run(kind, callers, CALLS).await?;
-        let used = region.change();
-        callgrind_mark();
-
-        let allocations = u32::try_from(used.allocations + used.reallocations)?;
-        println!("{name} {CALLS} {allocations} {}", used.bytes_allocated);
-        let per_call = f64::from(allocations) / f64::from(CALLS);
+        let per_call = count(name, CALLS, run(kind, callers, CALLS)).await?;
         if is_check && per_call > recorded * 1.05 {
             increases.push(format!("{name} from {recorded} to {per_call:.1}"));
         }
+    }
+    if !is_check {
+        complete_children(&client[0]).await?;
+        complete_beside_waiters(&client[0]).await?;
     }
     if increases.is_empty() {
         return Ok(());
     }
     let remedy = "remove the new ones, or record them in bench/src/bin/cost.rs";
     Err(format!("allocations per call have risen: {}; {remedy}", increases.join(", ")).into())
+}
+
+/// Measures work that consists of so many calls. Returns the allocations of one.
+#[expect(clippy::print_stdout, reason = "the result of a benchmark is what it prints")]
+async fn count(
+    name: &str,
+    calls: u32,
+    work: impl Future<Output = Result<(), Problem>>,
+) -> Result<f64, Problem> {
+    callgrind_mark();
+    let region = Region::new(ALLOCATOR);
+    work.await?;
+    let used = region.change();
+    callgrind_mark();
+
+    let allocations = u32::try_from(used.allocations + used.reallocations)?;
+    println!("{name} {calls} {allocations} {}", used.bytes_allocated);
+    Ok(f64::from(allocations) / f64::from(calls))
+}
+
+/// Measures the completion of children, in small and in large families.
+async fn complete_children(node: &Node) -> Result<(), Problem> {
+    for siblings in [100, 999] {
+        let name = format!("child-of-{siblings}");
+        let queue = keeping_queue(node, &name).await?;
+        let families = CALLS / siblings;
+        for _ in 0..families {
+            let children = (0..siblings).map(|_| (VALUE, JobOptions::new()));
+            queue.add_with(VALUE, JobOptions::new().children(children)).await?;
+        }
+        count(&name, families * (siblings + 1), complete_all(&queue)).await?;
+    }
+    Ok(())
+}
+
+/// Measures the completion of jobs while callers wait for other jobs of the same queue.
+async fn complete_beside_waiters(node: &Node) -> Result<(), Problem> {
+    for waiters in [1000, 10_000] {
+        let name = format!("beside-{waiters}-waits");
+        let queue = keeping_queue(node, &name).await?;
+        for _ in 0..CALLS / CALLERS {
+            queue.add_many((0..CALLERS).map(|_| (VALUE, JobOptions::new()))).await?;
+        }
+        let mut waits = JoinSet::new();
+        while waits.len() < waiters {
+            let delayed = (0..1000).map(|_| (VALUE, JobOptions::new().delay(HOUR)));
+            for id in queue.add_many(delayed).await?.ids {
+                let queue = queue.clone();
+                waits.spawn(async move { queue.wait(id, HOUR).await });
+            }
+        }
+        // In virtual time, this lets every wait reach the shard's leader.
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        count(&name, CALLS, complete_all(&queue)).await?;
+        if waits.try_join_next().is_some() {
+            return Err("a wait has ended before its job".into());
+        }
+    }
+    Ok(())
+}
+
+async fn keeping_queue(node: &Node, name: &str) -> Result<Queue, Error> {
+    let queue = node.queue(name);
+    queue.configure(QueueSettings::new().keep_completed(HOUR)).await?;
+    Ok(queue)
+}
+
+/// Completes every job that is due, with a result.
+async fn complete_all(queue: &Queue) -> Result<(), Problem> {
+    let options = WorkerOptions::new().concurrency(CALLERS.try_into()?);
+    let worker = queue.work(options, async |job: Job| Ok(job.set_result(VALUE)?)).await?;
+    queue.wait_until_done(HOUR).await?;
+    worker.stop().await;
+    Ok(())
 }
 
 /// Opens three members, which echo requests, and a client.
@@ -143,7 +214,7 @@ async fn call(kind: Kind, node: &Node, caller: u32, calls: u32) -> Result<(), Er
     let (partition, lock) = (node.partition(&name), node.lock(&name));
     let queue = node.queue::<Bytes>("jobs");
     let keys: Vec<Bytes> = (0..4).map(|number| format!("{number:020}").into()).collect();
-    let (route_key, value) = (Bytes::from(name.clone()), Bytes::from_static(&[7; 64]));
+    let (route_key, value) = (Bytes::from(name.clone()), VALUE);
     for (_, key) in (0..calls).zip(keys.iter().cycle().cloned()) {
         match kind {
             Kind::Put | Kind::PutInMember => drop(partition.put(key, value.clone()).await?),
@@ -170,6 +241,8 @@ fn callgrind_mark() {
     black_box("callgrind_mark");
 }
 
+const VALUE: Bytes = Bytes::from_static(&[7; 64]);
+const HOUR: Duration = Duration::from_secs(3600);
 const CALLERS: u32 = 64;
 const WARM_UP_CALLS: u32 = 4 * CALLERS;
 const CALLS: u32 = 32 * CALLERS;

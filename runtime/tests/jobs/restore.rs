@@ -6,7 +6,7 @@ use libring::{
     Error, JobError, JobOptions, KeySettings, Node, QueueSettings, Schedule, TopicError,
 };
 
-use super::{DAY, Manual, Texts, add, counts, keyed, reaches, seconds};
+use super::{DAY, Manual, Texts, add, counts, ended, keyed, reaches, seconds};
 use crate::common::{alone, in_memory, until};
 
 #[tokio::test]
@@ -73,4 +73,47 @@ async fn a_restore_keeps_jobs_settings_and_schedules_with_any_number_of_shards()
         }
         new.close().await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn a_restore_into_fewer_shards_keeps_families_and_ends_cancelled_claims() {
+    let dir = tempfile::tempdir().unwrap();
+    let old = in_memory().await;
+    let mut saved = Vec::new();
+    for name in ["mail", "hooks", "reports"] {
+        let queue: Texts = old.queue(name);
+        queue.configure(QueueSettings::new().keep_completed(DAY).stall_timeout(DAY)).await.unwrap();
+        let children = ["done", "staged", "cancelled"].map(|it| (it.to_owned(), JobOptions::new()));
+        add(&queue, "parent", JobOptions::new().reference("all").children(children)).await;
+        let mut claims = Vec::new();
+        for _ in 0..3 {
+            let claim = queue.proc().claim(1, seconds(30)).await.unwrap().unwrap();
+            old.stage_result(&claim.token, name.into(), seconds(0)).await.unwrap();
+            claims.push(claim);
+        }
+        old.ack(&claims[0].token).await.unwrap();
+        let last = queue.children_by_ref("all").await.unwrap()[2].id;
+        assert_eq!(queue.cancel(last).await, Ok(true));
+        saved.push((name, claims));
+    }
+    let file = dir.path().join("file");
+    let data = dir.path().join("data");
+    old.backup(&file, Control::default()).await.unwrap();
+    backup::restore_with_shards(&file, NewMember::at(&data), 1, Control::default()).await.unwrap();
+
+    let new = Node::open(alone(&data)).await.unwrap();
+    for &(name, _) in &saved {
+        let queue: Texts = new.queue(name);
+        let mut worker = Manual::start(&queue).await;
+        worker.expect("staged").await.complete();
+        ended(&queue, worker.expect("parent").await.complete().id).await;
+        let children = queue.children_by_ref("all").await.unwrap();
+        let found: Vec<_> = children.into_iter().map(|it| (it.outcome.name(), it.result)).collect();
+        assert_eq!(
+            found,
+            [("completed", Some(name.into())), ("completed", None), ("cancelled", None)]
+        );
+        worker.worker.stop().await;
+    }
+    new.close().await.unwrap();
 }
