@@ -46,6 +46,10 @@ pub(crate) enum Code {
     Io,
     /// The client's certificate does not allow the call.
     Denied,
+    /// The awaited job is dead.
+    JobDead,
+    /// The awaited job was cancelled.
+    JobCancelled,
     /// A lock was lost, and the child command that depended on the lock was stopped.
     Lost,
     /// A signal has cancelled a long call.
@@ -155,6 +159,8 @@ impl From<Code> for ExitCode {
             Code::Member => 6,
             Code::Io => 7,
             Code::Denied => 8,
+            Code::JobDead => 9,
+            Code::JobCancelled => 10,
             Code::Lost => 125,
             Code::Cancelled => 130,
             Code::Ended(code) => code,

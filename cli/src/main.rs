@@ -11,6 +11,7 @@
 //! | 6 | a member cannot start or has halted: its port, its directory, its disk |
 //! | 7 | reading or writing a file or stream of the command itself failed |
 //! | 8 | the client's certificate does not grant the permission for the call |
+//! | 9, 10 | the job of `ring queue wait` is dead, or was cancelled |
 //! | 125 | a lock was lost, and the command under it was stopped |
 //! | 130 | a signal has cancelled a backup, a restore or a recovery, or aborted a worker |
 //!

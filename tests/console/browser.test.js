@@ -18,7 +18,7 @@ import { chromium } from 'playwright-core';
 
 const RING = process.env.RING ?? assert.fail('set RING, or run `.ci/languages console`');
 const home = mkdtempSync(join(tmpdir(), 'ring-console-'));
-const options = { cwd: home, env: { XDG_STATE_HOME: home, RING_LOG: 'off' } };
+const options = { cwd: home, env: { XDG_STATE_HOME: home, TMPDIR: home, RING_LOG: 'off' } };
 
 /** Runs a command of `ring`, and returns its output. @param {string[]} words */
 async function ring(...words) {
@@ -135,6 +135,54 @@ async function jobsAreTextAndAreRetriedAndRemoved(page) {
 }
 
 /** @param {Page} page */
+async function aFamilyIsShownRetriedAndCancelled(page) {
+  const ref = '<b>report</b>';
+  await ring('queue', 'configure', 'parts', '--keep-completed', '1h');
+  const id = await ring('queue', 'add', 'parts', 'ok', 'bad', 'slow', '--then', 'x', '--ref', ref);
+  await press(page, 'link', 'Queues');
+  await page.getByRole('row', { name: 'parts no workers 0' }).waitFor();
+  await press(page, 'link', 'parts');
+  await page.getByText('this queue has no workers').waitFor();
+
+  const script = `case $(cat) in
+    ok) echo '<i>done</i>' > "$RING_JOB_RESULT_FILE";;
+    bad) printf '<u>frame</u>\\033%2000s' end >&2; exit 65;;
+    slow) while echo "<i>step</i> $((n += 1))" > "$RING_JOB_PROGRESS_FILE"; do sleep 1; done
+    esac`;
+  const words = ['queue', 'work', 'parts', '--', '/bin/sh', '-c', script];
+  const worker = spawn(RING, words, { ...options, stdio: 'ignore' });
+  /** @param {string} name */
+  const region = (name) => page.getByRole('region', { name });
+  try {
+    await page.getByText('active', { exact: true }).waitFor();
+    for (const [outcome, part, text] of [
+      ['completed', 'Result', '<i>done</i>'],
+      ['dead', 'Failures', '<u>frame</u>\\u{1b}'],
+      ['pending', 'Progress', '<i>step</i>'],
+    ]) {
+      await page.getByLabel('Job id or ref').fill(ref);
+      await region('Children').getByRole('row', { name: outcome }).getByRole('link').press('Enter');
+      await region(part).getByText(text).waitFor();
+    }
+    await press(page, 'button', 'Retry dead jobs of parts');
+    await press(page, 'button', 'Retry dead jobs');
+    await page.getByText('Retried 1 job.').waitFor();
+
+    await press(page, 'link', id);
+    await page.getByText(`ref ${ref}`).waitFor();
+    await press(page, 'button', `Cancel job ${id}`);
+    await press(page, 'button', 'Keep job');
+    assert.equal(JSON.parse(await ring('queue', 'job', 'parts', id, '--json')).cancelled, false);
+    await press(page, 'button', `Cancel job ${id}`);
+    await press(page, 'button', 'Cancel job');
+    await region('Children').getByRole('row').last().getByText('cancelled').waitFor();
+    assert.equal(await page.getByRole('button', { name: /(Retry|Cancel) job/ }).count(), 0);
+  } finally {
+    worker.kill('SIGKILL');
+  }
+}
+
+/** @param {Page} page */
 async function aFailoverIsShown(page) {
   await press(page, 'link', 'Overview');
   await page.getByText('healthy: 3 members').waitFor();
@@ -219,6 +267,7 @@ test('the console of `ring dev`', { timeout: 180_000 }, async (t) => {
   await namesAreTextAndAnEditIsACompareAndSet(page);
   await aProcResumesAndDeadLettersAreReplayed(page);
   await jobsAreTextAndAreRetriedAndRemoved(page);
+  await aFamilyIsShownRetriedAndCancelled(page);
   await anotherOriginIsRefused(await browser.newPage(), url);
   await aFailoverIsShown(page);
   await aMemberThatIsDownIsRemoved(page);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
+use std::path::Path;
 use std::time::Instant;
 
 use libring::{Bytes, Data, Job, JobError, JobOptions, Node, Options, WorkerOptions};
@@ -33,10 +34,11 @@ impl Cluster {
         serde_json::from_str(&self.text(&format!("{words} --json"))).expect("one line of JSON")
     }
 
-    /// Starts a worker of the queue `q` that runs `script`.
+    /// Starts a worker of the queue `q` that runs `script`, in which `$0` is `ring`.
     fn work(&self, flags: &str, script: &str) -> Program {
         let mut command = self.0.calling(&[0], &["queue", "work", "q"]);
-        command.args(flags.split_whitespace()).args(["--", "sh", "-c", script]);
+        let ring = command.get_program().to_owned();
+        command.args(flags.split_whitespace()).args(["--", "sh", "-c", script]).arg(ring);
         command.env("RING_JOB_KEY", "inherited");
         Program::spawn(command)
     }
@@ -75,6 +77,8 @@ fn exit_codes_complete_fail_and_postpone_jobs() {
     let status = cluster.0.run(&["status", "--timeout", "60s"]);
     let row = status.ok().lines().skip_while(|line| !line.starts_with("QUEUE")).nth(1);
     let row: Vec<&str> = row.expect("a table of queues").split_whitespace().collect();
+    let (workers, row) = row.split_last().expect("columns");
+    assert!(["-", "0"].contains(workers), "{workers}: unknown for 15 s after an election");
     assert_eq!(row, ["q", "active", "0", "0", "0", "0", "2", "0", "-", "0"]);
     let metrics = cluster.0.metrics(0);
     assert_eq!(metrics[r#"ring_queue_jobs{queue="q",state="dead"}"#], 2);
@@ -101,6 +105,79 @@ fn exit_codes_complete_fail_and_postpone_jobs() {
     assert_eq!(cluster.text("destroy q"), "destroyed");
     let exit = worker.wait_exit();
     assert!(exit.code == Some(1) && exit.stderr.contains("\"q\" was destroyed"), "{exit:?}");
+}
+
+#[test]
+fn a_parent_reads_the_results_of_its_children() {
+    let cluster = Cluster::start();
+    cluster.run("add q x --ref r").refused(5, &["keep_completed"]);
+    cluster.run("configure q --keep-completed 1h --attempts 1").ok();
+    cluster.run("add q x y --ref r").refused(2, &["one job"]);
+    cluster.run(&format!("add q {}--then sum", "x ".repeat(1000))).refused(5, &["999"]);
+    let add = "add q text binary acked large bad --then sum --ref r";
+    let parent = cluster.text(add);
+    assert_eq!(cluster.json(add), json!({ "id": parent, "duplicate": true }));
+    cluster.run("retry q --ref r").refused(1, &["waits for its children"]);
+    cluster.run("wait q --ref other").refused(1, &["no job with ref \"other\""]);
+
+    let script = r#"out=$RING_JOB_RESULT_FILE; dirname "$out"
+        case $(cat) in
+        text) printf '\033[2J\r\n' > "$out";;
+        binary) printf '\377\n' > "$out";;
+        acked) echo 7 > "$out"; "$0" txn -e "ack $RING_CLAIM" > /dev/null;;
+        large) head -c 65537 /dev/zero > "$out";;
+        bad) printf 'first\n\033[2J' >&2; exit 3;;
+        sum) echo $RING_JOB_CHILDREN $("$0" queue children q --ref $RING_JOB_REF | cut -f2) > "$out"
+        esac"#;
+    let worker = cluster.work("--until-done", script);
+    assert_eq!(cluster.text("wait q --ref r"), "5 completed completed completed dead dead");
+    let exit = worker.wait_exit();
+    assert_eq!(exit.stderr.matches("ring: ").count(), 2, "{exit:?}");
+    let remain: Vec<bool> = exit.ok().lines().map(|dir| Path::new(dir).exists()).collect();
+    assert_eq!(remain, [false; 6], "{exit:?}");
+
+    let children = cluster.text("children q --ref r");
+    let column = |n| Vec::from_iter(children.lines().filter_map(|line| line.split('\t').nth(n)));
+    assert_eq!(column(2), [r"\u{1b}[2J", r"\xff\n", "7"]);
+    let [text, binary, _, large, bad] = column(0)[..] else { panic!("{children}") };
+    assert_eq!(cluster.text(&format!("wait q {text}")), r"\u{1b}[2J");
+    assert_eq!(cluster.run(&format!("wait q {text} --raw")).ok(), "\x1b[2J");
+    assert_eq!(cluster.json(&format!("wait q {binary}"))["result_hex"], "ff0a");
+    cluster.run(&format!("wait q {large}")).refused(9, &["is dead", "65536 bytes"]);
+    let job = cluster.json(&format!("job q {bad}"));
+    assert_eq!(job["parent"], parent);
+    assert_eq!(job["failures"][0]["stack"], "first\n\x1b[2J");
+    assert!(job["failures"][0]["worker"].is_string(), "{job}");
+    assert!(cluster.text(&format!("job q {bad}")).ends_with("\n    first\n    \\u{1b}[2J"));
+    cluster.run("cancel q --ref r").refused(1, &["is completed"]);
+    assert_eq!(cluster.text("remove q --ref r"), "removed");
+}
+
+#[test]
+fn a_cancelled_command_is_stopped_and_has_not_failed() {
+    let cluster = Cluster::start();
+    cluster.run("configure q --keep-completed 1h").ok();
+    let slow = cluster.text("add q slow --ref slow");
+    let fenced = cluster.text("add q fenced");
+    let script = r#"if [ $(cat) = fenced ]; then
+            "$0" queue cancel q $RING_JOB_ID; exec "$0" txn -e "ack $RING_CLAIM" 2> /dev/null
+        fi
+        while sleep 0.2; do echo step $((n += 1)) > "$RING_JOB_PROGRESS_FILE"; done 2> /dev/null"#;
+    let worker = cluster.work("--until-done", script);
+    let deadline = Instant::now() + WAIT_TIMEOUT;
+    while !cluster.text("jobs q").contains("\tref=slow\tprogress=step ") {
+        assert!(Instant::now() < deadline, "no progress: {}", worker.output());
+    }
+
+    assert_eq!(cluster.text("cancel q --ref slow"), "cancelled");
+    cluster.run("wait q --ref slow").refused(10, &["was cancelled"]);
+    cluster.run("retry q --ref slow").refused(1, &["was cancelled"]);
+    let exit = worker.wait_exit();
+    exit.ok();
+    let expected = [slow, fenced].map(|id| format!("ring: job {id} was cancelled"));
+    assert_eq!(BTreeSet::from_iter(exit.stderr.lines().map(String::from)), expected.into());
+    let status = cluster.json("status q");
+    assert_eq!([&status["cancelled"], &status["totals"]["failed"]], [2, 0]);
 }
 
 #[test]

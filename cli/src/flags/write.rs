@@ -50,9 +50,12 @@ pub(crate) fn timed_expiry(ttl: Option<Duration>, at: Option<SystemTime>) -> Exp
 }
 
 impl RecordFlags {
+    pub(crate) fn headers(&self) -> Result<Headers, Refused> {
+        Headers::new(self.header.iter().map(|(name, value)| (name, value)))
+    }
+
     pub(crate) fn options(&self) -> Result<CommitOptions, Refused> {
-        let headers = Headers::new(self.header.iter().map(|(name, value)| (name, value)))?;
-        let options = CommitOptions::new().headers(headers);
+        let options = CommitOptions::new().headers(self.headers()?);
         Ok(match (self.delay, self.at) {
             (Some(delay), _) => options.delay(delay),
             (None, Some(at)) => options.at(at),

@@ -140,6 +140,10 @@ fn ring_ui_is_read_only_unless_writes_are_allowed() {
     let summary = &console.ok("read/overview", &json!({}))["summary"];
     assert_eq!(summary.as_str(), user.run(&["status"]).ok().lines().next());
     console.refused("write/key", &edit, 403, "--allow-writes");
+    let target = json!(["q", null]);
+    console.refused("write/retry_dead", &json!({ "target": target }), 403, "--allow-writes");
+    let job = json!({ "target": target, "id": "1-0" });
+    console.refused("write/cancel_job", &job, 403, "--allow-writes");
     ui.terminate();
     ui.wait_exit().ok();
 

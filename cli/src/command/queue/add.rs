@@ -1,15 +1,16 @@
 //! `ring queue add`.
 
 use std::ffi::OsString;
+use std::iter;
 use std::time::Duration;
 
 use clap::Args;
-use libring::{Bytes, JobOptions, Node};
+use libring::{Bytes, JobOptions, Node, Refused};
 use ring_core::shard::topic::job::command::JOBS_MAX;
 use serde_json::json;
 
 use super::{Name, bytes_of};
-use crate::command::topic::input;
+use crate::command::topic::{input, typos};
 use crate::exit::{self, Code, Stop, warn};
 use crate::flags::time::parse_duration;
 use crate::flags::write::RecordFlags;
@@ -45,41 +46,41 @@ pub(super) struct Add {
     /// How long the queue remembers --dedupe, at most 24h [default: 10m]
     #[arg(long, value_name = "TIME", value_parser = parse_duration, requires = "dedupe")]
     dedupe_window: Option<Duration>,
+    /// A name for the job, by which other subcommands find it. Nothing is added while the queue has
+    /// a job with this ref. Needs `configure --keep-completed`
+    #[arg(long = "ref", id = "ref", value_name = "REF", conflicts_with = "dedupe")]
+    reference: Option<OsString>,
+    /// Add up to 999 jobs as the children of a job with this payload, which runs when all have
+    /// ended. Prints only the parent's id. --ref names the parent, and --delay delays the children
+    #[arg(long, value_name = "PAYLOAD", allow_negative_numbers = true)]
+    then: Option<OsString>,
 }
 
 impl Add {
-    /// Checks the flags, and returns the options of each job.
-    pub(super) fn options(&self) -> Result<JobOptions, Stop> {
+    pub(super) fn check(&self) -> Result<(), Stop> {
         let usage = |text| Err(Stop::new(Code::Usage, text));
         if self.whole && !self.is_stdin() {
             return usage("--whole reads stdin, and cannot be used with a PAYLOAD");
         }
-        if self.dedupe.is_some() && self.is_stdin() && !self.whole {
+        let has_lines = self.is_stdin() && !self.whole;
+        if self.reference.is_some() && self.then.is_none() && (has_lines || self.body.len() > 1) {
+            return usage("--ref names one job: give one PAYLOAD, or use --whole or --then");
+        }
+        if self.dedupe.is_some() && self.then.is_none() && has_lines {
             return usage(
                 "--dedupe covers one addition, and the lines of stdin take several: give the \
                  payloads as arguments, or use --whole",
             );
         }
-        let options = self.record.options().map_err(|e| Stop::call("--header", &e.into()))?;
-        let options = self.key.iter().map(bytes_of).fold(options.into(), JobOptions::key);
-        let options = self.priority.into_iter().fold(options, JobOptions::priority);
-        let options = self.dedupe.iter().map(bytes_of).fold(options, JobOptions::dedupe);
-        Ok(self.dedupe_window.into_iter().fold(options, JobOptions::dedupe_window))
+        self.record.headers().map(drop).map_err(invalid_header)
     }
 
     pub(super) async fn run(&self, node: &Node, json: bool) -> Result<(), Stop> {
+        if let Some(warning) = self.then.as_ref().and_then(typos::json_warning) {
+            warn(&warning);
+        }
         if self.is_stdin() {
-            let mut batches = input::read_stdin(self.whole, "job");
-            while let Some(batch) = batches.recv().await {
-                let batch = batch?;
-                if self.whole && batch.iter().any(|payload| input::is_broken_json(payload)) {
-                    warn("warning: stdin is not one valid JSON value, and is added as it is");
-                }
-                for payloads in batch.chunks(JOBS_MAX) {
-                    self.add(node, payloads, json).await?;
-                }
-            }
-            return Ok(());
+            return self.add_stdin(node, json).await;
         }
         if self.body.iter().any(|body| body == "-") {
             warn("warning: `-` among other payloads is a hyphen; alone, it reads stdin");
@@ -91,14 +92,42 @@ impl Add {
         self.body.is_empty() || self.body == ["-"]
     }
 
+    async fn add_stdin(&self, node: &Node, json: bool) -> Result<(), Stop> {
+        let mut batches = input::read_stdin(self.whole, "job");
+        let mut children = Vec::new();
+        while let Some(batch) = batches.recv().await {
+            let batch = batch?;
+            if self.whole && batch.iter().any(|payload| input::is_broken_json(payload)) {
+                warn("warning: stdin is not one valid JSON value, and is added as it is");
+            }
+            if self.then.is_none() {
+                for payloads in batch.chunks(JOBS_MAX) {
+                    self.add(node, payloads, json).await?;
+                }
+                continue;
+            }
+            children.extend(batch);
+            if children.len() >= JOBS_MAX {
+                break; // The addition is refused, however long the input is.
+            }
+        }
+        if self.then.is_none() {
+            return Ok(());
+        }
+        if children.is_empty() {
+            warn("warning: stdin is empty, so the job of --then has no children");
+        }
+        self.add(node, &children, json).await
+    }
+
     async fn add(&self, node: &Node, payloads: &[Bytes], json: bool) -> Result<(), Stop> {
-        let (queue, options) = (self.name.handle(node), self.options()?);
-        let jobs = payloads.iter().map(|payload| (payload.clone(), options.clone()));
+        let queue = self.name.handle(node);
+        let jobs = self.jobs(payloads).map_err(invalid_header)?;
         let added = queue.add_many(jobs).await.map_err(self.name.failed("add to"))?;
         if added.is_duplicate && !json {
             exit::aside("(a duplicate: nothing was added, and the ids are the first addition's)");
         }
-        let line = |id: String| match (json, &self.dedupe) {
+        let line = |id: String| match (json, self.dedupe.as_ref().or(self.reference.as_ref())) {
             (false, _) => id + "\n",
             (true, None) => format!("{}\n", json!({ "id": id })),
             (true, Some(_)) => {
@@ -112,6 +141,32 @@ impl Add {
             result => result,
         }
     }
+
+    /// The jobs of one addition: one for each payload, or their parent.
+    fn jobs(&self, payloads: &[Bytes]) -> Result<Vec<(Bytes, JobOptions)>, Refused> {
+        let each = |options| payloads.iter().cloned().zip(iter::repeat(options));
+        let options = self.with_order(self.record.options()?.into());
+        let Some(parent) = &self.then else { return Ok(each(self.with_name(options)).collect()) };
+        let family = JobOptions::new().headers(self.record.headers()?).children(each(options));
+        Ok(vec![(bytes_of(parent), self.with_name(self.with_order(family)))])
+    }
+
+    /// Sets the key and the priority.
+    fn with_order(&self, options: JobOptions) -> JobOptions {
+        let options = self.key.iter().map(bytes_of).fold(options, JobOptions::key);
+        self.priority.into_iter().fold(options, JobOptions::priority)
+    }
+
+    /// Sets the ref or the deduplication key.
+    fn with_name(&self, options: JobOptions) -> JobOptions {
+        let options = self.reference.iter().map(bytes_of).fold(options, JobOptions::reference);
+        let options = self.dedupe.iter().map(bytes_of).fold(options, JobOptions::dedupe);
+        self.dedupe_window.into_iter().fold(options, JobOptions::dedupe_window)
+    }
+}
+
+fn invalid_header(refused: Refused) -> Stop {
+    Stop::call("--header", &refused.into())
 }
 
 /// The library checks the range of a number that fits its type.

@@ -5,6 +5,7 @@
 
 mod add;
 mod configure;
+pub(crate) mod job;
 mod schedule;
 pub(crate) mod show;
 
@@ -15,6 +16,7 @@ use clap::{Args, Subcommand};
 use libring::{Bytes, Error, JobFilter, JobState, LogId, Node, QueueStatus, WorkerOptions};
 use serde_json::{Value, json};
 
+use self::job::OneJob;
 use crate::command::topic::options::{Timeout, parse_timeout};
 use crate::command::topic::work::{self, Kind};
 use crate::connect::connect;
@@ -44,18 +46,22 @@ enum Verb {
     Work(Work),
     /// Print jobs, one on each line
     Jobs(Jobs),
-    /// Show one job
+    /// Show one job, with its progress, result and failures
     Job(OneJob),
+    /// Print the id, the outcome and the result of each child of a job
+    Children(OneJob),
+    /// Wait until a job has ended, and print its result
+    Wait(job::Wait),
+    /// Cancel a job and its unfinished children, even if they are running
+    Cancel(OneJob),
     /// Make a delayed or retrying job due now, or restart a dead job
-    #[command(override_usage = "ring queue retry [OPTIONS] <QUEUE> <ID|--dead>")]
+    #[command(override_usage = "ring queue retry [OPTIONS] <QUEUE> <ID|--ref <REF>|--dead>")]
+    #[command(mut_arg("id", |id| id.required_unless_present("dead")))]
     Retry {
         #[command(flatten)]
-        name: Name,
-        /// The id that `add` printed
-        #[arg(required_unless_present = "dead", value_parser = parse_id)]
-        id: Option<LogId>,
-        /// Restart all dead jobs
-        #[arg(long, conflicts_with = "id")]
+        job: OneJob,
+        /// Restart all dead jobs that were not cancelled
+        #[arg(long, conflicts_with_all = ["id", "reference"])]
         dead: bool,
     },
     /// Remove a job that is not running
@@ -112,15 +118,6 @@ struct Scope {
 }
 
 #[derive(Debug, Args)]
-struct OneJob {
-    #[command(flatten)]
-    name: Name,
-    /// The id that `add` printed
-    #[arg(value_parser = parse_id)]
-    id: LogId,
-}
-
-#[derive(Debug, Args)]
 struct Jobs {
     #[command(flatten)]
     scope: Scope,
@@ -150,7 +147,8 @@ struct Work {
     until_done: bool,
     /// The command, with its arguments. It gets the payload on stdin, and RING_QUEUE, RING_JOB_ID,
     /// RING_JOB_KEY, RING_JOB_ATTEMPT and RING_JOB_SCHEDULE in its environment. Exit code 0
-    /// completes the job, 65 makes it dead, 75 postpones it, and any other is a failed attempt
+    /// completes the job, 65 makes it dead, 75 postpones it, and any other is a failed attempt.
+    /// It may write to the files that RING_JOB_PROGRESS_FILE and RING_JOB_RESULT_FILE name
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
 }
@@ -158,7 +156,7 @@ struct Work {
 /// Runs a subcommand of `ring queue`.
 pub(crate) async fn run(common: &Common, args: &Queue) -> Result<(), Stop> {
     if let Verb::Add(add) = &args.verb {
-        drop(add.options()?); // Report usage errors before connecting.
+        add.check()?; // Report usage errors before connecting.
     }
     output::report::show_topic_warnings();
     let (node, json) = (&connect(common, common.timeout_or(DEADLINE)).await?, common.json);
@@ -171,23 +169,19 @@ pub(crate) async fn run(common: &Common, args: &Queue) -> Result<(), Stop> {
         Verb::Add(add) => return add.run(node, json).await,
         Verb::Work(work) => return work.run(node, common).await,
         Verb::Jobs(jobs) => return jobs.print(node, json).await,
-        Verb::Job(OneJob { name, id }) => {
-            let job = name.existing(node).await?.get(*id).await.map_err(name.failed("read of"))?;
-            let job = job.ok_or_else(|| name.no_job(*id))?;
-            return output::emit(json, || show::job(&job), || show::json_of_job(&job));
-        }
+        Verb::Job(job) => return job.print(node, json).await,
+        Verb::Children(job) => return job.print_children(node, json).await,
+        Verb::Wait(wait) => return wait.run(node, common).await,
         Verb::Keys(name) => {
             let keys = name.existing(node).await?.keys().await.map_err(name.failed("keys of"))?;
             let value = || json!({ "keys": keys.iter().map(show::json_of_key).collect::<Value>() });
             return output::emit(json, || show::keys(&keys), value);
         }
         Verb::Schedules(name) => return schedule::list(node, name, json).await,
-        Verb::Retry { name, id, .. } => {
-            let count = match id {
-                Some(id) => name.retry(node, *id).await.map(|()| 1),
-                None => {
-                    name.existing(node).await?.retry_dead().await.map_err(name.failed("retry in"))
-                }
+        Verb::Retry { job, dead } => {
+            let count = match dead {
+                true => job.name.retry_dead(node).await,
+                false => job.retry(node).await.map(|()| 1),
             }?;
             return output::emit(
                 json,
@@ -196,7 +190,8 @@ pub(crate) async fn run(common: &Common, args: &Queue) -> Result<(), Stop> {
             );
         }
         Verb::Configure(configure) => configure.run(node).await.map(|()| "configured"),
-        Verb::Remove(OneJob { name, id }) => name.remove(node, *id).await.map(|()| "removed"),
+        Verb::Cancel(job) => job.cancel(node).await.map(|()| "cancelled"),
+        Verb::Remove(job) => job.remove(node).await.map(|()| "removed"),
         Verb::Pause(scope) => scope.pause(node).await.map(|()| "paused"),
         Verb::Resume(scope) => scope.resume(node).await.map(|()| "resumed"),
         Verb::Reset { name, key } => {
@@ -240,23 +235,8 @@ impl Name {
         status.ok_or_else(|| self.missing())
     }
 
-    /// Fails unless the job was delayed, retrying or dead.
-    pub(crate) async fn retry(&self, node: &Node, id: LogId) -> Result<(), Stop> {
-        let queue = self.existing(node).await?;
-        if queue.retry(id).await.map_err(self.failed("retry in"))? {
-            return Ok(());
-        }
-        let job = queue.get(id).await.map_err(self.failed("read of"))?;
-        let state = job.ok_or_else(|| self.no_job(id))?.state;
-        let text = format!("job {id} is {state}: only a delayed, retrying or dead job is retried");
-        Err(Stop::new(Code::No, text))
-    }
-
-    /// Fails if the job does not exist.
-    pub(crate) async fn remove(&self, node: &Node, id: LogId) -> Result<(), Stop> {
-        let removed = self.existing(node).await?.remove(id).await;
-        let removed = removed.map_err(self.failed(&format!("removal of job {id} from")))?;
-        if removed { Ok(()) } else { Err(self.no_job(id)) }
+    pub(crate) async fn retry_dead(&self, node: &Node) -> Result<u64, Stop> {
+        self.existing(node).await?.retry_dead().await.map_err(self.failed("retry in"))
     }
 
     pub(crate) fn failed(&self, call: &str) -> impl Fn(Error) -> Stop {
@@ -265,15 +245,6 @@ impl Name {
 
     fn missing(&self) -> Stop {
         Stop::new(Code::No, format!("no {}: `ring queue list` shows all queues", self.describe()))
-    }
-
-    fn no_job(&self, id: LogId) -> Stop {
-        let text = format!(
-            "no job {id} in {}: it has ended and is no longer kept, was removed, or belongs to \
-             another queue",
-            self.describe()
-        );
-        Stop::new(Code::No, text)
     }
 
     fn describe(&self) -> String {

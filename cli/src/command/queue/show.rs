@@ -3,8 +3,8 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use libring::{
-    JobInfo, JobState, KeyStatus, QueueOptions, QueueStatus, Rate, Recurrence, ScheduleStatus,
-    status_json,
+    Child, ChildCounts, ChildOutcome, FailedAttempt, JobInfo, JobState, KeyStatus, QueueOptions,
+    QueueStatus, Rate, Recurrence, ScheduleStatus, status_json,
 };
 use ring_core::shard::command::show_name;
 use ring_core::shard::topic::job::command::default_proc;
@@ -22,10 +22,11 @@ pub(crate) fn queues(all: &[QueueStatus]) -> String {
         row.push(or_dash(wait(queue).map(output::span)));
         row.push(queue.schedules.to_string());
         row.extend(has_procs.then(|| show(&queue.proc)));
+        row.push(or_dash(queue.workers.map(|count| count.to_string())));
         row
     };
     let head = "QUEUE STATE DELAYED WAITING RUNNING RETRYING DEAD COMPLETED WAIT SCHEDULES";
-    table(&format!("{head}{}", if has_procs { " PROC" } else { "" }), all.iter().map(row))
+    table(&format!("{head}{} WORKERS", if has_procs { " PROC" } else { "" }), all.iter().map(row))
 }
 
 pub(super) fn status(queue: &QueueStatus) -> String {
@@ -44,6 +45,11 @@ pub(super) fn status(queue: &QueueStatus) -> String {
         ("proc", own_proc(queue)),
         ("state", Some(state(queue.is_paused))),
         ("jobs", Some(counts.join(", "))),
+        (
+            "cancelled",
+            (queue.cancelled > 0).then(|| format!("{} of the dead jobs", queue.cancelled)),
+        ),
+        ("workers", Some(queue.workers.map_or("unknown".into(), |count| count.to_string()))),
         ("totals", Some(totals)),
         ("longest wait", wait(queue).map(output::span)),
         (
@@ -71,6 +77,8 @@ pub(crate) fn json_of_queue(queue: &QueueStatus) -> Value {
     let mut json = status_json::queue(queue);
     json["queue"] = json!(show_name(&queue.name));
     json["wait_ms"] = json!(wait(queue).map(|time| time.as_millis()));
+    json["cancelled"] = json!(queue.cancelled);
+    json["workers"] = json!(queue.workers);
     json
 }
 
@@ -86,13 +94,41 @@ pub(super) fn job(job: &JobInfo) -> String {
     let headers = job.headers.iter().map(|(name, value)| {
         ("header", Some(format!("{}={}", show(name.as_bytes()), show(value))))
     });
-    let payload = ("payload", Some(show(&job.payload)));
-    fields(first.into_iter().chain(details(job)).chain(headers).chain([payload]))
+    let last = [("payload", Some(show(&job.payload))), ("result", job.result.as_deref().map(show))];
+    let attempt = attempt(&job.worker, job.started_at, job.ended_at);
+    let own =
+        fields(first.into_iter().chain(details(job)).chain(attempt).chain(headers).chain(last));
+    [own].into_iter().chain(job.failures.iter().map(failure)).collect::<Vec<_>>().join("\n\n")
+}
+
+/// The stack is indented, so that none of its lines looks like a field.
+fn failure(failed: &FailedAttempt) -> String {
+    let first =
+        [("failure", Some(format!("attempt {}", failed.attempt))), ("type", text(&failed.kind))];
+    let attempt = attempt(&failed.worker, failed.started_at, Some(failed.ended_at));
+    // The error of a command ends with its stderr, which is also its stack.
+    let message = match (failed.error.split_once('\n'), &failed.stack) {
+        (Some((first, rest)), Some(stack)) if stack.contains(rest) => first,
+        _ => &failed.error,
+    };
+    let message = ("message", Some(show(message.as_bytes())));
+    let stack = failed.stack.iter().flat_map(|stack| stack.lines());
+    let stack: String = stack.map(|line| format!("\n    {line}")).collect();
+    fields(first.into_iter().chain(attempt).chain([message])) + &stack
+}
+
+fn attempt(
+    worker: &Option<String>,
+    started_at: Option<SystemTime>,
+    ended_at: Option<SystemTime>,
+) -> [(&'static str, Option<String>); 3] {
+    [("worker", text(worker)), ("started", date(started_at)), ("ended", date(ended_at))]
 }
 
 fn details(job: &JobInfo) -> impl Iterator<Item = (&'static str, Option<String>)> {
-    let date = |time: Option<SystemTime>| time.map(millis).map(output::date);
-    let text = |text: &Option<String>| text.as_ref().map(|text| show(text.as_bytes()));
+    let outcomes = |counts: ChildCounts| {
+        ChildOutcome::ALL.map(|outcome| format!("{} {outcome}", counts.of(outcome))).join(", ")
+    };
     [
         ("key", job.key.as_deref().map(show)),
         ("priority", (job.priority != 0).then(|| job.priority.to_string())),
@@ -100,20 +136,37 @@ fn details(job: &JobInfo) -> impl Iterator<Item = (&'static str, Option<String>)
         ("due", date(job.due_at)),
         ("schedule", text(&job.schedule)),
         ("occurrence", date(job.scheduled_at)),
+        ("ref", job.reference.as_deref().map(show)),
+        ("parent", job.parent.map(|id| id.to_string())),
+        ("children", job.children.map(outcomes)),
+        ("cancelled", job.is_cancelled.then(|| String::from("true"))),
+        ("progress", job.progress.as_deref().map(show)),
         ("error", text(&job.last_error)),
     ]
     .into_iter()
+}
+
+/// A job with the fields that lists omit.
+pub(super) fn json_of_whole_job(job: &JobInfo) -> Value {
+    let mut object = Map::from_iter([("failures".into(), json_of_failures(job))]);
+    put_optional(&mut object, "result", job.result.as_deref());
+    join(object, json_of_job(job))
 }
 
 pub(super) fn json_of_job(job: &JobInfo) -> Value {
     let mut object = Map::new();
     output::put_bytes(&mut object, "payload", &job.payload);
     put_headers(&mut object, &job.headers);
+    put_optional(&mut object, "ref", job.reference.as_deref());
+    put_optional(&mut object, "progress", job.progress.as_deref());
     with_key(object, job.key.as_deref(), json_of_job_state(job))
 }
 
-/// The fields of a job other than its key, payload and headers.
+/// The fields of a listed job that hold no arbitrary bytes.
 pub(crate) fn json_of_job_state(job: &JobInfo) -> Value {
+    let outcomes = |counts: ChildCounts| {
+        Value::from_iter(ChildOutcome::ALL.map(|outcome| (outcome.name(), counts.of(outcome))))
+    };
     json!({
         "id": job.id.to_string(),
         "state": job.state.name(),
@@ -123,7 +176,40 @@ pub(crate) fn json_of_job_state(job: &JobInfo) -> Value {
         "due_ms": job.due_at.map(millis),
         "schedule": job.schedule,
         "scheduled_ms": job.scheduled_at.map(millis),
+        "parent": job.parent.map(|id| id.to_string()),
+        "children": job.children.map(outcomes),
+        "cancelled": job.is_cancelled,
+        "worker": job.worker,
+        "started_ms": job.started_at.map(millis),
+        "ended_ms": job.ended_at.map(millis),
     })
+}
+
+pub(crate) fn json_of_failures(job: &JobInfo) -> Value {
+    let json = |failed: &FailedAttempt| {
+        json!({
+            "attempt": failed.attempt,
+            "type": failed.kind,
+            "error": failed.error,
+            "stack": failed.stack,
+            "worker": failed.worker,
+            "started_ms": failed.started_at.map(millis),
+            "ended_ms": millis(failed.ended_at),
+        })
+    };
+    job.failures.iter().map(json).collect()
+}
+
+/// The id, the outcome and any result, separated by tabs.
+pub(super) fn child_line(child: &Child) -> String {
+    let result = child.result.as_deref().map(|result| format!("\t{}", show(result)));
+    format!("{}\t{}{}", child.id, child.outcome, result.unwrap_or_default())
+}
+
+pub(super) fn json_of_child(child: &Child) -> Value {
+    let mut object = Map::new();
+    put_optional(&mut object, "result", child.result.as_deref());
+    join(object, json!({ "id": child.id.to_string(), "outcome": child.outcome.name() }))
 }
 
 pub(super) fn keys(all: &[KeyStatus]) -> String {
@@ -190,10 +276,18 @@ pub(crate) fn rate(rate: Option<Rate>) -> String {
 
 /// Joins two objects, and adds `key` or `key_hex`.
 fn with_key(mut object: Map<String, Value>, key: Option<&[u8]>, rest: Value) -> Value {
-    match key {
-        Some(key) => output::put_bytes(&mut object, "key", key),
-        None => drop(object.insert("key".into(), Value::Null)),
+    put_optional(&mut object, "key", key);
+    join(object, rest)
+}
+
+fn put_optional(object: &mut Map<String, Value>, name: &str, bytes: Option<&[u8]>) {
+    match bytes {
+        Some(bytes) => output::put_bytes(object, name, bytes),
+        None => drop(object.insert(name.into(), Value::Null)),
     }
+}
+
+fn join(mut object: Map<String, Value>, rest: Value) -> Value {
     if let Value::Object(rest) = rest {
         object.extend(rest);
     }
@@ -216,6 +310,14 @@ fn wait(queue: &QueueStatus) -> Option<Duration> {
 
 fn jitter(options: &QueueOptions) -> f64 {
     f64::from(options.jitter) / 1000.0
+}
+
+fn text(text: &Option<String>) -> Option<String> {
+    text.as_ref().map(|text| show(text.as_bytes()))
+}
+
+fn date(time: Option<SystemTime>) -> Option<String> {
+    time.map(millis).map(output::date)
 }
 
 fn millis(time: SystemTime) -> u64 {

@@ -33,9 +33,9 @@ pub(crate) fn json_warning(body: &OsString) -> Option<String> {
 fn warning_with(all: &ArgMatches, stdin: Stdin) -> Option<String> {
     let (command, verbs) = all.subcommand()?;
     let (verb, commit) = verbs.subcommand()?;
-    let (effect, own_flag) = match (command, verb) {
-        ("topic", "commit") => ("appended as a record", None),
-        ("queue", "add") => ("added as a job", Some("key")),
+    let (effect, own_flags): (_, &[&str]) = match (command, verb) {
+        ("topic", "commit") => ("appended as a record", &[]),
+        ("queue", "add") => ("added as a job", &["key", "ref", "then"]),
         _ => return None,
     };
     if commit.get_flag("whole") {
@@ -49,7 +49,7 @@ fn warning_with(all: &ArgMatches, stdin: Stdin) -> Option<String> {
     let broken = bodies.iter().copied().find_map(json_warning);
     let stray = bodies.iter().zip(&indices).enumerate().find_map(|(position, (body, &index))| {
         let body = body.to_string_lossy();
-        let flag = VALUED.into_iter().chain(own_flag).find(|flag| follows(flag, index));
+        let flag = VALUED.iter().chain(own_flags).copied().find(|flag| follows(flag, index));
         let is_time = flag.is_some_and(|flag| TIMES.contains(&flag)) && is_time_or_unit(&body);
         // A shell loop leaves its input open beside a real body, so a pipe alone is no evidence.
         let drops_input = bodies.iter().all(|body| *body != "-")

@@ -6,6 +6,7 @@
 //! when no command runs.
 
 mod environment;
+pub(crate) mod job_files;
 
 use std::ffi::OsString;
 use std::future::pending;
@@ -18,6 +19,7 @@ use clap::Args;
 use libring::work::{Cancellation, Outcome, Prepared, Report, Run};
 use libring::{Diagnostics, Error, Node, Proc, ProcessorSettings, TopicError};
 use ring_core::shard::topic::headers::ERROR_BYTES_MAX;
+use ring_core::shard::topic::job::attempt::STACK_BYTES_MAX;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::Signal;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -25,6 +27,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use self::environment::Environment;
+use self::job_files::JobFiles;
 use super::options::{ProcFlags, Timeout, parse_timeout};
 use super::procs::refused;
 use crate::child::countdown::Reserve;
@@ -246,61 +249,76 @@ impl Worker {
             return Ok(());
         }
         let id = run.delivery().claimed.logs[0].id;
-        let (outcome, result) = match self.attempt(&run, cancelled).await {
-            Ok(outcome) => (outcome, Ok(())),
+        let ((outcome, mut notice), result) = match self.attempt(&run, cancelled).await {
+            Ok(attempt) => (attempt, Ok(())),
             Err(stop) => {
                 self.enter(Phase::Draining);
-                (Outcome::Released, Err(stop))
+                ((Outcome::Released, None), Err(stop))
             }
         };
+        let print = |notice: &str| warn(&format!("{} {id} {notice}", self.noun()));
+        // A job's command may have failed because of a cancellation, which only the report shows.
+        if let Some(notice) = notice.take_if(|_| matches!(self.kind, Kind::Records)) {
+            print(&notice);
+        }
         let (report, reported) = oneshot::channel();
         run.finish(outcome, |it| drop(report.send(it)));
         drop(running);
-        if let Ok(Report::NotAcked(error)) = reported.await {
-            warn(&format!("{} {id} may be delivered again: {}", self.noun(), explain(&error)));
+        match reported.await {
+            Ok(Report::NotAcked(error) | Report::OutputRejected(error)) => {
+                print(&format!("may be delivered again: {}", explain(&error)));
+            }
+            Ok(Report::OutputDiscarded) => {
+                print("was acked without this result: write it before `ring txn` acks the job");
+            }
+            Ok(Report::JobCancelled) => print(WAS_CANCELLED),
+            Ok(_) | Err(_) => notice.as_deref().into_iter().for_each(print),
         }
         result
     }
 
+    /// Returns the outcome, and what to print after the record's id.
     async fn attempt(
         &self,
         run: &Run,
         cancelled: oneshot::Receiver<Cancellation>,
-    ) -> Result<Outcome, Stop> {
-        let (delivery, period) = (run.delivery(), run.delivery().timeout.unwrap_or(PERIOD));
-        let record = &delivery.claimed.logs[0];
-        let job = Job {
-            command: &self.command,
-            variables: self.environment.of(run, self.kind),
-            stdin: &record.body,
-            reserve: Reserve::new(period, None).expect("the default grace period fits"),
-            kept_bytes: ERROR_BYTES_MAX,
+    ) -> Result<(Outcome, Option<String>), Stop> {
+        let files = match self.kind {
+            Kind::Jobs { .. } => JobFiles::create(run.reporter()),
+            Kind::Records => None,
         };
-        // The guard stops the command by itself before the claim times out.
-        let mut reason = Some(String::from("the claim could not be extended in time"));
+        let mut cause = None;
         let stop = async {
-            reason = tokio::select! {
-                () = self.reached(Phase::Aborting) => None,
-                Ok(cause) = cancelled => describe(&cause),
-            };
+            cause = Some(tokio::select! {
+                () = self.reached(Phase::Aborting) => Cancellation::Aborted,
+                Ok(cause) = cancelled => cause,
+            });
         };
-        let Ended { code, stderr } =
-            job.run(|| run.left().map_or(NEVER, |it| it.min(NEVER)), stop).await?;
-        let reason = match (code, reason) {
-            (Some(0), _) => return Ok(Outcome::Succeeded(Vec::new())),
+        let Ended { code, stderr } = self.run_command(run, files.as_ref(), stop).await?;
+        let (kind, reason) = match (code, cause) {
+            (_, Some(Cancellation::JobCancelled)) => {
+                return Ok((Outcome::Released, Some(WAS_CANCELLED.into())));
+            }
+            (Some(0), _) => match files.as_ref().map_or(Ok(()), JobFiles::set_result) {
+                Ok(()) => return Ok((Outcome::Succeeded(Vec::new()), None)),
+                Err(problem) => ("result", problem),
+            },
             (Some(_), _) if is_stdout_closed() => {
-                warn(&format!("stdout is closed: {} {} is released", self.noun(), record.id));
+                let id = run.delivery().claimed.logs[0].id;
+                warn(&format!("stdout is closed: {} {id} is released", self.noun()));
                 return Err(Stop::Unread);
             }
-            (Some(code), _) if self.was_stopped_too(code).await => return Ok(Outcome::Released),
-            (Some(code), _) => format!("exit code {code}"),
-            (None, Some(reason)) => format!("the command was stopped: {reason}"),
-            (None, None) => return Ok(Outcome::Released),
+            (Some(code), _) if self.was_stopped_too(code).await => {
+                return Ok((Outcome::Released, None));
+            }
+            (Some(code), _) => ("exit", format!("exit code {code}")),
+            (None, Some(Cancellation::Aborted)) => return Ok((Outcome::Released, None)),
+            (None, cause) => ("stopped", format!("the command was stopped: {}", describe(cause))),
         };
         let error = error_text(&reason, &stderr);
         let (outcome, verb) = match (self.kind, code) {
             (Kind::Jobs { postpone }, Some(EX_TEMPFAIL)) => {
-                return Ok(Outcome::Postponed(postpone));
+                return Ok((Outcome::Postponed(postpone), None));
             }
             (Kind::Jobs { .. }, Some(EX_DATAERR)) => {
                 (Outcome::FailedPermanently { error }, "failed permanently")
@@ -309,8 +327,31 @@ impl Worker {
                 (Outcome::Failed { error, delay: None }, "failed")
             }
         };
-        warn(&format!("{} {} {verb}: {reason}", self.noun(), record.id));
-        Ok(outcome)
+        run.describe_failure(kind, String::from_utf8_lossy(&stderr).trim());
+        Ok((outcome, Some(format!("{verb}: {reason}"))))
+    }
+
+    async fn run_command(
+        &self,
+        run: &Run,
+        files: Option<&JobFiles>,
+        stop: impl Future<Output = ()>,
+    ) -> Result<Ended, Stop> {
+        let period = run.delivery().timeout.unwrap_or(PERIOD);
+        let record = &run.delivery().claimed.logs[0];
+        let job = Job {
+            command: &self.command,
+            variables: self.environment.of(run, self.kind, files),
+            stdin: &record.body,
+            reserve: Reserve::new(period, None).expect("the default grace period fits"),
+            kept_bytes: STACK_BYTES_MAX,
+        };
+        let ended = job.run(|| run.left().map_or(NEVER, |it| it.min(NEVER)), stop);
+        let Some(files) = files else { return ended.await };
+        tokio::select! {
+            ended = ended => ended,
+            never = files.relay_progress(record.id) => match never {},
+        }
     }
 
     /// Whether a command died of a stop signal that this process has received too. A supervisor may
@@ -348,14 +389,16 @@ impl Worker {
     }
 }
 
-/// Why a command is stopped; `None` if the attempt does not count.
-fn describe(cause: &Cancellation) -> Option<String> {
-    Some(match cause {
-        Cancellation::Aborted => return None,
-        Cancellation::TooLong(limit) => format!("it took longer than --max-run-time ({limit:?})"),
-        Cancellation::Lost(Error::Topic(error)) => format!("the claim is lost: {error}"),
-        Cancellation::Lost(_) | Cancellation::TimedOut | _ => cause.to_string(),
-    })
+/// Why a command was stopped. Without a cause, the guard has acted before the claim timed out.
+fn describe(cause: Option<Cancellation>) -> String {
+    match cause {
+        None => String::from("the claim could not be extended in time"),
+        Some(Cancellation::TooLong(limit)) => {
+            format!("it took longer than --max-run-time ({limit:?})")
+        }
+        Some(Cancellation::Lost(Error::Topic(error))) => format!("the claim is lost: {error}"),
+        Some(cause) => cause.to_string(),
+    }
 }
 
 /// Whether the reader of stdout, which the commands inherit, is gone.
@@ -377,6 +420,7 @@ fn error_text(reason: &str, stderr: &[u8]) -> String {
     }
 }
 
+const WAS_CANCELLED: &str = "was cancelled";
 /// The exit codes of sysexits.h with which a command makes its job dead, and postpones it.
 const EX_DATAERR: u8 = 65;
 const EX_TEMPFAIL: u8 = 75;

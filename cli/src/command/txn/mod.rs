@@ -11,6 +11,7 @@ use libring::{
 };
 use serde_json::{Map, Value, json};
 
+use crate::command::topic::work::job_files;
 use crate::command::txn::script::Statement;
 use crate::connect::connect;
 use crate::exit::{self, Code, Stop, warn};
@@ -71,6 +72,11 @@ pub(crate) async fn run(common: &Common, args: &Txn) -> Result<(), Stop> {
     // Read before connecting: typing the script may take longer than a call's timeout.
     let lines = parse(&read(args)?)?;
     let node = connect(common, common.timeout_or(DEADLINE)).await?;
+    let acked = lines.iter().filter_map(|line| {
+        let Verb::Ack(token) = &line.verb else { return None };
+        Some(token)
+    });
+    let result_file = job_files::stage_result(&node, acked).await?;
     let found = node.transact(async |t| carry_out(t, &lines).await).await;
     // After a conflict, closing the node sends the pending aborts, so that other transactions do
     // not wait for the locks.
@@ -80,6 +86,7 @@ pub(crate) async fn run(common: &Common, args: &Txn) -> Result<(), Stop> {
         output::json(&json!({ "committed": false, "conflict": conflict }))?;
     }
     let found = found.map_err(|error| Stop::call("txn", &error))?;
+    drop(result_file.map(std::fs::remove_file));
     let reads = lines.iter().filter(|line| line.verb == Verb::Get).zip(found);
     if common.json {
         let reads = reads.map(|(line, value)| item(&line.name, &line.key, value.as_deref()));

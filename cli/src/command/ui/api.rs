@@ -27,6 +27,7 @@ enum Read {
     Queue { target: Target },
     Jobs { target: Target, state: String, from: Option<String> },
     Job { target: Target, id: String },
+    Children { target: Target, id: String, from: Option<u32> },
     QueueKeys { target: Target, from: Option<Hex> },
     Schedules { target: Target, from: Option<Hex> },
     Topics { prefix: String, after: Option<String> },
@@ -45,6 +46,8 @@ enum Write {
     Key { partition: String, key: Hex, revision: u64, value: Content },
     PauseQueue { target: Target, paused: bool },
     RetryJob { target: Target, id: String },
+    RetryDead { target: Target },
+    CancelJob { target: Target, id: String },
     RemoveJob { target: Target, id: String },
     Resume { topic: String, proc: String },
     Replay { topic: String, proc: Option<String> },
@@ -92,6 +95,9 @@ async fn read(console: &Console, call: Read) -> Result<Value, Stop> {
         Read::Queue { target } => queues::status(node, target.into()).await,
         Read::Jobs { target, state, from } => queues::jobs(node, target.into(), &state, from).await,
         Read::Job { target, id } => queues::job(node, target.into(), &id).await,
+        Read::Children { target, id, from } => {
+            queues::children(node, target.into(), &id, from.unwrap_or(0)).await
+        }
         Read::QueueKeys { target, from } => queues::keys(node, target.into(), from).await,
         Read::Schedules { target, from } => queues::schedules(node, target.into(), from).await,
         Read::Topics { prefix, after } => topics::list(node, &prefix, after).await,
@@ -130,6 +136,8 @@ async fn write(console: &Console, call: Write) -> Result<Value, Stop> {
         }
         Write::PauseQueue { target, paused } => queues::pause(node, target.into(), paused).await,
         Write::RetryJob { target, id } => queues::retry(node, target.into(), &id).await,
+        Write::RetryDead { target } => queues::retry_dead(node, target.into()).await,
+        Write::CancelJob { target, id } => queues::cancel(node, target.into(), &id).await,
         Write::RemoveJob { target, id } => queues::remove(node, target.into(), &id).await,
         Write::Resume { topic, proc } => topics::resume(node, &topic, &proc).await,
         Write::Replay { topic, proc } => topics::replay(node, &topic, proc.as_deref()).await,
@@ -156,7 +164,7 @@ impl From<Stop> for Problem {
             return Self::new(StatusCode::INTERNAL_SERVER_ERROR, "the call was interrupted");
         };
         let status = match code {
-            Code::No => StatusCode::CONFLICT,
+            Code::No | Code::JobDead | Code::JobCancelled => StatusCode::CONFLICT,
             Code::Usage | Code::Refused => StatusCode::BAD_REQUEST,
             Code::Denied => StatusCode::FORBIDDEN,
             Code::Unreachable => StatusCode::SERVICE_UNAVAILABLE,

@@ -4,6 +4,8 @@ use libring::{
     Action, Bytes, Error, Failure, JobCursor, JobFilter, JobInfo, LogId, Node, Refused, Reply,
     ScheduleStatus, TopicAction, TopicAnswer, TopicQuery,
 };
+use ring_core::ids::len_usize;
+use ring_core::shard::topic::job::attempt::RESULT_BYTES_MAX;
 use ring_core::shard::topic::job::query::{JobAnswer, JobQuery};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -12,6 +14,7 @@ use tokio::sync::oneshot;
 use super::PAGE_ROWS;
 use super::listing::Listing;
 use super::shown::{self, Hex};
+use crate::command::queue::job::OneJob;
 use crate::command::queue::{Name, parse_id, show};
 use crate::command::status::health::Report;
 use crate::exit::{Code, Stop};
@@ -58,13 +61,38 @@ pub(super) async fn jobs(
     Ok(json!({ "rows": rows, "next": next.map(|next| next.to_string()) }))
 }
 
-/// A page with the job of this id. Text that is not an id matches no job.
-pub(super) async fn job(node: &Node, name: Name, id: &str) -> Result<Value, Stop> {
-    let job = match parse_id(id) {
-        Ok(id) => name.handle(node).get(id).await.map_err(name.failed("read of"))?,
+/// A page with the job that has this id, or else this ref.
+pub(super) async fn job(node: &Node, name: Name, text: &str) -> Result<Value, Stop> {
+    let queue = name.handle(node);
+    let mut job = match parse_id(text) {
+        Ok(id) => queue.get(id).await.map_err(name.failed("read of"))?,
         Err(_) => None,
     };
+    if job.is_none() {
+        job = match queue.get_by_ref(text.to_owned()).await {
+            // The text is no valid ref, or the cluster has none yet.
+            Err(Error::Refused(Refused::Invalid { .. }) | Error::Failed(Failure::Older)) => None,
+            found => found.map_err(name.failed("read of"))?,
+        };
+    }
     Ok(json!({ "rows": job.iter().map(json_of_job).collect::<Value>(), "next": null }))
+}
+
+/// One page of a job's children. `from` is the number of children before it.
+pub(super) async fn children(node: &Node, name: Name, id: &str, from: u32) -> Result<Value, Stop> {
+    let page = name.handle(node).child_page(valid_id(id)?, from).await;
+    let page = page.map_err(name.failed("read of"))?;
+    let (all, next) = page.map(|page| (page.children, page.next)).unwrap_or_default();
+    let most = len_usize(JOBS_MAX.into());
+    let next = if all.len() > most { Some(from + JOBS_MAX) } else { next };
+    let rows = all.iter().take(most).map(|child| {
+        json!({
+            "id": child.id.to_string(),
+            "outcome": child.outcome.name(),
+            "result": child.result.as_deref().map(shown::label),
+        })
+    });
+    Ok(json!({ "rows": rows.collect::<Value>(), "next": next }))
 }
 
 /// One page of keys.
@@ -142,11 +170,19 @@ pub(super) async fn pause(node: &Node, name: Name, is_paused: bool) -> Result<Va
 }
 
 pub(super) async fn retry(node: &Node, name: Name, id: &str) -> Result<Value, Stop> {
-    name.retry(node, valid_id(id)?).await.map(|()| json!({}))
+    OneJob::new(name, valid_id(id)?).retry(node).await.map(|()| json!({}))
+}
+
+pub(super) async fn retry_dead(node: &Node, name: Name) -> Result<Value, Stop> {
+    name.retry_dead(node).await.map(|count| json!({ "retried": count }))
+}
+
+pub(super) async fn cancel(node: &Node, name: Name, id: &str) -> Result<Value, Stop> {
+    OneJob::new(name, valid_id(id)?).cancel(node).await.map(|()| json!({}))
 }
 
 pub(super) async fn remove(node: &Node, name: Name, id: &str) -> Result<Value, Stop> {
-    name.remove(node, valid_id(id)?).await.map(|()| json!({}))
+    OneJob::new(name, valid_id(id)?).remove(node).await.map(|()| json!({}))
 }
 
 fn valid_id(id: &str) -> Result<LogId, Stop> {
@@ -158,6 +194,11 @@ fn json_of_job(job: &JobInfo) -> Value {
     row["ms"] = job.id.ms.into();
     row["key"] = job.key.as_deref().map(shown::label).into();
     row["payload"] = shown::content(&job.payload, PAYLOAD_BYTES_MAX);
+    row["ref"] = job.reference.as_deref().map(shown::label).into();
+    for (name, value) in [("progress", &job.progress), ("result", &job.result)] {
+        row[name] = value.as_ref().map(|value| shown::content(value, RESULT_BYTES_MAX)).into();
+    }
+    row["failures"] = show::json_of_failures(job);
     row["headers"] = job.headers.iter().map(|(name, it)| json!([name, shown::label(it)])).collect();
     row
 }

@@ -13,13 +13,14 @@ use ring_core::shard::command::show_name;
 use serde_json::Map;
 
 use super::Kind;
+use super::job_files::JobFiles;
 use crate::command::topic::record::put_headers;
 use crate::exit::warn;
 use crate::flags::Common;
 use crate::text;
 
 /// Changes to the environment; `None` removes a variable.
-type Variables = BTreeMap<OsString, Option<OsString>>;
+pub(super) type Variables = BTreeMap<OsString, Option<OsString>>;
 
 /// The changes that apply to every command.
 pub(super) struct Environment(Variables);
@@ -50,7 +51,7 @@ impl Environment {
     }
 
     /// The changes for the command of one claim.
-    pub(super) fn of(&self, run: &Run, kind: Kind) -> Variables {
+    pub(super) fn of(&self, run: &Run, kind: Kind, files: Option<&JobFiles>) -> Variables {
         let Delivery { claimed, headers, .. } = run.delivery();
         let (mut all, mut exact, id) = (self.0.clone(), Map::new(), claimed.logs[0].id);
         let headers = headers.first().cloned().unwrap_or_default();
@@ -71,10 +72,11 @@ impl Environment {
             ("RING_PROC", show_name(&claimed.token.name)),
             ("RING_RECORD_ID", id.to_string()),
             ("RING_ATTEMPTS", claimed.reclaims.to_string()),
-            ("RING_CLAIM", claimed.token.to_string()),
+            (CLAIM, claimed.token.to_string()),
             ("RING_HEADERS", text::json_text(&exact.into())),
         ];
         all.extend(own.map(|(name, value)| (name.into(), Some(value.into()))));
+        all.extend(JobFiles::variables(files));
         if let Kind::Jobs { .. } = kind {
             all.extend(of_job(&claimed.token.topic, Job::of(run)));
         }
@@ -85,7 +87,7 @@ impl Environment {
 /// The variables of a job. One without a value is removed, since this worker may have inherited it.
 fn of_job(queue: &[u8], job: Job) -> Variables {
     let occurrence = job.scheduled_at.map(|at| humantime::format_rfc3339_millis(at).to_string());
-    let all: [(&str, Option<Vec<u8>>); 7] = [
+    let all: [(&str, Option<Vec<u8>>); 10] = [
         ("RING_QUEUE", Some(queue.into())),
         ("RING_JOB_ID", Some(job.id.to_string().into())),
         ("RING_JOB_KEY", job.key.map(Vec::from)),
@@ -93,6 +95,9 @@ fn of_job(queue: &[u8], job: Job) -> Variables {
         ("RING_JOB_ATTEMPT", Some(job.attempt.to_string().into())),
         ("RING_JOB_SCHEDULE", job.schedule.map(Vec::from)),
         ("RING_JOB_SCHEDULED_AT", occurrence.map(Vec::from)),
+        ("RING_JOB_REF", job.reference.map(Vec::from)),
+        ("RING_JOB_PARENT", job.parent.map(|id| id.to_string().into())),
+        ("RING_JOB_CHILDREN", job.children.map(|counts| counts.total().to_string().into())),
     ];
     // A NUL byte would keep the command from starting.
     let valid = |value: Vec<u8>| (!value.contains(&0)).then(|| OsString::from_vec(value));
@@ -109,4 +114,5 @@ fn by_variable(headers: &Headers) -> BTreeMap<String, Vec<&[u8]>> {
     all
 }
 
+pub(super) const CLAIM: &str = "RING_CLAIM";
 const HEADER: &str = "RING_HEADER_";

@@ -29,13 +29,22 @@
  *   pending: number, retries: number, reclaims: number, oldest_age_ms: number | null,
  *   dead_letter: string | null, dead_letters: number | null, has_more_letters: boolean}} Proc
  * @typedef {'delayed' | 'waiting' | 'running' | 'retrying' | 'dead' | 'completed'} JobState
+ * @typedef {[queue: string, proc: string | null]} Target
  * @typedef {{queue: string, proc: string, paused: boolean, counts: Record<JobState, number>,
  *   totals: {completed: number, failed: number}, wait_ms: number | null, schedules: number,
+ *   workers: number | null, cancelled: number,
  *   options: {attempts: number | null, keep_completed_ms: number,
  *   per_key: {concurrency: number}}}} Queue
  * @typedef {{id: string, ms: number, state: JobState, key: string | null, priority: number,
  *   attempts: number, last_error: string | null, due_ms: number | null, schedule: string | null,
- *   payload: Content, headers: [string, string][]}} Job
+ *   payload: Content, headers: [string, string][], ref: string | null, parent: string | null,
+ *   children: Record<Outcome, number> | null, cancelled: boolean, worker: string | null,
+ *   started_ms: number | null, ended_ms: number | null, progress: Content | null,
+ *   result: Content | null, failures: FailedAttempt[]}} Job
+ * @typedef {{attempt: number, type: string | null, error: string, stack: string | null,
+ *   worker: string | null, started_ms: number | null, ended_ms: number}} FailedAttempt
+ * @typedef {'pending' | 'completed' | 'dead' | 'cancelled' | 'removed'} Outcome
+ * @typedef {{id: string, outcome: Outcome, result: string | null}} ChildJob
  * @typedef {{key: string, paused: boolean, waiting: number, running: number, retrying: number,
  *   limits: {concurrency: number}, rate: string, overrides: string[]}} QueueKey
  * @typedef {{name: string, rule: string, key: string | null, payload: string, added: number,
@@ -58,7 +67,7 @@
  *   topics: Page<Topic>, procs: Page<Proc>, worst_procs: Page<Proc> & {total: number},
  *   records: Page<TopicRecord> & {topic: Topic | null, dead_letters?: number | null},
  *   queues: Page<Queue>, queue: Queue | null, jobs: Page<Job>, job: Page<Job>,
- *   queue_keys: Page<QueueKey>, schedules: Page<Schedule>,
+ *   children: Page<ChildJob>, queue_keys: Page<QueueKey>, schedules: Page<Schedule>,
  *   locks: Page<Lock>, lock: Lock | null,
  *   transactions: Page<LockedKey> & {in_doubt: InDoubt[], prepared: number}}} Reads
  */

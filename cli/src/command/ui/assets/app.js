@@ -115,7 +115,8 @@ function dialog() {
     h('h2', { id: 'question' }, question?.title),
     h('p', {}, question?.text),
     h('div.buttons', {},
-      button('Cancel', close), button(question?.verb ?? '', confirm, { class: 'primary' })));
+      button(question?.decline ?? 'Cancel', close),
+      button(question?.verb ?? '', confirm, { class: 'primary' })));
 }
 
 addEventListener('hashchange', () => {

@@ -205,7 +205,10 @@ function pager(positions, next, isLoading = false) {
 export const feedback = {
   /** @type {{text: string, isError: boolean} | null} */
   message: null,
-  /** @type {{title: string, text: string, verb: string, run: () => unknown} | null} */
+  /**
+   * @type {{title: string, text: string, verb: string, decline?: string,
+   *   run: () => unknown} | null}
+   */
   question: null,
   /** The id of the element to focus after the next rendering. */
   focus: '',
@@ -228,10 +231,11 @@ export function announce(text, isError = false) {
 
 /**
  * A button that runs an action and announces its outcome. A read-only console shows no button.
+ * `decline` names the button that dismisses the question.
  * @param {{verb: string, label: string, call: string, args: object, done: (reply: any) => string,
- *   question?: string, isBusy?: boolean}} action
+ *   question?: string, decline?: string, isBusy?: boolean}} action
  */
-export function action({ verb, label, call, args, done, question, isBusy = false }) {
+export function action({ verb, label, call, args, done, question, decline, isBusy = false }) {
   const id = call + JSON.stringify(args);
   const run = async () => {
     running.add(id);
@@ -243,7 +247,9 @@ export function action({ verb, label, call, args, done, question, isBusy = false
     running.delete(id);
     redraw();
   };
-  const ask = () => (feedback.question = { title: `${label}?`, text: question ?? '', verb, run });
+  const ask = () => {
+    feedback.question = { title: `${label}?`, text: question ?? '', verb, decline, run };
+  };
   const props = { 'aria-label': label, class: 'small', isBusy: isBusy || running.has(id) };
   return allowsWrites() && button(verb, question ? ask : run, props);
 }

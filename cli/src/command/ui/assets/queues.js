@@ -3,27 +3,34 @@
 
 import { read } from './api.js';
 import { h } from './dom.js';
+import { jobLink, jobList, oneJob } from './jobs.js';
 import {
-  action, badge, card, date, empty, facts, href, hrefWith, loaded, number, paged, pages, route,
-  search, size, span, table, textOf,
+  action, badge, card, count, date, empty, facts, href, hrefWith, loaded, note, number, paged,
+  pages, route, search, span, table,
 } from './parts.js';
 
 /**
- * @import {Job, JobState, Queue} from './api.js'
+ * @import {JobState, Queue, Target} from './api.js'
  * @import {Child} from './dom.js'
- * @typedef {[queue: string, proc: string | null]} Target
  */
 
 /** @type {JobState[]} */
 const STATES = ['delayed', 'waiting', 'running', 'retrying', 'dead', 'completed'];
-/** @type {Partial<Record<JobState, string>>} */
-const TONES = { retrying: 'warn', dead: 'bad', completed: 'good' };
+const NO_WORKERS = 'Jobs are waiting, and this queue has no workers. Start one, for example with '
+  + '`ring queue work`. Workers of release 0.4.0 are not counted.';
 
 /** @param {string} word */
 const capital = (word) => word[0].toUpperCase() + word.slice(1);
 
-/** @param {boolean} isPaused */
-const activity = (isPaused) => (isPaused ? badge('paused', 'warn') : badge('active', 'good'));
+/** An unknown number of workers is no cause for a warning. @param {Queue} queue */
+const lacksWorkers = ({ paused, workers, counts }) => (
+  !paused && workers === 0 && counts.waiting + counts.retrying > 0);
+
+/** The state of a queue, or of one of its keys. @param {Queue} queue */
+function stateOf(queue, isPaused = queue.paused) {
+  if (isPaused) return badge('paused', 'warn');
+  return lacksWorkers(queue) ? badge('no workers', 'bad') : badge('active', 'good');
+}
 
 /** The queue's proc, unless it has the default name. @param {Queue} queue */
 const ownProc = ({ queue, proc }) => (proc === `queue:${queue}` ? null : proc);
@@ -57,7 +64,8 @@ function all() {
     paged(result, positions, none, (rows) => (
       table(rows, (row) => JSON.stringify([row.queue, row.proc]), [
         ['Queue', 'mono wide', (row) => link(row, titleOf(row))],
-        ['State', 'status', (row) => activity(row.paused)],
+        ['State', 'status', (row) => stateOf(row)],
+        ['Workers', 'number', ({ workers }) => (workers === null ? '–' : number(workers))],
         ...counts,
         ['Longest wait', 'number', ({ wait_ms: wait }) => (wait === null ? '–' : span(wait))],
         ['', 'actions', pause],
@@ -74,23 +82,39 @@ function pause(queue) {
   });
 }
 
+/** @param {Queue} queue */
+function retryDead(queue) {
+  const dead = queue.counts.dead - queue.cancelled;
+  return dead > 0 && action({
+    verb: 'Retry dead jobs', label: `Retry dead jobs of ${titleOf(queue)}`, call: 'retry_dead',
+    args: { target: [queue.queue, queue.proc] },
+    question: `Up to ${count(dead, 'dead job')} will run again. Cancelled jobs stay dead.`,
+    done: ({ retried }) => `Retried ${count(retried, 'job')}.`
+      + (retried < dead ? ' A child stays dead while its parent is active or cancelled.' : ''),
+  });
+}
+
 /** @param {Target} target */
 function one(target) {
   const result = read('queue', { target });
   const queue = result.data;
   const tools = h('div.buttons', {},
-    queue && pause(queue), h('a', { href: href('queues') }, 'All queues'));
+    queue && retryDead(queue), queue && pause(queue),
+    h('a', { href: href('queues') }, 'All queues'));
   return [
     card(h('span.name', {}, queue ? titleOf(queue) : target[0]), tools,
+      queue && lacksWorkers(queue) && note(NO_WORKERS, 'bad'),
       loaded(result, (found) => (found ? summary(found) : empty('This queue does not exist.')))),
     queue && contents(target, queue),
   ];
 }
 
 /** @param {Queue} queue */
-function summary({ paused, wait_ms: wait, totals, options }) {
+function summary(queue) {
+  const { workers, wait_ms: wait, totals, options } = queue;
   return facts([
-    ['State', activity(paused)],
+    ['State', stateOf(queue)],
+    ['Workers', workers === null ? 'unknown' : number(workers)],
     ['Longest wait', wait === null ? '–' : span(wait)],
     ['Completed in total', number(totals.completed)],
     ['Failed attempts', number(totals.failed)],
@@ -110,11 +134,11 @@ function contents(target, queue) {
     h('a', { href: hrefWith({ tab: name, id: '' }), 'aria-current': !id && name === tab },
       capital(name), name in counts && h('span', {}, ` ${number(counts[name])}`)))));
   const list = () => {
-    if (id) return found(target, id);
-    if (tab === 'keys') return keys(target);
+    if (id) return oneJob(target, id);
+    if (tab === 'keys') return keys(target, queue);
     return tab === 'schedules' ? schedules(target) : jobs(target, tab, queue);
   };
-  return h('section.card', {}, h('header', {}, tabs, search('id', 'Job id')), list());
+  return h('section.card', {}, h('header', {}, tabs, search('id', 'Job id or ref')), list());
 }
 
 /** @param {Target} target @param {string} state @param {Queue} queue */
@@ -127,56 +151,14 @@ function jobs(target, state, queue) {
   return paged(result, positions, none, (rows) => jobList(target, rows));
 }
 
-/** @param {Target} target @param {string} id */
-function found(target, id) {
-  const none = 'This queue has no job with this id. An id looks like `1767225600000-7`.';
-  return paged(read('job', { target, id }), [], none, (rows) => jobList(target, rows));
-}
-
-/** @param {Target} target @param {Job[]} rows */
-function jobList(target, rows) {
-  return h('ol.records', { 'aria-label': 'Jobs' }, rows.map((row) => job(target, row)));
-}
-
-/** @param {Target} target @param {Job} job */
-function job(target, { id, ms, state, payload, headers, last_error: error, ...rest }) {
-  const details = [
-    rest.key !== null && `key ${rest.key}`,
-    rest.priority !== 0 && `priority ${rest.priority}`,
-    rest.attempts > 0 && `failed attempts ${number(rest.attempts)}`,
-    rest.due_ms !== null && `due ${date(rest.due_ms)}`,
-    rest.schedule !== null && `schedule ${rest.schedule}`,
-  ];
-  const args = { target, id };
-  return h('li', { key: id },
-    h('p', {}, badge(state, TONES[state]), h('span.mono', {}, id), h('time', {}, date(ms)),
-      details.map((text) => text && h('span', {}, text)),
-      payload.hex !== undefined && badge('hex'),
-      payload.is_cut && badge(`only the start of ${size(payload.bytes)} is shown`, 'warn'),
-      h('span.buttons', {},
-        ['delayed', 'retrying', 'dead'].includes(state) && action({
-          verb: 'Retry', label: `Retry job ${id}`, call: 'retry_job', args,
-          done: () => `Job ${id} is due now.`,
-        }),
-        state !== 'running' && action({
-          verb: 'Remove', label: `Remove job ${id}`, call: 'remove_job', args,
-          question: 'The job will never start again. This cannot be undone.',
-          done: () => `Job ${id} is removed.`,
-        }))),
-    h('pre', {}, textOf(payload)),
-    error !== null && h('pre.alarm', {}, error),
-    headers.length > 0 && h('ul.headers', { 'aria-label': 'Headers' },
-      headers.map(([name, value]) => h('li', {}, h('span', {}, name), ' ', value))));
-}
-
-/** @param {Target} target */
-function keys(target) {
+/** @param {Target} target @param {Queue} queue */
+function keys(target, queue) {
   const positions = pages('queue_keys', target);
   const result = read('queue_keys', { target }, { from: positions.at(-1) });
   const none = 'No key has unfinished jobs, limits of its own, or a pause.';
   return paged(result, positions, none, (rows) => table(rows, (row) => row.key, [
     ['Key', 'mono wide', (row) => row.key],
-    ['State', 'status', (row) => activity(row.paused)],
+    ['State', 'status', (row) => stateOf(queue, row.paused)],
     ['Waiting', 'number', (row) => number(row.waiting)],
     ['Running', 'number', (row) => number(row.running)],
     ['Retrying', 'number', (row) => number(row.retrying)],
@@ -199,6 +181,6 @@ function schedules(target) {
     ['Payload', 'mono wide', (row) => row.payload],
     ['Added', 'number', (row) => number(row.added)],
     ['Skipped', 'number', (row) => number(row.skipped)],
-    ['Last job', 'mono', ({ last_job: id }) => (id ? h('a', { href: hrefWith({ id }) }, id) : '–')],
+    ['Last job', 'mono', ({ last_job: id }) => (id ? jobLink(id) : '–')],
   ]));
 }
