@@ -21,6 +21,7 @@ use crate::call::{Action, KeyAction, SemaphoreAction, TopicAction, TransactionAc
 use crate::ids::GroupId;
 use crate::shard::command::{BACKUP_VARIANT, COMMAND_VARIANTS, Query};
 use crate::shard::topic::job::query::JobQuery;
+use crate::shard::topic::query::TopicQuery;
 use crate::wire::message::{Leave, Message};
 use crate::wire::request::Part;
 use crate::wire::tunnel::Tunneled;
@@ -105,6 +106,11 @@ impl Right {
     #[must_use]
     pub fn of_action(action: &Action) -> Self {
         match action {
+            Action::Topic(TopicAction::Ask {
+                query:
+                    TopicQuery::Job { query: JobQuery::WorkerStarted | JobQuery::WorkerStopped, .. },
+                ..
+            }) => Self::Write,
             Action::Get { .. }
             | Action::Scan { .. }
             | Action::ScanNext { .. }

@@ -666,8 +666,9 @@ impl Action {
         )
     }
 
-    /// Whether the action releases a resource that the node would otherwise hold indefinitely. The
-    /// node accepts such calls even when `limits.calls` is reached, up to twice that limit.
+    /// Whether the action releases a resource that the node would otherwise hold indefinitely, or
+    /// counts a worker. The node accepts such calls even when `limits.calls` is reached, up to
+    /// twice that limit.
     #[must_use]
     pub fn frees(&self) -> bool {
         matches!(
@@ -676,7 +677,10 @@ impl Action {
                 | Self::Topic(
                     TopicAction::Cancel(_)
                         | TopicAction::Ask {
-                            query: TopicQuery::Job { query: JobQuery::WorkerStopped, .. },
+                            query: TopicQuery::Job {
+                                query: JobQuery::WorkerStarted | JobQuery::WorkerStopped,
+                                ..
+                            },
                             ..
                         }
                         | TopicAction::Proc {

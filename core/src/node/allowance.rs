@@ -11,14 +11,17 @@
 //!    per second. Rule 2 waits for that, so that reports and merges keep up.
 //! 4. A follower with a tight disk applies one entry at a time, and pauses while it is deep in
 //!    debt. The allowances of old entries may not have considered its disk.
+//! 5. A `Cancel` of a few bytes may rewrite a whole family. While a disk is tight, a member has
+//!    only as many in flight as a quarter of the spare bytes covers, and at least one.
 
 use alloc::collections::VecDeque;
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::Node;
 use crate::disk::DiskSpace;
 use crate::ids::{GroupId, LogIndex, len_u64};
-use crate::shard::{Allowance, SpaceNews};
+use crate::shard::{Allowance, Growth, SpaceNews};
 use crate::time::{Instant, Now};
 
 /// The requests of this member's shards for room.
@@ -27,6 +30,8 @@ pub(super) struct Allowances {
     waiting: VecDeque<GroupId>,
     in_flight: Option<Granted>,
     debt_ends: Instant,
+    /// The entry of each cancellation that has not been applied (rule 5).
+    cancellations: Vec<(GroupId, LogIndex)>,
 }
 
 /// An entry of rule 2.
@@ -44,6 +49,12 @@ pub(super) enum ApplyPace {
     Batches,
     OneEntry,
     Paused,
+}
+
+impl Allowances {
+    pub(super) fn on_cancellation_staged(&mut self, id: GroupId, next_index: LogIndex) {
+        self.cancellations.push((id, next_index));
+    }
 }
 
 impl Node {
@@ -72,6 +83,19 @@ impl Node {
         }
     }
 
+    /// Whether rule 5 applies to a command.
+    pub(super) fn is_paced(&self, id: GroupId, command: &[u8]) -> bool {
+        self.groups[&id].allowance.is_some() && Growth::of(command) == Growth::Cancellation
+    }
+
+    /// Rule 5.
+    pub(super) fn has_room_for_cancellation(&mut self, id: GroupId) -> bool {
+        let spare = self.tight_disks(id).map(spare_bytes).min().unwrap_or(u64::MAX);
+        let in_flight = &mut self.allowances.cancellations;
+        in_flight.retain(|(id, _)| self.groups.get(id).is_some_and(|it| it.raft.is_leader()));
+        len_u64(in_flight.len()) * FAMILY_BYTES <= spare / 4
+    }
+
     /// Notes what a group's entries up to `index` have written, and whether it needs room.
     pub(super) fn on_space_news(
         &mut self,
@@ -81,6 +105,7 @@ impl Node {
         news: SpaceNews,
     ) {
         self.disks.owe(news.excess_bytes);
+        self.allowances.cancellations.retain(|&(group, at)| group != id || at > index);
         if news.background_bytes > 0
             && let Some(spare) = self.tight_disks(id).map(spare_bytes).min()
         {
@@ -132,3 +157,5 @@ fn spare_bytes(disk: DiskSpace) -> u64 {
 
 /// The most debt that a member has. One entry of rule 2 causes half of it.
 const DEBT_MAX: Duration = Duration::from_secs(4);
+/// The size of the rows of 1,000 jobs with long errors.
+const FAMILY_BYTES: u64 = 1 << 20;

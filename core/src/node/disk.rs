@@ -368,13 +368,20 @@ impl Node {
             Growth::Claims if has_queues && self.decodes_disk_full(caller) => {
                 return self.admit_rows(id, staged, 4);
             }
-            Growth::JobError => return self.admit_rows(id, staged, 3),
+            Growth::JobError | Growth::Cancellation => return self.admit_rows(id, staged, 3),
             Growth::Lease if self.decodes(caller, ACQUIRES_REFUSED_SINCE) => {
                 return self.admit_rows(id, staged, 2);
             }
             Growth::Bounded | Growth::Claims | Growth::Lease if fits => return Admission::Accept,
             Growth::Bounded | Growth::Claims | Growth::Lease => return Admission::Delay,
             Growth::DeadLetter | Growth::JobResult => DiskLevel::Critical,
+            // A delay would hold up the extensions that follow it in its session.
+            Growth::Progress => {
+                let own = self.disks.own.filter(|_| self.headroom() < self.disks.reserve() / 2);
+                let own = own.map(|(disk, _)| self.disk_full(self.me, disk));
+                let full = self.shortage(id, |_, its| its >= DiskLevel::Full).or(own);
+                return full.map_or(Admission::Accept, Admission::Refuse);
+            }
             Growth::Data => DiskLevel::Full,
         };
         let is_compacting = self.persist.compaction.is_running();

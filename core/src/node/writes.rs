@@ -60,13 +60,14 @@ impl Node {
                 break;
             }
             self.drop_failure_details(id, &mut command.1);
+            let is_paced = self.is_paced(id, &command.1);
             match self.admit_to_disk(from, id, &command.1) {
-                Admission::Accept => {}
+                Admission::Accept if !is_paced || self.has_room_for_cancellation(id) => {}
                 Admission::Refuse(full) if self.has_room_for_item(id) => {
                     refused.get_or_insert((Vec::new(), full)).0.push(command.0);
                     command.1 = Bytes::from(encode(&Command::<Bytes>::Skip));
                 }
-                Admission::Delay | Admission::Refuse(_) => {
+                Admission::Accept | Admission::Delay | Admission::Refuse(_) => {
                     self.send(from, Message::Busy { group: id });
                     break;
                 }
@@ -74,6 +75,7 @@ impl Node {
             let group = self.groups.get_mut(&id).expect("this member leads the group");
             // Large commands leave room for small ones, such as lease renewals.
             let reserve = if command.1.len() >= SMALL_RESERVE / 4 { SMALL_RESERVE } else { 0 };
+            let staged = group.staged().0;
             if !group.stage_command(
                 from,
                 session,
@@ -85,6 +87,10 @@ impl Node {
                 // unanswered commands.
                 self.send(from, Message::Busy { group: id });
                 break;
+            }
+            // A repeated command is not staged again.
+            if is_paced && group.staged().0 > staged {
+                self.allowances.on_cancellation_staged(id, group.raft.log().last_index().next());
             }
         }
         if let Some((seqs, full)) = refused.filter(|_| self.decodes_disk_full(from)) {

@@ -17,6 +17,7 @@ use crate::ids::{GroupId, MemberId, RequestId, Seq, SessionId};
 use crate::io::Output;
 use crate::rng::Rng;
 use crate::shard::command::{Command, ItemOutcome, Outcome};
+use crate::shard::topic::job::command::JobCommand;
 use crate::time::Instant;
 use crate::wire::message::Message;
 
@@ -25,7 +26,7 @@ use crate::wire::message::Message;
 /// A plain write may wait for a transaction's lock, which blocks its session. The commands of
 /// transactions, leases and topic consumers never wait for locks, and use a separate session.
 /// Otherwise the command that releases a lock could be queued behind a write that waits for that
-/// lock.
+/// lock. A job's cancellation counts as a plain write, because a tight disk delays it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Lane {
     group: GroupId,
@@ -40,7 +41,8 @@ impl Lane {
                 | Command::Transaction(_)
                 | Command::Backup { .. }
                 | Command::Proc { .. }
-        ) || matches!(command, Command::Job { command, .. } if !command.appends());
+        ) || matches!(command, Command::Job { command, .. }
+            if !command.appends() && !matches!(command, JobCommand::Cancel(_)));
         Self { group, never_waits }
     }
 

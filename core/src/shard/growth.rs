@@ -18,15 +18,19 @@ pub(crate) enum Growth {
     Bounded,
     /// A lease or a place in a queue, and the lock or semaphore if it is new.
     Lease,
-    /// The row of a failed or cancelled job.
+    /// The row of a failed job, with its error.
     JobError,
+    /// The rows of a cancelled job and of its children.
+    Cancellation,
     /// Claims. In a queue, each may leave a row when it is acked or times out.
     Claims,
     /// A dead letter, which the failure of a job needs.
     DeadLetter,
     /// A job's result, without which it cannot complete.
     JobResult,
-    /// Keys, values, records, semaphores or a job's progress.
+    /// A job's progress, which may be dropped.
+    Progress,
+    /// Keys, values, records or semaphores.
     Data,
 }
 
@@ -45,14 +49,14 @@ impl Growth {
             }
             Command::Key { .. } => true,
             Command::Job {
-                command: JobCommand::Finish { .. } | JobCommand::Fail { .. } | JobCommand::Cancel(_),
-                ..
+                command: JobCommand::Finish { .. } | JobCommand::Fail { .. }, ..
             } => return Self::JobError,
+            Command::Job { command: JobCommand::Cancel(_), .. } => return Self::Cancellation,
             Command::Job {
                 command: JobCommand::Complete { .. } | JobCommand::Report { result: Some(_), .. },
                 ..
             } => return Self::JobResult,
-            Command::Job { command: JobCommand::Report { .. }, .. } => true,
+            Command::Job { command: JobCommand::Report { .. }, .. } => return Self::Progress,
             Command::Proc { step: ProcStep::Take { .. }, .. } => return Self::Claims,
             Command::Semaphore(
                 SemaphoreCommand::Acquire(_)

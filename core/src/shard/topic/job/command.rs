@@ -189,7 +189,7 @@ pub struct NewJob<B> {
     pub due: Option<Due>,
     /// The ref. Since entry version 8.
     pub reference: Option<B>,
-    /// Makes the job the parent of so many jobs that follow it in its list. Since entry version 8.
+    /// Makes the job the parent of this number of jobs, which follow it. Since entry version 8.
     pub children: Option<u32>,
 }
 

@@ -175,5 +175,5 @@ impl<V: View> Editor<'_, '_, V> {
     }
 }
 
-/// A failure is evicted once its queue has recorded so many later ones.
+/// A failure is evicted once its queue has recorded this number of later ones.
 pub(super) const QUEUE_FAILURES_MAX: u64 = 10_000;
