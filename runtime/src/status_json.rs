@@ -39,6 +39,8 @@ pub fn queue(queue: &QueueStatus) -> Value {
             "dead": totals.dead,
             "skipped": totals.skipped,
         },
+        "cancelled": queue.cancelled,
+        "workers": queue.workers,
         "bytes": queue.bytes,
         "oldest_job": queue.oldest_job.map(|id| id.to_string()),
         "schedules": queue.schedules,

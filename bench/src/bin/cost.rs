@@ -82,7 +82,7 @@ async fn measure(sim: &Sim, is_check: bool) -> Result<(), Problem> {
     Err(format!("allocations per call have risen: {}; {remedy}", increases.join(", ")).into())
 }
 
-/// Measures work that consists of so many calls. Returns the allocations of one.
+/// Measures work that consists of `calls` calls. Returns the allocations of one.
 #[expect(clippy::print_stdout, reason = "the result of a benchmark is what it prints")]
 async fn count(
     name: &str,

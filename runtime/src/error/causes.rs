@@ -22,6 +22,12 @@ pub(crate) fn with_causes(error: &dyn Error) -> String {
     text
 }
 
+/// Lists the messages of an error and of its causes, one on each line. Their `Debug` text is left
+/// out, because it may hold secrets.
+pub(crate) fn list_causes(error: &dyn Error) -> String {
+    causes(error).fold(error.to_string(), |text, cause| format!("{text}\nCaused by: {cause}"))
+}
+
 /// Whether the error is, or is caused by, that of a call that a full disk has rejected.
 pub(crate) fn is_disk_full(error: &dyn Error) -> bool {
     causes(error).any(|cause| cause.is::<NoSpace>())

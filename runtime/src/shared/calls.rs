@@ -16,6 +16,7 @@ use ring_core::shard::kv::command::KeyCommand;
 use ring_core::shard::kv::query::Ttl;
 use ring_core::shard::topic::command::{ProcOp, TopicError, TopicOutcome};
 use ring_core::shard::topic::id::ClaimToken;
+use ring_core::shard::topic::job::query::JobQuery;
 use ring_core::shard::topic::query::TopicQuery;
 use ring_core::time::Instant;
 use tokio::sync::{Notify, oneshot};
@@ -95,6 +96,8 @@ struct Waiting {
     origin: Origin,
     /// Whether the call [is a lookup](is_lookup).
     is_lookup: bool,
+    /// Whether the call waits for a job, so that its deadline is an ordinary end.
+    awaits_job: bool,
     /// Set on a simulated host, while the program waits for the call.
     observed: Option<Box<Observed>>,
 }
@@ -302,6 +305,7 @@ impl Calls {
             guard,
             origin,
             is_lookup: is_lookup(&action),
+            awaits_job: awaits_job(&action),
             observed,
         };
         table.waiting.insert(request, waiting);
@@ -413,6 +417,7 @@ impl Calls {
                 }
                 match &answer {
                     Ok(_) => table.answered += 1,
+                    Err(Error::Failed(Failure::Deadline)) if waiting.awaits_job => {}
                     Err(_) => table.failed += 1,
                 }
                 if let Some(error) = error_in(&answer).filter(|error| waiting.logs(error)) {
@@ -513,6 +518,7 @@ impl Waiting {
     /// Whether the call's error is logged. A refusal that the library expects and handles is not.
     fn logs(&self, error: &Error) -> bool {
         let is_expected = match self.origin {
+            Origin::Program if self.awaits_job && *error == Failure::Deadline.into() => true,
             Origin::Program => self.is_lookup && *error == TopicError::NoProc.into(),
             Origin::WorkLoop => matches!(error, Error::Topic(_)),
         };
@@ -541,6 +547,11 @@ pub(super) fn is_lookup(action: &Action) -> bool {
             | TopicQuery::Proc { .. }
             | TopicQuery::Inspect { .. }
     )
+}
+
+fn awaits_job(action: &Action) -> bool {
+    let Action::Topic(TopicAction::Ask { query, .. }) = action else { return false };
+    matches!(query, TopicQuery::Job { query: JobQuery::Wait(_), .. })
 }
 
 /// Whether a call counts towards the latency metrics. Calls that wait for other callers by design,

@@ -33,6 +33,7 @@ fn progress_and_result_belong_to_their_attempt() {
         let job = second.complete();
 
         let info = ended(&queue, id).await;
+        assert_eq!(queue.wait(id, Duration::ZERO).await, Ok(Some(info.clone())));
         assert_eq!((info.state, info.result), (Completed, Some(result.into())));
         assert_eq!(info.worker.as_deref(), Some("one"));
         let run_time = info.ended_at.unwrap().duration_since(info.started_at.unwrap());

@@ -77,8 +77,6 @@ pub(crate) fn json_of_queue(queue: &QueueStatus) -> Value {
     let mut json = status_json::queue(queue);
     json["queue"] = json!(show_name(&queue.name));
     json["wait_ms"] = json!(wait(queue).map(|time| time.as_millis()));
-    json["cancelled"] = json!(queue.cancelled);
-    json["workers"] = json!(queue.workers);
     json
 }
 

@@ -254,13 +254,18 @@ impl<T: Payload> Queue<T> {
         let query = TopicQuery::Job { name: self.proc.clone(), query };
         let node = &self.topic.node;
         let end = node.inner.shared.clock.instant() + self.topic.deadline;
+        let mut pause = REPEAT_PAUSE_MIN;
         loop {
+            let began = node.inner.shared.clock.instant();
             let topic = self.topic.clone().with_deadline(node.time_until(end));
             match unless_gone(topic.ask(query.clone()).await)? {
                 Some(TopicAnswer::Again) if node.time_until(end).is_zero() => {
                     return Err(Failure::Deadline.into());
                 }
-                Some(TopicAnswer::Again) => node.inner.alarm(REPEAT_PAUSE).await,
+                Some(TopicAnswer::Again) => {
+                    node.inner.alarm(node.time_until(end.min(began + pause))).await;
+                    pause = (2 * pause).min(REPEAT_PAUSE_MAX);
+                }
                 answer => return answer.map(job_answer).transpose(),
             }
         }
@@ -356,4 +361,6 @@ fn unexpected<T>(answer: JobAnswer) -> Result<T, Error> {
 }
 
 const LOCKED_PAUSE: Duration = Duration::from_millis(50);
-const REPEAT_PAUSE: Duration = Duration::from_millis(5);
+/// The least time between the starts of two tries of a query. It doubles with each try.
+const REPEAT_PAUSE_MIN: Duration = Duration::from_millis(5);
+const REPEAT_PAUSE_MAX: Duration = Duration::from_millis(500);

@@ -53,7 +53,7 @@ impl<T: Payload> Queue<T> {
     }
 
     /// Returns a job once it is completed or dead, or `None` once it is unknown or removed. The
-    /// call waits through outages.
+    /// call waits through outages. If `within` is zero, it reads the job once.
     ///
     /// # Errors
     /// [`Failure::Deadline`] once `within` has elapsed.
@@ -156,6 +156,11 @@ impl<T: Payload> Queue<T> {
         job: JobTarget<Bytes>,
         within: Duration,
     ) -> Result<Option<JobInfo<T>>, Error> {
+        if within.is_zero() {
+            let found = self.read_job(JobQuery::Inspect(job)).await?;
+            let has_ended = found.as_ref().is_none_or(|job| job.state.is_finished());
+            return if has_ended { Ok(found) } else { Err(Failure::Deadline.into()) };
+        }
         let node = &self.topic.node;
         let waited = node.wait_through_outages(within, |end| {
             let queue = self.clone().with_deadline(node.time_until(end));

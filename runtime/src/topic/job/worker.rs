@@ -16,7 +16,7 @@ use ring_core::shard::topic::job::view::ChildCounts;
 use super::info::system_time;
 use super::{Payload, Queue};
 use crate::error::Error;
-use crate::error::causes::{is_disk_full, with_causes};
+use crate::error::causes::{is_disk_full, list_causes, with_causes};
 use crate::error::input::InvalidInput;
 use crate::topic::processor::run_handler;
 use crate::topic::work::{Cancellation, JobReporter, Outcome, Prepared, Report, Run};
@@ -64,7 +64,7 @@ pub struct Job<T = Bytes> {
 ///
 /// The constructors format their argument with `{:#}`, which includes the causes of an
 /// `anyhow::Error`. A [failure](crate::FailedAttempt) has the argument's type, and after `?` its
-/// `{:?}` text as the stack. Equality ignores both.
+/// causes as the stack. Equality ignores both.
 #[derive(Clone, Debug, Eq)]
 pub struct JobError {
     outcome: Outcome,
@@ -265,7 +265,7 @@ impl<E: Into<Box<dyn std::error::Error>>> From<E> for JobError {
         if is_disk_full(&*error) {
             return Self::of(Outcome::DISK_FULL, "");
         }
-        let stack = if kind.is_empty() { String::new() } else { format!("{error:?}") };
+        let stack = if kind.is_empty() { String::new() } else { list_causes(&*error) };
         Self { kind, stack, ..Self::new(with_causes(&*error)) }
     }
 }

@@ -127,6 +127,8 @@ enum Fallback {
     ExtendsAt(Instant),
     Extending,
     ReleasesAt(Instant),
+    /// The extension of a job's claim was refused. A full disk hides that from the completion.
+    Refused(TopicError),
 }
 
 impl<C> Run<C> {
@@ -318,6 +320,7 @@ impl<C> Run<C> {
             && *fallback == Fallback::Extending
         {
             *fallback = match result {
+                Err(Error::Topic(error)) if self.terms.job.is_some() => Fallback::Refused(error),
                 _ if self.terms.job.is_some() => {
                     Fallback::ExtendsAt(context.now + period(&self.terms) / 4)
                 }
@@ -373,7 +376,12 @@ impl<C> Run<C> {
         else {
             return;
         };
-        let Err(error) = result else { return };
+        let Err(mut error) = result else { return };
+        if let Ending::Ack { fallback: Fallback::Refused(refusal), .. } = ending
+            && matches!(error, Error::Failed(Failure::DiskFull(_)))
+        {
+            error = refusal.into();
+        }
         if let Ending::Defer(_) = ending {
             return context.effects.push_back(Effect::ReleaseUnawaited(self.terms.token.clone()));
         }
@@ -381,7 +389,7 @@ impl<C> Run<C> {
         let repeats = !matches!(ending, Ending::Release) && !context.time_for(since).is_zero();
         let limit = self.began_at.zip(context.plan.max_run_time).map(|(at, time)| at + time);
         let is_overdue = is_completing
-            && !error.is_outcome_unknown()
+            && matches!(error, Error::Failed(Failure::DiskFull(_)))
             && limit.is_some_and(|limit| limit <= context.now);
         if error.is_transient() && repeats && !is_overdue {
             let mut pause = pause_after(&error);

@@ -5,6 +5,11 @@ use super::*;
 const FENCED: Result<(), Error> = Err(Error::Topic(TopicError::Fenced));
 const LOCKED: Result<(), Error> = Err(Error::Failed(Failure::Locked));
 
+fn disk_full() -> Result<(), Error> {
+    let full = postcard::from_bytes(&[0, 0, 0]).expect("an empty name, and two sizes");
+    Err(Failure::DiskFull(full).into())
+}
+
 impl Fixture {
     fn running_job(plan: Plan) -> Self {
         let mut this = Self::new(plan);
@@ -80,14 +85,24 @@ fn a_completion_keeps_its_slot_and_its_claim_until_max_run_time() {
     let max_run_time = Some(Duration::from_secs(5));
     let mut it = Fixture::running_job(Plan { max_run_time, ..SHARED });
     assert_eq!(it.succeed(1), ["ack 1"]);
-    assert_eq!(it.ended(1, LOCKED), NOTHING);
-    assert_eq!(it.wake_at(20), ["ack 1"]);
+    assert_eq!(it.ended(1, disk_full()), NOTHING);
     assert_eq!(it.wake_at(450), ["extend 1"]);
     assert_eq!(it.extended(1, Ok(())), NOTHING);
-    assert_eq!(it.run_until(5000), NOTHING);
+    assert_eq!(it.run_until(5000), ["ack 1"]);
 
-    let failure = format!("fail 1: {}", LOCKED.unwrap_err());
-    assert_eq!(it.ended(1, LOCKED), [&failure, "claim"]);
+    assert_eq!(it.ended(1, Err(Failure::Deadline.into())), NOTHING, "an outage has no limit");
+    assert_eq!(it.run_until(5020), ["ack 1"]);
+    let failure = format!("fail 1: {}", disk_full().unwrap_err());
+    assert_eq!(it.ended(1, disk_full()), [&failure, "claim"]);
+}
+
+#[test]
+fn a_completion_that_waits_for_room_ends_with_its_queue() {
+    let mut it = Fixture::running_job(SHARED);
+    it.succeed(1);
+    assert_eq!(it.wake_at(450), ["extend 1"]);
+    assert_eq!(it.extended(1, Err(TopicError::NoProc.into())), NOTHING);
+    assert_eq!(it.ended(1, disk_full()), ["report 1: Done", "claim"]);
 }
 
 #[test]
