@@ -1,0 +1,111 @@
+"""Adds tasks to job queues, and reads their results."""
+
+from __future__ import annotations
+
+import math
+import re
+from dataclasses import replace
+from datetime import timedelta
+from typing import Any, Final, ParamSpec, TypeVar
+
+from django.core import checks
+from django.tasks import Task, TaskResult
+from django.tasks.backends.base import BaseTaskBackend
+from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
+from django.tasks.signals import task_enqueued
+from django.utils import timezone
+from django.views.decorators.debug import sensitive_variables
+
+import libring.sync
+from libring.django._clients import shared_client
+from libring.django._results import from_payload, new_result, to_payload, with_state
+
+P = ParamSpec("P")
+R = TypeVar("R")
+
+
+class RingBackend(BaseTaskBackend):
+    """Stores each task as a job in the queue of its `queue_name`.
+
+    `OPTIONS` holds those of `libring.open` for a client, and those of `Queue.configure`, which
+    `ring_worker` applies when it starts.
+    """
+
+    supports_async_task = True
+    supports_defer = True
+    supports_get_result = True
+    supports_priority = True
+
+    @property
+    @sensitive_variables()  # keeps the secret out of Django's error reports
+    def node(self) -> libring.sync.Node:
+        """This process's client, which opens at its first use. Do not close it."""
+        options = {name: it for name, it in self.options.items() if name not in QUEUE_OPTIONS}
+        return shared_client({**options, "client": True})
+
+    @property
+    def queue_settings(self) -> dict[str, Any]:
+        """The arguments of `Queue.configure`."""
+        given = {name: it for name, it in self.options.items() if name in QUEUE_OPTIONS}
+        return {"keep_completed": timedelta(days=1), **given}
+
+    def validate_task(self, task: Task[..., Any]) -> None:
+        super().validate_task(with_absolute_time(task))
+        if not re.fullmatch(QUEUE_NAME, task.queue_name):
+            raise InvalidTask(f"queue_name: {task.queue_name!r} {QUEUE_NAME_RULE}")
+
+    def enqueue(
+        self, task: Task[P, R], args: list[Any], kwargs: dict[str, Any]
+    ) -> TaskResult[P, R]:
+        self.validate_task(task)
+        task = with_absolute_time(task)
+        payload = to_payload(task, args, kwargs)
+        priority = int(math.copysign(math.ceil(abs(task.priority) / 20), task.priority))
+        at = task.run_after.timestamp() if task.run_after else None
+        id = self.node.queue(task.queue_name).add(payload, priority=priority, at=at)
+        result = new_result(self.alias, task, id, payload)
+        task_enqueued.send(type(self), task_result=result)
+        return result
+
+    def get_result(self, result_id: str) -> TaskResult[..., Any]:
+        parts = RESULT_ID.fullmatch(str(result_id))
+        if parts is None or (self.queues and parts["queue"] not in self.queues):
+            raise TaskResultDoesNotExist(result_id)
+        info = self.node.queue(parts["queue"]).get(parts["job"])
+        if info is None:
+            raise TaskResultDoesNotExist(result_id)
+        try:
+            result = from_payload(self.alias, parts["queue"], info.id, info.data)
+        except (InvalidTask, libring.InvalidArgument) as error:
+            raise TaskResultDoesNotExist(f"{result_id}: {error}") from error
+        return with_state(result, info)
+
+    def check(self, **kwargs: Any) -> list[checks.Error]:
+        """Checks the settings, without connecting to the cluster."""
+        unknown = self.options.keys() - QUEUE_OPTIONS - libring.Options.__annotations__.keys()
+        problems = [
+            ("E001", f"OPTIONS: {name!r} is not an option of libring.open or Queue.configure")
+            for name in sorted(unknown)
+        ]
+        if not self.options.get("join") and not self.options.get("members"):
+            problems.append(("E002", "OPTIONS: set 'join' to the addresses of the members"))
+        for name in sorted(self.queues):
+            if not re.fullmatch(QUEUE_NAME, name):
+                problems.append(("E003", f"QUEUES: {name!r} {QUEUE_NAME_RULE}"))
+        place = f"TASKS[{self.alias!r}]"
+        return [checks.Error(text, obj=place, id=f"libring.{id}") for id, text in problems]
+
+
+def with_absolute_time(task: Task[P, R]) -> Task[P, R]:
+    """Django's manual allows a `timedelta` in `run_after`, but its validation fails on one."""
+    run_after: object = task.run_after
+    if isinstance(run_after, timedelta):
+        return replace(task, run_after=timezone.now() + run_after)
+    return task
+
+
+QUEUE_OPTIONS: Final = frozenset(libring.QueueSettings.__annotations__)
+# Django guarantees that a result's id has fewer than 64 characters, which bounds a queue's name.
+QUEUE_NAME: Final = "[A-Za-z0-9_.:-]{1,32}"
+QUEUE_NAME_RULE: Final = "must consist of 1 to 32 letters, digits, _, -, . and :"
+RESULT_ID: Final = re.compile(f"(?P<queue>{QUEUE_NAME}):" + "(?P<job>[0-9]{1,13}-[0-9]{1,16})")

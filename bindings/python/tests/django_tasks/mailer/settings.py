@@ -1,0 +1,21 @@
+"""The tests supply the cluster and a folder through the environment."""
+
+import os
+from pathlib import Path
+
+FOLDER = Path(os.environ["MAILER_FOLDER"])
+OPTIONS = {"join": os.environ["MAILER_JOIN"], "stall_timeout": 3, "backoff": (0.01, 0.01)}
+
+ALLOWED_HOSTS = ["127.0.0.1"]
+DATABASES = {
+    "default": {"ENGINE": "django.db.backends.sqlite3", "NAME": FOLDER / "db", "CONN_MAX_AGE": None}
+}
+INSTALLED_APPS = ["libring.django"]
+ROOT_URLCONF = "mailer.urls"
+SECRET_KEY = "for tests"
+TASKS = {
+    "default": {"BACKEND": "libring.django.RingBackend", "QUEUES": [], "OPTIONS": OPTIONS},
+    "listed": {"BACKEND": "libring.django.RingBackend", "QUEUES": ["a", "b"], "OPTIONS": OPTIONS},
+    "immediate": {"BACKEND": "django.tasks.backends.immediate.ImmediateBackend"},
+}
+TIME_ZONE = "Asia/Tokyo"
