@@ -90,6 +90,9 @@ typedef enum libring_bytes_option_t {
   LIBRING_JOB_STATE = 1020,
   LIBRING_CRON = 1021,
   LIBRING_TIME_ZONE = 1022,
+  LIBRING_JOB_REF = 1023,
+  LIBRING_ERROR_TYPE = 1024,
+  LIBRING_STACK = 1025,
 } libring_bytes_option_t;
 typedef struct libring_iter_t libring_iter_t;
 typedef struct libring_loop_t libring_loop_t;
@@ -113,6 +116,22 @@ typedef struct libring_claim_t {
   const char *proc_name;
   uint32_t failures;
 } libring_claim_t;
+typedef struct libring_children_t {
+  uint32_t pending;
+  uint32_t completed;
+  uint32_t dead;
+  uint32_t cancelled;
+  uint32_t removed;
+} libring_children_t;
+typedef struct libring_failure_t {
+  uint64_t attempt;
+  const char *error_type;
+  const char *error;
+  const char *stack;
+  const char *worker;
+  uint64_t started_ms;
+  uint64_t ended_ms;
+} libring_failure_t;
 typedef struct libring_job_t {
   const char *id;
   const char *payload;
@@ -129,6 +148,20 @@ typedef struct libring_job_t {
   const char *schedule;
   uint64_t occurrence_ms;
   const void *internal;
+  const char *ref;
+  size_t ref_len;
+  const char *parent;
+  const struct libring_children_t *children;
+  bool cancelled;
+  const char *progress;
+  size_t progress_len;
+  const char *result;
+  size_t result_len;
+  const char *worker;
+  uint64_t started_ms;
+  uint64_t ended_ms;
+  const struct libring_failure_t *last_failures;
+  size_t last_failure_count;
 } libring_job_t;
 typedef struct libring_request_t {
   const char *id;
@@ -215,6 +248,7 @@ typedef struct libring_result_t {
   const struct libring_request_t *request;
   const struct libring_member_t *member;
   const struct libring_event_t *event;
+  const char *outcome;
 } libring_result_t;
 typedef void libring_callback_t(void *arg, struct libring_result_t *owned, const ring_error_t *end);
 #define LIBRING_END -1000
@@ -261,10 +295,17 @@ void libring_set_bytes(struct libring_op_t *op,
                        enum libring_bytes_option_t option,
                        ring_bytes_t value);
 void libring_set_header(struct libring_op_t *op, const char *name, ring_bytes_t value);
+void libring_set_children(struct libring_op_t *op, struct libring_op_t *const *owned, size_t count);
 void libring_op_free(struct libring_op_t *owned);
 void libring_result_free(struct libring_result_t *owned);
 bool libring_lease_held(ring_node_t *node, const struct libring_lease_t *lease);
 bool libring_job_cancelled(const struct libring_job_t *job);
+ring_status_t libring_job_set_progress(const struct libring_job_t *job,
+                                       ring_bytes_t progress,
+                                       ring_error_t *err);
+ring_status_t libring_job_set_result(const struct libring_job_t *job,
+                                     ring_bytes_t result,
+                                     ring_error_t *err);
 bool libring_request_cancelled(const struct libring_request_t *request);
 ring_status_t libring_core_submit(ring_core_t *core,
                                   uint64_t now_ns,
@@ -429,6 +470,9 @@ struct libring_op_t *libring_op_job_postpone(const struct libring_job_t *job,
                                              int64_t delay_ms);
 struct libring_op_t *libring_op_job_release(const struct libring_job_t *job);
 struct libring_op_t *libring_op_job_get(const char *queue, const char *id);
+struct libring_op_t *libring_op_job_wait(const char *queue, const char *id);
+struct libring_op_t *libring_op_job_children(const char *queue, const char *id);
+struct libring_op_t *libring_op_job_cancel(const char *queue, const char *id);
 struct libring_op_t *libring_op_jobs(const char *queue);
 struct libring_op_t *libring_op_job_retry(const char *queue, const char *id);
 struct libring_op_t *libring_op_job_retry_dead(const char *queue);

@@ -389,6 +389,18 @@ typedef enum libring_bytes_option_t {
    * The IANA time zone of that expression.
    */
   LIBRING_TIME_ZONE = 1022,
+  /**
+   * A job's ref. Pass NULL for any `id`.
+   */
+  LIBRING_JOB_REF = 1023,
+  /**
+   * The type of a failure.
+   */
+  LIBRING_ERROR_TYPE = 1024,
+  /**
+   * Its stack.
+   */
+  LIBRING_STACK = 1025,
 } libring_bytes_option_t;
 
 /**
@@ -478,6 +490,66 @@ typedef struct libring_claim_t {
 } libring_claim_t;
 
 /**
+ * The number of a job's children with each outcome.
+ */
+typedef struct libring_children_t {
+  /**
+   * They have not ended.
+   */
+  uint32_t pending;
+  /**
+   * They have succeeded.
+   */
+  uint32_t completed;
+  /**
+   * They have no attempts left.
+   */
+  uint32_t dead;
+  /**
+   * They were cancelled.
+   */
+  uint32_t cancelled;
+  /**
+   * They were removed before they ended.
+   */
+  uint32_t removed;
+} libring_children_t;
+
+/**
+ * A failed attempt of a job. An unknown value is 0 or NULL.
+ */
+typedef struct libring_failure_t {
+  /**
+   * The number of the attempt, from 1.
+   */
+  uint64_t attempt;
+  /**
+   * The type of the error, or "stall" if the claim timed out.
+   */
+  const char *error_type;
+  /**
+   * The first KiB of the error.
+   */
+  const char *error;
+  /**
+   * The stack, which loses its middle above 4 KiB.
+   */
+  const char *stack;
+  /**
+   * The name of the worker's node.
+   */
+  const char *worker;
+  /**
+   * When the attempt began, in milliseconds since 1970.
+   */
+  uint64_t started_ms;
+  /**
+   * When it ended.
+   */
+  uint64_t ended_ms;
+} libring_failure_t;
+
+/**
  * A job of a queue, or a run of a processor with its first record.
  */
 typedef struct libring_job_t {
@@ -541,6 +613,62 @@ typedef struct libring_job_t {
    * Private to the library.
    */
   const void *internal;
+  /**
+   * The ref, or NULL.
+   */
+  const char *ref;
+  /**
+   * The length of `ref`.
+   */
+  size_t ref_len;
+  /**
+   * The id of the parent, or NULL.
+   */
+  const char *parent;
+  /**
+   * The outcomes of a parent's children, or NULL.
+   */
+  const struct libring_children_t *children;
+  /**
+   * The job was cancelled. A worker uses libring_job_cancelled() instead.
+   */
+  bool cancelled;
+  /**
+   * The progress of the running attempt, or NULL.
+   */
+  const char *progress;
+  /**
+   * The length of `progress`.
+   */
+  size_t progress_len;
+  /**
+   * The result of the attempt that completed the job, or NULL. Lists omit it.
+   */
+  const char *result;
+  /**
+   * The length of `result`.
+   */
+  size_t result_len;
+  /**
+   * The node of the attempt that is running or has ended the job; NULL if it is unknown.
+   */
+  const char *worker;
+  /**
+   * When that attempt began, in milliseconds since 1970; otherwise 0.
+   */
+  uint64_t started_ms;
+  /**
+   * When the job completed or died, in milliseconds since 1970; otherwise 0.
+   */
+  uint64_t ended_ms;
+  /**
+   * The last three failed attempts, oldest first. Lists and workers omit them.
+   */
+  const struct libring_failure_t *last_failures;
+  /**
+   * The number of those attempts.
+   */
+  size_t last_failure_count;
 } libring_job_t;
 
 /**
@@ -741,7 +869,8 @@ typedef struct libring_result_t {
    */
   size_t key_len;
   /**
-   * The value of a key or a leader, or the body of a record, a response or a schedule.
+   * The value of a key or a leader, a child's result, or the body of a record, a response or a
+   * schedule.
    */
   const char *value;
   /**
@@ -805,7 +934,7 @@ typedef struct libring_result_t {
    */
   bool ephemeral;
   /**
-   * The deduplication key was known, so nothing was added.
+   * The deduplication key or the ref was known, so nothing was added.
    */
   bool duplicate;
   /**
@@ -876,6 +1005,10 @@ typedef struct libring_result_t {
    * An event of the node.
    */
   const struct libring_event_t *event;
+  /**
+   * The outcome of a child: "pending", "completed", "dead", "cancelled" or "removed".
+   */
+  const char *outcome;
 } libring_result_t;
 
 /**
@@ -1048,6 +1181,12 @@ void libring_set_bytes(struct libring_op_t *op,
 RING_API void libring_set_header(struct libring_op_t *op, const char *name, ring_bytes_t value);
 
 /**
+ * Gives the job of a libring_op_job_add() up to 999 children, which are such operations on the
+ * same queue. The job is delayed until all of them have ended. A further call adds children.
+ */
+RING_API void libring_set_children(struct libring_op_t *op, struct libring_op_t *const *owned, size_t count);
+
+/**
  * Frees an operation that will not run. NULL is ignored.
  */
 RING_API void libring_op_free(struct libring_op_t *owned);
@@ -1064,10 +1203,29 @@ RING_API void libring_result_free(struct libring_result_t *owned);
 RING_API bool libring_lease_held(ring_node_t *node, const struct libring_lease_t *lease);
 
 /**
- * Whether the work on a running job should stop, because the job may run elsewhere. Does not
- * block. True for NULL.
+ * Whether the work on a running job should stop, because the job was cancelled or may run
+ * elsewhere. Does not block. True for NULL.
  */
 RING_API bool libring_job_cancelled(const struct libring_job_t *job);
+
+/**
+ * Sets the progress of a running job, up to 1 KiB, from any thread. Does not block. The queue
+ * receives the first value at once, and then the latest at most once a second.
+ */
+RING_API
+ring_status_t libring_job_set_progress(const struct libring_job_t *job,
+                                       ring_bytes_t progress,
+                                       ring_error_t *err);
+
+/**
+ * Sets the result of a running job, up to 64 KiB, from any thread. Does not block. It appears with
+ * the job's completion. A second, different result is RING_INVALID, and a late one RING_FENCED.
+ */
+RING_API
+LIBRING_MUST_USE
+ring_status_t libring_job_set_result(const struct libring_job_t *job,
+                                     ring_bytes_t result,
+                                     ring_error_t *err);
 
 /**
  * Whether the caller of a request no longer waits. Does not block. True for NULL.
@@ -1847,10 +2005,10 @@ struct libring_op_t *libring_op_topic_work(const char *topic,
                                            uint32_t concurrency);
 
 /**
- * Adds a job.
- * Options: LIBRING_JOB_KEY, LIBRING_PRIORITY, libring_set_header, LIBRING_DELAY_MS,
- * LIBRING_DUE_AT_MS, LIBRING_DEDUPE_KEY, LIBRING_DEDUPE_WINDOW_MS, LIBRING_PROC,
- * LIBRING_TIMEOUT_MS.
+ * Adds a job, and those of libring_set_children().
+ * Options: LIBRING_JOB_KEY, LIBRING_PRIORITY, LIBRING_JOB_REF, libring_set_header,
+ * LIBRING_DELAY_MS, LIBRING_DUE_AT_MS, LIBRING_DEDUPE_KEY, LIBRING_DEDUPE_WINDOW_MS,
+ * LIBRING_PROC, LIBRING_TIMEOUT_MS.
  * Result: id, items (id), duplicate; also a step.
  */
 RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_job_add(const char *queue, ring_bytes_t payload);
@@ -1882,7 +2040,7 @@ RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_job_complete(const str
 
 /**
  * Fails the attempt of a running job.
- * Options: LIBRING_DELAY_MS, LIBRING_PERMANENT.
+ * Options: LIBRING_DELAY_MS, LIBRING_PERMANENT, LIBRING_ERROR_TYPE, LIBRING_STACK.
  */
 RING_API
 LIBRING_MUST_USE
@@ -1904,10 +2062,31 @@ RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_job_release(const stru
 
 /**
  * Reads a job, or fails with RING_NOT_FOUND.
- * Options: LIBRING_PROC, LIBRING_TIMEOUT_MS.
+ * Options: LIBRING_JOB_REF, LIBRING_PROC, LIBRING_TIMEOUT_MS.
  * Result: job.
  */
 RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_job_get(const char *queue, const char *id);
+
+/**
+ * Reads a job once it is completed or dead.
+ * Options: LIBRING_JOB_REF, LIBRING_PROC, LIBRING_TIMEOUT_MS.
+ * Result: job.
+ */
+RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_job_wait(const char *queue, const char *id);
+
+/**
+ * Reads a page of children, with their results.
+ * Options: LIBRING_CURSOR, LIBRING_JOB_REF, LIBRING_PROC, LIBRING_TIMEOUT_MS.
+ * Result: items (id, outcome, value), cursor.
+ */
+RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_job_children(const char *queue, const char *id);
+
+/**
+ * Cancels a job and its children.
+ * Options: LIBRING_JOB_REF, LIBRING_PROC, LIBRING_TIMEOUT_MS.
+ * Result: changed.
+ */
+RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_job_cancel(const char *queue, const char *id);
 
 /**
  * Reads a page of jobs.
@@ -1919,7 +2098,7 @@ RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_jobs(const char *queue
 
 /**
  * Makes a delayed, retrying or dead job due now.
- * Options: LIBRING_PROC, LIBRING_TIMEOUT_MS.
+ * Options: LIBRING_JOB_REF, LIBRING_PROC, LIBRING_TIMEOUT_MS.
  * Result: changed.
  */
 RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_job_retry(const char *queue, const char *id);
@@ -1933,7 +2112,7 @@ RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_job_retry_dead(const c
 
 /**
  * Removes a job that is not running.
- * Options: LIBRING_PROC, LIBRING_TIMEOUT_MS.
+ * Options: LIBRING_JOB_REF, LIBRING_PROC, LIBRING_TIMEOUT_MS.
  * Result: changed.
  */
 RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_job_remove(const char *queue, const char *id);

@@ -273,6 +273,10 @@
 #define RING_OP_SCHEDULE_REMOVE 89
 #define RING_OP_SCHEDULE_LIST 90
 #define RING_OP_QUEUE_WAIT 91
+#define RING_OP_JOB_CANCEL 92
+#define RING_OP_JOB_WAIT 93
+#define RING_OP_JOB_CHILDREN 94
+#define RING_OP_JOB_STAGE_RESULT 95
 #define RING_STEP_ADD 10
 #define RING_EV_SCHEDULE_STALLED 42
 #define RING_FIELD_JOB 9
@@ -280,6 +284,12 @@
 #define RING_FIELD_ERROR 11
 #define RING_FIELD_SCHEDULE 12
 #define RING_FIELD_JSON 13
+#define RING_FIELD_REF 14
+#define RING_FIELD_PARENT 15
+#define RING_FIELD_CHILDREN 16
+#define RING_FIELD_CANCELLED 17
+#define RING_FIELD_PROGRESS 18
+#define RING_FIELD_RESULT 19
 #define RING_ARG_KEY 19
 #define RING_ARG_PRIORITY 20
 #define RING_ARG_STATE 21
@@ -305,6 +315,13 @@
 #define RING_ARG_PERMANENT 41
 #define RING_ARG_POSTPONE 42
 #define RING_ARG_DISK_FULL 43
+#define RING_ARG_REF 45
+#define RING_ARG_CHILDREN 46
+#define RING_ARG_ERROR_TYPE 47
+#define RING_ARG_STACK 48
+#define RING_ARG_ELAPSED 49
+#define RING_PROGRESS_BYTES_MAX 1024
+#define RING_RESULT_BYTES_MAX 65536
 #define RING_UNLIMITED 9223372036854775807
 #define RING_BACKUP_TAKE 1
 #define RING_BACKUP_CHECK 2
@@ -711,6 +728,14 @@ ring_status_t ring_stream_write(ring_node_t *n,
                                 size_t *taken);
 ring_status_t ring_stream_credit(ring_node_t *n, ring_id_t s, uint64_t bytes);
 ring_status_t ring_stream_reset(ring_node_t *n, ring_id_t s, uint32_t ways);
+ring_status_t ring_run_set_progress(ring_node_t *n,
+                                    ring_id_t run,
+                                    ring_bytes_t progress,
+                                    ring_error_t *err);
+ring_status_t ring_run_set_result(ring_node_t *n,
+                                  ring_id_t run,
+                                  ring_bytes_t result,
+                                  ring_error_t *err);
 ring_status_t ring_backup_start(ring_node_t *n,
                                 ring_cq_t *cq,
                                 const ring_backup_t *job,

@@ -83,6 +83,7 @@ fn header() -> String {
         "export/limits",
         "export/cq",
         "export/node",
+        "export/run",
         "export/backup",
         "header/transport",
         "export/transport",

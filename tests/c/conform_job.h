@@ -11,8 +11,31 @@ static libring_op_t *with_job_options(libring_op_t *op) {
   return with_proc(op);
 }
 
+/* Builds a job from each pair with this name, and returns their number. */
+static size_t list_jobs(const char *name, libring_op_t *jobs[PAIRS_MAX]) {
+  size_t count = 0;
+  FOR_EACH_PAIR(pair, name) {
+    libring_op_t *job = libring_op_job_add(text("queue"), pair->parts[0]);
+    if (pair->parts[1].len) libring_set_bytes(job, LIBRING_JOB_KEY, pair->parts[1]);
+    libring_set_int(job, LIBRING_PRIORITY, part_int(pair, 2));
+    jobs[count++] = job;
+  }
+  return count;
+}
+
 static libring_op_t *new_job(void) {
-  return with_record_options(with_job_options(libring_op_job_add(text("queue"), bytes("body"))));
+  libring_op_t *op = libring_op_job_add(text("queue"), bytes("body"));
+  libring_op_t *children[PAIRS_MAX];
+  size_t count = list_jobs("child", children);
+  if (count) libring_set_children(op, children, count);
+  bytes_option(op, LIBRING_JOB_REF, "ref");
+  return with_record_options(with_job_options(op));
+}
+
+static libring_op_t *on_job(libring_op_t *(*construct)(const char *queue, const char *id)) {
+  libring_op_t *op = construct(text("queue"), has("id") ? text("id") : NULL);
+  bytes_option(op, LIBRING_JOB_REF, "ref");
+  return with_proc(op);
 }
 
 static void call_job_add(node_t *on) {
@@ -22,13 +45,7 @@ static void call_job_add(node_t *on) {
 
 static void call_job_add_many(node_t *on) {
   libring_op_t *jobs[PAIRS_MAX];
-  size_t count = 0;
-  FOR_EACH_PAIR(pair, "job") {
-    libring_op_t *job = libring_op_job_add(text("queue"), pair->parts[0]);
-    if (pair->parts[1].len) libring_set_bytes(job, LIBRING_JOB_KEY, pair->parts[1]);
-    libring_set_int(job, LIBRING_PRIORITY, part_int(pair, 2));
-    jobs[count++] = job;
-  }
+  size_t count = list_jobs("job", jobs);
   const libring_result_t *added = run(on, with_proc(libring_op_job_add_many(jobs, count)));
   if (!added) return;
   for (size_t k = 0; k < added->item_count; k++) put_text("id", added->items[k]->id);
@@ -43,10 +60,16 @@ static void put_details(const libring_job_t *job) {
   if (job->key) put_bytes("key", job->key, job->key_len);
   if (job->priority) put_format(" priority=%" PRId32, job->priority);
   if (job->last_error) put_text("error", job->last_error);
+  if (job->ref) put_bytes("ref", job->ref, job->ref_len);
+  if (job->parent) put_text("parent", job->parent);
+  const libring_children_t *counts = job->children;
+  if (!counts) return;
+  put_format(" children=%u,%u,%u,%u,%u", counts->pending, counts->completed, counts->dead,
+             counts->cancelled, counts->removed);
 }
 
 static void call_job_get(node_t *on) {
-  libring_op_t *op = with_proc(libring_op_job_get(text("queue"), text("id")));
+  libring_op_t *op = on_job(libring_op_job_get);
   const libring_result_t *found = run_allowing(on, op, RING_NOT_FOUND);
   if (!found) return;
   const libring_job_t *job = found->job;
@@ -77,7 +100,7 @@ static void report_pages(node_t *on, libring_op_t *(*new_list)(const char *queue
 static void call_jobs(node_t *on) { report_pages(on, libring_op_jobs, put_job); }
 
 static void call_job_retry(node_t *on) {
-  report_changed(on, "retried", with_proc(libring_op_job_retry(text("queue"), text("id"))));
+  report_changed(on, "retried", on_job(libring_op_job_retry));
 }
 
 static void call_job_retry_dead(node_t *on) {
@@ -85,7 +108,38 @@ static void call_job_retry_dead(node_t *on) {
 }
 
 static void call_job_remove(node_t *on) {
-  report_changed(on, "removed", with_proc(libring_op_job_remove(text("queue"), text("id"))));
+  report_changed(on, "removed", on_job(libring_op_job_remove));
+}
+
+static void call_job_cancel(node_t *on) {
+  report_changed(on, "cancelled", on_job(libring_op_job_cancel));
+}
+
+static void call_job_wait(node_t *on) {
+  libring_op_t *op = on_job(libring_op_job_wait);
+  int_option(op, LIBRING_TIMEOUT_MS, "wait_ms");
+  const libring_result_t *found = run_allowing(on, op, RING_NOT_FOUND);
+  if (!found) return;
+  const libring_job_t *job = found->job;
+  put_job(found);
+  put_flag("cancelled", job->cancelled);
+  if (job->result) put_bytes("result", job->result, job->result_len);
+  if (job->worker) put_text("worker", job->worker);
+  for (size_t k = 0; k < job->last_failure_count; k++) {
+    put_number("failure", job->last_failures[k].attempt);
+    put_format(",%s", job->last_failures[k].worker);
+  }
+}
+
+static void call_job_children(node_t *on) {
+  const libring_result_t *page = run(on, on_job(libring_op_job_children));
+  if (!page) return;
+  CHECK(!page->cursor);
+  for (size_t k = 0; k < page->item_count; k++) {
+    const libring_result_t *child = page->items[k];
+    put_format(" child=%s,%s", child->id, child->outcome);
+    if (child->value) put_bytes("result", child->value, child->value_len);
+  }
 }
 
 /* ---- Workers. ---- */
@@ -127,9 +181,23 @@ static void complete_in_transaction(node_t *on, const libring_job_t *job) {
   succeeded(runner->commit(on, both, COUNT(both), &failed));
 }
 
+static void report_progress(node_t *on, const libring_job_t *job) {
+  CHECK_STATUS(libring_job_set_progress(job, bytes("progress"), NULL), RING_OK);
+  for (bool is_stored = false; !is_stored;) {
+    libring_result_t *found;
+    libring_op_t *op = with_proc(libring_op_job_get(text("queue"), job->id));
+    CHECK_STATUS(runner->call(on, op, &found), RING_OK);
+    is_stored = found->job->progress != NULL;
+    if (is_stored) put_bytes("progress", found->job->progress, found->job->progress_len);
+    libring_result_free(found);
+  }
+}
+
 static void run_job(node_t *on, const libring_job_t *job) {
   CHECK(!libring_job_cancelled(job));
   put_attempt(job);
+  if (has("progress")) report_progress(on, job);
+  if (has("result")) CHECK_STATUS(libring_job_set_result(job, bytes("result"), NULL), RING_OK);
   if (has_value("does", "remove")) {
     libring_op_t *op = with_proc(libring_op_job_remove(text("queue"), job->id));
     if (!run_allowing(on, op, RING_RUNNING)) put_text("refused", "running");
@@ -338,6 +406,9 @@ static const call_t JOB_CALLS[] = {
     {"job_retry", "libring_op_job_retry", call_job_retry},
     {"job_retry_dead", "libring_op_job_retry_dead", call_job_retry_dead},
     {"job_remove", "libring_op_job_remove", call_job_remove},
+    {"job_cancel", "libring_op_job_cancel", call_job_cancel},
+    {"job_wait", "libring_op_job_wait", call_job_wait},
+    {"job_children", "libring_op_job_children", call_job_children},
     {"work", "libring_op_queue_work", call_work},
     {"worker_ended", "libring_iter_next", call_worker_ended},
     {"queue_configure", "libring_op_queue_configure", call_queue_configure},

@@ -247,6 +247,100 @@ static void a_transaction_completes_a_job_and_adds_the_next(void) {
   expect(op, RING_INVALID, "steps[0]: key: must be empty");
 }
 
+static void create_keeping_queue(const char *name) {
+  ring_arg_t args[] = {ring_arg(RING_ARG_KEEP_COMPLETED, HOUR), ring_arg(RING_ARG_STALL_TIMEOUT, HOUR)};
+  queue = name;
+  call(on_queue(RING_OP_QUEUE_CONFIGURE, "", args, COUNT(args)));
+}
+
+static void a_cancelled_job_differs_from_a_lost_claim(void) {
+  create_keeping_queue("cancelled-jobs");
+  ring_cq_t *cq = new_queue();
+  start(cq, NULL, 0);
+  for (int has_progress = 0; has_progress < 2; has_progress++) {
+    job_id_t id = add("mail");
+    ring_event_t run = begin_run(cq);
+    call(on_queue(RING_OP_JOB_CANCEL, id.text, NULL, 0));
+    CHECK(done.a == 1);
+    if (has_progress) {
+      CHECK_STATUS(ring_run_set_progress(node, run.id, ring_text("half"), NULL), RING_OK);
+      ring_event_t ev = next_event(cq, NULL, 0);
+      CHECK(ev.kind == RING_EV_RUN_CANCELLED && ev.status == RING_FENCED && ev.b == 1);
+    }
+    expect(on_run(RING_OP_RUN_FINISH, run.id, NULL, 0), RING_CANCELLED, "");
+    /* On a slow machine, an extension can reveal the cancellation first. */
+    CHECK(has_progress || done.b == 1 || next_event(cq, NULL, 0).b == 1);
+    call(on_queue(RING_OP_JOB_WAIT, id.text, NULL, 0));
+    CHECK(ring_field(only_job(&done).headers, RING_FIELD_CANCELLED).ptr);
+    ring_events_release(&run, 1);
+  }
+  ring_cq_free(cq);
+}
+
+static void an_ack_publishes_only_an_earlier_result(void) {
+  enum { SET, STAGED, LATE };
+  create_keeping_queue("results");
+  ring_cq_t *cq = new_queue();
+  start(cq, NULL, 0);
+  ring_bytes_t result = ring_text("sent");
+  for (int how = SET; how <= LATE; how++) {
+    job_id_t id = add("mail");
+    ring_event_t run = begin_run(cq);
+    ring_op_t stage = ring_op(RING_OP_JOB_STAGE_RESULT);
+    ring_op_t ack = ring_op(RING_OP_ACK);
+    stage.key = ack.key = ring_event_claim(&run);
+    stage.value = result;
+    if (how == SET) CHECK_STATUS(ring_run_set_result(node, run.id, result, NULL), RING_OK);
+    if (how == STAGED) call(stage);
+    CHECK(!ring_field(get(id).headers, RING_FIELD_RESULT).ptr);
+    call(ack);
+    if (how == LATE) CHECK_STATUS(ring_run_set_result(node, run.id, result, NULL), RING_OK);
+    expect(on_run(RING_OP_RUN_FINISH, run.id, NULL, 0), how == LATE ? RING_ACKED : RING_OK, "");
+    CHECK(is(ring_field(get(id).headers, RING_FIELD_RESULT), how == LATE ? "" : "sent"));
+    ring_events_release(&run, 1);
+  }
+  CHECK_STATUS(ring_run_set_result(node, 0, result, NULL), RING_INVALID);
+  CHECK_STATUS(ring_run_set_progress(NULL, 0, result, NULL), RING_INVALID);
+  ring_cq_free(cq);
+}
+
+static void additions_with_refs_keep_their_order(void) {
+  enum { JOBS = 40 };
+  create_keeping_queue("refs");
+  ring_cq_t *cq = new_queue();
+  for (uint64_t tag = 0; tag < JOBS; tag++) {
+    ring_bytes_t name = {(const uint8_t *)&tag, sizeof tag};
+    ring_arg_t ref = ring_arg_bytes(RING_ARG_REF, name);
+    ring_op_t op = on_queue(RING_OP_JOB_ADD, "", &ref, tag % 2);
+    op.tag = tag;
+    CHECK_STATUS(ring_submit(node, cq, &op, NULL), RING_OK);
+  }
+  for (int count = 0; count < JOBS; count++) {
+    ring_event_t ev;
+    while (ring_cq_drain(cq, &ev, 1) != 1) CHECK_STATUS(ring_cq_wait(cq, 60 * SECONDS), RING_OK);
+    CHECK(ev.status == RING_OK && ring_event_log_id(&ev, 0).seq == ev.tag);
+    ring_events_release(&ev, 1);
+  }
+  ring_cq_free(cq);
+}
+
+static void children_must_follow_their_parent(void) {
+  ring_step_t steps[] = {{.kind = RING_STEP_ADD, .partition = ring_text("parents")},
+                         {.kind = RING_STEP_ADD, .partition = ring_text("other")}};
+  ring_arg_t children = ring_arg(RING_ARG_CHILDREN, 1);
+  ring_op_t op = ring_op(RING_OP_TRANSACT);
+  op.args = &children;
+  op.n_args = 1;
+  op.steps = steps;
+  for (op.n_steps = 1; op.n_steps <= 2; op.n_steps++) expect(op, RING_INVALID, "must follow");
+  op.n_steps = 2;
+  steps[1].partition = steps[0].partition;
+  call(op);
+  CHECK(ring_event_log_count(&done) == 1);
+  steps[1].kind = RING_STEP_APPEND;
+  expect(op, RING_INVALID, "must follow");
+}
+
 static void bad_arguments_are_refused(void) {
   const int64_t wraps = (1LL << 32) + 1; /* 1 as a uint32_t or an int8_t */
   const struct {
@@ -278,6 +372,14 @@ static void bad_arguments_are_refused(void) {
       {RING_OP_SCHEDULE_SET, "s", text_arg(RING_ARG_CRON, "61 * * * *"), "61 * * * *"},
       {RING_OP_SCHEDULE_SET, "s", ring_arg(RING_ARG_EVERY, 1), "1 s"},
       {RING_OP_RUN_FINISH, "", ring_arg(RING_ARG_PERMANENT, 1), "RING_ARG_ERROR"},
+      {RING_OP_RUN_FINISH, "", text_arg(RING_ARG_STACK, "main"), "RING_ARG_ERROR"},
+      {RING_OP_JOB_ADD, "", text_arg(RING_ARG_REF, ""), "1 to 255"},
+      {RING_OP_JOB_ADD, "", text_arg(RING_ARG_REF, "name"), "keep_completed"},
+      {RING_OP_JOB_ADD, "", ring_arg(RING_ARG_CHILDREN, 1), "do not follow"},
+      {RING_OP_JOB_ADD, "", ring_arg(RING_ARG_CHILDREN, RING_UNLIMITED), "999"},
+      {RING_OP_JOB_WAIT, "", text_arg(RING_ARG_REF, ""), "1 to 255"},
+      {RING_OP_JOB_CANCEL, "1-1", text_arg(RING_ARG_REF, "name"), "one of them"},
+      {RING_OP_JOB_STAGE_RESULT, "1-1", ring_arg(RING_ARG_ELAPSED, 1), "token"},
   };
   queue = "refusals";
   for (size_t place = 0; place < COUNT(cases); place++) {
@@ -300,6 +402,10 @@ int main(void) {
   additions_keep_their_order_and_pages_cover_them();
   each_job_of_an_addition_has_its_own_options();
   a_transaction_completes_a_job_and_adds_the_next();
+  a_cancelled_job_differs_from_a_lost_claim();
+  an_ack_publishes_only_an_earlier_result();
+  additions_with_refs_keep_their_order();
+  children_must_follow_their_parent();
   bad_arguments_are_refused();
   ring_events_release(&done, 1);
   ring_node_free(node);

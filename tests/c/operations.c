@@ -568,6 +568,47 @@ static void jobs(void) {
   succeed(on_orders(RING_OP_QUEUE_WAIT, "", NULL, 0));
 }
 
+/* Completes a job without a worker loop, in which ring_run_set_result() would do. */
+static void complete_one_job(const char *result) {
+  ring_proc_t proc = ring_proc(ring_text("orders"), ring_text("queue:orders"));
+  ring_op_t op = ring_op(RING_OP_CLAIM);
+  op.procs = &proc;
+  op.n_procs = 1;
+  ring_event_t claimed = call(op);
+  op = ring_op(RING_OP_JOB_STAGE_RESULT);
+  op.key = ring_event_claim(&claimed);
+  op.value = ring_text(result);
+  succeed(op);
+  op = ring_op(RING_OP_ACK);
+  op.key = ring_event_claim(&claimed);
+  succeed(op);
+  release(claimed);
+}
+
+/* Adds a parent with a ref and one child, reads the child's result, and cancels the parent. */
+static void job_results(void) {
+  ring_arg_t keep = ring_arg(RING_ARG_KEEP_COMPLETED, 3600 * 1000000000LL);
+  succeed(on_orders(RING_OP_QUEUE_CONFIGURE, "", &keep, 1));
+  succeed(on_orders(RING_OP_QUEUE_RESUME, "", NULL, 0));
+  ring_arg_t ref = ring_arg_bytes(RING_ARG_REF, ring_text("order-7"));
+  ring_arg_t parent[] = {ref, ring_arg(RING_ARG_CHILDREN, 1)};
+  ring_pair_t family[] = {{ring_text(""), ring_text("ship")}, {ring_text(""), ring_text("weigh")}};
+  ring_op_t op = on_orders(RING_OP_JOB_ADD, "", parent, 2);
+  op.logs = family;
+  op.n_logs = 2;
+  succeed(op);
+  complete_one_job("2 kg");
+
+  ring_event_t page = call(on_orders(RING_OP_JOB_CHILDREN, "", &ref, 1));
+  ring_bytes_t rest = ring_records(&page);
+  ring_record_t child;
+  must(ring_record_next(&rest, &child), "there is a child");
+  must(is(ring_field(child.headers, RING_FIELD_RESULT), "2 kg"), "the child's result");
+  release(page);
+  must(succeed(on_orders(RING_OP_JOB_CANCEL, "", &ref, 1)) == 1, "the parent is cancelled");
+  must(count_listed(on_orders(RING_OP_JOB_WAIT, "", &ref, 1)) == 1, "the parent has ended");
+}
+
 /* Adds a job on each working day at 09:00 in Paris. */
 static void recurring_job(void) {
   ring_arg_t rule[] = {ring_arg_bytes(RING_ARG_CRON, ring_text("0 9 * * 1-5")),
@@ -648,6 +689,7 @@ int main(void) {
   worker();
   queue_options();
   jobs();
+  job_results();
   recurring_job();
   counter();
   many_keys();

@@ -75,6 +75,7 @@ programs! {
     typed_calls: [], valgrind: true;
     typed_errors: [], valgrind: true;
     typed_iterators: [], valgrind: true;
+    typed_job_results: [], valgrind: true;
     typed_jobs: [], valgrind: true;
     typed_loops: [], valgrind: true;
     typed_simulation: [], valgrind: true;

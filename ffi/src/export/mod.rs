@@ -6,6 +6,7 @@
 //! | `limits` | limits that the host program sets by name |
 //! | `cq` | completion queues |
 //! | `node` | nodes and their operations |
+//! | `run` | the progress and the result of a running job |
 //! | `backup` | backup, restore and recovery |
 //! | `transport` | connections that the host opens and accepts |
 //! | `sans_io` | a member whose I/O the host performs |
@@ -16,6 +17,7 @@ mod backup;
 mod cq;
 mod limits;
 pub(crate) mod node;
+mod run;
 pub(crate) mod sans_io;
 mod simulation;
 pub(crate) mod transport;

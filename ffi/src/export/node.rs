@@ -105,7 +105,7 @@ pub(crate) unsafe fn node<'a>(n: *const ring_node_t) -> Result<&'a Arc<Handle>, 
 ///
 /// # Safety
 /// As for [`node`], and `err` as in [`raw::write_error`].
-unsafe fn on_node(
+pub(super) unsafe fn on_node(
     n: *const ring_node_t,
     err: *mut ring_error_t,
     body: impl FnOnce(&Arc<Handle>) -> Result<(), Fault>,

@@ -4,13 +4,14 @@
 /// Adds the job `value` to the job queue `partition`, or adds `logs` atomically: up to 1,000 jobs,
 /// whose names must be empty. Additions keep their submission order. `write_options` and `dedupe`
 /// are as for RING_OP_COMMIT. Arguments, with the job's place as `index`: RING_ARG_KEY,
-/// RING_ARG_PRIORITY. DONE: ring_event_log_id() returns the id of each job, and `a` is 1 for a
-/// duplicate.
+/// RING_ARG_PRIORITY; for a single job also RING_ARG_REF and RING_ARG_CHILDREN. DONE:
+/// ring_event_log_id() returns the id of each job that is no child, and `a` is 1 for a duplicate.
 ///
 /// These rules apply to all operations on a job queue. RING_ARG_PROC names the queue's proc, in
 /// place of "queue:NAME". A missing queue is empty; an operation that adds a job, sets an option or
 /// starts a worker creates it, or fails with RING_HAS_WORKERS. An argument that is out of range is
-/// RING_INVALID, from ring_submit() or in DONE.
+/// RING_INVALID, from ring_submit() or in DONE. An operation that takes a job's id in `key` also
+/// accepts an empty `key` with RING_ARG_REF.
 pub const RING_OP_JOB_ADD: u16 = 69;
 /// Reads the job with the id `key`, "MS-SEQ". DONE: a page as for RING_OP_JOB_LIST, which is empty
 /// if the job is unknown, removed or no longer kept.
@@ -21,7 +22,8 @@ pub const RING_OP_JOB_GET: u16 = 70;
 /// page. A page can be empty and still have a cursor. The pages are not a consistent snapshot.
 pub const RING_OP_JOB_LIST: u16 = 71;
 /// Makes the delayed or retrying job with the id `key` due now, or restarts a dead job with no
-/// attempts. DONE: `a` is 1, or 0 for any other job.
+/// attempts. DONE: `a` is 1, or 0 for any other job, a cancelled job, a blocked parent, and a child
+/// whose parent is waiting, running, retrying or cancelled.
 pub const RING_OP_JOB_RETRY: u16 = 72;
 /// Removes the job with the id `key`. DONE: `a` is 1 if it was removed and never starts again, and
 /// 0 if there is no such job. Errors: RING_RUNNING.
@@ -37,7 +39,8 @@ pub const RING_OP_QUEUE_CONFIGURE: u16 = 75;
 /// Returns the state of the job queue `partition`. DONE: `data` is JSON: null for a missing queue,
 /// or an object: name, proc, paused, options, counts (delayed, waiting, running, retrying, dead,
 /// completed), totals (completed, failed, dead, skipped), waiting_since_ms (or null), schedules,
-/// next_occurrence_ms (or null), bytes (or null), oldest_job (an id as text, or null).
+/// next_occurrence_ms (or null), bytes (or null), oldest_job (an id as text, or null), cancelled
+/// (the cancelled jobs among the dead), workers (null: unknown).
 ///
 /// The options are attempts (null: no limit), backoff (min_ms, max_ms), jitter, stall_timeout_ms,
 /// max_running, rate, per_key (concurrency, rate), keep_dead_ms, keep_completed_ms and dead_letter
@@ -91,10 +94,29 @@ pub const RING_OP_SCHEDULE_LIST: u16 = 90;
 /// queue is done. Without `timeout_ns` the wait has no limit. Fails with RING_DISABLED if the
 /// queue's proc is disabled while it has such jobs.
 pub const RING_OP_QUEUE_WAIT: u16 = 91;
+/// Cancels the job with the id `key`, and its unfinished children. It becomes dead once its handler
+/// has ended. DONE: `a` is 1 if the job is cancelled: it never starts again or completes, and no
+/// transaction that acks it commits. `a` is 0 if it is unknown or has ended otherwise. Errors:
+/// RING_RUNNING if a processor has claimed it together with other records.
+pub const RING_OP_JOB_CANCEL: u16 = 92;
+/// Waits until the job with the id `key` is completed, dead or unknown, also through outages.
+/// Without `timeout_ns` the wait has no limit. DONE: as for RING_OP_JOB_GET. Errors: RING_INVALID
+/// unless the queue keeps its completed and dead jobs.
+pub const RING_OP_JOB_WAIT: u16 = 93;
+/// Reads one page of the children of the job with the id `key`, in order, from the cursor `value`
+/// (empty: the start). DONE: a page as for RING_OP_JOB_LIST, which is empty for an unknown job.
+/// Each record has only its id, RING_FIELD_RESULT, and the outcome as RING_FIELD_STATE: "pending",
+/// "completed", "dead", "cancelled" or "removed". Errors: RING_INTERRUPTED if the job has gone
+/// since the previous page.
+pub const RING_OP_JOB_CHILDREN: u16 = 94;
+/// Stores `value` as the result of the job whose claim has the token `key`. An ack of the claim
+/// publishes it, and any other end deletes it. It replaces ring_run_set_result() for a handler that
+/// acks its job outside the worker loop's process. Argument: RING_ARG_ELAPSED. Errors: RING_FENCED.
+pub const RING_OP_JOB_STAGE_RESULT: u16 = 95;
 
 /// Adds the job `value` to the job queue `partition`; `key` must be empty. Arguments, with the
-/// step's place as `index`: RING_ARG_KEY, RING_ARG_PRIORITY, RING_ARG_PROC. `write_options` and the
-/// id in DONE are as for RING_STEP_APPEND.
+/// step's place as `index`: RING_ARG_KEY, RING_ARG_PRIORITY, RING_ARG_PROC, RING_ARG_REF,
+/// RING_ARG_CHILDREN. `write_options` and the id in DONE are as for RING_STEP_APPEND.
 pub const RING_STEP_ADD: u16 = 10;
 
 /// This member leads the shard of a job queue, and cannot compute the next occurrence of a
@@ -111,8 +133,25 @@ pub const RING_FIELD_STATE: u32 = 10;
 pub const RING_FIELD_ERROR: u32 = 11;
 /// The name of the schedule that added a job.
 pub const RING_FIELD_SCHEDULE: u32 = 12;
-/// A JSON object, which the operation's description explains.
+/// A JSON object, which the operation's description explains. For a job in a page: worker,
+/// started_at_ms, ended_at_ms, and failures, which lists leave empty. These are the last three
+/// failed attempts, oldest first: attempt, type, error, stack, worker, started_at_ms, ended_at_ms.
+/// An unknown value is null.
 pub const RING_FIELD_JSON: u32 = 13;
+/// The ref of a job. ring_field() reads this and the following fields from a job's `headers`; the
+/// view's `ptr` is NULL if the job has no such value.
+pub const RING_FIELD_REF: u32 = 14;
+/// The id of a job's parent, "MS-SEQ".
+pub const RING_FIELD_PARENT: u32 = 15;
+/// How many of a parent's children are pending, completed, dead, cancelled and removed, each a
+/// uint32_t.
+pub const RING_FIELD_CHILDREN: u32 = 16;
+/// The byte 1: the job was cancelled.
+pub const RING_FIELD_CANCELLED: u32 = 17;
+/// The progress of a job's running attempt.
+pub const RING_FIELD_PROGRESS: u32 = 18;
+/// The result of the attempt that completed a job. RING_OP_JOB_LIST omits it.
+pub const RING_FIELD_RESULT: u32 = 19;
 
 /// The key of a job, 1 to 255 bytes. Keys take turns, and each has its own concurrency and rate. By
 /// default the jobs of a key run one at a time, in order.
@@ -171,6 +210,25 @@ pub const RING_ARG_POSTPONE: u32 = 42;
 /// RING_OP_RUN_FINISH, a switch: the handler has failed with RING_DISK_FULL, so the job is
 /// postponed by 5 s.
 pub const RING_ARG_DISK_FULL: u32 = 43;
+/// The ref of a job: a name of 1 to 255 bytes, unique among a queue's unfinished and kept jobs. If
+/// it is taken, RING_OP_JOB_ADD returns the earlier job as a duplicate, and a transaction fails
+/// with RING_NAME_TAKEN. The queue must keep its completed and dead jobs. Not with `dedupe`.
+pub const RING_ARG_REF: u32 = 45;
+/// Makes a job the parent of the next 0 to 999 jobs in `logs` or `steps`. It is delayed until all
+/// of them have ended, and has no other delay. A child is in its parent's queue, has no ref,
+/// children or id in DONE, and does not count towards the limit of steps.
+pub const RING_ARG_CHILDREN: u32 = 46;
+/// RING_OP_RUN_FINISH of a job, with RING_ARG_ERROR: the name of the error's type.
+pub const RING_ARG_ERROR_TYPE: u32 = 47;
+/// Likewise, the error's stack. It loses its middle above 4 KiB.
+pub const RING_ARG_STACK: u32 = 48;
+/// RING_OP_JOB_STAGE_RESULT: the nanoseconds since the handler began. Default: 0.
+pub const RING_ARG_ELAPSED: u32 = 49;
+
+/// The maximum size of a job's progress.
+pub const RING_PROGRESS_BYTES_MAX: usize = 1024;
+/// The maximum size of a job's result.
+pub const RING_RESULT_BYTES_MAX: usize = 65_536;
 
 /// The value of an argument that removes a limit.
 pub const RING_UNLIMITED: i64 = 9_223_372_036_854_775_807;

@@ -26,9 +26,10 @@ pub const RING_OP_RUN_BEGIN: u16 = 66;
 /// are a failed attempt. The node repeats its call during an outage.
 ///
 /// DONE comes when the claim has ended. RING_CANCELLED: the run was cancelled, and the outcome is
-/// ignored. RING_ACKED: the handler had acked the claim itself, and the output is discarded. After
-/// any other error, `a` is 1 if the output was rejected and the attempt counts as failed, and 0 if
-/// the ack has failed.
+/// ignored; `b` is 1 if this operation found its job cancelled. RING_ACKED: the handler had acked
+/// the claim itself, and the output, or a result set after that ack, is discarded. After any other
+/// error, `a` is 1 if the output was rejected and the attempt counts as failed, and 0 if the ack
+/// has failed.
 pub const RING_OP_RUN_FINISH: u16 = 67;
 
 /// The procs of a worker loop exist. `a` is the maximum number of concurrent runs, and `data` a
@@ -38,6 +39,7 @@ pub const RING_EV_WORKING: u32 = 38;
 /// are as in DONE of RING_OP_CLAIM with RING_WITH_HEADERS: see ring_records().
 pub const RING_EV_RUN: u32 = 39;
 /// The handler of run `id` should stop; `data` gives the cause. RING_CANCELLED: the loop is ending,
-/// and the claim is released. With any other status, the attempt has failed. The run counts towards
-/// the concurrency until RING_OP_RUN_FINISH, for at most 1 minute.
+/// and the claim is released. RING_FENCED with 1 in `b`: the job was cancelled, which is no error
+/// of the worker. Otherwise the attempt has failed. The run counts towards the concurrency until
+/// RING_OP_RUN_FINISH, for at most 1 minute.
 pub const RING_EV_RUN_CANCELLED: u32 = 40;

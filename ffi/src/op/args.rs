@@ -79,6 +79,12 @@ impl<'a> Args<'a> {
         })
     }
 
+    /// The sum of a numeric argument over all steps or jobs.
+    pub(crate) fn sum(&self, name: u32) -> usize {
+        let given = self.numbers.iter().filter(|((_, it), _)| *it == name);
+        given.map(|(_, &number)| number.try_into().unwrap_or(0)).fold(0, usize::saturating_add)
+    }
+
     /// Removes a numeric argument of a step or a job.
     pub(crate) fn take(&mut self, step: u32, name: u32) -> Option<i64> {
         self.numbers.remove(&(step, name))
@@ -179,6 +185,11 @@ const KINDS: &[(u32, &str, Kind)] = kinds![
     RING_ARG_PERMANENT: Switch,
     RING_ARG_POSTPONE: Count,
     RING_ARG_DISK_FULL: Switch,
+    RING_ARG_REF: Bytes,
+    RING_ARG_CHILDREN: Count,
+    RING_ARG_ERROR_TYPE: Bytes,
+    RING_ARG_STACK: Bytes,
+    RING_ARG_ELAPSED: Count,
 ];
 /// A sanity bound. `ring_core` enforces a stricter limit on a run's output.
 const ARGS_MAX: usize = 1 << 24;

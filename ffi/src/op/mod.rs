@@ -61,7 +61,7 @@ use self::semaphore::Hold;
 use self::table::Row;
 use self::topic::work::WorkOp;
 use crate::error::Fault;
-use crate::header::job::{RING_OP_JOB_ADD, RING_OP_QUEUE_WAIT};
+use crate::header::job::{RING_OP_JOB_ADD, RING_OP_JOB_STAGE_RESULT};
 use crate::header::keys::*;
 use crate::header::topic::{
     RING_OP_COMMIT, RING_OP_PROC_APPLY, RING_OP_PROC_SEEK, RING_OP_UNSCHEDULE,
@@ -143,7 +143,8 @@ impl Command {
         match self {
             Self::Pages(_) | Self::Request(_) | Self::Respond(_) => true,
             Self::Handle(_) | Self::Track(..) | Self::Hold(_) | Self::TopicTask(_) => true,
-            Self::Loop(_) | Self::Queue(_) => false,
+            Self::Loop(_) => false,
+            Self::Queue(op) => op.is_wait(),
             Self::Work(op) => matches!(op, WorkOp::Start(_)),
             Self::Topic(call) => call.wait().is_some(),
             Self::Call(_) | Self::Status(_) | Self::Leave { .. } | Self::Query(_) => false,
@@ -304,7 +305,7 @@ impl Op<'_> {
         let partition = unsafe { raw::text(op.partition, "partition")? };
         let command = match (op.op, row) {
             // SAFETY: the caller passes readable views and arrays in `op`.
-            (RING_OP_JOB_ADD..=RING_OP_QUEUE_WAIT, Some(row)) => unsafe {
+            (RING_OP_JOB_ADD..=RING_OP_JOB_STAGE_RESULT, Some(row)) => unsafe {
                 job::read::read(&op, row, args)?
             },
             // SAFETY: the caller passes readable views and arrays in `op`.

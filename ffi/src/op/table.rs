@@ -144,6 +144,7 @@ macro_rules! row {
 }
 
 const BY_ANY: u32 = RING_BY_AGE | RING_BY_BYTES | RING_BY_COUNT;
+const ONE_JOB: &[u32] = &[RING_ARG_PROC, RING_ARG_REF];
 
 /// In the order of the codes.
 const ROWS: &[Row] = &[
@@ -194,6 +195,8 @@ const ROWS: &[Row] = &[
             RING_ARG_KEY,
             RING_ARG_PRIORITY,
             RING_ARG_PROC,
+            RING_ARG_REF,
+            RING_ARG_CHILDREN,
         ]),
     row!(RING_OP_COMMIT, "commit", "to topic", RING_RESULT_PACKED)
         .fields(&[WriteOptions, Logs, Dedupe])
@@ -267,21 +270,21 @@ const ROWS: &[Row] = &[
         RING_ARG_PERMANENT,
         RING_ARG_POSTPONE,
         RING_ARG_DISK_FULL,
+        RING_ARG_ERROR_TYPE,
+        RING_ARG_STACK,
     ]),
     row!(RING_OP_PROC_APPLY, "update", "of proc", RING_RESULT_JSON).fields(&[Procs, ProcOptions]),
     row!(RING_OP_JOB_ADD, "add", "to queue", RING_RESULT_PACKED)
         .fields(&[WriteOptions, Logs, Dedupe])
-        .args(&[RING_ARG_PROC, RING_ARG_KEY, RING_ARG_PRIORITY]),
-    row!(RING_OP_JOB_GET, "get of a job", "in queue", RING_RESULT_PACKED).args(&[RING_ARG_PROC]),
+        .args(&[RING_ARG_PROC, RING_ARG_KEY, RING_ARG_PRIORITY, RING_ARG_REF, RING_ARG_CHILDREN]),
+    row!(RING_OP_JOB_GET, "get of a job", "in queue", RING_RESULT_PACKED).args(ONE_JOB),
     row!(RING_OP_JOB_LIST, "list of jobs", "in queue", RING_RESULT_PACKED).args(&[
         RING_ARG_PROC,
         RING_ARG_STATE,
         RING_ARG_KEY,
     ]),
-    row!(RING_OP_JOB_RETRY, "retry of a job", "in queue", RING_RESULT_NUMBERS)
-        .args(&[RING_ARG_PROC]),
-    row!(RING_OP_JOB_REMOVE, "removal of a job", "from queue", RING_RESULT_NUMBERS)
-        .args(&[RING_ARG_PROC]),
+    row!(RING_OP_JOB_RETRY, "retry of a job", "in queue", RING_RESULT_NUMBERS).args(ONE_JOB),
+    row!(RING_OP_JOB_REMOVE, "removal of a job", "from queue", RING_RESULT_NUMBERS).args(ONE_JOB),
     row!(RING_OP_JOB_RETRY_DEAD, "retry of the dead jobs", "in queue", RING_RESULT_NUMBERS)
         .args(&[RING_ARG_PROC]),
     row!(RING_OP_QUEUE_CONFIGURE, "configuration", "of queue", RING_RESULT_NUMBERS).args(&[
@@ -343,6 +346,12 @@ const ROWS: &[Row] = &[
     row!(RING_OP_SCHEDULE_LIST, "list of schedules", "in queue", RING_RESULT_PACKED)
         .args(&[RING_ARG_PROC]),
     row!(RING_OP_QUEUE_WAIT, "wait", "for queue", RING_RESULT_NUMBERS).args(&[RING_ARG_PROC]),
+    row!(RING_OP_JOB_CANCEL, "cancellation of a job", "in queue", RING_RESULT_NUMBERS)
+        .args(ONE_JOB),
+    row!(RING_OP_JOB_WAIT, "wait for a job", "in queue", RING_RESULT_PACKED).args(ONE_JOB),
+    row!(RING_OP_JOB_CHILDREN, "list of children", "in queue", RING_RESULT_PACKED).args(ONE_JOB),
+    row!(RING_OP_JOB_STAGE_RESULT, "result of a job", "", RING_RESULT_NUMBERS)
+        .args(&[RING_ARG_ELAPSED]),
 ];
 
 #[cfg(test)]

@@ -12,12 +12,13 @@ use super::args::Args;
 use super::job::read::{KEY_IS_AN_ARGUMENT, take_job, take_proc};
 use super::options::WriteOptions;
 use super::table::Row;
+use super::topic::commit::RECORDS_MAX;
 use super::topic::read::ack;
 use super::topic::{Call, Ending};
 use super::{Command, range};
 use crate::error::Fault;
-use crate::header::args::{RING_ARG_AMOUNT, RING_ARG_MAX, RING_ARG_MIN};
-use crate::header::job::RING_STEP_ADD;
+use crate::header::args::{RING_ARG_AMOUNT, RING_ARG_MAX, RING_ARG_MIN, RING_ARG_PROC};
+use crate::header::job::{RING_ARG_CHILDREN, RING_STEP_ADD};
 use crate::header::topic::{RING_STEP_ACK, RING_STEP_APPEND};
 use crate::header::types::{
     RING_IF_VALUE, RING_OP_TRANSACT, RING_PREFIX, RING_STEP_DELETE, RING_STEP_EXPECT,
@@ -33,15 +34,17 @@ use crate::sys::raw;
 /// # Safety
 /// Every step is readable, and so is every view in a step.
 pub(crate) unsafe fn read(op: &ring_op_t, mut args: Args<'_>) -> Result<Command, Fault> {
+    let most = OPS_MAX + args.sum(RING_ARG_CHILDREN).min(RECORDS_MAX);
     // SAFETY: the caller guarantees that the array is readable.
-    let steps = unsafe { raw::array(op.steps, op.n_steps, OPS_MAX, "steps")? };
+    let steps = unsafe { raw::array(op.steps, op.n_steps, most, "steps")? };
     // SAFETY: the caller passes readable views and arrays in `op`.
     let options = unsafe { WriteOptions::read(op, steps.len())? };
     let (mut ops, mut places, mut logs) = (Vec::new(), Vec::new(), Appends::default());
-    for (place, step) in (0..).zip(steps) {
+    let mut rest = (0..).zip(steps);
+    while let Some((place, step)) = rest.next() {
         let named = |fault: Fault| Fault::invalid(format!("steps[{place}]: {}", fault.text));
         // SAFETY: the caller guarantees that the views of a step are readable.
-        let read = unsafe { read_step(step, (options, &mut args, place), &mut logs) };
+        let read = unsafe { read_step(step, (options, &mut args, place), &mut rest, &mut logs) };
         if let Some(op) = read.map_err(named)? {
             ops.push(op);
             places.push(place);
@@ -52,19 +55,22 @@ pub(crate) unsafe fn read(op: &ring_op_t, mut args: Args<'_>) -> Result<Command,
     Ok(Command::Topic(Box::new(Call::transaction(ops, Ending::Steps(logs, places)))))
 }
 
-/// Adds one step to a transaction of the Rust API. `op` has the step's options and arguments.
+/// Adds one step, with the children of its job, to a transaction of the Rust API. `op` has their
+/// options and arguments.
 ///
 /// # Safety
-/// Every view and array in `op` and `step` is readable.
+/// Every view and array in `op`, `step` and `children` is readable.
 pub(crate) unsafe fn add_step(
     to: &Transaction,
     op: &ring_op_t,
     step: &ring_step_t,
+    children: &[ring_step_t],
 ) -> Result<(), Fault> {
     let row = Row::of(RING_OP_TRANSACT).ok_or_else(|| Fault::panicked("a missing row"))?;
     // SAFETY: the caller guarantees all views and arrays.
     to.add_raw(|logs| unsafe {
-        read_step(step, (WriteOptions::read(op, 1)?, &mut Args::read(op, row)?, 0), logs)
+        let options = WriteOptions::read(op, 1 + children.len())?;
+        read_step(step, (options, &mut Args::read(op, row)?, 0), (1..).zip(children), logs)
     })
 }
 
@@ -74,13 +80,15 @@ pub(crate) fn conflict(tag: u64, id: u64, conflict: Box<Conflict>) -> Event {
     Event { a, ..failed(tag, id, &Error::Conflict(conflict).into()) }
 }
 
-/// Reads one step. It adds a record or a job to `logs`, and returns `None` then.
+/// Reads one step. It adds a record or a job to `logs`, and returns `None` then. A job takes its
+/// children from `rest`.
 ///
 /// # Safety
-/// Every view in `step` meets the requirements of [`raw::bytes`].
-unsafe fn read_step(
+/// Every view in `step` and `rest` meets the requirements of [`raw::bytes`].
+unsafe fn read_step<'a>(
     step: &ring_step_t,
     (options, args, index): (WriteOptions<'_>, &mut Args<'_>, u32),
+    rest: impl Iterator<Item = (u32, &'a ring_step_t)>,
     logs: &mut Appends,
 ) -> Result<Option<Op<Bytes>>, Fault> {
     // SAFETY: it reads only the caller's views, which are readable.
@@ -128,10 +136,9 @@ unsafe fn read_step(
             logs.push_with(&partition, value()?, &headers, due);
             return Ok(None);
         }
-        (RING_STEP_ADD, 0) if !key.is_empty() => return Err(Fault::invalid(KEY_IS_AN_ARGUMENT)),
         (RING_STEP_ADD, 0) => {
-            let proc = take_proc(&partition, args, index);
-            logs.push_new_job(&partition, &proc, take_job(value()?, (options, args, index))?);
+            // SAFETY: the caller guarantees that the views of all steps are readable.
+            unsafe { read_family(step, (options, args, index), rest, logs)? };
             return Ok(None);
         }
         (RING_STEP_ACK, 0) => ack(str::from_utf8(&key).unwrap_or_default())?,
@@ -139,4 +146,37 @@ unsafe fn read_step(
             return Err(Fault::invalid(format!("unknown kind {kind} with flags {flags:#x}")));
         }
     }))
+}
+
+/// # Safety
+/// As for [`read_step`].
+unsafe fn read_family<'a>(
+    step: &ring_step_t,
+    (options, args, index): (WriteOptions<'_>, &mut Args<'_>, u32),
+    mut rest: impl Iterator<Item = (u32, &'a ring_step_t)>,
+    logs: &mut Appends,
+) -> Result<(), Fault> {
+    // SAFETY: it reads only the caller's views, which are readable.
+    let bytes = |view, what| unsafe { raw::bytes(view, what) };
+    let payload = |step: &ring_step_t| match step.key.len {
+        0 => bytes(step.value, "value").map(Bytes::copy_from_slice),
+        _ => Err(Fault::invalid(KEY_IS_AN_ARGUMENT)),
+    };
+    let queue = bytes(step.partition, "partition")?;
+    let proc = take_proc(queue, args, index);
+    let job = take_job(payload(step)?, (options, args, index))?;
+    let mut children = Vec::new();
+    for _ in 0..job.children.unwrap_or(0) {
+        let missing = || Fault::invalid("a job's children: they must follow it, in the same queue");
+        let (index, child) = rest.next().ok_or_else(missing)?;
+        if (child.kind, child.flags) != (RING_STEP_ADD, 0)
+            || bytes(child.partition, "partition")? != queue
+            || args.take_bytes(index, RING_ARG_PROC).is_some_and(|own| proc != own)
+        {
+            return Err(missing());
+        }
+        children.push(take_job(payload(child)?, (options, args, index))?);
+    }
+    logs.push_family(queue, &proc, [job].into_iter().chain(children));
+    Ok(())
 }

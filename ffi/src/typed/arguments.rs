@@ -11,6 +11,7 @@ use super::constructors::{Constructor, Parameter};
 use super::delivery::Delivery;
 use super::draft::Place;
 use super::operation::libring_op_t;
+use super::options::Kind;
 use super::types::{libring_job_t, libring_lease_t, libring_request_t};
 use crate::error::Fault;
 use crate::header::types::ring_bytes_t;
@@ -35,8 +36,8 @@ macro_rules! c_types {
         )+
 
         #[cfg(test)]
-        pub(super) const C_TYPES: &[(super::options::Kind, &str)] =
-            &[$($((super::options::Kind::$kind, stringify!($c_type)),)+)+];
+        pub(super) const C_TYPES: &[(Kind, &str)] =
+            &[$($((Kind::$kind, stringify!($c_type)),)+)+];
     };
 }
 
@@ -45,7 +46,7 @@ c_types! {
     Unsigned(u64) for Natural;
     Short(u32) for Count, Positive, Slot;
     View(ring_bytes_t) for Data, SomeData;
-    String(*const c_char) for Text, Name, Message;
+    String(*const c_char) for Text, Name, JobId, Message;
     Lease(*const libring_lease_t) for Lease;
     Job(*const libring_job_t) for Job;
     Request(*const libring_request_t) for Request;
@@ -151,6 +152,7 @@ unsafe fn read(
             Argument::Unsigned(number) => op.pass_number(parameter, number.into())?,
             Argument::Short(number) => op.pass_number(parameter, number.into())?,
             Argument::View(bytes) => op.pass_bytes(parameter, view(bytes, name)?)?,
+            Argument::String(text) if text.is_null() && parameter.kind == Kind::JobId => {}
             Argument::String(text) => op.pass_bytes(parameter, string(text, name)?)?,
             Argument::Lease(lease) => {
                 let lease = borrow(lease, name)?;
@@ -165,17 +167,22 @@ unsafe fn read(
                     op.draft.set_bytes(Place::List, view(key, name)?);
                 }
             }
-            Argument::Ops(parts) => adopt(op, raw::array(parts, length, ELEMENTS_MAX, name)?),
+            Argument::Ops(parts) => adopt(op, parts, length)?,
             Argument::Length(_) => {}
         }
     }
     Ok(())
 }
 
+/// Makes operations the parts of `op`.
+///
 /// # Safety
-/// Each part meets the requirements of [`take`], except that it may be repeated.
-unsafe fn adopt(op: &mut libring_op_t, parts: &[*mut libring_op_t]) {
-    let mut seen = BTreeSet::new();
+/// The array is readable. Each part meets the requirements of [`take`], except that it may be
+/// repeated, or be `op`.
+pub(super) unsafe fn adopt(op: &mut libring_op_t, parts: Ops, count: usize) -> Result<(), Fault> {
+    // SAFETY: the caller guarantees that the array is readable.
+    let parts = unsafe { raw::array(parts, count, ELEMENTS_MAX, "owned")? };
+    let mut seen = BTreeSet::from([ptr::from_mut(op)]);
     for (index, &part) in parts.iter().enumerate() {
         op.attempt(|op| {
             if part.is_null() || !seen.insert(part) {
@@ -186,6 +193,7 @@ unsafe fn adopt(op: &mut libring_op_t, parts: &[*mut libring_op_t]) {
             Ok(())
         });
     }
+    Ok(())
 }
 
 // SAFETY: a raw pointer accepts any bits.

@@ -3,10 +3,11 @@
 use std::ffi::c_void;
 
 use libring::{ClaimToken, LogId};
-use ring_core::ids::len_u64;
+use ring_core::ids::{len_u64, len_usize};
 use serde_json::Value;
 
 use super::arena::Arena;
+use super::job::job;
 use super::node_event;
 use super::operation::libring_op_t;
 use super::options::DEDUPE_KEY;
@@ -76,6 +77,7 @@ shapes! {
     Extended: "ttl_ms",
     Job: "job",
     Jobs: "items (job), cursor",
+    Children: "items (id, outcome, value), cursor",
     QueueKeys: "items (key, json), cursor",
     Schedules: "items (key, value, json)",
     ---
@@ -101,6 +103,8 @@ pub(super) struct Decoder {
     is_deduplicated: bool,
     /// The indexes of the steps that require a lease.
     lease_steps: Vec<u64>,
+    /// For each step of `ring.h`, the index of its part. A child has that of its parent.
+    parts_by_step: Vec<u64>,
 }
 
 impl Decoder {
@@ -110,6 +114,7 @@ impl Decoder {
         let steps = (0..).zip(&op.parts).filter(|(_, part)| {
             matches!(part.constructor.step, Some(RING_STEP_RELEASE | RING_STEP_EXPECT_HELD))
         });
+        let parts = (0..).zip(&op.parts).filter(|_| op.constructor.code == RING_OP_TRANSACT);
         Self {
             shape,
             staleness_ns: 0,
@@ -118,12 +123,14 @@ impl Decoder {
             limit: op.draft.op.limit,
             is_deduplicated: op.has(DEDUPE_KEY),
             lease_steps: steps.map(|(index, _)| index).collect(),
+            parts_by_step: parts.flat_map(|(at, part)| part.family().map(move |_| at)).collect(),
         }
     }
 
     /// Fails if the completion event reports a failure.
     pub(super) fn check(&self, done: &Event) -> Result<(), Fault> {
         let own = |code, text: &str| Fault::new(code, format!("{}: {text}", self.constructor));
+        let a = self.parts_by_step.get(len_usize(done.a)).copied().unwrap_or(done.a);
         let fault = match (done.status, &*done.data) {
             (RING_OK, page) if self.shape == Shape::Job && page.len() <= size_of::<u64>() => {
                 return Err(own(RING_NOT_FOUND, "there is no such job"));
@@ -131,8 +138,8 @@ impl Decoder {
             (RING_OK, _) => return Ok(()),
             (RING_NOT_FOUND, []) => own(done.status, "there is no such key"),
             // Programs retry after a conflict, but no retry brings a lease back.
-            (RING_CONFLICT, _) if self.lease_steps.contains(&done.a) => {
-                own(RING_NOT_HELD, &format!("owned[{}]: the lease has ended", done.a))
+            (RING_CONFLICT, _) if self.lease_steps.contains(&a) => {
+                own(RING_NOT_HELD, &format!("owned[{a}]: the lease has ended"))
             }
             (RING_CONFLICT, []) => own(done.status, "the key is not as expected"),
             (RING_INTERRUPTED, _) if self.shape == Shape::Keys => {
@@ -141,8 +148,8 @@ impl Decoder {
             (code, text) => Fault::new(code, String::from_utf8_lossy(text).into_owned()),
         };
         let detail = match done.status {
-            RING_CONFLICT | RING_HANDLER_ERROR => done.a,
-            RING_OUT_OF_BOUNDS | RING_NOT_INTEGER | RING_OVERFLOW => done.a,
+            RING_CONFLICT | RING_HANDLER_ERROR => a,
+            RING_OUT_OF_BOUNDS | RING_NOT_INTEGER | RING_OVERFLOW => a,
             RING_COMPACTED => done.b,
             _ => 0,
         };
@@ -234,6 +241,8 @@ impl Decoder {
                     out.duplicate = a != 0;
                     out.cancelled = a == 2;
                     out.scheduled = b != 0;
+                } else if self.shape == Shape::Added {
+                    out.duplicate = a != 0;
                 }
             }
             Shape::Schedule => {
@@ -257,6 +266,7 @@ impl Decoder {
                 let job = job(record, arena);
                 item.job = arena.keep(job);
             }),
+            Shape::Children => out.set_page(data, arena, libring_result_t::set_child),
             Shape::QueueKeys => out.set_page(data, arena, libring_result_t::set_description),
             Shape::Schedules => out.set_page(data, arena, |item, record, arena| {
                 item.set_description(record, arena);
@@ -380,6 +390,14 @@ impl libring_result_t {
         self.set_items(data.each(Packed::record), arena, fill);
     }
 
+    fn set_child(&mut self, record: Record<'_>, arena: &mut Arena) {
+        self.id = arena.text(record.id.to_string());
+        self.outcome = arena.optional(record.fields.find(RING_FIELD_STATE));
+        if let Some(result) = record.fields.find(RING_FIELD_RESULT) {
+            self.set_value(result, arena);
+        }
+    }
+
     /// Describes a key or a schedule of a queue.
     fn set_description(&mut self, record: Record<'_>, arena: &mut Arena) {
         if let Some(key) = record.fields.find(RING_FIELD_KEY) {
@@ -421,29 +439,6 @@ pub(super) fn lease(name: &[u8], holder: &[u8], token: u64, arena: &mut Arena) -
     }
 }
 
-fn job(Record { id, fields, body }: Record<'_>, arena: &mut Arena) -> libring_job_t {
-    let key = fields.find(RING_FIELD_KEY);
-    let mut numbers = fields.numbers(RING_FIELD_JOB);
-    let (headers, header_count) = headers(fields.headers(), arena);
-    libring_job_t {
-        id: arena.text(id.to_string()),
-        payload: arena.text(body),
-        payload_len: body.len(),
-        key: arena.optional(key),
-        key_len: key.map_or(0, <[u8]>::len),
-        headers,
-        header_count,
-        failures: numbers.u32(),
-        priority: numbers.u32().cast_signed(),
-        due_ms: numbers.u64(),
-        occurrence_ms: numbers.u64(),
-        state: arena.text(fields.find(RING_FIELD_STATE).unwrap_or(b"running")),
-        last_error: arena.optional(fields.find(RING_FIELD_ERROR)),
-        schedule: arena.optional(fields.find(RING_FIELD_SCHEDULE)),
-        ..libring_job_t::default()
-    }
-}
-
 fn request(event: &Event, arena: &mut Arena) -> libring_request_t {
     let mut data = Packed(&event.data);
     let fields = Fields(data.take(event.a));
@@ -469,7 +464,7 @@ fn request(event: &Event, arena: &mut Arena) -> libring_request_t {
     }
 }
 
-fn headers<'a>(
+pub(super) fn headers<'a>(
     pairs: impl Iterator<Item = (&'a [u8], &'a [u8])>,
     arena: &mut Arena,
 ) -> (*const libring_header_t, usize) {

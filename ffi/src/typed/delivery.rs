@@ -10,7 +10,9 @@ use libring::work::Outcome;
 use super::packed::Packed;
 use crate::error::Fault;
 use crate::header::args::{RING_ARG_OUTPUT, ring_arg_t};
-use crate::header::job::{RING_ARG_PERMANENT, RING_ARG_POSTPONE};
+use crate::header::job::{
+    RING_ARG_ERROR_TYPE, RING_ARG_PERMANENT, RING_ARG_POSTPONE, RING_ARG_STACK,
+};
 use crate::header::status::RING_MISUSE;
 use crate::node::Handle;
 use crate::node::sans_io::Delivered;
@@ -95,6 +97,12 @@ impl Delivery {
         self.run.as_ref().map_or(&[], |run| &run.token)
     }
 
+    /// The node of a run.
+    pub(super) fn node(&self) -> Result<Arc<Handle>, Fault> {
+        guard::same_process(self.forks)?;
+        self.owner.handle().ok_or_else(Fault::closed)
+    }
+
     /// Whether the work has become pointless.
     pub(super) fn is_cancelled(&self) -> bool {
         if let Some(delivered) = self.owner.delivered() {
@@ -117,6 +125,9 @@ impl Delivery {
             }
             (RING_ARG_POSTPONE, _) | (RING_ARG_PERMANENT, 1) if origin != Origin::Queue => {
                 Some("only the job of a queue can be postponed or fail permanently")
+            }
+            (RING_ARG_ERROR_TYPE | RING_ARG_STACK, _) if origin != Origin::Queue => {
+                Some("only the job of a queue keeps LIBRING_ERROR_TYPE and LIBRING_STACK")
             }
             _ => None,
         })
@@ -148,11 +159,11 @@ impl Delivery {
     }
 
     fn handle(&self) -> Option<Arc<Handle>> {
-        guard::same_process(self.forks).ok().and_then(|()| self.owner.handle())
+        self.node().ok()
     }
 
     fn finish(&self, outcome: Outcome) {
-        self.answer(Command::Work(WorkOp::Finish { run: self.id, outcome }));
+        self.answer(Command::Work(WorkOp::Finish { run: self.id, outcome, trace: None }));
     }
 
     fn answer(&self, command: Command) {

@@ -10,7 +10,7 @@
 //! | `draft` | a `ring_op_t` that owns its memory |
 //! | `operation` | validates an operation, and converts it to a `ring_op_t` |
 //! | `arena`, `packed` | the memory of a result; the layouts of events' data |
-//! | `decode`, `node_event` | convert events to results |
+//! | `decode`, `job`, `node_event` | convert events to results |
 //! | `delivery` | a job or a request that awaits the program's response |
 //! | `running` | an operation that has been submitted |
 //! | `iterator`, `event_loop`, `transaction` | the ways to run operations, besides a single call |
@@ -25,6 +25,7 @@ mod draft;
 mod event_loop;
 mod export;
 mod iterator;
+mod job;
 mod node_event;
 mod operation;
 mod options;

@@ -1,11 +1,13 @@
 //! An operation of the typed API. It keeps the first error of its constructor and setters, and
-//! reports it when it runs. A *part* is an operation inside another, such as a put in a batch.
+//! reports it when it runs. A *part* is an operation inside another, such as a put in a batch, or
+//! the child of a job.
 
 #![expect(unsafe_code, reason = "parses the `ring_op_t` that it has built")]
 
 use std::sync::Arc;
 
 use libring::Transaction;
+use ring_core::ids::len_u64;
 
 use super::constructors::{Constructor, NO_CODE, Parameter};
 use super::delivery::Delivery;
@@ -13,7 +15,7 @@ use super::draft::{Draft, Place};
 use super::options::*;
 use crate::error::Fault;
 use crate::header::args::{RING_ARG_AMOUNT, RING_ARG_CANCELLED, ring_arg_t};
-use crate::header::job::{RING_OP_JOB_ADD, RING_STEP_ADD};
+use crate::header::job::{RING_ARG_CHILDREN, RING_OP_JOB_ADD, RING_STEP_ADD};
 use crate::header::keys::{RING_OP_DELETE_RANGE, RING_OP_GET_MANY, RING_OP_INCREMENT};
 use crate::header::topic::*;
 use crate::header::types::*;
@@ -96,6 +98,21 @@ impl libring_op_t {
         Ok(())
     }
 
+    /// Declares that the parts are the children of this job.
+    pub(super) fn make_parent(&mut self) -> Result<(), Fault> {
+        if !self.is_job() {
+            return Err(Fault::invalid("libring_set_children applies only to libring_op_job_add"));
+        }
+        let place = Place::Arg(RING_ARG_CHILDREN);
+        let count = Parameter { name: "count", kind: Kind::Natural, place };
+        self.pass_number(&count, len_u64(self.parts.len()).into())
+    }
+
+    /// A step or a job, followed by its children.
+    pub(super) fn family(&self) -> impl Iterator<Item = &Self> {
+        [self].into_iter().chain(&self.parts)
+    }
+
     pub(super) fn has(&self, setting: &Setting) -> bool {
         self.given.contains(&setting)
     }
@@ -127,17 +144,19 @@ impl libring_op_t {
     pub(super) fn add_to(&self, to: &Transaction) -> Result<(), Fault> {
         self.check_part(RING_OP_TRANSACT)?;
         let step = self.step();
-        let write = self.draft.write_options();
-        let args: Vec<ring_arg_t> = self.args_at(0).collect();
+        let children: Vec<ring_step_t> = self.parts.iter().map(Self::step).collect();
+        let writes: Vec<_> = self.family().map(|it| it.draft.write_options()).collect();
+        let args: Vec<_> = (0..).zip(self.family()).flat_map(|(at, it)| it.args_at(at)).collect();
         let op = ring_op_t {
-            write_options: &raw const write,
-            n_write_options: 1,
+            write_options: writes.as_ptr(),
+            n_write_options: writes.len(),
             args: args.as_ptr(),
             n_args: args.len(),
             ..ring_op_t::default()
         };
-        // SAFETY: `self` and this function own all that `op` and `step` point to.
-        unsafe { transaction::add_step(to, &op, &step) }.map_err(|fault| self.invalid(&fault.text))
+        // SAFETY: `self` and this function own all that `op` and the steps point to.
+        unsafe { transaction::add_step(to, &op, &step, &children) }
+            .map_err(|fault| self.invalid(&fault.text))
     }
 
     /// Fails if an argument was invalid, or the options contradict each other.
@@ -173,6 +192,19 @@ impl libring_op_t {
         Ok(Parameter { name, kind, place: accepted.place })
     }
 
+    fn is_job(&self) -> bool {
+        self.constructor.step == Some(RING_STEP_ADD)
+    }
+
+    fn takes(&self, kind: Kind) -> bool {
+        self.constructor.parameters.iter().any(|parameter| parameter.kind == kind)
+    }
+
+    /// What the arrays of the `ring_op_t` list: the parts with their children, after a parent.
+    fn elements(&self) -> impl Iterator<Item = &Self> {
+        self.is_job().then_some(self).into_iter().chain(self.parts.iter().flat_map(Self::family))
+    }
+
     fn turn_on(&mut self, place: Place) {
         let flag = Parameter { name: "a flag", kind: Kind::Switch, place };
         self.attempt(|op| op.pass_number(&flag, 1));
@@ -181,6 +213,9 @@ impl libring_op_t {
     fn problem(&self) -> Option<String> {
         if let Some(fault) = &self.fault {
             return Some(fault.text.to_string());
+        }
+        if self.takes(Kind::JobId) && self.has(JOB_REF) == (self.draft.op.key.len > 0) {
+            return Some("pass an id, or else NULL with LIBRING_JOB_REF".into());
         }
         let required = self.constructor.required;
         if !required.is_empty() && !required.iter().any(|setting| self.has(setting)) {
@@ -220,12 +255,15 @@ impl libring_op_t {
     fn assemble(&mut self) -> Result<ring_op_t, Fault> {
         let size = u32::try_from(size_of::<ring_op_t>()).unwrap_or(0);
         let mut op = ring_op_t { size, op: self.constructor.code, ..self.draft.op };
-        let mut args = self.draft.args.clone();
-        if self.constructor.parameters.iter().any(|parameter| parameter.kind == Kind::Ops) {
+        let is_parent = self.is_job() && !self.parts.is_empty();
+        let mut args = if is_parent { Vec::new() } else { self.draft.args.clone() };
+        if is_parent || self.takes(Kind::Ops) {
             self.check_parts()?;
             self.attach_parts(&mut op);
             if matches!(op.op, RING_OP_TRANSACT | RING_OP_JOB_ADD) {
-                args.extend((0..).zip(&self.parts).flat_map(|(index, part)| part.args_at(index)));
+                args.extend(
+                    (0..).zip(self.elements()).flat_map(|(index, part)| part.args_at(index)),
+                );
             }
         } else {
             self.attach_arrays(&mut op);
@@ -272,16 +310,18 @@ impl libring_op_t {
 
     fn check_parts(&self) -> Result<(), Fault> {
         let code = self.constructor.code;
-        let Some(first) = self.parts.first() else {
+        let Some(first) = self.elements().next() else {
             let may_be_empty = matches!(code, RING_OP_TRANSACT | RING_OP_ACK | RING_OP_COMMIT);
             return if may_be_empty { Ok(()) } else { Err(self.invalid("count must not be 0")) };
         };
         for (index, part) in self.parts.iter().enumerate() {
             let invalid = |problem: &str| self.invalid(&format!("owned[{index}]: {problem}"));
+            let is_elsewhere = part.bytes(|op| op.partition) != first.bytes(|op| op.partition);
+            if self.is_job() && (is_elsewhere || !part.parts.is_empty()) {
+                return Err(invalid("a child is a job in its parent's queue, without children"));
+            }
             part.check_part(code).map_err(|fault| invalid(&fault.text))?;
-            if matches!(code, RING_OP_BATCH | RING_OP_JOB_ADD)
-                && part.bytes(|op| op.partition) != first.bytes(|op| op.partition)
-            {
+            if matches!(code, RING_OP_BATCH | RING_OP_JOB_ADD) && is_elsewhere {
                 return Err(invalid("another partition or queue needs libring_op_atomic"));
             }
         }
@@ -302,6 +342,9 @@ impl libring_op_t {
         if !fits {
             return Err(self.invalid(&format!("expected {expected}")));
         }
+        if self.is_job() {
+            self.check_parts()?;
+        }
         let context = "inside another operation or a transaction";
         if code == RING_OP_INCREMENT {
             self.refuse(&[TTL_MS, EXPIRES_AT_MS, EPHEMERAL], context)?;
@@ -313,7 +356,7 @@ impl libring_op_t {
     }
 
     fn attach_parts(&mut self, op: &mut ring_op_t) {
-        let count = self.parts.len();
+        let count = self.elements().count();
         if op.op == RING_OP_CLAIM {
             op.n_procs = count;
             op.procs = self.array_of(|part| part.draft.proc);
@@ -339,6 +382,7 @@ impl libring_op_t {
             }
             RING_OP_JOB_ADD => {
                 let name = ring_bytes_t::default();
+                op.value = ring_bytes_t::default();
                 op.partition = partition;
                 op.n_logs = count;
                 op.logs = self.array_of(|part| ring_pair_t { name, value: part.draft.op.value });
@@ -353,9 +397,10 @@ impl libring_op_t {
         }
     }
 
-    /// Builds an array with an element for each part.
+    /// Builds an array with a value for each of [`Self::elements`].
     fn array_of<T: 'static>(&mut self, element: impl Fn(&Self) -> T) -> *const T {
-        self.draft.arena.array(self.parts.iter().map(element).collect())
+        let values = self.elements().map(element).collect();
+        self.draft.arena.array(values)
     }
 
     fn step(&self) -> ring_step_t {

@@ -56,6 +56,8 @@ pub(super) enum Kind {
     Text,
     /// Text that is not empty.
     Name,
+    /// A name, or NULL if the job is named by its ref.
+    JobId,
     /// Text that need not be valid UTF-8.
     Message,
     Lease,
@@ -104,10 +106,10 @@ impl Kind {
 
     /// Validates bytes. `ring.h` would take an empty name or bound as "all".
     pub(super) fn check(self, bytes: &[u8]) -> Result<(), String> {
-        if matches!(self, Self::SomeData | Self::Name) && bytes.is_empty() {
+        if matches!(self, Self::SomeData | Self::Name | Self::JobId) && bytes.is_empty() {
             return Err("must not be empty".into());
         }
-        if matches!(self, Self::Text | Self::Name) && str::from_utf8(bytes).is_err() {
+        if matches!(self, Self::Text | Self::Name | Self::JobId) && str::from_utf8(bytes).is_err() {
             return Err("must be UTF-8".into());
         }
         Ok(())
@@ -306,6 +308,12 @@ settings! {
     CRON: Name = 1021;
     /// The IANA time zone of that expression.
     TIME_ZONE: Name = 1022;
+    /// A job's ref. Pass NULL for any `id`.
+    JOB_REF: SomeData = 1023;
+    /// The type of a failure.
+    ERROR_TYPE: Data = 1024;
+    /// Its stack.
+    STACK: Data = 1025;
 }
 
 /// Stands for libring_set_header() among the options of a constructor.
@@ -329,6 +337,7 @@ pub(super) const ALTERNATIVES: &[&[&Setting]] = &[
     &[MUST_EXIST, OFFSET],
     &[CONTINUE_ON_FAILURE, DISABLE_ON_FAILURE, DEAD_LETTER],
     &[CRON, EVERY_MS],
+    &[DEDUPE_KEY, JOB_REF],
 ];
 
 /// The first option of each pair needs the second.

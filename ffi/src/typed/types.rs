@@ -15,7 +15,8 @@ pub struct libring_result_t {
     pub key: *const c_char,
     /// The length of `key`.
     pub key_len: usize,
-    /// The value of a key or a leader, or the body of a record, a response or a schedule.
+    /// The value of a key or a leader, a child's result, or the body of a record, a response or a
+    /// schedule.
     pub value: *const c_char,
     /// The length of `value`.
     pub value_len: usize,
@@ -47,7 +48,7 @@ pub struct libring_result_t {
     pub deleted: bool,
     /// The key ends with its node.
     pub ephemeral: bool,
-    /// The deduplication key was known, so nothing was added.
+    /// The deduplication key or the ref was known, so nothing was added.
     pub duplicate: bool,
     /// The record that this one duplicates was cancelled.
     pub cancelled: bool,
@@ -83,6 +84,8 @@ pub struct libring_result_t {
     pub member: *const libring_member_t,
     /// An event of the node.
     pub event: *const libring_event_t,
+    /// The outcome of a child: "pending", "completed", "dead", "cancelled" or "removed".
+    pub outcome: *const c_char,
 }
 
 /// A header, or a tag of a member.
@@ -161,6 +164,70 @@ pub struct libring_job_t {
     pub occurrence_ms: u64,
     /// Private to the library.
     pub internal: *const c_void,
+    /// The ref, or NULL.
+    pub r#ref: *const c_char,
+    /// The length of `ref`.
+    pub ref_len: usize,
+    /// The id of the parent, or NULL.
+    pub parent: *const c_char,
+    /// The outcomes of a parent's children, or NULL.
+    pub children: *const libring_children_t,
+    /// The job was cancelled. A worker uses libring_job_cancelled() instead.
+    pub cancelled: bool,
+    /// The progress of the running attempt, or NULL.
+    pub progress: *const c_char,
+    /// The length of `progress`.
+    pub progress_len: usize,
+    /// The result of the attempt that completed the job, or NULL. Lists omit it.
+    pub result: *const c_char,
+    /// The length of `result`.
+    pub result_len: usize,
+    /// The node of the attempt that is running or has ended the job; NULL if it is unknown.
+    pub worker: *const c_char,
+    /// When that attempt began, in milliseconds since 1970; otherwise 0.
+    pub started_ms: u64,
+    /// When the job completed or died, in milliseconds since 1970; otherwise 0.
+    pub ended_ms: u64,
+    /// The last three failed attempts, oldest first. Lists and workers omit them.
+    pub last_failures: *const libring_failure_t,
+    /// The number of those attempts.
+    pub last_failure_count: usize,
+}
+
+/// The number of a job's children with each outcome.
+#[repr(C)]
+#[derive(Default)]
+pub struct libring_children_t {
+    /// They have not ended.
+    pub pending: u32,
+    /// They have succeeded.
+    pub completed: u32,
+    /// They have no attempts left.
+    pub dead: u32,
+    /// They were cancelled.
+    pub cancelled: u32,
+    /// They were removed before they ended.
+    pub removed: u32,
+}
+
+/// A failed attempt of a job. An unknown value is 0 or NULL.
+#[repr(C)]
+#[derive(Default)]
+pub struct libring_failure_t {
+    /// The number of the attempt, from 1.
+    pub attempt: u64,
+    /// The type of the error, or "stall" if the claim timed out.
+    pub error_type: *const c_char,
+    /// The first KiB of the error.
+    pub error: *const c_char,
+    /// The stack, which loses its middle above 4 KiB.
+    pub stack: *const c_char,
+    /// The name of the worker's node.
+    pub worker: *const c_char,
+    /// When the attempt began, in milliseconds since 1970.
+    pub started_ms: u64,
+    /// When it ended.
+    pub ended_ms: u64,
 }
 
 /// A request for a handler.

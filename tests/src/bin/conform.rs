@@ -10,6 +10,8 @@ mod keys;
 mod queue;
 #[path = "conform/semaphore.rs"]
 mod semaphore;
+#[path = "conform/single_job.rs"]
+mod single_job;
 #[path = "conform/topic.rs"]
 mod topic;
 #[path = "conform/transaction.rs"]

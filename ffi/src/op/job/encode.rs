@@ -1,13 +1,13 @@
 //! Encodes jobs, keys, schedules and the states of queues. A *page* has the layout of a claim with
 //! headers, and a cursor in place of the token.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::{BufMut, Bytes};
 use libring::work::Run;
 use libring::{
-    Headers, Job, JobCursor, JobInfo, KeyPage, KeyStatus, LogId, QueueStatus, ScheduleStatus,
-    status_json,
+    ChildCounts, ChildPage, FailedAttempt, Headers, Job, JobCursor, JobInfo, KeyPage, KeyStatus,
+    LogId, QueueStatus, ScheduleStatus, status_json,
 };
 use ring_core::ids::len_u64;
 use serde_json::{Value, json};
@@ -33,7 +33,8 @@ pub(crate) fn offered(event: Event, run: &Run) -> Event {
     let attempts = run.delivery().claimed.reclaims;
     let texts = [job.last_error.as_deref(), job.schedule.as_deref(), None];
     let numbers = (attempts, job.priority, [None, job.scheduled_at]);
-    let fields = job_fields(numbers, job.key.as_deref(), texts, &job.headers);
+    let mut fields = job_fields(numbers, job.key.as_deref(), texts, &job.headers);
+    add_relations(&mut fields, job.reference.as_deref(), job.parent, job.children);
     let item = Item { id: job.id, fields, body: &job.data };
     let (_, data) = page(job.token.to_string().as_bytes(), [item].into_iter());
     Event { a: u64::from(attempts) | RING_CLAIM_HEADERS, b: nanos_left(run.left()), data, ..event }
@@ -43,10 +44,23 @@ pub(super) fn jobs(jobs: &[JobInfo], next: Option<JobCursor>) -> (u64, Bytes) {
     let items = jobs.iter().map(|job| {
         let texts = [job.last_error.as_deref(), job.schedule.as_deref(), Some(job.state.name())];
         let numbers = (job.attempts, job.priority, [job.due_at, job.scheduled_at]);
-        let fields = job_fields(numbers, job.key.as_deref(), texts, &job.headers);
+        let mut fields = job_fields(numbers, job.key.as_deref(), texts, &job.headers);
+        add_relations(&mut fields, job.reference.as_deref(), job.parent, job.children);
+        add_history(&mut fields, job);
         Item { id: job.id, fields, body: &job.payload }
     });
     page(next.map(|next| next.to_string()).unwrap_or_default().as_bytes(), items)
+}
+
+pub(super) fn children(found: Option<ChildPage>) -> (u64, Bytes) {
+    let cursor = found.as_ref().and_then(|page| Some(format!("{}/{}", page.parent, page.next?)));
+    let items = found.map(|page| page.children).unwrap_or_default().into_iter().map(|child| {
+        let mut fields = Fields::default();
+        fields.bytes(RING_FIELD_STATE, child.outcome.name().as_bytes());
+        child.result.inspect(|result| fields.bytes(RING_FIELD_RESULT, result));
+        Item { id: child.id, fields, body: &[] }
+    });
+    page(cursor.unwrap_or_default().as_bytes(), items)
 }
 
 pub(super) fn keys(keys: &KeyPage) -> (u64, Bytes) {
@@ -92,7 +106,6 @@ fn job_fields(
     texts: [Option<&str>; 3],
     headers: &Headers,
 ) -> Fields {
-    let since_1970 = |time: SystemTime| time.duration_since(UNIX_EPOCH).map_or(0, millis);
     let [due, scheduled] = times.map(|time| time.map_or(0, since_1970).to_ne_bytes());
     let (attempts, priority) = (attempts.to_ne_bytes(), i32::from(priority).to_ne_bytes());
     let mut fields = Fields::default();
@@ -104,6 +117,47 @@ fn job_fields(
     }
     headers.iter().for_each(|(name, value)| fields.header(name, value));
     fields
+}
+
+fn add_relations(
+    fields: &mut Fields,
+    reference: Option<&[u8]>,
+    parent: Option<LogId>,
+    children: Option<ChildCounts>,
+) {
+    reference.inspect(|name| fields.bytes(RING_FIELD_REF, name));
+    parent.inspect(|id| fields.bytes(RING_FIELD_PARENT, id.to_string().as_bytes()));
+    if let Some(ChildCounts { pending, completed, dead, cancelled, removed, .. }) = children {
+        let counts = [pending, completed, dead, cancelled, removed].map(u32::to_ne_bytes);
+        fields.bytes(RING_FIELD_CHILDREN, counts.as_flattened());
+    }
+}
+
+fn add_history(fields: &mut Fields, job: &JobInfo) {
+    if job.is_cancelled {
+        fields.bytes(RING_FIELD_CANCELLED, &[1]);
+    }
+    job.progress.as_ref().inspect(|progress| fields.bytes(RING_FIELD_PROGRESS, progress));
+    job.result.as_ref().inspect(|result| fields.bytes(RING_FIELD_RESULT, result));
+    let json = json!({
+        "worker": job.worker,
+        "started_at_ms": job.started_at.map(since_1970),
+        "ended_at_ms": job.ended_at.map(since_1970),
+        "failures": job.failures.iter().map(failure_json).collect::<Value>(),
+    });
+    fields.bytes(RING_FIELD_JSON, json.to_string().as_bytes());
+}
+
+fn failure_json(failure: &FailedAttempt) -> Value {
+    json!({
+        "attempt": failure.attempt,
+        "type": failure.kind,
+        "error": failure.error,
+        "stack": failure.stack,
+        "worker": failure.worker,
+        "started_at_ms": failure.started_at.map(since_1970),
+        "ended_at_ms": since_1970(failure.ended_at),
+    })
 }
 
 /// The record of a key or of a schedule. Keys and payloads need not be text, so they are not in
@@ -122,6 +176,6 @@ fn key_json(key: &KeyStatus) -> Value {
     json
 }
 
-fn millis(time: Duration) -> u64 {
-    time.as_millis().try_into().unwrap_or(u64::MAX)
+fn since_1970(time: SystemTime) -> u64 {
+    time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis().try_into().unwrap_or(u64::MAX)
 }

@@ -5,22 +5,29 @@
 //! |---|---|
 //! | `read.rs` | decoding of operations and their arguments |
 //! | `mod.rs` | the operations that run a future |
+//! | `single.rs` | those of them that name one job |
+//! | `named.rs` | the addition of a job with a ref |
 //! | `encode.rs` | encoding of jobs, keys, schedules and states for events |
 
 pub(crate) mod encode;
+mod named;
 pub(crate) mod read;
+mod single;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use libring::{
-    Error, JobCursor, JobFilter, KeySettings, LogId, Node, Operation, Queue, QueueSettings,
+    ClaimToken, Error, JobCursor, JobFilter, KeySettings, Node, Operation, Queue, QueueSettings,
     Schedule,
 };
+use ring_core::shard::topic::job::attempt::{PROGRESS_BYTES_MAX, RESULT_BYTES_MAX};
 
+use self::single::{JobCall, JobName};
 use super::topic::tasks::{NO_LIMIT, list};
 use crate::error::Fault;
+use crate::header::job::{RING_PROGRESS_BYTES_MAX, RING_RESULT_BYTES_MAX};
 use crate::node::Handle;
 use crate::queue::sink::Sink;
 
@@ -43,10 +50,9 @@ pub(crate) struct QueueName {
 
 #[derive(Debug)]
 enum QueueCall {
-    Get(LogId),
+    Job(JobCall, JobName),
+    StageResult(ClaimToken, Bytes, Duration),
     Jobs(JobFilter, JobCursor, u32),
-    Retry(LogId),
-    Remove(LogId),
     RetryDead,
     Configure(QueueSettings),
     Status,
@@ -74,13 +80,20 @@ impl Handle {
         sink: Sink,
     ) -> Result<u64, Fault> {
         let queue = queue.on(&self.node).with_deadline(timeout.unwrap_or(self.deadline));
-        let (changes, is_of_cluster) = (call.changes(), matches!(call, QueueCall::Queues));
+        let changes = call.changes();
+        let is_of_node = matches!(call, QueueCall::Queues | QueueCall::StageResult(..));
         let work = call.run(self.node.allowing(timeout), queue, timeout);
-        if is_of_cluster {
+        if is_of_node {
             // The Rust call has no deadline of its own.
             return self.begin_counting((tag, timeout), sink, changes, work);
         }
         self.begin_lasting(tag, sink, changes, |_| work)
+    }
+}
+
+impl QueueOp {
+    pub(crate) fn is_wait(&self) -> bool {
+        matches!(self.call, QueueCall::Wait | QueueCall::Job(JobCall::Wait, _))
     }
 }
 
@@ -94,7 +107,7 @@ impl QueueCall {
     fn changes(&self) -> bool {
         !matches!(
             self,
-            Self::Get(_)
+            Self::Job(JobCall::Get | JobCall::Wait | JobCall::Children(_), _)
                 | Self::Jobs(..)
                 | Self::Status
                 | Self::Queues
@@ -114,13 +127,14 @@ impl QueueCall {
         let done = |()| (0, Bytes::new());
         let whether = |is_so: bool| (is_so.into(), Bytes::new());
         Ok(match self {
-            Self::Get(id) => encode::jobs(queue.get(id).await?.as_slice(), None),
+            Self::Job(call, job) => call.run(&queue, job, timeout.unwrap_or(NO_LIMIT)).await?,
+            Self::StageResult(token, result, elapsed) => {
+                node.stage_result(&token, result, elapsed).await.map(done)?
+            }
             Self::Jobs(filter, from, limit) => {
                 let page = queue.job_page(&filter, from, limit).await?;
                 encode::jobs(&page.jobs, page.next)
             }
-            Self::Retry(id) => whether(queue.retry(id).await?),
-            Self::Remove(id) => whether(queue.remove(id).await?),
             Self::RetryDead => (queue.retry_dead().await?, Bytes::new()),
             Self::Configure(settings) => queue.configure(settings).await.map(done)?,
             Self::Status => {
@@ -146,3 +160,6 @@ impl QueueCall {
         })
     }
 }
+
+const _: () = assert!(RING_PROGRESS_BYTES_MAX == PROGRESS_BYTES_MAX);
+const _: () = assert!(RING_RESULT_BYTES_MAX == RESULT_BYTES_MAX);

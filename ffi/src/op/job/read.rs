@@ -7,12 +7,12 @@ use std::slice;
 
 use bytes::Bytes;
 use libring::{
-    Action, Error, JobCursor, JobFilter, KeySettings, LogId, Position, QueueSettings, Rate,
-    Refused, Schedule, TopicAction,
+    Action, JobCursor, JobFilter, KeySettings, QueueSettings, Rate, Schedule, TopicAction,
 };
 use ring_core::ids::len_usize;
 use ring_core::shard::topic::job::command::{JobCommand, NewJob, default_proc};
 
+use super::single::{JobCall, JobName};
 use super::{QueueCall, QueueName, QueueOp};
 use crate::error::Fault;
 use crate::header::args::RING_ARG_PROC;
@@ -46,15 +46,25 @@ pub(crate) unsafe fn read(op: &ring_op_t, row: &Row, args: Args<'_>) -> Result<C
     let limit = u32::try_from(op.limit).ok().filter(|&limit| limit != 0).unwrap_or(u32::MAX);
     let proc = args.text(RING_ARG_PROC)?.map(str::to_owned);
     let (operation, queue) = (row.operation(&name), QueueName { name, proc });
+    let job = || JobName::read(key_text()?, args.bytes(RING_ARG_REF));
     let call = match op.op {
         RING_OP_QUEUE_WORK => return Ok(Command::Work(WorkOp::on_queue(queue, &args))),
-        RING_OP_JOB_GET => QueueCall::Get(job_id(key_text()?)?),
+        RING_OP_JOB_GET => QueueCall::Job(JobCall::Get, job()?),
         RING_OP_JOB_LIST => {
             let from = if op.key.len == 0 { JobCursor::default() } else { parse(key_text()?)? };
             QueueCall::Jobs(filter(&args)?, from, limit)
         }
-        RING_OP_JOB_RETRY => QueueCall::Retry(job_id(key_text()?)?),
-        RING_OP_JOB_REMOVE => QueueCall::Remove(job_id(key_text()?)?),
+        RING_OP_JOB_RETRY => QueueCall::Job(JobCall::Retry, job()?),
+        RING_OP_JOB_REMOVE => QueueCall::Job(JobCall::Remove, job()?),
+        RING_OP_JOB_CANCEL => QueueCall::Job(JobCall::Cancel, job()?),
+        RING_OP_JOB_WAIT => QueueCall::Job(JobCall::Wait, job()?),
+        RING_OP_JOB_CHILDREN => {
+            QueueCall::Job(JobCall::children(text(op.value, "value")?)?, job()?)
+        }
+        RING_OP_JOB_STAGE_RESULT => {
+            let elapsed = args.time(RING_ARG_ELAPSED).unwrap_or_default();
+            QueueCall::StageResult(parse(key_text()?)?, copy(op.value, "value")?, elapsed)
+        }
         RING_OP_JOB_RETRY_DEAD => QueueCall::RetryDead,
         RING_OP_QUEUE_CONFIGURE => QueueCall::Configure(queue_settings(&args)?),
         RING_OP_QUEUE_STATUS => QueueCall::Status,
@@ -88,6 +98,8 @@ pub(crate) fn take_job(
     (job.body, job.headers, job.due) = (body, headers.encoded().clone(), due);
     job.key = args.take_bytes(index, RING_ARG_KEY).map(Bytes::copy_from_slice);
     job.priority = args.take(index, RING_ARG_PRIORITY).map_or(0, priority);
+    job.reference = args.take_bytes(index, RING_ARG_REF).map(Bytes::copy_from_slice);
+    job.children = args.take(index, RING_ARG_CHILDREN).map(|it| it.try_into().unwrap_or(u32::MAX));
     Ok(job)
 }
 
@@ -112,6 +124,10 @@ unsafe fn read_add(op: &ring_op_t, topic: String, mut args: Args<'_>) -> Result<
     }
     // SAFETY: the caller passes readable views and arrays in `op`.
     let (options, dedupe) = unsafe { (WriteOptions::read(op, logs.len())?, read_dedupe(op)?) };
+    let ending = match args.bytes(RING_ARG_REF) {
+        Some(_) => Ending::NamedJob,
+        None => Ending::Deduplicated { reports_cancelled: false },
+    };
     let jobs = (0..).zip(logs).map(|(index, log)| {
         // SAFETY: the caller guarantees that the view is readable.
         let body = Bytes::copy_from_slice(unsafe { raw::bytes(log.value, "a job's payload")? });
@@ -121,14 +137,7 @@ unsafe fn read_add(op: &ring_op_t, topic: String, mut args: Args<'_>) -> Result<
     let name = take_proc(topic.as_bytes(), &mut args, 0);
     args.check_taken("logs")?;
     let action = Action::Topic(TopicAction::Job { name, command });
-    Ok(Call { topic, action, ending: Ending::Deduplicated { reports_cancelled: false } })
-}
-
-fn job_id(text: &str) -> Result<LogId, Fault> {
-    let Ok(Position::Id(id)) = text.parse() else {
-        return Err(Error::Refused(Refused::Invalid { what: "a job's id: write MS-SEQ" }).into());
-    };
-    Ok(id)
+    Ok(Call { topic, action, ending })
 }
 
 fn filter(args: &Args<'_>) -> Result<JobFilter, Fault> {

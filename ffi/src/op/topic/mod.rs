@@ -22,10 +22,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use libring::{
-    Action, Appends, ClaimToken, Error, Op, ProcOp, Reply, RequestId, TopicAction, TopicError,
-    TopicOutcome, TransactionAction, Written,
+    Action, Added, Appends, ClaimToken, Error, Op, ProcOp, Reply, RequestId, TopicAction,
+    TopicError, TopicOutcome, TransactionAction, Written,
 };
 use ring_core::ids::len_usize;
+use ring_core::shard::topic::job::command::NOT_KEPT;
 
 use crate::error::Fault;
 use crate::node::Handle;
@@ -50,6 +51,8 @@ pub(crate) enum Ending {
     Deduplicated {
         reports_cancelled: bool,
     },
+    /// The addition of a job with a ref.
+    NamedJob,
     /// The state of one topic.
     Described {
         has_scheduled: bool,
@@ -105,13 +108,14 @@ impl Ending {
         done: impl FnOnce(Result<Reply, Error>) -> Event,
     ) -> Event {
         match (self, &answer) {
-            (Self::Deduplicated { .. }, &Ok(Reply::Topic(TopicOutcome::Published(receipt)))) => {
-                Event {
-                    a: receipt.is_duplicate.into(),
-                    b: receipt.is_scheduled.into(),
-                    ..done(answer)
-                }
-            }
+            (
+                Self::Deduplicated { .. } | Self::NamedJob,
+                &Ok(Reply::Topic(TopicOutcome::Published(receipt))),
+            ) => Event {
+                a: receipt.is_duplicate.into(),
+                b: receipt.is_scheduled.into(),
+                ..done(answer)
+            },
             (&Self::Extension(a), Ok(Reply::Topic(TopicOutcome::Done))) => {
                 Event { a, ..done(answer) }
             }
@@ -148,6 +152,11 @@ impl Ending {
                 conflict.op = *places.get(len_usize(conflict.op.into())).unwrap_or(&conflict.op);
                 Reply::Conflict(conflict)
             }
+            // `Added` explains this refusal of a ref.
+            (
+                Self::NamedJob | Self::Steps(..),
+                reply @ Reply::Topic(TopicOutcome::Refused(NOT_KEPT)),
+            ) => Reply::Appended(Added::of(reply)?.ids),
             (_, reply) => reply,
         })
     }
@@ -163,6 +172,9 @@ impl Handle {
         if let Some(wait) = call.wait() {
             let deadline = timeout.unwrap_or(self.deadline).saturating_add(wait);
             return self.begin_claim(tag, deadline, call, sink);
+        }
+        if let Ending::NamedJob = call.ending {
+            return self.begin_named_job((tag, timeout.unwrap_or(self.deadline)), call, sink);
         }
         let (this, Call { topic, action, ending }) = (Arc::clone(self), call);
         let end = move |request: RequestId, answer, is_cancelled_duplicate: bool| {

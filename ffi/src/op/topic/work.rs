@@ -12,7 +12,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use libring::work::{Cancellation, Outcome, Prepared, Report, Run, SetupError, WorkLoop};
 use libring::{
-    Error, GivenOptions, Node, Operation, ProcessorSettings, Source, TopicError, WorkerOptions,
+    Error, GivenOptions, JobReporter, Node, Operation, ProcessorSettings, Source, TopicError,
+    WorkerOptions,
 };
 use ring_core::ids::len_u64;
 use serde_json::Value;
@@ -20,7 +21,9 @@ use serde_json::Value;
 use super::{encode, text};
 use crate::error::{Fault, code_of};
 use crate::header::args::*;
-use crate::header::job::{RING_ARG_DISK_FULL, RING_ARG_PERMANENT, RING_ARG_POSTPONE};
+use crate::header::job::{
+    RING_ARG_DISK_FULL, RING_ARG_ERROR_TYPE, RING_ARG_PERMANENT, RING_ARG_POSTPONE, RING_ARG_STACK,
+};
 use crate::header::status;
 use crate::header::types::{RING_EV_DONE, ring_op_t};
 use crate::header::work::*;
@@ -39,7 +42,14 @@ pub(crate) enum WorkOp {
     Start(Box<Start>),
     Stop { work: u64, limit: Option<Duration> },
     Begin { run: u64 },
-    Finish { run: u64, outcome: Outcome },
+    Finish { run: u64, outcome: Outcome, trace: Option<Box<Trace>> },
+}
+
+/// The type and the stack of a handler's error.
+#[derive(Debug)]
+pub(crate) struct Trace {
+    kind: String,
+    stack: String,
 }
 
 #[derive(Debug)]
@@ -116,7 +126,9 @@ impl WorkOp {
                 Self::Stop { work: op.target, limit: args.time(RING_ARG_STOP_WITHIN) }
             }
             RING_OP_RUN_BEGIN => Self::Begin { run: op.target },
-            _ => Self::Finish { run: op.target, outcome: outcome_of(args)? },
+            _ => {
+                Self::Finish { run: op.target, outcome: outcome_of(args)?, trace: trace_of(args)? }
+            }
         })
     }
 
@@ -178,7 +190,9 @@ impl Handle {
         let done = Event { tag, kind: RING_EV_DONE, ..Event::default() };
         let event = match op {
             WorkOp::Start(start) => return self.prepare_work(tag, *start, sink),
-            WorkOp::Finish { run, outcome } => return self.finish_run(tag, run, outcome, sink),
+            WorkOp::Finish { run, outcome, trace } => {
+                return self.finish_run(tag, run, (outcome, trace), sink);
+            }
             WorkOp::Stop { work, limit } => {
                 let worker = self.pending.worker(self.known(work)?);
                 if let Some(running) = worker.as_ref().and_then(|worker| worker.work()) {
@@ -307,22 +321,46 @@ impl Handle {
         Ok(None)
     }
 
+    pub(crate) fn set_progress(&self, run: u64, progress: &[u8]) -> Result<(), Fault> {
+        let Some(reporter) = self.reporter(run)? else { return Ok(()) };
+        Ok(reporter.set_progress(Bytes::copy_from_slice(progress))?)
+    }
+
+    pub(crate) fn set_result(&self, run: u64, result: &[u8]) -> Result<(), Fault> {
+        let text = "the job's handler has ended: set the result before that";
+        let reporter = self.reporter(run)?.ok_or(Fault::new(status::RING_FENCED, text))?;
+        Ok(reporter.set_result(Bytes::copy_from_slice(result))?)
+    }
+
+    /// Returns `None` if the run has ended.
+    fn reporter(&self, run: u64) -> Result<Option<JobReporter>, Fault> {
+        let problem = match lock(&self.pending.runs).get(&self.known(run)?) {
+            Some(offer) if !offer.worker.has_jobs => "only a queue's job has progress and a result",
+            Some(offer) if !offer.has_begun => NOT_BEGUN,
+            offer => return Ok(offer.map(|offer| offer.run.reporter())),
+        };
+        Err(Fault::new(status::RING_MISUSE, problem))
+    }
+
     fn finish_run(
         self: &Arc<Self>,
         tag: u64,
         run: u64,
-        outcome: Outcome,
+        (outcome, trace): (Outcome, Option<Box<Trace>>),
         sink: Sink,
     ) -> Result<u64, Fault> {
         let mut runs = lock(&self.pending.runs);
         let is_early = runs.get(&self.known(run)?).is_some_and(|offer| !offer.has_begun);
         if is_early && outcome != Outcome::Released {
-            return Err(Fault::new(status::RING_MISUSE, "submit RING_OP_RUN_BEGIN first"));
+            return Err(Fault::new(status::RING_MISUSE, NOT_BEGUN));
         }
         let offer = runs.remove(&run);
         drop(runs);
         let (id, this) = (self.pending.new_op(0), Arc::clone(self));
         self.pending.add_op(id, Entry { tag, sink, op_kind: OpKind::Task { changes: true } });
+        if let (Some(offer), Some(trace)) = (&offer, trace) {
+            offer.run.describe_failure(&trace.kind, &trace.stack);
+        }
         match offer {
             Some(offer) => offer.run.finish(outcome, move |it| this.safely(|| this.report(id, it))),
             None => self.report(id, Report::Ignored),
@@ -337,6 +375,7 @@ impl Handle {
             Report::OutputDiscarded => failed(tag, id, &Error::from(TopicError::Acked).into()),
             Report::OutputRejected(error) => Event { a: 1, ..failed(tag, id, &self.fault(error)) },
             Report::NotAcked(error) => failed(tag, id, &self.fault(error)),
+            Report::JobCancelled => Event { b: 1, ..failed(tag, id, &cancelled()) },
             Report::Ignored | _ => failed(tag, id, &cancelled()),
         };
         self.emit_end(&sink, event);
@@ -370,16 +409,33 @@ fn outcome_of(args: &Args<'_>) -> Result<Outcome, Fault> {
     if given.next().is_none() { Ok(outcome) } else { Err(Fault::invalid(ONE_OUTCOME)) }
 }
 
+fn trace_of(args: &Args<'_>) -> Result<Option<Box<Trace>>, Fault> {
+    let given = [RING_ARG_ERROR_TYPE, RING_ARG_STACK].map(|name| args.bytes(name));
+    if given == [None, None] {
+        return Ok(None);
+    }
+    if args.bytes(RING_ARG_ERROR).is_none() {
+        return Err(Fault::invalid(
+            "RING_ARG_ERROR_TYPE, RING_ARG_STACK: only with RING_ARG_ERROR",
+        ));
+    }
+    let [kind, stack] = given.map(|bytes| text(bytes.unwrap_or_default()));
+    Ok(Some(Box::new(Trace { kind, stack })))
+}
+
 fn cancellation(id: u64, cause: &Cancellation) -> Event {
     let status = match cause {
         Cancellation::Aborted => status::RING_CANCELLED,
+        Cancellation::JobCancelled => status::RING_FENCED,
         Cancellation::Lost(error) => code_of(error),
         Cancellation::TooLong(_) | Cancellation::TimedOut | _ => status::RING_TIMEOUT,
     };
+    let b = matches!(cause, Cancellation::JobCancelled).into();
     let data = cause.to_string().into();
-    Event { id, kind: RING_EV_RUN_CANCELLED, status, data, ..Event::default() }
+    Event { id, kind: RING_EV_RUN_CANCELLED, status, b, data, ..Event::default() }
 }
 
+const NOT_BEGUN: &str = "submit RING_OP_RUN_BEGIN first";
 const ONE_OUTCOME: &str = "args: give RING_ARG_OUTPUT; or RING_ARG_ERROR, perhaps with \
     RING_ARG_DELAY or RING_ARG_PERMANENT; or one of RING_ARG_RELEASE, RING_ARG_POSTPONE and \
     RING_ARG_DISK_FULL";

@@ -11,11 +11,11 @@ use crate::typed::draft::Place::*;
 use crate::typed::options::*;
 
 constructors! {
-    /// Adds a job.
+    /// Adds a job, and those of libring_set_children().
     libring_op_job_add(queue: Name = Partition, payload: Data = Value)
         => call(RING_OP_JOB_ADD, Shape::Added)
             .step(RING_STEP_ADD)
-            .options(&[JOB, RECORD, DEDUPE, QUEUE]);
+            .options(&[JOB, REF, RECORD, DEDUPE, QUEUE]);
 
     /// Runs several libring_op_job_add() of one queue atomically.
     libring_op_job_add_many(owned: Ops = Several, count: Length = Several)
@@ -32,8 +32,7 @@ constructors! {
 
     /// Fails the attempt of a running job.
     libring_op_job_fail(job: Job = Several, message: Message = Arg(RING_ARG_ERROR))
-        => FINISH
-            .options(&[&[DELAY_MS.at(Arg(RING_ARG_DELAY)), PERMANENT.at(Arg(RING_ARG_PERMANENT))]]);
+        => FINISH.options(&[FAILURE]);
 
     /// Runs a queue's job again later, without counting a failure.
     libring_op_job_postpone(job: Job = Several, delay_ms: Time = Arg(RING_ARG_POSTPONE)) => FINISH;
@@ -42,8 +41,20 @@ constructors! {
     libring_op_job_release(job: Job = Several) => FINISH.flags(&[Arg(RING_ARG_RELEASE)]);
 
     /// Reads a job, or fails with RING_NOT_FOUND.
-    libring_op_job_get(queue: Name = Partition, id: Name = Key)
-        => on_queue(RING_OP_JOB_GET, Shape::Job);
+    libring_op_job_get(queue: Name = Partition, id: JobId = Key)
+        => on_job(RING_OP_JOB_GET, Shape::Job);
+
+    /// Reads a job once it is completed or dead.
+    libring_op_job_wait(queue: Name = Partition, id: JobId = Key)
+        => lasting(RING_OP_JOB_WAIT, Shape::Job).options(&[REF, QUEUE]);
+
+    /// Reads a page of children, with their results.
+    libring_op_job_children(queue: Name = Partition, id: JobId = Key)
+        => call(RING_OP_JOB_CHILDREN, Shape::Children).options(&[&[CURSOR.at(Value)], REF, QUEUE]);
+
+    /// Cancels a job and its children.
+    libring_op_job_cancel(queue: Name = Partition, id: JobId = Key)
+        => on_job(RING_OP_JOB_CANCEL, Shape::Changed);
 
     /// Reads a page of jobs.
     libring_op_jobs(queue: Name = Partition)
@@ -54,16 +65,16 @@ constructors! {
         ]);
 
     /// Makes a delayed, retrying or dead job due now.
-    libring_op_job_retry(queue: Name = Partition, id: Name = Key)
-        => on_queue(RING_OP_JOB_RETRY, Shape::Changed);
+    libring_op_job_retry(queue: Name = Partition, id: JobId = Key)
+        => on_job(RING_OP_JOB_RETRY, Shape::Changed);
 
     /// Retries all dead jobs.
     libring_op_job_retry_dead(queue: Name = Partition)
         => on_queue(RING_OP_JOB_RETRY_DEAD, Shape::Count);
 
     /// Removes a job that is not running.
-    libring_op_job_remove(queue: Name = Partition, id: Name = Key)
-        => on_queue(RING_OP_JOB_REMOVE, Shape::Changed);
+    libring_op_job_remove(queue: Name = Partition, id: JobId = Key)
+        => on_job(RING_OP_JOB_REMOVE, Shape::Changed);
 
     /// Changes the given options of a queue.
     libring_op_queue_configure(queue: Name = Partition)
@@ -135,10 +146,21 @@ const fn on_queue(code: u16, shape: Shape) -> Constructor {
     call(code, shape).options(&[QUEUE])
 }
 
+const fn on_job(code: u16, shape: Shape) -> Constructor {
+    call(code, shape).options(&[REF, QUEUE])
+}
+
 const FINISH: Constructor = untimed(RING_OP_RUN_FINISH, Shape::Nothing);
 
 const QUEUE: &[Accepted] = &[PROC.at(Arg(RING_ARG_PROC))];
 const JOB: &[Accepted] = &[JOB_KEY.at(Arg(RING_ARG_KEY)), PRIORITY.at(Arg(RING_ARG_PRIORITY))];
+const REF: &[Accepted] = &[JOB_REF.at(Arg(RING_ARG_REF))];
+const FAILURE: &[Accepted] = &[
+    DELAY_MS.at(Arg(RING_ARG_DELAY)),
+    PERMANENT.at(Arg(RING_ARG_PERMANENT)),
+    ERROR_TYPE.at(Arg(RING_ARG_ERROR_TYPE)),
+    STACK.at(Arg(RING_ARG_STACK)),
+];
 const PAGE: &[Accepted] = &[LIMIT.at(Limit), CURSOR.at(Key)];
 pub(super) const WORKER: &[Accepted] = &[
     MAX_RUN_TIME_MS.at(Arg(RING_ARG_MAX_RUN_TIME)),

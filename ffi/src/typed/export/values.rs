@@ -4,12 +4,15 @@ use std::ffi::{c_char, c_void};
 
 use libring::Token;
 
+use super::no_error;
 use crate::error::Fault;
 use crate::export::node::ring_node_t;
-use crate::header::types::ring_bytes_t;
+use crate::header::status::ring_status_t;
+use crate::header::types::{ring_bytes_t, ring_error_t};
+use crate::node::Handle;
 use crate::sys::{guard, raw};
 use crate::typed::arena::OwnedResult;
-use crate::typed::arguments::{borrow, delivery, holder, string, take, view};
+use crate::typed::arguments::{adopt, borrow, delivery, holder, string, take, view};
 use crate::typed::operation::libring_op_t;
 use crate::typed::options::{
     BYTES_SETTINGS, INT_SETTINGS, Setting, libring_bytes_option_t, libring_int_option_t,
@@ -66,6 +69,19 @@ pub unsafe extern "C" fn libring_set_header(
     }
 }
 
+/// Gives the job of a libring_op_job_add() up to 999 children, which are such operations on the
+/// same queue. The job is delayed until all of them have ended. A further call adds children.
+// SAFETY: the prefix `libring_` keeps the symbol unique.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn libring_set_children(
+    op: *mut libring_op_t,
+    owned: *const *mut libring_op_t,
+    count: usize,
+) {
+    // SAFETY: the caller passes a valid operation or NULL, and ownership of those in the array.
+    unsafe { change(op, |op| adopt(op, owned, count).and_then(|()| op.make_parent())) }
+}
+
 /// Frees an operation that will not run. NULL is ignored.
 // SAFETY: the prefix `libring_` keeps the symbol unique.
 #[unsafe(no_mangle)]
@@ -105,8 +121,8 @@ pub unsafe extern "C" fn libring_lease_held(
     guard::run_or(|_| false, check)
 }
 
-/// Whether the work on a running job should stop, because the job may run elsewhere. Does not
-/// block. True for NULL.
+/// Whether the work on a running job should stop, because the job was cancelled or may run
+/// elsewhere. Does not block. True for NULL.
 // SAFETY: the prefix `libring_` keeps the symbol unique.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn libring_job_cancelled(job: *const libring_job_t) -> bool {
@@ -115,6 +131,33 @@ pub unsafe extern "C" fn libring_job_cancelled(job: *const libring_job_t) -> boo
         |_| true,
         || Ok(unsafe { delivery(borrow(job, "job")?.internal) }?.is_cancelled()),
     )
+}
+
+/// Sets the progress of a running job, up to 1 KiB, from any thread. Does not block. The queue
+/// receives the first value at once, and then the latest at most once a second.
+// SAFETY: the prefix `libring_` keeps the symbol unique.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn libring_job_set_progress(
+    job: *const libring_job_t,
+    progress: ring_bytes_t,
+    err: *mut ring_error_t,
+) -> ring_status_t {
+    // SAFETY: the caller passes valid pointers or NULL, and a readable view.
+    unsafe { on_run(job, err, |node, run| node.set_progress(run, view(progress, "progress")?)) }
+}
+
+/// Sets the result of a running job, up to 64 KiB, from any thread. Does not block. It appears with
+/// the job's completion. A second, different result is RING_INVALID, and a late one RING_FENCED.
+// SAFETY: the prefix `libring_` keeps the symbol unique.
+#[unsafe(no_mangle)]
+#[must_use]
+pub unsafe extern "C" fn libring_job_set_result(
+    job: *const libring_job_t,
+    result: ring_bytes_t,
+    err: *mut ring_error_t,
+) -> ring_status_t {
+    // SAFETY: the caller passes valid pointers or NULL, and a readable view.
+    unsafe { on_run(job, err, |node, run| node.set_result(run, view(result, "result")?)) }
 }
 
 /// Whether the caller of a request no longer waits. Does not block. True for NULL.
@@ -135,6 +178,23 @@ unsafe fn change(op: *mut libring_op_t, how: impl FnOnce(&mut libring_op_t) -> R
         unsafe { &mut *op }.attempt(how);
         Ok(())
     });
+}
+
+/// # Safety
+/// `job` is valid or NULL, and `err` is writable or NULL.
+unsafe fn on_run(
+    job: *const libring_job_t,
+    err: *mut ring_error_t,
+    body: impl FnOnce(&Handle, u64) -> Result<(), Fault>,
+) -> ring_status_t {
+    // SAFETY: the caller guarantees both pointers.
+    let delivery = unsafe {
+        raw::offer(err, no_error());
+        borrow(job, "job").and_then(|job| delivery(job.internal))
+    };
+    let run = guard::outside_callbacks().and(delivery).and_then(|it| Ok((it.node()?, it.id())));
+    let defect = |text: &str| run.iter().for_each(|(handle, _)| handle.defect(text));
+    guard::run(err, defect, || run.clone().and_then(|(handle, id)| body(&handle, id)))
 }
 
 fn find(among: &[&'static Setting], number: u32, setter: &str) -> Result<&'static Setting, Fault> {

@@ -5,6 +5,7 @@ use std::fs;
 
 use super::constructors;
 use super::generate::root;
+use crate::header::job::RING_OP_JOB_CHILDREN;
 use crate::typed::constructors::{Constructor, NO_CODE};
 use crate::typed::draft::Place;
 use crate::typed::operation::libring_op_t;
@@ -23,6 +24,8 @@ const EXEMPT: &[(&str, &[&str])] = &[
     ("libring_iter_stop", &["RING_OP_WORK_STOP", "RING_ARG_STOP_WITHIN"]),
     ("libring_job_cancelled and _request_cancelled", &["RING_EV_RUN_CANCELLED", "RING_EV_GONE"]),
     ("libring_op_job_postpone", &["RING_ARG_DISK_FULL"]),
+    ("handlers in other processes", &["RING_OP_JOB_STAGE_RESULT", "RING_ARG_ELAPSED"]),
+    ("limits that both headers share", &["RING_PROGRESS_BYTES_MAX", "RING_RESULT_BYTES_MAX"]),
     ("details of the encoding", &["RING_CLAIM_", "RING_RESULT_"]),
     ("values that both headers share", &["RING_CODE_", "RING_MEMBER_", "RING_LOG_"]),
     ("options of a node", &["RING_MEMORY", "RING_INSECURE", "RING_NO_GOSSIP", "RING_HOLD"]),
@@ -168,7 +171,7 @@ fn without_parts(row: &'static Constructor) -> libring_op_t {
             }
             (Kind::Lease, _) => op.draft.op.expect = 1,
             (Kind::Job, _) => op.draft.set_bytes(Place::Key, token.as_bytes()),
-            (Kind::Request | Kind::Keys | Kind::Ops | Kind::Length, _) => {}
+            (Kind::JobId | Kind::Request | Kind::Keys | Kind::Ops | Kind::Length, _) => {}
             (_, _) => op.pass_number(parameter, 1).unwrap(),
         }
     }
@@ -197,6 +200,7 @@ fn set_with_prerequisites(op: &mut libring_op_t, setting: &'static Setting, vari
 fn set(op: &mut libring_op_t, setting: &'static Setting, variant: u8) {
     let texts = match setting {
         JOB_STATE => ["dead", "waiting"],
+        CURSOR if op.constructor.code == RING_OP_JOB_CHILDREN => ["1-1/2", "1-1/3"],
         CURSOR => ["2.2", "3.3"],
         _ => ["2-2", "3-3"],
     };
@@ -220,6 +224,10 @@ fn parsed(mut op: libring_op_t, whole: Option<&'static Constructor>) -> Result<S
     let required = op.constructor.required;
     if !required.is_empty() && !required.iter().any(|setting| op.has(setting)) {
         set(&mut op, required[0], 1);
+    }
+    let id = op.constructor.parameters.iter().find(|parameter| parameter.kind == Kind::JobId);
+    if let Some(id) = id.filter(|_| !op.has(JOB_REF)) {
+        op.pass_bytes(id, b"1-1").unwrap();
     }
     if let Some(whole) = whole {
         let part = std::mem::replace(&mut op, without_parts(whole));

@@ -3,14 +3,15 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use libring::{
-    Bytes, Error, Job, JobError, JobFilter, JobInfo, JobOptions, JobState, KeySettings, LogId,
-    Node, Position, Queue, QueueOptions, QueueSettings, QueueStatus, Rate, Recurrence, Schedule,
-    ScheduleStatus, WorkerOptions,
+    Bytes, Error, Job, JobError, JobFilter, JobInfo, JobOptions, JobState, KeySettings, Node,
+    Queue, QueueOptions, QueueSettings, QueueStatus, Rate, Recurrence, Schedule, ScheduleStatus,
+    WorkerOptions,
 };
 use tests::WAIT_TIMEOUT;
 use tokio::sync::mpsc;
 
 use crate::queue::text;
+use crate::single_job::{self, stored_progress, with_relations};
 use crate::topic::{parse, time};
 use crate::{Answer, Call, Failed};
 
@@ -23,6 +24,9 @@ pub(crate) const CALLS: &[(&str, &str)] = &[
     ("job_retry", "Queue::retry"),
     ("job_retry_dead", "Queue::retry_dead"),
     ("job_remove", "Queue::remove"),
+    ("job_cancel", "Queue::cancel"),
+    ("job_wait", "Queue::wait"),
+    ("job_children", "Queue::children"),
     ("work", "Queue::work"),
     ("worker_ended", "Worker::ended"),
     ("queue_configure", "Queue::configure"),
@@ -52,7 +56,9 @@ pub(crate) async fn call(node: &Node, call: &Call) -> Result<Answer, Error> {
             let added = queue.add_many(call.all("job").map(listed)).await?;
             done = added.ids.iter().fold(done, |it, id| it.with("id", id));
         }
-        "job_get" => done = queue.get(id(call)?).await?.map(described).unwrap_or_default(),
+        "job_get" | "job_retry" | "job_remove" | "job_cancel" | "job_wait" | "job_children" => {
+            done = single_job::call(&queue, call).await?;
+        }
         "jobs" => {
             let state = call.raw("state").map(|_| parse(call, "state")).transpose()?;
             let filter = state.into_iter().fold(JobFilter::new(), JobFilter::state);
@@ -61,9 +67,7 @@ pub(crate) async fn call(node: &Node, call: &Call) -> Result<Answer, Error> {
                 done = done.bytes("job", &[&job.payload, job.state.name().as_bytes()]);
             }
         }
-        "job_retry" => done = done.with("retried", queue.retry(id(call)?).await?),
         "job_retry_dead" => done = done.with("retried", queue.retry_dead().await?),
-        "job_remove" => done = done.with("removed", queue.remove(id(call)?).await?),
         "work" => done = work(node, call).await?,
         "worker_ended" => {
             let mut worker = queue.work(WorkerOptions::new(), |_| async { Ok(()) }).await?;
@@ -114,6 +118,9 @@ pub(crate) fn queue(node: &Node, call: &Call) -> Queue {
 
 pub(crate) fn options(call: &Call) -> Result<JobOptions, Error> {
     let options = JobOptions::from(crate::queue::options(call)?).priority(priority(call));
+    let options = text(call, "ref").into_iter().fold(options, JobOptions::reference);
+    let children = call.raw("child").map(|_| call.all("child").map(listed));
+    let options = children.into_iter().fold(options, JobOptions::children);
     Ok(text(call, "key").into_iter().fold(options, JobOptions::key))
 }
 
@@ -121,10 +128,19 @@ async fn work(node: &Node, call: &Call) -> Result<Answer, Error> {
     let (queue, does, (report, mut reports)) =
         (queue(node, call), call.text("does"), mpsc::unbounded_channel());
     let (node, own) = (node.clone(), queue.clone());
+    let values = ["progress", "result"].map(|name| text(call, name));
     let handler = move |job| {
+        let [progress, result] = values.clone();
         let (node, queue, does, report) = (node.clone(), own.clone(), does.clone(), report.clone());
         async move {
             let mut answer = attempt(&job);
+            if let Some(progress) = progress {
+                job.set_progress(progress)?;
+                answer = answer.bytes("progress", &[&stored_progress(&queue, job.id).await?]);
+            }
+            if let Some(result) = result {
+                job.set_result(result)?;
+            }
             if does == "remove" {
                 let Failed(code, _) = queue.remove(job.id).await.expect_err("it runs").into();
                 answer = answer.with("refused", code);
@@ -157,6 +173,7 @@ async fn work(node: &Node, call: &Call) -> Result<Answer, Error> {
 fn attempt(job: &Job) -> Answer {
     let answer = Answer::default().bytes("job", &[&job.data]).with("attempt", job.attempt);
     let answer = with_details(answer, job.key.as_ref(), job.priority, job.last_error.as_ref());
+    let answer = with_relations(answer, job.reference.as_ref(), job.parent, job.children);
     let schedule = job.schedule.iter().zip(job.scheduled_at);
     let answer = schedule.fold(answer, |it, (name, at)| {
         it.bytes("schedule", &[name.as_bytes(), ms(at).to_string().as_bytes()])
@@ -164,10 +181,11 @@ fn attempt(job: &Job) -> Answer {
     job.headers.iter().fold(answer, with_header)
 }
 
-fn described(job: JobInfo) -> Answer {
+pub(crate) fn described(job: JobInfo) -> Answer {
     let answer = Answer::default().bytes("job", &[&job.payload, job.state.name().as_bytes()]);
     let answer = answer.with("id", job.id).with("attempts", job.attempts);
     let answer = with_details(answer, job.key.as_ref(), job.priority, job.last_error.as_ref());
+    let answer = with_relations(answer, job.reference.as_ref(), job.parent, job.children);
     let answer = job.due_at.iter().fold(answer, |it, &at| it.with("due", ms(at)));
     job.headers.iter().fold(answer, with_header)
 }
@@ -269,11 +287,6 @@ fn listed(parts: Vec<Bytes>) -> (Bytes, JobOptions) {
     let priority = String::from_utf8_lossy(&priority).parse().expect("a priority");
     let options = JobOptions::new().priority(priority);
     (body, if key.is_empty() { options } else { options.key(key) })
-}
-
-fn id(call: &Call) -> Result<LogId, Error> {
-    let Position::Id(id) = parse(call, "id")? else { panic!("a job's id is MS-SEQ") };
-    Ok(id)
 }
 
 fn priority(call: &Call) -> i8 {
