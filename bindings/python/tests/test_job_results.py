@@ -160,9 +160,9 @@ async def test_bad_results_and_progress_raise_in_the_handler(processes: bool) ->
         async with working(queue, job_handlers.report_badly, processes):
             job = await ended(queue, await queue.add(None))
     expected = [
-        ("TooLarge: progress", "1,025 bytes exceed the limit of 1,024"),
+        ("InvalidArgument: progress", "1,025 bytes exceed the limit of 1,024"),
         ("InvalidArgument: progress", "give a JSON value"),
-        ("TooLarge: result", "65,537 bytes exceed the limit of 65,536"),
+        ("InvalidArgument: result", "65,537 bytes exceed the limit of 65,536"),
         ("InvalidArgument: result", "give a JSON value"),
         ("InvalidArgument", "a second, different result"),
     ]

@@ -180,7 +180,7 @@ class DiskFull(RingError):
 
 
 class TooLarge(RingError):
-    """The requested values exceed one response, or a job's result or progress its limit."""
+    """The requested values are too large for one response: get fewer keys."""
 
 
 class Denied(RingError):

@@ -320,7 +320,7 @@ def to_report(value: object, name: str, limit: int) -> bytes:
         raise error_of(lib.RING_INVALID, f"{name}: {error}; give a JSON value") from error
     if len(encoded) > limit:
         text = f"{name}: {len(encoded):,} bytes exceed the limit of {limit:,}"
-        raise error_of(lib.RING_TOO_LARGE, f"{text}; store large data elsewhere, and refer to it")
+        raise error_of(lib.RING_INVALID, f"{text}; store large data elsewhere, and refer to it")
     return encoded
 
 
