@@ -8,12 +8,14 @@ import random
 import socket
 import subprocess
 import sys
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import libring
+
+T = TypeVar("T")
 
 
 def one(**options: Any) -> libring.Opening:
@@ -34,6 +36,14 @@ async def until(is_so: Callable[[], object]) -> None:
     """Runs the event loop until the condition holds."""
     while not is_so():
         await asyncio.sleep(0.001)
+
+
+async def persist(call: Callable[[], Awaitable[T]]) -> T:
+    """Repeats a call until the cluster answers it."""
+    while True:
+        with suppress(libring.RingError):
+            return await call()
+        await asyncio.sleep(1)
 
 
 def find_ports(count: int) -> int:

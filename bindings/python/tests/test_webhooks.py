@@ -2,18 +2,18 @@
 
 import asyncio
 import runpy
-from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
+
+from helpers import persist
 
 import libring
 from libring.simulation import Sim, simulate
 
-T = TypeVar("T")
 Service = runpy.run_path(str(Path(__file__).parent.parent / "examples/webhooks.py"))["Service"]
 
 HOSTS = {"a": ["acme", "gone"], "b": ["globex", "initech"]}  # whose orders each host takes
@@ -65,14 +65,6 @@ class Tenant:
 
     def first_posts(self) -> dict[int | None, Posted]:
         return {post.order: post for post in reversed(self.posts)}
-
-
-async def persist(call: Callable[[], Awaitable[T]]) -> T:
-    """Repeats a call until the cluster answers it."""
-    while True:
-        with suppress(libring.RingError):
-            return await call()
-        await asyncio.sleep(1)
 
 
 def check_order(tenant: Tenant) -> None:
