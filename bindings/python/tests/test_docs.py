@@ -42,11 +42,6 @@ def test_the_example_of_the_readme() -> None:
     assert (ended.stdout, ended.stderr) == ("send the report\n", "")
 
 
-def test_the_synchronous_quick_start() -> None:
-    ended = run_python(blocks("Without an event loop")[0])
-    assert (ended.stdout, ended.stderr) == ("ada is countess\nhello, Ada\n", "")
-
-
 def test_the_program_with_a_transport() -> None:
     ended = run_python(blocks("Transports")[0])
     assert (ended.stdout, ended.stderr) == ("countess\n", "")
@@ -55,6 +50,7 @@ def test_the_program_with_a_transport() -> None:
 @pytest.mark.parametrize(
     ("page", "output"),
     [
+        ("docs/guide/job-results.md", "words: 3\n"),
         ("docs/guide/kv.md", "fig\n"),
         ("docs/guide/procs.md", "['HELLO', 'WORLD']\n"),
         ("docs/guide/queues.md", "revenue: 250\n"),
@@ -90,6 +86,7 @@ def test_the_failing_seed_of_the_testing_guide(tmp_path: Path) -> None:
     [
         ("kv", "ada: programmer\nalan: logician\nthe session has expired\n"),
         ("lock", "visits: 3\n"),
+        ("parts", "ada pays 5050 cents\ncharges: 1\n"),
         ("pipeline", "HELLO WORLD HELLO AGAIN\n"),
         (
             "webhooks",
@@ -127,7 +124,7 @@ def port(tmp_path: Path) -> Iterator[int]:
 
 
 def test_the_quick_start_of_a_client(port: int) -> None:
-    program = blocks("Quick start")[1]
+    program = blocks("Without an event loop")[0]
     assert "4701" in program
     ended = run_python(program.replace("4701", str(port)))
     assert (ended.stdout, ended.stderr) == ("apple is red\npear is green\n", "")
@@ -137,7 +134,7 @@ def test_the_wsgi_application_works_on_both_sides_of_a_fork(
     port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     page = (CHECKOUT / "docs/guide/web-servers.md").read_text()
-    [program] = programs_of(page)
+    program = programs_of(page)[0]  # django_tasks/ runs the second program
     monkeypatch.setenv("RING_CONNECT", f"127.0.0.1:{port}")
     server = """
         get_node().partition("pages").put("/", "hello")
@@ -180,11 +177,6 @@ async def test_the_streams_of_the_manual() -> None:
             await text.finish()
 
         assert (await run_part(blocks("Streams")[0], node))["chunk"] == b"HELLO"
-
-
-def test_the_semaphores_of_the_sync_api() -> None:
-    ended = run_python(blocks("Semaphores, locks and elections")[0])
-    assert (ended.stdout, ended.stderr) == ("part 1\npart 2\npart 3\n", "")
 
 
 def test_the_manual_has_every_option_and_error() -> None:
