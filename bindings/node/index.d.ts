@@ -3,7 +3,8 @@ import { EventEmitter } from 'node:events';
 import { Duplex, Readable, Writable } from 'node:stream';
 import type { BackupOptions, BackupSummary, PartitionRestoreOptions, Path } from './backups.js';
 import type { RingError } from './errors.js';
-import type { Job, JobOptions, Queue, QueueHandleOptions, QueueStatus } from './queues.js';
+import type { Job, JobOptions, JobRelations } from './queues.js';
+import type { Queue, QueueHandleOptions, QueueStatus } from './queues.js';
 import type { Claim, ClaimOptions, LogBody, LogId, NewLog, Proc, ProcInfo } from './topics.js';
 import type { Processor, ProcessorHandler, ProcessorOptions, RecordBatch } from './topics.js';
 import type { PruneOptions, ReclaimOptions, RecordOptions, Topic, TopicInfo } from './topics.js';
@@ -733,7 +734,11 @@ export class Transaction {
   /** Completes a job as part of the commit, which succeeds only if this attempt still has it. */
   ack(job: Pick<Job, 'token'>): void;
   /** Adds a job as part of the transaction. `commit` resolves with its id, among the record ids. */
-  add<T, D extends T>(queue: Queue<T>, data: D, options?: JobOptions): void;
+  add<T, D extends T, C extends T = T>(
+    queue: Queue<T>,
+    data: D,
+    options?: JobOptions & JobRelations<C>,
+  ): void;
   /**
    * Applies all changes atomically. Await all reads first. Do not call it inside `node.transact`.
    */

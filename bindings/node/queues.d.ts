@@ -2,7 +2,9 @@ import type { Backoff, Bytes, CallOptions, Headers, LogId, RingError } from './i
 
 /** The id of a job: `{ms}-{seq}`. It never changes. */
 export type JobId = LogId;
-/** A postponed job is `retrying`. */
+/** Names a job by its id or by its ref. */
+export type JobTarget = JobId | { ref: string };
+/** A postponed job is `retrying`, a cancelled job `dead`, and a blocked parent `delayed`. */
 export type JobState = 'delayed' | 'waiting' | 'running' | 'retrying' | 'dead' | 'completed';
 
 /** Converts the data of jobs to payloads, and back. Both functions are synchronous. */
@@ -44,7 +46,21 @@ export interface AddManyOptions extends CallOptions {
   /** Milliseconds for which the queue remembers `dedupe`, at most 24 hours. Default: 600,000. */
   dedupeWindow?: number | undefined;
 }
-export interface AddOptions extends JobOptions, AddManyOptions {}
+/** The options that only `queue.add` and `transaction.add` have. */
+export interface JobRelations<T = any> {
+  /**
+   * A name of 1 to 255 bytes, unique among the queue's unfinished and kept jobs. If it is taken,
+   * `add` returns the earlier job, and a transaction fails with `RING_NAME_TAKEN`. It needs
+   * `keepCompleted` and `keepDead`, and excludes `dedupe`.
+   */
+  ref?: string | undefined;
+  /**
+   * Up to 999 jobs of the same queue. Their parent is blocked until all have ended, in any way, and
+   * cannot have `delay` or `at`.
+   */
+  children?: readonly NewJob<T>[] | undefined;
+}
+export interface AddOptions<T = any> extends JobOptions, JobRelations<T>, AddManyOptions {}
 
 /** A limit on starts: any span shorter than `per` holds at most `limit + burst - 1` of them. */
 export interface Rate {
@@ -119,6 +135,10 @@ export interface QueueStatus {
   bytes?: number;
   /** The id of the oldest job that is waiting, running or retrying. Absent before format 8. */
   oldestJob?: string;
+  /** The number of workers. Absent while it is unknown, as for 15 seconds after an election. */
+  workers?: number;
+  /** How many of `counts.dead` were cancelled. */
+  cancelled?: number;
 }
 export interface KeyStatus {
   key: string;
@@ -147,16 +167,34 @@ export interface JobDetails {
   /** The occurrence of that schedule, in milliseconds since 1970. */
   readonly scheduledAt: number | undefined;
   readonly headers: { [name: string]: string };
+  readonly ref?: string;
+  /** The id of the job's parent, while the queue has it. */
+  readonly parent?: JobId;
+  /** Only a parent has these counts. */
+  readonly children?: { readonly [outcome in ChildOutcome]: number };
 }
-/** One attempt of a job, as its handler receives it. */
+/** One attempt of a job. */
 export interface Job<T = any> extends JobDetails {
   readonly data: T;
   /** The number of this attempt, from 1. */
   readonly attempt: number;
-  /** Aborted when the job is lost or cleared, `maxRunTime` has passed, or the worker is aborted. */
+  /** Aborted if the job is cancelled, lost or cleared, by `maxRunTime`, or by a forced stop. */
   readonly signal: AbortSignal;
   /** Identifies this attempt to `transaction.ack`. */
   readonly token: string;
+}
+/**
+ * A job as its handler receives it. Both functions take JSON whatever the codec, throw
+ * `RING_INVALID` above their limits, and need no `this`. A copy of the job omits them.
+ */
+export interface ActiveJob<T = any> extends Job<T> {
+  /** Takes up to 1 KiB. The queue gets the first value at once, then the latest once a second. */
+  setProgress(progress: unknown): void;
+  /**
+   * Takes up to 64 KiB, which appear when this attempt completes the job. Call it before a commit
+   * that acks the job. A second, different value throws `RING_INVALID`.
+   */
+  setResult(result: unknown): void;
 }
 /** A job as its queue has stored it. */
 export type JobInfo<T = any> = JobDetails &
@@ -166,7 +204,49 @@ export type JobInfo<T = any> = JobDetails &
     attempts: number;
     /** When a delayed or retrying job is due, in milliseconds since 1970. */
     dueAt: number | undefined;
+    /** A cancelled job is dead, or running until its handler has ended. */
+    cancelled?: boolean;
+    /**
+     * The node of the attempt that is running or has ended the job. It is known if that attempt has
+     * set progress or a result, has failed, or follows a stall.
+     */
+    worker?: string;
+    /** When that attempt began, in milliseconds since 1970. */
+    startedAt?: number;
+    /** When the job completed or died, in milliseconds since 1970. */
+    endedAt?: number;
+    /** The progress of the running attempt. Undefined if `rawProgress` is not JSON. */
+    progress?: any;
+    rawProgress?: Buffer;
+    /** The result of a completed job. Undefined in lists, and if `rawResult` is not JSON. */
+    result?: any;
+    rawResult?: Buffer;
+    /** The last three failed attempts, oldest first. Empty in lists. */
+    failures?: FailedAttempt[];
   };
+/** Times are in milliseconds since 1970. A first stall may lack `worker` and `startedAt`. */
+export interface FailedAttempt {
+  attempt: number;
+  /** The error's name or class, or `stall` if the worker fell silent. */
+  type?: string;
+  /** The first KiB of the error. */
+  error: string;
+  /** Includes the causes, and loses its middle above 4 KiB. In a simulation it has no frames. */
+  stack?: string;
+  /** The name of the worker's node. */
+  worker?: string;
+  startedAt?: number;
+  endedAt: number;
+}
+export type ChildOutcome = 'pending' | 'completed' | 'dead' | 'cancelled' | 'removed';
+/** The outcome of a child, which its parent keeps beyond the child's removal. */
+export interface Child<R = any> {
+  id: JobId;
+  outcome: ChildOutcome;
+  /** Undefined if `rawResult` is absent or not JSON. */
+  result: R | undefined;
+  rawResult: Buffer | undefined;
+}
 export interface JobFilter extends CallOptions {
   state?: JobState | undefined;
   key?: string | undefined;
@@ -214,6 +294,8 @@ export type ScheduleStatus<T = any> = Decoded<T> & {
 
 /** The job is completed when the handler returns. If it throws, the attempt fails. */
 export type JobHandler<T = any> = (job: Job<T>) => unknown;
+/** A handler that may set progress and a result. Its return value is ignored too. */
+export type ActiveJobHandler<T = any> = (job: ActiveJob<T>) => unknown;
 export interface WorkerOptions<T = any> {
   /** The most handlers that run at once in this worker, up to 4,096. Default: 16. */
   concurrency?: number | undefined;
@@ -257,28 +339,42 @@ export class Queue<T = any> {
   private constructor();
   readonly name: string;
   /** Adds a job. A duplicate adds nothing, and returns the id of the earlier job. */
-  add(data: T, options?: AddOptions): Promise<{ id: JobId; duplicate: boolean }>;
+  add(data: T, options?: AddOptions<T>): Promise<{ id: JobId; duplicate: boolean }>;
   /** Adds up to 1,000 jobs atomically. */
   addMany(
     jobs: readonly NewJob<T>[],
     options?: AddManyOptions,
   ): Promise<{ ids: JobId[]; duplicate: boolean }>;
   /** Runs a function on this thread, or the default export of a module on worker threads. */
-  work(handler: JobHandler<T> | string | URL, options?: WorkerOptions<T>): Promise<Worker>;
+  work(handler: ActiveJobHandler<T> | string | URL, options?: WorkerOptions<T>): Promise<Worker>;
   /** Returns undefined if the job is unknown, removed or no longer kept. */
-  get(id: JobId, options?: CallOptions): Promise<JobInfo<T> | undefined>;
+  get(id: JobTarget, options?: CallOptions): Promise<JobInfo<T> | undefined>;
+  /**
+   * Returns the job once it is completed or dead, or undefined once it is unknown or removed.
+   * Without `timeout` the wait has no limit. It needs `keepCompleted` and `keepDead`.
+   */
+  wait(id: JobTarget, options?: CallOptions): Promise<JobInfo<T> | undefined>;
+  /**
+   * Cancels a job and its unfinished children. If the result is true, the job never completes, and
+   * no transaction that acks it commits. A running handler is aborted within 5 seconds. Returns
+   * false if the job is unknown or has ended otherwise.
+   */
+  cancel(id: JobTarget, options?: CallOptions): Promise<boolean>;
+  /** Lists a job's children in order. `RING_INTERRUPTED` if the job is removed between pages. */
+  children<R = any>(id: JobTarget, options?: CallOptions): Listing<Child<R>>;
   jobs(filter?: JobFilter): Listing<JobInfo<T>>;
   /** Lists the keys that have waiting, running or retrying jobs, overrides, or a pause. */
   keys(options?: CallOptions): Listing<KeyStatus>;
   /**
    * Makes a delayed or retrying job due now, or restarts a dead job with no attempts at the back of
-   * its key. Returns false for any other job.
+   * its key. Returns false for any other job, for a cancelled job, for a blocked parent, and for a
+   * child whose parent is waiting, running, retrying or cancelled.
    */
-  retry(id: JobId, options?: CallOptions): Promise<boolean>;
+  retry(id: JobTarget, options?: CallOptions): Promise<boolean>;
   /** Retries the jobs that are dead when the call begins, and returns their number. */
   retryDead(options?: CallOptions): Promise<number>;
   /** If the result is true, the job never starts again. A running job gives `RING_RUNNING`. */
-  remove(id: JobId, options?: CallOptions): Promise<boolean>;
+  remove(id: JobTarget, options?: CallOptions): Promise<boolean>;
   /** Changes the given options, for all workers. */
   configure(settings: QueueSettings): Promise<void>;
   /** Returns undefined if the queue does not exist. */

@@ -16,7 +16,7 @@ const { textOf, verdictOf } = require('./thrown.js');
 const { warnOnce } = require('./warn.js');
 const { detach, sleep } = require('./simulated.js');
 
-const { RING_EV_RUN, RING_EV_WORKING, RING_CANCELLED, RING_TIMEOUT } = constants;
+const { RING_EV_RUN, RING_EV_WORKING, RING_ACKED, RING_CANCELLED, RING_TIMEOUT } = constants;
 const { RING_ARG_CONCURRENCY, RING_ARG_MAX_RUN_TIME } = constants;
 const { RING_ARG_OUTPUT, RING_ARG_ERROR, RING_ARG_DELAY, RING_ARG_STOP_WITHIN } = constants;
 const { RING_ARG_RELEASE, RING_ARG_WAIT_FOR_CANCELLED } = constants;
@@ -35,15 +35,18 @@ const { RING_ARG_RELEASE, RING_ARG_WAIT_FOR_CANCELLED } = constants;
  * @property {(record: Record) => Run} toRun
  * @property {(error: unknown) => Arg[] | undefined} [toPostponement]
  * @property {(error: unknown) => Arg[]} toFailure
+ * @property {(error: unknown) => boolean} [mayBeCancellation] whether the job's cancellation may
+ *   have caused a handler's error, by refusing its ack
  * @property {(options: object) => void} checkStop checks the names of the options of `stop`
  */
 
 const nothing = () => undefined;
+const isJobCancelled = (/** @type {Record} */ record) => record.b === 1;
 
 const WORK = { flags: 0, answer: RING_CANCELLED, read: nothing };
 const STOP = { op: constants.RING_OP_WORK_STOP, flags: 0, read: nothing };
 const BEGIN = { op: constants.RING_OP_RUN_BEGIN, flags: 0, read: nothing };
-const FINISH = { op: constants.RING_OP_RUN_FINISH, ...WORK };
+const FINISH = { op: constants.RING_OP_RUN_FINISH, ...WORK, read: isJobCancelled };
 
 /** The pause after a worker thread has failed to start, in milliseconds. */
 const START_PAUSE = 2560;
@@ -169,7 +172,8 @@ class Loop {
     const isLost = record.status !== RING_CANCELLED && record.status !== RING_TIMEOUT;
     const cause = isLost ? { cause: new RingError(record.status, text) } : undefined;
     const reason = new Error(`${run.label}: ${text}`, cause);
-    if (record.status !== RING_CANCELLED) this.#report(reason, run.subject);
+    const isError = record.status !== RING_CANCELLED && !isJobCancelled(record);
+    if (isError) this.#report(reason, run.subject);
     safely(() => run.cancel(reason));
   }
 
@@ -199,7 +203,8 @@ class Loop {
     if (error === INTERRUPTED) return [[RING_ARG_RELEASE, 1]];
     const postponement = this.#role.toPostponement?.(error);
     if (postponement) return postponement;
-    if (!run.reason) this.#report(error, run.subject);
+    if (this.#role.mayBeCancellation?.(error)) run.heldError = error;
+    else if (!run.reason) this.#report(error, run.subject);
     return this.#role.toFailure(error);
   }
 
@@ -239,20 +244,41 @@ class Loop {
    */
   #finish(run, args) {
     const { id } = run;
-    this.#runs.delete(id);
+    // A held error waits for the outcome, and for a cancellation that is already on its way.
+    if (!run.heldError) this.#runs.delete(id);
+    const onDone = run.heldError ? this.#releaseError.bind(this, run) : nothing;
     const onError = (/** @type {any} */ error) => {
-      if (error.code !== 'RING_ACKED') return this.#report(error, run.subject);
-      warnOnce(
-        `${run.label}: the handler's output is discarded, because its claim was ` +
-          'already acked; append the output in the transaction that acks',
-      );
+      onDone(false);
+      if (error.code === 'RING_ACKED') this.#onDiscarded(run);
+      else this.#report(error, run.subject);
     };
     try {
-      const call = new Call(nothing, onError, FINISH, false);
+      const call = new Call(onDone, onError, FINISH, false);
       this.#calls.begin(call, undefined, undefined, undefined, undefined, { target: id, args });
     } catch (error) {
       onError(error);
     }
+  }
+
+  /**
+   * @param {Run} run
+   * @param {boolean} isCancelled whether its job was cancelled
+   */
+  #releaseError(run, isCancelled) {
+    this.#runs.delete(run.id);
+    if (!isCancelled && !run.reason) this.#report(run.heldError, run.subject);
+  }
+
+  /** The handler's own ack has preceded its result or its output. @param {Run} run */
+  #onDiscarded(run) {
+    if (run.reporter) {
+      const text = 'the result is discarded; set it before the commit that acks the job';
+      return this.#report(new RingError(RING_ACKED, text, run.label), run.subject);
+    }
+    warnOnce(
+      `${run.label}: the handler's output is discarded, because its claim was ` +
+        'already acked; append the output in the transaction that acks',
+    );
   }
 
   /** @param {Runner} runner */

@@ -10,11 +10,14 @@
  * @property {string} label names the subject in messages
  * @property {() => object} toArgument for a handler on this thread
  * @property {() => object} toMessage for `worker.js`
+ * @property {import('./queue/active.js').Reporter} [reporter] only a job has one
  */
 
 class Run {
   /** Why the run was cancelled. @type {Error | undefined} */
   reason = undefined;
+  /** An error that is reported unless the job turns out to be cancelled. @type {unknown} */
+  heldError = undefined;
   /** @type {AbortController | undefined} */
   #controller = undefined;
 

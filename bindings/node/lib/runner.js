@@ -6,11 +6,14 @@
 const { pathToFileURL } = require('node:url');
 const { Worker } = require('node:worker_threads');
 const abort = require('./abort.js');
+const { constants } = require('./addon.js');
 const check = require('./check.js');
 const children = require('./children.js');
+const { Receiver } = require('./queue/relay.js');
 const { outputOf } = require('./result.js');
 const simulated = require('./simulated.js');
 const { keepVerdict } = require('./thrown.js');
+const { keepTrace } = require('./trace.js');
 
 /** @typedef {import('./run.js').Runnable} Run */
 /** @typedef {(string | Uint8Array)[]} Bodies */
@@ -43,6 +46,8 @@ class Thread {
   #runs = 0;
   /** @type {Worker | undefined} */
   #worker = undefined;
+  /** @type {Receiver | undefined} */
+  #receiver = undefined;
   /** The worker's directory in /proc. @type {string | undefined} */
   #task = undefined;
   /**
@@ -83,7 +88,12 @@ class Thread {
   async run(run) {
     this.#worker?.postMessage(run.toMessage());
     this.#runs++;
-    return (await this.#answer(run.signal)).bodies;
+    this.#receiver?.setRun(run.reporter);
+    try {
+      return (await this.#answer(run.signal)).bodies;
+    } finally {
+      this.#receiver?.setRun(undefined);
+    }
   }
 
   close() {
@@ -94,7 +104,9 @@ class Thread {
   /** @param {AbortSignal} signal */
   async #spawn(signal) {
     this.close();
-    const worker = new Worker(PROGRAM, { eval: true, workerData: this.#workerData });
+    this.#receiver = new Receiver(constants.RING_PROGRESS_BYTES_MAX);
+    const workerData = { ...this.#workerData, memory: this.#receiver.memory };
+    const worker = new Worker(PROGRAM, { eval: true, workerData });
     const onEnd = (/** @type {unknown} */ error) => {
       if (this.#worker !== worker) return;
       this.#worker = undefined;
@@ -103,6 +115,7 @@ class Thread {
     };
     worker.on('message', (answer) => {
       if (this.#worker !== worker) return;
+      if (answer.report) return this.#receiver?.onReport(answer.report, worker);
       if (!answer.isLate) return this.#settle(answer);
       this.#runs = Infinity; // after an uncaught error, the thread's state is not to be trusted
       this.#onError(answer.error);
@@ -130,6 +143,7 @@ class Thread {
     });
     if (answer.error === INTERRUPTED) this.#kill();
     if (answer.verdict) keepVerdict(answer.error, answer.verdict);
+    if (answer.trace) keepTrace(answer.error, answer.trace);
     if ('error' in answer) throw answer.error;
     return answer;
   }

@@ -117,5 +117,6 @@ exports.PermanentError = PermanentError;
 exports.Postpone = Postpone;
 exports.Retry = Retry;
 exports.keepVerdict = keepVerdict;
+exports.messageOf = messageOf;
 exports.textOf = textOf;
 exports.verdictOf = verdictOf;

@@ -305,7 +305,7 @@ class Transaction {
   }
 
   /**
-   * Adds a job to a queue as part of the commit.
+   * Adds a job and its children to a queue as part of the commit.
    * @param {Queue} queue
    * @param {unknown} data
    * @param {import('../index.js').JobOptions} [options]
@@ -313,8 +313,8 @@ class Transaction {
   add(queue, data, options) {
     if (!(queue instanceof Queue)) throw check.wrong('queue', 'a Queue', queue);
     const step = this.#step(RING_STEP_ADD, queue.name, '');
-    const { payload, write, args } = Queue.toStep(queue, data, options);
-    this.#addRecord({ ...step, args }, payload, write);
+    for (const { payload, write, args } of Queue.toSteps(queue, data, options))
+      this.#addRecord({ ...step, args }, payload, write);
   }
 
   /**

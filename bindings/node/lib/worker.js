@@ -13,8 +13,11 @@ const { inspect } = require('node:util');
 const { parentPort, workerData } = require('node:worker_threads');
 const { ownTask } = require('./children.js');
 const { Log, withRecords } = require('./log.js');
+const { ActiveJob } = require('./queue/active.js');
+const { Sender } = require('./queue/relay.js');
 const { outputOf } = require('./result.js');
 const { textOf, verdictOf } = require('./thrown.js');
+const { traceOf } = require('./trace.js');
 
 const port = /** @type {import('node:worker_threads').MessagePort} */ (parentPort);
 /** The run that has started the current work. @type {AsyncLocalStorage<{ hasEnded: boolean }>} */
@@ -42,10 +45,13 @@ function revive({ ms, seq, body, rawHeaders }) {
 /**
  * @param {any} message the result of a run's `toMessage`
  * @param {AbortSignal} signal
+ * @param {{ hasEnded: boolean }} state
  */
-function argumentOf({ batch, job, isBuffer }, signal) {
+function argumentOf({ batch, job, isBuffer }, signal, state) {
   if (batch) return withRecords({ ...batch, logs: batch.logs.map(revive), signal });
-  return isBuffer ? { ...job, data: toBuffer(job.data), signal } : { ...job, signal };
+  const data = isBuffer ? toBuffer(job.data) : job.data;
+  const sender = new Sender(port, workerData.memory, state);
+  return Object.assign(new ActiveJob(sender), job, { data, signal });
 }
 
 /** @param {Uint8Array} bytes */
@@ -71,7 +77,7 @@ async function run(handler, message) {
     // This signal is never aborted: if the handler times out, the whole thread is terminated.
     const { signal } = new AbortController();
     const bodies = await runs.run(state, () => {
-      const returned = handler(argumentOf(message, signal));
+      const returned = handler(argumentOf(message, signal, state));
       return outputOf(returned, workerData.hasOutput, { signal });
     });
     state.hasEnded = true;
@@ -79,20 +85,20 @@ async function run(handler, message) {
   } catch (error) {
     state.hasEnded = true;
     // `postMessage` drops an error's class and its custom properties.
-    await answerError(error, { verdict: verdictOf(error) });
+    await answerError(error, { verdict: verdictOf(error), trace: traceOf(error) });
   }
 }
 
 /**
  * @param {unknown} error
- * @param {object} details
+ * @param {{ verdict?: object, trace?: object, isLate?: true }} details
  */
 function answerError(error, details) {
   // `postMessage` drops the content of these errors.
   if (error instanceof DOMException || error instanceof AggregateError)
     error = Object.assign(new Error(textOf(error)), { stack: error.stack });
   return answer({ error, ...details }).catch(() =>
-    answer({ error: new Error(inspect(error)), isLate: 'isLate' in details }),
+    answer({ error: new Error(inspect(error)), trace: details.trace, isLate: details.isLate }),
   );
 }
 

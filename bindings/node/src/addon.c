@@ -77,7 +77,7 @@ NAPI_MODULE_INIT() {
       {"reset", stream_reset},     {"slot", slot},              {"statusName", status_name},
       {"leaseLeft", op_lease_left}, {"startJob", job_start},   {"cancelJob", job_cancel},
       {"connected", transport_connected}, {"connectFailed", transport_failed},
-      {"accept", transport_accept}, {"health", node_health},
+      {"accept", transport_accept}, {"health", node_health}, {"report", run_report},
   };
   /* build.js generates constants.h, which lists the constants that ring.h defines. */
   static const struct {

@@ -289,6 +289,27 @@ napi_value op_lease_left(napi_env env, napi_callback_info info) {
   return make_number(env, left > 0 ? (double)left / 1e6 : 0);
 }
 
+/* (queue, run, value, isResult) => status, or [status, text]. Sets a job's progress or result. */
+napi_value run_report(napi_env env, napi_callback_info info) {
+  size_t argc = 4;
+  napi_value args[4];
+  ring_id_t run;
+  ring_bytes_t value;
+  ring_error_t error = {.size = sizeof error};
+  bool is_result = false;
+  host_t *host = NULL;
+  napi_get_cb_info(env, info, &argc, args, NULL, NULL);
+  napi_get_instance_data(env, (void **)&host);
+  ring_node_t *node = read_id(env, args, &run);
+  if (!node) return make_number(env, RING_CLOSED);
+  if (!read_bytes(env, &host->scratch, args[2], &value)) return make_number(env, RING_INVALID);
+  napi_get_value_bool(env, args[3], &is_result);
+  ring_status_t status = is_result ? ring_run_set_result(node, run, value, &error)
+                                   : ring_run_set_progress(node, run, value, &error);
+  arena_clear(&host->scratch);
+  return status == RING_OK ? make_number(env, status) : make_failure(env, &error);
+}
+
 /* (queue, id, chunk, fin) => status. The number of bytes accepted is stored in `slate->taken`. */
 napi_value stream_write(napi_env env, napi_callback_info info) {
   size_t argc = 4, taken = 0;

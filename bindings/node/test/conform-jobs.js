@@ -5,7 +5,7 @@
 const { PermanentError, Postpone, Retry } = require('../index.js');
 const { recordOf } = require('./conform-topics.js');
 
-/** @typedef {import('../index.js').Job<Buffer>} Job */
+/** @typedef {import('../index.js').ActiveJob<Buffer>} Job */
 /** @typedef {import('../index.js').Queue<Buffer>} Queue */
 /** @typedef {import('../index.js').RingNode} RingNode */
 /** @typedef {import('./conform.js').Args} Args */
@@ -21,7 +21,15 @@ const textOf = (args, name) => args.optional(name)?.toString();
 /** @param {Args} args */
 const placeOf = (args) => ({ key: textOf(args, 'key'), priority: args.number('priority') });
 /** @param {Args} args */
-const optionsOf = (args) => ({ ...placeOf(args), ...recordOf(args) });
+const targetOf = (args) => (args.has('ref') ? { ref: args.text('ref') } : args.text('id'));
+/** @param {Buffer[]} parts */
+const toNewJob = ([data, key, rank]) => ({ data, key: `${key}` || undefined, priority: +rank });
+
+/** @param {Args} args */
+function optionsOf(args) {
+  const children = args.has('child') ? args.all('child').map(toNewJob) : undefined;
+  return { ...placeOf(args), ...recordOf(args), ref: textOf(args, 'ref'), children };
+}
 
 /** @type {(args: Args, name: string) => import('../index.js').Rate | null | undefined} */
 function rateOf(args, name) {
@@ -56,9 +64,10 @@ function settingsOf(args) {
 const showRate = (rate) => rate && [rate.limit, rate.per, rate.burst];
 /** @param {import('../index.js').KeyLimits} it */
 const showLimits = (it) => ({ key_concurrency: it.concurrency, key_rate: showRate(it.rate) });
-/** @param {{ key?: string, priority: number, lastError?: string }} details */
-function showDetails({ key, priority, lastError }) {
-  return { key, priority: priority || undefined, error: lastError };
+/** @param {Partial<import('../index.js').JobDetails>} details */
+function showDetails({ key, priority, lastError, ref, parent, children: it }) {
+  const children = it && [it.pending, it.completed, it.dead, it.cancelled, it.removed];
+  return { key, priority: priority || undefined, error: lastError, ref, parent, children };
 }
 /** @type {(job: import('../index.js').JobDetails) => Pair[]} */
 const showHeaders = (job) => Object.entries(job.headers).map((header) => ['header', header]);
@@ -98,6 +107,13 @@ async function work(queue, args, { node }) {
     const origin = { schedule: schedule && [schedule, scheduledAt] };
     pairs.push(...Object.entries({ job: data, attempt, ...showDetails(job), ...origin }));
     pairs.push(...showHeaders(job));
+    if (args.has('progress')) {
+      job.setProgress(args.number('progress'));
+      let stored;
+      while (stored === undefined) stored = (await queue.get(job.id))?.progress;
+      pairs.push(['progress', stored]);
+    }
+    if (args.has('result')) job.setResult(args.number('result'));
     if (--left === 0) await (await starting).stop();
     const does = args.text('does');
     if (does === 'fail') throw new Error('no luck');
@@ -135,16 +151,14 @@ const CALLS = {
   job_add_many: [
     'queue.addMany',
     async (queue, args) => {
-      const jobs = args
-        .all('job')
-        .map(([data, key, rank]) => ({ data, key: `${key}` || undefined, priority: Number(rank) }));
+      const jobs = args.all('job').map(toNewJob);
       return (await queue.addMany(jobs)).ids.map((id) => ['id', id]);
     },
   ],
   job_get: [
     'queue.get',
     async (queue, args) => {
-      const job = await queue.get(args.text('id'));
+      const job = await queue.get(targetOf(args));
       if (!job) return [];
       const { data, state, id, attempts, dueAt: due } = job;
       const fields = { job: [data, state], id, attempts, ...showDetails(job), due };
@@ -159,9 +173,30 @@ const CALLS = {
       return (await queue.jobs(filter).toArray()).map((job) => ['job', [job.data, job.state]]);
     },
   ],
-  job_retry: ['queue.retry', async (it, args) => [['retried', await it.retry(args.text('id'))]]],
+  job_retry: ['queue.retry', async (it, args) => [['retried', await it.retry(targetOf(args))]]],
   job_retry_dead: ['queue.retryDead', async (queue) => [['retried', await queue.retryDead()]]],
-  job_remove: ['queue.remove', async (it, args) => [['removed', await it.remove(args.text('id'))]]],
+  job_remove: ['queue.remove', async (it, args) => [['removed', await it.remove(targetOf(args))]]],
+  job_cancel: [
+    'queue.cancel',
+    async (queue, args) => [['cancelled', await queue.cancel(targetOf(args))]],
+  ],
+  job_wait: [
+    'queue.wait',
+    async (queue, args) => {
+      const job = await queue.wait(targetOf(args), { timeout: args.number('wait_ms') });
+      if (!job) return [];
+      const { data, state, cancelled, result, worker, failures = [] } = job;
+      const pairs = Object.entries({ job: [data, state], cancelled, result, worker });
+      return [...pairs, ...failures.map((it) => ['failure', [it.attempt, it.worker]])];
+    },
+  ],
+  job_children: [
+    'queue.children',
+    async (queue, args) =>
+      (await queue.children(targetOf(args)).toArray()).flatMap(({ id, outcome, result }) =>
+        Object.entries({ child: [id, outcome], result }),
+      ),
+  ],
   work: ['queue.work', work],
   worker_ended: [
     'worker.ended',

@@ -11,7 +11,7 @@ const { setTimeout: sleep } = require('node:timers/promises');
 const { Postpone, Retry, RingError, open } = require('../index.js');
 const { constants } = require('../lib/addon.js');
 
-/** @typedef {import('../index.js').Job} Job */
+/** @typedef {import('../index.js').ActiveJob} Job */
 /** @typedef {import('../index.js').Queue} Queue */
 
 /**
@@ -29,7 +29,7 @@ function withQueue(scenario, options = {}) {
 /**
  * Starts a worker that records its starts, in tenths of a second from now, and its failures.
  * @param {Queue} queue
- * @param {import('../index.js').JobHandler} [handler]
+ * @param {import('../index.js').ActiveJobHandler} [handler]
  * @param {import('../index.js').WorkerOptions} [options]
  */
 async function watch(queue, handler = () => {}, options = {}) {
@@ -144,6 +144,77 @@ test('`clear` cancels running jobs, and `destroy` also ends the worker', () =>
     assert.equal((await worker.ended)?.code, 'RING_NO_PROC');
     const aborted = starts.map(({ job }) => job.signal.aborted && job.data);
     assert.deepEqual([aborted, await node.queues(), await node.topics()], [[1, 3], [], []]);
+  }));
+
+test('`cancel` aborts a handler and refuses its ack, and neither is an error', () =>
+  withQueue(async (queue, node) => {
+    await queue.configure({ keepCompleted: 60_000 });
+    const { errors, starts } = await watch(queue, async (job) => {
+      assert.equal(await queue.cancel(job.id), true);
+      if (job.data === 'sleep') await sleep(60_000, undefined, { signal: job.signal });
+      if (job.data === 'result') job.setResult(1);
+      if (job.data !== 'ack') return;
+      const acked = node.transact((t) => t.ack(job));
+      await acked.catch((cause) => Promise.reject(new Error('no charge', { cause })));
+    });
+    for (const data of ['sleep', 'return', 'result', 'ack']) {
+      const { id } = await queue.add(data);
+      const info = await queue.wait(id, { timeout: 5500 });
+      assert.deepEqual([info?.state, info?.cancelled, info?.result], ['dead', true, undefined]);
+      assert.deepEqual([await queue.cancel(id), await queue.retry(id)], [true, false]);
+    }
+    await sleep(20_000);
+    assert.deepEqual([errors, starts.length], [[], 4]);
+    assert.match(starts[0].job.signal.reason.message, /the job was cancelled$/);
+    const status = await queue.status();
+    assert.deepEqual([status?.cancelled, status?.totals.dead, status?.workers], [4, 0, 1]);
+  }));
+
+test('an ack that is refused for another reason is an error', () =>
+  withQueue(async (queue, node) => {
+    const { errors } = await watch(queue, async (job) => {
+      await queue.clear();
+      await node.transact((t) => t.ack(job));
+    });
+    await queue.add(1);
+    await sleep(5000);
+    assert.deepEqual([errors.length, errors[0].code], [1, 'RING_FENCED']);
+  }));
+
+test('progress is throttled, and ends with its attempt, as does a result', () =>
+  withQueue(async (queue) => {
+    await queue.configure({ keepCompleted: 60_000 });
+    await watch(queue, async (job) => {
+      if (job.attempt > 1) return;
+      for (const step of [0, 1, 2]) job.setProgress(await sleep(10, step));
+      job.setResult('lost');
+      await sleep(2000);
+      throw new RangeError('outer', { cause: new Error('inner') });
+    });
+    const { id } = await queue.add(1);
+    await sleep(500);
+    for (const expected of [0, 2, undefined]) {
+      assert.equal((await queue.get(id))?.progress, expected);
+      await sleep(1000);
+    }
+    const info = await queue.wait(id);
+    assert.deepEqual([info?.state, info?.result], ['completed', undefined]);
+    assert.equal(info?.failures?.[0].stack, 'RangeError: outer\nCaused by: Error: inner');
+  }));
+
+test('`wait` ends with its timeout, its signal or a removal, and has no other limit', () =>
+  withQueue(async (queue) => {
+    const { id } = await queue.add(1);
+    await assert.rejects(queue.wait(id), { code: 'RING_INVALID', message: /keep_?completed/i });
+    await queue.configure({ keepCompleted: 60_000 });
+    const unlimited = queue.wait(id);
+    const begun = Date.now();
+    await assert.rejects(queue.wait(id, { timeout: 90_000 }), { code: 'RING_TIMEOUT' });
+    const signal = AbortSignal.timeout(1000);
+    await assert.rejects(queue.wait(id, { signal }), { name: 'AbortError' });
+    await queue.remove(id);
+    assert.deepEqual([await unlimited, await queue.wait({ ref: 'none' })], [undefined, undefined]);
+    assertNear([(Date.now() - begun) / 1000], [91]);
   }));
 
 test('a clock error is reported, and does not stop a schedule', () =>

@@ -67,7 +67,8 @@ test('a handler and `get` see what `add` was given', async (t) => {
   const absent = { lastError: undefined, schedule: undefined, scheduledAt: undefined };
   const common = { id, data: { a: [1] }, ...given, ...absent };
   const stored = { payload: Buffer.from('{"a":[1]}'), dueAt: undefined, decodeError: undefined };
-  assert.deepEqual(await queue.get(id), { ...common, ...stored, state: 'waiting', attempts: 0 });
+  const unstarted = { state: 'waiting', attempts: 0, cancelled: false, failures: [] };
+  assert.deepEqual(await queue.get(id), { ...common, ...stored, ...unstarted });
   const [job] = await take(member.queue('q'), 1);
   assert.deepEqual({ ...job }, { ...common, attempt: 1, token: job.token });
   assert.deepEqual([duplicate, job.signal.aborted], [false, false]);
@@ -238,6 +239,7 @@ test('bad input is refused with its name, and creates nothing', async (t) => {
   const node = /** @type {any} */ (await openOne(t));
   const queue = node.queue('q');
   const daily = { cron: '@daily' };
+  const tooMany = { children: Array(1000).fill({ data: 1 }) };
   /** @type {[() => unknown, RegExp][]} */
   const cases = [
     [() => node.queue(''), /^name:/],
@@ -260,6 +262,23 @@ test('bad input is refused with its name, and creates nothing', async (t) => {
     [() => node.transaction().ack({ id: '1-0' }), /^token:/],
     [() => queue.get({ id: '1-0' }), /^id:/],
     [() => queue.get('first'), /\bid\b/],
+    [() => queue.add(1, { ref: '' }), /^ref: expected 1 to 255 bytes/],
+    [() => queue.add(1, { ref: 7 }), /^ref: expected a string/],
+    [() => queue.add(1, { ref: 'r' }), /keep_?completed/i],
+    [() => queue.add(1, { ref: 'r', dedupe: 'k' }), /dedup/],
+    [() => queue.addMany([{ data: 1, ref: 'r' }]), /^jobs\[0\]\.ref: unknown/],
+    [() => queue.cancel({ ref: 'é'.repeat(128) }), /^ref: expected 1 to 255 bytes/],
+    [() => queue.cancel({ id: '1-0', ref: 'r' }), /^id:/],
+    [() => queue.wait({ ref: 'r', timeout: 1 }), /^id\.timeout: unknown/],
+    [() => queue.children(), /^id:/],
+    [() => queue.add(1, { children: { data: 1 } }), /^children: expected an array/],
+    [() => queue.add(1, { children: Array(1) }), /^children\[0\]:/],
+    [() => queue.add(1, { children: [{}] }), /^children\[0\]\.data:/],
+    [() => queue.add(1, { children: [{ data: 1, ref: 'r' }] }), /^children\[0\]\.ref: unknown/],
+    [() => queue.add(1, { children: [{ data: 1, children: [] }] }), /\.children: unknown/],
+    [() => queue.add(1, { children: [{ data: 1 }], delay: 1 }), /delay/],
+    [() => queue.add(1, tooMany), /999/],
+    [() => node.transact((/** @type {any} */ t) => t.add(queue, 1, tooMany)), /999/],
     [() => queue.jobs({ state: 'failed' }).next(), /state/],
     [() => queue.configure({ attempts: 0 }), /attempts/],
     [() => queue.configure({ attempts: -1 }), /attempts/],
@@ -294,7 +313,9 @@ test('bad input is refused with its name, and creates nothing', async (t) => {
     ...'keys jobs status pause resume clear destroy configure retryDead schedules'
       .split(' ')
       .map((name) => queue[name].bind(queue)),
-    ...'get retry remove unschedule add'.split(' ').map((name) => queue[name].bind(queue, '1-0')),
+    ...'get wait cancel children retry remove unschedule add'
+      .split(' ')
+      .map((name) => queue[name].bind(queue, '1-0')),
     queue.addMany.bind(queue, []),
     queue.work.bind(queue, onError),
     queue.schedule.bind(queue, 's', daily, 1),

@@ -17,6 +17,7 @@ const { textOf } = require('../thrown.js');
  */
 
 const ROUNDED = 'job.data: an integer beyond 2^53 is rounded; use a codec to keep it exact';
+const REPORT_ROUNDED = 'job: an integer beyond 2^53 is rounded; read `rawResult` or `rawProgress`';
 
 /** @type {Codec} */
 const JSON_CODEC = {
@@ -28,9 +29,7 @@ const JSON_CODEC = {
   },
   decode(payload) {
     try {
-      const text = payload.toString();
-      if (text.includes('\ufffd') && !isUtf8(payload)) throw new Error('invalid UTF-8');
-      return fromJson(text, undefined, ROUNDED);
+      return parse(payload, ROUNDED);
     } catch (error) {
       throw failure('the payload is not JSON', error);
     }
@@ -68,6 +67,28 @@ function codecOf(given) {
 }
 
 /**
+ * Decodes a job's progress or result. Workers in Rust and C may set bytes that are not JSON.
+ * @param {Buffer | undefined} bytes
+ */
+function decodeReport(bytes) {
+  try {
+    return bytes && parse(bytes, REPORT_ROUNDED);
+  } catch {
+    return undefined;
+  }
+}
+
+/**
+ * @param {Buffer} bytes
+ * @param {string} warning emitted if an integer is rounded
+ */
+function parse(bytes, warning) {
+  const text = bytes.toString();
+  if (text.includes('\ufffd') && !isUtf8(bytes)) throw new Error('invalid UTF-8');
+  return fromJson(text, undefined, warning);
+}
+
+/**
  * @param {string} problem
  * @param {unknown} error
  */
@@ -76,3 +97,4 @@ function failure(problem, error) {
 }
 
 exports.codecOf = codecOf;
+exports.decodeReport = decodeReport;

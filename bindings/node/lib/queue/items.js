@@ -6,17 +6,24 @@ const { constants } = require('../addon.js');
 const { WORD, prefixEnd, readFields, readHeader, readRecords } = require('../fields.js');
 const { readNumber, readWord, textsOf } = require('../fields.js');
 const { toCamel } = require('../json.js');
+const { decodeReport } = require('./codec.js');
 
 const { RING_FIELD_HEADER, RING_FIELD_KEY, RING_FIELD_JOB, RING_FIELD_STATE } = constants;
 const { RING_FIELD_ERROR, RING_FIELD_SCHEDULE, RING_FIELD_JSON } = constants;
+const { RING_FIELD_REF, RING_FIELD_PARENT, RING_FIELD_CHILDREN } = constants;
+const { RING_FIELD_CANCELLED, RING_FIELD_PROGRESS, RING_FIELD_RESULT } = constants;
 
 /** @typedef {import('./codec.js').Codec} Codec */
+
+/** The counts in RING_FIELD_CHILDREN. */
+const OUTCOMES = ['pending', 'completed', 'dead', 'cancelled', 'removed'];
 
 /** One record of a run or a page, with its fields. */
 class Item {
   attempts = 0;
   priority = 0;
   json = '';
+  cancelled = false;
   /** @type {string | undefined} */
   state = undefined;
   /** @type {string | undefined} */
@@ -29,6 +36,12 @@ class Item {
   schedule = undefined;
   /** @type {number | undefined} */
   scheduledAt = undefined;
+  /** @type {{ ref?: string, parent?: string, children?: object } | undefined} */
+  relations = undefined;
+  /** @type {Buffer | undefined} */
+  progress = undefined;
+  /** @type {Buffer | undefined} */
+  result = undefined;
   /** @type {import('../fields.js').Header[] | undefined} */
   #headers = undefined;
 
@@ -61,7 +74,18 @@ class Item {
     else if (kind === RING_FIELD_ERROR) this.lastError = value.toString();
     else if (kind === RING_FIELD_SCHEDULE) this.schedule = value.toString();
     else if (kind === RING_FIELD_JSON) this.json = value.toString();
+    else if (kind === RING_FIELD_REF) (this.relations ??= {}).ref = value.toString();
+    else if (kind === RING_FIELD_PARENT) (this.relations ??= {}).parent = value.toString();
+    else if (kind === RING_FIELD_CHILDREN) (this.relations ??= {}).children = readCounts(value);
+    else if (kind === RING_FIELD_CANCELLED) this.cancelled = true;
+    else if (kind === RING_FIELD_PROGRESS) this.progress = value;
+    else if (kind === RING_FIELD_RESULT) this.result = value;
   }
+}
+
+/** @param {Buffer} value */
+function readCounts(value) {
+  return Object.fromEntries(OUTCOMES.map((outcome, at) => [outcome, readNumber(value, 4 * at)]));
 }
 
 /** @param {Buffer} data a run or a page */
@@ -89,7 +113,21 @@ function readPage(record) {
 function toJobInfo(item, codec) {
   const { id, state, attempts, lastError, key, priority, dueAt, schedule, scheduledAt } = item;
   const info = { id, state, attempts, lastError, key, priority, dueAt, schedule, scheduledAt };
-  return { ...info, headers: item.headers, ...decoded(item, codec) };
+  return {
+    ...info,
+    headers: item.headers,
+    ...decoded(item, codec),
+    ...item.relations,
+    cancelled: item.cancelled,
+    ...toCamel(item.json),
+    ...(item.progress && { progress: decodeReport(item.progress), rawProgress: item.progress }),
+    ...(item.result && { result: decodeReport(item.result), rawResult: item.result }),
+  };
+}
+
+/** @param {Item} item */
+function toChild({ id, state, result }) {
+  return { id, outcome: state, result: decodeReport(result), rawResult: result };
 }
 
 /** @param {Item} item */
@@ -135,6 +173,7 @@ exports.Item = Item;
 exports.readItems = readItems;
 exports.readPage = readPage;
 exports.readStatus = readStatus;
+exports.toChild = toChild;
 exports.toJobInfo = toJobInfo;
 exports.toKeyStatus = toKeyStatus;
 exports.toScheduleStatus = toScheduleStatus;

@@ -5,10 +5,13 @@
 const { constants } = require('../addon.js');
 const check = require('../check.js');
 const { idsOf } = require('../log.js');
-const { DELIVERY, dedupeOf, deliveryOf, flattenWrites } = require('../writes.js');
+const { dedupeOf } = require('../writes.js');
+const { FAMILY_OPTIONS, encodeFamily, encodeJobs } = require('./additions.js');
+const { encodeRef, flattenJobs } = require('./additions.js');
 const { codecOf } = require('./codec.js');
-const { readPage, readStatus, toJobInfo, toKeyStatus, toScheduleStatus } = require('./items.js');
-const { FILTER, JOB, KEY, QUEUE, SCHEDULE, encode, encodeRule } = require('./options.js');
+const { readPage, readStatus } = require('./items.js');
+const { toChild, toJobInfo, toKeyStatus, toScheduleStatus } = require('./items.js');
+const { FILTER, KEY, QUEUE, SCHEDULE, encode, encodeRule } = require('./options.js');
 const { work } = require('./work.js');
 
 /** @typedef {import('../args.js').Arg} Arg */
@@ -18,6 +21,7 @@ const { work } = require('./work.js');
 /** @typedef {import('../record.js').Record} Record */
 /** @typedef {import('../../index.js').JobOptions} JobOptions */
 /** @typedef {import('../../index.js').AddOptions} AddOptions */
+/** @typedef {import('../../index.js').JobTarget} JobTarget */
 
 const nothing = () => undefined;
 const isTrue = (/** @type {Record} */ record) => record.a === 1;
@@ -25,10 +29,8 @@ const isTrue = (/** @type {Record} */ record) => record.a === 1;
 /** The default name of a queue's proc, `queue:NAME`, must fit in 255 bytes. */
 const NAME_BYTES_MAX = 249;
 const CALL_OPTIONS = ['timeout', 'signal'];
-const JOB_OPTIONS = [...Object.keys(JOB), ...DELIVERY];
-const JOB_FIELDS = ['data', ...JOB_OPTIONS];
 const ADD_MANY_OPTIONS = ['dedupe', 'dedupeWindow', ...CALL_OPTIONS];
-const ADD_OPTIONS = [...JOB_OPTIONS, ...ADD_MANY_OPTIONS];
+const ADD_OPTIONS = [...FAMILY_OPTIONS, ...ADD_MANY_OPTIONS];
 
 /**
  * @param {number} op
@@ -55,6 +57,9 @@ const ADD_MANY = {
   options: ADD_MANY_OPTIONS,
 };
 const GET = operationOf(constants.RING_OP_JOB_GET, readPage);
+const JOB_WAIT = operationOf(constants.RING_OP_JOB_WAIT, readPage);
+const CHILDREN = operationOf(constants.RING_OP_JOB_CHILDREN, readPage);
+const CANCEL = operationOf(constants.RING_OP_JOB_CANCEL, isTrue);
 const JOBS = operationOf(constants.RING_OP_JOB_LIST, readPage, FILTER);
 const RETRY = operationOf(constants.RING_OP_JOB_RETRY, isTrue);
 const RETRY_DEAD = operationOf(constants.RING_OP_JOB_RETRY_DEAD, (record) => record.a);
@@ -91,15 +96,16 @@ class Queue {
   }
 
   /**
-   * Encodes a job for a transaction.
+   * Encodes a job and its children for a transaction.
    * @param {Queue} queue
    * @param {unknown} data
    * @param {JobOptions | undefined} options
    */
-  static toStep(queue, data, options) {
-    const [{ codec, args }, given] = [queue.#target, check.options(options, JOB_OPTIONS)];
-    const payload = codec.encode('data', data);
-    return { payload, write: deliveryOf(given), args: [...args, ...encode(JOB, given)] };
+  static toSteps(queue, data, options) {
+    const { codec, args } = queue.#target;
+    const jobs = encodeFamily(codec, data, check.options(options, FAMILY_OPTIONS));
+    for (const job of jobs) job.args.push(...args);
+    return jobs;
   }
 
   /**
@@ -109,13 +115,11 @@ class Queue {
    */
   async add(data, options) {
     const { calls, name, codec, args } = this.#target;
-    const given = check.options(options, ADD_OPTIONS);
-    const payload = codec.encode('data', data);
     const isPlain = options === undefined && args.length === 0;
-    if (isPlain) return calls.run(ADD, undefined, name, undefined, payload);
-    const writes = flattenWrites([deliveryOf(given)]);
-    const more = { ...dedupeOf(given), writes, args: [...args, ...encode(JOB, given)] };
-    return calls.run(ADD, given, name, undefined, payload, more);
+    if (isPlain) return calls.run(ADD, undefined, name, undefined, codec.encode('data', data));
+    const given = check.options(options, ADD_OPTIONS);
+    const more = { ...dedupeOf(given), ...flattenJobs(encodeFamily(codec, data, given), args) };
+    return calls.run(ADD, given, name, undefined, undefined, more);
   }
 
   /**
@@ -124,24 +128,11 @@ class Queue {
    * @param {import('../../index.js').AddManyOptions} [options]
    */
   async addMany(jobs, options) {
-    const { calls, name, codec } = this.#target;
-    if (!Array.isArray(jobs)) throw check.wrong('jobs', 'an array of { data }', jobs);
+    const { calls, name, codec, args } = this.#target;
     const given = check.options(options, ADD_MANY_OPTIONS);
-    const dedupe = dedupeOf(given);
-    const logs = [];
-    const writes = [];
-    const args = [...this.#target.args];
-    for (const [index, job] of jobs.entries()) {
-      const field = `jobs[${index}]`;
-      if (typeof job !== 'object' || job === null) throw check.wrong(field, '{ data }', job);
-      check.options(job, JOB_FIELDS, field);
-      logs.push('', codec.encode(`${field}.data`, job.data));
-      writes.push(deliveryOf(job));
-      for (const [arg, value] of encode(JOB, job, `${field}.`)) args.push([arg, value, index]);
-    }
+    const more = { ...dedupeOf(given), ...flattenJobs(encodeJobs(codec, 'jobs', jobs), args) };
     // The library reads an empty list as one job with an empty payload.
     if (jobs.length === 0) return { ids: [], duplicate: false };
-    const more = { ...dedupe, logs, writes: flattenWrites(writes), args };
     return calls.run(ADD_MANY, given, name, undefined, undefined, more);
   }
 
@@ -156,12 +147,39 @@ class Queue {
 
   /**
    * Returns undefined if the job is unknown, removed or no longer kept.
-   * @param {string} id
+   * @param {JobTarget} id
    * @param {CallOptions} [options]
    */
   async get(id, options) {
-    const { items } = await this.#target.run(GET, options, idOf(id));
+    const { items } = await this.#target.runOn(jobOf(id), GET, options);
     return items[0] && toJobInfo(items[0], this.#target.codec);
+  }
+
+  /**
+   * As `get`, once the job is completed or dead.
+   * @param {JobTarget} id
+   * @param {CallOptions} [options]
+   */
+  async wait(id, options) {
+    const { items } = await this.#target.runOn(jobOf(id), JOB_WAIT, options);
+    return items[0] && toJobInfo(items[0], this.#target.codec);
+  }
+
+  /**
+   * If the result is true, the job never completes.
+   * @param {JobTarget} id
+   * @param {CallOptions} [options]
+   */
+  async cancel(id, options) {
+    return this.#target.runOn(jobOf(id), CANCEL, options);
+  }
+
+  /**
+   * @param {JobTarget} id
+   * @param {CallOptions} [options]
+   */
+  children(id, options) {
+    return this.#target.list(CHILDREN, options, toChild, jobOf(id));
   }
 
   /** @param {import('../../index.js').JobFilter} [options] */
@@ -176,11 +194,11 @@ class Queue {
 
   /**
    * Makes a delayed or retrying job due now, or restarts a dead job.
-   * @param {string} id
+   * @param {JobTarget} id
    * @param {CallOptions} [options]
    */
   async retry(id, options) {
-    return this.#target.run(RETRY, options, idOf(id));
+    return this.#target.runOn(jobOf(id), RETRY, options);
   }
 
   /** @param {CallOptions} [options] */
@@ -189,11 +207,11 @@ class Queue {
   }
 
   /**
-   * @param {string} id
+   * @param {JobTarget} id
    * @param {CallOptions} [options]
    */
   async remove(id, options) {
-    return this.#target.run(REMOVE, options, idOf(id));
+    return this.#target.runOn(jobOf(id), REMOVE, options);
   }
 
   /** Changes the given options. @param {import('../../index.js').QueueSettings} options */
@@ -332,18 +350,30 @@ class Target {
   }
 
   /**
+   * @param {ReturnType<typeof jobOf>} job
+   * @param {ReturnType<typeof operationOf>} operation
+   * @param {CallOptions | undefined} options
+   * @param {Uint8Array} [cursor]
+   */
+  runOn(job, operation, options, cursor) {
+    return this.run(operation, options, job.id, cursor, job.args);
+  }
+
+  /**
    * Returns an iterator that reads the next page once the previous one is consumed.
    * @template T
    * @param {ReturnType<typeof operationOf>} operation
    * @param {CallOptions | undefined} options
    * @param {(item: import('./items.js').Item, codec: import('./codec.js').Codec) => T} convert
+   * @param {ReturnType<typeof jobOf>} [job] the job to which the list belongs
    */
-  list(operation, options, convert) {
+  list(operation, options, convert, job) {
     const given = { ...check.options(options, operation.options) };
     const items = (async function* (target) {
       let page;
       do {
-        page = await target.run(operation, given, page?.cursor);
+        if (job) page = await target.runOn(job, operation, given, page?.cursor);
+        else page = await target.run(operation, given, page?.cursor);
         for (const item of page.items) yield convert(item, target.codec);
       } while (page.cursor.length > 0);
     })(this);
@@ -364,10 +394,16 @@ async function queues(calls, options) {
   return calls.run(QUEUES, check.callOptions(options));
 }
 
-/** @param {unknown} id */
-function idOf(id) {
-  if (typeof id === 'string') return id;
-  throw check.wrong('id', 'a string, such as the `.id` of a job or of the result of `add`', id);
+/**
+ * Encodes an id or a ref. A whole job is refused, because its ref may name a later job by now.
+ * @param {unknown} id
+ * @returns {{ id?: string, args?: Arg[] }}
+ */
+function jobOf(id) {
+  if (typeof id === 'string') return { id };
+  if (typeof id !== 'object' || id === null || !('ref' in id) || 'id' in id)
+    throw check.wrong('id', 'the `.id` of a job or of the result of `add`, or { ref }', id);
+  return { args: [encodeRef(check.options(id, ['ref'], 'id').ref)] };
 }
 
 exports.Queue = Queue;

@@ -2,18 +2,22 @@
 'use strict';
 // Workers: handlers that run on the jobs of a queue.
 
-const { constants } = require('../addon.js');
+const addon = require('../addon.js');
 const { toNanos } = require('../args.js');
 const check = require('../check.js');
+const { RingError } = require('../error.js');
 const { WORD, prefixEnd } = require('../fields.js');
 const { SHARED_CONCURRENCY_MAX, Loop, loopArgs, toFailure } = require('../loop.js');
 const { Run } = require('../run.js');
 const { runnersOf } = require('../runner.js');
 const { textOf, verdictOf } = require('../thrown.js');
+const { traceOf } = require('../trace.js');
+const { ActiveJob } = require('./active.js');
 const { readItems } = require('./items.js');
 
-const { RING_OP_QUEUE_WORK, RING_ARG_ERROR, RING_ARG_PERMANENT } = constants;
-const { RING_ARG_POSTPONE, RING_ARG_DISK_FULL } = constants;
+const { RING_OP_QUEUE_WORK, RING_ARG_ERROR, RING_ARG_PERMANENT } = addon.constants;
+const { RING_ARG_POSTPONE, RING_ARG_DISK_FULL } = addon.constants;
+const { RING_ARG_ERROR_TYPE, RING_ARG_STACK, RING_OK, RING_CLOSED } = addon.constants;
 
 /** @typedef {import('../args.js').Arg} Arg */
 /** @typedef {import('./queue.js').Target} Target */
@@ -23,15 +27,16 @@ const OPTIONS = ['concurrency', 'maxRunTime', 'restartAfter', 'onError'];
 class Worker extends Loop {}
 
 /** One attempt of a job. */
-class Job {
+class Job extends ActiveJob {
   #run;
 
   /**
-   * @param {Run} run
+   * @param {JobRun} run
    * @param {import('./items.js').Item} item
    * @param {string} token
    */
   constructor(run, item, token) {
+    super(run);
     this.#run = run;
     this.id = item.id;
     /** @type {unknown} */
@@ -44,6 +49,7 @@ class Job {
     this.scheduledAt = item.scheduledAt;
     this.headers = item.headers;
     this.token = token;
+    if (item.relations) Object.assign(this, item.relations);
   }
 
   get signal() {
@@ -70,6 +76,20 @@ class JobRun extends Run {
 
   get label() {
     return `job ${this.subject.id} of queue "${this.#target.name}"`;
+  }
+
+  get reporter() {
+    return this;
+  }
+
+  /** @type {import('./active.js').Reporter['report']} */
+  report(kind, json) {
+    const outcome = addon.report(this.#target.calls.queue, this.id, json, kind === 'result');
+    if (outcome === RING_OK) return;
+    const [status, text] = typeof outcome === 'number' ? [outcome] : outcome;
+    // A timer may still set progress after the node has closed.
+    if (kind === 'progress' && status === RING_CLOSED) return;
+    throw new RingError(status, text, this.label);
   }
 
   /** Decoding is part of the run, so that its error fails the attempt. */
@@ -105,6 +125,7 @@ async function work(target, handler, options) {
     toRun: (record) => new JobRun(target, record),
     toPostponement,
     toFailure: toJobFailure,
+    mayBeCancellation: (error) => traceOf(error).isFenced === true,
     checkStop: (given) => void check.options(given, ['timeout']),
   };
   const worker = new Worker(calls, role, runners, check.callable('onError', onError ?? warn));
@@ -128,11 +149,14 @@ function toPostponement(error) {
  * @returns {Arg[]}
  */
 function toJobFailure(error) {
-  if (!verdictOf(error).isPermanent) return toFailure(error);
-  return [
-    [RING_ARG_ERROR, textOf(error)],
-    [RING_ARG_PERMANENT, true],
+  const { type, stack } = traceOf(error);
+  /** @type {Arg[]} */
+  const details = [
+    [RING_ARG_ERROR_TYPE, type],
+    [RING_ARG_STACK, stack],
   ];
+  if (!verdictOf(error).isPermanent) return [...toFailure(error), ...details];
+  return [[RING_ARG_ERROR, textOf(error)], [RING_ARG_PERMANENT, true], ...details];
 }
 
 exports.work = work;

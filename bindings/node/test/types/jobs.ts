@@ -1,6 +1,6 @@
 // Queues of jobs, from CommonJS. Compiled but not run.
 import { PermanentError, Postpone, Retry } from '../../index.js';
-import type { Job, JobState, Queue, RingNode, Worker } from '../../index.js';
+import type { Job, JobHandler, JobState, Queue, RingNode, Worker } from '../../index.js';
 
 interface Hook {
   url: string;
@@ -43,4 +43,24 @@ export async function consume(node: RingNode, hooks: Queue<Hook>): Promise<Worke
     await node.transact((t) => t.ack(job));
   };
   return hooks.work(handler, { onError: (error, job) => console.log(error, job?.data?.url) });
+}
+
+export async function families(node: RingNode, hooks: Queue<Hook>, old: JobHandler<Hook>) {
+  const ref = 'all';
+  await hooks.add({ url: '/' }, { ref, children: [{ data: { url: '/a' }, key: 'k' }] });
+  node.transaction().add(hooks, { url: '/' }, { ref, children: [{ data: { url: '/a' } }] });
+  node.transaction().add(node.queue<string | number>('mixed'), 'sum', { children: [{ data: 1 }] });
+  // @ts-expect-error a child has the queue's type
+  await hooks.add({ url: '/' }, { children: [{ data: 1 }] });
+  // @ts-expect-error a child has the queue's type
+  node.transaction().add(hooks, { url: '/' }, { children: [{ data: {} }] });
+  // @ts-expect-error only a single job has a ref
+  await hooks.addMany([{ data: { url: '/' }, ref }]);
+  await hooks.work(old);
+  await hooks.work(async ({ id, children, setProgress, setResult }) => {
+    setProgress(children?.completed ?? 0);
+    for await (const { result } of hooks.children<number>(id)) setResult(result?.toFixed());
+  });
+  const info = await hooks.wait({ ref }, { timeout: 1000 });
+  return [await hooks.cancel({ ref }), info?.failures?.[0]?.stack, info?.parent, info?.result];
 }
