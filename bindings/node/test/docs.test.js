@@ -55,6 +55,7 @@ test("the example of the package's README runs", async (t) => {
 
 for (const [page, expected] of Object.entries({
   'README.md': ['mail to ada\n'],
+  'docs/guide/job-results.md': ['completed { bytes: 6 }\n'],
   'docs/guide/kv.md': ['countess\n', 'call 1 of 100\n'],
   'docs/guide/queues.md': ['mail to ada\n', 'globex: gone\n', '2026-01-01T00:05:00.000Z\n'],
   'docs/guide/requests.md': ['hello, Ada\n'],
@@ -101,6 +102,10 @@ for (const [name, output] of Object.entries({
   kv: 'ada: programmer\nalan: logician\nthe session has expired\n',
   lock: 'visits: 3\n',
   pipeline: 'HELLO WORLD HELLO AGAIN\n',
+  upload:
+    'film: running, 1 of 1000 parts\n' +
+    'film: cancelled, charged 0\n' +
+    'photo: at /files/photo, charged 6\n',
   webhooks:
     'acme 1: completed, last error: status 500\n' +
     'acme 2: completed, last error: none\n' +

@@ -8,7 +8,8 @@ const fs = require('node:fs');
 const os = require('node:os');
 const path = require('node:path');
 const { text } = require('node:stream/consumers');
-const { open } = require('../index.js');
+const timers = require('node:timers/promises');
+const { open, RingError } = require('../index.js');
 
 /** @typedef {import('node:test').TestContext} TestContext */
 /** @typedef {import('../index.js').Options} Options */
@@ -114,6 +115,22 @@ async function runAlone(program, env = {}) {
 }
 
 /**
+ * Repeats a call until the cluster answers it.
+ * @template T
+ * @param {() => Promise<T>} call
+ */
+async function persist(call) {
+  for (;;) {
+    try {
+      return await call();
+    } catch (error) {
+      if (!(error instanceof RingError)) throw error;
+      await timers.setTimeout(1000);
+    }
+  }
+}
+
+/**
  * Collects the package's warnings during a test.
  * @param {TestContext} t
  * @returns {() => string[]} a function that returns the warnings since its previous call
@@ -134,5 +151,6 @@ exports.neighbours = neighbours;
 exports.lonely = lonely;
 exports.openOne = openOne;
 exports.openTwo = openTwo;
+exports.persist = persist;
 exports.runAlone = runAlone;
 exports.warnings = warnings;

@@ -7,8 +7,9 @@ const { simulate } = require('../simulation.js');
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
 const { setTimeout: sleep } = require('node:timers/promises');
-const { open, RingError } = require('../index.js');
+const { open } = require('../index.js');
 const { startService } = require('../examples/webhooks.js');
+const { persist } = require('./nodes.js');
 
 /** @typedef {import('../simulation.js').Sim} Sim */
 /** @typedef {Awaited<ReturnType<typeof startService>>} Service */
@@ -67,22 +68,6 @@ class Tenant {
   settled() {
     const posts = this.posts.filter(({ status }) => status === 200 || status === 410);
     return [...new Set(posts.flatMap(({ order }) => order ?? []))];
-  }
-}
-
-/**
- * Repeats a call until the cluster answers it.
- * @template T
- * @param {() => Promise<T>} call
- */
-async function persist(call) {
-  for (;;) {
-    try {
-      return await call();
-    } catch (error) {
-      if (!(error instanceof RingError)) throw error;
-      await sleep(1000);
-    }
   }
 }
 
