@@ -248,7 +248,8 @@ static void a_transaction_completes_a_job_and_adds_the_next(void) {
 }
 
 static void create_keeping_queue(const char *name) {
-  ring_arg_t args[] = {ring_arg(RING_ARG_KEEP_COMPLETED, HOUR), ring_arg(RING_ARG_STALL_TIMEOUT, HOUR)};
+  ring_arg_t args[] = {ring_arg(RING_ARG_KEEP_COMPLETED, HOUR),
+                       ring_arg(RING_ARG_STALL_TIMEOUT, HOUR)};
   queue = name;
   call(on_queue(RING_OP_QUEUE_CONFIGURE, "", args, COUNT(args)));
 }

@@ -2,7 +2,7 @@
 #include "typed_check.h"
 
 #define CHILDREN_MAX 999
-/* So many results of the maximum size need several pages. */
+/* With results of the maximum size, these need several pages. */
 #define LARGE_CHILDREN 20
 
 static ring_node_t *node;
