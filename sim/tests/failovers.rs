@@ -140,7 +140,7 @@ async fn a_watch_of_a_quiet_partition_survives_a_blackout() {
 }
 
 /// Starts a settled cluster with one shard, on machines so fast that only a fault delays a call.
-async fn start(members: usize, change: impl FnOnce(&mut Plan)) -> Cluster {
+pub(crate) async fn start(members: usize, change: impl FnOnce(&mut Plan)) -> Cluster {
     let mut cluster = Cluster::start_with(members, |plan| {
         plan.shards = 1;
         plan.latency = (Duration::from_micros(500), Duration::from_millis(2));

@@ -1,6 +1,8 @@
 //! Queues under the oracle of `sim::jobs`: random trials, and the sequences that break the obvious
 //! designs.
 
+mod cluster;
+mod families;
 mod lists;
 mod rates;
 mod space;
@@ -27,7 +29,7 @@ use sim::jobs::{CALENDARS, PROCS, Shard, TOPIC, Trial, on_proc, trial};
 #[test]
 fn every_trial_passes() {
     for seed in crate::common::seeds::seeds(8) {
-        assert_eq!(trial(seed), Ok(()), "replay with: jobs --seed {seed} --trials 1");
+        assert_eq!(trial(seed).map(drop), Ok(()), "replay with: jobs --seed {seed} --trials 1");
     }
 }
 

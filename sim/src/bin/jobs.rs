@@ -4,6 +4,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use clap::Parser;
+use sim::coverage::{CoveragePoint, Reached};
 
 /// Run random trials of the job queues of one shard, and stop at the first failure
 #[derive(Parser)]
@@ -20,11 +21,18 @@ struct Args {
 fn main() -> io::Result<ExitCode> {
     let Args { seed, trials } = Args::parse();
     let mut out = io::stdout().lock();
+    let mut total = Reached::default();
     for seed in seed..seed.saturating_add(trials) {
-        if let Err(problem) = sim::jobs::trial(seed) {
-            writeln!(out, "trial {seed} FAILED: {problem}")?;
-            return Ok(ExitCode::FAILURE);
+        match sim::jobs::trial(seed) {
+            Ok(reached) => total.add_all(&reached),
+            Err(problem) => {
+                writeln!(out, "trial {seed} FAILED: {problem}")?;
+                return Ok(ExitCode::FAILURE);
+            }
         }
+    }
+    for point in CoveragePoint::ALL.iter().filter(|point| total.count(**point) > 0) {
+        writeln!(out, "{:>9}  {}", total.count(*point), point.words())?;
     }
     writeln!(out, "{trials} trials passed")?;
     Ok(ExitCode::SUCCESS)

@@ -54,7 +54,8 @@ impl Reached {
         self.add_times(point, u64::from(reached));
     }
 
-    pub(crate) fn add_all(&mut self, more: &Self) {
+    /// Adds the points of another run.
+    pub fn add_all(&mut self, more: &Self) {
         more.points.iter().for_each(|(point, times)| self.add_times(*point, *times));
     }
 

@@ -23,10 +23,12 @@ use ring_core::shard::task::News;
 use ring_core::shard::topic::command::{TopicError, TopicOp};
 use ring_core::shard::topic::id::{ClaimToken, LogId};
 use ring_core::shard::topic::job::query::JobState;
+use ring_core::shard::topic::job::view::Relations;
 use ring_core::shard::topic::query::{ProcStatus, TopicAnswer, TopicQuery};
 use ring_core::shard::transaction::command::{Op, TransactionCommand, TransactionOutcome};
 use ring_core::store::MemoryStore;
 
+use super::family::refs_of;
 use super::oracle::{Oracle, is_ended, proc_named};
 use super::replica::{Replica, Setup, allowance_of};
 use super::store::Counted;
@@ -44,6 +46,8 @@ pub(crate) struct ShardQueues {
     /// The replica that has last answered a query about the past, and its index.
     reader: RefCell<Option<(u64, Replica)>>,
     current: Option<Current>,
+    /// Whether the shard belongs to a restore into fewer shards.
+    pub(crate) is_merged: bool,
     rng: Rng,
 }
 
@@ -90,6 +94,7 @@ impl ShardQueues {
             oracles: BTreeMap::new(),
             reader: RefCell::default(),
             current: None,
+            is_merged: false,
             rng: Rng::new(0),
         }
     }
@@ -148,6 +153,22 @@ impl ShardQueues {
         // The shard may have forgotten how a claim ended, but it never invents an ack.
         let is_vague = is_ended(expected) && is_ended(error) && error != TopicError::Acked;
         Some(if is_vague { error } else { expected })
+    }
+
+    /// The reason why the refs of a transaction's jobs refuse it, if any.
+    pub(crate) fn refusal_of_refs(&self, ops: &[Op<Bytes>]) -> Option<TransactionOutcome> {
+        let ops: Vec<_> = ops.iter().filter_map(of_queue).collect();
+        ops.iter().enumerate().find_map(|(place, (topic, op))| {
+            let (proc, _) = refs_of(op).pop()?;
+            let empty = Oracle::default();
+            let oracle = self.oracles.get(*topic).unwrap_or(&empty);
+            let may_wait = oracle.queues.get(proc).is_some_and(|queue| queue.is_catching_up);
+            if may_wait && self.outcome() == Ok(Outcome::Transaction(TransactionOutcome::Locked)) {
+                return Some(TransactionOutcome::Locked);
+            }
+            let so_far = ops[..=place].iter().filter(|(its, _)| its == topic).map(|(_, op)| *op);
+            oracle.refusal_of_refs(so_far).map(TransactionOutcome::Refused)
+        })
     }
 
     /// The id of the next job of a topic, if it is added at `ms`.
@@ -268,11 +289,16 @@ impl ShardQueues {
         self.reader.take();
         for oracle in self.oracles.values_mut() {
             let done = Outcome::Transaction(TransactionOutcome::Done);
+            oracle.clock.is_restoring = true;
             resolves.iter().try_for_each(|step| oracle.on_transaction(step, &done).map(drop))?;
+            oracle.reached = Reached::default();
             oracle.on_restore();
             let has_jobs = oracle.queues.values().any(|queue| !queue.jobs.is_empty());
-            oracle.reached = Reached::default();
             oracle.reached.add_if(CoveragePoint::JobsRestored, has_jobs);
+            let mut jobs = oracle.queues.values().flat_map(|queue| queue.jobs.values());
+            let has_parent = jobs.any(|job| job.record.children > Some(0));
+            oracle.reached.add_if(CoveragePoint::FamilyRestored, has_parent);
+            oracle.reached.add_if(CoveragePoint::FamilyMerged, has_parent && self.is_merged);
         }
         self.check_views()
     }
@@ -330,6 +356,11 @@ impl ShardQueues {
                 && (&grant.logs, grant.attempts) == (&claimed.logs, claimed.reclaims)
                 && grant.details == *delivery.job.clone().unwrap_or_default()
         })
+    }
+
+    /// The relations that a claim's job had at its grant.
+    pub(crate) fn relations(&self, token: &ClaimToken) -> Option<&Relations> {
+        Some(&self.oracles.get(&token.topic)?.grants.get(&token.id)?.relations)
     }
 
     /// Whether a claim has ended, other than by a seek or the destruction of its queue.

@@ -15,6 +15,11 @@
 //! | `RETAIN` | the log keeps the jobs that hold it |
 //! | `BOUND` | a queue's space is bounded by its unfinished and kept jobs |
 //! | `ONCE` | no job returns after its completion or removal, except by a seek or a restore |
+//! | `FAMILY` | a parent's counts equal a recount, and its children stay ended while it is active |
+//! | `RESULT` | a result comes from the completing claim, and progress from the open one |
+//! | `CANCEL` | exactly the cancelled jobs are marked, and no command passes a prepared ack |
+//! | `REF` | a ref names one job, and a repeated addition changes nothing |
+//! | `WAIT` | a wait is parked exactly while its job is unfinished |
 //! | `ROWS` | an entry touches a bounded number of rows, and deletes no timer before its time |
 //! | `AGREE` | replicas agree, however they batch entries |
 //! | `CRON` | an occurrence adds at most one job, and a healthy shard misses none |
@@ -24,6 +29,8 @@
 //! |---|---|
 //! | `store`, `replica`, `shard` | a store that counts; a replica; two replicas with their clocks |
 //! | `oracle`, `queue` | the expected effects of commands; the model of one queue |
+//! | `attempts`, `family` | the model of reports and failures; of refs, children and cancellation |
+//! | `format`, `inspection` | the commands of format 8; the checks of its queries |
 //! | `grants`, `views`, `schedules` | the checks of grants, of queries, and of schedules |
 //! | `rates`, `space` | the checks of rates, and of a queue's space |
 //! | `workload` | the steps that a seed chooses, and the end of a trial |
@@ -38,8 +45,12 @@ macro_rules! ensure {
     };
 }
 
+mod attempts;
 pub(crate) mod cluster;
+mod family;
+mod format;
 mod grants;
+mod inspection;
 mod oracle;
 mod queue;
 mod rates;
@@ -51,10 +62,12 @@ mod store;
 mod views;
 mod workload;
 
+pub(crate) use oracle::REVISED;
 pub use replica::Replica;
 pub(crate) use replica::Setup;
 pub use schedules::CALENDARS;
 pub use shard::{Shard, TOPIC};
+pub use store::job_rows;
 
 use bytes::Bytes;
 use ring_core::caps::Caps;
@@ -67,6 +80,7 @@ use ring_core::shard::transaction::command::{Op, TransactionCommand};
 
 use self::oracle::Oracle;
 use self::replica::QUERY_FAILED;
+use crate::coverage::{CoveragePoint, Reached};
 use crate::panics;
 
 /// The result of a check. An error begins with the check's name.
@@ -85,11 +99,11 @@ pub struct Trial {
     rng: Rng,
 }
 
-/// Runs the trial of a seed.
+/// Runs the trial of a seed. Returns the coverage points that it has reached.
 ///
 /// # Errors
 /// The check that failed.
-pub fn trial(seed: u64) -> Checked {
+pub fn trial(seed: u64) -> Checked<Reached> {
     panics::catch(|| workload::run(seed)).unwrap_or_else(|panic| {
         let checks =
             [("job/check.rs", "RECOUNT"), ("job/lines.rs", "RECOUNT"), (QUERY_FAILED, "VIEW")];
@@ -142,7 +156,7 @@ impl Trial {
             return Ok(Vec::new());
         };
         let claims = self.shard.leader.granted(proc, grant).into_iter();
-        Ok(claims.map(|(id, claim, _)| (id, claim.page.logs[0].id)).collect())
+        Ok(claims.map(|(id, claim, ..)| (id, claim.page.logs[0].id)).collect())
     }
 
     /// Ends a claim, as a worker of 0.3.0 does.
@@ -179,6 +193,8 @@ impl Trial {
             None => 0,
         };
         views::end_entry([&mut *oracle], &mut shard.leader)?;
+        oracle.reached.add_if(CoveragePoint::WaitWoken, !shard.leader.ended_waits.is_empty());
+        oracle.check_waits(&mut shard.leader)?;
         shard.check_rows(jobs + timeouts)?;
         // These take most of the time, and a difference lasts until they find it.
         if rng.chance(1, 4) {

@@ -8,12 +8,19 @@ use ring_core::shard::command::{Command, Outcome};
 use ring_core::shard::topic::command::{
     Due, Ending, Grant, ProcOp, ProcStep, TopicCommand, TopicError, TopicOp, TopicOutcome,
 };
-use ring_core::shard::topic::id::{ClaimId, LogId, Offset};
-use ring_core::shard::topic::job::command::{JobCommand, JobFailure, NewJob, default_proc};
+use ring_core::shard::topic::id::{ClaimId, LogId, Offset, Position};
+use ring_core::shard::topic::job::attempt::Cause;
+use ring_core::shard::topic::job::command::{
+    JobCommand, JobFailure, NOT_KEPT, NewJob, default_proc,
+};
 use ring_core::shard::topic::job::query::{JobDetails, JobState};
+use ring_core::shard::topic::job::view::Relations;
 use ring_core::shard::topic::query::{LastFailure, Log};
 use ring_core::shard::transaction::command::{Op, TransactionCommand, TransactionOutcome, TxnId};
 
+use super::attempts::claim_of;
+use super::family::target_of;
+use super::format::needs_format_8;
 use super::queue::{Claim, Clock, Queue, Record};
 use super::replica::Replica;
 use super::space::Stall;
@@ -36,7 +43,7 @@ pub(super) struct Oracle {
     /// Whether the topic has the retention rule of a new queue.
     pub(super) has_retention: bool,
     pub(super) stall: Option<Stall>,
-    /// The jobs and the keys that the current command's seek has kept.
+    /// The jobs and the keys that the current command's seek has kept, or its job's children.
     pub(super) carried: usize,
     /// Every claim that was granted.
     pub(super) grants: BTreeMap<ClaimId, Granted>,
@@ -58,7 +65,8 @@ pub(super) struct Granted {
     pub(super) logs: Vec<Log>,
     pub(super) attempts: u32,
     pub(super) details: JobDetails,
-    is_acked: bool,
+    pub(super) relations: Relations,
+    pub(super) is_acked: bool,
     /// Whether a seek or the destruction of its queue has ended it.
     pub(super) is_cleared: bool,
 }
@@ -75,19 +83,25 @@ impl Oracle {
         let is_step = wall_ms.abs_diff(self.clock.wall_ms) > CLOCK_ERROR_MS;
         self.has_seen_clock_error |= is_step && self.clock.entry > 0;
         let is_revised = self.clock.is_revised || version >= REVISED;
-        self.clock = Clock { now, wall_ms, entry: self.clock.entry + 2, is_revised };
+        self.clock =
+            Clock { now, wall_ms, entry: self.clock.entry + 2, is_revised, is_restoring: false };
         let claims =
             self.queues.iter().flat_map(|(proc, it)| it.claims.iter().map(move |it| (proc, it)));
-        let overdue = claims.filter(|(_, (_, claim))| claim.ends <= now);
-        let overdue: Vec<_> =
-            overdue.map(|(proc, (id, _))| (proc.clone(), *id, self.is_acking(*id))).collect();
+        let mut overdue: Vec<_> = claims.filter(|(_, (_, claim))| claim.ends <= now).collect();
+        overdue.sort_by_key(|(_, (_, claim))| claim.ends);
+        let overdue: Vec<_> = overdue
+            .into_iter()
+            .map(|(proc, (id, _))| (proc.clone(), *id, self.is_acking(*id)))
+            .collect();
         for (proc, id, is_locked) in &overdue {
             let queue = self.queues.get_mut(proc).expect("it has a claim");
             if let Some(claim) = queue.claims.get_mut(id).filter(|_| *is_locked) {
                 claim.ends = now + SECOND;
                 self.reached.add(CoveragePoint::JobPinned);
             } else {
-                queue.fail(*id, JobFailure::Retry(None), Some(LastFailure::TimedOut), self.clock);
+                let error = Some(LastFailure::TimedOut);
+                let cause = is_revised.then(Cause::default);
+                queue.fail(*id, JobFailure::Retry(None), error, cause.as_ref(), self.clock);
                 self.reached.add(CoveragePoint::JobTimedOut);
             }
         }
@@ -107,6 +121,9 @@ impl Oracle {
             (self.log.len(), || format!("OUTCOME: {outcome:?} for {command:?}"));
         let claims: usize = self.queues.values().map(|queue| queue.claims.len()).sum();
         let is_expected = match (command, outcome) {
+            _ if !self.clock.is_revised && needs_format_8(command) => {
+                *outcome == Outcome::Malformed
+            }
             (_, Outcome::Skipped) => self.may_skip(command),
             (Command::Job { name, command, .. }, Outcome::Topic(outcome)) => {
                 self.on_job(proc_named(name), command, *outcome, replica)?
@@ -128,8 +145,10 @@ impl Oracle {
     }
 
     pub(super) fn on_restore(&mut self) {
+        self.clock.is_restoring = true;
         for queue in self.queues.values_mut() {
             for id in queue.claims.keys().copied().collect::<Vec<ClaimId>>() {
+                self.reached.add_if(CoveragePoint::MarkedJobRestored, !queue.can_complete(id));
                 queue.release(id, self.clock);
             }
             queue.note_readiness(self.clock, true);
@@ -137,19 +156,21 @@ impl Oracle {
     }
 
     /// Appends records, which every queue receives. Only the queue `own` indexes them at once.
-    pub(super) fn append(
-        &mut self,
-        own: &str,
-        first: LogId,
-        jobs: Vec<(Bytes, JobDetails)>,
-    ) -> Checked {
+    pub(super) fn append(&mut self, own: &str, first: LogId, jobs: Vec<Record>) -> Checked {
         ensure!(first.seq == len_u64(self.log.len()), "OUTCOME: a job got {first}");
         let mut prepared = self.prepared.values().flatten();
         let is_locked = prepared.any(|(op, _)| matches!(op, TopicOp::Add { .. }));
         ensure!(!is_locked, "OUTCOME: {first} was added before a prepared addition");
-        let is_plain = jobs.iter().all(|(_, details)| *details == JobDetails::default());
-        for (place, (body, details)) in (0..).zip(jobs) {
-            let record = Record { id: first.plus(place), body, details };
+        let is_plain = jobs.iter().all(|job| {
+            job.details == JobDetails::default()
+                && job.reference.is_none()
+                && job.children.is_none()
+        });
+        for (place, job) in (0..).zip(jobs) {
+            let id = first.plus(place);
+            let mut earlier = self.log[len_usize(first.seq)..].iter();
+            let parent = earlier.find(|it| it.child_seqs().contains(&id.seq)).map(|it| it.id.seq);
+            let record = Record { id, parent, ..job };
             for (proc, queue) in &mut self.queues {
                 queue.is_catching_up |= *proc != own && !is_plain;
                 queue.add(&record, self.clock);
@@ -165,14 +186,19 @@ impl Oracle {
     }
 
     /// A command may meet a prepared transaction, or name a job that is not indexed yet.
-    fn may_skip(&self, command: &Command<Bytes>) -> bool {
-        !self.prepared.is_empty()
-            || matches!(command,
-                Command::Job { name, command: JobCommand::Retry(_) | JobCommand::Remove(_), .. }
-                    if self.queues.get(proc_named(name)).is_some_and(|queue| queue.is_catching_up))
+    fn may_skip(&mut self, command: &Command<Bytes>) -> bool {
+        let Command::Job { name, command, .. } = command else { return !self.prepared.is_empty() };
+        let proc = proc_named(name);
+        if let Some(target) = target_of(command) {
+            return self.may_await(proc, &target);
+        }
+        let awaits_index = ref_of(command).is_some()
+            && self.queues.get(proc).is_some_and(|queue| queue.is_catching_up);
+        self.reached.add_if(CoveragePoint::RefAwaitedIndex, awaits_index);
+        awaits_index || !(self.prepared.is_empty() || matches!(command, JobCommand::Report { .. }))
     }
 
-    fn is_acking(&self, claim: ClaimId) -> bool {
+    pub(super) fn is_acking(&self, claim: ClaimId) -> bool {
         let ends =
             |op: &_| matches!(op, TopicOp::Proc { op: ProcOp::End { id, .. }, .. } if *id == claim);
         self.prepared.values().flatten().any(|(op, _)| ends(op))
@@ -189,7 +215,7 @@ impl Oracle {
         }
     }
 
-    fn open(&mut self, proc: &str) -> &mut Queue {
+    pub(super) fn open(&mut self, proc: &str) -> &mut Queue {
         self.queues.entry(proc.to_owned()).or_insert_with(|| {
             let mut queue = Queue::default();
             let first = self.first.max(self.destroyed.remove(proc).unwrap_or(0));
@@ -208,65 +234,41 @@ impl Oracle {
         outcome: TopicOutcome,
         replica: &mut Replica,
     ) -> Checked<bool> {
-        if let JobCommand::Retry(id) | JobCommand::Remove(id) = command {
-            let is_missed = self.clock.is_revised && self.prepared_jobs().any(|it| it == *id);
-            ensure!(
-                !is_missed,
-                "OUTCOME: {command:?} has passed the transaction that adds its job"
-            );
+        if let Some(target) = target_of(command) {
+            return Ok(outcome == self.manage(proc, &target, command)?);
         }
         if let Some(error) = self.refusal_of_queue(proc, command.creates()) {
             return Ok(outcome == TopicOutcome::Refused(error));
         }
+        if let Some(id) = claim_of(command) {
+            return Ok(self.on_claim(proc, id, command, outcome));
+        }
+        if ref_of(command).is_some() && !self.queues.get(proc).is_some_and(Queue::keeps_ended) {
+            return Ok(outcome == TopicOutcome::Refused(NOT_KEPT));
+        }
         let clock = self.clock;
-        let is_locked = matches!(command,
-            JobCommand::Finish { id, .. } | JobCommand::Defer { id, .. } if self.is_acking(*id));
         let queue = self.open(proc);
-        let state_of = |id: &LogId| {
-            queue.jobs.get(&id.seq).filter(|it| it.record.id == *id).map(|it| it.state)
-        };
         let expected = match command {
             JobCommand::Add { jobs, .. } => {
                 let TopicOutcome::Published(receipt) = outcome else { return Ok(false) };
-                self.append(proc, receipt.first, details_of(jobs, clock.wall_ms, clock))?;
-                outcome
+                let owner = ref_of(command).and_then(|name| queue.owner(name));
+                let duplicate = receipt.is_duplicate.then_some(receipt.first);
+                let is_owner = duplicate == owner.map(|job| job.record.id);
+                ensure!(is_owner, "REF: {command:?} has met {owner:?}, and got {receipt:?}");
+                match duplicate {
+                    Some(_) => self.reached.add(CoveragePoint::RefTaken),
+                    None => {
+                        self.append(proc, receipt.first, records_of(jobs, clock.wall_ms, clock))?
+                    }
+                }
+                let count = if jobs[0].children.is_some() { 1 } else { jobs.len() };
+                return Ok(receipt.count.try_into() == Ok(count));
             }
             JobCommand::Configure { settings, paused, .. } => {
                 queue.configure(settings);
                 queue.is_paused = paused.unwrap_or(queue.is_paused);
                 TopicOutcome::Done
             }
-            JobCommand::Finish { id, .. } | JobCommand::Defer { id, .. }
-                if !queue.claims.contains_key(id) =>
-            {
-                return Ok(matches!(outcome, TopicOutcome::Refused(_)));
-            }
-            JobCommand::Finish { id, failure, error } => {
-                queue.fail(*id, *failure, Some(LastFailure::Error(error.clone())), clock);
-                return Ok(outcome == TopicOutcome::Done && !is_locked);
-            }
-            JobCommand::Defer { id, delay, .. } => {
-                queue.defer(*id, *delay, clock);
-                return Ok(outcome == TopicOutcome::Done && !is_locked);
-            }
-            JobCommand::Retry(id) => {
-                let is_retried = matches!(
-                    state_of(id),
-                    Some(JobState::Delayed | JobState::Retrying | JobState::Dead)
-                );
-                let was_dead = state_of(id) == Some(JobState::Dead);
-                if is_retried {
-                    queue.job(id.seq).enter(JobState::Waiting, clock);
-                }
-                self.reached.add_if(CoveragePoint::DeadJobRetried, was_dead);
-                TopicOutcome::Changed(is_retried)
-            }
-            JobCommand::Remove(id) => match state_of(id) {
-                Some(JobState::Running) => TopicOutcome::Refused(TopicError::Running),
-                found => {
-                    TopicOutcome::Changed(found.and_then(|_| queue.jobs.remove(&id.seq)).is_some())
-                }
-            },
             JobCommand::SetKey { key, settings, paused } => {
                 queue.set_key(key, *settings, *paused);
                 TopicOutcome::Done
@@ -303,7 +305,8 @@ impl Oracle {
                 held.for_each(|(id, _)| queue.withdraw(id, clock));
             }
             (ProcStep::Extend { id, time }, _) => {
-                let Some(claim) = queue.claims.get_mut(&id) else {
+                let can_complete = queue.can_complete(id);
+                let Some(claim) = queue.claims.get_mut(&id).filter(|_| can_complete) else {
                     return Ok(matches!(outcome, TopicOutcome::Refused(_)));
                 };
                 claim.ends = claim.ends.max(clock.now + time);
@@ -325,7 +328,7 @@ impl Oracle {
         let queue = self.queues.get_mut(proc).expect("it has granted claims");
         let claims = replica.granted(proc, grant);
         ensure!(u32::try_from(claims.len()) == Ok(grant.claims), "VIEW: {grant:?} has {claims:?}");
-        for (id, claim, details) in claims {
+        for (id, claim, details, relations) in claims {
             let seqs: Vec<u64> = claim.page.logs.iter().map(|log| log.id.seq).collect();
             queue.start(id.number, &seqs, clock, is_busy)?;
             for log in &claim.page.logs {
@@ -336,6 +339,8 @@ impl Oracle {
                     is_same && job.has_details(&details),
                     "VIEW: {job:?} was granted as {claim:?}, {details:?}"
                 );
+                let is_related = queue.has_relations(job, &relations);
+                ensure!(is_related, "FAMILY: {job:?} was granted with {relations:?}");
             }
             queue
                 .claims
@@ -347,6 +352,7 @@ impl Oracle {
                 logs: claim.page.logs,
                 attempts: claim.attempts,
                 details,
+                relations,
                 is_acked: false,
                 is_cleared: false,
             };
@@ -362,7 +368,10 @@ impl Oracle {
             self.append(
                 "",
                 first,
-                bodies.iter().map(|body| (body.clone(), JobDetails::default())).collect(),
+                bodies
+                    .iter()
+                    .map(|body| Record { body: body.clone(), ..Record::default() })
+                    .collect(),
             )?;
         }
         self.has_retention |= matches!(command, TopicCommand::RetainFinished(_));
@@ -393,6 +402,8 @@ impl Oracle {
         };
         let own = self.own_ops(ops, outcome);
         let refusal = own.iter().find_map(|(op, _)| self.refusal(op));
+        let refusal = refusal.or_else(|| self.refusal_of_refs(own.iter().map(|(op, _)| op)));
+        self.reached.add_if(CoveragePoint::RefRefused, refusal == Some(TopicError::NameTaken));
         if let Outcome::Transaction(failure) = outcome
             && !matches!(failure, TransactionOutcome::Prepared | TransactionOutcome::Committed)
         {
@@ -442,23 +453,32 @@ impl Oracle {
         let Some(queue) = self.queues.get(proc_named(name)) else {
             return Some(TopicError::NoProc);
         };
-        if let ProcOp::End { id, .. } = op {
+        if let ProcOp::End { id, ending } = op {
             let is_acked = self.grants.get(id).is_some_and(|grant| grant.is_acked);
             let error = if is_acked { TopicError::Acked } else { TopicError::Fenced };
-            return (!queue.claims.contains_key(id)).then_some(error);
+            let is_allowed = match ending {
+                Ending::Ack | Ending::Bury => queue.can_complete(*id),
+                Ending::Return | Ending::Fail { .. } => queue.claims.contains_key(id),
+            };
+            return (!is_allowed).then_some(error);
         }
         let has_copy = queue.jobs.range(..self.first).any(|(_, job)| {
             job.state == JobState::Delayed || (job.is_active() && job.has_old_copy)
         });
-        (*op == ProcOp::Seek(Offset::All) && has_copy).then_some(TopicError::Collected)
+        let rewinds = matches!(op, ProcOp::Seek(offset) if *offset != Offset::Live);
+        (rewinds && has_copy).then_some(TopicError::Collected)
     }
 
     fn commit(&mut self, op: &TopicOp<Bytes>, placed: Placed) -> Checked {
         if let (TopicOp::Add { name, jobs, .. }, Some((ms, first))) = (op, placed) {
             self.open(proc_named(name));
-            return self.append(proc_named(name), first, details_of(jobs, ms, self.clock));
+            return self.append(proc_named(name), first, records_of(jobs, ms, self.clock));
         }
-        ensure!(self.refusal(op).is_none(), "OUTCOME: the prepared {op:?} can no longer commit");
+        // A prepared ack ignores a later cancellation.
+        let is_open = matches!(op, TopicOp::Proc { op: ProcOp::End { id, .. }, .. }
+            if self.queues.values().any(|queue| queue.claims.contains_key(id)));
+        let is_allowed = is_open || self.refusal(op).is_none();
+        ensure!(is_allowed, "OUTCOME: the prepared {op:?} can no longer commit");
         let TopicOp::Proc { name, op } = op else { return Ok(()) };
         let (clock, proc) = (self.clock, proc_named(name));
         let queue = self.queues.get_mut(proc).expect("the operation was allowed");
@@ -473,23 +493,12 @@ impl Oracle {
             match ending {
                 Ending::Ack | Ending::Bury => queue.complete(id, clock),
                 Ending::Return => queue.release(id, clock),
-                Ending::Fail { delay } => queue.fail(id, JobFailure::Retry(delay), None, clock),
+                Ending::Fail { delay } => {
+                    queue.fail(id, JobFailure::Retry(delay), None, None, clock)
+                }
             }
         } else if let ProcOp::Seek(offset) = op {
-            let first =
-                if *offset == Offset::Live { self.log.len() } else { len_usize(self.first) };
-            let copies = queue.jobs.range(..self.first).filter(|(_, job)| job.is_active());
-            let copies = copies.filter(|_| *offset == Offset::All);
-            let copies: Vec<u64> = copies.map(|(seq, _)| *seq).collect();
-            queue.reset(&self.log[first..], clock);
-            self.carried = copies.len() + queue.meters.len();
-            for seq in copies {
-                let mut record = self.log[len_usize(seq)].clone();
-                record.details.due_ms = None;
-                queue.add(&record, clock);
-                queue.job(seq).may_be_copied = true;
-            }
-            self.stall = None;
+            self.seek(proc, *offset);
         } else if let ProcOp::Configure { options, .. } = op {
             queue.options.max_attempts = options.max_reclaims.unwrap_or(queue.options.max_attempts);
         } else if *op == ProcOp::Destroy {
@@ -498,10 +507,40 @@ impl Oracle {
         }
         Ok(())
     }
+
+    fn seek(&mut self, proc: &str, offset: Offset) {
+        let queue = self.queues.get_mut(proc).expect("the seek was allowed");
+        let from = match offset {
+            Offset::All => 0,
+            Offset::Live => len_u64(self.log.len()),
+            Offset::After(Position::Seq(seq)) => seq + 1,
+            Offset::After(_) => unreachable!("the workloads seek by `seq`"),
+        };
+        let first = self.first.max(from);
+        let copies = queue.jobs.range(from..first).filter(|(_, job)| job.is_active());
+        let mut records = Vec::new();
+        for (seq, job) in copies {
+            let mut record = self.log[len_usize(*seq)].clone();
+            record.details.due_ms = None;
+            record.reference = job.reference().cloned();
+            self.reached.add_if(CoveragePoint::ParentCarried, record.children > Some(0));
+            records.push(record);
+        }
+        self.carried = records.len() + queue.meters.len();
+        records.extend_from_slice(&self.log[len_usize(first)..]);
+        queue.reset(&records, self.clock);
+        queue.jobs.range_mut(..first).for_each(|(_, job)| job.may_be_copied = true);
+        self.stall = None;
+    }
 }
 
-fn details_of(jobs: &[NewJob<Bytes>], ms: u64, clock: Clock) -> Vec<(Bytes, JobDetails)> {
-    let details = |job: &NewJob<Bytes>| {
+/// The ref of the job that a command adds.
+fn ref_of(command: &JobCommand<Bytes>) -> Option<&Bytes> {
+    if let JobCommand::Add { jobs, .. } = command { jobs[0].reference.as_ref() } else { None }
+}
+
+fn records_of(jobs: &[NewJob<Bytes>], ms: u64, clock: Clock) -> Vec<Record> {
+    let record = |job: &NewJob<Bytes>| {
         let mut details = JobDetails::default();
         (details.key, details.priority) = (job.key.clone(), job.priority);
         details.due_ms = job.due.map(|due| match due {
@@ -509,9 +548,10 @@ fn details_of(jobs: &[NewJob<Bytes>], ms: u64, clock: Clock) -> Vec<(Bytes, JobD
             Due::At(at) => at,
         });
         details.due_ms.take_if(|due| clock.is_revised && *due <= ms.max(clock.wall_ms));
-        (job.body.clone(), details)
+        let NewJob { body, reference, children, .. } = job.clone();
+        Record { body, details, reference, children, ..Record::default() }
     };
-    jobs.iter().map(details).collect()
+    jobs.iter().map(record).collect()
 }
 
 /// Whether an error means that a claim is not open.
@@ -524,7 +564,7 @@ pub(super) fn proc_named(name: &[u8]) -> &str {
 }
 
 /// The version that revised the rules of queues.
-pub(super) const REVISED: u8 = 8;
+pub(crate) const REVISED: u8 = 8;
 /// A step of the wall clock after which a schedule may repeat an occurrence: a day, less the
 /// difference between ordinary clocks.
 pub(super) const CLOCK_ERROR_MS: u64 = 20 * 3_600_000;

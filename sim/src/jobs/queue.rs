@@ -5,16 +5,21 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use ring_core::shard::topic::id::{ClaimId, LogId};
+use ring_core::shard::topic::job::attempt::Cause;
 use ring_core::shard::topic::job::command::JobFailure;
 use ring_core::shard::topic::job::options::{KeyLimits, KeySettings, QueueSettings, Rate};
 use ring_core::shard::topic::job::query::{JobDetails, JobState, JobTotals};
+use ring_core::shard::topic::job::view::ChildOutcome;
 use ring_core::shard::topic::query::LastFailure;
 use ring_core::time::nanos;
 
 use super::SECOND;
+use super::attempts::{Failed, Reported};
+use super::family::Fate;
 use super::grants::Turns;
 use super::rates::Meter;
 use super::schedules::Schedule;
+use crate::coverage::CoveragePoint;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Queue {
@@ -35,13 +40,22 @@ pub(super) struct Queue {
     pub(super) has_changed_options: bool,
     /// Whether a job has completed since the upgrade to version 8, and so has woken retention.
     pub(super) has_revised_completion: bool,
+    /// How each job has ended since the last seek, even if it is gone.
+    pub(super) fates: BTreeMap<u64, Fate>,
+    /// Every failure with details since the last seek, with the `seq` of its job.
+    pub(super) failures: Vec<(u64, Failed)>,
+    /// The coverage points of the current entry.
+    pub(super) reached: Vec<CoveragePoint>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Record {
     pub(super) id: LogId,
     pub(super) body: Bytes,
     pub(super) details: JobDetails,
+    pub(super) reference: Option<Bytes>,
+    pub(super) parent: Option<u64>,
+    pub(super) children: Option<u32>,
 }
 
 #[derive(Clone, Debug)]
@@ -66,6 +80,14 @@ pub(super) struct Job {
     pub(super) added: u64,
     /// The wall-clock time at which it entered its state, since version 8.
     pub(super) since_ms: Option<u64>,
+    /// When it last ended by the wall clock, unless a restore ended it.
+    pub(super) ended_ms: Option<u64>,
+    pub(super) is_cancelled: bool,
+    /// Whether a later job has taken its ref.
+    pub(super) has_lost_ref: bool,
+    pub(super) reported: Reported,
+    /// The outcomes of its children, since it has been active.
+    pub(super) seen: Option<Vec<Fate>>,
 }
 
 #[derive(Clone, Debug)]
@@ -97,11 +119,14 @@ pub(super) struct Clock {
     pub(super) entry: u64,
     /// Whether the entry has version 8 or later.
     pub(super) is_revised: bool,
+    /// Whether a restore is under way, whose wall clock the model does not know.
+    pub(super) is_restoring: bool,
 }
 
 impl Queue {
     pub(super) fn add(&mut self, record: &Record, clock: Clock) {
-        let is_delayed = record.details.due_ms.is_some();
+        record.reference.iter().for_each(|name| self.disown(name));
+        let is_delayed = record.details.due_ms.is_some() || record.children > Some(0);
         let latest = if self.is_catching_up { u64::MAX } else { clock.entry };
         let job = Job {
             record: record.clone(),
@@ -116,6 +141,11 @@ impl Queue {
             has_old_copy: false,
             added: clock.now,
             since_ms: None,
+            ended_ms: None,
+            is_cancelled: false,
+            has_lost_ref: false,
+            reported: Reported::default(),
+            seen: None,
         };
         self.jobs.insert(record.id.seq, job);
     }
@@ -123,9 +153,16 @@ impl Queue {
     /// Starts again with these records, as after a seek.
     pub(super) fn reset(&mut self, records: &[Record], clock: Clock) {
         (self.jobs, self.claims, self.turns) = Default::default();
+        self.fates.clear();
+        self.failures.clear();
         self.meters.retain(|_, _| clock.is_revised);
         self.is_catching_up = true;
         records.iter().for_each(|record| self.add(record, clock));
+        self.release_parents(clock);
+        let is_split = |job: &Job| job.record.parent.is_some() && self.parent(job).is_none();
+        if self.jobs.values().any(is_split) {
+            self.reached.push(CoveragePoint::FamilySplit);
+        }
     }
 
     pub(super) fn configure(&mut self, settings: &QueueSettings) {
@@ -166,6 +203,15 @@ impl Queue {
         self.jobs.values().filter(move |job| job.key() == key)
     }
 
+    pub(super) fn keeps_ended(&self) -> bool {
+        self.options.keep_completed > 0 && self.options.keep_dead > 0
+    }
+
+    /// Whether a claim is open, and its job was not cancelled.
+    pub(super) fn can_complete(&self, id: ClaimId) -> bool {
+        self.claims.get(&id).is_some_and(|claim| !self.jobs[&claim.seqs[0]].is_cancelled)
+    }
+
     /// When a dead or completed job is removed.
     pub(super) fn expiry(&self, job: &Job) -> u64 {
         let is_dead = job.state == JobState::Dead;
@@ -177,6 +223,13 @@ impl Queue {
         self.has_revised_completion |= clock.is_revised;
         for &seq in &seqs {
             self.totals.completed += 1;
+            // Only an ack that was prepared before the parent's cancellation completes such a job.
+            if std::mem::take(&mut self.job(seq).is_cancelled) {
+                self.reached.push(CoveragePoint::MarkedJobCompleted);
+            }
+            let result = self.job(seq).reported.staged.take();
+            self.reached.extend(result.is_some().then_some(CoveragePoint::ResultPublished));
+            self.fates.insert(seq, (ChildOutcome::Completed, result));
             self.end(
                 seq,
                 JobState::Completed,
@@ -188,7 +241,10 @@ impl Queue {
 
     pub(super) fn release(&mut self, id: ClaimId, clock: Clock) {
         for seq in self.claims.remove(&id).into_iter().flat_map(|claim| claim.seqs) {
-            self.job(seq).enter(JobState::Waiting, clock);
+            match self.jobs[&seq].is_cancelled {
+                true => self.bury(seq, clock),
+                false => self.job(seq).enter(JobState::Waiting, clock),
+            }
         }
     }
 
@@ -206,8 +262,11 @@ impl Queue {
     /// Defers a job that has a row, or any claim by 0.
     pub(super) fn defer(&mut self, id: ClaimId, delay: u64, clock: Clock) {
         let seq = self.claims[&id].seqs[0];
+        let runs_again = self.can_complete(id);
         self.withdraw(id, clock);
-        self.retry_at(seq, self.due_after(Some(delay), 0, clock), clock);
+        if runs_again {
+            self.retry_at(seq, self.due_after(Some(delay), 0, clock), clock);
+        }
     }
 
     pub(super) fn fail(
@@ -215,6 +274,7 @@ impl Queue {
         id: ClaimId,
         failure: JobFailure,
         error: Option<LastFailure>,
+        cause: Option<&Cause<Bytes>>,
         clock: Clock,
     ) {
         let Some(Claim { seqs, .. }) = self.claims.remove(&id) else { return };
@@ -227,6 +287,12 @@ impl Queue {
             }
             return;
         };
+        if self.jobs[&seq].reported.staged.is_some() {
+            self.reached.push(CoveragePoint::ResultDiscarded);
+        }
+        if self.jobs[&seq].is_cancelled {
+            return self.bury(seq, clock);
+        }
         if let JobFailure::Postponed(delay) = failure {
             let is_ordered =
                 self.jobs[&seq].key().is_some_and(|key| self.limits(key).0.concurrency == 1);
@@ -237,12 +303,21 @@ impl Queue {
         (job.attempts, job.record.details.last_error) = (job.attempts + 1, error);
         let attempts = job.attempts;
         self.totals.failed += 1;
+        cause.into_iter().for_each(|cause| self.note_failure(seq, cause, clock));
         let is_exhausted = self.options.limits_attempts && attempts >= self.options.max_attempts;
         if is_exhausted || failure == JobFailure::Permanent {
             self.totals.dead += 1;
-            return self.end(seq, JobState::Dead, self.options.keep_dead > 0, clock);
+            return self.bury(seq, clock);
         }
         self.retry_at(seq, self.due_after(delay, attempts, clock), clock);
+    }
+
+    /// Makes a job dead.
+    pub(super) fn bury(&mut self, seq: u64, clock: Clock) {
+        let is_cancelled = self.jobs[&seq].is_cancelled;
+        let outcome = if is_cancelled { ChildOutcome::Cancelled } else { ChildOutcome::Dead };
+        self.fates.insert(seq, (outcome, None));
+        self.end(seq, JobState::Dead, self.options.keep_dead > 0, clock);
     }
 
     pub(super) fn job(&mut self, seq: u64) -> &mut Job {
@@ -267,9 +342,11 @@ impl Queue {
 
     fn end(&mut self, seq: u64, state: JobState, is_kept: bool, clock: Clock) {
         self.job(seq).enter(state, clock);
+        self.job(seq).ended_ms = (!clock.is_restoring).then_some(clock.wall_ms);
         if !is_kept {
             self.jobs.remove(&seq);
         }
+        self.release_parents(clock);
     }
 }
 
@@ -294,6 +371,9 @@ impl Job {
     pub(super) fn enter(&mut self, state: JobState, clock: Clock) {
         if (self.state, state) == (JobState::Dead, JobState::Waiting) {
             (self.attempts, self.has_started) = (0, false);
+        }
+        if !state.is_finished() {
+            self.reported = Reported::default();
         }
         self.since_ms = clock.is_revised.then_some(clock.wall_ms);
         self.has_started |= state == JobState::Running;

@@ -11,12 +11,14 @@ use ring_core::shard::command::{Answer, ItemOutcome, Payload, Query};
 use ring_core::shard::task::{News, StoreDone, StoreTask};
 use ring_core::shard::topic::command::Grant;
 use ring_core::shard::topic::id::ClaimId;
+use ring_core::shard::topic::job::command::JobTarget;
 use ring_core::shard::topic::job::query::{JobAnswer, JobDetails, JobQuery};
+use ring_core::shard::topic::job::view::Relations;
 use ring_core::shard::topic::query::{Idle, OpenClaim, TopicAnswer, TopicQuery};
 use ring_core::shard::{Allowance, Worker};
 use ring_core::store::StoreState;
 
-use super::store::Counted;
+use super::store::{Counted, job_rows};
 use super::{Checked, TOPIC, bytes};
 
 /// One replica.
@@ -30,8 +32,14 @@ pub struct Replica {
     /// The waiting polls, each with its topic and proc.
     polls: BTreeMap<ReadId, (Bytes, Bytes)>,
     last_poll: ReadId,
+    /// The parked waits for jobs, and those that have been answered.
+    pub(super) waits: BTreeMap<ReadId, Wait>,
+    pub(super) ended_waits: Vec<(Wait, TopicAnswer)>,
     applied: Vec<StoreDone>,
 }
+
+/// A queue's proc, and the awaited job.
+type Wait = (String, JobTarget<Bytes>);
 
 /// What all replicas of a shard have in common.
 #[derive(Clone, Debug)]
@@ -76,16 +84,23 @@ impl Replica {
     }
 
     /// Reads the claims of a grant.
-    pub fn granted(&mut self, proc: &str, grant: Grant) -> Vec<(ClaimId, OpenClaim, JobDetails)> {
+    pub fn granted(
+        &mut self,
+        proc: &str,
+        grant: Grant,
+    ) -> Vec<(ClaimId, OpenClaim, JobDetails, Relations)> {
         let (mut all, mut first) = (Vec::new(), grant.first);
         let end = first.number + u64::from(grant.claims);
         while let Ok(claims @ 1..) = u32::try_from(end.saturating_sub(first.number))
-            && let TopicAnswer::Job(answer) =
+            && let TopicAnswer::Job(mut answer) =
                 self.query(TopicQuery::Granted { name: bytes(proc), first, claims })
+            && let mut relations = BTreeMap::from_iter(answer.take_relations())
             && let JobAnswer::Granted { claims, next, .. } = *answer
         {
             all.extend(claims.into_iter().map(|(claim, _, details)| {
-                (ClaimId { number: claim.number, ..first }, claim, *details.unwrap_or_default())
+                let id = ClaimId { number: claim.number, ..first };
+                let relations = relations.remove(&id.number).unwrap_or_default();
+                (id, claim, *details.unwrap_or_default(), relations)
             }));
             first.number = next;
         }
@@ -112,6 +127,8 @@ impl Replica {
             setup,
             polls: BTreeMap::new(),
             last_poll: QUERY,
+            waits: BTreeMap::new(),
+            ended_waits: Vec::new(),
             applied: Vec::new(),
         }
     }
@@ -136,6 +153,36 @@ impl Replica {
         let poll = TopicQuery::Poll { name: bytes(proc), count: 1, known: Some(Idle::Nothing) };
         self.run([self.read(self.last_poll, poll)]);
         self.polls.contains_key(&self.last_poll)
+    }
+
+    /// Begins to wait for a job, even if a transaction has locked it. Returns whether the wait is
+    /// parked.
+    pub(super) fn wait(&mut self, proc: &str, target: &JobTarget<Bytes>) -> bool {
+        self.last_poll.0 += 1;
+        self.waits.insert(self.last_poll, (proc.into(), target.clone()));
+        let query = TopicQuery::Job { name: bytes(proc), query: JobQuery::Wait(target.clone()) };
+        if let [StoreDone::Locked { read }] = self.run([self.read(self.last_poll, query)])[..] {
+            self.run([StoreTask::CloseLocked { read, group: self.setup.group, answers: true }]);
+        }
+        self.waits.contains_key(&self.last_poll)
+    }
+
+    /// Whether a query gets no response for now.
+    pub(super) fn is_held(&mut self, proc: &str, query: JobQuery) -> bool {
+        let group = self.setup.group;
+        let query = TopicQuery::Job { name: bytes(proc), query };
+        let close = match self.run([self.read(QUERY, query)])[..] {
+            [] => StoreTask::CloseWatch { read: QUERY, group },
+            [StoreDone::Locked { read }] => StoreTask::CloseLocked { read, group, answers: true },
+            _ => return false,
+        };
+        self.run([close]);
+        true
+    }
+
+    /// The number of failures that a queue keeps.
+    pub(super) fn failures_max(&self) -> usize {
+        self.setup.caps.get(Cap::QueueFailures, 10_000)
     }
 
     /// Whether the last entry has left work of queues overdue.
@@ -182,7 +229,7 @@ impl Replica {
         while self.worker.has_garbage() {
             self.run([]);
         }
-        self.worker.store().job_rows()
+        job_rows(&self.worker.store().rows)
     }
 
     pub(super) fn run(&mut self, tasks: impl IntoIterator<Item = StoreTask>) -> Vec<StoreDone> {
@@ -192,6 +239,12 @@ impl Replica {
             self.worker.run([StoreTask::Step], &mut done);
         }
         done.retain(|done| {
+            if let StoreDone::Read { read, answer: Answer::Topic(answer) } = done
+                && let Some(wait) = self.waits.remove(read)
+            {
+                self.ended_waits.push((wait, (**answer).clone()));
+                return false;
+            }
             !matches!(done, StoreDone::Read { read, .. } if self.polls.remove(read).is_some())
         });
         done

@@ -11,6 +11,7 @@ use ring_core::shard::topic::job::query::{JobAnswer, JobDetails, JobQuery, Sched
 use ring_core::shard::topic::query::{TopicAnswer, TopicQuery};
 
 use super::oracle::{CLOCK_ERROR_MS, Oracle};
+use super::queue::Record;
 use super::replica::Replica;
 use super::{Checked, Trial};
 use crate::coverage::CoveragePoint;
@@ -152,7 +153,8 @@ impl Oracle {
         }
         self.reached.add(CoveragePoint::ScheduleFired);
         self.schedule(proc, &found.name).last_job = found.last_job;
-        self.append(proc, found.last_job.unwrap_or_default(), vec![(body, details)])
+        let record = Record { body, details, ..Record::default() };
+        self.append(proc, found.last_job.unwrap_or_default(), vec![record])
     }
 
     fn schedule(&mut self, proc: &str, name: &Bytes) -> &mut Schedule {

@@ -116,6 +116,8 @@ impl Shard {
         }
         self.catch_up()?;
         self.leader.drop_polls();
+        // A follower keeps its waits, but has answered them from earlier states.
+        self.follower.ended_waits.clear();
         mem::swap(&mut self.leader, &mut self.follower);
         Ok(())
     }

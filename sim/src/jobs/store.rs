@@ -24,16 +24,6 @@ impl Counted {
         Self { rows, ..Self::default() }
     }
 
-    /// The number of attribute rows and rows of queues.
-    pub(super) fn job_rows(&self) -> usize {
-        let mut count = 0;
-        let scanned = self.rows.scan(&[2], &[3], false, &mut |key, _| {
-            count += usize::from(is_of_queue(key));
-            true
-        });
-        scanned.map_or(usize::MAX, |()| count)
-    }
-
     fn touch(&self, key: &[u8]) {
         self.touched.set(self.touched.get() + u64::from(is_of_queue(key)));
     }
@@ -103,6 +93,16 @@ impl Store for Counted {
     fn snapshot(&self) -> MemoryStore {
         self.rows.clone()
     }
+}
+
+/// The number of attribute rows and rows of queues in a store.
+pub fn job_rows(store: &impl View) -> usize {
+    let mut count = 0;
+    let scanned = store.scan(&[2], &[3], false, &mut |key, _| {
+        count += usize::from(is_of_queue(key));
+        true
+    });
+    scanned.map_or(usize::MAX, |()| count)
 }
 
 fn is_of_queue(key: &[u8]) -> bool {

@@ -89,6 +89,10 @@ impl Oracle {
         self.note_background(replica)?;
         self.check_timers().map_err(|problem| format!("{problem}, after {:?}", replica.news))?;
         self.check_space(replica)?;
+        for queue in self.queues.values_mut() {
+            queue.check_families()?;
+            queue.reached.drain(..).for_each(|point| self.reached.add(point));
+        }
         for (proc, queue) in &self.queues {
             let waits = replica.has_waiting_poll(proc);
             ensure!(
@@ -104,6 +108,7 @@ impl Oracle {
         replica.topic.clone_from(&self.topic);
         let default = default_proc(&self.topic);
         for proc in [proc_named(&default), SECOND_PROC] {
+            self.inspect(proc, replica, rng)?;
             let Some(queue) = self.queues.get(proc) else {
                 ensure!(replica.job_query(proc, JobQuery::Status).is_none(), "VIEW: {proc} exists");
                 continue;
@@ -144,6 +149,9 @@ impl Oracle {
         let size = len_u64(records.map(|record| record.body.len()).sum());
         let oldest = jobs.find(|job| job.is_active()).map(|job| job.record.id);
         let status = &queues[0];
+        let dead = self.queues[proc].jobs.values().filter(|job| job.state == JobState::Dead);
+        let cancelled = len_u64(dead.filter(|job| job.is_cancelled).count());
+        ensure!(status.cancelled == cancelled, "CANCEL: {cancelled} were shown as {status:?}");
         let is_same = status.bytes == Some(size) && status.oldest_job == oldest;
         ensure!(
             is_same,
@@ -206,7 +214,11 @@ impl Queue {
         }
     }
 
-    fn check_list(&self, found: &[JobRecord], is_listed: impl Fn(&Job) -> bool) -> Checked {
+    pub(super) fn check_list(
+        &self,
+        found: &[JobRecord],
+        is_listed: impl Fn(&Job) -> bool,
+    ) -> Checked {
         let returned = found.iter().find(|job| !self.jobs.contains_key(&job.id.seq));
         ensure!(returned.is_none(), "ONCE: {returned:?} is listed after its completion or removal");
         let expected: Vec<&Job> = self.jobs.values().filter(|job| is_listed(job)).collect();
@@ -299,7 +311,7 @@ impl Job {
     fn is_due(&self, clock: Clock, length_at: u64, due_at: u64) -> bool {
         if self.state != JobState::Retrying {
             return self.state == JobState::Delayed
-                && self.record.details.due_ms <= Some(clock.wall_ms);
+                && self.record.details.due_ms.is_some_and(|due| due <= clock.wall_ms);
         }
         let since_ms = self.since_ms.filter(|_| length_at - self.since >= 10 * SECOND);
         let delay_ms = (due_at - self.since + SECOND).div_ceil(1_000_000);

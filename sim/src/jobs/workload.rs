@@ -22,12 +22,15 @@ use ring_core::shard::{Allowance, PAYLOAD_VERSION};
 use super::oracle::REVISED;
 use super::schedules::{CALENDARS, DAY_MS};
 use super::{Checked, PROCS, SECOND, TOPIC, Trial, bytes, on_proc};
+use crate::coverage::Reached;
+
+mod tracking;
 
 struct Workload {
     trial: Trial,
     rng: Rng,
-    /// The frequency of each of `STEPS`. A seed leaves some steps out, so that others reach depth.
-    weights: Vec<u64>,
+    /// The steps with their frequencies. A seed leaves some out, so that others reach depth.
+    steps: Vec<(Step, u64)>,
     /// Of 8, how many jobs have a key, a priority and a delay, and how many commands go to the
     /// second queue.
     shares: [u64; 4],
@@ -64,7 +67,7 @@ const STEPS: [(Step, u64, bool); 18] = [
     (Workload::change_allowance, 3, false),
 ];
 
-pub(super) fn run(seed: u64) -> Checked {
+pub(super) fn run(seed: u64) -> Checked<Reached> {
     let mut rng = Rng::new(seed);
     let lowered = [
         Cap::ScheduledRecords,
@@ -76,11 +79,12 @@ pub(super) fn run(seed: u64) -> Checked {
     ];
     let values = lowered.map(|_| rng.chance(2, 3).then(|| 1 + small(rng.below(6))));
     let value_of = |cap| lowered.iter().position(|it| *it == cap).and_then(|at| values[at]);
-    let caps =
-        Caps::lowered_for_simulation(|cap| value_of(cap).or((cap == Cap::Sessions).then_some(2)));
+    let fixed = [(Cap::Sessions, 2), (Cap::QueueFailures, 2 + small(seed % 20))];
+    let fixed_of = |cap| fixed.iter().find(|it| it.0 == cap).map(|it| it.1);
+    let caps = Caps::lowered_for_simulation(|cap| value_of(cap).or(fixed_of(cap)));
     let mut workload = Workload {
         trial: Trial::new(seed, &caps),
-        weights: STEPS.iter().map(|step| step.1 * u64::from(step.2 || rng.chance(2, 3))).collect(),
+        steps: choose(&STEPS, &mut rng),
         shares: [rng.below(9), rng.below(5), rng.below(4), rng.below(2) * 3],
         rng,
         member: 0,
@@ -93,14 +97,26 @@ pub(super) fn run(seed: u64) -> Checked {
     workload.configure(PROCS[0])?;
     // One trial in four keeps version 7 for half of its steps.
     let upgrade_at = if seed % 4 == 3 { STEPS_PER_TRIAL / 2 } else { 0 };
-    for number in 0..STEPS_PER_TRIAL {
+    // A third of the trials track single jobs from the start, and a third in a second half.
+    let tracks_at = [u32::MAX, 0, STEPS_PER_TRIAL][len_usize(seed % 3)];
+    let count = if tracks_at == STEPS_PER_TRIAL { 2 * tracks_at } else { STEPS_PER_TRIAL };
+    for number in 0..count {
         if number == upgrade_at {
             workload.trial.shard.version = PAYLOAD_VERSION;
+        }
+        if number == tracks_at {
+            workload.steps.extend(choose(&tracking::STEPS, &mut workload.rng));
+            workload.keep_ended(PROCS[0])?;
         }
         workload.step().map_err(|problem| format!("{problem} (step {number})"))?;
     }
     workload.trial.shard.allowance = None;
-    workload.finish()
+    workload.finish()?;
+    Ok(workload.trial.oracle.reached)
+}
+
+fn choose(steps: &[(Step, u64, bool)], rng: &mut Rng) -> Vec<(Step, u64)> {
+    steps.iter().filter(|step| step.2 || rng.chance(2, 3)).map(|step| (step.0, step.1)).collect()
 }
 
 impl Workload {
@@ -116,15 +132,15 @@ impl Workload {
     }
 
     fn step(&mut self) -> Checked {
-        let mut left = self.rng.below(self.weights.iter().sum());
+        let mut left = self.rng.below(self.steps.iter().map(|(_, weight)| weight).sum());
         let at = self
-            .weights
+            .steps
             .iter()
-            .position(|weight| left.checked_sub(*weight).map(|rest| left = rest).is_none());
+            .position(|(_, weight)| left.checked_sub(*weight).map(|rest| left = rest).is_none());
         let proc = PROCS[usize::from(self.rng.chance(self.shares[3], 8))];
         let pause = Duration::from_millis(self.pick(&[0, 0, 1, 30]));
         self.trial.shard.pass(pause);
-        STEPS[at.unwrap_or(0)].0(self, proc)
+        self.steps[at.unwrap_or(0)].0(self, proc)
     }
 
     fn add(&mut self, proc: &'static str) -> Checked {
@@ -132,10 +148,10 @@ impl Workload {
         if self.rng.chance(4, 5) {
             return self.trial.job(proc, JobCommand::Add { jobs, dedupe: None }).map(drop);
         }
-        self.transact(Op::Topic {
+        self.transact(vec![Op::Topic {
             topic: TOPIC,
             op: TopicOp::Add { ms: None, name: bytes(proc), jobs },
-        })
+        }])
     }
 
     fn take(&mut self, proc: &'static str) -> Checked {
@@ -145,20 +161,25 @@ impl Workload {
         Ok(())
     }
 
-    fn end_claim(&mut self, proc: &'static str) -> Checked {
+    /// Mostly an open claim, with its proc.
+    fn any_claim(&mut self) -> Option<(&'static str, ClaimId)> {
         let queues = PROCS.iter().filter_map(|it| Some((*it, self.trial.oracle.queues.get(*it)?)));
         let mut claims: Vec<_> =
             queues.flat_map(|(proc, it)| it.claims.keys().map(move |id| (proc, *id))).collect();
         if self.rng.chance(1, 10) {
             claims.clone_from(&self.claims);
         }
-        if claims.is_empty() {
-            return self.take(proc);
-        }
-        let ((proc, id), delay) = (self.pick(&claims), self.pick(&[0, 1, 3, 200]) * SECOND);
+        (!claims.is_empty()).then(|| self.pick(&claims))
+    }
+
+    fn end_claim(&mut self, proc: &'static str) -> Checked {
+        let Some((proc, id)) = self.any_claim() else { return self.take(proc) };
+        let delay = self.pick(&[0, 1, 3, 200]) * SECOND;
         let has_row = self.trial.oracle.queues.get(proc).is_some_and(|queue| queue.has_row(id));
         let failure = match self.rng.below(12) {
-            0..=4 => return self.transact(on_proc(proc, ProcOp::End { id, ending: Ending::Ack })),
+            0..=4 => {
+                return self.transact(vec![on_proc(proc, ProcOp::End { id, ending: Ending::Ack })]);
+            }
             5 if self.trial.shard.version >= REVISED && self.rng.chance(1, 2) => {
                 return self.trial.job(proc, JobCommand::defer(id, 0)).map(drop);
             }
@@ -254,7 +275,7 @@ impl Workload {
             2 => return self.trial.change(proc, ProcOp::Seek(Offset::Live)).map(drop),
             _ => ProcOp::Destroy,
         };
-        self.transact(on_proc(proc, op))?;
+        self.transact(vec![on_proc(proc, op)])?;
         if self.rng.chance(1, 2) { self.write(TopicCommand::Delete) } else { Ok(()) }
     }
 
@@ -475,13 +496,17 @@ impl Workload {
         Ok(())
     }
 
-    fn transact(&mut self, op: Op<Bytes>) -> Checked {
+    fn transact(&mut self, ops: Vec<Op<Bytes>>) -> Checked {
+        if self.rng.chance(1, 3) {
+            return self.prepare(ops);
+        }
+        self.trial.run(&Command::Transaction(TransactionCommand::Transact { ops })).map(drop)
+    }
+
+    fn prepare(&mut self, ops: Vec<Op<Bytes>>) -> Checked {
         self.last_number += 1;
         let txn = TxnId { group: GroupId(2), session: SessionId(1), number: self.last_number };
-        let step = match self.rng.chance(1, 3) {
-            true => TransactionCommand::Prepare { txn, patience: SECOND, ops: vec![op] },
-            false => TransactionCommand::Transact { ops: vec![op] },
-        };
+        let step = TransactionCommand::Prepare { txn, patience: SECOND, ops };
         self.trial.run(&Command::Transaction(step)).map(drop)
     }
 

@@ -10,6 +10,10 @@ use ring_core::ids::{GroupId, MemberId};
 use ring_core::node::View;
 use ring_core::raft::message::{Entry, EntryBody};
 use ring_core::registry::{Standing, Table};
+use ring_core::shard::command::Answer;
+use ring_core::shard::topic::job::query::JobAnswer;
+use ring_core::shard::topic::query::TopicAnswer;
+use ring_core::wire::Message;
 
 use super::Oracle;
 use crate::coverage::CoveragePoint;
@@ -21,11 +25,14 @@ pub(super) struct Formats {
     cluster: u8,
     /// The members whose latest process belongs to an earlier release, with its format.
     older: BTreeMap<MemberId, u8>,
+    /// Whether any member has ever run an earlier release.
+    pub(super) has_had_older: bool,
 }
 
 impl Oracle {
     /// Records the format of a member's new process.
     pub(crate) fn on_release(&mut self, member: MemberId, format: u8) {
+        self.formats.has_had_older |= format < CURRENT_FORMAT;
         match format < CURRENT_FORMAT {
             true => self.formats.older.insert(member, format),
             false => self.formats.older.remove(&member),
@@ -56,6 +63,22 @@ impl Oracle {
             }
         }
         cluster > before && before > 1
+    }
+
+    /// Checks that a node of an earlier release gets no response about jobs that it cannot decode.
+    pub(crate) fn on_received_by_older(&mut self, messages: &[Message]) {
+        for message in messages {
+            if let Message::Answer { result: Ok(Answer::Topic(answer)), .. } = message.inner()
+                && let TopicAnswer::Job(answer) = &**answer
+                && let JobAnswer::GrantedRelated { .. }
+                | JobAnswer::Views { .. }
+                | JobAnswer::Children(_)
+                | JobAnswer::Measured { .. }
+                | JobAnswer::Noted = **answer
+            {
+                self.fail("FORMAT", format!("a node of an earlier release receives {answer:?}"));
+            }
+        }
     }
 
     pub(crate) fn cluster_format(&self) -> u8 {

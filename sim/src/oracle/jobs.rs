@@ -4,6 +4,7 @@
 //! | check | what must hold |
 //! |---|---|
 //! | JOB | a worker receives exactly the jobs of a claim, and no other caller receives that claim |
+//! | | a worker receives the relations of its job, unless it runs an earlier release |
 //! | | a claim stays open for as long as its worker relies on it, unless the queue is cleared |
 //! | | in a healthy cluster, a call fails only because another call has locked its queue |
 //! | WAKE | in a healthy cluster, starts, timers and schedules are at most 1.5 s late |
@@ -12,7 +13,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ring_core::call::{Failure, Reply, Source};
+use ring_core::call::{Delivery, Failure, Reply, Source};
 use ring_core::ids::GroupId;
 use ring_core::raft::message::{Entry, EntryBody};
 use ring_core::shard::command::Payload;
@@ -69,6 +70,26 @@ impl Oracle {
             self.fail("JOB", format!("a worker of {queue:?} receives {delivery:?}"));
         }
         self.jobs.reached.add(CoveragePoint::JobDelivered);
+    }
+
+    /// Checks the relations of a delivered job. It may have lost its ref or its parent since its
+    /// grant. `may_be_older` is whether the worker's node may lack format 8.
+    pub(crate) fn check_relations(&mut self, delivery: &Delivery, may_be_older: bool) {
+        let token = &delivery.claimed.token;
+        let granted = self.queues_of(&token.topic).and_then(|queues| queues.relations(token));
+        let granted = granted.cloned().unwrap_or_default();
+        if may_be_older && delivery.relations.is_none() {
+            let is_parent = granted.children.is_some();
+            return self.jobs.reached.add_if(CoveragePoint::RelationsWithheld, is_parent);
+        }
+        let found = delivery.relations.clone().unwrap_or_default();
+        let fits = found.children == granted.children
+            && (found.parent.is_none() || found.parent == granted.parent)
+            && (found.reference.is_none() || found.reference == granted.reference);
+        if !fits {
+            self.fail("JOB", format!("a job with {granted:?} is delivered as {delivery:?}"));
+        }
+        self.jobs.reached.add_if(CoveragePoint::ParentDelivered, found.children.is_some());
     }
 
     /// Checks how a call on a queue has ended.

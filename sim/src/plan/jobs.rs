@@ -39,7 +39,7 @@ impl Plan {
     #[must_use]
     pub fn with_jobs(mut self) -> Self {
         let rng = &mut Rng::new(self.seed).fork(740);
-        self.workload.job_users = 5;
+        self.workload.job_users = 6;
         let releases = &mut self.releases;
         for format in releases.members.iter_mut().chain(&mut releases.clients) {
             *format = QUEUES_SINCE.max(*format);
@@ -47,6 +47,7 @@ impl Plan {
         // A restore applies entries outside any node, and so with the production constants.
         if self.workload.operators == 0 {
             self.caps.insert(Cap::HoldMs, *pick(rng, &[500, 3_000]));
+            self.caps.insert(Cap::QueueFailures, 8);
         }
         let load = match self.disk_bytes {
             Some(_) => *pick(rng, &[JobLoad::Light, JobLoad::Delayed, JobLoad::Failing]),
@@ -58,6 +59,10 @@ impl Plan {
         }
         self.faults.extend(clock_steps(&self, rng));
         self.faults.extend(stalled_transactions(&self, rng));
+        // Client nodes run the workers of 0.4.0, unless they take backups.
+        if self.clients > 0 && self.workload.operators == 0 && rng.chance(1, 3) {
+            self.releases.clients = Some(QUEUES_SINCE);
+        }
         self.faults.sort_by_key(|fault| fault.at);
         self
     }

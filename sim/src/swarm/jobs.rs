@@ -88,6 +88,7 @@ impl JobUsers {
             let user = self.user(cluster, number);
             self.tasks.push(match number {
                 2 => self.crowd.spawn(user.manage(end)),
+                5 => self.crowd.spawn(user.track(end)),
                 _ if number % 3 == 0 => self.crowd.spawn(user.produce(end)),
                 _ => self.crowd.spawn(user.work(end)),
             });

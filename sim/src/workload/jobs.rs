@@ -5,6 +5,7 @@
 //! | this one | producers, which add jobs directly and in transactions |
 //! | `workers` | workers, which complete, fail, postpone and abandon jobs |
 //! | `manager` | settings, schedules, `retry`, `remove`, `clear`, `destroy` and lists |
+//! | `tracker` | refs, children, `wait` and `cancel` |
 //! | `heavy` | loads that fill a disk |
 //! | `idle` | idle workers on every node |
 
@@ -22,7 +23,7 @@ use ring_core::shard::transaction::command::Op;
 
 use super::pick;
 use crate::check::history::{self, Key};
-use crate::jobs::SECOND_PROC;
+use crate::jobs::{REVISED, SECOND_PROC};
 use crate::lock;
 use crate::plan::{JobLoad, Plan};
 use crate::world::Sim;
@@ -33,6 +34,7 @@ use crate::world::net::nanos;
 mod heavy;
 mod idle;
 mod manager;
+mod tracker;
 mod workers;
 
 /// A client of job queues, which calls any running node.
@@ -227,6 +229,11 @@ impl JobUser {
     fn fork(&mut self) -> Self {
         let rng = Rng::new(self.rng.next());
         Self { sim: Arc::clone(&self.sim), scene: Arc::clone(&self.scene), rng, ..*self }
+    }
+
+    /// Whether the node's release has the calls of format 8. The cluster may still lack them.
+    fn has_format_8(&self) -> bool {
+        *lock(&self.sim.machines[self.home].format) >= REVISED
     }
 
     /// Switches to a random running node.

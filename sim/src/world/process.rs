@@ -28,6 +28,7 @@ use ring_core::{Input, Node, Outbox, Restored, carry_out};
 
 use crate::coverage::CoveragePoint;
 use crate::jobs::CALENDARS;
+use crate::jobs::REVISED;
 use crate::lock;
 use crate::oracle::GoesBy;
 use crate::oracle::model::ring::Ring;
@@ -639,6 +640,9 @@ impl Process {
                 }
                 net::drop_messages(&self.world.sim, self.world.me, &mut messages);
                 messages.iter_mut().for_each(|message| limit_handshake(message, self.world.format));
+                if self.world.format < REVISED {
+                    self.world.sim.oracle(|oracle| oracle.on_received_by_older(&messages));
+                }
                 self.note_raft_messages(&messages);
                 self.note_received(conn, &messages);
                 let inputs = messages.drain(..).map(|message| Input::Message { conn, message });

@@ -1,15 +1,28 @@
 //! More trials of job queues than the default run has, and job queues in simulated clusters.
 
-use sim::coverage::CoveragePoint;
+use sim::coverage::{CoveragePoint, Table};
 use sim::swarm::{Options, Suite};
 
 use crate::reach::pass_until_reached;
 
 #[test]
 fn every_trial_passes() {
+    let mut table = Table::default();
     for seed in 100..200 {
-        assert_eq!(sim::jobs::trial(seed), Ok(()), "replay with: jobs --seed {seed} --trials 1");
+        let trial = sim::jobs::trial(seed);
+        table.add(&trial.unwrap_or_else(|it| panic!("{it}: replay with: jobs --seed {seed}")));
     }
+    let required = [
+        CoveragePoint::MarkedJobRestored,
+        CoveragePoint::ParentBlockedAgain,
+        CoveragePoint::FamilySplit,
+        CoveragePoint::RefRevived,
+        CoveragePoint::RefAwaitedIndex,
+        CoveragePoint::WaitParked,
+        CoveragePoint::WaitWoken,
+    ];
+    let is_required = |point: &_| required.contains(point) || TRACKING.contains(point);
+    assert_eq!(Vec::from_iter(table.missed().filter(is_required)), []);
 }
 
 #[test]
@@ -30,6 +43,26 @@ fn queues_pass_in_clusters() {
         CoveragePoint::ScheduleFired,
         CoveragePoint::TimersChecked,
         CoveragePoint::JobCostChecked,
+        CoveragePoint::FamilyRestored,
+        CoveragePoint::ParentDelivered,
+        CoveragePoint::RelationsWithheld,
+        CoveragePoint::ResultRefused,
+        CoveragePoint::WaitAnswered,
     ];
-    pass_until_reached(plans, 18, &required);
+    pass_until_reached(plans, 18, &[&required[..], &TRACKING].concat());
 }
+
+/// What both trials and clusters must reach.
+const TRACKING: [CoveragePoint; 11] = [
+    CoveragePoint::ResultPublished,
+    CoveragePoint::ResultDiscarded,
+    CoveragePoint::FailureRecorded,
+    CoveragePoint::RunningJobCancelled,
+    CoveragePoint::FamilyCancelled,
+    CoveragePoint::MarkedJobCompleted,
+    CoveragePoint::CallAwaitedAck,
+    CoveragePoint::CallAwaitedAdd,
+    CoveragePoint::ParentReleased,
+    CoveragePoint::RefTaken,
+    CoveragePoint::RefRefused,
+];

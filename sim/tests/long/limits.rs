@@ -47,6 +47,7 @@ fn slow_snapshots() -> Plan {
 fn copied_jobs() -> Plan {
     let mut plan = Plan::steady(1).with_jobs();
     plan.set_job_load(JobLoad::Delayed);
+    plan.caps.insert(Cap::QueueFailures, 1);
     plan.calm()
 }
 

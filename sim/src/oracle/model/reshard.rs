@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use ring_core::ids::GroupId;
+use ring_core::ids::{GroupId, len_u64};
 
 use super::{Content, End, Shard};
 use crate::jobs::Setup;
@@ -24,6 +24,8 @@ impl Shard {
             for from in old.values() {
                 content.adopt(from, |name| shard_of(name, count) == group);
             }
+            let is_merged = len_u64(old.len()) > count.into();
+            content.jobs.iter_mut().for_each(|jobs| jobs.is_merged = is_merged);
             content.queues.skip_to(token);
             Self { revisions: vec![revision], stamps: vec![START], content, ..Self::default() }
         };

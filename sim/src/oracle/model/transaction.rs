@@ -419,13 +419,14 @@ impl Turn<'_> {
         if let Some(error) = ops.iter().find_map(|op| content.topic_refusal(op)) {
             return Some(TransactionOutcome::Refused(error));
         }
-        let (op, _) = (0..).zip(ops).find(|(_, op)| {
+        let conflict = (0..).zip(ops).find(|(_, op)| {
             if let Op::Expect { partition, key, .. } = op {
                 self.remove_hidden(content, partition, key);
             }
             !content.holds(op)
-        })?;
-        Some(TransactionOutcome::Conflict { op })
+        });
+        let conflict = conflict.map(|(op, _)| TransactionOutcome::Conflict { op });
+        conflict.or_else(|| content.jobs.as_ref()?.refusal_of_refs(ops))
     }
 
     fn resolve(&mut self, content: &mut Content, txn: TxnId, commits: bool) -> Found {

@@ -15,10 +15,13 @@ use ring_core::shard::semaphore::command::{
 };
 use ring_core::shard::topic::command::{Ending, ProcOp, ProcStep, TopicCommand, TopicOp};
 use ring_core::shard::topic::id::ClaimId;
+use ring_core::shard::topic::job::query::{JobAnswer, JobQuery};
+use ring_core::shard::topic::query::{TopicAnswer, TopicQuery};
 use ring_core::shard::transaction::command::Op;
 use ring_core::shard::ttl::Life;
 
 use super::Oracle;
+use super::jobs::without_details;
 use crate::coverage::CoveragePoint;
 use crate::world::net::nanos;
 
@@ -262,13 +265,22 @@ fn of_semaphore(name: Bytes, action: SemaphoreAction) -> Addressed {
 fn of_topic(topic: Bytes, action: TopicAction) -> Addressed {
     match action {
         TopicAction::Write(command) => write(Command::Topic { topic, command }),
+        TopicAction::Ask {
+            query: TopicQuery::Job { query: JobQuery::WorkerStarted | JobQuery::WorkerStopped, .. },
+            ..
+        } => {
+            let noted = TopicAnswer::Job(Box::new(JobAnswer::Noted));
+            (None, Expected::Constant(Reply::TopicAnswer(Box::new(noted))))
+        }
         TopicAction::Ask { query: asked, shard } => {
             query(shard, Query::Topic { topic, query: Box::new(asked) })
         }
         TopicAction::Extend { name, id, time } => {
             write(Command::Proc { topic, name, step: ProcStep::Extend { id, time: nanos(time) } })
         }
-        TopicAction::Job { name, command } => write(Command::Job { topic, name, command }),
+        TopicAction::Job { name, command } => {
+            write(without_details(Command::Job { topic, name, command }))
+        }
         TopicAction::Proc { name, op } => (None, Expected::ProcChange { topic, name, op }),
         TopicAction::Fail { name, id, delay, error: _ } => {
             let op = ProcOp::End { id, ending: Ending::Fail { delay: delay.map(nanos) } };

@@ -9,6 +9,7 @@ use ring_core::shard::topic::job::command::JobCommand;
 use ring_core::shard::transaction::command::TransactionOutcome;
 
 use super::{Expected, Found, OpenCall, Oracle, require};
+use crate::coverage::CoveragePoint;
 use crate::world::clock::Nanos;
 
 impl Oracle {
@@ -42,8 +43,12 @@ impl Oracle {
                     |sixteenths| full.disk.free_bytes < full.disk.reserve_bytes() * sixteenths / 16;
                 let needs_room = (is_below(17) && may_add_data(&open.call.action))
                     || (is_below(9) && may_move_dead_letter(open))
+                    || (is_below(9) && has_result(&open.call.action))
                     || (is_below(3) && fails_job(&open.call.action))
                     || (is_below(2) && is_acquire);
+                self.replies
+                    .reached
+                    .add_if(CoveragePoint::ResultRefused, has_result(&open.call.action));
                 let mut groups = self.groups_of(open).into_iter();
                 (
                     needs_room && groups.any(|it| self.has_shortage_since(it, open.submitted_at)),
@@ -93,7 +98,9 @@ impl Oracle {
         groups.retain(|group| self.has_shortage_since(*group, open.submitted_at));
         let mut skips = self.replies.during(open).iter().filter(|it| it.command == Command::Skip);
         let action = &open.call.action;
-        let adds_row = fails_job(action) || matches!(open.expected, Expected::Acquire { .. });
+        let adds_row = fails_job(action)
+            || has_result(action)
+            || matches!(open.expected, Expected::Acquire { .. });
         (may_add_data(action) || may_move_dead_letter(open) || adds_row)
             && skips.any(|it| groups.contains(&it.group))
     }
@@ -124,7 +131,13 @@ fn may_move_dead_letter(open: &OpenCall) -> bool {
 }
 
 fn fails_job(action: &Action) -> bool {
-    matches!(action, Action::Topic(TopicAction::Job { command: JobCommand::Finish { .. }, .. }))
+    let Action::Topic(TopicAction::Job { command, .. }) = action else { return false };
+    matches!(command, JobCommand::Finish { .. } | JobCommand::Fail { .. } | JobCommand::Cancel(_))
+}
+
+fn has_result(action: &Action) -> bool {
+    let Action::Topic(TopicAction::Job { command, .. }) = action else { return false };
+    matches!(command, JobCommand::Complete { .. } | JobCommand::Report { result: Some(_), .. })
 }
 
 fn may_add_data(action: &Action) -> bool {
@@ -132,7 +145,7 @@ fn may_add_data(action: &Action) -> bool {
         return matches!(action, SemaphoreAction::Create { .. });
     }
     if let Action::Topic(TopicAction::Job { command, .. }) = action {
-        return command.creates();
+        return command.creates() || matches!(command, JobCommand::Report { result: None, .. });
     }
     if let Action::CompareAndSet { value, .. } = action {
         return value.is_some();

@@ -19,6 +19,7 @@
 //! | `writes`, `reads` | replies that relay a shard's outcome or response |
 //! | `leases` | the replies to acquires and renewals |
 //! | `transactions` | the replies to transactions, changes of procs, and claims |
+//! | `jobs` | what a node may change in a call on a queue, or in its reply |
 //! | `cluster` | a member's status, a partition's replicas, and the replication factor |
 //! | `failures` | the causes of failures |
 
@@ -40,6 +41,7 @@ use crate::world::clock::Nanos;
 mod cluster;
 mod expected;
 mod failures;
+mod jobs;
 mod leases;
 mod reads;
 mod transactions;
@@ -269,7 +271,9 @@ impl Oracle {
         let lacks_lease = self.replies.may_lack_lease(open, reply);
         match &open.expected {
             Expected::Write(command) => match self.replies.check_write(open, command, Ok(reply)) {
-                Err(_) if lacks_lease => self.replies.take_unapplied(open.group, command),
+                Err(_) if lacks_lease || self.may_drop(command, reply) => {
+                    self.replies.take_unapplied(open.group, command)
+                }
                 found => found,
             },
             Expected::Transaction(_) if lacks_lease => Ok(()),

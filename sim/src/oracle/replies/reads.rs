@@ -11,6 +11,7 @@ use ring_core::shard::kv::query::{KeyAnswer, Ttl};
 use ring_core::shard::topic::command::{Ending, ProcOp, TopicOutcome};
 use ring_core::shard::topic::query::{TopicAnswer, TopicQuery};
 
+use super::jobs::without_workers;
 use super::{Deferred, Expected, Found, OpenCall, Oracle, Replies, Shard, require, unchecked};
 use crate::coverage::CoveragePoint;
 use crate::world::clock::Nanos;
@@ -176,7 +177,8 @@ impl Oracle {
 
 impl OpenCall {
     pub(super) fn check_read(&self, reply: &Reply) -> Found {
-        self.response(|it| relayed(&it.answer).as_ref() == Some(reply)).map(drop)
+        let reply = Some(without_workers(reply.clone()));
+        self.response(|it| relayed(&it.answer).map(without_workers) == reply).map(drop)
     }
 
     /// The fresh responses with these statistics.

@@ -10,6 +10,7 @@ use ring_core::shard::topic::command::ProcStep;
 use ring_core::shard::topic::id::ClaimToken;
 use ring_core::shard::ttl::Life;
 
+use super::jobs::without_details;
 use super::{Applied, Found, OpenCall, Oracle, Replies, reliable};
 
 impl Oracle {
@@ -25,7 +26,7 @@ impl Oracle {
         }
         self.replies.applied_at.insert((group, index), self.replies.now);
         for (command, outcome) in commands {
-            let command = without_lease(command);
+            let command = without_details(without_lease(command));
             let has_effect = !matches!(outcome, Outcome::Skipped | Outcome::Malformed);
             if has_effect && let Err(problem) = self.replies.take_unapplied(group, &command) {
                 self.fail("REPLY", format!("{problem}: {group} {index}: {command:?}"));

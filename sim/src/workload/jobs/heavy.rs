@@ -58,7 +58,7 @@ impl JobUser {
     async fn fail_on_full_disks(&mut self, until: Nanos) {
         let queue = self.scene.heavy[0].clone();
         let hour = Duration::from_secs(3_600);
-        let settings = Box::new(QueueSettings::new().backoff(hour, hour));
+        let settings = Box::new(QueueSettings::new().backoff(hour, hour).keep_completed(hour));
         let count = self.scene.disk_bytes / 4 / ERROR_BYTES;
         let jobs = (0..count).map(|_| plain(self.unique(0))).collect();
         let configure = JobCommand::Configure { settings, paused: None, creates: true };
@@ -97,13 +97,18 @@ impl JobUser {
 
     async fn fail_jobs(mut self, queue: Source, until: Nanos) {
         while self.sim.now() < until {
-            match self.take(&queue, 0, Duration::from_secs(1)).await {
-                Some(job) => {
-                    self.fail(&queue, &job.claimed.token, JobFailure::Retry(None), ERROR_BYTES)
-                        .await;
+            let Some(job) = self.take(&queue, 0, Duration::from_secs(1)).await else {
+                self.rest().await;
+                continue;
+            };
+            let token = &job.claimed.token;
+            if self.has_format_8() && self.rng.chance(1, 8) {
+                self.report(&queue, token, ERROR_BYTES).await;
+                if !self.complete_with_result(&queue, token, RESULT_BYTES).await.certainly_not() {
+                    continue;
                 }
-                None => self.rest().await,
             }
+            self.fail(&queue, token, JobFailure::Retry(None), ERROR_BYTES).await;
         }
     }
 
@@ -118,5 +123,7 @@ impl JobUser {
 const DELETION_TIME_MAX: Duration = Duration::from_secs(5);
 /// The size of each failure's error.
 const ERROR_BYTES: u64 = 1_000;
+/// The size of the results with which some of those jobs complete.
+const RESULT_BYTES: u64 = 8_000;
 /// The number of jobs that fail at once.
 const SLOTS: usize = 8;

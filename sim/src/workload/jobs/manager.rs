@@ -61,7 +61,7 @@ impl JobUser {
         settings.rate = self.rate(5);
         settings.per_key = self.key_settings();
         settings.keep_dead = self.maybe(&[0, 4_000, 500_000, 500_000]).map(ms);
-        settings.keep_completed = self.maybe(&[0, 0, 4_000]).map(ms);
+        settings.keep_completed = Some(ms(pick(&mut self.rng, &[0, 4_000])));
         let paused = Some(self.rng.chance(1, 10));
         let command = JobCommand::Configure { settings: settings.into(), paused, creates: true };
         self.write(queue, command).await;
@@ -135,7 +135,7 @@ impl JobUser {
         self.query(queue, query).await;
     }
 
-    async fn query(&self, queue: &Source, query: JobQuery) -> Option<JobAnswer> {
+    pub(super) async fn query(&self, queue: &Source, query: JobQuery) -> Option<JobAnswer> {
         let query = TopicQuery::Job { name: queue.name.clone(), query };
         let ended = self.call(queue, TopicAction::Ask { query, shard: None }).await;
         let Ended::Answered(Ok(Reply::TopicAnswer(answer))) = ended else { return None };
@@ -147,7 +147,7 @@ impl JobUser {
         JobQuery::Jobs { state, key, from: JobCursor::default(), until: None, limit: 20 }
     }
 
-    fn any_job(&mut self, queue: &Source) -> LogId {
+    pub(super) fn any_job(&mut self, queue: &Source) -> LogId {
         let jobs = self.sim.oracle(|oracle| oracle.jobs_of(queue));
         if jobs.is_empty() { LogId::default() } else { pick(&mut self.rng, &jobs).0 }
     }
@@ -167,7 +167,7 @@ impl JobUser {
         self.rng.chance(1, 2).then_some(rate)
     }
 
-    fn maybe<T: Clone>(&mut self, all: &[T]) -> Option<T> {
+    pub(super) fn maybe<T: Clone>(&mut self, all: &[T]) -> Option<T> {
         self.rng.chance(1, 2).then(|| pick(&mut self.rng, all))
     }
 }

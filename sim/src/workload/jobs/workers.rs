@@ -1,14 +1,16 @@
-//! The workers of job queues.
+//! The workers of job queues. A third of their runs, and all on older nodes, are as in 0.4.0.
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use ring_core::call::{ClaimRequest, Delivery, GivenOptions, Reply, Source, TopicAction};
 use ring_core::shard::semaphore::command::countable;
 use ring_core::shard::topic::command::{ProcOp, TopicOp, TopicOutcome};
 use ring_core::shard::topic::id::ClaimToken;
+use ring_core::shard::topic::job::attempt::{Attempt, Cause};
 use ring_core::shard::topic::job::command::{JobCommand, JobFailure};
 use ring_core::shard::topic::job::options::{QueueSettings, Rate};
-use ring_core::shard::topic::job::query::JobState;
+use ring_core::shard::topic::job::query::{JobQuery, JobState};
 use ring_core::shard::transaction::command::Op;
 
 use super::{JobUser, outcome_of, plain};
@@ -23,9 +25,16 @@ impl JobUser {
     pub(crate) async fn work(mut self, until: Nanos) {
         while let Some(queue) = self.next_action(until).await {
             let ahead = pick(&mut self.rng, &[0, 0, 2]);
+            let is_counted = self.has_format_8();
+            if is_counted {
+                self.query(&queue, JobQuery::WorkerStarted).await;
+            }
             let runs = (0..=self.rng.below(4)).map(|_| self.fork().run_job(queue.clone(), ahead));
             for run in runs.map(madsim::task::spawn).collect::<Vec<_>>() {
                 run.await.expect("a client that panics ends the run");
+            }
+            if is_counted {
+                self.query(&queue, JobQuery::WorkerStopped).await;
             }
         }
     }
@@ -80,20 +89,19 @@ impl JobUser {
         let request =
             ClaimRequest { procs: vec![queue.clone()], count: 1, wait, skips_disabled: false };
         let given = vec![GivenOptions::default()];
+        let may_be_older = !self.has_format_8() || self.sim.may_be_older(self.home);
         let number = self.sim.oracle(|oracle| oracle.on_job_requested(queue));
         let ended = self.call(queue, TopicAction::ClaimWith { wish: request, given, ahead }).await;
         let clock = lock(&self.sim.machines[self.home].clock).clone();
         self.sim.oracle(|oracle| oracle.on_job_received(number, &ended, &clock));
-        if let Ended::Answered(Ok(Reply::Delivered(delivery))) = ended {
-            Some(delivery)
-        } else {
-            None
-        }
+        let Ended::Answered(Ok(Reply::Delivered(delivery))) = ended else { return None };
+        self.sim.oracle(|oracle| oracle.check_relations(&delivery, may_be_older));
+        Some(delivery)
     }
 
     /// Ends an attempt without completing the job.
     pub(super) async fn fail(
-        &self,
+        &mut self,
         queue: &Source,
         token: &ClaimToken,
         failure: JobFailure,
@@ -101,25 +109,65 @@ impl JobUser {
     ) {
         self.let_go(token);
         let error = self.unique(len);
-        self.write(queue, JobCommand::Finish { id: token.id, failure, error }).await;
+        let command = match self.has_format_8() && self.rng.chance(2, 3) {
+            true => {
+                let cause = Cause::new("Error".into(), error, self.unique(4 * len));
+                self.attempt(token).fail(failure, cause)
+            }
+            false => JobCommand::Finish { id: token.id, failure, error },
+        };
+        self.write(queue, command).await;
+    }
+
+    /// Tries to complete a job with a result of about `len` bytes.
+    pub(super) async fn complete_with_result(
+        &mut self,
+        queue: &Source,
+        token: &ClaimToken,
+        len: u64,
+    ) -> Ended {
+        self.let_go(token);
+        let command = self.attempt(token).complete(self.unique(len));
+        self.write(queue, command).await
+    }
+
+    /// Reports the start of an attempt, and mostly its progress or its result.
+    pub(super) async fn report(&mut self, queue: &Source, token: &ClaimToken, len: u64) {
+        let [progress, result] = [(); 2].map(|()| self.rng.chance(1, 2).then(|| self.unique(len)));
+        let command = self.attempt(token).report(progress, result);
+        self.write(queue, command).await;
     }
 
     async fn run_job(mut self, queue: Source, ahead: u32) {
         let Some(delivery) = self.take(&queue, ahead, 2 * self.scene.period).await else { return };
+        let is_current = self.has_format_8() && self.rng.chance(2, 3);
+        if is_current && self.rng.chance(1, 2) {
+            self.report(&queue, &delivery.claimed.token, 0).await;
+        }
+        let cancels = self.has_format_8() && self.rng.chance(1, 6);
+        let cancel = cancels.then(|| self.cancel_soon(&queue, &delivery));
+        self.end_run(&queue, &delivery, is_current).await;
+        if let Some(cancel) = cancel {
+            cancel.await.expect("a client that panics ends the run");
+        }
+    }
+
+    async fn end_run(&mut self, queue: &Source, delivery: &Delivery, has_result: bool) {
         let token = &delivery.claimed.token;
         if self.rng.chance(1, 5) {
-            self.extend(&queue, token).await;
+            self.extend(queue, token).await;
         }
         let delay = pick(&mut self.rng, &[0, 300_000_000, 3_000_000_000]);
         let failure = match self.rng.below(16) {
-            0..=3 => return self.complete(&queue, &delivery).await,
+            0..=3 if has_result => return drop(self.complete_with_result(queue, token, 0).await),
+            0..=3 => return self.complete(queue, delivery).await,
             4..=7 => return self.complete_in_transaction(token).await,
             // The worker crashes.
             8 | 9 => return,
             10 => {
                 self.let_go(token);
                 return drop(
-                    self.change(&queue, ProcOp::Return { id: token.id, holder: None }).await,
+                    self.change(queue, ProcOp::Return { id: token.id, holder: None }).await,
                 );
             }
             11 => JobFailure::Retry(None),
@@ -127,7 +175,7 @@ impl JobUser {
             13 => JobFailure::Postponed(delay),
             _ => JobFailure::Permanent,
         };
-        self.fail(&queue, token, failure, 0).await;
+        self.fail(queue, token, failure, 0).await;
     }
 
     /// Extends a claim. On success, sleeps for a random part of the extension.
@@ -148,7 +196,7 @@ impl JobUser {
     }
 
     /// Completes a job together with a write, and sometimes with further jobs.
-    async fn complete_in_transaction(&mut self, token: &ClaimToken) {
+    pub(super) async fn complete_in_transaction(&mut self, token: &ClaimToken) {
         self.let_go(token);
         let op = TopicOp::Proc { name: token.name.clone(), op: ProcOp::Ack(token.id) };
         let mut ops = vec![Op::Topic { topic: token.topic.clone(), op }, self.put()];
@@ -157,6 +205,10 @@ impl JobUser {
             ops.push(self.addition(&next));
         }
         self.transact(ops).await;
+    }
+
+    fn attempt(&mut self, token: &ClaimToken) -> Attempt<Bytes> {
+        Attempt::new(token.id, self.unique(0), self.rng.below(100))
     }
 
     fn let_go(&self, token: &ClaimToken) {

@@ -1,0 +1,301 @@
+//! What only nodes do for queues: they count workers, spare full disks, and serve older releases.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use ring_core::call::{
+    Action, ClaimRequest, Delivery, Failure, GivenOptions, Reply, Source, TopicAction,
+};
+use ring_core::ids::GroupId;
+use ring_core::shard::topic::command::{ProcOp, TopicCommand, TopicError, TopicOutcome};
+use ring_core::shard::topic::id::LogId;
+use ring_core::shard::topic::job::attempt::{Attempt, Cause};
+use ring_core::shard::topic::job::command::{JobCommand, JobFailure, JobTarget, default_proc};
+use ring_core::shard::topic::job::query::{JobAnswer, JobQuery, JobState};
+use ring_core::shard::topic::job::view::JobView;
+use ring_core::shard::topic::query::{TopicAnswer, TopicQuery};
+use sim::cluster::{Cluster, secs};
+use sim::jobs::job_rows;
+use sim::plan::Plan;
+use sim::world::call::{Ask, Ended, Pending};
+use sim::world::net::nanos;
+
+use super::families::{family, keeping};
+use super::job;
+
+/// A change is counted at once, and a crashed node's workers for 30 s after its last list.
+#[madsim::test]
+async fn workers_are_counted_until_they_stop_close_or_expire() {
+    let mut queue = Queue::start(|_| {}).await;
+    queue.0.run(secs(15)).await;
+    assert_eq!(queue.workers(1).await, Some(0));
+
+    for node in [1, 2, 2, 3, CLIENT] {
+        queue.query(node, JobQuery::WorkerStarted).await;
+    }
+    assert_eq!(queue.workers(2).await, Some(5));
+    queue.query(2, JobQuery::WorkerStopped).await;
+    assert_eq!(queue.workers(3).await, Some(4));
+    queue.call(3, TopicAction::Close).await.unwrap();
+    assert_eq!(queue.workers(CLIENT).await, Some(3));
+
+    queue.0.crash(CLIENT);
+    queue.0.run(secs(28)).await;
+    assert_eq!(queue.workers(1).await, Some(3));
+    queue.0.run(secs(4)).await;
+    assert_eq!(queue.workers(1).await, Some(2));
+}
+
+/// A new leader reports no count for 15 s, and then the whole count.
+#[madsim::test]
+async fn a_new_leader_waits_for_the_lists_of_workers() {
+    let mut queue = Queue::start(|_| {}).await;
+    for node in 1..=CLIENT {
+        queue.query(node, JobQuery::WorkerStarted).await;
+    }
+    let leader = queue.0.sim().oracle(|oracle| oracle.leader(SHARD));
+    queue.0.crash(queue.0.leader(SHARD).unwrap());
+    queue.0.until(secs(20), |sim| sim.oracle(|oracle| oracle.leader(SHARD)) != leader).await;
+
+    queue.0.run(secs(14)).await;
+    assert_eq!(queue.workers(CLIENT).await, None);
+    queue.0.run(secs(1)).await;
+    assert_eq!(queue.workers(CLIENT).await, Some(3));
+}
+
+/// A full disk refuses jobs and progress first, then results, and still lets a family end.
+#[madsim::test]
+async fn a_family_ends_on_full_disks() {
+    let mut queue = Queue::start(|plan| plan.disk_bytes = Some(6 << 20)).await;
+    let parent = queue.add(family("r", 4)).await;
+    let mut runs = Vec::new();
+    for _ in 0..3 {
+        runs.push(attempt(&queue.take(1).await));
+    }
+
+    queue.leave_free(80).await;
+    for command in [family("s", 1), runs[0].clone().report(Some("half".into()), None)] {
+        assert!(matches!(queue.write(command).await, Err(Failure::DiskFull(_))));
+    }
+    assert_eq!(queue.write(runs[0].clone().complete("one".into())).await, DONE);
+    assert_eq!(queue.write(fail(&runs[1])).await, DONE);
+    assert_eq!(queue.view(parent.plus(1)).await.result.unwrap(), "one");
+    let dead = queue.view(parent.plus(2)).await;
+    assert!(dead.failures.is_empty() && dead.record.details.last_error.is_some(), "{dead:?}");
+
+    queue.leave_free(40).await;
+    let staging = runs[2].clone().report(None, Some("three".into()));
+    for command in [staging, runs[2].clone().complete("three".into())] {
+        assert!(matches!(queue.write(command).await, Err(Failure::DiskFull(_))));
+    }
+    let extend = TopicAction::Extend { name: proc(), id: runs[2].id, time: secs(10) };
+    assert_eq!(queue.call(1, extend).await, DONE);
+    assert_eq!(queue.write(JobCommand::Cancel(JobTarget::Id(parent.plus(4)))).await, CHANGED);
+    assert_eq!(queue.change(1, ProcOp::Ack(runs[2].id)).await, Ok(Reply::Committed));
+    assert_eq!(queue.view(parent).await.record.state, JobState::Waiting);
+
+    queue.leave_free(15).await;
+    let refused = queue.write(JobCommand::Cancel(JobTarget::Id(parent))).await;
+    assert!(matches!(refused, Err(Failure::DiskFull(_))), "{refused:?}");
+    assert_eq!(queue.write(JobCommand::RemoveRef("r".into())).await, CHANGED);
+}
+
+/// A queue with a row in each table of format 8 is destroyed while a caller waits.
+#[madsim::test]
+async fn destroy_ends_waits_and_leaves_no_rows() {
+    let mut queue = Queue::start(|_| {}).await;
+    let parent = queue.add(family("r", 3)).await;
+    let completed = attempt(&queue.take(1).await).complete("one".into());
+    let failed = fail(&attempt(&queue.take(1).await));
+    let staged = attempt(&queue.take(1).await).report(Some("half".into()), Some("three".into()));
+    for command in [completed, failed, staged] {
+        assert_eq!(queue.write(command).await, DONE);
+    }
+    assert_eq!(queue.view(parent.plus(2)).await.failures[0].stack, "stack");
+    let wait = queue.begin(CLIENT, ask(JobQuery::Wait(JobTarget::Ref("r".into()))));
+    queue.0.run(PROMPT).await;
+    assert!(job_rows(&queue.0.sim().machines[0].store) > 0);
+
+    queue.change(1, ProcOp::Destroy).await.unwrap();
+    let destroyed_at = queue.0.sim().now();
+    assert_eq!(wait.await, Ended::Answered(refused(TopicError::NoProc)));
+    assert!(queue.0.sim().now() < destroyed_at + nanos(PROMPT));
+
+    assert_eq!(queue.call(1, TopicAction::Write(TopicCommand::Delete)).await, DONE);
+    queue.0.until(secs(10), |sim| sim.machines.iter().all(|it| job_rows(&it.store) == 0)).await;
+}
+
+/// While a member runs 0.4.0, new calls fail, and progress and details are dropped.
+#[madsim::test]
+async fn an_older_cluster_runs_jobs_as_before() {
+    let mut queue = Queue::start(|plan| plan.releases.members = vec![8, 8, 7]).await;
+    let id = queue.add(JobCommand::Add { jobs: vec![job("", 0, None)], dedupe: None }).await;
+    queue.query(1, JobQuery::WorkerStarted).await;
+    let run = attempt(&queue.take(1).await);
+
+    for command in [
+        family("r", 1),
+        run.clone().complete("one".into()),
+        run.clone().report(None, Some("one".into())),
+        JobCommand::Cancel(JobTarget::Id(id)),
+        JobCommand::RetryRef("r".into()),
+        JobCommand::RemoveRef("r".into()),
+    ] {
+        assert_eq!(queue.write(command).await, Err(Failure::Older));
+    }
+    for query in [
+        JobQuery::Wait(JobTarget::Id(id)),
+        JobQuery::children(JobTarget::Id(id), 0),
+        JobQuery::Inspect(JobTarget::Ref("r".into())),
+    ] {
+        assert_eq!(queue.call(1, ask(query)).await, Err(Failure::Older));
+    }
+    assert_eq!(queue.write(run.clone().report(Some("half".into()), None)).await, DONE);
+    assert_eq!(queue.write(fail(&run)).await, DONE);
+    assert_eq!(queue.view(id).await.record.state, JobState::Dead);
+    queue.0.run(secs(15)).await;
+    assert_eq!(queue.workers(1).await, None);
+
+    queue.0.shut_down(3).await;
+    *queue.0.sim().machines[2].format.lock().unwrap() = 8;
+    queue.0.restart(3);
+    queue.0.settle().await;
+    queue.0.run(secs(30)).await;
+    assert_eq!(queue.workers(1).await, Some(1));
+    assert_eq!(queue.view(id).await.failures, []);
+}
+
+/// A worker of 0.4.0 sees no relations, but its acks count, and it obeys a cancellation.
+#[madsim::test]
+async fn an_older_worker_runs_the_children_of_a_family() {
+    let mut queue = Queue::start(|plan| plan.releases.clients = Some(7)).await;
+    let parent = queue.add(family("r", 2)).await;
+    let first = queue.take(CLIENT).await;
+    let second = attempt(&queue.take(CLIENT).await).id;
+    assert_eq!(first.relations, None);
+
+    assert_eq!(queue.change(CLIENT, ProcOp::Ack(attempt(&first).id)).await, Ok(Reply::Committed));
+    assert_eq!(queue.write(JobCommand::Cancel(JobTarget::Id(parent.plus(2)))).await, CHANGED);
+    assert_eq!(queue.change(CLIENT, ProcOp::Ack(second)).await, refused(TopicError::Fenced));
+    assert_eq!(queue.view(parent).await.record.state, JobState::Delayed);
+
+    queue.0.run(STALL_TIMEOUT).await;
+    let relations = queue.take(1).await.relations.unwrap();
+    let counts = relations.children.unwrap();
+    assert_eq!((counts.completed, counts.cancelled), (1, 1));
+    assert_eq!(relations.reference.unwrap(), "r");
+}
+
+/// A queue that keeps its ended jobs, in a cluster of three members and a client.
+struct Queue(Cluster);
+
+type Replied = Result<Reply, Failure>;
+
+impl Queue {
+    async fn start(change: impl FnOnce(&mut Plan)) -> Self {
+        let cluster = crate::failovers::start(3, |plan| {
+            plan.clients = 1;
+            plan.clocks = vec![(0, 0); CLIENT];
+            plan.workload.job_users = 1;
+            change(plan);
+        });
+        let mut queue = Self(cluster.await);
+        let settings = keeping().stall_timeout(STALL_TIMEOUT).into();
+        let configure = JobCommand::Configure { settings, paused: None, creates: true };
+        assert_eq!(queue.write(configure).await, DONE);
+        queue
+    }
+
+    /// Lets another program fill each disk, up to this percentage of its reserve.
+    async fn leave_free(&mut self, percent: u64) {
+        for machine in &self.0.sim().machines[..3] {
+            machine.state.lock().expect("nothing has panicked").shortage = Some(percent);
+        }
+        self.0.run(secs(3)).await;
+    }
+
+    async fn workers(&mut self, node: usize) -> Option<u32> {
+        self.0.run(PROMPT).await;
+        let answer = self.query(node, JobQuery::Measure).await.into_queues();
+        let JobAnswer::Queues { queues, .. } = answer else { panic!("{answer:?}") };
+        queues[0].workers
+    }
+
+    async fn view(&mut self, id: LogId) -> JobView {
+        let answer = self.query(1, JobQuery::Inspect(JobTarget::Id(id))).await.into_views();
+        let JobAnswer::Views { mut jobs, .. } = answer else { panic!("{answer:?}") };
+        jobs.remove(0)
+    }
+
+    async fn add(&mut self, command: JobCommand<Bytes>) -> LogId {
+        let reply = self.write(command).await;
+        let Ok(Reply::Topic(TopicOutcome::Published(receipt))) = reply else { panic!("{reply:?}") };
+        receipt.first
+    }
+
+    async fn take(&mut self, node: usize) -> Delivery {
+        let procs = vec![Source { topic: TOPIC.into(), name: proc(), create: None }];
+        let wish = ClaimRequest { procs, count: 1, wait: secs(2), skips_disabled: false };
+        let given = vec![GivenOptions::default()];
+        let reply = self.call(node, TopicAction::ClaimWith { wish, given, ahead: 0 }).await;
+        let Ok(Reply::Delivered(delivery)) = reply else { panic!("{reply:?}") };
+        *delivery
+    }
+
+    async fn query(&mut self, node: usize, query: JobQuery) -> JobAnswer {
+        let reply = self.call(node, ask(query)).await;
+        let Ok(Reply::TopicAnswer(answer)) = reply else { panic!("{reply:?}") };
+        let TopicAnswer::Job(answer) = *answer else { panic!("{answer:?}") };
+        *answer
+    }
+
+    async fn write(&mut self, command: JobCommand<Bytes>) -> Replied {
+        self.call(1, TopicAction::Job { name: proc(), command }).await
+    }
+
+    async fn change(&mut self, node: usize, op: ProcOp<Bytes>) -> Replied {
+        self.call(node, TopicAction::Proc { name: proc(), op }).await
+    }
+
+    async fn call(&mut self, node: usize, action: TopicAction) -> Replied {
+        let ended = self.begin(node, action).await;
+        self.0.run(Duration::ZERO).await;
+        let Ended::Answered(result) = ended else { panic!("{ended:?}") };
+        result
+    }
+
+    fn begin(&self, node: usize, action: TopicAction) -> Pending {
+        let ask = Ask { timeout: secs(10), partition: TOPIC.into(), action: Action::Topic(action) };
+        self.0.sim().machines[node - 1].inbox.call(ask)
+    }
+}
+
+fn ask(query: JobQuery) -> TopicAction {
+    TopicAction::Ask { query: TopicQuery::Job { name: proc(), query }, shard: None }
+}
+
+fn attempt(delivery: &Delivery) -> Attempt<Bytes> {
+    Attempt::new(delivery.claimed.token.id, "worker".into(), 0)
+}
+
+fn fail(attempt: &Attempt<Bytes>) -> JobCommand<Bytes> {
+    let cause = Cause::new("Error".into(), "no".into(), "stack".into());
+    attempt.clone().fail(JobFailure::Permanent, cause)
+}
+
+fn refused(error: TopicError) -> Replied {
+    Ok(Reply::Topic(TopicOutcome::Refused(error)))
+}
+
+fn proc() -> Bytes {
+    default_proc(TOPIC.as_bytes()).into()
+}
+
+const TOPIC: &str = "{p}queue";
+const SHARD: GroupId = GroupId(1);
+const CLIENT: usize = 4;
+const STALL_TIMEOUT: Duration = Duration::from_secs(20);
+/// Longer than any call takes in this cluster.
+const PROMPT: Duration = Duration::from_millis(200);
+const DONE: Replied = Ok(Reply::Topic(TopicOutcome::Done));
+const CHANGED: Replied = Ok(Reply::Topic(TopicOutcome::Changed(true)));
