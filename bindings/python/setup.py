@@ -193,6 +193,10 @@ class BuildExt(build_ext):
         self.compiler.linker_so = [word for word in linker if not word.startswith("-Wl,-rpath")]
         super().build_extensions()
 
+    def get_ext_filename(self, fullname: str) -> str:
+        # Python 3.15 would add the platform to this suffix, which older versions do not import.
+        return os.path.join(*fullname.split(".")) + ".abi3.so"
+
     def get_outputs(self) -> list[str]:
         package = Path(self.get_ext_fullpath("libring._ring")).parent
         return [*super().get_outputs(), *map(str, package.glob(f"{SYSTEM.library}*"))]
