@@ -36,11 +36,18 @@ pub(crate) fn run(
         return Err(format!("{} failed ({}):\n{stderr}", program.display(), output.status));
     }
 
-    let mut table = Columns::new(&["call", "instructions", "allocations", "allocated bytes"]);
+    let mut table = Columns::new(&[
+        "call",
+        "instructions",
+        "allocations",
+        "allocated bytes",
+        "entries",
+        "commands per entry",
+    ]);
     let mut figures = Vec::new();
     // The odd dumps cover the warm-ups.
     for (line, number) in String::from_utf8_lossy(&output.stdout).lines().zip((2..).step_by(2)) {
-        let (name, [calls, allocations, bytes]) =
+        let (name, [calls, allocations, bytes, entries, commands]) =
             parse_line(line).ok_or_else(|| format!("`cost` printed an invalid line: {line}"))?;
         let dump = dir.path().join(format!("dump.{number}"));
         let text = fs::read_to_string(&dump).map_err(|e| format!("{}: {e}", dump.display()))?;
@@ -51,10 +58,15 @@ pub(crate) fn run(
             copied.map_err(|e| format!("cannot write {}: {e}", copy.display()))?;
         }
         let counts = [instructions, allocations, bytes].map(|count| float(count) / float(calls));
-        table.rows.push([name.to_owned()].into_iter().chain(counts.map(show)).collect());
+        let batch = float(commands) / float(entries.max(1));
+        let entries = float(entries) / float(calls);
+        let batching = [format!("{entries:.3}"), format!("{batch:.1}")];
+        let row = [name.to_owned()].into_iter().chain(counts.map(show)).chain(batching);
+        table.rows.push(row.collect());
         let [instructions, allocations, bytes] = counts;
         figures.push(json!({
             "call": name, "instructions": instructions, "allocations": allocations, "bytes": bytes,
+            "entries": entries, "commands_per_entry": batch,
         }));
     }
     Ok(Section {
@@ -63,8 +75,8 @@ pub(crate) fn run(
         about: vec![String::from(
             "Sums over a client and three members on simulated hosts, with 64 callers in 64 \
              partitions, and values of 64 bytes. A lock is acquired and released. A transaction \
-             has two puts, usually in two shards. A job is added, run and completed. The last \
-             four rows run and complete a job with a result: as a child, and while callers wait \
+             has two puts, usually in two shards. A job is added, run and completed. Four \
+             rows run and complete a job with a result: as a child, and while callers wait \
              for other jobs.",
         )],
         tables: vec![table],
@@ -73,8 +85,8 @@ pub(crate) fn run(
     })
 }
 
-/// A kind of call, with its number of calls, allocations and allocated bytes.
-fn parse_line(line: &str) -> Option<(&str, [u64; 3])> {
+/// A kind of call, with its number of calls, allocations, allocated bytes, entries and commands.
+fn parse_line(line: &str) -> Option<(&str, [u64; 5])> {
     let mut words = line.split(' ');
     let name = words.next()?;
     let numbers: Option<Vec<u64>> = words.map(|word| word.parse().ok()).collect();

@@ -1,9 +1,10 @@
 //! The workload of `bench cost`: each kind of call, on simulated hosts. It is a program of its own,
 //! so that its counting allocator does not slow the other benchmarks.
 //!
-//! It prints one line for each kind: the name, the number of calls, their allocations, and their
-//! allocated bytes. With `--check` it fails if the allocations of a kind exceed those that are
-//! recorded here by more than 5 %, and omits the completions among other work.
+//! It prints one line for each kind: the name, the number of calls, their allocations and
+//! allocated bytes, and the Raft entries and the commands that they have caused. With `--check` it
+//! fails if the allocations of a kind exceed those that are recorded here by more than 5 %, and
+//! omits the kinds that have no record.
 
 use std::alloc::System;
 use std::hint::black_box;
@@ -11,6 +12,7 @@ use std::process::exit;
 use std::time::Duration;
 
 use bytes::Bytes;
+use libring::diagnostics::Role;
 use libring::simulation::{Sim, Simulation};
 use libring::{
     Data, Error, HandlerError, Incoming, Job, JobError, JobOptions, Node, Options, Queue,
@@ -45,6 +47,12 @@ const KINDS: [(Kind, &str, f64); 7] = [
     (Kind::Job, "job", 96.8),
 ];
 
+/// Three members, which echo requests, and a client.
+struct Cluster {
+    members: [Node; 3],
+    client: [Node; 1],
+}
+
 type Problem = Box<dyn std::error::Error>;
 
 fn main() {
@@ -61,19 +69,27 @@ fn main() {
 }
 
 async fn measure(sim: &Sim, is_check: bool) -> Result<(), Problem> {
-    let (members, client) = start(sim).await?;
+    let cluster = start(sim, ["a", "b", "c"], Options::default().shards).await?;
+    let Cluster { members, client } = &cluster;
     let mut increases = Vec::new();
     for (kind, name, recorded) in KINDS {
         let callers = if matches!(kind, Kind::PutInMember) { &members[..] } else { &client[..] };
         run(kind, callers, WARM_UP_CALLS).await?;
-        let per_call = count(name, CALLS, run(kind, callers, CALLS)).await?;
+        let per_call = count(&cluster, name, CALLS, run(kind, callers, CALLS)).await?;
         if is_check && per_call > recorded * 1.05 {
             increases.push(format!("{name} from {recorded} to {per_call:.1}"));
         }
     }
     if !is_check {
-        complete_children(&client[0]).await?;
-        complete_beside_waiters(&client[0]).await?;
+        complete_children(&cluster).await?;
+        complete_beside_waiters(&cluster).await?;
+        // Idle work counts too, so only one cluster runs at a time.
+        for node in cluster.client.into_iter().chain(cluster.members) {
+            node.close().await?;
+        }
+        let wide = start(sim, ["d", "e", "f"], 96).await?;
+        run(Kind::Put, &wide.client, WARM_UP_CALLS).await?;
+        count(&wide, "put-96-shards", CALLS, run(Kind::Put, &wide.client, CALLS)).await?;
     }
     if increases.is_empty() {
         return Ok(());
@@ -85,10 +101,12 @@ async fn measure(sim: &Sim, is_check: bool) -> Result<(), Problem> {
 /// Measures work that consists of `calls` calls. Returns the allocations of one.
 #[expect(clippy::print_stdout, reason = "the result of a benchmark is what it prints")]
 async fn count(
+    cluster: &Cluster,
     name: &str,
     calls: u32,
     work: impl Future<Output = Result<(), Problem>>,
 ) -> Result<f64, Problem> {
+    let (entries_before, commands_before) = written(cluster).await?;
     callgrind_mark();
     let region = Region::new(ALLOCATOR);
     work.await?;
@@ -96,30 +114,46 @@ async fn count(
     callgrind_mark();
 
     let allocations = u32::try_from(used.allocations + used.reallocations)?;
-    println!("{name} {calls} {allocations} {}", used.bytes_allocated);
+    let (entries, commands) = written(cluster).await?;
+    let entries = entries - entries_before;
+    let commands = commands - commands_before;
+    println!("{name} {calls} {allocations} {} {entries} {commands}", used.bytes_allocated);
     Ok(f64::from(allocations) / f64::from(calls))
 }
 
+/// The numbers of entries and of commands that the cluster has committed.
+async fn written(cluster: &Cluster) -> Result<(u64, u64), Error> {
+    let mut entries = 0;
+    let mut commands = 0;
+    for member in &cluster.members {
+        let groups = member.status(member.whoami()).await?.groups;
+        let led = groups.iter().filter(|group| group.role == Role::Leader);
+        entries += led.map(|group| group.commit.0).sum::<u64>();
+        commands += member.activity(member.whoami()).await?.writes_served;
+    }
+    Ok((entries, commands))
+}
+
 /// Measures the completion of children, in small and in large families.
-async fn complete_children(node: &Node) -> Result<(), Problem> {
+async fn complete_children(cluster: &Cluster) -> Result<(), Problem> {
     for siblings in [100, 999] {
         let name = format!("child-of-{siblings}");
-        let queue = keeping_queue(node, &name).await?;
+        let queue = keeping_queue(&cluster.client[0], &name).await?;
         let families = CALLS / siblings;
         for _ in 0..families {
             let children = (0..siblings).map(|_| (VALUE, JobOptions::new()));
             queue.add_with(VALUE, JobOptions::new().children(children)).await?;
         }
-        count(&name, families * (siblings + 1), complete_all(&queue)).await?;
+        count(cluster, &name, families * (siblings + 1), complete_all(&queue)).await?;
     }
     Ok(())
 }
 
 /// Measures the completion of jobs while callers wait for other jobs of the same queue.
-async fn complete_beside_waiters(node: &Node) -> Result<(), Problem> {
+async fn complete_beside_waiters(cluster: &Cluster) -> Result<(), Problem> {
     for waiters in [1000, 10_000] {
         let name = format!("beside-{waiters}-waits");
-        let queue = keeping_queue(node, &name).await?;
+        let queue = keeping_queue(&cluster.client[0], &name).await?;
         for _ in 0..CALLS / CALLERS {
             queue.add_many((0..CALLERS).map(|_| (VALUE, JobOptions::new()))).await?;
         }
@@ -133,7 +167,7 @@ async fn complete_beside_waiters(node: &Node) -> Result<(), Problem> {
         }
         // In virtual time, this lets every wait reach the shard's leader.
         tokio::time::sleep(Duration::from_millis(200)).await;
-        count(&name, CALLS, complete_all(&queue)).await?;
+        count(cluster, &name, CALLS, complete_all(&queue)).await?;
         if waits.try_join_next().is_some() {
             return Err("a wait has ended before its job".into());
         }
@@ -156,23 +190,28 @@ async fn complete_all(queue: &Queue) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Opens three members, which echo requests, and a client.
-async fn start(sim: &Sim) -> Result<([Node; 3], [Node; 1]), Problem> {
-    let all = ["a", "b", "c"].map(|name| (name.to_owned(), format!("{name}:7000")));
+async fn start(sim: &Sim, hosts: [&str; 3], shards: u32) -> Result<Cluster, Problem> {
+    let all = hosts.map(|name| (name.to_owned(), format!("{name}:7000")));
     let open = async |name: &str| {
         let data = Data::Dir("data".into());
-        let options =
-            Options { name: name.into(), members: all.to_vec(), data, ..Options::default() };
+        let options = Options {
+            name: name.into(),
+            members: all.to_vec(),
+            data,
+            shards,
+            ..Options::default()
+        };
         sim.on(name, Node::open(options)).await
     };
-    let members: [Node; 3] = tokio::try_join!(biased; open("a"), open("b"), open("c"))?.into();
+    let members: [Node; 3] =
+        tokio::try_join!(biased; open(hosts[0]), open(hosts[1]), open(hosts[2]))?.into();
     for (member, (name, _)) in members.iter().zip(&all) {
         let echo = async |request: Incoming| Ok::<_, HandlerError>(request.body().clone());
         sim.on(name, async { member.handle("echo", echo) }).await?;
     }
     let join = all.into_iter().map(|(_, address)| address).collect();
     let client = Node::open(Options { client: true, join, ..Options::default() }).await?;
-    Ok((members, [client]))
+    Ok(Cluster { members, client: [client] })
 }
 
 /// Makes `calls` calls, with [`CALLERS`] in flight, which are divided among the nodes.
