@@ -177,6 +177,12 @@ impl<'a> View<'a> {
         self.0.owed_bytes()
     }
 
+    /// The cluster's data format, as far as this node knows it.
+    #[must_use]
+    pub fn format(&self) -> u8 {
+        self.0.versions.cluster
+    }
+
     /// The members' zones, as far as this node knows them.
     #[must_use]
     pub fn zones(&self) -> &'a Zones {

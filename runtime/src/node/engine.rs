@@ -248,6 +248,7 @@ impl Engine {
         self.commit_timer
             .on_turn(self.node.view(), now.instant, |time| commits.lock().record(time));
         self.introduce_peers();
+        self.world.shared.format.store(self.node.view().format(), Ordering::Relaxed);
         self.publish_zones();
         self.log_disk_level();
         carry_out(&mut self.outbox, &mut self.world);

@@ -136,6 +136,8 @@ pub(super) async fn scrape(shared: &Shared) -> Result<String, Error> {
     let name = "ring_election_timeout_seconds";
     text.head(name, "gauge", "The election timeout of this node");
     text.sample(name, "", shared.options.timers.election_min.as_secs_f64());
+    let format = shared.format.load(std::sync::atomic::Ordering::Relaxed);
+    text.gauge("ring_format", "The data format in force in the cluster", format.into());
     text.head("ring_build_info", "gauge", "Always 1; the label is the library's version");
     text.sample("ring_build_info", concat!("{version=\"", env!("CARGO_PKG_VERSION"), "\"}"), 1);
     Ok(text.0)

@@ -77,6 +77,13 @@ impl Node {
         }
     }
 
+    /// The data format in force, as far as this node knows it. A cluster adopts a release's format
+    /// once all members run that release. A client knows no format newer than its own.
+    #[must_use]
+    pub fn format(&self) -> u8 {
+        self.inner.shared.format.load(std::sync::atomic::Ordering::Relaxed)
+    }
+
     /// The members' zones, as of this node's copy of the registry. A node that has just started
     /// may not know them yet.
     #[must_use]

@@ -34,7 +34,7 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use ring_core::call::Failure;
@@ -103,6 +103,8 @@ pub(crate) struct Shared {
     pub(crate) root: OnceLock<PathBuf>,
     /// A handle to the store in the data directory.
     pub(crate) store: OnceLock<Box<dyn StoreControl>>,
+    /// The cluster's data format, as of core's last turn.
+    pub(crate) format: AtomicU8,
     /// The members' zones, as of core's last turn.
     pub(crate) zones: crate::sys::locks::Mutex<Arc<ring_core::registry::Zones>>,
     /// True if, when the node stopped, it had no reason to suspect data loss on its disk. See
@@ -152,6 +154,7 @@ impl Shared {
             sealed: AtomicBool::new(false),
             root: OnceLock::new(),
             store: OnceLock::new(),
+            format: AtomicU8::new(1),
             zones: Default::default(),
             is_sure: AtomicBool::new(false),
             defect: OnceLock::new(),

@@ -42,6 +42,7 @@ pub(crate) struct Report {
     /// The disk usage of each member that reports it.
     pub(crate) disk: BTreeMap<MemberId, libring::DiskUsage>,
     pub(crate) zones: Arc<Zones>,
+    pub(crate) format: u8,
     pub(crate) names: Names,
 }
 
@@ -138,6 +139,7 @@ impl Report {
             queues: queues.ok().and_then(|asked| asked.ok()?),
             disk: BTreeMap::new(),
             zones: node.zones(),
+            format: node.format(),
             names,
             directory,
             ring,
@@ -674,6 +676,7 @@ pub(crate) mod tests {
             queues: None,
             disk: BTreeMap::new(),
             zones: Arc::default(),
+            format: 8,
             names: Names::of(&members),
             members: members.iter().map(|member| (member.clone(), status(member))).collect(),
             directory: Some(Arc::new(Table {

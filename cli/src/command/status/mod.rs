@@ -96,6 +96,7 @@ impl Report {
             text.push_str(&format!("! {problem}\n"));
         }
         text.extend(self.zone_summary().map(|summary| summary + "\n"));
+        text.push_str(&format!("data format {}\n", self.format));
         text.push_str(&self.member_table());
         text.push_str(&self.moves(all));
         let is_shown = |shard: &&Shard| all || self.is_odd(shard);
@@ -281,6 +282,7 @@ impl Report {
                 "version": table.version,
                 "moving": table.moving(),
             })),
+            "format": self.format,
             "zones": self.zones_json(),
             "healthy": self.verdict().is_ok(),
             "state": self.state().word(),
