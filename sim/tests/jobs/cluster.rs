@@ -100,6 +100,28 @@ async fn a_family_ends_on_full_disks() {
     assert_eq!(queue.write(JobCommand::RemoveRef("r".into())).await, CHANGED);
 }
 
+/// Each may rewrite a whole family, so several in one entry could exhaust the reserve.
+#[madsim::test]
+async fn cancellations_take_turns_on_full_disks() {
+    let mut queue = Queue::start(|plan| plan.disk_bytes = Some(6 << 20)).await;
+    let mut parents = Vec::new();
+    for reference in ["a", "b", "c", "d", "e", "f"] {
+        parents.push(queue.add(family(reference, 2)).await);
+    }
+    queue.leave_free(80).await;
+    let applied = |queue: &Queue| queue.0.sim().oracle(|oracle| oracle.applied(SHARD)).0;
+    let before = applied(&queue);
+
+    let cancel = |id| {
+        let command = JobCommand::Cancel(JobTarget::Id(id));
+        queue.begin(1, TopicAction::Job { name: proc(), command })
+    };
+    for call in parents.into_iter().map(cancel).collect::<Vec<_>>() {
+        assert_eq!(call.await, Ended::Answered(CHANGED));
+    }
+    assert!(applied(&queue) >= before + 6);
+}
+
 /// A queue with a row in each table of format 8 is destroyed while a caller waits.
 #[madsim::test]
 async fn destroy_ends_waits_and_leaves_no_rows() {

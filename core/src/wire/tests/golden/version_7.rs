@@ -214,6 +214,8 @@ fn queue() -> QueueStatus {
         next_occurrence_ms: Some(14),
         bytes: None,
         oldest_job: None,
+        cancelled: 0,
+        workers: None,
     }
 }
 
