@@ -74,7 +74,7 @@ impl OneJob {
         }
         let job = self.read(&queue).await?;
         let reason = if job.is_cancelled {
-            String::from("was cancelled, and never runs again: add a new job")
+            String::from("was cancelled, and never runs again: remove it, and add a new job")
         } else if job.children.is_some_and(|children| children.pending > 0) {
             String::from("waits for its children: `ring queue children` lists them")
         } else if let (JobState::Dead, Some(parent)) = (job.state, job.parent) {

@@ -502,7 +502,10 @@ impl fmt::Display for TopicError {
                  another name, destroy that proc, or set the option shared"
             }
             Self::Disabled => "the proc is disabled: resume it",
-            Self::Fenced => "the claim has ended, and this call changed nothing: claim again",
+            Self::Fenced => {
+                "the claim has ended, or its job was cancelled, and this call changed nothing: \
+                 stop the work"
+            }
             Self::Acked => "the claim was acked before, and this call changed nothing",
             Self::NoClaim => "the proc has issued no such claim: pass the token of a claim",
             Self::Full => "the shard has 65,536 topics, procs or schedules: use fewer",

@@ -32,7 +32,7 @@ impl JobName {
             (Some(id), None) => return Ok(Self::Id(id)),
             (_, Some(name)) if id.is_empty() => return Ok(Self::Ref(Bytes::copy_from_slice(name))),
             (_, Some(_)) => "both a job's id and its ref: give one of them",
-            (None, None) => "a job's id: write MS-SEQ",
+            (None, None) => "a job's id: write MS-SEQ, or pass a name as the option ref",
         };
         Err(Error::Refused(Refused::Invalid { what }).into())
     }

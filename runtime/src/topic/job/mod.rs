@@ -339,8 +339,9 @@ impl<T: Payload> fmt::Debug for Queue<T> {
 
 /// The error of a ref or a wait on a queue that does not keep its ended jobs.
 pub(crate) fn not_kept() -> Error {
-    let what = "a ref or a wait on a queue that does not keep its ended jobs: configure it with \
-                keep_completed and keep_dead above 0, which also ends its dead-letter topic";
+    let what = "a ref or a wait on a queue that does not keep its ended jobs: set keep_completed \
+                (keepCompleted, --keep-completed) above 0. If it is, set keep_dead above 0, which \
+                replaces a dead-letter topic";
     Refused::Invalid { what }.into()
 }
 

@@ -160,7 +160,12 @@ impl JobResult {
 
 impl Drop for JobResult {
     fn drop(&mut self) {
-        Table::current().results.lock().remove(&self.key);
+        let mut results = Table::current().results.lock();
+        results.remove(&self.key);
+        // The table is never dropped, and valgrind would report its buckets as possibly lost.
+        if results.is_empty() {
+            results.shrink_to_fit();
+        }
     }
 }
 

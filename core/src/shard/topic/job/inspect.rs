@@ -65,7 +65,9 @@ impl<V: View> Reader<'_, V> {
         let seq = record.id.seq;
         let mut view = JobView::from(record);
         if let Some(job) = self.row(seq)? {
-            view.ended_ms = job.state.is_finished().then_some(job.since_ms);
+            // A recovery from disks commits prepared acks without a clock.
+            let is_known = job.state.is_finished() && job.since_ms > 0;
+            view.ended_ms = is_known.then_some(job.since_ms);
             view.is_cancelled = job.extras.is_cancelled;
             view.start = job.extras.start;
             view.relations = self.current_relations(job.extras.relations)?;
