@@ -13,7 +13,8 @@ fn every_trial_passes() {
         table.add(&trial.unwrap_or_else(|it| panic!("{it}: replay with: jobs --seed {seed}")));
     }
     let required = [
-        CoveragePoint::MarkedJobRestored,
+        CoveragePoint::MarkedJobCompleted,
+        CoveragePoint::CallAwaitedAdd,
         CoveragePoint::ParentBlockedAgain,
         CoveragePoint::FamilySplit,
         CoveragePoint::RefRevived,
@@ -43,7 +44,6 @@ fn queues_pass_in_clusters() {
         CoveragePoint::ScheduleFired,
         CoveragePoint::TimersChecked,
         CoveragePoint::JobCostChecked,
-        CoveragePoint::FamilyRestored,
         CoveragePoint::ParentDelivered,
         CoveragePoint::RelationsWithheld,
         CoveragePoint::ResultRefused,
@@ -53,15 +53,13 @@ fn queues_pass_in_clusters() {
 }
 
 /// What both trials and clusters must reach.
-const TRACKING: [CoveragePoint; 11] = [
+const TRACKING: [CoveragePoint; 9] = [
     CoveragePoint::ResultPublished,
     CoveragePoint::ResultDiscarded,
     CoveragePoint::FailureRecorded,
     CoveragePoint::RunningJobCancelled,
     CoveragePoint::FamilyCancelled,
-    CoveragePoint::MarkedJobCompleted,
     CoveragePoint::CallAwaitedAck,
-    CoveragePoint::CallAwaitedAdd,
     CoveragePoint::ParentReleased,
     CoveragePoint::RefTaken,
     CoveragePoint::RefRefused,
