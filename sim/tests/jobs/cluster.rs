@@ -257,9 +257,10 @@ impl Queue {
 
     async fn take(&mut self, node: usize) -> Delivery {
         let procs = vec![Source { topic: TOPIC.into(), name: proc(), create: None }];
-        let wish = ClaimRequest { procs, count: 1, wait: secs(2), skips_disabled: false };
+        let request = ClaimRequest { procs, count: 1, wait: secs(2), skips_disabled: false };
         let given = vec![GivenOptions::default()];
-        let reply = self.call(node, TopicAction::ClaimWith { wish, given, ahead: 0 }).await;
+        let reply =
+            self.call(node, TopicAction::ClaimWith { wish: request, given, ahead: 0 }).await;
         let Ok(Reply::Delivered(delivery)) = reply else { panic!("{reply:?}") };
         *delivery
     }
