@@ -50,9 +50,14 @@ pub(super) fn run(report: &mut Report, restore_source: RestoreSource, options: &
         report.reached.add_if(CoveragePoint::Heir16To4, (old, plan.shards) == (16, 4));
     }
     let (restored, _) = run_world(&plan, options, &mut Some(restore_source));
-    for point in
-        [CoveragePoint::HeirClaims, CoveragePoint::HeirSchedule, CoveragePoint::JobsRestored]
-    {
+    for point in [
+        CoveragePoint::HeirClaims,
+        CoveragePoint::HeirSchedule,
+        CoveragePoint::JobsRestored,
+        CoveragePoint::FamilyRestored,
+        CoveragePoint::FamilyMerged,
+        CoveragePoint::MarkedJobRestored,
+    ] {
         report.reached.add_times(point, restored.reached.count(point));
     }
     report.trace_hash ^= restored.trace_hash;
