@@ -54,7 +54,7 @@ impl From<StoreError> for Stop {
 /// applying the entries would corrupt the state.
 pub(super) fn apply<'e>(
     state: &mut State,
-    view: &impl View,
+    view: &dyn View,
     pending: &mut Pending,
     mut entries: &'e [Entry],
     mut outcomes: Option<&mut Vec<Vec<ItemOutcome>>>,
@@ -75,9 +75,9 @@ pub(super) fn apply<'e>(
 /// An entry's payload, its wall-clock time and its allowance.
 type Decoded<'d> = (Payload<&'d [u8]>, u64, Option<Allowance>);
 
-pub(super) struct Applier<'a, V> {
+pub(super) struct Applier<'a> {
     pub(super) state: &'a mut State,
-    pub(super) view: &'a V,
+    pub(super) view: &'a dyn View,
     pub(super) pending: &'a mut Pending,
     /// The leader's wall clock in the current entry, in milliseconds since 1970.
     pub(super) wall_ms: u64,
@@ -94,8 +94,8 @@ pub(super) struct Applier<'a, V> {
     pub(super) trail: Vec<u8>,
 }
 
-impl<'a, V: View> Applier<'a, V> {
-    pub(super) fn new(state: &'a mut State, view: &'a V, pending: &'a mut Pending) -> Self {
+impl<'a> Applier<'a> {
+    pub(super) fn new(state: &'a mut State, view: &'a dyn View, pending: &'a mut Pending) -> Self {
         let (outcomes, gone) = Default::default();
         let trail = Vec::with_capacity(TRAIL_BYTES);
         let (wall_ms, has_hidden_keys, budget) = (0, false, Budget::of_entry(&state.caps, None));

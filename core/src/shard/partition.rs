@@ -10,7 +10,7 @@ use super::command::{Change, Command, Expect, Outcome};
 use super::topic::job::command::problem_of_names;
 use super::{key, kv, semaphore, topic, transaction, ttl};
 use crate::ids::Revision;
-use crate::store::{StoreError, View};
+use crate::store::StoreError;
 
 /// The maximum key length in bytes. A longer key makes a command malformed on every replica.
 /// [`crate::config::Limits`] can only lower this limit.
@@ -21,7 +21,7 @@ pub const VALUE_BYTES_MAX: usize = 16 << 20;
 /// malformed on every replica.
 pub const NAME_BYTES_MAX: usize = key::NAME_MAX;
 
-impl<V: View> Applier<'_, V> {
+impl Applier<'_> {
     pub(super) fn put(&mut self, partition: &[u8], key: &[u8], value: &[u8]) -> Outcome {
         let revision = self.next_revision();
         self.write(partition, key, Some(value), revision);

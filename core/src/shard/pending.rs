@@ -48,11 +48,7 @@ impl Pending {
     }
 
     /// Returns the value of a key, including pending writes.
-    pub(super) fn get(
-        &mut self,
-        view: &impl View,
-        key: &[u8],
-    ) -> Result<Option<Bytes>, StoreError> {
+    pub(super) fn get(&mut self, view: &dyn View, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         self.index_all();
         match self.index.get(key) {
             Some(place) => Ok(self.writes[*place].1.clone()),
@@ -62,7 +58,7 @@ impl Pending {
 
     /// Returns the length of a key's value, or 0 if it is absent. The store need not read the
     /// value.
-    pub(super) fn value_len(&mut self, view: &impl View, key: &[u8]) -> Result<usize, StoreError> {
+    pub(super) fn value_len(&mut self, view: &dyn View, key: &[u8]) -> Result<usize, StoreError> {
         self.index_all();
         if let Some(place) = self.index.get(key) {
             return Ok(self.writes[*place].1.as_ref().map_or(0, Bytes::len));
@@ -79,7 +75,7 @@ impl Pending {
     /// `visit` returns false.
     pub(super) fn visit(
         &mut self,
-        view: &impl View,
+        view: &dyn View,
         from: &[u8],
         to: &[u8],
         mut visit: impl FnMut(&[u8], &[u8]) -> bool,
@@ -103,7 +99,7 @@ impl Pending {
     /// writes are still pending.
     pub(super) fn visit_in_order(
         &mut self,
-        view: &impl View,
+        view: &dyn View,
         from: &[u8],
         to: &[u8],
         mut visit: impl FnMut(&[u8], &[u8]) -> bool,

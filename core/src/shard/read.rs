@@ -303,7 +303,7 @@ impl<S: Store> Reader<S> {
     /// remaining range, if any.
     fn count(
         &self,
-        view: &impl View,
+        view: &dyn View,
         range: Range,
         info: &mut PartitionInfo,
     ) -> Result<Option<Range>, StoreError> {
@@ -328,7 +328,7 @@ impl<S: Store> Reader<S> {
     /// no keys only at the end of the range, or if the step found only tombstones.
     fn page(
         &self,
-        view: &impl View,
+        view: &dyn View,
         mut range: Range,
         limit: u32,
     ) -> Result<(Vec<Item>, Option<Range>), StoreError> {
@@ -391,7 +391,7 @@ impl Range {
 /// Returns the length of a key's value, or 0 if the key is absent.
 pub(super) fn value_len(
     state: &State,
-    store: &impl View,
+    store: &dyn View,
     pending: &mut Pending,
     partition: &[u8],
     key: &[u8],
@@ -412,7 +412,7 @@ pub(super) fn visible_key(state: &State, partition: &[u8], key: &[u8]) -> Option
 /// Returns a key's value and revision.
 pub(super) fn stored_value(
     state: &State,
-    store: &impl View,
+    store: &dyn View,
     pending: &mut Pending,
     partition: &[u8],
     key: &[u8],
@@ -425,7 +425,7 @@ pub(super) fn stored_value(
 
 fn about_semaphore(
     state: &State,
-    store: &impl View,
+    store: &dyn View,
     pending: &mut Pending,
     query: &SemaphoreQuery,
 ) -> Result<SemaphoreAnswer, StoreError> {

@@ -123,7 +123,7 @@ impl State {
     }
 
     /// Loads an *epoch*, one numbered copy of a group's state, from the store.
-    pub(super) fn load(view: &impl View, group: GroupId, epoch: Epoch) -> Result<Self, StoreError> {
+    pub(super) fn load(view: &dyn View, group: GroupId, epoch: Epoch) -> Result<Self, StoreError> {
         Self::load_with(view, (group, epoch), None)
     }
 
@@ -131,7 +131,7 @@ impl State {
     /// A snapshot installation builds that index as it writes, because the index may have millions
     /// of keys.
     pub(super) fn load_with(
-        view: &impl View,
+        view: &dyn View,
         (group, epoch): (GroupId, Epoch),
         endings: Option<Endings>,
     ) -> Result<Self, StoreError> {
@@ -178,7 +178,7 @@ impl State {
     /// resulting error.
     fn load_all(
         &mut self,
-        view: &impl View,
+        view: &dyn View,
         kind: u8,
         what: &str,
         mut take: impl FnMut(&mut Self, &[u8], &[u8]) -> Option<()>,
@@ -193,7 +193,7 @@ impl State {
         taken.ok_or_else(|| StoreError(format!("{group} epoch {epoch}: {what} is damaged")))
     }
 
-    fn load_semaphores(&mut self, view: &impl View) -> Result<(), StoreError> {
+    fn load_semaphores(&mut self, view: &dyn View) -> Result<(), StoreError> {
         let (prefix, group) = (self.prefix, self.meta.group);
         let damaged = || StoreError(format!("a holder of {group} is damaged"));
         if let Some(last) = view.get(&key::join(&prefix, &key::semaphore(&[])))? {
@@ -220,7 +220,7 @@ impl State {
         Ok(())
     }
 
-    fn load_endings(&mut self, view: &impl View) -> Result<(), StoreError> {
+    fn load_endings(&mut self, view: &dyn View) -> Result<(), StoreError> {
         for kind in key::EXPIRIES {
             self.load_all(view, kind, "an expiry row", |state, suffix, _| {
                 let (end, key) = key::split_end(suffix)?;
@@ -301,7 +301,7 @@ impl State {
 
     /// Asserts that the derived state matches the rows, and that written rows match the store. The
     /// parts that need the store are skipped if it cannot be read.
-    pub(super) fn check(&self, view: &impl View) {
+    pub(super) fn check(&self, view: &dyn View) {
         self.sessions.check_derived();
         self.semaphores.check_derived(|name| {
             semaphore::permits(&self.prefix, view, &mut Pending::default(), name).ok()

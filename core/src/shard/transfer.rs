@@ -202,7 +202,7 @@ impl Filling {
     /// tombstones.
     pub(super) fn step(
         &mut self,
-        view: &impl View,
+        view: &dyn View,
         chunk_bytes: usize,
         tombstones_max: usize,
     ) -> Result<Filled, StoreError> {

@@ -35,7 +35,6 @@ use super::state::State;
 use crate::bounded::CHANGES_MAX;
 use crate::caps::Cap;
 use crate::ids::{Revision, Token};
-use crate::store::View;
 use crate::time::nanos;
 
 /// The lifetime of a key.
@@ -265,7 +264,7 @@ impl State {
     }
 }
 
-impl<V: View> Applier<'_, V> {
+impl Applier<'_> {
     /// Removes a bounded number of expired keys, to limit the work per entry. Returns whether more
     /// remain.
     pub(super) fn expire_keys(&mut self) -> bool {

@@ -114,7 +114,7 @@ impl Waits {
     /// `Topics::woken`, or all if it is `None`. Polls that end with their wave go to `answers`.
     pub(super) fn take_woken(
         &mut self,
-        (state, view, pending): (&State, &impl View, &mut Pending),
+        (state, view, pending): (&State, &dyn View, &mut Pending),
         changed: Option<BTreeSet<(Bytes, Bytes)>>,
         answers: &mut Vec<StoreDone>,
     ) -> Result<Vec<Read>, StoreError> {

@@ -238,7 +238,7 @@ impl<'a> Found<'a> {
 /// Reads the pairs that follow the suffix `after`, up to about `bytes` bytes. Also returns whether
 /// more pairs follow.
 pub(crate) fn read_pairs(
-    view: &impl View,
+    view: &dyn View,
     (group, epoch): (GroupId, Epoch),
     after: &[u8],
     bytes: usize,
@@ -261,7 +261,7 @@ pub(super) fn pairs_after(
 
 /// Returns the applied state of a group, or `None` if the store does not have the group.
 pub(crate) fn stored_state(
-    view: &impl View,
+    view: &dyn View,
     group: GroupId,
 ) -> Result<Option<StoreState>, StoreError> {
     let Some(pointer) = view.get(&key::pointer(group))? else { return Ok(None) };

@@ -8,9 +8,8 @@ use crate::shard::apply::{Applier, Stop};
 use crate::shard::command::Outcome;
 use crate::shard::partition::{KEY_BYTES_MAX, NAME_BYTES_MAX, VALUE_BYTES_MAX, is_expected};
 use crate::shard::ttl;
-use crate::store::View;
 
-impl<V: View> Applier<'_, V> {
+impl Applier<'_> {
     pub(in crate::shard) fn apply_key(
         &mut self,
         partition: &[u8],

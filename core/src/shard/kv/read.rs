@@ -21,7 +21,7 @@ use crate::store::{StoreError, View};
 /// group has no pending writes. A listing skips at most `tombstones_max` tombstones in one seek.
 pub(in crate::shard) fn answer(
     state: &State,
-    store: &impl View,
+    store: &dyn View,
     pending: &mut Pending,
     (partition, query, wall_ms): (&[u8], &KeyQuery, u64),
     tombstones_max: usize,
@@ -45,7 +45,7 @@ pub(in crate::shard) fn answer(
 /// An upper bound on the size of a response in bytes, if it is cheap to compute.
 pub(in crate::shard) fn size_bound(
     state: &State,
-    store: &impl View,
+    store: &dyn View,
     pending: &mut Pending,
     (partition, query): (&[u8], &KeyQuery),
 ) -> Result<Option<usize>, StoreError> {
@@ -63,7 +63,7 @@ pub(in crate::shard) fn size_bound(
 
 fn ttl(
     state: &State,
-    store: &impl View,
+    store: &dyn View,
     pending: &mut Pending,
     (partition, key): (&[u8], &[u8]),
     wall_ms: u64,
@@ -87,7 +87,7 @@ fn ttl(
 
 fn many(
     state: &State,
-    store: &impl View,
+    store: &dyn View,
     pending: &mut Pending,
     partition: &[u8],
     keys: &[Bytes],
@@ -107,7 +107,7 @@ fn many(
 /// Lists the keys in a range of the partition whose store keys start with `begin`.
 fn keys(
     state: &State,
-    store: &impl View,
+    store: &dyn View,
     begin: &[u8],
     (from, to): (&[u8], Option<&[u8]>),
     limit: usize,
@@ -134,7 +134,7 @@ fn keys(
 /// Lists the partitions whose names start with `prefix`, with one seek per partition.
 fn partitions(
     state: &State,
-    store: &impl View,
+    store: &dyn View,
     (prefix, from): (&[u8], &[u8]),
     limit: usize,
     tombstones_max: usize,

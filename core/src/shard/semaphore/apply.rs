@@ -18,7 +18,7 @@ use crate::store::{StoreError, View};
 /// Returns the number of permits of a semaphore, or `None` if it does not exist.
 pub(in crate::shard) fn permits(
     prefix: &[u8; key::PREFIX],
-    view: &impl View,
+    view: &dyn View,
     pending: &mut Pending,
     name: &[u8],
 ) -> Result<Option<u32>, StoreError> {
@@ -62,7 +62,7 @@ pub(in crate::shard) fn is_within_limits(command: &SemaphoreCommand<&[u8]>) -> b
     }
 }
 
-impl<V: View> Applier<'_, V> {
+impl Applier<'_> {
     /// Removes expired holders and waiters, and grants the freed permits to the next waiters.
     pub(in crate::shard) fn expire_semaphores(&mut self) {
         let now = self.state.meta.stamp;

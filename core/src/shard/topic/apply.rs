@@ -18,7 +18,6 @@ use crate::ids::len_u64;
 use crate::shard::apply::{Applier, Stop, note};
 use crate::shard::key;
 use crate::shard::partition::VALUE_BYTES_MAX;
-use crate::store::View;
 
 /// Whether a command is within the limits that all replicas share.
 pub(in crate::shard) fn is_within_limits(topic: &[u8], command: &TopicCommand<&[u8]>) -> bool {
@@ -54,7 +53,7 @@ pub(super) fn are_records(Publish { bodies, headers, due }: &Publish<&[u8]>) -> 
         && !matches!(*due, Some(Due::After(delay)) if delay > DELAY_MS_MAX)
 }
 
-impl<V: View> Applier<'_, V> {
+impl Applier<'_> {
     pub(in crate::shard) fn apply_topic(
         &mut self,
         topic: &[u8],
@@ -250,7 +249,7 @@ impl<V: View> Applier<'_, V> {
         Ok(aged.map(|at| at.max(now.saturating_add(interval))))
     }
 
-    pub(super) fn blocks<'a>(&'a mut self, topic: &'a [u8]) -> Blocks<'a, V> {
+    pub(super) fn blocks<'a>(&'a mut self, topic: &'a [u8]) -> Blocks<'a> {
         Blocks { prefix: &self.state.prefix, topic, view: self.view, pending: self.pending }
     }
 }

@@ -53,14 +53,14 @@ struct Header {
 }
 
 /// The blocks of one topic.
-pub(super) struct Blocks<'a, V> {
+pub(super) struct Blocks<'a> {
     pub(super) prefix: &'a [u8; key::PREFIX],
     pub(super) topic: &'a [u8],
-    pub(super) view: &'a V,
+    pub(super) view: &'a dyn View,
     pub(super) pending: &'a mut Pending,
 }
 
-impl<V: View> Blocks<'_, V> {
+impl Blocks<'_> {
     /// Writes records, starting at the position `first`. `headers` is either empty or has one
     /// element per record.
     pub(super) fn write(

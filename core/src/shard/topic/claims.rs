@@ -16,7 +16,7 @@ use super::proc_key::ProcKey;
 use super::query::{OpenClaim, RecordPage, Timeouts, TopicAnswer};
 use super::shared::is_dead;
 use crate::ids::len_usize;
-use crate::store::{StoreError, View};
+use crate::store::StoreError;
 
 impl Topics {
     /// Reads the open claims among the `count` consecutive claims that start at `first`. Returns as
@@ -25,7 +25,7 @@ impl Topics {
     /// the first claim that the result does not cover.
     pub(super) fn read_claims(
         &self,
-        blocks: &mut Blocks<'_, impl View>,
+        blocks: &mut Blocks<'_>,
         (proc_key, proc): (&ProcKey, &Proc),
         (first, count): (ClaimId, u32),
         (mut logs_max, mut bytes_max): (u64, usize),
@@ -80,7 +80,7 @@ impl Topics {
     /// dead-letter topic.
     pub(super) fn read_last_attempt(
         &self,
-        blocks: &mut Blocks<'_, impl View>,
+        blocks: &mut Blocks<'_>,
         (proc_key, proc): (&ProcKey, &Proc),
         id: ClaimId,
     ) -> Result<TopicAnswer, StoreError> {
@@ -106,7 +106,7 @@ impl Topics {
     /// Reads records from the log, or the copy of a job that retention has passed.
     fn read_claimed(
         &self,
-        blocks: &mut Blocks<'_, impl View>,
+        blocks: &mut Blocks<'_>,
         proc_key: &ProcKey,
         seqs: Range<u64>,
         bytes_max: usize,

@@ -87,7 +87,7 @@ impl Topics {
     pub(in crate::shard) fn count_procs(
         &mut self,
         (prefix, now): (&[u8; key::PREFIX], u64),
-        view: &impl View,
+        view: &dyn View,
         pending: &mut Pending,
     ) -> Result<ProcCounts, StoreError> {
         let mut changed = mem::take(&mut self.changed);

@@ -35,7 +35,7 @@ struct Seen {
     is_cancelled: bool,
 }
 
-impl<V: View> Applier<'_, V> {
+impl Applier<'_> {
     /// Returns the result of the earlier commit with this key, if the key's window is still open.
     /// If the window has ended, removes the key's rows.
     pub(super) fn duplicate(&mut self, topic: &[u8], name: &[u8]) -> Result<Option<Receipt>, Stop> {
@@ -133,7 +133,7 @@ impl<V: View> Applier<'_, V> {
 /// peer and may have any length.
 pub(super) fn was_cancelled(
     state: &State,
-    view: &impl View,
+    view: &dyn View,
     topic: &[u8],
     name: &[u8],
 ) -> Result<bool, StoreError> {

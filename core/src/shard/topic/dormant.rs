@@ -34,7 +34,7 @@ impl State {
     /// A topic's head, from memory or from the store. The name may have any length.
     pub(in crate::shard) fn find_head(
         &self,
-        view: &impl View,
+        view: &dyn View,
         pending: &mut Pending,
         topic: &[u8],
     ) -> Result<Head, StoreError> {
@@ -51,7 +51,7 @@ impl State {
     /// queue. The group must have no pending writes.
     pub(in crate::shard) fn find_leftovers(
         &self,
-        view: &impl View,
+        view: &dyn View,
         found: &[u8],
     ) -> Result<(Vec<u8>, Vec<u8>), StoreError> {
         let named = found[key::PREFIX..].split_first();
@@ -73,7 +73,7 @@ impl State {
     }
 }
 
-impl<V: View> Applier<'_, V> {
+impl Applier<'_> {
     /// Makes the head of a dormant topic visible to the rest of this entry.
     pub(in crate::shard) fn load_head(&mut self, topic: &[u8]) -> Result<(), Stop> {
         let topics = &self.state.topics;

@@ -19,7 +19,6 @@ use crate::shard::backup::first_number;
 use crate::shard::transaction::Span;
 use crate::shard::transaction::command::Op;
 use crate::shard::ttl::LIFE_MAX;
-use crate::store::View;
 
 /// Returns the name of the lock that an operation takes. The name cannot collide with the lock name
 /// of a key, because its first byte is zero (an empty partition name). Nor can it collide with that
@@ -199,7 +198,7 @@ fn check_creation(topic: &[u8], op: &ProcOp<&[u8]>) -> Result<(), TopicError> {
     if matches!(op, ProcOp::Create { .. }) { Ok(()) } else { Err(TopicError::NoProc) }
 }
 
-impl<V: View> Applier<'_, V> {
+impl Applier<'_> {
     /// Applies an operation of a committed transaction.
     pub(in crate::shard) fn change_topic(
         &mut self,

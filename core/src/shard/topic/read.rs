@@ -33,7 +33,7 @@ type PageLimits = (u64, usize);
 /// no pending writes.
 pub(in crate::shard) fn answer(
     state: &State,
-    view: &impl View,
+    view: &dyn View,
     (topic, query): (&Bytes, &TopicQuery),
     (logs_max, bytes_max): (u32, usize),
 ) -> Result<TopicAnswer, StoreError> {
@@ -123,7 +123,7 @@ pub(in crate::shard) fn answer(
 /// Answers a query about one proc.
 fn answer_proc(
     state: &State,
-    blocks: &mut Blocks<'_, impl View>,
+    blocks: &mut Blocks<'_>,
     query: &TopicQuery,
     limits: PageLimits,
 ) -> Result<TopicAnswer, StoreError> {
@@ -320,7 +320,7 @@ impl Head {
 
 fn status(
     state: &State,
-    view: &impl View,
+    view: &dyn View,
     proc_key: &ProcKey,
     proc: &Proc,
 ) -> Result<ProcStatus, StoreError> {
@@ -346,7 +346,7 @@ fn status(
 
 /// Reads one page of a range of `seq`s. Also returns the rest of the range.
 fn page(
-    blocks: &mut Blocks<'_, impl View>,
+    blocks: &mut Blocks<'_>,
     Range { start, end }: Range<u64>,
     reverse: bool,
     (logs_max, bytes_max): PageLimits,
@@ -361,7 +361,7 @@ fn page(
 /// Reads the next records of a *serial* proc (one that hands out one batch at a time). The proc
 /// must not be idle.
 fn offer(
-    blocks: &mut Blocks<'_, impl View>,
+    blocks: &mut Blocks<'_>,
     proc: &Proc,
     end: u64,
     (logs_max, bytes_max): PageLimits,

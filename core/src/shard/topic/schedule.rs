@@ -25,7 +25,6 @@ use crate::shard::backup::first_number;
 use crate::shard::key;
 use crate::shard::partition::damaged;
 use crate::shard::state::State;
-use crate::store::View;
 
 /// The number of rows and bytes that the current entry may still process.
 #[derive(Clone, Copy, Debug)]
@@ -117,7 +116,7 @@ impl Topics {
     }
 }
 
-impl<V: View> Applier<'_, V> {
+impl Applier<'_> {
     /// Adds records to a topic's schedule, with consecutive ids starting at `first`.
     pub(super) fn schedule(
         &mut self,

@@ -20,7 +20,6 @@ use crate::shard::apply::{Applier, Stop, note};
 use crate::shard::command::Outcome;
 use crate::shard::state::State;
 use crate::shard::ttl::LIFE_MAX;
-use crate::store::View;
 
 /// Whether a step is within the limits that all replicas share.
 pub(in crate::shard) fn is_step(topic: &[u8], name: &[u8], step: ProcStep) -> bool {
@@ -198,7 +197,7 @@ impl Topics {
     }
 }
 
-impl<V: View> Applier<'_, V> {
+impl Applier<'_> {
     pub(in crate::shard) fn apply_proc_step(
         &mut self,
         (topic, name): (&[u8], &[u8]),

@@ -27,7 +27,6 @@ use crate::shard::partition::{KEY_BYTES_MAX, VALUE_BYTES_MAX, damaged, is_expect
 use crate::shard::topic::command::{APPENDS_MAX, LOGS_MAX, ProcOp, TopicCommand, TopicOp};
 use crate::shard::ttl::{self, End, ExpiryRefusal};
 use crate::shard::{key, topic};
-use crate::store::View;
 
 /// The result of checking a plain write against the locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,7 +89,7 @@ fn fit(ops: &[Op<&[u8]>]) -> bool {
     })
 }
 
-impl<V: View> Applier<'_, V> {
+impl Applier<'_> {
     /// Applies one step, which arrived in `session` as the bytes `encoded`.
     pub(in crate::shard) fn apply_transaction(
         &mut self,

@@ -12,12 +12,11 @@ use bytes::Bytes;
 use super::command::{Op, TransactionOutcome};
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::kv::command::{Expiry, KeyError, add};
-use crate::store::View;
 
 /// The sum of each increment of a participant, in order, as decimal text.
 pub(super) struct Sums(Vec<Bytes>);
 
-impl<V: View> Applier<'_, V> {
+impl Applier<'_> {
     /// Computes the sums, or returns the outcome that refuses the first impossible increment.
     pub(super) fn sums(
         &mut self,

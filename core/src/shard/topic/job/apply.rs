@@ -27,7 +27,7 @@ use crate::shard::topic::ops::proc_lock;
 use crate::shard::topic::options::{Backoff, GivenOptions};
 use crate::shard::topic::proc_key::ProcKey;
 use crate::shard::topic::{RECORDS_MAX, Topics};
-use crate::store::{StoreError, View};
+use crate::store::StoreError;
 use crate::time::nanos;
 
 impl Topics {
@@ -55,7 +55,7 @@ impl Topics {
     }
 }
 
-impl<V: View> Applier<'_, V> {
+impl Applier<'_> {
     pub(in crate::shard) fn apply_job(
         &mut self,
         (topic, name): (&[u8], &[u8]),
@@ -295,7 +295,7 @@ impl<V: View> Applier<'_, V> {
     }
 }
 
-impl<V: View> Editor<'_, '_, V> {
+impl Editor<'_, '_> {
     /// Indexes up to `most` attribute rows.
     pub(super) fn index(&mut self, most: usize) -> Result<(), StoreError> {
         let end = self.applier.state.topics.head(self.topic).extras.jobs.attributed_end;

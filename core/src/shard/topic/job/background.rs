@@ -11,7 +11,7 @@ use super::rows::{Job, Key, Table, number, timed_subject};
 use crate::caps::Cap;
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::topic::proc_key::ProcKey;
-use crate::store::{StoreError, View};
+use crate::store::StoreError;
 
 #[derive(Clone, Copy)]
 enum Work {
@@ -28,7 +28,7 @@ impl Work {
     }
 }
 
-impl<V: View> Applier<'_, V> {
+impl Applier<'_> {
     /// Half of the queues that an entry serves have waited longest, and half shortest, so that
     /// backlogs do not delay other queues.
     pub(in crate::shard) fn run_queues(&mut self) -> Result<(), Stop> {
@@ -60,7 +60,7 @@ impl<V: View> Applier<'_, V> {
     }
 }
 
-impl<V: View> Editor<'_, '_, V> {
+impl Editor<'_, '_> {
     /// Each kind of work that is due gets an equal part of `rows`, and at least one row. Returns
     /// whether the entry's allowance has lowered a part.
     fn run(&mut self, rows: usize) -> Result<bool, StoreError> {

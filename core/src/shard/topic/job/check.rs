@@ -36,7 +36,7 @@ impl Jobs {
 
 impl State {
     /// The group must have no pending writes.
-    pub(in crate::shard) fn check_jobs(&self, view: &impl View) -> Result<(), StoreError> {
+    pub(in crate::shard) fn check_jobs(&self, view: &dyn View) -> Result<(), StoreError> {
         for (proc_key, queue) in self.topics.jobs.queues.iter() {
             let pending = &mut Pending::default();
             let proc = &self.topics.procs[proc_key];
@@ -53,7 +53,7 @@ impl State {
     }
 }
 
-impl<V: View> Reader<'_, V> {
+impl Reader<'_> {
     fn check_rows(&mut self, jobs: &BTreeMap<u64, Job>) -> Result<(), StoreError> {
         let (round, mut counts) = (&self.queue.round, JobCounts::default());
         for (&seq, job) in jobs {

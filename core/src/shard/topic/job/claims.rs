@@ -21,7 +21,7 @@ use crate::shard::topic::proc::Proc;
 use crate::shard::topic::proc_key::ProcKey;
 use crate::shard::topic::query::LastFailure;
 use crate::shard::topic::shared::is_dead;
-use crate::store::{StoreError, View};
+use crate::store::StoreError;
 
 impl Topics {
     /// Whether a queue would grant a claim at the shard time `now`.
@@ -48,7 +48,7 @@ impl Topics {
     }
 }
 
-impl<V: View> Applier<'_, V> {
+impl Applier<'_> {
     /// Applies a `Take` to a shared proc that may be a queue.
     pub(in crate::shard::topic) fn take_jobs(
         &mut self,
@@ -105,7 +105,7 @@ impl<V: View> Applier<'_, V> {
     }
 }
 
-impl<V: View> Editor<'_, '_, V> {
+impl Editor<'_, '_> {
     fn take(&mut self, holder: u64, claims: u32, count: u32) -> Result<Grant, Stop> {
         let is_single = self.queue.keep_completed > 0 || self.queue.rate.is_some();
         let count = if is_single { 1 } else { count };

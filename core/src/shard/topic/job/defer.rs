@@ -6,9 +6,8 @@ use crate::shard::topic::command::TopicOutcome;
 use crate::shard::topic::deliveries::Retry;
 use crate::shard::topic::id::ClaimId;
 use crate::shard::topic::proc_key::ProcKey;
-use crate::store::View;
 
-impl<V: View> Applier<'_, V> {
+impl Applier<'_> {
     /// Returns a claim, and delays its records. The proc must exist and be shared.
     pub(super) fn defer(
         &mut self,

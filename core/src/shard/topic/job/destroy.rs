@@ -15,7 +15,7 @@ use crate::shard::topic::blocks::Blocks;
 use crate::shard::topic::proc_key::ProcKey;
 use crate::store::{StoreError, View};
 
-impl<V: View> Applier<'_, V> {
+impl Applier<'_> {
     /// Removes a queue, if the destroyed proc is one.
     pub(in crate::shard::topic) fn destroy_queue(&mut self, proc_key: &ProcKey) {
         let (topic, name) = proc_key.names();
@@ -40,7 +40,7 @@ impl<V: View> Applier<'_, V> {
         Ok(Some(end.min(next))) // Only a faulty snapshot has a greater end.
     }
 
-    fn topic_rows<'a>(&'a mut self, topic: &'a [u8]) -> Rows<'a, V> {
+    fn topic_rows<'a>(&'a mut self, topic: &'a [u8]) -> Rows<'a> {
         let space = Space::of_topic(self.state.topics.head(topic).extras.generation);
         Rows { blocks: self.blocks(topic), space }
     }
@@ -58,7 +58,7 @@ impl Jobs {
 /// Whether a topic has outlived this queue, and has received no record since.
 pub(super) fn has_left_topic(
     state: &State,
-    view: &impl View,
+    view: &dyn View,
     proc_key: &ProcKey,
 ) -> Result<bool, StoreError> {
     let (topic, name) = proc_key.names();

@@ -18,11 +18,11 @@ use super::summary::Queue;
 use crate::shard::apply::{Applier, Stop, note};
 use crate::shard::topic::proc::Proc;
 use crate::shard::topic::proc_key::ProcKey;
-use crate::store::{StoreError, View};
+use crate::store::StoreError;
 
 /// A queue and its proc, taken out of their tables for one command.
-pub(super) struct Editor<'e, 'a, V> {
-    pub(super) applier: &'e mut Applier<'a, V>,
+pub(super) struct Editor<'e, 'a> {
+    pub(super) applier: &'e mut Applier<'a>,
     pub(super) proc_key: &'e ProcKey,
     pub(super) topic: &'e [u8],
     pub(super) proc: &'e mut Proc,
@@ -34,7 +34,7 @@ pub(super) struct Editor<'e, 'a, V> {
     keys: BTreeMap<Bytes, Option<Key>>,
 }
 
-impl<'a, V: View> Applier<'a, V> {
+impl<'a> Applier<'a> {
     /// Whether the current entry follows the revised rules of queues.
     pub(in crate::shard::topic) fn is_revised(&self) -> bool {
         self.state.meta.version >= REVISED
@@ -45,7 +45,7 @@ impl<'a, V: View> Applier<'a, V> {
         &mut self,
         proc_key: &ProcKey,
         proc: &mut Proc,
-        change: impl FnOnce(&mut Editor<'_, 'a, V>) -> Result<T, Stop>,
+        change: impl FnOnce(&mut Editor<'_, 'a>) -> Result<T, Stop>,
     ) -> Result<Option<T>, Stop> {
         let Some(mut queue) = self.state.topics.jobs.take_queue(proc_key) else { return Ok(None) };
         let now = queue.time(self.state.meta.stamp);
@@ -66,7 +66,7 @@ impl<'a, V: View> Applier<'a, V> {
     pub(super) fn edit_queue<T>(
         &mut self,
         proc_key: &ProcKey,
-        change: impl FnOnce(&mut Editor<'_, 'a, V>) -> Result<T, Stop>,
+        change: impl FnOnce(&mut Editor<'_, 'a>) -> Result<T, Stop>,
     ) -> Result<Option<T>, Stop> {
         let topic = proc_key.topic();
         let Some(mut proc) = self.state.topics.take_proc(proc_key) else {
@@ -79,8 +79,8 @@ impl<'a, V: View> Applier<'a, V> {
     }
 }
 
-impl<V: View> Editor<'_, '_, V> {
-    pub(super) fn rows(&mut self) -> Rows<'_, V> {
+impl Editor<'_, '_> {
+    pub(super) fn rows(&mut self) -> Rows<'_> {
         Rows { blocks: self.applier.blocks(self.topic), space: self.queue.space }
     }
 
@@ -422,7 +422,7 @@ impl Key {
     }
 }
 
-impl<V: View> Elements<u64> for Editor<'_, '_, V> {
+impl Elements<u64> for Editor<'_, '_> {
     fn relink(
         &mut self,
         seq: &u64,
@@ -435,7 +435,7 @@ impl<V: View> Elements<u64> for Editor<'_, '_, V> {
     }
 }
 
-impl<V: View> Elements<Bytes> for Editor<'_, '_, V> {
+impl Elements<Bytes> for Editor<'_, '_> {
     fn relink(
         &mut self,
         name: &Bytes,

@@ -11,7 +11,7 @@ use super::query::JobState;
 use super::rows::{Job, OutcomeRow, Table, number, timed_subject};
 use super::view::{ChildOutcome, Relations};
 use crate::ids::len_u64;
-use crate::store::{StoreError, View};
+use crate::store::StoreError;
 
 /// A change of a child's outcome.
 #[derive(Clone, Copy)]
@@ -61,7 +61,7 @@ impl Relations {
     }
 }
 
-impl<V: View> Editor<'_, '_, V> {
+impl Editor<'_, '_> {
     /// The row of the parent that a job names, unless that parent is gone.
     pub(super) fn parent(&mut self, seq: Option<u64>) -> Result<Option<Job>, StoreError> {
         let Some(seq) = seq else { return Ok(None) };

@@ -17,7 +17,7 @@ use crate::store::{StoreError, View};
 /// If the query is a wait for a job that has not ended, returns the job's `seq`.
 pub(in crate::shard) fn awaited_job(
     state: &State,
-    view: &impl View,
+    view: &dyn View,
     pending: &mut Pending,
     topic: &[u8],
     query: &TopicQuery,
@@ -32,7 +32,7 @@ pub(in crate::shard) fn awaited_job(
     Ok(job.filter(|job| !job.state.is_finished()).map(|job| job.id.seq))
 }
 
-impl<V: View> Reader<'_, V> {
+impl Reader<'_> {
     /// Answers a query that names one job.
     pub(super) fn inspect(
         &mut self,

@@ -13,7 +13,7 @@ use super::rows::{Job, Key, Override, Rank, Table, number, timed_subject};
 use crate::caps::Cap;
 use crate::ids::len_usize;
 use crate::shard::topic::query::LISTED_MAX;
-use crate::store::{StoreError, View};
+use crate::store::StoreError;
 
 /// The state and the key that listed jobs must have.
 type Filter<'a> = (Option<JobState>, Option<&'a Bytes>);
@@ -21,7 +21,7 @@ type Filter<'a> = (Option<JobState>, Option<&'a Bytes>);
 /// The positions of jobs that may match, and the first position that was not examined.
 type Candidates = (Vec<JobCursor>, Option<JobCursor>);
 
-impl<V: View> Reader<'_, V> {
+impl Reader<'_> {
     /// Jobs in a state that has a table are ordered by its time, and all others by id. Blocked jobs
     /// follow the other delayed jobs.
     pub(super) fn list_jobs(

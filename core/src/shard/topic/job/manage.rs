@@ -12,9 +12,9 @@ use crate::shard::topic::id::LogId;
 use crate::shard::topic::ops::end_lock;
 use crate::shard::topic::proc::Proc;
 use crate::shard::topic::proc_key::ProcKey;
-use crate::store::{StoreError, View};
+use crate::store::StoreError;
 
-impl<V: View> Applier<'_, V> {
+impl Applier<'_> {
     /// Applies a command that names a job. Returns `None` if it must be repeated later.
     pub(super) fn manage_job(
         &mut self,
@@ -68,7 +68,7 @@ impl<V: View> Applier<'_, V> {
 }
 
 /// The commands that return `None` must be repeated later.
-impl<V: View> Editor<'_, '_, V> {
+impl Editor<'_, '_> {
     fn retry(&mut self, id: LogId) -> Result<Option<TopicOutcome>, Stop> {
         let job = match self.find(id)? {
             Some(Place::Log) if self.queue.round.is_behind => return Ok(None),

@@ -27,13 +27,13 @@ use crate::shard::topic::{Head, is_default};
 use crate::store::{StoreError, View};
 
 /// One queue, for a query.
-pub(super) struct Reader<'a, V> {
+pub(super) struct Reader<'a> {
     pub(super) state: &'a State,
     pub(super) proc_key: &'a ProcKey,
     pub(super) proc: &'a Proc,
     pub(super) queue: &'a Queue,
     pub(super) head: Head,
-    pub(super) rows: Rows<'a, V>,
+    pub(super) rows: Rows<'a>,
 }
 
 /// Where a job is.
@@ -49,7 +49,7 @@ pub(super) enum Place {
 /// Answers a query with about `bytes_max` bytes. The group must have no pending writes.
 pub(in crate::shard::topic) fn answer(
     state: &State,
-    view: &impl View,
+    view: &dyn View,
     (topic, name): (&[u8], &[u8]),
     query: &JobQuery,
     bytes_max: usize,
@@ -95,7 +95,7 @@ pub(in crate::shard::topic) fn answer(
 /// Completes a queue's response to `TopicQuery::Granted`.
 pub(in crate::shard::topic) fn granted(
     state: &State,
-    view: &impl View,
+    view: &dyn View,
     (proc_key, proc, queue): (&ProcKey, &Proc, &Queue),
     (claims, next): (Vec<(OpenClaim, Timeouts)>, u64),
 ) -> Result<TopicAnswer, StoreError> {
@@ -127,7 +127,7 @@ pub(in crate::shard::topic) fn granted(
 
 /// Reads the record of a job that retention has passed.
 pub(in crate::shard::topic) fn read_copy(
-    Blocks { prefix, topic, view, pending }: &mut Blocks<'_, impl View>,
+    Blocks { prefix, topic, view, pending }: &mut Blocks<'_>,
     queue: &Queue,
     seq: u64,
 ) -> Result<Record, StoreError> {
@@ -136,11 +136,11 @@ pub(in crate::shard::topic) fn read_copy(
 }
 
 /// Reads one page of queues, and returns whether more follow.
-fn queues<V: View, T>(
+fn queues<T>(
     state: &State,
-    view: &V,
+    view: &dyn View,
     after: Option<ProcKey>,
-    read: impl Fn(&mut Reader<'_, V>) -> Result<T, StoreError>,
+    read: impl Fn(&mut Reader<'_>) -> Result<T, StoreError>,
 ) -> Result<(Vec<T>, bool), StoreError> {
     let from = after.map_or(Bound::Unbounded, Bound::Excluded);
     let all = state.topics.jobs.queues.range((from, Bound::Unbounded));
@@ -171,10 +171,10 @@ fn due(state: &State, after: Option<&DueSchedule>, until_ms: u64) -> JobAnswer {
     JobAnswer::Due { schedules, next_ms: all.next().map(|(ms, _)| *ms) }
 }
 
-impl<'a, V: View> Reader<'a, V> {
+impl<'a> Reader<'a> {
     pub(super) fn new(
         state: &'a State,
-        (view, pending): (&'a V, &'a mut Pending),
+        (view, pending): (&'a dyn View, &'a mut Pending),
         (proc_key, proc, queue): (&'a ProcKey, &'a Proc, &'a Queue),
     ) -> Self {
         let topic = proc_key.topic();
@@ -355,7 +355,7 @@ impl<'a, V: View> Reader<'a, V> {
     }
 }
 
-impl<V: View> Rows<'_, V> {
+impl Rows<'_> {
     /// Finds a job. `log` is the records that the proc has not reached, and `held` the claim or
     /// retry that contains the job.
     pub(super) fn locate(

@@ -11,7 +11,7 @@ use crate::shard::topic::command::{TopicError, TopicOp};
 use crate::shard::topic::id::LogId;
 use crate::shard::topic::proc_key::ProcKey;
 use crate::shard::transaction::command::{Op, TransactionOutcome};
-use crate::store::{StoreError, View};
+use crate::store::StoreError;
 
 /// The result of looking for the job with a ref.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub(super) enum Owner {
     Unknown,
 }
 
-impl<V: View> Applier<'_, V> {
+impl Applier<'_> {
     /// Returns why the refs of a transaction's jobs prevent its commit.
     pub(in crate::shard) fn ref_refusal(
         &mut self,
@@ -66,7 +66,7 @@ impl<V: View> Applier<'_, V> {
     }
 }
 
-impl<V: View> Editor<'_, '_, V> {
+impl Editor<'_, '_> {
     /// Gives a new row its ref. A seek can revive several jobs with one ref, and the last owns it.
     pub(super) fn assign_ref(&mut self, seq: u64, job: &Job) -> Result<(), StoreError> {
         let Some(name) = &job.extras.relations.reference else { return Ok(()) };

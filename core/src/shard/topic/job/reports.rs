@@ -18,7 +18,7 @@ use crate::shard::topic::id::ClaimId;
 use crate::shard::topic::proc::Proc;
 use crate::shard::topic::proc_key::ProcKey;
 use crate::shard::topic::query::LastFailure;
-use crate::store::{StoreError, View};
+use crate::store::StoreError;
 
 /// What a `Fail` has beyond a `Finish`.
 pub(super) struct FailureDetails<'a> {
@@ -47,7 +47,7 @@ impl Topics {
     }
 }
 
-impl<V: View> Applier<'_, V> {
+impl Applier<'_> {
     /// Applies a `Report`. It changes nothing that a transaction has checked, so it waits for no
     /// lock. It uses no editor, which would wake the queue's workers.
     pub(super) fn report(
@@ -81,7 +81,7 @@ impl<V: View> Applier<'_, V> {
     }
 }
 
-impl<V: View> Rows<'_, V> {
+impl Rows<'_> {
     pub(super) fn report(&mut self, claim: Open) -> Result<Report, StoreError> {
         if !claim.trailer.marks.has_report {
             return Ok(Report::default());
@@ -91,7 +91,7 @@ impl<V: View> Rows<'_, V> {
 }
 
 /// The commands that return `None` must be repeated later.
-impl<V: View> Editor<'_, '_, V> {
+impl Editor<'_, '_> {
     pub(super) fn complete(
         &mut self,
         attempt: &Attempt<&[u8]>,

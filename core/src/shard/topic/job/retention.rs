@@ -19,7 +19,7 @@ use crate::shard::apply::{Applier, Stop};
 use crate::shard::topic::ops::{POSTPONED, proc_lock};
 use crate::shard::topic::proc_key::ProcKey;
 use crate::shard::topic::{Head, Topics};
-use crate::store::{StoreError, View};
+use crate::store::StoreError;
 
 /// Where a queue stops retention.
 #[derive(Clone, Copy)]
@@ -48,7 +48,7 @@ impl Passable {
     }
 }
 
-impl<V: View> Applier<'_, V> {
+impl Applier<'_> {
     /// Prepares the removal of the first retained records, `seqs`. Every queue gets copies of those
     /// before the barrier that it still needs.
     pub(in crate::shard::topic) fn pass_jobs(
@@ -102,7 +102,7 @@ impl Topics {
 
 type Copies = Vec<(Job, Record)>;
 
-impl<V: View> Editor<'_, '_, V> {
+impl Editor<'_, '_> {
     /// Finds how far this queue lets retention go among `seqs`. Retention would stop at `end` if no
     /// queue had a job.
     fn pass(

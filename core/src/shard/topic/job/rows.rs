@@ -48,11 +48,11 @@ use crate::shard::topic::headers::{Headers, are_headers};
 use crate::shard::topic::id::{is_proc, is_topic};
 use crate::shard::topic::query::Log;
 use crate::shard::topic::{is_default, or_default};
-use crate::store::{StoreError, View};
+use crate::store::StoreError;
 
 /// Access to the rows of one queue, and to the records of its topic.
-pub(super) struct Rows<'a, V> {
-    pub(super) blocks: Blocks<'a, V>,
+pub(super) struct Rows<'a> {
+    pub(super) blocks: Blocks<'a>,
     pub(super) space: Space,
 }
 
@@ -193,7 +193,7 @@ pub(super) struct Override {
 
 pub(super) type Record = (Log, Headers);
 
-impl<V: View> Rows<'_, V> {
+impl Rows<'_> {
     pub(super) fn get<T: DeserializeOwned>(
         &mut self,
         table: Table,

@@ -13,7 +13,6 @@ use crate::shard::state::COUNTER_MAX;
 use crate::shard::topic::command::{TopicError, TopicOutcome};
 use crate::shard::topic::id::LogId;
 use crate::shard::topic::{RECORDS_MAX, or_default};
-use crate::store::View;
 
 /// A schedule. Its payload is a row in the store.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -44,7 +43,7 @@ impl Cron {
     }
 }
 
-impl<V: View> Applier<'_, V> {
+impl Applier<'_> {
     /// An unchanged rule keeps its times, so that every process may set the schedule at startup.
     pub(super) fn set_cron(
         &mut self,

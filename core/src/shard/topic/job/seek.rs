@@ -17,7 +17,7 @@ use crate::shard::apply::{Applier, Stop};
 use crate::shard::topic::id::{LogId, Offset, Position};
 use crate::shard::topic::proc::Proc;
 use crate::shard::topic::proc_key::ProcKey;
-use crate::store::{StoreError, View};
+use crate::store::StoreError;
 
 impl Queue {
     /// Whether a seek would lose an unfinished job, because the log no longer has its record. While
@@ -31,7 +31,7 @@ impl Queue {
     }
 }
 
-impl<V: View> Applier<'_, V> {
+impl Applier<'_> {
     /// Starts a new round after a seek has moved the proc, if the proc is a queue.
     pub(in crate::shard::topic) fn reset_queue(
         &mut self,
@@ -43,7 +43,7 @@ impl<V: View> Applier<'_, V> {
     }
 }
 
-impl<V: View> Editor<'_, '_, V> {
+impl Editor<'_, '_> {
     fn reset(&mut self, offset: Offset) -> Result<(), StoreError> {
         if !self.applier.is_revised() {
             self.begin_round();
