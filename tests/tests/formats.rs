@@ -1,11 +1,12 @@
 //! Data directories of earlier formats open without loss: see `docs/guide/upgrading.md`.
 //!
 //! `tests/formats/N.tar.gz` is a data directory written by the commit that froze format N.
-//! `RING_WRITE_FORMAT=1 cargo test --workspace --test processes formats::` writes the archive of
+//! `RING_WRITE_FORMAT=1 cargo test --workspace --test processes format_N` writes the archive of
 //! the current format. Run that command once, when the format is frozen. From format 5 on, `N.ring`
 //! is a backup written by that commit.
 
 mod format_7;
+mod format_8;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -14,10 +15,12 @@ use std::time::Duration;
 
 use libring::backup::{self, Control, NewMember};
 use libring::{
-    CommitOptions, Data, Error, Expiry, Headers, Holder, Log, Node, Options, ProcSettings, Range,
-    SemaphoreError, Ttl,
+    CommitOptions, Data, Error, Expiry, Headers, Holder, Log, Node, Options, ProcSettings, Queue,
+    Range, SemaphoreError, Ttl,
 };
 use tempfile::TempDir;
+use tests::WAIT_TIMEOUT;
+use tokio::time::{Instant, sleep};
 
 /// The directory holds a semaphore with a holder, a lock, keys with a TTL of years, and the data of
 /// earlier formats.
@@ -234,6 +237,19 @@ async fn write_keys_and_queue(node: &Node, name: &str) -> Result<(), Error> {
     }
     claims[1].reclaim_with(Some(DAY), None).await?;
     claims[2].ack().await
+}
+
+async fn until(holds: impl AsyncFn() -> Result<bool, Error>) -> Result<(), Error> {
+    let start = Instant::now();
+    while !holds().await? {
+        assert!(start.elapsed() < WAIT_TIMEOUT, "timed out waiting for a condition");
+        sleep(Duration::from_millis(10)).await;
+    }
+    Ok(())
+}
+
+fn queue(node: &Node, name: &str, suffix: &str) -> Queue<String> {
+    node.queue(&format!("{name}-{suffix}"))
 }
 
 fn pack(format: u8, dir: &Path) {

@@ -21,11 +21,11 @@ use ring_core::shard::backup::command::BackupStep;
 use tests::WAIT_TIMEOUT;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::{
     COPIES, DAY, PARTITIONS, WRITERS, backup_file, check_keys_and_queue, options,
-    original_and_restored, pack, unpacked, write_keys_and_queue,
+    original_and_restored, pack, queue, unpacked, until, write_keys_and_queue,
 };
 
 /// The directory holds every kind of data twice: in tables, and only in the WAL. The tables also
@@ -350,19 +350,6 @@ async fn check_transactions(node: &Node) -> Result<(), Error> {
         }
     }
     Ok(())
-}
-
-async fn until(holds: impl AsyncFn() -> Result<bool, Error>) -> Result<(), Error> {
-    let start = Instant::now();
-    while !holds().await? {
-        assert!(start.elapsed() < WAIT_TIMEOUT, "timed out waiting for a condition");
-        sleep(Duration::from_millis(10)).await;
-    }
-    Ok(())
-}
-
-fn queue(node: &Node, name: &str, suffix: &str) -> Queue<String> {
-    node.queue(&format!("{name}-{suffix}"))
 }
 
 fn tomorrow(dedupe: &'static str) -> CommitOptions {
