@@ -7,6 +7,7 @@ mod topic;
 mod transaction;
 mod tunnel;
 mod version_7;
+mod version_8;
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -574,6 +575,7 @@ fn all() -> Vec<Golden> {
         topic::answers(),
         tunnel::tunnels(),
         version_7::all(),
+        version_8::all(),
     ];
     [handshakes(), raft_logs(), raft_rest(), sessions(), questions()]
         .concat()

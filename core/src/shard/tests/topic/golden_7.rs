@@ -260,26 +260,26 @@ fn the_rows_of_waiters_expiries_changes_and_dormant_topics_are_frozen() {
 
 /// Compares the rows of these kinds, each as `suffix=value`.
 #[track_caller]
-fn assert_rows(bench: &Bench, kinds: &[u8], frozen: &[&str]) {
+pub(super) fn assert_rows(bench: &Bench, kinds: &[u8], frozen: &[&str]) {
     let rows = kinds.iter().flat_map(|&kind| stored(&bench.worker, kind));
     let rows = rows.map(|(suffix, value)| format!("{}={}", hex(&suffix), hex(&value)));
     assert_eq!(rows.collect::<Vec<_>>(), frozen);
 }
 
-fn hex(bytes: &[u8]) -> String {
+pub(super) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
 }
 
-fn job(command: JobCommand<Bytes>) -> Command<Bytes> {
+pub(super) fn job(command: JobCommand<Bytes>) -> Command<Bytes> {
     Command::Job { topic: bytes("t"), name: bytes("p"), command }
 }
 
-fn keyed(key: &str, priority: i8) -> NewJob<Bytes> {
+pub(super) fn keyed(key: &str, priority: i8) -> NewJob<Bytes> {
     let key = Some(bytes(key));
     NewJob { body: bytes("a"), headers: bytes("\x01h\0"), key, priority, ..NewJob::default() }
 }
 
-fn configure_queue() -> Command<Bytes> {
+pub(super) fn configure_queue() -> Command<Bytes> {
     let seconds = Duration::from_secs;
     let settings = QueueSettings::new()
         .attempts(2)
@@ -294,7 +294,7 @@ fn configure_queue() -> Command<Bytes> {
     job(JobCommand::Configure { settings: Box::new(settings), paused: Some(false), creates: true })
 }
 
-fn pause_key() -> Command<Bytes> {
+pub(super) fn pause_key() -> Command<Bytes> {
     let settings = KeySettings::new().concurrency(2).rate(None);
     job(JobCommand::SetKey { key: bytes("o"), settings, paused: Some(true) })
 }
@@ -303,12 +303,12 @@ fn finish(id: ClaimId, failure: JobFailure) -> Command<Bytes> {
     job(JobCommand::Finish { id, failure, error: bytes("e") })
 }
 
-fn set_cron(rule: Recurrence) -> Command<Bytes> {
+pub(super) fn set_cron(rule: Recurrence) -> Command<Bytes> {
     let spec = Box::new(CronSpec { rule, key: Some(bytes("k")), priority: -1, overlap: true });
     job(JobCommand::SetCron { name: bytes("c"), spec, body: bytes("b") })
 }
 
-fn cron_step(revision: u64, ms: u64) -> CronStep {
+pub(super) fn cron_step(revision: u64, ms: u64) -> CronStep {
     let due = Moment { ms: ms + 10, offset: Some(-60) };
     postcard::from_bytes(&encode(&(revision, Moment { ms, offset: None }, due))).unwrap()
 }

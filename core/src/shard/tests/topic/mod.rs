@@ -4,6 +4,7 @@ mod bench_6;
 mod golden;
 mod golden_6;
 mod golden_7;
+mod golden_8;
 mod lifetime;
 mod locks;
 mod logs;

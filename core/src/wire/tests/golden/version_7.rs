@@ -181,7 +181,7 @@ fn job_responses() -> Vec<Golden> {
     ]
 }
 
-fn queue() -> QueueStatus {
+pub(super) fn queue() -> QueueStatus {
     let seconds = Duration::from_secs;
     let options = QueueOptions {
         attempts: Some(2),
@@ -246,7 +246,7 @@ fn proc() -> ProcStatus {
     }
 }
 
-fn claim() -> OpenClaim {
+pub(super) fn claim() -> OpenClaim {
     let page = RecordPage { logs: vec![Log { id: ID, body: b(b"a") }], headers: Vec::new() };
     OpenClaim { number: 3, attempts: 4, dead_letter: Some(b(b"d")), page }
 }
@@ -257,9 +257,9 @@ fn due_schedule() -> DueSchedule {
     DueSchedule { topic: b(b"t"), proc: b(b"p"), name: b(b"c"), timing }
 }
 
-fn cursor() -> JobCursor {
+pub(super) fn cursor() -> JobCursor {
     postcard::from_bytes(&[7, 8]).unwrap()
 }
 
-const ID: LogId = LogId { ms: 5, seq: 6 };
-const TIMEOUTS: Timeouts = Timeouts { count: 2, runs_alone: true };
+pub(super) const ID: LogId = LogId { ms: 5, seq: 6 };
+pub(super) const TIMEOUTS: Timeouts = Timeouts { count: 2, runs_alone: true };
