@@ -5,6 +5,7 @@
 //! | [`ids`], [`time`], [`rng`] | 0 | identifiers, instants, and the seeded RNG |
 //! | [`config`] | 0 | a node's configuration and limits |
 //! | [`bounded`] | 0 | bounds on the length of decoded lists |
+//! | `group_map` | 0 | a map from Raft groups to their state |
 //! | `encoding` | 0 | postcard encoding into vectors |
 //! | [`error`] | 0 | the error for a rejected call |
 //! | `caps` | 0 | constants that the simulator can lower |
@@ -57,6 +58,7 @@ pub mod disk;
 mod encoding;
 pub mod error;
 pub mod event;
+mod group_map;
 pub mod ids;
 pub mod io;
 pub mod membership;

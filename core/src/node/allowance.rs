@@ -60,6 +60,9 @@ impl Allowances {
 impl Node {
     /// Rule 1.
     pub(super) fn ordinary_allowance(&self, id: GroupId) -> Option<Allowance> {
+        if !self.has_tight_disks() {
+            return None;
+        }
         let bytes = |disk: DiskSpace| match disk.free_bytes >= disk.reserve_bytes() {
             true => disk.reserve_bytes() / 1024,
             false => 0,

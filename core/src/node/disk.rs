@@ -160,13 +160,16 @@ impl Node {
         Some(DiskSpace { free_bytes: self.headroom(), ..disk }).filter(|disk| disk.is_tight())
     }
 
+    /// Whether this member knows of any tight disk.
+    pub(super) fn has_tight_disks(&self) -> bool {
+        self.own_tight_disk().is_some() || self.disks.peers.values().any(|it| it.disk.is_tight())
+    }
+
     /// The tight disks that a group's entries reach. A follower considers only its own.
     pub(super) fn tight_disks(&self, id: GroupId) -> impl Iterator<Item = DiskSpace> {
         let led = self.groups.get(&id).filter(|group| group.raft.is_leader());
         let membership = led.map(|group| group.raft.membership());
-        let peers = membership
-            .filter(|_| self.disks.peers.values().any(|it| it.disk.is_tight()))
-            .into_iter();
+        let peers = membership.filter(|_| self.has_tight_disks()).into_iter();
         let peers = peers.flat_map(move |membership| {
             let others = membership.replicas().into_iter().filter(|it| it.member != self.me);
             others.filter_map(|replica| self.disk_of(replica.member)).filter(|&(disk, level)| {
@@ -237,7 +240,7 @@ impl Node {
             }
         }
         if self.disks.level() == DiskLevel::Exhausted {
-            for (&id, group) in &mut self.groups {
+            for (&id, group) in self.groups.iter_mut() {
                 if group.raft.abandon_snapshot() {
                     self.outputs.0.push(Output::Store(StoreTask::DiscardSnapshot { group: id }));
                 }

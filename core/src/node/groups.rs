@@ -331,8 +331,7 @@ impl Node {
         self.dirty.remove(id);
         self.touched.insert(id);
         self.apply_committed(now, id);
-        let group = self.groups.get_mut(&id).expect("the group was driven above");
-        for (read, query) in group.take_readable() {
+        while let Some((read, query)) = self.groups.get_mut(&id).and_then(Group::pop_readable) {
             if let Some(pending) = self.reads.get_mut(read) {
                 pending.stage = ReadStage::Stored;
                 pending.since = now;
@@ -351,6 +350,10 @@ impl Node {
 
     /// Hands a group's committed entries to the store.
     fn apply_committed(&mut self, now: Instant, id: GroupId) {
+        let raft = &self.groups[&id].raft;
+        if raft.handed() >= raft.commit() {
+            return;
+        }
         let memory_max = self.log_memory_max();
         let (tasks_max, bytes_max) = match self.apply_pace(now, id) {
             ApplyPace::Batches => (APPLYING_MAX, self.caps.get(Cap::ApplyBytes, APPLY_BYTES)),

@@ -112,6 +112,7 @@ use crate::bootstrap::fixed::Bootstrap;
 use crate::caps::Caps;
 use crate::config::Config;
 use crate::event::{Event, Halt};
+use crate::group_map::GroupMap;
 use crate::ids::{Boot, CursorId, GroupId, LogSeq, MemberId, ReadId, RequestId};
 use crate::io::{Input, Output, Wakeup};
 use crate::raft::message::{Beat, BeatAnswer};
@@ -205,7 +206,7 @@ pub struct Node {
     links: Links,
     tunnels: Tunnels,
     router: Router,
-    groups: BTreeMap<GroupId, Group>,
+    groups: GroupMap<Group>,
     /// The state of each group in the store at startup.
     store: BTreeMap<GroupId, StoreState>,
     deadlines: BTreeSet<(Instant, GroupId)>,

@@ -165,6 +165,9 @@ impl Node {
         let timeout = self.config.timers.election_max;
         let group = self.groups.get_mut(&id).expect("the group was driven above");
         group.freshness.on_handed(group.raft.handed());
+        if group.confirming.is_empty() {
+            return;
+        }
         let freshness = group.freshness;
         if freshness.is_known_since(now - timeout) || freshness.asked.is_none() {
             for read in group.confirming.clone() {

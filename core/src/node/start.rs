@@ -24,6 +24,7 @@ use crate::bootstrap::fixed::Bootstrap;
 use crate::caps::Caps;
 use crate::config::{Config, ConfigError, validate};
 use crate::event::Halt;
+use crate::group_map::GroupMap;
 use crate::ids::{GroupId, LogSeq, MemberId, ReadId};
 use crate::raft::Loss;
 use crate::registry::{Director, DirectorSettings, is_called};
@@ -124,7 +125,7 @@ impl Node {
             links: links(&config, me),
             tunnels: Tunnels::default(),
             router,
-            groups: BTreeMap::new(),
+            groups: GroupMap::new(),
             store: store.iter().map(|state| (state.group, state.clone())).collect(),
             deadlines: BTreeSet::new(),
             dirty: GroupSet::default(),

@@ -1,7 +1,6 @@
 //! The end of a turn: runs timers, calls and groups, seals the WAL batch, and emits the outputs.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::mem;
 use core::time::Duration;
@@ -9,6 +8,7 @@ use core::time::Duration;
 use super::Node;
 use super::link::Links;
 use super::replica::Group;
+use crate::group_map::GroupMap;
 use crate::ids::{GroupId, LogSeq, MemberId};
 use crate::io::{Outbox, Output};
 use crate::registry::Table;
@@ -27,7 +27,7 @@ pub(super) struct Reachable<'a> {
     pub(super) links: &'a Links,
     pub(super) genesis: Option<&'a Genesis>,
     pub(super) table: Option<&'a Table>,
-    pub(super) groups: &'a BTreeMap<GroupId, Group>,
+    pub(super) groups: &'a GroupMap<Group>,
 }
 
 impl Reach for Reachable<'_> {

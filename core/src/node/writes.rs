@@ -102,7 +102,7 @@ impl Node {
     /// Runs on each heartbeat. Triggers a retry of the writes that have waited too long for a lock.
     pub(super) fn let_blocked_writes_go(&mut self, now: Instant) {
         let mut answers = Vec::new();
-        for (&id, group) in &mut self.groups {
+        for (&id, group) in self.groups.iter_mut() {
             group.blocked.let_go(now, id, false, &mut answers);
         }
         for (member, message) in answers {

@@ -381,6 +381,12 @@ impl Raft {
         let State::Leader(leader) = &mut self.state else {
             return;
         };
+        let has_all = |progress: &Progress| {
+            matches!(progress.mode, Mode::Replicate { .. }) && progress.next > self.log.last_index()
+        };
+        if leader.progress.values().all(has_all) {
+            return;
+        }
         let round = leader.round;
         let mut behind_compaction = Vec::new();
         // Move the progress map out, so that the loop can read the log while it updates the map.
@@ -455,6 +461,9 @@ impl Raft {
         let State::Leader(leader) = &self.state else {
             return;
         };
+        if self.commit == self.log.last_index() {
+            return;
+        }
         let stored = self.log.stored();
         let reached = |id: ReplicaId| {
             if id == self.id {

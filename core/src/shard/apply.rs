@@ -276,9 +276,8 @@ impl<'a> Applier<'a> {
         let meta = &self.state.meta;
         let mut hasher = XxHash64::with_seed(meta.digest);
         let trail = len_u64(self.trail.len());
-        for number in [meta.index.0, meta.term.0, trail, len_u64(self.gone.len())] {
-            hasher.write(&number.to_be_bytes());
-        }
+        let numbers = [meta.index.0, meta.term.0, trail, len_u64(self.gone.len())];
+        hasher.write(numbers.map(u64::to_be_bytes).as_flattened());
         for id in &self.gone {
             hasher.write(&id.0.to_be_bytes());
         }
@@ -286,8 +285,7 @@ impl<'a> Applier<'a> {
         for (key, value) in &self.pending.writes()[begin..] {
             let suffix = &key[key::PREFIX..];
             let value_len = value.as_ref().map_or(u64::MAX, |value| len_u64(value.len()));
-            hasher.write(&len_u64(suffix.len()).to_be_bytes());
-            hasher.write(&value_len.to_be_bytes());
+            hasher.write([len_u64(suffix.len()), value_len].map(u64::to_be_bytes).as_flattened());
             hasher.write(suffix);
             hasher.write(value.as_deref().unwrap_or_default());
         }

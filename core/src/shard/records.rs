@@ -48,6 +48,9 @@ impl<const MACHINE: u8, const KIND: u8, K: Ord + Clone + Serialize, V: Serialize
     }
 
     pub(super) fn remove_if(&mut self, is_over: impl Fn(&V) -> bool) {
+        if self.all.is_empty() {
+            return;
+        }
         let over = self.all.iter().filter(|(_, value)| is_over(value)).map(|(key, _)| key.clone());
         for key in over.collect::<Vec<K>>() {
             self.remove(&key);

@@ -281,6 +281,9 @@ impl Applier<'_> {
 
     /// Removes a bounded number of the keys that are due by the entry's wall clock.
     pub(super) fn expire_due_keys(&mut self) {
+        if self.state.endings.order.is_empty() {
+            return;
+        }
         let due = self.state.due_keys(self.wall_ms).map(|(_, name)| name.clone());
         let due: Vec<Bytes> = self.state.caps.take(Cap::ExpiredKeys, due, REMOVED_MAX).collect();
         due.iter().for_each(|name| self.remove_expired(name));

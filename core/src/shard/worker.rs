@@ -48,6 +48,7 @@ use super::waits::Waits;
 use super::watches::Watches;
 use crate::caps::{Cap, Caps};
 use crate::config::Limits;
+use crate::group_map::GroupMap;
 use crate::ids::{Epoch, GroupId, LogIndex, SnapshotId};
 use crate::outstanding::Outstanding;
 use crate::raft::message::{Entry, Membership};
@@ -56,7 +57,7 @@ use crate::store::{Store, StoreError, StoreState, SyncNumber, WriteBatch};
 /// Executes store tasks on a store. It runs on a dedicated store thread.
 pub struct Worker<S: Store> {
     store: S,
-    groups: BTreeMap<GroupId, Group>,
+    groups: GroupMap<Group>,
     /// Writes of applied entries that are not yet in the store.
     pending: Pending,
     /// Groups whose sessions and metadata changed since they were last written.
@@ -130,7 +131,7 @@ impl<S: Store> Worker<S> {
             pointers.push((key::pointer_group(key), Pointer::decode(value)));
             true
         })?;
-        let mut groups = BTreeMap::new();
+        let mut groups = GroupMap::new();
         let mut garbage = VecDeque::new();
         for pointer in pointers {
             let (Some(group), Some(pointer)) = pointer else {
@@ -431,7 +432,7 @@ impl<S: Store> Worker<S> {
     }
 
     fn create(&mut self, group: GroupId, membership: Membership) {
-        let slot = self.groups.entry(group).or_default();
+        let slot = self.groups.get_or_default(group);
         if slot.state.is_some() {
             return;
         }
@@ -583,7 +584,7 @@ impl<S: Store> Worker<S> {
         data: &[u8],
         last: bool,
     ) -> Result<Option<StoreDone>, Stop> {
-        let slot = self.groups.entry(group).or_default();
+        let slot = self.groups.get_or_default(group);
         if let (Some(state), Some((installed, hash))) = (&slot.state, slot.installed)
             && slot.receiving.is_none()
             && installed == id
@@ -695,7 +696,7 @@ impl<S: Store> Worker<S> {
     }
 }
 
-fn state_of(groups: &mut BTreeMap<GroupId, Group>, group: GroupId) -> &mut State {
+fn state_of(groups: &mut GroupMap<Group>, group: GroupId) -> &mut State {
     groups
         .get_mut(&group)
         .and_then(|group| group.state.as_mut())

@@ -495,18 +495,12 @@ impl Group {
         self.reads.insert((index, read), query);
     }
 
-    /// Takes the reads whose index has been handed to the store. Tasks run in order, so the reads
-    /// will see that index.
-    pub(crate) fn take_readable(&mut self) -> Vec<(ReadId, Query)> {
-        let mut readable = Vec::new();
-        while let Some(first) = self.reads.first_entry() {
-            if first.key().0 > self.raft.handed() {
-                break;
-            }
-            let ((_, read), query) = first.remove_entry();
-            readable.push((read, query));
-        }
-        readable
+    /// Takes the next read whose index has been handed to the store. Tasks run in order, so the
+    /// read will see that index.
+    pub(crate) fn pop_readable(&mut self) -> Option<(ReadId, Query)> {
+        let first = self.reads.first_entry().filter(|first| first.key().0 <= self.raft.handed())?;
+        let ((_, read), query) = first.remove_entry();
+        Some((read, query))
     }
 
     /// Removes a queued read that has timed out.

@@ -86,7 +86,7 @@ impl Applier<'_> {
 
     /// Writes the heads that became dormant in this entry, and forgets those that it loaded.
     pub(in crate::shard) fn store_dormant_heads(&mut self) {
-        for (topic, (head, has_changed)) in core::mem::take(&mut self.state.topics.dormant) {
+        while let Some((topic, (head, has_changed))) = self.state.topics.dormant.pop_first() {
             if has_changed && !self.state.topics.heads.contains_key(&topic) {
                 self.pending
                     .put(&[&self.state.prefix, &suffix_of(&topic)], Some(&[&encode(&head)]));
