@@ -4,6 +4,7 @@
 mod backup;
 mod cluster;
 mod cost;
+mod growth;
 mod idle;
 mod latency;
 mod locks;
@@ -80,6 +81,8 @@ enum Benchmark {
         #[arg(long, value_name = "DIR")]
         profiles: Option<PathBuf>,
     },
+    /// The CPU time of a put, with more members and shards.
+    Growth(growth::Arguments),
     /// Locks, compared with puts and etcd.
     Locks(TurnsArguments),
     /// Transactions, compared with puts and etcd.
@@ -240,6 +243,7 @@ fn main() -> ExitCode {
         | Benchmark::Cluster(_)
         | Benchmark::Latency(_)
         | Benchmark::Cost { .. }
+        | Benchmark::Growth(_)
         | Benchmark::Locks(_)
         | Benchmark::Transactions(_)
         | Benchmark::Topics(_)
@@ -275,6 +279,7 @@ fn run(arguments: &Arguments) -> Result<(), String> {
         "cluster",
         "latency",
         "cost",
+        "growth",
         "locks",
         "transactions",
         "topics",
@@ -317,6 +322,9 @@ impl Common {
             }
             Benchmark::Cost { program, profiles } => {
                 cost::run(program.as_deref(), profiles.as_deref(), &data)?
+            }
+            Benchmark::Growth(given) => {
+                growth::run(given, self.pick(3, 1), self.pick(5, 3), &self.ring()?, &data)?
             }
             Benchmark::Locks(given) => locks::run(&self.locks(given), &self.ring()?)?,
             Benchmark::Transactions(given) => {
