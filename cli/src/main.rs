@@ -44,6 +44,7 @@ mod process;
 mod text;
 
 use std::future::Future;
+use std::pin::Pin;
 use std::process::ExitCode;
 
 use crate::args::{Cli, Command};
@@ -110,6 +111,8 @@ fn run(cli: Cli) -> Result<(), Stop> {
 
 /// Runs a command on its own tokio runtime. A task that still reads stdin does not delay the exit.
 fn on_tokio(command: impl Future<Output = Result<(), Stop>>) -> Result<(), Stop> {
+    // Otherwise tokio's schedulers are compiled for each command, and the command for each of them.
+    let command: Pin<Box<dyn Future<Output = _>>> = Box::pin(command);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()

@@ -93,6 +93,7 @@ impl Default for Fnv {
 }
 
 impl Hasher for Fnv {
+    #[inline(never)] // It would be unrolled for every field of core's state.
     fn write(&mut self, bytes: &[u8]) {
         for byte in bytes {
             self.0 = (self.0 ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
