@@ -44,6 +44,8 @@ fn queues_pass_in_clusters() {
         CoveragePoint::ScheduleFired,
         CoveragePoint::TimersChecked,
         CoveragePoint::JobCostChecked,
+        CoveragePoint::FamilyRestored,
+        CoveragePoint::FamilyMerged,
         CoveragePoint::ParentDelivered,
         CoveragePoint::RelationsWithheld,
         CoveragePoint::ResultRefused,
