@@ -213,7 +213,14 @@ class BuildExt(build_ext):
 
 
 class BdistWheel(bdist_wheel):
-    """Tags the wheel with the platforms that its binaries support."""
+    """Builds the wheel anew, and tags it with the platforms that its binaries support."""
+
+    def run(self) -> None:
+        # The wheel would include the modules of an earlier release, which can hide the new ones.
+        earlier = Path(self.get_finalized_command("build").build_lib, "libring")
+        if earlier.exists() and not self.skip_build:
+            shutil.rmtree(earlier)
+        super().run()
 
     def get_tag(self) -> tuple[str, str, str]:
         python, abi, tag = super().get_tag()
