@@ -63,7 +63,7 @@ fn the_c_driver_uses_only_typed_operations() {
 
 #[test]
 fn node_answers_as_all_do() {
-    let Some(driver) = node("node_answers_as_all_do") else { return };
+    let Some((_dir, driver)) = node("node_answers_as_all_do") else { return };
     all_calls("Node.js", driver);
 }
 
@@ -79,7 +79,7 @@ fn python_answers_as_all_do() {
 fn the_table_of_calls_has_no_hole() {
     let name = "the_table_of_calls_has_no_hole";
     let Some((_dir, c)) = c(name, "blocking") else { return };
-    let (Some(node), Some(python)) = (node(name), python(name)) else { return };
+    let (Some((_package, node)), Some(python)) = (node(name), python(name)) else { return };
     let rust = Command::new(env!("CARGO_BIN_EXE_conform"));
     let languages = [("Rust", rust), ("C", c), ("Node.js", node), ("Python", python)];
     let spellings: Vec<(&str, Vec<(String, String)>)> = languages
@@ -309,23 +309,32 @@ fn c_libraries() -> PathBuf {
 }
 
 /// The command for the Node.js driver: `RING_CONFORM_JS`, or else the one in this checkout.
-fn node(test: &str) -> Option<Command> {
+fn node(test: &str) -> Option<(tempfile::TempDir, Command)> {
     if Command::new("node").arg("--version").output().is_err() {
         skip(test, "no Node.js (node)");
         return None;
     }
+    let dir = tempfile::tempdir().expect("the temporary directory can be written");
     let mut command = Command::new("node");
     if let Some(driver) = env::var_os("RING_CONFORM_JS") {
         command.arg(driver).env("LD_LIBRARY_PATH", library_path_without_cargo());
-        return Some(command);
+        return Some((dir, command));
     }
-    // An addon from an earlier build has its own copy of the library of that time.
+    // `npm install` links the checkout's folder into a project, so the unoptimized library of the
+    // tests must stay out of that folder. The addon is built in a copy of the package.
+    let mut copy = Command::new("sh");
+    copy.args(["-c", r#"cp -R package.json *.js lib src "$0" && cp test/conform*.js "$0/test""#]);
+    copy.arg(dir.path()).current_dir(root().join("bindings/node"));
     let mut build = Command::new("node");
-    build.arg(root().join("bindings/node/build.js")).arg("--if-needed");
-    let built = build.env("RING_LIB_DIR", libraries()).output().expect("Node.js has just run");
-    assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
-    command.arg(root().join("bindings/node/test/conform.js")).env("RING_LIB_DIR", libraries());
-    Some(command)
+    build.arg(dir.path().join("build.js"));
+    build.env("RING_LIB_DIR", libraries()).env("RING_INCLUDE_DIR", root().join("include"));
+    fs::create_dir(dir.path().join("test")).expect("the temporary directory can be written");
+    for mut step in [copy, build] {
+        let output = step.output().expect("sh and Node.js can be started");
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    }
+    command.arg(dir.path().join("test/conform.js"));
+    Some((dir, command))
 }
 
 /// The command for the Python driver. The interpreter is `RING_PYTHON` or else `python3`, and must
