@@ -109,8 +109,7 @@ impl Setup<'_> {
         let dir = Directory::new(self.data, "latency-ring")?;
         let peer_dir = Directory::new(self.data, "latency-etcd")?;
         let mut servers = ring::start_apart(self.ring, &[], dir.path(), round_trip)?;
-        let addresses = servers.addresses.clone();
-        let client = cluster::connect(&mut servers, || Ring::connect(&addresses, SPREAD)).await?;
+        let client = connect_directly(&mut servers).await?;
         let peer =
             if self.has_etcd { start_etcd(peer_dir.path(), round_trip).await? } else { None };
         // The same load warms libring up, and gives both systems some data.
@@ -136,6 +135,23 @@ impl Setup<'_> {
         client.close().await?;
         Ok(Measured { rate, puts, single })
     }
+}
+
+/// Opens a client whose connections bypass the relays.
+///
+/// The members advertise their relays. A client that learns these addresses before all its
+/// handshakes have ended dials them too, and its calls then take a second round trip.
+async fn connect_directly(servers: &mut Servers) -> Result<Ring, String> {
+    let addresses = servers.addresses.clone();
+    for _ in 0..CONNECT_ATTEMPTS {
+        let relayed = servers.relayed_connections();
+        let client = cluster::connect(servers, || Ring::connect(&addresses, SPREAD)).await?;
+        if servers.relayed_connections() == relayed {
+            return Ok(client);
+        }
+        client.close().await?;
+    }
+    Err(format!("each of {CONNECT_ATTEMPTS} clients connected through a relay"))
 }
 
 #[cfg(feature = "peers")]
@@ -205,6 +221,7 @@ async fn single_caller(client: &Ring) -> Result<[f64; 2], String> {
 const VALUE_BYTES: u16 = 1024;
 /// With this number of random keys, nearly every put writes a new one.
 const KEYS: u64 = 10_000_000_000;
+const CONNECT_ATTEMPTS: u32 = 200;
 const TURN_SECONDS: u64 = 10;
 const RATE_WITHOUT_PEER: u32 = 2000;
 

@@ -53,7 +53,7 @@ pub(crate) fn start_apart(dir: &Path, round_trip: Duration) -> Result<Servers, S
         servers.push(Server::spawn(&format!("etcd-{name}"), &words, dir)?);
     }
     let addresses = client.iter().map(|port| url(*port)).collect();
-    Ok(Servers { servers, addresses, _relays: relays })
+    Ok(Servers { servers, addresses, relays })
 }
 
 /// One connection per node, used in turn.

@@ -65,7 +65,7 @@ pub(crate) struct Servers {
     pub(crate) servers: Vec<Server>,
     pub(crate) addresses: Vec<String>,
     /// The relays through which the servers reach each other, if any.
-    _relays: Vec<Relay>,
+    relays: Vec<Relay>,
 }
 
 /// The key of a measurement: the call and the number of callers.
@@ -91,7 +91,12 @@ pub(crate) struct Measured {
 
 impl Servers {
     pub(crate) fn new(servers: Vec<Server>, addresses: Vec<String>) -> Self {
-        Self { servers, addresses, _relays: Vec::new() }
+        Self { servers, addresses, relays: Vec::new() }
+    }
+
+    /// The number of connections that the relays have accepted so far.
+    pub(crate) fn relayed_connections(&self) -> usize {
+        self.relays.iter().map(Relay::connections).sum()
     }
 
     /// The CPU time that each server has used.

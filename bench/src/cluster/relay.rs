@@ -4,7 +4,7 @@
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -14,17 +14,21 @@ use std::time::{Duration, Instant};
 pub(crate) struct Relay {
     address: SocketAddr,
     is_closed: Arc<AtomicBool>,
+    connections: Arc<AtomicUsize>,
 }
 
 impl Relay {
     /// Forwards connections to `target`, and adds half of `round_trip` in each direction.
     pub(crate) fn start(target: &str, round_trip: Duration) -> io::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0")?;
-        let relay = Self { address: listener.local_addr()?, is_closed: Arc::default() };
+        let address = listener.local_addr()?;
+        let relay = Self { address, is_closed: Arc::default(), connections: Arc::default() };
         let (target, is_closed) = (target.to_owned(), Arc::clone(&relay.is_closed));
+        let connections = Arc::clone(&relay.connections);
         thread::spawn(move || {
             let accepted = listener.incoming().take_while(|_| !is_closed.load(Ordering::SeqCst));
             for near in accepted.flatten() {
+                connections.fetch_add(1, Ordering::SeqCst);
                 // If the target is not up yet, the connection closes, and its dialler retries.
                 drop(TcpStream::connect(&target).and_then(|far| {
                     forward(near.try_clone()?, far.try_clone()?, round_trip / 2)?;
@@ -37,6 +41,11 @@ impl Relay {
 
     pub(crate) fn address(&self) -> String {
         self.address.to_string()
+    }
+
+    /// The number of connections accepted so far.
+    pub(crate) fn connections(&self) -> usize {
+        self.connections.load(Ordering::SeqCst)
     }
 }
 
@@ -98,6 +107,7 @@ mod tests {
         drop(accepted);
         assert_eq!(io::read_to_string(client)?, "done");
         assert!(began.elapsed() >= round_trip);
+        assert_eq!(relay.connections(), 1);
         Ok(())
     }
 }

@@ -47,7 +47,7 @@ pub(crate) fn start_apart(
         words.extend_from_slice(flags);
         servers.push(Server::spawn(&format!("ring-{name}"), &words, dir)?);
     }
-    Ok(Servers { servers, addresses, _relays: relays })
+    Ok(Servers { servers, addresses, relays })
 }
 
 /// The names of the three members.
