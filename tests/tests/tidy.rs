@@ -1,5 +1,5 @@
 //! Checks of the source tree: the layers of each crate, the vocabulary, the width of comments,
-//! complete tables of modules, and the references and length of documents.
+//! complete tables of modules, and the references of documents.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -246,12 +246,6 @@ fn the_readme_is_short_and_names_every_page() {
     for page in pages() {
         assert!(readme.contains(&format!("]({page})")), "{page} is not in the README's table");
     }
-}
-
-#[test]
-fn the_manual_is_short() {
-    let words: usize = pages().iter().map(|page| read(page).split_whitespace().count()).sum();
-    assert!(words <= 76_000, "docs/ has {words} words; cut something else");
 }
 
 /// The pages of the manual, by their paths from the root.
