@@ -27,11 +27,11 @@ fix:
 
 # Replays one simulator seed: make sim SEED=42
 sim:
-	cargo run --release -p sim --bin swarm -- --seed $(SEED)
+	cargo run -p sim --bin swarm -- --seed $(SEED)
 
 # Runs many seeds, from a different first seed each time: make swarm N=1000
 swarm:
-	cargo run --release -p sim --bin swarm -- --seeds $(N) --jobs 2
+	cargo run -p sim --bin swarm -- --seeds $(N) --jobs 2
 
 # Checks that the planted bugs are detected, all or some: make planted BUGS="R2 W6"
 # Selecting a test enables the dev-dependencies, so that the build of `cargo test` is reused.

@@ -1,6 +1,8 @@
 //! Formats the report of a run, and the commands that repeat the run.
 
+use std::env;
 use std::fmt;
+use std::path::Path;
 use std::time::Duration;
 
 use super::{Class, Failure, Options, Report, Suite};
@@ -53,11 +55,23 @@ impl fmt::Display for Report {
 }
 
 /// Formats two commands, one per line: the first replays the run given by `arguments`, and the
-/// second draws its timeline.
+/// second draws its timeline. They use this program's profile, so they have the same overflow
+/// checks, and need no further build.
 #[must_use]
 pub fn commands(arguments: &str, seed: u64) -> String {
-    let command = format!("cargo run --release -p sim --bin swarm -- {arguments}");
+    let profile = profile_flag(&env::current_exe().unwrap_or_default());
+    let command = format!("cargo run{profile} -p sim --bin swarm -- {arguments}");
     format!("replay: {command}\ntimeline: {command} --timeline seed-{seed}.html")
+}
+
+/// Cargo's flag for the profile of a program in `target/PROFILE`, or of a test in `deps` below it.
+fn profile_flag(executable: &Path) -> &'static str {
+    let folder = executable.iter().rev().skip(1).find(|name| *name != "deps");
+    match folder.and_then(|name| name.to_str()) {
+        Some("release") => " --release",
+        Some("dist") => " --profile dist",
+        Some(_) | None => "",
+    }
 }
 
 /// The flags that make `swarm` generate this plan from its seed, or `None` if no flags do.
@@ -96,5 +110,24 @@ impl Options {
         let small = if self.small_limits { " --small-limits" } else { "" };
         let queues = if self.queues { " --queues" } else { "" };
         format!("{calm}{single}{small}{queues}{}", chaos.unwrap_or_default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replay_uses_the_profile_of_the_failed_run() {
+        for (executable, flag) in [
+            ("release/target/debug/deps/simulation-0f", ""),
+            ("target/debug/swarm", ""),
+            ("target/release/deps/simulation-0f", " --release"),
+            ("target/release/swarm", " --release"),
+            ("target/dist/swarm", " --profile dist"),
+            ("", ""),
+        ] {
+            assert_eq!(profile_flag(Path::new(executable)), flag, "{executable}");
+        }
     }
 }
