@@ -340,6 +340,7 @@ fn bench_measures_and_counts_errors() {
         let output = exit.ok();
         assert!(output.contains("per_second") && output.contains("p99_us"), "{output}");
         assert!(output.contains("\"errors\":{}"), "{output}");
+        assert_eq!(exit.stderr.contains("is not optimized"), cfg!(debug_assertions), "{exit:?}");
     }
 }
 

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use crate::connect::connect;
-use crate::exit::{Code, Stop};
+use crate::exit::{self, Code, Stop};
 use crate::flags::Common;
 use crate::flags::time::{parse_seconds, parse_seconds_above_zero};
 use crate::output;
@@ -234,6 +234,13 @@ impl Load {
         }
         if total.puts.count + total.gets.count == 0 {
             return Err(Stop::new(Code::Unreachable, "no call succeeded"));
+        }
+        // The profiles that leave the runtime unoptimized are those with debug assertions.
+        if cfg!(debug_assertions) {
+            exit::warn(
+                "this build of ring is not optimized, so its rates are several times too low; \
+                 build it and the members with --release",
+            );
         }
         Ok(())
     }
