@@ -10,6 +10,7 @@
 //! | [`disks`] | loop-mounted disks for members, with simulated power loss |
 //! | [`native`] | C helpers for failing system calls and power loss |
 //! | [`library`] | the C library, and programs that are linked with it |
+//! | [`packages`] | the Node.js and Python packages |
 //! | [`sans_io_hosts`] | a cluster of processes of the example `sans_io_host.c` |
 //! | [`load`] | writing clients, and the check of their acknowledged writes |
 //! | [`churn`] | large values and compactions beside that load |
@@ -38,6 +39,7 @@ pub mod members;
 pub mod native;
 pub mod network;
 pub mod one;
+pub mod packages;
 pub mod ports;
 pub mod program;
 pub mod recovery;

@@ -4,7 +4,6 @@ mod sans_io;
 
 use std::collections::BTreeMap;
 use std::env;
-use std::ffi::OsString;
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
@@ -17,6 +16,7 @@ use libring::{Data, HandlerError, Incoming, Node, Options};
 use tests::WAIT_TIMEOUT;
 use tests::answers::{decode, upper, upper_stream};
 use tests::library::{compile, libraries};
+use tests::packages::{self, library_path_without_cargo};
 use tests::ports::Ports;
 use tests::skip::skip;
 use tokio::runtime::Runtime;
@@ -310,8 +310,7 @@ fn c_libraries() -> PathBuf {
 
 /// The command for the Node.js driver: `RING_CONFORM_JS`, or else the one in this checkout.
 fn node(test: &str) -> Option<(tempfile::TempDir, Command)> {
-    if Command::new("node").arg("--version").output().is_err() {
-        skip(test, "no Node.js (node)");
+    if !packages::has_node(test) {
         return None;
     }
     let dir = tempfile::tempdir().expect("the temporary directory can be written");
@@ -320,44 +319,17 @@ fn node(test: &str) -> Option<(tempfile::TempDir, Command)> {
         command.arg(driver).env("LD_LIBRARY_PATH", library_path_without_cargo());
         return Some((dir, command));
     }
-    // `npm install` links the checkout's folder into a project, so the unoptimized library of the
-    // tests must stay out of that folder. The addon is built in a copy of the package.
-    let mut copy = Command::new("sh");
-    copy.args(["-c", r#"cp -R package.json *.js lib src "$0" && cp test/conform*.js "$0/test""#]);
-    copy.arg(dir.path()).current_dir(root().join("bindings/node"));
-    let mut build = Command::new("node");
-    build.arg(dir.path().join("build.js"));
-    build.env("RING_LIB_DIR", libraries()).env("RING_INCLUDE_DIR", root().join("include"));
-    fs::create_dir(dir.path().join("test")).expect("the temporary directory can be written");
-    for mut step in [copy, build] {
-        let output = step.output().expect("sh and Node.js can be started");
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    }
+    packages::build_node_package(dir.path());
     command.arg(dir.path().join("test/conform.js"));
     Some((dir, command))
 }
 
-/// The command for the Python driver. The interpreter is `RING_PYTHON` or else `python3`, and must
-/// have the package installed.
+/// The command for the Python driver.
 fn python(test: &str) -> Option<Command> {
-    let python = env::var_os("RING_PYTHON").map_or_else(|| PathBuf::from("python3"), PathBuf::from);
-    let found = Command::new(&python).args(["-c", "import libring"]).output();
-    if !found.is_ok_and(|output| output.status.success()) {
-        let why = "no Python with the package libring (pip install ./bindings/python; RING_PYTHON)";
-        skip(test, why);
-        return None;
-    }
-    let mut command = Command::new(python);
+    let mut command = Command::new(packages::python(test)?);
     command.arg(root().join("bindings/python/tests/conform.py"));
     command.env("LD_LIBRARY_PATH", library_path_without_cargo());
     Some(command)
-}
-
-/// Cargo's directories would replace a package's library. An interpreter may need the others.
-fn library_path_without_cargo() -> OsString {
-    let (path, built) = (env::var_os("LD_LIBRARY_PATH").unwrap_or_default(), libraries());
-    env::join_paths(env::split_paths(&path).filter(|folder| !folder.starts_with(&built)))
-        .expect("the parts of a path contain no separator")
 }
 
 fn root() -> &'static Path {
