@@ -32,4 +32,5 @@ mod tidy;
 mod tls;
 mod topic;
 mod transaction;
+mod tutorial_cluster;
 mod typed_c;

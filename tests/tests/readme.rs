@@ -74,6 +74,9 @@ fn every_block_is_under_test() {
         for block in blocks(&read(&page)) {
             let is_tested = match &*block.language {
                 "text" => true,
+                // `tutorial_cluster.rs` runs these.
+                "js" | "python" | "rust" | "sh" if page == "docs/tutorial-cluster.md" => true,
+                "js" if page == "README.md" => true,
                 "rust" => include_str!("../src/lib.rs").contains(&included),
                 "c" | "cpp" => is_compiled,
                 "sh" => is_typed || is_compiled || tls.contains(&included),
@@ -296,14 +299,14 @@ fn wait_up(running: &Running) {
 }
 
 /// A fenced block.
-struct Block {
+pub(crate) struct Block {
     /// The text between the previous block and this block.
     before: String,
-    language: String,
-    text: String,
+    pub(crate) language: String,
+    pub(crate) text: String,
 }
 
-fn blocks(page: &str) -> Vec<Block> {
+pub(crate) fn blocks(page: &str) -> Vec<Block> {
     let parts: Vec<&str> = page.split("```").collect();
     let block = |pair: &[&str]| {
         let [before, block] = pair else { return None };

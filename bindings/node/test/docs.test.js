@@ -54,7 +54,6 @@ test("the example of the package's README runs", async (t) => {
 });
 
 for (const [page, expected] of Object.entries({
-  'README.md': ['mail to ada\n'],
   'docs/guide/job-results.md': ['completed { bytes: 6 }\n'],
   'docs/guide/kv.md': ['countess\n', 'call 1 of 100\n'],
   'docs/guide/queues.md': ['mail to ada\n', 'globex: gone\n', '2026-01-01T00:05:00.000Z\n'],

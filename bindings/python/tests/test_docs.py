@@ -64,14 +64,14 @@ def test_the_program_of_a_guide(page: str, output: str) -> None:
     assert (ended.stdout, ended.stderr) == (output, "")
 
 
-def test_the_simulation_of_the_readme() -> None:
-    [program] = programs_of((CHECKOUT / "README.md").read_text())
+def test_the_first_simulation_of_the_testing_guide() -> None:
+    program, _, _ = programs_of((CHECKOUT / "docs/guide/testing.md").read_text())
     assert run_python(program).returncode == 0
 
 
 def test_the_failing_seed_of_the_testing_guide(tmp_path: Path) -> None:
-    # django_shop/under_pytest_django.py runs the second program.
-    program, _ = programs_of((CHECKOUT / "docs/guide/testing.md").read_text())
+    # django_shop/under_pytest_django.py runs the third program.
+    _, program, _ = programs_of((CHECKOUT / "docs/guide/testing.md").read_text())
     (tmp_path / "test_shop.py").write_text(program)
     command = [sys.executable, "-m", "pytest", "--quiet", "--tb=auto", "-rN"]
     report = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True).stdout

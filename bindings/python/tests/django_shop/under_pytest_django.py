@@ -17,7 +17,7 @@ pytestmark = pytest.mark.django_db(transaction=True)
 
 
 def test_the_program_of_the_guide(monkeypatch: pytest.MonkeyPatch) -> None:
-    _, program = programs_of((CHECKOUT / "docs/guide/testing.md").read_text())
+    _, _, program = programs_of((CHECKOUT / "docs/guide/testing.md").read_text())
     names = {**globals(), "Client": Client, "get_node": get_node}
     exec(program, names)
     names["test_a_retried_order_is_stored_once"](monkeypatch)
