@@ -28,6 +28,7 @@ mod refused;
 mod requests;
 mod semaphore;
 mod serve;
+mod shared_builds;
 mod tidy;
 mod tls;
 mod topic;
