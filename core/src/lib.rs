@@ -8,6 +8,7 @@
 //! | `group_map` | 0 | a map from Raft groups to their state |
 //! | `encoding` | 0 | postcard encoding into vectors |
 //! | [`error`] | 0 | the error for a rejected call |
+//! | `format` | 0 | the format gates: the format that introduced each rule |
 //! | `caps` | 0 | constants that the simulator can lower |
 //! | `outstanding` | 0 | counts of unfinished work, for the simulator |
 //! | [`membership`] | 1 | **failure detection**: SWIM with Lifeguard |
@@ -58,6 +59,8 @@ pub mod disk;
 mod encoding;
 pub mod error;
 pub mod event;
+#[doc(hidden)]
+pub mod format;
 mod group_map;
 pub mod ids;
 pub mod io;

@@ -200,6 +200,32 @@ fn the_library_uses_only_what_a_simulation_can_replay() {
     }
 }
 
+/// A bare number does not show which rule it selects, or which other places implement that rule.
+#[test]
+fn format_gates_are_named() {
+    let is_core = |file: &&String| {
+        file.starts_with("core/src/") && file.ends_with(".rs") && !file.contains("/tests")
+    };
+    for file in files().iter().filter(is_core) {
+        let code = production_code(&read(file));
+        assert!(!has_bare_gate(&code), "{file}: a version is a bare number: name it in format.rs");
+    }
+}
+
+#[test]
+fn bare_gates_are_found() {
+    for code in [
+        "self.versions.cluster >= N",
+        "meta.version\n    < N",
+        "own.min(self.version_of(peer.id())) == N",
+        "self.decodes(peer.id(), N)",
+        "applier.has(N)",
+    ] {
+        assert!(has_bare_gate(&code.replace('N', "7")), "{code}");
+        assert!(!has_bare_gate(&code.replace('N', "format::ZONES")), "{code}");
+    }
+}
+
 /// Cargo compiles only the test files that `main.rs` or the manifest names.
 #[test]
 fn every_test_file_is_compiled() {
@@ -333,6 +359,32 @@ fn production_code(text: &str) -> String {
         .filter(|item| !item.contains("#[doc(hidden)]\npub use"))
         .collect::<Vec<_>>()
         .join(";")
+}
+
+/// Whether the code tests a format version against a number.
+fn has_bare_gate(code: &str) -> bool {
+    let code: String = code.split_whitespace().collect();
+    let after = |name: &'static str| code.split(name).skip(1);
+    let is_number = |text: &str| text.starts_with(|c: char| c.is_ascii_digit());
+    let is_compared = |rest: &str| {
+        let rest = rest.trim_start_matches(')');
+        let operators = ["<", "<=", "==", "!=", ">=", ">"];
+        operators.iter().filter_map(|operator| rest.strip_prefix(operator)).any(is_number)
+    };
+    let has_number = |call: &str| split_call(call).0.split(',').any(is_number);
+    after("versions.cluster").chain(after("meta.version")).any(is_compared)
+        || after("version_of(").any(|call| is_compared(split_call(call).1))
+        || after("decodes(").chain(after(".has(")).any(has_number)
+}
+
+/// Splits the text after a call's opening parenthesis into the arguments and the rest.
+fn split_call(text: &str) -> (&str, &str) {
+    let mut depth = 1;
+    let is_end = |c: char| {
+        depth += i32::from(c == '(') - i32::from(c == ')');
+        depth == 0
+    };
+    text.split_once(is_end).unwrap_or((text, ""))
 }
 
 fn first_word(text: &str) -> &str {

@@ -23,6 +23,7 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use crate::disk::DiskFull;
+use crate::format;
 use crate::ids::{CursorId, GroupId, MemberId, RequestId, Revision, Token};
 use crate::shard::backup::command::BackupStep;
 use crate::shard::command::{Change, Changed, Expect, Page, PartitionInfo};
@@ -558,7 +559,7 @@ impl Call {
     pub(crate) fn since(&self) -> u8 {
         let names_topic = matches!(&self.action, Action::Topic(action) if action.names_topic());
         let name = names_topic.then(|| name_since(self.partition.as_bytes()));
-        self.action.since().max(name.unwrap_or(1))
+        self.action.since().max(name.unwrap_or(format::BASE))
     }
 }
 
@@ -569,16 +570,20 @@ impl Action {
     pub(crate) fn since(&self) -> u8 {
         match self {
             // Before version 2 a node holds no leases, so these actions have nothing to release.
-            Self::Semaphore(SemaphoreAction::ReleaseAll | SemaphoreAction::Cancel(_)) => 1,
-            Self::Key(KeyAction::Write(command)) => command.since(),
-            Self::Key(_) | Self::Semaphore(SemaphoreAction::InUse { .. }) => 6,
-            Self::PutLiving { .. } | Self::Semaphore(_) => 2,
-            Self::Transaction(TransactionAction::Commit { ops }) => {
-                ops.iter().map(Op::since).fold(3, u8::max)
+            Self::Semaphore(SemaphoreAction::ReleaseAll | SemaphoreAction::Cancel(_)) => {
+                format::BASE
             }
-            Self::Transaction(_) => 3,
+            Self::Key(KeyAction::Write(command)) => command.since(),
+            Self::Key(_) => format::KEY_COMMANDS,
+            Self::Semaphore(SemaphoreAction::InUse { .. }) => format::LISTS_SEMAPHORES,
+            Self::PutLiving { .. } | Self::Semaphore(_) => format::LEASES,
+            Self::Transaction(TransactionAction::Commit { ops }) => {
+                ops.iter().map(Op::since).fold(format::TRANSACTIONS, u8::max)
+            }
+            Self::Transaction(_) => format::TRANSACTIONS,
             Self::Topic(action) => action.since(),
-            Self::Backup { .. } | Self::SetReplication { .. } => 5,
+            Self::Backup { .. } => format::BACKUPS,
+            Self::SetReplication { .. } => format::REPLICATION_CHANGES,
             Self::Put { .. }
             | Self::Delete { .. }
             | Self::CompareAndSet { .. }
@@ -591,7 +596,7 @@ impl Action {
             | Self::Info
             | Self::Replication
             | Self::Status { .. }
-            | Self::Leave { .. } => 1,
+            | Self::Leave { .. } => format::BASE,
         }
     }
 

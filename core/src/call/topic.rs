@@ -7,12 +7,12 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
+use crate::format;
 use crate::ids::{GroupId, RequestId};
 use crate::shard::topic::command::{ProcOp, ProcRules, TopicCommand, name_since};
 use crate::shard::topic::headers::Headers;
 use crate::shard::topic::id::{ClaimId, ClaimToken, Offset};
-use crate::shard::topic::job::command::{JobCommand, QUEUES_SINCE};
-use crate::shard::topic::job::expression::WRAPPING_SINCE;
+use crate::shard::topic::job::command::JobCommand;
 use crate::shard::topic::job::query::JobDetails;
 use crate::shard::topic::job::view::Relations;
 use crate::shard::topic::options::GivenOptions;
@@ -198,34 +198,36 @@ impl TopicAction {
     pub(super) fn since(&self) -> u8 {
         let source = |source: &Source| {
             let rules = source.create.as_ref().map(|(_, rules)| rules.on_max_reclaims.since());
-            name_since(&source.topic).max(rules.unwrap_or(4))
+            name_since(&source.topic).max(rules.unwrap_or(format::TOPICS))
         };
         let options = |given: &GivenOptions| match &given.on_max_reclaims {
-            _ if given.exceeds_rules() => 6,
-            policy => policy.as_ref().map_or(4, |policy| policy.since()),
+            _ if given.exceeds_rules() => format::PROC_CONTROL,
+            policy => policy.as_ref().map_or(format::TOPICS, |policy| policy.since()),
         };
         match self {
             // Before version 4 a node holds no claims, so these actions have nothing to release.
-            Self::Cancel(_) | Self::Close => 1,
+            Self::Cancel(_) | Self::Close => format::BASE,
             Self::Write(command) => command.since(),
             Self::Job { command: JobCommand::SetCron { spec, .. }, .. } if spec.rule.wraps() => {
-                WRAPPING_SINCE
+                format::WRAPPING_RANGES
             }
             // In an older cluster, the node drops progress and the details of failures.
             Self::Job {
                 command: JobCommand::Fail { .. } | JobCommand::Report { result: None, .. },
                 ..
-            } => QUEUES_SINCE,
+            } => format::QUEUES,
             Self::Job { command, .. } => command.since(),
             Self::Ask { query: TopicQuery::Job { query, .. }, .. } => query.since(),
             Self::Proc { op, .. } => op.since(),
-            Self::Claim(request) => request.procs.iter().map(source).fold(4, u8::max),
+            Self::Claim(request) => request.procs.iter().map(source).fold(format::TOPICS, u8::max),
             Self::ClaimWith { wish: request, given, .. } => {
-                request.procs.iter().map(source).chain(given.iter().map(options)).fold(4, u8::max)
+                let sources = request.procs.iter().map(source);
+                sources.chain(given.iter().map(options)).fold(format::TOPICS, u8::max)
             }
-            Self::Ask { query, .. } if query.before_6().is_some() => 4,
-            Self::Fail { delay: None, .. } => 4,
-            Self::Ask { .. } | Self::Fail { .. } | Self::Extend { .. } => 6,
+            Self::Ask { query, .. } if query.before_6().is_some() => format::TOPICS,
+            Self::Fail { delay: None, .. } => format::TOPICS,
+            Self::Ask { .. } => format::EXTENDED_TOPIC_QUERIES,
+            Self::Fail { .. } | Self::Extend { .. } => format::PROC_CONTROL,
         }
     }
 

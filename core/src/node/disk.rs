@@ -34,6 +34,7 @@ use bytes::Bytes;
 use super::Node;
 use crate::disk::{DiskFull, DiskLevel, DiskSpace, RESERVE_BYTES_MAX};
 use crate::encoding::encode;
+use crate::format;
 use crate::ids::{GroupId, MemberId, ReplicaId, len_u64, len_usize};
 use crate::io::Output;
 use crate::raft::Flow;
@@ -267,7 +268,9 @@ impl Node {
     }
 
     fn send_disk(&mut self, to: MemberId) {
-        if let Some((disk, level)) = self.disks.own.filter(|_| self.decodes(to, SINCE)) {
+        if let Some((disk, level)) =
+            self.disks.own.filter(|_| self.decodes(to, format::DISK_MESSAGES))
+        {
             self.send(to, Message::Disk { disk, level });
         }
     }
@@ -372,7 +375,7 @@ impl Node {
                 return self.admit_rows(id, staged, 4);
             }
             Growth::JobError | Growth::Cancellation => return self.admit_rows(id, staged, 3),
-            Growth::Lease if self.decodes(caller, ACQUIRES_REFUSED_SINCE) => {
+            Growth::Lease if self.decodes(caller, format::REFUSES_ACQUIRES) => {
                 return self.admit_rows(id, staged, 2);
             }
             Growth::Bounded | Growth::Claims | Growth::Lease if fits => return Admission::Accept,
@@ -440,7 +443,7 @@ impl Node {
 
     /// Whether a caller can be told why its command is refused (rule 3).
     pub(super) fn decodes_disk_full(&self, caller: MemberId) -> bool {
-        self.decodes(caller, SINCE)
+        self.decodes(caller, format::DISK_MESSAGES)
     }
 
     /// Rule 6: whether a Raft message may be handled. An append loses the entries from the first
@@ -526,9 +529,5 @@ impl Node {
     }
 }
 
-/// The protocol version that introduced the messages about disks.
-const SINCE: u8 = 7;
-/// The protocol version whose acquires undo their earlier attempts after `DiskFull`.
-const ACQUIRES_REFUSED_SINCE: u8 = 8;
 /// The interval between snapshots for a suspended follower, in maximum election timeouts.
 const SNAPSHOT_TIMEOUTS: u32 = 16;

@@ -12,6 +12,7 @@ use super::reads::ReadStage;
 use super::replica::Group;
 use crate::caps::Cap;
 use crate::event::{Event, Halt};
+use crate::format;
 use crate::ids::{GroupId, LogIndex, LogSeq, MemberId, ReadId, ReplicaId, SnapshotId};
 use crate::io::Output;
 use crate::raft::message::{Body, Membership, Message as RaftMessage};
@@ -559,6 +560,6 @@ fn empty_state(group: GroupId, membership: Membership) -> StoreState {
         stamp: 0,
         digest: 0,
         epoch: crate::ids::Epoch(0),
-        version: 1,
+        version: format::BASE,
     }
 }

@@ -13,12 +13,12 @@ use crate::call::Reply;
 use crate::config::Limits;
 use crate::error::Refused;
 use crate::event::Event;
+use crate::format;
 use crate::ids::{GroupId, RequestId};
 use crate::io::Output;
 use crate::shard::command::Command;
 use crate::shard::topic::command::TopicOutcome;
 use crate::shard::topic::headers::Headers;
-use crate::shard::topic::job::REVISED;
 use crate::shard::topic::job::command::{JobCommand, NewJob, problem_of_jobs, problem_of_names};
 use crate::shard::topic::job::cron::Calendar;
 use crate::shard::topic::job::query::{JobAnswer, JobQuery};
@@ -59,7 +59,7 @@ impl Node {
     ) {
         let (request, deadline, group) = call;
         let (topic, name) = names;
-        if self.versions.cluster < REVISED {
+        if self.versions.cluster < format::JOB_REPORTS {
             if let JobCommand::Report { .. } = command {
                 let result = Ok(Reply::Topic(TopicOutcome::Done));
                 return self.outputs.0.push(Output::Reply { request, result });
@@ -81,7 +81,7 @@ impl Node {
                 let names = (status.name.clone(), status.proc.clone());
                 usage.workers = self.count_workers(now, read.group, &names);
             }
-        } else if !self.decodes(read.caller, REVISED) {
+        } else if !self.decodes(read.caller, format::JOB_RELATIONS) {
             answer.take_relations();
         }
     }

@@ -27,6 +27,7 @@ use core::mem;
 use super::Node;
 use crate::caps::Cap;
 use crate::disk::DiskLevel;
+use crate::format;
 use crate::ids::{GroupId, LogIndex, MemberId, ReplicaId, Term};
 use crate::registry::genesis::Genesis;
 use crate::time::{Instant, Now};
@@ -71,7 +72,7 @@ impl Node {
 
     /// Whether a member is connected and understands offers.
     pub(super) fn takes_offers(&self, member: MemberId) -> bool {
-        self.links.speaks_of(member) >= Some(OFFERS_SINCE)
+        self.links.speaks_of(member) >= Some(u16::from(format::OFFERS))
     }
 
     pub(super) fn send_offer(&mut self, id: GroupId, to: MemberId) {
@@ -218,8 +219,6 @@ impl Node {
     }
 }
 
-/// The protocol version that introduced offers.
-const OFFERS_SINCE: u16 = 7;
 /// The maximum number of transfers to preferred leaders that follow one [`Node::hand_over`]. A
 /// member with many groups may transfer one in `TRANSFERRED_SHARE` of them instead.
 const TRANSFERS_MAX: usize = 4;

@@ -7,6 +7,7 @@ use core::mem;
 
 use super::Node;
 use super::workers::noted;
+use crate::format;
 use crate::ids::{CursorId, GroupId, LogIndex, MemberId, ReadId};
 use crate::io::Output;
 use crate::outstanding::Outstanding;
@@ -264,7 +265,8 @@ impl Node {
     fn name_leader(&mut self, caller: MemberId, call: u64, group: GroupId) {
         let leader = self.groups.get(&group).and_then(|group| group.raft.leader());
         if let Some(leader) = leader.map(|leader| leader.member).filter(|&at| at != self.me)
-            && (caller == self.me || self.links.speaks_of(caller) >= Some(3))
+            && (caller == self.me
+                || self.links.speaks_of(caller) >= Some(u16::from(format::REDIRECTS_WAITING_READS)))
         {
             self.send(caller, Message::Answer { call, result: Err(AskError::Locked { leader }) });
         }

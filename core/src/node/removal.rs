@@ -11,6 +11,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::Node;
+use crate::format;
 use crate::ids::{MemberId, RequestId};
 use crate::registry::{ChangeRefused, Standing};
 use crate::time::Instant;
@@ -83,7 +84,7 @@ impl Node {
 
     fn send_removal(&mut self, member: MemberId, force: bool) {
         for voter in self.registry_members() {
-            if self.decodes(voter, SINCE) {
+            if self.decodes(voter, format::REMOVALS) {
                 self.send(voter, Message::Remove { member, force });
             }
         }
@@ -111,6 +112,3 @@ impl Node {
         self.router.end_status(request, Box::new(status), &mut self.outputs.0);
     }
 }
-
-/// The protocol version that introduced `Message::Remove`.
-const SINCE: u8 = 7;

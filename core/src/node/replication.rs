@@ -22,6 +22,7 @@ use core::mem;
 use super::{Node, Purpose};
 use crate::call::{Failure, Reply};
 use crate::event::Event;
+use crate::format;
 use crate::ids::{MemberId, RequestId};
 use crate::io::Output;
 use crate::outstanding::Outstanding;
@@ -138,7 +139,7 @@ impl Node {
         }
         // Ignore the request in a cluster at an older version, where some members could not decode
         // the stored setting.
-        if self.versions.cluster >= SINCE {
+        if self.versions.cluster >= format::REPLICATION_CHANGES {
             self.controller.request_replication(requested);
             self.registry_due = true;
         }
@@ -174,7 +175,7 @@ impl Node {
     pub(super) fn send_replication(&mut self, to: MemberId) {
         if let Some(known) = self.replicating.known
             && self.may_send_table()
-            && self.version_of(to) >= SINCE
+            && self.version_of(to) >= format::REPLICATION_CHANGES
         {
             self.send(to, Message::Replication(known));
         }
@@ -198,7 +199,7 @@ impl Node {
         let again = now + self.config.timers.retry;
         self.replicating.calls.insert(request, Call::Sets { deadline, requested, again });
         for member in self.registry_members() {
-            if self.version_of(member) >= SINCE {
+            if self.version_of(member) >= format::REPLICATION_CHANGES {
                 self.send(member, Message::SetReplication(requested));
             }
         }
@@ -210,6 +211,4 @@ impl Node {
     }
 }
 
-/// The version that introduced the setting and its messages.
-const SINCE: u8 = 5;
 const UNSOUND: &str = "an invalid replication factor";

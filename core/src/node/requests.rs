@@ -8,6 +8,7 @@ use super::Node;
 use super::replica::Group;
 use super::turn::Reachable;
 use crate::error::Refused;
+use crate::format;
 use crate::ids::{Boot, ConnId, GroupId, MemberId, RequestId};
 use crate::io::Output;
 use crate::request::{Half, HandleId, Reach, Request, Requests, Response, StreamId, Target, Via};
@@ -165,7 +166,7 @@ impl Node {
         let peers: Vec<MemberId> = self.links.connected().collect();
         for peer in peers {
             let upto = self.links.conn_of(peer).and_then(|conn| self.requests.end_of(conn));
-            if let Some(upto) = upto.filter(|_| self.decodes(peer, 7)) {
+            if let Some(upto) = upto.filter(|_| self.decodes(peer, format::REQUESTS_END)) {
                 self.send(peer, Message::RequestsEnd { upto });
             }
         }

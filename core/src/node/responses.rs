@@ -18,6 +18,7 @@ use alloc::vec::Vec;
 use core::mem;
 
 use super::Node;
+use crate::format;
 use crate::ids::{ConnId, MemberId, ReadId};
 use crate::io::Output;
 use crate::outstanding::Outstanding;
@@ -56,7 +57,7 @@ impl Node {
             answer.advance(group.stamp_now(now));
         }
         if let Answer::Info(info) = &answer
-            && self.versions.cluster.min(self.version_of(caller)) >= 7
+            && self.versions.cluster.min(self.version_of(caller)) >= format::LISTS_VOTERS
             && let Some(raft) = self.groups.get(&read.group).map(|group| &group.raft)
         {
             let voters = raft.membership().all_voters().map(|voter| voter.member);
@@ -190,7 +191,7 @@ impl Node {
     }
 
     fn send_pending(&mut self, caller: MemberId, call: u64) {
-        if self.version_of(caller) >= 6 {
+        if self.version_of(caller) >= format::PENDING_READS {
             self.send(caller, Message::Answer { call, result: Err(AskError::Pending) });
         }
     }

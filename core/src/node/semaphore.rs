@@ -11,6 +11,7 @@ use super::{Node, Purpose};
 use crate::call::{Failure, KeyLife, Reply, SemaphoreAction};
 use crate::error::Refused;
 use crate::event::Event;
+use crate::format;
 use crate::ids::{GroupId, RequestId};
 use crate::io::Output;
 use crate::semaphore::{AcquireRequest, CallPurpose, Ephemeral, Step, Undo};
@@ -53,10 +54,14 @@ impl Node {
             }
             SemaphoreAction::Acquire { holder, want, lease, wait, keep, value } => {
                 let undo = match self.versions.cluster {
-                    ..6 => Undo::without_call_ids(&self.config.name, &holder, keep),
-                    6.. => Undo::Withdraw(self.rng.next()),
+                    ..format::UNDOES_ACQUIRES => {
+                        Undo::without_call_ids(&self.config.name, &holder, keep)
+                    }
+                    format::UNDOES_ACQUIRES.. => Undo::Withdraw(self.rng.next()),
                 };
-                let is_provisional = self.versions.cluster >= 7 && lease > PLACE && !wait.is_zero();
+                let is_provisional = self.versions.cluster >= format::PROVISIONAL_GRANTS
+                    && lease > PLACE
+                    && !wait.is_zero();
                 let lease = nanos(lease);
                 let acquire_request = AcquireRequest {
                     name,

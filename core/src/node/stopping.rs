@@ -17,6 +17,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::Node;
+use crate::format;
 use crate::ids::{GroupId, MemberId, ReplicaId};
 use crate::raft::Raft;
 use crate::raft::message::Replica;
@@ -61,7 +62,7 @@ impl Node {
         self.announce_departure(now.instant);
         // Requests to a partition would wait for as long as this member leads it. Before format 7,
         // that is the lesser evil: the successor would stall writes by transferring the group back.
-        if self.is_draining() && self.versions.cluster >= 7 {
+        if self.is_draining() && self.versions.cluster >= format::RESIGNS_WHILE_DRAINING {
             self.resign(now);
         }
     }

@@ -11,6 +11,7 @@ use crate::call::{ClaimRequest, GivenOptions, Reply, TopicAction};
 use crate::config::Limits;
 use crate::error::Refused;
 use crate::event::Event;
+use crate::format;
 use crate::ids::{GroupId, RequestId};
 use crate::io::Output;
 use crate::shard::command::{Command, Query, show_name};
@@ -20,7 +21,6 @@ use crate::shard::topic::command::{
 };
 use crate::shard::topic::headers::Headers;
 use crate::shard::topic::id::{Offset, is_proc, is_subscription, is_topic};
-use crate::shard::topic::job::REVISED;
 use crate::shard::topic::job::query::JobQuery;
 use crate::shard::topic::query::TopicQuery;
 use crate::shard::transaction::command::Op;
@@ -37,7 +37,7 @@ impl Node {
         topic: Bytes,
         action: TopicAction,
     ) {
-        let has_6 = self.versions.cluster >= 6;
+        let version = self.versions.cluster;
         match action {
             TopicAction::Write(command) => {
                 self.router.write(
@@ -60,7 +60,9 @@ impl Node {
                 let query = self.topic_query(topic, query);
                 self.router.query(now, request, deadline, shard.unwrap_or(group), query, true);
             }
-            TopicAction::Proc { name, op: ProcOp::Reclaim(id) } if id.is_shared() && has_6 => {
+            TopicAction::Proc { name, op: ProcOp::Reclaim(id) }
+                if id.is_shared() && version >= format::SHARED_PROCS =>
+            {
                 let failing =
                     Failing { claim: ((topic, name), id), delay: None, error: None, deadline };
                 self.consumer.fail(request, failing);
@@ -68,7 +70,7 @@ impl Node {
             TopicAction::Proc { name, op } => {
                 self.change_proc(now, (request, deadline), (topic, name), op);
             }
-            TopicAction::Fail { name, id, delay, error } if has_6 => {
+            TopicAction::Fail { name, id, delay, error } if version >= format::PROC_CONTROL => {
                 let (claim, delay) = (((topic, name), id), delay.map(nanos));
                 self.consumer.fail(request, Failing { claim, delay, error, deadline });
             }
@@ -141,7 +143,7 @@ impl Node {
     pub(super) fn convert_ending(&self, op: &mut Op<Bytes>) {
         let Op::Topic { op: TopicOp::Proc { op, .. }, .. } = op else { return };
         let (ProcOp::Ack(id) | ProcOp::Return { id, holder: None }) = *op else { return };
-        if id.is_shared() && self.versions.cluster >= 6 {
+        if id.is_shared() && self.versions.cluster >= format::SHARED_PROCS {
             let ending = if *op == ProcOp::Ack(id) { Ending::Ack } else { Ending::Return };
             *op = ProcOp::End { id, ending };
         }
@@ -150,15 +152,16 @@ impl Node {
     /// Builds the shard query for a topic query. In an older cluster, uses the closest older query
     /// if one exists.
     fn topic_query(&self, topic: Bytes, query: TopicQuery) -> Query {
-        let query = if self.versions.cluster < REVISED { query.before_8() } else { query };
-        let query = if self.versions.cluster < 7 { query.before_7() } else { query };
-        let older = if self.versions.cluster < 6 { query.before_6() } else { None };
+        let version = self.versions.cluster;
+        let query = if version < format::EXTENDED_JOB_QUERIES { query.before_8() } else { query };
+        let query = if version < format::TOPIC_DIAGNOSTICS { query.before_7() } else { query };
+        let older = if version < format::EXTENDED_TOPIC_QUERIES { query.before_6() } else { None };
         Query::Topic { topic, query: older.unwrap_or(query).into() }
     }
 
     /// Executes the pending steps of claims and subscriptions. Returns true if there were any.
     pub(super) fn drive_topics(&mut self, now: Instant) -> bool {
-        self.consumer.knows_failures = self.versions.cluster >= 7;
+        self.consumer.knows_failures = self.versions.cluster >= format::STORES_FAILURES;
         self.consumer.drive(now);
         let holds = |purpose: &Purpose| {
             matches!(purpose, Purpose::Subscription | Purpose::Workers(_))

@@ -32,14 +32,12 @@ use core::ops::RangeInclusive;
 
 use super::Node;
 use super::link::GatewayCheck;
+use crate::format;
 use crate::ids::{ConnId, MemberId};
 use crate::io::{Dial, Output};
 use crate::time::Instant;
 use crate::wire::message::{Hello, Message};
 use crate::wire::tunnel::Tunneled;
-
-/// The protocol version that introduced tunnels.
-pub(super) const TUNNELS_SINCE: u16 = 6;
 
 /// The tunnels that end at this node or pass through it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -175,7 +173,7 @@ impl Node {
         let Some(conn) = self.links.conn_of(to) else {
             return self.outputs.0.push(leg.send(Tunneled::Close));
         };
-        if self.links.speaks_of(to) < Some(TUNNELS_SINCE) {
+        if self.links.speaks_of(to) < Some(u16::from(format::TUNNELS)) {
             return self.outputs.0.push(leg.send(Tunneled::Unsupported));
         }
         let mut others = self.tunnels.legs.range(Leg::all_on(leg.conn));

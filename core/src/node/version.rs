@@ -22,6 +22,7 @@ use alloc::vec::Vec;
 
 use super::Node;
 use crate::call::{Call, Failure};
+use crate::format;
 use crate::ids::{GroupId, MemberId, RequestId};
 use crate::io::Output;
 use crate::registry::genesis::Genesis;
@@ -46,8 +47,8 @@ pub(super) struct Versions {
 impl Versions {
     /// Recovers the cluster version from the stored states of the groups.
     pub(super) fn of(store: &[StoreState]) -> Self {
-        let cluster = store.iter().map(|state| state.version).max().unwrap_or(1);
-        Self { cluster, own: PAYLOAD_VERSION, next: 1, early: BTreeMap::new() }
+        let cluster = store.iter().map(|state| state.version).max().unwrap_or(format::BASE);
+        Self { cluster, own: PAYLOAD_VERSION, next: format::BASE, early: BTreeMap::new() }
     }
 }
 
@@ -69,7 +70,7 @@ impl Node {
 
     /// On the registry's leader, checks whether all members now support a greater version.
     pub(super) fn consider_version(&mut self) {
-        self.versions.next = 1;
+        self.versions.next = format::BASE;
         if self.versions.cluster >= PAYLOAD_VERSION || !self.is_up {
             return;
         }
@@ -77,13 +78,15 @@ impl Node {
         let replicas = table.groups.iter().flat_map(|assignment| assignment.replicas());
         let registered = table.members.iter().map(|member| member.id);
         let all = registered.chain(replicas.map(|replica| replica.member));
-        self.versions.next = all.map(|member| self.version_of(member)).min().unwrap_or(1);
+        self.versions.next =
+            all.map(|member| self.version_of(member)).min().unwrap_or(format::BASE);
     }
 
     /// Whether an upgrade that this node has begun as the registry's leader excludes a member (rule
     /// 5). The member repeats its request until the upgrade is committed or abandoned.
     pub(super) fn is_too_old_to_register(&self, member: MemberId) -> bool {
-        let written = self.groups.get(&GroupId::DIRECTORY).map_or(1, |group| group.version());
+        let written =
+            self.groups.get(&GroupId::DIRECTORY).map_or(format::BASE, |group| group.version());
         let version = u16::from(written.max(self.version_for(GroupId::DIRECTORY)));
         self.connected_peers.get(&member).is_some_and(|peer| peer.version < version)
     }
@@ -93,7 +96,7 @@ impl Node {
     pub(super) fn learn_initial_version(&mut self, now: Instant, genesis: &Genesis) {
         let others = genesis.members.iter().filter(|founder| founder.id != self.me);
         let spoken = others.map(|other| {
-            self.connected_peers.get(&other.id).map_or(1, |connected_peer| connected_peer.version)
+            self.connected_peers.get(&other.id).map_or(u16::from(format::BASE), |peer| peer.version)
         });
         let common = spoken.min().and_then(|version| u8::try_from(version).ok());
         self.learn_version(now, common.unwrap_or(PAYLOAD_VERSION).min(self.versions.own));
@@ -104,7 +107,7 @@ impl Node {
         if member == self.me {
             return self.versions.own;
         }
-        let speaks = self.links.speaks_of(member).unwrap_or(1);
+        let speaks = self.links.speaks_of(member).unwrap_or(u16::from(format::BASE));
         u8::try_from(speaks).unwrap_or(u8::MAX).min(PAYLOAD_VERSION)
     }
 
@@ -118,7 +121,7 @@ impl Node {
     /// supports.
     pub(super) fn send_version(&mut self, to: MemberId) {
         let version = self.versions.cluster.min(self.version_of(to));
-        if version > 1 && !self.config.client {
+        if version >= format::VERSION_MESSAGES && !self.config.client {
             self.send(to, Message::Version(version));
         }
     }

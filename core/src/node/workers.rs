@@ -13,9 +13,9 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use super::{Node, Purpose};
+use crate::format;
 use crate::ids::{GroupId, MemberId};
 use crate::shard::command::Query;
-use crate::shard::topic::job::REVISED;
 use crate::shard::topic::job::command::problem_of_names;
 use crate::shard::topic::job::query::{JobAnswer, JobQuery, QueueWorkers, WORKERS_MAX};
 use crate::shard::topic::query::{TopicAnswer, TopicQuery};
@@ -51,7 +51,7 @@ struct OwnList {
 impl Node {
     /// Runs on each heartbeat, and whenever a list may have become due.
     pub(super) fn send_worker_lists(&mut self, now: Instant) {
-        if self.versions.cluster < REVISED || self.workers.own.is_empty() {
+        if self.versions.cluster < format::WORKER_LISTS || self.workers.own.is_empty() {
             return;
         }
         for (group, list) in self.workers.take_due(now) {

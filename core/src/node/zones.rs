@@ -7,6 +7,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::Node;
+use crate::format;
 use crate::ids::MemberId;
 use crate::registry::Zones;
 use crate::wire::message::Message;
@@ -14,12 +15,12 @@ use crate::wire::message::Message;
 impl Node {
     /// The zone under which this member registers. Before format 7 the registry cannot store one.
     pub(super) fn own_zone(&self) -> Option<&String> {
-        self.config.zone.as_ref().filter(|_| self.versions.cluster >= SINCE)
+        self.config.zone.as_ref().filter(|_| self.versions.cluster >= format::ZONES)
     }
 
     /// Passes the zone in a member's registration to the registry controller.
     pub(super) fn request_zone(&mut self, member: MemberId, zone: Option<String>) {
-        if self.versions.cluster >= SINCE {
+        if self.versions.cluster >= format::ZONES {
             self.controller.request_zone(member, zone);
         }
     }
@@ -45,11 +46,8 @@ impl Node {
     }
 
     pub(super) fn send_zones(&mut self, to: MemberId) {
-        if self.zones.version() > 0 && self.may_send_table() && self.decodes(to, SINCE) {
+        if self.zones.version() > 0 && self.may_send_table() && self.decodes(to, format::ZONES) {
             self.send(to, Message::Zones(self.zones.clone()));
         }
     }
 }
-
-/// The version that introduced zones.
-const SINCE: u8 = 7;

@@ -25,6 +25,7 @@ use super::topic::Budget;
 use super::transaction::LockCheck;
 use super::{key, partition};
 use crate::encoding::append;
+use crate::format;
 use crate::ids::{SessionId, len_u64};
 use crate::raft::message::{Entry, EntryBody, Membership};
 use crate::store::{StoreError, View};
@@ -102,6 +103,11 @@ impl<'a> Applier<'a> {
         Self { state, view, pending, wall_ms, has_hidden_keys, budget, outcomes, gone, trail }
     }
 
+    /// Whether the current entry follows the rule of this format gate.
+    pub(super) fn has(&self, gate: u8) -> bool {
+        self.state.meta.version >= gate
+    }
+
     fn apply_entry(&mut self, entry: &Entry) -> Result<(), Stop> {
         let meta = &mut self.state.meta;
         assert_eq!(
@@ -146,7 +152,7 @@ impl<'a> Applier<'a> {
         let meta = &self.state.meta;
         let place = format_args!("entry {} of {}", meta.index, meta.group);
         match data.first() {
-            Some(1..=PAYLOAD_VERSION) => {}
+            Some(format::BASE..=PAYLOAD_VERSION) => {}
             Some(version) => {
                 return Err(Stop(format!(
                     "{place} has version {version}, this library applies up to {PAYLOAD_VERSION}: \
@@ -164,8 +170,8 @@ impl<'a> Applier<'a> {
         self.state.topics.wake_retries(meta.stamp, payload.stamp);
         meta.stamp = meta.stamp.max(payload.stamp);
         meta.version = meta.version.max(payload.version);
-        self.state.topics.evicts_dormant = meta.version >= 7;
-        if meta.version >= 7 && self.state.last_changes.is_none() {
+        self.state.topics.evicts_dormant = meta.version >= format::EVICTS_DORMANT_TOPICS;
+        if meta.version >= format::LAST_CHANGES && self.state.last_changes.is_none() {
             self.state.last_changes = Some(LastChanges::new(meta.revision));
             self.state.topics.evict_dormant_heads();
         }

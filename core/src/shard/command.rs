@@ -26,6 +26,7 @@ use super::transaction::command::{Op, OpenTransactions, TransactionCommand, Tran
 use super::ttl::Life;
 use crate::bounded::{self, CHANGES_MAX, MEMBERS_MAX, PAGE_KEYS_MAX};
 use crate::encoding::encode;
+use crate::format;
 use crate::ids::{CursorId, GroupId, LogIndex, MemberId, Revision, Seq, SessionId, Term};
 
 /// The data of a shard's Raft entry: all items that the leader has collected since its previous
@@ -50,15 +51,15 @@ impl<B: AsRef<[u8]> + Serialize> Payload<B> {
     #[must_use]
     pub fn encode(&self, wall_ms: u64) -> Bytes {
         Bytes::from(match self.version {
-            ..4 => encode(self),
-            4.. => encode(&(self, wall_ms)),
+            ..format::WALL_CLOCK => encode(self),
+            format::WALL_CLOCK.. => encode(&(self, wall_ms)),
         })
     }
 
     /// As [`encode`](Self::encode), with the allowance if the payload's version has one.
     #[must_use]
     pub fn encode_with(&self, wall_ms: u64, allowance: Option<Allowance>) -> Bytes {
-        match allowance.filter(|_| self.version >= Allowance::SINCE) {
+        match allowance.filter(|_| self.version >= format::ALLOWANCES) {
             Some(allowance) => Bytes::from(encode(&(self, wall_ms, allowance))),
             None => self.encode(wall_ms),
         }
@@ -76,14 +77,14 @@ impl<'a> Payload<&'a [u8]> {
     #[must_use]
     pub fn decode_with_allowance(data: &'a [u8]) -> Option<(Self, u64, Option<Allowance>)> {
         let (payload, rest) = postcard::take_from_bytes::<Self>(data).ok()?;
-        let has_clock = payload.version >= 4 && !rest.is_empty();
+        let has_clock = payload.version >= format::WALL_CLOCK && !rest.is_empty();
         let (wall_ms, rest) =
             if has_clock { postcard::take_from_bytes(rest).ok()? } else { (0, rest) };
         if rest.is_empty() {
             return Some((payload, wall_ms, None));
         }
         let (allowance, rest) = postcard::take_from_bytes(rest).ok()?;
-        let is_sound = payload.version >= Allowance::SINCE && rest.is_empty();
+        let is_sound = payload.version >= format::ALLOWANCES && rest.is_empty();
         is_sound.then_some((payload, wall_ms, Some(allowance)))
     }
 }
@@ -239,23 +240,25 @@ impl<B: AsRef<[u8]>> Command<B> {
             | Self::Put { .. }
             | Self::Delete { .. }
             | Self::CompareAndSet { .. }
-            | Self::Batch { .. } => 1,
+            | Self::Batch { .. } => format::BASE,
             Self::Semaphore(
                 SemaphoreCommand::AcquireOnce { .. } | SemaphoreCommand::Withdraw { .. },
-            ) => 6,
-            Self::Semaphore(SemaphoreCommand::AcquireProvisional { .. }) => 7,
-            Self::Semaphore(_) | Self::PutLiving { .. } => 2,
+            ) => format::UNDOES_ACQUIRES,
+            Self::Semaphore(SemaphoreCommand::AcquireProvisional { .. }) => {
+                format::PROVISIONAL_GRANTS
+            }
+            Self::Semaphore(_) | Self::PutLiving { .. } => format::LEASES,
             Self::Transaction(
                 TransactionCommand::Transact { ops }
                 | TransactionCommand::Prepare { ops, .. }
                 | TransactionCommand::Decide { ops, .. },
-            ) => ops.iter().map(Op::since).fold(3, u8::max),
-            Self::Transaction(_) => 3,
+            ) => ops.iter().map(Op::since).fold(format::TRANSACTIONS, u8::max),
+            Self::Transaction(_) => format::TRANSACTIONS,
             Self::Topic { topic, command } => command.since().max(name_since(topic.as_ref())),
             Self::Key { command, .. } => command.since(),
-            Self::Proc { .. } => 6,
+            Self::Proc { .. } => format::SHARED_PROCS,
             Self::Job { command, .. } => command.since(),
-            Self::Backup { .. } => 5,
+            Self::Backup { .. } => format::BACKUPS,
         }
     }
 }
@@ -264,7 +267,7 @@ impl<B: AsRef<[u8]>> Command<B> {
 /// version, so it needs version 1.
 #[must_use]
 pub fn version_of(command: &[u8]) -> u8 {
-    postcard::from_bytes::<Command<&[u8]>>(command).map_or(1, |command| command.since())
+    postcard::from_bytes::<Command<&[u8]>>(command).map_or(format::BASE, |command| command.since())
 }
 
 /// The condition of a compare-and-set.

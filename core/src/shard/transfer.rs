@@ -29,6 +29,7 @@ use super::topic::{self, TopicRecord};
 use super::transaction::Record;
 use super::ttl::Endings;
 use crate::encoding::{append, encode};
+use crate::format;
 use crate::ids::{Epoch, GroupId, LogIndex, Revision, SessionId, SnapshotId, Token};
 use crate::outstanding::Outstanding;
 use crate::store::{Store, StoreError, StoreState, View};
@@ -369,6 +370,7 @@ impl Checker {
     }
 
     fn check(&mut self, suffix: &[u8], value: &[u8]) -> Result<(), &'static str> {
+        let has = |gate: u8| self.meta.version >= gate;
         match suffix.first() {
             Some(&key::META) if suffix.len() == 1 => Ok(()),
             Some(&key::SESSION) => {
@@ -394,7 +396,7 @@ impl Checker {
                 }
                 Ok(())
             }
-            Some(_) if self.meta.version < 2 => Err("an unknown kind"),
+            Some(_) if !has(format::LEASES) => Err("an unknown kind"),
             Some(&key::SEMAPHORE) if suffix.len() == 1 => {
                 let last: Token = postcard::from_bytes(value).map_err(|_| "a damaged token")?;
                 self.last_token = last;
@@ -405,26 +407,26 @@ impl Checker {
                 let permits = semaphore::decode_permits(value).filter(|_| is_sound);
                 permits.map(|_| ()).ok_or("a damaged semaphore")
             }
-            Some(&key::TRANSACTION) if self.meta.version >= 3 => {
+            Some(&key::TRANSACTION) if has(format::TRANSACTIONS) => {
                 Record::decode(suffix, value).map(|_| ()).ok_or("a damaged transaction")
             }
-            Some(&key::TOPIC) if self.meta.version >= 4 => {
+            Some(&key::TOPIC) if has(format::TOPICS) => {
                 TopicRecord::decode(suffix, value).map(|_| ()).ok_or("a damaged topic")
             }
-            Some(&key::BLOCK) if self.meta.version >= 4 => {
+            Some(&key::BLOCK) if has(format::TOPICS) => {
                 topic::is_block(suffix, value).then_some(()).ok_or("damaged records")
             }
-            Some(&key::SCHEDULE) if self.meta.version >= 6 => {
+            Some(&key::SCHEDULE) if has(format::SCHEDULED_RECORDS) => {
                 topic::is_scheduled(suffix, value).then_some(()).ok_or("a damaged scheduled record")
             }
-            Some(&key::DEDUPE) if self.meta.version >= 6 => {
+            Some(&key::DEDUPE) if has(format::DEDUPLICATION) => {
                 let row = topic::moved_dedupe(suffix, value, |time| time);
                 row.map(|_| ()).ok_or("a damaged deduplication key")
             }
-            Some(&(key::ATTRIBUTES | key::JOB)) if self.meta.version >= 7 => {
+            Some(&(key::ATTRIBUTES | key::JOB)) if has(format::QUEUES) => {
                 topic::job::is_job_row(suffix, value).then_some(()).ok_or("a damaged job")
             }
-            Some(&key::BACKUP) if self.meta.version >= 5 => {
+            Some(&key::BACKUP) if has(format::BACKUPS) => {
                 Backup::decode(suffix, value).map(|_| ()).ok_or("a damaged backup")
             }
             Some(&key::HOLDER) => {
@@ -432,9 +434,9 @@ impl Checker {
                 Row::decode(value).ok_or("a damaged holder")?;
                 if token <= self.last_token { Ok(()) } else { Err("an unissued token") }
             }
-            Some(&(key::WALL_END | key::LAST_CHANGES | key::DORMANT)) if self.meta.version < 7 => {
-                Err("an unknown kind")
-            }
+            Some(&key::WALL_END) if !has(format::EXPIRES_AT) => Err("an unknown kind"),
+            Some(&key::LAST_CHANGES) if !has(format::LAST_CHANGES) => Err("an unknown kind"),
+            Some(&key::DORMANT) if !has(format::EVICTS_DORMANT_TOPICS) => Err("an unknown kind"),
             Some(&(key::END | key::BOUND | key::WALL_END)) => {
                 key::split_end(suffix).map(|_| ()).ok_or("a damaged expiry row")
             }

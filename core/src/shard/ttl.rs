@@ -34,6 +34,7 @@ use super::semaphore::command::SemaphoreOutcome;
 use super::state::State;
 use crate::bounded::CHANGES_MAX;
 use crate::caps::Cap;
+use crate::format;
 use crate::ids::{Revision, Token};
 use crate::time::nanos;
 
@@ -253,7 +254,7 @@ impl State {
     /// Whether commands treat an expired key as absent, so that a get may also report the key as
     /// absent.
     pub(super) fn hides_expired(&self) -> bool {
-        self.meta.version >= 6
+        self.meta.version >= format::HIDES_EXPIRED_KEYS
     }
 
     /// The next expired key that is not locked. The result is the same on all replicas, even if
@@ -343,7 +344,11 @@ impl Applier<'_> {
         expiries: impl IntoIterator<Item = (&'k [u8], &'k [u8], Expiry)>,
     ) -> Result<(), ExpiryRefusal> {
         let State { endings, semaphores, meta, .. } = &*self.state;
-        let most = if meta.version >= 6 { ENDING_MAX } else { ENDING_MAX_BEFORE_6 };
+        let most = if meta.version >= format::MORE_EXPIRING_KEYS {
+            ENDING_MAX
+        } else {
+            ENDING_MAX_BEFORE_6
+        };
         let most = self.state.caps.get(Cap::ExpiringKeys, most);
         let is_near_limit = endings.keys.len() + CHANGES_MAX > most;
         let mut added = BTreeSet::new();

@@ -17,10 +17,11 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use crate::call::{Failure, Reply};
+use crate::format;
 use crate::ids::{GroupId, Term};
 use crate::shard::command::{Command, Query, show_name};
 use crate::shard::topic::job::JobNews;
-use crate::shard::topic::job::cron::{CLOCK_SKEW_MS, Calendar, Moment, REWINDS_SINCE};
+use crate::shard::topic::job::cron::{CLOCK_SKEW_MS, Calendar, Moment};
 use crate::shard::topic::job::query::{DueSchedule, JobAnswer, JobQuery};
 use crate::shard::topic::query::{TopicAnswer, TopicQuery};
 use crate::time::{Instant, Now};
@@ -132,7 +133,7 @@ impl Scheduler {
             let calendar = self.calendar.0;
             let missed_max = MISSED_MAX.div_ceil(schedules.len().max(1));
             for DueSchedule { topic, proc, name, timing } in schedules {
-                let command = if version >= REWINDS_SINCE {
+                let command = if version >= format::REWINDS_SCHEDULES {
                     timing.next_command_with_recovery(
                         name.clone(),
                         now.wall_ms,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use ring_core::format;
 use ring_core::shard::Worker;
 use ring_core::shard::task::StoreDone;
 use ring_core::store::{Store, StoreError, SyncNumber};
@@ -183,7 +184,7 @@ fn period(store: &DiskStore) -> Duration {
 /// entry proves that every member's release supports value tables.
 fn learn_format(store: &DiskStore, format: u8) {
     let tables = &store.flusher().tables;
-    if format >= VALUE_TABLES_SINCE && !tables.separates() {
+    if format >= format::VALUE_TABLES && !tables.separates() {
         tables.allow_separation();
     }
 }
@@ -234,7 +235,6 @@ impl StoreControl for std::sync::Weak<Flusher> {
     }
 }
 
-const VALUE_TABLES_SINCE: u8 = 6;
 /// The time between two surveys of a store that gets writes.
 pub(super) const PERIOD: Duration = Duration::from_secs(2);
 /// The store counts as quiet if at most these numbers of keys and bytes are written in one

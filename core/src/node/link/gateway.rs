@@ -20,8 +20,8 @@ use alloc::collections::BTreeMap;
 use core::time::Duration;
 
 use super::{Links, STAGGER, Target, TargetState};
+use crate::format;
 use crate::ids::{ConnId, MemberId};
-use crate::node::tunnel::TUNNELS_SINCE;
 use crate::rng::Rng;
 use crate::time::Instant;
 
@@ -92,7 +92,8 @@ impl Links {
     }
 
     fn could_be_gateway(&self, conn: ConnId) -> bool {
-        !conn.is_tunnel() && self.conns.get(&conn).is_some_and(|it| it.version >= TUNNELS_SINCE)
+        !conn.is_tunnel()
+            && self.conns.get(&conn).is_some_and(|it| it.version >= u16::from(format::TUNNELS))
     }
 
     /// Makes a new link the gateway if it qualifies. The other dials are then abandoned, and their

@@ -12,6 +12,7 @@ use bytes::Bytes;
 
 use self::blocked::Blocked;
 use crate::encoding::encode;
+use crate::format;
 use crate::ids::{
     GroupId, LogIndex, LogSeq, MemberId, ReadId, ReplicaId, Seq, SessionId, Term, len_u64,
 };
@@ -326,8 +327,8 @@ impl Group {
         };
         // From version 6 the entry carries the wall-clock time, which scheduled records need.
         let data = match self.version {
-            ..6 => encode(&payload).into(),
-            6.. => payload.encode_with(now.wall_ms, self.allowance),
+            ..format::WALL_CLOCK_IN_TICKS => encode(&payload).into(),
+            format::WALL_CLOCK_IN_TICKS.. => payload.encode_with(now.wall_ms, self.allowance),
         };
         // Raft refuses the entry during a leadership transfer. The next heartbeat retries.
         if let Ok(index) = self.raft.propose(data, fx) {

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::query::MANY_BYTES_MAX;
 use crate::bounded::{self, CHANGES_MAX};
+use crate::format;
 use crate::ids::Token;
 use crate::shard::command::Expect;
 
@@ -40,7 +41,7 @@ pub enum Expiry {
 impl Expiry {
     /// The entry version that a write with this expiry needs.
     pub(crate) fn since(self) -> u8 {
-        if matches!(self, Self::At(_)) { 7 } else { 6 }
+        if matches!(self, Self::At(_)) { format::EXPIRES_AT } else { format::KEY_COMMANDS }
     }
 
     /// Replaces `WhileUp` with the node's lease.
@@ -133,7 +134,7 @@ impl<B> KeyCommand<B> {
 
     /// The entry version that introduced this command.
     pub(crate) fn since(&self) -> u8 {
-        self.writes().map(|(.., expiry)| expiry.since()).fold(6, u8::max)
+        self.writes().map(|(.., expiry)| expiry.since()).fold(format::KEY_COMMANDS, u8::max)
     }
 
     /// Whether the command needs the node's lease for ephemeral keys.

@@ -14,6 +14,7 @@ use super::id::{LogId, is_subscription, is_topic};
 use super::proc_key::ProcKey;
 use super::{Extras, Head, JobExtras, Topics};
 use crate::caps::Cap;
+use crate::format;
 use crate::ids::len_u64;
 use crate::shard::apply::{Applier, Stop, note};
 use crate::shard::key;
@@ -121,7 +122,7 @@ impl Applier<'_> {
             return Ok(receipt);
         }
         let number = self.state.topics.head(topic).next_scheduled(self.state.meta.revision);
-        let key = dedupe.map(|dedupe| dedupe.key).filter(|_| self.state.meta.version >= 7);
+        let key = dedupe.map(|dedupe| dedupe.key).filter(|_| self.has(format::FREES_DEDUPE_KEYS));
         let receipt = Receipt {
             first: self.publish(topic, (self.wall_ms, number), records, key),
             count: u32::try_from(records.bodies.len()).expect("at most `LOGS_MAX`"),
@@ -214,7 +215,8 @@ impl Applier<'_> {
         let topics = &self.state.topics;
         let needed =
             topics.procs_of(topic).map(|(proc_key, proc)| match topics.jobs.queue(proc_key) {
-                Some(_) if self.is_revised() => proc.next, // `pass_jobs` protects the earlier jobs.
+                // `pass_jobs` protects the earlier jobs.
+                Some(_) if self.has(format::COPIES_ACTIVE_JOBS) => proc.next,
                 Some(_) | None => topics.oldest(proc_key, proc),
             });
         let needed = needed.min();

@@ -14,6 +14,7 @@ use super::id::{ClaimId, LogId, Offset, ScheduleId, needs_version_6};
 use super::job::command::{JOBS_MAX, NewJob, jobs_since};
 use super::options::GivenOptions;
 use crate::bounded;
+use crate::format;
 
 /// A write to one topic outside a transaction. The write waits while a prepared transaction holds
 /// the lock on the topic's end. Every prepared append takes that lock.
@@ -411,9 +412,12 @@ impl<B> TopicCommand<B> {
     #[must_use]
     pub fn since(&self) -> u8 {
         match self {
-            Self::Commit { .. } | Self::Collect(_) | Self::Retain(_) => 4,
-            Self::Publish { .. } | Self::Cancel(_) | Self::Delete => 6,
-            Self::RetainFinished(_) | Self::CancelAndFree(_) => 7,
+            Self::Commit { .. } | Self::Collect(_) | Self::Retain(_) => format::TOPICS,
+            Self::Publish { .. } => format::PUBLISH,
+            Self::Cancel(_) => format::SCHEDULED_RECORDS,
+            Self::Delete => format::DELETES_TOPICS,
+            Self::RetainFinished(_) => format::RETAINS_FINISHED,
+            Self::CancelAndFree(_) => format::FREES_DEDUPE_KEYS,
         }
     }
 }
@@ -433,9 +437,11 @@ impl<B: AsRef<[u8]>> TopicOp<B> {
     #[must_use]
     pub fn since(&self) -> u8 {
         match self {
-            Self::Append { .. } | Self::ReadEnd | Self::Register(_) | Self::Unregister(_) => 4,
+            Self::Append { .. } | Self::ReadEnd | Self::Register(_) | Self::Unregister(_) => {
+                format::TOPICS
+            }
             Self::Proc { op, .. } => op.since(),
-            Self::Publish { .. } => 6,
+            Self::Publish { .. } => format::PUBLISH,
             Self::Add { jobs, .. } => jobs_since(jobs),
         }
     }
@@ -463,9 +469,9 @@ impl<B: AsRef<[u8]>> ProcOp<B> {
             | Self::Bury(_)
             | Self::Ack(_)
             | Self::Reclaim(_)
-            | Self::Return { .. } => 4,
-            Self::Configure { .. } | Self::Seek(_) | Self::End { .. } => 6,
-            Self::StoreError(_) => 7,
+            | Self::Return { .. } => format::TOPICS,
+            Self::Configure { .. } | Self::Seek(_) | Self::End { .. } => format::PROC_CONTROL,
+            Self::StoreError(_) => format::STORES_FAILURES,
         }
     }
 }
@@ -473,13 +479,13 @@ impl<B: AsRef<[u8]>> ProcOp<B> {
 impl<B: AsRef<[u8]>> OnMaxReclaims<B> {
     /// Returns the lowest entry version that allows the name of the dead-letter topic.
     pub(crate) fn since(&self) -> u8 {
-        if let Self::DeadLetter(topic) = self { name_since(topic.as_ref()) } else { 4 }
+        if let Self::DeadLetter(topic) = self { name_since(topic.as_ref()) } else { format::TOPICS }
     }
 }
 
 /// Returns the lowest entry version that allows this topic name.
 pub(crate) fn name_since(topic: &[u8]) -> u8 {
-    if needs_version_6(topic) { 6 } else { 4 }
+    if needs_version_6(topic) { format::PUNCTUATED_NAMES } else { format::TOPICS }
 }
 
 impl<B> Default for ProcRules<B> {

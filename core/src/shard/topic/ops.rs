@@ -13,6 +13,7 @@ use super::job::command::{problem_of_jobs, problem_of_names};
 use super::proc::{Clocks, Proc, owned};
 use super::proc_key::ProcKey;
 use super::{Head, RECORDS_MAX, Topics};
+use crate::format;
 use crate::ids::{Revision, len_u64};
 use crate::shard::apply::{Applier, Stop, note};
 use crate::shard::backup::first_number;
@@ -319,7 +320,7 @@ impl Applier<'_> {
         if let ProcOp::Configure { options, .. } = op {
             let proc = self.new_proc(names, head, options.offset.unwrap_or_default())?;
             let proc = proc.with_defaults(names.0, options);
-            let proc = if self.state.meta.version >= 7 { proc.with_jitter() } else { proc };
+            let proc = if self.has(format::JITTER) { proc.with_jitter() } else { proc };
             return Ok(proc.change(op, self.clocks()));
         }
         let ProcOp::Create { offset, rules, .. } = op else { return Ok(None) };

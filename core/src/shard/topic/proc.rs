@@ -13,6 +13,7 @@ use super::id::{ClaimId, LogId, Offset};
 use super::options::{Backoff, GivenOptions, PENDING_DEFAULT};
 use super::query::{Idle, LastFailure, ProcInfo};
 use super::{is_default, or_default};
+use crate::format;
 use crate::shard::state::COUNTER_MAX;
 
 /// The stored state of a proc, a named durable consumer of a topic.
@@ -287,7 +288,7 @@ impl Proc {
     /// Returns `None` if the proc is a subscription whose lease has ended. `version` is that of the
     /// entry.
     pub(super) fn time_out(mut self, now: u64, version: u8) -> Option<Self> {
-        let stores_cause = self.claim.is_some() && version >= 7;
+        let stores_cause = self.claim.is_some() && version >= format::STORES_FAILURES;
         self.extras.paused_until = None;
         self.fail(None, now);
         if stores_cause {

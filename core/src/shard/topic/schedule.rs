@@ -18,6 +18,7 @@ use super::ops::end_lock;
 use super::{Head, Topics};
 use crate::caps::{Cap, Caps};
 use crate::encoding::encode;
+use crate::format;
 use crate::ids::{Revision, len_u64};
 use crate::shard::allowance::{Allowance, DEFERRAL_MS, Room, SpaceNews};
 use crate::shard::apply::{Applier, Stop};
@@ -89,7 +90,7 @@ impl State {
     fn due_topics(&self, wall_ms: u64, most: usize) -> Vec<&Bytes> {
         let due = self.topics.schedules_due.range(..(wall_ms.saturating_add(1), Bytes::new()));
         let mut due = due.map(|(_, topic)| topic).filter(|topic| !self.is_end_locked(topic));
-        if self.meta.version < 7 {
+        if self.meta.version < format::LIMITS_DUE_TOPICS {
             return due.collect();
         }
         let mut topics: Vec<&Bytes> = due.by_ref().take(most.div_ceil(2)).collect();

@@ -16,6 +16,7 @@ use super::proc::Proc;
 use super::proc_key::ProcKey;
 use super::query::Idle;
 use crate::caps::Cap;
+use crate::format;
 use crate::shard::apply::{Applier, Stop, note};
 use crate::shard::command::Outcome;
 use crate::shard::state::State;
@@ -250,7 +251,8 @@ impl Applier<'_> {
             if self.is_claim_locked(&key, &proc) {
                 self.postpone(key.clone(), now.saturating_add(POSTPONED));
             } else {
-                let (ending, counts) = (Ending::Fail { delay: None }, self.state.meta.version >= 7);
+                let ending = Ending::Fail { delay: None };
+                let counts = self.has(format::COUNTS_TIMEOUTS);
                 self.end_shared_claim(key.clone(), &mut proc, ending, counts)?;
             }
             self.keep_proc(topic, self.state.topics.head(topic), key.0.clone(), Some(proc));

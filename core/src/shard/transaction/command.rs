@@ -12,6 +12,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::bounded;
+use crate::format;
 use crate::ids::{GroupId, Revision, SessionId, Token};
 use crate::shard::command::Expect;
 use crate::shard::kv::command::{Expiry, KeyError};
@@ -160,10 +161,11 @@ impl<B: AsRef<[u8]>> Op<B> {
             | Self::ExpectRange { .. }
             | Self::Put { .. }
             | Self::Delete { .. }
-            | Self::Release { .. } => 3,
+            | Self::Release { .. } => format::TRANSACTIONS,
             Self::Topic { topic, op } => op.since().max(name_since(topic.as_ref())),
             Self::PutWith { expiry, .. } => expiry.since(),
-            Self::Increment { .. } | Self::ExpectHeld { .. } => 7,
+            Self::Increment { .. } => format::TRANSACTION_INCREMENTS,
+            Self::ExpectHeld { .. } => format::EXPECT_HELD,
         }
     }
 

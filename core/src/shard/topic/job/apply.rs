@@ -17,6 +17,7 @@ use super::reports::FailureDetails;
 use super::rows::{Attributes, Override, Table};
 use super::summary::Queue;
 use super::view::{ChildCounts, Relations};
+use crate::format;
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::command::Outcome;
 use crate::shard::topic::command::{
@@ -180,7 +181,8 @@ impl Applier<'_> {
             jobs.iter().map(|job| (job.body, job.headers)).unzip();
         let first = self.append(topic, ms, &bodies, &headers);
         // `ms` may come from another leader's clock. A delay of 0 is over by either clock.
-        let is_delayed = |due_ms: &u64| !self.is_revised() || *due_ms > ms.max(self.wall_ms);
+        let is_delayed =
+            |due_ms: &u64| !self.has(format::DUE_JOBS_WAIT) || *due_ms > ms.max(self.wall_ms);
         let mut attributed = Vec::new();
         let mut children = 0..0;
         for (seq, job) in (first.seq..).zip(jobs) {

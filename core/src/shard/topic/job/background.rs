@@ -9,6 +9,7 @@ use bytes::Bytes;
 use super::editor::Editor;
 use super::rows::{Job, Key, Table, number, timed_subject};
 use crate::caps::Cap;
+use crate::format;
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::topic::proc_key::ProcKey;
 use crate::store::StoreError;
@@ -131,7 +132,8 @@ impl Editor<'_, '_> {
 
     /// The row is obsolete if the job has since been removed, or retried by hand.
     fn on_job_timer(&mut self, row: (Table, u64), seq: u64) -> Result<(), StoreError> {
-        let wall_ms = (row.0 == Table::Delays && self.applier.is_revised()).then_some(row.1);
+        let wall_ms = (row.0 == Table::Delays && self.applier.has(format::WALL_CLOCK_RETRIES))
+            .then_some(row.1);
         let is_current = |job: &Job| {
             job.timed() == Some(row) || (wall_ms.is_some() && job.wall_timer() == wall_ms)
         };

@@ -12,6 +12,7 @@ use super::rows::{Job, Report};
 use super::summary::{Queue, Source};
 use super::view::ChildOutcome;
 use crate::caps::Cap;
+use crate::format;
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::topic::Topics;
 use crate::shard::topic::command::{Ending, Grant};
@@ -87,7 +88,9 @@ impl Applier<'_> {
         key: RowKey,
         proc: &mut Proc,
     ) -> Result<(), Stop> {
-        if self.is_revised() && self.edit(&key.0, proc, |it| Ok(it.withdraw(key.1)?))?.is_some() {
+        if self.has(format::REFUNDS_RATES)
+            && self.edit(&key.0, proc, |it| Ok(it.withdraw(key.1)?))?.is_some()
+        {
             return Ok(());
         }
         self.end_shared_claim(key, proc, Ending::Return, false)
@@ -158,7 +161,7 @@ impl Editor<'_, '_> {
 
     /// The number of the next claim, if meters keep it.
     fn metered_claim(&self) -> Option<u64> {
-        self.applier.is_revised().then(|| self.proc.next_claim().number)
+        self.applier.has(format::REFUNDS_RATES).then(|| self.proc.next_claim().number)
     }
 
     /// Returns a claim that has reached no handler, and refunds its start to the rates.

@@ -7,11 +7,11 @@ use core::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
-use super::REVISED;
 use super::attempt::{Attempt, Cause};
 use super::cron::{CronSpec, CronStep};
 use super::options::{KeySettings, QueueSettings};
 use crate::bounded;
+use crate::format;
 use crate::ids::len_usize;
 use crate::shard::partition::VALUE_BYTES_MAX;
 use crate::shard::topic::command::{
@@ -225,16 +225,12 @@ impl<B> JobCommand<B> {
             | Self::SetCron { .. }
             | Self::RemoveCron(_)
             | Self::PlanCron { .. }
-            | Self::Fire { .. } => QUEUES_SINCE,
-            Self::Defer { .. }
-            | Self::FireLate { .. }
-            | Self::RewindCron { .. }
-            | Self::Report { .. }
-            | Self::Complete { .. }
-            | Self::Fail { .. }
-            | Self::Cancel(_)
-            | Self::RetryRef(_)
-            | Self::RemoveRef(_) => REVISED,
+            | Self::Fire { .. } => format::QUEUES,
+            Self::Defer { .. } => format::DEFERS_CLAIMS,
+            Self::FireLate { .. } | Self::RewindCron { .. } => format::REWINDS_SCHEDULES,
+            Self::Report { .. } | Self::Complete { .. } | Self::Fail { .. } => format::JOB_REPORTS,
+            Self::Cancel(_) => format::CANCELS_JOBS,
+            Self::RetryRef(_) | Self::RemoveRef(_) => format::JOB_RELATIONS,
         }
     }
 
@@ -420,7 +416,7 @@ pub(crate) fn problem_of_names(topic: &[u8], proc: &[u8]) -> Option<&'static str
 
 /// The lowest entry version that supports these jobs.
 pub(crate) fn jobs_since<B>(jobs: &[NewJob<B>]) -> u8 {
-    if jobs.iter().any(NewJob::is_extended) { REVISED } else { QUEUES_SINCE }
+    if jobs.iter().any(NewJob::is_extended) { format::JOB_RELATIONS } else { format::QUEUES }
 }
 
 pub(crate) fn problem_of_jobs<B: AsRef<[u8]>>(jobs: &[NewJob<B>]) -> Option<&'static str> {
@@ -484,7 +480,6 @@ pub(super) fn problem_of_schedule(name: &[u8]) -> Option<&'static str> {
     (!is_valid).then_some("a schedule's name: use 1 to 255 bytes of UTF-8")
 }
 
-pub(crate) const QUEUES_SINCE: u8 = 7;
 /// How a queue that does not keep its ended jobs refuses a ref or a wait. No addition or wait has
 /// this error for another reason, and `TopicError` is closed.
 pub const NOT_KEPT: TopicError = TopicError::Collected;

@@ -12,6 +12,9 @@ use super::command::{JobCommand, problem_of_options};
 use super::expression::unwrap_ranges;
 use crate::shard::topic::command::DELAY_MS_MAX;
 
+#[doc(hidden)]
+pub use crate::format::REWINDS_SCHEDULES as REWINDS_SINCE;
+
 /// Returns the first occurrence after a moment, given a cron expression and a time zone. An error
 /// describes why there is none.
 pub type Calendar = fn(&str, &str, Moment) -> Result<Moment, String>;
@@ -234,8 +237,6 @@ impl Timing {
     }
 }
 
-/// The entry version from which a schedule can be rewound, and counts its missed occurrences.
-pub const REWINDS_SINCE: u8 = 8;
 /// A schedule that is at most this far ahead of the leader's clock waits for that clock.
 pub(crate) const CLOCK_SKEW_MS: u64 = 60_000;
 const TEXT_BYTES_MAX: usize = 255;

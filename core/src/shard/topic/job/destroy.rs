@@ -7,6 +7,7 @@
 
 use super::Jobs;
 use super::rows::{Rows, Space, Table};
+use crate::format;
 use crate::shard::apply::Applier;
 use crate::shard::pending::Pending;
 use crate::shard::state::State;
@@ -21,7 +22,7 @@ impl Applier<'_> {
         let (topic, name) = proc_key.names();
         let head = self.state.topics.head(topic);
         let is_queue = self.state.topics.jobs.queue(proc_key).is_some();
-        if self.is_revised() && is_queue && !head.is_dormant() {
+        if self.has(format::STORES_DESTROYED_END) && is_queue && !head.is_dormant() {
             self.topic_rows(topic).put(Table::Destroyed, name, Some(&head.next));
         }
         self.state.topics.jobs.destroy(topic, proc_key);

@@ -7,7 +7,6 @@ use core::ops::Range;
 
 use bytes::Bytes;
 
-use super::REVISED;
 use super::family::ChildChange;
 use super::lines::{Elements, Links};
 use super::meter::Meter;
@@ -15,6 +14,7 @@ use super::options::KeyLimits;
 use super::query::JobState;
 use super::rows::{Attributes, Job, Key, Override, Ready, Rows, Table, timed_subject};
 use super::summary::Queue;
+use crate::format;
 use crate::shard::apply::{Applier, Stop, note};
 use crate::shard::topic::proc::Proc;
 use crate::shard::topic::proc_key::ProcKey;
@@ -35,11 +35,6 @@ pub(super) struct Editor<'e, 'a> {
 }
 
 impl<'a> Applier<'a> {
-    /// Whether the current entry follows the revised rules of queues.
-    pub(in crate::shard::topic) fn is_revised(&self) -> bool {
-        self.state.meta.version >= REVISED
-    }
-
     /// Changes a queue whose proc the caller has taken. Returns `None` if the proc is no queue.
     pub(super) fn edit<T>(
         &mut self,
@@ -123,7 +118,9 @@ impl Editor<'_, '_> {
     ) -> Result<(), StoreError> {
         self.pass_over(seq);
         let details = &mut attributes.details;
-        details.due_ms.take_if(|due| self.applier.is_revised() && *due <= self.applier.wall_ms);
+        if self.applier.has(format::DUE_JOBS_WAIT) {
+            details.due_ms.take_if(|due| *due <= self.applier.wall_ms);
+        }
         // A due time in the past would put the row among those that have already been deleted.
         details.due_ms = details.due_ms.map(|due| due.max(self.applier.wall_ms));
         self.move_job(seq, None, Some(Job::of_attributes(attributes)))
@@ -334,7 +331,8 @@ impl Editor<'_, '_> {
         if let Some((table, time)) = job.timed() {
             self.put_timed(table, time, &seq.to_be_bytes());
         }
-        if let Some(ms) = job.wall_timer().filter(|_| self.applier.is_revised()) {
+        if let Some(ms) = job.wall_timer().filter(|_| self.applier.has(format::WALL_CLOCK_RETRIES))
+        {
             self.put_timed(Table::Delays, ms, &seq.to_be_bytes());
         }
         if job.state == JobState::Waiting {

@@ -119,8 +119,6 @@ impl Field {
     }
 }
 
-/// The cluster version from which every member can evaluate a range that wraps.
-pub(crate) const WRAPPING_SINCE: u8 = 8;
 const DATE_FIELDS: usize = 3;
 const FIELDS: &[Field] = &[
     Field { name: "second", min: 0, max: 59, period: 60, names: &[] },

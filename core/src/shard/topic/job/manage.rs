@@ -6,6 +6,7 @@ use super::query::{JobDetails, JobState};
 use super::read::Place;
 use super::refs::Owner;
 use super::rows::Job;
+use crate::format;
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::topic::command::{TopicError, TopicOutcome};
 use crate::shard::topic::id::LogId;
@@ -31,7 +32,7 @@ impl Applier<'_> {
                 Owner::Unknown => return Ok(None),
             },
         };
-        if self.is_revised() && self.is_in_doubt(proc_key, id) {
+        if self.has(format::LOCKS_PREPARED_JOBS) && self.is_in_doubt(proc_key, id) {
             return Ok(None);
         }
         if let Err(error) = self.state.topics.check_queue(topic, name, false) {

@@ -92,9 +92,6 @@ use crate::shard::key::{self, TOPIC};
 use crate::shard::records::Records;
 use crate::shard::topic::proc_key::ProcKey;
 
-/// The entry version that revised the rules of queues, as `docs/internals/jobs.md` lists.
-pub(crate) const REVISED: u8 = 8;
-
 /// Stands for every job of a queue.
 const ALL_SEQS: Range<u64> = 0..u64::MAX;
 

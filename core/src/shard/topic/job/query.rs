@@ -9,13 +9,13 @@ use core::{fmt, mem};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::REVISED;
-use super::command::{JobTarget, QUEUES_SINCE, problem_of_key};
+use super::command::{JobTarget, problem_of_key};
 use super::cron::{CronSpec, Timing};
 use super::options::{KeyLimits, KeySettings, QueueOptions};
 use super::view::{Child, ChildPage, JobView, Relations};
 use crate::bounded;
 use crate::error::Refused;
+use crate::format;
 use crate::shard::topic::headers::Headers;
 use crate::shard::topic::id::LogId;
 use crate::shard::topic::query::{LISTED_MAX, LastFailure, OpenClaim, Timeouts};
@@ -430,7 +430,7 @@ impl JobQuery {
             self,
             Self::Inspect(JobTarget::Ref(_)) | Self::Wait(_) | Self::Children { .. }
         );
-        if is_new { REVISED } else { QUEUES_SINCE }
+        if is_new { format::EXTENDED_JOB_QUERIES } else { format::QUEUES }
     }
 
     /// Describes why an application may not send the query.

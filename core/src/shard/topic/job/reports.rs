@@ -10,6 +10,7 @@ use super::editor::Editor;
 use super::rows::{Job, Report, Rows, Table};
 use super::view::{FailureRecord, JOB_FAILURES_MAX, Start};
 use crate::caps::Cap;
+use crate::format;
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::topic::Topics;
 use crate::shard::topic::command::{Ending, ProcOp, TopicError, TopicOutcome};
@@ -147,7 +148,8 @@ impl Editor<'_, '_> {
     /// it stands for a `Fail` on a full disk.
     pub(super) fn record_failure(&mut self, job: &mut Job, details: Option<FailureDetails<'_>>) {
         let is_recorded = |error: &LastFailure| {
-            details.is_some() || (*error == LastFailure::TimedOut && self.applier.is_revised())
+            details.is_some()
+                || (*error == LastFailure::TimedOut && self.applier.has(format::JOB_REPORTS))
         };
         let Some(error) = job.details.last_error.clone().filter(is_recorded) else { return };
         let cause = details.map(|details| details.cause.clone()).unwrap_or_default();

@@ -14,6 +14,7 @@ use super::query::{JobDetails, JobState};
 use super::rows::{CopyInfo, Job, Record, Table, number};
 use super::summary::Queue;
 use crate::caps::Cap;
+use crate::format;
 use crate::ids::len_u64;
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::topic::ops::{POSTPONED, proc_lock};
@@ -57,11 +58,12 @@ impl Applier<'_> {
         mut seqs: Range<u64>,
     ) -> Result<Option<Barrier>, Stop> {
         let topics = &self.state.topics;
-        let queues =
-            topics.jobs.queues_of(topic).filter(|(proc_key, queue)| match self.is_revised() {
+        let queues = topics.jobs.queues_of(topic).filter(|(proc_key, queue)| {
+            match self.has(format::COPIES_ACTIVE_JOBS) {
                 true => topics.holds_records(proc_key, queue),
                 false => queue.has_rows_in_log(),
-            });
+            }
+        });
         let end = seqs.end;
         let (mut barrier, mut copies) = (None, Vec::new());
         for proc_key in queues.map(|(proc_key, _)| proc_key.clone()).collect::<Vec<ProcKey>>() {
@@ -110,7 +112,7 @@ impl Editor<'_, '_> {
         seqs: Range<u64>,
         end: u64,
     ) -> Result<(Copies, Option<Barrier>), StoreError> {
-        if !self.applier.is_revised() {
+        if !self.applier.has(format::COPIES_ACTIVE_JOBS) {
             return self.read_copies(seqs, Passable::default());
         }
         let passable = self.passable(end);
@@ -278,7 +280,7 @@ impl Editor<'_, '_> {
         round.copies += 1;
         round.unfinished_copies += u64::from(!job.state.is_finished());
         let mut copied = Job { is_copied: true, ..job };
-        if self.applier.is_revised() {
+        if self.applier.has(format::MEASURES_COPIES) {
             let bytes = len_u64(record.0.body.len() + record.1.encoded().len());
             copied.extras.copy = Some(CopyInfo { ms: record.0.id.ms, bytes });
             round.extras.last_copy = record.0.id;

@@ -5,9 +5,10 @@ use serde::{Deserialize, Serialize};
 
 use super::CronKey;
 use super::command::{NewJob, problem_of_options, problem_of_schedule};
-use super::cron::{CronSpec, CronStep, Moment, REWINDS_SINCE, Timing};
+use super::cron::{CronSpec, CronStep, Moment, Timing};
 use super::fired::Fired;
 use super::rows::Table;
+use crate::format;
 use crate::shard::apply::{Applier, Stop, note};
 use crate::shard::state::COUNTER_MAX;
 use crate::shard::topic::command::{TopicError, TopicOutcome};
@@ -124,7 +125,7 @@ impl Applier<'_> {
         else {
             return Ok(TopicOutcome::Changed(false));
         };
-        if self.state.meta.version >= REWINDS_SINCE {
+        if self.has(format::REWINDS_SCHEDULES) {
             cron.fired.insert(cron.timing.after, due);
         }
         cron.skipped += u64::from(missed);
@@ -154,7 +155,7 @@ impl Applier<'_> {
         let cron = self.state.topics.jobs.crons.get(key);
         let mut cron = cron.filter(|cron| cron.timing.revision == step.revision).cloned()?;
         // After an upgrade or a reset, any earlier occurrence may have fired.
-        if self.state.meta.version >= REWINDS_SINCE && cron.fired.is_empty() && cron.added > 0 {
+        if self.has(format::REWINDS_SCHEDULES) && cron.fired.is_empty() && cron.added > 0 {
             cron.fired = Fired::until(cron.timing.after);
         }
         Some(cron)

@@ -13,6 +13,7 @@ use super::query::JobDetails;
 use super::rows::{Attributes, Job, Key, Record, Table, number};
 use super::summary::{Queue, Round};
 use super::view::ChildCounts;
+use crate::format;
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::topic::id::{LogId, Offset, Position};
 use crate::shard::topic::proc::Proc;
@@ -45,7 +46,7 @@ impl Applier<'_> {
 
 impl Editor<'_, '_> {
     fn reset(&mut self, offset: Offset) -> Result<(), StoreError> {
-        if !self.applier.is_revised() {
+        if !self.applier.has(format::SEEK_KEEPS_STATE) {
             self.begin_round();
             return Ok(());
         }

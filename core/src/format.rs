@@ -1,0 +1,165 @@
+//! The format gates: each constant names a rule, and holds the format that introduced it.
+//!
+//! Test a gate by name, as in `version >= format::ZONES`, against the version that decides:
+//!
+//! - When applying an entry, the shard's version (`Applier::has`), so that all replicas agree.
+//! - When proposing a command, the cluster version, so that every member can apply it.
+//! - When sending a message, the peer's version (`Node::decodes`), so that it can decode it.
+//!
+//! Formats and protocol versions share their numbers. The value of a released gate never changes.
+
+// Format 1, of release 0.1.0.
+
+/// Keys and requests. Every node supports them.
+pub const BASE: u8 = 1;
+
+// Format 2, of release 0.2.0.
+
+/// Semaphores, locks, elections, keys with a TTL and ephemeral keys.
+pub const LEASES: u8 = 2;
+/// Members send the cluster version to their peers.
+pub const VERSION_MESSAGES: u8 = 2;
+
+// Format 3, of release 0.2.0.
+
+/// Transactions, and their rows.
+pub const TRANSACTIONS: u8 = 3;
+/// A follower redirects a query that waits for a future entry to the leader.
+pub const REDIRECTS_WAITING_READS: u8 = 3;
+
+// Format 4, of release 0.2.0.
+
+/// Topics and serial procs, and their rows.
+pub const TOPICS: u8 = 4;
+/// The leader's wall clock follows an entry's payload.
+pub const WALL_CLOCK: u8 = 4;
+
+// Format 5, of release 0.2.0.
+
+/// Backups, and their rows.
+pub const BACKUPS: u8 = 5;
+/// The number of replicas can change.
+pub const REPLICATION_CHANGES: u8 = 5;
+
+// Format 6, of release 0.3.0.
+
+/// `KeyAction` and `Expiry`: counters, calls on many keys, and a TTL in any write.
+pub const KEY_COMMANDS: u8 = 6;
+/// Commands treat an expired key as absent.
+pub const HIDES_EXPIRED_KEYS: u8 = 6;
+/// A shard holds more than 1,048,576 keys with a TTL.
+pub const MORE_EXPIRING_KEYS: u8 = 6;
+/// The store may keep values in tables of their own.
+pub const VALUE_TABLES: u8 = 6;
+/// An acquire has a call id, by which it is withdrawn if it fails.
+pub const UNDOES_ACQUIRES: u8 = 6;
+/// The query for the semaphores in use.
+pub const LISTS_SEMAPHORES: u8 = 6;
+/// Shared procs, and `Command::Proc`.
+pub const SHARED_PROCS: u8 = 6;
+/// A proc's further options, seeks, and extending a claim or failing it with a delay.
+pub const PROC_CONTROL: u8 = 6;
+/// `Publish`, which carries headers, a due time and a deduplication key.
+pub const PUBLISH: u8 = 6;
+/// The rows of scheduled records, and their cancellation.
+pub const SCHEDULED_RECORDS: u8 = 6;
+/// The rows of deduplication keys.
+pub const DEDUPLICATION: u8 = 6;
+/// An entry without commands also carries the wall clock.
+pub const WALL_CLOCK_IN_TICKS: u8 = 6;
+/// A topic can be deleted.
+pub const DELETES_TOPICS: u8 = 6;
+/// A topic's name may contain `.` and `:`.
+pub const PUNCTUATED_NAMES: u8 = 6;
+/// The queries that support headers, shared procs and deleted topics.
+pub const EXTENDED_TOPIC_QUERIES: u8 = 6;
+/// Tunnels through a gateway.
+pub const TUNNELS: u8 = 6;
+/// A member reports a queued read with `AskError::Pending`.
+pub const PENDING_READS: u8 = 6;
+
+// Format 7, of release 0.4.0.
+
+/// Job queues and their schedules.
+pub const QUEUES: u8 = 7;
+/// A key can expire at a wall-clock time.
+pub const EXPIRES_AT: u8 = 7;
+/// `Op::Increment`.
+pub const TRANSACTION_INCREMENTS: u8 = 7;
+/// `Op::ExpectHeld`.
+pub const EXPECT_HELD: u8 = 7;
+/// A grant that follows a wait is provisional until its holder confirms it.
+pub const PROVISIONAL_GRANTS: u8 = 7;
+/// A shard stores its partitions' last changes, so that watches survive a restart.
+pub const LAST_CHANGES: u8 = 7;
+/// Deleted topics do not count towards their shard's limit.
+pub const EVICTS_DORMANT_TOPICS: u8 = 7;
+/// A retention rule for finished records.
+pub const RETAINS_FINISHED: u8 = 7;
+/// A scheduled record stores its deduplication key, which a cancellation can free.
+pub const FREES_DEDUPE_KEYS: u8 = 7;
+/// An entry appends the due records of a bounded number of topics.
+pub const LIMITS_DUE_TOPICS: u8 = 7;
+/// New procs add jitter to their backoff.
+pub const JITTER: u8 = 7;
+/// A proc stores why its last claim failed.
+pub const STORES_FAILURES: u8 = 7;
+/// A shared proc distinguishes the timeout of a claim from other failures.
+pub const COUNTS_TIMEOUTS: u8 = 7;
+/// The queries that `TopicQuery::before_7` replaces, such as `Diagnose`.
+pub const TOPIC_DIAGNOSTICS: u8 = 7;
+/// The response to `Info` names the leader and the voters.
+pub const LISTS_VOTERS: u8 = 7;
+/// The registry stores the members' zones.
+pub const ZONES: u8 = 7;
+/// Members report their free space, and refuse writes with `DiskFull`.
+pub const DISK_MESSAGES: u8 = 7;
+/// `Message::Remove`.
+pub const REMOVALS: u8 = 7;
+/// An offer precedes a transfer of leadership.
+pub const OFFERS: u8 = 7;
+/// A member transfers its leaderships while it drains its requests.
+pub const RESIGNS_WHILE_DRAINING: u8 = 7;
+/// A stopping member sends `Message::RequestsEnd`.
+pub const REQUESTS_END: u8 = 7;
+/// The receiver of bulk data sends `Message::Receiving`.
+pub const CONFIRMS_PROGRESS: u8 = 7;
+
+// Format 8, of release 0.5.0.
+
+/// An entry may carry an allowance, which limits its background work.
+pub const ALLOWANCES: u8 = 8;
+/// An acquire undoes its earlier attempts after `DiskFull`, so it may be refused.
+pub const REFUSES_ACQUIRES: u8 = 8;
+/// Progress, results, and the details of failed attempts.
+pub const JOB_REPORTS: u8 = 8;
+/// The refs and children of jobs.
+pub const JOB_RELATIONS: u8 = 8;
+/// `JobCommand::Cancel`.
+pub const CANCELS_JOBS: u8 = 8;
+/// `JobCommand::Defer`.
+pub const DEFERS_CLAIMS: u8 = 8;
+/// Waits, queries by ref or parent, and the queries that `before_8` replaces.
+pub const EXTENDED_JOB_QUERIES: u8 = 8;
+/// Nodes report their workers to the leaders of their queues.
+pub const WORKER_LISTS: u8 = 8;
+/// Retention copies active jobs too, so that they keep no finished ones on disk.
+pub const COPIES_ACTIVE_JOBS: u8 = 8;
+/// A copied job stores its record's time and size.
+pub const MEASURES_COPIES: u8 = 8;
+/// Meters keep their last start, to refund an unhandled claim and to convert to a new rate.
+pub const REFUNDS_RATES: u8 = 8;
+/// A seek keeps a queue's meters and the copies of its active jobs.
+pub const SEEK_KEEPS_STATE: u8 = 8;
+/// Destroying a queue stores the topic's end, where its successor starts.
+pub const STORES_DESTROYED_END: u8 = 8;
+/// A job that is due when it is added or indexed waits at once.
+pub const DUE_JOBS_WAIT: u8 = 8;
+/// A long retry delay has a second timer on the wall clock.
+pub const WALL_CLOCK_RETRIES: u8 = 8;
+/// A command on a job fails as `Locked` while a prepared transaction adds or acks the job.
+pub const LOCKS_PREPARED_JOBS: u8 = 8;
+/// A range in a cron expression may wrap.
+pub const WRAPPING_RANGES: u8 = 8;
+/// A schedule can be rewound, and counts its missed occurrences.
+pub const REWINDS_SCHEDULES: u8 = 8;
