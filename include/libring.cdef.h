@@ -395,6 +395,7 @@ struct libring_op_t *libring_op_join(const char *address);
 struct libring_op_t *libring_op_leave(uint64_t member_id);
 struct libring_op_t *libring_op_replication(void);
 struct libring_op_t *libring_op_set_replication(uint32_t replicas);
+struct libring_op_t *libring_op_finalize_upgrade(uint32_t format);
 struct libring_op_t *libring_op_owners(ring_bytes_t key, uint32_t count);
 struct libring_op_t *libring_op_slot_owners(uint32_t slot, uint32_t count);
 struct libring_op_t *libring_op_track(ring_bytes_t key);

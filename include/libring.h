@@ -1638,6 +1638,12 @@ RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_replication(void);
 RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_set_replication(uint32_t replicas);
 
 /**
+ * Switches to a new data format, after which no member can be rolled back.
+ * Options: LIBRING_TIMEOUT_MS.
+ */
+RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_finalize_upgrade(uint32_t format);
+
+/**
  * Lists the owner of a key, and its successors.
  * Result: member_id, items (member_id).
  */

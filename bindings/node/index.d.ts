@@ -132,6 +132,11 @@ export interface OpenOptions extends Omit<Options, 'join'> {
   join?: string | readonly string[] | undefined;
   /** `signal` and `openTimeout` have no effect once the cluster has admitted the node. */
   keepAdmitted?: boolean | undefined;
+  /**
+   * A cluster that this node creates starts with the data format of the previous release, so that
+   * members of that release can join it. Set it on every initial member.
+   */
+  previousFormat?: boolean | undefined;
 }
 
 /** Options of every call. */
@@ -532,6 +537,11 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
   replication(options?: CallOptions): Promise<number>;
   /** Sets the replication factor, 1 to 9. Replicas are added or removed afterwards. */
   setReplication(replicas: number, options?: CallOptions): Promise<void>;
+  /**
+   * Switches the cluster to a new data format, after which no member can return to a release
+   * without it. Does nothing if the cluster has that format. The error names a member in the way.
+   */
+  finalizeUpgrade(format: number, options?: CallOptions): Promise<void>;
   /** Writes an online backup of the whole cluster to a file. */
   backup(file: Path, options?: BackupOptions): Promise<BackupSummary>;
   slot(key: Bytes): number;

@@ -82,7 +82,14 @@ impl Stop {
 
     /// The error for a refused or failed call. `what` names the call.
     pub(crate) fn call(what: &str, error: &Error) -> Self {
-        let code = match error {
+        let shown = &what[..what.floor_char_boundary(CALL_BYTES_MAX)];
+        let more = if shown.len() < what.len() { "…" } else { "" };
+        Self::new(Self::code_of(error), format!("{shown}{more}: {}", explain(error)))
+    }
+
+    /// The exit code of a refused or failed call.
+    pub(crate) fn code_of(error: &Error) -> Code {
+        match error {
             Error::Request(failure) => Self::code_of_request(failure),
             Error::Denied(_) => Code::Denied,
             Error::Semaphore(
@@ -112,10 +119,7 @@ impl Stop {
                 | Failure::Interrupted
                 | Failure::Closed { maybe: false },
             ) => Code::Unreachable,
-        };
-        let shown = &what[..what.floor_char_boundary(CALL_BYTES_MAX)];
-        let more = if shown.len() < what.len() { "…" } else { "" };
-        Self::new(code, format!("{shown}{more}: {}", explain(error)))
+        }
     }
 
     /// The error for a node that could not be opened. `what` names the node.

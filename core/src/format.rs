@@ -8,6 +8,13 @@
 //!
 //! Formats and protocol versions share their numbers. The value of a released gate never changes.
 
+/// The newest format that an existing cluster adopts without a finalization. It is the newest
+/// format of the previous minor release, so that the members can return to that release.
+pub const AUTOMATIC: u8 = 8;
+/// The newest format that added or changed a stored row, including the outcomes in sessions. Backup
+/// files hold only rows, so they have this format, and the release that introduced it reads them.
+pub const ROWS: u8 = 8;
+
 // Format 1, of release 0.1.0.
 
 /// Keys and requests. Every node supports them.
@@ -163,3 +170,12 @@ pub const LOCKS_PREPARED_JOBS: u8 = 8;
 pub const WRAPPING_RANGES: u8 = 8;
 /// A schedule can be rewound, and counts its missed occurrences.
 pub const REWINDS_SCHEDULES: u8 = 8;
+
+// Format 9, of release 0.6.0. It adds and changes no row.
+
+/// New commands, queries and responses end with tagged fields.
+pub const EXTENSIONS: u8 = 9;
+/// The messages that finalize an upgrade.
+pub const FINALIZATION: u8 = 9;
+/// A data directory's marker names the format, so that earlier releases refuse it unopened.
+pub const MARKS_DIRECTORY: u8 = 9;

@@ -7,6 +7,7 @@
 //! | [`bounded`] | 0 | bounds on the length of decoded lists |
 //! | `group_map` | 0 | a map from Raft groups to their state |
 //! | `encoding` | 0 | postcard encoding into vectors |
+//! | [`extensions`] | 0 | the tagged fields with which messages grow |
 //! | [`error`] | 0 | the error for a rejected call |
 //! | `format` | 0 | the format gates: the format that introduced each rule |
 //! | `caps` | 0 | constants that the simulator can lower |
@@ -59,6 +60,7 @@ pub mod disk;
 mod encoding;
 pub mod error;
 pub mod event;
+pub mod extensions;
 #[doc(hidden)]
 pub mod format;
 mod group_map;

@@ -197,6 +197,7 @@ impl Right {
             Message::AskStatus { leave: Leave::Drained | Leave::Forced, .. }
             | Message::SetReplication(_)
             | Message::Remove { .. }
+            | Message::Finalize(_)
             | Message::Open { group: GroupId::DIRECTORY, .. }
             | Message::Propose { group: GroupId::DIRECTORY, .. } => Self::Admin,
             Message::Open { .. } => Self::Write,
@@ -230,6 +231,7 @@ impl Right {
             | Message::RegisterInZone { .. }
             | Message::Zones(_)
             | Message::RemovalRefused { .. }
+            | Message::FinalizeResponse(_)
             | Message::Disk { .. }
             | Message::DiskFull { .. }
             | Message::Offer { .. }

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use libring::errors::FinalizeError;
 use libring::raw::{OpenCause, OpenFailure};
 use libring::{
     ConfigError, Error, Failure, Halt, HandleError, KeyError, OpenError, Operation, Refusal,
@@ -59,6 +60,12 @@ impl Fault {
 impl From<Error> for Fault {
     fn from(error: Error) -> Self {
         Self::new(code_of(&error), error.to_string())
+    }
+}
+
+impl From<FinalizeError> for Fault {
+    fn from(error: FinalizeError) -> Self {
+        Self::new(code_of(error.error()), error.to_string())
     }
 }
 

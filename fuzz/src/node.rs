@@ -22,6 +22,7 @@ use ring_core::ids::{
 use ring_core::raft::message::{Beat, BeatAnswer, Body, Entry, Message as RaftMessage, Replica};
 use ring_core::registry::{Assignment, Registered, Standing, Table};
 use ring_core::shard::command::{Query, Scan, Watch};
+use ring_core::wire::finalize::FinalizeRequest;
 use ring_core::wire::message::{BeatOf, Leave, Message};
 
 mod requests;
@@ -294,10 +295,17 @@ fn call(u: &mut Unstructured<'_>, lone: &Lone) -> Result<Message> {
 
         9 => Message::Table(table(u)?),
         10 => Message::TableVersion(u.arbitrary()?),
-        11 => match u.int_in_range(0..=2)? {
+        11 => match u.int_in_range(0..=3)? {
             0 => Message::Register { address: String::from("h:9"), weight: u.arbitrary()? },
             1 => Message::Leave { force: u.arbitrary()? },
-            _ => Message::Settled { group, order: u.int_in_range(0..=9)? },
+            2 => Message::Settled { group, order: u.int_in_range(0..=9)? },
+            _ => {
+                let mut request = FinalizeRequest::new(1, u.int_in_range(0..=10)?, u.arbitrary()?);
+                if let Ok(extensions) = postcard::from_bytes(u.arbitrary()?) {
+                    request.extensions = extensions;
+                }
+                Message::Finalize(request)
+            }
         },
         8 => Message::Ping,
         _ => {

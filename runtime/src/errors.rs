@@ -15,6 +15,7 @@ pub use ring_core::shard::topic::command::TopicError;
 pub use ring_core::wire::message::Refusal;
 
 pub use crate::error::SemaphoreError;
+pub use crate::error::finalize::FinalizeError;
 pub use crate::error::incomplete::Incomplete;
 pub use crate::error::input::InvalidInput;
 pub use crate::options::address::AddressError;

@@ -26,6 +26,7 @@ suites! {
     mixed: Mixed,
     production: Production,
     replicas: Replicas,
+    rollbacks: Rollbacks,
     steady: Steady,
     topics: Topics,
     torn: Torn,

@@ -92,6 +92,10 @@ static void call_set_replication(node_t *on) {
   run(on, libring_op_set_replication((uint32_t)number("replicas")));
 }
 
+static void call_finalize_upgrade(node_t *on) {
+  run(on, libring_op_finalize_upgrade((uint32_t)number("format")));
+}
+
 /* ---- The ring. ---- */
 
 static const libring_result_t *owners_of(node_t *on, ring_bytes_t key, uint64_t count) {
@@ -187,6 +191,7 @@ static const call_t CLUSTER_CALLS[] = {
     {"tell_to_leave", "libring_op_leave", call_tell_to_leave},
     {"replication", "libring_op_replication", call_replication},
     {"set_replication", "libring_op_set_replication", call_set_replication},
+    {"finalize_upgrade", "libring_op_finalize_upgrade", call_finalize_upgrade},
     {"slot", "ring_slot", call_slot},
     {"owner", "libring_op_owners", call_owner},
     {"owners", "libring_op_owners", call_owners},

@@ -656,6 +656,13 @@ static void replication(void) {
   must(succeed(ring_op(RING_OP_REPLICATION)) == 5, "five replicas");
 }
 
+/* A new cluster has the newest format, so the finalization has nothing to do. */
+static void finalization(void) {
+  ring_op_t op = ring_op(RING_OP_FINALIZE_UPGRADE);
+  op.limit = 9;
+  succeed(op);
+}
+
 int main(void) {
   ring_error_t err = {sizeof err, RING_OK, 0, ""};
   ring_options_t options;
@@ -694,6 +701,7 @@ int main(void) {
   counter();
   many_keys();
   replication();
+  finalization();
   inspect(RING_OP_STATUS);
   inspect(RING_OP_MEMBERS);
   inspect(RING_OP_METRICS);

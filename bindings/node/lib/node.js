@@ -32,6 +32,7 @@ const {
   RING_OP_JOIN,
   RING_OP_REPLICATION,
   RING_OP_SET_REPLICATION,
+  RING_OP_FINALIZE_UPGRADE,
 } = addon.constants;
 const {
   RING_OP_METRICS,
@@ -88,6 +89,7 @@ const REPLICA = { op: RING_OP_REPLICA, flags: 0, read: nothing };
 /** @type {Operation} */
 const REPLICATION = { op: RING_OP_REPLICATION, flags: 0, read: (record) => record.a };
 const SET_REPLICATION = { op: RING_OP_SET_REPLICATION, flags: 0, read: nothing };
+const FINALIZE_UPGRADE = { op: RING_OP_FINALIZE_UPGRADE, flags: 0, read: nothing };
 
 /** @param {Record} record */
 function readMembers(record) {
@@ -346,6 +348,16 @@ class RingNode extends Topics {
   async setReplication(replicas, options) {
     const limit = check.positive('replicas', replicas);
     return this.#calls.run(SET_REPLICATION, options, undefined, undefined, undefined, { limit });
+  }
+
+  /**
+   * Switches the cluster to a new data format, after which no member can be rolled back.
+   * @param {number} format
+   * @param {CallOptions} [options]
+   */
+  async finalizeUpgrade(format, options) {
+    const limit = check.positive('format', format);
+    return this.#calls.run(FINALIZE_UPGRADE, options, undefined, undefined, undefined, { limit });
   }
 
   /**

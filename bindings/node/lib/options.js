@@ -10,7 +10,7 @@ const { checkTransport } = require('./transport.js');
 const simulated = require('./simulated.js');
 
 const { RING_CLIENT, RING_MEMORY, RING_INSECURE, RING_NO_GOSSIP, RING_HOLD } = addon.constants;
-const { RING_KEEP_ADMITTED, RING_REFUSAL_CAUSES } = addon.constants;
+const { RING_KEEP_ADMITTED, RING_PREVIOUS_FORMAT, RING_REFUSAL_CAUSES } = addon.constants;
 const { RING_SINGLE_CONNECTION, RING_ZERO_WEIGHT } = addon.constants;
 
 /** Log levels. A level's number is its index plus 1. */
@@ -99,6 +99,7 @@ const FLAGS = {
   holdRequests: [true, RING_HOLD],
   singleConnection: [true, RING_SINGLE_CONNECTION],
   keepAdmitted: [true, RING_KEEP_ADMITTED],
+  previousFormat: [true, RING_PREVIOUS_FORMAT],
 };
 
 const OTHERS = ['members', 'join', 'tags', 'limits', 'log', 'signal', 'onGathering', 'transport'];

@@ -40,6 +40,10 @@ const BACKUP_CALLS = {
     'node.setReplication',
     ({ node }, args) => node.setReplication(Number(args.text('replicas'))),
   ],
+  finalize_upgrade: [
+    'node.finalizeUpgrade',
+    ({ node }, args) => node.finalizeUpgrade(Number(args.text('format'))),
+  ],
 };
 
 exports.BACKUP_CALLS = BACKUP_CALLS;

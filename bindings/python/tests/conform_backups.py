@@ -19,6 +19,7 @@ BACKUP_CALLS: Final = {
     "recover": "libring.recover",
     "replication": "node.replication",
     "set_replication": "node.set_replication",
+    "finalize_upgrade": "node.finalize_upgrade",
 }
 
 
@@ -41,6 +42,9 @@ async def backup_call(call: str, node: libring.Node, args: Args) -> Pairs:
             return [("missing", shard.missing) for shard in found.shards]
         case "replication":
             return [("replicas", await node.replication())]
+        case "finalize_upgrade":
+            await node.finalize_upgrade(int(args.text("format")))
+            return []
         case _:
             await node.set_replication(int(args.text("replicas")))
             return []

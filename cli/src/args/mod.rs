@@ -12,7 +12,7 @@ use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand}
 use self::variables::Variables;
 use crate::command::{
     backup, bench, compact, dev, elect, fsck, keys, kv, lock, members, owner, queue, replicas,
-    request, sem, serve, status, topic, txn, ui,
+    request, sem, serve, status, topic, txn, ui, upgrade,
 };
 use crate::exit::{self, Code, Stop};
 use crate::flags::Common;
@@ -53,6 +53,9 @@ pub(crate) enum Command {
     Replicas(replicas::Replicas),
     /// Remove deleted data from the disks of the members now
     Compact(compact::Compact),
+    /// Finalize an upgrade of the members
+    #[command(subcommand)]
+    Upgrade(upgrade::Upgrade),
     /// Read and write a partition
     Kv(kv::Kv),
     /// Commit reads and changes of any partitions as one transaction

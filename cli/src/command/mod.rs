@@ -5,7 +5,7 @@
 //! | `dev`, `serve` | `dev`, `serve` |
 //! | `status`, `members` | `status`; `members`, `leave` |
 //! | `ui` | `ui`, and the console of `dev` |
-//! | `replicas`, `compact` | `replicas`, `compact` |
+//! | `replicas`, `compact`, `upgrade` | `replicas`, `compact`, `upgrade` |
 //! | `majority` | none: the majority check of `leave` and `replicas` |
 //! | `kv`, `txn`, `queue`, `topic` | `kv`, `txn`, `queue`, `topic` |
 //! | `sem`, `lock`, `elect` | `sem`; `lock`; `elect`, `leader` |
@@ -34,3 +34,4 @@ pub(crate) mod status;
 pub(crate) mod topic;
 pub(crate) mod txn;
 pub(crate) mod ui;
+pub(crate) mod upgrade;

@@ -2,7 +2,7 @@
 //!
 //! [`MAGIC`] is followed by frames: `shard:4 length:4 checksum:8 body`, with sizes in bytes and
 //! little-endian numbers. The first frame has shard 0, and its body holds the format version
-//! (`PAYLOAD_VERSION`) and the [`Header`]. The last frame has shard 0 and no body. Each of the
+//! (`format::ROWS`) and the [`Header`]. The last frame has shard 0 and no body. Each of the
 //! remaining frames holds a [`Piece`], which is a part of one shard's data; the pieces of several
 //! shards may be interleaved.
 //!
@@ -21,9 +21,10 @@ use serde::{Deserialize, Serialize, Serializer};
 use twox_hash::XxHash64;
 
 use crate::bounded::GROUPS_MAX;
+use crate::format::ROWS;
 use crate::ids::{ClusterId, GroupId, len_u64, len_usize};
+use crate::shard::VALUE_BYTES_MAX;
 use crate::shard::backup::{Contents, Intake, Piece};
-use crate::shard::{PAYLOAD_VERSION, VALUE_BYTES_MAX};
 
 /// The metadata at the start of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -110,7 +111,7 @@ impl fmt::Display for FileError {
             ),
             Self::Later { version } => write!(
                 f,
-                "the backup has format {version}, and this release reads up to {PAYLOAD_VERSION}: \
+                "the backup has format {version}, and this release reads up to {ROWS}: \
                  use the release that wrote it, or a later one"
             ),
             Self::CutOff { at } => write!(f, "the backup is cut off at byte {at}: {way_out}"),
@@ -132,8 +133,7 @@ pub(super) struct Writer {
 
 impl Writer {
     pub(super) fn new(header: Header) -> Self {
-        let body = postcard::to_allocvec(&(PAYLOAD_VERSION, &header))
-            .expect("encoding to memory cannot fail");
+        let body = postcard::to_allocvec(&(ROWS, &header)).expect("encoding to memory cannot fail");
         let (contents, bytes) = (Contents::default(), len_u64(MAGIC.len()));
         let summary = Summary { header, contents, bytes, checksum: 0 };
         let mut writer = Self { summary, out: Vec::from([Bytes::from_static(MAGIC)]) };
@@ -185,7 +185,7 @@ impl<E: From<FileError>, R: FnMut(usize) -> Result<Bytes, E>> Reader<R> {
         let at = len_u64(magic.len());
         let mut frames = Frames { read, at, checksum: 0 };
         let (_, body) = frames.next()?;
-        if let Some(&version) = body.first().filter(|&&version| version > PAYLOAD_VERSION) {
+        if let Some(&version) = body.first().filter(|&&version| version > ROWS) {
             return Err(FileError::Later { version }.into());
         }
         let header = postcard::from_bytes::<(u8, Header)>(&body).ok().map(|(_, header)| header);

@@ -509,8 +509,8 @@ pub enum Failure {
     /// The scan's snapshot is gone, because its replica failed or the scan was idle for too long.
     /// Continue with a new scan from the last key seen.
     Interrupted,
-    /// Some members still run an older release that does not support this call. The call did not
-    /// take effect.
+    /// Some members still run an older release that does not support this call, or the upgrade has
+    /// not been finalized. The call did not take effect.
     Older,
     /// Another transaction kept a key locked for too long. The call did not take effect.
     Locked,
@@ -537,8 +537,8 @@ impl fmt::Display for Failure {
                  or `cursor_ttl` on the members or this node)"
             }
             Self::Older => {
-                "the cluster still has members of an older release, which do not support this \
-                 call: upgrade or remove them"
+                "the cluster's data format lacks this call: upgrade or remove any members of an \
+                 older release, and then run `ring upgrade finalize` if `ring status` shows it"
             }
             Self::Locked => {
                 "a transaction keeps a key locked; the call had no effect: try again, and see \

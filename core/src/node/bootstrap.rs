@@ -29,6 +29,8 @@ pub(super) struct DiscoveryState {
     /// The WAL batch that persists this member's membership in a cluster. Until the batch is
     /// durable, no peer is notified, and an initial member does not emit `Event::Up`.
     pub(super) bootstrapped_at: Option<LogSeq>,
+    /// The version of the cluster whose genesis this process stored last, should it come to exist.
+    initial_version: u8,
     /// Addresses learned from peers.
     pub(super) introduced: BTreeSet<String>,
     pub(super) names: Names,
@@ -167,7 +169,7 @@ impl Node {
                         self.boots.remove(&founder.id);
                     }
                 }
-                self.learn_initial_version(now, &genesis);
+                self.discovery_state.initial_version = self.initial_version(&genesis);
                 self.records.push(Record::Genesis(genesis));
             }
             Step::Release => self.records.push(Record::Released),
@@ -196,10 +198,11 @@ impl Node {
         self.route_early(now);
     }
 
-    pub(super) fn on_discovery_stored(&mut self, upto: LogSeq) {
+    pub(super) fn on_discovery_stored(&mut self, now: Instant, upto: LogSeq) {
         if self.discovery_state.bootstrapped_at.is_some_and(|at| at <= upto) {
             self.discovery_state.bootstrapped_at = None;
             if self.is_initial_member(self.me) {
+                self.learn_version(now, self.discovery_state.initial_version);
                 self.come_up();
             }
         }

@@ -94,6 +94,7 @@ impl Node {
                 | Message::Replication(_)
                 | Message::Zones(_)
                 | Message::RemovalRefused { .. }
+                | Message::FinalizeResponse(_)
         ) {
             return Some("a client sent a registry update");
         }
@@ -202,6 +203,8 @@ impl Node {
             Message::RemovalRefused { member, force, reason } => {
                 self.on_removal_refused((member, force), reason);
             }
+            Message::Finalize(request) => self.on_finalize(now, from, &request),
+            Message::FinalizeResponse(response) => self.on_finalize_response(now, &response),
             Message::Disk { disk, level } => self.on_disk(now, from, disk, level),
             Message::DiskFull { group, session, seqs, full } => {
                 self.router.on_disk_full(group, session, &seqs, &full);

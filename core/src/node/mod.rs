@@ -30,6 +30,7 @@
 //! | `zones.rs` | propagates the members' zones |
 //! | `removal.rs` | removes a member that is down |
 //! | `version.rs` | the newest entry version that all members support |
+//! | `finalize.rs` | the call that switches to the newest version |
 //! | `groups.rs` | drives the replicas: effects, snapshots, Raft log compaction |
 //! | `data_loss.rs` | reports duplicate members and lost acknowledged writes |
 //! | `transfer.rs` | throttles outgoing snapshots |
@@ -62,6 +63,7 @@ mod calls;
 mod data_loss;
 mod disk;
 mod dispatch;
+mod finalize;
 mod group_set;
 mod groups;
 mod jobs;
@@ -155,6 +157,7 @@ use tunnel::Tunnels;
 use version::Versions;
 use workers::Workers;
 
+pub use finalize::NotFinalized;
 pub(crate) use readiness::CatchUp;
 pub use readiness::Unready;
 pub use ring::Awaited;
@@ -252,6 +255,7 @@ pub struct Node {
     /// The newest zones that this node has received.
     zones: Zones,
     removals: Removals,
+    finalizations: finalize::Finalizations,
     /// The registry controller has work to do.
     registry_due: bool,
     own: OwnCalls,
@@ -426,6 +430,7 @@ impl Node {
             let calls = [
                 self.router.expires(),
                 self.early_deadline(),
+                self.finalizations.deadline(),
                 self.coordinator.deadline(),
                 self.consumer.deadline(),
                 self.leases.deadline(),
@@ -445,6 +450,7 @@ impl Node {
             self.replicating.deadline(),
             self.removals.deadline(),
             self.early_deadline(),
+            self.finalizations.deadline(),
             self.coordinator.deadline(),
             self.consumer.deadline(),
             self.resolver.deadline(),
@@ -502,6 +508,7 @@ impl Node {
         self.halted = true;
         self.router.close(&mut self.outputs.0);
         self.close_replication();
+        self.close_finalizations();
         self.close_leases();
         self.close_transactions();
         self.close_topics();

@@ -506,7 +506,7 @@ impl Node {
         match step {
             Step::Wait => {}
             Step::Hold(genesis) => {
-                self.learn_initial_version(now, &genesis);
+                self.learn_version(now, self.initial_version(&genesis));
                 self.genesis = Some(genesis.clone());
                 self.records.push(Record::Genesis(genesis));
                 let seen: Vec<MemberId> = self.boots.keys().copied().collect();

@@ -86,7 +86,7 @@ impl Node {
     /// controller is absent, regardless of gossip, because replication runs over links. If the
     /// member is cut off only from the controller, its replicas move needlessly, but no data is
     /// lost.
-    fn note_presence(&mut self, now: Instant) {
+    pub(super) fn note_presence(&mut self, now: Instant) {
         self.controller.on_lead(self.registry_term());
         let Some(table) = self.table.as_ref().filter(|_| self.controller.leads()) else { return };
         for member in &table.members {

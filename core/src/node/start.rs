@@ -163,6 +163,7 @@ impl Node {
             replicating: Replicating::default(),
             zones: Default::default(),
             removals: Default::default(),
+            finalizations: Default::default(),
             registry_due: false,
             leases: Leases::default(),
             consumer: Consumer::new(rng.fork(8)),

@@ -17,6 +17,7 @@ mod election_timeout;
 mod expiry;
 mod failover;
 mod failover_budget;
+mod finalize;
 mod membership;
 mod names;
 mod offers;

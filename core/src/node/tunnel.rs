@@ -213,6 +213,11 @@ impl Node {
 }
 
 impl Tunnels {
+    /// The real connection that carries a tunnel which ends at this node.
+    pub(super) fn carrier(&self, tunnel: ConnId) -> Option<ConnId> {
+        Some(self.ends.get(&tunnel)?.leg.conn)
+    }
+
     /// Rewrites the outputs for tunnels into messages on real connections. The world ignores the
     /// outputs for a tunnel that has ended, as it does for any closed connection.
     pub(super) fn wrap(&mut self, outputs: &mut [Output]) {

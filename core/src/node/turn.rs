@@ -65,6 +65,7 @@ impl Node {
             self.on_timers(now);
             self.drive_replication_calls(now);
             self.expire_early(now);
+            self.drive_finalizations(now);
             self.drive_rounds(now);
             self.drive_offers(now);
             self.drive_resignation(now);
@@ -87,6 +88,7 @@ impl Node {
                 self.drive_leases(now);
             }
             self.expire_early(now);
+            self.drive_finalizations(now);
             self.expire_requests(now);
         }
         if !self.halted && !self.config.client {
@@ -272,7 +274,7 @@ impl Node {
             self.advance_bootstrap(now);
             self.send_bootstrap_report();
         }
-        self.on_discovery_stored(upto);
+        self.on_discovery_stored(now, upto);
         while let Some(first) = self.held.first_entry() {
             if *first.key() > upto {
                 break;

@@ -2,20 +2,30 @@
 //!
 //! 1. The registry's leader decides on the upgrade. It waits until every member that is registered
 //!    or holds replicas is connected and supports a greater version. It then writes an entry of
-//!    that version in the registry's group.
+//!    that version in the registry's group. It goes beyond [`format::AUTOMATIC`] only on request
+//!    (`finalize.rs`), so that the members can return to the previous release until then.
 //! 2. A member that applies an entry of a greater version adopts it as the cluster version, and
 //!    sends the version to all its peers. From then on every leader writes entries of that version,
 //!    and members reject peers that do not support that version. Older clients are still admitted.
 //! 3. Versions never decrease along a Raft log (`Group::on_lead`), so a restarted member learns the
 //!    version from its own store.
 //! 4. A new cluster starts with the greatest version that all initial members announced in their
-//!    handshakes. It thus needs no upgrade. (A single stopped member could block an upgrade.)
+//!    handshakes. It thus needs no upgrade. (A single stopped member could block an upgrade.) Peer
+//!    discovery can abort, so there a member adopts the version only once the cluster exists.
 //! 5. Once the registry's leader has decided on an upgrade, it registers no older member. That
 //!    member would be assigned replicas, and then be rejected by all its peers.
 //!
 //! The decision is made once for the whole cluster, for two reasons. If each call checked the
 //! members' versions, one dead member could make a new kind of call fail long after an upgrade. If
 //! only some members rejected older peers, a shard could lose its majority unnoticed.
+//!
+//! # Limits
+//!
+//! Only entries record the version. If all initial members stop before the first entry, the cluster
+//! cannot be distinguished from one that an earlier release created, and needs a finalization too.
+//!
+//! A bootstrap from a fixed list cannot abort, so its version applies as soon as one member has met
+//! all others. A member that is rolled back after that is refused, as in any new cluster.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -38,6 +48,10 @@ pub(super) struct Versions {
     pub(super) cluster: u8,
     /// The newest version that this node supports.
     own: u8,
+    /// The newest version with which this node creates a cluster.
+    initial_max: u8,
+    /// The newest version that the cluster adopts without a finalization. Only tests lower it.
+    pub(super) automatic: u8,
     /// The version that the registry's group should move to, if this node leads that group.
     next: u8,
     /// Calls that wait for a greater version, or for the number of shards.
@@ -48,7 +62,14 @@ impl Versions {
     /// Recovers the cluster version from the stored states of the groups.
     pub(super) fn of(store: &[StoreState]) -> Self {
         let cluster = store.iter().map(|state| state.version).max().unwrap_or(format::BASE);
-        Self { cluster, own: PAYLOAD_VERSION, next: format::BASE, early: BTreeMap::new() }
+        Self {
+            cluster,
+            own: PAYLOAD_VERSION,
+            initial_max: PAYLOAD_VERSION,
+            automatic: format::AUTOMATIC,
+            next: format::BASE,
+            early: BTreeMap::new(),
+        }
     }
 }
 
@@ -58,6 +79,12 @@ impl Node {
     #[doc(hidden)]
     pub fn limit_format(&mut self, format: u8) {
         self.versions.own = format.min(PAYLOAD_VERSION);
+    }
+
+    /// Makes a cluster that this node creates start with the previous release's format, so that
+    /// members of that release can join it. Call it on every initial member, before the first turn.
+    pub fn bootstrap_with_previous_format(&mut self) {
+        self.versions.initial_max = format::AUTOMATIC;
     }
 
     /// The version of the entries that this node writes in a group which it leads.
@@ -71,15 +98,19 @@ impl Node {
     /// On the registry's leader, checks whether all members now support a greater version.
     pub(super) fn consider_version(&mut self) {
         self.versions.next = format::BASE;
-        if self.versions.cluster >= PAYLOAD_VERSION || !self.is_up {
-            return;
+        if self.versions.cluster < self.versions.automatic && self.is_up {
+            self.versions.next = self.settled_version().min(self.versions.automatic);
         }
-        let Some(table) = self.controller.settled_table() else { return };
+    }
+
+    /// On the registry's leader, the newest version that all members support (rule 1). It is the
+    /// lowest version while the members or their replicas are changing.
+    pub(super) fn settled_version(&self) -> u8 {
+        let Some(table) = self.controller.settled_table() else { return format::BASE };
         let replicas = table.groups.iter().flat_map(|assignment| assignment.replicas());
         let registered = table.members.iter().map(|member| member.id);
         let all = registered.chain(replicas.map(|replica| replica.member));
-        self.versions.next =
-            all.map(|member| self.version_of(member)).min().unwrap_or(format::BASE);
+        all.map(|member| self.version_of(member)).min().unwrap_or(format::BASE)
     }
 
     /// Whether an upgrade that this node has begun as the registry's leader excludes a member (rule
@@ -91,15 +122,15 @@ impl Node {
         self.connected_peers.get(&member).is_some_and(|peer| peer.version < version)
     }
 
-    /// Adopts the version that all initial members support (rule 4). This member is about to store
-    /// the genesis (the cluster's initial configuration), so no other member has joined yet.
-    pub(super) fn learn_initial_version(&mut self, now: Instant, genesis: &Genesis) {
+    /// The version that all initial members support (rule 4). It counts only when this member is
+    /// about to store the genesis. Later, the members may have been upgraded with their data.
+    pub(super) fn initial_version(&self, genesis: &Genesis) -> u8 {
         let others = genesis.members.iter().filter(|founder| founder.id != self.me);
         let spoken = others.map(|other| {
             self.connected_peers.get(&other.id).map_or(u16::from(format::BASE), |peer| peer.version)
         });
         let common = spoken.min().and_then(|version| u8::try_from(version).ok());
-        self.learn_version(now, common.unwrap_or(PAYLOAD_VERSION).min(self.versions.own));
+        common.unwrap_or(PAYLOAD_VERSION).min(self.versions.own).min(self.versions.initial_max)
     }
 
     /// The newest version that a node is known to understand.
@@ -113,8 +144,9 @@ impl Node {
 
     /// Whether a peer can decode the messages of a version, and so can any gateway on the way.
     pub(super) fn decodes(&self, peer: MemberId, version: u8) -> bool {
-        let is_direct = self.links.conn_of(peer).is_none_or(|conn| !conn.is_tunnel());
-        self.version_of(peer) >= version && (is_direct || self.versions.cluster >= version)
+        let carrier = self.links.conn_of(peer).and_then(|conn| self.tunnels.carrier(conn));
+        let gateway = carrier.and_then(|conn| self.links.member_of(conn));
+        self.version_of(peer) >= version && gateway.is_none_or(|it| self.version_of(it) >= version)
     }
 
     /// Sends the cluster version to a node. An older client receives the newest version that it
@@ -128,7 +160,7 @@ impl Node {
 
     /// Raises the known cluster version to `version`.
     pub(super) fn learn_version(&mut self, now: Instant, version: u8) {
-        if version <= self.versions.cluster || version > PAYLOAD_VERSION {
+        if version <= self.versions.cluster || version > self.versions.own {
             return;
         }
         self.versions.cluster = version;
@@ -145,6 +177,16 @@ impl Node {
             }
         }
         self.route_early(now);
+        if self.awaits_finalization() {
+            self.fail_calls_above(version);
+        }
+    }
+
+    /// Whether only a finalization can raise the version. After a restart, the Raft logs may hold a
+    /// finalization that the store has not applied yet.
+    fn awaits_finalization(&self) -> bool {
+        let Versions { cluster, automatic, .. } = self.versions;
+        cluster >= automatic && self.groups.values().all(|group| group.logged_version() <= cluster)
     }
 
     /// Routes the waiting calls that the cluster version now supports, once the number of shards is
@@ -169,9 +211,9 @@ impl Node {
     }
 
     /// Holds a call until the cluster version supports it. Fails the call immediately if a
-    /// connected member is too old.
+    /// connected member is too old, or the upgrade has not been finalized.
     pub(super) fn wait_for_version(&mut self, request: RequestId, call: Call) {
-        if self.knows_older(&call) {
+        if self.knows_older(&call) || self.awaits_finalization() {
             self.outputs.0.push(Output::Reply { request, result: Err(Failure::Older) });
         } else {
             self.versions.early.insert(request, call);
@@ -181,10 +223,12 @@ impl Node {
     /// Fails the waiting calls that need a newer version than `member` supports. Runs when `member`
     /// connects.
     pub(super) fn fail_calls_newer_than(&mut self, member: MemberId) {
-        if member.is_client() {
-            return;
+        if !member.is_client() {
+            self.fail_calls_above(self.version_of(member));
         }
-        let version = self.version_of(member);
+    }
+
+    fn fail_calls_above(&mut self, version: u8) {
         for (request, _) in self.versions.early.extract_if(.., |_, call| call.since() > version) {
             self.outputs.0.push(Output::Reply { request, result: Err(Failure::Older) });
         }

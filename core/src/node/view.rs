@@ -183,6 +183,13 @@ impl<'a> View<'a> {
         self.0.versions.cluster
     }
 
+    /// The newest format that this node and all registered members are known to support.
+    #[must_use]
+    pub fn format_available(&self) -> u8 {
+        let versions = self.registered().into_iter().map(|member| self.0.version_of(member.id));
+        versions.min().unwrap_or_default().max(self.format())
+    }
+
     /// The members' zones, as far as this node knows them.
     #[must_use]
     pub fn zones(&self) -> &'a Zones {
@@ -279,6 +286,7 @@ impl<'a> View<'a> {
         all.add("bytes of proposals", node.proposals_bytes);
         all.add("replicas to drop", node.dropping.len() + node.drops.len());
         all.add("removals", node.removals.len());
+        all.add("finalizations", node.finalizations.len());
         all.add("store syncs", node.persist.under_way.into());
         node.groups.values().for_each(|group| group.count_outstanding(all));
         node.router.count_outstanding(all);

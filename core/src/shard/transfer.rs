@@ -72,6 +72,8 @@ pub(super) struct Filling {
     begin: usize,
     /// The first key that was not examined.
     from: Vec<u8>,
+    /// The highest version that the group's metadata may show.
+    version_max: u8,
 }
 
 /// The result of one step of a [`Filling`].
@@ -196,7 +198,12 @@ impl<V: View> Sending<V> {
 impl Filling {
     /// Creates a buffer that appends a group's pairs to `data`, starting at the key `from`.
     pub(super) fn new(data: Vec<u8>, from: Vec<u8>) -> Self {
-        Self { begin: data.len(), data, from }
+        Self { begin: data.len(), data, from, version_max: u8::MAX }
+    }
+
+    /// Lowers the version in the group's metadata to the format of backup files.
+    pub(super) fn for_backup(self) -> Self {
+        Self { version_max: format::ROWS, ..self }
     }
 
     /// Adds pairs up to `chunk_bytes`, but at least one. Pauses after skipping `tombstones_max`
@@ -207,7 +214,7 @@ impl Filling {
         chunk_bytes: usize,
         tombstones_max: usize,
     ) -> Result<Filled, StoreError> {
-        let Self { data, begin, from } = self;
+        let Self { data, begin, from, version_max } = self;
         let mut stopped_at = None;
         let end = key::after(&from[..key::PREFIX]);
         let paused = view.scan_step(from, &end, false, tombstones_max, &mut |full, value| {
@@ -219,7 +226,12 @@ impl Filling {
                 stopped_at = Some(full.to_vec());
                 return false;
             }
-            encode_pair(data, suffix, value);
+            match (suffix, value) {
+                ([key::META], [version, rest @ ..]) if *version > *version_max => {
+                    encode_pair(data, suffix, &[&[*version_max], rest].concat());
+                }
+                _ => encode_pair(data, suffix, value),
+            }
             true
         })?;
         let (next, filled) = match (stopped_at, paused) {

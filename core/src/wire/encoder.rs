@@ -302,6 +302,8 @@ impl Message {
             | Self::Zones(_)
             | Self::Remove { .. }
             | Self::RemovalRefused { .. }
+            | Self::Finalize(_)
+            | Self::FinalizeResponse(_)
             | Self::Leave { .. }
             | Self::Settled { .. }
             | Self::ChangeRefused(_)

@@ -16,6 +16,7 @@ use crate::raft;
 use crate::registry::genesis::Genesis;
 use crate::registry::{ChangeRefused, Replication, Table, Zones};
 use crate::shard::command::{Answer, ItemOutcome, Query};
+use crate::wire::finalize::{FinalizeRequest, FinalizeResponse};
 use crate::wire::request::{Part, StreamOf};
 use crate::wire::tunnel::Tunneled;
 
@@ -296,6 +297,10 @@ pub enum Message {
         /// No request at this offset or a later one reaches a handler, unless it is one-way.
         upto: u64,
     },
+    /// A member or client asks the registry's leader to finalize an upgrade. Since version 9.
+    Finalize(FinalizeRequest),
+    /// The response to a `Finalize`. Since version 9.
+    FinalizeResponse(FinalizeResponse),
 }
 
 /// Whether a member could take over the leadership of a group. Add variants only at the end.
@@ -560,4 +565,4 @@ pub struct GroupStatus {
 /// The lowest protocol version that this library supports.
 pub const VERSION_MIN: u16 = 1;
 /// The highest protocol version that this library supports.
-pub const VERSION_MAX: u16 = 8;
+pub const VERSION_MAX: u16 = 9;

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`request`] | the messages of requests and their streams |
 //! | [`tunnel`] | the messages of connections that run through a gateway |
+//! | [`finalize`] | the messages that finalize an upgrade |
 //! | [`message`] | all messages between nodes |
 //! | [`frame`] | the frame format, its limits, and decoding errors |
 //! | [`Assembler`] | reassembles messages that arrive in chunks |
@@ -55,6 +56,7 @@
 //! The CRC detects accidental corruption; only TLS detects tampering. A bulk message of 16 MiB
 //! delays later bulk messages by its whole transfer time.
 
+pub mod finalize;
 pub mod frame;
 pub mod message;
 pub mod request;

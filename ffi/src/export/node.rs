@@ -17,8 +17,9 @@ use crate::error::Fault;
 use crate::header::status::{self, ring_status_t};
 use crate::header::types::{
     RING_CLIENT, RING_DOWN, RING_HOLD, RING_INSECURE, RING_KEEP_ADMITTED, RING_MEMORY,
-    RING_NO_GOSSIP, RING_REFUSAL_CAUSES, RING_SINGLE_CONNECTION, RING_UP, RING_ZERO_WEIGHT,
-    ring_bytes_t, ring_error_t, ring_event_t, ring_id_t, ring_op_t, ring_options_t, ring_pair_t,
+    RING_NO_GOSSIP, RING_PREVIOUS_FORMAT, RING_REFUSAL_CAUSES, RING_SINGLE_CONNECTION, RING_UP,
+    RING_ZERO_WEIGHT, ring_bytes_t, ring_error_t, ring_event_t, ring_id_t, ring_op_t,
+    ring_options_t, ring_pair_t,
 };
 use crate::node::Handle;
 use crate::node::logger::{Free, Log, LogFn};
@@ -225,7 +226,17 @@ unsafe fn read_request(
     let timeout = nanos(o.open_timeout_ns);
     let keeps_admitted = o.flags & RING_KEEP_ADMITTED != 0;
     let has_causes = o.flags & RING_REFUSAL_CAUSES != 0;
-    Ok((Request { options, keys_dir, timeout, keeps_admitted, has_causes, events }, attached, log))
+    let has_previous_format = o.flags & RING_PREVIOUS_FORMAT != 0;
+    let request = Request {
+        options,
+        keys_dir,
+        timeout,
+        keeps_admitted,
+        has_causes,
+        has_previous_format,
+        events,
+    };
+    Ok((request, attached, log))
 }
 
 /// Cancels every current and future ring_node_open() and ring_node_start() that has `events` as its
@@ -562,7 +573,7 @@ pub unsafe extern "C" fn ring_stream_reset(
 /// Every view in `o` meets the requirements of [`raw::bytes`].
 pub(super) unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option<String>), Fault> {
     let known = RING_CLIENT | RING_MEMORY | RING_INSECURE | RING_NO_GOSSIP | RING_HOLD;
-    let known = known | RING_SINGLE_CONNECTION | RING_ZERO_WEIGHT;
+    let known = known | RING_SINGLE_CONNECTION | RING_ZERO_WEIGHT | RING_PREVIOUS_FORMAT;
     let unknown = o.flags & !(known | RING_KEEP_ADMITTED | RING_REFUSAL_CAUSES);
     if unknown != 0 {
         return Err(Fault::invalid(format!("ring_options_t: unknown flags {unknown:#x}")));

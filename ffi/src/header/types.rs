@@ -255,7 +255,7 @@ pub struct ring_options_t {
     /// sizeof(ring_options_t), set by ring_options_init().
     pub size: u32,
     /// RING_CLIENT, RING_MEMORY, RING_INSECURE, RING_NO_GOSSIP, RING_HOLD, RING_SINGLE_CONNECTION,
-    /// RING_ZERO_WEIGHT, RING_KEEP_ADMITTED, RING_REFUSAL_CAUSES.
+    /// RING_ZERO_WEIGHT, RING_KEEP_ADMITTED, RING_REFUSAL_CAUSES, RING_PREVIOUS_FORMAT.
     pub flags: u32,
     /// This member's own name, one of `members`; empty: "one". A client may have any name; empty:
     /// its host name and process id.
@@ -407,6 +407,9 @@ pub const RING_ZERO_WEIGHT: u32 = 64;
 pub const RING_KEEP_ADMITTED: u32 = 512;
 /// The `id` of RING_EV_REFUSED and RING_EV_REFUSED_BY is one of RING_CAUSE_*, or 0.
 pub const RING_REFUSAL_CAUSES: u32 = 1024;
+/// A cluster that this node creates starts with the data format of the previous release, so that
+/// members of that release can join it. Set it on every initial member.
+pub const RING_PREVIOUS_FORMAT: u32 = 2048;
 
 /// One change of a batch.
 #[repr(C)]
@@ -489,7 +492,7 @@ pub struct ring_op_t {
     /// RING_OP_SCAN: the maximum number of keys; 0: all. RING_OP_OWNERS: the maximum number of
     /// members; 0: 1. RING_OP_HANDLE: the maximum number of requests in the queue; 0: 1,024.
     /// RING_OP_CREATE, RING_OP_ACQUIRE: the semaphore's permits. RING_OP_SET_REPLICATION: the
-    /// number of replicas.
+    /// number of replicas. RING_OP_FINALIZE_UPGRADE: the format.
     pub limit: u64,
     /// The name of the partition, semaphore, lock or election, UTF-8. A semaphore, lock or election
     /// whose name begins with "{partition}" lives in the shard of that partition.
@@ -735,6 +738,10 @@ pub const RING_OP_REPLICATION: u16 = 47;
 /// Sets the replication factor to `limit`, 1 to 9. DONE comes when the setting is durable; replicas
 /// move afterwards.
 pub const RING_OP_SET_REPLICATION: u16 = 48;
+/// Finalizes an upgrade: switches the cluster to the data format `limit`, after which no member can
+/// return to a release without it. RING_OLD_CLUSTER: a member's release lacks the format.
+/// RING_TIMEOUT: a member is unreachable, or replicas are moving. Both change nothing.
+pub const RING_OP_FINALIZE_UPGRADE: u16 = 96;
 /// Returns the cluster's id, which is generated at bootstrap and never changes. DONE: `a` is the
 /// id, or 0 for a sans-IO member that is not up. Completes immediately, like RING_OP_OWNERS.
 pub const RING_OP_CLUSTER_ID: u16 = 49;

@@ -437,6 +437,7 @@ impl Handle {
             Command::Handle(spec) => return Route::begin(self, tag, spec, sink),
             Command::Track(key, awaited) => return self.begin_track(tag, key, awaited, sink),
             Command::Join(address) => return self.begin_join((tag, timeout), address, sink),
+            Command::Finalize(format) => return self.begin_finalize((tag, timeout), format, sink),
             Command::Metrics => return self.begin_metrics((tag, timeout), sink),
             Command::Serve | Command::Drain => {
                 if matches!(op.command, Command::Serve) {

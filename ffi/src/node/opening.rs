@@ -29,6 +29,8 @@ pub(crate) struct Request {
     pub(crate) keeps_admitted: bool,
     /// Whether RING_REFUSAL_CAUSES is set.
     pub(crate) has_causes: bool,
+    /// Whether RING_PREVIOUS_FORMAT is set.
+    pub(crate) has_previous_format: bool,
     /// The queue for the node's own events.
     pub(crate) events: Option<Arc<Queue>>,
 }
@@ -130,7 +132,8 @@ impl Request {
         let listener = audience.clone().map(|audience| -> Box<dyn FnMut(NodeEvent) + Send> {
             Box::new(move |event| audience.emit(&event))
         });
-        Ok(Started { opening: Opening::start(self.options.clone(), listener).await?, audience })
+        let opening = Opening::start_with(self.options.clone(), listener, self.has_previous_format);
+        Ok(Started { opening: opening.await?, audience })
     }
 
     /// If a queue receives the node's events, the host can cancel the wait through that queue.

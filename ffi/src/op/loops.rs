@@ -46,6 +46,25 @@ impl Loop {
 }
 
 impl Handle {
+    /// Core repeats this call's requests. It also enforces the timeout, because only core knows the
+    /// outcome and the obstacle.
+    pub(crate) fn begin_finalize(
+        self: &Arc<Self>,
+        (tag, timeout): (u64, Option<Duration>),
+        format: u8,
+        sink: Sink,
+    ) -> Result<u64, Fault> {
+        let this = Arc::clone(self);
+        self.begin_lasting(tag, sink, true, |id| async move {
+            let timeout = timeout.unwrap_or(this.deadline);
+            if let Err(error) = this.node.finalize_upgrade_within(format, timeout).await {
+                // Only the first end of an operation counts, and `Error` cannot name the member.
+                this.end_op_with(id, Err(error.into()));
+            }
+            Ok((0, Bytes::new()))
+        })
+    }
+
     pub(crate) fn begin_loop(
         self: &Arc<Self>,
         (tag, subject, timeout): (u64, &str, Option<Duration>),

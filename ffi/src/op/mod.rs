@@ -70,14 +70,14 @@ use crate::header::topic::{
 use crate::header::types::{
     RING_AFTER, RING_CODE_DROPPED, RING_CODE_PANICKED, RING_CODE_TOO_LARGE, RING_DOWN, RING_ERROR,
     RING_EV_DONE, RING_FORCE, RING_LOCAL, RING_ONCE, RING_ONE_WAY, RING_OP_ACQUIRE, RING_OP_BATCH,
-    RING_OP_CLUSTER_ID, RING_OP_CREATE, RING_OP_DESTROY, RING_OP_DRAIN, RING_OP_GET,
-    RING_OP_HANDLE, RING_OP_HOLDERS, RING_OP_INFO, RING_OP_JOIN, RING_OP_LEAVE, RING_OP_MEMBERS,
-    RING_OP_METRICS, RING_OP_OBSERVE, RING_OP_OWNERS, RING_OP_PUT, RING_OP_RELEASE, RING_OP_RENEW,
-    RING_OP_REPLICA, RING_OP_REPLICATION, RING_OP_REQUEST, RING_OP_RESPOND, RING_OP_SCAN,
-    RING_OP_SERVE, RING_OP_SET_REPLICATION, RING_OP_SLOT_OWNERS, RING_OP_STATUS, RING_OP_TRACK,
-    RING_OP_TRANSACT, RING_OP_WATCH, RING_PREFIX, RING_REST, RING_REVERSE, RING_STREAMS,
-    RING_TO_LEADER, RING_TO_MEMBER, RING_UP, RING_WITH_CLIENTS, ring_bytes_t, ring_op_t,
-    ring_pair_t, ring_stream_t,
+    RING_OP_CLUSTER_ID, RING_OP_CREATE, RING_OP_DESTROY, RING_OP_DRAIN, RING_OP_FINALIZE_UPGRADE,
+    RING_OP_GET, RING_OP_HANDLE, RING_OP_HOLDERS, RING_OP_INFO, RING_OP_JOIN, RING_OP_LEAVE,
+    RING_OP_MEMBERS, RING_OP_METRICS, RING_OP_OBSERVE, RING_OP_OWNERS, RING_OP_PUT,
+    RING_OP_RELEASE, RING_OP_RENEW, RING_OP_REPLICA, RING_OP_REPLICATION, RING_OP_REQUEST,
+    RING_OP_RESPOND, RING_OP_SCAN, RING_OP_SERVE, RING_OP_SET_REPLICATION, RING_OP_SLOT_OWNERS,
+    RING_OP_STATUS, RING_OP_TRACK, RING_OP_TRANSACT, RING_OP_WATCH, RING_PREFIX, RING_REST,
+    RING_REVERSE, RING_STREAMS, RING_TO_LEADER, RING_TO_MEMBER, RING_UP, RING_WITH_CLIENTS,
+    ring_bytes_t, ring_op_t, ring_pair_t, ring_stream_t,
 };
 use crate::header::work::{RING_OP_RUN_FINISH, RING_OP_WORK, RING_OP_WORK_STOP};
 use crate::queue::Event;
@@ -123,6 +123,8 @@ pub(crate) enum Command {
     Track(Bytes, Awaited),
     /// Adds an address to dial.
     Join(String),
+    /// Switches the cluster to this format.
+    Finalize(u8),
     Metrics,
     /// Declares that all handlers are registered.
     Serve,
@@ -143,7 +145,7 @@ impl Command {
         match self {
             Self::Pages(_) | Self::Request(_) | Self::Respond(_) => true,
             Self::Handle(_) | Self::Track(..) | Self::Hold(_) | Self::TopicTask(_) => true,
-            Self::Loop(_) => false,
+            Self::Loop(_) | Self::Finalize(_) => false,
             Self::Queue(op) => op.is_wait(),
             Self::Work(op) => matches!(op, WorkOp::Start(_)),
             Self::Topic(call) => call.wait().is_some(),
@@ -278,6 +280,7 @@ impl Op<'_> {
             }
             Command::Track(key, _) => Operation::on("track of key", key),
             Command::Join(address) => Operation::on("join of", address),
+            Command::Finalize(_) => Operation::new("finalization of the upgrade"),
             Command::Metrics => Operation::new("metrics"),
             Command::Serve => Operation::new("serve"),
             Command::Drain => Operation::new("drain"),
@@ -390,6 +393,9 @@ unsafe fn read_command(op: &ring_op_t, args: Args<'_>) -> Result<Command, Fault>
         RING_OP_LEAVE => {
             let force = op.flags & RING_FORCE != 0;
             return Ok(Command::Leave { member: member(op.target), force });
+        }
+        RING_OP_FINALIZE_UPGRADE => {
+            return Ok(Command::Finalize(u8::try_from(op.limit).unwrap_or(u8::MAX)));
         }
         RING_OP_INFO => Action::Info,
         RING_OP_REPLICATION => Action::Replication,

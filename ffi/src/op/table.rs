@@ -352,6 +352,7 @@ const ROWS: &[Row] = &[
     row!(RING_OP_JOB_CHILDREN, "list of children", "in queue", RING_RESULT_PACKED).args(ONE_JOB),
     row!(RING_OP_JOB_STAGE_RESULT, "result of a job", "", RING_RESULT_NUMBERS)
         .args(&[RING_ARG_ELAPSED]),
+    row!(RING_OP_FINALIZE_UPGRADE, "finalization of the upgrade", "", RING_RESULT_NUMBERS),
 ];
 
 #[cfg(test)]

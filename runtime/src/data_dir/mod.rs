@@ -59,7 +59,7 @@ impl Directory {
             check_marker(&path.join(MARKER))?;
         } else {
             sync_above(&path)?;
-            write_marker(&path)?;
+            write_marker(&path, MARKER_TEXT)?;
         }
         let log = path.join(WAL_DIR);
         create_private(&log).map_err(OpenError::directory(&log, "create"))?;
@@ -278,24 +278,32 @@ fn locked(dir: &Path, tried: Result<(), TryLockError>) -> Result<(), OpenError> 
     }
 }
 
-/// Checks that the marker file names the format that this version reads.
+/// Checks that the marker file names a format that this version reads.
 pub(crate) fn check_marker(path: &Path) -> Result<(), OpenError> {
     let mut text = Vec::new();
     let file = File::open(path).map_err(OpenError::directory(path, "read"))?;
     // Another program may have written the file, so bound the read.
     file.take(256).read_to_end(&mut text).map_err(OpenError::directory(path, "read"))?;
-    if text == MARKER_TEXT.as_bytes() {
+    if text == MARKER_TEXT.as_bytes() || text == MARKER_TEXT_FINALIZED.as_bytes() {
         return Ok(());
     }
     let found = String::from_utf8_lossy(&text).lines().next().unwrap_or_default().to_owned();
     Err(OpenError::Format { path: path.to_path_buf(), found })
 }
 
-fn write_marker(dir: &Path) -> Result<(), OpenError> {
+/// Makes releases without format 9 refuse the directory before they write to it.
+pub(crate) fn mark_finalized(dir: &Path) -> Result<(), OpenError> {
+    if fs::read(dir.join(MARKER)).is_ok_and(|text| text == MARKER_TEXT_FINALIZED.as_bytes()) {
+        return Ok(());
+    }
+    write_marker(dir, MARKER_TEXT_FINALIZED)
+}
+
+fn write_marker(dir: &Path, text: &str) -> Result<(), OpenError> {
     let (aside, place) = (dir.join(MARKER_ASIDE), dir.join(MARKER));
     let write = || -> io::Result<()> {
         let mut file = File::create(&aside)?;
-        file.write_all(MARKER_TEXT.as_bytes())?;
+        file.write_all(text.as_bytes())?;
         file.sync_all()?;
         fs::rename(&aside, &place)
     };
@@ -306,6 +314,9 @@ fn write_marker(dir: &Path) -> Result<(), OpenError> {
 const MARKER: &str = "LIBRING";
 const MARKER_ASIDE: &str = "LIBRING.new";
 const MARKER_TEXT: &str = "libring data directory, format 1\n";
+/// Earlier releases quote this line in their error.
+const MARKER_TEXT_FINALIZED: &str =
+    "libring data directory, format 9, for libring 0.6.0 or later\n";
 const LOCK: &str = "LOCK";
 const WAL_DIR: &str = "log";
 const STORE: &str = "store";

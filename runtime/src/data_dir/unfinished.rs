@@ -7,8 +7,8 @@ use std::ops::Deref;
 use std::path::Path;
 
 use super::{
-    Directory, MARKER, create_private, foreign_entry, sync_above, sync_directory, take_lock,
-    write_marker,
+    Directory, MARKER, create_private, foreign_entry, mark_finalized, sync_above, sync_directory,
+    take_lock,
 };
 use crate::error::OpenError;
 
@@ -42,7 +42,7 @@ impl Unfinished {
 
     /// Marks the directory as complete. The WAL and the store must be complete and durable.
     pub(crate) fn finish(self) -> Result<(), OpenError> {
-        write_marker(&self.path)?;
+        mark_finalized(&self.path)?;
         let removed = fs::remove_file(self.path.join(UNFINISHED));
         removed
             .and_then(|()| sync_directory(&self.path))

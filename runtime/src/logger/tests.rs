@@ -42,7 +42,7 @@ impl Subscriber for LogCapture {
 
 fn memory(logger: Option<Dispatch>) -> (Arc<Shared>, Threads) {
     let options = Options { data: Data::Memory, shards: 2, logger, ..Options::default() };
-    let (shared, threads, _) = start(options, None).unwrap();
+    let (shared, threads, _) = start(options, Default::default()).unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     runtime.block_on(shared.events.phase().until(|phase| (*phase == Phase::Up).then_some(())));
     (shared, threads)

@@ -54,6 +54,8 @@ pub(super) fn size(message: &Message) -> usize {
             Message::Status { status, .. } => self::status(status),
             Message::Sync(sync) => comparison(sync),
             Message::Request { part, .. } => len_usize(part.weight()),
+            Message::Finalize(request) => request.extensions.weight(),
+            Message::FinalizeResponse(response) => response.extensions.weight(),
             Message::Refuse(_)
             | Message::Open { .. }
             | Message::Opened { .. }

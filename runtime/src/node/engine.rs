@@ -15,11 +15,13 @@ use ring_core::Node;
 use ring_core::call::{Failure, Reply};
 use ring_core::disk::DiskLevel;
 use ring_core::event::{Event, Halt};
+use ring_core::format;
 use ring_core::ids::{ConnId, RequestId, SegmentId, len_u64};
 use ring_core::io::{Dial, Input, Outbox, World, carry_out};
 use ring_core::raft::Loss;
 use ring_core::request::Effect;
 use ring_core::rights::Right;
+use ring_core::shard::PAYLOAD_VERSION;
 use ring_core::shard::task::{StoreDone, StoreTask};
 use ring_core::time::{Instant, Now};
 use ring_core::wal::record::Batch;
@@ -28,6 +30,7 @@ use ring_core::wire::message::Refusal;
 
 use super::commit_timer::CommitTimer;
 use super::connection::Net;
+use super::upgrade::Finalizations;
 use crate::data_dir::quarantine;
 use crate::error::Error;
 use crate::net::Link;
@@ -66,6 +69,9 @@ pub(crate) struct Engine {
     /// The disk level that was last logged, and the version of the zones that was last published.
     disk_level: DiskLevel,
     zones_version: u64,
+    finalizations: Finalizations,
+    /// The format that was last logged, or 0.
+    logged_format: u8,
 }
 
 /// The destination of WAL batches.
@@ -139,6 +145,8 @@ impl Engine {
             next_check: Instant(0),
             disk_level: DiskLevel::Normal,
             zones_version: 0,
+            finalizations: Finalizations::default(),
+            logged_format: 0,
         }
     }
 
@@ -211,6 +219,7 @@ impl Engine {
                     // The caller may be gone.
                     drop(answer.send(self.node.join(now, &addresses)));
                 }
+                Item::Finalize(call) => self.finalizations.begin(&mut self.node, now, call),
                 Item::Resolved(resolved) => resolved.apply(&mut self.node, now),
                 Item::Look(look) => look(self.node.view(), now.instant),
                 Item::Log(line) => self.world.log(line),
@@ -243,12 +252,14 @@ impl Engine {
     /// Flushes core and carries out its outputs.
     fn finish_turn(&mut self, now: Now) {
         self.check_readiness(now);
+        self.finalizations.cancel_abandoned(&mut self.node);
         self.node.flush(now, &mut self.outbox);
         let commits = &self.world.shared.meters.commit;
         self.commit_timer
             .on_turn(self.node.view(), now.instant, |time| commits.lock().record(time));
         self.introduce_peers();
         self.world.shared.format.store(self.node.view().format(), Ordering::Relaxed);
+        self.finalizations.end_turn(&mut self.node);
         self.publish_zones();
         self.log_disk_level();
         carry_out(&mut self.outbox, &mut self.world);
@@ -276,6 +287,27 @@ impl Engine {
         // A client ticks less often, so it checks in every turn until it is ready.
         if result.is_ok() || !shared.options.client {
             self.next_check = now.instant + shared.options.timers.heartbeat / 2;
+        }
+        // Until a restarted member has caught up, it may know only an earlier format.
+        if result.is_ok() && !shared.options.client {
+            self.log_format();
+        }
+    }
+
+    /// Logs once that the upgrade is not finalized, and once more when it is.
+    fn log_format(&mut self) {
+        let format = self.node.view().format();
+        let before = std::mem::replace(&mut self.logged_format, format);
+        let is_pending = |format| (format::AUTOMATIC..PAYLOAD_VERSION).contains(&format);
+        if format > before && is_pending(format) {
+            self.world.log(move || {
+                tracing::info!(
+                    format,
+                    "the upgrade can be rolled back until `ring upgrade finalize {PAYLOAD_VERSION}`"
+                );
+            });
+        } else if format > before && is_pending(before) {
+            self.world.log(move || tracing::info!(format, "the upgrade is finalized"));
         }
     }
 

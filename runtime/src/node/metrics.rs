@@ -138,6 +138,8 @@ pub(super) async fn scrape(shared: &Shared) -> Result<String, Error> {
     text.sample(name, "", shared.options.timers.election_min.as_secs_f64());
     let format = shared.format.load(std::sync::atomic::Ordering::Relaxed);
     text.gauge("ring_format", "The data format in force in the cluster", format.into());
+    let help = "The newest data format that this node supports";
+    text.gauge("ring_format_supported", help, ring_core::shard::PAYLOAD_VERSION.into());
     text.head("ring_build_info", "gauge", "Always 1; the label is the library's version");
     text.sample("ring_build_info", concat!("{version=\"", env!("CARGO_PKG_VERSION"), "\"}"), 1);
     Ok(text.0)

@@ -13,6 +13,7 @@
 //! | `fetch` | the call in flight of a scan, a watch or another reader |
 //! | `http` | the HTTP endpoint for metrics |
 //! | `replication`, `compaction` | changing the replica count; disk usage and manual compaction |
+//! | `upgrade` | finalizing an upgrade |
 //! | `submit` | the callback interface for language bindings |
 
 mod access;
@@ -34,6 +35,7 @@ mod starting;
 mod stopped;
 mod submit;
 pub(crate) mod threads;
+mod upgrade;
 pub(crate) mod view;
 
 use std::fmt;
@@ -54,7 +56,7 @@ use tokio::sync::oneshot;
 use self::metrics::{Metrics, measure};
 use self::opening::{OpenCause, Opening};
 use self::stopped::Stopped;
-use self::threads::{DRAIN_TIME, Threads};
+use self::threads::{DRAIN_TIME, Startup, Threads};
 use crate::error::{Error, OpenError};
 use crate::net::{Connections, DatagramCounts};
 use crate::options::Options;
@@ -429,8 +431,8 @@ impl Node {
         Ok(())
     }
 
-    pub(crate) fn start(options: Options, listener: Option<Listener>) -> Result<Self, OpenError> {
-        let (shared, threads, address) = threads::start(with_derived_keys(options)?, listener)?;
+    pub(crate) fn start(options: Options, startup: Startup) -> Result<Self, OpenError> {
+        let (shared, threads, address) = threads::start(with_derived_keys(options)?, startup)?;
         let requests = Arc::clone(&threads.requests);
         let stopped = threads.stopped();
         let inner =

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use super::Node;
 use super::starting::Starting;
+use super::threads::Startup;
 use crate::error::{Error, NOT_LEFT, OpenError};
 use crate::options::{Data, Options};
 use crate::shared::Shared;
@@ -31,8 +32,22 @@ impl Opening {
     /// # Errors
     /// The same as [`Node::open`].
     pub async fn start(options: Options, listener: Option<Listener>) -> Result<Self, OpenError> {
+        Self::start_with(options, listener, false).await
+    }
+
+    /// Like [`Opening::start`]. With `has_previous_format`, a cluster that the node creates starts
+    /// with the format of the previous release.
+    ///
+    /// # Errors
+    /// The same as [`Node::open`].
+    pub async fn start_with(
+        options: Options,
+        listener: Option<Listener>,
+        has_previous_format: bool,
+    ) -> Result<Self, OpenError> {
         let begun = time::now();
-        let node = Starting::begin(options, listener)?.node().await?;
+        let node =
+            Starting::begin(options, Startup { listener, has_previous_format })?.node().await?;
         Ok(Self { node, begun })
     }
 

@@ -5,10 +5,9 @@ use std::sync::mpsc;
 use tokio::sync::oneshot;
 
 use super::Node;
-use super::threads::STOP_TIME;
+use super::threads::{STOP_TIME, Startup};
 use crate::error::OpenError;
 use crate::options::Options;
-use crate::shared::events::Listener;
 use crate::sys::coop::on_any_executor;
 use crate::sys::locks::Mutex;
 use crate::sys::node_thread::is_node_thread;
@@ -24,12 +23,12 @@ pub(crate) struct Starting {
 }
 
 impl Starting {
-    pub(crate) fn begin(options: Options, listener: Option<Listener>) -> Result<Self, OpenError> {
+    pub(crate) fn begin(options: Options, startup: Startup) -> Result<Self, OpenError> {
         let (done, result) = oneshot::channel();
         let (running, thread) = mpsc::channel();
         let start = move || {
             // If the caller is gone, the node is dropped here and stops.
-            drop(done.send(Node::start(options, listener)));
+            drop(done.send(Node::start(options, startup)));
             drop(running);
         };
         if world::is_active() {

@@ -87,17 +87,25 @@ struct Prepared {
 
 type Body = Pin<Box<dyn Future<Output = ()> + Send>>;
 
+/// The arguments of an open that the closed type [`Options`] lacks.
+#[derive(Default)]
+pub(crate) struct Startup {
+    pub(crate) listener: Option<Listener>,
+    /// See [`Node::bootstrap_with_previous_format`].
+    pub(crate) has_previous_format: bool,
+}
+
 /// A started node's shared state, threads and listening address.
 type Started = (Arc<Shared>, Threads, Option<SocketAddr>);
 
 /// Starts a node. On failure, everything started so far is stopped.
-pub(crate) fn start(options: Options, listener: Option<Listener>) -> Result<Started, OpenError> {
+pub(crate) fn start(options: Options, startup: Startup) -> Result<Started, OpenError> {
     let shared = Arc::new(Shared::new(options.without_blanks().with_client_name()));
     let logger = shared.logger.clone();
-    logger.run(|| start_logged(shared, listener))
+    logger.run(|| start_logged(shared, startup))
 }
 
-fn start_logged(shared: Arc<Shared>, listener: Option<Listener>) -> Result<Started, OpenError> {
+fn start_logged(shared: Arc<Shared>, startup: Startup) -> Result<Started, OpenError> {
     let options = &shared.options;
     check_options(options)?;
     warn_of_surroundings(options);
@@ -134,7 +142,7 @@ fn start_logged(shared: Arc<Shared>, listener: Option<Listener>) -> Result<Start
         directory,
         guard: StopGuard::default(),
     };
-    if let Some(listener) = listener {
+    if let Some(listener) = startup.listener {
         threads.listen(Events::of(&shared.events), listener);
     }
     // Start the HTTP endpoint first, because health probes must get a response during a long
@@ -151,6 +159,9 @@ fn start_logged(shared: Arc<Shared>, listener: Option<Listener>) -> Result<Start
         (None, None) => threads.prepare_memory(VolumeStore::new(None))?,
     };
     let mut node = new_core(config, restored, &shared)?;
+    if startup.has_previous_format {
+        node.bootstrap_with_previous_format();
+    }
     shared.me.get_or_init(|| node.view().me());
     let gossip = datagrams
         .as_ref()

@@ -78,7 +78,7 @@ impl Node {
     }
 
     /// The data format in force, as far as this node knows it. A cluster adopts a release's format
-    /// once all members run that release. A client knows no format newer than its own.
+    /// with [`Node::finalize_upgrade`]. A client knows no format newer than its own.
     #[must_use]
     pub fn format(&self) -> u8 {
         self.inner.shared.format.load(std::sync::atomic::Ordering::Relaxed)

@@ -20,7 +20,7 @@ use ring_core::store::{MemoryStore, SyncNumber, View};
 use ring_core::wal::encode_batch;
 use ring_core::wal::record::{Batch, Record};
 
-use super::format::{CHUNK_BYTES, Chunk, FileId, Kind, Place};
+use super::format::{CHUNK_BYTES, Chunk, FileId, Kind, Place, VERSION, VERSION_FINALIZED};
 use super::store::Delta;
 
 /// The files of a running member.
@@ -34,6 +34,8 @@ pub struct Files {
     /// The size and the number of the deltas after the last image that was begun.
     pub(super) delta_bytes: u64,
     pub(super) delta_count: u64,
+    /// Whether the store holds a state of format 9.
+    pub(super) is_finalized: bool,
     birth: u64,
     effects: Vec<FileEffect>,
     /// The tokens of the last sync, and of the last sync that the host has confirmed.
@@ -227,7 +229,8 @@ impl Files {
 
     fn complete(&mut self, file: FileId, len: u64) {
         self.sync(Some(file));
-        self.write(file, len, self.place(file, len).trailer());
+        let version = if self.is_finalized { VERSION_FINALIZED } else { VERSION };
+        self.write(file, len, self.place(file, len).trailer(version));
         self.sync(Some(file));
         self.sync(None);
     }

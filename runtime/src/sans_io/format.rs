@@ -87,8 +87,8 @@ impl Kind {
 }
 
 impl Place {
-    pub(super) fn trailer(self) -> Vec<u8> {
-        let fields = [&MAGIC[..], &VERSION.to_le_bytes(), &self.bytes()].concat();
+    pub(super) fn trailer(self, version: u64) -> Vec<u8> {
+        let fields = [&MAGIC[..], &version.to_le_bytes(), &self.bytes()].concat();
         [&crc32fast::hash(&fields).to_le_bytes()[..], &fields].concat()
     }
 
@@ -193,7 +193,10 @@ fn short_len(bytes: &[u8]) -> u32 {
 }
 
 pub(super) const VERSION: u64 = 1;
-const TRAILER_BYTES: usize = 40;
+/// The version of files that may hold states of the cluster's format 9. Their layout is the same,
+/// but 0.5.0 would take such a state for damage, and advise replacing the member.
+pub(super) const VERSION_FINALIZED: u64 = 9;
+pub(super) const TRAILER_BYTES: usize = 40;
 /// A chunk ends with the entry that reaches this size.
 pub(super) const CHUNK_BYTES: u64 = 1 << 20;
 const HEADER_BYTES: usize = 8;

@@ -20,7 +20,9 @@ use ring_core::store::{MemoryStore, Store, SyncNumber, WriteBatch};
 use ring_core::wal::{self, RecoveryError, SegmentSource, Tail};
 
 use super::files::{Files, is_replaced};
-use super::format::{Entry, FileId, Kind, Place, VERSION, read_quarantine};
+use super::format::{
+    Entry, FileId, Kind, Place, TRAILER_BYTES, VERSION, VERSION_FINALIZED, read_quarantine,
+};
 use super::store::HostStore;
 use crate::options::preflight::fits;
 
@@ -94,7 +96,7 @@ impl<'a> Found<'a> {
                 return Err(untrusted(format!("{file} exists, but the WAL is missing")));
             }
             let Some((version, place)) = Place::of_trailer(bytes) else { continue };
-            if version != VERSION {
+            if version != VERSION && version != VERSION_FINALIZED {
                 return Err(newer(format!("{file} has the unknown format {version}")));
             }
             if place.birth != birth {
@@ -171,7 +173,8 @@ impl<'a> Found<'a> {
         }
         for (&file, place) in &self.trailers {
             if file.kind != Kind::Delta || file.index == last_delta {
-                files.write(file, place.offset, place.trailer());
+                let trailer = &self.all[&file][self.all[&file].len() - TRAILER_BYTES..];
+                files.write(file, place.offset, trailer.to_vec());
                 files.sync(Some(file));
             }
         }

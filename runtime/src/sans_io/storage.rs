@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use ring_core::Restored;
 use ring_core::config::Limits;
+use ring_core::format::MARKS_DIRECTORY;
 use ring_core::ids::GroupId;
 use ring_core::shard::Worker;
 use ring_core::shard::task::{StoreDone, StoreTask};
@@ -72,7 +73,11 @@ impl Storage {
             }
         }
         if let Some(files) = &mut self.files {
-            self.worker.store().deltas.take().into_iter().for_each(|delta| files.add_delta(delta));
+            for delta in self.worker.store().deltas.take() {
+                files.is_finalized |=
+                    self.worker.states().iter().any(|state| state.version >= MARKS_DIRECTORY);
+                files.add_delta(delta);
+            }
         }
         done
     }

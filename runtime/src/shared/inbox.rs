@@ -40,6 +40,7 @@ use tokio::sync::{Notify, oneshot};
 use super::request_command::RequestCommand;
 use super::resolved::Resolved;
 use super::tracks::Tracking;
+use crate::error::finalize::FinalizeError;
 use crate::net::link::Link;
 use crate::net::udp::Addressed;
 use crate::sys::locks::Mutex;
@@ -97,6 +98,7 @@ pub(crate) enum Item {
         addresses: Vec<String>,
         answer: oneshot::Sender<Result<(), Refused>>,
     },
+    Finalize(Finalization),
     Resolved(Resolved),
     Look(Look),
     /// Log output from a thread whose own output does not reach this node's logger.
@@ -110,6 +112,13 @@ pub(crate) enum Item {
     EndWaits(mpsc::Sender<()>),
     Track(Tracking),
     Untrack(TrackId),
+}
+
+/// A call that finalizes an upgrade.
+pub(crate) struct Finalization {
+    pub(crate) format: u8,
+    pub(crate) deadline: Instant,
+    pub(crate) result: oneshot::Sender<Result<(), FinalizeError>>,
 }
 
 /// A callback that reads core's state. It must not block.

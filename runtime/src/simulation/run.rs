@@ -11,6 +11,7 @@ use ring_core::rng::Rng;
 use super::chaos::Chaos;
 use super::series::Settings;
 use crate::node::Node;
+use crate::node::threads::Startup;
 use crate::options::{Data, Options};
 use crate::sys::locks::{Mutex, MutexGuard};
 use crate::sys::world::lane::Lane;
@@ -356,7 +357,7 @@ impl Run {
     fn start_member(&self, host: HostId, options: Options) {
         let process = self.world.process(host);
         let _entered = Context { process: process.clone(), lane: None }.enter();
-        match Node::start(options, None) {
+        match Node::start(options, Startup::default()) {
             Ok(started) => {
                 if let Some(Program::Member(_, node)) = self.programs.lock().of.get_mut(&host) {
                     *node = Some((process.life, started));

@@ -41,12 +41,19 @@ pub(super) struct Upkeep {
     /// The keys deleted before the last compaction for lack of space, and the earliest time of the
     /// next one.
     compacted: Option<(u64, Instant)>,
+    /// Whether this process has tried to mark the data directory as finalized.
+    has_marked: bool,
 }
 
 impl Upkeep {
     /// Schedules a first survey, which finds the dead data that earlier processes left.
     pub(super) fn new(now: Instant) -> Self {
-        Self { next: Some(now + PERIOD), seen: (0, 0, SyncNumber(0)), compacted: None }
+        Self {
+            next: Some(now + PERIOD),
+            seen: (0, 0, SyncNumber(0)),
+            compacted: None,
+            has_marked: false,
+        }
     }
 
     /// Returns the survey timer of the worker's store, or `None` for an in-memory store.
@@ -67,8 +74,10 @@ impl Upkeep {
         for done in &*done {
             if let StoreDone::Applied { news, .. } = done {
                 learn_format(store, news.version);
+                self.mark_directory(news.version, shared);
             } else if let StoreDone::Installed { state, .. } = done {
                 learn_format(store, state.version);
+                self.mark_directory(state.version, shared);
             } else if let StoreDone::Failed { .. } = done {
                 return;
             }
@@ -79,6 +88,18 @@ impl Upkeep {
         };
         let stepped = self.step(store, Instant::now(), worker.has_garbage(), compact_wal);
         done.extend(stepped.err().map(|error| StoreDone::Failed { problem: error.to_string() }));
+    }
+
+    /// Marks the directory before core learns of the first entry of format 9. A failure is no reason
+    /// to halt: an earlier release would still stop at that entry, only later and less clearly.
+    fn mark_directory(&mut self, format: u8, shared: &Shared) {
+        if format >= format::MARKS_DIRECTORY
+            && !std::mem::replace(&mut self.has_marked, true)
+            && let Some(root) = shared.root.get()
+            && let Err(error) = crate::data_dir::mark_finalized(root)
+        {
+            tracing::warn!(%error, "cannot mark the directory's format: the next start tries again");
+        }
     }
 
     /// The time at which [`Upkeep::step`] must run if nothing wakes the store thread earlier.

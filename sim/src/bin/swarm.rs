@@ -101,6 +101,10 @@ struct Args {
     #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases", "transactions"])]
     #[arg(conflicts_with_all = ["topics", "replicas", "backups", "mixed"])]
     production: bool,
+    /// Run plans in which members are upgraded and rolled back, and callers finalize the upgrade
+    #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases", "transactions"])]
+    #[arg(conflicts_with_all = ["topics", "replicas", "backups", "mixed", "production"])]
+    rollbacks: bool,
     /// Override the duration of the fault phase, in seconds
     #[arg(long)]
     chaos: Option<u64>,
@@ -128,6 +132,7 @@ fn main() -> io::Result<ExitCode> {
             _ if args.backups => Suite::Backups,
             _ if args.mixed => Suite::Mixed,
             _ if args.production => Suite::Production,
+            _ if args.rollbacks => Suite::Rollbacks,
             (true, ..) => Suite::Churn,
             (_, true, ..) => Suite::Steady,
             (_, _, true, _) => Suite::Torn,

@@ -283,6 +283,8 @@ impl Chaos {
             Fault::Churn(change) => return self.change(cluster, now, change),
             Fault::Seek(scenario, long) => return self.seek(cluster, now, (*scenario, *long)),
             Fault::Upgrade(m, format, downtime) => self.upgrade(cluster, *m, *format, *downtime),
+            Fault::Downgrade(m, downtime) => return self.downgrade(cluster, *m, *downtime),
+            Fault::Finalize(m, timeout) => cluster.finalize(*m, *timeout),
             Fault::RollingRestart(restart) => self.begin_rollout(now, restart),
             Fault::Crash(target, _)
             | Fault::Shutdown(target, _)
@@ -377,6 +379,8 @@ impl Chaos {
             | Fault::Churn(_)
             | Fault::Seek(..)
             | Fault::Upgrade(..)
+            | Fault::Downgrade(..)
+            | Fault::Finalize(..)
             | Fault::RollingRestart(_)
             | Fault::Lose(..) => unreachable!("this fault does not target a single machine"),
         }

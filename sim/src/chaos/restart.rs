@@ -1,4 +1,4 @@
-//! Clean shutdowns, upgrades and rolling restarts.
+//! Clean shutdowns, upgrades, rollbacks and rolling restarts.
 //!
 //! While a rolling restart is the only fault so far, it must go unnoticed (check RESTART): every
 //! write ends successfully within the plan's bound, a member leads no group when it stops, the
@@ -20,7 +20,7 @@ use crate::world::call::{Ask, Ended, Pending};
 use crate::world::clock::Nanos;
 use crate::world::inbox::Delivery;
 use crate::world::net::nanos;
-use crate::world::release::CURRENT_FORMAT;
+use crate::world::release::{CURRENT_FORMAT, PREVIOUS_FORMAT};
 
 /// A rolling restart in progress.
 pub(super) struct Rollout {
@@ -81,6 +81,20 @@ impl Chaos {
         if machine.install(format) && machine.inbox.is_up() {
             self.shut_down(cluster, m, downtime);
         }
+    }
+
+    /// Returns a machine to the previous release. Returns false if the upgrade is finalized.
+    pub(super) fn downgrade(&mut self, cluster: &mut Cluster, m: usize, downtime: Nanos) -> bool {
+        if cluster.sim.oracle(|oracle| oracle.cluster_format()) > PREVIOUS_FORMAT {
+            return false;
+        }
+        *lock(&cluster.sim.machines[m].format) = PREVIOUS_FORMAT;
+        if cluster.sim.machines[m].inbox.is_up() {
+            cluster.kill(m, false);
+            self.at(cluster.sim.now() + downtime, StepKind::Start(m));
+        }
+        cluster.sim.tracker(|tracker| tracker.reach(CoveragePoint::Downgraded));
+        true
     }
 
     pub(super) fn begin_rollout(&mut self, now: Nanos, plan: &RollingRestart) {

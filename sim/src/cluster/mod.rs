@@ -28,6 +28,7 @@ use crate::world::clock::{Clock, Nanos, WALL_START_MS};
 use crate::world::inbox::Delivery;
 use crate::world::machine::Machine;
 use crate::world::net::{self, Link, nanos};
+use crate::world::release::PREVIOUS_FORMAT;
 use crate::world::timeline::TimelineRecorder;
 use crate::world::wal::recover_disk;
 use crate::world::{Sim, member_id, process};
@@ -600,10 +601,21 @@ impl Cluster {
         })
     }
 
+    /// Lets the node on a machine try to finalize the upgrade.
+    pub(crate) fn finalize(&self, m: usize, timeout: Nanos) {
+        let timeout = Duration::from_nanos(timeout);
+        self.sim.machines[m].inbox.push(Delivery::Finalize { timeout });
+    }
+
+    /// Describes a possible upgrade that has not happened, and requests its finalization.
     fn outdated(&self) -> Option<String> {
         let serving = self.sim.serving();
         let running: Vec<bool> = (0..self.sim.members).map(|m| serving.contains(&m)).collect();
-        self.sim.oracle(|oracle| oracle.pending_upgrade(&running))
+        let pending = self.sim.oracle(|oracle| oracle.pending_upgrade(&running))?;
+        if self.sim.oracle(|oracle| oracle.cluster_format()) == PREVIOUS_FORMAT {
+            self.finalize(serving[0], nanos(secs(2)));
+        }
+        Some(pending)
     }
 
     fn disagreement(&self, statuses: &[MemberStatus]) -> Option<String> {

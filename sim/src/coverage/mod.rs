@@ -256,6 +256,8 @@ impl CoverageTracker {
             | Message::Status { .. }
             | Message::Table(_)
             | Message::SetReplication(_)
+            | Message::Finalize(_)
+            | Message::FinalizeResponse(_)
             | Message::Replication(_)
             | Message::TableVersion(_)
             | Message::Version(_)

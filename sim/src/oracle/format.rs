@@ -3,12 +3,16 @@
 //! The cluster's format is the highest format of any committed entry. It never exceeds the format
 //! of a member in the committed registry table, whether that member is running, down, joining or
 //! leaving. Once all registered members run, it rises to the lowest of their formats.
+//!
+//! A cluster that an earlier release has created reaches the current format only through a call
+//! that has not been refused. A member can be rolled back while that call is under way, so for such
+//! members `world/process/finalize.rs` checks the leader's decision instead.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ring_core::ids::{GroupId, MemberId};
 use ring_core::node::View;
-use ring_core::raft::message::{Entry, EntryBody};
+use ring_core::raft::message::Entry;
 use ring_core::registry::{Standing, Table};
 use ring_core::shard::command::Answer;
 use ring_core::shard::topic::job::query::JobAnswer;
@@ -17,7 +21,8 @@ use ring_core::wire::Message;
 
 use super::Oracle;
 use crate::coverage::CoveragePoint;
-use crate::world::release::CURRENT_FORMAT;
+use crate::jobs::REVISED;
+use crate::world::release::{CURRENT_FORMAT, PREVIOUS_FORMAT, format_of_entry};
 
 /// The formats of the cluster and of its members.
 #[derive(Debug, Default)]
@@ -25,34 +30,74 @@ pub(super) struct Formats {
     cluster: u8,
     /// The members whose latest process belongs to an earlier release, with its format.
     older: BTreeMap<MemberId, u8>,
-    /// Whether any member has ever run an earlier release.
+    /// Whether any member has ever run a release without format 8.
     pub(super) has_had_older: bool,
+    /// The members that have ever run the current release.
+    upgraded: BTreeSet<MemberId>,
+    /// Whether an initial member had never run the current release when the first entry committed.
+    needs_finalization: bool,
+    /// The calls to finalize that have begun, and have not been refused.
+    finalizations: u64,
 }
 
 impl Oracle {
     /// Records the format of a member's new process.
     pub(crate) fn on_release(&mut self, member: MemberId, format: u8) {
-        self.formats.has_had_older |= format < CURRENT_FORMAT;
-        match format < CURRENT_FORMAT {
-            true => self.formats.older.insert(member, format),
-            false => self.formats.older.remove(&member),
-        };
+        self.formats.has_had_older |= format < REVISED;
+        if format < CURRENT_FORMAT {
+            self.formats.older.insert(member, format);
+        } else {
+            self.formats.older.remove(&member);
+            self.formats.upgraded.insert(member);
+        }
+    }
+
+    pub(crate) fn on_finalization_begun(&mut self) {
+        self.formats.finalizations += 1;
+    }
+
+    pub(crate) fn on_finalization_succeeded(&mut self) {
+        if self.formats.needs_finalization && self.formats.cluster < CURRENT_FORMAT {
+            self.fail("FORMAT", String::from("a finalization succeeded before it was committed"));
+        }
+    }
+
+    /// A call has reported that it had no effect.
+    pub(crate) fn on_finalization_refused(&mut self) {
+        self.formats.finalizations -= 1;
+        self.check_finalized();
+    }
+
+    fn check_finalized(&mut self) {
+        let Formats { cluster, needs_finalization, finalizations, .. } = self.formats;
+        if cluster == CURRENT_FORMAT && needs_finalization && finalizations == 0 {
+            self.fail("FORMAT", format!("the cluster has format {cluster} without a finalization"));
+        }
+    }
+
+    /// A member that belongs to no cluster yet can have learned a format only from one that exists.
+    pub(crate) fn on_format_without_cluster(&mut self, member: MemberId) {
+        if self.genesis().is_none() {
+            self.fail("FORMAT", format!("{member} has adopted a format, but no cluster exists"));
+        }
     }
 
     /// Checks committed entries, after the reference model has applied them. Returns true if they
     /// upgrade a cluster that already had entries.
     pub(crate) fn check_format(&mut self, group: GroupId, entries: &[Entry]) -> bool {
         let before = self.formats.cluster;
-        // The first byte of a payload is its format.
-        let formats = entries.iter().filter_map(|entry| match &entry.body {
-            EntryBody::Data(data) => data.first().copied(),
-            EntryBody::Noop | EntryBody::Membership(_) => None,
-        });
-        let cluster = formats.fold(before, u8::max);
+        let cluster = entries.iter().filter_map(format_of_entry).fold(before, u8::max);
         self.formats.cluster = cluster;
+        if before == 0 {
+            let initial = self.genesis().map_or(&[][..], |genesis| &genesis.members);
+            self.formats.needs_finalization =
+                initial.iter().any(|member| self.was_never_upgraded(member.id));
+        }
+        self.check_finalized();
         let may_differ = cluster > before || group == GroupId::DIRECTORY;
         if may_differ && self.formats.older.values().any(|format| *format < cluster) {
-            let mut registered = self.committed_members().into_iter();
+            let mut registered =
+                self.committed_members().into_iter().filter(|id| self.was_never_upgraded(*id));
             if let Some(member) = registered.find(|member| self.format_of(*member) < cluster) {
                 let problem = format!(
                     "the cluster has format {cluster}, but the registered member {member} supports \
@@ -65,10 +110,15 @@ impl Oracle {
         cluster > before && before > 1
     }
 
-    /// Checks that a node of an earlier release gets no response about jobs that it cannot decode.
-    pub(crate) fn on_received_by_older(&mut self, messages: &[Message]) {
+    /// Checks that a node of an earlier release gets no message about finalizations or jobs that it
+    /// cannot decode, not even as a gateway.
+    pub(crate) fn on_received_by_older(&mut self, format: u8, messages: &[Message]) {
         for message in messages {
-            if let Message::Answer { result: Ok(Answer::Topic(answer)), .. } = message.inner()
+            if let Message::Finalize(_) | Message::FinalizeResponse(_) = message.inner() {
+                self.fail("FORMAT", format!("a node of an earlier release receives {message:?}"));
+            }
+            if format < REVISED
+                && let Message::Answer { result: Ok(Answer::Topic(answer)), .. } = message.inner()
                 && let TopicAnswer::Job(answer) = &**answer
                 && let JobAnswer::GrantedRelated { .. }
                 | JobAnswer::Views { .. }
@@ -96,13 +146,13 @@ impl Oracle {
             .then(|| format!("the cluster has format {cluster}, but all members support {common}"))
     }
 
-    /// If a single member prevents an upgrade, returns the coverage point for its state. Only the
-    /// view of the registry's leader counts.
+    /// If a single member prevents an automatic upgrade, returns the coverage point for its state.
+    /// Only the view of the registry's leader counts.
     pub(crate) fn format_blocker(&self, view: View<'_>, running: &[bool]) -> Option<CoveragePoint> {
         view.group(GroupId::DIRECTORY).filter(|replica| replica.raft().is_leader())?;
         let table = view.directory()?;
         let mut blockers = table.members.iter().filter(|member| {
-            self.format_of(member.id) <= self.formats.cluster.min(CURRENT_FORMAT - 1)
+            self.format_of(member.id) <= self.formats.cluster.min(PREVIOUS_FORMAT - 1)
         });
         let (Some(member), None) = (blockers.next(), blockers.next()) else { return None };
         let is_arriving = || {
@@ -119,6 +169,16 @@ impl Oracle {
         } else {
             (member.id == view.me()).then_some(CoveragePoint::UpgradeAwaitsLeader)
         }
+    }
+
+    /// Whether a member was rolled back too late, and now lacks the cluster's format.
+    pub(crate) fn has_late_rollback(&self) -> bool {
+        let Formats { cluster, older, upgraded, .. } = &self.formats;
+        *cluster == CURRENT_FORMAT && older.keys().any(|member| upgraded.contains(member))
+    }
+
+    fn was_never_upgraded(&self, member: MemberId) -> bool {
+        self.formats.older.contains_key(&member) && !self.formats.upgraded.contains(&member)
     }
 
     fn format_of(&self, member: MemberId) -> u8 {

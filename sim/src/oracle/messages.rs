@@ -40,6 +40,8 @@ impl Oracle {
             | Message::Status { .. }
             | Message::Table(_)
             | Message::SetReplication(_)
+            | Message::Finalize(_)
+            | Message::FinalizeResponse(_)
             | Message::Replication(_)
             | Message::TableVersion(_)
             | Message::Version(_)

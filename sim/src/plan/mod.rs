@@ -34,6 +34,7 @@ mod outages;
 mod production;
 mod replicas;
 mod restart;
+mod rollback;
 mod show;
 pub mod shrink;
 mod steady;
@@ -282,6 +283,11 @@ pub enum Fault {
     Shutdown(Target, Nanos),
     /// A machine gets the release of this format. A running process restarts as in `Shutdown`.
     Upgrade(usize, u8, Nanos),
+    /// A machine returns to the previous release, unless the upgrade is finalized. A running
+    /// process is killed, and restarts after this time.
+    Downgrade(usize, Nanos),
+    /// The node on a machine tries to finalize the upgrade, with this timeout.
+    Finalize(usize, Nanos),
     /// Members restart one by one.
     RollingRestart(RollingRestart),
 }

@@ -115,7 +115,9 @@ impl Outages {
                 let with = with.map(|m| (Takes::One(Some(*m)), *long));
                 with.chain([one(*target, *long)]).collect()
             }
-            Fault::Upgrade(machine, _, long) => vec![(Takes::One(Some(*machine)), *long)],
+            Fault::Upgrade(machine, _, long) | Fault::Downgrade(machine, long) => {
+                vec![(Takes::One(Some(*machine)), *long)]
+            }
             Fault::RollingRestart(restart) => {
                 let long = len_u64(restart.order.len()) * (restart.downtime + ELECTION);
                 let down = restart.down.map(|machine| (Takes::One(Some(machine)), long));
@@ -136,6 +138,7 @@ impl Outages {
             | Fault::BadLink(..)
             | Fault::Drop(..)
             | Fault::Reset(..)
+            | Fault::Finalize(..)
             | Fault::Slow(..)
             | Fault::Shortage(..)
             | Fault::Churn(_)

@@ -18,7 +18,7 @@ use crate::world::release::CURRENT_FORMAT;
 
 /// The formats of the earlier releases with which members start, in ascending order. When a release
 /// introduces a format, add the previous format here.
-pub(super) const EARLIER_FORMATS: [u8; 3] = [5, 6, 7];
+pub(super) const EARLIER_FORMATS: [u8; 4] = [5, 6, 7, 8];
 
 /// Restarts members one by one. Each shuts down as soon as its predecessor is ready again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -200,6 +200,10 @@ fn upgrades(plan: &mut Plan, rng: &mut Rng) -> Vec<Scheduled> {
         faults.extend(lag(plan, machine, upgraded, rng));
         let at = upgraded + 5 * SECOND + rng.below(end / 2);
         faults.extend(upgrade_steps(plan, machine, at, rng));
+    }
+    for at in (upgraded..end).step_by(len_usize(4 * SECOND)) {
+        let caller = len_usize(rng.below(len_u64(machines)));
+        faults.push(Scheduled { at, fault: Fault::Finalize(caller, 2 * SECOND) });
     }
     faults
 }

@@ -210,6 +210,8 @@ impl fmt::Display for Fault {
             Self::Upgrade(m, format, long) => {
                 write!(f, "upgrade n{} to format {format}, down for {}", m + 1, s(long))
             }
+            Self::Downgrade(m, long) => write!(f, "downgrade n{}, down for {}", m + 1, s(long)),
+            Self::Finalize(m, long) => write!(f, "n{} finalizes within {}", m + 1, s(long)),
             Self::RollingRestart(restart) => restart.fmt(f),
             Self::Churn(change) => change.fmt(f),
             Self::Seek(scenario, long) => write!(f, "{scenario}, for {}", s(long)),

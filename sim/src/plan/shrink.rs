@@ -321,6 +321,8 @@ impl Fault {
             | Self::Seek(_, long)
             | Self::Shutdown(_, long)
             | Self::Upgrade(_, _, long)
+            | Self::Downgrade(_, long)
+            | Self::Finalize(_, long)
             | Self::Unreadable(_, long) => Some(long),
             Self::RollingRestart(restart) => Some(&mut restart.downtime),
             Self::Churn(change) => change.long(),
@@ -373,6 +375,8 @@ impl Fault {
             | Self::Reshape(..)
             | Self::Seek(..)
             | Self::Upgrade(..)
+            | Self::Downgrade(..)
+            | Self::Finalize(..)
             | Self::RollingRestart(_)
             | Self::Lose(..) => None,
         }
@@ -398,6 +402,7 @@ impl Fault {
             }
             Self::BadLink(machine, _, _)
             | Self::Jump(machine, _)
+            | Self::Finalize(machine, _)
             | Self::Churn(Change::Replicate(machine, _) | Change::Remove(_, machine, _)) => {
                 *machine %= machines;
                 Some(self)
@@ -417,6 +422,7 @@ impl Fault {
             }
             Self::Lose(member, _)
             | Self::Upgrade(member, ..)
+            | Self::Downgrade(member, _)
             | Self::Churn(
                 Change::Join(member, ..)
                 | Change::Revive(member)

@@ -64,8 +64,8 @@ fn add_queues(plan: &mut Plan, rng: &mut Rng) {
         0 if !plan.churns() => restart::upgrade_early(plan, rng),
         1 if plan.clients > 0 => {
             // Mostly the oldest release, which lacks the calls of job queues.
-            let [oldest, .., latest] = restart::EARLIER_FORMATS;
-            plan.releases.clients = Some(*pick(rng, &[oldest, oldest, oldest, latest]));
+            let [oldest, .., earlier, latest] = restart::EARLIER_FORMATS;
+            plan.releases.clients = Some(*pick(rng, &[oldest, oldest, oldest, earlier, latest]));
         }
         _ => {}
     }

@@ -29,11 +29,13 @@ pub enum Suite {
     Mixed,
     /// [`Plan::production`].
     Production,
+    /// [`Plan::rollbacks`].
+    Rollbacks,
 }
 
 impl Suite {
     /// The `swarm` flag of each suite.
-    pub(super) const FLAGS: [(Self, &str); 11] = [
+    pub(super) const FLAGS: [(Self, &str); 12] = [
         (Self::Any, ""),
         (Self::Churn, " --churn"),
         (Self::Replicas, " --replicas"),
@@ -45,6 +47,7 @@ impl Suite {
         (Self::Backups, " --backups"),
         (Self::Mixed, " --mixed"),
         (Self::Production, " --production"),
+        (Self::Rollbacks, " --rollbacks"),
     ];
 
     /// Every suite.
@@ -55,7 +58,10 @@ impl Suite {
     /// Whether some of the suite's plans have job queues.
     #[must_use]
     pub fn has_queues(self) -> bool {
-        matches!(self, Self::Topics | Self::Mixed | Self::Backups | Self::Production)
+        matches!(
+            self,
+            Self::Topics | Self::Mixed | Self::Backups | Self::Production | Self::Rollbacks
+        )
     }
 
     pub(super) fn plan_of(self, seed: u64, options: &Options) -> Plan {
@@ -71,6 +77,7 @@ impl Suite {
             Self::Backups => Plan::backups(seed),
             Self::Mixed => Plan::mixed(seed),
             Self::Production => Plan::production(seed),
+            Self::Rollbacks => Plan::rollbacks(seed),
         };
         let plan = plan.with_drops();
         let has_queues = options.queues || (seed % 2 == 1 && !options.small_limits);

@@ -70,7 +70,8 @@ impl TopicUsers {
         self.tasks.push(self.crowd.spawn(self.user(cluster, topic_users).drain()));
         all_ended(cluster, &self.tasks, "the stages of the pipeline", ENDED_MAX).await?;
         let Scene { stages, dead_letters, .. } = &*self.scene;
-        let has_older = cluster.plan().releases.has_older();
+        let releases = &cluster.plan().releases;
+        let has_older = releases.members_lack_calls() || releases.clients_lack_calls();
         cluster.sim.oracle(|oracle| oracle.on_topics_over(stages, dead_letters, has_older));
         Ok(())
     }

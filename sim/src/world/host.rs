@@ -276,7 +276,7 @@ impl World for SimWorld {
     }
 
     fn send(&mut self, conn: ConnId, mut message: Message) {
-        limit_handshake(&mut message, self.format);
+        limit_handshake(&mut message, self.format, |_| !self.is_member());
         let (me, now) = (self.me, self.now);
         if matches!(message, Message::Beats(_)) {
             self.heartbeat_at = now;

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::{Mutex, OnceLock};
 use std::task::Waker;
+use std::time::Duration;
 
 use ring_core::ids::{ConnId, GroupId, MemberId};
 use ring_core::io::Dial;
@@ -48,6 +49,10 @@ pub(crate) enum Delivery {
     },
     /// Makes the member transfer its leaderships, but keep running.
     Resign,
+    /// Makes the node try to finalize the upgrade.
+    Finalize {
+        timeout: Duration,
+    },
     /// Begins a clean shutdown.
     Shutdown,
     /// Gives the node more addresses to dial.

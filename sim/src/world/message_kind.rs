@@ -52,7 +52,7 @@ message_kinds! {
     Settled: Message::Settled { .. },
     ChangeRefused: Message::ChangeRefused(_),
     Sync: Message::Sync(_),
-    Version: Message::Version(_),
+    Version: Message::Version(_) | Message::Finalize(_) | Message::FinalizeResponse(_),
     Replication: Message::SetReplication(_) | Message::Replication(_),
     Request: Message::Request { part: Part::Ask(_), .. },
     Response: Message::Request { part: Part::Answer { .. }, .. },

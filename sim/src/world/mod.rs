@@ -163,10 +163,10 @@ impl Sim {
         net::nanos(self.time.elapsed())
     }
 
-    /// Whether the node on a machine may believe that the cluster has an earlier format.
+    /// Whether the node on a machine may believe that the cluster has a format before 8.
     pub(crate) fn may_be_older(&self, machine: usize) -> bool {
-        (self.releases.clients.is_some() && machine >= self.members)
-            || (self.releases.has_older_members() && !self.oracle(|oracle| oracle.is_quiet()))
+        (self.releases.clients_lack_calls() && machine >= self.members)
+            || (self.releases.members_lack_calls() && !self.oracle(|oracle| oracle.is_quiet()))
     }
 
     /// Runs a closure on the oracle.
@@ -242,6 +242,9 @@ impl Sim {
             && self.oracle(|oracle| oracle.check_format(*group, entries))
         {
             self.tracker(|tracker| tracker.reach(CoveragePoint::Upgraded));
+            if self.oracle(|oracle| oracle.has_late_rollback()) {
+                self.tracker(|tracker| tracker.reach(CoveragePoint::DowngradedInFinalization));
+            }
         }
     }
 

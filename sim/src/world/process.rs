@@ -28,7 +28,6 @@ use ring_core::{Input, Node, Outbox, Restored, carry_out};
 
 use crate::coverage::CoveragePoint;
 use crate::jobs::CALENDARS;
-use crate::jobs::REVISED;
 use crate::lock;
 use crate::oracle::GoesBy;
 use crate::oracle::model::ring::Ring;
@@ -39,13 +38,14 @@ use crate::world::host::SimWorld;
 use crate::world::inbox::{Delivery, Look, Submission};
 use crate::world::progress::Progress;
 use crate::world::reads::StoreReads;
-use crate::world::release::limit_handshake;
+use crate::world::release::{CURRENT_FORMAT, limit_handshake};
 use crate::world::requests::{RequestTask, Traffic};
 use crate::world::store::SimStore;
 use crate::world::trace::{Brief, LineKind};
 use crate::world::wal::{WalResponse, recover_disk, settle_disk};
 use crate::world::{Sim, member_id, net};
 
+mod finalize;
 mod lifecycle;
 mod space;
 
@@ -72,6 +72,7 @@ struct Process {
     next_measurement: Nanos,
     next_survey: Nanos,
     lifecycle: lifecycle::Lifecycle,
+    formats: finalize::FormatWatch,
     scratch: Scratch,
 }
 
@@ -251,6 +252,7 @@ impl Process {
             next_measurement: 0,
             next_survey: 0,
             lifecycle: lifecycle::Lifecycle::default(),
+            formats: finalize::FormatWatch::default(),
             scratch: Scratch::default(),
         })
     }
@@ -327,6 +329,7 @@ impl Process {
             self.observe(now);
             self.node.handle(now, input);
             self.watch_end(end);
+            self.check_decision();
         }
         self.scratch.inputs = inputs;
         self.traffic.check_early(&self.node);
@@ -341,6 +344,8 @@ impl Process {
         self.node.check();
         carry_out(&mut self.outbox, &mut self.world);
         self.world.end_turn();
+        self.check_decision();
+        self.end_finalizations();
         self.on_effects(now);
         self.watch_memberships();
         self.watch_view();
@@ -639,10 +644,14 @@ impl Process {
                     });
                 }
                 net::drop_messages(&self.world.sim, self.world.me, &mut messages);
-                messages.iter_mut().for_each(|message| limit_handshake(message, self.world.format));
-                if self.world.format < REVISED {
-                    self.world.sim.oracle(|oracle| oracle.on_received_by_older(&messages));
+                let format = self.world.format;
+                for message in &mut messages {
+                    limit_handshake(message, format, |to| to == self.node.view().me());
                 }
+                if format < CURRENT_FORMAT {
+                    self.world.sim.oracle(|oracle| oracle.on_received_by_older(format, &messages));
+                }
+                self.note_handshakes(conn, &messages);
                 self.note_raft_messages(&messages);
                 self.note_received(conn, &messages);
                 let inputs = messages.drain(..).map(|message| Input::Message { conn, message });
@@ -677,6 +686,7 @@ impl Process {
                 self.world.sim.note(self.world.me, String::from("resigns"));
                 self.node.resign(now);
             }
+            Delivery::Finalize { timeout } => self.begin_finalization(timeout),
             Delivery::Shutdown => self.begin_shutdown(),
             Delivery::Join { addresses } => {
                 let now = lock(&self.machine().clock).now(self.world.now);

@@ -6,12 +6,18 @@
 
 use std::fmt;
 
+use ring_core::ids::MemberId;
+use ring_core::raft::message::{Entry, EntryBody};
 use ring_core::shard::PAYLOAD_VERSION;
 use ring_core::wire::Message;
+use ring_core::wire::message::Hello;
+use ring_core::wire::tunnel::Tunneled;
 use serde::{Deserialize, Serialize};
 
 /// The format of the current release.
 pub const CURRENT_FORMAT: u8 = PAYLOAD_VERSION;
+/// The format of the previous release, to which members can return until a finalization.
+pub const PREVIOUS_FORMAT: u8 = 8;
 
 /// The release with which each machine starts. Plans upgrade the members one by one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +42,16 @@ impl Releases {
         self.has_older_members() || self.clients.is_some()
     }
 
+    /// Whether any member starts without some call of the workloads. No call needs format 9.
+    pub(crate) fn members_lack_calls(&self) -> bool {
+        self.members.iter().any(|format| *format < PREVIOUS_FORMAT)
+    }
+
+    /// Whether the client nodes lack some call of the workloads.
+    pub(crate) fn clients_lack_calls(&self) -> bool {
+        self.clients.is_some_and(|format| format < PREVIOUS_FORMAT)
+    }
+
     pub(crate) fn initial_format(&self, machine: usize, is_client: bool) -> u8 {
         let format = if is_client { self.clients } else { self.members.get(machine).copied() };
         format.unwrap_or(CURRENT_FORMAT)
@@ -49,9 +65,27 @@ impl fmt::Display for Releases {
     }
 }
 
-/// Limits the version in a handshake that a node of the given format sends or receives.
-pub(super) fn limit_handshake(message: &mut Message, format: u8) {
+/// Limits the version in a handshake that a node of the given format sends or receives. A gateway
+/// forwards the handshake of a tunnel unchanged, so `is_end` is called with the tunnel's member.
+pub(super) fn limit_handshake(
+    message: &mut Message,
+    format: u8,
+    is_end: impl Fn(MemberId) -> bool,
+) {
+    let limit = |hello: &mut Hello| hello.version_max = hello.version_max.min(u16::from(format));
     if let Message::Hello(hello) = message {
-        hello.version_max = hello.version_max.min(u16::from(format));
+        limit(hello);
+    } else if let Message::Tunnel { item: Tunneled::Open { to, hello }, .. } = message
+        && is_end(*to)
+    {
+        limit(hello);
+    }
+}
+
+/// The format of an entry with a payload, which is the payload's first byte.
+pub(crate) fn format_of_entry(entry: &Entry) -> Option<u8> {
+    match &entry.body {
+        EntryBody::Data(data) => data.first().copied(),
+        EntryBody::Noop | EntryBody::Membership(_) => None,
     }
 }

@@ -154,6 +154,7 @@ impl Trace {
 impl Brief {
     /// Summarizes a message.
     #[must_use]
+    #[expect(clippy::too_many_lines, reason = "one arm for each message")]
     pub fn of(message: &Message) -> Self {
         let plain = |kind, group, a, b| Self { kind, group, term: Term(0), a, b };
         let none = GroupId::DIRECTORY;
@@ -232,6 +233,10 @@ impl Brief {
             Message::Request { at, part } => plain("request", none, *at, part.weight()),
             Message::RequestsTaken { upto } => plain("requests taken", none, *upto, 0),
             Message::RequestsSent { upto } => plain("requests sent", none, *upto, 0),
+            Message::Finalize(it) => plain("finalize", none, it.call, it.format.into()),
+            Message::FinalizeResponse(it) => {
+                plain("obstacle", none, it.call, it.obstacle.is_some().into())
+            }
             Message::RequestsEnd { upto } => plain("requests end", none, *upto, 0),
             Message::StreamCredit { of, upto } => plain("stream credit", none, of.number, *upto),
         }

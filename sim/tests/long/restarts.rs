@@ -41,3 +41,17 @@ fn the_format_waits_for_the_last_older_member() {
     let plans = (0..1_000).map(Plan::churning).filter(|plan| plan.releases.has_older_members());
     pass_until_reached(plans.take(60), 8, &required);
 }
+
+/// Members return to the previous release under faults, also while a finalization is under way.
+#[test]
+fn an_upgrade_is_reversible_until_it_is_finalized() {
+    let required = [
+        CoveragePoint::Downgraded,
+        CoveragePoint::DowngradedInFinalization,
+        CoveragePoint::Finalized,
+        CoveragePoint::FinalizationRefused,
+        CoveragePoint::FinalizationUnknown,
+        CoveragePoint::OlderMemberRefused,
+    ];
+    pass_until_reached((0..60).map(Plan::rollbacks), 8, &required);
+}

@@ -160,6 +160,7 @@ class Membership {
       replication: ring.replication ?? 9,
       holdRequests: true,
       keepAdmitted: true,
+      previousFormat: true,
     };
     try {
       return await open({

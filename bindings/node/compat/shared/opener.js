@@ -49,6 +49,8 @@ class Opener {
   constructor({ host, oldDefaultHost, port, options, ring, cookie, directory, isStateless }) {
     const defaults = isStateless ? { ...TIMERS, shards: 1 } : TIMERS;
     const { data, memory, listen, ...rest } = {
+      // Each start can create a cluster, into which members of the previous release may move.
+      previousFormat: true,
       ...defaults,
       ...options,
       ...network.withSecurity(ring, cookie),

@@ -405,3 +405,13 @@ test('both sides reach the same verdict, and it never moves data that must stay'
     }
   }
 });
+
+test('a new cluster has the format that members of the previous release can join', async (t) => {
+  const node = await new Opener({}).resume(t.signal);
+  t.after(() => node.close());
+  await node.partition('p').put('k', 'v');
+  assert.match(await node.metrics(), /^ring_format 8$/m);
+
+  await node.finalizeUpgrade(9);
+  assert.match(await node.metrics(), /^ring_format 9$/m);
+});

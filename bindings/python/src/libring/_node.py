@@ -259,6 +259,15 @@ class Node(Topics, Queues):
         op.c.limit = to_count(replicas, "replicas", least=1)
         await self._perform(op)
 
+    async def finalize_upgrade(self, format: int, *, timeout: Duration | None = None) -> None:
+        """Switches the cluster to a new data format, after which no member can be rolled back.
+
+        Does nothing if the cluster has that format. The error names a member that is in the way.
+        """
+        op = Op(lib.RING_OP_FINALIZE_UPGRADE, timeout=to_nanos(timeout))
+        op.c.limit = to_count(format, "format", least=1)
+        await self._perform(op)
+
     async def backup(self, file: Path, *, progress: OnProgress = None) -> BackupSummary:
         """Writes an online backup of the whole cluster to a file."""
         return await backup_job(self.core, file).run(progress)

@@ -43,6 +43,8 @@ pub(crate) struct Report {
     pub(crate) disk: BTreeMap<MemberId, libring::DiskUsage>,
     pub(crate) zones: Arc<Zones>,
     pub(crate) format: u8,
+    /// The newest format that all members support.
+    pub(crate) format_available: u8,
     pub(crate) names: Names,
 }
 
@@ -140,6 +142,7 @@ impl Report {
             disk: BTreeMap::new(),
             zones: node.zones(),
             format: node.format(),
+            format_available: node.format_available().await.unwrap_or(node.format()),
             names,
             directory,
             ring,
@@ -677,6 +680,7 @@ pub(crate) mod tests {
             disk: BTreeMap::new(),
             zones: Arc::default(),
             format: 8,
+            format_available: 8,
             names: Names::of(&members),
             members: members.iter().map(|member| (member.clone(), status(member))).collect(),
             directory: Some(Arc::new(Table {

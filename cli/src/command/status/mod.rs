@@ -97,6 +97,12 @@ impl Report {
         }
         text.extend(self.zone_summary().map(|summary| summary + "\n"));
         text.push_str(&format!("data format {}\n", self.format));
+        if self.format_available > self.format.max(ring_core::format::AUTOMATIC) {
+            let command = format!("ring upgrade finalize {}", self.format_available);
+            text.push_str(&format!(
+                "all members are upgraded, and can be rolled back until `{command}`\n"
+            ));
+        }
         text.push_str(&self.member_table());
         text.push_str(&self.moves(all));
         let is_shown = |shard: &&Shard| all || self.is_odd(shard);
@@ -283,6 +289,7 @@ impl Report {
                 "moving": table.moving(),
             })),
             "format": self.format,
+            "format_available": self.format_available,
             "zones": self.zones_json(),
             "healthy": self.verdict().is_ok(),
             "state": self.state().word(),

@@ -272,6 +272,7 @@ impl Group {
 
     /// Raises the version of future entries to the version of an installed snapshot.
     pub(crate) fn note_version(&mut self, version: u8) {
+        self.news.version = self.news.version.max(version);
         self.version = self.version.max(version);
     }
 
@@ -393,22 +394,31 @@ impl Group {
     /// Starts leading. Shard time continues from the greatest stamp in the Raft log, and the
     /// version never decreases.
     pub(crate) fn on_lead(&mut self, now: Instant) {
+        // An upgrade that this replica proposed in an earlier term may have been overwritten, and
+        // an older member may have registered since.
+        self.version = self.logged_version();
+        let (_, last) = self.last_payload();
+        self.clock = (self.stamp.max(last), now);
+    }
+
+    /// The greatest version in the store and the Raft log.
+    pub(crate) fn logged_version(&self) -> u8 {
+        let (version, _) = self.last_payload();
+        self.news.version.max(version)
+    }
+
+    /// The version and the stamp of the last payload in the Raft log, or zeros if it has none.
+    /// Neither decreases along a Raft log.
+    fn last_payload(&self) -> (u8, u64) {
         let log = self.raft.log();
-        let mut stamp = self.stamp;
         let mut index = log.last_index();
         while index > log.cut_index() {
             if let Some(EntryBody::Data(data)) = log.entry(index).map(|entry| &entry.body) {
-                // Stamps never decrease along a Raft log, so the last stamp is the greatest.
-                let (version, last) = begin_of(data).unwrap_or_default();
-                stamp = stamp.max(last);
-                // An upgrade that this replica proposed in an earlier term may have been
-                // overwritten, and an older member may have registered since.
-                self.version = self.news.version.max(version);
-                break;
+                return begin_of(data).unwrap_or_default();
             }
             index = index.prev();
         }
-        self.clock = (stamp, now);
+        (0, 0)
     }
 
     /// Drops all waiters, which must retry at the next leader. Returns the nodes on which the

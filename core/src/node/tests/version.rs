@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::call::{KeyAction, SemaphoreAction, TopicAction, TransactionAction};
+use crate::format::AUTOMATIC;
 use crate::ids::Boot;
-use crate::shard::PAYLOAD_VERSION;
 use crate::shard::kv::command::{Expiry, KeyCommand};
 use crate::shard::topic::command::TopicOp;
 use crate::shard::topic::job::command::{JobCommand, NewJob};
@@ -36,14 +36,14 @@ fn new_calls_wait_for_the_last_older_member_and_older_ones_stay_out_then() {
     cluster.break_links(|from, to| from == 2 || to == 2);
     cluster.run(SECOND * 10);
     assert!(matches!(cluster.call(0, create()), Ok(Reply::Semaphore(_))));
-    assert!(cluster.members.iter().all(|member| member.node.versions.cluster == PAYLOAD_VERSION));
+    assert!(cluster.members.iter().all(|member| member.node.versions.cluster == AUTOMATIC));
 
     // Another member is downgraded. Its peers refuse it with the reason.
     cluster.net.old.insert(1);
     cluster.break_links(|from, to| from == 1 || to == 1);
     cluster.members[1].events.clear();
     cluster.run(SECOND * 10);
-    let reason = Refusal::Version { min: PAYLOAD_VERSION.into(), max: VERSION_MAX };
+    let reason = Refusal::Version { min: AUTOMATIC.into(), max: VERSION_MAX };
     let reported = cluster.members[1].events.iter().any(|event| match event {
         Event::PeerRefused { reason: reported, .. } => *reported == reason,
         _ => false,

@@ -257,6 +257,7 @@ pub(super) fn pairs_after(
 ) -> transfer::Filling {
     let from = [&key::epoch(group, epoch), after, &[0]].concat();
     transfer::Filling::new(Vec::with_capacity(if after.is_empty() { 0 } else { bytes }), from)
+        .for_backup()
 }
 
 /// Returns the applied state of a group, or `None` if the store does not have the group.

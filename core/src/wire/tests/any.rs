@@ -551,6 +551,9 @@ fn requests() -> BoxedStrategy<Message> {
         1 => number().prop_map(|upto| Message::RequestsTaken { upto }),
         1 => number().prop_map(|upto| Message::RequestsSent { upto }),
         1 => number().prop_map(|upto| Message::RequestsEnd { upto }),
+        1 => any::<(u64, u8, bool)>().prop_map(|(call, format, commits)| {
+            Message::Finalize(crate::wire::finalize::FinalizeRequest::new(call, format, commits))
+        }),
         1 => (of(), number()).prop_map(|(of, upto)| Message::StreamCredit { of, upto }),
     ]
     .boxed()

@@ -8,6 +8,7 @@ mod transaction;
 mod tunnel;
 mod version_7;
 mod version_8;
+mod version_9;
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -576,6 +577,7 @@ fn all() -> Vec<Golden> {
         tunnel::tunnels(),
         version_7::all(),
         version_8::all(),
+        version_9::all(),
     ];
     [handshakes(), raft_logs(), raft_rest(), sessions(), questions()]
         .concat()
@@ -608,8 +610,8 @@ fn every_variant_has_golden_bytes() {
     }
     tags.sort_unstable();
     tags.dedup();
-    assert_eq!(tags, (0..=45).collect::<Vec<u8>>());
-    assert_eq!(postcard::from_bytes::<Message>(&[46]), unknown);
+    assert_eq!(tags, (0..=47).collect::<Vec<u8>>());
+    assert_eq!(postcard::from_bytes::<Message>(&[48]), unknown);
     assert_eq!(raft_tags, (0..=13).collect::<Vec<u8>>());
     assert_eq!(postcard::from_bytes::<Message>(&[4, 1, 1, 1, 1, 14]), unknown);
 }

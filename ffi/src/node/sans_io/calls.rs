@@ -150,7 +150,7 @@ impl Machine {
                 done.a += u64::from(result == Ok(cancelled));
                 self.emit(label, done);
             }
-            State::Request | State::Handler(_) | State::Track(_) => {
+            State::Request | State::Handler(_) | State::Track(_) | State::Finalization => {
                 unreachable!("these operations make no calls")
             }
         }

@@ -246,6 +246,7 @@ impl Machine {
                 Notice::Event(event) => self.on_event(&event),
             }
         }
+        self.end_finalizations();
         if let Some(halt) = self.world.halt.take() {
             self.on_halt(&halt);
         }

@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use libring::{Action, Error, MemberId, MemberState, Operation, Refused, Registered};
+use libring::errors::FinalizeError;
+use libring::{Action, Error, Failure, MemberId, MemberState, Operation, Refused, Registered};
 use ring_core::ids::RequestId;
 use ring_core::ring::TrackId;
 
@@ -48,6 +49,8 @@ pub(super) enum State {
     /// `None` stands for all routes without a handler.
     Handler(Option<String>),
     Track(TrackId),
+    /// Core knows the finalization by the operation's id.
+    Finalization,
 }
 
 enum Started {
@@ -99,6 +102,18 @@ impl Machine {
             self.abort(label, state, &cancelled());
         }
         Ok(())
+    }
+
+    /// Emits the results of the finalizations that were not cancelled.
+    pub(super) fn end_finalizations(&mut self) {
+        for (request, result) in self.node.take_finalizations() {
+            let Some(Pending { label, .. }) = self.ops.remove(&request.0) else { continue };
+            let done = match result {
+                Ok(()) => label.event(RING_EV_DONE),
+                Err(error) => label.failure(&FinalizeError::from(error).into()),
+            };
+            self.emit(label, done);
+        }
     }
 
     /// Ends the operations that core has not ended at its halt.
@@ -165,6 +180,12 @@ impl Machine {
             Command::Track(key, awaited) => self.start_track(label, &key, awaited),
             Command::Respond(reply) => return self.respond(label, *reply).map(Started::Done),
             Command::Query(query) => return Ok(Started::Done(self.query(label.tag, &query))),
+            Command::Finalize(format) => {
+                let now = self.clocks();
+                let request = RequestId(label.id);
+                let begun = self.node.finalize_upgrade(now, request, format, now.instant + timeout);
+                begun.map(|()| State::Finalization).map_err(refusal)
+            }
             Command::Join(address) => {
                 self.node.join(self.clocks(), &[address]).map_err(refusal)?;
                 return Ok(done);
@@ -199,6 +220,10 @@ impl Machine {
             State::Duplicate(committed) => done = committed,
             State::Read(read) => return self.fail_read(label, read, fault),
             State::Request => {}
+            State::Finalization => {
+                self.node.cancel_finalization(RequestId(label.id));
+                done = label.failure(&Error::from(Failure::OutcomeUnknown).into());
+            }
             State::Handler(route) => self.requests.remove_handler(&route),
             State::Track(track) => self.untrack(track),
         }

@@ -38,6 +38,10 @@ constructors! {
     libring_op_set_replication(replicas: Positive = Limit)
         => call(RING_OP_SET_REPLICATION, Shape::Nothing);
 
+    /// Switches to a new data format, after which no member can be rolled back.
+    libring_op_finalize_upgrade(format: Positive = Limit)
+        => call(RING_OP_FINALIZE_UPGRADE, Shape::Nothing);
+
     /// Lists the owner of a key, and its successors.
     libring_op_owners(key: Data = Key, count: Positive = Limit)
         => untimed(RING_OP_OWNERS, Shape::Owners);

@@ -46,7 +46,7 @@ fn wait_for(shared: &Shared, is_expected: impl Fn(&Phase) -> bool) -> Phase {
 #[test]
 fn a_defect_stops_the_member_and_nothing_else() {
     let dir = tempfile::tempdir().unwrap();
-    let (shared, threads, _) = start(options(dir.path()), None).unwrap();
+    let (shared, threads, _) = start(options(dir.path()), Startup::default()).unwrap();
     wait_for(&shared, |phase| *phase == Phase::Up);
     put(&shared).unwrap().blocking_recv().unwrap().unwrap();
     // Trigger an assertion in core by reporting a batch as stored that was never appended.
@@ -67,7 +67,7 @@ fn a_defect_stops_the_member_and_nothing_else() {
     threads.stop();
     assert_eq!(content(&log), before);
     // The next start is unaffected.
-    let (shared, threads, _) = start(options(dir.path()), None).unwrap();
+    let (shared, threads, _) = start(options(dir.path()), Startup::default()).unwrap();
     wait_for(&shared, |phase| *phase == Phase::Up);
     threads.stop();
 }
@@ -76,7 +76,7 @@ fn a_defect_stops_the_member_and_nothing_else() {
 #[test]
 fn a_defect_leaves_no_caller_waiting() {
     let (shared, threads, _) =
-        start(Options { data: Data::Memory, ..Options::default() }, None).unwrap();
+        start(Options { data: Data::Memory, ..Options::default() }, Startup::default()).unwrap();
     let first = put(&shared).unwrap();
     shared.inbox.put(Item::Stored { upto: LogSeq(1 << 60) }, 0).unwrap();
     match first.blocking_recv().unwrap() {

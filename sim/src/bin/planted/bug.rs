@@ -212,7 +212,7 @@ fn file_name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-const SUITES: [(&str, Suite); 16] = [
+const SUITES: [(&str, Suite); 17] = [
     ("steady", Suite::Swarm("--steady")),
     ("churn", Suite::Swarm("--churn")),
     ("replicas", Suite::Swarm("--replicas")),
@@ -223,6 +223,7 @@ const SUITES: [(&str, Suite); 16] = [
     ("backups", Suite::Swarm("--backups")),
     ("mixed", Suite::Swarm("--mixed")),
     ("production", Suite::Swarm("--production")),
+    ("rollbacks", Suite::Swarm("--rollbacks")),
     ("limits", Suite::Swarm("--mixed --small-limits")),
     ("queues", Suite::Swarm("--production --queues --calm")),
     ("gossip", Suite::Gossip),

@@ -15,6 +15,7 @@ pub(crate) const CALLS: &[(&str, &str)] = &[
     ("recover", "backup::recover"),
     ("replication", "Node::read_replication"),
     ("set_replication", "Node::set_replication"),
+    ("finalize_upgrade", "Node::finalize_upgrade"),
 ];
 
 pub(crate) async fn call(node: &Node, call: &Call) -> Result<Answer, Failed> {
@@ -40,6 +41,11 @@ pub(crate) async fn call(node: &Node, call: &Call) -> Result<Answer, Failed> {
             })
         }
         "replication" => done.with("replicas", node.read_replication().await?),
+        "finalize_upgrade" => {
+            let format = call.text("format").parse().expect("a number");
+            node.finalize_upgrade(format).await.map_err(|error| error.error().clone())?;
+            done
+        }
         _ => {
             node.set_replication(call.text("replicas").parse().expect("a number")).await?;
             done

@@ -144,6 +144,10 @@ class Node(Topics, Queues):
         """Sets the replication factor, 1 to 9. Replicas are added or removed afterwards."""
         self._run(self._node.set_replication(replicas, timeout=timeout))
 
+    def finalize_upgrade(self, format: int, *, timeout: Duration | None = None) -> None:
+        """Switches the cluster to a new data format, after which no member can be rolled back."""
+        self._run(self._node.finalize_upgrade(format, timeout=timeout))
+
     def backup(self, file: Path, *, progress: OnProgress = None) -> BackupSummary:
         """Writes an online backup of the whole cluster to a file."""
         return backup_job(self._node.core, file).wait(progress)

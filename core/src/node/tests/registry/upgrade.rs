@@ -1,6 +1,7 @@
 //! A member of an earlier release joins while the cluster is being upgraded.
 
 use super::*;
+use crate::format::AUTOMATIC;
 use crate::shard::PAYLOAD_VERSION;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -51,12 +52,12 @@ impl Cluster {
 #[test]
 fn an_older_member_is_not_registered_once_the_upgrade_is_decided() {
     let (mut cluster, leader) = Cluster::before_upgrade();
-    cluster.run_until(leader, |node| node.version_for(GroupId::DIRECTORY) == PAYLOAD_VERSION);
+    cluster.run_until(leader, |node| node.version_for(GroupId::DIRECTORY) == AUTOMATIC);
 
     cluster.register_joiner_at(leader);
     cluster.run(SECOND * 3);
 
-    assert_eq!(cluster.upgrade_outcome(leader), (PAYLOAD_VERSION, false));
+    assert_eq!(cluster.upgrade_outcome(leader), (AUTOMATIC, false));
 }
 
 #[test]
@@ -76,7 +77,7 @@ fn an_overwritten_upgrade_is_not_resumed_in_a_later_term() {
     let (mut cluster, first) = Cluster::before_upgrade();
     cluster.net.loses =
         Some(|message| matches!(message, Message::Register { .. } | Message::Raft(_)));
-    cluster.run_until(first, |node| node.groups[&GroupId::DIRECTORY].version() == PAYLOAD_VERSION);
+    cluster.run_until(first, |node| node.groups[&GroupId::DIRECTORY].version() == AUTOMATIC);
 
     cluster.cut_off(first);
     cluster.net.loses = None;

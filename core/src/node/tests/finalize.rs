@@ -1,0 +1,194 @@
+//! An upgraded cluster keeps its format until a call finalizes the upgrade.
+
+use super::*;
+use crate::call::KeyAction;
+use crate::error::Refused;
+use crate::extensions::Field;
+use crate::format::AUTOMATIC;
+use crate::shard::PAYLOAD_VERSION;
+use crate::wire::finalize::FinalizeRequest;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+impl Cluster {
+    /// A cluster that the previous release has created, and whose three members are upgraded.
+    fn upgraded() -> Self {
+        let mut cluster = Self::start(3);
+        cluster.net.old_version = Some(AUTOMATIC.into());
+        cluster.run_with_older(&[0, 1, 2]);
+        cluster.run_with_older(&[]);
+        cluster
+    }
+
+    /// Lets exactly these members run the earlier release.
+    fn run_with_older(&mut self, older: &[usize]) {
+        self.net.old = older.iter().copied().collect();
+        let format = self.net.old_version.unwrap() as u8;
+        for (index, member) in self.members.iter_mut().enumerate() {
+            member.node.limit_format(if older.contains(&index) { format } else { u8::MAX });
+        }
+        self.break_links(|_, _| true);
+        self.run(SECOND * 10);
+    }
+
+    /// Returns a failure with the name of the member in the way.
+    fn finalize(&mut self, caller: usize) -> Result<(), (Failure, Option<String>)> {
+        let request = RequestId(self.now.instant.0);
+        let deadline = self.now.instant + SECOND * 3;
+        let node = &mut self.members[caller].node;
+        node.finalize_upgrade(self.now, request, PAYLOAD_VERSION, deadline).unwrap();
+        self.run(SECOND * 4);
+        let [(_, result)] = self.members[caller].node.take_finalizations().try_into().unwrap();
+        result.map_err(|error| (error.failure, error.member))
+    }
+
+    fn assert_format(&self, expected: u8) {
+        let formats: Vec<u8> = self.members.iter().map(|it| it.node.view().format()).collect();
+        assert!(formats.iter().all(|format| *format == expected), "{formats:?}");
+    }
+}
+
+#[test]
+fn any_member_finalizes_and_a_repeated_call_succeeds() {
+    for caller in 0..3 {
+        let mut cluster = Cluster::upgraded();
+        cluster.assert_format(AUTOMATIC);
+        assert_eq!(cluster.members[caller].node.view().format_available(), PAYLOAD_VERSION);
+
+        assert_eq!(cluster.finalize(caller), Ok(()));
+
+        cluster.assert_format(PAYLOAD_VERSION);
+        cluster.cut_off(caller);
+        assert_eq!(cluster.finalize(caller), Ok(()));
+    }
+}
+
+#[test]
+fn a_client_finalizes_through_any_gateway() {
+    for gateway in ["m0", "m1", "m2"] {
+        let mut cluster = Cluster::upgraded();
+        let config = Config { single_connection: true, ..Config::default() };
+        let client = cluster.client(gateway, config);
+        cluster.run(SECOND);
+
+        assert_eq!(cluster.finalize(client), Ok(()));
+        cluster.assert_format(PAYLOAD_VERSION);
+    }
+}
+
+/// The older member is in turn the registry's leader and a follower.
+#[test]
+fn an_older_member_is_named_and_the_refusal_is_final() {
+    let mut cluster = Cluster::upgraded();
+    for older in 0..3 {
+        cluster.run_with_older(&[older]);
+        let caller = (older + 1) % 3;
+        let name = alloc::format!("m{older}");
+        assert_eq!(cluster.finalize(caller), Err((Failure::Older, Some(name))));
+        assert_eq!(cluster.members[caller].node.view().format_available(), AUTOMATIC);
+
+        cluster.run_with_older(&[]);
+        cluster.assert_format(AUTOMATIC);
+    }
+}
+
+#[test]
+fn an_unreachable_member_is_named_and_a_late_check_has_no_effect() {
+    let mut cluster = Cluster::upgraded();
+    cluster.cut_off(2);
+    cluster.run(SECOND * 5);
+    assert_eq!(cluster.finalize(0), Err((Failure::Deadline, Some("m2".into()))));
+
+    cluster.net.isolated.clear();
+    cluster.run(SECOND * 10);
+    let check = FinalizeRequest::new(1, PAYLOAD_VERSION, false);
+    for member in &mut cluster.members {
+        member.node.on_finalize(cluster.now.instant, MemberId(1), &check);
+    }
+    cluster.run(SECOND * 3);
+
+    cluster.assert_format(AUTOMATIC);
+}
+
+#[test]
+fn a_cancelled_call_does_not_proceed_when_its_obstacle_is_gone() {
+    let mut cluster = Cluster::upgraded();
+    cluster.cut_off(2);
+    let deadline = cluster.now.instant + SECOND * 60;
+    let node = &mut cluster.members[0].node;
+    node.finalize_upgrade(cluster.now, RequestId(1), PAYLOAD_VERSION, deadline).unwrap();
+    cluster.run(SECOND * 5);
+
+    cluster.members[0].node.cancel_finalization(RequestId(1));
+    cluster.net.isolated.clear();
+    cluster.run(SECOND * 10);
+
+    cluster.assert_format(AUTOMATIC);
+}
+
+#[test]
+fn a_new_cluster_can_start_with_the_previous_format() {
+    let mut cluster = Cluster::start(1);
+    cluster.members[0].node.bootstrap_with_previous_format();
+    cluster.run(SECOND * 3);
+    cluster.assert_format(AUTOMATIC);
+
+    assert_eq!(cluster.finalize(0), Ok(()));
+}
+
+#[test]
+fn a_timeout_after_a_commit_has_an_unknown_outcome() {
+    let mut cluster = Cluster::upgraded();
+    cluster.net.loses = Some(|message| matches!(message, Message::Raft(_)));
+    assert_eq!(cluster.finalize(0), Err((Failure::OutcomeUnknown, None)));
+
+    cluster.net.loses = None;
+    cluster.run(SECOND * 5);
+    assert_eq!(cluster.finalize(0), Ok(()));
+}
+
+#[test]
+fn unknown_formats_and_fields_change_nothing() {
+    let mut cluster = Cluster::upgraded();
+    let leader = cluster.leaders(GroupId::DIRECTORY)[0];
+    let now = cluster.now;
+    let node = &mut cluster.members[leader].node;
+    for format in [0, PAYLOAD_VERSION + 1] {
+        let refused = node.finalize_upgrade(now, RequestId(1), format, now.instant + SECOND);
+        assert!(matches!(refused, Err(Refused::Invalid { .. })), "{refused:?}");
+        node.on_finalize(now.instant, MemberId(1), &FinalizeRequest::new(1, format, true));
+    }
+    let mut request = FinalizeRequest::new(1, PAYLOAD_VERSION, true);
+    request.extensions = request.extensions.with(&Field::new(2, PAYLOAD_VERSION + 1), &true);
+    node.on_finalize(now.instant, MemberId(1), &request);
+    assert_eq!(node.peer_faults, 1);
+
+    cluster.run(SECOND * 3);
+    cluster.assert_format(AUTOMATIC);
+}
+
+/// Here format 6 stands for a format that needs a finalization.
+#[test]
+fn a_call_that_needs_the_finalization_fails_at_once() {
+    let mut cluster = Cluster::start(3);
+    cluster.members.iter_mut().for_each(|member| member.node.versions.automatic = 5);
+    cluster.net.old_version = Some(5);
+    cluster.run_with_older(&[0, 1, 2]);
+    cluster.run_with_older(&[]);
+    let ttl = || Action::Key(KeyAction::Ttl { key: Bytes::from("k") });
+    assert_eq!(cluster.call(0, ttl()), Err(Failure::Older));
+
+    // This client makes its call before it knows the format.
+    cluster.net.loses = Some(|message| matches!(message, Message::Version(_)));
+    let client = cluster.client("m0", Config::default());
+    cluster.members[client].node.versions.automatic = 5;
+    cluster.run(SECOND);
+    let early = cluster.submit(client, "p", ttl());
+    cluster.net.loses = None;
+    cluster.break_links(|from, to| from == client || to == client);
+    cluster.run(SECOND * 3);
+    assert_eq!(cluster.members[client].replies.get(&early), Some(&Err(Failure::Older)));
+
+    assert_eq!(cluster.finalize(0), Ok(()));
+    assert_eq!(cluster.call(0, ttl()), Ok(Reply::Ttl(None)));
+}

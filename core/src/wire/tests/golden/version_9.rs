@@ -1,0 +1,21 @@
+//! The messages of version 9.
+
+use super::*;
+use crate::extensions::Extensions;
+use crate::wire::finalize::{FinalizeRequest, FinalizeResponse, Obstacle};
+
+pub(super) fn all() -> Vec<Golden> {
+    let request = |commits| Message::Finalize(FinalizeRequest::new(300, 9, commits));
+    let response = |obstacle| {
+        let extensions = Extensions::default();
+        Message::FinalizeResponse(FinalizeResponse { call: 300, obstacle, extensions })
+    };
+    vec![
+        ("finalize, check", request(false), "2eac020900"),
+        ("finalize, commit", request(true), "2eac020901010101"),
+        ("no obstacle", response(None), "2fac020000"),
+        ("older", response(Some(Obstacle::Older(MemberId(2)))), "2fac0201000200"),
+        ("unreachable", response(Some(Obstacle::Unreachable(MemberId(2)))), "2fac0201010200"),
+        ("changing", response(Some(Obstacle::Changing)), "2fac02010200"),
+    ]
+}
