@@ -31,11 +31,7 @@ impl Hosts {
         }
         let members = Members::joining(4, 16).with_metrics();
         let binary = members.dir().join("host");
-        let parts = ["files", "network", "service"].map(|it| format!("{EXAMPLES}/sans_io/{it}.c"));
-        let mut compiler = vec!["cc"];
-        compiler.extend(parts.iter().map(String::as_str));
-        let main = Path::new(EXAMPLES).join("sans_io_host.c");
-        compile(&compiler, &main, "c11", &binary, (&libraries(), "ring"));
+        compile_host(&binary);
         Some(Self { programs: Vec::new(), members, binary })
     }
 
@@ -89,6 +85,15 @@ impl Hosts {
         let get = self.members.run(&["kv", "--partition", &partition_of(1), "get", "1"]);
         assert!(get.ok().trim_end() == value_of(1), "`ring kv get` printed another value");
     }
+}
+
+/// Compiles the example, and links it with the library of this source.
+pub fn compile_host(binary: &Path) {
+    let parts = ["files", "network", "service"].map(|it| format!("{EXAMPLES}/sans_io/{it}.c"));
+    let mut compiler = vec!["cc"];
+    compiler.extend(parts.iter().map(String::as_str));
+    let main = Path::new(EXAMPLES).join("sans_io_host.c");
+    compile(&compiler, &main, "c11", binary, (&libraries(), "ring"));
 }
 
 fn partition_of(key: usize) -> String {

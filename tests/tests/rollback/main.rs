@@ -1,0 +1,171 @@
+//! Real members go from the previous release to this code, back, and forward again, under load.
+//! Then the upgrade is finalized.
+//!
+//! `.ci/run rollback` builds the previous release, and names its folder in `RING_PREVIOUS`.
+
+mod deployment;
+mod load;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use tests::program::Program;
+
+use deployment::Release::{Current, Previous};
+use deployment::{Deployment, Kind};
+use load::Load;
+
+#[test]
+fn three_members_roll_back() {
+    let (mut cluster, load) = go_back_and_forth(Kind::Serve, 3);
+    let finalize = ["--timeout", "3s", "upgrade", "finalize", "9"];
+
+    cluster.stop(1);
+    cluster.run(Current, &finalize).refused(3, &["no effect", "\"member-2\" is unreachable"]);
+    cluster.start(&[1], Previous);
+    cluster.wait_formats(8, 8);
+    cluster.run(Current, &finalize).refused(5, &["nothing changed", "\"member-2\" runs a release"]);
+    cluster.stop(1);
+    cluster.start(&[1], Current);
+    cluster.run(Current, &["upgrade", "finalize", "10"]).refused(5, &["does not know"]);
+    load.advance();
+    cluster.wait_formats(8, 9);
+    drop(cluster.program(1).wait_line("until `ring upgrade finalize 9`"));
+    assert!(cluster.run(Current, &["status"]).ok().contains("`ring upgrade finalize 9`"));
+
+    cluster.run(Current, &["--single-connection", "upgrade", "finalize", "9"]).ok();
+    check_finalized(cluster, load);
+}
+
+#[test]
+fn an_embedded_member_rolls_back() {
+    let (cluster, load) = go_back_and_forth(Kind::Embedded, 1);
+    cluster.program(0).interrupt();
+    drop(cluster.program(0).wait_line("finalized"));
+    check_finalized(cluster, load);
+}
+
+#[test]
+fn a_sans_io_member_rolls_back() {
+    let (cluster, load) = go_back_and_forth(Kind::SansIo, 1);
+    cluster.run(Current, &["upgrade", "finalize", "9"]).ok();
+    check_finalized(cluster, load);
+}
+
+/// Returns upgraded members that have been rolled back after a kill, and again one by one.
+fn go_back_and_forth(kind: Kind, members: u16) -> (Deployment, Load) {
+    let mut cluster = Deployment::new(kind, members);
+    cluster.start(&cluster.all(), Previous);
+    let load = Load::start(&cluster.members);
+    let roll = |cluster: &mut Deployment, release| {
+        for k in cluster.all() {
+            load.advance();
+            cluster.stop(k);
+            cluster.start(&[k], release);
+        }
+        load.advance();
+    };
+
+    roll(&mut cluster, Current);
+    cluster.wait_formats(8, 9);
+    compact(&cluster, &load);
+    cluster.run(Current, &["backup", "before.backup"]).ok();
+    load.advance();
+
+    cluster.kill_all();
+    cluster.start(&cluster.all(), Previous);
+    load.check();
+
+    for release in [Current, Previous, Current] {
+        roll(&mut cluster, release);
+    }
+    cluster.wait_formats(8, 9);
+    (cluster, load)
+}
+
+/// Makes the members write their state to the store's files.
+fn compact(cluster: &Deployment, load: &Load) {
+    load.write_bulk();
+    if cluster.kind != Kind::SansIo {
+        cluster.run(Current, &["compact"]).ok();
+        return;
+    }
+    // A sans-IO member has no such command. It compacts when its WAL has grown, and then deletes
+    // the files that it no longer needs.
+    let earlier = files(&cluster.members.data(0));
+    for _ in 0..BULKS_MAX {
+        if earlier.keys().any(|file| !file.exists()) {
+            return;
+        }
+        load.write_bulk();
+    }
+    panic!("the sans-IO member has not compacted its WAL");
+}
+
+/// The previous release refuses the data, but its clients work, and it restores new backups.
+fn check_finalized(mut cluster: Deployment, mut load: Load) {
+    cluster.wait_formats(9, 9);
+    load.advance();
+    if cluster.kind == Kind::SansIo {
+        // Until it compacts, only its WAL has the new format, so it starts and then halts.
+        cluster.kill_all();
+        assert_refuses(&cluster, 0, "start this member with the");
+        cluster.start(&[0], Current);
+        compact(&cluster, &load);
+    }
+    cluster.kill_all();
+    let message = match cluster.kind {
+        Kind::Serve | Kind::Embedded => "for libring 0.6.0 or later",
+        Kind::SansIo => "unknown format 9; start this member with the version that wrote it",
+    };
+    for k in cluster.all() {
+        let before = files(&cluster.members.data(k));
+        assert_refuses(&cluster, k, message);
+        assert!(files(&cluster.members.data(k)) == before, "the directory has changed");
+    }
+    cluster.start(&cluster.all(), Current);
+    load.advance();
+    load.finish();
+
+    for line in ["status", "kv put old yes", "lock old -- true", "queue add old job"] {
+        cluster.run(Previous, &line.split(' ').collect::<Vec<_>>()).ok();
+    }
+    let work = ["queue", "work", "old", "--until-done", "--", "cat"];
+    assert!(cluster.run(Previous, &work).ok().contains("job"));
+
+    for release in [Previous, Current] {
+        let file = format!("{release:?}.backup");
+        cluster.run(release, &["backup", &file]).ok();
+        let mut restored = Deployment::new(Kind::Embedded, 1);
+        let mut restore = Previous.command();
+        restore.arg("restore").arg(cluster.members.dir().join(file));
+        restore.args(["--name", &restored.members.name(0), "--shards", "4", "--data"]);
+        restore.arg(restored.members.data(0));
+        Program::spawn(restore).wait_exit().ok();
+        restored.start(&[0], Previous);
+        load.check_on(&restored.members);
+    }
+}
+
+fn assert_refuses(cluster: &Deployment, member: usize, message: &str) {
+    let exit = cluster.spawn(member, Previous).wait_exit();
+    assert!(exit.code != Some(0) && exit.stderr.contains(message), "{exit:?}");
+}
+
+/// The contents of all files below a directory.
+fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut all = BTreeMap::new();
+    for entry in fs::read_dir(dir).expect("the directory can be read") {
+        let path = entry.expect("the directory can be read").path();
+        if path.is_dir() {
+            all.extend(files(&path));
+        } else if let Ok(bytes) = fs::read(&path) {
+            all.insert(path, bytes);
+        }
+    }
+    all
+}
+
+/// This number of bulk writes exceeds the default limit of the WAL.
+const BULKS_MAX: usize = 100;
