@@ -90,8 +90,8 @@ impl Upkeep {
         done.extend(stepped.err().map(|error| StoreDone::Failed { problem: error.to_string() }));
     }
 
-    /// Marks the directory before core learns of the first entry of format 9. A failure is no reason
-    /// to halt: an earlier release would still stop at that entry, only later and less clearly.
+    /// Marks the directory before core learns of the first entry of format 9. A failure is no
+    /// reason to halt: an earlier release would still stop at that entry, only less clearly.
     fn mark_directory(&mut self, format: u8, shared: &Shared) {
         if format >= format::MARKS_DIRECTORY
             && !std::mem::replace(&mut self.has_marked, true)

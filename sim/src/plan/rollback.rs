@@ -13,7 +13,7 @@ use crate::world::net::{MessageDrop, nanos};
 use crate::world::release::{CURRENT_FORMAT, PREVIOUS_FORMAT};
 
 impl Plan {
-    /// A plan of `mixed` or with membership changes, and with upgrades, rollbacks and finalizations.
+    /// A mixed or churning plan, with upgrades, rollbacks and finalizations.
     #[must_use]
     pub fn rollbacks(seed: u64) -> Self {
         let rng = &mut Rng::new(seed).fork(920);
