@@ -34,13 +34,13 @@ jobs:
       # The default of macOS leaves little room in the path of a Unix socket.
       TMPDIR: /tmp
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v6
         with:
           node-version: latest
-      - uses: actions/setup-python@v5
+      - uses: actions/setup-python@v6
         with:
           python-version: 3.x
       - run: rustup toolchain install stable --profile minimal --no-self-update
