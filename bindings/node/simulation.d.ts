@@ -13,9 +13,9 @@ export interface SimulationOptions {
   /** The virtual time in milliseconds at which a run fails. Default: 1 day. */
   limit?: number;
   /**
-   * Seeds `randomBytes` and `randomInt` of `crypto`, and `getRandomValues`, `randomFill` and
-   * `randomFillSync` for buffers of up to 64 bytes. Ids then repeat with their seed, so each run
-   * needs empty real files and tables. Default: false.
+   * Seeds `randomBytes`, `randomInt` and `randomUUIDv7` of `crypto`, and `getRandomValues`,
+   * `randomFill` and `randomFillSync` for buffers of up to 64 bytes. Ids then repeat with their
+   * seed, so each run needs empty real files and tables. Default: false.
    */
   entropy?: boolean;
   /** An abort ends the simulation, which then rejects with the signal's reason. */

@@ -2,12 +2,18 @@
 'use strict';
 // Replaces each way to read a clock, for the code of simulated hosts.
 
+const { File } = require('node:buffer');
+const crypto = require('node:crypto');
 const os = require('node:os');
-const { contexts, intercept, replace } = require('./context.js');
+const { contexts, intercept, onConstruct, replace } = require('./context.js');
 
 /** @typedef {import('./context.js').Context} Context */
 
 const RealDate = Date;
+const VirtualDate = withVirtualTime(RealDate);
+// Libraries recognize a date by comparing its constructor with `Date`.
+globalThis.Date = VirtualDate;
+if (RealDate.prototype.constructor === RealDate) RealDate.prototype.constructor = VirtualDate;
 
 /** @param {Context} context */
 function wallClock({ process, host }) {
@@ -45,6 +51,18 @@ replaceGetter(formats, 'format', (real) => (/** @type {unknown} */ date) => {
   return real(context && date === undefined ? wallClock(context) : date);
 });
 
+intercept(crypto, 'randomUUIDv7', (context, real, args) => {
+  const time = wallClock(context).toString(16).padStart(12, '0');
+  return `${time.slice(0, 8)}-${time.slice(8)}${real(...args).slice(13)}`;
+});
+
+/** @type {WeakMap<object, number>} */
+const fileTimes = new WeakMap();
+onConstruct(File, (context, file, [, options]) => {
+  if (options?.lastModified === undefined) fileTimes.set(file, wallClock(context));
+});
+replaceGetter(File.prototype, 'lastModified', (real, file) => fileTimes.get(file) ?? real);
+
 const { Temporal } = /** @type {any} */ (globalThis);
 if (Temporal) {
   const { Now, Instant } = Temporal;
@@ -61,30 +79,41 @@ if (Temporal) {
 /**
  * @param {object} owner
  * @param {string} name
- * @param {(real: any) => unknown} change
+ * @param {(real: any, self: object) => unknown} change
  */
 function replaceGetter(owner, name, change) {
   const real = Object.getOwnPropertyDescriptor(owner, name)?.get;
   if (!real) return;
   Object.defineProperty(owner, name, {
     get() {
-      return change(real.call(this));
+      return change(real.call(this), this);
+    },
+  });
+}
+
+/** @param {DateConstructor} type */
+function withVirtualTime(type) {
+  return new Proxy(type, {
+    construct(real, args, target) {
+      const context = args.length === 0 && contexts.getStore();
+      return Reflect.construct(real, context ? [wallClock(context)] : args, target);
+    },
+    apply(real) {
+      const context = contexts.getStore();
+      return context ? new real(wallClock(context)).toString() : real();
     },
   });
 }
 
 /**
- * Replaces `Date` itself. Returns a function that restores it, because `date.constructor` differs
- * from the replacement.
+ * Fake timers may have installed their own `Date`, or restored the original one.
+ * @returns {() => void} puts their own back
  */
-function replaceDate() {
+function ensureVirtualDate() {
+  if (Date === RealDate) globalThis.Date = VirtualDate;
   const before = Date;
-  globalThis.Date = new Proxy(before, {
-    construct: (real, args, target) =>
-      Reflect.construct(real, args.length === 0 ? [RealDate.now()] : args, target),
-    apply: (real) => new real(RealDate.now()).toString(),
-  });
+  if (before !== VirtualDate) globalThis.Date = withVirtualTime(before);
   return () => void (globalThis.Date = before);
 }
 
-exports.replaceDate = replaceDate;
+exports.ensureVirtualDate = ensureVirtualDate;

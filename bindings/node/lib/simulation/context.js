@@ -7,7 +7,8 @@ const simulated = require('../simulated.js');
 
 /**
  * `host` gets the nodes that the code opens. It differs from the process's own host in `sim.on`.
- * @typedef {{ process: import('./process.js').Process, host: string }} Context
+ * `origin` has the stack of the call for which Node.js runs the code.
+ * @typedef {{ process: import('./process.js').Process, host: string, origin?: Error }} Context
  */
 /** @typedef {(...args: any[]) => any} Real */
 
@@ -29,7 +30,7 @@ simulated.current = () => {
  * Passes the calls that simulated hosts make of a method to `simulate`.
  * @param {any} owner
  * @param {string} name
- * @param {(context: Context, real: Real, args: any[]) => unknown} simulate
+ * @param {(context: Context, real: Real, args: any[], self: any) => unknown} simulate
  */
 function intercept(owner, name, simulate) {
   // A test environment may lack the method.
@@ -38,7 +39,7 @@ function intercept(owner, name, simulate) {
     apply(real, self, args) {
       const context = contexts.getStore();
       if (!context) return Reflect.apply(real, self, args);
-      return simulate(context, (...given) => Reflect.apply(real, self, given), args);
+      return simulate(context, (...given) => Reflect.apply(real, self, given), args, self);
     },
   });
   Object.defineProperty(owner, name, { value, writable: true, configurable: true });
@@ -55,6 +56,25 @@ function replace(owners, name, simulate) {
     intercept(owner, name, (context, _, args) => simulate(context, ...args));
 }
 
+/**
+ * Observes the instances that simulated hosts create of a derived class. It intercepts the call of
+ * `super`, so the class keeps its identity, and the instances that Node.js creates are included.
+ * @param {Function} type
+ * @param {(context: Context, instance: object, superArgs: any[]) => void} observe
+ */
+function onConstruct(type, observe) {
+  const parent = new Proxy(Object.getPrototypeOf(type), {
+    construct(real, args, target) {
+      const instance = /** @type {object} */ (Reflect.construct(real, args, target));
+      const context = contexts.getStore();
+      if (context) observe(context, instance, args);
+      return instance;
+    },
+  });
+  Object.setPrototypeOf(type, parent);
+}
+
 exports.contexts = contexts;
 exports.intercept = intercept;
+exports.onConstruct = onConstruct;
 exports.replace = replace;

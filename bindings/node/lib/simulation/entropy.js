@@ -73,6 +73,10 @@ seed(crypto, 'randomBytes', (entropy, { length }) => entropy.bytes(length));
 seed(crypto, 'randomFill', fill);
 seed(crypto, 'randomFillSync', fill);
 seed(globalThis.crypto, 'getRandomValues', (entropy, target) => fill(entropy, target, []));
+seed(crypto, 'randomUUIDv7', (entropy, id) => {
+  const digits = entropy.bytes(9).toString('hex');
+  return `${id.slice(0, 15)}${digits.slice(0, 3)}-8${digits.slice(3, 6)}-${digits.slice(6)}`;
+});
 seed(crypto, 'randomInt', (entropy, _, [first, second]) => {
   const [min, max] = second === undefined ? [0, first] : [first, second];
   return min + Number(entropy.bytes(8).readBigUInt64LE() % BigInt(max - min));

@@ -10,7 +10,9 @@ const { replace } = require('./context.js');
 require('./work.js'); // first, because the others wrap its functions
 require('./clocks.js');
 require('./entropy.js');
+require('./messages.js');
 require('./output.js');
+require('./refusals.js');
 require('./timers.js');
 
 replace([process], 'exit', ({ process }, code) => {

@@ -6,23 +6,12 @@
 const { createHook } = require('node:async_hooks');
 const { runInThisContext } = require('node:vm');
 const addon = require('../addon.js');
-const { replaceDate } = require('./clocks.js');
+const { ensureVirtualDate } = require('./clocks.js');
 const { contexts, intercept } = require('./context.js');
+const { STUB, checkResource } = require('./refusals.js');
 
 /** @typedef {import('../addon.js').Addon} Addon */
 /** @typedef {import('./run.js').Run} Run */
-
-const STUB = 'replace them with a stub in this test, or use `sim.outside`';
-/** The types of async resource that would race with virtual time, and what to do about them. */
-const REAL = /** @type {const} */ ([
-  [/^(TCP|UDP|GETADDR|GETNAME|QUERY|PIPE(CONN|SERV))/, `real sockets are not simulated: ${STUB}`],
-  [/^(PROCESSWRAP|WORKER)$/, `processes and threads are not simulated: ${STUB}`],
-  [/^(FSEVENT|STATWATCHER)/, `file watchers are not simulated: ${STUB}`],
-  [
-    /^(Timeout|Immediate)$/,
-    'a real timer was started: load `libring/simulation` before the modules of the application',
-  ],
-]);
 
 /** The process of a promise. From Node.js 24, a rejection has the context of its cause instead. */
 const CREATOR = Symbol('creator');
@@ -36,10 +25,8 @@ const realIo = createHook({
     if (!process?.isAlive) return;
     if (/^(FSREQ|FILEHANDLECLOSE)/.test(type)) return trackFileRequest(process.run, resource, id);
     if (type === 'ZLIB') return trackWrites(resource, id);
-    // Node.js expires its caches, such as that of the HTTP header `Date`, with such timers.
-    if (type === 'Timeout' && !resource.hasRef()) return;
-    const found = REAL.find(([types]) => types.test(type));
-    if (found) process.run.refuse(found[1]);
+    if (type === 'MESSAGEPORT') return process.addPort(resource);
+    checkResource(process.run, type, resource);
   },
 });
 
@@ -113,7 +100,7 @@ function install(currentRun) {
       return true;
     }
   );
-  const restoreDate = replaceDate();
+  const restoreDate = ensureVirtualDate();
   realIo.enable();
   return () => {
     realIo.disable();

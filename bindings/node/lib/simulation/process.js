@@ -4,14 +4,18 @@
 // virtual milliseconds.
 
 const { AsyncResource } = require('node:async_hooks');
+const { runInThisContext } = require('node:vm');
 const addon = require('../addon.js');
 const { removeReader } = require('../dispatch.js');
 const { describe } = require('./stacks.js');
 
 /** @typedef {import('../addon.js').Handle} Handle */
+/** @typedef {{ hasRef(): boolean, unref(): void }} Port */
 
 /** After this many callbacks in one millisecond, a process lets that millisecond pass. */
 const CALLBACKS_MAX = 1000;
+/** Jest's fake timers replace that of a test's own `process`. @type {NodeJS.Process} */
+const { nextTick } = runInThisContext('process');
 
 /** What `setTimeout`, `setInterval` and `setImmediate` return on a simulated host. */
 class Timer extends AsyncResource {
@@ -39,8 +43,9 @@ class Timer extends AsyncResource {
   }
 
   fire() {
-    if (this.#isRepeated) this.refresh();
     this.runInAsyncScope(this.#callback, this);
+    // As in Node.js, the next repetition follows the timers that the callback has started.
+    if (this.#isRepeated) this.refresh();
   }
 
   refresh() {
@@ -90,6 +95,8 @@ class Process {
   timers = [];
   /** @type {Map<Handle, { number: number, isNode: boolean }>} */
   queues = new Map();
+  /** @type {Port[]} */
+  #ports = [];
   #callbacks = { at: 0, count: 0 };
 
   /**
@@ -113,6 +120,7 @@ class Process {
   get isFinished() {
     if (this.holds > 0 || this.ready.length > 0) return false;
     if (this.timers.some((timer) => timer.hasRef())) return false;
+    if (this.#ports.some((port) => port.hasRef())) return false;
     return [...this.queues.keys()].every((queue) => addon.simulation.pending(queue) === 0);
   }
 
@@ -126,13 +134,19 @@ class Process {
     else this.ready.shift()?.();
   }
 
-  /** @param {() => void} callback */
-  attempt(callback) {
-    try {
-      callback();
-    } catch (error) {
-      this.onError(error);
-    }
+  /**
+   * Runs a callback outside of any promise reaction, so that its ticks precede its own reactions,
+   * as they do after a callback of the event loop.
+   * @param {() => void} callback
+   */
+  schedule(callback) {
+    nextTick(() => {
+      try {
+        callback();
+      } catch (error) {
+        this.onError(error);
+      }
+    });
   }
 
   /** An error that would end a real process fails the run. @param {unknown} error */
@@ -178,11 +192,19 @@ class Process {
     if (at >= 0) this.timers.splice(at, 1);
   }
 
+  /** @param {Port} port */
+  addPort(port) {
+    this.#ports.push(port);
+    this.run.messages.isUsed = true;
+  }
+
   /** Drops the callbacks, so that the process's promises never settle, and frees its nodes. */
   end() {
     this.isAlive = false;
     this.ready = [];
     this.timers = [];
+    // They stay open, because a library may keep its channel for later runs.
+    for (const port of this.#ports.splice(0)) port.unref();
     for (const [queue, { number, isNode }] of [...this.queues]) {
       removeReader(number);
       if (isNode) addon.freeNode(queue);

@@ -8,9 +8,10 @@ const check = require('../check.js');
 const { FREED, deliver } = require('../dispatch.js');
 const { contexts } = require('./context.js');
 const { Entropy } = require('./entropy.js');
+const { Messages } = require('./messages.js');
 const { Output } = require('./output.js');
 const { Process } = require('./process.js');
-const { Waits, deepError, trim } = require('./stacks.js');
+const { Waits, deepError, framesOf } = require('./stacks.js');
 const { Work, untilIdle } = require('./work.js');
 
 /** @typedef {import('../addon.js').Handle} Handle */
@@ -32,7 +33,7 @@ const BLOCKING_MAX = 20_000_000n;
 const SLOW_AFTER = 10_000_000_000n;
 const realNanos = process.hrtime.bigint;
 const UNFINISHED =
-  'If it waits for a native addon, or for a function that was captured before ' +
+  'If it waits for a native addon, a thread, or a function that was captured before ' +
   '`libring/simulation` was loaded, real work may not have finished: use `sim.outside`';
 
 class Run {
@@ -43,6 +44,7 @@ class Run {
   /** Work for the real world. @type {(() => Promise<void>)[]} */
   outside = [];
   work = new Work((text) => this.fail(text));
+  messages = new Messages();
   output = new Output();
   hasEnded = false;
   hasReachedLimit = false;
@@ -91,6 +93,7 @@ class Run {
       simulation.end();
       this.hasEnded = true;
       for (const process of this.#running.values()) process.end();
+      this.messages.removeDeadWaiters();
       simulation.messages(() => {});
     }
   }
@@ -133,7 +136,8 @@ class Run {
   /** @param {string} problem */
   refuse(problem) {
     const error = deepError(problem);
-    this.fail(trim(String(error.stack)).replace(/^Error: /, ''));
+    const frames = framesOf(error) || framesOf(contexts.getStore()?.origin ?? error);
+    this.fail(`${problem}\n${frames}`.trimEnd());
     return error;
   }
 
@@ -248,9 +252,11 @@ class Run {
   async #turn(process) {
     const { host } = process;
     this.#enter(host);
-    process.attempt(() => contexts.run({ process, host }, () => process.step()));
+    this.messages.removeDeadWaiters();
+    process.schedule(() => contexts.run({ process, host }, () => process.step()));
     await untilIdle();
     if (this.work.isBusy) await this.work.finish();
+    if (this.messages.isUsed) await this.messages.finish(this.work);
     this.#updateHosts();
     simulation.messages(this.#onMessage);
     // The turn may have settled a promise of another process.

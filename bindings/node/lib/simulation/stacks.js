@@ -92,5 +92,5 @@ function trim(text) {
 exports.Waits = Waits;
 exports.deepError = deepError;
 exports.describe = describe;
+exports.framesOf = framesOf;
 exports.isImporting = isImporting;
-exports.trim = trim;

@@ -28,7 +28,9 @@ function toDelay(delay) {
  */
 function start({ process }, delay, isRepeated, callback, args) {
   if (typeof callback !== 'function') throw new TypeError('the callback must be a function');
-  return new Timer(process, delay, isRepeated, () => callback(...args));
+  /** @type {Timer} */
+  const timer = new Timer(process, delay, isRepeated, () => Reflect.apply(callback, timer, args));
+  return timer;
 }
 
 /**

@@ -69,11 +69,11 @@ class Work {
     /** @type {Call} */
     const call = { process };
     /** @type {(receive: Real) => Real} */
-    const inOrder =
-      (receive) =>
-      (...results) => {
-        call.deliver = () => (process.isAlive || outlivesExit) && receive(...results);
-        this.remove(call);
+    const inOrder = (receive) =>
+      /** @this {unknown} */
+      function (...results) {
+        call.deliver = () => (process.isAlive || outlivesExit) && receive.apply(this, results);
+        process.run.work.remove(call);
       };
     const hasCallback = typeof args.at(-1) === 'function';
     const given = hasCallback ? args.with(-1, inOrder(AsyncResource.bind(args.at(-1)))) : args;
@@ -96,7 +96,7 @@ class Work {
       if (done.length === 0) return this.close();
       this.#calls = this.#calls.filter((call) => !call.deliver);
       for (const { process, deliver } of /** @type {Required<Call>[]} */ (done)) {
-        if (round < ROUNDS_MAX) process.attempt(deliver);
+        if (round < ROUNDS_MAX) process.schedule(deliver);
         else process.postpone(deliver);
         await untilIdle();
         await this.#untilDone();
