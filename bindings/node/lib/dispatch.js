@@ -90,10 +90,15 @@ function safely(run) {
   try {
     run();
   } catch (error) {
-    process.nextTick(() => {
-      throw error;
-    });
+    throwUncaught(error);
   }
+}
+
+/** @param {unknown} error */
+function throwUncaught(error) {
+  process.nextTick(() => {
+    throw error;
+  });
 }
 
 exports.addReader = addReader;
@@ -101,6 +106,7 @@ exports.deliver = deliver;
 exports.drain = drain;
 exports.removeReader = removeReader;
 exports.safely = safely;
+exports.throwUncaught = throwUncaught;
 exports.EVENTS = EVENTS;
 exports.FREED = FREED;
 exports.TURN = TURN;

@@ -8,7 +8,7 @@ const { constants } = require('./addon.js');
 const { toNanos } = require('./args.js');
 const { Call } = require('./calls.js');
 const check = require('./check.js');
-const { safely } = require('./dispatch.js');
+const { safely, throwUncaught } = require('./dispatch.js');
 const { RingError } = require('./error.js');
 const { attach, capture, isAwaitedBy } = require('./origin.js');
 const { INTERRUPTED, isModule } = require('./runner.js');
@@ -204,8 +204,24 @@ class Loop {
     const postponement = this.#role.toPostponement?.(error);
     if (postponement) return postponement;
     if (this.#role.mayBeCancellation?.(error)) run.heldError = error;
-    else if (!run.reason) this.#report(error, run.subject);
+    else if (!run.reason) this.#reportBeforeOutcome(error, run);
     return this.#role.toFailure(error);
+  }
+
+  /**
+   * An error of `onError` is uncaught, and may end the process, so it waits for the run's outcome.
+   * @param {unknown} error
+   * @param {Run} run
+   */
+  #reportBeforeOutcome(error, run) {
+    if (this.#calls.isClosing) return;
+    const finished = new Promise((resolve) => (run.onFinished = resolve));
+    try {
+      const reported = this.#onError(error, run.subject);
+      Promise.resolve(reported).catch((thrown) => finished.then(() => Promise.reject(thrown)));
+    } catch (thrown) {
+      finished.then(() => throwUncaught(thrown));
+    }
   }
 
   /**
@@ -246,7 +262,7 @@ class Loop {
     const { id } = run;
     // A held error waits for the outcome, and for a cancellation that is already on its way.
     if (!run.heldError) this.#runs.delete(id);
-    const onDone = run.heldError ? this.#releaseError.bind(this, run) : nothing;
+    const onDone = run.heldError ? this.#releaseError.bind(this, run) : (run.onFinished ?? nothing);
     const onError = (/** @type {any} */ error) => {
       onDone(false);
       if (error.code === 'RING_ACKED') this.#onDiscarded(run);

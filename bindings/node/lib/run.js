@@ -18,6 +18,8 @@ class Run {
   reason = undefined;
   /** An error that is reported unless the job turns out to be cancelled. @type {unknown} */
   heldError = undefined;
+  /** Called when its claim has ended. @type {((_: unknown) => void) | undefined} */
+  onFinished = undefined;
   /** @type {AbortController | undefined} */
   #controller = undefined;
 

@@ -3,6 +3,7 @@
 // Passes incoming messages to the program's handlers. Messages come from the libring node or
 // directly from this instance.
 
+const { safely } = require('../../lib/dispatch.js');
 const { failure } = require('../shared/callbacks.js');
 const { discard, handlerError, replyTo, unpack } = require('../shared/messages.js');
 const { monitoringRoutes } = require('./monitoring.js');
@@ -61,12 +62,12 @@ class Receiver {
     const reply = (error, value) => {
       isAwaited = false;
       if (given) given(error, value);
-      else if (error) log.debug(handlerError(error));
+      else if (error) safely(() => log.debug(handlerError(error)));
       else discard(value);
     };
     const fail = (/** @type {unknown} */ thrown) => {
       if (isAwaited) reply(handlerError(thrown));
-      else log.error(handlerError(thrown));
+      else safely(() => log.error(handlerError(thrown)));
     };
     try {
       const result = this.#handle(/** @type {Request} */ (message), reply);

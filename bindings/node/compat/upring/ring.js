@@ -6,6 +6,7 @@
 // node is open, answers come from the last known ring.
 
 const { setTimeout: delay } = require('node:timers/promises');
+const { safely } = require('../../lib/dispatch.js');
 const { parseAddress } = require('../shared/network.js');
 
 /** @typedef {import('../../index.js').RingNode} RingNode */
@@ -316,12 +317,12 @@ class Ring {
     for (const [address, peer] of this.#announced) {
       if (addresses.has(address)) continue;
       this.#announced.delete(address);
-      this.#events.emit('peerDown', peer);
+      safely(() => this.#events.emit('peerDown', peer));
     }
     for (const [id, peer] of others) {
       if (this.#announced.has(peer.id) || this.#metas.get(id) === undefined) continue;
       this.#announced.set(peer.id, peer);
-      this.#events.emit('peerUp', peer);
+      safely(() => this.#events.emit('peerUp', peer));
     }
   }
 
@@ -336,7 +337,8 @@ class Ring {
     if (!peer) return;
     for (const [start, end] of slots) {
       if (!this.#isEmitting || this.#events.listenerCount(event) === 0) return;
-      this.#events.emit(event, { start: start * SLOTS, end: end * SLOTS, [field]: peer });
+      const range = { start: start * SLOTS, end: end * SLOTS, [field]: peer };
+      safely(() => this.#events.emit(event, range));
     }
   }
 }

@@ -6,6 +6,7 @@
 // node is reopened.
 
 const { EventEmitter } = require('node:events');
+const { safely } = require('../../lib/dispatch.js');
 
 /** @typedef {import('./types.js').Key} Key */
 /** @typedef {import('./types.js').Peer} Peer */
@@ -68,7 +69,7 @@ class Trackers {
     for (const tracked of [...this.#tracked]) this.#checkOne(tracked);
     for (const awaited of [...this.#awaited]) {
       const hasArrived = this.#ring.isMine(this.#ring.slot(awaited.key));
-      if (hasArrived && this.#awaited.delete(awaited)) awaited.callback();
+      if (hasArrived && this.#awaited.delete(awaited)) safely(() => awaited.callback());
     }
   }
 
@@ -76,7 +77,7 @@ class Trackers {
     this.#isClosed = true;
     this.#awaited.clear();
     for (const tracked of [...this.#tracked]) {
-      if (this.#tracked.delete(tracked)) tracked.onMove(null);
+      if (this.#tracked.delete(tracked)) safely(() => tracked.onMove(null));
     }
   }
 
@@ -89,10 +90,10 @@ class Trackers {
     if (isMine) {
       const previous = tracked.next;
       tracked.next = next;
-      if (next && next.id !== previous?.id) tracked.onNext?.(next, previous ?? null);
+      if (next && next.id !== previous?.id) safely(() => tracked.onNext?.(next, previous ?? null));
     } else if (owner) {
       this.#tracked.delete(tracked);
-      tracked.onMove(owner);
+      safely(() => tracked.onMove(owner));
     }
   }
 }
