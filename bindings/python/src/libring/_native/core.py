@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeAlias, T
 
 from libring._errors import RingError, RingForked, error_of
 from libring._native.fields import Fields
+from libring._native.reports import guarded, stops_program
 from libring._native.simulated import SimulatedLoop, simulated_process
 from libring._native.streams import End
 from libring._native.subjects import describe
@@ -314,7 +315,8 @@ class Core:
         """Reports a failure to dispatch one event. Later events are still dispatched."""
         if self.loop is not None:
             text = "libring: an event could not be dispatched"
-            self.loop.call_exception_handler({"message": text, "exception": error})
+            with guarded("logging"):
+                self.loop.call_exception_handler({"message": text, "exception": error})
 
     def _dispatch_event(self, tag: int, event: RawEvent) -> None:
         if event.kind in STREAM_KINDS:
@@ -405,15 +407,6 @@ class Core:
             loop.call_soon_threadsafe(self.release)
         else:
             self.release()
-
-
-def stops_program(error: BaseException) -> bool:
-    """Whether an exception from the application's code must leave the event loop.
-
-    Any other exception, also one that is not an `Exception`, fails only the call of that code.
-    """
-    is_main = threading.current_thread() is threading.main_thread()
-    return is_main and isinstance(error, (KeyboardInterrupt, SystemExit))
 
 
 def runs_here(loop: AbstractEventLoop) -> bool:

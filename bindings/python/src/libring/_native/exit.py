@@ -11,6 +11,7 @@ from os import getpid  # the real one, which a simulation does not replace
 from typing import Final
 
 from libring._native.core import Core
+from libring._native.reports import guarded
 
 
 def watch(node: object, core: Core, name: str) -> None:
@@ -50,7 +51,8 @@ def stop(core: Core) -> None:
 def stop_all() -> None:
     """Runs after every exit handler that was registered after the import of this package."""
     for core in list(unclosed):
-        stop(core)
+        with guarded("stopping a node"):  # its warning may raise
+            stop(core)
     stop_abandoned(is_exiting=True)
 
 

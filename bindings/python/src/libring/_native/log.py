@@ -12,6 +12,7 @@ from asyncio import AbstractEventLoop
 from collections.abc import Callable
 from typing import Any, Final
 
+from libring._native.reports import guarded
 from libring._native.simulated import SimulatedLoop
 from libring._ring import lib
 
@@ -42,11 +43,8 @@ class LogReader:
         self._unfinished = rest.rpartition(START)[2]
         for frame in frames:
             frame = frame.rpartition(START)[2]
-            try:
-                self._write(LEVELS.get(frame[0], logging.INFO), frame[1:].decode(errors="replace"))
-            except Exception as error:  # the other lines are still written
-                context = {"message": "libring: the log function failed", "exception": error}
-                self._loop.call_exception_handler(context)
+            with guarded("logging"):  # the loop's exception handler logs too
+                self._write_frame(frame)
 
     def close(self) -> None:
         """Writes the remaining lines. Called after the node has ended."""
@@ -54,6 +52,13 @@ class LogReader:
             self.read(2 * BUFFER)  # Linux doubles the size of a socket's buffer
             self._loop.remove_reader(self._reader)
         self._reader.close()
+
+    def _write_frame(self, frame: bytes) -> None:
+        try:
+            self._write(LEVELS.get(frame[0], logging.INFO), frame[1:].decode(errors="replace"))
+        except Exception as error:
+            context = {"message": "libring: the log function failed", "exception": error}
+            self._loop.call_exception_handler(context)
 
 
 def open_log(

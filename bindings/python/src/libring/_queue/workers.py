@@ -9,12 +9,12 @@ from contextvars import copy_context
 from typing import Any, NamedTuple, TypeAlias
 
 from libring._errors import error_of
-from libring._native.core import RawEvent, stops_program
+from libring._native.core import RawEvent
+from libring._native.reports import logger, stops_program
 from libring._native.values import Arg, Op, to_nanos_or_zero
 from libring._queue.jobs import Codec, Details, Job, decode
-from libring._request.handlers import logger
 from libring._ring import lib
-from libring._topic.failures import failure_of, trace_of
+from libring._topic.failures import Failed, trace_of, unwrap
 from libring._topic.procs import Link, split_records
 from libring._topic.reporters import LocalReporter, reporters
 from libring._topic.runners import Pool
@@ -76,23 +76,25 @@ class Worker(Work[Offer]):
         finally:
             del reporters[id(token)]
 
-    def _fail(self, claim: Offer, error: BaseException) -> list[Arg]:
-        failed = failure_of(error)
+    def _to_outcome(self, failed: Failed, error: BaseException) -> list[Arg]:
         if failed.kind == "postponed":
             return [Arg(lib.RING_ARG_POSTPONE, to_nanos_or_zero(failed.delay or 0, "delay"))]
         if failed.kind == "disk_full":
             return [Arg(lib.RING_ARG_DISK_FULL, 1)]
-        outcome = [
+        return [
             *failed.to_args(),
             Arg(lib.RING_ARG_PERMANENT, failed.kind == "permanent" or None),
             Arg(lib.RING_ARG_ERROR_TYPE, failed.type.encode(errors="backslashreplace")),
             Arg(lib.RING_ARG_STACK, trace_of(error).encode(errors="backslashreplace")),
         ]
+
+    def _on_failed(self, claim: Offer, failed: Failed, error: BaseException) -> None:
+        if failed.kind in ("postponed", "disk_full"):
+            return
         if failed.is_fenced:
-            self._fenced[claim.run] = error
+            self._fenced[claim.run] = unwrap(error)
         else:
-            self._report(claim, error)
-        return outcome
+            self._report(claim, unwrap(error))
 
     def _on_finished(self, claim: Offer, end: RawEvent) -> None:
         fenced = self._fenced.pop(claim.run, None)

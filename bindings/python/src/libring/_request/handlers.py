@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 import re
 from collections.abc import AsyncIterable, Awaitable, Callable, Mapping
 from contextlib import suppress
 from typing import Any, Final, TypeAlias
 
 from libring._errors import Conflict, HandlerError, RingError
-from libring._native.core import Core, RawEvent, stops_program
+from libring._native.core import Core, RawEvent
+from libring._native.reports import logger, stops_program
 from libring._native.values import Body, Op, to_text
 from libring._request.messages import Request, Response
 from libring._ring import lib
@@ -141,16 +141,21 @@ async def finish(request: Request, answer: Awaitable[Response | Body] | Response
 
 def fail(request: Request, error: BaseException) -> None:
     """Sends an error response, and logs the error unless it is a `HandlerError`."""
-    if isinstance(error, HandlerError):
-        response = error
-    else:
-        logger.error("the handler of route %r failed", request.route, exc_info=error)
-        response = HandlerError(0, f"{type(error).__name__}: {error}")
+    response = error if isinstance(error, HandlerError) else HandlerError(0, describe(error))
     with suppress(RingError):  # the caller may be gone
         if not request.is_answered:
             request.fail(response)
+    if response is not error:
+        logger.error("the handler of route %r failed", request.route, exc_info=error)
     if stops_program(error):
         raise error
+
+
+def describe(error: BaseException) -> str:
+    try:
+        return f"{type(error).__name__}: {error}"
+    except Exception:  # its `__str__` has failed
+        return type(error).__name__
 
 
 def refuse(request: Request) -> Body:
@@ -182,4 +187,3 @@ def fits(pattern: Any, value: Any) -> bool:
 
 
 REQUEST: Final = lib.RING_EV_REQUEST
-logger: Final = logging.getLogger("libring")

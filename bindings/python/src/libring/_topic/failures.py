@@ -44,6 +44,10 @@ class PermanentError(Exception):
     __module__ = "libring"
 
 
+class PermanentCause(PermanentError):
+    """Makes its cause permanent. Only the cause is stored and reported."""
+
+
 class Failed(NamedTuple):
     """What the library needs of a handler's exception, which itself may not be picklable."""
 
@@ -78,7 +82,7 @@ def failure_of(error: BaseException) -> Failed:
         error = error.exceptions[0]
     if isinstance(error, FailedInProcess):
         return error.failed
-    failed = Failed(to_error_text(error), type_of(error), is_fenced(error))
+    failed = Failed(to_error_text(unwrap(error)), type_of(error), is_fenced(error))
     if isinstance(error, Retry):
         return failed._replace(delay=error.delay)
     if isinstance(error, Postpone):
@@ -88,9 +92,14 @@ def failure_of(error: BaseException) -> Failed:
     return failed._replace(kind="disk_full") if isinstance(error, DiskFull) else failed
 
 
+def unwrap(error: BaseException) -> BaseException:
+    cause = error.__cause__
+    return cause if isinstance(error, PermanentCause) and cause is not None else error
+
+
 def type_of(error: BaseException) -> str:
     """The name of an exception's class, or of the cause that it merely wraps."""
-    if type(error) in (PermanentError, Retry) and error.__cause__ is not None:
+    if type(error) in (PermanentCause, PermanentError, Retry) and error.__cause__ is not None:
         error = error.__cause__
     module = type(error).__module__
     return PREFIXES.get(module, f"{module}.") + type(error).__qualname__
@@ -113,6 +122,7 @@ def trace_of(error: BaseException) -> str:
     """The traceback with all causes, without the frames of this package above the handler."""
     if isinstance(error, FailedInProcess):
         return error.trace
+    error = unwrap(error)
     trace = error.__traceback__
     while trace and trace.tb_frame.f_globals.get("__name__", "").startswith(CALLERS):
         trace = trace.tb_next
@@ -123,4 +133,4 @@ def trace_of(error: BaseException) -> str:
 
 # The modules whose classes are known by another name. A pool's process renames the main module.
 PREFIXES: Final = {"builtins": "", "libring._errors": "libring.", "__mp_main__": "__main__."}
-CALLERS: Final = ("libring._", "asyncio.")
+CALLERS: Final = ("libring._", "libring.django.", "asyncio.")

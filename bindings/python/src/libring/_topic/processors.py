@@ -9,10 +9,10 @@ from typing import Final
 
 from libring._errors import error_of
 from libring._native.core import RawEvent
+from libring._native.reports import logger
 from libring._native.values import Arg, Op, to_text
-from libring._request.handlers import logger
 from libring._ring import lib
-from libring._topic.failures import failure_of
+from libring._topic.failures import Failed
 from libring._topic.proc_options import ProcOptions, warn_of_offset
 from libring._topic.procs import Claim, Link, Proc
 from libring._topic.records import RunningBatch
@@ -49,9 +49,8 @@ class Processor(Work[Claim]):
     def _to_input(self, claim: Claim) -> RunningBatch:
         return RunningBatch(list(claim.logs), claim.topic, claim.token, claim.reclaims)
 
-    def _fail(self, claim: Claim, error: BaseException) -> list[Arg]:
-        self._report(claim, error)
-        return failure_of(error).to_args()
+    def _to_outcome(self, failed: Failed, error: BaseException) -> list[Arg]:
+        return failed.to_args()
 
     def _report(self, claim: Claim, error: BaseException) -> None:
         text = "the processor of %s failed at %s"

@@ -15,10 +15,11 @@ from functools import partial
 from typing import Any, Final, Generic, NamedTuple, Self, TypeVar
 
 from libring._errors import RingError, error_of
-from libring._native.core import REFUSED, SPLIT, Answer, RawEvent, runs_here, stops_program
+from libring._native.core import REFUSED, SPLIT, Answer, RawEvent, runs_here
+from libring._native.reports import logger, stops_program
 from libring._native.values import Arg, Duration, Op, to_nanos, to_nanos_or_zero
-from libring._request.handlers import logger
 from libring._ring import ffi, lib
+from libring._topic.failures import Failed, failure_of
 from libring._topic.procs import Link
 from libring._topic.runners import Input, Pool, ProcessRunner, Runner
 
@@ -183,12 +184,12 @@ class Work(ABC, Generic[C]):
             working.set_result(None)
         elif event.kind == lib.RING_EV_RUN_CANCELLED and (run := self._runs.get(event.id)):
             run.input._is_cancelled, self._runs[event.id] = True, run._replace(cause=data)
+            if not run.runner.is_on_thread:
+                run.task.cancel()
             if event.status == lib.RING_TIMEOUT:
                 self._report(run.claim, TimeoutError(data.decode()))
             elif event.status != lib.RING_CANCELLED and event.b != JOB_CANCELLED:
                 self._report(run.claim, error_of(event.status, data))
-            if not run.runner.is_on_thread:
-                run.task.cancel()
 
     async def _serve(self, id: int, claim: C) -> None:
         await self._is_ready.wait()
@@ -217,10 +218,12 @@ class Work(ABC, Generic[C]):
                 raise
             if cause := self._runs[id].cause:
                 outcome = [Arg(lib.RING_ARG_ERROR, cause)]
-            elif isinstance(error, asyncio.CancelledError):
-                outcome = self._fail(run.claim, RuntimeError("the handler was cancelled"))
             else:
-                outcome = self._fail(run.claim, error)
+                if isinstance(error, asyncio.CancelledError):
+                    error = RuntimeError("the handler was cancelled")
+                failed = failure_of(error)
+                outcome = self._to_outcome(failed, error)
+                self._on_failed(run.claim, failed, error)
         finally:
             del self._runs[id]
             self._finish(id, run.claim, outcome)
@@ -250,8 +253,11 @@ class Work(ABC, Generic[C]):
     def _to_input(self, claim: C) -> Input: ...
 
     @abstractmethod
-    def _fail(self, claim: C, error: BaseException) -> list[Arg]:
-        """Reports the exception of a handler, and returns the outcome of its run."""
+    def _to_outcome(self, failed: Failed, error: BaseException) -> list[Arg]: ...
+
+    def _on_failed(self, claim: C, failed: Failed, error: BaseException) -> None:
+        """Receives the exception of a handler, once the outcome of its run is decided."""
+        self._report(claim, error)
 
     @abstractmethod
     def _report(self, claim: C, error: BaseException) -> None:
