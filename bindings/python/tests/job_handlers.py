@@ -3,6 +3,8 @@
 import asyncio
 import math
 import os
+import signal
+import sys
 import time
 from contextlib import suppress
 from contextvars import ContextVar
@@ -130,3 +132,17 @@ def decline(job: Job[None]) -> None:
         raise KeyError("card" * (2000 if job.attempt == 3 else 1))
     except KeyError as error:
         raise (PermanentError if job.attempt == 4 else Declined)("no payment") from error
+
+
+def close_stdout(job: Job[None]) -> None:
+    sys.stdout.close()
+
+
+def terminate_forks(job: Job[None]) -> None:
+    """Signals each child at once, before it can have reset its handlers."""
+    for _ in range(10):
+        if (child := os.fork()) == 0:
+            time.sleep(5)
+            os._exit(0)
+        os.kill(child, signal.SIGTERM)
+        assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == -signal.SIGTERM

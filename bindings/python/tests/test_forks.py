@@ -10,8 +10,9 @@ from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPConnection
 from pathlib import Path
 
+import job_handlers
 import pytest
-from helpers import find_ports, run_python
+from helpers import find_ports, one, run_python
 
 HERE = Path(__file__).parent
 OPEN = """
@@ -171,3 +172,12 @@ node.partition("users").put("ada", "countess")
 def test_a_node_that_is_open_at_exit_is_reported() -> None:
     ended = run_python(OPEN + "node = one(name='left')", warnings="default")
     assert "ResourceWarning: the node 'left' was not closed" in ended.stderr
+
+
+async def test_a_fork_of_a_handlers_process_misses_no_signal() -> None:
+    async with one() as node:
+        queue = node.queue("forks")
+        await queue.configure(attempts=1, keep_completed=600)
+        async with queue.work(job_handlers.terminate_forks, processes=True, concurrency=1):
+            info = await queue.wait(await queue.add(None), timeout=60)
+    assert info and info.state == "completed"

@@ -24,9 +24,10 @@ from multiprocessing.process import BaseProcess
 from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
 from libring._native.core import in_thread
+from libring._native.reports import guarded, logger
+from libring._native.signals import STOP_SIGNALS, handle_stop_signals
 from libring._native.simulated import refuse_if_simulated
 from libring._native.values import to_count
-from libring._request.handlers import logger
 from libring._results import collect, complete
 from libring._topic.failures import Failed, FailedInProcess, failure_of, trace_of
 from libring._topic.records import Batch, to_bodies
@@ -339,18 +340,18 @@ def serve(channel: socket.socket) -> None:
                 failed, trace = failure_of(error), trace_of(error)
                 answer = Raised(failed, trace, not isinstance(error, Exception))
             running.clear()
-            print(end="", flush=True)  # the process may be killed after its answer
-            print(end="", flush=True, file=sys.stderr)
+            for stream in (sys.stdout, sys.stderr):  # the process may be killed after its answer
+                with guarded("flushing a handler's output"):
+                    print(end="", flush=True, file=stream)
             send(answer)
 
 
 def leave_signals_to_parent() -> None:
     """Ignores a supervisor's stop signals, because the parent process decides when runs end."""
-    for number, usual in STOP_SIGNALS.items():
-        # Avoid SIG_IGN: programs that the handler starts would inherit it and ignore SIGTERM.
-        signal.signal(number, lambda *_: None)
+    # Avoid SIG_IGN: programs that the handler starts would inherit it and ignore SIGTERM.
+    handle_stop_signals(lambda *_: None)
+    for number in STOP_SIGNALS:
         signal.siginterrupt(number, False)
-        os.register_at_fork(after_in_child=partial(signal.signal, number, usual))
 
 
 def end_with_parent(running: threading.Event) -> None:
@@ -367,10 +368,6 @@ def end_with_parent(running: threading.Event) -> None:
 current: Final = threading.local()
 # Seconds between the attempts to start a process.
 START_PAUSE: Final = 2.56
-STOP_SIGNALS: Final[dict[int, Any]] = {
-    signal.SIGINT: signal.default_int_handler,
-    signal.SIGTERM: signal.SIG_DFL,
-}
 SIZE: Final = struct.Struct("=Q")
 # Seconds to wait for a killed process to exit. If it takes longer, `multiprocessing` reaps it
 # later.
