@@ -13,7 +13,8 @@ A *host* is a machine with a name, a disk and at most one process. The *scenario
 its own, which has no faults. Hosts share the global variables of the test's process, and a restart
 does not reset those.
 
-Import this module before the application, so that its global locks work on simulated threads.
+Import this module before the application, so that the global locks that it creates, and the clocks
+that it imports, are simulated.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from typing import Any, TypeAlias, TypeVar, Unpack
 from libring._native.values import Duration, to_count, to_flag, to_nanos, to_nanos_or_zero
 from libring._options import NodeOptions, Options
 from libring._ring import lib
-from libring.simulation import _order, _pools, _waits
+from libring.simulation import _clocks, _descriptors, _ids, _order, _pools, _signals, _waits
 from libring.simulation._process import chosen_host, current_process
 from libring.simulation._report import LastRunLog
 from libring.simulation._run import Features, Run
@@ -256,12 +257,16 @@ CAUSES = (
     ("threads", "threads (pass `threads=True`)"),
     ("entropy", "`uuid`, `secrets` and `os.urandom` (pass `entropy=True`)"),
     ("dates", "`datetime.now` (install `libring[simulation]`, and pass `dates=True`)"),
-    (None, "functions imported from `time` before the run"),
+    (None, "functions imported from `time` before `libring.simulation`"),
     (None, "the order of a set of objects"),
     (None, "rows that an earlier run has left in a database"),
 )
 ENTROPY_ADVICE = "\nPass `entropy=True` to `simulate` to seed `uuid4`, `secrets` and `os.urandom`."
 
-_waits.install()
+_waits.install()  # first, because it keeps the real `time.monotonic`
+_clocks.install()
+_ids.install()
+_signals.install()
+_descriptors.install()
 _pools.install()
 _order.install()

@@ -16,10 +16,11 @@ from contextvars import copy_context
 from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVarTuple
 from weakref import WeakSet
 
+from libring._native.reports import guarded
 from libring._native.simulated import SimulatedLoop
-from libring._ring import ffi, lib
+from libring._ring import ffi
 from libring.simulation._report import format_error, format_task
-from libring.simulation._series import SCENARIO, text_of
+from libring.simulation._series import text_of
 from libring.simulation._threads import SPINS_MAX, ProcessEnded, current_thread
 
 if TYPE_CHECKING:
@@ -91,7 +92,8 @@ class ProcessLoop(SimulatedLoop):
         for task in tasks:
             task._log_destroy_pending = False  # type: ignore[attr-defined]
             with suppress(Exception, BaseExceptionGroup, SystemExit, asyncio.CancelledError):
-                task.get_coro().close()
+                if (work := task.get_coro()) is not None:
+                    work.close()
 
     def log_callback(self, write: Callable[[int, str], object]) -> object:
         def on_line(_: object, level: int, line: Any) -> None:
@@ -186,7 +188,8 @@ class ProcessLoop(SimulatedLoop):
             with self.run.entered(self.host) if not self.run.has_ended else nullcontext():
                 self.run.fail(format_error(error))
         elif not (self.run.has_ended or self.run.aborted_by or isinstance(error, ProcessEnded)):
-            super().call_exception_handler(context)
+            with guarded("logging"):
+                super().call_exception_handler(context)
 
 
 class HostLoop(ProcessLoop):
@@ -204,10 +207,7 @@ class HostLoop(ProcessLoop):
         try:
             self.run_forever()
         except SystemExit as error:
-            if error.code or self.host == SCENARIO:
-                self.run.fail(format_error(error))
-            else:
-                self.run.fault(lib.RING_FAULT_EXIT, self.host)
+            self.process.exit(error.code, format_error(error))
 
     def select(self, timeout: float | None) -> list[asyncio.Handle]:
         now = self.run.now

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import itertools
+import signal
 import traceback
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
@@ -16,9 +17,11 @@ from libring._native.core import Core
 from libring._native.exit import opening, unwatch
 from libring._native.simulated import SimulatedProcess, processes
 from libring._ring import lib
+from libring.simulation._clocks import BoundClock
 from libring.simulation._loop import HostLoop, ProcessLoop
 from libring.simulation._report import format_frames, silence
 from libring.simulation._runners import print_uncaptured
+from libring.simulation._series import SCENARIO
 from libring.simulation._threads import STUCK_AFTER, HostThread, ProcessEnded, current_thread
 
 if TYPE_CHECKING:
@@ -43,6 +46,8 @@ class Process(SimulatedProcess):
         """The end of a pause or a stall."""
         self.slept = 0.0
         """The real seconds for which `time.sleep` has blocked the current turn."""
+        self.clock = BoundClock(run)
+        self.signal_handlers: dict[int, object] = {}
         self.loops: list[ProcessLoop] = []
         self.loop = HostLoop(self)
         self._cores: list[Core] = []
@@ -50,6 +55,13 @@ class Process(SimulatedProcess):
 
     def threads(self) -> list[HostThread]:
         return [thread for thread in self.run.threads.values() if thread.process is self]
+
+    def exit(self, status: object, report: str) -> None:
+        """Ends the process after this turn, or fails the run with `report`."""
+        if status or self.host == SCENARIO:
+            self.run.fail(report)
+        else:
+            self.run.fault(lib.RING_FAULT_EXIT, self.host)
 
     def end(self) -> None:
         """Frees the nodes, and then unwinds the threads. No task runs."""
@@ -62,6 +74,7 @@ class Process(SimulatedProcess):
             unwatch(core)
             lib.py_node_free(core.node)
             core.release()
+        self.signal_handlers = dict.fromkeys(self.signal_handlers, signal.SIG_IGN)
         if threads := self.threads():
             with silence(), acting_as(self):
                 for thread in threads:
@@ -85,6 +98,7 @@ class Process(SimulatedProcess):
             stack = format_frames(traceback.extract_stack())
             print_uncaptured(f'libring: on host "{self.host}", {BLOCKED_LOOP}\n{stack}')
         self.slept += seconds
+        self.clock.after_real_wait(seconds)
 
     # The package
 

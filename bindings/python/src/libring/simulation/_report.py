@@ -39,6 +39,17 @@ def format_frames(frames: Sequence[FrameSummary]) -> str:
     return "".join(format_list(shown[-FRAMES_MAX:]))
 
 
+def format_call(frames: Sequence[FrameSummary]) -> str:
+    """The application's frames, and the innermost ones of the library in which it is blocked."""
+    inner: list[FrameSummary] = []
+    for frame in frames:
+        if is_application(frame):
+            inner.clear()
+        elif not frame.filename.startswith(PACKAGE):
+            inner.append(frame)
+    return format_frames(frames) + "".join(format_list(inner[-FRAMES_MAX:]))
+
+
 def format_task(task: asyncio.Task[Any]) -> str:
     """Where a task waits. `Task.get_stack` has only the outermost frame."""
     frames = []

@@ -20,8 +20,10 @@ from unittest.mock import patch
 from libring._native.simulated import real_threads
 from libring._ring import ffi, lib
 from libring.simulation._anyio import adapted_anyio, forget_anyio_loops
+from libring.simulation._children import adapted_children
 from libring.simulation._clocks import virtual_clocks, virtual_dates
-from libring.simulation._ids import seeded_entropy, simulated_process_ids
+from libring.simulation._descriptors import watched_descriptors
+from libring.simulation._ids import adapted_psutil
 from libring.simulation._loop import HostLoop, ProcessLoop
 from libring.simulation._order import ordered_as_completed
 from libring.simulation._process import Process, acting_as
@@ -55,7 +57,9 @@ class Run:
         self.entropy = random.Random(f"entropy of seed {seed}")
         """A separate stream, so that drawing an id does not change the schedule."""
         self.threads: dict[threading.Thread, HostThread] = {}
+        self.suspects = series.suspects
         self.has_real_threads = False
+        self.has_virtual_dates = False
         self.has_ended = False
         self.aborted_by: BaseException | None = None
         self.intruded: ProcessLoop | None = None
@@ -110,10 +114,10 @@ class Run:
             warnings.filterwarnings("error", UNAWAITED_CHAOS)
             stack.enter_context(ordered_as_completed())
             stack.enter_context(adapted_anyio())
+            stack.enter_context(adapted_children())
+            stack.enter_context(watched_descriptors())
             if self.features.threads:
-                stack.enter_context(simulated_process_ids())
-            if self.features.entropy:
-                stack.enter_context(seeded_entropy())
+                stack.enter_context(adapted_psutil())
             if self.features.dates:
                 stack.enter_context(virtual_dates(self))
             yield

@@ -12,6 +12,7 @@ from typing import Any, Final
 from libring._errors import error_of
 from libring._native.core import new_error
 from libring._ring import ffi, lib
+from libring.simulation._suspects import Suspects
 
 
 class SimulationError(AssertionError):
@@ -29,6 +30,7 @@ class Series:
         self._settings = {**settings, "command": view(command), "causes": view(causes)}
         self._cleanup = ExitStack()
         self.handle: Any = ffi.NULL
+        self.suspects = Suspects()
 
     def __enter__(self) -> Series:
         with ExitStack() as stack:
@@ -59,7 +61,7 @@ class Series:
         seed = ffi.new("uint64_t *")
         status = lib.ring_sim_next(self.handle, seed)
         if status == lib.RING_HALTED:
-            raise SimulationError(self.message(), seed[0])
+            raise SimulationError(self.suspects.explain(self.message()), seed[0])
         return int(seed[0]) if status == lib.RING_AGAIN else None
 
     def call(self, function: Callable[..., int], *arguments: object) -> int:

@@ -23,7 +23,7 @@ from unittest.mock import patch
 import libring.sync  # noqa: F401  # so that `relayed_library` finds its modules
 from libring import _ring
 from libring._native.simulated import processes
-from libring.simulation._report import format_error, format_frames
+from libring.simulation._report import format_call, format_error, format_frames
 from libring.simulation._runners import print_uncaptured
 
 if TYPE_CHECKING:
@@ -40,6 +40,8 @@ class HostThread:
     def __init__(self, process: Process, thread: threading.Thread) -> None:
         self.process = process
         self._thread = thread
+        target = getattr(thread, "_target", None) or type(thread)
+        self._module = str(getattr(target, "__module__", None) or type(thread).__module__)
         self._is_ready: Callable[[], object] = never
         self._deadline: float = 0
         self._resumes = 0
@@ -61,6 +63,8 @@ class HostThread:
 
     def turn(self) -> None:
         """Runs the thread until it waits. If its process has ended, this is its last turn."""
+        if self.process.has_ended:
+            self.process.run.suspects.add_thread(self._thread, self._module)
         was_interrupted = self._has_turn
         if not was_interrupted:
             self._has_turn = True
@@ -68,7 +72,7 @@ class HostThread:
         if not self._serve(INTERRUPTED_WAIT if was_interrupted else STUCK_AFTER):
             if was_interrupted:
                 return self._abandon()
-            print_uncaptured(STUCK.format(self.process.host, STUCK_AFTER, self.stack()))
+            print_uncaptured(STUCK.format(self.process.host, STUCK_AFTER, self.stack(format_call)))
             self._serve(None)
         if self._is_exiting:
             self._join()
@@ -76,9 +80,9 @@ class HostThread:
             self._abandon()
         self._has_turn = False
 
-    def stack(self) -> str:
+    def stack(self, format: Callable[[traceback.StackSummary], str] = format_frames) -> str:
         frame = sys._current_frames().get(self._thread.ident or 0)
-        return format_frames(traceback.extract_stack(frame)) if frame else ""
+        return format(traceback.extract_stack(frame)) if frame else ""
 
     def _serve(self, timeout: float | None) -> bool:
         """Makes the thread's native calls. Returns whether its turn has ended in time."""

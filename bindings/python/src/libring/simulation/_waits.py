@@ -61,7 +61,10 @@ class BaseLock(metaclass=Substitute):
     def acquire(self, blocking: bool = True, timeout: float = -1) -> bool:
         process = waiting_process()
         if process is None or not blocking or (timeout <= 0 and timeout != -1):
-            return bool(self._real.acquire(blocking, timeout))
+            is_acquired = bool(self._real.acquire(blocking, timeout))
+            if not is_acquired and timeout > 0 and (process := current_process()):
+                process.clock.after_real_wait(timeout)
+            return is_acquired
         # A thread competes with earlier waiters, which could otherwise starve.
         must_compete = self._waiters and not process.has_ended
         if not self._is_reentry() and (must_compete or not self._is_free()):
@@ -123,7 +126,12 @@ class SimpleQueue(queue.SimpleQueue[T], metaclass=Substitute):
         if block and self.empty() and (timeout or 0) >= 0 and (process := waiting_process()):
             process.wait(self.qsize, timeout)
             block = False
-        return super().get(block, timeout)
+        try:
+            return super().get(block, timeout)
+        except queue.Empty:
+            if block and timeout and (process := current_process()):
+                process.clock.after_real_wait(timeout)
+            raise
 
     def get_nowait(self) -> T:
         return SimpleQueue.get(self, False)
