@@ -6,6 +6,7 @@ import os
 import re
 import signal
 import socket
+import sqlite3
 import subprocess
 import sys
 import time
@@ -170,6 +171,50 @@ def test_a_cancelled_task_has_failed(tasks: Any, member: libring.sync.Node) -> N
 def test_database_connections_are_closed_after_each_task(tasks: Any) -> None:
     for _ in range(2):
         assert reach(tasks.count_open_connections.enqueue(), "SUCCESSFUL").return_value == 1
+
+
+def test_a_connection_that_cannot_close_does_not_repeat_its_task(tasks: Any) -> None:
+    assert reach(tasks.break_connection.enqueue(), "SUCCESSFUL").attempts == 1
+
+
+def test_tasks_share_no_local_state(tasks: Any) -> None:
+    first, second = (reach(tasks.identify_locals.enqueue(), "SUCCESSFUL") for _ in range(2))
+    assert set(first.return_value).isdisjoint(second.return_value)
+
+
+@pytest.mark.parametrize("delay", [0, 0.2])
+def test_a_forked_child_has_the_default_signal_handlers(tasks: Any, delay: float) -> None:
+    assert reach(tasks.terminate_child.enqueue(delay), "SUCCESSFUL").return_value == -signal.SIGTERM
+
+
+def test_a_job_stores_the_exception_of_its_task(tasks: Any, member: libring.sync.Node) -> None:
+    result = reach(tasks.fail.enqueue("builtins.ValueError"), "FAILED")
+    info = member.queue("default").get(job_id(result))
+    assert info and str(info.last_error).startswith("ValueError: no such mailbox")
+    assert "Permanent" not in str(info.failures)
+
+
+def test_a_log_handler_may_use_the_database(tasks: Any) -> None:
+    with worker("logged", env={**os.environ, "MAILER_LOG": "DatabaseLog"}) as process:
+        reach(tasks.fail.using(queue_name="logged").enqueue("builtins.ValueError"), "FAILED")
+        process.terminate()
+        assert process.wait(TIMEOUT) == 0
+    with closing(sqlite3.connect(settings.FOLDER / "db")) as database:
+        [[line]] = database.execute("SELECT line FROM log WHERE line LIKE 'attempt 1 of job%'")
+    assert line.endswith("ValueError: no such mailbox")
+
+
+def test_a_broken_log_changes_no_outcome(tasks: Any) -> None:
+    failed = tasks.fail.using(queue_name="unlogged").enqueue("builtins.ValueError")
+    passed = tasks.echo.using(queue_name="unlogged").enqueue(receiver_fails_at="SUCCESSFUL")
+    with worker("unlogged", env={**os.environ, "MAILER_LOG": "BrokenLog"}):
+        assert [it.exception_class for it in reach(failed, "FAILED").errors] == [ValueError]
+        assert reach(passed, "SUCCESSFUL").attempts == 1
+
+
+def test_the_worker_runs_in_a_simulation() -> None:
+    with python("simulated.py", stdout=subprocess.PIPE) as process:
+        assert process.communicate(timeout=5 * TIMEOUT)[0] == "passed\n"
 
 
 def test_an_invalid_task_is_not_enqueued(tasks: Any, member: libring.sync.Node) -> None:

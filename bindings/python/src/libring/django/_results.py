@@ -132,7 +132,7 @@ def update(result: TaskResult[..., Any], **fields: object) -> None:
         object.__setattr__(result, name, value)
 
 
-# The message of the `PermanentError` in which a worker wraps a task's exception.
+# The message of the `PermanentError` in which a worker of 0.5.0 wraps a task's exception.
 TASK_FAILED: Final = "the task has failed"
 CANCELLED: Final = TaskError(
     exception_class_path="libring.Cancelled", traceback="the job was cancelled"

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import threading
 import traceback
+from contextvars import Context
 from datetime import UTC, datetime
 from typing import Any
 
-from django.db import connections
 from django.tasks import TaskContext, TaskResult, TaskResultStatus
 from django.tasks.base import TaskError
 from django.tasks.signals import task_finished, task_started
@@ -15,9 +15,12 @@ from django.utils import timezone
 from django.utils.json import normalize_json
 
 import libring.sync
-from libring import Job, PermanentError, Postpone, Retry
+from libring import Job, Postpone, Retry
+from libring._native.reports import guarded
+from libring._topic.failures import PermanentCause
 from libring.django._backend import RingBackend
-from libring.django._results import TASK_FAILED, add_attempt, add_failures, from_payload, update
+from libring.django._log import close_connections
+from libring.django._results import add_attempt, add_failures, from_payload, update
 
 
 class TaskRunner:
@@ -31,8 +34,12 @@ class TaskRunner:
 
     def start(self, concurrency: int) -> libring.sync.Worker:
         self._queue.configure(**self._backend.queue_settings)
+        # Tasks would share what the caller's context holds, such as its cache connections.
+        empty = Context()
         # A thread cannot be interrupted, so after a time limit the task would run twice at once.
-        return self._queue.work(self._handle, concurrency=concurrency, max_run_time="never")
+        return empty.run(
+            self._queue.work, self._handle, concurrency=concurrency, max_run_time="never"
+        )
 
     def _handle(self, job: Job[Any]) -> None:
         self.threads.add(threading.get_ident())
@@ -41,7 +48,7 @@ class TaskRunner:
         finally:
             self.threads.remove(threading.get_ident())
             # No later task can use this thread's connections, whatever their CONN_MAX_AGE.
-            connections.close_all()
+            close_connections()
 
     def _begin(self, job: Job[Any]) -> TaskResult[..., Any]:
         """A failure here is retried: during a deployment, another worker may know the task."""
@@ -67,7 +74,7 @@ class TaskRunner:
             result.errors.append(TaskError(exception_class_path=path, traceback=trace))
             # Django's receiver logs the exception that is being handled.
             self._finish(job, result, TaskResultStatus.FAILED)
-            raise PermanentError(TASK_FAILED) from error
+            raise PermanentCause from error
         update(result, _return_value=value)
         self._finish(job, result, TaskResultStatus.SUCCESSFUL)
 
@@ -76,5 +83,6 @@ class TaskRunner:
     ) -> None:
         update(result, status=status, finished_at=timezone.now())
         if not job.cancelled:
-            # An exception of a receiver must not make the task run again.
-            task_finished.send_robust(type(self._backend), task_result=result)
+            # An exception of a receiver must not make the task run again. Django logs it.
+            with guarded("reporting a finished task"):
+                task_finished.send_robust(type(self._backend), task_result=result)

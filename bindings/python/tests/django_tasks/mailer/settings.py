@@ -19,3 +19,11 @@ TASKS = {
     "immediate": {"BACKEND": "django.tasks.backends.immediate.ImmediateBackend"},
 }
 TIME_ZONE = "Asia/Tokyo"
+
+if handler := os.environ.get("MAILER_LOG"):
+    LOGGING = {
+        "version": 1,
+        "disable_existing_loggers": False,
+        "handlers": {"own": {"class": f"mailer.log.{handler}", "level": "WARNING"}},
+        "root": {"handlers": ["own"]},
+    }

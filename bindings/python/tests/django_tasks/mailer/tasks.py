@@ -3,20 +3,24 @@
 from __future__ import annotations
 
 import asyncio
+import multiprocessing
+import signal
 import time
 from typing import Any
 
 from django.conf import settings
+from django.core.cache import caches
 from django.db import connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.dispatch import receiver
-from django.tasks import TaskContext, TaskResult, task
+from django.tasks import TaskContext, TaskResult, task, task_backends
 from django.tasks.signals import task_enqueued, task_finished, task_started
 from django.utils.module_loading import import_string
 
 import libring
 
 used_connections: list[BaseDatabaseWrapper] = []
+used_locals: list[object] = []
 marks: list[int] = []
 
 
@@ -74,6 +78,32 @@ def count_open_connections() -> int:
     connections["default"].ensure_connection()
     used_connections.append(connections["default"])
     return sum(used.connection is not None for used in used_connections)
+
+
+@task
+def identify_locals() -> list[int]:
+    own = [caches["default"], task_backends["default"], connections["default"]]
+    used_locals.extend(own)  # so that no address is reused
+    return [id(it) for it in own]
+
+
+@task
+def break_connection() -> None:
+    vars(connections["default"])["close"] = lambda: 1 / 0
+
+
+@task
+def terminate_child(delay: float) -> int | None:
+    def main() -> None:
+        assert signal.getsignal(signal.SIGINT) is signal.default_int_handler
+        time.sleep(10)
+
+    child = multiprocessing.get_context("fork").Process(target=main)
+    child.start()
+    time.sleep(delay)
+    child.terminate()
+    child.join()
+    return child.exitcode
 
 
 def undecorated() -> None:

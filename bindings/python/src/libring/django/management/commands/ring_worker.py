@@ -8,18 +8,21 @@ import os
 import signal
 from argparse import ArgumentParser
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import closing, suppress
 from queue import SimpleQueue
 from threading import Thread
-from typing import Any, Final
+from typing import Any
 
 from django.core.management.base import BaseCommand, CommandError
 from django.tasks import DEFAULT_TASK_BACKEND_ALIAS, task_backends
 
 import libring.sync
 from libring import RingError
+from libring._native.signals import STOP_SIGNALS, handle_stop_signals
+from libring._native.simulated import simulated_process
 from libring.django._backend import RingBackend
 from libring.django._clients import close_clients
+from libring.django._log import LogThread
 from libring.django._runner import TaskRunner
 
 
@@ -50,18 +53,21 @@ class Command(BaseCommand):
         queues = select_queues(backend, options["queues"])
         if not 0 <= options["stop_timeout"] < math.inf:
             raise CommandError("--stop-timeout: expected a finite number of seconds, at least 0")
-        try:
-            runners = [TaskRunner(backend, queue) for queue in queues]
-        except (RingError, TypeError, ValueError) as error:
-            raise CommandError(error) from error
-        self._announce(f"{backend.node.name} runs the tasks of {', '.join(queues)}")
-        cause = self._work(runners, options["concurrency"], options["stop_timeout"])
+        with closing(LogThread()):
+            try:
+                runners = [TaskRunner(backend, queue) for queue in queues]
+            except (RingError, TypeError, ValueError) as error:
+                raise CommandError(error) from error
+            self._announce(f"{backend.node.name} runs the tasks of {', '.join(queues)}")
+            cause = self._work(runners, options["concurrency"], options["stop_timeout"])
         if any(runner.threads for runner in runners):
             # A normal exit would wait for thread pools, such as that of an async task, while
             # another worker runs the same task.
             self._announce(f"{cause or '--stop-timeout has passed'}: aborting the running tasks")
             close_clients()
-            logging.shutdown()
+            if simulated_process() is None:  # hosts share the test's handlers
+                with suppress(Exception):
+                    logging.shutdown()
             os._exit(1 if cause else 0)
         if cause:
             raise CommandError(cause) from cause
@@ -72,8 +78,7 @@ class Command(BaseCommand):
         """Stops all workers at a signal, or when one fails. Returns that worker's error."""
         ends: SimpleQueue[Exception | None] = SimpleQueue()  # `put` is safe in a signal handler
         workers: list[libring.sync.Worker] = []
-        for number in STOP_SIGNALS:
-            signal.signal(number, lambda *_: ends.put(None))
+        handle_stop_signals(lambda *_: ends.put(None))
         try:
             for runner in runners:
                 workers.append(worker := runner.start(concurrency))
@@ -90,7 +95,7 @@ class Command(BaseCommand):
         return cause
 
     def _announce(self, line: str) -> None:
-        with suppress(BrokenPipeError):  # Ctrl-C also ends the reader of a pipe
+        with suppress(OSError, ValueError):  # a broken pipe, a full disk or a closed file
             self.stdout.write(line)
             self.stdout.flush()
 
@@ -109,6 +114,3 @@ def select_queues(backend: RingBackend, requested: list[str]) -> list[str]:
     if backend.queues and (unknown := queues - backend.queues):
         raise CommandError(f"the queue {min(unknown)!r} is not in the backend's QUEUES")
     return sorted(queues)
-
-
-STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
