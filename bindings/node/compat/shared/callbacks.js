@@ -31,6 +31,20 @@ function settle(promise, callback) {
 }
 
 /**
+ * Runs a listener or a logger. Its error is uncaught, but does not interrupt the caller.
+ * @param {() => void} run
+ */
+function safely(run) {
+  try {
+    run();
+  } catch (error) {
+    process.nextTick(() => {
+      throw error;
+    });
+  }
+}
+
+/**
  * Creates an error that has the properties of a `RingError`.
  * @param {import('../../index.js').ErrorCode} code
  * @param {string} message
@@ -52,4 +66,4 @@ function notOffered(call, replacement) {
   return failure('RING_UNSUPPORTED', `${call} is not offered by libring: use ${replacement}`);
 }
 
-module.exports = { failure, notOffered, settle, toError };
+module.exports = { failure, notOffered, safely, settle, toError };

@@ -3,8 +3,7 @@
 // Passes incoming messages to the program's handlers. Messages come from the libring node or
 // directly from this instance.
 
-const { safely } = require('../../lib/dispatch.js');
-const { failure } = require('../shared/callbacks.js');
+const { failure, safely } = require('../shared/callbacks.js');
 const { discard, handlerError, replyTo, unpack } = require('../shared/messages.js');
 const { monitoringRoutes } = require('./monitoring.js');
 const { Routes } = require('./routes.js');

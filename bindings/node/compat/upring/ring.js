@@ -6,7 +6,7 @@
 // node is open, answers come from the last known ring.
 
 const { setTimeout: delay } = require('node:timers/promises');
-const { safely } = require('../../lib/dispatch.js');
+const { safely } = require('../shared/callbacks.js');
 const { parseAddress } = require('../shared/network.js');
 
 /** @typedef {import('../../index.js').RingNode} RingNode */

@@ -6,7 +6,7 @@
 // node is reopened.
 
 const { EventEmitter } = require('node:events');
-const { safely } = require('../../lib/dispatch.js');
+const { safely } = require('../shared/callbacks.js');
 
 /** @typedef {import('./types.js').Key} Key */
 /** @typedef {import('./types.js').Peer} Peer */
