@@ -4,7 +4,9 @@
 //
 //     npm.js platform PREFIX FOLDER PLATFORM    the addon, for the C library installed in PREFIX
 //     npm.js main FOLDER PLATFORM...            turns a copy of bindings/node into the main package
+//     npm.js registry DIST FOLDER               unpacks the main package of DIST for `npm publish`
 
+const { execFileSync } = require('node:child_process');
 const fs = require('node:fs');
 const path = require('node:path');
 const { build } = require('../node/build.js');
@@ -29,6 +31,7 @@ function platform([prefix, folder, name]) {
     version: manifest.version,
     description: `The compiled library of the package libring, for ${name}`,
     license: manifest.license,
+    repository: Object(manifest).repository,
     os: [os],
     cpu: [cpu],
     libc: [libc === 'gnu' ? 'glibc' : libc],
@@ -38,8 +41,8 @@ function platform([prefix, folder, name]) {
 
 /**
  * The main package has no scripts, so that installing it runs nothing. The platform packages are
- * optional peers, because no registry has them: `npm ci` and Yarn reject an optional dependency
- * that does not resolve, and npm would install a stranger's package of that name.
+ * optional peers, so that the file needs no registry: `npm ci` and Yarn reject an optional
+ * dependency that does not resolve, and npm would install a stranger's package of that name.
  * @param {string[]} args
  */
 function main([folder, ...names]) {
@@ -52,5 +55,25 @@ function main([folder, ...names]) {
   });
 }
 
+/**
+ * npm installs no optional peers, so in a registry the platform packages are optional dependencies.
+ * @param {string[]} args
+ */
+function registry([dist, folder]) {
+  const file = path.join(dist, `libring-${manifest.version}.tgz`);
+  execFileSync('tar', ['-xzf', file, '-C', folder, '--strip-components', '1']);
+  const packed = JSON.parse(fs.readFileSync(path.join(folder, 'package.json'), 'utf8'));
+  packed.optionalDependencies = {};
+  for (const [name, version] of Object.entries(packed.peerDependencies)) {
+    if (!name.startsWith('libring-')) continue;
+    if (!fs.existsSync(path.join(dist, `${name}-${version}.tgz`)))
+      throw new Error(`${dist} has no ${name}-${version}.tgz: run \`make dist\` for all platforms`);
+    packed.optionalDependencies[name] = version;
+    delete packed.peerDependencies[name];
+    delete packed.peerDependenciesMeta[name];
+  }
+  writeManifest(folder, packed);
+}
+
 const [kind, ...args] = process.argv.slice(2);
-(kind === 'main' ? main : platform)(args);
+Object({ main, platform, registry })[kind](args);

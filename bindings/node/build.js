@@ -86,8 +86,9 @@ function findLibrary() {
   }
   throw new Error(
     `libring: there is no compiled library for ${PLATFORM}. If the release has a file for this ` +
-      `platform, install libring-${PLATFORM}-VERSION.tgz. Otherwise run \`make install\` in a ` +
-      'checkout of libring, or set RING_LIB_DIR and RING_INCLUDE_DIR',
+      `platform, install libring-${PLATFORM}-VERSION.tgz; from a registry, install libring with ` +
+      'its optional dependencies. Otherwise run `make install` in a checkout of libring, or set ' +
+      'RING_LIB_DIR and RING_INCLUDE_DIR',
   );
 }
 

@@ -94,7 +94,8 @@ function findCompiled() {
   const read = (/** @type {string} */ file) => JSON.parse(fs.readFileSync(file, 'utf8'));
   // Only a released package lists the prebuilt packages as dependencies, so a checkout never loads
   // a prebuilt addon.
-  const required = read(`${__dirname}/../package.json`).peerDependencies?.[name];
+  const { optionalDependencies, peerDependencies } = read(`${__dirname}/../package.json`);
+  const required = optionalDependencies?.[name] ?? peerDependencies?.[name];
   if (!required) return undefined;
   let file;
   try {
@@ -106,7 +107,7 @@ function findCompiled() {
   if (version === required) return file.replace(/package\.json$/, 'libring.node');
   throw new Error(
     `libring: ${name} has version ${version}, but ${required} is needed: ` +
-      `install ${name}-${required}.tgz`,
+      `install ${name}${optionalDependencies?.[name] ? `@${required}` : `-${required}.tgz`}`,
   );
 }
 

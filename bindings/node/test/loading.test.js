@@ -68,4 +68,13 @@ test('a release loads the package of its platform, in the same version only', (t
 
   fs.writeFileSync(`${modules}/${name}/package.json`, '{"version": "1.0.0"}');
   assert.equal(load(), '');
+
+  const publish = (/** @type {string} */ version) => {
+    const optionalDependencies = { [name]: version };
+    fs.writeFileSync(`${modules}/libring/package.json`, JSON.stringify({ optionalDependencies }));
+  };
+  publish('1.0.0');
+  assert.equal(load(), '');
+  publish('1.0.2');
+  assert.match(load(), new RegExp(`version 1.0.0, .* install ${name}@1.0.2`));
 });
