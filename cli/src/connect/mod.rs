@@ -84,7 +84,7 @@ impl Target {
                 single_connection: common.single_connection,
                 cluster: named.or(variable).unwrap_or_else(|| Options::default().cluster),
                 keys: common.keys.clone(),
-                secret: secret::read_for_client(common)?,
+                secret: secret::read_for_client(common)?.inspect(secret::warn_if_odd),
                 dev: None,
             });
         }
@@ -100,7 +100,7 @@ impl Target {
                 // Ignore `RING_SECRET` unless the dev cluster uses a secret: the variable may be
                 // meant for another cluster.
                 secret: match state.has_secret || common.secret_file.is_some() {
-                    true => secret::read(common)?,
+                    true => secret::read(common)?.inspect(secret::warn_if_odd),
                     false => None,
                 },
                 dev: Some(path),

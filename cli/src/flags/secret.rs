@@ -6,7 +6,7 @@ use std::path::Path;
 
 use libring::Secret;
 
-use crate::exit::{Code, Stop};
+use crate::exit::{Code, Stop, warn};
 use crate::flags::Common;
 
 /// The environment variable that holds the secret itself. No flag takes the secret directly,
@@ -33,6 +33,13 @@ pub(crate) fn read_for_client(common: &Common) -> Result<Option<Secret>, Stop> {
     match (read(common)?, path) {
         (None, Some(path)) => from_file(FILE_VARIABLE, Path::new(&path)).map(Some),
         (secret, _) => Ok(secret),
+    }
+}
+
+/// Prints the warning about a client's secret, because the command hides a client's log output.
+pub(crate) fn warn_if_odd(secret: &Secret) {
+    if let Some(warning) = secret.warning() {
+        warn(&format!("warning: {warning}"));
     }
 }
 

@@ -8,7 +8,7 @@ use ring_core::wal::Recovered;
 
 use super::Options;
 use crate::error::OpenError;
-use crate::security::{Keys, Role, Subject};
+use crate::security::{Keys, Role, Secret, Subject};
 use crate::sys::fd_limit::Shares;
 
 /// Checks the options that are not passed to core.
@@ -77,7 +77,7 @@ pub(crate) fn with_derived_keys(options: Options) -> Result<Options, OpenError> 
     Ok(Options { keys: Some(keys), ..options })
 }
 
-/// Warns of build settings, process limits and certificate problems that impair the node.
+/// Warns of build settings, process limits, certificates and secrets that impair the node.
 pub(crate) fn warn_of_surroundings(options: &Options) {
     if cfg!(panic = "abort") {
         tracing::warn!(
@@ -93,6 +93,9 @@ pub(crate) fn warn_of_surroundings(options: &Options) {
     }
     if let Some(notice) = options.keys.as_ref().and_then(Keys::notice) {
         tracing::warn!("{notice}");
+    }
+    if let Some(warning) = options.secret.as_ref().and_then(Secret::warning) {
+        tracing::warn!(target: "libring::secret", "{warning}");
     }
 }
 

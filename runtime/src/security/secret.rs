@@ -93,6 +93,18 @@ impl Secret {
         Self::new(bytes).map_err(|error| wrong(error.problem))
     }
 
+    /// A warning if an editor or a shell seems to have changed the secret. It shows nothing of the
+    /// secret. Repairing the secret instead would change the keys of an existing cluster.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn warning(&self) -> Option<String> {
+        let (problem, remedy) = oddity(&self.0)?;
+        Some(format!(
+            "the secret {problem}, and is used as it is: unless all nodes have it in this form, \
+             {remedy}"
+        ))
+    }
+
     /// Issues the keys of one node. Blocks during key derivation, unless the result is cached.
     pub(crate) fn issue(&self, subject: &Subject) -> io::Result<Keys> {
         let keys = self.derive_cached(&subject.cluster).and_then(|derived| derived.issue(subject));
@@ -168,6 +180,42 @@ impl Derived {
     }
 }
 
+/// What is unusual about a secret, and the remedy. Only text is examined, because random bytes may
+/// begin or end with anything.
+fn oddity(bytes: &[u8]) -> Option<(&'static str, &'static str)> {
+    if is_utf16(bytes) {
+        return Some(("is UTF-16 text", "save it as UTF-8"));
+    }
+    let text = str::from_utf8(bytes).ok()?;
+    let is_blank = |c: char| c.is_whitespace() || ['\u{200b}', '\u{feff}'].contains(&c);
+    if text.contains(|c: char| c.is_control() && !c.is_whitespace()) {
+        None
+    } else if text.starts_with(is_blank) || text.ends_with(is_blank) {
+        Some(("begins or ends with white space", "remove the white space"))
+    } else if text.strip_prefix(QUOTES).is_some_and(|rest| rest.ends_with(QUOTES)) {
+        Some(("is in quotes", "remove the quotes"))
+    } else if is_assignment(text) {
+        Some(("has the form NAME=VALUE", "give only the value"))
+    } else {
+        None
+    }
+}
+
+/// Whether most 16-bit units are printable ASCII, in either byte order.
+fn is_utf16(bytes: &[u8]) -> bool {
+    let (units, _) = bytes.as_chunks::<2>();
+    let ascii = units.iter().filter(|unit| matches!(unit, [0, b' '..=b'~'] | [b' '..=b'~', 0]));
+    ascii.count() > (units.len() / 2).max(3)
+}
+
+/// Whether a text is a line of an environment file. The padding of Base64 is no assignment.
+fn is_assignment(text: &str) -> bool {
+    let Some((name, _)) = text.trim_end_matches('=').split_once('=') else { return false };
+    let name = name.trim_start_matches("export ").trim_end();
+    let is_variable = name.bytes().all(|byte| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b'_'));
+    (is_variable && name.len() >= 3) || name.to_ascii_lowercase().contains("secret")
+}
+
 /// Parameters for a certificate that is valid at any time. An expiry would protect nothing, since a
 /// holder of the secret can issue another certificate.
 fn timeless(name: &str) -> CertificateParams {
@@ -206,6 +254,7 @@ const AUTHORITY_NAME: &str = "libring shared secret";
 const CACHED_MAX: usize = 16;
 const LOCK_ATTEMPTS: u32 = 1000;
 const LOCK_PAUSE: Duration = Duration::from_millis(5);
+const QUOTES: [char; 7] = ['"', '\'', '`', '“', '”', '‘', '’'];
 const GENERATE: &str = "generate one with `openssl rand -hex 32`";
 
 #[cfg(test)]

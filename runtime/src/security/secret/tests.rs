@@ -80,3 +80,33 @@ fn a_byte_order_mark_and_line_ends_are_not_part_of_a_secret() {
         assert_eq!(bytes(text).unwrap_err().field, "secret", "{text:?}");
     }
 }
+
+#[test]
+fn a_warning_names_what_is_odd_about_a_secret() {
+    let warning = |bytes: &[u8]| Secret::new(bytes).unwrap().warning().unwrap();
+    for (cause, texts) in [
+        ("white space", ["c0ffee \n", "\tc0ffee", "c0ffee\u{a0}"]),
+        ("quotes", ["\"c0ffee\"\r\n", "'c0ffee'", "“c0ffee”"]),
+        ("NAME=", ["RING_SECRET=c0ffee==", "export KEY='c0ffee'", "secret = c0ffee"]),
+    ] {
+        for text in texts {
+            let warning = warning(text.as_bytes());
+            assert!(warning.contains(cause) && !warning.contains("c0ffee"), "{text}: {warning}");
+        }
+    }
+    for text in ["c0ffee", "\u{feff}c0ffée\r\n"] {
+        for encode in [u16::to_le_bytes, u16::to_be_bytes] {
+            let bytes: Vec<u8> = text.encode_utf16().flat_map(encode).collect();
+            assert!(warning(&bytes).contains("UTF-16"), "{bytes:?}");
+        }
+    }
+}
+
+#[test]
+fn generated_secrets_cause_no_warning() {
+    let texts = ["\u{feff}c0ffee\r\n", "correct horse", "QUJDRA==", "x7$=k'", "'tis"];
+    let binary: [&[u8]; 4] = [b" \x9c\x41 ", b"\"\x01\x41\"", b"\xff\xfe\x41\0\x9c\x17", &[0; 32]];
+    for bytes in texts.map(str::as_bytes).into_iter().chain(binary) {
+        assert_eq!(Secret::new(bytes).unwrap().warning(), None, "{bytes:?}");
+    }
+}
