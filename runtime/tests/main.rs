@@ -38,4 +38,5 @@ mod tls;
 mod topic;
 mod transaction;
 mod transport;
+mod warnings;
 mod workers;

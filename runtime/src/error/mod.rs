@@ -1,6 +1,7 @@
 //! Error types. Each message gives the cause, its location and the remedy.
 
 pub(crate) mod causes;
+pub(crate) mod early_time;
 pub(crate) mod finalize;
 pub(crate) mod hint;
 pub(crate) mod incomplete;
