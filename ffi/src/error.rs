@@ -40,7 +40,7 @@ impl Fault {
 
     /// Prefixes the message with the name of the call and of the object that it acted on.
     pub(crate) fn of(self, operation: &Operation) -> Self {
-        Self::new(self.code, format!("{operation}: {}", self.text))
+        Self::new(self.code, operation.message(&self.text))
     }
 
     pub(crate) fn open_timed_out() -> Self {

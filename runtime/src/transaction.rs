@@ -17,6 +17,7 @@ use ring_core::shard::topic::id::{ClaimToken, LogId};
 use ring_core::shard::transaction::command::{Op, OpenTransactions, RANGE_KEYS_MAX};
 use tokio::sync::oneshot;
 
+use crate::error::operation::Operation;
 use crate::error::{Error, ScanError, SemaphoreError};
 use crate::node::Node;
 use crate::partition::scan::{Item, Range};
@@ -388,6 +389,13 @@ impl Transaction {
     pub fn ack(&self, token: &ClaimToken) {
         let op = TopicOp::Proc { name: token.name.clone(), op: ProcOp::Ack(token.id) };
         self.gathered.lock().stated.push(Op::Topic { topic: token.topic.clone(), op });
+    }
+
+    /// Names the transaction and the refs of its jobs, for a binding's error message.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn operation(&self) -> Operation {
+        Operation::new("transaction").with_refs(self.gathered.lock().logs.refs())
     }
 
     /// Adds a step that a binding has decoded. `decode` returns it, or adds a record or a job.

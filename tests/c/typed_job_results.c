@@ -202,6 +202,22 @@ static void a_ref_stays_taken_while_a_seek_indexes_the_queue(void) {
   libring_result_free(again);
 }
 
+static ring_status_t add_named_job(libring_txn_t *txn, void *arg) {
+  (void)arg;
+  return libring_txn_call(txn, named(new_job()), NULL);
+}
+
+static void a_taken_ref_is_named(void) {
+  create_queue("taken");
+  RUN(node, named(new_job()));
+  const char *text = "the ref \"name\" is taken";
+  ring_error_t error;
+  CHECK(libring_transact(node, add_named_job, NULL, &error) == RING_NAME_TAKEN);
+  CHECK(strstr(error.text, text) && !strstr(error.text, "proc"));
+  libring_op_t *step = named(new_job());
+  FAILS(node, libring_op_atomic(&step, 1), RING_NAME_TAKEN, text);
+}
+
 static void bad_names_and_families_change_nothing(void) {
   create_queue("refusals");
   FAILS(node, libring_op_job_cancel(queue, NULL), RING_INVALID, "LIBRING_JOB_REF");
@@ -231,6 +247,7 @@ int main(void) {
   pages_cover_the_children_of_one_parent();
   a_family_is_one_step();
   a_ref_stays_taken_while_a_seek_indexes_the_queue();
+  a_taken_ref_is_named();
   bad_names_and_families_change_nothing();
   libring_close(node);
   return 0;

@@ -1,11 +1,11 @@
 //! Runs the program's function in [`libring::Node::transact`], on the caller's thread.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::ptr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use libring::{Error, Range, Transaction};
+use libring::{Error, Operation, Range, TopicError, Transaction};
 
 use super::arena::Arena;
 use super::delivery::{Delivery, Owner};
@@ -47,9 +47,11 @@ pub(super) fn transact(
     if handle.is_simulated {
         return Err(would_block("libring_transact()", "libring_op_atomic() in a loop"));
     }
+    let operation = Cell::new(Operation::new("transaction"));
     let attempt = async |transaction: &Transaction| {
         let txn = libring_txn_t { handle, transaction, attempt: RefCell::default() };
         let status = body(&txn);
+        operation.set(transaction.operation());
         let Attempt { fault, completed, .. } = txn.attempt.into_inner();
         Err(Failure::Body(match (fault, status) {
             (Some(fault), _) => fault,
@@ -67,6 +69,9 @@ pub(super) fn transact(
     handle.end_one();
     outcome.map(drop).map_err(|failure| match failure {
         Failure::Body(fault) => fault,
+        Failure::Commit(error @ Error::Topic(TopicError::NameTaken)) => {
+            handle.fault(error).of(&operation.get())
+        }
         Failure::Commit(error) => handle.fault(error),
     })
 }

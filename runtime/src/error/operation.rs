@@ -22,14 +22,17 @@ pub struct Operation {
     subject: Option<Name>,
     /// Whether the call has further subjects, as a transaction may.
     has_others: bool,
+    /// The first ref among the jobs that a transaction adds.
+    reference: Option<Name>,
+    has_other_refs: bool,
 }
 
 /// The first bytes of a name, stored inline.
 #[derive(Clone, Copy, Debug)]
 struct Name {
     bytes: [u8; NAME_BYTES_MAX],
-    /// The length of the whole name.
-    len: usize,
+    /// The length of the whole name, or 255 if it is longer.
+    len: u8,
 }
 
 impl Operation {
@@ -42,7 +45,7 @@ impl Operation {
     /// A call without a subject.
     #[must_use]
     pub fn new(call: &'static str) -> Self {
-        Self { call, subject: None, has_others: false }
+        Self { call, subject: None, has_others: false, reference: None, has_other_refs: false }
     }
 
     /// A call with several subjects. It is named after the first.
@@ -77,7 +80,9 @@ impl Operation {
             },
             Action::Semaphore(action) => return Self::of_semaphore(partition, action),
             Action::Topic(action) => return Self::of_topic(partition, action),
-            Action::Transaction(TransactionAction::Commit { ops }) => return Self::of_commit(ops),
+            Action::Transaction(TransactionAction::Commit { ops }) => {
+                return Self::of_commit(ops).with_refs(refs_of(ops));
+            }
             Action::Transaction(TransactionAction::Open { .. }) => {
                 return Self::new("list of open transactions");
             }
@@ -100,6 +105,32 @@ impl Operation {
             Want::Life => "acquire of",
         };
         Self::on(call, name)
+    }
+
+    /// Records the refs of the jobs that a transaction adds, for [`Operation::message`].
+    pub(crate) fn with_refs<'a>(self, refs: impl IntoIterator<Item = &'a Bytes>) -> Self {
+        let mut refs = refs.into_iter();
+        let reference = refs.next().map(|first| Name::new(first));
+        Self { reference, has_other_refs: refs.next().is_some(), ..self }
+    }
+
+    /// The message for a failure of this call, given the error's text. The text of `NameTaken`
+    /// covers both refs and procs, so it is replaced if the call has a ref.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn message(&self, text: &str) -> String {
+        match self.reference.filter(|_| text.starts_with("the name is taken")) {
+            None => format!("{self}: {text}"),
+            // The shard does not report which ref it has refused.
+            Some(name) if self.has_other_refs => format!(
+                "{self}: the ref \"{name}\" or a later one is taken, or is given twice: get the \
+                 jobs by their refs, or remove them"
+            ),
+            Some(name) => format!(
+                "{self}: the ref \"{name}\" is taken: the job was added before, so get it by that \
+                 ref, or remove it"
+            ),
+        }
     }
 
     fn of_semaphore(name: &str, action: &SemaphoreAction) -> Self {
@@ -240,15 +271,16 @@ impl Name {
         let mut bytes = [0; NAME_BYTES_MAX];
         let kept = name.len().min(NAME_BYTES_MAX);
         bytes[..kept].copy_from_slice(&name[..kept]);
-        Self { bytes, len: name.len() }
+        Self { bytes, len: name.len().try_into().unwrap_or(u8::MAX) }
     }
 }
 
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let is_truncated = self.len > NAME_BYTES_MAX;
+        let len = usize::from(self.len);
+        let is_truncated = len > NAME_BYTES_MAX;
         let mut pieces = Vec::new();
-        for chunk in self.bytes[..self.len.min(NAME_BYTES_MAX)].utf8_chunks() {
+        for chunk in self.bytes[..len.min(NAME_BYTES_MAX)].utf8_chunks() {
             pieces.extend(chunk.valid().chars().map(|char| match char {
                 '\'' => char.to_string(),
                 _ => char.escape_debug().to_string(),
@@ -268,13 +300,23 @@ impl fmt::Display for Name {
     }
 }
 
+fn refs_of(ops: &[Op<Bytes>]) -> impl Iterator<Item = &Bytes> {
+    let additions = ops.iter().filter_map(|op| {
+        let Op::Topic { op: TopicOp::Add { jobs, .. }, .. } = op else { return None };
+        Some(jobs)
+    });
+    additions.flatten().filter_map(|job| job.reference.as_ref())
+}
+
 /// The maximum length of a displayed name. It leaves room for the cause and the outcome in the
 /// 240-byte message of a `ring_error_t`.
 const NAME_BYTES_MAX: usize = 48;
 
 #[cfg(test)]
 mod tests {
+    use ring_core::shard::topic::command::TopicError;
     use ring_core::shard::topic::id::{ClaimId, ClaimToken};
+    use ring_core::shard::topic::job::command::NewJob;
 
     use super::*;
 
@@ -296,6 +338,27 @@ mod tests {
         assert_eq!(shown("a".repeat(49)), format!("put in \"{full}…\""));
         assert_eq!(shown(format!("{}é", &full[1..])), format!("put in \"{}…\"", &full[1..]));
         assert_eq!(shown([0x1b; 9]), format!("put in \"{}…\"", "\\u{1b}".repeat(8)));
+    }
+
+    #[test]
+    fn a_taken_ref_is_named() {
+        let message = |refs: &[&str], error: TopicError| {
+            let jobs = refs.iter().map(|name| {
+                let mut job = NewJob::default();
+                job.reference = Some(Bytes::copy_from_slice(name.as_bytes()));
+                job
+            });
+            let op = TopicOp::Add { ms: None, name: "p".into(), jobs: jobs.collect() };
+            let ops = vec![Op::Topic { topic: "q".repeat(249).into(), op }];
+            let action = Action::Transaction(TransactionAction::Commit { ops });
+            Operation::of("", &action).message(&error.to_string())
+        };
+        let one = message(&["a\n"], TopicError::NameTaken);
+        assert!(one.contains(r#"the ref "a\n" is taken"#) && !one.contains("proc"), "{one}");
+        let many = message(&[&"a".repeat(255), "b"], TopicError::NameTaken);
+        assert!(many.contains("a…\" or a later one") && many.len() < 240, "{many}");
+        assert!(message(&[], TopicError::NameTaken).contains("proc"));
+        assert!(message(&["a"], TopicError::Full).ends_with(&TopicError::Full.to_string()));
     }
 
     #[test]

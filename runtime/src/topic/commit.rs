@@ -275,6 +275,11 @@ impl Appends {
         records.bodies.push(body);
     }
 
+    /// The refs of the jobs.
+    pub(crate) fn refs(&self) -> impl Iterator<Item = &Bytes> {
+        self.queues.iter().flat_map(|(.., jobs)| jobs).filter_map(|job| job.reference.as_ref())
+    }
+
     /// Adds a job to the queue with this topic and this proc.
     pub fn push_new_job(&mut self, topic: &[u8], proc: &Bytes, job: NewJob<Bytes>) {
         self.push_family(topic, proc, [job]);
