@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use clap::Args;
 use libring::{Bytes, Call, Error, MemberId, Node, Response, StreamReader, StreamWriter, Way};
+use ring_core::ids::len_u64;
 use serde_json::{Map, Value};
 use tokio::io::AsyncRead;
 
 use crate::connect::connect;
 use crate::exit::{self, Code, Stop};
-use crate::flags::{Common, parse_header};
+use crate::flags::{Common, limits, parse_header};
 use crate::{output, text};
 
 /// `ring request`.
@@ -183,17 +184,27 @@ fn body(args: &Request) -> Result<Bytes, Stop> {
             let problem = "--body and --upload cannot both read stdin: give one of them as @FILE";
             return Err(Stop::new(Code::Usage, problem));
         }
-        let mut bytes = Vec::new();
-        io::stdin().read_to_end(&mut bytes).map_err(|e| Stop::io("stdin", &e))?;
-        return Ok(Bytes::from(bytes));
+        return read_body(io::stdin(), "stdin");
     }
     match text.strip_prefix('@') {
-        Some(path) => {
-            let read = fs::read(Path::new(path));
-            read.map(Bytes::from).map_err(|e| Stop::io(path, &e))
-        }
+        Some(path) => read_body(fs::File::open(path).map_err(|e| Stop::io(path, &e))?, path),
         None => Ok(Bytes::copy_from_slice(given.as_encoded_bytes())),
     }
+}
+
+/// Reads no further than the limit of a body, because the input may be endless.
+fn read_body(input: impl Read, name: &str) -> Result<Bytes, Stop> {
+    let bytes_max = limits::options().limits.body_bytes;
+    let mut body = Vec::new();
+    input.take(len_u64(bytes_max) + 1).read_to_end(&mut body).map_err(|e| Stop::io(name, &e))?;
+    if body.len() > bytes_max {
+        let text = format!(
+            "the body in {name} is too large: it exceeds the limit of {bytes_max} \
+             (limits.body_bytes): make it smaller, or send it as a stream with --upload"
+        );
+        return Err(Stop::new(Code::Refused, text));
+    }
+    Ok(body.into())
 }
 
 /// Parses a stream's name and the file with its bytes; `-` is stdin.

@@ -12,6 +12,7 @@ use serde_json::json;
 use super::{Name, bytes_of};
 use crate::command::topic::{input, typos};
 use crate::exit::{self, Code, Stop, warn};
+use crate::flags::limits;
 use crate::flags::time::parse_duration;
 use crate::flags::write::RecordFlags;
 use crate::output;
@@ -95,6 +96,8 @@ impl Add {
     async fn add_stdin(&self, node: &Node, json: bool) -> Result<(), Stop> {
         let mut batches = input::read_stdin(self.whole, "job");
         let mut children = Vec::new();
+        let mut bytes = 0;
+        let bytes_max = limits::options().limits.batch_bytes;
         while let Some(batch) = batches.recv().await {
             let batch = batch?;
             if self.whole && batch.iter().any(|payload| input::is_broken_json(payload)) {
@@ -106,8 +109,9 @@ impl Add {
                 }
                 continue;
             }
+            bytes += batch.iter().map(Bytes::len).sum::<usize>();
             children.extend(batch);
-            if children.len() >= JOBS_MAX {
+            if children.len() >= JOBS_MAX || bytes > bytes_max {
                 break; // The addition is refused, however long the input is.
             }
         }
