@@ -6,7 +6,7 @@ mod variables;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ErrorKind};
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use self::variables::Variables;
@@ -152,7 +152,36 @@ fn serve_command() -> clap::Command {
 
 /// Parses `words` into values keyed by flag name.
 pub(crate) fn matches(words: Vec<OsString>) -> Result<ArgMatches, Stop> {
-    Cli::command().try_get_matches_from(words).map_err(|error| refusal(&error))
+    let parsed = Cli::command().try_get_matches_from(&words);
+    parsed.map_err(|error| hyphenated_value(&words, &error).unwrap_or_else(|| refusal(&error)))
+}
+
+/// Explains a flag's value that the parser took for a flag. The parser's own tip, `-- -x`, works
+/// only for a positional argument.
+fn hyphenated_value(words: &[OsString], error: &clap::Error) -> Option<Stop> {
+    // With a suggestion, the word is more likely a mistyped flag.
+    if error.kind() != ErrorKind::UnknownArgument || error.get(ContextKind::SuggestedArg).is_some()
+    {
+        return None;
+    }
+    let unknown = error.get(ContextKind::InvalidArg)?.to_string();
+    let mut root = Cli::command();
+    root.build();
+    let mut command = &root;
+    for pair in words.windows(2).skip(1) {
+        let [flag, value] = [&pair[0], &pair[1]].map(|word| word.to_string_lossy());
+        command = command.find_subcommand(&*flag).unwrap_or(command);
+        let takes_value = command.get_arguments().any(|arg| {
+            let long = arg.get_long().is_some_and(|name| flag == format!("--{name}"));
+            let short = arg.get_short().is_some_and(|name| flag == format!("-{name}"));
+            (long || short) && arg.get_action().takes_values()
+        });
+        if takes_value && value.starts_with('-') && value.starts_with(&unknown) {
+            let text = format!("{flag} needs a value: to pass '{value}', use '{flag}={value}'");
+            return Some(Stop::new(Code::Usage, one_line(&text)));
+        }
+    }
+    None
 }
 
 /// Converts a parser error into a `Stop`.
@@ -241,6 +270,21 @@ mod tests {
         assert!(refusal("ring serve --member a").contains("NAME=ADDR"));
         assert!(refusal("ring dev -n 0").contains('0'));
         assert!(!refusal("ring frobnicate").contains('\n'));
+    }
+
+    #[test]
+    fn the_tip_for_a_value_with_a_hyphen_works() {
+        for (start, flag, value) in [
+            ("ring queue add q x", "--ref", "-x"),
+            ("ring --json queue add q x", "--key", "-abc"),
+            ("ring queue job q", "--ref", "--zzz"),
+            ("ring kv get k", "--cluster", "-1"),
+        ] {
+            let text = refusal(&format!("{start} {flag} {value}"));
+            assert!(text.contains(&format!("use '{flag}={value}'")), "{text}");
+            parsed(&format!("{start} {flag}={value}")).expect(start);
+        }
+        assert!(refusal("ring queue add q --json -x").contains("'-- -x'"));
     }
 
     #[test]

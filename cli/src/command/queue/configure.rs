@@ -41,7 +41,7 @@ struct QueueFlags {
     #[arg(long, value_name = "MIN..MAX", value_parser = parse_backoff)]
     backoff: Option<Backoff>,
     /// Largest fraction, from 0 to 1, by which a backoff is shortened [new queue: 0.2]
-    #[arg(long, value_name = "FRACTION")]
+    #[arg(long, value_name = "FRACTION", value_parser = parse_fraction)]
     jitter: Option<f64>,
     /// Time after which the attempt of a silent worker fails [new queue: 10s]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
@@ -98,6 +98,10 @@ fn key_settings(concurrency: Option<u32>, rate: Option<Limit<Rate>>) -> KeySetti
     let mut settings = KeySettings::new();
     (settings.concurrency, settings.rate) = (concurrency, rate.map(|limit| limit.0));
     settings
+}
+
+fn parse_fraction(text: &str) -> Result<f64, &'static str> {
+    text.parse().map_err(|_| "expected a fraction from 0 to 1, like 0.2 for 20%")
 }
 
 fn parse_attempts(text: &str) -> Result<Limit<u32>, &'static str> {
