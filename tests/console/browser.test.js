@@ -135,6 +135,24 @@ async function jobsAreTextAndAreRetriedAndRemoved(page) {
 }
 
 /** @param {Page} page */
+async function endedJobsAreListedNewestFirst(page) {
+  await ring('queue', 'add', 'order', 'early\x1b', ...Array(20).fill('between'), 'late');
+  await ring('queue', 'work', 'order', '--until-done', '--concurrency', '1', '--',
+    '/bin/sh', '-c', 'exit 65');
+  const jobs = page.getByRole('list', { name: 'Jobs' }).getByRole('listitem');
+  await press(page, 'link', 'Queues');
+  await press(page, 'link', 'order');
+  await press(page, 'link', 'Dead 22');
+  await jobs.first().getByText('late', { exact: true }).waitFor();
+  assert.equal(await page.getByText('ran 0 s').count(), 0);
+  await press(page, 'button', 'Next');
+  await jobs.last().getByText('early\\u{1b}').waitFor();
+  await press(page, 'link', 'Oldest first');
+  await jobs.first().getByText('early\\u{1b}').waitFor();
+  await ring('queue', 'destroy', 'order');
+}
+
+/** @param {Page} page */
 async function aFamilyIsShownRetriedAndCancelled(page) {
   const ref = '<b>report</b>';
   await ring('queue', 'configure', 'parts', '--keep-completed', '1h');
@@ -267,6 +285,7 @@ test('the console of `ring dev`', { timeout: 180_000 }, async (t) => {
   await namesAreTextAndAnEditIsACompareAndSet(page);
   await aProcResumesAndDeadLettersAreReplayed(page);
   await jobsAreTextAndAreRetriedAndRemoved(page);
+  await endedJobsAreListedNewestFirst(page);
   await aFamilyIsShownRetriedAndCancelled(page);
   await anotherOriginIsRefused(await browser.newPage(), url);
   await aFailoverIsShown(page);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
+use std::io::Seek;
 use std::path::Path;
 use std::time::Instant;
 
@@ -271,7 +272,7 @@ fn a_schedule_follows_the_newer_time_zone_database() {
     members.set_env("TZDIR", zones.path());
     members.start_all();
     let cluster = Cluster(members);
-    for (release, hour_in_utc) in [("2025b", 15), ("2999a", 0)] {
+    for (release, hour_in_utc) in [("2025b", 15), ("2999a", 0), ("unknown", 15)] {
         fs::write(zones.path().join("+VERSION"), release).expect("the directory is writable");
         cluster.run(&format!("schedule {release} s x --cron @daily --time-zone Asia/Tokyo")).ok();
         let deadline = Instant::now() + WAIT_TIMEOUT;
@@ -284,6 +285,44 @@ fn a_schedule_follows_the_newer_time_zone_database() {
         };
         assert_eq!(next_ms / 3_600_000 % 24, hour_in_utc, "{release}");
     }
+}
+
+#[test]
+fn ended_jobs_are_listed_newest_first() {
+    let cluster = Cluster::start();
+    cluster.run("configure q --keep-completed 1h").ok();
+    cluster.run("add q 0 65 0 65 0 65").ok();
+    cluster.work("--concurrency 1 --until-done", "read code; exit $code").wait_exit().ok();
+    for state in ["dead", "completed"] {
+        let list = |flags: &str| cluster.text(&format!("jobs q --state {state}{flags}"));
+        let oldest_first = list("");
+        let expected: Vec<&str> = oldest_first.lines().rev().collect();
+        assert_eq!(expected.len(), 3);
+        assert_eq!(list(" --newest-first"), expected.join("\n"));
+        assert_eq!(list(" --newest-first --limit 1"), expected[0]);
+    }
+    for words in ["jobs q --newest-first", "jobs q --newest-first --state waiting"] {
+        cluster.run(words).refused(2, &["--state dead"]);
+    }
+}
+
+#[test]
+fn input_is_read_only_up_to_its_limit() {
+    let cluster = Cluster::start();
+    let path = cluster.0.dir().join("lines");
+    let lines = ("x".repeat(100_000) + "\n").repeat(200);
+    fs::write(&path, lines).expect("the temporary directory can be written");
+    for (words, limit) in [
+        ("queue add q --then all --limits batch_bytes=1MiB", "batch_bytes"),
+        ("request r --key k --body - --limits body_bytes=1MiB", "body_bytes"),
+    ] {
+        let command = cluster.0.calling(&[0], &words.split(' ').collect::<Vec<_>>());
+        let mut file = File::open(&path).expect("just written");
+        let input = file.try_clone().expect("a free descriptor").into();
+        Program::spawn_with_input(command, input).wait_exit().refused(5, &[limit]);
+        assert!(file.stream_position().expect("a regular file") < 10_000_000, "{words}");
+    }
+    cluster.run("status q").refused(1, &["no queue"]);
 }
 
 #[test]
@@ -304,6 +343,7 @@ fn doubtful_input_is_accepted_with_a_warning() {
         let exit = Program::spawn_with_input(command, input).wait_exit();
         assert!(exit.ok().lines().count() == lines && exit.stderr.contains(warning), "{exit:?}");
     }
+    cluster.run("configure q --jitter 20%").refused(2, &["0.2 for 20%"]);
     cluster.run("add q x --priority 1000").refused(2, &["-5 to 5"]);
 }
 

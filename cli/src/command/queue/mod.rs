@@ -124,6 +124,9 @@ struct Jobs {
     /// Only the jobs in this state: delayed, waiting, running, retrying, dead or completed
     #[arg(long)]
     state: Option<JobState>,
+    /// Begin with the job that ended last. Needs --state dead or completed
+    #[arg(long)]
+    newest_first: bool,
     /// Stop after N jobs
     #[arg(long, value_name = "N")]
     limit: Option<u64>,
@@ -155,8 +158,11 @@ struct Work {
 
 /// Runs a subcommand of `ring queue`.
 pub(crate) async fn run(common: &Common, args: &Queue) -> Result<(), Stop> {
+    // Report usage errors before connecting.
     if let Verb::Add(add) = &args.verb {
-        add.check()?; // Report usage errors before connecting.
+        add.check()?;
+    } else if let Verb::Jobs(jobs) = &args.verb {
+        jobs.check()?;
     }
     output::report::show_topic_warnings();
     let (node, json) = (&connect(common, common.timeout_or(DEADLINE)).await?, common.json);
@@ -284,12 +290,21 @@ impl Scope {
 }
 
 impl Jobs {
+    fn check(&self) -> Result<(), Stop> {
+        if self.newest_first && !matches!(self.state, Some(JobState::Dead | JobState::Completed)) {
+            let text = "--newest-first needs --state dead or --state completed";
+            return Err(Stop::new(Code::Usage, text));
+        }
+        Ok(())
+    }
+
     /// Prints the jobs, with one write for each page.
     async fn print(&self, node: &Node, json: bool) -> Result<(), Stop> {
         let Scope { name, key } = &self.scope;
         let queue = name.existing(node).await?;
         let filter = self.state.into_iter().fold(JobFilter::new(), JobFilter::state);
         let filter = key.iter().map(bytes_of).fold(filter, JobFilter::key);
+        let filter = if self.newest_first { filter.newest_first() } else { filter };
         let (mut next, mut left) = (Some(Default::default()), self.limit.unwrap_or(u64::MAX));
         while let Some(from) = next.filter(|_| left > 0) {
             let page = queue.job_page(&filter, from, left.try_into().unwrap_or(u32::MAX)).await;

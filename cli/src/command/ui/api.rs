@@ -25,7 +25,7 @@ enum Read {
     Key { partition: String, key: Hex },
     Queues { prefix: String, from: Option<usize> },
     Queue { target: Target },
-    Jobs { target: Target, state: String, from: Option<String> },
+    Jobs { target: Target, state: String, newest_first: Option<bool>, from: Option<String> },
     Job { target: Target, id: String },
     Children { target: Target, id: String, from: Option<u32> },
     QueueKeys { target: Target, from: Option<Hex> },
@@ -93,7 +93,9 @@ async fn read(console: &Console, call: Read) -> Result<Value, Stop> {
             queues::list(&sample.report, &prefix, from.unwrap_or(0))
         }
         Read::Queue { target } => queues::status(node, target.into()).await,
-        Read::Jobs { target, state, from } => queues::jobs(node, target.into(), &state, from).await,
+        Read::Jobs { target, state, newest_first, from } => {
+            queues::jobs(node, target.into(), &state, newest_first.unwrap_or(false), from).await
+        }
         Read::Job { target, id } => queues::job(node, target.into(), &id).await,
         Read::Children { target, id, from } => {
             queues::children(node, target.into(), &id, from.unwrap_or(0)).await

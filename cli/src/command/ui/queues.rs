@@ -4,6 +4,7 @@ use libring::{
     Action, Bytes, Error, Failure, JobCursor, JobFilter, JobInfo, LogId, Node, Refused, Reply,
     ScheduleStatus, TopicAction, TopicAnswer, TopicQuery,
 };
+use ring_core::format;
 use ring_core::ids::len_usize;
 use ring_core::shard::topic::job::attempt::RESULT_BYTES_MAX;
 use ring_core::shard::topic::job::query::{JobAnswer, JobQuery};
@@ -38,19 +39,24 @@ pub(super) fn list(report: &Report, prefix: &str, from: usize) -> Result<Value, 
 /// The status of a queue, or null if it does not exist.
 pub(super) async fn status(node: &Node, name: Name) -> Result<Value, Stop> {
     let status = name.handle(node).status().await.map_err(name.failed("status of"))?;
-    Ok(status.as_ref().map(show::json_of_queue).into())
+    let Some(mut queue) = status.as_ref().map(show::json_of_queue) else { return Ok(Value::Null) };
+    queue["supports_newest_first"] = (node.format() >= format::NEWEST_JOBS).into();
+    Ok(queue)
 }
 
-/// One page of the jobs in a state.
+/// One page of the jobs in a state. The browser chooses the order, because its cursors are valid
+/// only in that order, and an upgrade may be finalized between two pages.
 pub(super) async fn jobs(
     node: &Node,
     name: Name,
     state: &str,
+    is_newest_first: bool,
     from: Option<String>,
 ) -> Result<Value, Stop> {
     let invalid = |refused: Refused| name.failed("jobs of")(refused.into());
     let (queue, filter) =
         (name.handle(node), JobFilter::new().state(state.parse().map_err(invalid)?));
+    let filter = if is_newest_first { filter.newest_first() } else { filter };
     let from = from.map(|from| from.parse::<JobCursor>()).transpose().map_err(invalid)?;
     let (mut rows, mut next) = (Vec::new(), Some(from.unwrap_or_default()));
     for _ in 0..READS_MAX {

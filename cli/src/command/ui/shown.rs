@@ -42,12 +42,18 @@ impl From<Content> for Bytes {
 }
 
 /// Returns JSON with the full length and up to `most` leading bytes. The bytes go in `text` if
-/// a browser's text field would preserve them exactly, and otherwise in `hex`.
+/// a browser's text field would preserve them exactly, and otherwise in `hex`. If most of
+/// those are text, `escaped` has them for display, with the escapes of the command line.
 pub(super) fn content(bytes: &[u8], most: usize) -> Value {
     let head = head(bytes, most);
     let mut shown = json!({ "bytes": bytes.len(), "is_cut": head.len() < bytes.len() });
     match str::from_utf8(head) {
         Ok(text) if !text.chars().any(is_hidden_in_lines) => shown["text"] = text.into(),
+        Ok(text) if 2 * text.matches(is_hidden_in_lines).count() <= text.chars().count() => {
+            let lines: Vec<_> = text.split('\n').map(str::as_bytes).map(output::show).collect();
+            shown["escaped"] = lines.join("\n").into();
+            shown["hex"] = output::hex(head).into();
+        }
         Ok(_) | Err(_) => shown["hex"] = output::hex(head).into(),
     }
     shown
@@ -83,6 +89,14 @@ mod tests {
         assert_eq!(whole(b"a\xc3")["hex"], "61c3");
         let cut = content("aé".as_bytes(), 2);
         assert_eq!(cut, json!({ "text": "a", "bytes": 3, "is_cut": true }));
+    }
+
+    #[test]
+    fn control_characters_in_text_are_escaped() {
+        let escaped = |bytes: &[u8]| content(bytes, 64)["escaped"].clone();
+        assert_eq!(escaped(b"a\\b\r\n\x1b[0m"), "a\\\\b\\r\n\\u{1b}[0m");
+        assert_eq!(escaped("a\u{202e}b".as_bytes()), "a\\u{202e}b");
+        assert_eq!(escaped(b"\0\0\0a"), Value::Null);
     }
 
     #[test]

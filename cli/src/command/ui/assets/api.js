@@ -3,7 +3,8 @@
 // data is refreshed until the view stops requesting it.
 
 /**
- * @typedef {{bytes: number, is_cut: boolean, text?: string, hex?: string}} Content
+ * @typedef {{bytes: number, is_cut: boolean, text?: string, hex?: string,
+ *   escaped?: string}} Content
  * @typedef {{name: string, id: number, address: string, up: boolean, why?: string,
  *   boot?: number, uptime_ms?: number, clients?: number, disk_bytes?: number | null,
  *   free_bytes?: number | null, zone: string | null,
@@ -63,10 +64,11 @@
  */
 
 /**
+ * @typedef {Queue & {supports_newest_first: boolean}} OneQueue
  * @typedef {{overview: Overview, partitions: Page<string>, keys: Page<KeyRow>, key: Key,
  *   topics: Page<Topic>, procs: Page<Proc>, worst_procs: Page<Proc> & {total: number},
  *   records: Page<TopicRecord> & {topic: Topic | null, dead_letters?: number | null},
- *   queues: Page<Queue>, queue: Queue | null, jobs: Page<Job>, job: Page<Job>,
+ *   queues: Page<Queue>, queue: OneQueue | null, jobs: Page<Job>, job: Page<Job>,
  *   children: Page<ChildJob>, queue_keys: Page<QueueKey>, schedules: Page<Schedule>,
  *   locks: Page<Lock>, lock: Lock | null,
  *   transactions: Page<LockedKey> & {in_doubt: InDoubt[], prepared: number}}} Reads

@@ -4,7 +4,7 @@
 import { read } from './api.js';
 import { h } from './dom.js';
 import {
-  action, badge, date, hrefWith, number, paged, pages, size, span, table, textOf,
+  action, badge, date, hrefWith, notationBadge, number, paged, pages, size, span, table, textOf,
 } from './parts.js';
 
 /**
@@ -110,10 +110,10 @@ function attempt({ worker, started_ms: started, ended_ms: ended }) {
 }
 
 /** @param {Content} content */
-function marks({ hex, is_cut: isCut, bytes }) {
+function marks(content) {
   return [
-    hex !== undefined && badge('hex'),
-    isCut && badge(`only the start of ${size(bytes)} is shown`, 'warn'),
+    notationBadge(content),
+    content.is_cut && badge(`only the start of ${size(content.bytes)} is shown`, 'warn'),
   ];
 }
 

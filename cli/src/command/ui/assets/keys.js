@@ -4,8 +4,8 @@
 import { read, redraw, write } from './api.js';
 import { h } from './dom.js';
 import {
-  allowsWrites, announce, badge, button, card, choice, empty, facts, feedback, href, loaded, note,
-  number, paged, pages, route, search, size, table, textOf,
+  allowsWrites, announce, button, card, choice, empty, facts, feedback, href, loaded, note,
+  notation, notationBadge, number, paged, pages, route, search, size, table, textOf,
 } from './parts.js';
 
 /** @import {Content, Key} from './api.js' */
@@ -45,7 +45,7 @@ function list(partition) {
   const none = prefix ? 'No key has this prefix.' : 'This partition has no keys.';
   const isShort = result.data && result.data.next !== null && result.data.rows.length < 50;
   /** @param {Content} value */
-  const preview = (value) => [value.hex !== undefined && badge('hex'), textOf(value)];
+  const preview = (value) => [notationBadge(value), textOf(value)];
   return card(h('span.name', {}, partition), search('prefix', 'Key prefix'),
     paged(result, positions, none, (rows) => table(rows, (row) => row.key, [
       ['Key', 'mono wide', (row) => choice(row.label || '(empty key)', 'key', row.key)],
@@ -77,7 +77,7 @@ function detail(partition, key) {
   const { value, revision = 0, label = '' } = result.data ?? {};
   const edit = () => {
     if (!value) return;
-    const [isHex, text] = [value.hex !== undefined, textOf(value)];
+    const [isHex, text] = [value.hex !== undefined, textOf({ ...value, escaped: undefined })];
     draft = { partition, key, revision, isHex, text, error: '', isSaving: false };
     feedback.focus = 'editor';
   };
@@ -94,7 +94,7 @@ function contents({ value, revision, expires }) {
   return [
     facts([
       ['Size', size(value.bytes)], ['Revision', number(revision)], ['Expires', expires],
-      ['Shown as', value.hex === undefined ? 'text' : 'hex'],
+      ['Shown as', notation(value)],
     ]),
     value.is_cut && note(cut, 'warn'),
     h('pre.value', { tabindex: 0, role: 'region', 'aria-label': 'Value' }, textOf(value)),

@@ -42,6 +42,7 @@ export function size(bytes) {
 /** @param {number} ms */
 export function span(ms) {
   const [s, min, hours] = [1e3, 60e3, 3600e3].map((unit) => Math.floor(ms / unit));
+  if (s < 1) return `${Math.max(0, Math.floor(ms))} ms`;
   if (min < 1) return `${s} s`;
   if (hours < 1) return `${min} min ${s % 60} s`;
   return hours < 24 ? `${hours} h ${min % 60} min` : `${Math.floor(hours / 24)} d ${hours % 24} h`;
@@ -59,9 +60,18 @@ export function prose(text) {
 }
 
 /** The text of a value, or its bytes in hexadecimal. @param {Content} content */
-export function textOf({ text, hex }) {
-  return text ?? (hex ?? '').replace(/..(?!$)/g, '$& ');
+export function textOf({ text, escaped, hex }) {
+  return text ?? escaped ?? (hex ?? '').replace(/..(?!$)/g, '$& ');
 }
+
+/** How `textOf` shows a value. @param {Content} content */
+export function notation({ text, escaped }) {
+  if (text !== undefined) return 'text';
+  return escaped === undefined ? 'hex' : 'escaped';
+}
+
+/** Marks a value that is not shown as plain text. @param {Content} content */
+export const notationBadge = (content) => content.text === undefined && badge(notation(content));
 
 /** @param {string} text @param {string} tone */
 export const badge = (text, tone = '') => h('span.badge', { class: tone }, text);

@@ -10,7 +10,7 @@ import {
 } from './parts.js';
 
 /**
- * @import {JobState, Queue, Target} from './api.js'
+ * @import {JobState, OneQueue, Queue, Target} from './api.js'
  * @import {Child} from './dom.js'
  */
 
@@ -123,7 +123,7 @@ function summary(queue) {
   ]);
 }
 
-/** @param {Target} target @param {Queue} queue */
+/** @param {Target} target @param {OneQueue} queue */
 function contents(target, queue) {
   const { id = '', tab: given } = route().params;
   const names = [...STATES, 'keys', 'schedules'];
@@ -141,14 +141,23 @@ function contents(target, queue) {
   return h('section.card', {}, h('header', {}, tabs, search('id', 'Job id or ref')), list());
 }
 
-/** @param {Target} target @param {string} state @param {Queue} queue */
+/** @param {Target} target @param {string} state @param {OneQueue} queue */
 function jobs(target, state, queue) {
-  const positions = pages('jobs', target, state);
-  const result = read('jobs', { target, state }, { from: positions.at(-1) });
+  const hasOrders = queue.supports_newest_first && ['dead', 'completed'].includes(state);
+  const order = hasOrders && route().params.order !== 'oldest' ? 'newest' : 'oldest';
+  const subject = { target, state, newest_first: order === 'newest' };
+  const positions = pages('jobs', subject);
+  const result = read('jobs', subject, { from: positions.at(-1) });
   const isDropped = state === 'completed' && queue.options.keep_completed_ms === 0;
   const none = isDropped ? 'This queue keeps no completed jobs: see `--keep-completed`.'
     : `No ${state} jobs${result.data?.next ? ' on this page' : ''}.`;
-  return paged(result, positions, none, (rows) => jobList(target, rows));
+  const orders = h('nav.tabs', { 'aria-label': 'Order' }, ['newest', 'oldest'].map((name) => (
+    h('a', { href: hrefWith({ order: name }), 'aria-current': name === order },
+      `${capital(name)} first`))));
+  return [
+    hasOrders && h('header', {}, orders),
+    paged(result, positions, none, (rows) => jobList(target, rows)),
+  ];
 }
 
 /** @param {Target} target @param {Queue} queue */

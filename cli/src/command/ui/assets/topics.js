@@ -5,7 +5,7 @@ import { read } from './api.js';
 import { h } from './dom.js';
 import {
   action, badge, card, choice, count, date, empty, facts, href, number, paged, pages, route,
-  search, size, span, table, textOf,
+  notationBadge, search, size, span, table, textOf,
 } from './parts.js';
 
 /** @import {Proc, TopicRecord} from './api.js' */
@@ -53,7 +53,7 @@ function optional(name, value) {
 function record({ id, ms, body, headers }) {
   return h('li', { key: id },
     h('p', {}, h('time', {}, date(ms)), h('span.mono', {}, id), h('span', {}, size(body.bytes)),
-      body.hex !== undefined && badge('hex'),
+      notationBadge(body),
       body.is_cut && badge('only the start is shown', 'warn')),
     h('pre', {}, textOf(body)),
     headers.length > 0 && h('ul.headers', { 'aria-label': 'Headers' },
