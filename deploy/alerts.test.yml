@@ -406,6 +406,11 @@ tests:
         values: 2x5 stale
       - series: 'ring_queue_skipped_occurrences_total{instance="b", pod="b", queue="mails"}'
         values: _x10 6x90
+      - {series: 'ring_queue_paused{queue="mails"}', values: 0x90}
+      - {series: 'ring_queue_skipped_occurrences_total{queue="paused"}', values: 0+1x90}
+      - {series: 'ring_queue_paused{queue="paused"}', values: 1x90}
+      - {series: 'ring_queue_skipped_occurrences_total{queue="resumed"}', values: 0+1x7 8x80}
+      - {series: 'ring_queue_paused{queue="resumed"}', values: 1x7 0x80}
       - series: 'ring_queue_next_occurrence_timestamp_seconds{instance="b", pod="b", queue="mails"}'
         values: 60+60x60
       - series: 'ring_queue_next_occurrence_timestamp_seconds{instance="b", pod="b", queue="hooks"}'
@@ -420,7 +425,8 @@ tests:
           - exp_labels: {severity: warning, queue: mails}
             exp_annotations:
               summary: >-
-                A schedule has skipped occurrences. Look for a slow job, an outage or a bad clock.
+                A schedule has skipped occurrences. Look for a slow job, a paused key, an outage or
+                a bad clock.
       - {eval_time: 80m, alertname: RingScheduleSkips, exp_alerts: []}
       - {eval_time: 10m, alertname: RingScheduleOverdue, exp_alerts: []}
       - eval_time: 15m

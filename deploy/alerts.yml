@@ -164,12 +164,16 @@ groups:
           summary: A schedule of this queue is overdue. Check the log output, disks and clocks.
 
       # Exclude the queues whose scheduled jobs are meant to outlast their interval.
+      # A paused queue skips occurrences, which stay in the window for an hour after it resumes.
       - alert: RingScheduleSkips
-        expr: delta((max by (job, queue, proc) (ring_queue_skipped_occurrences_total))[1h:1m]) > 0
+        expr: >-
+          delta((max by (job, queue, proc) (ring_queue_skipped_occurrences_total))[1h:1m]) > 0
+          unless max_over_time((max by (job, queue, proc) (ring_queue_paused))[1h:1m]) == 1
         labels: {severity: warning}
         annotations:
           summary: >-
-            A schedule has skipped occurrences. Look for a slow job, an outage or a bad clock.
+            A schedule has skipped occurrences. Look for a slow job, a paused key, an outage or
+            a bad clock.
 
       - alert: RingShardNearlyFull
         expr: ring_shard_topics_max > 50000 or ring_shard_procs_max > 50000
