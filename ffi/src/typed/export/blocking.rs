@@ -108,7 +108,8 @@ pub unsafe extern "C" fn libring_iter_free(owned: *mut libring_iter_t) {
 
 /// Runs `body` on this thread, and commits its steps if it returns RING_OK. Any other status, such
 /// as LIBRING_ABORTED, aborts the transaction and is returned. `body` runs again if something that
-/// it has read has changed, until the node's timeout.
+/// it has read has changed, until the node's timeout. An exception that leaves `body` aborts the
+/// process.
 // SAFETY: the prefix `libring_` keeps the symbol unique.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn libring_transact(
