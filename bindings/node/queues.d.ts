@@ -131,7 +131,7 @@ export interface QueueStatus {
   schedules: number;
   /** The earliest occurrence of any schedule, in milliseconds since 1970. */
   nextOccurrence?: number;
-  /** The size of the payloads and headers that the queue keeps. Absent before format 8. */
+  /** The size of the kept payloads and headers, without results. Absent before format 8. */
   bytes?: number;
   /** The id of the oldest job that is waiting, running or retrying. Absent before format 8. */
   oldestJob?: string;

@@ -40,7 +40,7 @@ pub const RING_OP_QUEUE_CONFIGURE: u16 = 75;
 /// or an object: name, proc, paused, options, counts (delayed, waiting, running, retrying, dead,
 /// completed), totals (completed, failed, dead, skipped), waiting_since_ms (or null), schedules,
 /// next_occurrence_ms (or null), bytes (or null), oldest_job (an id as text, or null), cancelled
-/// (the cancelled jobs among the dead), workers (null: unknown).
+/// (the cancelled jobs among the dead), workers (null: unknown). `bytes` omits the jobs' results.
 ///
 /// The options are attempts (null: no limit), backoff (min_ms, max_ms), jitter, stall_timeout_ms,
 /// max_running, rate, per_key (concurrency, rate), keep_dead_ms, keep_completed_ms and dead_letter

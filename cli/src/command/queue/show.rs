@@ -56,7 +56,7 @@ pub(super) fn status(queue: &QueueStatus) -> String {
             "oldest job",
             queue.oldest_job.map(|id| format!("{id}, {} old", output::span(since(id.ms)))),
         ),
-        ("size", queue.bytes.map(output::bytes)),
+        ("size", queue.bytes.map(|bytes| output::bytes(bytes) + ", without results")),
         ("schedules", Some(queue.schedules.to_string())),
         ("next occurrence", queue.next_occurrence_ms.map(output::date)),
         ("attempts", Some(options.attempts.map_or("unlimited".into(), |it| it.to_string()))),

@@ -81,7 +81,7 @@ impl Text {
         by_queue("ring_queue_oldest_job_seconds", "gauge", help, &|it| {
             it.oldest_job.map_or(0, |id| now_ms.saturating_sub(id.ms) / 1000)
         });
-        let help = "The size of the payloads and headers that the queue keeps";
+        let help = "The size of the payloads and headers that the queue keeps, without results";
         by_queue("ring_queue_bytes", "gauge", help, &|it| it.bytes.unwrap_or(0));
         let help = "Jobs that have completed";
         by_queue("ring_queue_completed_jobs_total", "counter", help, &|it| it.totals.completed);

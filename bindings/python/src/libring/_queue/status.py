@@ -32,7 +32,7 @@ class QueueStatus:
     next_occurrence: datetime | None
     """The earliest occurrence that a schedule has not handled."""
     bytes: int | None = None
-    """The size of the payloads and headers that the queue keeps; `None` before format 8."""
+    """The size of the kept payloads and headers, without results; `None` before format 8."""
     oldest_job: LogId | None = None
     """The id of the oldest job that is waiting, running or retrying; `None` before format 8."""
     workers: int | None = None
