@@ -291,7 +291,8 @@ impl fmt::Debug for Canceller {
 /// behaves exactly like a remote one.
 ///
 /// The hash ring is not a lock: while a change propagates, two members may handle requests for the
-/// same key. State that needs a single authority belongs in a partition ([`Partition::request`]).
+/// same key or partition. For mutual exclusion, use [`Node::transact`], or a lock with
+/// [`Transaction::expect_held`](crate::Transaction::expect_held).
 impl Node {
     /// Sends a request to the owner of a key and waits for the response.
     ///
@@ -425,6 +426,9 @@ impl Node {
 impl Partition {
     /// Sends a request to the leader of the partition's shard, so that the handler runs next to the
     /// data, and waits for the response. See [`Incoming::partition`].
+    ///
+    /// This gives no mutual exclusion: a handler keeps running after its member has lost the
+    /// leadership.
     ///
     /// # Errors
     /// The same as [`Node::request`].
