@@ -179,3 +179,7 @@ pub const EXTENSIONS: u8 = 9;
 pub const FINALIZATION: u8 = 9;
 /// A data directory's marker names the format, so that earlier releases refuse it unopened.
 pub const MARKS_DIRECTORY: u8 = 9;
+/// `JobQuery::Newest`.
+pub const NEWEST_JOBS: u8 = 9;
+/// An unfinished job reserves its ref in all queues of its topic.
+pub const TOPIC_WIDE_REFS: u8 = 9;

@@ -162,7 +162,7 @@ impl ShardQueues {
             let (proc, _) = refs_of(op).pop()?;
             let empty = Oracle::default();
             let oracle = self.oracles.get(*topic).unwrap_or(&empty);
-            let may_wait = oracle.queues.get(proc).is_some_and(|queue| queue.is_catching_up);
+            let may_wait = oracle.may_await_index(proc);
             if may_wait && self.outcome() == Ok(Outcome::Transaction(TransactionOutcome::Locked)) {
                 return Some(TransactionOutcome::Locked);
             }

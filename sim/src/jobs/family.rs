@@ -91,12 +91,26 @@ impl Oracle {
     ) -> Option<TopicError> {
         let mut seen = BTreeSet::new();
         ops.into_iter().flat_map(refs_of).find_map(|(proc, name)| {
-            let Some(queue) = self.queues.get(proc).filter(|queue| queue.keeps_ended()) else {
+            if !self.queues.get(proc).is_some_and(Queue::keeps_ended) {
                 return Some(NOT_KEPT);
-            };
-            let is_taken = queue.owner(name).is_some() || !seen.insert((proc, name));
+            }
+            let queue = (!self.clock.has_topic_wide_refs).then_some(proc);
+            let is_taken = self.owner_in_topic(proc, name).is_some() || !seen.insert((queue, name));
             is_taken.then_some(TopicError::NameTaken)
         })
+    }
+
+    /// The job that makes an addition with this ref a duplicate.
+    pub(super) fn owner_in_topic(&self, proc: &str, name: &Bytes) -> Option<&Job> {
+        let all = self.queues.values().filter(|_| self.clock.has_topic_wide_refs);
+        let unfinished = all.filter_map(|it| it.owner(name)).find(|job| !job.state.is_finished());
+        self.queues.get(proc)?.owner(name).or(unfinished)
+    }
+
+    /// Whether an addition with a ref may have to wait for the indexing of a queue.
+    pub(super) fn may_await_index(&self, proc: &str) -> bool {
+        let is_checked = |other: &str| other == proc || self.clock.has_topic_wide_refs;
+        self.queues.iter().any(|(other, queue)| is_checked(other) && queue.is_catching_up)
     }
 
     fn is_being_acked(&self, queue: &Queue, seq: u64) -> bool {

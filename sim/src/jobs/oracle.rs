@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use ring_core::format::TOPIC_WIDE_REFS;
 use ring_core::ids::{len_u64, len_usize};
 use ring_core::shard::command::{Command, Outcome};
 use ring_core::shard::topic::command::{
@@ -83,8 +84,15 @@ impl Oracle {
         let is_step = wall_ms.abs_diff(self.clock.wall_ms) > CLOCK_ERROR_MS;
         self.has_seen_clock_error |= is_step && self.clock.entry > 0;
         let is_revised = self.clock.is_revised || version >= REVISED;
-        self.clock =
-            Clock { now, wall_ms, entry: self.clock.entry + 2, is_revised, is_restoring: false };
+        let has_topic_wide_refs = self.clock.has_topic_wide_refs || version >= TOPIC_WIDE_REFS;
+        self.clock = Clock {
+            now,
+            wall_ms,
+            entry: self.clock.entry + 2,
+            is_revised,
+            has_topic_wide_refs,
+            is_restoring: false,
+        };
         let claims =
             self.queues.iter().flat_map(|(proc, it)| it.claims.iter().map(move |it| (proc, it)));
         let mut overdue: Vec<_> = claims.filter(|(_, (_, claim))| claim.ends <= now).collect();
@@ -192,8 +200,7 @@ impl Oracle {
         if let Some(target) = target_of(command) {
             return self.may_await(proc, &target);
         }
-        let awaits_index = ref_of(command).is_some()
-            && self.queues.get(proc).is_some_and(|queue| queue.is_catching_up);
+        let awaits_index = ref_of(command).is_some() && self.may_await_index(proc);
         self.reached.add_if(CoveragePoint::RefAwaitedIndex, awaits_index);
         awaits_index || !(self.prepared.is_empty() || matches!(command, JobCommand::Report { .. }))
     }
@@ -251,7 +258,7 @@ impl Oracle {
         let expected = match command {
             JobCommand::Add { jobs, .. } => {
                 let TopicOutcome::Published(receipt) = outcome else { return Ok(false) };
-                let owner = ref_of(command).and_then(|name| queue.owner(name));
+                let owner = ref_of(command).and_then(|name| self.owner_in_topic(proc, name));
                 let duplicate = receipt.is_duplicate.then_some(receipt.first);
                 let is_owner = duplicate == owner.map(|job| job.record.id);
                 ensure!(is_owner, "REF: {command:?} has met {owner:?}, and got {receipt:?}");

@@ -119,6 +119,8 @@ pub(super) struct Clock {
     pub(super) entry: u64,
     /// Whether the entry has version 8 or later.
     pub(super) is_revised: bool,
+    /// Whether it has version 9 or later.
+    pub(super) has_topic_wide_refs: bool,
     /// Whether a restore is under way, whose wall clock the model does not know.
     pub(super) is_restoring: bool,
 }

@@ -126,6 +126,11 @@ impl Oracle {
             let state = JobState::ALL.get(len_usize(rng.below(7))).copied();
             let key = rng.chance(1, 3).then(|| bytes("a"));
             let mut found = replica.list(proc, state, key.as_ref())?;
+            if let Some(state) = state.filter(|state| state.is_finished()) {
+                let newest = replica.list_newest(proc, state, key.as_ref())?;
+                let is_reversed = newest.iter().eq(found.iter().rev());
+                ensure!(is_reversed, "VIEW: {newest:?} is not the reverse of {found:?}");
+            }
             found.sort_by_key(|job| job.id);
             queue.check_list(&found, |job| {
                 state.is_none_or(|it| it == job.state)
@@ -337,6 +342,25 @@ impl Replica {
             (jobs, next) = self.page(proc, query)?;
             ensure!(next != Some(from), "VIEW: the list does not get past {from}");
             all.extend(jobs);
+        }
+        Ok(all)
+    }
+
+    fn list_newest(
+        &mut self,
+        proc: &str,
+        state: JobState,
+        key: Option<&Bytes>,
+    ) -> Checked<Vec<JobRecord>> {
+        let (mut all, mut position) = (Vec::new(), Some(JobCursor::default()));
+        while let Some(from) = position {
+            let query = JobQuery::newest(state, key.cloned(), from, 3);
+            let Some(JobAnswer::Views { jobs, next, .. }) = self.job_query(proc, query) else {
+                return Err(format!("VIEW: {proc} is missing"));
+            };
+            ensure!(next != position, "VIEW: the list does not get past {from}");
+            all.extend(jobs.into_iter().map(|view| view.record));
+            position = next;
         }
         Ok(all)
     }

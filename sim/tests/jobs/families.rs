@@ -108,6 +108,18 @@ fn a_dead_letter_counts_as_dead_and_a_cancelled_child_never_becomes_one() {
     assert_eq!(queue.state(parent), Some(JobState::Waiting));
 }
 
+#[test]
+fn an_unfinished_job_reserves_its_ref_in_all_queues_of_its_topic() {
+    let (mut queue, first) = with_family(Queue::new(), 0);
+    queue.0.job("slow", JobCommand::Add { jobs: vec![job("", 0, None)], dedupe: None }).unwrap();
+    queue.run(JobCommand::RemoveRef("r".into()));
+    let is_first = |outcome| matches!(outcome, TopicOutcome::Published(it) if it.first == first);
+    assert!(is_first(queue.run(family("r", 0))));
+
+    queue.0.job("slow", JobCommand::Cancel(JobTarget::Ref("r".into()))).unwrap();
+    assert!(!is_first(queue.run(family("r", 0))));
+}
+
 /// Adds a parent with a ref.
 pub(super) fn family(name: &'static str, children: u32) -> JobCommand<Bytes> {
     let mut jobs: Vec<_> = (0..=children).map(|_| job("", 0, None)).collect();

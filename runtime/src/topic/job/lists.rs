@@ -32,6 +32,7 @@ use crate::topic::{Topic, accepted, answer_in, unless_gone};
 pub struct JobFilter {
     state: Option<JobState>,
     key: Option<Bytes>,
+    is_newest_first: bool,
 }
 
 /// One page of jobs. It can be empty and still have a successor.
@@ -262,7 +263,19 @@ impl JobFilter {
         Self { key: Some(key.into()), ..self }
     }
 
+    /// Begins with the job that ended last. The state must be dead or completed, and a cursor is
+    /// valid only in this order. Until an upgrade from 0.5.0 is finalized, such a list fails with
+    /// [`Failure::Older`](crate::Failure::Older).
+    pub fn newest_first(self) -> Self {
+        Self { is_newest_first: true, ..self }
+    }
+
     fn query(&self, from: JobCursor, limit: u32) -> JobQuery {
+        if self.is_newest_first {
+            // Core refuses an unfinished state, and its message also covers a missing one.
+            let state = self.state.unwrap_or(JobState::Waiting);
+            return JobQuery::newest(state, self.key.clone(), from, limit);
+        }
         JobQuery::list(self.state, self.key.clone(), from, limit)
     }
 }

@@ -280,7 +280,10 @@ impl Applier<'_> {
         {
             return Ok(Some(receipt));
         }
-        match jobs[0].reference.map_or(Ok(Owner::None), |name| self.owner(proc_key, name))? {
+        match jobs[0]
+            .reference
+            .map_or(Ok(Owner::None), |name| self.owner_in_topic(proc_key, name))?
+        {
             Owner::None => {}
             Owner::Unknown => return Ok(None),
             Owner::Job(first) => {

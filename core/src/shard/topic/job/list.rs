@@ -42,6 +42,35 @@ impl Reader<'_> {
         {
             next = self.add_blocked(&mut candidates, from, limit)?;
         }
+        self.read_page((state, key), (candidates, next), (limit, bytes_max))
+    }
+
+    /// The cursors of this list are inverted, so that the default cursor is its start too.
+    pub(super) fn list_newest(
+        &mut self,
+        (state, key): (JobState, Option<&Bytes>),
+        from: JobCursor,
+        (limit, bytes_max): (u32, usize),
+    ) -> Result<JobAnswer, StoreError> {
+        let invert = |at: JobCursor| JobCursor { time: !at.time, seq: !at.seq };
+        let limit = self.page_limit(limit);
+        let candidates = match Table::of(state) {
+            Some(table) => self.latest_candidates(table, key, invert(from), limit)?,
+            None => (Vec::new(), None),
+        };
+        let mut page = self.read_page((Some(state), key), candidates, (limit, bytes_max))?;
+        if let JobAnswer::Jobs { next, .. } = &mut page {
+            *next = next.map(invert);
+        }
+        Ok(page)
+    }
+
+    fn read_page(
+        &mut self,
+        (state, key): Filter<'_>,
+        (candidates, mut next): Candidates,
+        (limit, bytes_max): (usize, usize),
+    ) -> Result<JobAnswer, StoreError> {
         let (mut jobs, mut bytes) = (Vec::new(), 0);
         for at in candidates {
             if jobs.len() >= limit || bytes > bytes_max {
@@ -128,9 +157,7 @@ impl Reader<'_> {
                 true
             })?;
             for at in rows.into_iter().take_while(is_early) {
-                let job: Option<Job> = self.rows.get(Table::Jobs, &at.seq.to_be_bytes())?;
-                let job = job.filter(|job| job.timed() == Some((table, at.time)));
-                if job.is_some_and(|it| matches((None, key), it.state, it.details.key.as_ref())) {
+                if self.is_listed(table, key, at)? {
                     found.push(at);
                 }
             }
@@ -143,6 +170,46 @@ impl Reader<'_> {
             }
         }
         Ok((found, Some(timed_cursor(&from))))
+    }
+
+    /// As `timed_candidates`, in descending order.
+    fn latest_candidates(
+        &mut self,
+        table: Table,
+        key: Option<&Bytes>,
+        from: JobCursor,
+        limit: usize,
+    ) -> Result<Candidates, StoreError> {
+        let Some((time, rest)) = self.queue.round.firsts.get(&table) else {
+            return Ok((Vec::new(), None));
+        };
+        let first = timed_subject(*time, rest);
+        let (mut found, mut next) = (Vec::new(), Some(from));
+        for _ in 0..self.examined_max().div_ceil(limit) {
+            let Some(from) = next.filter(|_| found.len() < limit) else { break };
+            let last = timed_subject(from.time, &from.seq.to_be_bytes());
+            let mut rows = Vec::new();
+            let reached = self.rows.page_backwards(table, (&first, &last), limit, |subject| {
+                rows.push(timed_cursor(subject));
+            })?;
+            for at in rows {
+                found.extend(self.is_listed(table, key, at)?.then_some(at));
+            }
+            next = reached.and_then(|subject| predecessor(timed_cursor(&subject)));
+        }
+        Ok((found, next))
+    }
+
+    /// Whether a row of a timed table is current, and its job has the key.
+    fn is_listed(
+        &mut self,
+        table: Table,
+        key: Option<&Bytes>,
+        at: JobCursor,
+    ) -> Result<bool, StoreError> {
+        let job: Option<Job> = self.rows.get(Table::Jobs, &at.seq.to_be_bytes())?;
+        let job = job.filter(|job| job.timed() == Some((table, at.time)));
+        Ok(job.is_some_and(|it| matches((None, key), it.state, it.details.key.as_ref())))
     }
 
     /// Finds the waiting job rows through their lines. Returns `None` if a scan of all rows is
@@ -274,6 +341,10 @@ fn seq_from(subject: &[u8]) -> u64 {
 
 fn timed_cursor(subject: &[u8]) -> JobCursor {
     JobCursor { time: number(subject), seq: seq_from(subject.get(8..).unwrap_or(&[])) }
+}
+
+fn predecessor(JobCursor { time, seq }: JobCursor) -> Option<JobCursor> {
+    Some(JobCursor { time: time.checked_sub((seq == 0).into())?, seq: seq.wrapping_sub(1) })
 }
 
 /// The maximum number of rows that a page examines.

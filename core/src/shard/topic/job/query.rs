@@ -15,6 +15,7 @@ use super::options::{KeyLimits, KeySettings, QueueOptions};
 use super::view::{Child, ChildPage, JobView, Relations};
 use crate::bounded;
 use crate::error::Refused;
+use crate::extensions::Extensions;
 use crate::format;
 use crate::shard::topic::headers::Headers;
 use crate::shard::topic::id::LogId;
@@ -111,6 +112,21 @@ pub enum JobQuery {
     WorkerStopped,
     /// All workers that the sender runs for the shard's queues. The leader answers with `Noted`.
     Workers(#[serde(deserialize_with = "bounded::list::<WORKERS_MAX, _, _>")] Vec<QueueWorkers>),
+    /// As `List` for dead or completed jobs, beginning with the one that ended last. Since version
+    /// 9.
+    #[non_exhaustive]
+    Newest {
+        /// The state.
+        state: JobState,
+        /// Only jobs with this key.
+        key: Option<Bytes>,
+        /// Where the page begins.
+        from: JobCursor,
+        /// The maximum number of jobs.
+        limit: u32,
+        /// Later fields.
+        extensions: Extensions,
+    },
 }
 
 /// A queue's topic and proc, and the number of its workers on one node.
@@ -297,8 +313,8 @@ pub struct QueueStatus {
     pub schedules: u32,
     /// The earliest occurrence that a schedule has not handled, in milliseconds since 1970.
     pub next_occurrence_ms: Option<u64>,
-    /// The size of the payloads and headers that the queue and its topic keep; `None` before
-    /// format 8.
+    /// The size of the payloads and headers that the queue and its topic keep, without results;
+    /// `None` before format 8.
     #[serde(skip)]
     pub bytes: Option<u64>,
     /// The oldest job that is waiting, running or retrying; `None` before format 8. A job behind
@@ -418,6 +434,12 @@ impl JobQuery {
         Self::List { state, key, from, limit }
     }
 
+    /// Returns the query [`JobQuery::Newest`].
+    #[must_use]
+    pub fn newest(state: JobState, key: Option<Bytes>, from: JobCursor, limit: u32) -> Self {
+        Self::Newest { state, key, from, limit, extensions: Extensions::default() }
+    }
+
     /// Returns the query [`JobQuery::Children`].
     #[must_use]
     pub fn children(parent: JobTarget<Bytes>, from: u32) -> Self {
@@ -426,6 +448,9 @@ impl JobQuery {
 
     /// The lowest version that has this query, or one that is close to it.
     pub(crate) fn since(&self) -> u8 {
+        if let Self::Newest { extensions, .. } = self {
+            return extensions.since(&[]).max(format::NEWEST_JOBS);
+        }
         let is_new = matches!(
             self,
             Self::Inspect(JobTarget::Ref(_)) | Self::Wait(_) | Self::Children { .. }
@@ -437,7 +462,12 @@ impl JobQuery {
     #[expect(clippy::wildcard_enum_match_arm, reason = "all other queries take any argument")]
     pub(crate) fn problem(&self) -> Option<&'static str> {
         match self {
-            Self::Jobs { key, .. } | Self::List { key, .. } => problem_of_key(key.as_ref()?),
+            Self::Newest { state, .. } if !state.is_finished() => {
+                Some("a list of the newest jobs without the state dead or completed: select one")
+            }
+            Self::Jobs { key, .. } | Self::List { key, .. } | Self::Newest { key, .. } => {
+                problem_of_key(key.as_ref()?)
+            }
             Self::Workers(_) => Some("a list of workers, which is reserved for internal use"),
             _ => self.target()?.problem(),
         }
@@ -477,7 +507,11 @@ impl JobQuery {
     pub(crate) fn reads_payloads(&self) -> bool {
         matches!(
             self,
-            Self::Get(_) | Self::Jobs { .. } | Self::List { .. } | Self::Schedules { .. }
+            Self::Get(_)
+                | Self::Jobs { .. }
+                | Self::List { .. }
+                | Self::Newest { .. }
+                | Self::Schedules { .. }
         ) || self.target().is_some()
     }
 

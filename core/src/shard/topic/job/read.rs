@@ -209,6 +209,12 @@ impl<'a> Reader<'a> {
         self.queue.time(self.state.meta.stamp)
     }
 
+    fn with_views(&mut self, answer: JobAnswer) -> Result<JobAnswer, StoreError> {
+        let JobAnswer::Jobs { jobs, next, now } = answer else { return Ok(answer) };
+        let views = jobs.into_iter().map(|job| self.view(job, false));
+        Ok(JobAnswer::Views { jobs: views.collect::<Result<_, _>>()?, next, now })
+    }
+
     fn answer(&mut self, query: &JobQuery, bytes_max: usize) -> Result<JobAnswer, StoreError> {
         Ok(match query {
             JobQuery::Get(id) => {
@@ -229,9 +235,12 @@ impl<'a> Reader<'a> {
             }
             JobQuery::List { .. } => {
                 let answer = self.answer(&query.clone().before_8(), bytes_max)?;
-                let JobAnswer::Jobs { jobs, next, now } = answer else { return Ok(answer) };
-                let views = jobs.into_iter().map(|job| self.view(job, false));
-                JobAnswer::Views { jobs: views.collect::<Result<_, _>>()?, next, now }
+                self.with_views(answer)?
+            }
+            JobQuery::Newest { state, key, from, limit, .. } => {
+                let answer =
+                    self.list_newest((*state, key.as_ref()), *from, (*limit, bytes_max))?;
+                self.with_views(answer)?
             }
             JobQuery::Inspect(_) | JobQuery::Wait(_) | JobQuery::Children { .. } => {
                 unreachable!("`inspect` answers it")

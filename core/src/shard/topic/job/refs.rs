@@ -2,11 +2,13 @@
 //! free when a transaction is prepared is still free at its commit.
 
 use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
 
-use super::command::NOT_KEPT;
+use super::command::{JOBS_MAX, NOT_KEPT};
 use super::editor::Editor;
 use super::rows::{Job, Rows, Table};
-use crate::shard::apply::Applier;
+use crate::format;
+use crate::shard::apply::{Applier, Stop};
 use crate::shard::topic::command::{TopicError, TopicOp};
 use crate::shard::topic::id::LogId;
 use crate::shard::topic::proc_key::ProcKey;
@@ -27,7 +29,7 @@ impl Applier<'_> {
     pub(in crate::shard) fn ref_refusal(
         &mut self,
         ops: &[Op<&[u8]>],
-    ) -> Result<Option<TransactionOutcome>, StoreError> {
+    ) -> Result<Option<TransactionOutcome>, Stop> {
         let mut added = BTreeSet::new();
         for op in ops {
             let Op::Topic { topic, op: TopicOp::Add { name, jobs, .. } } = op else { continue };
@@ -36,8 +38,9 @@ impl Applier<'_> {
                 if !self.allows_refs(&proc_key) {
                     return Ok(Some(TransactionOutcome::Refused(NOT_KEPT)));
                 }
-                match self.owner(&proc_key, reference)? {
-                    Owner::None if added.insert((topic, name, reference)) => {}
+                let queue = (!self.has(format::TOPIC_WIDE_REFS)).then_some(name);
+                match self.owner_in_topic(&proc_key, reference)? {
+                    Owner::None if added.insert((topic, queue, reference)) => {}
                     Owner::Unknown => return Ok(Some(TransactionOutcome::Locked)),
                     Owner::None | Owner::Job(_) => {
                         return Ok(Some(TransactionOutcome::Refused(TopicError::NameTaken)));
@@ -52,6 +55,36 @@ impl Applier<'_> {
         let topics = &self.state.topics;
         let found = topics.jobs.queue(proc_key).zip(topics.procs.get(proc_key));
         found.is_some_and(|(queue, proc)| queue.keeps_ended(proc))
+    }
+
+    /// The job that prevents an addition with this ref through a queue. All queues of the topic
+    /// receive the new job, so it would take the ref from their unfinished jobs.
+    pub(super) fn owner_in_topic(&mut self, own: &ProcKey, name: &[u8]) -> Result<Owner, Stop> {
+        let found = self.owner(own, name)?;
+        if found != Owner::None || !self.has(format::TOPIC_WIDE_REFS) {
+            return Ok(found);
+        }
+        let others = self.state.topics.jobs.queues_of(own.topic()).filter(|(key, _)| *key != own);
+        let others = others.map(|(key, queue)| (key.clone(), queue.space, queue.round.is_behind));
+        for (other, space, is_behind) in others.collect::<Vec<_>>() {
+            // Each addition leaves the other queues behind. Waiting for their background work would
+            // allow only one ref in each entry.
+            if is_behind {
+                self.edit_queue(&other, |editor| Ok(editor.index(JOBS_MAX)?))?;
+            }
+            match self.owner(&other, name)? {
+                Owner::None => {}
+                Owner::Unknown => return Ok(Owner::Unknown),
+                Owner::Job(id) => {
+                    let mut rows = Rows { space, blocks: self.blocks(own.topic()) };
+                    let job: Job = rows.existing(Table::Jobs, &id.seq.to_be_bytes())?;
+                    if !job.state.is_finished() {
+                        return Ok(Owner::Job(id));
+                    }
+                }
+            }
+        }
+        Ok(Owner::None)
     }
 
     pub(super) fn owner(&mut self, proc_key: &ProcKey, name: &[u8]) -> Result<Owner, StoreError> {

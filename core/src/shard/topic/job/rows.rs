@@ -255,6 +255,30 @@ impl Rows<'_> {
         Ok(next?.or(paused.map(|last| key::next(last[begin.len()..].to_vec()))))
     }
 
+    /// Visits the subjects from `last` down to `first`, for a query. It pauses after `most` rows,
+    /// or as many deleted rows, and then returns the last subject that it has passed.
+    pub(super) fn page_backwards(
+        &self,
+        table: Table,
+        (first, last): (&[u8], &[u8]),
+        most: usize,
+        mut visit: impl FnMut(&[u8]),
+    ) -> Result<Option<Vec<u8>>, StoreError> {
+        if last < first {
+            return Ok(None);
+        }
+        let prefix_len = self.key(table, &[]).len();
+        let (from, to) = (self.key(table, first), key::next(self.key(table, last)));
+        let (mut seen, mut reached) = (0, None);
+        let paused = self.blocks.view.scan_step(&from, &to, true, most, &mut |key, _| {
+            seen += 1;
+            visit(&key[prefix_len..]);
+            reached = (seen >= most).then(|| key.to_vec());
+            reached.is_none()
+        })?;
+        Ok(reached.or(paused).map(|key| key[prefix_len..].to_vec()))
+    }
+
     /// Reads the record of a job. `first` is the topic's first retained `seq`.
     pub(super) fn record(&mut self, seq: u64, first: u64) -> Result<Record, StoreError> {
         match seq < first {

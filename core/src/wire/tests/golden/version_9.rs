@@ -2,6 +2,8 @@
 
 use super::*;
 use crate::extensions::Extensions;
+use crate::shard::topic::job::query::{JobQuery, JobState};
+use crate::shard::topic::query::TopicQuery;
 use crate::wire::finalize::{FinalizeRequest, FinalizeResponse, Obstacle};
 
 pub(super) fn all() -> Vec<Golden> {
@@ -10,7 +12,11 @@ pub(super) fn all() -> Vec<Golden> {
         let extensions = Extensions::default();
         Message::FinalizeResponse(FinalizeResponse { call: 300, obstacle, extensions })
     };
+    let query = JobQuery::newest(JobState::Dead, Some(b(b"k")), version_7::cursor(), 9);
+    let query = TopicQuery::Job { name: b(b"p"), query };
+    let newest = ask(Query::Topic { topic: b(b"t"), query: query.into() });
     vec![
+        ("newest jobs", newest, "0dc80103080174160170120401016b0708090001"),
         ("finalize, check", request(false), "2eac020900"),
         ("finalize, commit", request(true), "2eac020901010101"),
         ("no obstacle", response(None), "2fac020000"),
