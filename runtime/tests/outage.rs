@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use libring::{
-    Action, Error, Failure, Limits, Node, Offset, Options, ProcOptions, Range, Refused, Request,
-    Revision, WatchError,
+    Action, Error, Failure, Limits, Node, Offset, Options, ProcOptions, QueueSettings, Range,
+    Refused, Request, Revision, WatchError, WorkerOptions,
 };
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::common::log_capture::LogCapture;
 use crate::common::{client, close, members, open_all, simulate};
@@ -218,6 +218,38 @@ fn a_client_of_a_replaced_cluster_reports_it_and_ends_its_streams() {
         let text = await_cause(&node, "refused by the cluster; the call had no effect (127.").await;
         assert!(text.ends_with("open a new client)"), "{text}");
         log_output.until("watch of \"p\": refused by the cluster").await;
+    });
+}
+
+#[test]
+fn every_long_wait_ends_when_its_cluster_is_replaced() {
+    simulate(async || {
+        let year = MINUTE * 60 * 24 * 365;
+        let options = members(1, None);
+        let nodes = open_all(&options).await;
+        let (node, _) = open_client(&options, MINUTE / 6).await;
+        let queue = node.queue::<String>("paused");
+        queue.configure(QueueSettings::new().keep_completed(year)).await.unwrap();
+        queue.pause().await.unwrap();
+        let id = queue.add("job".into()).await.unwrap();
+        let mut worker = queue.work(WorkerOptions::new(), |_| async { Ok(()) }).await.unwrap();
+        let pool = node.semaphore("pool", 1).with_lease(MINUTE * 60).with_wait(year);
+        pool.acquire_as("other").await.unwrap();
+
+        let replace = async {
+            sleep(MINUTE).await;
+            close(nodes).await;
+            let other = open_all(&options).await;
+            (node.election("later").elect("me").await, other)
+        };
+        let waits = async {
+            let (done, ended) = (queue.wait_until_done(year), queue.wait(id, year));
+            tokio::join!(pool.acquire(), done, ended, worker.ended(), replace)
+        };
+        let (permit, done, ended, worked, (elected, _)) = timeout(2 * MINUTE, waits).await.unwrap();
+        for result in [permit.map(drop), done, ended.map(drop), Err(worked), elected.map(drop)] {
+            assert_eq!(result, Err(Failure::Deadline.into()));
+        }
     });
 }
 

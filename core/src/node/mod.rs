@@ -51,6 +51,7 @@
 //! | `jobs.rs` | calls on queues; a leader's timers and schedules for them |
 //! | `workers.rs` | the number of each queue's workers |
 //! | `majority.rs` | reports the gain and the loss of a connected majority |
+//! | `replaced.rs` | ends long waits once another cluster has the members' addresses |
 //! | `readiness.rs` | whether the node has a majority and has caught up |
 //! | `offers.rs` | transfers leadership, after asking whether the target is ready |
 //! | `stopping.rs` | moves requests and leaderships away before a clean shutdown |
@@ -79,6 +80,7 @@ mod readiness;
 mod reads;
 mod registry;
 mod removal;
+mod replaced;
 pub(crate) mod replica;
 mod replication;
 mod requests;
@@ -161,6 +163,7 @@ pub use finalize::NotFinalized;
 pub(crate) use readiness::CatchUp;
 pub use readiness::Unready;
 pub use ring::Awaited;
+pub use semaphore::Renewal;
 pub(crate) use stale_reads::Freshness;
 pub use start::{Restored, StartError};
 pub use view::View;
@@ -290,7 +293,10 @@ pub struct Node {
     ring_due: bool,
     alive: Alive,
     losses: Losses,
+    replacement: replaced::Replacement,
     leases: Leases,
+    /// The automatic renewals of the last turn.
+    renewals: Vec<Renewal>,
     coordinator: Coordinator,
     resolver: Resolver,
     consumer: Consumer,

@@ -330,6 +330,9 @@ impl Node {
         if offers_again {
             return;
         }
+        if let (Refusal::Cluster { .. }, Some(address), false) = (&reason, &address, by_us) {
+            self.on_refused_by_other_cluster(now, address.clone());
+        }
         if !by_us && !self.config.client {
             match &reason {
                 Refusal::RolledBack { seen } => self.halt(Halt::RolledBack { seen: *seen }),

@@ -12,7 +12,7 @@ use crate::call::{Failure, KeyLife, Reply, SemaphoreAction};
 use crate::error::Refused;
 use crate::event::Event;
 use crate::format;
-use crate::ids::{GroupId, RequestId};
+use crate::ids::{GroupId, RequestId, Token};
 use crate::io::Output;
 use crate::semaphore::{AcquireRequest, CallPurpose, Ephemeral, Step, Undo};
 use crate::shard::command::{Command, Query};
@@ -23,7 +23,29 @@ use crate::shard::semaphore::command::{
 use crate::shard::ttl::{LIFE_MAX, Life};
 use crate::time::{Instant, nanos};
 
+/// An [`Event::LeaseRenewed`] with the name of its lease. Tokens count per shard, so the event
+/// alone is ambiguous if one holder has several leases.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub struct Renewal {
+    /// The semaphore, lock or election.
+    pub name: Bytes,
+    /// The holder of the lease.
+    pub holder: Bytes,
+    /// The lease's fencing token.
+    pub token: Token,
+    /// The lease is now guaranteed until this time.
+    pub until: Instant,
+}
+
 impl Node {
+    /// The automatic renewals that the last [`Node::flush`] has reported. Read them after its
+    /// outputs, which may include the grant of the same lease.
+    #[must_use]
+    pub fn renewals(&self) -> &[Renewal] {
+        &self.renewals
+    }
+
     /// Routes a call on a semaphore, a lock or an election.
     pub(super) fn route_semaphore(
         &mut self,
@@ -139,7 +161,8 @@ impl Node {
                 Step::Reply { request, result } => {
                     self.outputs.0.push(Output::Reply { request, result });
                 }
-                Step::Renewed { holder, token, until } => {
+                Step::Renewed { name, holder, token, until } => {
+                    self.renewals.push(Renewal { name, holder: holder.clone(), token, until });
                     self.event(Event::LeaseRenewed { holder, token, until });
                 }
                 Step::Lost { name, holder, token } => {

@@ -164,6 +164,8 @@ impl Node {
             zones: Default::default(),
             removals: Default::default(),
             finalizations: Default::default(),
+            replacement: Default::default(),
+            renewals: Vec::new(),
             registry_due: false,
             leases: Leases::default(),
             consumer: Consumer::new(rng.fork(8)),

@@ -61,6 +61,7 @@ impl Node {
         self.wall_ms = now.wall_ms;
         let now = now.instant;
         self.touched.clear();
+        self.renewals.clear();
         if !self.halted && self.awake_at.is_none() {
             self.on_timers(now);
             self.drive_replication_calls(now);

@@ -28,8 +28,8 @@
 //!    *candidates* for a key are the members in the key's preference order, and the receiver must
 //!    be the first candidate that the caller has not skipped. The caller skips members whose
 //!    connection it has lost, members to which it cannot connect within 500 ms, and members that
-//!    are closing. While two members' rings differ, both may handle requests for a key: unlike a
-//!    partition, the ring provides no mutual exclusion.
+//!    are closing. While two members' rings differ, both may handle requests for a key. Likewise,
+//!    a handler may outlast the leadership of its partition. Routing provides no mutual exclusion.
 //! 7. *A stream neither loses nor repeats bytes.* Data carries its offset, and a gap ends the
 //!    stream with an error. The streams of a rejected request never start: a stream sends nothing
 //!    without flow-control credit, which is first granted when the request is accepted.

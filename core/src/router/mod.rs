@@ -210,6 +210,14 @@ impl Router {
         }
     }
 
+    /// Times out the application's calls whose deadline is after `limit`.
+    pub(crate) fn time_out_beyond(&mut self, limit: Instant, out: &mut Vec<Output>) {
+        let long = self.calls.iter().filter(|(id, it)| !id.is_internal() && it.deadline > limit);
+        for request in long.map(|(&request, _)| request).collect::<Vec<_>>() {
+            self.on_deadline(request, out);
+        }
+    }
+
     /// The next call's deadline.
     pub(crate) fn expires(&self) -> Option<Instant> {
         self.deadlines.first().map(|&(at, _)| at)

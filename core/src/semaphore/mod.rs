@@ -83,7 +83,7 @@ pub(crate) enum Step {
     /// Completes a caller's call.
     Reply { request: RequestId, result: Result<Reply, Failure> },
     /// Reports that a lease was renewed automatically.
-    Renewed { holder: Bytes, token: Token, until: Instant },
+    Renewed { name: Bytes, holder: Bytes, token: Token, until: Instant },
     /// Reports that a lease was lost.
     Lost { name: Bytes, holder: Bytes, token: Token },
 }
@@ -636,8 +636,9 @@ impl Leases {
                     let until = before.max(sent + countable(lease.acquire_request.lease));
                     lease.stage = Stage::Held(token, until);
                     (lease.sent, lease.at) = (sent, at);
+                    let name = lease.acquire_request.name.clone();
                     let holder = lease.acquire_request.holder.clone();
-                    self.steps.push(Step::Renewed { holder, token, until });
+                    self.steps.push(Step::Renewed { name, holder, token, until });
                     self.look_at(id, self.over_at(id));
                 }
                 Stage::Waiting(_) => (lease.sent, lease.at) = (sent, at),

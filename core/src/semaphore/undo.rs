@@ -79,6 +79,14 @@ impl Leases {
         }
     }
 
+    /// Fails the acquires whose deadline is after `limit`.
+    pub(crate) fn time_out_beyond(&mut self, now: Instant, limit: Instant) {
+        let long = self.all.iter().filter(|(_, it)| it.request.is_some() && it.deadline > limit);
+        for id in long.map(|(&id, _)| id).collect::<Vec<_>>() {
+            self.abort(now, id, Err(Failure::Deadline));
+        }
+    }
+
     /// Handles the timeout of an acquire's wait.
     pub(super) fn time_out(&mut self, now: Instant, id: u64) {
         let lease = self.all.get_mut(&id).expect("the lease exists");

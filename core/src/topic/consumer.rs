@@ -258,6 +258,14 @@ impl Consumer {
         self.end(request, Err(Failure::Interrupted));
     }
 
+    /// Fails the claim calls whose deadline is after `limit`.
+    pub(crate) fn time_out_beyond(&mut self, limit: Instant) {
+        let long = self.all.iter().filter(|(_, call)| call.deadline > limit);
+        for request in long.map(|(&request, _)| request).collect::<Vec<_>>() {
+            self.end(request, Err(Failure::Deadline));
+        }
+    }
+
     /// Ends all claim calls before the node closes. `end_closing` completes `request`.
     pub(crate) fn begin_closing(&mut self, request: RequestId, deadline: Instant) {
         self.end_claim_calls();

@@ -414,7 +414,13 @@ impl Driver {
             let claim = result
                 .and_then(delivery_in)
                 .map(|it| it.map(|it| (terms_of(&it, this.is_queue), it)));
-            this.step(|state, now| state.on_claimed(now, lane, claim));
+            let is_lasting =
+                |it: &&Error| it.is_transient() && this.node.inner.shared.is_replaced();
+            let lasting = claim.as_ref().err().filter(is_lasting).cloned();
+            this.step(|state, now| {
+                lasting.into_iter().for_each(|error| state.fail(now, error));
+                state.on_claimed(now, lane, claim);
+            });
         };
         match self.submit("", action, Some(deadline), Box::new(done)) {
             Ok(request) => self.toggle(request),

@@ -231,12 +231,15 @@ impl<C> State<C> {
             Ok(None) | Err(Error::Failed(Failure::Interrupted)) => {}
             Err(error) if error.is_transient() => self.resumes_at = Some(now + pause_after(&error)),
             Err(error) if is_node_stopped(&error) => self.abort(now, Some(error)),
-            Err(error) => {
-                self.error.get_or_insert(error);
-                self.stop(now, None);
-            }
+            Err(error) => self.fail(now, error),
         }
         self.proceed(now);
+    }
+
+    /// Stops the loop, which ends with this error once its handlers have ended.
+    pub(super) fn fail(&mut self, now: Instant, error: Error) {
+        self.error.get_or_insert(error);
+        self.stop(now, None);
     }
 
     /// Has no effects, so that a host may call it while it holds a lock.

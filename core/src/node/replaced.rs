@@ -1,0 +1,54 @@
+//! Detects that another cluster has taken over the members' addresses, as after a restore.
+//!
+//! No call can succeed then. A call with an ordinary timeout is left to expire, because the old
+//! members may return. A longer wait ends early with `Failure::Deadline`, so that its program
+//! learns of the problem. The node keeps dialling, so a wait that begins later ends too.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use super::Node;
+use crate::time::Instant;
+
+/// The addresses at which another cluster has recently refused this node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Replacement {
+    /// When each refusal is forgotten.
+    refusals: BTreeMap<String, Instant>,
+    /// Until this time, the refusals cover a majority of the members.
+    until: Instant,
+}
+
+impl Node {
+    /// Whether another cluster of the same name answers at the addresses of a majority of the
+    /// members. A caller should then stop repeating its failed calls.
+    #[must_use]
+    pub fn is_replaced(&self, now: Instant) -> bool {
+        now < self.replacement.until
+    }
+
+    pub(super) fn on_refused_by_other_cluster(&mut self, now: Instant, address: String) {
+        let ttl = self.config.timers.redial_max.saturating_mul(2).max(REFUSAL_TTL_MIN);
+        let refusals = &mut self.replacement.refusals;
+        refusals.retain(|_, expires| now < *expires);
+        refusals.insert(address, now + ttl);
+
+        let members: Vec<&String> = match &self.table {
+            Some(table) => table.members.iter().map(|it| &it.address).collect(),
+            None => self.genesis.iter().flat_map(|it| &it.members).map(|it| &it.address).collect(),
+        };
+        if members.iter().filter(|it| refusals.contains_key(**it)).count() * 2 > members.len() {
+            self.replacement.until = now + ttl;
+            let limit = now + WAIT_MAX;
+            self.router.time_out_beyond(limit, &mut self.outputs.0);
+            self.leases.time_out_beyond(now, limit);
+            self.consumer.time_out_beyond(limit);
+        }
+    }
+}
+
+const REFUSAL_TTL_MIN: Duration = Duration::from_secs(3);
+/// A call whose deadline is further away ends early.
+const WAIT_MAX: Duration = Duration::from_secs(20);
