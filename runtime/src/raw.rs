@@ -10,7 +10,7 @@
 //! |---|---|
 //! | `submit`, `submit_transaction`, `submit_write`, `abandon` | calls with callbacks |
 //! | `listen`, `spawn` | callbacks and tasks on the node's threads |
-//! | `new_holder`, `note_held_on`, `note_released`, `lease_left`, `valid_lease` | leases |
+//! | `new_holder`, `is_lease_held`, `lease_left`, `valid_lease` | leases |
 //! | `prepare_work`, `new_subscription`, `extended_until`, `time_until` | workers and claims |
 //! | `shut_down`, `fail_stop`, `halt_on_defect`, `halt`, `defect` | stopping without an executor |
 

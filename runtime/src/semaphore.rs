@@ -12,7 +12,7 @@ use ring_core::error::Refused;
 use ring_core::ids::{RequestId, Token};
 use ring_core::reader::LeaderReader;
 use ring_core::shard::semaphore::command::{
-    Holder, Kind, SemaphoreAnswer, SemaphoreInfo, SemaphoreOutcome, Want,
+    Holder, SemaphoreAnswer, SemaphoreInfo, SemaphoreOutcome, Want,
 };
 use tokio::sync::oneshot;
 
@@ -21,7 +21,7 @@ use crate::node::fetch::Fetch;
 use crate::node::{Inner, Node};
 use crate::shared::Shared;
 use crate::shared::calls::wrong;
-use crate::shared::leases::Held;
+use crate::shared::leases::{LeaseId, LossSignal};
 use crate::sys::coop::on_any_executor;
 use crate::sys::stream::try_unfold;
 
@@ -135,9 +135,8 @@ struct Place {
 #[must_use = "a lease is released when it is dropped"]
 pub struct Lease {
     shared: Arc<Shared>,
-    name: Arc<str>,
-    holder: Bytes,
-    held: Arc<Held>,
+    id: LeaseId,
+    loss: LossSignal,
     released: bool,
 }
 
@@ -257,16 +256,9 @@ impl Semaphore {
             let what = "creating a semaphore without a number of permits";
             return Err(Refused::Invalid { what }.into());
         };
-        let reply = self.place.call(SemaphoreAction::Create { permits }).await;
-        if matches!(reply, Err(Error::Failed(Failure::DiskFull(_))))
-            && self
-                .place
-                .read()
-                .await
-                .is_ok_and(|info| info.kind == Kind::Semaphore && info.permits == permits)
-        {
-            return Ok(());
-        }
+        let Place { node, name, .. } = &self.place;
+        let action = Action::Semaphore(SemaphoreAction::Create { permits });
+        let reply = node.call_with_retries(name, action, node.shared.options.deadline).await;
         is(&reply?, &SemaphoreOutcome::Created)
     }
 
@@ -510,25 +502,25 @@ impl Lease {
     /// The name of the semaphore, lock or election.
     #[must_use]
     pub fn name(&self) -> &str {
-        &self.name
+        &self.id.name
     }
 
     /// The fencing token, which is greater than the token of any earlier holder.
     #[must_use]
     pub fn token(&self) -> Token {
-        self.held.token
+        self.id.token
     }
 
     /// The holder name that this node generated for the lease.
     #[must_use]
     pub fn holder(&self) -> &Bytes {
-        &self.holder
+        &self.id.holder
     }
 
     /// The remaining validity of the lease without renewal. Zero means that it is lost.
     #[must_use]
     pub fn left(&self) -> Duration {
-        self.held.until().since(self.shared.clock.instant())
+        self.shared.calls.leases.left(self.name().as_bytes(), self.holder(), self.token())
     }
 
     /// Whether the lease is still valid.
@@ -540,7 +532,7 @@ impl Lease {
     /// Resolves when the lease is lost. The loss is reported before the lease can be granted to
     /// another holder. The safety margin is a tenth of the lease duration, and at most 1 s.
     pub async fn lost(&self) {
-        self.held.lost().await;
+        self.loss.wait().await;
     }
 
     /// Releases the lease, and resolves once it can be granted to the next holder.
@@ -576,12 +568,12 @@ impl Lease {
         done: impl FnOnce(Result<Reply, Error>) + Send + 'static,
     ) -> Result<(), Error> {
         self.released = true;
-        self.shared.events.held.remove(&self.holder);
-        let (holder, token) = (self.holder.clone(), Some(self.held.token));
+        self.shared.calls.leases.unwatch(&self.id);
+        let (holder, token) = (self.id.holder.clone(), Some(self.id.token));
         let action = Action::Semaphore(SemaphoreAction::Release { holder, token });
         let deadline = self.shared.options.deadline;
         let done = Box::new(move |_, result| done(result));
-        self.shared.calls.begin(&self.name, action, deadline, done).map(drop)
+        self.shared.calls.begin(self.name(), action, deadline, done).map(drop)
     }
 }
 
@@ -597,7 +589,7 @@ impl Drop for Lease {
 impl fmt::Debug for Lease {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Lease")
-            .field("name", &self.name)
+            .field("name", &self.name())
             .field("token", &self.token())
             .field("left", &self.left())
             .finish_non_exhaustive()
@@ -651,9 +643,10 @@ impl Place {
                 (Arc::clone(shared), Arc::clone(&self.name), holder.clone());
             move |result: Result<Reply, Error>| {
                 let result = result.and_then(|reply| {
-                    let Reply::Held { token, until } = reply else { return refused(&reply) };
-                    let held = shared.events.held.add(String::new(), holder.clone(), token, until);
-                    Ok(Lease { shared, name, holder, held, released: false })
+                    let Reply::Held { token, .. } = reply else { return refused(&reply) };
+                    let id = LeaseId { token, name, holder };
+                    let loss = shared.calls.leases.watch(&id);
+                    Ok(Lease { shared, id, loss, released: false })
                 });
                 // If the caller is gone, the lease is dropped here and thereby released.
                 let _: Result<(), Result<Lease, Error>> = answer.send(result);

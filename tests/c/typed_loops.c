@@ -211,6 +211,27 @@ static void a_loop_may_be_opened_while_its_node_starts(void) {
   ring_cq_free(cq);
 }
 
+static void a_late_renewal_does_not_revive_a_lease(ring_node_t *node) {
+  libring_loop_t *loop = open_loop(node);
+  for (int round = 0; round < 20; round++) {
+    libring_result_t *held =
+        CALL(node, with_int(libring_op_lock("late"), LIBRING_MANUAL_RENEWAL, 1));
+    libring_op_t *release = libring_op_release(held->lease);
+    outcome_t renewed;
+    outcome_t released;
+    start(loop, libring_op_renew(held->lease), &renewed);
+    start(loop, round % 2 ? release : libring_op_atomic(&release, 1), &released);
+    CHECK(!libring_lease_held(node, held->lease));
+    DISPATCH_UNTIL(loop, renewed.has_ended && released.has_ended);
+    CHECK_STATUS(released.end.code, RING_OK);
+    CHECK(!libring_lease_held(node, held->lease));
+    libring_result_free(renewed.last);
+    libring_result_free(released.last);
+    libring_result_free(held);
+  }
+  libring_loop_free(loop);
+}
+
 int main(void) {
   ring_node_t *node = open_member();
   callbacks_run_only_in_a_dispatch(node);
@@ -219,6 +240,7 @@ int main(void) {
   a_stopped_worker_ends_after_its_job(node);
   a_free_ends_every_operation(node);
   a_free_loses_no_lease(node);
+  a_late_renewal_does_not_revive_a_lease(node);
   a_callback_may_free_its_loop(node);
   other_threads_may_start_operations(node);
   libring_close(node);

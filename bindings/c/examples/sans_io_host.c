@@ -76,7 +76,7 @@ static void update_wall_clock(void) {
 static void open_member(const char *name, const char *address, char **peers, size_t peer_count) {
   ring_core_options_t options = {
       .size = sizeof options,
-      .flags = RING_CORE_DURABLE | RING_CORE_EXTENDED,
+      .flags = RING_CORE_DURABLE | RING_CORE_EXTENDED | RING_CORE_FLOW_CONTROL,
       .name = ring_text(name),
       .address = ring_text(address),
       .gossip = ring_text(address),

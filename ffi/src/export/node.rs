@@ -317,6 +317,7 @@ pub unsafe extern "C" fn ring_node_close(
 
 /// Frees a node. A node that was not closed stops at once, as if the process had been killed; no
 /// acknowledged write is lost. Every operation in flight ends, with its RING_EV_DONE in its queue.
+/// Without a close, its locks and other leases stay held until they expire.
 /// Ownership: `n` must not be used afterwards. NULL is ignored.
 /// Threads: any; does nothing in callbacks. Blocks until the node's threads have exited and any
 /// running `log` has returned, then calls `log_free`.
@@ -398,7 +399,8 @@ pub unsafe extern "C" fn ring_cancel(n: *mut ring_node_t, id: ring_id_t) -> ring
 }
 
 /// Returns how long a holder may still rely on its permit, lock or leadership, by this node's
-/// clock. `holder` is the name that RING_OP_ACQUIRE returned.
+/// clock. `holder` is the name that RING_OP_ACQUIRE returned. Of several valid leases with one
+/// holder, the shortest counts.
 /// Ownership: none.
 /// Threads: any, but not in callbacks; does not block.
 /// Returns: the time in nanoseconds, 0 if the holder has no lease, or a negative code:

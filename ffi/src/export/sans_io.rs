@@ -213,8 +213,7 @@ pub unsafe extern "C" fn ring_core_cancel(
     unsafe { on_core(c, null_mut(), cancel) }
 }
 
-/// Returns how long a holder's lease on `name` is certainly valid after `now_ns`. If a holder has
-/// several leases at once, the time may lack their renewals.
+/// Returns how long a holder's lease on `name` is certainly valid after `now_ns`.
 /// Ownership: none.
 /// Threads: one at a time; does not block.
 /// Returns: nanoseconds, or 0 if the lease has ended or an argument is invalid.
@@ -232,8 +231,7 @@ pub unsafe extern "C" fn ring_core_lease_left(
         on_core(c, null_mut(), |core| {
             let name = raw::bytes(name, "name")?;
             core.machine.advance(now_ns);
-            let mut valid = core.machine.valid_leases(raw::bytes(holder, "holder")?);
-            left = valid.find(|(of, ..)| *of == name).map_or(0, |(.., left)| nanos(left));
+            left = nanos(core.machine.lease_left(name, raw::bytes(holder, "holder")?, None));
             Ok(())
         });
     }
@@ -337,7 +335,8 @@ pub unsafe extern "C" fn ring_core_free(c: *mut ring_core_t) {
 /// # Safety
 /// Every view in `o` meets the requirements of [`raw::bytes`].
 unsafe fn read_setup<'a>(o: &ring_core_options_t) -> Result<Setup<'a>, Fault> {
-    let unknown = o.flags & !(NODE_FLAGS | RING_CORE_DURABLE | RING_CORE_EXTENDED);
+    let unknown =
+        o.flags & !(NODE_FLAGS | RING_CORE_DURABLE | RING_CORE_EXTENDED | RING_CORE_FLOW_CONTROL);
     if unknown != 0 {
         return Err(Fault::invalid(format!("ring_core_options_t: unknown flags {unknown:#x}")));
     }
@@ -364,7 +363,16 @@ unsafe fn read_setup<'a>(o: &ring_core_options_t) -> Result<Setup<'a>, Fault> {
         return Err(Fault::invalid("a client has neither RING_CORE_DURABLE nor `gossip`"));
     }
     let now = Instant(o.now_ns);
-    Ok(Setup { config, seed: o.seed, now, timeout: options.deadline, is_extended, files })
+    let has_flow_control = o.flags & RING_CORE_FLOW_CONTROL != 0;
+    Ok(Setup {
+        config,
+        seed: o.seed,
+        now,
+        timeout: options.deadline,
+        is_extended,
+        has_flow_control,
+        files,
+    })
 }
 
 /// The options that a sans-IO member shares with a node.

@@ -10,6 +10,9 @@ pub const RING_CORE_DURABLE: u32 = 128;
 /// A sans-IO member also supports `join`, requests, tracked keys, ranges and tails of topics, and
 /// generated holder names.
 pub const RING_CORE_EXTENDED: u32 = 256;
+/// The host confirms sent bytes with RING_IN_SENT, and holds at most 1 MiB of unconfirmed bytes for
+/// each connection. A burst of large messages then waits in the member, where it is bounded.
+pub const RING_CORE_FLOW_CONTROL: u32 = 4096;
 
 /// A file of a sans-IO member.
 #[repr(C)]
@@ -27,7 +30,7 @@ pub struct ring_file_t {
 pub struct ring_core_options_t {
     /// sizeof(ring_core_options_t).
     pub size: u32,
-    /// RING_CLIENT, RING_ZERO_WEIGHT, RING_CORE_DURABLE, RING_CORE_EXTENDED.
+    /// RING_CLIENT, RING_ZERO_WEIGHT, and the flags RING_CORE_*.
     pub flags: u32,
     /// As in ring_options_t.
     pub name: ring_bytes_t,
@@ -127,6 +130,9 @@ pub const RING_IN_SYNCED: u32 = 10;
 /// Compacts the WAL if it has grown by at least `token` bytes since the last compaction. Without
 /// this input, that happens at 256 MiB.
 pub const RING_IN_COMPACT_WAL: u32 = 11;
+/// With RING_CORE_FLOW_CONTROL: `token` more bytes have left the host's buffer for connection
+/// `peer`.
+pub const RING_IN_SENT: u32 = 12;
 
 /// An action that a sans-IO member requests from the host. Views are valid until the next call of
 /// ring_core_next().

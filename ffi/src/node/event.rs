@@ -47,7 +47,7 @@ impl Event {
             status::RING_OK | status::RING_HANDLER_ERROR | status::RING_INTERRUPTED
         );
         if has_text && !self.data.is_empty() {
-            self.data = format!("{operation}: {}", String::from_utf8_lossy(&self.data)).into();
+            self.data = operation.message(&String::from_utf8_lossy(&self.data)).into();
         }
     }
 }

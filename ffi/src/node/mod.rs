@@ -50,6 +50,8 @@ use crate::header::types::{RING_EV_CLOSED, RING_EV_DONE};
 use crate::op::backup::Jobs;
 use crate::op::pager::Pager;
 use crate::op::request::handler::Route;
+use crate::op::retried::is_retried;
+use crate::op::topic::Ending;
 use crate::op::{Command, Listed, Membership, Op, query_completion};
 use crate::queue::ageing::Time;
 use crate::queue::sink::{OneEvent, Sink, Target};
@@ -472,19 +474,14 @@ impl Handle {
         action: Action,
         sink: Sink,
     ) -> Result<u64, Fault> {
-        let this = Arc::clone(self);
-        let renewed = holder_of(&action).map(|holder| (partition.to_owned(), holder));
-        // A late release of an earlier lease leaves the holder's current one valid.
-        if let Action::Semaphore(SemaphoreAction::Release { holder, token }) = &action
-            && self.node.valid_lease(holder).is_none_or(|(name, current)| {
-                name == partition && token.is_none_or(|token| token == current)
-            })
-        {
-            self.node.note_released(holder);
+        if is_retried(&action, &Ending::Plain) {
+            return self.begin_retried((tag, partition, timeout), action, Ending::Plain, sink);
         }
+        let this = Arc::clone(self);
+        let renewed = holder_of(&action);
         let callback = move |request: RequestId, answer| match (answer, renewed) {
-            (Ok(Reply::Held { token, until }), Some((name, holder))) => {
-                sink.push(this.held((tag, request.0), name, holder, token, until));
+            (Ok(Reply::Held { token, until }), Some(holder)) => {
+                sink.push(this.held((tag, request.0), holder, token, until));
                 this.end_one();
             }
             (answer, _) => this.end(tag, request, answer, &sink),

@@ -6,6 +6,7 @@
 //! | `keys` | key writes, counter increments, and multi-key reads |
 //! | `options` | the expiry of a key; the headers and due time of a record |
 //! | `loops` | operations that repeat calls, such as the deletion of a range |
+//! | `retried` | calls that may take several attempts |
 //! | `scan`, `pager` | the pages of scans and watches; scans and watches in progress |
 //! | `semaphore` | semaphores, locks and elections |
 //! | `transaction` | the steps of a transaction, and its conflict |
@@ -29,6 +30,8 @@ mod options;
 pub(crate) mod pager;
 #[deny(unsafe_code)]
 pub(crate) mod request;
+#[deny(unsafe_code)]
+pub(crate) mod retried;
 #[deny(unsafe_code)]
 pub(crate) mod scan;
 pub(crate) mod semaphore;

@@ -169,8 +169,7 @@ impl Handle {
         let op_kind = OpKind::Hold(Arc::clone(&waiting));
         self.pending.add_op(id, Entry { tag, sink, op_kind });
         let this = Arc::clone(self);
-        let owned_name = name.to_owned();
-        let callback = move |_, answer| this.on_turn((tag, id), owned_name, holder, answer);
+        let callback = move |_, answer| this.on_turn((tag, id), holder, answer);
         let request =
             self.node.submit(name, action, Some(time_limit), callback).map_err(|error| {
                 drop(self.pending.take_op(id)); // the error is returned, so no DONE follows
@@ -188,31 +187,24 @@ impl Handle {
 
     /// Completes an acquire, granted or failed. Never unwinds, because it runs on the node's
     /// thread.
-    fn on_turn(
-        &self,
-        (tag, id): (u64, u64),
-        name: String,
-        holder: Bytes,
-        answer: Result<Reply, Error>,
-    ) {
+    fn on_turn(&self, (tag, id): (u64, u64), holder: Bytes, answer: Result<Reply, Error>) {
         let Some(entry) = self.pending.take_op(id) else { return }; // cancelled; any grant is released
         let event = match answer {
-            Ok(Reply::Held { token, until }) => self.held((tag, id), name, holder, token, until),
+            Ok(Reply::Held { token, until }) => self.held((tag, id), holder, token, until),
             answer => self.event_of(tag, id, answer),
         };
         self.emit_end(&entry.sink, event);
     }
 
-    /// Registers a lease that was granted or renewed, and returns the operation's DONE.
+    /// The DONE of an operation that has granted or renewed a lease.
     pub(crate) fn held(
         &self,
         (tag, id): (u64, u64),
-        name: String,
         holder: Bytes,
         token: Token,
         until: ring_core::time::Instant,
     ) -> Event {
-        let left = self.node.note_held_on(name, holder.clone(), token, until);
+        let left = self.node.time_until(until);
         let (a, b, data) = (token.0, ring_core::time::nanos(left), holder);
         let mut event = Event { tag, id, kind: RING_EV_DONE, a, b, data, ..Event::default() };
         event.keep_current(Time::LeftInB);

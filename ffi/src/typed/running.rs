@@ -91,10 +91,7 @@ impl Running {
         tag: u64,
     ) -> Result<Self, Fault> {
         Self::submit(Owner::SansIo(machine.delivered()), op, |op| {
-            check_holder(op, |holder| {
-                let (name, ..) = machine.valid_leases(holder).next()?;
-                Some(String::from_utf8_lossy(name).into_owned())
-            })?;
+            check_holder(op, |holder| machine.name_held_by(holder))?;
             if op.constructor.shape == Shape::Events {
                 let fault = op.invalid("a sans-IO member always emits its events, with the tag 0");
                 return Err(Fault { code: RING_UNSUPPORTED, ..fault });

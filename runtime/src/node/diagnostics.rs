@@ -3,6 +3,7 @@
 
 use std::fmt::{self, Write as _};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ring_core::call::Failure;
@@ -122,7 +123,7 @@ impl Shared {
             | Error::Topic(_)
             | Error::Key(_)
             | Error::Incomplete(_)
-            | Error::Denied(_) => format!("{operation}: {}", self.explain(error)),
+            | Error::Denied(_) => operation.message(&self.explain(error)),
         };
         let notices = if is_warning { &self.call_warnings } else { &self.call_details };
         let Some(suppressed) = notices.admit(time::now(), NoticeSource::Member(None), text.clone())
@@ -209,11 +210,8 @@ impl Shared {
     }
 
     /// Whether another cluster answers at the addresses of a majority of the members.
-    fn is_replaced(&self) -> bool {
-        let (members, rejections) = (self.registered(), self.rejections.recent(time::now()));
-        let replaced = members.iter().filter_map(|member| rejections.get(&member.address));
-        replaced.filter(|rejection| rejection.kind == Kind::OtherCluster).count() * 2
-            > members.len()
+    pub(crate) fn is_replaced(&self) -> bool {
+        self.is_replaced.load(Ordering::Relaxed)
     }
 
     fn registered(&self) -> Vec<Registered> {

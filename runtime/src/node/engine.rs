@@ -18,6 +18,7 @@ use ring_core::event::{Event, Halt};
 use ring_core::format;
 use ring_core::ids::{ConnId, RequestId, SegmentId, len_u64};
 use ring_core::io::{Dial, Input, Outbox, World, carry_out};
+use ring_core::node::Renewal;
 use ring_core::raft::Loss;
 use ring_core::request::Effect;
 use ring_core::rights::Right;
@@ -38,6 +39,7 @@ use crate::request::RequestHost;
 use crate::shared::Shared;
 use crate::shared::calls::Answer;
 use crate::shared::inbox::{Core, Item, Next};
+use crate::shared::leases::LeaseId;
 use crate::shared::tracks::Tracks;
 use crate::sys::mailbox::{Mailbox, Taken};
 use crate::sys::panics::panic_text;
@@ -239,9 +241,9 @@ impl Engine {
                     if let Err(denied) =
                         self.world.shared.check_right(Right::of_action(&call.action))
                     {
-                        self.world.answers.push((request, Err(denied)));
+                        self.world.answer(request, Err(denied));
                     } else if let Err(refused) = self.node.submit(now, request, call) {
-                        self.world.answers.push((request, Err(Error::Refused(refused))));
+                        self.world.answer(request, Err(Error::Refused(refused)));
                     }
                 }
             }
@@ -259,10 +261,12 @@ impl Engine {
             .on_turn(self.node.view(), now.instant, |time| commits.lock().record(time));
         self.introduce_peers();
         self.world.shared.format.store(self.node.view().format(), Ordering::Relaxed);
+        self.world.shared.is_replaced.store(self.node.is_replaced(now.instant), Ordering::Relaxed);
         self.finalizations.end_turn(&mut self.node);
         self.publish_zones();
         self.log_disk_level();
         carry_out(&mut self.outbox, &mut self.world);
+        self.node.renewals().iter().for_each(|renewal| self.world.on_renewed(renewal));
         self.world.end_turn();
         self.draining.take_if(|_| !self.node.is_draining());
         self.ending_waits.take_if(|_| !self.node.is_ending_waits());
@@ -483,7 +487,7 @@ impl World for Host {
     }
 
     fn reply(&mut self, request: RequestId, result: Result<Reply, Failure>) {
-        self.answers.push((request, result.map_err(Error::Failed)));
+        self.answer(request, result.map_err(Error::Failed));
     }
 
     fn request(&mut self, effect: Effect) {
@@ -509,7 +513,25 @@ impl World for Host {
 }
 
 impl Host {
+    fn answer(&mut self, request: RequestId, mut answer: Answer) {
+        self.shared.calls.leases.on_reply(request, &mut answer);
+        self.answers.push((request, answer));
+    }
+
+    fn on_renewed(&self, renewal: &Renewal) {
+        self.shared.calls.leases.on_renewed(renewal);
+        if let Some(observer) = self.shared.calls.observer.get() {
+            let Renewal { name, holder, token, until, .. } = renewal;
+            observer.renew(&String::from_utf8_lossy(name), holder, *token, *until);
+        }
+    }
+
     fn emit(&mut self, event: Event) {
+        if let Event::LeaseLost { name, holder, token } = &event {
+            let lease =
+                LeaseId { name: name.as_str().into(), holder: holder.clone(), token: *token };
+            self.shared.calls.leases.lose(&lease);
+        }
         if let Event::PromiseLost { loss: loss @ Loss::Forgotten { .. }, groups } = &event
             && let Some(root) = self.shared.root.get()
         {

@@ -11,6 +11,7 @@
 //! | `activity`, `commit_timer` | latencies and throughput; the timing of commits |
 //! | `placements` | the placements of the hash ring that clients share |
 //! | `fetch` | the call in flight of a scan, a watch or another reader |
+//! | `retry` | the calls that may take several attempts |
 //! | `http` | the HTTP endpoint for metrics |
 //! | `replication`, `compaction` | changing the replica count; disk usage and manual compaction |
 //! | `upgrade` | finalizing an upgrade |
@@ -31,6 +32,7 @@ pub(crate) mod opening;
 mod placements;
 mod replication;
 mod resolve;
+pub(crate) mod retry;
 mod starting;
 mod stopped;
 mod submit;

@@ -19,7 +19,7 @@ use crate::error::Error;
 use crate::semaphore::new_holder;
 use crate::shared::events::Phase;
 use crate::shared::inbox::Item;
-use crate::shared::leases::Offer;
+use crate::shared::leases::LeaseId;
 use crate::sys::mailbox::Closed;
 use crate::topic::job::not_kept;
 use crate::topic::work::staging::stage_and_commit;
@@ -51,9 +51,7 @@ impl Node {
         shared.calls.begin(partition, action, deadline, Box::new(done))
     }
 
-    /// Like [`Node::submit`], for a transaction. If the transaction releases leases, this node
-    /// stops tracking them once the commit succeeds. It publishes the results of the jobs that
-    /// it acks.
+    /// Like [`Node::submit`], for a transaction. It publishes the results of the jobs that it acks.
     ///
     /// # Errors
     /// The same as [`Node::submit`].
@@ -65,21 +63,19 @@ impl Node {
         done: impl FnOnce(RequestId, Result<Reply, Error>) + Send + 'static,
     ) -> Result<RequestId, Error> {
         let released = ops.iter().filter_map(|op| {
-            let Op::Release { holder, token, .. } = op else { return None };
-            self.inner.shared.events.held.offer(holder, *token)
+            let Op::Release { name, holder, token } = op else { return None };
+            let name = String::from_utf8_lossy(name).into();
+            Some(LeaseId { name, holder: holder.clone(), token: *token })
         });
-        let released: Vec<Offer> = released.collect();
+        let released: Vec<LeaseId> = released.collect();
         let shared = Arc::clone(&self.inner.shared);
         let deadline = deadline.unwrap_or(shared.options.deadline);
         let results = self.unstaged_results(&ops);
         let action = Action::Transaction(TransactionAction::Commit { ops });
         let done = move |request, result: Result<Reply, Error>| {
-            for offer in released {
-                if result.as_ref().is_ok_and(Reply::is_committed) {
-                    shared.events.held.end(&offer);
-                } else if result.as_ref().is_err_and(Error::is_outcome_unknown) {
-                    offer.lose();
-                }
+            // The caller may not learn an outcome that core knows.
+            if result.as_ref().is_err_and(Error::is_outcome_unknown) {
+                released.iter().for_each(|lease| shared.calls.leases.lose(lease));
             }
             match result {
                 Ok(Reply::Topic(TopicOutcome::Refused(NOT_KEPT))) => done(request, Err(not_kept())),
@@ -165,49 +161,42 @@ impl Node {
         new_holder(&self.inner.shared)
     }
 
-    /// Registers a lease that a binding has acquired, and returns its remaining validity. Call this
-    /// from the callback that reported the grant.
+    /// The time until `until`. The node tracks its leases by itself, so the other arguments are
+    /// ignored.
     #[doc(hidden)]
-    pub fn note_held(&self, holder: Bytes, token: Token, until: Instant) -> Duration {
-        self.note_held_on(String::new(), holder, token, until)
+    pub fn note_held(&self, _holder: Bytes, _token: Token, until: Instant) -> Duration {
+        self.time_until(until)
     }
 
-    /// Like `note_held`, with the name of the semaphore, lock or election.
+    /// The same as `note_held`.
     #[doc(hidden)]
-    pub fn note_held_on(
-        &self,
-        name: String,
-        holder: Bytes,
-        token: Token,
-        until: Instant,
-    ) -> Duration {
-        let shared = &self.inner.shared;
-        shared.events.held.add(name, holder, token, until);
-        until.since(shared.clock.instant())
+    pub fn note_held_on(&self, _name: String, _: Bytes, _: Token, until: Instant) -> Duration {
+        self.time_until(until)
     }
 
-    /// Unregisters a lease that a binding has released.
+    /// Has no effect: a lease ends when its release is submitted.
     #[doc(hidden)]
-    pub fn note_released(&self, holder: &Bytes) {
-        self.inner.shared.events.held.remove(holder);
+    pub fn note_released(&self, _holder: &Bytes) {}
+
+    /// Whether a lease is valid.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_lease_held(&self, name: &[u8], holder: &[u8], token: Token) -> bool {
+        !self.inner.shared.calls.leases.left(name, holder, token).is_zero()
     }
 
-    /// The remaining validity of a holder's lease, or zero if it has none.
+    /// The remaining validity of the holder's valid lease that ends first, or zero if it has none.
     #[doc(hidden)]
     #[must_use]
     pub fn lease_left(&self, holder: &[u8]) -> Duration {
-        let shared = &self.inner.shared;
-        let until = shared.events.held.until(holder);
-        until.map_or(Duration::ZERO, |until| until.since(shared.clock.instant()))
+        self.inner.shared.calls.leases.shortest_of(holder).map_or(Duration::ZERO, |(.., left)| left)
     }
 
-    /// The name and the token of a holder's lease, while it is valid. Tokens count per shard, so
-    /// only both identify a lease.
+    /// The name and the token of the lease that `lease_left` describes.
     #[doc(hidden)]
     #[must_use]
     pub fn valid_lease(&self, holder: &[u8]) -> Option<(String, Token)> {
-        let shared = &self.inner.shared;
-        shared.events.held.valid(holder, shared.clock.instant())
+        self.inner.shared.calls.leases.shortest_of(holder).map(|(name, token, _)| (name, token))
     }
 
     /// Runs a task on the node's own threads. The task is dropped when the node stops, or

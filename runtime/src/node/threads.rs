@@ -46,7 +46,7 @@ use crate::sys::node_thread::{is_node_thread, mark_node_thread};
 use crate::sys::panics::panic_text;
 use crate::sys::time::{self, block, disconnected};
 use crate::sys::world;
-use crate::topic::job::calendar::Zones;
+use crate::topic::job::calendar::{Zones, zone_files_warning};
 use crate::wal::{self, Files, WalTask, Writer};
 
 /// A node's threads and resources. Dropping it stops the node immediately.
@@ -109,6 +109,11 @@ fn start_logged(shared: Arc<Shared>, startup: Startup) -> Result<Started, OpenEr
     let options = &shared.options;
     check_options(options)?;
     warn_of_surroundings(options);
+    if !options.client
+        && let Some(warning) = zone_files_warning()
+    {
+        tracing::warn!("{warning}");
+    }
     // Validate the configuration before touching any resource.
     let _probe = Node::new(options.config(None), Restored::default(), 0, shared.clock.now())?;
     let (sockets, executor, Listeners { entrance, datagrams, scraped }) = bind(&shared)?;
@@ -442,7 +447,7 @@ impl Threads {
             self.shared.inbox.drain(self.drain_time).await;
             // Mark the leases as lost before releasing them, so that local holders see the loss
             // before other nodes can acquire the leases.
-            self.shared.events.held.lose_all();
+            self.shared.calls.leases.lose_all();
             self.shared.calls.release_all().await;
             self.shared.inbox.resign().await;
             self.shared.inbox.end_waits().await;

@@ -8,10 +8,12 @@
 //! | `files` | turns WAL batches and syncs of the store into effects on files |
 //! | `reopen` | validates the files after a restart |
 //! | `storage` | runs the tasks of the store |
+//! | `send_queue` | the flow control of a connection |
 
 mod files;
 mod format;
 mod reopen;
+mod send_queue;
 mod storage;
 mod store;
 #[cfg(test)]
@@ -21,10 +23,13 @@ use ring_core::Config;
 
 pub use self::files::{FileEffect, Files};
 pub use self::reopen::ReopenError;
+pub use self::send_queue::SendQueue;
 pub use self::storage::Storage;
 use crate::error::Error;
 use crate::net::udp::checksum;
+pub use crate::node::retry::{Retry, RetryStep};
 use crate::options::Options;
+pub use crate::shared::leases::table::LeaseTable;
 
 /// The checksum that protects the datagrams of a cluster without keys.
 pub struct DatagramChecksum(crc32fast::Hasher);

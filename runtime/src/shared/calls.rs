@@ -22,10 +22,11 @@ use ring_core::time::Instant;
 use tokio::sync::{Notify, oneshot};
 
 use super::inbox::{Inbox, Item};
+use super::leases::Leases;
 use super::meters::Histogram;
 use super::observer::{Observed, Observer};
 use crate::error::operation::Operation;
-use crate::error::{Error, SemaphoreError};
+use crate::error::{Error, SemaphoreError, early_time};
 use crate::sys::clock::Clock;
 use crate::sys::coop::on_any_executor;
 use crate::sys::locks::Mutex;
@@ -41,8 +42,11 @@ pub(crate) struct Calls {
     /// The maximum total size of the keys and values of the calls in flight, in bytes.
     bytes_max: usize,
     table: Mutex<Table>,
+    pub(crate) leases: Leases,
     /// Whether any call may have acquired a lease or a claim.
     holds: AtomicBool,
+    /// Whether the warning about a time before 1973 has been logged.
+    has_warned_of_time: AtomicBool,
     /// The number of turns in which a call completed. This counter is written under the lock of
     /// `table`.
     rounds: AtomicU64,
@@ -138,11 +142,13 @@ impl Calls {
         let (calls_max, bytes_max) = (limits.calls, limits.calls_bytes);
         Self {
             inbox,
+            leases: Leases::new(clock.clone()),
             clock,
             calls_max,
             bytes_max,
             table: Mutex::default(),
             holds: AtomicBool::new(false),
+            has_warned_of_time: AtomicBool::new(false),
             rounds: AtomicU64::new(0),
             began: Arc::default(),
             observer: OnceLock::new(),
@@ -249,6 +255,14 @@ impl Calls {
         };
     }
 
+    #[cold]
+    fn warn_of_time(&self, operation: Operation, ms: u64) {
+        if !self.has_warned_of_time.swap(true, Ordering::Relaxed) {
+            let log = move || tracing::warn!("{operation}: {}", early_time::explain(ms));
+            let _: Result<(), Closed> = self.inbox.put(Item::Log(Box::new(log)), 0);
+        }
+    }
+
     /// Adds a call to the table.
     fn enter(
         &self,
@@ -278,6 +292,9 @@ impl Calls {
             bytes = 0; // Core will reject the call and name the part that is too long.
         }
         let operation = Operation::of(partition, &action);
+        if let Some(ms) = early_time::find(&action) {
+            self.warn_of_time(operation, ms);
+        }
         let observer = self.observer.get().filter(|_| origin == Origin::Program);
         let observed = observer.and_then(|observer| observer.on_call(partition, &action));
         let mut table = self.table.lock();
@@ -313,6 +330,7 @@ impl Calls {
         if matches!(concurrency, Concurrency::None) {
             self.began.notify_one();
         }
+        self.leases.on_call(request, partition, &action);
         let call = Call { deadline, partition: partition.to_owned(), action };
         Ok((request, Item::Call { request, call }, concurrency))
     }

@@ -14,7 +14,6 @@ use ring_core::registry::genesis::Genesis;
 use ring_core::ring::Placement;
 use tokio::sync::broadcast;
 
-use super::leases;
 use crate::error::explain;
 use crate::logger::log_event;
 use crate::security::{NoticeSource, Notices};
@@ -45,8 +44,6 @@ pub(crate) struct Publisher {
     connected: Mutex<BTreeSet<MemberId>>,
     /// Whether a majority is connected.
     is_ready: AtomicBool,
-    /// The semaphores, locks and leaderships that this node holds.
-    pub(crate) held: leases::Table,
 }
 
 /// The lifecycle phase of a node.
@@ -74,7 +71,6 @@ impl Publisher {
             peers: Mutex::default(),
             connected: Mutex::default(),
             is_ready: AtomicBool::new(false),
-            held: leases::Table::default(),
         }
     }
 
@@ -149,14 +145,12 @@ impl Publisher {
             Event::PeerDisconnected { member, .. } => {
                 self.connected.lock().remove(member);
             }
-            Event::LeaseRenewed { holder, token, until } => {
-                // Lease renewals concern only the holder and are not published.
-                return self.held.renew(holder, *token, *until);
-            }
-            Event::LeaseLost { holder, token, .. } => self.held.lose(holder, *token),
+            // Lease renewals concern only the holder and are not published.
+            Event::LeaseRenewed { .. } => return,
             Event::Ready => self.is_ready.store(true, Ordering::Relaxed),
             Event::NotReady => self.is_ready.store(false, Ordering::Relaxed),
             Event::Ring(_)
+            | Event::LeaseLost { .. }
             | Event::TopicAhead { .. }
             | Event::ProcDisabled { .. }
             | Event::OffsetIgnored { .. }
@@ -192,9 +186,8 @@ impl Publisher {
         }
     }
 
-    /// Marks all leases as lost and ends the event streams.
+    /// Ends the event streams.
     pub(crate) fn close(&self) {
-        self.held.lose_all();
         self.listeners.lock().take();
     }
 

@@ -105,6 +105,8 @@ pub(crate) struct Shared {
     pub(crate) store: OnceLock<Box<dyn StoreControl>>,
     /// The cluster's data format, as of core's last turn.
     pub(crate) format: AtomicU8,
+    /// Whether another cluster has the members' addresses, as of core's last turn.
+    pub(crate) is_replaced: AtomicBool,
     /// The members' zones, as of core's last turn.
     pub(crate) zones: crate::sys::locks::Mutex<Arc<ring_core::registry::Zones>>,
     /// True if, when the node stopped, it had no reason to suspect data loss on its disk. See
@@ -142,6 +144,7 @@ impl Shared {
             inbox,
             calls,
             events: Publisher::new(),
+            is_replaced: AtomicBool::new(false),
             health: Mutex::new(Health::STARTING),
             // Without randomness, holder names could collide with the names from another run of the
             // node.
@@ -207,6 +210,7 @@ impl Shared {
         }
         self.events.end(halt);
         self.calls.end(later);
+        self.calls.leases.lose_all();
         self.events.close();
         self.inbox.clear();
     }

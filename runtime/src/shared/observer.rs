@@ -80,9 +80,7 @@ impl Observer {
     }
 
     pub(crate) fn on_event(&self, event: &Event) {
-        if let Event::LeaseRenewed { holder, token, until } = event {
-            self.renew(holder, *token, *until);
-        } else if let Event::LeaseLost { name, holder, token } = event {
+        if let Event::LeaseLost { name, holder, token } = event {
             self.end_lease(name, holder, Some(*token), (Verdict::Failed, "lost"));
         }
     }
@@ -108,7 +106,7 @@ impl Observer {
             if let SemaphoreAction::Acquire { holder, .. } | SemaphoreAction::Renew { holder, .. } =
                 action
             {
-                self.renew(holder, token, until);
+                self.renew(name, holder, token, until);
             }
         } else if let Action::Transaction(TransactionAction::Commit { ops }) = action
             && reply.is_committed()
@@ -135,15 +133,13 @@ impl Observer {
         }
     }
 
-    fn renew(&self, holder: &Bytes, token: Token, until: Instant) {
+    pub(crate) fn renew(&self, name: &str, holder: &Bytes, token: Token, until: Instant) {
         let left = until.since(self.clock.instant());
-        let mut leases = self.leases.lock();
-        let from_holder = leases.range_mut((holder.clone(), String::new())..);
-        for (_, lease) in from_holder.take_while(|((other, _), _)| other == holder) {
-            if lease.token == token {
-                lease.until = until;
-                lease.bar.expire_in(u64::try_from(left.as_millis()).unwrap_or(u64::MAX));
-            }
+        if let Some(lease) = self.leases.lock().get_mut(&(holder.clone(), name.to_owned()))
+            && lease.token == token
+        {
+            lease.until = until;
+            lease.bar.expire_in(u64::try_from(left.as_millis()).unwrap_or(u64::MAX));
         }
     }
 

@@ -68,7 +68,8 @@ fn each_block_comes_from_a_header_or_an_example() {
     let read = |file| fs::read_to_string(root().join(DIRECTORY).join(file)).expect("an example");
     let files = EXAMPLES.iter().map(|(file, _)| *file).chain(["example.h"]);
     let examples: Vec<String> = files.map(|file| without_spaces(&read(file))).collect();
-    for block in [blocks(MANUAL, "c"), blocks(MANUAL, "cpp")].concat() {
+    let sans_io = include_str!("../../../docs/reference/sans-io.md");
+    for block in [blocks(MANUAL, "c"), blocks(MANUAL, "cpp"), blocks(sans_io, "c")].concat() {
         let code = without_spaces(block);
         let is_source = |example: &String| code.split("//...").all(|part| example.contains(part));
         let is_current =

@@ -1,22 +1,24 @@
 //! Operations that call core: once, or once for each page of a read.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
 use libring::raw::{
     Action, Reply, RequestId, SemaphoreAction, TopicAction, TopicAnswer, TopicCommand, TopicQuery,
 };
-use libring::sans_io::is_transient;
+use libring::sans_io::{Retry, RetryStep, is_transient};
 use libring::{Diagnostics, Error, Failure};
+use ring_core::ids::Boot;
+use ring_core::rng::Rng;
 use ring_core::time::{Instant, nanos};
 
 use super::Machine;
-use super::leases::Release;
 use super::operations::{Label, Pending, State};
 use crate::error::Fault;
 use crate::header::types::{RING_EV_DONE, RING_EV_STALENESS};
 use crate::node::event::done;
+use crate::op::retried::is_retried;
 use crate::op::scan::Paging;
 use crate::op::semaphore::Hold;
 use crate::op::topic::{self, Ending, encode};
@@ -28,8 +30,10 @@ pub(super) struct Calls {
     last: RequestId,
     /// The operation of each call in flight. It may have been cancelled.
     ops: BTreeMap<RequestId, u64>,
-    /// The reads that wait to repeat a call, earliest first.
-    paused: VecDeque<(Instant, u64)>,
+    /// The operations that wait to make their next call.
+    paused: BTreeSet<(Instant, u64)>,
+    /// Begins the names of generated holders, and differs for each start.
+    holder_prefix: String,
 }
 
 /// An operation that is one call.
@@ -38,6 +42,15 @@ pub(super) struct Call {
     partition: String,
     ending: Ending,
     kind: Kind,
+    retried: Option<Box<Retried>>,
+}
+
+/// The state of a call that may take several attempts.
+struct Retried {
+    retry: Retry,
+    deadline: Instant,
+    /// The attempt that follows the current pause.
+    next: Option<Action>,
 }
 
 enum Kind {
@@ -58,8 +71,15 @@ pub(super) struct Read {
 }
 
 impl Calls {
+    pub(super) fn new(name: &str, seed: u64, boot: Boot) -> Self {
+        let name = name.get(..name.floor_char_boundary(NAME_BYTES_MAX)).unwrap_or_default();
+        // The boot counts the starts, in case a host repeats its seed.
+        let holder_prefix = format!("{name}/{:016x}", Rng::new(seed ^ boot.0).next());
+        Self { holder_prefix, ..Self::default() }
+    }
+
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.paused.front().map(|(at, _)| *at)
+        self.paused.first().map(|(at, _)| *at)
     }
 }
 
@@ -73,10 +93,11 @@ impl Machine {
         ending: Ending,
     ) -> Result<State, Fault> {
         let kind = Kind::of(&action);
-        let released = Release::all_of(partition, &action);
+        let retry = is_retried(&action, &ending).then(|| Retry::new(&action));
+        let deadline = self.now + timeout;
+        let retried = retry.map(|retry| Box::new(Retried { retry, deadline, next: None }));
         let request = self.call(Some(label), partition, action, timeout)?;
-        self.leases.on_releasing(request, released);
-        Ok(State::Call(Call { request, partition: partition.to_owned(), ending, kind }))
+        Ok(State::Call(Call { request, partition: partition.to_owned(), ending, kind, retried }))
     }
 
     pub(super) fn start_acquire(
@@ -90,7 +111,7 @@ impl Machine {
             if !self.is_extended {
                 return Err(Fault::invalid("name the holder, or set the flag RING_CORE_EXTENDED"));
             }
-            hold.holder = self.leases.new_holder(label.id);
+            hold.holder = format!("{}/{}", self.calls.holder_prefix, label.id).into();
         }
         let (action, timeout) = hold.action(timeout, self.timeout);
         self.start_call(label, name, action, timeout, Ending::Plain)
@@ -128,22 +149,27 @@ impl Machine {
     }
 
     /// Repeats the calls whose pause is over.
-    pub(super) fn resume_reads(&mut self) {
-        while let Some((_, id)) = self.calls.paused.pop_front_if(|(at, _)| *at <= self.now) {
-            if let Some(Pending { label, state: State::Read(read) }) = self.ops.remove(&id) {
-                self.continue_read(label, read);
+    pub(super) fn resume_paused(&mut self) {
+        let over = self.calls.paused.extract_if(..=(self.now, u64::MAX), |_| true);
+        for (_, id) in over.collect::<Vec<_>>() {
+            match self.ops.remove(&id) {
+                Some(Pending { label, state: State::Read(read) }) => {
+                    self.continue_read(label, read)
+                }
+                Some(Pending { label, state: State::Call(call) }) => self.retry_call(label, call),
+                Some(_) | None => {}
             }
         }
     }
 
-    pub(super) fn on_reply(&mut self, request: RequestId, result: Result<Reply, Error>) {
-        self.leases.on_reply(request, &result);
+    pub(super) fn on_reply(&mut self, request: RequestId, mut result: Result<Reply, Error>) {
+        self.leases.on_reply(self.now, request, &mut result);
         let pending = self.calls.ops.remove(&request).and_then(|id| self.ops.remove(&id));
         let Some(Pending { label, state }) = pending else {
             return result.iter().for_each(|reply| self.on_undelivered(reply));
         };
         match state {
-            State::Call(call) => self.on_call_reply(label, call, result),
+            State::Call(call) => self.on_attempt_reply(label, call, result),
             State::Read(read) => self.on_page(label, read, result),
             State::Duplicate(mut done) => {
                 let cancelled = Reply::TopicAnswer(TopicAnswer::WasCancelled(true).into());
@@ -164,9 +190,12 @@ impl Machine {
         timeout: Duration,
     ) -> Result<RequestId, Error> {
         let request = self.calls.last.next();
+        self.leases.on_call(request, partition, &action);
         let partition = partition.to_owned();
         let call = ring_core::call::Call { deadline: self.now + timeout, partition, action };
-        self.node.submit(self.clocks(), request, call)?;
+        self.node.submit(self.clocks(), request, call).inspect_err(|refused| {
+            self.leases.on_reply(self.now, request, &mut Err(refused.clone().into()));
+        })?;
         self.calls.last = request;
         self.calls.ops.extend(label.map(|label| (request, label.id)));
         self.dirty = true;
@@ -188,6 +217,29 @@ impl Machine {
         }
     }
 
+    fn on_attempt_reply(&mut self, label: Label, mut call: Call, result: Result<Reply, Error>) {
+        let Some(retried) = &mut call.retried else {
+            return self.on_call_reply(label, call, result);
+        };
+        match retried.retry.on_reply(result, retried.deadline.since(self.now)) {
+            RetryStep::Done(result) => self.on_call_reply(label, call, result),
+            RetryStep::Call(action, pause) => {
+                retried.next = Some(action);
+                self.calls.paused.insert((self.now + pause, label.id));
+                self.keep(label, State::Call(call));
+            }
+        }
+    }
+
+    fn retry_call(&mut self, label: Label, mut call: Call) {
+        let next = call.retried.as_mut().and_then(|it| Some((it.next.take()?, it.deadline)));
+        let Some((action, deadline)) = next else { unreachable!("only a retried call pauses") };
+        match self.call(Some(label), &call.partition, action, deadline.since(self.now)) {
+            Ok(request) => self.keep(label, State::Call(Call { request, ..call })),
+            Err(error) => self.on_attempt_reply(label, call, Err(error)),
+        }
+    }
+
     fn on_call_reply(&mut self, label: Label, call: Call, result: Result<Reply, Error>) {
         let Call { partition, ending, kind, .. } = call;
         let time = match result {
@@ -202,7 +254,6 @@ impl Machine {
                 Ok(Reply::Held { token, until }),
                 Kind::Acquire { holder } | Kind::Renew { holder },
             ) => {
-                self.leases.add(self.now, &partition, holder, token, until);
                 Event { a: token.0, b: nanos(until.since(self.now)), data: holder.clone(), ..bare }
             }
             (Ok(Reply::Delivered(claim)), _) => {
@@ -232,8 +283,8 @@ impl Machine {
     /// The next turn, and with it the next page, waits until the host has taken these events.
     fn on_page(&mut self, label: Label, mut read: Read, result: Result<Reply, Error>) {
         let resumes = read.timeout.is_none() && read.pages.can_resume();
-        if resumes && result.as_ref().is_err_and(is_transient) {
-            self.calls.paused.push_back((self.now + Diagnostics::RETRY_PAUSE, label.id));
+        if resumes && result.as_ref().is_err_and(is_transient) && !self.node.is_replaced(self.now) {
+            self.calls.paused.insert((self.now + Diagnostics::RETRY_PAUSE, label.id));
             return self.keep(label, State::Read(read));
         }
         let mut events = Vec::new();
@@ -279,3 +330,6 @@ impl Kind {
         }
     }
 }
+
+/// The longest part of the member's name in that of a holder.
+const NAME_BYTES_MAX: usize = 64;

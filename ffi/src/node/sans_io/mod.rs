@@ -8,11 +8,9 @@
 //! | `operations` | starts, cancels and ends operations |
 //! | `calls` | calls to core, and reads of several pages |
 //! | `requests` | requests, handlers and tracked keys |
-//! | `leases` | the validity of this member's leases |
 
 mod calls;
 mod effects;
-mod leases;
 mod operations;
 mod requests;
 mod world;
@@ -22,15 +20,15 @@ use std::hash::{Hash, Hasher};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use libring::sans_io::Storage;
-use libring::{Event as NodeEvent, Halt, OpenError};
+use libring::sans_io::{LeaseTable, Storage};
+use libring::{Event as NodeEvent, Halt, OpenError, Token};
 use ring_core::ids::{ConnId, LogSeq, len_usize};
+use ring_core::node::Renewal;
 use ring_core::time::{Instant, Now};
 use ring_core::{Config, Input, Node, Outbox, Restored, carry_out};
 
 use self::calls::Calls;
 pub(crate) use self::effects::Effect;
-use self::leases::Leases;
 use self::operations::Pending;
 pub(crate) use self::requests::Delivered;
 use self::requests::Requests;
@@ -63,7 +61,7 @@ pub(crate) struct Machine {
     last_op: u64,
     calls: Calls,
     requests: Requests,
-    leases: Leases,
+    leases: LeaseTable,
 }
 
 /// The options of a member.
@@ -73,6 +71,7 @@ pub(crate) struct Setup<'a> {
     pub(crate) now: Instant,
     pub(crate) timeout: Duration,
     pub(crate) is_extended: bool,
+    pub(crate) has_flow_control: bool,
     /// The contents of the files by number; `None` unless the member is durable.
     pub(crate) files: Option<BTreeMap<u64, &'a [u8]>>,
 }
@@ -87,13 +86,13 @@ pub(crate) struct HostInput<'a> {
 
 impl Machine {
     pub(crate) fn new(setup: Setup<'_>) -> Result<Self, Fault> {
-        let Setup { config, seed, now, timeout, is_extended, files } = setup;
+        let Setup { config, seed, now, timeout, is_extended, has_flow_control, files } = setup;
         let (storage, restored) = match files {
             Some(files) => Storage::open(&files, &config.limits)
                 .map_err(|error| Fault::new(RING_IO, error.to_string()))?,
             None => (Storage::in_memory(&config.limits), Restored::default()),
         };
-        let world = HostWorld::new(storage, &config.cluster);
+        let world = HostWorld::new(storage, &config, has_flow_control);
         let name = config.name.clone();
         let tags = config.tags.clone();
         let wall = Now::default();
@@ -102,7 +101,7 @@ impl Machine {
         node.set_calendar(libring::BUNDLED_CALENDAR);
         node.serve_requests();
         Ok(Self {
-            leases: Leases::new(&name, seed, node.view().boot()),
+            calls: Calls::new(&name, seed, node.view().boot()),
             node,
             now,
             wall,
@@ -116,7 +115,7 @@ impl Machine {
             timeout,
             ops: BTreeMap::new(),
             last_op: 0,
-            calls: Calls::default(),
+            leases: LeaseTable::default(),
             requests: Requests::default(),
         })
     }
@@ -144,6 +143,10 @@ impl Machine {
                 for input in self.world.on_bytes(self.now, conn, data) {
                     self.handle(input);
                 }
+            }
+            RING_IN_SENT => {
+                self.world.on_sent(conn, len_usize(token))?;
+                self.dirty = true;
             }
             RING_IN_DISCONNECTED => {
                 if self.world.on_disconnected(conn) {
@@ -200,6 +203,15 @@ impl Machine {
         hash.finish()
     }
 
+    pub(crate) fn lease_left(&self, name: &[u8], holder: &[u8], token: Option<Token>) -> Duration {
+        self.leases.left(self.now, name, holder, token)
+    }
+
+    /// The name of one of a holder's valid leases.
+    pub(crate) fn name_held_by(&self, holder: &[u8]) -> Option<String> {
+        self.leases.shortest_of(self.now, holder).map(|(name, ..)| name)
+    }
+
     fn needs_turn(&self) -> bool {
         self.dirty || self.requests.has_dropped()
     }
@@ -229,7 +241,7 @@ impl Machine {
         for input in std::mem::take(&mut self.world.next) {
             self.node.handle(now, input);
         }
-        self.resume_reads();
+        self.resume_paused();
         self.fail_dropped_requests();
         self.node.flush(now, &mut self.outbox);
         carry_out(&mut self.outbox, &mut self.world);
@@ -245,6 +257,9 @@ impl Machine {
                 Notice::Request(effect) => self.on_request_effect(effect),
                 Notice::Event(event) => self.on_event(&event),
             }
+        }
+        for Renewal { name, holder, token, until, .. } in self.node.renewals() {
+            self.leases.on_renewed(name, holder, *token, *until);
         }
         self.end_finalizations();
         if let Some(halt) = self.world.halt.take() {
@@ -270,7 +285,9 @@ impl Machine {
     }
 
     fn on_event(&mut self, event: &NodeEvent) {
-        self.leases.on_event(event);
+        if let NodeEvent::LeaseLost { name, holder, token } = event {
+            self.leases.on_lost(name.as_bytes(), holder, *token);
+        }
         if let NodeEvent::Ring(event) = event {
             self.on_ring_event(event);
         }
@@ -280,7 +297,7 @@ impl Machine {
     }
 
     fn on_halt(&mut self, halt: &Halt) {
-        self.leases.lose_all();
+        self.leases.end_all();
         self.requests.close();
         let fault = Fault::new(RING_HALTED, halt.to_string());
         self.end_all(&fault);

@@ -13,7 +13,7 @@ use super::Machine;
 use super::calls::{Call, Read};
 use super::effects::Effect;
 use crate::error::Fault;
-use crate::header::status::{RING_HALTED, RING_UNSUPPORTED};
+use crate::header::status::{RING_HALTED, RING_TIMEOUT, RING_UNSUPPORTED};
 use crate::header::types::RING_EV_DONE;
 use crate::node::event::failed;
 use crate::node::pending::cancelled;
@@ -133,6 +133,9 @@ impl Machine {
 
     /// Emits an event whose relative time stays current until the host takes it.
     pub(super) fn emit_timed(&mut self, label: Label, mut event: Event, time: Option<Time>) {
+        if event.status == RING_TIMEOUT && self.node.is_replaced(self.now) {
+            event.data = REPLACED.into();
+        }
         event.name_failure(&label.operation);
         let time = time.map(|time| (time, self.now));
         self.world.effects.push(Effect { time, ..Effect::of_event(Some(label.id), event) });
@@ -272,3 +275,6 @@ pub(super) fn refusal(refused: Refused) -> Fault {
 pub(super) fn unsupported(what: &str) -> Fault {
     Fault::new(RING_UNSUPPORTED, format!("a sans-IO member does not support {what}: open a node"))
 }
+
+const REPLACED: &str = "another cluster of the same name has the members' addresses; the call had \
+                        no effect. If the cluster was replaced, open a new client";

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use libring::sans_io::{DatagramChecksum, Files, Storage};
+use libring::sans_io::{DatagramChecksum, Files, SendQueue, Storage};
 use libring::{Error, Event as NodeEvent, Failure, Halt, Reply};
 use ring_core::ids::{ConnId, LogSeq, RequestId, SegmentId, len_u64};
 use ring_core::io::{Dial, ProgressMeter};
@@ -12,7 +12,7 @@ use ring_core::time::Instant;
 use ring_core::wal::codec::encode_batch;
 use ring_core::wal::record::Batch;
 use ring_core::wire::{Decoder, Encoder, Message};
-use ring_core::{Input, World, request};
+use ring_core::{Config, Input, World, request};
 
 use super::effects::{Effect, Effects};
 use crate::error::Fault;
@@ -32,6 +32,8 @@ pub(super) struct HostWorld {
     is_sealed: bool,
     conns: BTreeMap<ConnId, Connection>,
     dials: BTreeSet<u64>,
+    has_flow_control: bool,
+    response_bytes: usize,
 }
 
 /// An output for the application, which is handled at the end of its turn.
@@ -42,17 +44,23 @@ pub(super) enum Notice {
 }
 
 struct Connection {
-    encoder: Encoder,
+    sender: Sender,
     decoder: Decoder,
     meter: ProgressMeter,
 }
 
+enum Sender {
+    /// All frames are passed to the host at once, and then count as sent.
+    Unlimited(Box<Encoder>),
+    Controlled(Box<SendQueue>),
+}
+
 impl HostWorld {
-    pub(super) fn new(storage: Storage, cluster: &str) -> Self {
+    pub(super) fn new(storage: Storage, config: &Config, has_flow_control: bool) -> Self {
         Self {
             effects: Effects::default(),
             storage,
-            checksum: DatagramChecksum::new(cluster),
+            checksum: DatagramChecksum::new(&config.cluster),
             next: Vec::new(),
             notices: Vec::new(),
             appended: LogSeq(0),
@@ -60,6 +68,8 @@ impl HostWorld {
             is_sealed: false,
             conns: BTreeMap::new(),
             dials: BTreeSet::new(),
+            has_flow_control,
+            response_bytes: config.limits.response_bytes,
         }
     }
 
@@ -78,13 +88,29 @@ impl HostWorld {
         let dial = (token != 0).then(|| self.take_dial(token)).transpose()?;
         let decoder = if dial.is_some() { Decoder::dialled() } else { Decoder::accepted() };
         let meter = ProgressMeter::default();
-        self.conns.insert(conn, Connection { encoder: Encoder::new(), decoder, meter });
+        let sender = match self.has_flow_control {
+            true => Sender::Controlled(Box::new(SendQueue::new(conn, self.response_bytes))),
+            false => Sender::Unlimited(Box::default()),
+        };
+        self.conns.insert(conn, Connection { sender, decoder, meter });
         Ok(dial)
     }
 
     /// Returns false if the member has already closed the connection.
     pub(super) fn on_disconnected(&mut self, conn: ConnId) -> bool {
         self.conns.remove(&conn).is_some()
+    }
+
+    pub(super) fn on_sent(&self, conn: ConnId, bytes: usize) -> Result<(), Fault> {
+        match self.conns.get(&conn).map(|known| &known.sender) {
+            Some(Sender::Unlimited(_)) => {
+                Err(Fault::invalid("RING_IN_SENT needs the flag RING_CORE_FLOW_CONTROL"))
+            }
+            Some(Sender::Controlled(queue)) if !queue.confirm(bytes) => {
+                Err(Fault::invalid("token: more than the unconfirmed bytes of RING_FX_SEND"))
+            }
+            Some(Sender::Controlled(_)) | None => Ok(()),
+        }
     }
 
     /// Bytes on a connection that the member has closed are dropped, as on a socket.
@@ -100,6 +126,9 @@ impl HostWorld {
             if matches!(message, Message::Welcome(_)) {
                 known.decoder.authenticated();
             }
+            if let Sender::Controlled(queue) = &known.sender {
+                queue.on_received(&message);
+            }
             inputs.push(Input::Message { conn, message });
         }
         self.disconnect(conn);
@@ -114,23 +143,43 @@ impl HostWorld {
 
     /// Messages go first, so that followers write a batch while its leader does.
     pub(super) fn end_turn(&mut self) {
+        let mut broken = Vec::new();
         for (&conn, known) in &mut self.conns {
-            known.send_frames(conn, &mut self.effects);
+            if !known.send_frames(conn, &mut self.effects) {
+                broken.push(conn);
+            } else if matches!(&known.sender, Sender::Controlled(queue) if queue.take_sent()) {
+                self.next.push(Input::Sent { conn });
+            }
         }
+        broken.into_iter().for_each(|conn| self.abort(conn));
         let on_files = self.storage.files().map(Files::take_effects).filter(|_| !self.is_sealed);
         for effect in on_files.into_iter().flatten() {
             self.effects.push(Effect::of_file(effect));
         }
     }
+
+    /// Closes a connection that has lost a message. It cannot recover from a gap in its stream.
+    fn abort(&mut self, conn: ConnId) {
+        self.disconnect(conn);
+        self.next.push(Input::Disconnected { conn });
+    }
 }
 
 impl Connection {
-    fn send_frames(&mut self, conn: ConnId, effects: &mut Effects) {
+    /// Returns false if a message was lost.
+    fn send_frames(&mut self, conn: ConnId, effects: &mut Effects) -> bool {
         let mut frames = Vec::new();
-        while self.encoder.frame(&mut frames) {}
+        match &mut self.sender {
+            Sender::Unlimited(encoder) => while encoder.frame(&mut frames) {},
+            Sender::Controlled(queue) => {
+                let Some(taken) = queue.take_frames() else { return false };
+                frames = taken;
+            }
+        }
         if !frames.is_empty() {
             effects.push(Effect { peer: conn.0, ..effect(RING_FX_SEND, 0, frames) });
         }
+        true
     }
 }
 
@@ -153,17 +202,20 @@ impl World for HostWorld {
         if matches!(message, Message::Welcome(_)) {
             known.decoder.authenticated();
         }
-        if known.encoder.push(&message).is_err() {
-            // A connection cannot recover from a gap in its stream.
-            self.disconnect(conn);
-            self.next.push(Input::Disconnected { conn });
+        let is_queued = match &mut known.sender {
+            Sender::Unlimited(encoder) => encoder.push(&message).is_ok(),
+            Sender::Controlled(queue) => queue.push(message),
+        };
+        if !is_queued {
+            self.abort(conn);
         }
     }
 
     fn await_sent(&mut self, conn: ConnId) {
-        // The host does the buffering. All frames are passed to the host at once, so they count as
-        // sent.
-        self.next.push(Input::Sent { conn });
+        match self.conns.get(&conn).map(|known| &known.sender) {
+            Some(Sender::Controlled(queue)) => queue.await_sent(),
+            Some(Sender::Unlimited(_)) | None => self.next.push(Input::Sent { conn }),
+        }
     }
 
     fn datagram(&mut self, to: SocketAddr, bytes: Vec<u8>) {

@@ -6,11 +6,9 @@
 //! | `read.rs` | decoding of operations and their arguments |
 //! | `mod.rs` | the operations that run a future |
 //! | `single.rs` | those of them that name one job |
-//! | `named.rs` | the addition of a job with a ref |
 //! | `encode.rs` | encoding of jobs, keys, schedules and states for events |
 
 pub(crate) mod encode;
-mod named;
 pub(crate) mod read;
 mod single;
 

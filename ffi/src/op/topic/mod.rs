@@ -30,6 +30,7 @@ use ring_core::shard::topic::job::command::NOT_KEPT;
 
 use crate::error::Fault;
 use crate::node::Handle;
+use crate::op::retried::is_retried;
 use crate::queue::Event;
 use crate::queue::sink::Sink;
 
@@ -173,8 +174,8 @@ impl Handle {
             let deadline = timeout.unwrap_or(self.deadline).saturating_add(wait);
             return self.begin_claim(tag, deadline, call, sink);
         }
-        if let Ending::NamedJob = call.ending {
-            return self.begin_named_job((tag, timeout.unwrap_or(self.deadline)), call, sink);
+        if is_retried(&call.action, &call.ending) {
+            return self.begin_retried((tag, &call.topic, timeout), call.action, call.ending, sink);
         }
         let (this, Call { topic, action, ending }) = (Arc::clone(self), call);
         let end = move |request: RequestId, answer, is_cancelled_duplicate: bool| {

@@ -88,8 +88,8 @@ pub unsafe extern "C" fn libring_core_lease_held(
             let lease = borrow(lease, "lease")?;
             let name = string(lease.name, "lease")?;
             core.machine.advance(now_ns);
-            let mut valid = core.machine.valid_leases(holder(lease)?);
-            is_held = valid.any(|(of, token, _)| of == name && token.0 == lease.token);
+            let token = Some(libring::Token(lease.token));
+            is_held = !core.machine.lease_left(name, holder(lease)?, token).is_zero();
             Ok(())
         });
     }

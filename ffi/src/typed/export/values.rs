@@ -115,8 +115,7 @@ pub unsafe extern "C" fn libring_lease_held(
         let handle = crate::export::node::node(node)?;
         let lease = borrow(lease, "lease")?;
         let name = string(lease.name, "lease")?;
-        let valid = handle.node.valid_lease(holder(lease)?);
-        Ok(valid.is_some_and(|(of, token)| of.as_bytes() == name && token == Token(lease.token)))
+        Ok(handle.node.is_lease_held(name, holder(lease)?, Token(lease.token)))
     };
     guard::run_or(|_| false, check)
 }

@@ -33,7 +33,7 @@ use std::marker::PhantomData;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ring_core::call::{Failure, Reply, TopicAction};
+use ring_core::call::{Action, Failure, Reply, TopicAction};
 use ring_core::error::Refused;
 use ring_core::shard::topic::command::{TopicError, TopicOutcome};
 use ring_core::shard::topic::id::Offset;
@@ -42,7 +42,7 @@ use ring_core::shard::topic::job::options::{KeySettings, QueueSettings};
 use ring_core::shard::topic::job::query::{JobAnswer, JobQuery, QueueStatus};
 use ring_core::shard::topic::query::{TopicAnswer, TopicQuery};
 
-use super::{Proc, Topic, unless_gone, wrong_answer};
+use super::{Proc, Topic, accepted, unless_gone, wrong_answer};
 use crate::error::Error;
 use crate::node::Node;
 use crate::shared::calls::wrong;
@@ -230,22 +230,12 @@ impl<T: Payload> Queue<T> {
         Ok(outcome.is_some_and(|outcome| outcome != TopicOutcome::Changed(false)))
     }
 
-    /// Repeats the command while the queue's proc is being changed, or while the queue is indexing
-    /// the job that it names.
     async fn write(&self, command: JobCommand<Bytes>) -> Result<TopicOutcome, Error> {
-        let node = &self.topic.node;
-        let end = node.inner.shared.clock.instant() + self.topic.deadline;
-        loop {
-            let action = TopicAction::Job { name: self.proc.clone(), command: command.clone() };
-            match self.topic.clone().with_deadline(node.time_until(end)).call(action).await {
-                Ok(Reply::Topic(outcome)) => return Ok(outcome),
-                Ok(other) => return wrong(&other),
-                Err(Error::Failed(Failure::Locked)) if node.time_until(end) > 2 * LOCKED_PAUSE => {
-                    node.inner.alarm(LOCKED_PAUSE).await;
-                }
-                Err(error) => return Err(error),
-            }
-        }
+        let Topic { node, name, deadline } = &self.topic;
+        let action = Action::Topic(TopicAction::Job { name: self.proc.clone(), command });
+        let reply = accepted(node.inner.call_with_retries(name, action, *deadline).await?)?;
+        let Reply::Topic(outcome) = reply else { return wrong(&reply) };
+        Ok(outcome)
     }
 
     /// Returns `None` if the queue does not exist. Repeats a long poll, and a query for a ref while
@@ -361,7 +351,6 @@ fn unexpected<T>(answer: JobAnswer) -> Result<T, Error> {
     wrong_answer(TopicAnswer::Job(answer.into()))
 }
 
-const LOCKED_PAUSE: Duration = Duration::from_millis(50);
 /// The least time between the starts of two tries of a query. It doubles with each try.
 const REPEAT_PAUSE_MIN: Duration = Duration::from_millis(5);
 const REPEAT_PAUSE_MAX: Duration = Duration::from_millis(500);
