@@ -17,7 +17,9 @@ use crate::time::Instant;
 pub(super) struct Replacement {
     /// When each refusal is forgotten.
     refusals: BTreeMap<String, Instant>,
-    /// Until this time, the refusals cover a majority of the members.
+    /// Since when this node has been refused again and again, and has reached no member.
+    since: Instant,
+    /// The cluster counts as replaced until this time.
     until: Instant,
 }
 
@@ -33,13 +35,20 @@ impl Node {
         let ttl = self.config.timers.redial_max.saturating_mul(2).max(REFUSAL_TTL_MIN);
         let refusals = &mut self.replacement.refusals;
         refusals.retain(|_, expires| now < *expires);
-        refusals.insert(address, now + ttl);
+        if refusals.is_empty() || self.links.connected().next().is_some() {
+            self.replacement.since = now;
+        }
+        refusals.insert(address.clone(), now + ttl);
 
         let members: Vec<&String> = match &self.table {
             Some(table) => table.members.iter().map(|it| &it.address).collect(),
             None => self.genesis.iter().flat_map(|it| &it.members).map(|it| &it.address).collect(),
         };
-        if members.iter().filter(|it| refusals.contains_key(**it)).count() * 2 > members.len() {
+        let refusing = members.iter().filter(|it| refusals.contains_key(**it)).count();
+        // A load balancer stands for all members, once it has had time to try them.
+        let is_balancer = self.links.gateway().is_some() && !members.contains(&&address);
+        let is_lasting = now.since(self.replacement.since) >= WAIT_MAX;
+        if refusing * 2 > members.len() || (is_balancer && is_lasting) {
             self.replacement.until = now + ttl;
             let limit = now + WAIT_MAX;
             self.router.time_out_beyond(limit, &mut self.outputs.0);

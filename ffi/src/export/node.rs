@@ -399,8 +399,8 @@ pub unsafe extern "C" fn ring_cancel(n: *mut ring_node_t, id: ring_id_t) -> ring
 }
 
 /// Returns how long a holder may still rely on its permit, lock or leadership, by this node's
-/// clock. `holder` is the name that RING_OP_ACQUIRE returned. Of several valid leases with one
-/// holder, the shortest counts.
+/// clock. `holder` is the name that RING_OP_ACQUIRE returned. Of several leases with one holder,
+/// the one that was acquired or renewed last counts.
 /// Ownership: none.
 /// Threads: any, but not in callbacks; does not block.
 /// Returns: the time in nanoseconds, 0 if the holder has no lease, or a negative code:

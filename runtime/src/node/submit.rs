@@ -185,18 +185,18 @@ impl Node {
         !self.inner.shared.calls.leases.left(name, holder, token).is_zero()
     }
 
-    /// The remaining validity of the holder's valid lease that ends first, or zero if it has none.
+    /// The remaining validity of the holder's latest lease, or zero if that has ended.
     #[doc(hidden)]
     #[must_use]
     pub fn lease_left(&self, holder: &[u8]) -> Duration {
-        self.inner.shared.calls.leases.shortest_of(holder).map_or(Duration::ZERO, |(.., left)| left)
+        self.inner.shared.calls.leases.latest_of(holder).map_or(Duration::ZERO, |(.., left)| left)
     }
 
     /// The name and the token of the lease that `lease_left` describes.
     #[doc(hidden)]
     #[must_use]
     pub fn valid_lease(&self, holder: &[u8]) -> Option<(String, Token)> {
-        self.inner.shared.calls.leases.shortest_of(holder).map(|(name, token, _)| (name, token))
+        self.inner.shared.calls.leases.latest_of(holder).map(|(name, token, _)| (name, token))
     }
 
     /// Runs a task on the node's own threads. The task is dropped when the node stops, or

@@ -173,7 +173,9 @@ impl Wait {
         match ended {
             Ok(Some(ended)) => Ok(ended),
             Ok(None) => job.name.status(node).await.and(Err(job.missing())),
-            Err(Error::Failed(Failure::Deadline)) => {
+            Err(error @ Error::Failed(Failure::Deadline))
+                if node.diagnostics().is_transient(&error) =>
+            {
                 let text = format!(
                     "timed out waiting for {}: `ring queue job` shows its state",
                     job.describe()

@@ -207,9 +207,9 @@ impl Machine {
         self.leases.left(self.now, name, holder, token)
     }
 
-    /// The name of one of a holder's valid leases.
+    /// The name of a holder's latest lease, while it is valid.
     pub(crate) fn name_held_by(&self, holder: &[u8]) -> Option<String> {
-        self.leases.shortest_of(self.now, holder).map(|(name, ..)| name)
+        self.leases.latest_of(self.now, holder).map(|(name, ..)| name)
     }
 
     fn needs_turn(&self) -> bool {

@@ -93,8 +93,8 @@ impl Leases {
         self.table.lock().left(self.clock.instant(), name, holder, Some(token))
     }
 
-    pub(crate) fn shortest_of(&self, holder: &[u8]) -> Option<(String, Token, Duration)> {
-        self.table.lock().shortest_of(self.clock.instant(), holder)
+    pub(crate) fn latest_of(&self, holder: &[u8]) -> Option<(String, Token, Duration)> {
+        self.table.lock().latest_of(self.clock.instant(), holder)
     }
 
     fn change(&self, change: impl FnOnce(&mut LeaseTable)) {

@@ -25,6 +25,8 @@ pub struct LeaseTable {
     slots: BTreeMap<Key, Slot>,
     /// The slots in which each call in flight is listed.
     calls: BTreeSet<(RequestId, Key)>,
+    /// The name of each holder's latest grant, while that slot exists.
+    latest: BTreeMap<Bytes, Bytes>,
     /// The number of slots at which expired leases are next removed.
     sweep_at: usize,
 }
@@ -88,14 +90,15 @@ impl LeaseTable {
     /// Notes a reply, before its caller sees it. If the reply grants a lease that has ended, it is
     /// changed to leave no time.
     pub fn on_reply(&mut self, now: Instant, request: RequestId, reply: &mut Result<Reply, Error>) {
-        let listed = (request, Key::default())..(request.next(), Key::default());
-        for (_, key) in self.calls.extract_if(listed, |_| true) {
-            let slot = self.slots.get_mut(&key).expect("a slot stays while it lists a call");
-            slot.on_grant_reply(request, reply);
-            slot.on_release_reply(request, reply);
-            if slot.is_empty() {
-                self.slots.remove(&key);
+        while let Some(key) = self.first_slot_of(request) {
+            self.calls.remove(&(request, key.clone()));
+            if let Ok(Reply::Held { .. }) = reply {
+                self.latest.insert(key.holder.clone(), key.name.clone());
             }
+            self.change(&key, |slot| {
+                slot.on_grant_reply(request, reply);
+                slot.on_release_reply(request, reply);
+            });
         }
         if self.slots.len() >= self.sweep_at {
             self.change_all(|slot| {
@@ -115,12 +118,7 @@ impl LeaseTable {
 
     /// Notes that a lease has expired or was lost.
     pub fn on_lost(&mut self, name: &[u8], holder: &[u8], token: Token) {
-        let key = Key::new(name, holder);
-        let Some(slot) = self.slots.get_mut(&key) else { return };
-        slot.withdraw(token);
-        if slot.is_empty() {
-            self.slots.remove(&key);
-        }
+        self.change(&Key::new(name, holder), |slot| slot.withdraw(token));
     }
 
     /// Ends all leases, including those that calls in flight will return.
@@ -136,13 +134,13 @@ impl LeaseTable {
         lease.map_or(Duration::ZERO, |lease| lease.until.since(now))
     }
 
-    /// The name, the token and the remaining validity of the holder's valid lease that ends first.
+    /// The name, the token and the remaining validity of the lease that a holder's latest acquire
+    /// or renewal returned, while that lease is valid.
     #[must_use]
-    pub fn shortest_of(&self, now: Instant, holder: &[u8]) -> Option<(String, Token, Duration)> {
-        let slots = self.slots.range(Key::new(&[], holder)..);
-        let slots = slots.take_while(|(key, _)| key.holder == holder);
-        let valid = slots.filter_map(|(key, slot)| Some((&key.name, slot.valid(now)?)));
-        let (name, lease) = valid.min_by_key(|(_, lease)| lease.until)?;
+    pub fn latest_of(&self, now: Instant, holder: &[u8]) -> Option<(String, Token, Duration)> {
+        let (holder, name) = self.latest.get_key_value(holder)?;
+        let lease =
+            self.slots.get(&Key { holder: holder.clone(), name: name.clone() })?.valid(now)?;
         Some((String::from_utf8_lossy(name).into_owned(), lease.token, lease.until.since(now)))
     }
 
@@ -164,7 +162,10 @@ impl LeaseTable {
                 slot.grants.iter_mut().for_each(|grant| grant.note_end(token));
                 slot.releases.push(Release { request, token, is_step: false });
             }
-            SemaphoreAction::Cancel(acquire) => self.change_all(|slot| slot.cancel(*acquire)),
+            SemaphoreAction::Cancel(acquire) => match self.first_slot_of(*acquire) {
+                Some(key) => self.change(&key, |slot| slot.cancel(*acquire)),
+                None => self.change_all(|slot| slot.cancel(*acquire)),
+            },
             SemaphoreAction::ReleaseAll => self.end_all(),
             SemaphoreAction::Create { .. }
             | SemaphoreAction::Destroy
@@ -181,11 +182,32 @@ impl LeaseTable {
         self.slots.entry(key).or_default()
     }
 
+    fn first_slot_of(&self, request: RequestId) -> Option<Key> {
+        let (listed, key) = self.calls.range((request, Key::default())..).next()?;
+        (*listed == request).then(|| key.clone())
+    }
+
+    fn change(&mut self, key: &Key, change: impl FnOnce(&mut Slot)) {
+        let Some(slot) = self.slots.get_mut(key) else { return };
+        change(slot);
+        if slot.is_empty() {
+            self.remove(key);
+        }
+    }
+
     fn change_all(&mut self, change: impl Fn(&mut Slot)) {
-        self.slots.retain(|_, slot| {
-            change(slot);
-            !slot.is_empty()
-        });
+        self.slots.values_mut().for_each(change);
+        let empty = self.slots.iter().filter(|(_, slot)| slot.is_empty());
+        for key in empty.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
+            self.remove(&key);
+        }
+    }
+
+    fn remove(&mut self, key: &Key) {
+        self.slots.remove(key);
+        if self.latest.get(&key.holder) == Some(&key.name) {
+            self.latest.remove(&key.holder);
+        }
     }
 }
 
@@ -233,10 +255,13 @@ impl Slot {
             if is_step && !may_have_committed {
                 continue;
             }
-            if let Some(token) = token.or(self.lease.as_ref().map(|lease| lease.token)) {
+            let released = token.or(self.lease.as_ref().map(|lease| lease.token));
+            if let Some(token) =
+                released.filter(|_| !reply.as_ref().is_err_and(Error::certainly_not))
+            {
                 self.end(Some(token), |_| true);
             }
-            // An acquire that began after a release without a token may return a new lease.
+            // A later acquire may return a new lease, or the same one if the release has failed.
             self.end(token, |grant| grant.renews.is_some());
         }
     }

@@ -81,7 +81,25 @@ fn an_automatic_renewal_extends_only_its_own_lease() {
     table.on_renewed(&"b".into(), &HOLDER, Token(2), Instant(300));
     let left = |name| table.left(NOW, name, &HOLDER, None).as_nanos();
     assert_eq!((left(b"a"), left(b"b")), (299, 99));
-    assert_eq!(table.shortest_of(NOW, &HOLDER), Some(("b".into(), Token(1), UNTIL.since(NOW))));
+}
+
+#[test]
+fn an_earlier_lease_does_not_stand_in_for_a_holders_latest() {
+    let Model { mut table, .. } = Model::holding_both();
+    assert_eq!(table.latest_of(NOW, &HOLDER), Some(("a".into(), Token(1), UNTIL.since(NOW))));
+    table.on_lost(b"a", &HOLDER, Token(1));
+    assert_eq!(table.latest_of(NOW, &HOLDER), None);
+}
+
+#[test]
+fn an_acquire_regains_the_lease_of_a_release_that_was_never_sent() {
+    let mut model = Model::holding_both();
+    model.call(Call::Release);
+    model.replies[0].1 = Err(Failure::Deadline.into());
+    model.is_held = true;
+    model.call(Call::Acquire);
+    (0..2).for_each(|_| model.step(Step::Reply(0)));
+    assert!(model.is_valid("a", 1));
 }
 
 #[test]
@@ -140,7 +158,8 @@ impl Model {
             assert!(is_exact || self.has_overlapped, "understated: {steps:?}");
             self.table.on_lost(b"a", &HOLDER, Token(self.last_token));
             self.table.on_lost(b"b", &HOLDER, Token(1));
-            assert!(self.table.slots.is_empty() && !self.table.has_calls(), "a leak: {steps:?}");
+            let LeaseTable { slots, calls, latest, .. } = &self.table;
+            assert_eq!(slots.len() + calls.len() + latest.len(), 0, "a leak: {steps:?}");
         }
     }
 
