@@ -37,7 +37,7 @@ pub enum DiskLevel {
 pub struct DiskFull {
     /// The name of the member.
     pub member: String,
-    /// The file system of its data directory.
+    /// The file system of its data directory. Its size is 0 if that directory was removed.
     pub disk: DiskSpace,
 }
 
@@ -85,6 +85,13 @@ impl DiskSpace {
 impl fmt::Display for DiskFull {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { member, disk } = self;
+        if disk.total_bytes == 0 {
+            return write!(
+                f,
+                "files in the data directory of member {member:?} were removed: take a backup, and \
+                 then replace the member; the call had no effect"
+            );
+        }
         write!(
             f,
             "the disk of member {member:?} is full ({} of {} MiB free, {} MiB needed): delete \

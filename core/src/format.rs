@@ -183,3 +183,5 @@ pub const MARKS_DIRECTORY: u8 = 9;
 pub const NEWEST_JOBS: u8 = 9;
 /// An unfinished job reserves its ref in all queues of its topic.
 pub const TOPIC_WIDE_REFS: u8 = 9;
+/// `Message::Health`, and a `Message::DiskFull` that names no command.
+pub const HEALTH_REPORTS: u8 = 9;

@@ -233,6 +233,7 @@ impl Right {
             | Message::RemovalRefused { .. }
             | Message::FinalizeResponse(_)
             | Message::Disk { .. }
+            | Message::Health(_)
             | Message::DiskFull { .. }
             | Message::Offer { .. }
             | Message::OfferResponse { .. }

@@ -148,6 +148,7 @@ impl Play {
                 | StoreDone::AwaitSent { .. }
                 | StoreDone::Unfinished
                 | StoreDone::PollsHeld
+                | StoreDone::Probed
                 | StoreDone::InstallRefused { .. } => {}
             }
         }

@@ -1,6 +1,8 @@
 //! Scripted failovers and restarts, with bounds on what a caller notices. Random plans do not check
 //! such bounds, because their faults overlap.
 
+mod health;
+
 use std::time::Duration;
 
 use bytes::Bytes;

@@ -27,6 +27,7 @@ suites! {
     production: Production,
     replicas: Replicas,
     rollbacks: Rollbacks,
+    sick: Sick,
     steady: Steady,
     topics: Topics,
     torn: Torn,

@@ -177,8 +177,10 @@ impl Node {
         let again = timeout * 60;
         let mut noticed = core::mem::take(&mut self.losses.noticed);
         noticed.retain(|cause, noticed| {
-            if matches!(cause, Cause::Waits(_)) {
-                noticed.groups.retain(|&group| self.waits(group));
+            if let Cause::Waits(holder) = cause {
+                // A holder that is connected runs already, and only its entries do not arrive.
+                let is_absent = self.links.conn_of(*holder).is_none();
+                noticed.groups.retain(|&group| is_absent && self.waits(group));
             }
             !noticed.groups.is_empty()
         });

@@ -16,6 +16,8 @@
 //! 5. A leader suspends replication to a follower at [`DiskLevel::Critical`], unless the majority
 //!    needs that follower. It offers a snapshot from time to time.
 //! 6. Whatever the others do, a member stores no entry or snapshot chunk without headroom.
+//! 7. Without room for a `Skip`, a call can only time out. So a leader names an exhausted disk to
+//!    each caller, in a [`Message::DiskFull`] without commands.
 //!
 //! # Limits
 //!
@@ -35,7 +37,7 @@ use super::Node;
 use crate::disk::{DiskFull, DiskLevel, DiskSpace, RESERVE_BYTES_MAX};
 use crate::encoding::encode;
 use crate::format;
-use crate::ids::{GroupId, MemberId, ReplicaId, len_u64, len_usize};
+use crate::ids::{GroupId, MemberId, ReplicaId, SessionId, len_u64, len_usize};
 use crate::io::Output;
 use crate::raft::Flow;
 use crate::raft::message::{Body, Membership, Replica};
@@ -44,6 +46,7 @@ use crate::shard::command::Command;
 use crate::shard::task::StoreTask;
 use crate::shard::topic::job::command::JobCommand;
 use crate::time::Instant;
+use crate::wire::health::Sickness;
 use crate::wire::message::Message;
 
 /// The disks of this member and its peers.
@@ -61,6 +64,10 @@ pub(super) struct Disks {
     peers: BTreeMap<MemberId, Report>,
     next_report: Instant,
     next_snapshot: Instant,
+    /// Whether this member counts as full whatever its free space.
+    refuses_data: bool,
+    /// The last disk that a leader has named (rule 7), and when it is forgotten.
+    notice: Option<(Box<DiskFull>, Instant)>,
 }
 
 /// A peer's report. A large disk is reported only while it is tight.
@@ -88,11 +95,23 @@ impl Disks {
         self.own.map_or(DiskLevel::Normal, |(_, level)| level)
     }
 
+    pub(super) fn notice(&self, now: Instant) -> Option<&DiskFull> {
+        self.notice.as_ref().filter(|(_, expires)| now < *expires).map(|(full, _)| &**full)
+    }
+
+    pub(super) fn refuse_data(&mut self) {
+        self.refuses_data = true;
+        self.spend(0);
+    }
+
     /// Accounts for written bytes that the last measurement may not include.
     pub(super) fn spend(&mut self, bytes: u64) {
         if let Some((disk, level)) = &mut self.own {
             disk.free_bytes = disk.free_bytes.saturating_sub(bytes);
             *level = disk.level_after(*level);
+            if self.refuses_data {
+                *level = DiskLevel::Full.max(*level);
+            }
         }
     }
 
@@ -250,9 +269,10 @@ impl Node {
     }
 
     fn is_disk_reported(&self) -> bool {
-        self.disks
-            .own
-            .is_some_and(|(disk, _)| disk.is_tight() || disk.reserve_bytes() < RESERVE_BYTES_MAX)
+        self.disks.refuses_data
+            || self.disks.own.is_some_and(|(disk, _)| {
+                disk.is_tight() || disk.reserve_bytes() < RESERVE_BYTES_MAX
+            })
     }
 
     fn report_disk(&mut self, now: Instant) {
@@ -333,7 +353,28 @@ impl Node {
 
     fn disk_full(&self, member: MemberId, disk: DiskSpace) -> Box<DiskFull> {
         let name = self.members.get(&member).map(|(name, _)| name.clone());
+        let is_lost = self.sickness_of(member) == Some(Sickness::DirectoryLost);
+        let disk = if is_lost { DiskSpace::new(0, 0) } else { disk };
         Box::new(DiskFull { member: name.unwrap_or_else(|| alloc::format!("{member}")), disk })
+    }
+
+    /// Rule 7, for a group that this member leads.
+    pub(super) fn send_disk_notice(&mut self, caller: MemberId, id: GroupId) {
+        if self.disks.are_normal() || !self.decodes(caller, format::HEALTH_REPORTS) {
+            return;
+        }
+        let own = self.disks.own.filter(|(_, level)| *level == DiskLevel::Exhausted);
+        let own = own.map(|(disk, _)| self.disk_full(self.me, disk));
+        if let Some(full) = own.or_else(|| self.shortage(id, |_, its| its == DiskLevel::Exhausted))
+        {
+            let session = SessionId(0);
+            self.send(caller, Message::DiskFull { group: id, session, seqs: Vec::new(), full });
+        }
+    }
+
+    pub(super) fn on_disk_notice(&mut self, now: Instant, full: Box<DiskFull>) {
+        // A waiting write is repeated well within this time, which renews the notice.
+        self.disks.notice = Some((full, now + self.config.timers.retry * 10));
     }
 
     /// Rule 6, for an item without data in a group that this member leads. A shard that cannot

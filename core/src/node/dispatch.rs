@@ -79,6 +79,7 @@ impl Node {
                 | Message::Gather(_)
                 | Message::RegisterInZone { .. }
                 | Message::Disk { .. }
+                | Message::Health(_)
         );
         if of_member && (from.is_client() || self.config.client) {
             return Some("a members-only message was sent by or to a client");
@@ -108,7 +109,7 @@ impl Node {
     }
 
     fn on_raft_message(&mut self, now: Instant, from: MemberId, mut message: RaftMessage) {
-        if !self.admit_message(&mut message.body) {
+        if !self.admits_while_sick(&message.body) || !self.admit_message(&mut message.body) {
             return;
         }
         let (id, term) = (message.group, message.term);
@@ -206,6 +207,10 @@ impl Node {
             Message::Finalize(request) => self.on_finalize(now, from, &request),
             Message::FinalizeResponse(response) => self.on_finalize_response(now, &response),
             Message::Disk { disk, level } => self.on_disk(now, from, disk, level),
+            Message::Health(report) => self.on_health(now, from, report),
+            Message::DiskFull { seqs, full, .. } if seqs.is_empty() => {
+                self.on_disk_notice(now, full)
+            }
             Message::DiskFull { group, session, seqs, full } => {
                 self.router.on_disk_full(group, session, &seqs, &full);
             }

@@ -289,6 +289,7 @@ impl Node {
     }
 
     fn on_leader_changed(&mut self, now: Instant, id: GroupId) {
+        self.note_leader_change(now, id);
         let group = self.groups.get_mut(&id).expect("a group's own event");
         let leader = group.raft.leader().map(|leader| leader.member);
         let term = group.raft.term();
@@ -435,6 +436,10 @@ impl Node {
 
     /// Requests a store sync when the WAL or the in-memory Raft logs are large enough to compact.
     pub(super) fn maybe_persist(&mut self) {
+        // A sync needs new files. Its failure would halt the member, which may have the last copy.
+        if self.health.has_lost_directory() {
+            return;
+        }
         self.begin_wal_compaction();
         let log_bytes = self.log.bytes();
         self.persist.log_bytes = self.persist.log_bytes.min(log_bytes);

@@ -54,6 +54,7 @@
 //! | `replaced.rs` | ends long waits once another cluster has the members' addresses |
 //! | `readiness.rs` | whether the node has a majority and has caught up |
 //! | `offers.rs` | transfers leadership, after asking whether the target is ready |
+//! | `health` | detects a stalled or slow member, and moves its work |
 //! | `stopping.rs` | moves requests and leaderships away before a clean shutdown |
 //! | `turn.rs` | ends a turn: timers, the WAL batch, outgoing messages |
 //! | `view.rs` | read-only accessors |
@@ -67,6 +68,7 @@ mod dispatch;
 mod finalize;
 mod group_set;
 mod groups;
+mod health;
 mod jobs;
 mod kv;
 mod link;
@@ -159,6 +161,7 @@ use tunnel::Tunnels;
 use version::Versions;
 use workers::Workers;
 
+pub use crate::wire::health::Sickness;
 pub use finalize::NotFinalized;
 pub(crate) use readiness::CatchUp;
 pub use readiness::Unready;
@@ -246,6 +249,7 @@ pub struct Node {
     unstored_bytes: u64,
     persist: Persist,
     disks: Disks,
+    health: health::Health,
     allowances: Allowances,
     /// Bytes of pending proposals over all groups, as counted in each group's last turn.
     proposals_bytes: usize,
@@ -530,7 +534,9 @@ impl Node {
     }
 
     fn on_store_done(&mut self, now: Instant, done: StoreDone) {
+        self.health.on_store_progress();
         match done {
+            StoreDone::Probed => self.health.on_probed(now),
             StoreDone::Dropped { group } => self.on_dropped(now, group),
             // Ignore results from before the store dropped the group.
             StoreDone::Applied { group, .. }

@@ -7,7 +7,7 @@
 //! 1. The leader sends `Offer` to a voter that has all committed entries.
 //! 2. The voter's member responds with a [`Fitness`]. It is `Ready` if the replica would campaign
 //!    now, and the store applies the committed entries of all groups within a heartbeat interval.
-//!    All groups count because they share the store's thread.
+//!    All groups count because they share the store's thread. A sick member declines (`health`).
 //! 3. The leader starts the transfer when it receives `Ready`.
 //! 4. A replica that does not campaign on `TimeoutNow` responds with the reason, which ends the
 //!    transfer.
@@ -108,7 +108,7 @@ impl Node {
         for (id, (leader, term)) in mem::take(&mut self.offers.received) {
             let fitness = match self.obstacle(now, id, (leader, term)) {
                 Some(obstacle) => obstacle,
-                None if is_behind => Fitness::Behind,
+                None if is_behind || self.declines_offers_of(now, leader) => Fitness::Behind,
                 None => Fitness::Ready,
             };
             self.send(leader, Message::OfferResponse { group: id, term, fitness });
@@ -137,6 +137,9 @@ impl Node {
     ) -> Option<Fitness> {
         if self.stopping.is_some() {
             return Some(Fitness::Stopping);
+        }
+        if self.health.is_stalled() {
+            return Some(Fitness::Unable);
         }
         let raft = self.groups.get(&id).map(|group| &group.raft);
         let is_able = raft.is_some_and(|raft| {
@@ -184,6 +187,9 @@ impl Node {
         if let Some(stopping) = &mut self.stopping {
             return stopping.note_fitness(id, from, fitness);
         }
+        if self.hand_over_for_health(now, id, (replica, fitness)) {
+            return;
+        }
         // A successor with a backlog is better than a leader without room.
         if matches!(fitness, Fitness::Ready | Fitness::Behind)
             && self.successor_with_room(now, id) == Some(replica)
@@ -207,6 +213,7 @@ impl Node {
 
     /// Starts a leadership transfer, unless one is in progress or `to` is no longer a voter.
     pub(super) fn transfer_leadership(&mut self, now: Instant, id: GroupId, to: ReplicaId) {
+        self.note_transfer(now, id);
         let (clocks, version) = (Now { instant: now, wall_ms: self.wall_ms }, self.version_for(id));
         self.with_group(now, id, |group, fx| {
             // The successor's shard time continues from the last entry. Without a new entry, each

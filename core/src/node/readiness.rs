@@ -26,6 +26,7 @@ use alloc::string::String;
 use core::fmt;
 use core::time::Duration;
 
+use super::health::READY_TIME;
 use super::replica::Group;
 use super::stale_reads::CONFIRM_EVERY;
 use super::{Departure, Node};
@@ -66,8 +67,8 @@ pub enum Unready {
     Stopping,
     /// The node has halted because it cannot continue safely.
     Halted,
-    /// The thread that runs the node's protocols makes no progress. The runtime detects this; core
-    /// never reports it.
+    /// The thread that runs the node's protocols makes no progress. Or the member's disk makes
+    /// none, or its data directory is lost, and the cluster can do without it.
     Stalled,
 }
 
@@ -94,7 +95,7 @@ impl Node {
             self.groups.values_mut().for_each(|group| group.catch_up = CatchUp::default());
             return Err(reason);
         }
-        let mut result = Ok(());
+        let mut result = self.check_stall(now.instant, READY_TIME);
         for id in self.group_ids() {
             result = result.and(self.check_replica(now.instant, id));
         }
@@ -258,8 +259,8 @@ impl fmt::Display for Unready {
                 "this node has halted because it cannot continue safely: see its log for the cause",
             ),
             Self::Stalled => f.write_str(
-                "this node's core thread makes no progress: check whether the machine is \
-                 overloaded, and otherwise restart the process",
+                "this node's core thread or disk makes no progress: check its log output and \
+                 whether the machine is overloaded, and otherwise restart the process",
             ),
         }
     }

@@ -29,7 +29,8 @@ impl Node {
         query: Query,
         linearizable: bool,
     ) {
-        if self.absorb_repeat(now, caller, call) {
+        let is_too_sick = self.is_too_sick_for(caller, id, &query, linearizable);
+        if !is_too_sick && self.absorb_repeat(now, caller, call) {
             return;
         }
         let is_watch = query.may_wait() || matches!(query, Query::Watch(_));
@@ -45,6 +46,8 @@ impl Node {
             Some(AskError::NotReplica)
         } else if linearizable && !continues && self.may_be_suspended(id) {
             Some(AskError::NoLeader)
+        } else if is_too_sick {
+            Some(self.redirection(caller, id).unwrap_or(AskError::NoLeader))
         } else if !self.reads.has_room(is_watch, reads_max) {
             Some(AskError::Busy)
         } else if linearizable && self.is_cut_off_from_leader(id) {
@@ -62,18 +65,7 @@ impl Node {
         }
         let read = self.next_read;
         self.next_read = read.next();
-        let cursor = match &query {
-            Query::Scan(scan) => Some(scan.cursor),
-            Query::ScanNext { cursor, .. } | Query::ScanClose { cursor } => Some(*cursor),
-            Query::Get { .. }
-            | Query::Info { .. }
-            | Query::Watch(_)
-            | Query::Semaphore(_)
-            | Query::Topic { .. }
-            | Query::Backup { .. }
-            | Query::Key { .. }
-            | Query::Transactions => None,
-        };
+        let cursor = cursor_of(&query);
         if let Some(cursor) = cursor {
             self.cursors
                 .insert(cursor, OpenScan { caller, until: now + self.config.timers.cursor_ttl });
@@ -98,6 +90,7 @@ impl Node {
             is_local,
             is_locked: false,
             is_deferred: false,
+            is_redirected: false,
             repeated: now,
             known,
             stage,
@@ -263,12 +256,52 @@ impl Node {
     /// follower may learn that the entry has committed a full heartbeat interval later than the
     /// leader.
     fn name_leader(&mut self, caller: MemberId, call: u64, group: GroupId) {
-        let leader = self.groups.get(&group).and_then(|group| group.raft.leader());
-        if let Some(leader) = leader.map(|leader| leader.member).filter(|&at| at != self.me)
-            && (caller == self.me
-                || self.links.speaks_of(caller) >= Some(u16::from(format::REDIRECTS_WAITING_READS)))
-        {
-            self.send(caller, Message::Answer { call, result: Err(AskError::Locked { leader }) });
+        if let Some(error) = self.redirection(caller, group) {
+            self.send(caller, Message::Answer { call, result: Err(error) });
+        }
+    }
+
+    /// The error that sends a caller to the leader at once, if another member is known to lead.
+    fn redirection(&self, caller: MemberId, group: GroupId) -> Option<AskError> {
+        let leader = self.groups.get(&group)?.raft.leader()?.member;
+        let is_understood = self.version_of(caller) >= format::REDIRECTS_WAITING_READS;
+        (leader != self.me && is_understood).then_some(AskError::Locked { leader })
+    }
+
+    /// Whether a sick follower leaves a query to the other replicas.
+    fn is_too_sick_for(
+        &self,
+        caller: MemberId,
+        id: GroupId,
+        query: &Query,
+        is_linear: bool,
+    ) -> bool {
+        if !self.health.is_out_of_service() || !self.is_follower_in(id) {
+            return false;
+        }
+        if matches!(query, Query::Backup { .. }) {
+            return self.health.is_store_stalled();
+        }
+        let continues = matches!(query, Query::ScanNext { .. } | Query::ScanClose { .. });
+        let is_local = !is_linear && matches!(query, Query::Get { .. } | Query::Scan(_));
+        !continues && (!is_local || (caller != self.me && self.health.is_store_stalled()))
+    }
+
+    fn is_follower_in(&self, id: GroupId) -> bool {
+        self.groups.get(&id).is_some_and(|group| !group.raft.is_leader())
+    }
+
+    /// Sends the callers that wait at a sick follower to the leader. Their reads stay pending, so
+    /// the limit on reads still bounds the store's queue.
+    pub(super) fn redirect_pending_reads(&mut self) {
+        let waiting = self.reads.iter().filter(|(_, read)| !read.is_local && !read.is_redirected);
+        let waiting = waiting.filter(|(_, read)| self.is_follower_in(read.group));
+        for id in waiting.map(|(&id, _)| id).collect::<Vec<_>>() {
+            let read = self.reads.get_mut(id).expect("the read was listed above");
+            read.is_redirected = true;
+            let PendingRead { caller, call, group, .. } = *read;
+            let error = self.redirection(caller, group).unwrap_or(AskError::NoLeader);
+            self.send(caller, Message::Answer { call, result: Err(error) });
         }
     }
 
@@ -334,6 +367,22 @@ impl Node {
     }
 }
 
+/// The scan that a query begins or continues.
+fn cursor_of(query: &Query) -> Option<CursorId> {
+    match query {
+        Query::Scan(scan) => Some(scan.cursor),
+        Query::ScanNext { cursor, .. } | Query::ScanClose { cursor } => Some(*cursor),
+        Query::Get { .. }
+        | Query::Info { .. }
+        | Query::Watch(_)
+        | Query::Semaphore(_)
+        | Query::Topic { .. }
+        | Query::Backup { .. }
+        | Query::Key { .. }
+        | Query::Transactions => None,
+    }
+}
+
 /// A scan between two pages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct OpenScan {
@@ -364,6 +413,8 @@ pub(super) struct PendingRead {
     /// Whether the store has deferred the read, because too many response bytes are unsent or the
     /// read takes several steps.
     pub(super) is_deferred: bool,
+    /// Whether the caller was sent elsewhere because this member is sick.
+    is_redirected: bool,
     /// When the store last deferred the read, or when the caller last repeated its query.
     pub(super) repeated: Instant,
     /// The staleness bound of a local read: it sees all writes that were acknowledged before this

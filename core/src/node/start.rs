@@ -165,6 +165,7 @@ impl Node {
             removals: Default::default(),
             finalizations: Default::default(),
             replacement: Default::default(),
+            health: super::health::Health::new(&config.timers),
             renewals: Vec::new(),
             registry_due: false,
             leases: Leases::default(),

@@ -95,6 +95,7 @@ impl Node {
         if !self.halted && !self.config.client {
             self.maybe_persist();
             self.seal();
+            self.sample_disk(now);
             self.send_heartbeats();
         }
         self.tunnels.wrap(&mut self.outputs.0);
@@ -154,6 +155,7 @@ impl Node {
             self.send_bootstrap_report();
         }
         self.registry_tick(now);
+        self.health_tick(now);
         self.disk_tick(now);
         self.drive_local_reads(now);
         self.time_out_old_reads(now);
@@ -258,6 +260,7 @@ impl Node {
     pub(super) fn on_stored(&mut self, now: Instant, upto: LogSeq) {
         assert!(upto < self.log.next_seq(), "a stored batch must have been appended");
         self.log.on_stored(upto);
+        self.health.on_stored(now, upto);
         while let Some(&(seq, bytes)) = self.unstored_batches.front() {
             if seq > upto {
                 break;

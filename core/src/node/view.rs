@@ -170,6 +170,19 @@ impl<'a> View<'a> {
         self.0.disks.own()
     }
 
+    /// Why this member cannot do its work, if it is sick.
+    #[must_use]
+    pub fn sickness(&self) -> Option<super::Sickness> {
+        self.0.sickness_of(self.0.me)
+    }
+
+    /// The disk that has recently kept a write of this node from ending. Such a disk has no room to
+    /// record even a refusal, so the call times out.
+    #[must_use]
+    pub fn blocking_disk(&self, now: Instant) -> Option<&crate::disk::DiskFull> {
+        self.0.disks.notice(now)
+    }
+
     /// The bytes that the store may have to write before the WAL can shrink. Merges must leave this
     /// much of the disk free.
     #[must_use]

@@ -26,6 +26,7 @@ impl Node {
         if !self.groups.get(&id).is_some_and(|group| group.raft.is_leader()) {
             return self.answer_not_leader(from, id);
         }
+        self.send_disk_notice(from, id);
         let has_room = self.has_room_for_item(id);
         let group = self.groups.get_mut(&id).expect("this member leads the group");
         if !(has_room && group.stage_open(from, nonce, bytes_max)) {
@@ -46,6 +47,7 @@ impl Node {
         if !self.groups.get(&id).is_some_and(|group| group.raft.is_leader()) {
             return self.answer_not_leader(from, id);
         }
+        self.send_disk_notice(from, id);
         let version = self.versions.cluster;
         let mut refused: Option<(Vec<Seq>, Box<DiskFull>)> = None;
         for mut command in commands {

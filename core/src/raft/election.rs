@@ -20,6 +20,9 @@ impl Raft {
             fx.leader_changed = true;
         }
         self.last_contact = None;
+        if now < self.campaigns_from {
+            return;
+        }
         if self.campaigns && self.may_stand(now, fx) {
             self.become_pre_candidate(now, fx);
         }
@@ -55,6 +58,13 @@ impl Raft {
         self.campaigns = false;
         if matches!(self.state, State::PreCandidate { .. }) {
             self.state = State::Follower;
+        }
+    }
+
+    /// Lets the other voters campaign first, if there are any.
+    pub(crate) fn delay_campaigns(&mut self, until: Instant) {
+        if !self.membership().has_quorum(|id| id == self.id()) {
+            self.campaigns_from = until;
         }
     }
 

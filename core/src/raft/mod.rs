@@ -134,6 +134,8 @@ pub struct Raft {
     failover: Option<Failover>,
     /// False once this replica's member is about to stop.
     campaigns: bool,
+    /// No election timeout starts a campaign before this time.
+    campaigns_from: Instant,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -291,6 +293,7 @@ impl Raft {
             data_loss: DataLossState::new(now),
             failover: None,
             campaigns: true,
+            campaigns_from: Instant(0),
         };
         raft.reset_election_deadline(now);
         if raft.term > term {

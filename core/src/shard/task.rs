@@ -145,6 +145,8 @@ pub enum StoreTask {
     /// Answers further long polls for records that no node has taken, as a
     /// [`StoreDone::PollsHeld`] requested.
     WakePolls,
+    /// Measures the wait behind the earlier tasks. The result is [`StoreDone::Probed`].
+    Probe,
 }
 
 /// A result from the store thread.
@@ -256,6 +258,8 @@ pub enum StoreDone {
     },
     /// Requests a [`StoreTask::WakePolls`] at the next heartbeat. At most one is outstanding.
     PollsHeld,
+    /// The store has reached a [`StoreTask::Probe`].
+    Probed,
 }
 
 /// Information from applying entries, for the group's leader to act on. Every replica receives it,

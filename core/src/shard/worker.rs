@@ -312,6 +312,7 @@ impl<S: Store> Worker<S> {
                 done.extend(self.sender.step(self.reader.step_keys)?);
                 return self.step_read();
             }
+            StoreTask::Probe => StoreDone::Probed,
             StoreTask::WakePolls => return self.wake_held_polls(done),
             StoreTask::CloseWatch { read, group } => {
                 self.close_wait(read, group);

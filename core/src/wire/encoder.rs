@@ -260,6 +260,7 @@ impl Message {
             | Self::OfferResponse { .. }
             | Self::Receiving { .. }
             | Self::Disk { .. }
+            | Self::Health(_)
             | Self::DiskFull { .. }
             | Self::Ping
             | Self::Pong => true,

@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::health::HealthReport;
 use crate::bounded::{self, COMMANDS_MAX, GROUPS_MAX, MEMBERS_MAX};
 use crate::disk::{DiskFull, DiskLevel, DiskSpace};
 use crate::ids::{Boot, ClusterId, GroupId, LogIndex, MemberId, ReplicaId, Seq, SessionId, Term};
@@ -301,6 +302,8 @@ pub enum Message {
     Finalize(FinalizeRequest),
     /// The response to a `Finalize`. Since version 9.
     FinalizeResponse(FinalizeResponse),
+    /// A member reports its health to another. Since version 9.
+    Health(HealthReport),
 }
 
 /// Whether a member could take over the leadership of a group. Add variants only at the end.

@@ -5,6 +5,7 @@
 //! | [`request`] | the messages of requests and their streams |
 //! | [`tunnel`] | the messages of connections that run through a gateway |
 //! | [`finalize`] | the messages that finalize an upgrade |
+//! | [`health`] | a member's report of its health |
 //! | [`message`] | all messages between nodes |
 //! | [`frame`] | the frame format, its limits, and decoding errors |
 //! | [`Assembler`] | reassembles messages that arrive in chunks |
@@ -58,6 +59,7 @@
 
 pub mod finalize;
 pub mod frame;
+pub mod health;
 pub mod message;
 pub mod request;
 pub mod tunnel;

@@ -55,6 +55,7 @@ pub(super) fn size(message: &Message) -> usize {
             Message::Sync(sync) => comparison(sync),
             Message::Request { part, .. } => len_usize(part.weight()),
             Message::Finalize(request) => request.extensions.weight(),
+            Message::Health(report) => report.extensions.weight(),
             Message::FinalizeResponse(response) => response.extensions.weight(),
             Message::Refuse(_)
             | Message::Open { .. }

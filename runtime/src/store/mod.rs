@@ -113,11 +113,8 @@ pub(crate) async fn run<S: Upkept<Snapshot: Send> + Send>(
             let mut done = Vec::new();
             if closed {
                 worker.finish(&mut done);
-            } else {
-                worker.run(taken.drain(..), &mut done);
-                if let Some(upkeep) = &mut upkeep {
-                    upkeep.after_run(&worker, &mut done, shared);
-                }
+            } else if !run_tasks(&mut worker, &mut upkeep, &mut taken, &mut done, (place, shared)) {
+                return;
             }
             if !answer(done, place, shared) || closed {
                 return;
@@ -128,6 +125,33 @@ pub(crate) async fn run<S: Upkept<Snapshot: Send> + Send>(
         let problem = format!("a defect of libring: {}", panic_text(&*panic));
         tracing::error!(problem, "the store failed");
         shared.inbox.put_input(Input::Store(StoreDone::Failed { problem }));
+    }
+}
+
+/// Runs the tasks, and leaves the last results in `done`. A long series sends its results in parts,
+/// or core would take a busy store for a stalled one. Returns false if the thread must end.
+fn run_tasks<S: Upkept>(
+    worker: &mut Worker<S>,
+    upkeep: &mut Option<Upkeep>,
+    tasks: &mut Vec<StoreTask>,
+    done: &mut Vec<StoreDone>,
+    (place, shared): (&Path, &Shared),
+) -> bool {
+    let mut rest = tasks.drain(..);
+    loop {
+        let end = time::now() + shared.options.timers.election_max / 4;
+        let first = rest.next();
+        let timely = std::iter::from_fn(|| if time::now() < end { rest.next() } else { None });
+        worker.run(first.into_iter().chain(timely), done);
+        if let Some(upkeep) = upkeep {
+            upkeep.after_run(worker, done, shared);
+        }
+        if rest.as_slice().is_empty() {
+            return true;
+        }
+        if !answer(std::mem::take(done), place, shared) || shared.is_sealed() {
+            return false;
+        }
     }
 }
 

@@ -105,6 +105,11 @@ struct Args {
     #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases", "transactions"])]
     #[arg(conflicts_with_all = ["topics", "replicas", "backups", "mixed", "production"])]
     rollbacks: bool,
+    /// Run plans in which disks hang or crawl, and processes starve
+    #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases", "transactions"])]
+    #[arg(conflicts_with_all = ["topics", "replicas", "backups", "mixed", "production"])]
+    #[arg(conflicts_with_all = ["rollbacks", "small_limits"])]
+    sick: bool,
     /// Override the duration of the fault phase, in seconds
     #[arg(long)]
     chaos: Option<u64>,
@@ -133,6 +138,7 @@ fn main() -> io::Result<ExitCode> {
             _ if args.mixed => Suite::Mixed,
             _ if args.production => Suite::Production,
             _ if args.rollbacks => Suite::Rollbacks,
+            _ if args.sick => Suite::Sick,
             (true, ..) => Suite::Churn,
             (_, true, ..) => Suite::Steady,
             (_, _, true, _) => Suite::Torn,

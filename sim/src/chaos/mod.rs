@@ -196,6 +196,7 @@ impl Chaos {
             StepKind::Quick(m) => {
                 let state = &mut *lock(&cluster.sim.machines[m].state);
                 (state.slow, state.slow_store) = (1, 1);
+                state.hang = None;
             }
             StepKind::Informed(m) => lock(&cluster.sim.machines[m].state).uninformed = false,
             StepKind::Regrow(group) => cluster.regrow(group),
@@ -295,6 +296,7 @@ impl Chaos {
             | Fault::Isolate(target, _)
             | Fault::Island(target, _, _)
             | Fault::Slow(target, _, _)
+            | Fault::Hang(target, _, _)
             | Fault::SyncFails(target)
             | Fault::WriteFails(target)
             | Fault::Full(target, _)
@@ -346,6 +348,10 @@ impl Chaos {
             }
             Fault::Slow(_, times, long) => {
                 lock(&machine.state).slow = *times;
+                self.at(now + long, StepKind::Quick(m));
+            }
+            Fault::Hang(_, part, long) => {
+                lock(&machine.state).hang = Some(*part);
                 self.at(now + long, StepKind::Quick(m));
             }
             Fault::SyncFails(_) => lock(&machine.disk).faults().sync_fails = true,

@@ -277,6 +277,7 @@ impl CoverageTracker {
             | Message::Zones(_)
             | Message::Remove { .. }
             | Message::Disk { .. }
+            | Message::Health(_)
             | Message::DiskFull { .. }
             | Message::Receiving { .. }
             | Message::Ping
@@ -442,6 +443,7 @@ impl CoverageTracker {
             | StoreTask::CloseCursor { .. }
             | StoreTask::CloseWatch { .. }
             | StoreTask::WakePolls
+            | StoreTask::Probe
             | StoreTask::CloseLocked { .. }
             | StoreTask::CancelRead { .. }
             | StoreTask::Sent { .. }
@@ -488,6 +490,7 @@ impl CoverageTracker {
             | StoreDone::AwaitSent { .. }
             | StoreDone::Unfinished
             | StoreDone::PollsHeld
+            | StoreDone::Probed
             | StoreDone::Applied { .. }
             | StoreDone::Persisted { .. }
             | StoreDone::Loaded { .. }

@@ -110,11 +110,13 @@ impl Oracle {
         cluster > before && before > 1
     }
 
-    /// Checks that a node of an earlier release gets no message about finalizations or jobs that it
-    /// cannot decode, not even as a gateway.
+    /// Checks that a node of an earlier release gets no message that it cannot decode, not
+    /// even as a gateway.
     pub(crate) fn on_received_by_older(&mut self, format: u8, messages: &[Message]) {
         for message in messages {
-            if let Message::Finalize(_) | Message::FinalizeResponse(_) = message.inner() {
+            if let Message::Finalize(_) | Message::FinalizeResponse(_) | Message::Health(_) =
+                message.inner()
+            {
                 self.fail("FORMAT", format!("a node of an earlier release receives {message:?}"));
             }
             if format < REVISED

@@ -63,6 +63,7 @@ impl Oracle {
             | Message::Remove { .. }
             | Message::RemovalRefused { .. }
             | Message::Disk { .. }
+            | Message::Health(_)
             | Message::DiskFull { .. }
             | Message::Receiving { .. }
             | Message::Ping

@@ -50,7 +50,7 @@ pub(super) struct Leases {
     /// Waiting calls that a later waiter overtook, each with the time of the overtaking and the
     /// later waiter's claim.
     overtaken: Vec<((usize, RequestId), Nanos, Claim)>,
-    /// The shared locks that each node has reported as lost.
+    /// The leases that each node has reported as lost.
     lost: BTreeSet<(usize, String, Token)>,
     /// A counter that orders calls and replies.
     order: u64,
@@ -495,9 +495,7 @@ impl Oracle {
             *self.leases.lives.entry(machine).or_default() += 1;
             return;
         }
-        if name.starts_with(SHARED_PREFIX) {
-            self.leases.lost.insert((machine, name.clone(), token));
-        }
+        self.leases.lost.insert((machine, name.clone(), token));
         let seeker = (name, holder);
         let is_it = |claim: &Claim| {
             (claim.machine, &claim.seeker, claim.token) == (machine, &seeker, token)
@@ -507,7 +505,7 @@ impl Oracle {
         self.leases.counts.lost += u64::from(self.leases.claims.len() < before);
     }
 
-    /// Whether a machine's node has reported the lease of a shared lock as lost.
+    /// Whether a machine's node has reported a lease as lost.
     pub(crate) fn has_lost(&self, machine: usize, name: &str, token: Token) -> bool {
         self.leases.lost.contains(&(machine, name.to_owned(), token))
     }

@@ -66,6 +66,7 @@ impl Oracle {
             | StoreTask::CloseCursor { .. }
             | StoreTask::CloseWatch { .. }
             | StoreTask::WakePolls
+            | StoreTask::Probe
             | StoreTask::CloseLocked { .. }
             | StoreTask::CancelRead { .. }
             | StoreTask::Sent { .. }
@@ -257,6 +258,7 @@ impl Oracle {
             | StoreDone::AwaitSent { .. }
             | StoreDone::Unfinished
             | StoreDone::PollsHeld
+            | StoreDone::Probed
             | StoreDone::Loaded { .. }
             | StoreDone::Staged { .. }
             | StoreDone::InstallRefused { .. }

@@ -37,6 +37,7 @@ mod restart;
 mod rollback;
 mod show;
 pub mod shrink;
+mod sickness;
 mod steady;
 mod targeted;
 mod topic;
@@ -253,6 +254,8 @@ pub enum Fault {
     Reset(usize, usize),
     /// The disk and the store of a machine slow down by this factor.
     Slow(Target, u64, Nanos),
+    /// A part of a machine's disk completes nothing.
+    Hang(Target, crate::world::machine::Hang, Nanos),
     /// The next sync of the WAL fails.
     SyncFails(Target),
     /// The next write of the WAL fails.

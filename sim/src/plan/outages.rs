@@ -140,6 +140,7 @@ impl Outages {
             | Fault::Reset(..)
             | Fault::Finalize(..)
             | Fault::Slow(..)
+            | Fault::Hang(..)
             | Fault::Shortage(..)
             | Fault::Churn(_)
             | Fault::Jump(..) => Vec::new(),

@@ -184,6 +184,9 @@ impl fmt::Display for Fault {
             Self::Slow(target, times, long) => {
                 write!(f, "disk of {target} {times}x slow for {}", s(long))
             }
+            Self::Hang(target, part, long) => {
+                write!(f, "{target} hangs ({part:?}) for {}", s(long))
+            }
             Self::SyncFails(target) => write!(f, "WAL sync fails at {target}"),
             Self::WriteFails(target) => write!(f, "WAL write fails at {target}"),
             Self::Full(target, long) => write!(f, "disk of {target} full for {}", s(long)),

@@ -39,6 +39,7 @@ use crate::world::clock::Nanos;
 use crate::world::net::nanos;
 use crate::world::timeline::{Timeline, TimelineRecorder};
 
+mod availability;
 mod backup;
 mod jobs;
 mod leaks;
@@ -383,7 +384,8 @@ async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Res
         })
         .collect();
     observe(&cluster, &plan, &crowd, end);
-    let held = hold(&cluster, &plan, &crowd, end);
+    let mut held = hold(&cluster, &plan, &crowd, end);
+    held.extend(availability::start(&cluster, &crowd, end));
     let notes = Arc::clone(&lock(&remains).notes);
     let transactors = Transactors::start(&cluster, &crowd, notes, end);
     let topic_users = TopicUsers::start(&cluster, &crowd, end);

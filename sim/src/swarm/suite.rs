@@ -31,11 +31,13 @@ pub enum Suite {
     Production,
     /// [`Plan::rollbacks`].
     Rollbacks,
+    /// [`Plan::sick`].
+    Sick,
 }
 
 impl Suite {
     /// The `swarm` flag of each suite.
-    pub(super) const FLAGS: [(Self, &str); 12] = [
+    pub(super) const FLAGS: [(Self, &str); 13] = [
         (Self::Any, ""),
         (Self::Churn, " --churn"),
         (Self::Replicas, " --replicas"),
@@ -48,6 +50,7 @@ impl Suite {
         (Self::Mixed, " --mixed"),
         (Self::Production, " --production"),
         (Self::Rollbacks, " --rollbacks"),
+        (Self::Sick, " --sick"),
     ];
 
     /// Every suite.
@@ -78,6 +81,8 @@ impl Suite {
             Self::Mixed => Plan::mixed(seed),
             Self::Production => Plan::production(seed),
             Self::Rollbacks => Plan::rollbacks(seed),
+            // Drops and small limits would exempt these plans from their main check.
+            Self::Sick => return Plan::sick(seed),
         };
         let plan = plan.with_drops();
         let has_queues = options.queues || (seed % 2 == 1 && !options.small_limits);

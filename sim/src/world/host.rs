@@ -28,6 +28,7 @@ use crate::world::call::{Ended, ReplySender};
 use crate::world::clock::Nanos;
 use crate::world::due::{Due, Timed};
 use crate::world::inbox::Delivery;
+use crate::world::machine::Hang;
 use crate::world::net::{self, FrameBatch, Wire};
 use crate::world::release::limit_handshake;
 use crate::world::trace::{Brief, LineKind};
@@ -129,6 +130,21 @@ impl SimWorld {
             return stall;
         }
         if self.rng.chance(1, 2) { 0 } else { self.latency(self.sim.pace.store) }
+    }
+
+    /// Returns a due event, or postpones it while its part of the disk hangs.
+    pub(crate) fn unless_hung(&mut self, due: Due) -> Option<Due> {
+        let later = self.now + 20_000_000;
+        let mut state = lock(&self.sim.machines[self.me].state);
+        let ((Due::Log(_), Some(Hang::Wal | Hang::Both))
+        | (Due::StoreRun(_), Some(Hang::Store | Hang::Both))) = (&due, state.hang)
+        else {
+            return Some(due);
+        };
+        state.stalled_until = state.stalled_until.max(later);
+        drop(state);
+        self.at(later, due);
+        None
     }
 
     /// Ends a turn: ships its messages, and starts the queued WAL and store work.

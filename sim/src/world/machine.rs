@@ -177,9 +177,26 @@ pub struct MachineState {
     pub slow: u64,
     /// The additional slowdown factor of the store.
     pub slow_store: u64,
+    /// The part of the disk that completes nothing.
+    pub hang: Option<Hang>,
+    /// The member's sickness at its last readiness check.
+    pub sickness: Option<ring_core::node::Sickness>,
+    /// Whether its liveness has failed at any such check.
+    pub has_failed_liveness: bool,
     /// When the last slowed operation of the disk or the store ends. Healing the fault does not
     /// shorten an operation that has begun.
     pub stalled_until: Nanos,
+}
+
+/// The part of a disk that hangs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum Hang {
+    /// The writes and syncs of the WAL.
+    Wal,
+    /// The tasks of the store.
+    Store,
+    /// The whole disk.
+    Both,
 }
 
 impl MachineState {

@@ -79,6 +79,6 @@ message_kinds! {
     OfferResponse: Message::OfferResponse { .. },
     Zones: Message::Zones(_),
     Remove: Message::Remove { .. } | Message::RemovalRefused { .. },
-    Disk: Message::Disk { .. },
+    Disk: Message::Disk { .. } | Message::Health(_),
     DiskFull: Message::DiskFull { .. },
 }

@@ -573,6 +573,7 @@ impl Process {
     }
 
     fn on_due(&mut self, due: Due) {
+        let Some(due) = self.world.unless_hung(due) else { return };
         match due {
             Due::Log(event) => match self.world.on_wal(event) {
                 WalResponse::Nothing => {}
@@ -787,6 +788,7 @@ fn trace_done(done: &StoreDone) -> u64 {
         StoreDone::AwaitSent { peer } => peer.0,
         StoreDone::Unfinished => 3,
         StoreDone::PollsHeld => 4,
+        StoreDone::Probed => 5,
         StoreDone::Persisted { groups } => ring_core::ids::len_u64(groups.len()),
         StoreDone::Loaded { chunk, .. } => *chunk,
         StoreDone::Staged { next, .. } => *next,

@@ -80,6 +80,7 @@ impl StoreReads {
                 | StoreDone::AwaitSent { .. }
                 | StoreDone::Unfinished
                 | StoreDone::PollsHeld
+                | StoreDone::Probed
                 | StoreDone::Locked { .. }
                 | StoreDone::Loaded { .. }
                 | StoreDone::Staged { .. }

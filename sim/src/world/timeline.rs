@@ -255,6 +255,7 @@ fn disk_faults(sim: &Sim, m: usize) -> String {
         (state.lost, "disk lost or damaged"),
         (state.slow > 1, "slow disk"),
         (state.slow_store > 1, "slow store"),
+        (state.hang.is_some(), "hung disk"),
     ];
     let present = faults.into_iter().filter_map(|(is_present, words)| is_present.then_some(words));
     present.collect::<Vec<_>>().join(", ")

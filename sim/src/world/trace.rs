@@ -210,6 +210,7 @@ impl Brief {
             Message::Zones(zones) => plain("zones", none, zones.version(), 0),
             Message::Remove { member, force } => plain("remove", none, member.0, (*force).into()),
             Message::RemovalRefused { member, .. } => plain("removal refused", none, member.0, 0),
+            Message::Health(_) => plain("health", none, 0, 0),
             Message::Disk { disk, .. } => plain("disk", none, disk.free_bytes, disk.total_bytes),
             Message::DiskFull { group, session, .. } => plain("disk full", *group, session.0, 0),
             Message::Ping => plain("ping", none, 0, 0),

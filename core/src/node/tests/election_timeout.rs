@@ -68,18 +68,21 @@ fn at_a_factor_of_three_one_lost_heartbeat_can_cost_a_follower_its_leader() {
 }
 
 /// The members with the short timeout depose the third, and return its shards to it because it is
-/// their preferred leader.
+/// their preferred leader. Its holds interrupt that cycle.
 #[test]
-fn at_a_factor_of_ten_leaders_keep_changing_on_a_perfect_network() {
+fn at_a_factor_of_ten_leaders_change_after_each_hold_on_a_perfect_network() {
     let mut cluster = start([100, 100, 1000]);
-    for _ in 0..3 {
+    let mut elections = Vec::new();
+    for _ in 0..10 {
         take_disruptions(&mut cluster);
-        cluster.run(SECOND * 3);
+        cluster.run(SECOND * 2);
         let disruptions = take_disruptions(&mut cluster);
         let is_elected = |e: &Event| matches!(e, Event::LeaderChanged { leader: Some(_), .. });
-        assert!(disruptions.iter().any(is_elected));
+        elections.push(disruptions.iter().any(is_elected));
         assert!(disruptions.iter().all(|e| matches!(e, Event::LeaderChanged { .. })));
     }
+    elections.dedup();
+    assert!(elections.ends_with(&[false, true, false]), "{elections:?}");
 }
 
 /// Each end of a link sends pings at its own pace, and the other end responds at once.

@@ -610,8 +610,8 @@ fn every_variant_has_golden_bytes() {
     }
     tags.sort_unstable();
     tags.dedup();
-    assert_eq!(tags, (0..=47).collect::<Vec<u8>>());
-    assert_eq!(postcard::from_bytes::<Message>(&[48]), unknown);
+    assert_eq!(tags, (0..=48).collect::<Vec<u8>>());
+    assert_eq!(postcard::from_bytes::<Message>(&[49]), unknown);
     assert_eq!(raft_tags, (0..=13).collect::<Vec<u8>>());
     assert_eq!(postcard::from_bytes::<Message>(&[4, 1, 1, 1, 1, 14]), unknown);
 }

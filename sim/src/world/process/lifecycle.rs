@@ -66,6 +66,8 @@ impl Process {
         let may_depart = {
             let state = &mut *lock(&sim.machines[me].state);
             state.readiness = Some(result);
+            state.sickness = self.node.view().sickness();
+            state.has_failed_liveness |= self.node.check_liveness(now.instant).is_err();
             state.leaving || state.left || state.lost
         };
         let poll = ReadinessPoll {

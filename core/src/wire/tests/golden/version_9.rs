@@ -5,6 +5,7 @@ use crate::extensions::Extensions;
 use crate::shard::topic::job::query::{JobQuery, JobState};
 use crate::shard::topic::query::TopicQuery;
 use crate::wire::finalize::{FinalizeRequest, FinalizeResponse, Obstacle};
+use crate::wire::health::{HealthReport, Sickness};
 
 pub(super) fn all() -> Vec<Golden> {
     let request = |commits| Message::Finalize(FinalizeRequest::new(300, 9, commits));
@@ -15,7 +16,10 @@ pub(super) fn all() -> Vec<Golden> {
     let query = JobQuery::newest(JobState::Dead, Some(b(b"k")), version_7::cursor(), 9);
     let query = TopicQuery::Job { name: b(b"p"), query };
     let newest = ask(Query::Topic { topic: b(b"t"), query: query.into() });
+    let sickness = Some(Sickness::Starved);
+    let report = HealthReport { sickness, is_strained: true, wait_ms: 300, ..Default::default() };
     vec![
+        ("health", Message::Health(report), "30010501ac0200"),
         ("newest jobs", newest, "0dc80103080174160170120401016b0708090001"),
         ("finalize, check", request(false), "2eac020900"),
         ("finalize, commit", request(true), "2eac020901010101"),
