@@ -304,6 +304,43 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'ring_sick{job="ring", instance="a", cause="store_stalled"}'
+        values: 1x60
+      - series: 'ring_sick{job="ring", instance="d", cause="store_stalled"}'
+        values: 0x60
+      - series: 'ring_sick{job="ring", instance="b", cause="directory_lost"}'
+        values: 1x60
+      - series: 'ring_sick{job="ring", instance="d", cause="directory_lost"}'
+        values: 0x60
+      - series: 'ring_sick{job="ring", instance="c", cause="starved"}'
+        values: 1x60
+      - series: 'ring_sick{job="ring", instance="d", cause="starved"}'
+        values: 0x60
+    alert_rule_test:
+      - {eval_time: 0m, alertname: RingMemberStalled, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingMemberStalled
+        exp_alerts:
+          - exp_labels: {severity: critical, job: ring, instance: a, cause: store_stalled}
+            exp_annotations:
+              summary: This member's disk has stopped responding. Check it, or replace the member.
+      - {eval_time: 0m, alertname: RingDirectoryLost, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingDirectoryLost
+        exp_alerts:
+          - exp_labels: {severity: critical, job: ring, instance: b, cause: directory_lost}
+            exp_annotations:
+              summary: This member's files were removed. Take a backup before any restart.
+      - {eval_time: 0m, alertname: RingMemberSlow, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingMemberSlow
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ring, instance: c, cause: starved}
+            exp_annotations:
+              summary: This member is slow. Reduce its load, or check its disk, CPU and memory.
+
+  - interval: 1m
+    input_series:
       - series: 'ring_disk_full{job="ring", instance="a"}'
         values: 1x60
       - series: 'ring_disk_full{job="ring", instance="b"}'

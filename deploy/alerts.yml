@@ -60,6 +60,27 @@ groups:
         annotations:
           summary: Leaders change often. Look for a slow disk, a busy CPU or packet loss.
 
+      - alert: RingMemberStalled
+        expr: ring_sick{cause=~"wal_stalled|store_stalled"} == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: This member's disk has stopped responding. Check it, or replace the member.
+
+      - alert: RingDirectoryLost
+        expr: ring_sick{cause="directory_lost"} == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: This member's files were removed. Take a backup before any restart.
+
+      - alert: RingMemberSlow
+        expr: ring_sick{cause=~"wal_slow|store_slow|starved"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: This member is slow. Reduce its load, or check its disk, CPU and memory.
+
       - alert: RingSlowDisk
         expr: >-
           histogram_quantile(0.99,

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | this node | [`metrics`](crate::Node::metrics) | [`Metrics`] |
 //! | a member and its replicas | [`status`](crate::Node::status) | [`MemberStatus`] |
-//! | latencies and throughput | [`activity`](crate::Node::activity) | [`Activity`] |
+//! | latencies, throughput and sickness | [`activity`](crate::Node::activity) | [`Activity`] |
 //! | a member's disk | [`disk_usage`](crate::Node::disk_usage) | [`DiskUsage`] |
 //! | the placement of shards | [`registry`](crate::Node::registry) | [`Table`] |
 //! | a partition | [`info`](crate::Partition::info) | [`Info`] |
@@ -17,6 +17,7 @@
 pub use ring_core::disk::{DiskLevel, DiskSpace};
 pub use ring_core::ids::{Boot, GroupId, LogIndex, ReplicaId, Term};
 pub use ring_core::membership::Counters as GossipCounts;
+pub use ring_core::node::Sickness;
 pub use ring_core::raft::Loss;
 pub use ring_core::raft::message::Replica;
 pub use ring_core::raft::message::Role;

@@ -15,6 +15,13 @@ pub fn faults() -> Option<PathBuf> {
     BUILT.get_or_init(|| compile("faults", "libfaults.so", &["-shared", "-fPIC"])).clone()
 }
 
+/// The library that makes reads and syncs hang. `None` without Linux and a C compiler.
+#[must_use]
+pub fn hang() -> Option<PathBuf> {
+    static BUILT: OnceLock<Option<PathBuf>> = OnceLock::new();
+    BUILT.get_or_init(|| compile("hang", "libhang.so", &["-shared", "-fPIC"])).clone()
+}
+
 /// The program that cuts the power of file systems. `None` without Linux and a C compiler.
 #[must_use]
 pub fn power_cut() -> Option<PathBuf> {

@@ -29,6 +29,7 @@ mod requests;
 mod semaphore;
 mod serve;
 mod shared_builds;
+mod sick;
 mod tidy;
 mod tls;
 mod topic;

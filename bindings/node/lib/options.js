@@ -108,10 +108,10 @@ const KNOWN = [...Object.keys(FLAGS), ...Object.keys(TEXTS), ...Object.keys(NUMB
 /** @typedef {import('./transport.js').Transport} Transport */
 /** @typedef {(level: string, line: string) => void} Log */
 
-/** Without `log`, only warnings about procs are shown. @type {Log} */
-function warnOfProcs(_, line) {
-  const [, text] = /^(.*) \[libring::procs\]$/.exec(line) ?? [];
-  if (text) process.emitWarning(text, 'RingWarning');
+/** Without `log`, only warnings about procs, sickness and secrets are shown. @type {Log} */
+function warnByDefault(level, line) {
+  const [, text] = /^(.*) \[libring::(?:procs|health|secret)\]$/.exec(line) ?? [];
+  if (text && ['warn', 'error'].includes(level)) process.emitWarning(text, 'RingWarning');
 }
 
 /**
@@ -120,7 +120,7 @@ function warnOfProcs(_, line) {
  * @returns {{ write?: Log, level: number }}
  */
 function toLog(log) {
-  if (log === undefined) return { write: warnOfProcs, level: LEVELS.indexOf('warn') + 1 };
+  if (log === undefined) return { write: warnByDefault, level: LEVELS.indexOf('warn') + 1 };
   if (typeof log === 'function')
     return { write: /** @type {Log} */ (log), level: LEVELS.indexOf('info') + 1 };
   if (typeof log !== 'string') throw check.wrong('log', 'a function or a level', log);

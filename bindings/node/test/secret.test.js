@@ -2,6 +2,7 @@
 'use strict';
 
 const assert = require('node:assert/strict');
+const { on } = require('node:events');
 const { test } = require('node:test');
 const { inspect } = require('node:util');
 const { open } = require('../index.js');
@@ -30,6 +31,14 @@ test('a secret is a string or its bytes, which are copied at the call', async (t
     t.after(() => node.close());
     assert.equal(String((await node.partition('p').get('k'))?.value), 'v');
   }
+});
+
+test('an odd secret is a warning by default', { timeout: 60_000 }, async (t) => {
+  const warnings = on(process, 'warning');
+  const timer = setInterval(() => {}, 1000); // Log output does not keep the process alive.
+  t.after(() => clearInterval(timer));
+  await secured(t, { secret: `'${SECRET}'`, log: undefined });
+  for await (const [{ message }] of warnings) if (/the secret is in quotes/.test(message)) break;
 });
 
 test('a wrong secret or cluster name fails before the timeout', { timeout: 60_000 }, async (t) => {

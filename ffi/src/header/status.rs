@@ -152,7 +152,7 @@ pub const RING_UNREADY_LEFT: u64 = 6;
 pub const RING_UNREADY_STOPPING: u64 = 7;
 /// The node has halted because it cannot continue safely.
 pub const RING_UNREADY_HALTED: u64 = 8;
-/// The node's core thread makes no progress.
+/// The node's core thread or disk makes no progress, or its data directory is lost.
 pub const RING_UNREADY_STALLED: u64 = 9;
 
 /// Nothing listens at a client's seeds: the last five connections to each were refused.

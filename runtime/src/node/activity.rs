@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ring_core::call::Failure;
 use ring_core::ids::{GroupId, MemberId, len_u64};
-use ring_core::node::View;
+use ring_core::node::{Sickness, View};
 
 use super::Node;
 use super::compaction::field;
@@ -38,10 +38,12 @@ pub struct Activity {
     /// The required number is the replication factor or the number of registered members, whichever
     /// is lower.
     pub under_replicated: u64,
+    /// Why this member cannot do its work, if it is sick. Releases before 0.6.0 report `None`.
+    pub sickness: Option<Sickness>,
 }
 
 impl Node {
-    /// Returns the latencies and throughput of a member, which may be this one.
+    /// Returns the latencies, throughput and sickness of a member, which may be this one.
     ///
     /// # Errors
     /// [`Failure::Older`] if the member runs release 0.2.0 or older. See also [`Node::request`].
@@ -54,8 +56,9 @@ impl Node {
 impl Activity {
     pub(crate) async fn of(shared: &Shared) -> Result<Self, Error> {
         let replication = shared.events.replication().unwrap_or(0);
-        let under_replicated =
-            look(shared, move |view, _| under_replicated(view, replication)).await?;
+        let (under_replicated, sickness) =
+            look(shared, move |view, _| (under_replicated(view, replication), view.sickness()))
+                .await?;
         let meters = &shared.meters;
         let (read_calls, write_calls) = shared.calls.latencies();
         let sync = *meters.sync.lock();
@@ -69,6 +72,7 @@ impl Activity {
             writes_served: meters.writes_served.load(Ordering::Relaxed),
             leader_changes: meters.leader_changes.load(Ordering::Relaxed),
             under_replicated,
+            sickness,
         })
     }
 
@@ -85,9 +89,11 @@ impl Activity {
             let (counts, micros) = (histogram.counts(), histogram.sum().as_micros());
             format!("\"{name}_buckets\":{counts:?},\"{name}_micros\":{micros}")
         });
+        let sickness = self.sickness.map_or_else(|| "null".into(), |it| format!("{:?}", it.code()));
         format!(
             "\"reads_served\":{reads_served},\"writes_served\":{writes_served},\
-             \"leader_changes\":{leader_changes},\"under_replicated\":{under_replicated},{}",
+             \"leader_changes\":{leader_changes},\"under_replicated\":{under_replicated},\
+             \"sickness\":{sickness},{}",
             histograms.join(",")
         )
     }
@@ -99,6 +105,7 @@ impl Activity {
             let sum = Duration::from_micros(field(json, &format!("{name}_micros"))?);
             Histogram::of(&counts.collect::<Option<Vec<u64>>>()?, sum)
         };
+        let code: String = field(json, "sickness").unwrap_or_default();
         Some(Self {
             sync: histogram("sync")?,
             commit: histogram("commit")?,
@@ -108,6 +115,7 @@ impl Activity {
             writes_served: field(json, "writes_served")?,
             leader_changes: field(json, "leader_changes")?,
             under_replicated: field(json, "under_replicated")?,
+            sickness: Sickness::ALL.iter().copied().find(|it| it.code() == code.trim_matches('"')),
         })
     }
 }
@@ -145,6 +153,7 @@ mod tests {
             writes_served: 6,
             leader_changes: 7,
             under_replicated: 8,
+            sickness: Some(Sickness::StoreSlow),
         };
         let older = r#"{"id":"1","name":"\"sync_buckets\":[7]","version":"0.2.0","routes":3"#;
         assert_eq!(Activity::parse(&format!("{older},{}}}", activity.json())), Some(activity));

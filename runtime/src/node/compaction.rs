@@ -12,6 +12,7 @@ use ring_core::disk::{DiskLevel, DiskSpace};
 use ring_core::ids::MemberId;
 
 use super::Node;
+use super::condition::disk_space;
 use super::metrics::look;
 use crate::error::Error;
 use crate::request::{COMPACT, INFO, Request};
@@ -136,7 +137,7 @@ impl DiskState {
         let progress = store.map(|store| store.progress().ok_or_else(closed)).transpose()?;
         let (is_running, progress) = progress.unwrap_or_default();
         let (wal_bytes, compacts_wal, space) = look(shared, |view, now| {
-            (view.status(now).log_bytes, view.compacts_wal(), view.disk())
+            (view.status(now).log_bytes, view.compacts_wal(), disk_space(view))
         })
         .await?;
         let usage = DiskUsage::of(shared, wal_bytes, space);

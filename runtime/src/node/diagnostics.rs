@@ -7,6 +7,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ring_core::call::Failure;
+use ring_core::disk::DiskFull;
+use ring_core::node::Sickness;
 use ring_core::registry::Registered;
 use ring_core::request::{Failure as RequestFailure, Waited};
 use ring_core::ring::TrackError;
@@ -171,6 +173,9 @@ impl Shared {
             let no_majority = || Cause { summary: "no majority is connected", detail: None };
             return Some(self.isolation().unwrap_or_else(no_majority));
         }
+        if let Some(full) = &*self.blocking_disk.lock() {
+            return Some(Cause { summary: "timed out", detail: Some(describe_disk(full)) });
+        }
         // A shard can lose its majority even while a majority of the cluster's members is
         // connected.
         let connected = self.events.connected();
@@ -220,6 +225,16 @@ impl Shared {
             None => self.events.genesis().into_iter().flat_map(Registered::founders).collect(),
         }
     }
+}
+
+/// Unlike the text of [`DiskFull`], this leaves the outcome open, and advises no deletion, which
+/// would time out too.
+fn describe_disk(full: &DiskFull) -> String {
+    let member = &full.member;
+    if full.disk.total_bytes == 0 {
+        return format!("member {member:?} is sick: {}", Sickness::DirectoryLost);
+    }
+    format!("the disk of member {member:?} is full: enlarge it, or remove other programs' files")
 }
 
 const UNREACHABLE: &str = "no member is reachable";

@@ -13,7 +13,7 @@ use std::sync::{Arc, mpsc};
 
 use ring_core::Node;
 use ring_core::call::{Failure, Reply};
-use ring_core::disk::DiskLevel;
+use ring_core::disk::DiskFull;
 use ring_core::event::{Event, Halt};
 use ring_core::format;
 use ring_core::ids::{ConnId, RequestId, SegmentId, len_u64};
@@ -30,6 +30,7 @@ use ring_core::wire::Message;
 use ring_core::wire::message::Refusal;
 
 use super::commit_timer::CommitTimer;
+use super::condition::Condition;
 use super::connection::Net;
 use super::upgrade::Finalizations;
 use crate::data_dir::quarantine;
@@ -68,8 +69,9 @@ pub(crate) struct Engine {
     resigning: Option<(mpsc::Sender<()>, usize)>,
     /// When the readiness is next checked.
     next_check: Instant,
-    /// The disk level that was last logged, and the version of the zones that was last published.
-    disk_level: DiskLevel,
+    condition: Condition,
+    /// The blocking disk and the version of the zones that were last published.
+    blocking_disk: Option<DiskFull>,
     zones_version: u64,
     finalizations: Finalizations,
     /// The format that was last logged, or 0.
@@ -145,7 +147,8 @@ impl Engine {
             commit_timer: CommitTimer::default(),
             resigning: None,
             next_check: Instant(0),
-            disk_level: DiskLevel::Normal,
+            condition: Condition::new(),
+            blocking_disk: None,
             zones_version: 0,
             finalizations: Finalizations::default(),
             logged_format: 0,
@@ -264,7 +267,7 @@ impl Engine {
         self.world.shared.is_replaced.store(self.node.is_replaced(now.instant), Ordering::Relaxed);
         self.finalizations.end_turn(&mut self.node);
         self.publish_zones();
-        self.log_disk_level();
+        self.publish_blocking_disk(now.instant);
         carry_out(&mut self.outbox, &mut self.world);
         self.node.renewals().iter().for_each(|renewal| self.world.on_renewed(renewal));
         self.world.end_turn();
@@ -280,14 +283,15 @@ impl Engine {
         }
     }
 
-    /// Checks and publishes the node's readiness about once per heartbeat. This needs no timer,
+    /// Checks and publishes the node's health about once per heartbeat. This needs no timer,
     /// because core's ticks already cause regular turns.
     fn check_readiness(&mut self, now: Now) {
         if now.instant < self.next_check {
             return;
         }
+        self.log_condition(now.instant);
         let (shared, result) = (&self.world.shared, self.node.check_readiness(now));
-        shared.set_readiness(now.instant, result);
+        shared.set_health(now.instant, result, self.node.check_liveness(now.instant));
         // A client ticks less often, so it checks in every turn until it is ready.
         if result.is_ok() || !shared.options.client {
             self.next_check = now.instant + shared.options.timers.heartbeat / 2;
@@ -323,20 +327,24 @@ impl Engine {
         }
     }
 
-    fn log_disk_level(&mut self) {
-        let Some((disk, level)) = self.node.view().disk() else { return };
-        let before = std::mem::replace(&mut self.disk_level, level);
-        let (free_bytes, reserve_bytes) = (disk.free_bytes, disk.reserve_bytes());
-        if level > before {
-            self.world.log(move || {
-                tracing::warn!(
-                    free_bytes,
-                    reserve_bytes,
-                    "the disk is full: delete data, or enlarge it"
-                );
-            });
-        } else if level < before && level == DiskLevel::Normal {
-            self.world.log(move || tracing::info!(free_bytes, "the disk has room again"));
+    /// Runs before the turn's replies, so that the explanation of a timeout can name the disk.
+    fn publish_blocking_disk(&mut self, now: Instant) {
+        let view = self.node.view();
+        let disk = view.blocking_disk(now);
+        if disk != self.blocking_disk.as_ref() {
+            self.blocking_disk = disk.cloned();
+            *self.world.shared.blocking_disk.lock() = disk.cloned();
+        }
+    }
+
+    fn log_condition(&mut self, now: Instant) {
+        // A simulated host is sick only because its scenario pauses it.
+        let is_real = self.world.shared.lane.get().is_none();
+        let sickness = self.node.view().sickness().filter(|_| is_real);
+        let disk = self.condition.on_disk(self.node.view());
+        for change in disk.into_iter().chain(self.condition.on_health(now, sickness)) {
+            let name = self.world.shared.options.name.clone();
+            self.world.log(move || change.log(&name));
         }
     }
 

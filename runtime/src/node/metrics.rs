@@ -10,7 +10,7 @@ use ring_core::config::{LIMITS, Limit, Unit};
 use ring_core::disk::{DiskLevel, DiskSpace};
 use ring_core::ids::len_u64;
 use ring_core::membership::{self, State};
-use ring_core::node::View;
+use ring_core::node::{Sickness, View};
 use ring_core::raft::message::Role;
 use ring_core::shard::topic::ProcCounts;
 use ring_core::shard::transaction::TransactionCounts;
@@ -20,6 +20,7 @@ use tokio::sync::oneshot;
 
 use super::activity::Activity;
 use super::compaction::DiskUsage;
+use super::condition::disk_space;
 use crate::error::Error;
 use crate::net::{Connections, DatagramCounts};
 use crate::options::Options;
@@ -98,7 +99,7 @@ impl Measured {
             batches_stored: view.stored().0,
             transactions: view.transactions(),
             procs: view.procs(),
-            space: view.disk(),
+            space: disk_space(view),
         }
     }
 }
@@ -362,6 +363,11 @@ impl Text {
         self.counter("ring_leader_changes_total", help, activity.leader_changes);
         let help = "Shards that this member leads with too few connected voters";
         self.gauge("ring_shards_under_replicated", help, activity.under_replicated);
+        self.head("ring_sick", "gauge", "1 while this member is sick, by cause");
+        for &cause in Sickness::ALL {
+            let label = format!("{{cause=\"{}\"}}", cause.code());
+            self.sample("ring_sick", &label, u64::from(activity.sickness == Some(cause)));
+        }
     }
 
     /// Writes the samples of a histogram. `label` is empty, or one label with its value.

@@ -9,6 +9,7 @@
 //! | `datagrams`, `resolve` | the tasks that carry UDP datagrams; repeated host name lookups |
 //! | `view`, `metrics`, `diagnostics` | the membership view, metrics, causes of failed calls |
 //! | `activity`, `commit_timer` | latencies and throughput; the timing of commits |
+//! | `condition` | the log output about a full disk or a sick member |
 //! | `placements` | the placements of the hash ring that clients share |
 //! | `fetch` | the call in flight of a scan, a watch or another reader |
 //! | `retry` | the calls that may take several attempts |
@@ -21,6 +22,7 @@ mod access;
 pub(crate) mod activity;
 mod commit_timer;
 pub(crate) mod compaction;
+mod condition;
 mod connection;
 mod datagrams;
 pub(crate) mod diagnostics;
@@ -378,12 +380,12 @@ impl Node {
         self.inner.shared.readiness()
     }
 
-    /// Checks whether this node is running, whatever the state of the cluster. This never blocks.
+    /// Checks whether this node is running. An outage of others never fails it. This never blocks.
     ///
     /// # Errors
     /// [`Unready::Halted`]; [`Unready::Stopping`] once the node is closed; [`Unready::Stalled`] if
     /// its core thread has made no progress for 10 s, or for four election timeouts if that is
-    /// longer.
+    /// longer, or if its disk has stalled for a minute and no shard needs this member.
     #[doc(alias("health", "livez"))]
     pub fn liveness(&self) -> Result<(), Unready> {
         self.inner.shared.liveness()

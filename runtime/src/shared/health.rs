@@ -1,4 +1,4 @@
-//! Readiness and liveness. Core publishes the result of its periodic readiness check here, so that
+//! Readiness and liveness. Core publishes the results of its periodic checks here, so that
 //! a probe never waits for the core thread.
 
 use std::time::Duration;
@@ -9,16 +9,18 @@ use ring_core::time::Instant;
 use super::Shared;
 use super::events::Phase;
 
-/// The result of core's latest readiness check.
+/// The results of core's latest checks.
 #[derive(Clone, Copy)]
 pub(crate) struct Health {
-    result: Result<(), Unready>,
+    readiness: Result<(), Unready>,
+    liveness: Result<(), Unready>,
     /// The time of the check. `None` while the data directory is being recovered.
     checked: Option<Instant>,
 }
 
 impl Health {
-    pub(crate) const STARTING: Self = Self { result: Err(Unready::Starting), checked: None };
+    pub(crate) const STARTING: Self =
+        Self { readiness: Err(Unready::Starting), liveness: Ok(()), checked: None };
 
     /// Whether the last check is so old that the core thread must be stuck.
     fn is_stalled(&self, now: Instant, election_max: Duration) -> bool {
@@ -31,7 +33,7 @@ impl Shared {
     /// See [`crate::Node::readiness`].
     pub(crate) fn readiness(&self) -> Result<(), Unready> {
         self.liveness()?;
-        self.health.lock().result
+        self.health.lock().readiness
     }
 
     /// See [`crate::Node::liveness`].
@@ -44,22 +46,28 @@ impl Shared {
         let health = *self.health.lock();
         match health.is_stalled(self.clock.instant(), self.options.timers.election_max) {
             true => Err(Unready::Stalled),
-            false => Ok(()),
+            false => health.liveness,
         }
     }
 
-    /// Publishes the result of a readiness check. A node that is stopping stays unready.
-    pub(crate) fn set_readiness(&self, now: Instant, result: Result<(), Unready>) {
+    /// Publishes the results of core's checks. A node that is stopping stays unready.
+    pub(crate) fn set_health(
+        &self,
+        now: Instant,
+        readiness: Result<(), Unready>,
+        liveness: Result<(), Unready>,
+    ) {
         let mut health = self.health.lock();
         health.checked = Some(now);
-        if health.result != Err(Unready::Stopping) {
-            health.result = result;
+        health.liveness = liveness;
+        if health.readiness != Err(Unready::Stopping) {
+            health.readiness = readiness;
         }
     }
 
     /// Makes the node unready at the start of its shutdown.
     pub(crate) fn set_stopping(&self) {
-        self.health.lock().result = Err(Unready::Stopping);
+        self.health.lock().readiness = Err(Unready::Stopping);
     }
 }
 
@@ -74,7 +82,7 @@ mod tests {
     #[test]
     fn only_a_long_silence_of_a_running_core_is_a_stall() {
         let (start, secs) = (Instant(0), Duration::from_secs);
-        let checked = Health { result: Ok(()), checked: Some(start) };
+        let checked = Health { checked: Some(start), ..Health::STARTING };
         assert!(!checked.is_stalled(start + secs(10), secs(1)));
         assert!(checked.is_stalled(start + secs(11), secs(1)));
         assert!(!checked.is_stalled(start + secs(11), secs(30)), "a client ticks less often");

@@ -38,6 +38,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use ring_core::call::Failure;
+use ring_core::disk::DiskFull;
 use ring_core::error::Refused;
 use ring_core::event::Halt;
 use ring_core::ids::{GroupId, MemberId};
@@ -107,6 +108,8 @@ pub(crate) struct Shared {
     pub(crate) format: AtomicU8,
     /// Whether another cluster has the members' addresses, as of core's last turn.
     pub(crate) is_replaced: AtomicBool,
+    /// The disk that keeps this node's writes from ending, as of core's last turn.
+    pub(crate) blocking_disk: Mutex<Option<DiskFull>>,
     /// The members' zones, as of core's last turn.
     pub(crate) zones: crate::sys::locks::Mutex<Arc<ring_core::registry::Zones>>,
     /// True if, when the node stopped, it had no reason to suspect data loss on its disk. See
@@ -158,6 +161,7 @@ impl Shared {
             root: OnceLock::new(),
             store: OnceLock::new(),
             format: AtomicU8::new(1),
+            blocking_disk: Mutex::new(None),
             zones: Default::default(),
             is_sure: AtomicBool::new(false),
             defect: OnceLock::new(),

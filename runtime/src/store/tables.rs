@@ -154,6 +154,12 @@ impl Tables {
         Arc::clone(&self.present.lock())
     }
 
+    /// The size of the newest version. Unlike `present`, this cannot leave the caller with the last
+    /// reference to a replaced table, whose file it would then remove.
+    pub(super) fn present_bytes(&self) -> u64 {
+        self.present.lock().bytes()
+    }
+
     /// Whether large values go to value tables.
     pub(super) fn separates(&self) -> bool {
         self.separates.load(Ordering::Relaxed)

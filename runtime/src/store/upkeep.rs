@@ -232,7 +232,7 @@ impl DiskStore {
 
 impl StoreControl for std::sync::Weak<Flusher> {
     fn bytes(&self) -> u64 {
-        self.upgrade().map_or(0, |flusher| flusher.tables.present().bytes())
+        self.upgrade().map_or(0, |flusher| flusher.tables.present_bytes())
     }
 
     fn keep_free(&self, owed_bytes: u64, reserve_bytes: u64) {

@@ -163,6 +163,33 @@ fn a_member_whose_disk_another_program_fills_halts_and_starts_again() {
     runtime.block_on(empty(written, 0, 100));
 }
 
+/// Below a 32nd of the reserve, a shard cannot even record a refusal.
+#[test]
+fn a_write_that_times_out_on_an_exhausted_disk_names_it() {
+    let mut members = Members::new(1, 1).with_metrics();
+    let _disk = match Disk::mount(&members.disk(0), 1 << 30) {
+        Ok(disk) => disk,
+        Err(why) => return skip("a_write_that_times_out_on_an_exhausted_disk", &why),
+    };
+    members.start_all();
+    members.run(&["kv", "put", "k", "1"]).ok();
+
+    let ballast = File::create(members.disk(0).join("ballast")).expect("the disk has room");
+    let space = rustix::fs::fstatvfs(&ballast).expect("the disk works");
+    let bytes = space.f_bavail * space.f_frsize - (3 << 20);
+    let flags = rustix::fs::FallocateFlags::empty();
+    rustix::fs::fallocate(&ballast, flags, 0, bytes).expect("the disk has room");
+    let deadline = Instant::now() + WAIT_TIMEOUT;
+    while members.metrics(0).get("ring_disk_full") != Some(&1) {
+        assert!(Instant::now() < deadline, "{:?}", members.run(&["status"]));
+        members.wait_led();
+    }
+
+    let put = members.run(&["kv", "put", "k", "2"]);
+    assert!(put.stderr.contains("timed out"), "{put:?}");
+    assert!(put.stderr.contains("the disk of member \"member-1\" is full: enlarge"), "{put:?}");
+}
+
 fn take_all_space(ballast: &mut File) {
     // ext4 frees the blocks that it has reserved for a file when it writes the file.
     for _ in 0..3 {

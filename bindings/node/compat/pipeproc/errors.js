@@ -84,7 +84,7 @@ function withWarnings(options) {
   if (options.log !== undefined) return options;
   /** @type {(level: string, line: string) => void} */
   const log = (_level, line) => {
-    const [, text] = /^(.*) \[libring::procs\]$/.exec(line) ?? [];
+    const [, text] = /^(.*) \[libring::(?:procs|health|secret)\]$/.exec(line) ?? [];
     if (text) warn(text.replace(/run `ring topic resume .*`/, 'call resumeProc'));
   };
   return { ...options, log, logLevel: 'warn' };

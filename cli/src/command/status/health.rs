@@ -41,6 +41,8 @@ pub(crate) struct Report {
     pub(crate) queues: Option<Queues>,
     /// The disk usage of each member that reports it.
     pub(crate) disk: BTreeMap<MemberId, libring::DiskUsage>,
+    /// The counters and the sickness of each member that reports them.
+    pub(crate) activity: BTreeMap<MemberId, libring::Activity>,
     pub(crate) zones: Arc<Zones>,
     pub(crate) format: u8,
     /// The newest format that all members support.
@@ -140,6 +142,7 @@ impl Report {
             procs,
             queues: queues.ok().and_then(|asked| asked.ok()?),
             disk: BTreeMap::new(),
+            activity: BTreeMap::new(),
             zones: node.zones(),
             format: node.format(),
             format_available: node.format_available().await.unwrap_or(node.format()),
@@ -313,6 +316,7 @@ impl Report {
                 }
             }
         }
+        problems.extend(self.sickness_problems());
         problems.extend(self.disk.iter().filter_map(|(member, usage)| {
             let (disk, _) = usage.space.filter(|&(_, level)| level != DiskLevel::Normal)?;
             let [free, needed] = [disk.free_bytes, disk.resume_bytes()].map(output::bytes);
@@ -678,6 +682,7 @@ pub(crate) mod tests {
             procs: None,
             queues: None,
             disk: BTreeMap::new(),
+            activity: BTreeMap::new(),
             zones: Arc::default(),
             format: 8,
             format_available: 8,

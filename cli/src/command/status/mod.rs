@@ -2,6 +2,7 @@
 
 pub(super) mod health;
 pub(super) mod in_doubt;
+mod info;
 mod procs;
 mod queues;
 mod zones;
@@ -10,13 +11,14 @@ use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use clap::Args;
+use libring::diagnostics::Sickness;
 use libring::{Assignment, DiskUsage, GroupId, MemberId, Replica, SLOTS, Standing};
 use serde_json::{Value, json};
 
 use crate::command::members::await_registry;
+use crate::command::sem;
 use crate::command::status::health::{Report, Shard};
 use crate::command::status::in_doubt::Open;
-use crate::command::{compact, sem};
 use crate::connect::connect_as_admin;
 use crate::exit::Stop;
 use crate::flags::Common;
@@ -43,8 +45,7 @@ pub(crate) async fn run(common: &Common, args: &Status) -> Result<(), Stop> {
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         let mut report = Report::of(&node, time_limit, args.all || common.json, |_| true).await;
-        let up = report.members.iter().filter(|(_, status)| status.is_ok());
-        report.disk = compact::usage(&node, up.map(|(member, _)| member.id), time_limit).await;
+        report.add_info(&node, time_limit).await;
         if common.json {
             output::json(&report.json())?;
         } else if args.watch && io::stdout().is_terminal() {
@@ -249,6 +250,7 @@ impl Report {
                 "address": registered.address,
                 "zone": self.zones.of(registered.id),
                 "up": true,
+                "sickness": self.sickness(registered.id).map(Sickness::code),
                 "boot": status.boot.count(),
                 "uptime_ms": status.uptime / 1_000_000,
                 "connected": status.connected.iter().map(|m| m.0).collect::<Vec<_>>(),

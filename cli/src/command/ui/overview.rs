@@ -1,17 +1,15 @@
 //! The overview: the report of `ring status`, the hash ring, and the measurements for the charts.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use libring::{Activity, GroupId, MemberId, Node};
+use libring::{GroupId, Node};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
 use super::{Console, PAGE_ROWS};
-use crate::command::compact;
 use crate::command::status::health::Report;
 use crate::exit;
 
@@ -26,8 +24,6 @@ pub(super) struct Sampler {
 #[derive(Debug)]
 pub(super) struct Sample {
     pub(super) report: Report,
-    /// The counters of the members that report them.
-    activity: BTreeMap<MemberId, Activity>,
     /// When the counters were read, in milliseconds since 1970.
     at_ms: u128,
     /// The latency of each probe read that succeeded, in ascending order.
@@ -68,25 +64,10 @@ impl Sample {
         let mut report = Report::of(node, deadline, false, |it| is_first || it.connected).await;
         // A sample that was slow to take is reused for longer, which limits the load.
         let valid_for = began.elapsed().clamp(VALID_MIN, VALID_MAX);
-        let up = report.members.iter().filter(|(_, status)| status.is_ok());
-        let up: Vec<_> = up.map(|(member, _)| member.id).collect();
         let at_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
-        let usage = compact::usage(node, up.iter().copied(), deadline / 3);
-        let (disk, activity) = tokio::join!(usage, activity(node, &up, deadline / 3));
-        report.disk = disk;
-        Self { report, activity, at_ms, probes, failure, valid_until: Instant::now() + valid_for }
+        report.add_info(node, deadline / 3).await;
+        Self { report, at_ms, probes, failure, valid_until: Instant::now() + valid_for }
     }
-}
-
-async fn activity(node: &Node, up: &[MemberId], within: Duration) -> BTreeMap<MemberId, Activity> {
-    let mut asked = JoinSet::new();
-    for &id in up {
-        let node = node.clone();
-        asked.spawn(async move {
-            Some((id, tokio::time::timeout(within, node.activity(id)).await.ok()?.ok()?))
-        });
-    }
-    asked.join_all().await.into_iter().flatten().collect()
 }
 
 /// Times linearizable reads of absent keys. Each read uses a different partition name, which
@@ -138,7 +119,7 @@ pub(super) async fn json(console: &Console, node: &Node) -> Value {
     let ms = |time: &Duration| time.as_secs_f64() * 1e3;
     let median = probes.get(probes.len() / 2).map(ms);
     page["probe"] = json!({ "median_ms": median, "failure": sample.failure });
-    let counters = sample.activity.iter().map(|(member, activity)| {
+    let counters = report.activity.iter().map(|(member, activity)| {
         json!({
             "member": member.0,
             "reads": activity.reads_served,

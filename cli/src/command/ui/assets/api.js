@@ -7,7 +7,7 @@
  *   escaped?: string}} Content
  * @typedef {{name: string, id: number, address: string, up: boolean, why?: string,
  *   boot?: number, uptime_ms?: number, clients?: number, disk_bytes?: number | null,
- *   free_bytes?: number | null, zone: string | null,
+ *   free_bytes?: number | null, zone: string | null, sickness?: string | null,
  *   leads?: number, holds?: number, slots?: number}} Member
  * @typedef {{shard: number, leader: number | null, term: number, commit: number,
  *   replicas: {member: number, lag: number}[]}} Shard

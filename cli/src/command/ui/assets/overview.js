@@ -164,8 +164,9 @@ function members({ members: all, dev }) {
   /** @param {number | null | undefined} value @param {(value: number) => string} format */
   const known = (value, format = number) => (value == null ? '–' : format(value));
   /** @param {Member} member */
-  const state = ({ name, up }) => {
+  const state = ({ name, up, sickness }) => {
     if (dev?.states[name] === 'stopped') return badge('stopped');
+    if (sickness) return badge(`sick: ${sickness.replace('_', ' ')}`, 'warn');
     return up ? badge('up', 'good') : badge('no response', 'bad');
   };
   /** @param {Member} member */
