@@ -126,3 +126,17 @@ fn a_run_leaves_nothing_behind() {
         assert!(is_freed, "{end:?}");
     }
 }
+
+/// A member that has lost its newest WAL segment does not start, and the others continue.
+#[test]
+fn a_lost_newest_segment_is_refused() {
+    let plans = (0..).map(|seed| Plan::steady(seed).calm());
+    for mut plan in plans.filter(|plan| plan.members == 3 && plan.replication == 3).take(2) {
+        plan.chaos = Duration::from_secs(15);
+        let fault = Fault::Lose(1, Loss::NewestSegment);
+        plan.faults = vec![Scheduled { at: 10_000_000_000, fault }];
+        let (report, _) = run_and_free(&plan);
+        assert!(report.failure.is_none(), "{report}");
+        assert_eq!(report.faults, (1, 0), "{report}");
+    }
+}

@@ -8,6 +8,7 @@
 //! | [`log`] | the WAL of a running member: positions of batches, removable segments |
 //! | `replay` | rebuilds a member's state from WAL records |
 //! | [`recovery`] | reads and validates the WAL after a crash |
+//! | `newest` | [`check_newest`]: detects the loss of the newest segments |
 //! | [`mod@inspect`] | a human-readable report on a WAL |
 //!
 //! The WAL is a chain of *segments*, one file each. A segment consists of *batches*, each written
@@ -41,8 +42,8 @@
 //! - Corruption of batches that no later batch records as durable is indistinguishable from a torn
 //!   tail. This affects the last batch, and the batches that were in flight at the same time.
 //!   Corruption also looks like a torn tail if it destroys all later batches too. For example, the
-//!   last 4 KiB block can hold about 30 small writes. If the only remaining opening batch is
-//!   corrupted, the directory looks empty, and only the member's peers can detect the loss.
+//!   last 4 KiB block can hold about 30 small writes. A last segment that is missing, or whose
+//!   opening batch is corrupted in this way, is detected only by [`check_newest`].
 //! - After a failed sync the kernel may return bytes that are not on disk, and mark them clean. The
 //!   member halts. If the member is restarted without a reboot, recovery trusts the bytes that it
 //!   reads. So at startup the caller must rewrite and sync the data that no batch records as
@@ -56,6 +57,7 @@ pub mod codec;
 pub mod extent;
 pub mod inspect;
 pub mod log;
+mod newest;
 pub mod record;
 pub mod recovery;
 mod replay;
@@ -73,6 +75,7 @@ pub use codec::{BatchError, Flaw, decode_batch, encode_batch};
 pub use extent::Extent;
 pub use inspect::{Report, inspect};
 pub use log::Log;
+pub use newest::{LostSegment, check_newest};
 pub use recovery::{
     RecoveryError, SegmentSource, parse_segment_name, recover, segment_name, unsure_from,
 };

@@ -434,6 +434,13 @@ impl Chaos {
                 let _ = lock(&machine.disk).misdirect(rng);
                 self.at(back, StepKind::Start(m));
             }
+            Loss::NewestSegment => {
+                let disk = &mut *lock(&machine.disk);
+                if let Some(newest) = disk.newest {
+                    crate::world::wal::lose_segment(&cluster.sim, m, disk, newest);
+                }
+                self.at(back, StepKind::Start(m));
+            }
             Loss::Gone => {
                 lock(&machine.state).halted = None;
                 lock(&machine.state).gone = true;

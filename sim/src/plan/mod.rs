@@ -308,6 +308,8 @@ pub enum Loss {
     Gone,
     /// The disk reverts to its state of some seconds earlier.
     RolledBack,
+    /// The newest WAL segment is missing.
+    NewestSegment,
 }
 
 const SECOND: Nanos = 1_000_000_000;

@@ -133,7 +133,7 @@ fn restore(cluster: &mut Cluster, restore_source: RestoreSource) -> Result<(), S
     let founded = found(&mut store, &new, restore_source.tails).map_err(|error| error.0)?;
     store.cut(&mut cluster.rng);
     begin_wal(disk, founded.log, &mut cluster.rng).map_err(|error| error.to_string())?;
-    let log = recover_disk(disk).map_err(|error| error.to_string())?;
+    let log = recover_disk(disk)?;
     let made = (&log.genesis.ok_or("the WAL names no cluster")?, &founded.shards[..]);
     *lock(&machine.joins) = Some(Joins { name: new.name, through: Vec::new() });
     let store = store.rows();

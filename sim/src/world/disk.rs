@@ -31,6 +31,8 @@ pub struct Disk {
     changes: u64,
     last_synced: Option<(FileId, u64)>,
     faults: DiskFaults,
+    /// The runtime's file `NEWEST`, which is replaced atomically and durably.
+    pub(crate) newest: Option<SegmentId>,
 }
 
 /// The current faults of a disk.
@@ -422,6 +424,15 @@ impl Disk {
     fn name_of(&self, id: FileId) -> &str {
         let named = self.durable_names.iter().find(|(_, named)| **named == id);
         named.map_or("", |(name, _)| name)
+    }
+
+    /// Durably removes a WAL segment and all later ones, as a cleanup job might.
+    pub(crate) fn lose_segments_from(&mut self, first: SegmentId) {
+        let is_kept = |name: &str| parse_segment_name(name).is_none_or(|id| id < first);
+        self.names.retain(|name, _| is_kept(name));
+        self.durable_names.retain(|name, _| is_kept(name));
+        self.renames.retain(|change| is_kept(&change.name));
+        self.drop_unnamed();
     }
 
     /// Erases the disk.

@@ -147,7 +147,7 @@ async fn boot(
                 let problem = format!("{}: {error}", member_id(me));
                 sim.oracle(|oracle| oracle.fail("RECOVER", problem));
             }
-            give_up(sim, me, error.to_string());
+            give_up(sim, me, error);
             return None;
         }
     };

@@ -2,7 +2,7 @@
 //!
 //! One round runs at a time: all queued batches are written and then synced together. A segment is
 //! fully synced before the next one is created. A new file's name is synced with its first batch,
-//! before `Stored` is reported.
+//! and the segment is then recorded as the newest, before `Stored` is reported.
 
 use std::collections::VecDeque;
 
@@ -11,11 +11,11 @@ use ring_core::ids::{LogSeq, SegmentId, len_u64};
 use ring_core::rng::Rng;
 use ring_core::wal::record::Batch;
 use ring_core::wal::{
-    Recovered, RecoveryError, SegmentSource, encode_batch, parse_segment_name, recover,
-    segment_name,
+    Recovered, SegmentSource, check_newest, encode_batch, parse_segment_name, recover, segment_name,
 };
 
 use crate::lock;
+use crate::world::Sim;
 use crate::world::disk::{Disk, DiskError, Mark};
 use crate::world::due::Due;
 use crate::world::host::SimWorld;
@@ -122,6 +122,7 @@ impl SimWorld {
     pub(crate) fn on_wal(&mut self, event: WalEvent) -> WalResponse {
         let sim = std::sync::Arc::clone(&self.sim);
         let disk = &mut *lock(&sim.machines[self.me].disk);
+        let mut opened = None;
         let result = match event {
             WalEvent::Write => match self.log.write(disk) {
                 Ok(Some(synced)) => {
@@ -133,6 +134,7 @@ impl SimWorld {
                 Err(error) => Err(error),
             },
             WalEvent::Synced { name, new, mark, upto } => {
+                opened = new.then(|| parse_segment_name(&name)).flatten();
                 sync(disk, &name, new, mark, &mut self.rng).map(|()| Some(upto))
             }
         };
@@ -141,6 +143,10 @@ impl SimWorld {
             Ok(None) => WalResponse::Nothing,
             Ok(Some(upto)) => {
                 sim.oracle(|oracle| oracle.on_stored(self.me, upto));
+                // Each check recovers the whole WAL, so only some segments get one.
+                if let Some(segment) = opened.filter(|segment| segment.0.is_power_of_two()) {
+                    lose_segment(&sim, self.me, &mut disk.clone(), segment);
+                }
                 WalResponse::Stored(upto)
             }
             Err(error) => {
@@ -184,8 +190,19 @@ fn sync(
     disk.sync_file(name, mark, rng)?;
     if new {
         disk.sync_dir(mark, rng)?;
+        disk.newest = parse_segment_name(name);
     }
     Ok(())
+}
+
+/// Removes the end of a WAL from a segment that was reported as stored. Recovery must refuse it.
+pub(crate) fn lose_segment(sim: &Sim, member: usize, disk: &mut Disk, segment: SegmentId) {
+    disk.lose_segments_from(segment);
+    if recover_disk(disk).is_ok() {
+        let member = crate::world::member_id(member);
+        let problem = format!("{member}: the loss of {} goes unnoticed", segment_name(segment));
+        sim.oracle(|oracle| oracle.fail("RECOVER", problem));
+    }
 }
 
 /// Writes one batch as the durable WAL of an empty disk.
@@ -195,8 +212,10 @@ pub(crate) fn begin_wal(disk: &mut Disk, batch: Batch, rng: &mut Rng) -> Result<
 }
 
 /// Recovers the WAL on a disk.
-pub(crate) fn recover_disk(disk: &Disk) -> Result<Recovered, RecoveryError> {
-    recover(&mut Source(disk))
+pub(crate) fn recover_disk(disk: &Disk) -> Result<Recovered, String> {
+    let log = recover(&mut Source(disk)).map_err(|error| error.to_string())?;
+    check_newest(&log.tail, disk.newest).map_err(|lost| lost.to_string())?;
+    Ok(log)
 }
 
 /// Syncs everything that recovery has read, so that nothing depends on data that is only cached.
