@@ -92,6 +92,10 @@ impl Oracle {
             };
             let stored = len_usize(index.0) - tail.len();
             *shard = self.check_pieces(group, stored, pieces)?;
+            let terms = self.entries(group)[..stored].iter().chain(tail).map(|entry| entry.term);
+            if !terms.is_sorted() {
+                return Err(format!("{group} i{stored} is continued by an overwritten Raft log"));
+            }
             if *is_complete && !tail.starts_with(&self.entries(group)[stored..]) {
                 let last = self.applied(group);
                 return Err(format!(

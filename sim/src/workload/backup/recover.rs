@@ -3,8 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use ring_core::backup::{Remains, Salvage};
 use ring_core::ids::{GroupId, LogIndex};
+use ring_core::rng::Rng;
+use ring_core::store::{StoreError, View};
 
 use super::{Operator, Origin, RestoreSource};
 use crate::coverage::CoveragePoint;
@@ -20,7 +23,8 @@ impl Operator {
         while self.await_turn(until).await {
             let remains: Vec<_> = (0..self.sim.members).filter_map(|m| self.remains(m)).collect();
             if !remains.is_empty() {
-                self.keep("SALVAGE", self.salvage(remains));
+                let checked = self.salvage_damaged(&remains);
+                self.keep("SALVAGE", checked.and_then(|()| self.salvage(remains)));
             }
         }
     }
@@ -41,6 +45,31 @@ impl Operator {
         store.cut(&mut self.rng);
         let log = recover_disk(&disk).expect("these plans damage no disk");
         log.founded.then_some(Remains { log, store })
+    }
+
+    /// Checks a recovery from the same disks with unreadable keys, and with some WALs lost.
+    fn salvage_damaged(&self, sound: &[Remains<SimStore>]) -> Result<(), String> {
+        let mut rng = Rng::new(self.sim.now());
+        let mut remains = Vec::new();
+        for Remains { log, store } in sound {
+            let mut log = log.clone();
+            if rng.chance(1, 4) {
+                log.groups.clear();
+            }
+            let one_in = 1 << (2 * rng.below(6));
+            remains.push(Remains { log, store: Damaged { store, salt: rng.next(), one_in } });
+        }
+        let (mut found, mut pieces) = (BTreeMap::new(), Vec::new());
+        for (shard, _) in (1..).map(GroupId).zip(self.sim.oracle(|oracle| oracle.committed())) {
+            let newest = Salvage::of_sound(&mut remains, shard, &mut Vec::new());
+            let Some(mut newest) = newest else { continue };
+            let store = &remains[newest.source].store;
+            while let Some(piece) = newest.next_piece(store).map_err(|error| error.0)? {
+                pieces.push(piece);
+            }
+            found.insert(shard, newest);
+        }
+        self.sim.oracle(|oracle| oracle.check_salvage(&found, &pieces)).map(drop)
     }
 
     fn salvage(&self, mut remains: Vec<Remains<SimStore>>) -> Result<RestoreSource, String> {
@@ -64,5 +93,43 @@ impl Operator {
         self.count(CoveragePoint::SalvageComplete, origin == Origin::Disks);
         let tails = found.into_iter().map(|(shard, newest)| (shard, newest.tail)).collect();
         Ok(RestoreSource { origin, pieces, tails, legacy })
+    }
+}
+
+/// A store in which one key in `one_in` cannot be read.
+struct Damaged<'a> {
+    store: &'a SimStore,
+    salt: u64,
+    one_in: u64,
+}
+
+impl Damaged<'_> {
+    fn check(&self, key: &[u8]) -> Result<(), StoreError> {
+        let mix = |hash: u64, byte: &u8| hash.wrapping_mul(257) ^ u64::from(*byte);
+        match Rng::new(key.iter().fold(self.salt, mix)).below(self.one_in) {
+            0 => Err(StoreError(String::from("a damaged block was read"))),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl View for Damaged<'_> {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        self.check(key).and_then(|()| self.store.get(key))
+    }
+
+    fn scan(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        reverse: bool,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<(), StoreError> {
+        let mut checked = Ok(());
+        self.store.scan(from, to, reverse, &mut |key, value| {
+            checked = self.check(key);
+            checked.is_ok() && visit(key, value)
+        })?;
+        checked
     }
 }
