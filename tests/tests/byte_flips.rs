@@ -279,8 +279,7 @@ impl Log {
         assert!(tally.refused > 0 && tally.torn > 0, "{tally:?}");
     }
 
-    /// Removes each file in turn. Loss of the last file is undetectable, as with a disk that
-    /// ignores syncs.
+    /// Removes each file in turn. Only `NEWEST` reveals the loss of the last; see `files`.
     fn lose_files(&self) {
         for segment in self.files.keys() {
             let what = format!("{} is lost", segment_name(*segment));

@@ -185,7 +185,9 @@ fn text(report: &Report, directory: &DirectoryReport) -> String {
         &["SHARD", "REPLICA", "TERM", "COMMIT", "COMPACTED", "LAST"],
         groups.collect(),
     ));
-    if report.damage.is_none() {
+    if directory.lacks_newest_segment {
+        text.push_str("\nthe WAL is incomplete\n");
+    } else if report.damage.is_none() {
         let is_empty = report.segments.iter().all(|segment| segment.counted == 0);
         text.push_str(match (is_empty, directory.warnings.is_empty()) {
             (true, _) => "\nthe WAL is empty\n",

@@ -5,12 +5,14 @@
 //! | `LIBRING` | one line that identifies the directory and its format |
 //! | `LOCK` | an empty file, locked by the running member |
 //! | `log/` | the WAL segments |
+//! | `NEWEST` | the name of the newest segment; see [`crate::data_dir::newest`] |
 //! | `CLOSED` | the clean shutdown marker; see [`crate::data_dir::clean_shutdown`] |
 //! | `FORGOTTEN` | the quarantined shards, if any; see [`crate::data_dir::quarantine`] |
 //! | `store/` | the store; created atomically by renaming `store.new` |
 //! | `LIBRING.unfinished` | replaces `LIBRING` until a restore is complete |
 
 pub(crate) mod clean_shutdown;
+pub(crate) mod newest;
 pub(crate) mod quarantine;
 pub(crate) mod readahead;
 mod stray;
@@ -21,7 +23,7 @@ pub(crate) use unfinished::Unfinished;
 use std::ffi::OsStr;
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Read, Write};
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -128,6 +130,21 @@ pub(crate) fn check_access(path: &Path) -> io::Result<()> {
 /// power cut.
 pub(crate) fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
+}
+
+/// Whether a file is known not to exist. Other errors prove nothing.
+pub(crate) fn is_gone(path: &Path) -> bool {
+    let causes = [ErrorKind::NotFound, ErrorKind::NotADirectory];
+    path.metadata().is_err_and(|error| causes.contains(&error.kind()))
+}
+
+/// Whether `path` no longer leads to an open file. Only an open file keeps its inode number on
+/// every file system.
+pub(crate) fn is_displaced(file: &File, path: &Path) -> bool {
+    match (file.metadata(), path.metadata()) {
+        (Ok(open), Ok(named)) => (open.dev(), open.ino()) != (named.dev(), named.ino()),
+        _ => is_gone(path),
+    }
 }
 
 /// Syncs all ancestors of a directory. They may be as new as the directory itself, and losing an
@@ -311,7 +328,7 @@ fn write_marker(dir: &Path, text: &str) -> Result<(), OpenError> {
     sync_directory(dir).map_err(OpenError::directory(dir, "sync"))
 }
 
-const MARKER: &str = "LIBRING";
+pub(crate) const MARKER: &str = "LIBRING";
 const MARKER_ASIDE: &str = "LIBRING.new";
 const MARKER_TEXT: &str = "libring data directory, format 1\n";
 /// Earlier releases quote this line in their error.

@@ -27,7 +27,7 @@ use super::stopped::{StopGuard, Stopped};
 use super::{http, placements};
 use crate::data_dir::clean_shutdown;
 use crate::data_dir::quarantine;
-use crate::data_dir::{Directory, Segments};
+use crate::data_dir::{Directory, Segments, newest};
 use crate::error::OpenError;
 use crate::logger::{self, Logger};
 use crate::net::listen::{Listeners, listen};
@@ -233,9 +233,11 @@ impl Threads {
     fn prepare_disk(&self, directory: &Directory) -> Result<Prepared, OpenError> {
         let (dir, path) = (directory.log(), directory.store());
         let log = Segments::of(&dir)?.recover()?;
+        newest::check(directory.path(), &log.tail)?;
         let appends = Arc::clone(&self.appends);
         let files = Files::of(&dir, FdRetry::until(move || appends.is_closed()));
         files.secure(&log.tail)?;
+        let files = files.inside(directory.path(), &log.tail)?;
         let torn = |problem: String| OpenError::Torn { dir: directory.path().into(), problem };
         if !path.is_dir() {
             has_store(&log, directory.path(), &path)?;

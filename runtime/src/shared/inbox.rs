@@ -84,6 +84,8 @@ pub(crate) enum Item {
     Store(Vec<StoreDone>),
     /// See [`ring_core::node::Node::set_disk_space`].
     Disk(ring_core::disk::DiskSpace),
+    /// A file of the data directory was removed or replaced. Sent once.
+    DirectoryLost,
     /// See [`ring_core::node::Node::compact_wal`].
     CompactWal {
         bytes_min: u64,

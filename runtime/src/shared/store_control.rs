@@ -1,5 +1,7 @@
 //! The interface through which other threads measure and compact the store.
 
+use std::path::PathBuf;
+
 /// A handle through which other threads read a store's size and start a full compaction. It does
 /// not keep the store open.
 pub(crate) trait StoreControl: Send + Sync {
@@ -9,6 +11,9 @@ pub(crate) trait StoreControl: Send + Sync {
     /// Sets the bytes that the store may still have to flush, and the disk's reserve. Merges and
     /// sweeps leave room for both.
     fn keep_free(&self, owed_bytes: u64, reserve_bytes: u64);
+
+    /// Returns a file of the store that was removed or replaced. Each call checks only some tables.
+    fn find_lost(&self) -> Option<PathBuf>;
 
     /// Starts a full compaction. If a full compaction is already running, the new one starts after
     /// it.

@@ -52,6 +52,9 @@ pub(super) struct State {
     /// The number of runs that accumulated during a pause. They do not block writers.
     postponed: usize,
     failed: Option<StoreError>,
+    /// Whether a lost file caused that failure. Writes then collect in memory for as long as
+    /// possible, because a halt could destroy the last copy of the data.
+    pub(super) is_lost: bool,
     stopping: bool,
 }
 
@@ -70,6 +73,7 @@ impl Flusher {
             pause: None,
             postponed,
             failed: None,
+            is_lost: false,
             stopping: false,
         };
         Self { tables, state: Mutex::new(state), changed: Condvar::new(), wake }
@@ -101,7 +105,9 @@ impl Flusher {
         while state.levels.frozen.len() >= most && state.failed.is_none() {
             state = self.changed.wait(state, None);
         }
-        state.check()?;
+        if !state.is_lost || state.levels.frozen.len() >= LOST_FROZEN_MAX {
+            state.check()?;
+        }
         state.levels = Arc::new(state.levels.with_map(map));
         state.frozen.0 += 1;
         self.changed.notify_all();
@@ -142,7 +148,9 @@ impl Flusher {
     /// The number of memtables that are durable.
     pub(super) fn flushed(&self) -> Result<SyncNumber, StoreError> {
         let state = self.state.lock();
-        state.check()?;
+        if !state.is_lost {
+            state.check()?;
+        }
         Ok(state.flushed)
     }
 
@@ -247,7 +255,7 @@ impl Flusher {
             if merges {
                 drop(state);
                 let has_merged = self.tables.merge()?;
-                if has_merged {
+                if has_merged || self.tables.verify_some()? {
                     self.publish();
                 }
                 state = self.state.lock();
@@ -276,9 +284,11 @@ impl Flusher {
             Ok(Err(problem)) => problem,
             Err(panic) => StoreError(format!("a defect: {}", panic_text(&*panic))),
         };
+        let is_lost = self.tables.find_lost(usize::MAX).is_some();
         let mut state = self.state.lock();
-        if !state.stopping {
-            state.failed.get_or_insert(problem);
+        if !state.stopping && state.failed.is_none() {
+            state.failed = Some(problem);
+            state.is_lost = is_lost;
         }
         drop(state);
         self.changed.notify_all();
@@ -302,6 +312,8 @@ impl State {
 }
 
 const MODERATE_BYTES_PER_MS: u64 = 16 << 10;
+/// A store that has lost a file fails at this number of frozen memtables.
+const LOST_FROZEN_MAX: usize = 16;
 /// Flushes stop at this number of unmerged runs, because a read must visit every run.
 const UNMERGED_MAX: usize = 24;
 /// At this number of runs no flush is possible, so a merge is tried regardless of free space.

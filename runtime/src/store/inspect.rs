@@ -9,7 +9,7 @@ use ring_core::wal::Recovered;
 use super::manifest::{self, List, Problem, ProblemKind, TABLES, WAY_OUT};
 use super::read_only::Aside;
 use super::store_error;
-use crate::data_dir::{Segments, check_marker};
+use crate::data_dir::{Segments, check_marker, newest};
 use crate::error::hint::hint;
 use crate::error::{COMPLETE, OpenError};
 use crate::options::preflight::{fits, has_store};
@@ -29,6 +29,8 @@ pub struct DirectoryReport {
     pub unchecked: Option<String>,
     /// Signs that the WAL has lost its tail. A member logs these warnings and still starts.
     pub warnings: Vec<String>,
+    /// Whether the WAL has lost its newest file. `problems` then names the file.
+    pub lacks_newest_segment: bool,
 }
 
 /// One table of a store.
@@ -66,8 +68,8 @@ pub fn inspect_directory(dir: &Path) -> DirectoryReport {
     let store = dir.join("store");
     report.refuse(dir, check_marker(&dir.join("LIBRING")));
     let list = if store.is_dir() { report.look(&store) } else { None };
+    let log = report.read_wal(dir);
     if report.problems.is_empty() {
-        let log = report.read_wal(dir);
         match list.map(|list| Aside::of(&store, &list)).transpose() {
             Ok(aside) => {
                 let checked = log.map_or(Ok(()), |log| check_halves(dir, &log, &store, aside));
@@ -99,6 +101,9 @@ impl DirectoryReport {
     fn read_wal(&mut self, dir: &Path) -> Option<Recovered> {
         let segments = Segments::of(&dir.join("log"));
         let log = segments.map_err(|error| self.refuse(dir, Err(error))).ok()?.recover().ok()?;
+        let checked = newest::check(dir, &log.tail);
+        self.lacks_newest_segment = matches!(checked, Err(OpenError::Torn { .. }));
+        self.refuse(dir, checked);
         let warned = torn_end::warnings(dir, &log.tail).map(|warnings| self.warnings = warnings);
         self.refuse(dir, warned);
         Some(log)

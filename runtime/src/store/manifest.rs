@@ -5,6 +5,9 @@
 //! Those releases would treat *value tables* (tables of large values; see `output`) as unlisted
 //! files and delete them. The store's format marker therefore changes before the first value table
 //! is listed.
+//!
+//! Releases up to 0.5.0 ignore the section with the tables' identities, and drop it when they write
+//! a manifest. It therefore never describes a table that they wrote.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -33,6 +36,8 @@ pub(super) struct Layout {
     /// Each run with its level, the newest first.
     pub(super) runs: Vec<(u8, Vec<Listed>)>,
     pub(super) values: Vec<Listed>,
+    /// The identities by table number. A table of an earlier release has none until it is verified.
+    pub(super) identities: BTreeMap<u64, Identity>,
 }
 
 /// One table in a manifest.
@@ -42,6 +47,14 @@ pub(super) struct Listed {
     pub(super) checksum: u128,
     /// The offset that is added to each sequence number in the table's file.
     pub(super) seqno_offset: u64,
+}
+
+/// Distinguishes a table from others with its number, without reading its data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Identity {
+    /// In nanoseconds since the Unix epoch.
+    pub(super) created_at: u128,
+    pub(super) bytes: u64,
 }
 
 /// A problem that prevents a store from being opened.
@@ -59,6 +72,8 @@ pub(crate) enum ProblemKind {
     Io(io::Error),
     /// The file's contents are damaged.
     Damaged(String),
+    /// The file is a well-formed table, but not the listed one.
+    Replaced,
     /// A needed file is missing.
     Gone,
     /// The file is not part of a store.
@@ -81,6 +96,10 @@ impl Problem {
         match &self.what {
             ProblemKind::Io(error) => format!("cannot be read ({error})"),
             ProblemKind::Damaged(what) => format!("is damaged ({what})"),
+            ProblemKind::Replaced => String::from(
+                "is damaged (its blocks are intact, but it is not the file that the list of tables \
+                 names: it was copied from elsewhere, or the disk was full while it was written)",
+            ),
             ProblemKind::Gone => String::from("is gone"),
             ProblemKind::Foreign => String::from("does not belong there"),
             ProblemKind::NoStore => String::from(
@@ -94,9 +113,10 @@ impl Problem {
     pub(crate) fn remedy(&self) -> String {
         match &self.what {
             ProblemKind::Io(error) => hint("read", &self.path, error),
-            ProblemKind::Damaged(_) | ProblemKind::Gone | ProblemKind::NoStore => {
-                String::from(WAY_OUT)
-            }
+            ProblemKind::Damaged(_)
+            | ProblemKind::Replaced
+            | ProblemKind::Gone
+            | ProblemKind::NoStore => String::from(WAY_OUT),
             ProblemKind::Foreign => String::from("remove it, or move it elsewhere"),
             ProblemKind::Format(_) => String::from("use the version that wrote it"),
         }
@@ -175,6 +195,12 @@ fn encode(layout: &Layout) -> io::Result<Vec<u8>> {
         runs.for_each(|(_, run)| put_run(&mut tables, run));
     }
     put_run(&mut values, &layout.values);
+    let mut identities = Vec::new();
+    for (id, identity) in &layout.identities {
+        identities.extend_from_slice(&id.to_le_bytes());
+        identities.extend_from_slice(&identity.created_at.to_le_bytes());
+        identities.extend_from_slice(&identity.bytes.to_le_bytes());
+    }
     archive::build(&[
         ("format_version", &[3]),
         ("crate_version", b"3.1.10"),
@@ -185,6 +211,7 @@ fn encode(layout: &Layout) -> io::Result<Vec<u8>> {
         ("blob_files", &[0; 4]),
         ("blob_gc_stats", &[0; 4]),
         (VALUES, &values),
+        (IDENTITIES, &identities),
     ])
 }
 
@@ -272,6 +299,13 @@ fn decode(bytes: &[u8], sections: &[Section]) -> Option<Layout> {
     if let Some(mut values) = section(VALUES) {
         layout.values = take_run(&mut values)?;
     }
+    let identities = &mut section(IDENTITIES).unwrap_or_default();
+    while !identities.is_empty() {
+        let id = u64::try_from(number(identities, 8)?).ok()?;
+        let created_at = number(identities, 16)?;
+        let bytes = u64::try_from(number(identities, 8)?).ok()?;
+        layout.identities.insert(id, Identity { created_at, bytes });
+    }
     rest.is_empty().then_some(layout)
 }
 
@@ -340,11 +374,7 @@ pub(super) fn verify_checksum(dir: &Path, id: u64, expected: u128) -> Result<u64
     let (path, mut file) = open_table(dir, id)?;
     if archive::checksum(&mut file).map_err(Problem::io(&path))? != expected {
         check_table(dir, id, true)?;
-        return Err(Problem::damaged(
-            &path,
-            "its blocks are intact, but it is not the file that the list of tables names: it was \
-             copied from elsewhere, or the disk was full while it was written",
-        ));
+        return Err(Problem { path, what: ProblemKind::Replaced });
     }
     Ok(file.metadata().map_err(Problem::io(&path))?.len())
 }
@@ -367,14 +397,16 @@ fn gone_or(path: PathBuf, error: io::Error) -> Problem {
 }
 
 /// The remedy for a damaged file.
-pub(super) const WAY_OUT: &str = "bring the file back from a backup of exactly this state, or \
-                                  replace this member by a new one on an empty directory";
+pub(super) const WAY_OUT: &str = "replace this member by a new one on an empty directory, or bring \
+                                  back exactly this file; never copy another member's files";
 pub(super) const MARKER: &str = "FORMAT";
 pub(super) const MARKER_TEXT: &str = "libring store, format 2\n";
 pub(super) const MARKER_TEXT_VALUES: &str = "libring store, format 3, with value tables\n";
 pub(super) const LAST_LEVEL: u8 = 6;
 /// The section of a manifest that names the value tables.
 const VALUES: &str = "value_tables";
+/// The section that holds each [`Identity`].
+const IDENTITIES: &str = "table_identities";
 /// The checksum's type in `current`.
 const XXH3: u8 = 0;
 /// The file that names the current manifest, as in `lsm-tree`.

@@ -25,7 +25,7 @@
 //! | `merge` | leveled merging |
 //! | `survey`, `sweep` | finding tables with dead entries; removing those entries |
 //! | `output` | new tables (the crate `lsm-tree`); value tables for large values |
-//! | `tables` | all changes to the list of tables |
+//! | `tables` | all changes to the list of tables; the detection of removed and foreign files |
 //! | `version` | an immutable list of tables, and reads of it |
 //! | `manifest` | the list of tables on disk, and the check of the store's directory |
 //! | `inspect` | the report of `ring fsck` on a data directory |

@@ -20,7 +20,7 @@ use lsm_tree::{
 };
 use ring_core::ids::len_u64;
 
-use super::manifest::{Listed, TABLES};
+use super::manifest::{Identity, Listed, TABLES};
 use crate::sys::fd_limit::Shares;
 
 /// Creates and opens the table files of a store.
@@ -72,6 +72,12 @@ impl Files {
         if table.id() != id {
             let problem = format!("the file {id} holds table {}", table.id());
             return Err(io::Error::new(ErrorKind::InvalidData, problem).into());
+        }
+        // An open table stays readable after its file is removed, so a backup can still save it.
+        if self.pins
+            && let Ok(file) = fs::File::open(&*table.path)
+        {
+            self.descriptors.insert_for_table((0, id).into(), Arc::new(file));
         }
         Ok(table)
     }
@@ -325,6 +331,19 @@ pub(super) fn is_large(entry: &InternalValue) -> bool {
 /// About how many bytes an entry takes in a table.
 pub(super) fn weight(entry: &InternalValue) -> u64 {
     len_u64(entry.key.user_key.len() + entry.value.len() + ENTRY_BYTES)
+}
+
+pub(super) fn identity(table: &Table) -> Identity {
+    Identity { created_at: *table.metadata.created_at, bytes: file_bytes(table) }
+}
+
+/// The identity of the file that is now at a table's path; `None` if it cannot be opened.
+pub(super) fn identity_on_disk(table: &Table) -> Option<Identity> {
+    super::archive::sections(&mut fs::File::open(&*table.path).ok()?).ok()?;
+    // The store's caches must not receive anything from another file.
+    let cache = Arc::new(Cache::with_capacity_bytes(0));
+    let recovery = (table.path.to_path_buf(), table.checksum(), 0, cache, None, false);
+    Table::recover.call_with(recovery).ok().as_ref().map(identity)
 }
 
 /// The length of a table's file, without its trailer of about 200 bytes.

@@ -10,14 +10,17 @@ use bytes::Bytes;
 use ring_core::store::{Store, StoreError, View, WriteBatch};
 
 use super::levels::Levels;
-use super::manifest::{self, CURRENT, List, MARKER, TABLES};
+use super::manifest::{self, CURRENT, List, MARKER, ProblemKind, TABLES};
 use super::tables::Tables;
 use crate::error::OpenError;
 use crate::error::hint::USE_TEMPORARY;
 use crate::sys::fd_retry::FdRetry;
 
 /// A temporary copy of a store, with links to its tables. Opening the store itself would change it.
-pub(super) struct Aside(PathBuf);
+pub(super) struct Aside {
+    dir: PathBuf,
+    original: PathBuf,
+}
 
 impl Aside {
     pub(super) fn of(store: &Path, list: &List) -> Result<Self, OpenError> {
@@ -26,7 +29,7 @@ impl Aside {
         let dir = place.join(format!("ring-fsck-{seed:016x}"));
         let copy = || -> io::Result<Self> {
             DirBuilder::new().mode(0o700).create(&dir)?;
-            let aside = Self(dir.clone());
+            let aside = Self { dir: dir.clone(), original: store.into() };
             let store = store.canonicalize()?;
             for file in [Path::new(MARKER), Path::new(CURRENT), &list.file] {
                 let name = file.file_name().unwrap_or_default();
@@ -43,15 +46,25 @@ impl Aside {
     }
 
     pub(super) fn open(self) -> Result<ReadOnlyStore, OpenError> {
-        let tables = Tables::open_lean(&self.0, Arc::new(FdRetry::until(|| true)))?;
-        Ok(ReadOnlyStore { levels: Arc::new(Levels::of(tables.present())), _aside: Arc::new(self) })
+        let tables = match Tables::open_lean(&self.dir, Arc::new(FdRetry::until(|| true))) {
+            Err(OpenError::Store { problem, .. }) => {
+                let problem = self.explain(&problem);
+                return Err(OpenError::Store { path: self.original.clone(), problem });
+            }
+            opened => opened?,
+        };
+        Ok(ReadOnlyStore { levels: Arc::new(Levels::of(tables.present())), aside: Arc::new(self) })
+    }
+
+    fn explain(&self, problem: &str) -> String {
+        problem.replace(&*self.dir.to_string_lossy(), &self.original.to_string_lossy())
     }
 }
 
 impl Drop for Aside {
     fn drop(&mut self) {
-        if let Err(error) = fs::remove_dir_all(&self.0) {
-            tracing::warn!(dir = %self.0.display(), %error, "cannot remove a temporary directory");
+        if let Err(error) = fs::remove_dir_all(&self.dir) {
+            tracing::warn!(dir = %self.dir.display(), %error, "cannot remove a temporary directory");
         }
     }
 }
@@ -60,14 +73,29 @@ impl Drop for Aside {
 #[derive(Clone)]
 pub(crate) struct ReadOnlyStore {
     levels: Arc<Levels>,
-    _aside: Arc<Aside>,
+    aside: Arc<Aside>,
 }
 
 impl ReadOnlyStore {
     pub(crate) fn open(store: &Path) -> Result<Self, OpenError> {
         let list = manifest::check_marker(store).and_then(|_| manifest::read(store));
         let list = list.and_then(|list| manifest::check_frames(store, &list).map(|()| list));
-        Aside::of(store, &list.map_err(|problem| problem.into_error(store))?)?.open()
+        let list = list.map_err(|problem| problem.into_error(store))?;
+        // No merge thread verifies the tables of earlier releases. Reads will find bad blocks.
+        for (id, sum) in &list.tables {
+            if !list.layout.identities.contains_key(id)
+                && let Err(problem) = manifest::verify_checksum(store, *id, *sum)
+                && matches!(problem.what, ProblemKind::Replaced)
+            {
+                return Err(problem.into_error(store));
+            }
+        }
+        Aside::of(store, &list)?.open()
+    }
+
+    /// Rewrites the text of a failed read, so that it names the original file.
+    pub(crate) fn explain(&self, problem: &str) -> String {
+        self.aside.explain(problem)
     }
 }
 

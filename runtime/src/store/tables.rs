@@ -4,14 +4,16 @@
 //! because it accepts no custom compaction strategy, and none of its built-in strategies frees
 //! space in small steps.
 
+mod guard;
+
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::iter::Peekable;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use lsm_tree::{InternalValue, SeqNo, Table, TableId, ValueType};
@@ -56,6 +58,9 @@ pub(super) struct Tables {
     fd_retry: Arc<FdRetry>,
     /// The open directory. Duplicating this descriptor tests how many descriptors are free.
     handle: File,
+    /// The finding of [`Tables::find_lost`], and the number of tables that it has looked up.
+    lost: OnceLock<PathBuf>,
+    looked_up: AtomicUsize,
     /// A simulated disk capacity in bytes, for tests.
     #[cfg(test)]
     pub(super) capacity: AtomicU64,
@@ -129,6 +134,7 @@ impl Tables {
             Ok(Err(e)) => return Err(why_not_opened(dir, &list, &text(&e))),
             Err(panic) => return Err(why_not_opened(dir, &list, panic_text(&*panic))),
         };
+        guard::check_identities(dir, &version).map_err(refused)?;
         let removed = manifest::remove_leftovers(dir, &list);
         removed.map_err(OpenError::directory(dir, "remove old files of"))?;
         files.ids.set(version.tables().map(Table::id).max().unwrap_or(0) + 1);
@@ -144,6 +150,8 @@ impl Tables {
             reserve_bytes: AtomicU64::new(0),
             fd_retry,
             handle: File::open(dir).map_err(OpenError::directory(dir, "open"))?,
+            lost: OnceLock::new(),
+            looked_up: AtomicUsize::new(0),
             #[cfg(test)]
             capacity: u64::MAX.into(),
         })
@@ -269,6 +277,7 @@ impl Tables {
         let written = if merge.runs() == 1 {
             Written { keys: merge.tables().cloned().collect(), values: Vec::new() }
         } else {
+            self.verify(merge.tables())?;
             let room_min = if fits { self.reserve_bytes() } else { u64::from(!is_forced) };
             let write = || self.output(u64::MAX, room_min, |output| merge.write(self, output));
             match self.attempt(merge.runs(), write) {
@@ -293,6 +302,7 @@ impl Tables {
         let Some(placed) = Placed::all(&version).find(|placed| placed.table.id() == id) else {
             return Ok(Swept::Gone);
         };
+        self.verify([placed.table])?;
         let write = || {
             if !placed.needs_sweep(self)? {
                 return Ok(None);
@@ -320,6 +330,7 @@ impl Tables {
         room_min: u64,
         write: impl FnOnce(&mut Output<'_>) -> lsm_tree::Result<()>,
     ) -> lsm_tree::Result<Written> {
+        self.check_present()?;
         let has_room = || room_min == 0 || self.room() >= room_min;
         let mut output = Output::new(&self.files, self.separates(), room).checking(&has_room);
         write(&mut output)?;
@@ -343,6 +354,7 @@ impl Tables {
     /// Durably switches to a changed manifest. A table that is no longer listed is removed from the
     /// disk when its last reader is done.
     fn change(&self, edit: impl FnOnce(&mut Version)) -> lsm_tree::Result<()> {
+        self.check_present()?;
         let mut listing = self.listing.lock();
         if std::mem::replace(&mut listing.is_broken, true) {
             return Err(io::Error::other("an earlier change of the list of tables failed").into());
@@ -371,6 +383,12 @@ impl Tables {
             tracing::warn!(%error, "cannot remove an old list of tables: the next start will");
         }
         Ok(())
+    }
+
+    /// Fails once a file is lost: the directory's path may by now belong to another member.
+    fn check_present(&self) -> io::Result<()> {
+        let Some(path) = self.find_lost(0) else { return Ok(()) };
+        Err(io::Error::other(format!("{} was removed or replaced", path.display())))
     }
 
     /// The error of a background read or rewrite of tables, with the damaged file if there is one.
@@ -495,6 +513,7 @@ impl Problem {
                 OpenError::Directory { path: self.path, attempt: "read", source }
             }
             ProblemKind::Damaged(_)
+            | ProblemKind::Replaced
             | ProblemKind::Gone
             | ProblemKind::Foreign
             | ProblemKind::NoStore

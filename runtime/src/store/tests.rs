@@ -271,16 +271,38 @@ fn after_a_flush_has_failed_nothing_is_done() {
         DiskStore::open(dir.path(), Box::new(wake), FdRetry::until(|| true), &Logger::new(None))
             .unwrap();
     put(&mut store, &[("a", Some("1"))]);
-    fs::remove_dir_all(dir.path().join("tables")).unwrap();
+    fs::create_dir(dir.path().join("tables/1")).unwrap();
     store.start_sync().unwrap();
     wakes.recv_timeout(Duration::from_secs(60)).unwrap();
     let StoreError(why) = store.synced().unwrap_err();
-    assert!(why.contains("cannot flush") && why.contains("No such file"), "{why}");
+    assert!(why.contains("cannot flush") && why.contains("exists"), "{why}");
     put(&mut store, &[("a", Some("2"))]);
     assert_eq!(store.sync(), Err(StoreError(why.clone())));
     store.set_room(0);
     let write = WriteBatch { writes: vec![(b("a"), None)], whole: true };
     assert_eq!(store.write(write), Err(StoreError(why)));
+}
+
+#[test]
+fn a_store_that_lost_its_files_serves_from_memory_up_to_a_limit() {
+    let dir = tempfile::tempdir().unwrap();
+    DiskStore::make(dir.path()).unwrap();
+    let (wake, fd_retry) = (Box::new(|| ()), FdRetry::until(|| true));
+    let mut store = DiskStore::open(dir.path(), wake, fd_retry, &Logger::new(None)).unwrap();
+    put(&mut store, &[("flushed", Some("1"))]);
+    store.sync().unwrap();
+    let synced = store.synced();
+
+    fs::remove_dir_all(dir.path().join("tables")).unwrap();
+    store.set_room(0);
+    let write = || WriteBatch { writes: vec![(b("later"), Some(b("2")))], whole: true };
+    (0..8).for_each(|_| store.write(write()).unwrap());
+    assert_eq!(store.get(b"flushed"), Ok(Some(b("1"))));
+    assert_eq!(store.get(b"later"), Ok(Some(b("2"))));
+    assert_eq!(store.synced(), synced);
+
+    let StoreError(why) = (0..16).find_map(|_| store.write(write()).err()).unwrap();
+    assert!(why.contains("tables was removed"), "{why}");
 }
 
 #[derive(Clone, Debug)]

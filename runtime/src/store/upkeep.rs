@@ -2,6 +2,7 @@
 //! for tables with much dead data. The thread also flushes the memtable early if the merge thread
 //! requests it. Each step takes constant time. A store without writes sets no timer.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -241,6 +242,10 @@ impl StoreControl for std::sync::Weak<Flusher> {
         }
     }
 
+    fn find_lost(&self) -> Option<PathBuf> {
+        self.upgrade()?.tables.find_lost(CHECKED_TABLES).cloned()
+    }
+
     fn compact(&self) {
         if let Some(flusher) = self.upgrade() {
             flusher.order(|orders| orders.compact = true);
@@ -250,6 +255,10 @@ impl StoreControl for std::sync::Weak<Flusher> {
     fn progress(&self) -> Option<(bool, Progress)> {
         self.upgrade()?.state(|state| {
             let orders = &state.orders;
+            if state.is_lost {
+                // The member must still report its status.
+                return Some((false, orders.progress));
+            }
             let is_running = orders.compact || orders.full != Full::Idle;
             state.check_running().is_ok().then_some((is_running, orders.progress))
         })
@@ -267,6 +276,8 @@ const QUIET_BYTES: u64 = 1 << 20;
 pub(super) const SKIPPED_MAX: usize = 1 << 20;
 /// Limits the average rate at which automatic full compactions read the store.
 const COMPACTED_BYTES_PER_SECOND: u64 = 32 << 20;
+/// The number of tables whose files are looked up in one check.
+const CHECKED_TABLES: usize = 32;
 /// An early flush leaves this much space free.
 const FLUSH_MARGIN_BYTES: u64 = 256 << 10;
 /// A WAL up to this size is never compacted early.

@@ -18,8 +18,8 @@ use lsm_tree::{InternalValue, SeqNo, Table, TableId, UserKey};
 use ring_core::store::{Map, StoreError};
 
 use super::long;
-use super::manifest::{Layout, Listed, TABLES};
-use super::output::{Pointer, file_bytes};
+use super::manifest::{Identity, Layout, Listed, TABLES};
+use super::output::{Pointer, file_bytes, identity};
 use super::tables::text;
 use crate::sys::fd_retry::{FdRetry, IsFdExhausted};
 
@@ -40,6 +40,9 @@ pub(super) struct Version {
     pub(super) runs: Vec<Run>,
     /// The value tables, by generation.
     pub(super) values: BTreeMap<SeqNo, Table>,
+    /// The tables whose files are not known to be the listed ones, each with the identity that the
+    /// manifest records for it, if any.
+    pub(super) unverified: BTreeMap<TableId, Option<Identity>>,
     fd_retry: Arc<FdRetry>,
 }
 
@@ -84,8 +87,8 @@ impl Version {
         let open_all = |listed: &[Listed]| -> lsm_tree::Result<Vec<Table>> {
             listed.iter().copied().map(&open).collect()
         };
-        let (runs, values) = Default::default();
-        let mut version = Self { dir: dir.into(), number, runs, values, fd_retry };
+        let (runs, values, unverified) = Default::default();
+        let mut version = Self { dir: dir.into(), number, runs, values, unverified, fd_retry };
         for (level, run) in layout.runs.iter().filter(|(_, run)| !run.is_empty()) {
             // The manifest's format allows several runs in any level. If a level has several, move
             // the earlier runs to level 0, where they keep their order.
@@ -95,6 +98,11 @@ impl Version {
             version.runs.push(Run { level: *level, tables: open_all(run)?.into() });
         }
         version.add_values(&open_all(&layout.values)?);
+        let unverified = version.tables().filter_map(|table| {
+            let recorded = layout.identities.get(&table.id()).copied();
+            (recorded != Some(identity(table))).then_some((table.id(), recorded))
+        });
+        version.unverified = unverified.collect();
         Ok(version)
     }
 
@@ -105,7 +113,12 @@ impl Version {
             seqno_offset: table.global_seqno(),
         };
         let runs = self.runs.iter().map(|run| (run.level, run.tables.iter().map(listed).collect()));
-        Layout { runs: runs.collect(), values: self.values.values().map(listed).collect() }
+        let identities = self.tables().filter_map(|table| {
+            let recorded = self.unverified.get(&table.id()).copied();
+            Some((table.id(), recorded.unwrap_or(Some(identity(table)))?))
+        });
+        let values = self.values.values().map(listed).collect();
+        Layout { runs: runs.collect(), values, identities: identities.collect() }
     }
 
     /// All tables, including value tables.

@@ -2,7 +2,7 @@
 //!
 //! All queued batches are written together and made durable by one sync (group commit); the next
 //! batches accumulate during that sync. A batch that opens a segment waits until the previous
-//! segment is durable.
+//! segment is durable, and is reported only once the file `NEWEST` names its own.
 //!
 //! Writes consist of whole [`blocks`] and bypass the page cache where possible ([`direct`]). The
 //! open segment therefore ends with zeros. They are truncated when the segment is closed, but
@@ -15,12 +15,13 @@
 
 mod blocks;
 mod direct;
+mod presence;
 pub(crate) mod space;
 pub(crate) mod torn_end;
 mod unlinked;
 mod volume;
 
-use std::fs::OpenOptions;
+use std::fs::{File, OpenOptions};
 use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -32,7 +33,7 @@ use ring_core::io::Input;
 use ring_core::wal::record::Batch;
 use ring_core::wal::{self, Tail};
 
-use crate::data_dir::{segment_ids, sync_directory};
+use crate::data_dir::{MARKER, is_displaced, is_gone, newest, segment_ids, sync_directory};
 use crate::error::OpenError;
 use crate::error::hint::OTHER_LIMITS;
 use crate::shared::Shared;
@@ -44,6 +45,7 @@ use crate::sys::time;
 
 use blocks::Blocks;
 use direct::DirectFile;
+use presence::Presence;
 use space::Gauge;
 use unlinked::Unlinked;
 
@@ -64,12 +66,17 @@ pub(crate) async fn run(
         let mut taken = Vec::new();
         let mut keep_until = None;
         let mut gauge = Gauge::default();
+        let mut presence = Presence::default();
         loop {
             if let Some(disk) = gauge.read(|| writer.disk.space()) {
                 let _: Result<(), Closed> = shared.inbox.put_here(Item::Disk(disk), 0);
             }
+            if presence.is_due() {
+                presence.check(shared, || writer.find_lost());
+            }
             let free_at = writer.disk.free_removed();
-            let until = [keep_until, gauge.deadline(), free_at].into_iter().flatten().min();
+            let deadlines = [keep_until, gauge.deadline(), presence.deadline(), free_at];
+            let until = deadlines.into_iter().flatten().min();
             if tasks.next(&mut taken, until).await == Taken::Closed {
                 break;
             }
@@ -86,9 +93,10 @@ pub(crate) async fn run(
             keep_until = writer.keep_buffer(keep_until);
         }
         if !shared.is_sealed() {
+            presence.check(shared, || writer.find_lost());
             writer.close_segment()?;
         }
-        Ok(!shared.is_sealed())
+        Ok(!shared.is_sealed() && !presence.is_lost())
     }));
     let problem = match worked.await {
         Ok(Ok(is_durable)) => return is_durable,
@@ -118,6 +126,16 @@ pub(crate) trait Disk: Send {
     fn remove(&mut self, below: SegmentId) -> io::Result<()>;
     /// Names a segment, or the WAL directory for `None`, in messages.
     fn show(&self, segment: Option<SegmentId>) -> String;
+
+    /// Durably records the newest segment outside the WAL, if this disk can lose files.
+    fn record_newest(&mut self, _: SegmentId) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Returns a file that was removed or replaced, given the open segment.
+    fn find_lost(&self, _: SegmentId, _: &Self::File) -> Option<PathBuf> {
+        None
+    }
 
     /// The size of the disk, if it is known.
     fn space(&self) -> Option<DiskSpace> {
@@ -173,6 +191,10 @@ impl<D: Disk> Writer<D> {
         Ok(last)
     }
 
+    fn find_lost(&self) -> Option<PathBuf> {
+        self.open.as_ref().and_then(|open| self.disk.find_lost(open.id, &open.file))
+    }
+
     /// Frees a large buffer once `until` has passed. Returns the time until which the buffer is
     /// kept, if it is large.
     fn keep_buffer(&mut self, until: Option<Instant>) -> Option<Instant> {
@@ -201,6 +223,8 @@ impl<D: Disk> Writer<D> {
         segment.dirty = true;
         if batch.opens.is_some() {
             self.settle(true)?;
+            let recorded = self.disk.record_newest(batch.segment);
+            recorded.map_err(|e| self.problem("write NEWEST for", Some(batch.segment), &e))?;
         } else if segment.blocks.unwritten() > BUFFER_MOST {
             self.write()?;
         }
@@ -259,11 +283,24 @@ pub(crate) struct Files {
     dir: PathBuf,
     fd_retry: FdRetry,
     unlinked: Unlinked,
+    /// The path of the data directory, and `dir` as an open file.
+    home: Option<(PathBuf, File)>,
+    /// The segments that must exist.
+    segments: Vec<SegmentId>,
 }
 
 impl Files {
     pub(crate) fn of(dir: &Path, fd_retry: FdRetry) -> Self {
-        Self { dir: dir.to_path_buf(), fd_retry, unlinked: Unlinked::default() }
+        let unlinked = Unlinked::default();
+        Self { dir: dir.to_path_buf(), fd_retry, unlinked, home: None, segments: Vec::new() }
+    }
+
+    /// Makes this the WAL of the data directory `root`, whose files are then guarded against loss.
+    pub(crate) fn inside(self, root: &Path, tail: &Tail) -> Result<Self, OpenError> {
+        let handle = File::open(&self.dir).map_err(OpenError::directory(&self.dir, "open"))?;
+        let valid = tail.segments.iter().filter(|(_, len)| *len > 0);
+        let segments = valid.map(|(id, _)| *id).collect();
+        Ok(Self { home: Some((root.into(), handle)), segments, ..self })
     }
 
     /// Makes the recovered bytes durable. A killed process can leave bytes that are readable but
@@ -294,6 +331,11 @@ impl Files {
         self.fd_retry.run(|| open(&self.dir).inspect_err(|_| self.unlinked.clear()))
     }
 
+    /// Whether the directory has lost its path, which may by now belong to another member.
+    fn is_displaced(&self) -> bool {
+        self.home.as_ref().is_some_and(|(_, handle)| is_displaced(handle, &self.dir))
+    }
+
     fn path(&self, segment: SegmentId) -> PathBuf {
         self.dir.join(wal::segment_name(segment))
     }
@@ -303,6 +345,10 @@ impl Disk for Files {
     type File = DirectFile;
 
     fn create(&mut self, segment: SegmentId) -> io::Result<DirectFile> {
+        if self.is_displaced() {
+            return Err(io::Error::other("its directory was removed or replaced"));
+        }
+        self.segments.push(segment);
         let path = self.path(segment);
         let create = |_: &Path| OpenOptions::new().create_new(true).write(true).open(&path);
         self.with_descriptor(create).map(DirectFile::new)
@@ -321,12 +367,19 @@ impl Disk for Files {
     }
 
     fn sync_names(&mut self) -> io::Result<()> {
+        if let Some((_, handle)) = &self.home {
+            return handle.sync_all();
+        }
         // Only opening the directory can fail for lack of a descriptor. A failed sync is not
         // repeated.
         self.with_descriptor(sync_directory)
     }
 
     fn remove(&mut self, below: SegmentId) -> io::Result<()> {
+        if self.is_displaced() {
+            return Ok(());
+        }
+        self.segments.retain(|id| *id >= below);
         // Oldest first, so that a crash leaves no gap.
         let ids = self.with_descriptor(segment_ids)?;
         for id in ids.into_iter().filter(|id| *id < below) {
@@ -344,6 +397,19 @@ impl Disk for Files {
             Some(segment) => self.path(segment).display().to_string(),
             None => self.dir.display().to_string(),
         }
+    }
+
+    fn record_newest(&mut self, segment: SegmentId) -> io::Result<()> {
+        let Some(root) = self.home.as_ref().map(|(root, _)| root.clone()) else { return Ok(()) };
+        self.with_descriptor(|_| newest::record(&root, segment))
+    }
+
+    fn find_lost(&self, segment: SegmentId, open: &DirectFile) -> Option<PathBuf> {
+        let (root, _) = self.home.as_ref()?;
+        let segments = self.segments.iter().map(|id| self.path(*id));
+        let mut all = [root.clone(), root.join(MARKER)].into_iter().chain(segments);
+        let replaced = || Some(self.path(segment)).filter(|path| is_displaced(&open.file, path));
+        all.find(|path| is_gone(path)).or_else(replaced)
     }
 
     fn space(&self) -> Option<DiskSpace> {

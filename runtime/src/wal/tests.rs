@@ -52,6 +52,10 @@ impl Disk for Paper {
         self.note("sync names".into())
     }
 
+    fn record_newest(&mut self, segment: SegmentId) -> io::Result<()> {
+        self.note(format!("newest {segment}"))
+    }
+
     fn remove(&mut self, below: SegmentId) -> io::Result<()> {
         self.note(format!("remove below {below}"))
     }
@@ -90,7 +94,8 @@ fn queued_batches_share_one_write_and_one_sync() {
     let stored = writer.work_off(&mut appends(first)).unwrap();
     assert_eq!(stored, Some(LogSeq(1)));
     let wrote = "write seg1 4096 at 0";
-    assert_eq!(disk.done.lock().split_off(0), ["create seg1", wrote, "sync seg1", "sync names"]);
+    let expected = ["create seg1", wrote, "sync seg1", "sync names", "newest seg1"];
+    assert_eq!(disk.done.lock().split_off(0), expected);
 
     let stored = writer.work_off(&mut appends(rest)).unwrap();
     assert_eq!(stored, Some(LogSeq(4)));
@@ -110,6 +115,7 @@ fn a_segment_is_durable_before_the_next_one_exists() {
         "write seg1 4096 at 0",
         "sync seg1",
         "sync names",
+        "newest seg1",
         "write seg1 4096 at 0",
         "sync seg1",
         &format!("trim seg1 {}", made[0].len + made[1].len),
@@ -117,6 +123,7 @@ fn a_segment_is_durable_before_the_next_one_exists() {
         "write seg2 4096 at 0",
         "sync seg2",
         "sync names",
+        "newest seg2",
         "write seg2 4096 at 0",
         "sync seg2",
     ];
@@ -132,7 +139,7 @@ fn old_segments_are_removed_after_earlier_batches_are_durable() {
     tasks.push(WalTask::Discard { below: SegmentId(1) });
     assert_eq!(writer.work_off(&mut tasks).unwrap(), Some(LogSeq(2)));
     let done = disk.done.lock().split_off(0);
-    assert_eq!(done[5..], ["sync seg1", "remove below seg1", "sync names"]);
+    assert_eq!(done[6..], ["sync seg1", "remove below seg1", "sync names"]);
 
     let mut tasks = vec![WalTask::Discard { below: SegmentId(1) }];
     assert_eq!(writer.work_off(&mut tasks).unwrap(), None);
@@ -143,7 +150,7 @@ fn old_segments_are_removed_after_earlier_batches_are_durable() {
 #[test]
 fn after_a_failure_nothing_is_done() {
     let made = batches(&[true, false, true]);
-    for at in 0..11 {
+    for at in 0..13 {
         let disk = Paper { fails: Some((at, io::ErrorKind::Other)), ..Paper::default() };
         let mut writer = Writer::new(disk.clone());
         let problem = writer.work_off(&mut appends(&made)).unwrap_err();

@@ -10,7 +10,7 @@ use std::path::Path;
 
 use ring_core::wal::{self, Tail};
 
-use crate::data_dir::clean_shutdown;
+use crate::data_dir::{clean_shutdown, newest};
 use crate::error::OpenError;
 
 /// Logs the [`warnings`] of a data directory.
@@ -45,6 +45,7 @@ pub(crate) fn warnings(dir: &Path, tail: &Tail) -> Result<Vec<String>, OpenError
             log.display()
         ));
     }
+    warnings.extend(newest::warning(dir)?);
     Ok(warnings)
 }
 

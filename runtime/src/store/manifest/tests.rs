@@ -215,3 +215,71 @@ fn another_table_under_the_same_name_is_noticed_by_a_check() {
 }
 
 const CHILD: &str = "LIBRING_FLIP_TEST_CHILD";
+
+fn open(dir: &Path) -> Tables {
+    Tables::open(dir, FdRetry::until(|| true).into()).unwrap()
+}
+
+/// Replaces the first table by one with the same number, length and keys. Returns the original.
+fn copy_peer_table(dir: &Path) -> Vec<u8> {
+    let original = fs::read(dir.join("tables/1")).unwrap();
+    fs::rename(filled().0.path().join("tables/1"), dir.join("tables/1")).unwrap();
+    original
+}
+
+/// Rewrites the manifest as release 0.5.0 would.
+fn drop_identities(dir: &Path) {
+    let mut list = read(dir).unwrap();
+    list.layout.identities.clear();
+    write(dir, list.number + 1, &list.layout).unwrap();
+}
+
+const REPLACED: &str = "tables/1 is damaged (its blocks are intact";
+
+#[test]
+fn a_foreign_table_is_refused_at_startup() {
+    let (dir, _) = filled();
+    copy_peer_table(dir.path());
+    let why = read_all(dir.path()).unwrap_err();
+    assert!(why.contains(REPLACED) && why.contains("never copy"), "{why}");
+}
+
+#[test]
+fn a_foreign_table_is_neither_swept_nor_merged() {
+    let (dir, _) = filled();
+    let tables = open(dir.path());
+    let mut run = crate::store::tables::Recent::new();
+    run.insert("key 00".into(), None);
+    (0..8).for_each(|_| tables.add(&run).unwrap());
+    copy_peer_table(dir.path());
+    assert!(tables.merge().unwrap_err().0.contains(REPLACED));
+    assert!(tables.sweep(1, u64::MAX).unwrap_err().0.contains(REPLACED));
+}
+
+#[test]
+fn a_foreign_table_of_an_earlier_release_is_refused_until_the_original_returns() {
+    let (dir, held) = filled();
+    drop_identities(dir.path());
+    let original = copy_peer_table(dir.path());
+    assert!(crate::store::ReadOnlyStore::open(dir.path()).is_err());
+
+    // A flush must not record the identity of a file that was never verified.
+    open(dir.path()).add(&crate::store::tables::Recent::new()).unwrap();
+    assert!(open(dir.path()).verify_some().unwrap_err().0.contains(REPLACED));
+    assert!(read_all(dir.path()).unwrap_err().contains(REPLACED));
+
+    fs::write(dir.path().join("tables/1"), original).unwrap();
+    assert_eq!(read_all(dir.path()), Ok(held));
+    assert_eq!(open(dir.path()).verify_some(), Ok(true));
+    assert_eq!(open(dir.path()).verify_some(), Ok(false));
+}
+
+#[test]
+fn a_bad_block_in_a_table_of_an_earlier_release_does_not_fail_the_store() {
+    let (dir, _) = filled();
+    drop_identities(dir.path());
+    let mut bytes = fs::read(dir.path().join("tables/1")).unwrap();
+    bytes[60] ^= 1;
+    fs::write(dir.path().join("tables/1"), bytes).unwrap();
+    assert_eq!(open(dir.path()).verify_some(), Ok(true));
+}
