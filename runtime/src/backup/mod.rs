@@ -37,6 +37,7 @@ mod pace;
 mod partition;
 mod read;
 mod recover;
+mod remains;
 mod restore;
 mod take;
 mod target;

@@ -1,6 +1,7 @@
 //! Bootstraps a cluster from the surviving data directories after a majority of members is lost.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use ring_core::backup::{Remains, Salvage};
@@ -11,12 +12,13 @@ use serde::ser::SerializeStruct;
 use serde::{Serialize, Serializer};
 
 use super::control::Job;
+use super::remains::{Damage, Readable, read};
 use super::restore::Site;
 use super::{BackupError, Control, NewMember};
 use crate::data_dir::quarantine;
-use crate::data_dir::{Segments, lock_to_read};
+use crate::data_dir::{lock_to_read, newest};
 use crate::error::OpenError;
-use crate::store::{ReadOnlyStore, store_error};
+use crate::store::store_error;
 use crate::wal::torn_end;
 
 /// The result of a recovery.
@@ -27,6 +29,8 @@ pub struct Recovered {
     pub cluster: String,
     /// All shards, in order.
     pub shards: Vec<RecoveredShard>,
+    /// The damaged and missing files that were skipped. `shards` shows whether data is missing.
+    pub damage: Vec<String>,
 }
 
 /// The result of a recovery for one shard.
@@ -35,7 +39,7 @@ pub struct Recovered {
 pub struct RecoveredShard {
     /// The shard.
     pub shard: GroupId,
-    /// The data directory with the shard's newest state, or `None` if no directory has the shard.
+    /// The data directory from which the shard's state was read, or `None` if none has a sound one.
     pub source: Option<PathBuf>,
     /// The index of the last Raft log entry in that state.
     pub index: LogIndex,
@@ -81,10 +85,11 @@ pub enum Missing {
 /// [`restore`](super::restore()) does from a backup.
 ///
 /// The members that own these directories must be stopped. The directories are not modified. Their
-/// WALs are loaded into memory, but their stores stay on disk.
+/// WALs are loaded into memory, but their stores stay on disk. A damaged replica is skipped in
+/// favor of the next one.
 ///
 /// # Errors
-/// See [`BackupError`]. If the error names a damaged directory, retry without it.
+/// See [`BackupError`]. Damage is an error only if it leaves nothing to recover.
 pub async fn recover(
     dirs: impl IntoIterator<Item = impl Into<PathBuf>>,
     member: NewMember,
@@ -109,7 +114,17 @@ fn recover_from(
     if let Some(dir) = dirs.iter().find(holds_new) {
         return Err(BackupError::Exists(dir.clone()));
     }
-    let mut remains = dirs.iter().map(|dir| read(dir)).collect::<Result<Vec<_>, _>>()?;
+    let (mut usable, mut remains, mut damage) = (Vec::new(), Vec::new(), Damage::default());
+    for dir in dirs {
+        if let Some(found) = read(dir, &mut damage)? {
+            usable.push(dir.clone());
+            remains.push(found);
+        }
+    }
+    if let Some(dir) = dirs.first().filter(|_| usable.is_empty()) {
+        return Err(damage.into_error(dir));
+    }
+    let dirs = &usable[..];
     let old = cluster_of(dirs, &remains)?;
     let doubted = doubted(dirs, &remains, &old)?;
     let mut site = Site::open(member, old.name.clone(), old.shards, replication(&remains, &old))?;
@@ -118,8 +133,12 @@ fn recover_from(
         let (source, index, last_ms, dropped) = Default::default();
         let mut found =
             RecoveredShard { shard, source, index, last_ms, missing: Missing::All, dropped };
-        let newest = Salvage::of(&mut remains, shard);
-        if let Some(mut newest) = newest.map_err(|(at, error)| store_error(&dirs[at])(error))? {
+        let mut errors = Vec::new();
+        let newest = Salvage::of_sound(&mut remains, shard, &mut errors);
+        for (at, error) in errors {
+            damage.note_read(&dirs[at], &remains[at].store, &error);
+        }
+        if let Some(mut newest) = newest {
             let (dir, store) = (&dirs[newest.source], &remains[newest.source].store);
             while let Some(piece) = newest.next_piece(store).map_err(store_error(dir))? {
                 bytes += len_u64(piece.bytes().len());
@@ -134,28 +153,20 @@ fn recover_from(
         }
         shards.push(found);
     }
+    if tails.is_empty() && !damage.0.is_empty() {
+        return Err(damage.into_error(&dirs[0]));
+    }
     job.report(bytes, Some(100))?;
     let cluster = site.new.cluster.clone();
     for (shard, settled) in shards.iter_mut().zip(site.found(tails)?) {
         shard.dropped = settled.dropped;
     }
-    Ok(Recovered { cluster, shards })
-}
-
-fn read(dir: &Path) -> Result<Remains<ReadOnlyStore>, BackupError> {
-    let log = Segments::of(&dir.join("log"))?.recover()?;
-    if !log.founded {
-        return Err(BackupError::NoMember(dir.into()));
-    }
-    Ok(Remains { log, store: ReadOnlyStore::open(&dir.join("store"))? })
+    Ok(Recovered { cluster, shards, damage: damage.0 })
 }
 
 /// Checks that the directories are distinct members of one cluster, and returns the cluster's
 /// genesis.
-fn cluster_of(
-    dirs: &[PathBuf],
-    remains: &[Remains<ReadOnlyStore>],
-) -> Result<Genesis, BackupError> {
+fn cluster_of(dirs: &[PathBuf], remains: &[Remains<Readable>]) -> Result<Genesis, BackupError> {
     let first = remains.first().and_then(|first| first.log.genesis.clone());
     let first = first.ok_or_else(|| BackupError::NoMember(PathBuf::new()))?;
     let mut births = BTreeMap::new();
@@ -174,18 +185,22 @@ fn cluster_of(
 /// directories.
 fn doubted(
     dirs: &[PathBuf],
-    remains: &[Remains<ReadOnlyStore>],
+    remains: &[Remains<Readable>],
     old: &Genesis,
 ) -> Result<BTreeSet<GroupId>, OpenError> {
     let mut doubted = BTreeSet::new();
     for (dir, Remains { log, .. }) in dirs.iter().zip(remains) {
-        let forgotten = quarantine::read(dir).map_err(OpenError::directory(dir, "read"))?;
-        doubted.extend(forgotten.into_iter().map(|(shard, _)| shard));
+        match quarantine::read(dir) {
+            Ok(forgotten) => doubted.extend(forgotten.into_iter().map(|(shard, _)| shard)),
+            Err(error) if error.kind() == ErrorKind::InvalidData => doubted.extend(old.groups()),
+            Err(error) => return Err(OpenError::directory(dir, "read")(error)),
+        }
         let founder = old.members.iter().find(|founder| founder.birth == log.birth);
         let id = founder.map_or(MemberId::joiner(log.birth), |founder| founder.id);
         let mut seen = remains.iter().filter_map(|other| other.log.peers.get(&id));
         let is_copy = seen.any(|&seen| log.boot.is_rolled_back_from(seen, &log.earlier));
-        if is_copy || !torn_end::warnings(dir, &log.tail)?.is_empty() {
+        let is_cut = newest::check(dir, &log.tail).is_err();
+        if is_copy || is_cut || !torn_end::warnings(dir, &log.tail)?.is_empty() {
             doubted.extend(log.groups.keys());
         }
     }
@@ -194,7 +209,7 @@ fn doubted(
 
 /// Estimates the old cluster's replication factor. The result is the largest number of voters that
 /// any shard has in the newest placement table, but at least the initial factor.
-fn replication(remains: &[Remains<ReadOnlyStore>], old: &Genesis) -> u32 {
+fn replication(remains: &[Remains<Readable>], old: &Genesis) -> u32 {
     let tables = remains.iter().filter_map(|one| one.log.table.as_deref());
     let newest = tables.max_by_key(|table| table.version);
     let voters =

@@ -128,9 +128,15 @@ pub(crate) async fn recover(common: &Common, args: &Recover) -> Result<(), Stop>
     let found =
         watched("recover", |control| backup::recover(&args.dirs, member.clone(), control)).await?;
     if common.json {
-        return output::json(
-            &json!({ "cluster": found.cluster, "name": member.name, "shards": found.shards }),
-        );
+        return output::json(&json!({
+            "cluster": found.cluster,
+            "name": member.name,
+            "shards": found.shards,
+            "damage": found.damage,
+        }));
+    }
+    for problem in &found.damage {
+        crate::exit::warn(&format!("skipped damaged data: {problem}"));
     }
     let head = ["SHARD", "FROM", "ENTRY", "MAY BE MISSING"];
     let table = output::table(&head, found.shards.iter().map(shard_row).collect());
@@ -152,7 +158,7 @@ fn shard_row(shard: &RecoveredShard) -> Vec<String> {
         (Missing::Nothing, _) => String::from("nothing"),
         (Missing::LastWrites, Some(ms)) => format!("writes from about {} on", output::date(ms)),
         (Missing::LastWrites, None) => String::from("writes after this entry"),
-        (Missing::All, _) => String::from("everything: no directory has it"),
+        (Missing::All, _) => String::from("everything: no directory has a sound copy"),
     };
     if !shard.dropped.is_empty() {
         missing +=
