@@ -223,7 +223,7 @@ static void start(struct member *member) {
   ring_file_t files[FILES_MAX];
   ring_core_options_t options = {
       .size = sizeof options,
-      .flags = RING_CORE_DURABLE | RING_CORE_EXTENDED,
+      .flags = RING_CORE_DURABLE | RING_CORE_EXTENDED | RING_CORE_NEWEST,
       .name = view_of(entries[member->index], 2),
       .members = members,
       .n_members = MEMBERS,

@@ -76,7 +76,7 @@ static void update_wall_clock(void) {
 static void open_member(const char *name, const char *address, char **peers, size_t peer_count) {
   ring_core_options_t options = {
       .size = sizeof options,
-      .flags = RING_CORE_DURABLE | RING_CORE_EXTENDED | RING_CORE_FLOW_CONTROL,
+      .flags = RING_CORE_DURABLE | RING_CORE_EXTENDED | RING_CORE_FLOW_CONTROL | RING_CORE_NEWEST,
       .name = ring_text(name),
       .address = ring_text(address),
       .gossip = ring_text(address),
@@ -98,7 +98,12 @@ static void open_member(const char *name, const char *address, char **peers, siz
   options.files = files;
   options.now_ns = now_ns();
   ring_error_t err = {.size = sizeof err};
-  check(ring_core_open(&options, &core, &err), &err);
+  ring_status_t status = ring_core_open(&options, &core, &err);
+  if (status == RING_INVALID) { /* After a rollback: libring 0.5.0 refuses this flag. */
+    options.flags ^= RING_CORE_NEWEST;
+    status = ring_core_open(&options, &core, &err);
+  }
+  check(status, &err);
   files_unmap(files, options.n_files);
   free(list);
 }

@@ -336,7 +336,7 @@ pub unsafe extern "C" fn ring_core_free(c: *mut ring_core_t) {
 /// Every view in `o` meets the requirements of [`raw::bytes`].
 unsafe fn read_setup<'a>(o: &ring_core_options_t) -> Result<Setup<'a>, Fault> {
     let unknown =
-        o.flags & !(NODE_FLAGS | RING_CORE_DURABLE | RING_CORE_EXTENDED | RING_CORE_FLOW_CONTROL);
+        o.flags & !(NODE_FLAGS | RING_CORE_DURABLE | RING_CORE_EXTENDED | RING_CORE_FLOW_CONTROL | RING_CORE_NEWEST);
     if unknown != 0 {
         return Err(Fault::invalid(format!("ring_core_options_t: unknown flags {unknown:#x}")));
     }
@@ -362,6 +362,10 @@ unsafe fn read_setup<'a>(o: &ring_core_options_t) -> Result<Setup<'a>, Fault> {
     if config.client && (files.is_some() || config.gossip.is_some()) {
         return Err(Fault::invalid("a client has neither RING_CORE_DURABLE nor `gossip`"));
     }
+    let records_newest = o.flags & RING_CORE_NEWEST != 0;
+    if records_newest && files.is_none() && !config.client {
+        return Err(Fault::invalid("RING_CORE_NEWEST: also set the flag RING_CORE_DURABLE"));
+    }
     let now = Instant(o.now_ns);
     let has_flow_control = o.flags & RING_CORE_FLOW_CONTROL != 0;
     Ok(Setup {
@@ -371,6 +375,7 @@ unsafe fn read_setup<'a>(o: &ring_core_options_t) -> Result<Setup<'a>, Fault> {
         timeout: options.deadline,
         is_extended,
         has_flow_control,
+        records_newest,
         files,
     })
 }

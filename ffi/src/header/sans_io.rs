@@ -13,6 +13,9 @@ pub const RING_CORE_EXTENDED: u32 = 256;
 /// The host confirms sent bytes with RING_IN_SENT, and holds at most 1 MiB of unconfirmed bytes for
 /// each connection. A burst of large messages then waits in the member, where it is bounded.
 pub const RING_CORE_FLOW_CONTROL: u32 = 4096;
+/// With RING_CORE_DURABLE: a sans-IO member records its newest WAL file in a further small file,
+/// and refuses to restart without that WAL file.
+pub const RING_CORE_NEWEST: u32 = 8192;
 
 /// A file of a sans-IO member.
 #[repr(C)]

@@ -7,6 +7,7 @@
 //! 2. A file's chunks are durable before its trailer is written.
 //! 3. An image is created after the delta with its index is durable, and is itself durable before
 //!    the files that it replaces are deleted.
+//! 4. A segment is recorded as the newest after it is durable, and before it is reported as stored.
 //!
 //! Deltas and images are written in *steps*, of which only one is unconfirmed at a time. A WAL
 //! batch thus never waits for a whole file, and a delta never waits for a whole image.
@@ -36,6 +37,7 @@ pub struct Files {
     pub(super) delta_count: u64,
     /// Whether the store holds a state of format 9.
     pub(super) is_finalized: bool,
+    records_newest: bool,
     birth: u64,
     effects: Vec<FileEffect>,
     /// The tokens of the last sync, and of the last sync that the host has confirmed.
@@ -81,6 +83,11 @@ enum Rest {
 }
 
 impl Files {
+    /// Records each new segment in a separate file, so that a restart detects its loss.
+    pub fn record_newest(&mut self) {
+        self.records_newest = true;
+    }
+
     /// Writes a WAL batch, with the syncs that [`encode_batch`] requires.
     pub fn append(&mut self, batch: &Batch) {
         if let Some(Record::Checkpoint(checkpoint)) = batch.records.first() {
@@ -97,7 +104,15 @@ impl Files {
         if batch.opens.is_some() {
             self.sync(Some(file));
             self.sync(None);
+            let newest = Kind::Newest.file(file.index);
+            if self.records_newest {
+                // A host may create no file for an empty write.
+                self.write(newest, 0, vec![0]);
+                self.sync(Some(newest));
+                self.sync(None);
+            }
             self.wal_syncs.push_back((self.issued, batch.seq));
+            self.delete(|file| file.kind == Kind::Newest && file != newest);
         } else {
             self.unsynced = Some((file, batch.seq));
         }
@@ -286,7 +301,7 @@ pub(super) fn is_replaced(file: FileId, image: u64) -> bool {
     match file.kind {
         Kind::Delta => file.index <= image,
         Kind::Image => file.index < image,
-        Kind::Segment | Kind::Quarantine => false,
+        Kind::Segment | Kind::Quarantine | Kind::Newest => false,
     }
 }
 

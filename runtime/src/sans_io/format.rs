@@ -15,6 +15,10 @@
 //!
 //! A file is *complete* if it ends with a trailer. The trailer is written after the chunks are
 //! durable, so a bad chunk in a complete file is damage, and never a torn write.
+//!
+//! Of a file of the kind [`Kind::Newest`], only the number matters. Release 0.5.0 refuses unknown
+//! kinds, so that number lies in the upper half of the quarantines: it takes the file for a torn
+//! one, and deletes it.
 
 use std::fmt;
 
@@ -38,6 +42,8 @@ pub(super) enum Kind {
     Image,
     /// Shards that must stay quarantined after a restart.
     Quarantine,
+    /// Records that the segment with the same index is durable.
+    Newest,
 }
 
 /// The place of a chunk or a trailer.
@@ -56,6 +62,9 @@ pub(super) type Entry = (Bytes, Option<Bytes>);
 
 impl FileId {
     pub(super) fn of(number: u64) -> Option<Self> {
+        if number >> NEWEST_BITS == NEWEST_BASE >> NEWEST_BITS {
+            return Some(Kind::Newest.file(number - NEWEST_BASE));
+        }
         let kinds = [Kind::Segment, Kind::Delta, Kind::Image, Kind::Quarantine];
         let index = number & ((1 << INDEX_BITS) - 1);
         let file = kinds.into_iter().map(|kind| kind.file(index)).find(|it| it.number() == number);
@@ -69,6 +78,7 @@ impl FileId {
             Kind::Delta => 1,
             Kind::Image => 2,
             Kind::Quarantine => 3,
+            Kind::Newest => return NEWEST_BASE | self.index,
         };
         kind << INDEX_BITS | self.index
     }
@@ -81,6 +91,10 @@ impl fmt::Display for FileId {
 }
 
 impl Kind {
+    pub(super) fn has_trailer(self) -> bool {
+        !matches!(self, Self::Segment | Self::Newest)
+    }
+
     pub(super) fn file(self, index: u64) -> FileId {
         FileId { kind: self, index }
     }
@@ -201,5 +215,7 @@ pub(super) const TRAILER_BYTES: usize = 40;
 pub(super) const CHUNK_BYTES: u64 = 1 << 20;
 const HEADER_BYTES: usize = 8;
 const INDEX_BITS: u32 = 56;
+const NEWEST_BITS: u32 = INDEX_BITS - 2;
+const NEWEST_BASE: u64 = 3 << INDEX_BITS | 1 << NEWEST_BITS;
 const MAGIC: &[u8; 4] = b"RGST";
 const DELETED: u32 = u32::MAX;

@@ -43,6 +43,11 @@ pub(super) fn reopen(
 ) -> Result<(Worker<HostStore>, Files, Restored), ReopenError> {
     let mut found = Found::of(given)?;
     let log = wal::recover(&mut found).map_err(|error| ReopenError::of_wal(&error))?;
+    let newest = found.all.keys().rfind(|file| file.kind == Kind::Newest);
+    wal::check_newest(&log.tail, newest.map(|file| SegmentId(file.index))).map_err(|lost| {
+        let state = if lost.exists { "damaged at byte 0" } else { "missing" };
+        untrusted(format!("WAL {} is {state}", Kind::Segment.file(lost.segment.0)))
+    })?;
     found.read_trailers(log.birth)?;
     let image = found.complete(Kind::Image).last().map_or(0, |file| file.index);
     let chain = found.chain(image)?;
@@ -91,7 +96,7 @@ impl<'a> Found<'a> {
     }
 
     fn read_trailers(&mut self, birth: u64) -> Result<(), ReopenError> {
-        for (&file, bytes) in self.all.iter().filter(|(file, _)| file.kind != Kind::Segment) {
+        for (&file, bytes) in self.all.iter().filter(|(file, _)| file.kind.has_trailer()) {
             if birth == 0 {
                 return Err(untrusted(format!("{file} exists, but the WAL is missing")));
             }
@@ -115,7 +120,7 @@ impl<'a> Found<'a> {
     }
 
     fn is_incomplete(&self, file: FileId) -> bool {
-        file.kind != Kind::Segment && !self.trailers.contains_key(&file)
+        file.kind.has_trailer() && !self.trailers.contains_key(&file)
     }
 
     /// The image with this index, unless that is 0, and its deltas.

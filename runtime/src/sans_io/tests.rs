@@ -91,3 +91,42 @@ fn a_large_store_is_written_in_steps_and_is_whole_once_it_is_synced() {
     assert!(is_synced && steps > 3);
     assert!(disk.0.into_keys().eq([Kind::Segment, Kind::Image].map(|kind| kind.file(1).number())));
 }
+
+#[test]
+fn the_loss_of_the_newest_segment_is_refused() {
+    let mut log = Log::new(&Tail::default(), 4096);
+    let mut disk = Disk::default();
+    let mut files = Files::default();
+    files.record_newest();
+    for segment in 1..=2 {
+        log.open_segment(Checkpoint { birth: 7, ..Checkpoint::default() });
+        files.append(&log.seal().unwrap());
+        disk.carry_out(&mut files);
+        let mut contents = disk.contents();
+        assert!(reopen(&contents, &Limits::default()).is_ok());
+
+        contents.remove(&segment);
+        let error = reopen(&contents, &Limits::default()).err().unwrap().to_string();
+        assert!(error.contains(&format!("WAL file {segment:016x} is missing")), "{error}");
+    }
+    assert!(disk.0.into_keys().eq([1, 2, 0x0340_0000_0000_0002]));
+}
+
+#[test]
+fn the_newest_segment_is_recorded_between_its_sync_and_its_report() {
+    let mut log = Log::new(&Tail::default(), 4096);
+    log.open_segment(Checkpoint::default());
+    let mut files = Files::default();
+    files.record_newest();
+    files.append(&log.seal().unwrap());
+    let newest = Kind::Newest.file(1).number();
+    let expected = [
+        FileEffect::Sync { file: Some(1), token: 1 },
+        FileEffect::Sync { file: None, token: 2 },
+        FileEffect::Write { file: newest, offset: 0, data: vec![0] },
+        FileEffect::Sync { file: Some(newest), token: 3 },
+        FileEffect::Sync { file: None, token: 4 },
+    ];
+    assert_eq!(files.take_effects()[1..], expected);
+    assert!(files.on_synced(3).is_none() && files.on_synced(4).is_some());
+}

@@ -72,6 +72,7 @@ pub(crate) struct Setup<'a> {
     pub(crate) timeout: Duration,
     pub(crate) is_extended: bool,
     pub(crate) has_flow_control: bool,
+    pub(crate) records_newest: bool,
     /// The contents of the files by number; `None` unless the member is durable.
     pub(crate) files: Option<BTreeMap<u64, &'a [u8]>>,
 }
@@ -86,13 +87,17 @@ pub(crate) struct HostInput<'a> {
 
 impl Machine {
     pub(crate) fn new(setup: Setup<'_>) -> Result<Self, Fault> {
-        let Setup { config, seed, now, timeout, is_extended, has_flow_control, files } = setup;
-        let (storage, restored) = match files {
+        let Setup { config, seed, now, timeout, is_extended, has_flow_control, records_newest, files } = setup;
+        let (mut storage, restored) = match files {
             Some(files) => Storage::open(&files, &config.limits)
                 .map_err(|error| Fault::new(RING_IO, error.to_string()))?,
             None => (Storage::in_memory(&config.limits), Restored::default()),
         };
         let world = HostWorld::new(storage, &config, has_flow_control);
+        if records_newest && let Some(files) = storage.files() {
+            files.record_newest();
+        }
+        let world = HostWorld::new(storage, &config.cluster);
         let name = config.name.clone();
         let tags = config.tags.clone();
         let wall = Now::default();
