@@ -4,12 +4,13 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use libring::{Diagnostics, Error, Failure, OpenError, RequestFailure, SemaphoreError, TopicError};
 use serde_json::{Map, Value};
 use tracing::Level;
 
+use crate::outlet::Outlet;
 use crate::text::{escape, escape_lines, json_text};
 
 /// Why a command ends early.
@@ -190,8 +191,26 @@ const CALL_BYTES_MAX: usize = 400;
 
 /// Writes one line of commentary to stderr, ignoring errors.
 pub(crate) fn aside(text: &str) {
-    drop(io::stderr().write_all(format!("{}\n", escape_lines(text)).as_bytes()));
+    STDERR.send(format!("{}\n", escape_lines(text)).as_bytes());
 }
+
+/// Gives the queued output some time before the process exits.
+pub(crate) fn drain_output() {
+    for outlet in [&STDOUT, &STDERR] {
+        outlet.drain(Duration::from_secs(2));
+    }
+}
+
+/// A member's events. The results of calls do not pass here, because they must never be dropped.
+pub(crate) static STDOUT: Outlet = Outlet::new(
+    |line| drop(io::stdout().write_all(line)),
+    |count| warn(&format!("stdout was not read in time; lines dropped: {count}")),
+);
+/// Log output, warnings and errors.
+pub(crate) static STDERR: Outlet = Outlet::new(
+    |line| drop(io::stderr().write_all(line)),
+    |count| warn(&format!("stderr was not read in time; lines dropped: {count}")),
+);
 
 /// Whether this process writes JSON lines to stderr.
 pub(crate) fn is_json() -> bool {

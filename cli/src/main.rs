@@ -24,6 +24,7 @@
 //! | layer | module | contents |
 //! |---|---|---|
 //! | 0 | `text` | decoding of input files, escaping of output |
+//! | 0 | `outlet` | output that cannot block a long-running command |
 //! | 0 | `exit` | exit codes, and messages on stderr |
 //! | 1 | `flags` | flags that subcommands share, and the parsers of their values |
 //! | 1 | `output` | results, tables and events on stdout; log output |
@@ -39,6 +40,7 @@ mod command;
 mod connect;
 mod exit;
 mod flags;
+mod outlet;
 mod output;
 mod process;
 mod text;
@@ -67,10 +69,9 @@ fn main() -> ExitCode {
         true => guard::run(words),
         false => args::parse(std::env::args_os()).and_then(run),
     };
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(stop) => stop.report(),
-    }
+    let code = result.map_or_else(Stop::report, |()| ExitCode::SUCCESS);
+    exit::drain_output();
+    code
 }
 
 fn run(cli: Cli) -> Result<(), Stop> {

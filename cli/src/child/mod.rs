@@ -222,6 +222,8 @@ impl Running<'_> {
     fn on_notice(&mut self, notice: Notice) {
         let what = self.what;
         self.is_lost |= notice == Notice::Stopping;
+        // A stalled reader must not delay the stop of the command.
+        crate::exit::STDERR.detach();
         warn(&match notice {
             Notice::Started => return,
             Notice::Stopping => format!("{what} is lost: the command is stopped"),

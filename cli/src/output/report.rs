@@ -2,7 +2,7 @@
 //! as JSON lines.
 
 use std::fmt;
-use std::io::{self, IsTerminal};
+use std::io::{self, IsTerminal, Write};
 use std::sync::atomic::Ordering;
 
 use serde_json::{Map, Value, json};
@@ -13,15 +13,13 @@ use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer};
 
-use crate::exit::{self, Code, IS_JSON, Stop, is_json, json_line};
+use crate::exit::{self, Code, IS_JSON, STDERR, STDOUT, Stop, is_json, json_line};
 use crate::flags::Log;
-use crate::{output, text};
+use crate::text;
 
-/// Prints events. A reader that closes stdout does not stop the member.
+/// Prints events. A reader that stalls or closes stdout does not stop the member.
 #[derive(Debug)]
-pub(crate) struct Report {
-    is_closed: bool,
-}
+pub(crate) struct Report(());
 
 /// One event.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,14 +37,16 @@ impl Report {
     pub(crate) fn start(log: &Log, json: bool) -> Result<Self, Stop> {
         let filter = EnvFilter::try_new(&log.log)
             .map_err(|e| Stop::new(Code::Usage, format!("--log \"{}\": {e}", log.log)))?;
+        STDOUT.detach();
+        STDERR.detach();
         IS_JSON.store(json, Ordering::Relaxed);
         let text = tracing_subscriber::fmt::layer().with_ansi(io::stderr().is_terminal());
-        let format = if json { JsonLines.boxed() } else { text.with_writer(io::stderr).boxed() };
+        let format = if json { JsonLines.boxed() } else { text.with_writer(|| Queued).boxed() };
         // Filter out the library's "majority lost" line. `Report::event` logs that event instead,
         // with a rate limit for a member whose connections flap.
         let others = filter_fn(|event| event.name() != "majority lost");
         tracing_subscriber::registry().with(format).with(filter).with(others).init();
-        let mut report = Self { is_closed: false };
+        let mut report = Self(());
         if let Some(word) = mistyped_level(&log.log) {
             let text = format!(
                 "the log filter \"{word}\" is not a level, so it selects a module of that name: \
@@ -82,7 +82,21 @@ impl Report {
             true => json_line(*level, text.trim(), Map::from_iter([("event".into(), json!(kind))])),
             false => text::escape_lines(text),
         };
-        self.is_closed = self.is_closed || output::line(line).is_err();
+        STDOUT.send(format!("{line}\n").as_bytes());
+    }
+}
+
+/// Queues log output for stderr. Each write is one whole line.
+struct Queued;
+
+impl Write for Queued {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        STDERR.send(line);
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 
@@ -102,6 +116,7 @@ impl<S: Subscriber> Layer<S> for JsonLines {
 
 /// Prints the library's warnings about topics and procs, and no other log output.
 pub(crate) fn show_topic_warnings() {
+    STDERR.detach();
     let filter = filter_fn(|metadata| metadata.target() == "libring::procs");
     let filter = filter.with_max_level_hint(LevelFilter::WARN);
     tracing_subscriber::registry().with(Warnings.with_filter(filter)).init();
