@@ -13,6 +13,7 @@ mod crash_points;
 mod data_dir;
 mod dev;
 mod expect;
+mod files;
 mod formats;
 mod handlers;
 mod kill_holder;
