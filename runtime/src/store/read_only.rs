@@ -64,7 +64,8 @@ impl Aside {
 impl Drop for Aside {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.dir) {
-            tracing::warn!(dir = %self.dir.display(), %error, "cannot remove a temporary directory");
+            let dir = self.dir.display();
+            tracing::warn!(%dir, %error, "cannot remove a temporary directory");
         }
     }
 }
