@@ -226,8 +226,10 @@ async fn a_member_whose_disk_fails_halts() {
     p.put("k", "v").await.unwrap();
     std::fs::remove_dir_all(dir.path().join("log")).unwrap(); // The next rollover fails.
     let error = loop {
-        if let Err(error) = p.put("k", vec![0; 1024]).await {
-            break error;
+        match p.put("k", vec![0; 1024]).await {
+            // The member may notice the removal first. Its refusals fill the segment too.
+            Ok(_) | Err(Error::Failed(Failure::DiskFull(_))) => {}
+            Err(error) => break error,
         }
     };
     // The node also writes between two puts. If such a write fails, the next put is not sent.

@@ -76,6 +76,8 @@ fn a_member_reports_removed_files_and_can_still_be_backed_up() {
         remove(&members.data(0)).unwrap();
         let line = members.program(0).wait_line("was removed or replaced");
         assert!(line.contains("ERROR") && line.contains("take a backup"), "{line}");
+        drop(members.program(0).wait_line("is sick"));
+        members.run(&["kv", "put", "late", "2"]).refused(5, &["were removed"]);
         assert_eq!(members.run(&["kv", "get", "early"]).ok(), "1\n");
         members.run(&["backup", members.dir().join("saved").to_str().unwrap()]).ok();
     }

@@ -335,8 +335,12 @@ pub unsafe extern "C" fn ring_core_free(c: *mut ring_core_t) {
 /// # Safety
 /// Every view in `o` meets the requirements of [`raw::bytes`].
 unsafe fn read_setup<'a>(o: &ring_core_options_t) -> Result<Setup<'a>, Fault> {
-    let unknown =
-        o.flags & !(NODE_FLAGS | RING_CORE_DURABLE | RING_CORE_EXTENDED | RING_CORE_FLOW_CONTROL | RING_CORE_NEWEST);
+    let unknown = o.flags
+        & !(NODE_FLAGS
+            | RING_CORE_DURABLE
+            | RING_CORE_EXTENDED
+            | RING_CORE_FLOW_CONTROL
+            | RING_CORE_NEWEST);
     if unknown != 0 {
         return Err(Fault::invalid(format!("ring_core_options_t: unknown flags {unknown:#x}")));
     }

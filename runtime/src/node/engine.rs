@@ -213,7 +213,7 @@ impl Engine {
                     }
                 }
                 Item::Disk(disk) => report_disk(&mut self.node, &self.world.shared, disk),
-                Item::DirectoryLost => {}
+                Item::DirectoryLost => self.node.note_lost_directory(now.instant),
                 Item::CompactWal { bytes_min } => self.node.compact_wal(bytes_min),
                 Item::Input(input) => self.node.handle(now, input),
                 Item::Track(tracking) => self.world.tracks.begin(&mut self.node, tracking),

@@ -15,6 +15,7 @@
 
 #define CONNECTIONS_MAX 200 // Leaves descriptors for files, within macOS's default limit of 256.
 #define RESERVED_FOR_DIALING 32
+#define BUFFER_BYTES_MAX (64 << 20) // Only without flow control can a buffer grow that far.
 #define TIMEOUT_NS (UINT64_C(5000) * NS_PER_MS)
 #define DATAGRAMS_PER_ROUND 64
 #define IP_TEXT_MAX 64
@@ -165,9 +166,10 @@ void network_connect(ring_bytes_t address, uint64_t token) {
   }
 }
 
-/* Makes room for `extra` bytes after `end`. The member's flow control bounds the buffer. */
+/* Makes room for `extra` bytes after `end`. Fails if the peer is too far behind. */
 static bool reserve(connection_t *connection, size_t extra) {
   size_t unsent = connection->end - connection->start;
+  if (unsent + extra > BUFFER_BYTES_MAX) return false;
   if (connection->end + extra <= connection->capacity) return true;
   size_t capacity = 2 * (unsent + extra);
   uint8_t *buffer = malloc(capacity);
@@ -215,8 +217,8 @@ static void send_buffer(connection_t *connection) {
       return;
     }
     connection->start += (size_t)sent;
-    pass_input(
-        (ring_input_t){.kind = RING_IN_SENT, .peer = connection->peer, .token = (uint64_t)sent});
+    ring_input_t input = {.kind = RING_IN_SENT, .peer = connection->peer, .token = (uint64_t)sent};
+    if (has_flow_control) pass_input(input);
     if (connection->start < connection->end) return;
   }
   connection->start = 0;

@@ -87,17 +87,25 @@ pub(crate) struct HostInput<'a> {
 
 impl Machine {
     pub(crate) fn new(setup: Setup<'_>) -> Result<Self, Fault> {
-        let Setup { config, seed, now, timeout, is_extended, has_flow_control, records_newest, files } = setup;
+        let Setup {
+            config,
+            seed,
+            now,
+            timeout,
+            is_extended,
+            has_flow_control,
+            records_newest,
+            files,
+        } = setup;
         let (mut storage, restored) = match files {
             Some(files) => Storage::open(&files, &config.limits)
                 .map_err(|error| Fault::new(RING_IO, error.to_string()))?,
             None => (Storage::in_memory(&config.limits), Restored::default()),
         };
-        let world = HostWorld::new(storage, &config, has_flow_control);
         if records_newest && let Some(files) = storage.files() {
             files.record_newest();
         }
-        let world = HostWorld::new(storage, &config.cluster);
+        let world = HostWorld::new(storage, &config, has_flow_control);
         let name = config.name.clone();
         let tags = config.tags.clone();
         let wall = Now::default();
