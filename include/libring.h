@@ -14,6 +14,12 @@
  * needs no initialization, and may be NULL. After RING_OUTCOME_UNKNOWN or RING_PANICKED, an
  * operation may have taken effect.
  *
+ * UNWINDING. Every callback must return. A C++ exception that leaves one aborts the process, even
+ * with a `catch` around the call. Do not leave a callback with longjmp() or pthread_exit(), and do
+ * not pthread_cancel() a thread that calls the library.
+ *
+ * STACK. A thread that calls the library needs 64 KiB of free stack.
+ *
  * Byte streams, backups, transports and simulations are in ring.h, and work on the same node.
  */
 
@@ -1098,7 +1104,8 @@ RING_API void libring_iter_free(struct libring_iter_t *owned);
 /**
  * Runs `body` on this thread, and commits its steps if it returns RING_OK. Any other status, such
  * as LIBRING_ABORTED, aborts the transaction and is returned. `body` runs again if something that
- * it has read has changed, until the node's timeout.
+ * it has read has changed, until the node's timeout. An exception that leaves `body` aborts the
+ * process.
  */
 RING_API
 ring_status_t libring_transact(ring_node_t *node,

@@ -140,7 +140,7 @@ fn a_member_whose_output_is_not_read_serves_calls_and_stops() {
 /// A running member with two segments. The key `early` is in a table, and `late` only in the WAL.
 fn restarted_member() -> Members {
     let mut members = Members::new(1, 2);
-    members.set_env("RING_LOG", "error");
+    members.set_env("RING_LOG", "warn");
     members.start_all();
     members.run(&["kv", "put", "early", "1"]).ok();
     members.stop(0);

@@ -124,7 +124,7 @@ impl Operation {
             // The shard does not report which ref it has refused.
             Some(name) if self.has_other_refs => format!(
                 "{self}: the ref \"{name}\" or a later one is taken, or is given twice: get the \
-                 jobs by their refs, or remove them, in any queue of the topic"
+                 jobs by ref, or remove them, in any queue of the topic"
             ),
             Some(name) => format!(
                 "{self}: the ref \"{name}\" is taken: the job was added before, so get it by that \
