@@ -185,3 +185,7 @@ pub const NEWEST_JOBS: u8 = 9;
 pub const TOPIC_WIDE_REFS: u8 = 9;
 /// `Message::Health`, and a `Message::DiskFull` that names no command.
 pub const HEALTH_REPORTS: u8 = 9;
+/// `Body::SnapshotProbe`, which allows several chunks in flight.
+pub const SNAPSHOT_PROBES: u8 = 9;
+/// The store may compress its tables.
+pub const COMPRESSED_TABLES: u8 = 9;

@@ -199,6 +199,13 @@ impl<S: Store> Worker<S> {
         states.map(State::store_state).collect()
     }
 
+    /// The size of a group's state, by [`Store::approximate_bytes`].
+    #[must_use]
+    pub fn approximate_bytes(&self, group: GroupId) -> Option<u64> {
+        let prefix = &self.groups.get(&group)?.state.as_ref()?.prefix;
+        self.store.approximate_bytes(prefix, &key::after(prefix))
+    }
+
     /// The store.
     #[must_use]
     pub fn store(&self) -> &S {

@@ -132,6 +132,13 @@ pub trait Store: View {
         Ok(SyncNumber(0))
     }
 
+    /// Estimates the uncompressed bytes of the keys and values in `from..to`, without a scan. The
+    /// result may include dead data. `None` if the store has no estimate.
+    fn approximate_bytes(&self, from: &[u8], to: &[u8]) -> Option<u64> {
+        let _ = (from, to);
+        None
+    }
+
     /// Returns a snapshot of the current state.
     fn snapshot(&self) -> Self::Snapshot;
 
