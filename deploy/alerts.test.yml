@@ -341,6 +341,21 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'ring_transfers_restarted{job="ring", instance="a"}'
+        values: 1x60
+      - series: 'ring_transfers_restarted{job="other", instance="b"}'
+        values: 0x60
+    alert_rule_test:
+      - {eval_time: 0m, alertname: RingReplicaCannotKeepUp, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingReplicaCannotKeepUp
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ring}
+            exp_annotations:
+              summary: A replica cannot keep up with its shard's writes. See `ring status`.
+
+  - interval: 1m
+    input_series:
       - series: 'ring_disk_full{job="ring", instance="a"}'
         values: 1x60
       - series: 'ring_disk_full{job="ring", instance="b"}'

@@ -60,6 +60,13 @@ groups:
         annotations:
           summary: Leaders change often. Look for a slow disk, a busy CPU or packet loss.
 
+      - alert: RingReplicaCannotKeepUp
+        expr: sum by (job) (ring_transfers_restarted) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A replica cannot keep up with its shard's writes. See `ring status`.
+
       - alert: RingMemberStalled
         expr: ring_sick{cause=~"wal_stalled|store_stalled"} == 1
         for: 30s

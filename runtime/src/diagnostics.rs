@@ -5,6 +5,7 @@
 //! | this node | [`metrics`](crate::Node::metrics) | [`Metrics`] |
 //! | a member and its replicas | [`status`](crate::Node::status) | [`MemberStatus`] |
 //! | latencies, throughput and sickness | [`activity`](crate::Node::activity) | [`Activity`] |
+//! | each shard's size and calls | [`shard_loads`](crate::Node::shard_loads) | [`ShardLoad`] |
 //! | a member's disk | [`disk_usage`](crate::Node::disk_usage) | [`DiskUsage`] |
 //! | the placement of shards | [`registry`](crate::Node::registry) | [`Table`] |
 //! | a partition | [`info`](crate::Partition::info) | [`Info`] |
@@ -17,7 +18,7 @@
 pub use ring_core::disk::{DiskLevel, DiskSpace};
 pub use ring_core::ids::{Boot, GroupId, LogIndex, ReplicaId, Term};
 pub use ring_core::membership::Counters as GossipCounts;
-pub use ring_core::node::Sickness;
+pub use ring_core::node::{Sickness, Transfer, TransferPhase};
 pub use ring_core::raft::Loss;
 pub use ring_core::raft::message::Replica;
 pub use ring_core::raft::message::Role;
@@ -44,7 +45,9 @@ pub use crate::net::{Connections, DatagramCounts};
 pub use crate::node::activity::Activity;
 pub use crate::node::compaction::{Compaction, DiskUsage};
 pub use crate::node::diagnostics::Diagnostics;
+pub use crate::node::load::ShardLoad;
 pub use crate::node::metrics::Metrics;
+pub use crate::node::transfers::explain_transfer;
 pub use crate::node::view::View;
 pub use crate::partition::Info;
 pub use crate::shared::calls::CallCounts;

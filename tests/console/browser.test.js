@@ -81,6 +81,28 @@ async function namesAreTextAndAnEditIsACompareAndSet(page) {
 }
 
 /** @param {Page} page */
+async function theLargestShardAndATransferAreShown(page) {
+  await ring('queue', 'add', 'large', 'x'.repeat(100_000));
+  const { shard } = JSON.parse(await ring('queue', 'status', 'large', '--json'));
+  await press(page, 'link', 'Load');
+  await press(page, 'link', 'Largest first');
+  const name = new RegExp(`^${shard} dev-\\d \\d+ [\\d.]+ KiB`);
+  await page.getByRole('row').nth(1).and(page.getByRole('row', { name })).waitFor();
+
+  // On loopback, a real transfer ends before the page can show it.
+  const transfers = [{
+    shard, from: 'dev-1', to: 'dev-2', phase: 'snapshot', snapshot_bytes: 1024, behind_bytes: 0,
+    receive_rate: 10, write_rate: 20, restarts: 1,
+  }];
+  const json = { ...await (await page.waitForResponse('**/read/overview')).json(), transfers };
+  await page.route('**/read/overview', (route) => route.fulfill({ json }));
+  const row = /cannot keep up 1.0 KiB of about .* 10 B\/s 20 B\/s/;
+  await page.getByRole('row', { name: row }).waitFor();
+  await page.unrouteAll({ behavior: 'wait' });
+  await page.getByText('cannot keep up').waitFor({ state: 'detached' });
+}
+
+/** @param {Page} page */
 async function aProcResumesAndDeadLettersAreReplayed(page) {
   await Promise.all([failOnce('mail', 'send'), failOnce('jobs', 'work', '--dead-letter', 'dead')]);
   await press(page, 'link', 'Procs');
@@ -287,6 +309,7 @@ test('the console of `ring dev`', { timeout: 180_000 }, async (t) => {
   await jobsAreTextAndAreRetriedAndRemoved(page);
   await endedJobsAreListedNewestFirst(page);
   await aFamilyIsShownRetriedAndCancelled(page);
+  await theLargestShardAndATransferAreShown(page);
   await anotherOriginIsRefused(await browser.newPage(), url);
   await aFailoverIsShown(page);
   await aMemberThatIsDownIsRemoved(page);

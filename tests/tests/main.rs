@@ -29,6 +29,7 @@ mod refused;
 mod requests;
 mod semaphore;
 mod serve;
+mod shard_load;
 mod shared_builds;
 mod sick;
 mod tidy;

@@ -34,6 +34,9 @@ fn a_member_with_a_hung_read_hands_over_and_recovers() {
         assert!(found.expect("another member serves the read").is_some());
     }
     assert_reported(&members, Sickness::StoreStalled);
+    let client = runtime.block_on(members.client());
+    let loads = runtime.block_on(client.shard_loads(MemberId(1))).expect("it omits the sizes");
+    assert!(loads.len() == 3 && loads.iter().all(|load| load.bytes.is_none()), "{loads:?}");
     runtime.block_on(partition.put("k", "v")).expect("another member leads");
 
     fs::remove_file(&hang).expect("the file exists");

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use ring_core::call::Failure;
 use ring_core::ids::{GroupId, MemberId, len_u64};
-use ring_core::node::{Sickness, View};
+use ring_core::node::{Sickness, Transfer, View};
 
-use super::Node;
 use super::compaction::field;
 use super::metrics::look;
+use super::{Node, transfers};
 use crate::error::Error;
 use crate::request::{INFO, Request};
 use crate::shared::Shared;
@@ -40,10 +40,13 @@ pub struct Activity {
     pub under_replicated: u64,
     /// Why this member cannot do its work, if it is sick. Releases before 0.6.0 report `None`.
     pub sickness: Option<Sickness>,
+    /// At most 64 of the replicas that this member is bringing up to date as their leader. Those
+    /// that cannot keep up come first. Releases before 0.6.0 report none.
+    pub transfers: Vec<Transfer>,
 }
 
 impl Node {
-    /// Returns the latencies, throughput and sickness of a member, which may be this one.
+    /// Returns the latencies, throughput, sickness and transfers of this or another member.
     ///
     /// # Errors
     /// [`Failure::Older`] if the member runs release 0.2.0 or older. See also [`Node::request`].
@@ -56,9 +59,11 @@ impl Node {
 impl Activity {
     pub(crate) async fn of(shared: &Shared) -> Result<Self, Error> {
         let replication = shared.events.replication().unwrap_or(0);
-        let (under_replicated, sickness) =
-            look(shared, move |view, _| (under_replicated(view, replication), view.sickness()))
-                .await?;
+        let (under_replicated, sickness, transfers) = look(shared, move |view, _| {
+            let transfers = transfers::select(view.transfers());
+            (under_replicated(view, replication), view.sickness(), transfers)
+        })
+        .await?;
         let meters = &shared.meters;
         let (read_calls, write_calls) = shared.calls.latencies();
         let sync = *meters.sync.lock();
@@ -73,6 +78,7 @@ impl Activity {
             leader_changes: meters.leader_changes.load(Ordering::Relaxed),
             under_replicated,
             sickness,
+            transfers,
         })
     }
 
@@ -93,8 +99,9 @@ impl Activity {
         format!(
             "\"reads_served\":{reads_served},\"writes_served\":{writes_served},\
              \"leader_changes\":{leader_changes},\"under_replicated\":{under_replicated},\
-             \"sickness\":{sickness},{}",
-            histograms.join(",")
+             \"sickness\":{sickness},{},{}",
+            histograms.join(","),
+            transfers::json(&self.transfers)
         )
     }
 
@@ -116,6 +123,7 @@ impl Activity {
             leader_changes: field(json, "leader_changes")?,
             under_replicated: field(json, "under_replicated")?,
             sickness: Sickness::ALL.iter().copied().find(|it| it.code() == code.trim_matches('"')),
+            transfers: transfers::parse(json).unwrap_or_default(),
         })
     }
 }
@@ -154,9 +162,17 @@ mod tests {
             leader_changes: 7,
             under_replicated: 8,
             sickness: Some(Sickness::StoreSlow),
+            transfers: vec![Transfer::new(GroupId(9), MemberId(10))],
         };
         let older = r#"{"id":"1","name":"\"sync_buckets\":[7]","version":"0.2.0","routes":3"#;
         assert_eq!(Activity::parse(&format!("{older},{}}}", activity.json())), Some(activity));
         assert_eq!(Activity::parse(&format!("{older}}}")), None);
+    }
+
+    #[test]
+    fn the_activity_of_release_0_5_has_no_transfers() {
+        let json = Activity::default().json();
+        let older = json.strip_suffix(",\"transfers\":[]").unwrap();
+        assert_eq!(Activity::parse(older), Some(Activity::default()));
     }
 }

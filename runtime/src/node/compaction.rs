@@ -202,6 +202,12 @@ pub(super) fn field<T: FromStr>(json: &str, name: &str) -> Option<T> {
     rest.split([',', '}']).next()?.parse().ok()
 }
 
+/// Splits a field that is an array of flat objects, whose strings contain no brackets or braces.
+pub(super) fn objects<'a>(json: &'a str, name: &str) -> Option<Vec<&'a str>> {
+    let (_, rest) = json.split_once(&format!("\"{name}\":["))?;
+    Some(rest.split_once(']')?.0.split_terminator('}').collect())
+}
+
 /// A level is reported as its index in this list.
 const LEVELS: [DiskLevel; 4] =
     [DiskLevel::Normal, DiskLevel::Full, DiskLevel::Critical, DiskLevel::Exhausted];

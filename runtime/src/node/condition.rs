@@ -1,11 +1,13 @@
-//! Decides when changes of a member's disk level and sickness are logged.
+//! Decides when changes of a member's disk level, sickness and transfers are logged.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ring_core::disk::{DiskLevel, DiskSpace};
-use ring_core::node::{Sickness, View};
+use ring_core::node::{Sickness, Transfer, View};
 use ring_core::time::Instant;
+
+use super::transfers::explain_transfer;
 
 /// A member's condition, as it was last logged.
 pub(super) struct Condition {
@@ -13,6 +15,7 @@ pub(super) struct Condition {
     sickness: Option<Sickness>,
     /// When each cause was last logged, by its code.
     warned_at: BTreeMap<&'static str, Instant>,
+    transfer_warned_at: Option<Instant>,
 }
 
 /// A change that is due to be logged.
@@ -22,11 +25,17 @@ pub(super) enum Change {
     HasRoom(DiskSpace),
     Sick(Sickness),
     Recovered,
+    CannotKeepUp(Transfer),
 }
 
 impl Condition {
     pub(super) fn new() -> Self {
-        Self { disk_level: DiskLevel::Normal, sickness: None, warned_at: BTreeMap::new() }
+        Self {
+            disk_level: DiskLevel::Normal,
+            sickness: None,
+            warned_at: BTreeMap::new(),
+            transfer_warned_at: None,
+        }
     }
 
     pub(super) fn on_disk(&mut self, view: View<'_>) -> Option<Change> {
@@ -52,6 +61,20 @@ impl Condition {
         self.sickness = sickness;
         Some(sickness.map_or(Change::Recovered, Change::Sick))
     }
+
+    /// Returns the transfer that has restarted most often, at most once in `WARNING_PAUSE`.
+    pub(super) fn on_transfers(
+        &mut self,
+        now: Instant,
+        transfers: impl Iterator<Item = Transfer>,
+    ) -> Option<Transfer> {
+        if self.transfer_warned_at.is_some_and(|at| now.since(at) < WARNING_PAUSE) {
+            return None;
+        }
+        let worst = transfers.filter(|it| it.restarts > 0).max_by_key(|it| it.restarts)?;
+        self.transfer_warned_at = Some(now);
+        Some(worst)
+    }
 }
 
 impl Change {
@@ -74,6 +97,12 @@ impl Change {
             Self::Recovered => {
                 tracing::info!(target: "libring::health", "member {name:?} is no longer sick");
             }
+            Self::CannotKeepUp(transfer) => tracing::warn!(
+                target: "libring::health",
+                restarts = transfer.restarts,
+                "member {name:?} {}",
+                explain_transfer(&transfer).unwrap_or_default()
+            ),
         }
     }
 }
@@ -88,7 +117,30 @@ const WARNING_PAUSE: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 mod tests {
+    use ring_core::ids::{GroupId, MemberId};
+
     use super::*;
+
+    #[test]
+    fn one_restarted_transfer_is_logged_each_minute() {
+        let transfer = |restarts: u32| {
+            let mut transfer = Transfer::new(GroupId(1), MemberId(2));
+            transfer.restarts = restarts;
+            transfer
+        };
+        let mut condition = Condition::new();
+        for (seconds, restarts, expected) in [
+            (0, [0, 0], None),
+            (1, [2, 1], Some(2)),
+            (60, [3, 1], None),
+            (61, [0, 1], Some(1)),
+            (200, [0, 0], None),
+        ] {
+            let now = Instant(0) + Duration::from_secs(seconds);
+            let logged = condition.on_transfers(now, restarts.into_iter().map(transfer));
+            assert_eq!(logged, expected.map(transfer), "at {seconds} s");
+        }
+    }
 
     #[test]
     fn each_cause_of_sickness_is_logged_at_most_once_a_minute() {

@@ -30,7 +30,7 @@ use ring_core::wire::Message;
 use ring_core::wire::message::Refusal;
 
 use super::commit_timer::CommitTimer;
-use super::condition::Condition;
+use super::condition::{Change, Condition};
 use super::connection::Net;
 use super::upgrade::Finalizations;
 use crate::data_dir::quarantine;
@@ -346,6 +346,12 @@ impl Engine {
         for change in disk.into_iter().chain(self.condition.on_health(now, sickness)) {
             let name = self.world.shared.options.name.clone();
             self.world.log(move || change.log(&name));
+        }
+        let view = self.node.view();
+        if let Some(transfer) = self.condition.on_transfers(now, view.transfers()) {
+            let receiver = view.registered().into_iter().find(|it| it.id == transfer.member);
+            let name = receiver.map_or_else(|| transfer.member.to_string(), |it| it.name);
+            self.world.log(move || Change::CannotKeepUp(transfer).log(&name));
         }
     }
 

@@ -123,6 +123,7 @@ pub(super) async fn scrape(shared: &Shared) -> Result<String, Error> {
     if shared.me.get().is_some() {
         text.0 = measure(shared).await?.to_prometheus();
         text.activity(&Activity::of(shared).await?);
+        text.0.push_str(&look(shared, |view, _| transfer_metrics(view)).await?);
         let (topics, procs) = look(shared, |view, _| view.fullest_shards()).await?;
         let help = "Topics of the fullest shard that this member leads; 65,536 are allowed";
         text.gauge("ring_shard_topics_max", help, topics.into());
@@ -144,6 +145,17 @@ pub(super) async fn scrape(shared: &Shared) -> Result<String, Error> {
     text.head("ring_build_info", "gauge", "Always 1; the label is the library's version");
     text.sample("ring_build_info", concat!("{version=\"", env!("CARGO_PKG_VERSION"), "\"}"), 1);
     Ok(text.0)
+}
+
+fn transfer_metrics(view: View<'_>) -> String {
+    let mut text = Text::default();
+    let help = "Replicas that this member is bringing up to date";
+    text.gauge("ring_transfers", help, len_u64(view.transfers().count()));
+    let restarted = view.transfers().filter(|transfer| transfer.restarts > 0).count();
+    text.gauge("ring_transfers_restarted", "Of those, unable to keep up", len_u64(restarted));
+    let help = "Bytes of Raft entries kept in the store for replicas that are behind";
+    text.gauge("ring_spooled_bytes", help, view.spooled_bytes());
+    text.0
 }
 
 /// Queries core for its metrics and adds the runtime's counters.

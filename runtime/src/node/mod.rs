@@ -9,7 +9,8 @@
 //! | `datagrams`, `resolve` | the tasks that carry UDP datagrams; repeated host name lookups |
 //! | `view`, `metrics`, `diagnostics` | the membership view, metrics, causes of failed calls |
 //! | `activity`, `commit_timer` | latencies and throughput; the timing of commits |
-//! | `condition` | the log output about a full disk or a sick member |
+//! | `condition` | the log output about a full disk, a sick member or a restarted transfer |
+//! | `load`, `transfers` | each shard's size and calls; the replicas that are catching up |
 //! | `placements` | the placements of the hash ring that clients share |
 //! | `fetch` | the call in flight of a scan, a watch or another reader |
 //! | `retry` | the calls that may take several attempts |
@@ -29,6 +30,7 @@ pub(crate) mod diagnostics;
 mod engine;
 pub(crate) mod fetch;
 mod http;
+pub(crate) mod load;
 pub(crate) mod metrics;
 pub(crate) mod opening;
 mod placements;
@@ -39,6 +41,7 @@ mod starting;
 mod stopped;
 mod submit;
 pub(crate) mod threads;
+pub(crate) mod transfers;
 mod upgrade;
 pub(crate) mod view;
 

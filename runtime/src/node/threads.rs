@@ -210,6 +210,10 @@ fn new_core(config: Config, restored: Restored, shared: &Shared) -> Result<Node,
     // handler.
     node.serve_requests();
     node.set_calendar(Zones::of(shared).calendar());
+    // Only a store on disk has a handle. A spool in any other store would fill the memory.
+    if shared.store.get().is_some() {
+        node.enable_spools();
+    }
     // The attempts of a custom transport may be slow and costly.
     if shared.options.transport.is_some() {
         node.dial_one_at_a_time();
@@ -293,6 +297,7 @@ impl Threads {
         S::Snapshot: Send,
     {
         let (tasks, shared) = (Arc::clone(&self.tasks), Arc::clone(&self.shared));
+        shared.shard_sizes.tasks.get_or_init(|| Arc::clone(&tasks));
         Box::pin(async move { store::run(worker, &place, &tasks, &shared).await })
     }
 

@@ -12,9 +12,9 @@ use ring_core::ids::len_u64;
 use ring_core::ring::slot_of;
 
 use super::{HandleError, Handler, HandlerError, Incoming, Response, StreamWriter};
-use crate::node::Inner;
 use crate::node::activity::Activity;
 use crate::node::compaction::DiskState;
+use crate::node::{Inner, load};
 use crate::shared::Shared;
 use crate::sys::locks::Mutex;
 use crate::sys::platform::{self, Memory};
@@ -22,7 +22,7 @@ use crate::sys::platform::{self, Memory};
 /// Reports the process's memory use in bytes: `{"resident":…,"virtual":…}`.
 const MEMORY: &str = "monitoring/memory";
 /// Reports the member's id, name, cluster, library version, address, number of routes, disk usage
-/// and [`Activity`].
+/// and [`Activity`]. With the body `shards`, it adds each shard's size and call counter.
 pub(crate) const INFO: &str = "monitoring/info";
 /// Starts a full compaction or reports its progress.
 pub(crate) const COMPACT: &str = "monitoring/compact";
@@ -110,11 +110,17 @@ async fn info(incoming: Incoming) -> Result<Response, HandlerError> {
     let shared = shared_of(&incoming)?;
     let disk = DiskState::of(&shared).await?.json();
     let activity = Activity::of(&shared).await?.json();
+    let loads = if incoming.body()[..] == *load::SHARDS.as_bytes() {
+        let loads = load::measure(&shared).await?;
+        format!(",{}", load::json(&loads))
+    } else {
+        String::new()
+    };
     let node = incoming.node().ok_or_else(gone)?;
     let address = node.address().map_or_else(|| "null".to_owned(), |a| quoted(&a.to_string()));
     Ok(Response::new(format!(
         "{{\"id\":{},\"name\":{},\"cluster\":{},\"version\":{},\"address\":{address},\
-         \"routes\":{},{disk},{activity}}}",
+         \"routes\":{},{disk},{activity}{loads}}}",
         quoted(&node.whoami().to_string()),
         quoted(&shared.options.name),
         quoted(&shared.options.cluster),

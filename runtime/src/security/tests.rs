@@ -387,6 +387,7 @@ async fn a_member_drops_forbidden_calls_of_an_unchecked_client() {
 
     assert_eq!(reader.partition("p").get("k").await.unwrap().unwrap().value, "v");
     reader.request_to(id, Request::new("monitoring/info")).await.unwrap();
+    assert!(reader.shard_loads(id).await.unwrap().iter().any(|load| load.calls > 0));
     assert_eq!(writer.status(id).await.unwrap().stays, None, "it has not asked to leave");
     assert_eq!(member.connections().accepted, 2, "no connection was lost");
 }

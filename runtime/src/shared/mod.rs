@@ -14,6 +14,7 @@
 //! | `client_ids`, `rejections` | client ids bound to certificates; recent rejected connections |
 //! | `meters` | latency histograms and throughput counters |
 //! | `store_control` | the store's size and full compaction |
+//! | `shard_sizes` | queries to the store thread for the size of each replica |
 
 pub(crate) mod calls;
 pub(crate) mod client_ids;
@@ -26,6 +27,7 @@ pub(crate) mod observer;
 pub(crate) mod rejections;
 pub(crate) mod request_command;
 pub(crate) mod resolved;
+mod shard_sizes;
 pub(crate) mod store_control;
 pub(crate) mod stream_state;
 pub(crate) mod tracks;
@@ -50,6 +52,7 @@ use self::health::Health;
 use self::inbox::Inbox;
 use self::meters::Meters;
 use self::rejections::Rejections;
+use self::shard_sizes::ShardSizes;
 use self::store_control::StoreControl;
 use crate::error::Error;
 use crate::logger::Logger;
@@ -104,6 +107,7 @@ pub(crate) struct Shared {
     pub(crate) root: OnceLock<PathBuf>,
     /// A handle to the store in the data directory.
     pub(crate) store: OnceLock<Box<dyn StoreControl>>,
+    pub(crate) shard_sizes: ShardSizes,
     /// The cluster's data format, as of core's last turn.
     pub(crate) format: AtomicU8,
     /// Whether another cluster has the members' addresses, as of core's last turn.
@@ -160,6 +164,7 @@ impl Shared {
             sealed: AtomicBool::new(false),
             root: OnceLock::new(),
             store: OnceLock::new(),
+            shard_sizes: ShardSizes::default(),
             format: AtomicU8::new(1),
             blocking_disk: Mutex::new(None),
             zones: Default::default(),

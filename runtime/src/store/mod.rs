@@ -119,6 +119,7 @@ pub(crate) async fn run<S: Upkept<Snapshot: Send> + Send>(
             if !answer(done, place, shared) || closed {
                 return;
             }
+            shared.shard_sizes.serve(&worker);
         }
     }));
     if let Err(panic) = worked.await {

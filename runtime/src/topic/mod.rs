@@ -37,7 +37,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ring_core::call::{Action, Reply, TopicAction};
-use ring_core::ids::len_u64;
+use ring_core::ids::{GroupId, len_u64};
+use ring_core::ring::home_shard;
 use ring_core::shard::command::show_name;
 use ring_core::shard::topic::command::{Excess, Retention, TopicCommand, TopicError, TopicOutcome};
 use ring_core::shard::topic::id::LogId;
@@ -129,6 +130,14 @@ impl Topic {
     #[must_use]
     pub fn with_deadline(self, deadline: Duration) -> Self {
         Self { node: self.node.allowing(Some(deadline)), deadline, ..self }
+    }
+
+    /// The shard that holds the topic, and the queue of the same name. This makes no call.
+    #[must_use]
+    pub fn shard(&self) -> GroupId {
+        let genesis = self.node.inner.shared.events.genesis();
+        let shards = genesis.expect("a node that is up knows its cluster").shards;
+        home_shard(self.name.as_bytes(), shards)
     }
 
     /// The topic's name.

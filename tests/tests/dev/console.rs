@@ -229,6 +229,18 @@ async fn the_pages_of_each_list_contain_every_row_once() {
 }
 
 #[test]
+fn the_load_of_each_shard_is_listed() {
+    let user = User::new();
+    let (_dev, console) = user.cluster_of_one();
+    let overview = console.ok("read/overview", &json!({}));
+    assert_eq!(overview["transfers"], json!([]));
+    let load = console.ok("read/load", &json!({}));
+    assert_eq!(load["unanswered_members"], json!([]));
+    let count = |page: &Value| page["shards"].as_array().expect("a list").len();
+    assert_eq!(count(&load), count(&overview));
+}
+
+#[test]
 fn a_held_lock_is_listed_with_its_holder_and_its_waiters() {
     let user = User::new();
     let (_dev, console) = user.cluster_of_one();

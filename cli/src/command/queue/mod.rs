@@ -170,7 +170,10 @@ pub(crate) async fn run(common: &Common, args: &Queue) -> Result<(), Stop> {
         Verb::List => return list(node, json).await,
         Verb::Status(name) => {
             let status = name.status(node).await?;
-            return output::emit(json, || show::status(&status), || show::json_of_queue(&status));
+            let shard = node.topic(&String::from_utf8_lossy(&status.name)).shard();
+            let mut value = show::json_of_queue(&status);
+            value["shard"] = shard.0.into();
+            return output::emit(json, || show::status(&status, shard), || value);
         }
         Verb::Add(add) => return add.run(node, json).await,
         Verb::Work(work) => return work.run(node, common).await,

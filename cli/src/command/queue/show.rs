@@ -3,8 +3,8 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use libring::{
-    Child, ChildCounts, ChildOutcome, FailedAttempt, JobInfo, JobState, KeyStatus, QueueOptions,
-    QueueStatus, Rate, Recurrence, ScheduleStatus, status_json,
+    Child, ChildCounts, ChildOutcome, FailedAttempt, GroupId, JobInfo, JobState, KeyStatus,
+    QueueOptions, QueueStatus, Rate, Recurrence, ScheduleStatus, status_json,
 };
 use ring_core::shard::command::show_name;
 use ring_core::shard::topic::job::command::default_proc;
@@ -29,7 +29,7 @@ pub(crate) fn queues(all: &[QueueStatus]) -> String {
     table(&format!("{head}{} WORKERS", if has_procs { " PROC" } else { "" }), all.iter().map(row))
 }
 
-pub(super) fn status(queue: &QueueStatus) -> String {
+pub(super) fn status(queue: &QueueStatus, shard: GroupId) -> String {
     let QueueStatus { options, totals, .. } = queue;
     let counts = JobState::ALL.map(|state| format!("{} {state}", queue.counts.of(state)));
     let totals = format!(
@@ -43,6 +43,7 @@ pub(super) fn status(queue: &QueueStatus) -> String {
     fields([
         ("queue", Some(show(&queue.name))),
         ("proc", own_proc(queue)),
+        ("shard", Some(shard.0.to_string())),
         ("state", Some(state(queue.is_paused))),
         ("jobs", Some(counts.join(", "))),
         (

@@ -12,6 +12,7 @@ use libring::{
 };
 use tokio::task::JoinSet;
 
+use crate::command::status::load::Load;
 use crate::command::status::procs::Procs;
 use crate::command::status::queues::Queues;
 use crate::exit::{Code, Stop};
@@ -41,8 +42,10 @@ pub(crate) struct Report {
     pub(crate) queues: Option<Queues>,
     /// The disk usage of each member that reports it.
     pub(crate) disk: BTreeMap<MemberId, libring::DiskUsage>,
-    /// The counters and the sickness of each member that reports them.
+    /// The counters, the sickness and the transfers of each member that reports them.
     pub(crate) activity: BTreeMap<MemberId, libring::Activity>,
+    /// `None` unless it was requested.
+    pub(crate) load: Option<Load>,
     pub(crate) zones: Arc<Zones>,
     pub(crate) format: u8,
     /// The newest format that all members support.
@@ -143,6 +146,7 @@ impl Report {
             queues: queues.ok().and_then(|asked| asked.ok()?),
             disk: BTreeMap::new(),
             activity: BTreeMap::new(),
+            load: None,
             zones: node.zones(),
             format: node.format(),
             format_available: node.format_available().await.unwrap_or(node.format()),
@@ -326,6 +330,7 @@ impl Report {
                 self.names.name(*member)
             ))
         }));
+        problems.extend(self.transfer_problems());
         problems.extend(self.suspicion_problems());
         problems.extend(self.behind.iter().map(|(member, groups)| {
             let (name, shards) = (self.names.name(*member), events::shards(groups));
@@ -683,6 +688,7 @@ pub(crate) mod tests {
             queues: None,
             disk: BTreeMap::new(),
             activity: BTreeMap::new(),
+            load: None,
             zones: Arc::default(),
             format: 8,
             format_available: 8,

@@ -3,8 +3,10 @@
 pub(super) mod health;
 pub(super) mod in_doubt;
 mod info;
+pub(super) mod load;
 mod procs;
 mod queues;
+mod transfers;
 mod zones;
 
 use std::io::{self, IsTerminal};
@@ -19,6 +21,7 @@ use crate::command::members::await_registry;
 use crate::command::sem;
 use crate::command::status::health::{Report, Shard};
 use crate::command::status::in_doubt::Open;
+use crate::command::status::load::Load;
 use crate::connect::connect_as_admin;
 use crate::exit::Stop;
 use crate::flags::Common;
@@ -31,6 +34,9 @@ pub(crate) struct Status {
     /// Show every shard, not only those with a problem
     #[arg(long)]
     pub(crate) all: bool,
+    /// Also show each shard's approximate size, and its calls during one second
+    #[arg(long)]
+    pub(crate) load: bool,
     /// Refresh the status until interrupted
     #[arg(long)]
     pub(crate) watch: bool,
@@ -46,6 +52,9 @@ pub(crate) async fn run(common: &Common, args: &Status) -> Result<(), Stop> {
     loop {
         let mut report = Report::of(&node, time_limit, args.all || common.json, |_| true).await;
         report.add_info(&node, time_limit).await;
+        if args.load {
+            report.load = Some(Load::of(&node, &report, time_limit).await);
+        }
         if common.json {
             output::json(&report.json())?;
         } else if args.watch && io::stdout().is_terminal() {
@@ -106,6 +115,7 @@ impl Report {
         }
         text.push_str(&self.member_table());
         text.push_str(&self.moves(all));
+        text.push_str(&self.transfer_table(all));
         let is_shown = |shard: &&Shard| all || self.is_odd(shard);
         let mut shards: Vec<&Shard> = self.shards.iter().filter(is_shown).collect();
         let hidden = shards.len().saturating_sub(if all { usize::MAX } else { SHOWN });
@@ -115,6 +125,7 @@ impl Report {
             text.push_str(&self.shard_table(&shards));
         }
         text.push_str(&more(hidden));
+        text.extend(self.load.as_ref().map(|load| load.text(self)));
         let open = Open::of(self.transactions.as_deref().unwrap_or_default(), all);
         let (tables, hidden) = open.text(if all { usize::MAX } else { SHOWN });
         text.push_str(&(tables + &more(hidden)));
@@ -290,6 +301,7 @@ impl Report {
                 "version": table.version,
                 "moving": table.moving(),
             })),
+            "transfers": self.transfers_json(),
             "format": self.format,
             "format_available": self.format_available,
             "zones": self.zones_json(),
@@ -302,6 +314,9 @@ impl Report {
 
     fn json(&self) -> Value {
         let mut report = self.json_of_health();
+        if let Some(load) = &self.load {
+            report["load"] = load.json(self);
+        }
         if let Some(contended) = &self.contended {
             report["contended"] = sem::json_of_all(contended);
         }

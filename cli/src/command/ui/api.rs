@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use super::queues::{self, Target};
 use super::shown::{Content, Hex};
 use super::{ACTIONS_MAX, Console, keys, locks, overview, topics};
+use crate::command::status::load::Load;
 use crate::exit::{Code, Stop};
 
 /// A call that changes nothing. To continue a listing, pass the `next` of the previous response as
@@ -20,6 +21,7 @@ use crate::exit::{Code, Stop};
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 enum Read {
     Overview {},
+    Load {},
     Partitions { prefix: String, after: Option<String> },
     Keys { partition: String, prefix: Hex, from: Option<Hex> },
     Key { partition: String, key: Hex },
@@ -85,6 +87,10 @@ async fn read(console: &Console, call: Read) -> Result<Value, Stop> {
     let node = console.node().await?;
     match call {
         Read::Overview {} => Ok(overview::json(console, node).await),
+        Read::Load {} => {
+            let sample = console.sampler.sample(node, console.deadline).await;
+            Ok(Load::of(node, &sample.report, console.deadline).await.json(&sample.report))
+        }
         Read::Partitions { prefix, after } => keys::partitions(node, &prefix, after).await,
         Read::Keys { partition, prefix, from } => keys::list(node, &partition, prefix, from).await,
         Read::Key { partition, key } => keys::get(node, &partition, key).await,

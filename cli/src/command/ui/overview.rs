@@ -100,6 +100,9 @@ pub(super) async fn json(console: &Console, node: &Node) -> Value {
         let omitted = problems.drain(problems.len().min(PAGE_ROWS)..).count();
         page["problems_omitted"] = omitted.into();
     }
+    if let Some(transfers) = page["transfers"].as_array_mut() {
+        transfers.truncate(PAGE_ROWS);
+    }
     let groups = || report.directory.iter().flat_map(|table| &table.groups);
     let moving = || groups().filter(|group| !group.settled);
     page["moves"] = moving().take(PAGE_ROWS).map(|group| report.describe_move(group)).collect();

@@ -105,7 +105,7 @@ fn respond(result: Result<(&'static str, Bytes), Problem>) -> Response<Full<Byte
 }
 
 /// The page's files, by path. They contain no data, so they need no token.
-const FILES: [(&str, &str, &str); 14] = [
+const FILES: [(&str, &str, &str); 15] = [
     ("/", "text/html; charset=utf-8", include_str!("assets/index.html")),
     ("/icon.svg", "image/svg+xml", include_str!("assets/icon.svg")),
     ("/style.css", "text/css; charset=utf-8", include_str!("assets/style.css")),
@@ -115,6 +115,7 @@ const FILES: [(&str, &str, &str); 14] = [
     ("/dom.js", SCRIPT, include_str!("assets/dom.js")),
     ("/jobs.js", SCRIPT, include_str!("assets/jobs.js")),
     ("/keys.js", SCRIPT, include_str!("assets/keys.js")),
+    ("/load.js", SCRIPT, include_str!("assets/load.js")),
     ("/locks.js", SCRIPT, include_str!("assets/locks.js")),
     ("/overview.js", SCRIPT, include_str!("assets/overview.js")),
     ("/parts.js", SCRIPT, include_str!("assets/parts.js")),

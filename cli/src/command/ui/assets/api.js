@@ -14,13 +14,18 @@
  * @typedef {{shard: number, target: number[], retiring: number[], is_moving: boolean}} Placed
  * @typedef {{member: number, reads: number, writes: number, commits: number,
  *   commit_ms: number}} Counters
+ * @typedef {{shard: number, from: string, to: string, phase: string, snapshot_bytes: number,
+ *   behind_bytes: number, receive_rate: number, write_rate: number, restarts: number}} Transfer
+ * @typedef {{shard: number, leader: string | null, bytes: number | null,
+ *   calls_per_second: number | null}} ShardLoad
  * @typedef {{cluster: string, at_ms: number, state: 'healthy' | 'at risk' | 'not working',
  *   summary: string, problems: string[], problems_omitted: number, members: Member[],
  *   shards: Shard[], placement: Placed[], moves: string[], directory: {moving: number} | null,
  *   ring: (number | null)[], allows_writes: boolean, zones: {summary: string} | null,
  *   probe: {median_ms: number | null, failure: string | null}, counters: Counters[],
  *   queues: {count: number, waiting: number, dead: number, unanswered_shards: number[]} | null,
- *   dev: {states: Record<string, string>, is_durable: boolean} | null}} Overview
+ *   dev: {states: Record<string, string>, is_durable: boolean} | null,
+ *   transfers: Transfer[]}} Overview
  * @typedef {{key: string, label: string, value: Content, revision: number}} KeyRow
  * @typedef {{label: string, value: Content | null, revision: number, expires: string}} Key
  * @typedef {{topic: string, length: number, bytes: number, last: string,
@@ -71,6 +76,7 @@
  *   queues: Page<Queue>, queue: OneQueue | null, jobs: Page<Job>, job: Page<Job>,
  *   children: Page<ChildJob>, queue_keys: Page<QueueKey>, schedules: Page<Schedule>,
  *   locks: Page<Lock>, lock: Lock | null,
+ *   load: {shards: ShardLoad[], unanswered_members: string[]},
  *   transactions: Page<LockedKey> & {in_doubt: InDoubt[], prepared: number}}} Reads
  */
 
@@ -193,9 +199,11 @@ async function refresh(name, slot) {
     if (!slot.isCurrent) slot.data = undefined;
   }
   slot.isLoading = false;
-  // A slow read, such as one of large values, is repeated less often.
+  // A slow read, such as one of large values, is repeated less often. `load` is slow only because
+  // it counts calls for a second.
   const slow = slot.error ? 0 : Math.min(REFRESH_MS.slow, 10 * (performance.now() - began));
-  const pause = name === 'overview' ? REFRESH_MS.overview : Math.max(REFRESH_MS.other, slow);
+  const isLive = name === 'overview' || name === 'load';
+  const pause = isLive ? REFRESH_MS.overview : Math.max(REFRESH_MS.other, slow);
   slot.due = Math.min(slot.due, performance.now() + pause);
   redraw();
 }

@@ -4,6 +4,7 @@
 import { read, redraw, start, store, stored, takeToken } from './api.js';
 import { h, patch } from './dom.js';
 import { keys } from './keys.js';
+import { load } from './load.js';
 import { locks, transactions } from './locks.js';
 import { TONES, observe, overview } from './overview.js';
 import { button, clock, empty, feedback, href, prose, route } from './parts.js';
@@ -18,6 +19,7 @@ import { procs, topics } from './topics.js';
 /** Each view's name, title, icon and content. @type {[string, string, string, () => Child][]} */
 const VIEWS = [
   ['overview', 'Overview', 'M8 2a6 6 0 1 0 6 6H8zM10.5 2.5a5 5 0 0 1 3 3h-3z', overview],
+  ['load', 'Load', 'M3.5 13.5v-5M8 13.5v-11M12.5 13.5v-8', load],
   ['keys', 'Keys', 'M7.5 8.5 13.5 2.5M11.5 4.5l2 2M8.5 11a3 3 0 1 1 0-.1', keys],
   ['queues', 'Queues', 'M2.5 9.5v4h11v-4M5 10.5h6M5 7.5h6M5 4.5h6', queues],
   ['topics', 'Topics', 'M2.5 4h11M2.5 8h11M2.5 12h7', topics],

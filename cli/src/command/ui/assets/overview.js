@@ -4,6 +4,7 @@
 import { read } from './api.js';
 import { WINDOW_MS, chart, colour, ring, share } from './charts.js';
 import { h } from './dom.js';
+import { transfers } from './load.js';
 import {
   action, badge, card, clock, count, empty, href, number, prose, size, sliced, span, table,
 } from './parts.js';
@@ -102,6 +103,7 @@ export function overview() {
         h('p.caption', {}, `The owners of ${data.ring.length} of the 65,536 slots.`)),
       ...charts(data)),
     members(data),
+    transfers(data),
     h('div.lower', {}, shards(data), card('Recent changes', null, recent())),
   ];
 }
