@@ -129,7 +129,8 @@ impl LeaseTable {
     /// The remaining validity of a holder's lease, or zero. Without a token, any lease matches.
     #[must_use]
     pub fn left(&self, now: Instant, name: &[u8], holder: &[u8], token: Option<Token>) -> Duration {
-        let lease = self.slots.get(&Key::new(name, holder)).and_then(|slot| slot.valid(now));
+        let key = self.latest_key(name, holder).unwrap_or_else(|| Key::new(name, holder));
+        let lease = self.slots.get(&key).and_then(|slot| slot.valid(now));
         let lease = lease.filter(|lease| covers(token, lease.token));
         lease.map_or(Duration::ZERO, |lease| lease.until.since(now))
     }
@@ -177,9 +178,16 @@ impl LeaseTable {
     }
 
     fn list(&mut self, request: RequestId, name: &[u8], holder: &Bytes) -> &mut Slot {
-        let key = Key { holder: holder.clone(), name: Bytes::copy_from_slice(name) };
+        let new = || Key { holder: holder.clone(), name: Bytes::copy_from_slice(name) };
+        let key = self.latest_key(name, holder).unwrap_or_else(new);
         self.calls.insert((request, key.clone()));
         self.slots.entry(key).or_default()
+    }
+
+    /// The key of the holder's latest grant, if it has this name. This saves allocations.
+    fn latest_key(&self, name: &[u8], holder: &[u8]) -> Option<Key> {
+        let (holder, latest) = self.latest.get_key_value(holder)?;
+        (latest == name).then(|| Key { holder: holder.clone(), name: latest.clone() })
     }
 
     fn first_slot_of(&self, request: RequestId) -> Option<Key> {
