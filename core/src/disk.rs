@@ -63,7 +63,12 @@ impl DiskSpace {
 
     /// Whether the disk is so near its reserve that background work needs allowances.
     pub(crate) fn is_tight(self) -> bool {
-        self.free_bytes < 4 * self.reserve_bytes()
+        self.free_bytes < self.tight_bytes()
+    }
+
+    /// The free space below which the disk is tight.
+    pub(crate) fn tight_bytes(self) -> u64 {
+        4 * self.reserve_bytes()
     }
 
     /// The level of this disk, given its previous level. A level improves only with a margin of a

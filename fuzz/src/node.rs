@@ -179,6 +179,7 @@ fn raft(u: &mut Unstructured<'_>, lone: &Lone, peer: Option<MemberId>) -> Result
             let (chunk, last) = (u.int_in_range(0..=2)?, u.arbitrary()?);
             Body::Snapshot { id, index, last_term, chunk, data, last }
         }
+        8 if u.ratio(1, 2)? => snapshot_probe(place(u)?, u, lone)?,
         8 => Body::SnapshotNext { id: sending(u, lone)?, chunk: u.int_in_range(0..=3)? },
         9 => Body::TimeoutNow,
         10 => Body::ReadIndex { read: u.arbitrary()? },
@@ -190,6 +191,22 @@ fn raft(u: &mut Unstructured<'_>, lone: &Lone, peer: Option<MemberId>) -> Result
         }
     };
     Ok(RaftMessage { group, from, to, term: Term(term), body })
+}
+
+/// A probe for a snapshot, or a response to one.
+fn snapshot_probe(
+    (index, last_term): (LogIndex, Term),
+    u: &mut Unstructured<'_>,
+    lone: &Lone,
+) -> Result<Body> {
+    let id = sending(u, lone)?;
+    let [attempt, sent, received, staged] = u.arbitrary::<[u8; 4]>()?.map(|it| u64::from(it % 4));
+    let probe = ring_core::raft::message::SnapshotProbe { id, attempt, sent };
+    let extensions = ring_core::extensions::Extensions::default();
+    Ok(match u.arbitrary()? {
+        true => Body::SnapshotProbe { probe, index, last_term, extensions },
+        false => Body::ProbeResponse { probe, received, staged, extensions },
+    })
 }
 
 /// The range of the member's latest append to a replica: its `prev_index` and its last index.

@@ -149,6 +149,8 @@ impl Play {
                 | StoreDone::Unfinished
                 | StoreDone::PollsHeld
                 | StoreDone::Probed
+                | StoreDone::Spooled { .. }
+                | StoreDone::SpoolRead { .. }
                 | StoreDone::InstallRefused { .. } => {}
             }
         }

@@ -1,8 +1,10 @@
 //! Scripted failovers and restarts, with bounds on what a caller notices. Random plans do not check
 //! such bounds, because their faults overlap.
 
+mod catch_up;
 mod health;
 
+use std::sync::MutexGuard;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,6 +12,7 @@ use ring_core::call::{Action, Consistency, Reply};
 use ring_core::ids::GroupId;
 use sim::cluster::{Cluster, secs};
 use sim::plan::Plan;
+use sim::world::machine::MachineState;
 use sim::world::net::nanos;
 use sim::world::{Sim, member_id};
 
@@ -217,6 +220,17 @@ async fn write_without_pause(cluster: &mut Cluster, member: usize) {
 /// The oracles require a new value in each write.
 fn put() -> Action {
     Action::Put { key: Bytes::from("k"), value: madsim::rand::random::<u64>().to_string().into() }
+}
+
+/// Runs a test that takes minutes of virtual time with a tenth of the seeds.
+fn with_fewer_seeds<F: Future<Output = ()> + 'static>(test: fn() -> F) {
+    let mut builder = madsim::runtime::Builder::from_env();
+    builder.count = builder.count.div_ceil(10);
+    builder.run(test);
+}
+
+fn state(cluster: &Cluster, member: usize) -> MutexGuard<'_, MachineState> {
+    cluster.sim().machines[member - 1].state.lock().expect("no thread has panicked")
 }
 
 fn is_ready(sim: &Sim, machine: usize) -> bool {

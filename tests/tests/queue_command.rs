@@ -313,7 +313,7 @@ fn input_is_read_only_up_to_its_limit() {
     let lines = ("x".repeat(100_000) + "\n").repeat(200);
     fs::write(&path, lines).expect("the temporary directory can be written");
     for (words, limit) in [
-        ("queue add q --then all --limits batch_bytes=1MiB", "limit of 1048576"),
+        ("queue add q --then all --limits batch_bytes=1MiB", "batch_bytes"),
         ("request r --key k --body - --limits body_bytes=1MiB", "body_bytes"),
     ] {
         let command = cluster.0.calling(&[0], &words.split(' ').collect::<Vec<_>>());

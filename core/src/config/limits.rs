@@ -185,7 +185,7 @@ pub static LIMITS: &[Limit] = table! {
     // response.
     limits.batch_ops: Count, 1, 32_768, Caller, ["batch (operations)"];
     limits.batch_bytes: Bytes, KIB, PAYLOAD_MAX, Caller,
-        ["batch", "transaction", "commit", "compare-and-set (both values)"];
+        ["batch", "transaction", "commit", "compare-and-set (both values)", "addition of jobs"];
     limits.calls: Count, 1, COUNT_MAX, Caller,
         ["the call table", "the lease and open-call table"];
     limits.calls_bytes: Bytes, KIB, MEMORY_MAX, Caller, ["the call buffer"];

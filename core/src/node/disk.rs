@@ -169,9 +169,14 @@ impl Node {
         self.log.bytes() + self.disks.unlogged_bytes
     }
 
-    fn headroom(&self) -> u64 {
+    pub(super) fn headroom(&self) -> u64 {
         let free = self.disks.own.map_or(u64::MAX, |(disk, _)| disk.free_bytes);
         free.saturating_sub(self.owed_bytes())
+    }
+
+    /// The headroom that can be used before the disk is tight.
+    pub(super) fn spare_bytes(&self) -> u64 {
+        self.headroom().saturating_sub(self.disks.own.map_or(0, |(disk, _)| disk.tight_bytes()))
     }
 
     /// This member's disk with its headroom as the free space, if that is tight.

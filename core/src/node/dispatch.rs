@@ -114,7 +114,13 @@ impl Node {
         }
         let (id, term) = (message.group, message.term);
         let is_transfer = matches!(message.body, Body::TimeoutNow);
-        self.with_group(now, id, |group, fx| group.raft.on_message(now, from, message, fx));
+        let withholds = self.withholds_acknowledgement(id, &message.body);
+        self.with_group(now, id, |group, fx| {
+            group.raft.on_message(now, from, message, fx);
+            if withholds {
+                fx.promises.clear();
+            }
+        });
         if is_transfer {
             self.on_timeout_now(from, id, term);
         }

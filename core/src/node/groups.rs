@@ -5,6 +5,7 @@ use alloc::format;
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
 use core::mem;
+use core::time::Duration;
 
 use super::Node;
 use super::allowance::ApplyPace;
@@ -266,6 +267,9 @@ impl Node {
             };
             self.outputs.0.push(Output::Store(task));
         }
+        for task in fx.spools.drain(..) {
+            self.run_spool_task(id, task);
+        }
         for (member, what) in fx.faults.drain(..) {
             self.peer_fault(Some(member), what);
         }
@@ -464,8 +468,14 @@ impl Node {
     pub(super) fn on_persisted(&mut self, now: Instant, states: &[StoreState]) {
         self.persist.under_way = false;
         self.disks.on_synced();
-        let retained_max = self.retained_bytes_max() / self.groups.len().max(1);
         let tail_bytes = self.config.limits.log_tail_bytes;
+        let spools = self.has_room_to_spool();
+        let retained_max = self.retained_bytes_max() / self.groups.len().max(1);
+        let retained_max = if spools { retained_max.min(tail_bytes) } else { retained_max };
+        let absence_max = match self.persist.compaction.frees_space() {
+            true => Duration::ZERO,
+            false => self.config.timers.replace_after,
+        };
         let memory_max = self.log_memory_max();
         let is_early = self.persist.compaction.is_syncing();
         let too_long = self.log.bytes() > self.config.limits.log_bytes || is_early;
@@ -482,9 +492,9 @@ impl Node {
                 group.persisted = group.persisted.max(state.index);
                 let mut target = group.compaction_target(if pins { 0 } else { tail_bytes });
                 // Keep the entries that a replica needs to catch up, as long as they fit in memory
-                // and on the disk.
-                if let Some(floor) = group.raft.needed_index(now, is_early)
-                    && group.raft.log().bytes() < memory_max
+                // and on the disk. With a spool, memory keeps only a short tail of them.
+                if let Some(floor) = group.raft.needed_index(now, is_early || spools)
+                    && (spools || group.raft.log().bytes() < memory_max)
                 {
                     target = target.min(floor.max(group.compaction_target(retained_max)));
                 }
@@ -494,6 +504,9 @@ impl Node {
                     // does not prevent the deletion of an old segment. Without room for the copy,
                     // the segment stays.
                     room -= group.raft.rewrite(target, room, fx);
+                }
+                if spools {
+                    group.raft.spool_up_to(now, target, absence_max, fx);
                 }
                 if compacts || pins {
                     group.raft.cut(target, fx);

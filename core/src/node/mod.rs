@@ -34,6 +34,7 @@
 //! | `groups.rs` | drives the replicas: effects, snapshots, Raft log compaction |
 //! | `data_loss.rs` | reports duplicate members and lost acknowledged writes |
 //! | `transfer.rs` | throttles outgoing snapshots |
+//! | `catch_up.rs` | limits the spools and windows of replicas that are behind |
 //! | `wal.rs` | compacts the WAL on request |
 //! | `disk.rs` | keeps a member running on a disk that fills up |
 //! | `allowance.rs` | keeps the background work of shards within their disks |
@@ -62,6 +63,7 @@
 mod allowance;
 mod bootstrap;
 mod calls;
+mod catch_up;
 mod data_loss;
 mod disk;
 mod dispatch;
@@ -161,6 +163,7 @@ use tunnel::Tunnels;
 use version::Versions;
 use workers::Workers;
 
+pub use crate::raft::catch_up::{Transfer, TransferPhase};
 pub use crate::wire::health::Sickness;
 pub use finalize::NotFinalized;
 pub(crate) use readiness::CatchUp;
@@ -541,6 +544,8 @@ impl Node {
             // Ignore results from before the store dropped the group.
             StoreDone::Applied { group, .. }
             | StoreDone::Staged { group, .. }
+            | StoreDone::Spooled { group, .. }
+            | StoreDone::SpoolRead { group, .. }
             | StoreDone::InstallRefused { group, .. }
                 if self.dropping.contains(&group) => {}
             StoreDone::Installed { state, .. } if self.dropping.contains(&state.group) => {}
@@ -563,6 +568,12 @@ impl Node {
             }
             StoreDone::Staged { group, id, next } => {
                 self.with_group(now, group, |group, fx| group.raft.on_staged(id, next, fx));
+            }
+            StoreDone::Spooled { group, shard_bytes } => {
+                self.with_group(now, group, |group, _| group.raft.on_spooled(shard_bytes));
+            }
+            StoreDone::SpoolRead { group, replica, blocks } => {
+                self.with_group(now, group, |it, fx| it.raft.on_spool_read(replica, blocks, fx));
             }
             StoreDone::Installed { state, id: _ } => self.on_installed(now, &state),
             StoreDone::InstallRefused { group, id, problem: _ } => {

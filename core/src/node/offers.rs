@@ -204,6 +204,9 @@ impl Node {
     }
 
     fn transfer_to_preferred(&mut self, now: Instant, id: GroupId, to: ReplicaId) {
+        if self.groups[&id].raft.is_feeding(now) {
+            return;
+        }
         let most = TRANSFERS_MAX.max(self.groups.len() / TRANSFERRED_SHARE);
         if !self.caps.is_reached(Cap::LeaderTransfers, self.offers.transfers, most) {
             self.offers.transfers += 1;

@@ -108,6 +108,9 @@ impl Node {
     }
 
     pub(super) fn read_from_store(&mut self, read: ReadId, group: GroupId, query: Query) {
+        if let Some(replica) = self.groups.get_mut(&group) {
+            replica.calls += 1;
+        }
         let pending = self.reads.get(read);
         let peer = pending.map(|read| read.caller).filter(|&caller| caller != self.me);
         let wall_ms = if pending.is_some_and(|read| read.is_local) { 0 } else { self.wall_ms };

@@ -12,9 +12,8 @@
 //!
 //! Two kinds of snapshot are exempt from the budget:
 //!
-//! 1. A snapshot of a group whose Raft log fills half of the memory limit. If the log is compacted
-//!    past the snapshot before the snapshot arrives, the transfer must start again. With a budget
-//!    that is too small for the load, the transfer would restart forever.
+//! 1. A snapshot of a group whose Raft log and spool fill half of the memory limit. With a budget
+//!    that is too small for the load, the writes would outrun every snapshot.
 //! 2. A snapshot for a voter. The group may be unable to commit until the snapshot has arrived.
 //!
 //! Raft log replication is not rate limited. The entries that a learner needs after its snapshot
@@ -36,7 +35,7 @@ use core::time::Duration;
 use super::Node;
 use super::rate_limit::Budget;
 use crate::caps::{Cap, Caps};
-use crate::ids::{GroupId, MemberId, SnapshotId};
+use crate::ids::{GroupId, MemberId, SnapshotId, len_u64};
 use crate::io::Output;
 use crate::outstanding::Outstanding;
 use crate::shard::task::StoreTask;
@@ -59,6 +58,8 @@ pub(super) struct Transfers {
     budget: Budget,
     /// When a group that this member leads last received a call.
     called: Instant,
+    /// See [`Node::enable_spools`].
+    pub(super) has_spools: bool,
     pub(super) caps: Caps,
 }
 
@@ -80,6 +81,7 @@ impl Transfers {
             reading: None,
             budget: Budget::new(bytes_per_second),
             called: Instant(0),
+            has_spools: false,
             caps: Caps::default(),
         }
     }
@@ -98,6 +100,11 @@ impl Transfers {
     /// The group of a snapshot that is being sent.
     pub(super) fn group_of(&self, snapshot: SnapshotId) -> Option<GroupId> {
         self.open.get(&snapshot).map(|&(group, _)| group)
+    }
+
+    /// Whether a snapshot waits for another one to end.
+    pub(super) fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
     }
 
     /// Queues a chunk for sending. A snapshot's first chunk waits until there is room in `open`.
@@ -201,11 +208,12 @@ impl Node {
 
     /// Requests the next chunk from the store, if one is due.
     pub(super) fn load_next_chunk(&mut self, now: Instant) {
-        let kept_max = self.log_memory_max() / 2;
+        let kept_max = len_u64(self.log_memory_max() / 2);
         let groups = &self.groups;
         let is_pressing = |id| {
             groups.get(&id).is_some_and(|group| {
-                group.raft.sends_to_voter() || group.raft.log().bytes() > kept_max
+                let kept = len_u64(group.raft.log().bytes()) + group.raft.spooled_bytes();
+                group.raft.sends_to_voter() || kept > kept_max
             })
         };
         if let Some((id, group, chunk)) = self.transfers.next_chunk(now, is_pressing) {

@@ -157,6 +157,7 @@ impl Node {
         self.registry_tick(now);
         self.health_tick(now);
         self.disk_tick(now);
+        self.catch_up_tick(now);
         self.drive_local_reads(now);
         self.time_out_old_reads(now);
         self.wake_held_polls();

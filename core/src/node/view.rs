@@ -176,6 +176,23 @@ impl<'a> View<'a> {
         self.0.sickness_of(self.0.me)
     }
 
+    /// The replicas that this member, as their leader, is bringing up to date from its store.
+    pub fn transfers(&self) -> impl Iterator<Item = super::Transfer> + use<'a> {
+        self.0.groups.values().flat_map(|group| group.raft.transfers())
+    }
+
+    /// The size of the entries that this member keeps in its store for replicas that are behind.
+    #[must_use]
+    pub fn spooled_bytes(&self) -> u64 {
+        self.0.spooled_bytes()
+    }
+
+    /// For each replica, the reads that it has served and the commands that it has accepted as the
+    /// leader, since it started.
+    pub fn calls_served(&self) -> impl Iterator<Item = (GroupId, u64)> + use<'a> {
+        self.0.groups.iter().map(|(&id, group)| (id, group.calls))
+    }
+
     /// The disk that has recently kept a write of this node from ending. Such a disk has no room to
     /// record even a refusal, so the call times out.
     #[must_use]

@@ -14,6 +14,8 @@ use crate::shard::task::StoreTask;
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub(super) struct WalCompaction {
     is_requested: bool,
+    /// Whether the request had no minimum size.
+    is_unconditional: bool,
     /// Whether the store sync in progress belongs to this compaction.
     is_syncing: bool,
     /// The WAL batch that completes the compaction, until it is durable.
@@ -31,16 +33,23 @@ impl WalCompaction {
     pub(super) fn is_syncing(&self) -> bool {
         self.is_syncing
     }
+
+    /// Whether the compaction in progress keeps nothing for absent replicas.
+    pub(super) fn frees_space(&self) -> bool {
+        self.is_syncing && self.is_unconditional
+    }
 }
 
 impl Node {
     /// Removes all applied entries from the WAL, if the WAL has grown by at least `bytes_min` since
-    /// the last compaction. A member that lacks those entries then needs a snapshot.
+    /// the last compaction. With a `bytes_min` of 0, no spool is kept for an absent member,
+    /// which then needs a snapshot.
     pub fn compact_wal(&mut self, bytes_min: u64) {
         let wal = &mut self.persist.compaction;
         let grown = self.log.bytes().saturating_sub(wal.left_bytes);
         let is_due = bytes_min == 0 || (grown >= bytes_min && !wal.is_running());
         wal.is_requested |= is_due && !self.config.client;
+        wal.is_unconditional |= bytes_min == 0;
     }
 
     /// Starts a requested compaction (step 1). If a store sync is in progress, the compaction waits
@@ -67,6 +76,7 @@ impl Node {
     pub(super) fn on_wal_compacted(&mut self) {
         let wal = &mut self.persist.compaction;
         if core::mem::take(&mut wal.is_syncing) {
+            wal.is_unconditional &= wal.is_requested;
             let next = self.log.next_seq();
             wal.ends_at = Some(if self.records.is_empty() { next.prev() } else { next });
             self.end_wal_compaction();

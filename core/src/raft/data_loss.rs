@@ -144,7 +144,13 @@ impl Raft {
             leader.transfer.take_if(|transfer| transfer.to == progress.replica.id);
             progress.confirmed = progress.confirmed.max(progress.matched);
             progress.matched = LogIndex(0);
-            if !matches!(progress.mode, Mode::Snapshot(_)) {
+            if let Some(catch_up) = &mut progress.catch_up {
+                catch_up.window.reset();
+                catch_up.has_probes = false; // The peer may return with another release.
+            }
+            if let Mode::Snapshot(sending) = &mut progress.mode {
+                sending.is_interrupted = true;
+            } else {
                 progress.next = next;
                 progress.mode = Mode::Probe { sent: true };
             }

@@ -2,8 +2,8 @@
 
 use alloc::vec::Vec;
 
-use super::Loss;
 use super::message::Message;
+use super::{Loss, SpoolTask};
 use crate::ids::{LogIndex, MemberId, SnapshotId};
 use crate::wal::record::Record;
 
@@ -26,6 +26,8 @@ pub struct Effects {
     pub unloads: Vec<SnapshotId>,
     /// Snapshot chunks to write to the store.
     pub installs: Vec<Install>,
+    /// Operations on the spool, in order.
+    pub spools: Vec<SpoolTask>,
     /// Whether the known leader has changed, including to or from no leader.
     pub leader_changed: bool,
     /// Protocol violations: the peer and a description.
@@ -45,12 +47,13 @@ impl Effects {
             loads,
             unloads,
             installs,
+            spools,
             leader_changed,
             faults,
             losses,
         } = self;
         let messages = sends.len() + promises.len() + reads.len();
-        let snapshots = loads.len() + unloads.len() + installs.len();
+        let snapshots = loads.len() + unloads.len() + installs.len() + spools.len();
         records.len() + messages + snapshots + faults.len() + losses.len() == 0 && !leader_changed
     }
 }

@@ -222,6 +222,7 @@ impl Raft {
             reads_waiting: Vec::new(),
             reads_asked: VecDeque::new(),
             transfer: None,
+            spool: None,
         });
         self.receiving = None;
         self.leader = Some(this);

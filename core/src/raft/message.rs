@@ -10,6 +10,7 @@ use serde::de::{Deserializer, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize};
 
 use crate::bounded::{self, ENTRIES_MAX, MEMBERS_MAX};
+use crate::extensions::Extensions;
 use crate::ids::{GroupId, LogIndex, MemberId, ReplicaId, SnapshotId, Term};
 
 /// One replica of a group and the member that hosts it.
@@ -184,7 +185,7 @@ pub enum Body {
         /// True on the last chunk.
         last: bool,
     },
-    /// Response to `Snapshot`: requests the next chunk.
+    /// Response to `Snapshot`: requests the next chunk, and acknowledges all earlier ones.
     SnapshotNext {
         /// Identifies the snapshot transfer.
         id: SnapshotId,
@@ -206,6 +207,39 @@ pub enum Body {
         /// The index to wait for.
         index: Option<LogIndex>,
     },
+    /// Asks which chunks of a snapshot have arrived. It never overtakes them.
+    SnapshotProbe {
+        /// What the response repeats.
+        probe: SnapshotProbe,
+        /// The last index that the snapshot contains.
+        index: LogIndex,
+        /// The term at `index`.
+        last_term: Term,
+        /// Later fields.
+        extensions: Extensions,
+    },
+    /// Response to `SnapshotProbe`.
+    ProbeResponse {
+        /// The probe.
+        probe: SnapshotProbe,
+        /// The number of chunks that have arrived without a gap.
+        received: u64,
+        /// The number of those that the store has written.
+        staged: u64,
+        /// Later fields.
+        extensions: Extensions,
+    },
+}
+
+/// The state of a snapshot transfer when its leader sent a probe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct SnapshotProbe {
+    /// Identifies the snapshot transfer.
+    pub id: SnapshotId,
+    /// How often the leader had gone back to a missing chunk.
+    pub attempt: u64,
+    /// The number of chunks that it had sent.
+    pub sent: u64,
 }
 
 impl Body {
@@ -215,7 +249,9 @@ impl Body {
         match self {
             Self::PreVote { last_index, .. } | Self::Vote { last_index, .. } => *last_index,
             Self::Append { prev_index, commit, .. } => *prev_index.max(commit),
-            Self::Accepted { index } | Self::Snapshot { index, .. } => *index,
+            Self::Accepted { index }
+            | Self::Snapshot { index, .. }
+            | Self::SnapshotProbe { index, .. } => *index,
             Self::Rejected { prev_index, hint_index, .. } => *prev_index.max(hint_index),
             Self::Beat(beat) => beat.commit,
             Self::BeatAnswer(answer) => answer.last_index,
@@ -223,6 +259,7 @@ impl Body {
             Self::PreVoteAnswer { .. }
             | Self::VoteAnswer { .. }
             | Self::SnapshotNext { .. }
+            | Self::ProbeResponse { .. }
             | Self::TimeoutNow
             | Self::ReadIndex { .. } => LogIndex(0),
         }

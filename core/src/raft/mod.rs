@@ -18,7 +18,11 @@
 //! | `replication.rs` | appends, commit, heartbeats, check-quorum, membership changes |
 //! | `flow.rs` | suspends replication to a follower without disk space |
 //! | `read_index.rs` | ReadIndex |
-//! | `snapshot.rs` | sending and receiving a snapshot |
+//! | `catch_up.rs` | the progress, the rates and the restarts of a replica that is far behind |
+//! | `window.rs` | the bytes that may be in flight to such a replica |
+//! | `spool.rs` | the compacted entries that the store keeps for it |
+//! | `sending.rs` | sends a snapshot |
+//! | `snapshot.rs` | receives a snapshot |
 //! | `data_loss.rs` | the rules for members that have lost acknowledged writes |
 //!
 //! Durability: a replica writes each vote, term and accepted entry as a WAL [`Record`] to
@@ -28,6 +32,7 @@
 //!
 //! Limits: there are no lease reads; a read costs one round of heartbeats.
 
+pub(crate) mod catch_up;
 mod data_loss;
 mod effects;
 mod election;
@@ -38,10 +43,14 @@ pub mod message;
 pub mod quorum;
 mod read_index;
 mod replication;
+mod sending;
 mod snapshot;
+mod spool;
 #[cfg(test)]
 mod tests;
+mod window;
 
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -53,6 +62,8 @@ use crate::rng::Rng;
 use crate::store::StoreState;
 use crate::time::Instant;
 use crate::wal::record::Record;
+use catch_up::CatchUp;
+pub(crate) use catch_up::Pace;
 use data_loss::DataLossState;
 pub use data_loss::Loss;
 pub use effects::{Effects, Install};
@@ -60,7 +71,10 @@ use failover::Failover;
 pub(crate) use flow::Flow;
 use log::Log;
 use message::{Body, Entry, EntryBody, Membership, Message, Replica};
-use snapshot::{Installing, Receiving, Sending};
+use sending::Sending;
+use snapshot::{Installing, Receiving};
+use spool::Spool;
+pub use spool::SpoolTask;
 
 /// A replica's timeouts and size limits, taken from the node's configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -107,6 +121,7 @@ pub struct Durable {
 /// 3. A leader's log ends with an entry of its own term, and it voted for itself in that term.
 /// 4. `matched < next` for every follower; `matched` never exceeds the leader's last index.
 /// 5. Entries are contiguous and their terms never decrease.
+/// 6. A leader's spool ends at the compaction point.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Raft {
     group: GroupId,
@@ -158,6 +173,7 @@ struct Leader {
     /// Reads whose round is in progress, in order.
     reads_asked: VecDeque<ReadRound>,
     transfer: Option<Transfer>,
+    spool: Option<Box<Spool>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -191,11 +207,15 @@ struct Progress {
     /// The highest index acknowledged on earlier connections. It is kept until the replica has
     /// reported the state of its log again.
     confirmed: LogIndex,
+    /// The compaction point when this leader began to track the replica, which it may have reached.
+    presumed: LogIndex,
     /// The next index to send.
     next: LogIndex,
     mode: Mode,
     flow: Flow,
-    /// Time of the last message from the replica in this term.
+    catch_up: Option<Box<CatchUp>>,
+    /// Time of the last message from the replica in this term. It also stands for the time of
+    /// sending, because a response or a heartbeat shortly precedes whatever is sent.
     last_contact: Instant,
     /// The last heartbeat round that the replica responded to.
     round: u64,
@@ -211,10 +231,19 @@ struct Progress {
 enum Mode {
     /// One append at a time, to find where the logs agree.
     Probe { sent: bool },
-    /// Pipelined appends; holds the last index and the size in bytes of each append in flight.
-    Replicate { flight: VecDeque<(LogIndex, usize)> },
+    /// Pipelined appends.
+    Replicate { flight: VecDeque<SentAppend> },
     /// The replica needs entries that have been compacted.
     Snapshot(Sending),
+}
+
+/// An append in flight.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct SentAppend {
+    last: LogIndex,
+    bytes: usize,
+    /// Recorded only during a catch-up.
+    sent_at: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -334,8 +363,13 @@ impl Raft {
             self.answer_lower_term(sender, &message, fx);
             return;
         }
-        let of_leader =
-            matches!(message.body, Body::Append { .. } | Body::Beat(_) | Body::Snapshot { .. });
+        let of_leader = matches!(
+            message.body,
+            Body::Append { .. }
+                | Body::Beat(_)
+                | Body::Snapshot { .. }
+                | Body::SnapshotProbe { .. }
+        );
         if of_leader && !self.accept_leader(now, sender, fx) {
             return;
         }
@@ -368,6 +402,12 @@ impl Raft {
                 self.on_snapshot(sender, (index, last_term), install, fx);
             }
             Body::SnapshotNext { id, chunk } => self.on_snapshot_next(now, sender, id, chunk, fx),
+            Body::SnapshotProbe { probe, index, last_term, .. } => {
+                self.on_snapshot_probe(sender, probe, (index, last_term), fx);
+            }
+            Body::ProbeResponse { probe, received, staged, .. } => {
+                self.on_probe_response(now, sender, probe, (received, staged), fx);
+            }
             Body::TimeoutNow => self.on_timeout_now(now, sender, fx),
             Body::ReadIndex { read } => self.on_read_index(sender, read, fx),
             Body::ReadIndexAnswer { read, index } => fx.reads.push((read, index)),
@@ -451,7 +491,9 @@ impl Raft {
         if index < self.log.cut_index() {
             return;
         }
+        self.count_writes();
         self.log.cut(index);
+        self.on_compacted(fx);
         fx.records.push(self.compaction_record());
         self.unstored.push_back((None, Waiting::Cut));
     }
@@ -562,11 +604,27 @@ impl Raft {
             }
         }
         self.log.check();
+        self.check_spool();
     }
 
     /// Whether this replica is a voter in the current membership.
     pub(crate) fn is_voter(&self) -> bool {
         self.membership().all_voters().any(|voter| voter.id == self.id)
+    }
+
+    fn followers(&self) -> impl Iterator<Item = &Progress> {
+        let leader = if let State::Leader(leader) = &self.state { Some(leader) } else { None };
+        leader.map(|leader| leader.progress.values()).unwrap_or_default()
+    }
+
+    fn followers_mut(&mut self) -> impl Iterator<Item = &mut Progress> {
+        let leader = if let State::Leader(leader) = &mut self.state { Some(leader) } else { None };
+        leader.map(|leader| leader.progress.values_mut()).unwrap_or_default()
+    }
+
+    fn follower_mut(&mut self, replica: ReplicaId) -> Option<&mut Progress> {
+        let State::Leader(leader) = &mut self.state else { return None };
+        leader.progress.get_mut(&replica)
     }
 
     fn message(&self, to: Replica, term: Term, body: Body) -> (MemberId, Message) {
@@ -595,7 +653,10 @@ impl Raft {
             // A replica that hears from a leader ignores vote requests (section 4.2.3), except
             // during a leadership transfer.
             Body::Vote { transfer: false, .. } if self.has_leader_contact(now) => false,
-            Body::Append { .. } | Body::Beat(_) | Body::Snapshot { .. } => {
+            Body::Append { .. }
+            | Body::Beat(_)
+            | Body::Snapshot { .. }
+            | Body::SnapshotProbe { .. } => {
                 self.become_follower(now, message.term, Some(sender), fx);
                 true
             }
@@ -606,6 +667,7 @@ impl Raft {
             | Body::Rejected { .. }
             | Body::BeatAnswer(_)
             | Body::SnapshotNext { .. }
+            | Body::ProbeResponse { .. }
             | Body::TimeoutNow
             | Body::ReadIndex { .. }
             | Body::ReadIndexAnswer { .. } => {
@@ -621,7 +683,10 @@ impl Raft {
     /// etcd).
     fn answer_lower_term(&mut self, sender: Replica, message: &Message, fx: &mut Effects) {
         match message.body {
-            Body::Append { .. } | Body::Snapshot { .. } | Body::Beat(_) => {
+            Body::Append { .. }
+            | Body::Snapshot { .. }
+            | Body::SnapshotProbe { .. }
+            | Body::Beat(_) => {
                 let last_index = self.log.last_index();
                 let round = 0;
                 self.send(sender, Body::BeatAnswer(message::BeatAnswer { round, last_index }), fx);
@@ -642,6 +707,7 @@ impl Raft {
             | Body::Rejected { .. }
             | Body::BeatAnswer(_)
             | Body::SnapshotNext { .. }
+            | Body::ProbeResponse { .. }
             | Body::TimeoutNow => {}
         }
     }
@@ -686,7 +752,7 @@ impl Raft {
         self.reset_election_deadline(now);
     }
 
-    /// Cancels a leader's pending reads and snapshot transfers.
+    /// Cancels a leader's pending reads and snapshot transfers, and drops its spool.
     fn abandon_leadership(&mut self, fx: &mut Effects) {
         let State::Leader(leader) = &mut self.state else {
             return;
@@ -700,6 +766,7 @@ impl Raft {
                 ReadFrom::Replica(..) => {}
             }
         }
+        fx.spools.extend(leader.spool.take().map(|_| SpoolTask::Drop));
         for progress in leader.progress.values() {
             if let Mode::Snapshot(sending) = &progress.mode {
                 fx.unloads.push(sending.id);
@@ -744,6 +811,7 @@ impl Raft {
         self.log.reset(state.index, state.term, state.membership.clone());
         self.commit = self.commit.max(state.index);
         self.handed = state.index;
+        self.on_compacted(fx);
         fx.records.push(self.compaction_record());
         self.unstored.push_back((None, Waiting::Cut));
     }

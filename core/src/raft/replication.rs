@@ -9,8 +9,7 @@ use core::mem;
 use bytes::Bytes;
 
 use super::message::{Beat, BeatAnswer, Body, Entry, EntryBody, Membership, Replica};
-use super::snapshot::Sending;
-use super::{Effects, Flow, Loss, Mode, Progress, ProposeRefused, Raft, State};
+use super::{Effects, Flow, Loss, Mode, Progress, ProposeRefused, Raft, SentAppend, State};
 use crate::ids::{LogIndex, ReplicaId, Term};
 use crate::time::Instant;
 
@@ -89,20 +88,12 @@ impl Raft {
     /// Handles the node's *tick*, which occurs once per heartbeat interval: a leader sends
     /// heartbeats.
     pub fn on_beat_due(&mut self, now: Instant, fx: &mut Effects) {
-        let timeout = self.settings.election_max;
+        self.review_catch_ups(now, fx);
         let State::Leader(leader) = &mut self.state else { return };
         // If an append sent before this round is still unacknowledged when the follower responds to
         // the round, the leader sends a probe.
         for progress in leader.progress.values_mut() {
             progress.tick_round = leader.round + 1;
-            // Abort a snapshot transfer to an unresponsive follower, because other transfers may be
-            // waiting to start.
-            if let Mode::Snapshot(sending) = &progress.mode
-                && now.since(progress.last_contact) > timeout
-            {
-                fx.unloads.push(sending.id);
-                progress.mode = Mode::Probe { sent: true };
-            }
         }
         self.beat(fx);
     }
@@ -259,17 +250,9 @@ impl Raft {
                     self.send_probe(sender, prev_index, fx);
                 }
                 Mode::Replicate { .. } => {}
-                Mode::Snapshot(sending)
-                    if progress.flow == Flow::SmallSnapshots
-                        && sending.chunk_message().is_some() =>
-                {
-                    progress.end_snapshot(fx);
-                }
-                Mode::Snapshot(sending) => {
+                Mode::Snapshot(_) => {
                     progress.sent_round = round;
-                    if let Some(body) = sending.chunk_message() {
-                        self.send(sender, body, fx);
-                    }
+                    self.on_chunks_overdue(now, sender, fx);
                 }
             }
         }
@@ -277,10 +260,10 @@ impl Raft {
     }
 
     /// Sends an empty append to check whether the follower has the log up to `prev_index`. If that
-    /// index has been compacted, the missing entries cannot be resent, so a snapshot is sent
+    /// index is no longer retained, the missing entries cannot be resent, so a snapshot is sent
     /// instead.
     fn send_probe(&mut self, to: Replica, prev_index: LogIndex, fx: &mut Effects) {
-        let Some(prev_term) = self.log.term_at(prev_index) else {
+        let Some(prev_term) = self.term_at(prev_index) else {
             self.begin_snapshot(to.id, fx);
             return;
         };
@@ -295,7 +278,7 @@ impl Raft {
         index: LogIndex,
         fx: &mut Effects,
     ) {
-        let (cut, last) = (self.log.cut_index(), self.log.last_index());
+        let (start, last) = (self.retained_after(), self.log.last_index());
         let State::Leader(leader) = &mut self.state else {
             return;
         };
@@ -319,13 +302,15 @@ impl Raft {
                 progress.mode = Mode::Replicate { flight: VecDeque::new() };
             }
             Mode::Replicate { flight } => {
-                while flight.front().is_some_and(|&(last, _)| last <= index) {
-                    flight.pop_front();
+                while let Some(append) = flight.pop_front_if(|append| append.last <= index) {
+                    if let Some((catch_up, at)) = progress.catch_up.as_mut().zip(append.sent_at) {
+                        catch_up.on_acknowledged(now, at, append.bytes);
+                    }
                 }
             }
             Mode::Snapshot(sending) => {
                 // The follower has the snapshot, or has caught up without it.
-                if sending.index.is_some_and(|upto| index >= upto) || index >= cut {
+                if sending.index.is_some_and(|upto| index >= upto) || index >= start {
                     fx.unloads.push(sending.id);
                     progress.next = progress.matched.next();
                     progress.mode = Mode::Replicate { flight: VecDeque::new() };
@@ -346,8 +331,7 @@ impl Raft {
         (hint_index, hint_term): (LogIndex, Term),
         fx: &mut Effects,
     ) {
-        let cut = (self.log.cut_index(), self.log.cut_term());
-        let (agree, agree_term) = self.log.agree_at_most(hint_index, hint_term);
+        let (agree, agree_term) = self.agree_at_most(hint_index, hint_term);
         let State::Leader(leader) = &mut self.state else {
             return;
         };
@@ -368,8 +352,11 @@ impl Raft {
             let had = mem::take(&mut progress.confirmed);
             fx.losses.push(Loss::End { member: sender.member, had, has });
         }
-        // The logs agree nowhere after the compaction point, so the follower needs a snapshot.
-        if hint_index < cut.0 || ((agree, agree_term) == cut && agree_term > hint_term) {
+        if let Some(catch_up) = &mut progress.catch_up {
+            catch_up.window.reset();
+        }
+        // The logs agree at no retained entry, so the follower needs a snapshot.
+        if agree > hint_index || agree_term > hint_term {
             self.begin_snapshot(sender.id, fx);
             return;
         }
@@ -393,41 +380,28 @@ impl Raft {
         let mut all = mem::take(&mut leader.progress);
         for progress in all.values_mut() {
             loop {
-                let full = match &progress.mode {
-                    Mode::Probe { sent } => *sent,
-                    Mode::Replicate { flight } => {
-                        flight.len() >= self.settings.appends_in_flight
-                            || flight.iter().map(|(_, bytes)| bytes).sum::<usize>()
-                                >= self.settings.append_bytes * FLIGHT_APPENDS
-                            || progress.next > self.log.last_index()
-                    }
-                    Mode::Snapshot(_) => true,
-                };
-                if full || progress.flow != Flow::Open {
+                let room = self.room_for_appends(progress);
+                if room == 0 || progress.flow != Flow::Open {
                     break;
                 }
                 let prev_index = progress.next.prev();
-                let Some(prev_term) = self.log.term_at(prev_index) else {
+                let Some(prev_term) = self.term_at(prev_index) else {
                     behind_compaction.push(progress.replica.id);
                     break;
                 };
+                // A probe within the spool has no entries.
+                if prev_index < self.log.cut_index() && !matches!(progress.mode, Mode::Probe { .. })
+                {
+                    self.read_spool(progress, room, fx);
+                    break;
+                }
                 let entries = self.log.slice(
                     progress.next,
                     self.log.last_index(),
                     self.settings.append_entries,
                     self.settings.append_bytes,
                 );
-                progress.sent_round = round;
-                match &mut progress.mode {
-                    Mode::Probe { sent } => *sent = true,
-                    Mode::Replicate { flight } => {
-                        let last = entries.last().expect("there is something to send").index;
-                        let bytes = entries.iter().map(|entry| entry.body.size()).sum();
-                        flight.push_back((last, bytes));
-                        progress.next = last.next();
-                    }
-                    Mode::Snapshot(_) => {}
-                }
+                progress.on_append_sent(round, &entries);
                 let commit = self.commit;
                 let body = Body::Append { prev_index, prev_term, commit, entries };
                 self.send(progress.replica, body, fx);
@@ -441,17 +415,25 @@ impl Raft {
         }
     }
 
-    pub(super) fn begin_snapshot(&mut self, replica: ReplicaId, fx: &mut Effects) {
-        let id = crate::ids::SnapshotId(self.rng.next());
-        let State::Leader(leader) = &mut self.state else {
-            return;
-        };
-        let Some(progress) = leader.progress.get_mut(&replica) else {
-            return;
-        };
-        progress.mode = Mode::Snapshot(Sending::new(id));
-        progress.sent_round = leader.round;
-        fx.loads.push((id, 0));
+    /// The bytes by which the appends in flight to a follower are below their limit.
+    fn room_for_appends(&self, progress: &Progress) -> usize {
+        match &progress.mode {
+            Mode::Probe { sent: false } => self.settings.append_bytes,
+            Mode::Replicate { flight }
+                if progress.next <= self.log.last_index()
+                    && flight.len() < self.settings.appends_in_flight =>
+            {
+                let window = progress.catch_up.as_ref().map_or(0, |it| it.window.bytes());
+                let bytes = flight.iter().map(|append| append.bytes).sum();
+                window.max(self.flight_bytes_max()).saturating_sub(bytes)
+            }
+            Mode::Probe { sent: true } | Mode::Replicate { .. } | Mode::Snapshot(_) => 0,
+        }
+    }
+
+    /// The maximum bytes in flight to a follower that is not catching up.
+    pub(super) fn flight_bytes_max(&self) -> usize {
+        self.settings.append_bytes * FLIGHT_APPENDS
     }
 
     /// Commits the highest index that a quorum has stored, if its entry is of this term. An entry
@@ -550,9 +532,11 @@ impl Raft {
                 replica,
                 matched: LogIndex(0),
                 confirmed: LogIndex(0),
+                presumed: self.log.cut_index(),
                 next,
                 mode: Mode::Probe { sent: false },
                 flow: Flow::Open,
+                catch_up: None,
                 last_contact: now,
                 round: 0,
                 sent_round: 0,
@@ -568,6 +552,23 @@ impl Raft {
         // Read rounds that waited for a removed voter may now have a quorum. Complete them here,
         // because no further response may arrive.
         self.finish_reads(fx);
+    }
+}
+
+impl Progress {
+    pub(super) fn on_append_sent(&mut self, round: u64, entries: &[Entry]) {
+        self.sent_round = round;
+        match &mut self.mode {
+            Mode::Probe { sent } => *sent = true,
+            Mode::Replicate { flight } => {
+                let last = entries.last().expect("there is something to send").index;
+                let bytes = entries.iter().map(|entry| entry.body.size()).sum();
+                let sent_at = self.catch_up.as_ref().map(|_| self.last_contact);
+                flight.push_back(SentAppend { last, bytes, sent_at });
+                self.next = last.next();
+            }
+            Mode::Snapshot(_) => {}
+        }
     }
 }
 

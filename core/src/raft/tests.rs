@@ -1,6 +1,7 @@
 //! One test per rule: each sets up a replica, gives it one input, and checks the exact effects.
 //! "Mutation R2" and similar labels name the deliberate bugs in `sim/planted`.
 
+mod catch_up;
 mod data_loss;
 mod failover;
 mod lost;

@@ -25,6 +25,7 @@
 //! | `02 group:4 epoch:4 0f topic` | the head of a dormant topic |
 //! | `02 group:4 epoch:4 10 len:1 topic:len seq:8` | the attributes of a job that is not plain |
 //! | `02 group:4 epoch:4 11 len:1 topic:len space:8 round:8 …` | a row of a queue |
+//! | `02 group:4 epoch:4 index:8` | a block of a spool, whose epoch is never current |
 //!
 //! An *epoch* numbers one copy of a group's state; each installed snapshot gets a new epoch. The
 //! keys of an epoch form one contiguous range, and so do the keys of each partition in that epoch.

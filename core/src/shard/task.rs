@@ -10,7 +10,8 @@ use super::command::{Answer, ItemOutcome, Query};
 use super::topic::ProcCounts;
 use super::topic::job::JobNews;
 use super::transaction::TransactionNews;
-use crate::ids::{CursorId, GroupId, LogIndex, MemberId, ReadId, SnapshotId};
+use crate::ids::{CursorId, GroupId, LogIndex, MemberId, ReadId, ReplicaId, SnapshotId};
+use crate::raft::SpoolTask;
 use crate::raft::message::{Entry, Membership};
 use crate::store::StoreState;
 
@@ -147,6 +148,13 @@ pub enum StoreTask {
     WakePolls,
     /// Measures the wait behind the earlier tasks. The result is [`StoreDone::Probed`].
     Probe,
+    /// Changes or reads a leader's spool. Only a node with spools enabled emits this task.
+    Spool {
+        /// The group.
+        group: GroupId,
+        /// The operation.
+        task: SpoolTask,
+    },
 }
 
 /// A result from the store thread.
@@ -260,6 +268,22 @@ pub enum StoreDone {
     PollsHeld,
     /// The store has reached a [`StoreTask::Probe`].
     Probed,
+    /// The result of [`SpoolTask::Append`].
+    Spooled {
+        /// The group.
+        group: GroupId,
+        /// The approximate size of its state, or 0 if the store has no estimate.
+        shard_bytes: u64,
+    },
+    /// The result of [`SpoolTask::Read`].
+    SpoolRead {
+        /// The group.
+        group: GroupId,
+        /// The replica that needs the blocks.
+        replica: ReplicaId,
+        /// The blocks, in order.
+        blocks: Vec<Vec<Entry>>,
+    },
 }
 
 /// Information from applying entries, for the group's leader to act on. Every replica receives it,

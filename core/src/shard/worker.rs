@@ -23,6 +23,7 @@ mod check;
 #[cfg(test)]
 mod model_check;
 mod reads;
+mod spools;
 mod topics;
 
 use alloc::boxed::Box;
@@ -33,6 +34,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use self::reads::Turn;
+use self::spools::Spool;
 use super::admission::{Admission, Read};
 use super::apply::{self, Stop};
 use super::history::Memory;
@@ -82,6 +84,7 @@ pub struct Worker<S: Store> {
     /// Whether a [`StoreDone::Unfinished`] is still waiting for its [`StoreTask::Step`].
     awaits_step: bool,
     sender: Sender<S>,
+    spools: BTreeMap<GroupId, Spool>,
     /// Obsolete key ranges that wait for deletion.
     garbage: VecDeque<(Vec<u8>, Vec<u8>)>,
     /// Key ranges of groups that may contain obsolete keys of topics.
@@ -139,8 +142,8 @@ impl<S: Store> Worker<S> {
                 return Err(StoreError(String::from(problem)));
             };
             let Pointer { current, next } = pointer;
-            // The keys of an unfinished installation are garbage. A crash or a newer snapshot may
-            // have interrupted the installation.
+            // The keys of a spool or an unfinished installation are garbage. A crash or a newer
+            // snapshot may have interrupted the installation.
             let start = |epoch: Epoch| key::epoch(group, epoch).to_vec();
             garbage.push_back((start(Epoch(0)), start(current)));
             garbage.push_back((start(current.next()), start(next)));
@@ -168,6 +171,7 @@ impl<S: Store> Worker<S> {
             admission: Admission::new(limits),
             awaits_step: false,
             sender: Sender::new(limits.chunk_bytes),
+            spools: BTreeMap::new(),
             garbage,
             searches: VecDeque::new(),
             discarded: Vec::new(),
@@ -244,13 +248,17 @@ impl<S: Store> Worker<S> {
 
     fn end_run(&mut self, done: &mut Vec<StoreDone>) -> Result<(), Stop> {
         self.resume_reads(done)?;
+        if self.has_unwritten_blocks() {
+            self.write_blocks(done)?;
+        }
         self.flush(done)?;
         self.settle(done)?;
         self.admission.await_sent(done);
         let has_room = |peer, is_large| self.admission.has_room_for(peer, is_large);
         let has_steps = self.admission.can_resume()
             || self.reader.next_job(has_room).is_some()
-            || self.sender.is_loading();
+            || self.sender.is_loading()
+            || self.has_unwritten_blocks();
         if has_steps && !core::mem::replace(&mut self.awaits_step, true) {
             done.push(StoreDone::Unfinished);
         }
@@ -281,6 +289,12 @@ impl<S: Store> Worker<S> {
         self.locked.count_outstanding(all);
         self.admission.count_outstanding(all);
         self.sender.count_outstanding(all);
+    }
+
+    /// The groups that have a spool.
+    #[doc(hidden)]
+    pub fn spools(&self) -> impl Iterator<Item = GroupId> {
+        self.spools.keys().copied()
     }
 
     /// Waits for the syncs in progress, and emits the results of the tasks that requested them.
@@ -337,12 +351,8 @@ impl<S: Store> Worker<S> {
                 self.reader.close(cursor);
                 return Ok(());
             }
-            StoreTask::Persist => {
-                self.flush_whole(done)?;
-                let number = self.store.start_sync()?;
-                self.syncing.push_back((number, self.states()));
-                return self.settle(done);
-            }
+            StoreTask::Persist => return self.persist(done),
+            StoreTask::Spool { group, task } => return self.run_spool_task(group, task, done),
             StoreTask::Load { group, id, chunk } => {
                 done.extend(self.sender.step(usize::MAX)?); // Core asks for one chunk at a time.
                 if !self.sender.has(id, group, chunk) {
@@ -374,6 +384,17 @@ impl<S: Store> Worker<S> {
         };
         done.push(answer);
         Ok(())
+    }
+
+    fn persist(&mut self, done: &mut Vec<StoreDone>) -> Result<(), Stop> {
+        // The next compaction follows this sync, so memory holds the blocks of at most one.
+        while self.has_unwritten_blocks() {
+            self.write_blocks(done)?;
+        }
+        self.flush_whole(done)?;
+        let number = self.store.start_sync()?;
+        self.syncing.push_back((number, self.states()));
+        self.settle(done)
     }
 
     /// Finishes the installation of a complete snapshot that waits for its sync. A new chunk must
@@ -473,6 +494,7 @@ impl<S: Store> Worker<S> {
     /// Drops a group. Its pointer is kept, with no current epoch, so that epochs are never reused.
     fn drop_group(&mut self, group: GroupId) -> Result<StoreDone, Stop> {
         self.end_reads(group);
+        self.drop_spool(group);
         let Some(slot) = self.groups.get_mut(&group) else {
             return Ok(StoreDone::Dropped { group });
         };

@@ -279,10 +279,11 @@ impl Message {
                 | Body::Beat(_)
                 | Body::BeatAnswer(_)
                 | Body::SnapshotNext { .. }
+                | Body::ProbeResponse { .. }
                 | Body::TimeoutNow
                 | Body::ReadIndex { .. }
                 | Body::ReadIndexAnswer { .. } => true,
-                Body::Append { .. } | Body::Snapshot { .. } => false,
+                Body::Append { .. } | Body::Snapshot { .. } | Body::SnapshotProbe { .. } => false,
             },
             Self::Open { .. }
             | Self::Opened { .. }

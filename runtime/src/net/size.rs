@@ -155,6 +155,9 @@ fn body(body: &Body) -> usize {
             entries.iter().map(|e: &Entry| size_of_val(e) + e.body.size()).sum()
         }
         Body::Snapshot { data, .. } => data.len(),
+        Body::SnapshotProbe { extensions, .. } | Body::ProbeResponse { extensions, .. } => {
+            extensions.weight()
+        }
         Body::PreVote { .. }
         | Body::PreVoteAnswer { .. }
         | Body::Vote { .. }

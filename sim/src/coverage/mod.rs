@@ -309,7 +309,7 @@ impl CoverageTracker {
                 let before = life.sending.insert(*id, *chunk);
                 reached.add_if(CoveragePoint::SnapshotSent, before.is_none());
                 reached.add_if(CoveragePoint::SnapshotChunks, *chunk == 1 && before == Some(0));
-                reached.add_if(CoveragePoint::SnapshotRepeated, before == Some(*chunk));
+                reached.add_if(CoveragePoint::SnapshotRepeated, before >= Some(*chunk));
                 if *last {
                     life.sending.remove(id);
                 }
@@ -321,7 +321,11 @@ impl CoverageTracker {
                 reached.add_if(CoveragePoint::TransferLost, before == Some(term));
             }
             Body::ReadIndex { .. } => reached.add(CoveragePoint::FollowerRead),
+            Body::ProbeResponse { probe, received, .. } => {
+                reached.add_if(CoveragePoint::ChunkMissing, *received < probe.sent);
+            }
             Body::SnapshotNext { .. }
+            | Body::SnapshotProbe { .. }
             | Body::Append { .. }
             | Body::Accepted { .. }
             | Body::Beat(_)
@@ -444,6 +448,7 @@ impl CoverageTracker {
             | StoreTask::CloseWatch { .. }
             | StoreTask::WakePolls
             | StoreTask::Probe
+            | StoreTask::Spool { .. }
             | StoreTask::CloseLocked { .. }
             | StoreTask::CancelRead { .. }
             | StoreTask::Sent { .. }
@@ -478,6 +483,8 @@ impl CoverageTracker {
                 self.reached.add(CoveragePoint::SnapshotInstalled);
                 self.reached.add_if(CoveragePoint::SnapshotInSplit, split());
             }
+            StoreDone::Spooled { .. } => self.reached.add(CoveragePoint::Spooled),
+            StoreDone::SpoolRead { .. } => self.reached.add(CoveragePoint::SpoolRead),
             StoreDone::Locked { .. } => self.reached.add(CoveragePoint::ReadLocked),
             StoreDone::Deferred { .. } => self.reached.add(CoveragePoint::ReadDeferred),
             StoreDone::Cancelled { .. } => self.reached.add(CoveragePoint::ReadCancelled),

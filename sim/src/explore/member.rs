@@ -286,6 +286,8 @@ impl Member {
             | Body::BeatAnswer(_)
             | Body::Snapshot { .. }
             | Body::SnapshotNext { .. }
+            | Body::SnapshotProbe { .. }
+            | Body::ProbeResponse { .. }
             | Body::TimeoutNow
             | Body::ReadIndex { .. }
             | Body::ReadIndexAnswer { .. } => return Ok(()),

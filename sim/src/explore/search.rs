@@ -528,12 +528,14 @@ fn dead_after(message: &Message) -> Option<u64> {
         | Body::Rejected { .. }
         | Body::BeatAnswer(_)
         | Body::SnapshotNext { .. }
+        | Body::ProbeResponse { .. }
         | Body::TimeoutNow => Some(message.term.0),
         Body::PreVote { .. }
         | Body::Vote { .. }
         | Body::Append { .. }
         | Body::Beat(_)
         | Body::Snapshot { .. }
+        | Body::SnapshotProbe { .. }
         | Body::ReadIndex { .. }
         | Body::ReadIndexAnswer { .. } => None,
     }

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ring_core::ids::{GroupId, MemberId};
 use ring_core::node::View;
-use ring_core::raft::message::Entry;
+use ring_core::raft::message::{Body, Entry, Message as RaftMessage};
 use ring_core::registry::{Standing, Table};
 use ring_core::shard::command::Answer;
 use ring_core::shard::topic::job::query::JobAnswer;
@@ -114,8 +114,13 @@ impl Oracle {
     /// even as a gateway.
     pub(crate) fn on_received_by_older(&mut self, format: u8, messages: &[Message]) {
         for message in messages {
-            if let Message::Finalize(_) | Message::FinalizeResponse(_) | Message::Health(_) =
-                message.inner()
+            if let Message::Finalize(_)
+            | Message::FinalizeResponse(_)
+            | Message::Health(_)
+            | Message::Raft(RaftMessage {
+                body: Body::SnapshotProbe { .. } | Body::ProbeResponse { .. },
+                ..
+            }) = message.inner()
             {
                 self.fail("FORMAT", format!("a node of an earlier release receives {message:?}"));
             }

@@ -81,7 +81,11 @@ impl Oracle {
             self.on_acknowledgement_of(member, group, from);
         }
         match body {
-            Body::Append { .. } | Body::Beat(_) | Body::Snapshot { .. } | Body::TimeoutNow => {
+            Body::Append { .. }
+            | Body::Beat(_)
+            | Body::Snapshot { .. }
+            | Body::SnapshotProbe { .. }
+            | Body::TimeoutNow => {
                 self.on_leads(member, group, term);
                 false
             }
@@ -110,6 +114,7 @@ impl Oracle {
             | Body::Rejected { .. }
             | Body::BeatAnswer(_)
             | Body::SnapshotNext { .. }
+            | Body::ProbeResponse { .. }
             | Body::ReadIndexAnswer { index: None, .. } => false,
         }
     }

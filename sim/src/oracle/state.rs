@@ -67,6 +67,7 @@ impl Oracle {
             | StoreTask::CloseWatch { .. }
             | StoreTask::WakePolls
             | StoreTask::Probe
+            | StoreTask::Spool { .. }
             | StoreTask::CloseLocked { .. }
             | StoreTask::CancelRead { .. }
             | StoreTask::Sent { .. }
@@ -259,6 +260,8 @@ impl Oracle {
             | StoreDone::Unfinished
             | StoreDone::PollsHeld
             | StoreDone::Probed
+            | StoreDone::Spooled { .. }
+            | StoreDone::SpoolRead { .. }
             | StoreDone::Loaded { .. }
             | StoreDone::Staged { .. }
             | StoreDone::InstallRefused { .. }

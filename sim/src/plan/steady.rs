@@ -44,6 +44,7 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
     let latency =
         *pick(&mut rng, &[(50, 300), (100, 1_000), (500, 5_000), (1_000, 10_000), (5_000, 30_000)]);
     let mut pace = pace(&mut root.fork(3));
+    pace.spools = Rng::new(seed).fork(190).chance(3, 4);
     if matches!(theme, Theme::Restarts) {
         // With these latencies, a restarted member is admitted long before the queries of its
         // previous process are answered.
@@ -288,6 +289,7 @@ fn pace(rng: &mut Rng) -> Pace {
         requests: *pick(&mut rng.fork(41), &[0, 30 * MS, 300 * MS]),
         compactions: *pick(&mut rng.fork(156), &[0, 0, 300 * MS, 3000 * MS]),
         polls_readiness: false,
+        spools: true,
     }
 }
 

@@ -29,6 +29,8 @@ impl Leaks {
             let mut all = node.view().outstanding();
             if let Some(worker) = worker {
                 worker.count_outstanding(&mut all);
+                let leads = |id| node.view().group(id).is_some_and(|it| it.raft().is_leader());
+                all.add("spools of followers", worker.spools().filter(|id| !leads(*id)).count());
             }
             reports.insert(me, all);
         }

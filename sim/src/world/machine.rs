@@ -1,12 +1,13 @@
 //! One simulated machine: its disk, store and clocks, and the state of its process.
 
+use std::collections::BTreeSet;
 use std::sync::{Mutex, OnceLock};
 
 use madsim::task::NodeId;
 use ring_core::config::Config;
 use ring_core::disk::DiskSpace;
 use ring_core::event::Halt;
-use ring_core::ids::GroupId;
+use ring_core::ids::{GroupId, SnapshotId};
 use ring_core::node::Unready;
 use ring_core::raft::Loss;
 use ring_core::wal::Tail;
@@ -186,6 +187,27 @@ pub struct MachineState {
     /// When the last slowed operation of the disk or the store ends. Healing the fault does not
     /// shorten an operation that has begun.
     pub stalled_until: Nanos,
+    /// Recorded only while processes poll their readiness.
+    pub catch_up: CatchUpRecord,
+}
+
+/// What a machine has received for its shards, and what it has kept for other replicas.
+#[derive(Clone, Debug, Default)]
+pub struct CatchUpRecord {
+    /// The snapshots of which it has received a chunk.
+    pub snapshots: BTreeSet<SnapshotId>,
+    /// The size of those chunks.
+    pub chunk_bytes: usize,
+    /// The size of the entries that it has received.
+    pub entry_bytes: usize,
+    /// The greatest size of its Raft logs in memory.
+    pub log_bytes_max: usize,
+    /// The greatest size of its spools.
+    pub spooled_bytes_max: u64,
+    /// Whether its store has a spool now.
+    pub has_spool: bool,
+    /// The replicas that it is bringing up to date.
+    pub transfers: Vec<ring_core::node::Transfer>,
 }
 
 /// The part of a disk that hangs.

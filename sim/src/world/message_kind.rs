@@ -71,7 +71,10 @@ message_kinds! {
     Accepted: Message::Raft(Raft { body: Body::Accepted { .. }, .. }),
     Rejected: Message::Raft(Raft { body: Body::Rejected { .. }, .. }),
     Snapshot: Message::Raft(Raft { body: Body::Snapshot { .. }, .. }),
-    SnapshotNext: Message::Raft(Raft { body: Body::SnapshotNext { .. }, .. }),
+    SnapshotNext: Message::Raft(Raft {
+        body: Body::SnapshotNext { .. } | Body::SnapshotProbe { .. } | Body::ProbeResponse { .. },
+        ..
+    }),
     TimeoutNow: Message::Raft(Raft { body: Body::TimeoutNow, .. }),
     ReadIndex: Message::Raft(Raft { body: Body::ReadIndex { .. }, .. }),
     ReadIndexResponse: Message::Raft(Raft { body: Body::ReadIndexAnswer { .. }, .. }),

@@ -104,6 +104,9 @@ pub struct Pace {
     /// Whether processes poll their node's readiness, which makes replicas request read indexes.
     #[serde(default)]
     pub polls_readiness: bool,
+    /// Whether leaders keep spools, as members on disk do.
+    #[serde(default)]
+    pub spools: bool,
 }
 
 impl Pace {

@@ -45,6 +45,7 @@ use crate::world::trace::{Brief, LineKind};
 use crate::world::wal::{WalResponse, recover_disk, settle_disk};
 use crate::world::{Sim, member_id, net};
 
+mod catch_up;
 mod finalize;
 mod lifecycle;
 mod space;
@@ -212,6 +213,9 @@ impl Process {
         node.set_caps(&sim.caps());
         node.place_with(crate::oracle::model::ring::placement_of);
         node.limit_format(format);
+        if sim.pace.spools && format == CURRENT_FORMAT {
+            node.enable_spools();
+        }
         node.set_calendar(CALENDARS[me % CALENDARS.len()]);
         let votes_from = now.instant + machine.config.timers.election_max;
         sim.oracle(|oracle| oracle.on_process_started(me, node.view(), is_clean, votes_from));
@@ -789,6 +793,8 @@ fn trace_done(done: &StoreDone) -> u64 {
         StoreDone::Unfinished => 3,
         StoreDone::PollsHeld => 4,
         StoreDone::Probed => 5,
+        StoreDone::Spooled { shard_bytes, .. } => *shard_bytes,
+        StoreDone::SpoolRead { replica, .. } => replica.0,
         StoreDone::Persisted { groups } => ring_core::ids::len_u64(groups.len()),
         StoreDone::Loaded { chunk, .. } => *chunk,
         StoreDone::Staged { next, .. } => *next,

@@ -81,6 +81,8 @@ impl StoreReads {
                 | StoreDone::Unfinished
                 | StoreDone::PollsHeld
                 | StoreDone::Probed
+                | StoreDone::Spooled { .. }
+                | StoreDone::SpoolRead { .. }
                 | StoreDone::Locked { .. }
                 | StoreDone::Loaded { .. }
                 | StoreDone::Staged { .. }

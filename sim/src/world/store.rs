@@ -381,6 +381,15 @@ impl Store for SimStore {
         Ok(content.done)
     }
 
+    fn approximate_bytes(&self, from: &[u8], to: &[u8]) -> Option<u64> {
+        let mut bytes = 0;
+        scan(&lock(&self.content).map, from, to, false, &mut |key, value| {
+            bytes += key.len() + value.len();
+            true
+        });
+        u64::try_from(bytes).ok()
+    }
+
     fn snapshot(&self) -> SimSnapshot {
         SimSnapshot {
             map: Arc::clone(&lock(&self.content).map),

@@ -260,6 +260,8 @@ impl Brief {
             Body::BeatAnswer(answer) => ("beat answer", answer.last_index.0, answer.round),
             Body::Snapshot { index, chunk, .. } => ("snapshot", index.0, *chunk),
             Body::SnapshotNext { chunk, .. } => ("snapshot next", *chunk, 0),
+            Body::SnapshotProbe { probe, .. } => ("snapshot probe", probe.sent, probe.attempt),
+            Body::ProbeResponse { received, staged, .. } => ("probe response", *received, *staged),
             Body::TimeoutNow => ("time-out now", 0, 0),
             Body::ReadIndex { read } => ("read index", *read, 0),
             Body::ReadIndexAnswer { read, index } => {

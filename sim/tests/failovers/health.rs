@@ -1,14 +1,13 @@
 //! Sick members: when their leaderships move, and when their health checks fail.
 
-use std::sync::MutexGuard;
 use std::time::Duration;
 
 use ring_core::node::{Sickness, Unready};
 use sim::cluster::{Cluster, secs};
 use sim::world::call::Ask;
-use sim::world::machine::{Hang, MachineState};
+use sim::world::machine::Hang;
 
-use super::{SHARD, leads, put, start};
+use super::{SHARD, leads, put, start, state, with_fewer_seeds};
 
 #[test]
 fn a_member_that_keeps_stalling_leads_ever_less_often() {
@@ -163,13 +162,6 @@ async fn a_pause_of_the_process_is_no_sickness() {
     assert_eq!(state(&cluster, paused).sickness, None);
 }
 
-/// Runs a test that takes minutes of virtual time with a tenth of the seeds.
-fn with_fewer_seeds<F: Future<Output = ()> + 'static>(test: fn() -> F) {
-    let mut builder = madsim::runtime::Builder::from_env();
-    builder.count = builder.count.div_ceil(10);
-    builder.run(test);
-}
-
 /// Returns the members, beginning with the shard's leader.
 async fn start_three() -> (Cluster, [usize; 3]) {
     let cluster = start(3, |_| ()).await;
@@ -188,10 +180,6 @@ async fn write_for(cluster: &mut Cluster, member: usize, seconds: u64) -> Vec<Op
     }
     leaders.dedup();
     leaders
-}
-
-fn state(cluster: &Cluster, member: usize) -> MutexGuard<'_, MachineState> {
-    cluster.sim().machines[member - 1].state.lock().expect("no thread has panicked")
 }
 
 const STEP: Duration = Duration::from_millis(250);

@@ -28,6 +28,7 @@ fn every_seed_passes() {
         CoveragePoint::Incremented,
         CoveragePoint::HoldMetPart,
         CoveragePoint::SnapshotInstalled,
+        CoveragePoint::SpoolRead,
         CoveragePoint::StoreBehindLog,
         CoveragePoint::RingChangedTwice,
         CoveragePoint::VotersChangedTwice,

@@ -58,6 +58,8 @@ pub(crate) struct Group {
     pub(crate) counted_bytes: usize,
     /// Bytes of waiting proposals when the node last counted them.
     pub(crate) counted_waiting: usize,
+    /// See [`View::calls_served`](crate::node::View::calls_served).
+    pub(crate) calls: u64,
     staged: Vec<Staged>,
     staged_bytes: usize,
     proposed: VecDeque<Proposed>,
@@ -142,6 +144,7 @@ impl Group {
             persisted: applied,
             counted_bytes: 0,
             counted_waiting: 0,
+            calls: 0,
             staged: Vec::new(),
             staged_bytes: 0,
             proposed: VecDeque::new(),
@@ -231,6 +234,7 @@ impl Group {
             self.stage(waiter, Item::Command { session, seq, first, command }, bytes, bytes_max);
         if staged {
             self.in_flight.insert((session, seq));
+            self.calls += 1;
         }
         staged
     }

@@ -4,7 +4,7 @@ use super::*;
 use crate::ids::SnapshotId;
 
 /// A snapshot's state as the store reports it.
-fn state(index: u64, term: u64) -> StoreState {
+pub(super) fn state(index: u64, term: u64) -> StoreState {
     StoreState {
         group: GROUP,
         index: LogIndex(index),
@@ -51,18 +51,19 @@ fn a_snapshot_is_accepted_when_installed_and_recorded() {
     raft.check();
 }
 
-/// The result for a duplicate chunk must not let entries be applied to a state that is about to be
+/// The result for an earlier chunk must not let entries be applied to a state that is about to be
 /// replaced.
 #[test]
-fn a_repeated_chunk_does_not_end_the_closing() {
+fn an_earlier_chunk_does_not_end_the_closing() {
     let mut raft = three(2, &[]);
     let committed = append((0, 0), 1, vec![entry(1, 2)]);
     step(&mut raft, at(0), from(2, 2, snapshot(0, false)));
-    step(&mut raft, at(0), from(2, 2, snapshot(0, false)));
+    for out_of_order in [snapshot(0, false), snapshot(2, true)] {
+        assert_eq!(step(&mut raft, at(0), from(2, 2, out_of_order)).installs, []);
+    }
     step(&mut raft, at(0), from(2, 2, committed));
     step(&mut raft, at(0), from(2, 2, snapshot(1, true)));
     let mut fx = Effects::default();
-    raft.on_staged(SnapshotId(9), 1, &mut fx);
     raft.on_staged(SnapshotId(9), 1, &mut fx);
     assert!(raft.take_committed(usize::MAX).is_empty());
     raft.on_installed(&state(5, 2), &mut fx);

@@ -13,6 +13,7 @@ mod kv;
 mod model;
 mod scan;
 mod semaphore;
+mod spool;
 mod steps;
 mod topic;
 mod transaction;

@@ -612,8 +612,8 @@ fn every_variant_has_golden_bytes() {
     tags.dedup();
     assert_eq!(tags, (0..=48).collect::<Vec<u8>>());
     assert_eq!(postcard::from_bytes::<Message>(&[49]), unknown);
-    assert_eq!(raft_tags, (0..=13).collect::<Vec<u8>>());
-    assert_eq!(postcard::from_bytes::<Message>(&[4, 1, 1, 1, 1, 14]), unknown);
+    assert_eq!(raft_tags, (0..=15).collect::<Vec<u8>>());
+    assert_eq!(postcard::from_bytes::<Message>(&[4, 1, 1, 1, 1, 16]), unknown);
 }
 
 #[test]

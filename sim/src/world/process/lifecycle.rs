@@ -56,6 +56,7 @@ impl Process {
         if !self.world.sim.pace.polls_readiness || now.instant < self.lifecycle.next_poll {
             return;
         }
+        self.sample_catch_ups();
         let result = self.node.check_readiness(now);
         let (sim, me) = (&self.world.sim, self.world.me);
         let config = &sim.machines[me].config;
@@ -95,6 +96,7 @@ impl Process {
         if !self.world.sim.pace.polls_readiness {
             return;
         }
+        self.count_received(messages);
         let (me, now) = (self.world.me, self.clock_now().instant);
         for message in messages {
             if let Message::Raft(raft) = message {

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::extensions::Extensions;
+use crate::raft::message::SnapshotProbe;
 use crate::shard::topic::job::query::{JobQuery, JobState};
 use crate::shard::topic::query::TopicQuery;
 use crate::wire::finalize::{FinalizeRequest, FinalizeResponse, Obstacle};
@@ -18,7 +19,19 @@ pub(super) fn all() -> Vec<Golden> {
     let newest = ask(Query::Topic { topic: b(b"t"), query: query.into() });
     let sickness = Some(Sickness::Starved);
     let report = HealthReport { sickness, is_strained: true, wait_ms: 300, ..Default::default() };
+    let probe = SnapshotProbe { id: SnapshotId(6), attempt: 1, sent: 5 };
+    let (index, last_term, none) = (LogIndex(9), Term(2), Extensions::default);
     vec![
+        (
+            "snapshot probe",
+            raft(Body::SnapshotProbe { probe, index, last_term, extensions: none() }),
+            "04030a0bc8010e060105090200",
+        ),
+        (
+            "probe response",
+            raft(Body::ProbeResponse { probe, received: 4, staged: 3, extensions: none() }),
+            "04030a0bc8010f060105040300",
+        ),
         ("health", Message::Health(report), "30010501ac0200"),
         ("newest jobs", newest, "0dc80103080174160170120401016b0708090001"),
         ("finalize, check", request(false), "2eac020900"),

@@ -1,0 +1,139 @@
+//! Tests of the window of chunks, of probes, and of the spool.
+
+use bytes::Bytes;
+
+use super::snapshots::state;
+use super::*;
+use crate::extensions::Extensions;
+use crate::ids::SnapshotId;
+use crate::raft::message::SnapshotProbe;
+
+#[test]
+fn only_the_chunks_that_a_probe_reports_missing_are_resent() {
+    let (mut raft, id) = with_chunks_in_flight();
+    let probe = probe(&mut raft);
+    assert_eq!(respond(&mut raft, probe, (3, 1)), Effects::default(), "the store is slow");
+
+    assert_eq!(chunks(&respond(&mut raft, probe, (2, 2))), [2]);
+    assert_eq!(respond(&mut raft, probe, (2, 2)), Effects::default(), "it predates the resend");
+    assert_eq!(step(&mut raft, at(0), from(3, 2, accepted(3))).unloads, [id]);
+}
+
+#[test]
+fn only_a_probe_and_no_late_acknowledgement_restarts_a_snapshot() {
+    let (mut raft, id) = with_chunks_in_flight();
+    for chunk in [2, 1, 0] {
+        let fx = step(&mut raft, at(0), from(3, 2, Body::SnapshotNext { id, chunk }));
+        assert_eq!(fx, Effects::default());
+    }
+    let probe = probe(&mut raft);
+    let fx = respond(&mut raft, probe, (0, 0));
+    assert!(fx.unloads == [id] && matches!(fx.loads[..], [(_, 0)]), "{fx:?}");
+}
+
+#[test]
+fn without_probes_one_chunk_is_in_flight_and_its_timeout_doubles() {
+    let (mut raft, id) = with_first_chunk_acknowledged(false);
+    let fx = load(&mut raft, id, 1);
+    assert_eq!((chunks(&fx), fx.loads), (vec![1], vec![]));
+    let resends = (1..=50).filter(|second| !tick(&mut raft, at(second * 1000)).sends.is_empty());
+    assert_eq!(resends.collect::<Vec<u64>>(), [4, 12, 28, 44]);
+
+    raft.on_peer_lost(MemberId(3));
+    assert_eq!(chunks(&tick(&mut raft, at(50_100))), [1]);
+}
+
+/// For every log that a follower can report, and every compaction point.
+#[test]
+fn the_spool_and_the_log_together_match_as_the_whole_log_does() {
+    let mut raft = leader(membership(&[1, 2, 3], &[]), &[1, 1, 1]);
+    for _ in 0..3 {
+        raft.propose(Bytes::new(), &mut Effects::default()).unwrap();
+    }
+    store(&mut raft, at(0));
+    step(&mut raft, at(0), from(2, 2, accepted(7)));
+    raft.take_committed(usize::MAX);
+    let whole = raft.log.clone();
+    for cut in (1..=7).map(LogIndex) {
+        raft.spool_up_to(at(0), cut, Duration::MAX, &mut Effects::default());
+        raft.cut(cut, &mut Effects::default());
+        raft.check();
+        for index in (0..=8).map(LogIndex) {
+            assert_eq!(raft.term_at(index), whole.term_at(index));
+            for term in (0..=3).map(Term) {
+                assert_eq!(raft.agree_at_most(index, term), whole.agree_at_most(index, term));
+            }
+        }
+    }
+}
+
+#[test]
+fn a_compaction_that_spools_nothing_drops_the_spool() {
+    let (mut raft, mut fx) = (with_three_applied(), Effects::default());
+    raft.spool_up_to(at(0), LogIndex(1), Duration::MAX, &mut fx);
+    raft.cut(LogIndex(1), &mut fx);
+    raft.cut(LogIndex(2), &mut fx);
+    assert_eq!(fx.spools, [SpoolTask::Append(vec![vec![entry(1, 1)]]), SpoolTask::Drop]);
+}
+
+fn with_three_applied() -> Raft {
+    let mut raft = leader(membership(&[1, 2, 3], &[]), &[1, 1]);
+    flush(&mut raft);
+    step(&mut raft, at(0), from(2, 2, accepted(3)));
+    raft.take_committed(usize::MAX);
+    raft
+}
+
+/// A leader that sends a snapshot of three chunks to replica 3.
+fn with_first_chunk_acknowledged(has_probes: bool) -> (Raft, SnapshotId) {
+    let (mut raft, mut fx) = (with_three_applied(), Effects::default());
+    raft.cut(LogIndex(3), &mut fx);
+    raft.begin_snapshot(ReplicaId(3), &mut fx);
+    let [(id, 0)] = fx.loads[..] else { panic!("{fx:?}") };
+    let heartbeat = Duration::from_millis(100);
+    let pace = Pace { window_bytes_max: 100, heartbeat, has_probes, may_read: true };
+    raft.set_pace(MemberId(3), pace);
+    assert_eq!(load(&mut raft, id, 0).loads, []);
+    step(&mut raft, at(0), from(3, 2, Body::SnapshotNext { id, chunk: 1 }));
+    (raft, id)
+}
+
+fn with_chunks_in_flight() -> (Raft, SnapshotId) {
+    let (mut raft, id) = with_first_chunk_acknowledged(true);
+    assert_eq!(load(&mut raft, id, 1).loads, [(id, 2)]);
+    assert_eq!(chunks(&load(&mut raft, id, 2)), [2]);
+    (raft, id)
+}
+
+fn load(raft: &mut Raft, id: SnapshotId, chunk: u64) -> Effects {
+    let mut fx = Effects::default();
+    raft.on_loaded(id, chunk, Bytes::from_static(b"chunk"), chunk == 2, &state(3, 2), &mut fx);
+    fx
+}
+
+/// Returns the effects of replica 3's response to the heartbeat.
+fn tick(raft: &mut Raft, now: Instant) -> Effects {
+    raft.on_beat_due(now, &mut Effects::default());
+    let response = BeatAnswer { round: raft.heartbeat_round(), last_index: LogIndex(0) };
+    step(raft, now, from(3, 2, Body::BeatAnswer(response)))
+}
+
+fn probe(raft: &mut Raft) -> SnapshotProbe {
+    match tick(raft, at(0)).sends[..] {
+        [(_, Message { body: Body::SnapshotProbe { probe, .. }, .. })] => probe,
+        ref other => panic!("{other:?}"),
+    }
+}
+
+fn respond(raft: &mut Raft, probe: SnapshotProbe, (received, staged): (u64, u64)) -> Effects {
+    let extensions = Extensions::default();
+    step(raft, at(0), from(3, 2, Body::ProbeResponse { probe, received, staged, extensions }))
+}
+
+fn chunks(fx: &Effects) -> Vec<u64> {
+    let number = |(_, message): &(MemberId, Message)| match message.body {
+        Body::Snapshot { chunk, .. } => chunk,
+        _ => panic!("{message:?}"),
+    };
+    fx.sends.iter().map(number).collect()
+}
