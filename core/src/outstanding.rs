@@ -17,6 +17,7 @@ impl Outstanding {
         self.0.is_empty()
     }
 
+    /// Adds to the count of one kind of work.
     pub fn add(&mut self, kind: &'static str, count: usize) {
         if count > 0 {
             *self.0.entry(kind).or_default() += count;

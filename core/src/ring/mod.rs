@@ -83,6 +83,7 @@ pub fn shard_of(partition: &[u8], shards: u32) -> GroupId {
 
 /// The shard that holds the semaphore, topic or proc with this name. `{partition}rest` maps to the
 /// shard of that partition; any other name is hashed as a whole.
+#[must_use]
 pub fn home_shard(name: &[u8], shards: u32) -> GroupId {
     shard_of(home_name(name), shards)
 }

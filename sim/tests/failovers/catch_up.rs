@@ -91,7 +91,7 @@ fn a_spool_ends_with_its_limits_and_with_its_leadership() {
             shard.cluster.run(secs(2)).await;
             assert!(!shard.record(shard.leader).has_spool, "{end}");
             shard.cluster.restart(shard.behind);
-            shard.cluster.settle().await;
+            shard.write_until_caught_up(0).await;
         }
     });
 }
