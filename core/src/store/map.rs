@@ -20,6 +20,8 @@ use core::mem;
 
 use bytes::Bytes;
 
+use crate::ids::len_u64;
+
 /// An ordered copy-on-write map. A clone shares all nodes with the original until either is
 /// changed.
 #[derive(Clone, Debug)]
@@ -138,6 +140,16 @@ impl<V: Clone> Map<V> {
         }
     }
 
+    /// Estimates the bytes of the keys and values in `from..to` from a few dozen leaves. The result
+    /// is exact for a small range. In a large one, rare large values may be missed or overrated.
+    #[must_use]
+    pub fn approximate_bytes(&self, from: &[u8], to: &[u8], len: impl Fn(&V) -> usize) -> u64 {
+        let weigh = |pairs: Pairs<'_, V>| {
+            pairs.iter().map(|(key, value)| len_u64(key.len() + len(value))).sum()
+        };
+        self.root.estimate(from, to.max(from), &weigh)
+    }
+
     /// Returns a read-only copy that retains only the keys in `from..to`. Its nodes may be empty,
     /// and [`Map::len`] returns the length of the original.
     pub(super) fn within(&self, from: &[u8], to: &[u8]) -> Self {
@@ -253,6 +265,38 @@ impl<V: Clone> Node<V> {
                 Node::Inner(Keyed::of(pairs))
             }
         }
+    }
+
+    /// Estimates the weight of `from..to`. Follows both bounds, and samples the nodes between them.
+    fn estimate(&self, from: &[u8], to: &[u8], weigh: &impl Fn(Pairs<'_, V>) -> u64) -> u64 {
+        match self {
+            Node::Leaf(leaf) => {
+                let place = |key| leaf.find(key).unwrap_or_else(|place| place);
+                weigh(&leaf.pairs[place(from)..place(to)])
+            }
+            Node::Inner(inner) => {
+                let (first, last) = (inner.child(from), inner.child(to));
+                let edge = |place: usize| inner.pairs[place].1.estimate(from, to, weigh);
+                let cuts_first = inner.pairs[first].0[..] < *from;
+                if first == last {
+                    return edge(last);
+                }
+                let whole = &inner.pairs[first + usize::from(cuts_first)..last];
+                let rest = Self::sample(whole, SAMPLED_LEAVES, weigh) + edge(last);
+                if cuts_first { edge(first) + rest } else { rest }
+            }
+        }
+    }
+
+    /// Extrapolates the weight of siblings from at most `leaves` evenly spaced leaves below them.
+    fn sample(nodes: Pairs<'_, Self>, leaves: usize, weigh: &impl Fn(Pairs<'_, V>) -> u64) -> u64 {
+        let count = nodes.len().min(leaves);
+        let weights =
+            (0..count).map(|part| match &nodes[(2 * part + 1) * nodes.len() / (2 * count)].1 {
+                Node::Leaf(leaf) => weigh(&leaf.pairs),
+                Node::Inner(inner) => Self::sample(&inner.pairs, leaves / count, weigh),
+            });
+        weights.sum::<u64>() * len_u64(nodes.len()) / len_u64(count.max(1))
     }
 
     fn insert(&mut self, key: Bytes, value: V) -> (Option<V>, Split<V>) {
@@ -496,6 +540,8 @@ fn head(key: &[u8]) -> u64 {
 const ROOM: usize = 48;
 /// The maximum length of the prefix that a node stores inline.
 const PREFIX_MAX: usize = 64;
+/// The number of leaves from which the size of adjacent siblings is estimated.
+const SAMPLED_LEAVES: usize = 16;
 
 #[cfg(test)]
 mod tests {

@@ -71,6 +71,10 @@ impl Store for MemoryStore {
         Ok(())
     }
 
+    fn approximate_bytes(&self, from: &[u8], to: &[u8]) -> Option<u64> {
+        Some(self.map.approximate_bytes(from, to, Bytes::len))
+    }
+
     fn snapshot(&self) -> Self {
         self.clone()
     }
