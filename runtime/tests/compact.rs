@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use libring::{Data, DiskUsage, Node, Options};
+use ring_core::rng::Rng;
 
 use crate::common::{alone, client, members, open_all, quick};
 
@@ -15,9 +16,15 @@ fn file_bytes(path: &Path) -> u64 {
     }
 }
 
+/// A value that does not compress.
+fn value(key: u8) -> Vec<u8> {
+    let mut rng = Rng::new(key.into());
+    Vec::from_iter((0..VALUE_BYTES / 8).map(|_| rng.next().to_le_bytes())).into_flattened()
+}
+
 async fn put_values(node: &Node, count: u8) {
     for key in 0..count {
-        node.partition("p").put(vec![key], vec![key; VALUE_BYTES]).await.unwrap();
+        node.partition("p").put(vec![key], value(key)).await.unwrap();
     }
 }
 
@@ -37,7 +44,7 @@ async fn a_client_compacts_a_member_which_then_restarts_with_the_live_data() {
     let full = client.compact(member.whoami(), |_| ()).await.unwrap().now;
     assert!(full.store_bytes > 5 << 20 && full.wal_bytes < 64 << 10, "{full:?}");
     let marker = std::fs::read_to_string(dir.path().join("n1/store/FORMAT")).unwrap();
-    assert!(marker.contains("value tables"), "a new cluster has format 6: {marker}");
+    assert!(marker.contains("value tables and lz4"), "a new cluster has format 9: {marker}");
 
     delete_all_but_first(&client, 10).await;
     let done = client.compact(member.whoami(), |_| ()).await.unwrap();
@@ -50,7 +57,7 @@ async fn a_client_compacts_a_member_which_then_restarts_with_the_live_data() {
 
     let member = open_all(&options).await.remove(0);
     let found = member.partition("p").get(vec![0]).await.unwrap().unwrap();
-    assert!(found.value == vec![0; VALUE_BYTES]);
+    assert!(found.value == value(0));
     assert_eq!(member.partition("p").get(vec![1]).await, Ok(None));
 }
 

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use ring_core::ring::shard_of;
+use ring_core::rng::Rng;
 use serde_json::{Value, json};
 use tests::disks::Disk;
 use tests::members::Members;
@@ -193,7 +194,10 @@ fn a_backup_goes_through_a_pipe_and_a_full_disk_costs_nothing() {
         }
     };
     let first = parsed(&old.run(&["backup", text(&at("small/file")), "--json"]));
-    fs::write(at("value"), vec![7; 8 << 20]).expect("the temporary directory can be written");
+    // A value that compresses would fit into the restored tables.
+    let mut rng = Rng::new(1);
+    let noise = Vec::from_iter((0..1 << 20).map(|_| rng.next().to_le_bytes()));
+    fs::write(at("value"), noise.as_flattened()).expect("the temporary directory can be written");
     let value = File::open(at("value")).expect("just written").into();
     Program::spawn_with_input(old.calling(&[0], &["kv", "put", "k", "-"]), value).wait_exit().ok();
     old.run(&["backup", text(&at("small/file"))]).refused(7, &["free some space"]);

@@ -163,7 +163,8 @@ fn store_corruption_is_reported_and_no_old_value_is_served() {
     for file in [current, store.join(format!("v{number}")), table] {
         let whole = fs::read(&file).expect("the path exists");
         let mut rotten = whole.clone();
-        rotten[whole.len() / 3] ^= 4;
+        // In a table, this byte is in the first data block, however well that compresses.
+        rotten[(whole.len() / 3).min(100)] ^= 4;
         fs::write(&file, &rotten).expect("the directory is writable");
         one.refuses(&file, &["is damaged", "replace this member"]);
 
