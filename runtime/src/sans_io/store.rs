@@ -84,6 +84,10 @@ impl Store for HostStore {
         Ok(self.synced.get())
     }
 
+    fn approximate_bytes(&self, from: &[u8], to: &[u8]) -> Option<u64> {
+        self.data.approximate_bytes(from, to)
+    }
+
     fn snapshot(&self) -> MemoryStore {
         self.data.snapshot()
     }

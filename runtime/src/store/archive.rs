@@ -4,7 +4,8 @@
 //!
 //! Each file is an *archive* of the crate `sfa`: sections, their table of contents, and a trailer
 //! with the checksum and offset of the table of contents. In an LSM table file, the sections
-//! consist of *blocks*, each with its own checksum.
+//! consist of *blocks*, each with its own checksum. That checksum covers the compressed bytes, and
+//! a second one covers both lengths, so a damaged block is never decompressed.
 
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
@@ -202,7 +203,7 @@ pub(super) fn number(rest: &mut &[u8], len: usize) -> Option<u128> {
 /// Lengths in bytes of a trailer and of a block's header.
 const TRAILER: u64 = 38;
 const HEADER: usize = 33;
-const HEADER_LEN: u64 = 33;
+pub(super) const HEADER_LEN: u64 = 33;
 /// The maximum size of a table of contents, which lists about ten sections with short names.
 const CONTENTS_MAX: u64 = 64 << 10;
 const BUFFER: usize = 256 << 10;

@@ -5,13 +5,13 @@
 use std::path::PathBuf;
 use std::time::Instant;
 
-use lsm_tree::{Table, TableId};
+use lsm_tree::TableId;
 use ring_core::store::{StoreError, SyncNumber};
 
 use super::flusher::{Flusher, State};
-use super::output::file_bytes;
 use super::survey::{Goal, Survey};
 use super::sweep::Placed;
+use super::table::Table;
 use super::tables::{Recent, Swept};
 use crate::shared::store_control::Progress;
 
@@ -184,9 +184,9 @@ impl Compactor<'_> {
         })
     }
 
-    /// Checks each table, and sweeps those that have a dead entry. Returns the worst outcome.
+    /// Checks each table, and sweeps those that need it. Returns the worst outcome.
     fn sweep_each(&mut self) -> Result<Swept, StoreError> {
-        let size = |table: &Table| (table.id(), file_bytes(table));
+        let size = |table: &Table| (table.id(), table.file_bytes());
         let all: Vec<(TableId, u64)> =
             Placed::all(&self.flusher.tables.present()).map(|placed| size(placed.table)).collect();
         let total_bytes = all.iter().map(|(_, bytes)| bytes).sum::<u64>();

@@ -118,7 +118,7 @@ impl DiskStore {
         self.deleted > self.written.0 / 100
     }
 
-    /// The approximate number of bytes that a flush would write now.
+    /// The approximate number of bytes that a flush would write now, if nothing compresses.
     pub(super) fn flush_bytes(&self) -> u64 {
         len_u64(self.recent.borrow_mut().flush_bytes())
     }
@@ -256,6 +256,10 @@ impl Store for DiskStore {
 
     fn synced(&mut self) -> Result<SyncNumber, StoreError> {
         self.flusher.flushed()
+    }
+
+    fn approximate_bytes(&self, from: &[u8], to: &[u8]) -> Option<u64> {
+        Some(self.flusher.levels().approximate_bytes(Some(&self.sorted()), (from, to)))
     }
 
     fn snapshot(&self) -> DiskSnapshot {

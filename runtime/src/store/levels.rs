@@ -77,6 +77,14 @@ impl Levels {
         })
     }
 
+    /// See [`ring_core::store::Store::approximate_bytes`]. Does not read the disk.
+    pub(super) fn approximate_bytes(&self, recent: Option<&Recent>, (from, to): Bounds<'_>) -> u64 {
+        let len = |value: &Option<Bytes>| value.as_ref().map_or(0, Bytes::len);
+        let maps = recent.into_iter().chain(self.frozen.iter().map(Arc::as_ref));
+        let in_memory: u64 = maps.map(|map| map.approximate_bytes(from, to, len)).sum();
+        in_memory + self.tables.totals.within(from, to)
+    }
+
     fn walk(
         &self,
         recent: Option<&Recent>,

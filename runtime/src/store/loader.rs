@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
-use lsm_tree::Table;
 use ring_core::backup::Piece;
 use ring_core::ids::GroupId;
 
+use super::table::Table;
 use super::tables::{Recent, Tables};
 use super::{DiskStore, long, store_error};
 use crate::error::OpenError;
@@ -39,6 +39,8 @@ impl Loader {
     pub(crate) fn open(path: &Path) -> Result<Self, OpenError> {
         Tables::make(path)?;
         let tables = Arc::new(Tables::open_lean(path, Arc::new(FdRetry::until(|| true)))?);
+        // A restored or recovered cluster has the newest format.
+        tables.allow_compression();
         let (waiting, writers, written) = Default::default();
         Ok(Self { path: path.into(), waiting, waiting_bytes: 0, writers, written, tables })
     }

@@ -4,7 +4,8 @@
 //! has the layout of the crate `lsm-tree`, because releases up to 0.2.0 read it through that crate.
 //! Those releases would treat *value tables* (tables of large values; see `output`) as unlisted
 //! files and delete them. The store's format marker therefore changes before the first value table
-//! is listed.
+//! is listed. It changes again before the first compressed table is listed, which releases up to
+//! 0.5.0 would report as damaged.
 //!
 //! Releases up to 0.5.0 ignore the section with the tables' identities, and drop it when they write
 //! a manifest. It therefore never describes a table that they wrote.
@@ -55,6 +56,24 @@ pub(super) struct Identity {
     /// In nanoseconds since the Unix epoch.
     pub(super) created_at: u128,
     pub(super) bytes: u64,
+}
+
+/// The format that a store's marker names. Each allows the tables of the earlier ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Marker {
+    Plain,
+    Values,
+    Compressed,
+}
+
+impl Marker {
+    pub(super) fn text(self) -> &'static str {
+        match self {
+            Self::Plain => "libring store, format 2\n",
+            Self::Values => "libring store, format 3, with value tables\n",
+            Self::Compressed => "libring store, format 4, with value tables and lz4\n",
+        }
+    }
 }
 
 /// A problem that prevents a store from being opened.
@@ -156,8 +175,8 @@ pub(super) fn write(dir: &Path, number: u64, layout: &Layout) -> io::Result<()> 
 }
 
 /// Writes the format marker, durably.
-pub(super) fn write_marker(dir: &Path, text: &str) -> io::Result<()> {
-    replace(dir, MARKER, text.as_bytes())?;
+pub(super) fn write_marker(dir: &Path, marker: Marker) -> io::Result<()> {
+    replace(dir, MARKER, marker.text().as_bytes())?;
     sync_directory(dir)
 }
 
@@ -309,9 +328,8 @@ fn decode(bytes: &[u8], sections: &[Section]) -> Option<Layout> {
     rest.is_empty().then_some(layout)
 }
 
-/// Checks that this version can read the store's format. Returns whether the format allows value
-/// tables.
-pub(super) fn check_marker(dir: &Path) -> Result<bool, Problem> {
+/// Checks that this version can read the store's format, and returns it.
+pub(super) fn check_marker(dir: &Path) -> Result<Marker, Problem> {
     let path = dir.join(MARKER);
     let found = match read_file(&path) {
         Err(Problem { what: ProblemKind::Gone, .. }) => {
@@ -319,12 +337,14 @@ pub(super) fn check_marker(dir: &Path) -> Result<bool, Problem> {
         }
         read => read?,
     };
-    if found == MARKER_TEXT.as_bytes() || found == MARKER_TEXT_VALUES.as_bytes() {
-        return Ok(found == MARKER_TEXT_VALUES.as_bytes());
+    let known = [Marker::Plain, Marker::Values, Marker::Compressed];
+    if let Some(marker) = known.into_iter().find(|marker| found == marker.text().as_bytes()) {
+        return Ok(marker);
     }
     let found = String::from_utf8_lossy(&found[..found.len().min(80)]);
-    let (found, old, new) = (found.trim(), MARKER_TEXT.trim(), MARKER_TEXT_VALUES.trim());
-    let what = ProblemKind::Format(format!("{found:?}; this libring reads {old:?} and {new:?}"));
+    let found = found.trim();
+    let [old, .., new] = known.map(|marker| marker.text().trim());
+    let what = ProblemKind::Format(format!("{found:?}; this libring reads {old:?} to {new:?}"));
     Err(Problem { path, what })
 }
 
@@ -400,8 +420,6 @@ fn gone_or(path: PathBuf, error: io::Error) -> Problem {
 pub(super) const WAY_OUT: &str = "replace this member by a new one on an empty directory, or bring \
                                   back exactly this file; never copy another member's files";
 pub(super) const MARKER: &str = "FORMAT";
-pub(super) const MARKER_TEXT: &str = "libring store, format 2\n";
-pub(super) const MARKER_TEXT_VALUES: &str = "libring store, format 3, with value tables\n";
 pub(super) const LAST_LEVEL: u8 = 6;
 /// The section of a manifest that names the value tables.
 const VALUES: &str = "value_tables";

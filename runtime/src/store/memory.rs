@@ -54,6 +54,10 @@ impl Store for VolumeStore {
         Ok(())
     }
 
+    fn approximate_bytes(&self, from: &[u8], to: &[u8]) -> Option<u64> {
+        self.map.approximate_bytes(from, to)
+    }
+
     fn snapshot(&self) -> MemoryStore {
         self.map.snapshot()
     }

@@ -2,13 +2,14 @@
 //!
 //! Each flush adds a sorted run to level 0. Each of the other levels is a single run. The last
 //! level has no size limit, and each level above it may hold an eighth of the size of the level
-//! below. Levels that would be small stay empty.
+//! below. Levels that would be small stay empty. These sizes are uncompressed.
 
 use lsm_tree::merge::Merger;
-use lsm_tree::{InternalValue, Table, UserKey};
+use lsm_tree::{InternalValue, UserKey};
 
 use super::manifest::LAST_LEVEL;
-use super::output::{Output, file_bytes};
+use super::output::Output;
+use super::table::Table;
 use super::tables::Tables;
 use super::version::{Run, Version};
 
@@ -68,7 +69,7 @@ impl Merge {
         let next = version.level(level + 1).unwrap_or_default();
         let cost = |table: &&Table| {
             let range = &table.metadata.key_range;
-            bytes(overlapping(next, range.min(), range.max())) * 100 / file_bytes(table)
+            bytes(overlapping(next, range.min(), range.max())) * 100 / table.uncompressed_bytes()
         };
         let table = version.level(level)?.iter().min_by_key(cost)?;
         Self::with_overlap(version, vec![vec![table.clone()]], level + 1)
@@ -90,9 +91,12 @@ impl Merge {
         self.inputs.iter().flatten()
     }
 
-    /// The size of the inputs, which bounds that of the output.
-    pub(super) fn bytes(&self) -> u64 {
-        self.inputs.iter().map(|run| bytes(run)).sum()
+    /// The disk space to expect for the output. Interleaved runs may compress worse than each did
+    /// alone, so compressed inputs count up to twice.
+    pub(super) fn output_bytes(&self) -> u64 {
+        let expected =
+            |it: &Table| it.uncompressed_bytes().clamp(it.file_bytes(), 2 * it.file_bytes());
+        self.tables().map(expected).sum()
     }
 
     /// The number of input runs, which is also the number of files read at once. With one run, the
@@ -136,7 +140,7 @@ fn overlapping<'a>(run: &'a [Table], least: &UserKey, greatest: &UserKey) -> &'a
 }
 
 fn bytes(tables: &[Table]) -> u64 {
-    tables.iter().map(file_bytes).sum()
+    tables.iter().map(Table::uncompressed_bytes).sum()
 }
 
 /// Level 0 is merged when it has this many runs.

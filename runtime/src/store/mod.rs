@@ -24,7 +24,8 @@
 //! | `compactor`, `upkeep` | compaction scheduling on the merge and store threads, respectively |
 //! | `merge` | leveled merging |
 //! | `survey`, `sweep` | finding tables with dead entries; removing those entries |
-//! | `output` | new tables (the crate `lsm-tree`); value tables for large values |
+//! | `output` | new tables (the crate `lsm-tree`); compression; value tables for large values |
+//! | `table`, `sizes` | one table, and its size with and without compression; each shard's size |
 //! | `tables` | all changes to the list of tables; the detection of removed and foreign files |
 //! | `version` | an immutable list of tables, and reads of it |
 //! | `manifest` | the list of tables on disk, and the check of the store's directory |
@@ -59,8 +60,10 @@ mod merge;
 mod output;
 mod pinned;
 mod read_only;
+mod sizes;
 mod survey;
 mod sweep;
+mod table;
 mod tables;
 mod upkeep;
 mod version;

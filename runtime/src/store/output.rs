@@ -5,6 +5,9 @@
 //! that generation, so a merge copies 12 bytes in place of the value. A value table can be
 //! rewritten without its obsolete values. It keeps its generation, so the pointers stay valid.
 //!
+//! From format 9 on, each data block is compressed with lz4. Blocks and tables end at a number of
+//! uncompressed bytes, which bounds the work of reading or rewriting one.
+//!
 //! The blob files of `lsm-tree` are unsuitable: the crate cannot add them to an existing tree, and
 //! it reads blob files only under a lock that it also holds during a sync.
 
@@ -16,11 +19,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use lsm_tree::table::Writer;
 use lsm_tree::{
-    Cache, Checksum, DescriptorTable, InternalValue, SeqNo, SequenceNumberCounter, Table, ValueType,
+    Cache, Checksum, CompressionType, DescriptorTable, InternalValue, SeqNo, SequenceNumberCounter,
+    ValueType,
 };
 use ring_core::ids::len_u64;
 
 use super::manifest::{Identity, Listed, TABLES};
+use super::sizes::Sizes;
+use super::table::{Table, identity};
 use crate::sys::fd_limit::Shares;
 
 /// Creates and opens the table files of a store.
@@ -30,11 +36,14 @@ pub(super) struct Files {
     pub(super) ids: SequenceNumberCounter,
     /// The next sequence number. If a key has several entries, the greatest number wins.
     pub(super) seqnos: SequenceNumberCounter,
-    /// The size in bytes at which a table is finished and the next one begins.
+    /// The uncompressed size in bytes at which a table is finished and the next one begins.
     pub(super) table_bytes: u64,
     /// Whether a table is synced after every [`SYNC_BYTES`]. One sync of a whole table is faster,
     /// but the WAL's syncs wait behind it for tens of milliseconds.
     pub(super) syncs_in_steps: AtomicBool,
+    /// Whether new tables are compressed.
+    pub(super) compresses: AtomicBool,
+    /// Holds uncompressed blocks, and counts their uncompressed size.
     cache: Arc<Cache>,
     descriptors: Arc<DescriptorTable>,
     /// Whether filters and indexes are pinned in memory. Without pinning, each read would reload
@@ -51,17 +60,18 @@ impl Files {
             seqnos: SequenceNumberCounter::default(),
             table_bytes: TABLE_BYTES,
             syncs_in_steps: AtomicBool::new(false),
+            compresses: AtomicBool::new(false),
             cache: Arc::new(Cache::with_capacity_bytes(CACHE_BYTES)),
             descriptors: Arc::new(DescriptorTable::new(Shares::now().tables())),
             pins,
         }
     }
 
-    pub(super) fn open(&self, listed: Listed) -> lsm_tree::Result<Table> {
+    pub(super) fn open(&self, listed: Listed, sizes: Option<Sizes>) -> lsm_tree::Result<Table> {
         let Listed { id, checksum, seqno_offset } = listed;
         let (path, checksum) = (self.dir.join(id.to_string()), Checksum::from_raw(checksum));
         let (cache, descriptors) = (Arc::clone(&self.cache), Some(Arc::clone(&self.descriptors)));
-        let table = Table::recover.call_with((
+        let table = lsm_tree::Table::recover.call_with((
             path,
             checksum,
             seqno_offset,
@@ -73,10 +83,10 @@ impl Files {
             let problem = format!("the file {id} holds table {}", table.id());
             return Err(io::Error::new(ErrorKind::InvalidData, problem).into());
         }
+        let file = fs::File::open(&*table.path)?;
+        let table = Table::new(table, &file, sizes)?;
         // An open table stays readable after its file is removed, so a backup can still save it.
-        if self.pins
-            && let Ok(file) = fs::File::open(&*table.path)
-        {
+        if self.pins {
             self.descriptors.insert_for_table((0, id).into(), Arc::new(file));
         }
         Ok(table)
@@ -85,15 +95,18 @@ impl Files {
     fn create(&self) -> lsm_tree::Result<Unfinished> {
         let id = self.ids.next();
         let path = self.dir.join(id.to_string());
-        let writer = Some(Writer::new(path.clone(), id, 0)?);
-        Ok(Unfinished { writer, path: Some(path), bytes: 0 })
+        let compresses = self.compresses.load(Ordering::Relaxed);
+        let compression = if compresses { CompressionType::Lz4 } else { CompressionType::None };
+        let writer =
+            Some(Writer::new(path.clone(), id, 0)?.use_data_block_compression(compression));
+        Ok(Unfinished { writer, path: Some(path), bytes: 0, sizes: Sizes::default() })
     }
 }
 
 /// The path, checksum and sequence number offset of a table, the caches, and whether to pin.
 type Recovery = (PathBuf, Checksum, SeqNo, Arc<Cache>, Descriptors, bool);
 type Descriptors = Option<Arc<DescriptorTable>>;
-type Opened = lsm_tree::Result<Table>;
+type Opened = lsm_tree::Result<lsm_tree::Table>;
 
 /// Calls `Table::recover`, which has two possible signatures. That function takes one more argument
 /// if another crate of the program enables the feature `metrics` of `lsm-tree`.
@@ -133,8 +146,10 @@ pub(super) struct Written {
 pub(super) struct Output<'a> {
     files: &'a Files,
     separates: bool,
-    /// Bytes that may still be written.
+    /// The bytes of the disk that may be used.
     room: u64,
+    /// The bytes used. Entries count as uncompressed until [`Output::measure`] corrects that.
+    used: u64,
     /// Whether the disk still has room, and the bytes written since that was checked.
     check: Option<(&'a dyn Fn() -> bool, u64)>,
     keys: Option<Unfinished>,
@@ -148,7 +163,17 @@ impl<'a> Output<'a> {
     /// Fails with [`ErrorKind::StorageFull`] rather than write more than about `room` bytes.
     pub(super) fn new(files: &'a Files, separates: bool, room: u64) -> Self {
         let written = Written::default();
-        Self { files, separates, room, check: None, keys: None, last: None, values: None, written }
+        Self {
+            files,
+            separates,
+            room,
+            used: 0,
+            check: None,
+            keys: None,
+            last: None,
+            values: None,
+            written,
+        }
     }
 
     /// Also fails once `has_room` returns false, because other writers may use up the room.
@@ -227,7 +252,13 @@ impl<'a> Output<'a> {
     }
 
     fn take_room(&mut self, entry: &InternalValue) -> io::Result<()> {
-        self.room = self.room.checked_sub(weight(entry)).ok_or(ErrorKind::StorageFull)?;
+        if self.used + weight(entry) > self.room {
+            self.used = self.used.min(self.measure()?);
+        }
+        self.used += weight(entry);
+        if self.used > self.room {
+            return Err(ErrorKind::StorageFull.into());
+        }
         if let Some((has_room, unchecked_bytes)) = &mut self.check {
             *unchecked_bytes += weight(entry);
             if *unchecked_bytes >= CHECK_BYTES {
@@ -237,13 +268,25 @@ impl<'a> Output<'a> {
         }
         Ok(())
     }
+
+    /// About how much of the disk the entries so far will take.
+    fn measure(&self) -> io::Result<u64> {
+        let finished = self.written.keys.iter().chain(&self.written.values);
+        let mut bytes: u64 = finished.map(Table::file_bytes).sum();
+        for table in self.keys.iter().chain(self.values.iter().map(|(_, table)| table)) {
+            bytes += table.measure()?;
+        }
+        Ok(bytes + self.last.as_ref().map_or(0, weight))
+    }
 }
 
 /// A table that is being written. Its file is removed when it is dropped.
 struct Unfinished {
     writer: Option<Writer>,
     path: Option<PathBuf>,
+    /// The uncompressed size.
     bytes: u64,
+    sizes: Sizes,
 }
 
 impl Unfinished {
@@ -255,6 +298,8 @@ impl Unfinished {
     ) -> lsm_tree::Result<()> {
         let steps = self.bytes / SYNC_BYTES;
         self.bytes += weight(&entry);
+        let key = &entry.key.user_key;
+        self.sizes.add(key, len_u64(key.len() + entry.value.len()));
         if ends_block {
             self.set_block_bytes(1);
         }
@@ -272,6 +317,12 @@ impl Unfinished {
         Ok(())
     }
 
+    /// About how long the file would be if it were finished now.
+    fn measure(&self) -> io::Result<u64> {
+        let file = fs::metadata(self.path.as_ref().expect("only `finish` takes the path"))?;
+        Ok(self.bytes.min(file.len() + BUFFERED_BYTES + self.bytes / INDEX_RATIO))
+    }
+
     fn set_block_bytes(&mut self, bytes: u32) {
         self.writer = self.writer.take().map(|writer| writer.use_data_block_size(bytes));
     }
@@ -280,7 +331,8 @@ impl Unfinished {
         let Some((id, checksum)) = self.writer.take().map_or(Ok(None), Writer::finish)? else {
             return Ok(None);
         };
-        let table = files.open(Listed { id, checksum: checksum.into_u128(), seqno_offset: 0 })?;
+        let listed = Listed { id, checksum: checksum.into_u128(), seqno_offset: 0 };
+        let table = files.open(listed, Some(std::mem::take(&mut self.sizes)))?;
         table.is_deleted.store(true, Ordering::Release);
         self.path = None;
         Ok(Some(table))
@@ -328,13 +380,9 @@ pub(super) fn is_large(entry: &InternalValue) -> bool {
     entry.value.len() >= LARGE_BYTES
 }
 
-/// About how many bytes an entry takes in a table.
+/// About how many bytes an entry takes in a table without compression.
 pub(super) fn weight(entry: &InternalValue) -> u64 {
     len_u64(entry.key.user_key.len() + entry.value.len() + ENTRY_BYTES)
-}
-
-pub(super) fn identity(table: &Table) -> Identity {
-    Identity { created_at: *table.metadata.created_at, bytes: file_bytes(table) }
 }
 
 /// The identity of the file that is now at a table's path; `None` if it cannot be opened.
@@ -343,12 +391,7 @@ pub(super) fn identity_on_disk(table: &Table) -> Option<Identity> {
     // The store's caches must not receive anything from another file.
     let cache = Arc::new(Cache::with_capacity_bytes(0));
     let recovery = (table.path.to_path_buf(), table.checksum(), 0, cache, None, false);
-    Table::recover.call_with(recovery).ok().as_ref().map(identity)
-}
-
-/// The length of a table's file, without its trailer of about 200 bytes.
-pub(super) fn file_bytes(table: &Table) -> u64 {
-    *table.regions.metadata.offset() + u64::from(table.regions.metadata.size())
+    lsm_tree::Table::recover.call_with(recovery).ok().as_ref().map(identity)
 }
 
 /// A value of this length or more is separated from its key. Where that is not allowed, it gets its
@@ -356,7 +399,11 @@ pub(super) fn file_bytes(table: &Table) -> u64 {
 /// topic's largest block of records, so that merges do not rewrite full blocks.
 pub(super) const LARGE_BYTES: usize = 16 << 10;
 /// The size of a data block, which is the default of `lsm-tree`.
-const BLOCK_BYTES: u32 = 4096;
+pub(super) const BLOCK_BYTES: u32 = 4096;
+/// The most that a table's writer holds back: its buffer, and an incomplete block.
+const BUFFERED_BYTES: u64 = 68 << 10;
+/// The usual ratio of a table's uncompressed size to its index and filter, which are written last.
+const INDEX_RATIO: u64 = 32;
 /// The overhead of an entry in a table, including its share of the filter.
 pub(super) const ENTRY_BYTES: usize = 8;
 const TABLE_BYTES: u64 = 16 << 20;

@@ -148,6 +148,10 @@ impl Store for ReadOnlyStore {
         Ok(())
     }
 
+    fn approximate_bytes(&self, from: &[u8], to: &[u8]) -> Option<u64> {
+        Some(self.levels.approximate_bytes(None, (from, to)))
+    }
+
     fn snapshot(&self) -> Self {
         self.clone()
     }

@@ -5,19 +5,24 @@
 //! *streak*, a long sequence of consecutive tombstones, slows scans down even if it takes little
 //! space, so streaks are searched for separately. A survey needs no persistent statistics, so it
 //! also works after a restart and on tables of older releases.
+//!
+//! Blocks are sampled by their size on disk, so a table's dead share is a share of its file. The
+//! minimum sizes apply to uncompressed bytes: otherwise, dead value tables that compress well would
+//! stay forever.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::time::{Duration, Instant};
 
-use lsm_tree::{InternalValue, Table, TableId, UserKey};
+use lsm_tree::{InternalValue, TableId, UserKey};
 use ring_core::ids::{len_u64, len_usize};
 use ring_core::rng::Rng;
 
 use super::merge::read_through;
-use super::output::{file_bytes, is_large, weight};
-use super::sweep::{Placed, blocks};
+use super::output::{is_large, weight};
+use super::sweep::Placed;
+use super::table::Table;
 use super::tables::{Recent, Tables};
 use super::version::{Version, entries, find_in};
 
@@ -33,7 +38,7 @@ pub(super) struct Goal {
 /// The result of a survey.
 #[derive(Debug, Default)]
 pub(super) struct Findings {
-    /// The tables to sweep, in order, each with an estimate of its live bytes.
+    /// The tables to sweep, in order, each with an estimate of its live bytes on disk.
     pub(super) sweeps: Vec<(TableId, u64)>,
     /// Whether a flush of the memtable would allow more sweeps.
     pub(super) wants_flush: bool,
@@ -83,16 +88,18 @@ impl Survey {
         let mut hidden = 0;
         for Placed { table, .. } in Placed::all(&version) {
             let samples = &self.tables[&table.id()].samples;
+            let whole = table.uncompressed_bytes();
             let bytes = |counts: &dyn Fn(&Sample) -> bool| {
                 let count = len_u64(samples.iter().filter(|sample| counts(sample)).count());
-                file_bytes(table) * count / SAMPLES
+                whole * count / SAMPLES
             };
             let quarters = if goal.is_quiet { 1 } else { 3 };
-            let worth = (file_bytes(table) * quarters / 4).max(SWEEP_BYTES_MIN);
+            let worth = (whole * quarters / 4).max(SWEEP_BYTES_MIN);
             let dead = bytes(&|sample| sample.is_dead);
             let separates = goal.is_quiet && tables.separates();
             if dead >= worth || (separates && bytes(&|sample| sample.is_large) >= worth) {
-                findings.sweeps.push((table.id(), file_bytes(table) - dead));
+                let live = len_u64(samples.iter().filter(|sample| !sample.is_dead).count());
+                findings.sweeps.push((table.id(), table.file_bytes() * live / SAMPLES));
             } else {
                 let soon = bytes(&|sample| sample.is_dead || recent.get(&sample.key).is_some());
                 hidden += if soon >= worth { soon } else { 0 };
@@ -180,10 +187,10 @@ impl Survey {
 /// Samples the entries at [`SAMPLES`] random byte offsets, one in each equal part of the table.
 fn sample(Placed { table, run, .. }: Placed<'_>) -> lsm_tree::Result<Vec<Sample>> {
     let mut samples = Vec::new();
-    if file_bytes(table) < SWEEP_BYTES_MIN {
+    if table.uncompressed_bytes() < SWEEP_BYTES_MIN {
         return Ok(samples);
     }
-    let blocks = blocks(table)?;
+    let blocks = table.blocks()?;
     let total: u64 = blocks.iter().map(|block| u64::from(block.size())).sum();
     let mut rng = Rng::new(table.id());
     let mut places =
@@ -263,7 +270,7 @@ fn has_streak(recent: &Recent) -> bool {
 }
 
 const SAMPLES: u64 = 32;
-/// The minimum number of bytes that a sweep must free.
+/// The minimum number of uncompressed bytes that a sweep must drop.
 const SWEEP_BYTES_MIN: u64 = 32 << 10;
 /// A survey requests an early flush if the flush would let sweeps free at least this number of
 /// bytes. A streak in the memtable can also cause an early flush.

@@ -8,15 +8,13 @@
 //! A sweep needs free space only for the live part of one table, so it needs no space if the whole
 //! table is dead.
 
-use std::fs::File;
 use std::ops::Bound;
 
-use lsm_tree::table::block::decoder::ParsedItem;
-use lsm_tree::table::{Block, IndexBlock, KeyedBlockHandle};
-use lsm_tree::{InternalValue, Table};
+use lsm_tree::InternalValue;
 
 use super::merge::read_through;
 use super::output::{Output, Pointer, is_large};
+use super::table::Table;
 use super::tables::Tables;
 use super::version::{Version, entries, find, find_in};
 
@@ -52,10 +50,13 @@ impl<'a> Placed<'a> {
             || (is_tombstone && find(&runs[run + 1..], key)?.is_none()))
     }
 
-    /// Whether a sweep would drop an entry or move a value to a value table.
+    /// Whether a sweep would drop an entry, move a value to a value table, or compress the table.
     pub(super) fn needs_sweep(self, tables: &Tables) -> lsm_tree::Result<bool> {
+        if tables.compresses() && !self.table.is_compressed() {
+            return Ok(true);
+        }
         let Some(run) = self.run else {
-            for block in blocks(self.table)? {
+            for block in self.table.blocks()? {
                 if self.is_dead(block.end_key(), false)? {
                     return Ok(true);
                 }
@@ -77,7 +78,7 @@ impl<'a> Placed<'a> {
             return self.visit(run, tables, copy).map(drop);
         }
         // Each block holds one value, so dead values are not read.
-        for block in blocks(self.table)? {
+        for block in self.table.blocks()? {
             tables.check_running()?;
             if !self.is_dead(block.end_key(), false)? {
                 let entry = find_in(self.table, block.end_key())?;
@@ -118,13 +119,4 @@ impl<'a> Placed<'a> {
         }
         Ok(true)
     }
-}
-
-/// The last key and the length of each block. In a table with a two-level index, which only older
-/// releases wrote, the result describes index blocks instead of data blocks.
-pub(super) fn blocks(table: &Table) -> lsm_tree::Result<Vec<KeyedBlockHandle>> {
-    let file = File::open(&*table.path)?;
-    let block = Block::from_file(&file, table.regions.tli, table.metadata.index_block_compression)?;
-    let index = IndexBlock::new(block);
-    Ok(index.iter().map(|item| item.materialize(index.as_slice())).collect())
 }

@@ -16,18 +16,18 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use lsm_tree::{InternalValue, SeqNo, Table, TableId, ValueType};
+use lsm_tree::{InternalValue, SeqNo, TableId, ValueType};
 use ring_core::store::{Map, Range, StoreError};
 
 use super::flusher::RUNS_MAX;
 use super::long;
 use super::manifest::{
-    self, LAST_LEVEL, Layout, List, MARKER, MARKER_TEXT, MARKER_TEXT_VALUES, Problem, ProblemKind,
-    TABLES,
+    self, LAST_LEVEL, Layout, List, MARKER, Marker, Problem, ProblemKind, TABLES,
 };
 use super::merge::Merge;
 use super::output::{Files, Output, Written};
 use super::sweep::Placed;
+use super::table::Table;
 use super::version::{self, Version};
 use crate::data_dir::{check_access, create_private, sync_directory};
 use crate::error::OpenError;
@@ -67,8 +67,7 @@ pub(super) struct Tables {
 }
 
 struct Listing {
-    /// Whether the format marker allows value tables.
-    is_marked: bool,
+    marker: Marker,
     /// Whether a change has failed. Either manifest may then be current, so no other change may
     /// follow.
     is_broken: bool,
@@ -96,7 +95,7 @@ impl Tables {
             manifest::write(dir, 0, &Layout::default())
         };
         make().map_err(OpenError::directory(dir, "create"))?;
-        manifest::write_marker(dir, MARKER_TEXT)
+        manifest::write_marker(dir, Marker::Plain)
             .map_err(OpenError::directory(&dir.join(MARKER), "write"))
     }
 
@@ -111,7 +110,7 @@ impl Tables {
 
     fn open_pinning(dir: &Path, fd_retry: Arc<FdRetry>, pins: bool) -> Result<Self, OpenError> {
         let refused = |problem: Problem| problem.into_error(dir);
-        let is_marked = manifest::check_marker(dir).map_err(refused)?;
+        let marker = manifest::check_marker(dir).map_err(refused)?;
         // A killed process may have renamed a file without syncing the directory. The new name must
         // be durable before the old file is removed.
         let tables = dir.join(TABLES);
@@ -126,8 +125,9 @@ impl Tables {
         manifest::check_frames(dir, &list).map_err(refused)?;
 
         let files = Files::new(dir, pins);
+        files.compresses.store(marker >= Marker::Compressed, Ordering::Relaxed);
         let listed = (list.number, &list.layout);
-        let open = || Version::open(dir, listed, Arc::clone(&fd_retry), |table| files.open(table));
+        let open = || Version::open(dir, listed, Arc::clone(&fd_retry), |it| files.open(it, None));
         let version = match catch_unwind(AssertUnwindSafe(open)) {
             Ok(Ok(version)) => version,
             Ok(Err(e)) if !is_damage(&e) => return Err(not_opened(dir, "open", e)),
@@ -138,13 +138,13 @@ impl Tables {
         let removed = manifest::remove_leftovers(dir, &list);
         removed.map_err(OpenError::directory(dir, "remove old files of"))?;
         files.ids.set(version.tables().map(Table::id).max().unwrap_or(0) + 1);
-        files.seqnos.set(version.tables().map(Table::get_highest_seqno).max().unwrap_or(0) + 1);
+        files.seqnos.set(version.tables().map(|it| it.get_highest_seqno()).max().unwrap_or(0) + 1);
         Ok(Self {
             dir: dir.into(),
             files,
             present: Mutex::new(Arc::new(version)),
-            listing: Mutex::new(Listing { is_marked, is_broken: false }),
-            separates: AtomicBool::new(is_marked),
+            listing: Mutex::new(Listing { marker, is_broken: false }),
+            separates: AtomicBool::new(marker >= Marker::Values),
             stopping: AtomicBool::new(false),
             owed_bytes: AtomicU64::new(0),
             reserve_bytes: AtomicU64::new(0),
@@ -177,6 +177,16 @@ impl Tables {
     /// a value table.
     pub(super) fn allow_separation(&self) {
         self.separates.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether new tables are compressed.
+    pub(super) fn compresses(&self) -> bool {
+        self.files.compresses.load(Ordering::Relaxed)
+    }
+
+    /// Compresses new tables from now on. Release 0.5.0 cannot open a store that has such a table.
+    pub(super) fn allow_compression(&self) {
+        self.files.compresses.store(true, Ordering::Relaxed);
     }
 
     /// The free space of the disk, or no limit if the system does not report it.
@@ -265,23 +275,29 @@ impl Tables {
     pub(super) fn merge(&self) -> Result<bool, StoreError> {
         let version = self.present();
         let Some(merge) = Merge::due(&version, self.files.table_bytes) else { return Ok(false) };
-        let fits = merge.runs() == 1 || merge.bytes() <= self.spare_room();
-        // Without room, sweeps may make some. Meanwhile small merges limit the number of runs.
         let is_forced = version.unmerged() >= RUNS_MAX;
-        let smaller = || {
-            let pair = Merge::smallest_pair(&version)?;
-            (is_forced || pair.bytes() <= self.room() / 2).then_some(pair)
-        };
-        let Some(merge) = fits.then_some(merge).or_else(smaller) else { return Ok(false) };
+        let pair = Merge::smallest_pair(&version);
         drop(version);
+        let fits = merge.runs() == 1 || merge.output_bytes() <= self.spare_room();
+        if fits && self.run_merge(&merge, Some(self.reserve_bytes()))? {
+            return Ok(true);
+        }
+        // Without room, sweeps may make some. Meanwhile small merges limit the number of runs.
+        let pair = pair.filter(|pair| is_forced || pair.output_bytes() <= self.room() / 2);
+        pair.map_or(Ok(false), |pair| self.run_merge(&pair, (!is_forced).then_some(1)))
+    }
+
+    /// Runs a merge. Cancels it and returns false if the room falls below `room_min`. Without that
+    /// limit, a full disk is an error.
+    fn run_merge(&self, merge: &Merge, room_min: Option<u64>) -> Result<bool, StoreError> {
         let written = if merge.runs() == 1 {
             Written { keys: merge.tables().cloned().collect(), values: Vec::new() }
         } else {
             self.verify(merge.tables())?;
-            let room_min = if fits { self.reserve_bytes() } else { u64::from(!is_forced) };
-            let write = || self.output(u64::MAX, room_min, |output| merge.write(self, output));
+            let least = room_min.unwrap_or(0);
+            let write = || self.output(u64::MAX, least, |output| merge.write(self, output));
             match self.attempt(merge.runs(), write) {
-                Err(error) if is_full(&error) && !is_forced => return Ok(false),
+                Err(error) if is_full(&error) && room_min.is_some() => return Ok(false),
                 written => written.map_err(|e| self.why_not_merged(&e))?,
             }
         };
@@ -296,7 +312,8 @@ impl Tables {
         listed.map(|()| true).map_err(|e| StoreError(format!("cannot merge tables: {}", text(&e))))
     }
 
-    /// Rewrites a table without its dead entries, if it has any. Writes at most `room` bytes.
+    /// Rewrites a table without its dead entries, if it has any or is in an older format. Writes at
+    /// most `room` bytes.
     pub(super) fn sweep(&self, id: TableId, room: u64) -> Result<Swept, StoreError> {
         let version = self.present();
         let Some(placed) = Placed::all(&version).find(|placed| placed.table.id() == id) else {
@@ -363,9 +380,11 @@ impl Tables {
         let mut version = Version::clone(&before);
         version.number += 1;
         edit(&mut version);
-        if !listing.is_marked && !version.values.is_empty() {
-            self.fd_retry.run(|| manifest::write_marker(&self.dir, MARKER_TEXT_VALUES))?;
-            listing.is_marked = true;
+        version.update_totals(&before);
+        let marker = version.marker();
+        if listing.marker < marker {
+            self.fd_retry.run(|| manifest::write_marker(&self.dir, marker))?;
+            listing.marker = marker;
         }
         // Keep the new tables' files from now on, because the manifest may become current even if
         // its write fails.

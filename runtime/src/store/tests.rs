@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use ring_core::rng::Rng;
 use ring_core::store::{MemoryStore, Store, StoreError, SyncNumber, View, WriteBatch};
 
 use super::*;
@@ -23,6 +24,7 @@ fn open(dir: &Path) -> DiskStore {
     let mut tables = tables::Tables::open(dir, Arc::new(FdRetry::until(|| true))).unwrap();
     tables.files.table_bytes = 1 << 20;
     tables.allow_separation();
+    tables.allow_compression();
     DiskStore::of(tables, Box::new(|| ()), &Logger::new(None)).unwrap()
 }
 
@@ -36,6 +38,12 @@ fn compact(store: &DiskStore) {
 fn value(number: u64) -> Bytes {
     let times = if number.is_multiple_of(16) { output::LARGE_BYTES / 8 } else { 16 };
     number.to_be_bytes().repeat(times).into()
+}
+
+/// Bytes that do not compress.
+pub(super) fn noise(seed: u64, len: usize) -> Bytes {
+    let mut rng = Rng::new(seed);
+    std::iter::repeat_with(|| rng.next().to_le_bytes()).flatten().take(len).collect()
 }
 
 fn put(store: &mut DiskStore, pairs: &[(&str, Option<&str>)]) {

@@ -127,9 +127,9 @@ impl Upkeep {
             let has_room = store.flush_bytes() + FLUSH_MARGIN_BYTES <= flusher.tables.free_bytes();
             if check_wal && has_room {
                 // Do not compact a WAL that is smaller than the store: a lagging member catches up
-                // more cheaply from WAL entries than from a snapshot.
+                // more cheaply from WAL entries than from a snapshot. Neither is compressed.
                 let least = if store.deletes() { WAL_BYTES_MIN } else { LIVE_WAL_BYTES_MIN };
-                compact_wal(flusher.tables.present().bytes().max(least));
+                compact_wal(flusher.tables.present().uncompressed_bytes().max(least));
             }
             if !has_room {
                 store.cancel_early_flush();
@@ -187,8 +187,8 @@ impl Upkeep {
         if self.compacted.is_some_and(|(_, next)| now < next) {
             return true;
         }
-        let pause =
-            Duration::from_secs(flusher.tables.present().bytes() / COMPACTED_BYTES_PER_SECOND);
+        let bytes = flusher.tables.present().uncompressed_bytes();
+        let pause = Duration::from_secs(bytes / COMPACTED_BYTES_PER_SECOND);
         self.compacted = Some((deleted, now + PERIOD + pause));
         flusher.order(|orders| orders.compact = true);
         false
@@ -202,12 +202,15 @@ fn period(store: &DiskStore) -> Duration {
     if tables.free_bytes() < 3 * tables.reserve_bytes() { PERIOD / 8 } else { PERIOD }
 }
 
-/// Enables value tables once a shard has applied a Raft entry in a sufficiently new format. Such an
-/// entry proves that every member's release supports value tables.
-fn learn_format(store: &DiskStore, format: u8) {
+/// Enables value tables and compression once a shard has applied a Raft entry in their format. Such
+/// an entry proves that no member can return to a release without them.
+pub(super) fn learn_format(store: &DiskStore, format: u8) {
     let tables = &store.flusher().tables;
     if format >= format::VALUE_TABLES && !tables.separates() {
         tables.allow_separation();
+    }
+    if format >= format::COMPRESSED_TABLES && !tables.compresses() {
+        tables.allow_compression();
     }
 }
 

@@ -14,12 +14,14 @@ use bytes::Bytes;
 use lsm_tree::merge::Merger;
 use lsm_tree::mvcc_stream::MvccStream;
 use lsm_tree::table::filter::standard_bloom::Builder as Filter;
-use lsm_tree::{InternalValue, SeqNo, Table, TableId, UserKey};
+use lsm_tree::{InternalValue, SeqNo, TableId, UserKey};
 use ring_core::store::{Map, StoreError};
 
 use super::long;
-use super::manifest::{Identity, Layout, Listed, TABLES};
-use super::output::{Pointer, file_bytes, identity};
+use super::manifest::{Identity, Layout, Listed, Marker, TABLES};
+use super::output::Pointer;
+use super::sizes::Totals;
+use super::table::{Table, identity};
 use super::tables::text;
 use crate::sys::fd_retry::{FdRetry, IsFdExhausted};
 
@@ -43,6 +45,8 @@ pub(super) struct Version {
     /// The tables whose files are not known to be the listed ones, each with the identity that the
     /// manifest records for it, if any.
     pub(super) unverified: BTreeMap<TableId, Option<Identity>>,
+    /// The sizes of the shards in all tables of the manifest.
+    pub(super) totals: Arc<Totals>,
     fd_retry: Arc<FdRetry>,
 }
 
@@ -87,8 +91,9 @@ impl Version {
         let open_all = |listed: &[Listed]| -> lsm_tree::Result<Vec<Table>> {
             listed.iter().copied().map(&open).collect()
         };
-        let (runs, values, unverified) = Default::default();
-        let mut version = Self { dir: dir.into(), number, runs, values, unverified, fd_retry };
+        let (runs, values, unverified, totals) = Default::default();
+        let mut version =
+            Self { dir: dir.into(), number, runs, values, unverified, totals, fd_retry };
         for (level, run) in layout.runs.iter().filter(|(_, run)| !run.is_empty()) {
             // The manifest's format allows several runs in any level. If a level has several, move
             // the earlier runs to level 0, where they keep their order.
@@ -103,7 +108,23 @@ impl Version {
             (recorded != Some(identity(table))).then_some((table.id(), recorded))
         });
         version.unverified = unverified.collect();
+        let mut totals = Totals::default();
+        version.tables().for_each(|table| totals.add(&table.sizes));
+        version.totals = Arc::new(totals);
         Ok(version)
+    }
+
+    /// Updates the totals for the tables that were added and removed since `before`.
+    pub(super) fn update_totals(&mut self, before: &Self) {
+        let mut totals = Totals::clone(&before.totals);
+        let mut removed: BTreeMap<_, _> = before.tables().map(|it| (it.id(), it)).collect();
+        for table in self.tables() {
+            if removed.remove(&table.id()).is_none() {
+                totals.add(&table.sizes);
+            }
+        }
+        removed.values().for_each(|table| totals.subtract(&table.sizes));
+        self.totals = Arc::new(totals);
     }
 
     pub(super) fn layout(&self) -> Layout {
@@ -121,13 +142,29 @@ impl Version {
         Layout { runs: runs.collect(), values, identities: identities.collect() }
     }
 
+    /// The oldest format marker that allows these tables.
+    pub(super) fn marker(&self) -> Marker {
+        if self.tables().any(Table::is_compressed) {
+            Marker::Compressed
+        } else if self.values.is_empty() {
+            Marker::Plain
+        } else {
+            Marker::Values
+        }
+    }
+
     /// All tables, including value tables.
     pub(super) fn tables(&self) -> impl Iterator<Item = &Table> {
         self.runs.iter().flat_map(|run| run.tables.iter()).chain(self.values.values())
     }
 
+    pub(super) fn uncompressed_bytes(&self) -> u64 {
+        self.tables().map(Table::uncompressed_bytes).sum()
+    }
+
+    /// The size on disk.
     pub(super) fn bytes(&self) -> u64 {
-        self.tables().map(file_bytes).sum()
+        self.tables().map(Table::file_bytes).sum()
     }
 
     /// The number of runs that wait to be merged.

@@ -1,3 +1,5 @@
+mod compression;
+
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -18,12 +20,11 @@ use super::*;
 use crate::logger::Logger;
 use crate::store::DiskStore;
 use crate::store::inspect::DirectoryReport;
-use crate::store::manifest::{MARKER, MARKER_TEXT, MARKER_TEXT_VALUES};
+use crate::store::manifest::{MARKER, Marker};
 use crate::store::merge::L0_RUNS;
 use crate::store::output::{LARGE_BYTES, Output};
-use crate::store::sweep::blocks;
 use crate::store::tables::Tables;
-use crate::store::upkeep::{PERIOD, SKIPPED_MAX, Upkeep};
+use crate::store::upkeep::{PERIOD, SKIPPED_MAX, Upkeep, learn_format};
 use crate::sys::fd_retry::FdRetry;
 
 type Writes = Vec<(Bytes, Option<Bytes>)>;
@@ -355,7 +356,7 @@ fn merges_keep_all_data_in_levels_that_the_crate_reads_and_write_a_bounded_multi
     let (mut seen, mut flushed, mut merged) = (BTreeSet::new(), 0, 0);
     let mut new_bytes = |tables: &Tables| -> u64 {
         let version = tables.present();
-        version.tables().filter(|table| seen.insert(table.id())).map(file_bytes).sum()
+        version.tables().filter(|table| seen.insert(table.id())).map(Table::file_bytes).sum()
     };
     for round in 0..48 {
         let mut run = writes((0..20).map(|_| rng.below(1500)), Some(400 + round));
@@ -387,9 +388,9 @@ fn a_large_value_shares_no_block_and_is_not_separated_until_that_is_allowed() {
     let marker = || fs::read_to_string(dir.path().join(MARKER)).unwrap();
     // The value is long enough to be worth a sweep.
     add(&tables, [writes([1, 3], Some(5)), writes([2], Some(4 * LARGE_BYTES))].concat());
-    let blocks = blocks(tables.present().tables().next().unwrap()).unwrap();
+    let blocks = tables.present().tables().next().unwrap().blocks().unwrap();
     let is_large: Vec<bool> = blocks.iter().map(|block| block.size() > 1000).collect();
-    assert_eq!((is_large, &*marker()), (vec![false, true, false], MARKER_TEXT));
+    assert_eq!((is_large, &*marker()), (vec![false, true, false], Marker::Plain.text()));
 
     let pairs = tables.present().pairs();
     tables.allow_separation();
@@ -397,7 +398,7 @@ fn a_large_value_shares_no_block_and_is_not_separated_until_that_is_allowed() {
     bench.settle();
     let version = bench.tables().present();
     assert_eq!((version.values.len(), version.pairs()), (1, pairs));
-    assert_eq!(fs::read_to_string(bench.dir.path().join(MARKER)).unwrap(), MARKER_TEXT_VALUES);
+    assert_eq!(fs::read_to_string(bench.dir.path().join(MARKER)).unwrap(), Marker::Values.text());
 }
 
 #[test]
@@ -411,7 +412,7 @@ fn merges_do_not_rewrite_large_values() {
     let before = (values(), tables.present().pairs());
     assert!(tables.merge().unwrap());
     assert!((values(), tables.present().pairs()) == before && values().len() == L0_RUNS);
-    assert!(tables.present().level(6).unwrap().iter().map(file_bytes).sum::<u64>() < 5000);
+    assert!(tables.present().level(6).unwrap().iter().map(Table::file_bytes).sum::<u64>() < 5000);
 }
 
 #[test]

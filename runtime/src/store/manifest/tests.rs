@@ -15,7 +15,8 @@ use crate::sys::fd_retry::FdRetry;
 
 type Pairs = Vec<(Bytes, Bytes)>;
 
-/// Creates a store in which newer tables hide values in older tables. Also returns its contents.
+/// Creates a store in which newer tables hide values in older tables. Only the newest table is
+/// compressed. Also returns the contents.
 fn filled() -> (TempDir, Pairs) {
     let dir = tempfile::tempdir().unwrap();
     DiskStore::make(dir.path()).unwrap();
@@ -23,6 +24,9 @@ fn filled() -> (TempDir, Pairs) {
     let open = DiskStore::open(dir.path(), Box::new(|| ()), fd_retry, &Logger::new(None));
     let mut store = open.unwrap();
     for round in 1..=3 {
+        if round == 3 {
+            store.flusher().tables.allow_compression();
+        }
         let write = |key| {
             let value = Bytes::from(format!("round {round}"));
             (Bytes::from(format!("key {key:02}")), Some(value))

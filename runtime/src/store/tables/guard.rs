@@ -12,13 +12,13 @@
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
-use lsm_tree::Table;
 use ring_core::store::StoreError;
 
 use super::{Tables, text};
 use crate::data_dir::{is_displaced, is_gone};
 use crate::store::manifest::{self, CURRENT, Identity, MARKER, Problem, ProblemKind, TABLES};
-use crate::store::output::{identity, identity_on_disk};
+use crate::store::output::identity_on_disk;
+use crate::store::table::{Table, identity};
 use crate::store::version::Version;
 use crate::sys::fd_retry::IsFdExhausted;
 

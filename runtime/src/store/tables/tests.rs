@@ -120,6 +120,12 @@ fn damage_is_reported_with_the_file() {
     let tables = open(dir.path()).unwrap();
     tables.allow_separation();
     tables.add(&large).unwrap();
+    tables.allow_compression();
+    let mut compressed = Recent::new();
+    for (key, value) in large.iter() {
+        compressed.insert([b"lz4 ", &key[..]].concat().into(), value.clone());
+    }
+    tables.add(&compressed).unwrap();
     tables.add(&run(&[("a", Some("1"))])).unwrap();
     let whole = all(&tables).unwrap();
     drop(tables);
@@ -199,7 +205,7 @@ fn another_format_is_refused() {
         newer.contains("format 3") && newer.contains("reads \"libring store, format 2\""),
         "{newer}"
     );
-    fs::write(dir.path().join(MARKER), MARKER_TEXT).unwrap();
+    fs::write(dir.path().join(MARKER), Marker::Plain.text()).unwrap();
     fs::remove_file(dir.path().join(CURRENT)).unwrap();
     assert!(why(dir.path()).contains("current is gone"), "{}", why(dir.path()));
 }

@@ -1,0 +1,90 @@
+//! An open table, and its size with and without compression.
+//!
+//! Rules about disk space use [`Table::file_bytes`]. Rules about work, such as the sizes of levels,
+//! use [`Table::uncompressed_bytes`], so they do not depend on how well the data compresses.
+
+use std::fs::File;
+use std::ops::Deref;
+use std::sync::Arc;
+
+use lsm_tree::table::block::decoder::ParsedItem;
+use lsm_tree::table::{Block, DataBlock, IndexBlock, KeyedBlockHandle};
+use lsm_tree::{CompressionType, SeqNo, TableId};
+
+use super::archive::HEADER_LEN;
+use super::manifest::Identity;
+use super::sizes::Sizes;
+
+/// A table of `lsm-tree`, with the sizes that the crate does not report.
+#[derive(Clone, Debug)]
+pub(super) struct Table {
+    inner: lsm_tree::Table,
+    /// The uncompressed length of the data blocks, without their headers.
+    data_bytes: u64,
+    pub(super) sizes: Arc<Sizes>,
+}
+
+impl Table {
+    /// Estimates the `sizes` from the table's index, unless its writer has counted them.
+    pub(super) fn new(
+        inner: lsm_tree::Table,
+        file: &File,
+        sizes: Option<Sizes>,
+    ) -> lsm_tree::Result<Self> {
+        let metadata = Block::from_file(file, inner.regions.metadata, CompressionType::None)?;
+        let entry = DataBlock::new(metadata).point_read(b"user_data_size", SeqNo::MAX);
+        let data_bytes = entry.and_then(|it| Some(u64::from_le_bytes(*it.value.first_chunk()?)));
+        let data_bytes = data_bytes.ok_or(lsm_tree::Error::InvalidHeader("size of the data"))?;
+        // A damaged index must not keep a recovery from reading the other tables.
+        let index = || read_index(&inner, file).unwrap_or_default();
+        let mut sizes = sizes.unwrap_or_else(|| Sizes::estimate(&inner, data_bytes, index));
+        sizes.shrink_to_fit();
+        Ok(Self { inner, data_bytes, sizes: Arc::new(sizes) })
+    }
+
+    pub(super) fn id(&self) -> TableId {
+        self.inner.id()
+    }
+
+    pub(super) fn is_compressed(&self) -> bool {
+        self.metadata.data_block_compression != CompressionType::None
+    }
+
+    /// The length of the file, without its trailer of about 200 bytes.
+    pub(super) fn file_bytes(&self) -> u64 {
+        identity(self).bytes
+    }
+
+    /// What [`Table::file_bytes`] would be without compression.
+    pub(super) fn uncompressed_bytes(&self) -> u64 {
+        // The crate's `file_size` covers only the data blocks.
+        let rest = self.file_bytes().saturating_sub(self.metadata.file_size);
+        self.data_bytes + self.metadata.data_block_count * HEADER_LEN + rest
+    }
+
+    /// The last key of each block, and its length on disk. In a table with a two-level index, which
+    /// only older releases wrote, the result describes index blocks instead of data blocks.
+    pub(super) fn blocks(&self) -> lsm_tree::Result<Vec<KeyedBlockHandle>> {
+        read_index(self, &File::open(&*self.path)?)
+    }
+}
+
+impl Deref for Table {
+    type Target = lsm_tree::Table;
+
+    fn deref(&self) -> &Self::Target {
+        &self.inner
+    }
+}
+
+pub(super) fn identity(table: &lsm_tree::Table) -> Identity {
+    let last = table.regions.metadata;
+    let bytes = *last.offset() + u64::from(last.size());
+    Identity { created_at: *table.metadata.created_at, bytes }
+}
+
+fn read_index(table: &lsm_tree::Table, file: &File) -> lsm_tree::Result<Vec<KeyedBlockHandle>> {
+    let block = Block::from_file(file, table.regions.tli, table.metadata.index_block_compression)?;
+    let index = IndexBlock::new(block);
+    Ok(index.iter().map(|item| item.materialize(index.as_slice())).collect())
+}
