@@ -89,7 +89,8 @@ async fn timed(
     Ok(Timed { name, seconds: began.elapsed().as_secs_f64(), own, member })
 }
 
-fn uncache(dir: &Path) -> io::Result<()> {
+/// Drops the files below a directory from the page cache.
+pub(crate) fn uncache(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
         if path.is_dir() {

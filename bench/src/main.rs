@@ -4,6 +4,7 @@
 mod backup;
 mod cluster;
 mod cost;
+mod disk;
 mod growth;
 mod idle;
 mod latency;
@@ -118,6 +119,8 @@ enum Benchmark {
         #[arg(long)]
         mib: Option<u64>,
     },
+    /// The disk space and written bytes of JSON values, compared with lz4.
+    Disk(disk::Arguments),
     /// How cost grows with work, and bounds under heavy load.
     Scale(scale::Arguments),
     /// Print what an earlier run wrote with `--json`.
@@ -253,6 +256,7 @@ fn main() -> ExitCode {
         | Benchmark::Idle
         | Benchmark::Move { .. }
         | Benchmark::Backup { .. }
+        | Benchmark::Disk(_)
         | Benchmark::Scale(_)
         | Benchmark::Recovery { .. } => run(&arguments),
     };
@@ -290,6 +294,7 @@ fn run(arguments: &Arguments) -> Result<(), String> {
         "recovery",
         "move",
         "backup",
+        "disk",
     ];
     let parts: Vec<Benchmark> = if matches!(arguments.what, Benchmark::All) {
         all.map(|part| Arguments::parse_from(["bench", part]).what).into()
@@ -335,6 +340,7 @@ impl Common {
             Benchmark::Backup { mib } => {
                 backup::run(&self.ring()?, &data, mib.unwrap_or(self.pick(10_240, 512)) << 20)?
             }
+            Benchmark::Disk(given) => disk::run(given, self.pick(3000, 200), &self.ring()?, &data)?,
             Benchmark::Scale(given) => scale::run(given, self.ring()?, data)?,
             Benchmark::Sim => simulator::run(self.pick(40, 10))?,
             Benchmark::Requests(given) => requests::run(&requests::Plan {

@@ -92,6 +92,12 @@ impl Server {
         line.and_then(|line| line.split_whitespace().next()?.parse().ok()).unwrap_or(0)
     }
 
+    /// The bytes written to disks, if the kernel counts them.
+    pub(crate) fn written_bytes(&self) -> Option<u64> {
+        let text = fs::read_to_string(format!("/proc/{}/io", self.child.id())).ok()?;
+        text.lines().find_map(|line| line.strip_prefix("write_bytes: "))?.parse().ok()
+    }
+
     /// The number of open file descriptors.
     pub(crate) fn descriptors(&self) -> std::io::Result<usize> {
         Ok(std::fs::read_dir(format!("/proc/{}/fd", self.child.id()))?.count())

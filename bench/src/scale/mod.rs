@@ -10,7 +10,7 @@
 mod bounds;
 pub(crate) mod crowd;
 mod data;
-mod rig;
+pub(crate) mod rig;
 mod soak;
 mod waiters;
 

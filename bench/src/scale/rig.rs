@@ -1,5 +1,5 @@
-//! The test rig of `bench scale`: the member under test, its client, and shared helpers that
-//! generate load and measure it.
+//! The test rig of `bench scale` and `bench disk`: the member under test, its client, and shared
+//! helpers that generate load and measure it.
 
 use std::error::Error;
 use std::fs;
@@ -18,13 +18,13 @@ use tokio::time::sleep;
 use crate::process::{Server, free_ports};
 use crate::report::{float, median};
 
-pub(super) type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
+pub(crate) type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
 /// Each figure with its label and unit.
-pub(super) type Figures = Vec<(&'static str, f64)>;
+pub(crate) type Figures = Vec<(&'static str, f64)>;
 
-pub(super) struct Rig {
+pub(crate) struct Rig {
     /// The client.
-    pub(super) node: Node,
+    pub(crate) node: Node,
     /// The member processes. All later members joined through the first member.
     servers: Vec<Server>,
     launcher: Launcher,
@@ -32,7 +32,7 @@ pub(super) struct Rig {
 }
 
 impl Rig {
-    pub(super) async fn start(ring: &Path, dir: &Path, quick: bool) -> Outcome<Self> {
+    pub(crate) async fn start(ring: &Path, dir: &Path, quick: bool) -> Outcome<Self> {
         let address = format!("127.0.0.1:{}", free_ports(1)?[0]);
         let launcher = Launcher { ring: ring.into(), dir: dir.into(), address, limits: None };
         let mut server = launcher.first(false)?;
@@ -105,7 +105,7 @@ impl Rig {
     }
 
     /// Runs `work`, and returns the members' CPU time in µs divided by `count`.
-    pub(super) async fn cost<T, E>(
+    pub(crate) async fn cost<T, E>(
         &self,
         count: u64,
         work: impl Future<Output = Result<T, E>>,
@@ -128,14 +128,14 @@ impl Rig {
     }
 
     /// The share of a core that each member uses during a wait, in percent.
-    pub(super) async fn busy(&self, wait: Duration) -> f64 {
+    pub(crate) async fn busy(&self, wait: Duration) -> f64 {
         let (before, begin) = (self.cpu(), Instant::now());
         sleep(wait).await;
         (self.cpu() - before) / begin.elapsed().as_secs_f64() / 1e4 / self.members()
     }
 
     /// Waits up to 10 s for background work to end.
-    pub(super) async fn settle(&self) {
+    pub(crate) async fn settle(&self) {
         for _ in 0..self.pick(20, 1) {
             if self.busy(self.seconds(1) / 2).await < 3.0 {
                 return;
@@ -144,18 +144,23 @@ impl Rig {
     }
 
     /// The mean resident memory of a member, in MiB.
-    pub(super) fn rss(&self) -> f64 {
+    pub(crate) fn rss(&self) -> f64 {
         float(self.servers.iter().map(|server| server.memory().rss).sum()) / 1024.0 / self.members()
     }
 
     /// The peak resident memory of the first member, in MiB.
-    pub(super) fn peak_rss(&self) -> f64 {
+    pub(crate) fn peak_rss(&self) -> f64 {
         float(self.servers[0].peak_rss()) / 1024.0
     }
 
     /// MiB on disk in a directory of the first member: `store` or `log`.
-    pub(super) fn disk(&self, part: &str) -> f64 {
+    pub(crate) fn disk(&self, part: &str) -> f64 {
         float(bytes_in(&self.launcher.dir.join("data").join(part))) / float(MIB)
+    }
+
+    /// The bytes that the first member has written to the disk.
+    pub(crate) fn written_bytes(&self) -> Outcome<u64> {
+        Ok(self.servers[0].written_bytes().ok_or("cannot read the member's /proc/PID/io")?)
     }
 
     /// The number of open file descriptors of the first member.
@@ -219,7 +224,7 @@ fn bytes_in(dir: &Path) -> u64 {
 }
 
 /// Runs `work(0)` to `work(count - 1)`, `width` at once, and returns the results in any order.
-pub(super) async fn each<T, E, F>(
+pub(crate) async fn each<T, E, F>(
     count: u64,
     width: usize,
     work: impl Fn(u64) -> F,
@@ -288,4 +293,4 @@ pub(super) fn noise(n: u64, bytes: u64) -> Bytes {
 
 const DEADLINE: Duration = Duration::from_secs(30);
 pub(super) const KIB: u64 = 1 << 10;
-pub(super) const MIB: u64 = 1 << 20;
+pub(crate) const MIB: u64 = 1 << 20;
