@@ -143,9 +143,12 @@ fn run_tasks<S: Upkept>(
 ) -> bool {
     let mut rest = tasks.drain(..);
     loop {
-        let end = time::now() + shared.options.timers.election_max / 4;
         let first = rest.next();
-        let timely = std::iter::from_fn(|| if time::now() < end { rest.next() } else { None });
+        let has_more = !rest.as_slice().is_empty();
+        let end = has_more.then(|| time::now() + shared.options.timers.election_max / 4);
+        let timely = std::iter::from_fn(|| {
+            if rest.as_slice().is_empty() || time::now() >= end? { None } else { rest.next() }
+        });
         worker.run(first.into_iter().chain(timely), done);
         if let Some(upkeep) = upkeep {
             upkeep.after_run(worker, done, shared);
