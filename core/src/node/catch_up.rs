@@ -5,19 +5,21 @@
 //!    the limit of the Raft logs.
 //! 2. The catch-ups of one peer share one maximum window.
 //! 3. A follower whose store is far behind withholds the acknowledgements that no commit waits for.
-//!    The leader's window then fills, and its next probe asks again.
+//!    The leader's window then fills, and its next probe asks again. Release 0.5.0 lacks this
+//!    rule, so it gets spooled entries only after a snapshot, and for one group at a time.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use super::Node;
 use crate::format;
-use crate::ids::{GroupId, MemberId, len_u64};
+use crate::ids::{GroupId, MemberId, len_u64, len_usize};
 use crate::io::Output;
 use crate::raft::message::Body;
 use crate::raft::{Pace, SpoolTask};
 use crate::shard::task::StoreTask;
-use crate::time::Instant;
+use crate::time::{Instant, nanos};
 
 impl Node {
     /// Lets this member keep entries in its store for replicas that are behind, so that they catch
@@ -35,6 +37,16 @@ impl Node {
             && self.headroom() >= self.spooled_bytes() + 2 * added
     }
 
+    /// Rule 1: how long entries are spooled for an absent replica. Such spools yield to those of
+    /// catch-ups well before the limit, because deleted rows free their space only later.
+    pub(super) fn spooled_absence_max(&self) -> Duration {
+        let is_crowded = self.spooled_bytes() > self.spare_bytes().min(self.headroom() / 2);
+        match is_crowded || self.persist.compaction.frees_space() {
+            true => Duration::ZERO,
+            false => self.config.timers.replace_after,
+        }
+    }
+
     pub(super) fn spooled_bytes(&self) -> u64 {
         self.groups.values().map(|group| group.raft.spooled_bytes()).sum()
     }
@@ -49,10 +61,14 @@ impl Node {
     /// Rules 1 and 2. Runs on each tick.
     pub(super) fn catch_up_tick(&mut self, now: Instant) {
         let lagging = self.groups.iter().filter(|(_, group)| group.raft.has_laggards());
+        let lagging: Vec<GroupId> = lagging.map(|(&id, _)| id).collect();
+        if lagging.is_empty() {
+            return;
+        }
+        let (may_keep, absence_max) = (self.may_keep_spools(), self.spooled_absence_max());
         let mut by_peer: BTreeMap<MemberId, Vec<(GroupId, bool)>> = BTreeMap::new();
-        for id in lagging.map(|(&id, _)| id).collect::<Vec<GroupId>>() {
-            let (may_keep, needs_slots) = (self.may_keep_spools(), self.transfers.has_waiting());
-            let absence_max = self.config.timers.replace_after;
+        for id in lagging {
+            let needs_slots = self.transfers.has_waiting();
             self.with_group(now, id, |group, fx| {
                 if needs_slots {
                     group.raft.end_silent_snapshots(now, fx);
@@ -67,7 +83,7 @@ impl Node {
             });
         }
         for (peer, catch_ups) in by_peer {
-            self.share_window(peer, &catch_ups);
+            self.share_window(now, peer, catch_ups);
         }
     }
 
@@ -85,21 +101,31 @@ impl Node {
         self.transfers.has_spools && self.spare_bytes() > 0 && !self.health.has_lost_directory()
     }
 
-    fn share_window(&mut self, peer: MemberId, catch_ups: &[(GroupId, bool)]) {
+    fn share_window(&mut self, now: Instant, peer: MemberId, mut catch_ups: Vec<(GroupId, bool)>) {
+        let heartbeat = self.config.timers.heartbeat;
+        let has_probes =
+            self.links.conn_of(peer).is_some() && self.decodes(peer, format::SNAPSHOT_PROBES);
+        let mut readers = 1;
+        if has_probes {
+            readers = READERS_MAX;
+            let ticks = len_usize(now.0 / nanos(heartbeat).max(1) % len_u64(catch_ups.len()));
+            let first = ticks * READERS_MAX % catch_ups.len();
+            catch_ups.rotate_left(first);
+        }
+        let spooled = catch_ups.iter().filter(|(_, is_spooled)| *is_spooled).count();
         let bytes = self.config.limits.chunk_bytes.saturating_mul(WINDOW_CHUNKS);
         let bytes = bytes.min(WINDOW_BYTES_MAX).min(self.disks.proposal_bytes_max());
-        let mut pace = Pace {
-            window_bytes_max: bytes / catch_ups.len(),
-            heartbeat: self.config.timers.heartbeat,
-            has_probes: self.links.conn_of(peer).is_some()
-                && self.decodes(peer, format::SNAPSHOT_PROBES),
-            may_read: true,
-        };
-        let mut readers = 0;
-        for &(id, is_spooled) in catch_ups {
-            pace.may_read = readers < READERS_MAX;
-            readers += usize::from(is_spooled);
-            self.groups.get_mut(&id).expect("listed by the caller").raft.set_pace(peer, pace);
+        let window_bytes_max = bytes / (catch_ups.len() - spooled.saturating_sub(readers));
+        // On a slow link, the readers of earlier ticks still have appends in flight.
+        let flight = catch_ups.iter().filter(|(_, is_spooled)| *is_spooled);
+        let flight: usize = flight.map(|(id, _)| self.groups[id].raft.flight_bytes(peer)).sum();
+        if flight > 2 * WINDOW_BYTES_MAX {
+            readers = 0;
+        }
+        for (id, is_spooled) in catch_ups {
+            let pace = Pace { window_bytes_max, heartbeat, has_probes, may_read: readers > 0 };
+            readers = readers.saturating_sub(is_spooled.into());
+            self.with_group(now, id, |group, fx| group.raft.set_pace(peer, pace, fx));
         }
     }
 }
@@ -107,6 +133,6 @@ impl Node {
 /// The maximum window of one peer, in chunks and in bytes.
 const WINDOW_CHUNKS: usize = 32;
 const WINDOW_BYTES_MAX: usize = 8 << 20;
-/// The number of spools that are read for one peer at a time. Each has at least two appends in
-/// flight, whatever its window.
+/// The number of spools that are read for one peer in one tick; they take turns. Each has at least
+/// two appends in flight, whatever its window.
 const READERS_MAX: usize = 16;

@@ -5,7 +5,6 @@ use alloc::format;
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
 use core::mem;
-use core::time::Duration;
 
 use super::Node;
 use super::allowance::ApplyPace;
@@ -14,7 +13,7 @@ use super::replica::Group;
 use crate::caps::Cap;
 use crate::event::{Event, Halt};
 use crate::format;
-use crate::ids::{GroupId, LogIndex, LogSeq, MemberId, ReadId, ReplicaId, SnapshotId};
+use crate::ids::{GroupId, LogIndex, LogSeq, MemberId, ReadId, ReplicaId, SnapshotId, len_u64};
 use crate::io::Output;
 use crate::raft::message::{Body, Membership, Message as RaftMessage};
 use crate::raft::{Durable, Effects, ProposeRefused, Raft, Settings};
@@ -472,10 +471,8 @@ impl Node {
         let spools = self.has_room_to_spool();
         let retained_max = self.retained_bytes_max() / self.groups.len().max(1);
         let retained_max = if spools { retained_max.min(tail_bytes) } else { retained_max };
-        let absence_max = match self.persist.compaction.frees_space() {
-            true => Duration::ZERO,
-            false => self.config.timers.replace_after,
-        };
+        let absence_max = self.spooled_absence_max();
+        let mut retained_left = self.config.limits.log_bytes;
         let memory_max = self.log_memory_max();
         let is_early = self.persist.compaction.is_syncing();
         let too_long = self.log.bytes() > self.config.limits.log_bytes || is_early;
@@ -494,8 +491,10 @@ impl Node {
                 // Keep the entries that a replica needs to catch up, as long as they fit in memory
                 // and on the disk. With a spool, memory keeps only a short tail of them.
                 if let Some(floor) = group.raft.needed_index(now, is_early || spools)
-                    && (spools || group.raft.log().bytes() < memory_max)
+                    && floor < target
+                    && (spools || (group.raft.log().bytes() < memory_max && retained_left > 0))
                 {
+                    retained_left = retained_left.saturating_sub(len_u64(group.raft.log().bytes()));
                     target = target.min(floor.max(group.compaction_target(retained_max)));
                 }
                 let compacts = target > group.raft.log().cut_index();

@@ -10,7 +10,7 @@
 //! log can then be compacted again. If the snapshots advanced together, each would finish late, and
 //! all their Raft logs would grow meanwhile.
 //!
-//! Two kinds of snapshot are exempt from the budget:
+//! Two kinds of snapshot are exempt from the budget, and take turns:
 //!
 //! 1. A snapshot of a group whose Raft log and spool fill half of the memory limit. With a budget
 //!    that is too small for the load, the writes would outrun every snapshot.
@@ -174,6 +174,10 @@ impl Transfers {
         let (is_counted, _, snapshot, group, chunk) = found.min()?;
         self.chunks.remove(&snapshot);
         self.reading = Some(is_counted);
+        if !is_counted {
+            self.begun += 1;
+            self.open.insert(snapshot, (group, self.begun));
+        }
         Some((snapshot, group, chunk))
     }
 
@@ -278,6 +282,19 @@ mod tests {
         assert_eq!(transfers.next_chunk(now, second), None, "the snapshot is not urgent");
         transfers.want_chunk(GroupId(2), SnapshotId(3), 2);
         assert_eq!(transfers.next_chunk(now, second), Some((SnapshotId(3), GroupId(2), 2)));
+    }
+
+    #[test]
+    fn exempt_snapshots_take_turns() {
+        let mut transfers = Transfers::new(1000);
+        transfers.want_chunk(GroupId(1), SnapshotId(7), 0);
+        transfers.want_chunk(GroupId(2), SnapshotId(3), 0);
+        for expected in [7, 3, 7, 3] {
+            let (snapshot, group, chunk) = transfers.next_chunk(Instant(0), |_| true).unwrap();
+            assert_eq!(snapshot, SnapshotId(expected));
+            transfers.on_loaded(Instant(0), 1);
+            transfers.want_chunk(group, snapshot, chunk + 1);
+        }
     }
 
     /// An idle member sends at eight times the rate. The next call restores the normal rate.

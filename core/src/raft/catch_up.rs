@@ -53,7 +53,7 @@ pub enum TransferPhase {
 pub(crate) struct Pace {
     pub(crate) window_bytes_max: usize,
     pub(crate) heartbeat: Duration,
-    /// Whether the peer responds to snapshot probes.
+    /// Whether the peer knows snapshot probes. If not, it gets the spool only after a snapshot.
     pub(crate) has_probes: bool,
     /// Whether the spool may be read for this catch-up.
     pub(crate) may_read: bool,
@@ -68,6 +68,7 @@ pub(super) struct CatchUp {
     pub(super) is_reading: bool,
     /// Whether the replica has needed a snapshot or the spool.
     pub(super) is_from_store: bool,
+    has_snapshot: bool,
     pub(super) snapshot_bytes: u64,
     /// The end of the backoff, during which no snapshot is read.
     pub(super) retry_at: Option<Instant>,
@@ -123,18 +124,26 @@ impl Raft {
     /// The member of each catch-up that needs a window, and whether its next entries are spooled.
     pub(crate) fn catch_ups(&self) -> impl Iterator<Item = (MemberId, bool)> {
         let active = self.followers().filter(|it| it.phase() != TransferPhase::Waiting);
-        active.filter(|it| it.catch_up.is_some()).map(|progress| {
-            let has_entries = matches!(progress.mode, Mode::Replicate { .. });
-            (progress.replica.member, has_entries && progress.next <= self.log.cut_index())
-        })
+        let active = active.filter(|it| it.catch_up.is_some());
+        active.map(|it| (it.replica.member, it.needs_spool(self.log.cut_index())))
     }
 
-    pub(crate) fn set_pace(&mut self, member: MemberId, pace: Pace) {
-        let of_member = self.followers_mut().filter(|it| it.replica.member == member);
-        for catch_up in of_member.filter_map(|progress| progress.catch_up.as_mut()) {
-            catch_up.window.limit(pace.window_bytes_max, pace.heartbeat);
-            catch_up.has_probes = pace.has_probes;
-            catch_up.may_read = pace.may_read;
+    /// The size of the appends in flight to a member.
+    pub(crate) fn flight_bytes(&self, member: MemberId) -> usize {
+        self.followers().filter(|it| it.replica.member == member).map(Progress::flight_bytes).sum()
+    }
+
+    pub(crate) fn set_pace(&mut self, member: MemberId, pace: Pace, fx: &mut Effects) {
+        let cut = self.log.cut_index();
+        let is_meant = |it: &&mut Progress| it.replica.member == member && it.catch_up.is_some();
+        let Some(progress) = self.followers_mut().filter(is_meant).last() else { return };
+        let (replica, needs_spool) = (progress.replica.id, progress.needs_spool(cut));
+        let Some(catch_up) = &mut progress.catch_up else { return };
+        catch_up.window.limit(pace.window_bytes_max, pace.heartbeat);
+        catch_up.has_probes = pace.has_probes;
+        catch_up.may_read = pace.may_read;
+        if needs_spool && !pace.has_probes && !catch_up.has_snapshot {
+            self.begin_snapshot(replica, fx);
         }
     }
 
@@ -247,10 +256,23 @@ impl Progress {
     pub(super) fn needs_after(&self, start: LogIndex) -> Option<LogIndex> {
         match &self.mode {
             Mode::Snapshot(sending) => sending.index.filter(|index| *index >= start),
-            Mode::Probe { .. } | Mode::Replicate { .. } if self.flow != Flow::Open => None,
+            Mode::Probe { .. } | Mode::Replicate { .. }
+                if self.flow != Flow::Open && !self.is_fed_from_store() =>
+            {
+                None
+            }
             Mode::Replicate { .. } => (self.next > start).then_some(self.matched.max(start)),
             Mode::Probe { .. } => Some(self.held().max(self.presumed)).filter(|it| *it >= start),
         }
+    }
+
+    pub(super) fn flight_bytes(&self) -> usize {
+        let Mode::Replicate { flight } = &self.mode else { return 0 };
+        flight.iter().map(|append| append.bytes).sum()
+    }
+
+    fn needs_spool(&self, cut: LogIndex) -> bool {
+        matches!(self.mode, Mode::Replicate { .. }) && self.next <= cut
     }
 
     /// A restarted replica most likely still has the entries that it acknowledged.
@@ -291,13 +313,18 @@ impl Progress {
         let silence_max = if has_progress { timeout * SILENT_TIMEOUTS } else { timeout };
         let is_over = match &self.mode {
             Mode::Snapshot(_) => false,
-            Mode::Replicate { flight } if self.next > commit => {
+            Mode::Replicate { .. } if self.next > commit => {
                 // A distant replica of a busy shard keeps its window, to stay up to date.
                 catch_up.is_from_store = false;
                 catch_up.restarts = 0;
-                flight.iter().map(|append| append.bytes).sum::<usize>() < flight_bytes_max
+                self.flight_bytes() < flight_bytes_max
             }
-            Mode::Probe { .. } | Mode::Replicate { .. } => self.flow != Flow::Open,
+            // A follower that a snapshot has filled has room again once it deletes its old state.
+            Mode::Probe { .. } | Mode::Replicate { .. } => {
+                self.flow != Flow::Open
+                    && (!has_progress
+                        || now.since(catch_up.meter.received_at) > timeout * STUCK_TIMEOUTS)
+            }
         };
         if is_over || now.since(self.last_contact) > silence_max {
             self.end_snapshot(fx);
@@ -309,6 +336,7 @@ impl Progress {
 impl CatchUp {
     pub(super) fn on_snapshot_begun(&mut self) {
         self.is_from_store = true;
+        self.has_snapshot = true;
         self.snapshot_bytes = 0;
         self.window.reset();
     }

@@ -424,8 +424,7 @@ impl Raft {
                     && flight.len() < self.settings.appends_in_flight =>
             {
                 let window = progress.catch_up.as_ref().map_or(0, |it| it.window.bytes());
-                let bytes = flight.iter().map(|append| append.bytes).sum();
-                window.max(self.flight_bytes_max()).saturating_sub(bytes)
+                window.max(self.flight_bytes_max()).saturating_sub(progress.flight_bytes())
             }
             Mode::Probe { sent: true } | Mode::Replicate { .. } | Mode::Snapshot(_) => 0,
         }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ring_core::call::Action;
+use ring_core::ids::len_usize;
 use ring_core::node::TransferPhase;
 use sim::cluster::{Cluster, secs};
 use sim::plan::Plan;
@@ -110,16 +111,30 @@ async fn outrun(spools: bool, write_rate: usize) {
     shard.write_for(write_rate, secs(20)).await;
     let leader = shard.record(shard.leader);
     let [transfer] = leader.transfers[..] else { panic!("{leader:?}") };
-    let is_near = |rate: u64, expected: usize| {
-        usize::try_from(rate).is_ok_and(|rate| rate.abs_diff(expected) < expected / 2)
-    };
+    let is_near = |rate: u64, expected: usize| len_usize(rate).abs_diff(expected) < expected / 2;
     assert!((2..=6).contains(&transfer.restarts), "{transfer:?}");
     assert!(is_near(transfer.receive_rate, LINK_RATE), "{transfer:?}");
     assert!(is_near(transfer.write_rate, write_rate), "{transfer:?}");
-    assert!(usize::try_from(leader.spooled_bytes_max).unwrap() < SHARD_BYTES, "{leader:?}");
+    assert!(len_usize(leader.spooled_bytes_max) < SHARD_BYTES, "{leader:?}");
 
     shard.write_until_caught_up(0).await;
     shard.end().await;
+}
+
+/// The disk is tight once it holds a third more than the shard.
+#[test]
+fn a_spool_does_not_make_a_disk_tight() {
+    with_fewer_seeds(|| async {
+        let disk_bytes = u64::try_from(4 * SHARD_BYTES).ok();
+        let mut shard = Shard::with_absent_voter(|plan| plan.disk_bytes = disk_bytes).await;
+
+        shard.restart_behind_slow_link();
+        shard.write_for(2 * LINK_RATE, secs(6)).await;
+        let leader = shard.record(shard.leader);
+        assert!((1..SHARD_BYTES / 3).contains(&len_usize(leader.spooled_bytes_max)), "{leader:?}");
+        assert!(leader.transfers[0].restarts > 0, "{leader:?}");
+        shard.write_until_caught_up(0).await;
+    });
 }
 
 /// Each chunk takes several heartbeats, which overtake the later ones.

@@ -40,6 +40,7 @@ impl Clone for Worker<MemoryStore> {
             admission: self.admission.clone(),
             awaits_step: self.awaits_step,
             sender: Sender::new(limits.chunk_bytes),
+            spools: self.spools.clone(),
             garbage: self.garbage.clone(),
             searches: self.searches.clone(),
             discarded: Vec::new(),

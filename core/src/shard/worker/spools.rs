@@ -19,6 +19,7 @@ use crate::shard::task::StoreDone;
 use crate::store::Store;
 
 /// One group's spool.
+#[derive(Clone)]
 pub(super) struct Spool {
     prefix: [u8; key::PREFIX],
     /// The index up to which the blocks are deleted.
