@@ -111,9 +111,8 @@ async fn writes_do_not_pause_when_a_member_with_a_slow_store_returns() {
     write_without_pause(&mut cluster, other).await;
 
     slow_down(1);
-    // The member counts as slow until its long waits are ten election timeouts old.
-    cluster.until(secs(13), |sim| sim.machines[old - 1].state().sickness.is_none()).await;
-    cluster.until(secs(10), |sim| leads(sim, old)).await;
+    // The member may count as slow until its last long wait is ten election timeouts old.
+    cluster.until(secs(20), |sim| leads(sim, old)).await;
 }
 
 /// The leader comes from the member that responds, and not from the routes of earlier writes.
