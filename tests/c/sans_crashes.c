@@ -16,7 +16,7 @@
 /* The situations that a series of seeds must reach. */
 #define GOALS(X) \
   X(PUTS) X(DELETIONS) X(GRANTS) X(RENEWALS) X(IMAGES) X(WAL_CUTS) X(DISCARDED_SEGMENTS) \
-  X(DISCARDED_DELTAS) X(DISCARDED_IMAGES) X(INSTALLATIONS) X(RESENT_LAST_CHUNKS) \
+  X(DISCARDED_DELTAS) X(DISCARDED_IMAGES) X(INSTALLATIONS) X(STALLED_INSTALLATIONS) \
   X(CRASHES_IN_INSTALLATION) X(CRASHES_IN_DELTA) X(CRASHES_IN_IMAGE) X(CRASHES_IN_RECOVERY) \
   X(CRASHES_OF_ALL) X(TORN_FILES) X(FAILED_SYNCS) X(DATAGRAMS) X(MEMBERS_DECLARED_FAILED)
 #define GOAL_CONSTANT(name) name,
@@ -40,8 +40,7 @@ struct process {
   uint64_t last_delta, last_image;
   bool has_synced_delta;     /* since the last round that compacted a Raft log */
   bool has_begun_compaction; /* since the last delta began */
-  uint8_t snapshot_shard;    /* of the last snapshot received */
-  uint64_t snapshot_arrival;
+  uint64_t snapshot_arrival; /* of the last snapshot received */
   uint64_t installing_delta; /* contains that snapshot, and is not synced yet */
 };
 
@@ -127,7 +126,7 @@ static void on_wal_batch(const struct process *process, ring_bytes_t batch) {
   }
 }
 
-/* Only a compaction or an installation begins a delta. A stalled disk makes the leader resend. */
+/* Only a compaction or an installation begins a delta. A stalled disk makes the leader probe. */
 static void on_delta_begun(struct process *process) {
   if (world.net.now - process->snapshot_arrival <= TICK && !process->has_begun_compaction) {
     world.reached[INSTALLATIONS]++;
@@ -305,7 +304,10 @@ static void complete_disk_task(struct member *member, const ring_effect_t *effec
   if (!is_skipped) disk_apply(&member->disk, effect);
   if (is_sync) {
     if (kind == DELTA) process->has_synced_delta = true;
-    if (effect->peer == process->installing_delta) process->installing_delta = 0;
+    if (effect->peer == process->installing_delta) {
+      world.reached[STALLED_INSTALLATIONS] += world.net.now - process->snapshot_arrival > 300 * MS;
+      process->installing_delta = 0;
+    }
     feed(member, (ring_input_t){.kind = RING_IN_SYNCED, .token = effect->token});
   } else if (effect->kind == RING_FX_DELETE && process->has_recovered) {
     world.reached[DISCARDED_SEGMENTS] += kind == SEGMENT;
@@ -339,11 +341,8 @@ static void receive(struct member *member, ring_input_t input) {
   struct process *process = &member->process;
   uint8_t shard = input.kind == RING_IN_BYTES ? snapshot_in(input.data) : 0;
   world.reached[DATAGRAMS] += input.kind == RING_IN_DATAGRAM;
-  if (shard && process->installing_delta) {
-    world.reached[RESENT_LAST_CHUNKS] += shard == process->snapshot_shard;
-  } else if (shard) {
+  if (shard && !process->installing_delta) {
     trace(member, "snapshot", NULL);
-    process->snapshot_shard = shard;
     process->snapshot_arrival = world.net.now;
   }
   feed(member, input);

@@ -63,6 +63,8 @@ fn an_earlier_chunk_does_not_end_the_closing() {
     }
     step(&mut raft, at(0), from(2, 2, committed));
     step(&mut raft, at(0), from(2, 2, snapshot(1, true)));
+    let resent = step(&mut raft, at(0), from(2, 2, snapshot(1, true)));
+    assert_eq!(resent, Effects::default(), "a leader of 0.5.0 repeats the last chunk");
     let mut fx = Effects::default();
     raft.on_staged(SnapshotId(9), 1, &mut fx);
     assert!(raft.take_committed(usize::MAX).is_empty());
