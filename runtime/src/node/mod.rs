@@ -36,6 +36,7 @@ pub(crate) mod opening;
 mod placements;
 mod replication;
 mod resolve;
+#[cfg_attr(not(feature = "__sans-io"), expect(unreachable_pub, reason = "exported by `sans_io`"))]
 pub(crate) mod retry;
 mod starting;
 mod stopped;

@@ -3,6 +3,7 @@
 //! A holder compares its lease's expiry time in the `table` with the clock instead of waiting for
 //! an event, so a process that was paused sees immediately that its lease has expired.
 
+#[cfg_attr(not(feature = "__sans-io"), expect(unreachable_pub, reason = "exported by `sans_io`"))]
 pub(crate) mod table;
 
 use std::collections::BTreeMap;
