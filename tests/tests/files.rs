@@ -78,6 +78,7 @@ fn a_member_reports_removed_files_and_can_still_be_backed_up() {
         assert!(line.contains("ERROR") && line.contains("take a backup"), "{line}");
         drop(members.program(0).wait_line("is sick"));
         members.run(&["kv", "put", "late", "2"]).refused(5, &["were removed"]);
+        members.run(&["compact"]).refused(5, &["were removed"]);
         assert_eq!(members.run(&["kv", "get", "early"]).ok(), "1\n");
         members.run(&["backup", members.dir().join("saved").to_str().unwrap()]).ok();
     }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ring_core::ids::len_u64;
+use ring_core::node::Sickness;
 use ring_core::ring::slot_of;
 
 use super::{HandleError, Handler, HandlerError, Incoming, Response, StreamWriter};
@@ -102,7 +103,13 @@ fn gone() -> HandlerError {
 }
 
 async fn compact(incoming: Incoming) -> Result<Response, HandlerError> {
-    let disk = DiskState::after_compact(&*shared_of(&incoming)?, incoming.body()).await?;
+    let shared = shared_of(&incoming)?;
+    // Such a member compacts nothing, so the caller would wait forever.
+    if let Some(lost @ Sickness::DirectoryLost) = Activity::of(&shared).await?.sickness {
+        let text = format!("the member is sick: {lost}");
+        return Err(HandlerError::new(HandlerError::UNNAMED, text));
+    }
+    let disk = DiskState::after_compact(&shared, incoming.body()).await?;
     Ok(Response::new(format!("{{{}}}", disk.json())))
 }
 
