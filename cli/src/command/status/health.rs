@@ -332,12 +332,8 @@ impl Report {
         }));
         problems.extend(self.transfer_problems());
         problems.extend(self.suspicion_problems());
-        problems.extend(self.behind.iter().map(|(member, groups)| {
-            let (name, shards) = (self.names.name(*member), events::shards(groups));
-            format!(
-                "{name} does not keep up in {shards}: check its load, its disk and its log output"
-            )
-        }));
+        problems
+            .extend(self.behind.iter().map(|(member, groups)| self.explain_lag(*member, groups)));
         problems.extend(self.shard_problems());
         problems.extend(self.procs.iter().flat_map(Procs::problems));
         problems.extend(self.queues.iter().flat_map(Queues::problems));

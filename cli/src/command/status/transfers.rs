@@ -29,6 +29,18 @@ impl Report {
         lines.collect()
     }
 
+    /// Describes a member that lags in these shards, which is no fault during their transfers.
+    pub(super) fn explain_lag(&self, member: MemberId, groups: &[GroupId]) -> String {
+        let (name, shards) = (self.names.name(member), output::events::shards(groups));
+        let is_receiving = self.transfers().iter().any(|(_, it)| {
+            it.member == member && it.restarts == 0 && it.snapshot_bytes.max(it.receive_rate) > 0
+        });
+        if is_receiving {
+            return format!("{name} is catching up in {shards}: wait for its transfers");
+        }
+        format!("{name} does not keep up in {shards}: check its load, its disk and its log output")
+    }
+
     pub(super) fn transfer_table(&self, all: bool) -> String {
         let transfers = self.transfers();
         if transfers.is_empty() {
@@ -118,6 +130,15 @@ mod tests {
         assert_eq!(text.matches("5.0 MiB").count(), SHOWN);
         assert_eq!(report.text(true).matches("5.0 MiB").count(), 20);
         assert_eq!(report.json()["transfers"][19]["snapshot_bytes"], 5 << 20);
+    }
+
+    #[test]
+    fn only_the_receiver_of_a_transfer_is_catching_up() {
+        let mut report = sending(0);
+        report.behind = [2, 3].map(|member| (MemberId(member), vec![GroupId(1)])).into();
+        let problems = report.problems();
+        assert!(problems[0].starts_with("m2 does not keep up"), "{problems:?}");
+        assert!(problems[1].starts_with("m3 is catching up"), "{problems:?}");
     }
 
     #[test]
