@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ring_core::call::{Action, Reply};
 use ring_core::node::{Sickness, Unready};
 use sim::cluster::{Cluster, secs};
 use sim::world::call::Ask;
@@ -121,6 +122,22 @@ fn a_stall_of_all_members_moves_no_leader_and_fails_no_liveness_check() {
     });
 }
 
+/// The watch moves when the stall is detected, before its caller would repeat it.
+#[madsim::test]
+async fn a_waiting_watch_leaves_a_member_that_stalls() {
+    let (mut cluster, [leader, sick, _]) = start_three().await;
+    let reply = cluster.on(leader).call("p", put(), secs(1)).await;
+    let Reply::Written { revision } = reply else { panic!("{reply:?}") };
+    cluster.run(secs(1)).await;
+
+    state(&cluster, sick).hang = Some(Hang::Store);
+    cluster.on(leader).call("p", put(), secs(1)).await;
+    cluster.run(Duration::from_millis(1_900)).await;
+    let watch = Action::Watch { from: "k".into(), to: None, after: Some(revision), limit: 1 };
+    let reply = cluster.on(sick).call("p", watch, Duration::from_millis(600)).await;
+    assert!(matches!(&reply, Reply::Changes { changes, .. } if changes.len() == 1), "{reply:?}");
+}
+
 /// The successor could not be elected, and the shard would no longer serve even reads.
 #[madsim::test]
 async fn a_leader_whose_vote_is_needed_but_cannot_be_stored_stays() {
@@ -129,7 +146,7 @@ async fn a_leader_whose_vote_is_needed_but_cannot_be_stored_stays() {
     cluster.crash(third);
     state(&cluster, sick).hang = Some(Hang::Wal);
     write_for(&mut cluster, other, 10).await;
-    cluster.on(other).call("p", ring_core::call::Action::Info, secs(1)).await;
+    cluster.on(other).call("p", Action::Info, secs(1)).await;
 }
 
 #[madsim::test]
