@@ -259,8 +259,9 @@ impl fmt::Display for Unready {
                 "this node has halted because it cannot continue safely: see its log for the cause",
             ),
             Self::Stalled => f.write_str(
-                "this node's core thread or disk makes no progress: check its log output and \
-                 whether the machine is overloaded, and otherwise restart the process",
+                "this node's core thread or disk makes no progress, or its files were removed: \
+                 follow its log output; if that names no cause, check whether the machine is \
+                 overloaded, and otherwise restart the process",
             ),
         }
     }
