@@ -82,7 +82,9 @@ const eventsOf = (page) =>
 
 test("the guide's double charge shows two attempts, and the fault between them", async (t) => {
   const guide = readFileSync(new URL('../../docs/guide/testing.md', import.meta.url), 'utf8');
-  const page = await openTimeline(t, guide.split('```python\n')[1].split('```')[0]);
+  const blocks = Array.from(guide.matchAll(/```python\n(.*?)```/gs), (match) => match[1]);
+  const example = blocks.find((block) => block.includes('charged twice'));
+  const page = await openTimeline(t, example ?? assert.fail('the guide lacks the example'));
   assert.match(await page.locator('#failure').innerText(), /a card was charged twice/);
   assert.equal(await page.locator('#axis text').first().textContent(), '0 s', 'the whole run');
 
