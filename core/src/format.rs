@@ -189,3 +189,7 @@ pub const HEALTH_REPORTS: u8 = 9;
 pub const SNAPSHOT_PROBES: u8 = 9;
 /// The store may compress its tables.
 pub const COMPRESSED_TABLES: u8 = 9;
+/// The store may have holes, and `Body::NeedSnapshot` refills a damaged replica.
+pub const REPAIRS: u8 = 9;
+/// `Item::Verify` and `Message::Comparison`.
+pub const COMPARISONS: u8 = 9;

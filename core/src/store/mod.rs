@@ -3,6 +3,7 @@
 //! [`StoreTask`]s, and the world runs them in order on its store thread through
 //! [`crate::shard::Worker`].
 
+mod damage;
 mod map;
 mod memory;
 
@@ -15,6 +16,7 @@ use bytes::Bytes;
 use crate::ids::{Epoch, GroupId, LogIndex, Term};
 use crate::raft::message::Membership;
 
+pub use damage::{Damage, Finding, KeyRange};
 pub use map::{Map, Range};
 pub use memory::MemoryStore;
 
@@ -137,6 +139,21 @@ pub trait Store: View {
     fn approximate_bytes(&self, from: &[u8], to: &[u8]) -> Option<u64> {
         let _ = (from, to);
         None
+    }
+
+    /// The store's findings and holes, if it has any. It is called after each round of tasks, so it
+    /// must be cheap on a sound store.
+    fn damage(&self) -> Option<Damage> {
+        None
+    }
+
+    /// Replaces the holes. They are durable on return, whether or not the earlier writes are.
+    ///
+    /// # Errors
+    /// Either set of holes may be durable. The member stops using the store.
+    fn set_holes(&mut self, holes: Vec<KeyRange>) -> Result<(), StoreError> {
+        let _ = holes;
+        Err(StoreError(String::from("this store cannot be repaired: replace its member")))
     }
 
     /// Returns a snapshot of the current state.
