@@ -5,6 +5,7 @@
 //!
 //! Not measured: system calls, TLS, the LSM store, thread switches and cache misses. The counts
 //! include the scheduler and the network of the simulation, and the members' idle work meanwhile.
+//! The exception is `get-from-table`, which measures only the LSM store.
 
 use std::fs;
 use std::path::Path;
@@ -77,7 +78,8 @@ pub(crate) fn run(
              partitions, and values of 64 bytes. A lock is acquired and released. A transaction \
              has two puts, usually in two shards. A job is added, run and completed. Four \
              rows run and complete a job with a result: as a child, and while callers wait \
-             for other jobs.",
+             for other jobs. `get-from-table` is only the lookup in a cached block of a store on \
+             disk, which a real member adds to `get`.",
         )],
         tables: vec![table],
         notes: Vec::new(),

@@ -18,6 +18,7 @@ use libring::{
     Data, Error, HandlerError, Incoming, Job, JobError, JobOptions, Node, Options, Queue,
     QueueSettings, Request, WorkerOptions,
 };
+use ring_core::store::{Store, View, WriteBatch};
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -57,6 +58,10 @@ type Problem = Box<dyn std::error::Error>;
 
 fn main() {
     let is_check = std::env::args().nth(1).as_deref() == Some("--check");
+    if !is_check && let Err(error) = count_table_gets() {
+        eprintln!("cost: {error}");
+        exit(1)
+    }
     libring::bench::disable_call_records();
     // The scenario exits, because a simulation would run it again to check its determinism.
     Simulation::new().seed(1).run::<()>(async |sim| match measure(&sim, is_check).await {
@@ -66,6 +71,35 @@ fn main() {
             exit(1)
         }
     });
+}
+
+/// Measures the lookup of a key in the tables of a store on disk, which simulated hosts lack.
+#[expect(clippy::print_stdout, reason = "the result of a benchmark is what it prints")]
+fn count_table_gets() -> Result<(), Problem> {
+    let dir = tempfile::tempdir()?;
+    let keys: Vec<Bytes> = (0..CALLS).map(|number| format!("{number:020}").into()).collect();
+    let mut store = libring::bench::open_store(dir.path())?;
+    let writes = keys.iter().map(|key| (key.clone(), Some(VALUE))).collect();
+    store.write(WriteBatch { writes, whole: true })?;
+    store.sync()?;
+    drop(store);
+
+    let store = libring::bench::open_store(dir.path())?;
+    let read_all = || -> Result<(), Problem> {
+        for key in &keys {
+            black_box(store.get(key)?.ok_or("the store has lost a key")?);
+        }
+        Ok(())
+    };
+    read_all()?;
+    callgrind_mark();
+    let region = Region::new(ALLOCATOR);
+    read_all()?;
+    let used = region.change();
+    callgrind_mark();
+    let allocations = used.allocations + used.reallocations;
+    println!("get-from-table {CALLS} {allocations} {} 0 0", used.bytes_allocated);
+    Ok(())
 }
 
 async fn measure(sim: &Sim, is_check: bool) -> Result<(), Problem> {
