@@ -487,3 +487,62 @@ tests:
           - exp_labels: {severity: warning, queue: reports}
             exp_annotations:
               summary: A schedule of this queue is overdue. Check the log output, disks and clocks.
+
+  - interval: 1m
+    input_series:
+      - series: 'ring_repairs_blocked{job="ring", instance="a"}'
+        values: 1x60
+      - series: 'ring_repairs_blocked{job="ring", instance="b"}'
+        values: 0x60
+      - series: 'ring_replicas_unsound{job="ring", instance="a", defect="diverged"}'
+        values: 1x60
+      - series: 'ring_replicas_unsound{job="ring", instance="b", defect="diverged"}'
+        values: 0x60
+      - series: 'ring_damage_unresolved{job="ring", instance="a"}'
+        values: 1x60
+      - series: 'ring_damage_unresolved{job="ring", instance="b"}'
+        values: 0x60
+      - series: 'ring_shard_refills_max{job="ring", instance="a"}'
+        values: 4x60
+      - series: 'ring_shard_refills_max{job="ring", instance="b"}'
+        values: 3x60
+      - series: 'ring_scrub_age_seconds{job="ring", instance="a"}'
+        values: 1400000x60
+      - series: 'ring_scrub_age_seconds{job="ring", instance="b"}'
+        values: 700000x60
+    alert_rule_test:
+      - {eval_time: 0m, alertname: RingRepairBlocked, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingRepairBlocked
+        exp_alerts:
+          - exp_labels: {severity: critical, job: ring, instance: a}
+            exp_annotations:
+              summary: A damaged replica cannot be repaired. See `ring status`.
+      - {eval_time: 0m, alertname: RingReplicaDiverged, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingReplicaDiverged
+        exp_alerts:
+          - exp_labels: {severity: critical, job: ring, instance: a, defect: diverged}
+            exp_annotations:
+              summary: A replica differs from the others. Run `ring verify`.
+      - {eval_time: 0m, alertname: RingDamageUnresolved, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingDamageUnresolved
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ring, instance: a}
+            exp_annotations:
+              summary: Damage on this member's disk is not repaired yet. See `ring status`.
+      - {eval_time: 0m, alertname: RingDiskUnreliable, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingDiskUnreliable
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ring, instance: a}
+            exp_annotations:
+              summary: A replica was refilled four times in 24 hours. Replace this member's disk.
+      - {eval_time: 0m, alertname: RingScrubOverdue, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingScrubOverdue
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ring, instance: a}
+            exp_annotations:
+              summary: This member's data has not been checked for 15 days. Run `ring verify`.

@@ -88,6 +88,41 @@ groups:
         annotations:
           summary: This member is slow. Reduce its load, or check its disk, CPU and memory.
 
+      - alert: RingRepairBlocked
+        expr: ring_repairs_blocked > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: A damaged replica cannot be repaired. See `ring status`.
+
+      - alert: RingReplicaDiverged
+        expr: ring_replicas_unsound{defect="diverged"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: A replica differs from the others. Run `ring verify`.
+
+      - alert: RingDamageUnresolved
+        expr: ring_damage_unresolved > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Damage on this member's disk is not repaired yet. See `ring status`.
+
+      - alert: RingDiskUnreliable
+        expr: ring_shard_refills_max >= 4
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A replica was refilled four times in 24 hours. Replace this member's disk.
+
+      - alert: RingScrubOverdue
+        expr: ring_scrub_age_seconds > 15 * 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: This member's data has not been checked for 15 days. Run `ring verify`.
+
       - alert: RingSlowDisk
         expr: >-
           histogram_quantile(0.99,

@@ -53,7 +53,7 @@ use crate::args::{Cli, Command};
 use crate::child::guard;
 use crate::command::{
     backup, bench, compact, dev, elect, fsck, keys, kv, lock, members, owner, queue, replicas,
-    request, sem, serve, status, topic, txn, ui, upgrade,
+    request, sem, serve, status, topic, txn, ui, upgrade, verify,
 };
 use crate::exit::{Code, Stop};
 use crate::flags::limits;
@@ -85,6 +85,7 @@ fn run(cli: Cli) -> Result<(), Stop> {
         Command::Members => on_tokio(members::run(&common)),
         Command::Leave(args) => on_tokio(members::leave(&common, &args)),
         Command::Compact(args) => on_tokio(compact::run(&common, &args)),
+        Command::Verify(args) => on_tokio(verify::run(&common, &args)),
         Command::Replicas(args) => on_tokio(replicas::run(&common, &args)),
         Command::Upgrade(args) => on_tokio(upgrade::run(&common, &args)),
         Command::Kv(args) => on_tokio(kv::run(&common, &args)),

@@ -12,7 +12,7 @@ use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand}
 use self::variables::Variables;
 use crate::command::{
     backup, bench, compact, dev, elect, fsck, keys, kv, lock, members, owner, queue, replicas,
-    request, sem, serve, status, topic, txn, ui, upgrade,
+    request, sem, serve, status, topic, txn, ui, upgrade, verify,
 };
 use crate::exit::{self, Code, Stop};
 use crate::flags::Common;
@@ -53,6 +53,8 @@ pub(crate) enum Command {
     Replicas(replicas::Replicas),
     /// Remove deleted data from the disks of the members now
     Compact(compact::Compact),
+    /// Check the data of all members for damage, and compare the replicas
+    Verify(verify::Verify),
     /// Finalize an upgrade of the members
     #[command(subcommand)]
     Upgrade(upgrade::Upgrade),

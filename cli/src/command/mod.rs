@@ -6,6 +6,7 @@
 //! | `status`, `members` | `status`; `members`, `leave` |
 //! | `ui` | `ui`, and the console of `dev` |
 //! | `replicas`, `compact`, `upgrade` | `replicas`, `compact`, `upgrade` |
+//! | `verify` | `verify` |
 //! | `majority` | none: the majority check of `leave` and `replicas` |
 //! | `kv`, `txn`, `queue`, `topic` | `kv`, `txn`, `queue`, `topic` |
 //! | `sem`, `lock`, `elect` | `sem`; `lock`; `elect`, `leader` |
@@ -35,3 +36,4 @@ pub(crate) mod topic;
 pub(crate) mod txn;
 pub(crate) mod ui;
 pub(crate) mod upgrade;
+pub(crate) mod verify;

@@ -32,6 +32,7 @@ use ring_core::wire::message::Refusal;
 use super::commit_timer::CommitTimer;
 use super::condition::{Change, Condition};
 use super::connection::Net;
+use super::repairs::Repairs;
 use super::upgrade::Finalizations;
 use crate::data_dir::quarantine;
 use crate::error::Error;
@@ -70,6 +71,7 @@ pub(crate) struct Engine {
     /// When the readiness is next checked.
     next_check: Instant,
     condition: Condition,
+    repairs: Repairs,
     /// The blocking disk and the version of the zones that were last published.
     blocking_disk: Option<DiskFull>,
     zones_version: u64,
@@ -111,13 +113,14 @@ struct Host {
 
 impl Engine {
     pub(crate) fn new(
-        node: Node,
+        mut node: Node,
         shared: Arc<Shared>,
         net: Arc<Net>,
         request_host: RequestHost,
         log: Log,
         store: Arc<Mailbox<StoreTask>>,
     ) -> Self {
+        let repairs = Repairs::restore(&mut node, &shared);
         let world = Host {
             shared,
             net,
@@ -148,6 +151,7 @@ impl Engine {
             resigning: None,
             next_check: Instant(0),
             condition: Condition::new(),
+            repairs,
             blocking_disk: None,
             zones_version: 0,
             finalizations: Finalizations::default(),
@@ -227,7 +231,7 @@ impl Engine {
                 }
                 Item::Finalize(call) => self.finalizations.begin(&mut self.node, now, call),
                 Item::Resolved(resolved) => resolved.apply(&mut self.node, now),
-                Item::Look(look) => look(self.node.view(), now.instant),
+                Item::Visit(visit) => visit(&mut self.node, now.instant),
                 Item::Log(line) => self.world.log(line),
                 Item::Drain(done) => {
                     self.world.request_host.drain(&mut self.node, now);
@@ -291,6 +295,10 @@ impl Engine {
             return;
         }
         self.log_condition(now.instant);
+        for notice in self.repairs.check(&mut self.node, &self.world.shared, now.instant) {
+            let name = self.world.shared.options.name.clone();
+            self.world.log(move || notice.log(&name));
+        }
         let (shared, result) = (&self.world.shared, self.node.check_readiness(now));
         shared.set_health(now.instant, result, self.node.check_liveness(now.instant));
         // A client ticks less often, so it checks in every turn until it is ready.

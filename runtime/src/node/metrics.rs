@@ -10,7 +10,7 @@ use ring_core::config::{LIMITS, Limit, Unit};
 use ring_core::disk::{DiskLevel, DiskSpace};
 use ring_core::ids::len_u64;
 use ring_core::membership::{self, State};
-use ring_core::node::{Sickness, View};
+use ring_core::node::{Defect, Sickness, View};
 use ring_core::raft::message::Role;
 use ring_core::shard::topic::ProcCounts;
 use ring_core::shard::transaction::TransactionCounts;
@@ -21,6 +21,7 @@ use tokio::sync::oneshot;
 use super::activity::Activity;
 use super::compaction::DiskUsage;
 use super::condition::disk_space;
+use super::integrity::Integrity;
 use crate::error::Error;
 use crate::net::{Connections, DatagramCounts};
 use crate::options::Options;
@@ -109,10 +110,18 @@ pub(super) async fn look<T: Send + 'static>(
     shared: &Shared,
     read: impl FnOnce(View<'_>, Instant) -> T + Send + 'static,
 ) -> Result<T, Error> {
+    with_core(shared, move |node, now| read(node.view(), now)).await
+}
+
+/// As [`look`], but `act` may change core's state.
+pub(super) async fn with_core<T: Send + 'static>(
+    shared: &Shared,
+    act: impl FnOnce(&mut ring_core::Node, Instant) -> T + Send + 'static,
+) -> Result<T, Error> {
     let (answer, answered) = oneshot::channel();
     let closed = || Error::from(Failure::Closed { maybe: false });
-    let look = move |view: View<'_>, now| drop(answer.send(read(view, now)));
-    shared.inbox.put(Item::Look(Box::new(look)), 0).map_err(|_| closed())?;
+    let visit = move |node: &mut ring_core::Node, now| drop(answer.send(act(node, now)));
+    shared.inbox.put(Item::Visit(Box::new(visit)), 0).map_err(|_| closed())?;
     on_any_executor(answered).await.map_err(|_| closed())
 }
 
@@ -121,7 +130,15 @@ pub(super) async fn scrape(shared: &Shared) -> Result<String, Error> {
     let mut text = Text::default();
     // Core does not exist while a member recovers its data directory.
     if shared.me.get().is_some() {
-        text.0 = measure(shared).await?.to_prometheus();
+        let metrics = measure(shared).await?;
+        text.0 = metrics.to_prometheus();
+        let integrity = Integrity::of(shared).await?;
+        text.integrity(&integrity);
+        if shared.store.get().is_some() {
+            let age = integrity.scrub_age_ms.map_or(metrics.status.uptime / NANOS, |ms| ms / 1000);
+            let help = "Time since the last scrub ended; the uptime before the first";
+            text.gauge("ring_scrub_age_seconds", help, age);
+        }
         text.activity(&Activity::of(shared).await?);
         text.0.push_str(&look(shared, |view, _| transfer_metrics(view)).await?);
         let (topics, procs) = look(shared, |view, _| view.fullest_shards()).await?;
@@ -380,6 +397,22 @@ impl Text {
             let label = format!("{{cause=\"{}\"}}", cause.code());
             self.sample("ring_sick", &label, u64::from(activity.sickness == Some(cause)));
         }
+    }
+
+    fn integrity(&mut self, Integrity { unsound, store, .. }: &Integrity) {
+        let name = "ring_replicas_unsound";
+        self.head(name, "gauge", "Replicas on this member that are not sound, by defect");
+        for defect in Defect::ALL {
+            let count = unsound.iter().filter(|it| it.defect == *defect).count();
+            self.sample(name, &format!("{{defect=\"{}\"}}", defect.code()), count);
+        }
+        let blocked = len_u64(unsound.iter().filter(|it| it.obstacle.is_some()).count());
+        self.gauge("ring_repairs_blocked", "Replicas that cannot be repaired now", blocked);
+        self.counter("ring_damage_found_total", "Findings of damage on disk", store.found_total);
+        let help = "Findings of damage that are not resolved";
+        self.gauge("ring_damage_unresolved", help, len_u64(store.problems.len()));
+        let refills = store.recent_refills.iter().map(|(_, count)| *count).max().unwrap_or(0);
+        self.gauge("ring_shard_refills_max", "Refills in 24 hours, worst replica", refills.into());
     }
 
     /// Writes the samples of a histogram. `label` is empty, or one label with its value.

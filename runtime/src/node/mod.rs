@@ -11,6 +11,7 @@
 //! | `activity`, `commit_timer` | latencies and throughput; the timing of commits |
 //! | `condition` | the log output about a full disk, a sick member or a restarted transfer |
 //! | `load`, `transfers` | each shard's size and calls; the replicas that are catching up |
+//! | `integrity`, `repairs` | reports on damage, and verification; the engine's part in repairs |
 //! | `placements` | the placements of the hash ring that clients share |
 //! | `fetch` | the call in flight of a scan, a watch or another reader |
 //! | `retry` | the calls that may take several attempts |
@@ -30,10 +31,12 @@ pub(crate) mod diagnostics;
 mod engine;
 pub(crate) mod fetch;
 mod http;
+pub(crate) mod integrity;
 pub(crate) mod load;
 pub(crate) mod metrics;
 pub(crate) mod opening;
 mod placements;
+mod repairs;
 mod replication;
 mod resolve;
 #[cfg_attr(not(feature = "__sans-io"), expect(unreachable_pub, reason = "exported by `sans_io`"))]

@@ -12,10 +12,7 @@ pub fn explain_transfer(transfer: &Transfer) -> Option<String> {
     if transfer.restarts == 0 {
         return None;
     }
-    let group = match transfer.group {
-        GroupId::DIRECTORY => String::from("the registry"),
-        GroupId(shard) => format!("shard {shard}"),
-    };
+    let group = name_group(transfer.group);
     let remedy = if transfer.receive_rate > transfer.write_rate {
         "if its transfer restarts again, free disk space on the leader, or raise `log_bytes`"
     } else {
@@ -26,6 +23,13 @@ pub fn explain_transfer(transfer: &Transfer) -> Option<String> {
         "cannot keep up with {group}: it receives {received} KiB/s while {written} KiB/s are \
          written; {remedy}"
     ))
+}
+
+pub(super) fn name_group(group: GroupId) -> String {
+    match group {
+        GroupId::DIRECTORY => String::from("the registry"),
+        GroupId(shard) => format!("shard {shard}"),
+    }
 }
 
 /// Selects the transfers to report: first those that have restarted, and last those that wait.

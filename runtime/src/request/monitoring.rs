@@ -1,5 +1,5 @@
-//! The built-in monitoring routes of every member: identity, memory use, compaction and requested
-//! keys. Responses are JSON.
+//! The built-in monitoring routes of every member: identity, memory use, compaction, verification
+//! and requested keys. Responses are JSON.
 
 use std::collections::VecDeque;
 use std::fmt::Write;
@@ -15,6 +15,7 @@ use ring_core::ring::slot_of;
 use super::{HandleError, Handler, HandlerError, Incoming, Response, StreamWriter};
 use crate::node::activity::Activity;
 use crate::node::compaction::DiskState;
+use crate::node::integrity::{self, Integrity};
 use crate::node::{Inner, load};
 use crate::shared::Shared;
 use crate::sys::locks::Mutex;
@@ -22,11 +23,13 @@ use crate::sys::platform::{self, Memory};
 
 /// Reports the process's memory use in bytes: `{"resident":…,"virtual":…}`.
 const MEMORY: &str = "monitoring/memory";
-/// Reports the member's id, name, cluster, library version, address, number of routes, disk usage
-/// and [`Activity`]. With the body `shards`, it adds each shard's size and call counter.
+/// Reports the member's id, name, cluster, library version, address, number of routes, disk usage,
+/// [`Activity`] and [`Integrity`]. The body `shards` adds each shard's size and call counter.
 pub(crate) const INFO: &str = "monitoring/info";
 /// Starts a full compaction or reports its progress.
 pub(crate) const COMPACT: &str = "monitoring/compact";
+/// Starts a scrub, comparisons or a refill, or reports their progress.
+const VERIFY: &str = "monitoring/verify";
 /// Reports the keys of incoming requests on the stream `keys`, one `{"key":…,"slot":…}` line each.
 /// Every 500 ms it sends the keys that were requested since the last report. A report holds at most
 /// the 100 newest keys.
@@ -84,6 +87,7 @@ pub(crate) fn add(inner: &Inner) -> Result<(), HandleError> {
     routes.add(Some(MEMORY), Handler::new(|_| async { memory() }, own()))?;
     routes.add(Some(INFO), Handler::new(info, own()))?;
     routes.add(Some(COMPACT), Handler::new(compact, own()))?;
+    routes.add(Some(VERIFY), Handler::new(verify, own()))?;
     routes.add(Some(TRACE), Handler::new(trace, own()))
 }
 
@@ -113,10 +117,17 @@ async fn compact(incoming: Incoming) -> Result<Response, HandlerError> {
     Ok(Response::new(format!("{{{}}}", disk.json())))
 }
 
+async fn verify(incoming: Incoming) -> Result<Response, HandlerError> {
+    let shared = shared_of(&incoming)?;
+    let body = String::from_utf8_lossy(incoming.body()).into_owned();
+    integrity::verify(&shared, &body).await.map(Response::new)
+}
+
 async fn info(incoming: Incoming) -> Result<Response, HandlerError> {
     let shared = shared_of(&incoming)?;
     let disk = DiskState::of(&shared).await?.json();
     let activity = Activity::of(&shared).await?.json();
+    let integrity = Integrity::of(&shared).await?.json();
     let loads = if incoming.body()[..] == *load::SHARDS.as_bytes() {
         let loads = load::measure(&shared).await?;
         format!(",{}", load::json(&loads))
@@ -127,7 +138,7 @@ async fn info(incoming: Incoming) -> Result<Response, HandlerError> {
     let address = node.address().map_or_else(|| "null".to_owned(), |a| quoted(&a.to_string()));
     Ok(Response::new(format!(
         "{{\"id\":{},\"name\":{},\"cluster\":{},\"version\":{},\"address\":{address},\
-         \"routes\":{},{disk},{activity}{loads}}}",
+         \"routes\":{},{disk},{activity}{loads},{integrity}}}",
         quoted(&node.whoami().to_string()),
         quoted(&shared.options.name),
         quoted(&shared.options.cluster),

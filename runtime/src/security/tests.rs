@@ -337,6 +337,8 @@ async fn calls_beyond_a_permission_are_denied() {
         }
         assert_eq!(node.set_replication(1).await.err(), expected(Right::Admin));
         assert_eq!(node.compact(id, |_| ()).await.err(), expected(Right::Admin));
+        let scrub = Request::new("monitoring/verify").body("scrub");
+        assert_eq!(node.request_to(id, scrub).await.err(), expected(Right::Admin));
         assert_eq!(node.finalize_upgrade(9).await.err(), expected(Right::Admin).map(Into::into));
         let dir = tempfile::tempdir().unwrap();
         let backup = node.backup(dir.path().join("backup"), Control::default()).await;

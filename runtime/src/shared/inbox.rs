@@ -30,7 +30,6 @@ use ring_core::call::Call;
 use ring_core::error::Refused;
 use ring_core::ids::{ConnId, LogSeq, RequestId};
 use ring_core::io::{Dial, Input};
-use ring_core::node::View;
 use ring_core::ring::TrackId;
 use ring_core::shard::task::StoreDone;
 use ring_core::time::Instant;
@@ -102,7 +101,7 @@ pub(crate) enum Item {
     },
     Finalize(Finalization),
     Resolved(Resolved),
-    Look(Look),
+    Visit(Visit),
     /// Log output from a thread whose own output does not reach this node's logger.
     Log(Box<dyn FnOnce() + Send>),
     /// The node is about to close: send new requests to other members. Drop the channel's sender
@@ -123,8 +122,8 @@ pub(crate) struct Finalization {
     pub(crate) result: oneshot::Sender<Result<(), FinalizeError>>,
 }
 
-/// A callback that reads core's state. It must not block.
-pub(crate) type Look = Box<dyn FnOnce(View<'_>, Instant) + Send>;
+/// A callback that reads or changes core's state. It must not block.
+pub(crate) type Visit = Box<dyn FnOnce(&mut ring_core::Node, Instant) + Send>;
 
 /// The interface through which threads run core and carry out its outputs.
 pub(crate) trait Core: Send {

@@ -12,6 +12,7 @@ use libring::{
 };
 use tokio::task::JoinSet;
 
+use crate::command::status::integrity::Integrity;
 use crate::command::status::load::Load;
 use crate::command::status::procs::Procs;
 use crate::command::status::queues::Queues;
@@ -44,6 +45,7 @@ pub(crate) struct Report {
     pub(crate) disk: BTreeMap<MemberId, libring::DiskUsage>,
     /// The counters, the sickness and the transfers of each member that reports them.
     pub(crate) activity: BTreeMap<MemberId, libring::Activity>,
+    pub(crate) integrity: BTreeMap<MemberId, Integrity>,
     /// `None` unless it was requested.
     pub(crate) load: Option<Load>,
     pub(crate) zones: Arc<Zones>,
@@ -146,6 +148,7 @@ impl Report {
             queues: queues.ok().and_then(|asked| asked.ok()?),
             disk: BTreeMap::new(),
             activity: BTreeMap::new(),
+            integrity: BTreeMap::new(),
             load: None,
             zones: node.zones(),
             format: node.format(),
@@ -157,8 +160,13 @@ impl Report {
         }
     }
 
-    /// Fails if a shard has no leader or no majority, or if no member responded.
+    /// Fails if a shard has no leader, majority or undamaged replica, or if no member responded.
     pub(crate) fn verdict(&self) -> Result<(), Stop> {
+        if let damaged @ [_, ..] = &self.wholly_damaged()[..] {
+            let remedy = "start a member with a sound replica, or restore a backup";
+            let line = format!("{} with only damaged replicas: {remedy}", events::shards(damaged));
+            return Err(Stop::new(Code::No, line));
+        }
         // A shard without a majority counts as leaderless, because its leader is about to step
         // down.
         let leaderless: Vec<GroupId> = self.broken().into_iter().collect();
@@ -224,6 +232,7 @@ impl Report {
         };
         let (silent, lost) = (silent(false), silent(true));
         let cause = match (&silent[..], &lost[..]) {
+            ([], []) if !self.wholly_damaged().is_empty() => self.integrity_problems().next()?,
             ([], []) if self.shards.iter().any(|shard| shard.leader.is_none()) => {
                 String::from("a leader is being elected: check again in a few seconds")
             }
@@ -270,13 +279,13 @@ impl Report {
         listed.max(self.shards.len())
     }
 
-    /// Shards that can be neither read nor written: they have no leader, or no majority of their
-    /// voters is reachable.
+    /// Shards that can be neither read nor written: they have no leader, no majority of their
+    /// voters is reachable, or all their replicas are damaged.
     fn broken(&self) -> BTreeSet<GroupId> {
         let leaderless = self.shards.iter().filter(|shard| shard.leader.is_none());
         let here: BTreeSet<MemberId> = self.answering().collect();
         let stuck = self.directory.iter().flat_map(|table| stuck(table, &here));
-        let all = leaderless.map(|shard| shard.group).chain(stuck);
+        let all = leaderless.map(|shard| shard.group).chain(stuck).chain(self.wholly_damaged());
         all.filter(|group| *group != GroupId::DIRECTORY).collect()
     }
 
@@ -321,6 +330,7 @@ impl Report {
             }
         }
         problems.extend(self.sickness_problems());
+        problems.extend(self.integrity_problems());
         problems.extend(self.disk.iter().filter_map(|(member, usage)| {
             let (disk, _) = usage.space.filter(|&(_, level)| level != DiskLevel::Normal)?;
             let [free, needed] = [disk.free_bytes, disk.resume_bytes()].map(output::bytes);
@@ -684,6 +694,7 @@ pub(crate) mod tests {
             queues: None,
             disk: BTreeMap::new(),
             activity: BTreeMap::new(),
+            integrity: BTreeMap::new(),
             load: None,
             zones: Arc::default(),
             format: 8,

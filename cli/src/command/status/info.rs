@@ -1,4 +1,4 @@
-//! The part of a report that comes from `monitoring/info`: disk usage, counters and sickness.
+//! The part of a report that comes from `monitoring/info`: disk usage, activity and integrity.
 
 use std::time::Duration;
 
@@ -9,9 +9,10 @@ use tokio::time::timeout;
 
 use crate::command::compact;
 use crate::command::status::health::Report;
+use crate::command::status::integrity::Integrity;
 
 impl Report {
-    /// Adds the disk usage and the activity of the members that report them within `time_limit`.
+    /// Adds what the members report within `time_limit`.
     pub(crate) async fn add_info(&mut self, node: &Node, time_limit: Duration) {
         let up: Vec<MemberId> = self.answering().collect();
         let mut queries = JoinSet::new();
@@ -21,7 +22,15 @@ impl Report {
                 Some((id, timeout(time_limit, node.activity(id)).await.ok()?.ok()?))
             });
         }
+        let mut checks = JoinSet::new();
+        for &id in &up {
+            let node = node.clone();
+            checks.spawn(async move {
+                Some((id, timeout(time_limit, Integrity::of(&node, id)).await.ok()?.ok()?))
+            });
+        }
         self.disk = compact::usage(node, up.into_iter(), time_limit).await;
+        self.integrity = checks.join_all().await.into_iter().flatten().collect();
         self.activity = queries.join_all().await.into_iter().flatten().collect();
     }
 

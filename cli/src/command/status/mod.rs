@@ -3,6 +3,7 @@
 pub(super) mod health;
 pub(super) mod in_doubt;
 mod info;
+pub(super) mod integrity;
 pub(super) mod load;
 mod procs;
 mod queues;
@@ -113,6 +114,7 @@ impl Report {
                 "all members are upgraded, and can be rolled back until `{command}`\n"
             ));
         }
+        text.extend(self.scrub_summary());
         text.push_str(&self.member_table());
         text.push_str(&self.moves(all));
         text.push_str(&self.transfer_table(all));
@@ -262,6 +264,7 @@ impl Report {
                 "zone": self.zones.of(registered.id),
                 "up": true,
                 "sickness": self.sickness(registered.id).map(Sickness::code),
+                "integrity": self.integrity.get(&registered.id),
                 "boot": status.boot.count(),
                 "uptime_ms": status.uptime / 1_000_000,
                 "connected": status.connected.iter().map(|m| m.0).collect::<Vec<_>>(),

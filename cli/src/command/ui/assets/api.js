@@ -8,6 +8,8 @@
  * @typedef {{name: string, id: number, address: string, up: boolean, why?: string,
  *   boot?: number, uptime_ms?: number, clients?: number, disk_bytes?: number | null,
  *   free_bytes?: number | null, zone: string | null, sickness?: string | null,
+ *   integrity?: {scrubbing: boolean, scrub_age_ms: number | null,
+ *     defects: {defect: string, obstacle: string | null}[]} | null,
  *   leads?: number, holds?: number, slots?: number}} Member
  * @typedef {{shard: number, leader: number | null, term: number, commit: number,
  *   replicas: {member: number, lag: number}[]}} Shard

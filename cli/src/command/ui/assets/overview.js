@@ -166,9 +166,13 @@ function members({ members: all, dev }) {
   /** @param {number | null | undefined} value @param {(value: number) => string} format */
   const known = (value, format = number) => (value == null ? '–' : format(value));
   /** @param {Member} member */
-  const state = ({ name, up, sickness }) => {
+  const state = ({ name, up, sickness, integrity }) => {
     if (dev?.states[name] === 'stopped') return badge('stopped');
     if (sickness) return badge(`sick: ${sickness.replace('_', ' ')}`, 'warn');
+    const defects = integrity?.defects ?? [];
+    const lasting = defects.find(({ defect, obstacle }) => obstacle || defect === 'diverged');
+    if (lasting) return badge(`${lasting.defect} data`, 'bad');
+    if (defects.length > 0) return badge('repairing', 'warn');
     return up ? badge('up', 'good') : badge('no response', 'bad');
   };
   /** @param {Member} member */
@@ -206,6 +210,9 @@ function members({ members: all, dev }) {
       ['Clients', 'number', (member) => known(member.clients)],
       ['Disk', 'number', (member) => known(member.disk_bytes, size)],
       ['Free', 'number', (member) => known(member.free_bytes, size)],
+      ['Scrubbed', 'number', ({ integrity }) => (
+        integrity?.scrubbing ? 'running'
+          : known(integrity?.scrub_age_ms, (ms) => `${span(ms)} ago`))],
       ['', 'actions', control],
     ]))));
 }

@@ -1,0 +1,141 @@
+//! The part of a report about damage, repairs and scrubs.
+
+use std::time::Duration;
+
+use libring::{Error, Failure, GroupId, MemberId, Node, Request};
+use ring_core::node::Defect;
+use serde::{Deserialize, Serialize};
+
+use crate::command::status::health::Report;
+use crate::output::{self, events};
+
+/// The field `integrity` of a member's response to `monitoring/info` and `monitoring/verify`.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+pub(crate) struct Integrity {
+    pub(crate) scrubbing: bool,
+    pub(crate) scrub_done_bytes: u64,
+    pub(crate) scrub_total_bytes: u64,
+    scrub_age_ms: Option<u64>,
+    /// The unresolved damage, by file and offset.
+    pub(crate) findings: Vec<String>,
+    /// The number of each shard's refills in the last 24 hours.
+    pub(crate) refills: Vec<(GroupId, u32)>,
+    pub(crate) defects: Vec<Defects>,
+}
+
+/// The replicas of one member that are in the same condition.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+pub(crate) struct Defects {
+    pub(crate) shard_ids: Vec<GroupId>,
+    pub(crate) defect: String,
+    pub(crate) obstacle: Option<String>,
+    advice: String,
+}
+
+impl Integrity {
+    /// Fails with [`Failure::Older`] if the member runs release 0.5.0 or older.
+    pub(crate) async fn of(node: &Node, member: MemberId) -> Result<Self, Error> {
+        #[derive(Deserialize)]
+        struct Info {
+            integrity: Integrity,
+        }
+        let response = node.request_to(member, Request::new("monitoring/info")).await?;
+        let info: Info = serde_json::from_slice(&response.body).map_err(|_| Failure::Older)?;
+        Ok(info.integrity)
+    }
+
+    /// Describes what is not sound on the member `name`, with the remedies.
+    pub(crate) fn problems(&self, name: &str) -> Vec<String> {
+        let defects = self.defects.iter().map(|Defects { shard_ids, defect, advice, .. }| {
+            let shards = events::shards(shard_ids);
+            format!("the data of {name} is {defect} in {shards}: {advice}")
+        });
+        let remedy =
+            if self.defects.is_empty() { "; if this lasts, replace the member" } else { "" };
+        let findings =
+            self.findings.iter().map(|finding| format!("{name} found damage: {finding}{remedy}"));
+        defects.chain(findings).collect()
+    }
+
+    fn disk_problem(&self, name: &str) -> Option<String> {
+        let frequent = self.refills.iter().filter(|(_, count)| *count >= FREQUENT_REFILLS);
+        let groups: Vec<GroupId> = frequent.map(|(group, _)| *group).collect();
+        (!groups.is_empty()).then(|| {
+            format!(
+                "{name} has refilled {} at least {FREQUENT_REFILLS} times in 24 hours: replace \
+                 its disk",
+                events::shards(&groups)
+            )
+        })
+    }
+}
+
+impl Report {
+    pub(super) fn integrity_problems(&self) -> impl Iterator<Item = String> + '_ {
+        self.integrity.iter().flat_map(|(member, integrity)| {
+            let name = self.names.name(*member);
+            integrity.problems(&name).into_iter().chain(integrity.disk_problem(&name))
+        })
+    }
+
+    /// The shards that serve nothing, because each of their reachable replicas is damaged.
+    pub(super) fn wholly_damaged(&self) -> Vec<GroupId> {
+        let is_damaged = |member: &MemberId, group: GroupId| {
+            let mut defects = self.integrity.get(member).into_iter().flat_map(|it| &it.defects);
+            defects.any(|it| it.defect == Defect::Damaged.code() && it.shard_ids.contains(&group))
+        };
+        let shards = self.shards.iter().filter(|shard| {
+            !shard.lag.is_empty() && shard.lag.keys().all(|member| is_damaged(member, shard.group))
+        });
+        shards.map(|shard| shard.group).collect()
+    }
+
+    /// A line about the member whose last scrub is the oldest. `None` before the first scrub.
+    pub(super) fn scrub_summary(&self) -> Option<String> {
+        let ages = self.integrity.iter().filter_map(|(id, it)| Some((it.scrub_age_ms?, *id)));
+        let (age_ms, member) = ages.clone().max()?;
+        let age = output::span(Duration::from_millis(age_ms));
+        let rest = match self.integrity.len() - ages.count() {
+            0 => String::new(),
+            count => format!("; none yet on {}", output::count(count, "member")),
+        };
+        Some(format!("oldest scrub: {age} ago, on {}{rest}\n", self.names.name(member)))
+    }
+}
+
+/// The alert `RingDiskUnreliable` has the same threshold.
+const FREQUENT_REFILLS: u32 = 4;
+
+#[cfg(test)]
+mod tests {
+    use libring::Standing;
+
+    use super::*;
+    use crate::command::status::health::State;
+    use crate::command::status::health::tests::report;
+
+    #[test]
+    fn a_shard_works_until_all_its_replicas_are_damaged() {
+        let mut report = report(&[1, 2, 3], Standing::Active);
+        for (member, state) in [(1, State::AtRisk), (2, State::AtRisk), (3, State::NotWorking)] {
+            report.integrity.entry(MemberId(member)).or_default().defects.push(Defects {
+                shard_ids: vec![GroupId(2)],
+                defect: Defect::Damaged.code().into(),
+                obstacle: None,
+                advice: "wait".into(),
+            });
+            assert_eq!((report.state(), report.verdict().is_ok()), (state, member < 3));
+            assert!(report.summary().ends_with("the data of m1 is damaged in 1 shard (2): wait"));
+        }
+    }
+
+    #[test]
+    fn the_fourth_refill_of_a_shard_calls_for_another_disk() {
+        let mut report = report(&[1, 2, 3], Standing::Active);
+        for count in [3, 4] {
+            let refills = vec![(GroupId(1), 3), (GroupId(2), count)];
+            report.integrity.entry(MemberId(1)).or_default().refills = refills;
+            assert_eq!(report.summary().ends_with("replace its disk"), count == 4);
+        }
+    }
+}

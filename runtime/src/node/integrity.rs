@@ -1,0 +1,157 @@
+//! A member's report on damage, repairs and scrubs, and the steps of `ring verify` on a member.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::time::Duration;
+
+use ring_core::ids::{GroupId, MemberId};
+use ring_core::node::{Comparison, Defect, RepairObstacle, View};
+use ring_core::time::Instant;
+
+use super::metrics::{look, with_core};
+use crate::error::Error;
+use crate::request::{HandlerError, quoted};
+use crate::shared::Shared;
+use crate::shared::store_control::StoreIntegrity;
+
+/// What a member knows about the soundness of its data.
+pub(crate) struct Integrity {
+    pub(super) unsound: Vec<Unsound>,
+    pub(super) store: StoreIntegrity,
+    /// The time since the last scrub ended.
+    pub(super) scrub_age_ms: Option<u64>,
+}
+
+impl Integrity {
+    pub(crate) async fn of(shared: &Shared) -> Result<Self, Error> {
+        // Damage passes from the store to core, so in this order at least one of them reports it.
+        let store = shared.store.get().map(|store| store.integrity()).unwrap_or_default();
+        let unsound = look(shared, list_unsound).await?;
+        let scrub_age_ms = store.scrubbed_at_ms.map(|at| shared.clock.wall_ms().saturating_sub(at));
+        Ok(Self { unsound, store, scrub_age_ms })
+    }
+
+    /// Formats the report as a field of a JSON object. Released clients search the whole response
+    /// for their keys, such as `shards` and `total_bytes`, so the keys here must differ from those.
+    pub(crate) fn json(&self) -> String {
+        let StoreIntegrity { is_scrubbing, scrubbed_bytes, total_bytes, .. } = &self.store;
+        let age = self.scrub_age_ms.map_or_else(|| String::from("null"), |ms| ms.to_string());
+        let findings = array(self.store.problems.iter().take(FINDINGS_MAX).map(|it| quoted(it)));
+        let refills = self.store.recent_refills.iter();
+        let refills = array(refills.map(|(group, count)| format!("[{},{count}]", group.0)));
+        format!(
+            "\"integrity\":{{\"scrubbing\":{is_scrubbing},\"scrub_done_bytes\":{scrubbed_bytes},\
+             \"scrub_total_bytes\":{total_bytes},\"scrub_age_ms\":{age},\"findings\":{findings},\
+             \"refills\":{refills},\"defects\":{}}}",
+            self.defects_json()
+        )
+    }
+
+    /// Replicas in the same condition share a row, because one block can span every shard.
+    fn defects_json(&self) -> String {
+        let mut rows: BTreeMap<String, Vec<u32>> = BTreeMap::new();
+        for &Unsound { group, defect, obstacle } in &self.unsound {
+            let condition = format!(
+                "\"defect\":{},\"obstacle\":{},\"advice\":{}",
+                quoted(defect.code()),
+                obstacle.map_or_else(|| String::from("null"), |it| quoted(it.code())),
+                quoted(&explain_defect(defect, obstacle))
+            );
+            rows.entry(condition).or_default().push(group.0);
+        }
+        array(rows.iter().map(|(condition, ids)| format!("{{\"shard_ids\":{ids:?},{condition}}}")))
+    }
+}
+
+/// A replica with a defect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Unsound {
+    pub(super) group: GroupId,
+    pub(super) defect: Defect,
+    pub(super) obstacle: Option<RepairObstacle>,
+}
+
+pub(super) fn list_unsound(view: View<'_>, now: Instant) -> Vec<Unsound> {
+    let describe = |(group, defect): (GroupId, Defect)| {
+        let obstacle = view.repair_obstacle(now, group).filter(|_| defect != Defect::Diverged);
+        Unsound { group, defect, obstacle }
+    };
+    view.defects().map(describe).collect()
+}
+
+/// What happens next to a replica with this defect, or what a person must do.
+pub(super) fn explain_defect(defect: Defect, obstacle: Option<RepairObstacle>) -> String {
+    match obstacle {
+        Some(obstacle) => obstacle.to_string(),
+        None if defect == Defect::Diverged => String::from(
+            "its rows differ from those of other replicas, but the majority can be wrong; check \
+             the data, and then run `ring verify --refill MEMBER --shard N` for each wrong replica",
+        ),
+        None => String::from("a sound replica refills it as soon as that is safe"),
+    }
+}
+
+/// Handles `monitoring/verify`: begins the step that the body names, and responds after a pause.
+pub(crate) async fn verify(shared: &Shared, body: &str) -> Result<String, HandlerError> {
+    let mut words = body.split_whitespace();
+    let step = words.next();
+    let groups = words.map(|word| word.parse().map(GroupId));
+    let groups = groups.collect::<Result<Vec<GroupId>, _>>().map_err(|_| USAGE)?;
+    let mut queued = Vec::new();
+    match (step, &groups[..]) {
+        (Some("follow"), []) => {}
+        (Some("scrub"), []) => shared.store.get().iter().for_each(|store| store.scrub()),
+        (Some("compare"), groups) => queued = compare(shared, groups.to_vec()).await?,
+        (Some("refill"), &[group]) => {
+            shared.store.get().ok_or("the member has no store on disk: replace the member")?;
+            with_core(shared, move |node, now| node.refill_replica(now, group)).await??;
+        }
+        _ => return Err(USAGE.into()),
+    }
+    crate::sys::time::sleep(PROGRESS_PAUSE).await;
+    let integrity = Integrity::of(shared).await?.json();
+    let progress = look(shared, |view, _| progress_json(view)).await?;
+    let queued = array(queued.iter().map(|group| group.0));
+    Ok(format!("{{\"start\":{},\"queued\":{queued},{progress},{integrity}}}", shared.start))
+}
+
+/// Queues a comparison of each of the groups that this member leads, and returns those.
+async fn compare(shared: &Shared, mut groups: Vec<GroupId>) -> Result<Vec<GroupId>, Error> {
+    groups.sort_unstable();
+    groups.dedup();
+    with_core(shared, move |node, _| {
+        groups.retain(|&group| node.compare_replicas(group, true));
+        groups
+    })
+    .await
+}
+
+fn progress_json(view: View<'_>) -> String {
+    format!(
+        "\"format\":{},\"snapshot_bytes\":{},\"pending\":{},\"comparisons\":{}",
+        view.format(),
+        view.transfers().map(|transfer| transfer.snapshot_bytes).sum::<u64>(),
+        view.pending_comparisons(),
+        array(view.comparisons().map(comparison_json))
+    )
+}
+
+fn comparison_json(comparison: &Comparison) -> String {
+    let ids = |members: &[MemberId]| array(members.iter().map(|member| member.0));
+    format!(
+        "{{\"shard\":{},\"matching\":{},\"differing\":{},\"unchecked\":{},\"kinds\":{}}}",
+        comparison.group.0,
+        ids(&comparison.matching),
+        ids(&comparison.differing),
+        ids(&comparison.unchecked),
+        array(comparison.kinds.iter().map(|kind| quoted(kind)))
+    )
+}
+
+fn array(items: impl Iterator<Item = impl Display>) -> String {
+    format!("[{}]", items.map(|item| item.to_string()).collect::<Vec<_>>().join(","))
+}
+
+const USAGE: &str = "the body must be `scrub`, `compare SHARD...`, `refill SHARD` or `follow`";
+const FINDINGS_MAX: usize = 8;
+const PROGRESS_PAUSE: Duration = Duration::from_millis(100);
