@@ -20,6 +20,9 @@ use libring::{
 };
 use tempfile::TempDir;
 use tests::WAIT_TIMEOUT;
+use tests::ports::Ports;
+use tests::program::run_ring;
+use tests::recovery::wait_recovered;
 use tokio::time::{Instant, sleep};
 
 /// The directory holds a semaphore with a holder, a lock, keys with a TTL of years, and the data of
@@ -190,6 +193,35 @@ async fn a_backup_of_format_4_is_restored_with_more_shards() {
         .expect("the proc is active")
         .expect("two records are left");
     assert_eq!((claim.logs.len(), &claim.logs[1].body[..]), (2, &b"fig"[..]));
+}
+
+/// Two members join the old one, and each of them collects its garbage on its own.
+#[tokio::test]
+async fn replicas_of_released_data_match() {
+    for format in 2..=8 {
+        let dir = unpacked(format);
+        let ports = Ports::reserve(3);
+        let old = Options { listen: Some(ports.address(0)), ..options(dir.path()) };
+        let old_name = old.name.clone();
+        let mut nodes = vec![Node::open(old).await.unwrap()];
+        nodes[0].finalize_upgrade(9).await.unwrap();
+        let mut names = [old_name.as_str(), "second", "third"];
+        for (k, name) in names.into_iter().enumerate().skip(1) {
+            let new = Options {
+                name: name.into(),
+                listen: Some(ports.address(k)),
+                join: vec![ports.address(0)],
+                ..options(&dir.path().join(name))
+            };
+            nodes.push(Node::open(new).await.unwrap());
+        }
+        names.sort_unstable();
+        wait_recovered(&nodes[0], 4, &names).await;
+
+        let exit = run_ring(&["--connect", &ports.address(0), "verify"]);
+        let expected = "sound: scrubbed 3 members, compared 4 shards and the registry\n";
+        assert_eq!(exit.stdout, expected, "format {format}: {exit:?}");
+    }
 }
 
 /// The options of the member in `dir`, and of members restored from the format's backup with the

@@ -26,6 +26,7 @@ mod queue;
 mod queue_command;
 mod readme;
 mod refused;
+mod repair;
 mod requests;
 mod semaphore;
 mod serve;

@@ -9,11 +9,15 @@ mod load;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+use libring::Request;
 use tests::program::Program;
+use tokio::runtime::Runtime;
+use tokio::task::JoinSet;
 
 use deployment::Release::{Current, Previous};
-use deployment::{Deployment, Kind};
+use deployment::{Deployment, Kind, Release};
 use load::Load;
 
 #[test]
@@ -25,6 +29,7 @@ fn three_members_roll_back() {
     cluster.run(Current, &finalize).refused(3, &["no effect", "\"member-2\" is unreachable"]);
     cluster.start(&[1], Previous);
     cluster.wait_formats(8, 8);
+    cluster.run(Current, &["verify"]).refused(3, &["member-2 is unchecked", "0.5.0"]);
     cluster.run(Current, &finalize).refused(5, &["nothing changed", "\"member-2\" runs a release"]);
     cluster.stop(1);
     cluster.start(&[1], Current);
@@ -70,6 +75,10 @@ fn go_back_and_forth(kind: Kind, members: u16) -> (Deployment, Load) {
     roll(&mut cluster, Current);
     cluster.wait_formats(8, 9);
     compact(&cluster, &load);
+    if kind != Kind::SansIo {
+        assert!(cluster.run(Current, &["verify"]).ok().contains("compared no replicas"));
+        assert!(cluster.members.data(0).join("HEALTH").exists());
+    }
     cluster.run(Current, &["backup", "before.backup"]).ok();
     load.advance();
 
@@ -136,7 +145,7 @@ fn check_finalized(mut cluster: Deployment, mut load: Load) {
 
     for release in [Previous, Current] {
         let file = format!("{release:?}.backup");
-        cluster.run(release, &["backup", &file]).ok();
+        back_up_during_verification(&cluster, release, &file);
         let mut restored = Deployment::new(Kind::Embedded, 1);
         let mut restore = Previous.command();
         restore.arg("restore").arg(cluster.members.dir().join(file));
@@ -146,6 +155,35 @@ fn check_finalized(mut cluster: Deployment, mut load: Load) {
         restored.start(&[0], Previous);
         load.check_on(&restored.members);
     }
+}
+
+/// The backup is short, so the leaders are made to compare their replicas throughout.
+fn back_up_during_verification(cluster: &Deployment, release: Release, file: &str) {
+    let back_up = || {
+        cluster.run(release, &["backup", file]).ok();
+    };
+    if cluster.kind == Kind::SansIo {
+        return back_up();
+    }
+    let runtime = Runtime::new().expect("the runtime starts");
+    let client = runtime.block_on(cluster.members.client());
+    let verify = Program::spawn(cluster.members.calling(&cluster.all(), &["verify"]));
+    let mut requests = JoinSet::<()>::new();
+    for id in client.members().iter().map(|member| member.id) {
+        let client = client.clone();
+        let compare = async move {
+            let mut every = tokio::time::interval(Duration::from_millis(5));
+            loop {
+                every.tick().await;
+                let request = Request::new("monitoring/verify").body("compare 0 1 2 3 4");
+                drop(client.request_to(id, request.one_way()).await);
+            }
+        };
+        requests.spawn_on(compare, runtime.handle());
+    }
+    back_up();
+    runtime.block_on(requests.shutdown());
+    verify.wait_exit().ok();
 }
 
 fn assert_refuses(cluster: &Deployment, member: usize, message: &str) {
