@@ -234,6 +234,7 @@ impl Right {
             | Message::FinalizeResponse(_)
             | Message::Disk { .. }
             | Message::Health(_)
+            | Message::Comparison(_)
             | Message::DiskFull { .. }
             | Message::Offer { .. }
             | Message::OfferResponse { .. }

@@ -203,9 +203,10 @@ fn snapshot_probe(
     let [attempt, sent, received, staged] = u.arbitrary::<[u8; 4]>()?.map(|it| u64::from(it % 4));
     let probe = ring_core::raft::message::SnapshotProbe { id, attempt, sent };
     let extensions = ring_core::extensions::Extensions::default();
-    Ok(match u.arbitrary()? {
-        true => Body::SnapshotProbe { probe, index, last_term, extensions },
-        false => Body::ProbeResponse { probe, received, staged, extensions },
+    Ok(match u.int_in_range(0..=2)? {
+        0 => Body::SnapshotProbe { probe, index, last_term, extensions },
+        1 => Body::ProbeResponse { probe, received, staged, extensions },
+        _ => Body::NeedSnapshot { index, last_term, extensions },
     })
 }
 

@@ -138,7 +138,12 @@ impl Play {
                     assert!(applies, "a peer's chunk made the store fail: {problem}");
                     self.stopped = true;
                 }
+                StoreDone::Flaws(_)
+                | StoreDone::Damaged { .. }
+                | StoreDone::ReadFailed { .. }
+                | StoreDone::LoadFailed { .. } => panic!("a store in memory has no damage"),
                 StoreDone::Read { .. }
+                | StoreDone::Hashed { .. }
                 | StoreDone::Persisted { .. }
                 | StoreDone::Loaded { .. }
                 | StoreDone::Staged { .. }

@@ -90,7 +90,8 @@ impl Node {
     /// Rule 3, for a message to the group `id`.
     pub(super) fn withholds_acknowledgement(&self, id: GroupId, body: &Body) -> bool {
         let Body::Append { prev_index, commit, entries, .. } = body else { return false };
-        let unapplied = self.groups.values().map(|group| group.raft.bytes_after(group.applied));
+        let applying = self.groups.values().filter(|group| !group.raft.is_damaged());
+        let unapplied = applying.map(|group| group.raft.bytes_after(group.applied));
         self.persist.memory_bytes / 2 > self.log_memory_max()
             && entries.last().map_or(*prev_index, |last| last.index) < *commit
             && self.groups.get(&id).is_some_and(|group| group.applying > 0)

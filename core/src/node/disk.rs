@@ -570,7 +570,8 @@ impl Node {
     fn voters_with_room(&self, id: GroupId) -> impl Iterator<Item = (DiskLevel, Replica)> {
         self.groups[&id].raft.membership().voters.iter().filter_map(move |voter| {
             let level = self.level_of(voter.member).filter(|&level| level < self.disks.level())?;
-            self.takes_offers(voter.member).then_some((level, *voter))
+            let is_able = self.takes_offers(voter.member) && !self.is_damaged_on(voter.member, id);
+            is_able.then_some((level, *voter))
         })
     }
 }

@@ -80,6 +80,7 @@ impl Node {
                 | Message::RegisterInZone { .. }
                 | Message::Disk { .. }
                 | Message::Health(_)
+                | Message::Comparison(_)
         );
         if of_member && (from.is_client() || self.config.client) {
             return Some("a members-only message was sent by or to a client");
@@ -214,6 +215,7 @@ impl Node {
             Message::FinalizeResponse(response) => self.on_finalize_response(now, &response),
             Message::Disk { disk, level } => self.on_disk(now, from, disk, level),
             Message::Health(report) => self.on_health(now, from, report),
+            Message::Comparison(message) => self.on_comparison(now, from, *message),
             Message::DiskFull { seqs, full, .. } if seqs.is_empty() => {
                 self.on_disk_notice(now, full)
             }

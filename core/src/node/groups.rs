@@ -1,15 +1,17 @@
 //! This member's replicas: their effects, reads, snapshots and Raft log compaction.
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
 use core::mem;
 
-use super::Node;
 use super::allowance::ApplyPace;
+use super::readiness::name_of;
 use super::reads::ReadStage;
 use super::replica::Group;
+use super::{Node, RepairObstacle};
 use crate::caps::Cap;
 use crate::event::{Event, Halt};
 use crate::format;
@@ -92,6 +94,11 @@ impl Node {
                 entries: log.entries,
             };
             self.add_group(now, id, log.replica, &layout, durable)?;
+            let raft = &self.groups[&id].raft;
+            if raft.is_damaged() && raft.is_sole_voter() {
+                let (shard, remedy) = (name_of(id), RepairObstacle::OnlyCopy);
+                return Err(Halt::Store { problem: format!("{shard} is damaged, and {remedy}") });
+            }
         }
         // Delete leftover state of replicas that were dropped before the crash.
         let orphans: Vec<GroupId> =
@@ -133,7 +140,12 @@ impl Node {
         layout: &Layout<'_>,
         durable: Durable,
     ) -> Result<(), Halt> {
+        let is_damaged = self.store.get(&id).is_some_and(StoreState::is_damaged);
         let store = match self.store.get(&id) {
+            Some(_) if is_damaged => {
+                let empty = empty_state(id, durable.membership.clone());
+                StoreState { index: durable.cut_index, term: durable.cut_term, ..empty }
+            }
             Some(state) => state.clone(),
             None => {
                 let membership = layout.membership(id);
@@ -171,6 +183,9 @@ impl Node {
         self.groups.insert(id, group);
         self.dirty.insert(id);
         self.absorb(now, id, &mut fx);
+        if is_damaged {
+            self.on_damaged(now, id);
+        }
         Ok(())
     }
 
@@ -426,6 +441,7 @@ impl Node {
     }
 
     pub(super) fn on_installed(&mut self, now: Instant, state: &StoreState) {
+        let before = self.groups.get(&state.group).map(|it| (it.applied, it.raft.is_damaged()));
         self.with_group(now, state.group, |group, fx| {
             group.applied = state.index;
             group.stamp = group.stamp.max(state.stamp);
@@ -435,6 +451,19 @@ impl Node {
             group.persisted = group.persisted.max(state.index);
             group.raft.on_installed(state, fx);
         });
+        let group = self.groups.get_mut(&state.group).filter(|it| !it.raft.is_damaged());
+        let (Some(group), Some((applied, was_damaged))) = (group, before) else { return };
+        if was_damaged || applied < state.index {
+            group.installed = state.index;
+            self.repairs.set_diverged(state.group, false);
+        }
+        if was_damaged {
+            self.repairs.on_refilled(state.group);
+            // A replica that was elected without a state did not know the shard time.
+            if group.raft.is_leader() {
+                group.on_lead(now);
+            }
+        }
     }
 
     /// Requests a store sync when the WAL or the in-memory Raft logs are large enough to compact.
@@ -479,14 +508,18 @@ impl Node {
         let pinning: Vec<GroupId> =
             if too_long { self.log.pinning().collect() } else { Vec::new() };
         let mut room = self.room_for_copies();
-        for state in states {
-            let id = state.group;
+        // A damaged replica has no state, but its entries must move too.
+        let damaged = self.groups.iter().filter(|(_, group)| group.raft.is_damaged());
+        let mut durable: BTreeMap<GroupId, LogIndex> =
+            damaged.map(|(&id, _)| (id, LogIndex(0))).collect();
+        durable.extend(states.iter().map(|state| (state.group, state.index)));
+        for (id, index) in durable {
             if !self.groups.contains_key(&id) {
                 continue;
             }
             let pins = pinning.contains(&id);
             self.with_group(now, id, |group, fx| {
-                group.persisted = group.persisted.max(state.index);
+                group.persisted = group.persisted.max(index);
                 let mut target = group.compaction_target(if pins { 0 } else { tail_bytes });
                 // Keep the entries that a replica needs to catch up, as long as they fit in memory
                 // and on the disk. With a spool, memory keeps only a short tail of them.

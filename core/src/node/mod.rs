@@ -56,6 +56,8 @@
 //! | `readiness.rs` | whether the node has a majority and has caught up |
 //! | `offers.rs` | transfers leadership, after asking whether the target is ready |
 //! | `health` | detects a stalled or slow member, and moves its work |
+//! | `repair.rs` | gives up a replica with unreadable data, when another can refill it |
+//! | `comparison.rs` | compares the rows of a group's replicas |
 //! | `stopping.rs` | moves requests and leaderships away before a clean shutdown |
 //! | `turn.rs` | ends a turn: timers, the WAL batch, outgoing messages |
 //! | `view.rs` | read-only accessors |
@@ -64,6 +66,7 @@ mod allowance;
 mod bootstrap;
 mod calls;
 mod catch_up;
+mod comparison;
 mod data_loss;
 mod disk;
 mod dispatch;
@@ -84,6 +87,7 @@ mod readiness;
 mod reads;
 mod registry;
 mod removal;
+mod repair;
 mod replaced;
 pub(crate) mod replica;
 mod replication;
@@ -164,10 +168,12 @@ use version::Versions;
 use workers::Workers;
 
 pub use crate::raft::catch_up::{Transfer, TransferPhase};
-pub use crate::wire::health::Sickness;
+pub use crate::wire::health::{Defect, Sickness};
+pub use comparison::Comparison;
 pub use finalize::NotFinalized;
 pub(crate) use readiness::CatchUp;
 pub use readiness::Unready;
+pub use repair::RepairObstacle;
 pub use ring::Awaited;
 pub use semaphore::Renewal;
 pub(crate) use stale_reads::Freshness;
@@ -253,6 +259,8 @@ pub struct Node {
     persist: Persist,
     disks: Disks,
     health: health::Health,
+    repairs: repair::Repairs,
+    comparisons: comparison::Comparisons,
     allowances: Allowances,
     /// Bytes of pending proposals over all groups, as counted in each group's last turn.
     proposals_bytes: usize,
@@ -578,6 +586,16 @@ impl Node {
             StoreDone::Installed { state, id: _ } => self.on_installed(now, &state),
             StoreDone::InstallRefused { group, id, problem: _ } => {
                 self.with_group(now, group, |group, _| group.raft.on_install_refused(id));
+            }
+            StoreDone::Flaws(flaws) => self.on_flaws(flaws),
+            StoreDone::Damaged { group } => self.on_damaged(now, group),
+            StoreDone::ReadFailed { read, problem } => self.on_read_failed(read, problem),
+            StoreDone::LoadFailed { id } => {
+                self.transfers.on_loaded(now, 0);
+                self.on_group_of_snapshot(now, id, |raft, fx| raft.on_load_failed(id, fx));
+            }
+            StoreDone::Hashed { group, index, progress } => {
+                self.on_hashed(now, (group, index), progress);
             }
             StoreDone::Failed { problem } => self.halt(Halt::Store { problem }),
         }

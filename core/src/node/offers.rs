@@ -98,7 +98,9 @@ impl Node {
             return;
         }
         let groups = &self.groups;
-        self.offers.backlog.retain(|(id, at)| groups.get(id).is_some_and(|it| it.applied < *at));
+        self.offers.backlog.retain(|(id, at)| {
+            groups.get(id).is_some_and(|it| it.applied < *at && !it.raft.is_damaged())
+        });
         let has_backlog = !self.offers.backlog.is_empty();
         if has_backlog && now < self.offers.until {
             return;
@@ -120,6 +122,7 @@ impl Node {
     fn is_being_filled(&mut self, now: Instant) -> bool {
         let new = self.groups.iter().filter(|(_, group)| {
             !group.raft.is_voter()
+                && !group.raft.is_damaged()
                 && group.raft.has_leader_contact(now)
                 && group.freshness.known().is_none()
         });

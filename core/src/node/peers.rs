@@ -271,6 +271,7 @@ impl Node {
             }
             if !member.is_client() {
                 self.with_led_groups(now, |raft| raft.on_peer_linked(member));
+                self.introduce_defects(member);
             }
             self.ready_due = true;
             let address = self.address_of(member);

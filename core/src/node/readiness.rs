@@ -139,6 +139,9 @@ impl Node {
             group.catch_up = CatchUp { contact, current_until: now + LAG_MAX, applying: None };
             return Ok(());
         }
+        if group.raft.is_damaged() {
+            return Err(Unready::CatchingUp { group: id });
+        }
         let rejoined = group.note_contact(now, timeout).ok_or(Unready::NoLeader { group: id })?;
         let is_current = now < group.note_applied(rejoined);
         if is_current && now >= group.raft.quiet_until() {
@@ -269,7 +272,7 @@ impl fmt::Display for Unready {
 
 impl core::error::Error for Unready {}
 
-fn name_of(group: GroupId) -> String {
+pub(super) fn name_of(group: GroupId) -> String {
     match group {
         GroupId::DIRECTORY => String::from("the registry"),
         GroupId(shard) => format!("shard {shard}"),

@@ -35,14 +35,15 @@ impl Node {
         }
         let is_watch = query.may_wait() || matches!(query, Query::Watch(_));
         let continues = matches!(query, Query::ScanNext { .. } | Query::ScanClose { .. });
+        if continues && self.groups.get(&id).is_some_and(|group| group.raft.is_damaged()) {
+            return self.send(caller, Message::Answer { call, result: Ok(Answer::NoCursor) });
+        }
         // Waits for jobs leave room for the polls of the workers that will end them.
         let reads_max = match query.of_queue() {
             Some(JobQuery::Wait(_)) => self.config.limits.reads - self.config.limits.reads / 4,
             Some(_) | None => self.config.limits.reads,
         };
-        // A quarantined replica must not serve entries that its group has lost. See data-loss rule
-        // 5 in the `raft` module.
-        let refuse = if self.groups.get(&id).is_none_or(|group| group.raft.is_cast_off()) {
+        let refuse = if self.groups.get(&id).is_none_or(|group| !group.serves_reads()) {
             Some(AskError::NotReplica)
         } else if linearizable && !continues && self.may_be_suspended(id) {
             Some(AskError::NoLeader)

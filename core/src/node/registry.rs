@@ -523,6 +523,7 @@ impl Node {
             self.outputs.0.push(Output::Store(StoreTask::CloseSnapshot { id: snapshot }));
         }
         self.forget_heartbeats(id);
+        self.repairs.forget(id);
         self.store.remove(&id);
         self.dropping.insert(id);
         self.drops.push_back((self.log.next_seq(), id));
@@ -584,18 +585,20 @@ impl Node {
         let mut steps: Vec<Assignment> = Vec::new();
         for assignment in table.groups.iter().filter(|assignment| !assignment.settled) {
             let Some(group) = self.groups.get(&assignment.group) else { continue };
-            if !group.raft.is_leader() {
+            if !group.serves_writes() {
                 continue;
             }
             match group.raft.committed_membership() {
                 Some(committed) if assignment.is_settled_by(committed) => {
-                    settled.push((assignment.group, assignment.order));
+                    let is_safe = self.can_keep_data(assignment.group, &committed.voters);
+                    settled.extend(is_safe.then_some((assignment.group, assignment.order)));
                 }
                 Some(_) => steps.push(assignment.clone()),
                 None => {}
             }
         }
         for assignment in steps {
+            let may_switch = self.can_keep_data(assignment.group, &assignment.voters);
             self.with_group(now, assignment.group, |group, fx| {
                 let present = group.raft.membership().clone();
                 // The order may count on a member whose failure the registry had not yet detected.
@@ -607,7 +610,7 @@ impl Node {
                             && group.raft.has_responded_after(replica, round))
                 };
                 let (Step::Learn(next) | Step::Switch(next)) =
-                    assignment.next_step(&present, is_ready)
+                    assignment.next_step(&present, |replica| may_switch && is_ready(replica))
                 else {
                     return;
                 };

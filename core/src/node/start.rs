@@ -166,6 +166,8 @@ impl Node {
             finalizations: Default::default(),
             replacement: Default::default(),
             health: super::health::Health::new(&config.timers),
+            repairs: Default::default(),
+            comparisons: Default::default(),
             renewals: Vec::new(),
             registry_due: false,
             leases: Leases::default(),

@@ -46,7 +46,7 @@ impl Reach for Reachable<'_> {
     }
 
     fn local_replica(&self, group: GroupId) -> Option<MemberId> {
-        let replica = self.groups.get(&group).filter(|group| !group.raft.is_cast_off());
+        let replica = self.groups.get(&group).filter(|group| group.serves_reads());
         replica.map(|_| self.me)
     }
 
@@ -156,6 +156,8 @@ impl Node {
         }
         self.registry_tick(now);
         self.health_tick(now);
+        self.repair_tick(now);
+        self.comparison_tick(now);
         self.disk_tick(now);
         self.catch_up_tick(now);
         self.drive_local_reads(now);

@@ -176,6 +176,33 @@ impl<'a> View<'a> {
         self.0.sickness_of(self.0.me)
     }
 
+    /// This member's replicas that are not sound, each with its most severe defect.
+    pub fn defects(&self) -> impl Iterator<Item = (GroupId, super::Defect)> + use<> {
+        self.0.repairs.defects().into_iter()
+    }
+
+    /// Why this member's damaged or unreadable replica of a group is not being repaired.
+    #[must_use]
+    pub fn repair_obstacle(&self, now: Instant, group: GroupId) -> Option<super::RepairObstacle> {
+        self.0.repair_obstacle(now, group)
+    }
+
+    /// The groups in which this member's replica has diverged.
+    pub fn diverged(&self) -> impl Iterator<Item = GroupId> + use<'a> {
+        self.0.repairs.diverged.iter().copied()
+    }
+
+    /// The number of comparisons that this member has queued or is running.
+    #[must_use]
+    pub fn pending_comparisons(&self) -> usize {
+        self.0.comparisons.pending()
+    }
+
+    /// The last result of [`Node::compare_replicas`] for each group.
+    pub fn comparisons(&self) -> impl Iterator<Item = &'a super::Comparison> + use<'a> {
+        self.0.comparisons.results.values()
+    }
+
     /// The replicas that this member, as their leader, is bringing up to date from its store.
     pub fn transfers(&self) -> impl Iterator<Item = super::Transfer> + use<'a> {
         self.0.groups.values().flat_map(|group| group.raft.transfers())
@@ -317,6 +344,7 @@ impl<'a> View<'a> {
         all.add("replicas to drop", node.dropping.len() + node.drops.len());
         all.add("removals", node.removals.len());
         all.add("finalizations", node.finalizations.len());
+        all.add("comparisons", node.comparisons.pending());
         all.add("store syncs", node.persist.under_way.into());
         node.groups.values().for_each(|group| group.count_outstanding(all));
         node.router.count_outstanding(all);

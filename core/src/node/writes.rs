@@ -23,7 +23,7 @@ const SMALL_RESERVE: usize = 1 << 20;
 impl Node {
     pub(super) fn on_open(&mut self, from: MemberId, id: GroupId, nonce: u64) {
         let bytes_max = self.room_for(id);
-        if !self.groups.get(&id).is_some_and(|group| group.raft.is_leader()) {
+        if !self.groups.get(&id).is_some_and(|group| group.serves_writes()) {
             return self.answer_not_leader(from, id);
         }
         self.send_disk_notice(from, id);
@@ -44,7 +44,7 @@ impl Node {
         commands: Vec<(Seq, Bytes)>,
     ) {
         let bytes_max = self.room_for(id);
-        if !self.groups.get(&id).is_some_and(|group| group.raft.is_leader()) {
+        if !self.groups.get(&id).is_some_and(|group| group.serves_writes()) {
             return self.answer_not_leader(from, id);
         }
         self.send_disk_notice(from, id);

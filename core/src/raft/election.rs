@@ -52,7 +52,7 @@ impl Raft {
     /// Prevents all further campaigns, because this replica's member is about to stop. The replica
     /// still votes. A sole voter keeps campaigning, because no other replica could lead instead.
     pub(crate) fn stop_campaigning(&mut self) {
-        if self.membership().has_quorum(|id| id == self.id()) {
+        if self.is_sole_voter() {
             return;
         }
         self.campaigns = false;
@@ -63,7 +63,7 @@ impl Raft {
 
     /// Lets the other voters campaign first, if there are any.
     pub(crate) fn delay_campaigns(&mut self, until: Instant) {
-        if !self.membership().has_quorum(|id| id == self.id()) {
+        if !self.is_sole_voter() {
             self.campaigns_from = until;
         }
     }
@@ -290,6 +290,7 @@ impl Raft {
             && self.is_voter()
             && self.campaigns
             && !self.is_cast_off()
+            && !self.is_damaged()
             && self.may_stand(now, &mut Effects::default())
     }
 
@@ -351,7 +352,7 @@ impl Raft {
         let from_leader = self.leader.is_some_and(|leader| leader.id == sender.id);
         // A leader of release 0.1.0 may assume that this replica has entries that its disk has
         // lost, so the data-loss rules are checked here too.
-        let is_able = from_leader && !self.is_leader() && self.is_voter();
+        let is_able = from_leader && !self.is_leader() && self.is_voter() && !self.is_damaged();
         if is_able && self.campaigns && self.may_stand(now, fx) {
             self.become_candidate(now, true, fx);
         }

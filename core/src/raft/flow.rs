@@ -42,12 +42,12 @@ impl Raft {
         leader.progress.values().any(|progress| progress.flow != Flow::Open)
     }
 
-    /// Begins a snapshot for a follower that gets only snapshots, if it is behind.
+    /// Begins a snapshot for a follower that gets only snapshots, if it is behind or damaged.
     pub(crate) fn offer_snapshot(&mut self, replica: ReplicaId, fx: &mut Effects) {
         let State::Leader(leader) = &self.state else { return };
         let is_due = leader.progress.get(&replica).is_some_and(|progress| {
             progress.flow != Flow::Open
-                && progress.matched < self.commit
+                && (progress.matched < self.commit || progress.refill_requested.is_some())
                 && !matches!(progress.mode, Mode::Snapshot(_))
         });
         if is_due {

@@ -229,6 +229,15 @@ pub enum Body {
         /// Later fields.
         extensions: Extensions,
     },
+    /// A damaged replica asks its leader for a snapshot. Since version 9.
+    NeedSnapshot {
+        /// A committed index, which the snapshot must contain.
+        index: LogIndex,
+        /// The term at `index`.
+        last_term: Term,
+        /// Later fields.
+        extensions: Extensions,
+    },
 }
 
 /// The state of a snapshot transfer when its leader sent a probe.
@@ -251,6 +260,7 @@ impl Body {
             Self::Append { prev_index, commit, .. } => *prev_index.max(commit),
             Self::Accepted { index }
             | Self::Snapshot { index, .. }
+            | Self::NeedSnapshot { index, .. }
             | Self::SnapshotProbe { index, .. } => *index,
             Self::Rejected { prev_index, hint_index, .. } => *prev_index.max(hint_index),
             Self::Beat(beat) => beat.commit,

@@ -23,6 +23,7 @@
 //! | `spool.rs` | the compacted entries that the store keeps for it |
 //! | `sending.rs` | sends a snapshot |
 //! | `snapshot.rs` | receives a snapshot |
+//! | `refill.rs` | the rules for a replica whose store has lost its state |
 //! | `data_loss.rs` | the rules for members that have lost acknowledged writes |
 //!
 //! Durability: a replica writes each vote, term and accepted entry as a WAL [`Record`] to
@@ -42,6 +43,7 @@ pub mod log;
 pub mod message;
 pub mod quorum;
 mod read_index;
+mod refill;
 mod replication;
 mod sending;
 mod snapshot;
@@ -71,6 +73,7 @@ use failover::Failover;
 pub(crate) use flow::Flow;
 use log::Log;
 use message::{Body, Entry, EntryBody, Membership, Message, Replica};
+use refill::Soundness;
 use sending::Sending;
 use snapshot::{Installing, Receiving};
 use spool::Spool;
@@ -145,6 +148,7 @@ pub struct Raft {
     unstored: VecDeque<(Option<LogSeq>, Waiting)>,
     receiving: Option<Receiving>,
     installing: Installing,
+    soundness: Soundness,
     data_loss: DataLossState,
     failover: Option<Failover>,
     /// False once this replica's member is about to stop.
@@ -214,6 +218,8 @@ struct Progress {
     mode: Mode,
     flow: Flow,
     catch_up: Option<Box<CatchUp>>,
+    /// When the replica last reported that it is damaged.
+    refill_requested: Option<Instant>,
     /// Time of the last message from the replica in this term. It also stands for the time of
     /// sending, because a response or a heartbeat shortly precedes whatever is sent.
     last_contact: Instant,
@@ -319,6 +325,7 @@ impl Raft {
             unstored: VecDeque::new(),
             receiving: None,
             installing: Installing::default(),
+            soundness: Soundness::Sound,
             data_loss: DataLossState::new(now),
             failover: None,
             campaigns: true,
@@ -408,6 +415,9 @@ impl Raft {
             Body::ProbeResponse { probe, received, staged, .. } => {
                 self.on_probe_response(now, sender, probe, (received, staged), fx);
             }
+            Body::NeedSnapshot { index, last_term, .. } => {
+                self.on_need_snapshot(now, sender, (index, last_term), fx);
+            }
             Body::TimeoutNow => self.on_timeout_now(now, sender, fx),
             Body::ReadIndex { read } => self.on_read_index(sender, read, fx),
             Body::ReadIndexAnswer { read, index } => fx.reads.push((read, index)),
@@ -472,9 +482,9 @@ impl Raft {
     }
 
     /// Takes the committed entries that have not been passed to the store yet, up to about `bytes`.
-    /// Returns none while a snapshot is about to replace the store's state.
+    /// Returns none while the store has no state, or a snapshot is about to replace it.
     pub fn take_committed(&mut self, bytes: usize) -> Vec<Entry> {
-        if self.installing.is_closing() || self.handed >= self.commit {
+        if self.installing.is_closing() || self.handed >= self.commit || self.is_damaged() {
             return Vec::new();
         }
         let entries = self.log.slice(self.handed.next(), self.commit, usize::MAX, bytes);
@@ -612,6 +622,11 @@ impl Raft {
         self.membership().all_voters().any(|voter| voter.id == self.id)
     }
 
+    /// Whether this replica is a majority by itself.
+    pub(crate) fn is_sole_voter(&self) -> bool {
+        self.membership().has_quorum(|id| id == self.id)
+    }
+
     fn followers(&self) -> impl Iterator<Item = &Progress> {
         let leader = if let State::Leader(leader) = &self.state { Some(leader) } else { None };
         leader.map(|leader| leader.progress.values()).unwrap_or_default()
@@ -668,6 +683,7 @@ impl Raft {
             | Body::BeatAnswer(_)
             | Body::SnapshotNext { .. }
             | Body::ProbeResponse { .. }
+            | Body::NeedSnapshot { .. }
             | Body::TimeoutNow
             | Body::ReadIndex { .. }
             | Body::ReadIndexAnswer { .. } => {
@@ -708,6 +724,7 @@ impl Raft {
             | Body::BeatAnswer(_)
             | Body::SnapshotNext { .. }
             | Body::ProbeResponse { .. }
+            | Body::NeedSnapshot { .. }
             | Body::TimeoutNow => {}
         }
     }
@@ -811,6 +828,10 @@ impl Raft {
         self.log.reset(state.index, state.term, state.membership.clone());
         self.commit = self.commit.max(state.index);
         self.handed = state.index;
+        if self.is_damaged() {
+            self.soundness = Soundness::Sound;
+            self.campaigns_from = Instant(0);
+        }
         self.on_compacted(fx);
         fx.records.push(self.compaction_record());
         self.unstored.push_back((None, Waiting::Cut));

@@ -29,9 +29,9 @@ impl Raft {
         let State::Leader(leader) = &self.state else {
             return Err(ProposeRefused::NotLeader);
         };
-        // A leader that removes itself needs a successor that has the leader's whole log, so the
-        // log must not grow.
-        if leader.transfer.is_some() || !self.is_voter() {
+        // A leader that removes itself or is damaged needs a successor that has the leader's whole
+        // log, so the log must not grow.
+        if leader.transfer.is_some() || !self.is_voter() || self.is_damaged() {
             return Err(ProposeRefused::Transferring);
         }
         Ok(())
@@ -54,7 +54,7 @@ impl Raft {
         let State::Leader(leader) = &self.state else {
             return Err(ProposeRefused::NotLeader);
         };
-        if leader.transfer.is_some() {
+        if leader.transfer.is_some() || self.is_damaged() {
             return Err(ProposeRefused::Transferring);
         }
         // Wait until an entry of this term is committed. With single-server changes, two disjoint
@@ -86,8 +86,11 @@ impl Raft {
     }
 
     /// Handles the node's *tick*, which occurs once per heartbeat interval: a leader sends
-    /// heartbeats.
+    /// heartbeats, and a damaged replica seeks a refill.
     pub fn on_beat_due(&mut self, now: Instant, fx: &mut Effects) {
+        if self.is_damaged() {
+            self.seek_refill(now, fx);
+        }
         self.review_catch_ups(now, fx);
         let State::Leader(leader) = &mut self.state else { return };
         // If an append sent before this round is still unacknowledged when the follower responds to
@@ -296,6 +299,7 @@ impl Raft {
             progress.confirmed = LogIndex(0);
         }
         progress.next = progress.next.max(progress.matched.next());
+        let needs_refill = progress.needs_refill(now, self.settings.election_min);
         match &mut progress.mode {
             Mode::Probe { .. } => {
                 progress.next = progress.matched.next();
@@ -308,10 +312,13 @@ impl Raft {
                     }
                 }
             }
+            // The acknowledgement of an earlier append must not end a refill.
+            Mode::Snapshot(sending) if needs_refill && !sending.has_sent_all() => {}
             Mode::Snapshot(sending) => {
                 // The follower has the snapshot, or has caught up without it.
                 if sending.index.is_some_and(|upto| index >= upto) || index >= start {
                     fx.unloads.push(sending.id);
+                    progress.refill_requested = None;
                     progress.next = progress.matched.next();
                     progress.mode = Mode::Replicate { flight: VecDeque::new() };
                 }
@@ -536,6 +543,7 @@ impl Raft {
                 mode: Mode::Probe { sent: false },
                 flow: Flow::Open,
                 catch_up: None,
+                refill_requested: None,
                 last_contact: now,
                 round: 0,
                 sent_round: 0,

@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use super::catch_up::CatchUp;
 use super::message::{Body, Replica, SnapshotProbe};
-use super::{Effects, Flow, Mode, Progress, Raft};
+use super::{Effects, Flow, Mode, Progress, Raft, Soundness};
 use crate::extensions::Extensions;
 use crate::ids::{LogIndex, ReplicaId, SnapshotId, Term, len_u64};
 use crate::store::StoreState;
@@ -72,6 +72,14 @@ impl Raft {
         self.send_chunks(to, fx);
     }
 
+    /// Ends a snapshot that the store cannot read.
+    pub fn on_load_failed(&mut self, id: SnapshotId, fx: &mut Effects) {
+        match self.followers_mut().find(|it| it.snapshot_id() == Some(id)) {
+            Some(progress) => progress.end_snapshot(fx),
+            None => fx.unloads.push(id),
+        }
+    }
+
     /// Whether a snapshot is being sent to a voter. The group may be unable to commit until the
     /// snapshot has arrived.
     #[must_use]
@@ -85,8 +93,13 @@ impl Raft {
 
     pub(super) fn begin_snapshot(&mut self, replica: ReplicaId, fx: &mut Effects) {
         let (id, commit) = (SnapshotId(self.rng.next()), self.commit);
+        let is_readable = self.soundness == Soundness::Sound;
         let Some(progress) = self.follower_mut(replica) else { return };
         progress.end_snapshot(fx);
+        if !is_readable {
+            progress.mode = Mode::Probe { sent: true };
+            return;
+        }
         progress.mode = Mode::Snapshot(Sending::new(id));
         progress.begin_catch_up(commit).on_snapshot_begun();
         self.send_chunks(replica, fx);
@@ -226,6 +239,10 @@ impl Sending {
             timeouts: 0,
             is_interrupted: false,
         }
+    }
+
+    pub(super) fn has_sent_all(&self) -> bool {
+        self.chunks.range(..self.in_flight).any(|chunk| chunk.last)
     }
 
     fn loaded(&self) -> u64 {

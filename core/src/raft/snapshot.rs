@@ -108,7 +108,7 @@ impl Raft {
         if self.cast_off_if((index, last_term), fx) {
             return false;
         }
-        if index <= self.commit {
+        if self.is_stale_snapshot(index) {
             // A stale snapshot must not replace newer committed entries (mutation R19 in
             // `sim/planted`).
             self.send_when_durable(sender, Body::Accepted { index: self.commit }, fx);
@@ -120,7 +120,9 @@ impl Raft {
     /// Forgets a partly received snapshot once entries have overtaken it, for example those of a
     /// new leader with a longer log. No further chunk of it would be accepted.
     pub(super) fn forget_overtaken_snapshot(&mut self) {
-        self.receiving.take_if(|receiving| receiving.index <= self.commit);
+        if self.receiving.as_ref().is_some_and(|it| self.is_stale_snapshot(it.index)) {
+            self.receiving = None;
+        }
     }
 
     /// Requests chunk `next` from the leader, after the store has written or ignored a chunk.
@@ -143,7 +145,7 @@ impl Raft {
     pub fn on_installed(&mut self, state: &StoreState, fx: &mut Effects) {
         self.installing.end();
         // For a duplicate chunk of a finished snapshot, the store reports its current state.
-        if state.index <= self.handed {
+        if state.index < self.handed || (state.index == self.handed && !self.is_damaged()) {
             return;
         }
         let from = self.receiving.take().map(|receiving| receiving.from);

@@ -131,6 +131,9 @@ impl Raft {
         let Some(progress) = self.follower_mut(replica) else { return };
         let Some(catch_up) = &mut progress.catch_up else { return };
         catch_up.is_reading = false;
+        if blocks.is_empty() {
+            return self.drop_spool(fx); // It is damaged.
+        }
         if progress.flow != Flow::Open || !matches!(progress.mode, Mode::Replicate { .. }) {
             return;
         }

@@ -48,8 +48,8 @@ impl From<StoreError> for Stop {
 
 /// Applies entries to a group. Updates `state` and adds the writes to `pending`. Commands read
 /// `view` with `pending` applied on top. The outcomes of each entry are appended to `outcomes`, if
-/// given. Stops after an entry that requests a snapshot for a backup, and returns the remaining
-/// entries.
+/// given. Stops after an entry that requests a snapshot for a backup or a comparison, and returns
+/// the remaining entries.
 ///
 /// Panics if the entries do not directly follow the last applied entry. Such a gap is a bug, and
 /// applying the entries would corrupt the state.
@@ -61,7 +61,7 @@ pub(super) fn apply<'e>(
     mut outcomes: Option<&mut Vec<Vec<ItemOutcome>>>,
 ) -> Result<&'e [Entry], Stop> {
     let mut applier = Applier::new(state, view, pending);
-    while applier.state.backups.pinning.is_empty()
+    while !applier.state.needs_pin()
         && let Some(entry) = entries.split_off_first()
     {
         applier.apply_entry(entry)?;
@@ -212,6 +212,10 @@ impl<'a> Applier<'a> {
                 meta.next_session = id.next();
                 sessions.open(id, meta.stamp, &meta.rules, &mut self.gone);
                 Ok(ItemOutcome::Opened(id))
+            }
+            Item::Verify => {
+                self.state.is_compared = true;
+                Ok(ItemOutcome::Done(Outcome::Skipped))
             }
             Item::Command { session, seq, first, command } => {
                 match sessions.turn(session, seq, meta.stamp) {

@@ -111,11 +111,14 @@ pub enum Item<B> {
         /// An encoded [`Command`].
         command: B,
     },
+    /// Marks an entry after which the replicas are compared. It stores nothing. Since version 9.
+    Verify,
 }
 
 impl<B> Item<B> {
     pub(crate) fn borrowed(&self) -> Item<&B> {
         match *self {
+            Self::Verify => Item::Verify,
             Self::Open { member, nonce } => Item::Open { member, nonce },
             Self::Command { session, seq, first, ref command } => {
                 Item::Command { session, seq, first, command }

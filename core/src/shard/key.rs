@@ -67,6 +67,8 @@ pub(super) const JOB: u8 = 17;
 
 /// The kinds of expiry rows.
 pub(super) const EXPIRIES: [u8; 3] = [END, BOUND, WALL_END];
+/// The ranges of kinds whose obsolete rows each replica deletes in the background.
+pub(super) const COLLECTED: [(u8, u8); 3] = [(BLOCK, BLOCK), (SCHEDULE, DEDUPE), (ATTRIBUTES, JOB)];
 
 const POINTER: u8 = 1;
 const STATE: u8 = 2;

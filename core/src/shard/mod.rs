@@ -42,6 +42,7 @@
 //! | `growth`, `allowance` | for a full disk: which commands add data; limits of background work |
 //! | `last_changes` | a durable bound on each partition's last change |
 //! | `transfer` | sends a group's state to another replica, and installs it |
+//! | `hashing` | hashes a replica's rows, to compare it with the others |
 //! | `worker` | runs tasks in order, and collects their writes into one batch |
 //!
 //! # Exactly once
@@ -86,6 +87,7 @@ mod admission;
 mod allowance;
 mod apply;
 mod growth;
+mod hashing;
 mod history;
 mod key;
 mod last_changes;
@@ -110,6 +112,8 @@ pub use allowance::Allowance;
 pub(crate) use allowance::SpaceNews;
 pub use apply::PAYLOAD_VERSION;
 pub(crate) use growth::Growth;
+pub(crate) use hashing::HASH_VERSION;
+pub use hashing::{HashProgress, RowHashes};
 pub use partition::{KEY_BYTES_MAX, NAME_BYTES_MAX, VALUE_BYTES_MAX};
 pub use worker::Worker;
 

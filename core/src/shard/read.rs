@@ -174,14 +174,14 @@ impl<S: Store> Reader<S> {
     pub(super) fn step(
         &mut self,
         has_room: impl Fn(Peer, bool) -> bool,
-    ) -> Result<Option<(ReadId, Peer, Answer)>, StoreError> {
-        let next = self.next_job(has_room).and_then(|place| self.jobs.remove(place));
-        let Some((read, peer, job)) = next else { return Ok(None) };
-        match self.advance(job)? {
-            Break(answer) => return Ok(Some((read, peer, answer))),
-            Continue(job) => self.jobs.push_back((read, peer, job)),
+    ) -> Option<(ReadId, Peer, Result<Answer, StoreError>)> {
+        let (read, peer, job) = self.jobs.remove(self.next_job(has_room)?)?;
+        match self.advance(job) {
+            Ok(Continue(job)) => self.jobs.push_back((read, peer, job)),
+            Ok(Break(answer)) => return Some((read, peer, Ok(answer))),
+            Err(error) => return Some((read, peer, Err(error))),
         }
-        Ok(None)
+        None
     }
 
     /// Cancels a job. Returns whether the read had a job.

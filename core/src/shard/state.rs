@@ -92,6 +92,8 @@ pub(super) struct State {
     pub(super) transactions: Transactions,
     pub(super) topics: Topics,
     pub(super) backups: Backups,
+    /// Whether the last entry requests a snapshot for a comparison.
+    pub(super) is_compared: bool,
     /// Recent changes, for watches.
     pub(super) history: History,
     /// `None` before entry version 7.
@@ -253,6 +255,16 @@ impl State {
         }
     }
 
+    /// Whether a snapshot must be taken before the next entry.
+    pub(super) fn needs_pin(&self) -> bool {
+        self.is_compared || !self.backups.pinning.is_empty()
+    }
+
+    /// A copy that suffices for `find_leftovers`.
+    pub(super) fn with_only_topics(&self) -> Self {
+        Self { topics: self.topics.clone(), ..Self::of(self.meta.clone(), self.epoch) }
+    }
+
     /// The shard time of the next expiry or timeout.
     pub(super) fn due(&self) -> Option<u64> {
         let topics = self.topics.due(self.meta.stamp);
@@ -332,6 +344,7 @@ impl State {
             transactions: Transactions::default(),
             topics: Topics::default(),
             backups: Backups::default(),
+            is_compared: false,
             history: History::new(meta.revision, LastChanges::new(meta.revision)),
             last_changes: None,
             prefix: key::epoch(meta.group, epoch),

@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::command::{Answer, ItemOutcome, Query};
+use super::hashing::HashProgress;
 use super::topic::ProcCounts;
 use super::topic::job::JobNews;
 use super::transaction::TransactionNews;
@@ -155,6 +156,30 @@ pub enum StoreTask {
         /// The operation.
         task: SpoolTask,
     },
+    /// Gives up the states that a [`Flaw`] overlaps, with a [`StoreDone::Damaged`] for each.
+    Contain {
+        /// The groups that may be given up. A flaw that overlaps any other stays.
+        groups: Vec<GroupId>,
+    },
+    /// Gives up a group's state, with a [`StoreDone::Damaged`] unless it is damaged already.
+    MarkDamaged {
+        /// The group.
+        group: GroupId,
+    },
+    /// Hashes further rows of a pinned state. The result is [`StoreDone::Hashed`].
+    Hash {
+        /// The group.
+        group: GroupId,
+        /// The index of the `Item::Verify`.
+        index: LogIndex,
+    },
+    /// Releases a state that was pinned at or before an index. There is no result.
+    Unpin {
+        /// The group.
+        group: GroupId,
+        /// The index of the `Item::Verify`.
+        index: LogIndex,
+    },
 }
 
 /// A result from the store thread.
@@ -281,9 +306,48 @@ pub enum StoreDone {
         group: GroupId,
         /// The replica that needs the blocks.
         replica: ReplicaId,
-        /// The blocks, in order.
+        /// The blocks, in order; none if the spool is damaged.
         blocks: Vec<Vec<Entry>>,
     },
+    /// The flaws of the store have changed to these.
+    Flaws(Vec<Flaw>),
+    /// A group has lost its state. Until a snapshot is installed, its entries and reads have no
+    /// results, including those that are pending.
+    Damaged {
+        /// The group.
+        group: GroupId,
+    },
+    /// A read has met damage.
+    ReadFailed {
+        /// The read.
+        read: ReadId,
+        /// A description of the damage.
+        problem: String,
+    },
+    /// A [`StoreTask::Load`] has met damage.
+    LoadFailed {
+        /// The snapshot.
+        id: SnapshotId,
+    },
+    /// A state was pinned for a comparison, or a [`StoreTask::Hash`] is done.
+    Hashed {
+        /// The group.
+        group: GroupId,
+        /// The index of the `Item::Verify`.
+        index: LogIndex,
+        /// How far its rows are hashed.
+        progress: HashProgress,
+    },
+}
+
+/// A [`Finding`](crate::store::Finding) that has no hole yet.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub struct Flaw {
+    /// The groups that would lose their states to the hole.
+    pub groups: Vec<GroupId>,
+    /// Whether a read or a merge has needed the data.
+    pub is_blocking: bool,
 }
 
 /// Information from applying entries, for the group's leader to act on. Every replica receives it,

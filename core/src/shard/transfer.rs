@@ -156,6 +156,11 @@ impl<S: Store> Sender<S> {
         Ok(Some(StoreDone::Loaded { id, chunk, data: data.into(), last, state }))
     }
 
+    /// Closes the snapshot whose step has failed, and returns its id.
+    pub(super) fn abandon(&mut self) -> Option<SnapshotId> {
+        self.loading.take().map(|loading| loading.id)
+    }
+
     pub(super) fn close(&mut self, id: SnapshotId) {
         self.snapshots.remove(id);
         if let Some(loading) = self.loading.as_mut().filter(|loading| loading.id == id) {

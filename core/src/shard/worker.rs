@@ -20,6 +20,9 @@
 
 mod backups;
 mod check;
+mod comparisons;
+mod damage;
+mod install;
 #[cfg(test)]
 mod model_check;
 mod reads;
@@ -33,6 +36,9 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use self::comparisons::Pin;
+use self::damage::{Repairs, overlaps_epoch};
+use self::install::Closing;
 use self::reads::Turn;
 use self::spools::Spool;
 use super::admission::{Admission, Read};
@@ -44,14 +50,14 @@ use super::read::Reader;
 use super::state::State;
 use super::task::{News, StoreDone, StoreTask};
 use super::transaction::blocked_reads::LockedReads;
-use super::transfer::{self, Receiving, Sender};
+use super::transfer::{Receiving, Sender};
 use super::ttl::Endings;
 use super::waits::Waits;
 use super::watches::Watches;
 use crate::caps::{Cap, Caps};
 use crate::config::Limits;
 use crate::group_map::GroupMap;
-use crate::ids::{Epoch, GroupId, LogIndex, SnapshotId};
+use crate::ids::{Epoch, GroupId, SnapshotId};
 use crate::outstanding::Outstanding;
 use crate::raft::message::{Entry, Membership};
 use crate::store::{Store, StoreError, StoreState, SyncNumber, WriteBatch};
@@ -85,6 +91,8 @@ pub struct Worker<S: Store> {
     awaits_step: bool,
     sender: Sender<S>,
     spools: BTreeMap<GroupId, Spool>,
+    repairs: Repairs,
+    pins: BTreeMap<GroupId, Pin<S::Snapshot>>,
     /// Obsolete key ranges that wait for deletion.
     garbage: VecDeque<(Vec<u8>, Vec<u8>)>,
     /// Key ranges of groups that may contain obsolete keys of topics.
@@ -108,21 +116,11 @@ struct Group {
     installed: Option<(SnapshotId, u64)>,
 }
 
-/// A completely received snapshot that waits for a sync. Its keys and the pointer to its epoch are
-/// written but not yet durable. Reads use the old state until then.
-struct Closing {
-    group: GroupId,
-    receiving: Receiving,
-    /// The epoch that was current before this snapshot.
-    before: Epoch,
-    /// The sync that makes the snapshot durable; `None` until that sync starts.
-    sync: Option<SyncNumber>,
-}
-
 impl<S: Store> Worker<S> {
     /// Loads the groups in the store and returns their durable states. The store is synced first,
     /// because data written by a killed process is readable but could still be lost in a power cut.
-    /// The worker uses only the `limits` for reads, watches and snapshot chunks.
+    /// The worker uses only the `limits` for reads, watches and snapshot chunks. A group that
+    /// needs a refill has the state [`StoreState::damaged`].
     ///
     /// # Errors
     /// The store could not be read or synced, or its contents are damaged.
@@ -147,11 +145,7 @@ impl<S: Store> Worker<S> {
             let start = |epoch: Epoch| key::epoch(group, epoch).to_vec();
             garbage.push_back((start(Epoch(0)), start(current)));
             garbage.push_back((start(current.next()), start(next)));
-            let state = match current {
-                Epoch(0) => None,
-                current => Some(State::load(&store, group, current)?),
-            };
-            groups.insert(group, Group { pointer, state, receiving: None, installed: None });
+            groups.insert(group, Group { pointer, ..Group::default() });
         }
         let mut worker = Self {
             store,
@@ -172,6 +166,8 @@ impl<S: Store> Worker<S> {
             awaits_step: false,
             sender: Sender::new(limits.chunk_bytes),
             spools: BTreeMap::new(),
+            repairs: Repairs::default(),
+            pins: BTreeMap::new(),
             garbage,
             searches: VecDeque::new(),
             discarded: Vec::new(),
@@ -179,11 +175,33 @@ impl<S: Store> Worker<S> {
             failed: false,
             caps: Caps::default(),
         };
-        let states = worker.states();
+        worker.load_states().map_err(|Stop(problem)| StoreError(problem))?;
+        let mut states = worker.states();
         for state in &states {
             worker.begin_search(state.group);
         }
+        states.extend(worker.repairs.damaged.iter().copied().map(StoreState::damaged));
         Ok((worker, states))
+    }
+
+    fn load_states(&mut self) -> Result<(), Stop> {
+        let (holes, mut failures) = (self.holes(), Vec::new());
+        for (&group, slot) in self.groups.iter_mut().filter(|it| it.1.pointer.current != Epoch(0)) {
+            if holes.iter().any(|hole| overlaps_epoch(hole, group, slot.pointer.current)) {
+                self.repairs.damaged.insert(group);
+                continue;
+            }
+            match State::load(&self.store, group, slot.pointer.current) {
+                Ok(state) => slot.state = Some(state),
+                Err(error) => failures.push((group, error)),
+            }
+        }
+        // The other states show whether the format allows a repair.
+        for (group, error) in failures {
+            self.tolerate(error)?;
+            self.repairs.damaged.insert(group);
+        }
+        Ok(())
     }
 
     /// Lowers constants, before the first task. Only for a simulation: see [`crate::caps`].
@@ -262,7 +280,8 @@ impl<S: Store> Worker<S> {
         if has_steps && !core::mem::replace(&mut self.awaits_step, true) {
             done.push(StoreDone::Unfinished);
         }
-        self.tidy()
+        self.tidy()?;
+        self.review_damage(done)
     }
 
     /// True while a `Persist` or a complete snapshot waits for its sync.
@@ -282,6 +301,7 @@ impl<S: Store> Worker<S> {
     pub fn count_outstanding(&self, all: &mut Outstanding) {
         let staged = self.groups.values().filter(|group| group.receiving.is_some());
         all.add("staged snapshots", staged.count() + self.closing.len());
+        all.add("pins for comparisons", self.pins.len());
         all.add("syncs in the store", self.syncing.len());
         self.waits.values().for_each(|waits| waits.count_outstanding(all));
         self.watches.values().for_each(|watches| watches.count_outstanding(all));
@@ -309,80 +329,92 @@ impl<S: Store> Worker<S> {
     }
 
     fn carry_out(&mut self, task: StoreTask, done: &mut Vec<StoreDone>) -> Result<(), Stop> {
-        let answer = match task {
-            StoreTask::Create { group, membership } => {
-                self.create(group, membership);
-                return Ok(());
-            }
+        match task {
+            StoreTask::Apply { group, .. } | StoreTask::Read { group, .. }
+                if self.repairs.damaged.contains(&group) => {}
+            StoreTask::Create { group, membership } => self.create(group, membership),
             StoreTask::Apply { group, entries, answers } => {
-                return self.apply(group, &entries, answers, done);
+                let applied = self.apply(group, &entries, answers, done);
+                applied.or_else(|stop| self.abandon_state(group, stop, done))?;
             }
             StoreTask::Read { read, group, peer, query, wall_ms } => {
-                return self.read(Read { id: read, group, peer, query, wall_ms }, Turn::New, done);
+                self.read(Read { id: read, group, peer, query, wall_ms }, Turn::New, done)?;
             }
-            StoreTask::CancelRead { read, group } => {
-                self.cancel_read(read, group);
-                return Ok(());
-            }
-            StoreTask::Sent { peer } => {
-                self.admission.on_sent(peer);
-                return Ok(());
-            }
+            StoreTask::CancelRead { read, group } => self.cancel_read(read, group),
+            StoreTask::Sent { peer } => self.admission.on_sent(peer),
             StoreTask::Step => {
                 self.awaits_step = false;
-                done.extend(self.sender.step(self.reader.step_keys)?);
-                return self.step_read();
+                self.step_load(self.reader.step_keys, done)?;
+                self.step_read()?;
             }
-            StoreTask::Probe => StoreDone::Probed,
-            StoreTask::WakePolls => return self.wake_held_polls(done),
-            StoreTask::CloseWatch { read, group } => {
-                self.close_wait(read, group);
-                return Ok(());
+            StoreTask::Probe => {
+                self.repairs.reviewed = None;
+                done.push(StoreDone::Probed);
             }
+            StoreTask::WakePolls => self.wake_held_polls(done)?,
+            StoreTask::CloseWatch { read, group } => self.close_wait(read, group),
             StoreTask::CloseLocked { read, group, answers: true } => {
-                let read = self.locked.take(group, read);
-                return read.map_or(Ok(()), |read| self.read_unlocked(read, Turn::New, done));
+                if let Some(read) = self.locked.take(group, read) {
+                    self.read_unlocked(read, Turn::New, done)?;
+                }
             }
             StoreTask::CloseLocked { read, group, answers: false } => {
                 self.locked.remove(group, read);
-                return Ok(());
             }
-            StoreTask::CloseCursor { cursor } => {
-                self.reader.close(cursor);
-                return Ok(());
-            }
-            StoreTask::Persist => return self.persist(done),
-            StoreTask::Spool { group, task } => return self.run_spool_task(group, task, done),
-            StoreTask::Load { group, id, chunk } => {
-                done.extend(self.sender.step(usize::MAX)?); // Core asks for one chunk at a time.
-                if !self.sender.has(id, group, chunk) {
-                    self.flush_group(group, done)?;
-                }
-                let state = state_of(&mut self.groups, group);
-                self.sender.load(state, &self.store, id, chunk);
-                done.extend(self.sender.step(self.reader.step_keys)?);
-                return Ok(());
-            }
-            StoreTask::CloseSnapshot { id } => {
-                self.sender.close(id);
-                return Ok(());
-            }
-            StoreTask::DiscardSnapshot { group } => {
-                self.discard_snapshot_if(group, |_, _| true);
-                return Ok(());
-            }
+            StoreTask::CloseCursor { cursor } => self.reader.close(cursor),
+            StoreTask::Persist => self.persist(done)?,
+            StoreTask::Spool { group, task } => self.run_spool_task(group, task, done)?,
+            StoreTask::Load { group, id, chunk } => self.load(group, id, chunk, done)?,
+            StoreTask::CloseSnapshot { id } => self.sender.close(id),
+            StoreTask::DiscardSnapshot { group } => self.discard_snapshot_if(group, |_, _| true),
             StoreTask::Drop { group } => {
                 self.flush_whole(done)?;
-                self.drop_group(group)?
+                done.push(self.drop_group(group)?);
             }
             StoreTask::Install { group, id, chunk, data, last } => {
                 self.finish_installation(group, done)?;
                 self.flush(done)?;
-                done.extend(self.install(group, id, chunk, &data, last)?);
-                return Ok(());
+                match self.refuse_damaged_epoch(group, id, chunk) {
+                    Some(refusal) => done.push(refusal),
+                    None => done.extend(self.install(group, id, chunk, &data, last)?),
+                }
             }
-        };
-        done.push(answer);
+            StoreTask::Contain { groups } => self.contain(&groups, done)?,
+            StoreTask::MarkDamaged { group } => self.mark_damaged(group, done)?,
+            StoreTask::Hash { group, index } => self.hash_step(group, index)?,
+            StoreTask::Unpin { group, index } => self.unpin(group, index),
+        }
+        Ok(())
+    }
+
+    fn load(
+        &mut self,
+        group: GroupId,
+        id: SnapshotId,
+        chunk: u64,
+        done: &mut Vec<StoreDone>,
+    ) -> Result<(), Stop> {
+        self.step_load(usize::MAX, done)?; // Core asks for one chunk at a time.
+        if self.repairs.damaged.contains(&group) {
+            done.push(StoreDone::LoadFailed { id });
+            return Ok(());
+        }
+        if !self.sender.has(id, group, chunk) {
+            self.flush_group(group, done)?;
+        }
+        let state = state_of(&mut self.groups, group);
+        self.sender.load(state, &self.store, id, chunk);
+        self.step_load(self.reader.step_keys, done)
+    }
+
+    fn step_load(&mut self, tombstones_max: usize, done: &mut Vec<StoreDone>) -> Result<(), Stop> {
+        match self.sender.step(tombstones_max) {
+            Ok(loaded) => done.extend(loaded),
+            Err(error) => {
+                self.tolerate(error)?;
+                done.extend(self.sender.abandon().map(|id| StoreDone::LoadFailed { id }));
+            }
+        }
         Ok(())
     }
 
@@ -395,21 +427,6 @@ impl<S: Store> Worker<S> {
         let number = self.store.start_sync()?;
         self.syncing.push_back((number, self.states()));
         self.settle(done)
-    }
-
-    /// Finishes the installation of a complete snapshot that waits for its sync. A new chunk must
-    /// be checked against the installed state.
-    fn finish_installation(
-        &mut self,
-        group: GroupId,
-        done: &mut Vec<StoreDone>,
-    ) -> Result<(), Stop> {
-        while self.closing.iter().any(|closing| closing.group == group) {
-            self.flush_whole(done)?;
-            self.store.sync()?;
-            self.settle(done)?;
-        }
-        Ok(())
     }
 
     fn apply(
@@ -475,26 +492,14 @@ impl<S: Store> Worker<S> {
         state.touch();
         self.touched.push(group);
         slot.state = Some(state);
-    }
-
-    /// Frees a partly received snapshot if `is_obsolete` holds for it and the applied index.
-    fn discard_snapshot_if(
-        &mut self,
-        group: GroupId,
-        is_obsolete: fn(&Receiving, LogIndex) -> bool,
-    ) {
-        let Some(slot) = self.groups.get_mut(&group) else { return };
-        let Some(state) = &slot.state else { return };
-        if let Some(receiving) = slot.receiving.take_if(|it| is_obsolete(it, state.meta.index)) {
-            self.garbage.push_back(epoch_range(group, receiving.epoch));
-            self.discarded.push(receiving.endings);
-        }
+        self.repairs.reviewed = None;
     }
 
     /// Drops a group. Its pointer is kept, with no current epoch, so that epochs are never reused.
     fn drop_group(&mut self, group: GroupId) -> Result<StoreDone, Stop> {
         self.end_reads(group);
         self.drop_spool(group);
+        self.repairs.damaged.remove(&group);
         let Some(slot) = self.groups.get_mut(&group) else {
             return Ok(StoreDone::Dropped { group });
         };
@@ -587,101 +592,6 @@ impl<S: Store> Worker<S> {
         }
     }
 
-    /// Makes a durable snapshot the current state of its group.
-    fn close(&mut self, closing: Closing, done: &mut Vec<StoreDone>) -> Result<(), Stop> {
-        let Closing { group, receiving, before, .. } = closing;
-        let (id, hash) = (receiving.id, receiving.hash());
-        let mut state =
-            State::load_with(&self.store, (group, receiving.epoch), Some(receiving.endings))?;
-        state.set_caps(&self.caps);
-        done.push(StoreDone::Installed { state: Box::new(state.store_state()), id });
-        self.reader.pinned.follow(group, Some(&state));
-        let slot = self.groups.get_mut(&group).expect("a dropped group has no installation");
-        self.discarded.extend(slot.state.replace(state).map(|state| state.endings));
-        slot.installed = Some((id, hash));
-        self.wake_reads(group, true, done)?;
-        if before != Epoch(0) {
-            self.garbage.push_back(epoch_range(group, before));
-        }
-        self.flush(done)
-    }
-
-    fn install(
-        &mut self,
-        group: GroupId,
-        id: SnapshotId,
-        chunk: u64,
-        data: &[u8],
-        last: bool,
-    ) -> Result<Option<StoreDone>, Stop> {
-        let slot = self.groups.get_or_default(group);
-        if let (Some(state), Some((installed, hash))) = (&slot.state, slot.installed)
-            && slot.receiving.is_none()
-            && installed == id
-            && (chunk != 0 || hash == transfer::first_hash(data))
-        {
-            // The sender resent the chunk before it learned that the snapshot was installed.
-            let state = Box::new(state.store_state());
-            return Ok(Some(StoreDone::Installed { state, id }));
-        }
-        let expected = match &slot.receiving {
-            Some(receiving) if chunk == 0 && !last && receiving.is_repeated(id, data) => 1,
-            Some(receiving) if chunk != 0 && receiving.id == id => receiving.next,
-            Some(_) | None => 0,
-        };
-        if chunk != expected {
-            let next = expected;
-            return Ok(Some(StoreDone::Staged { group, id, next }));
-        }
-        let before = slot.receiving.take();
-        let epoch_before = before.as_ref().map(|receiving| receiving.epoch);
-        let result = match before {
-            Some(mut receiving) if chunk != 0 => {
-                let result = receiving.accept(data, &mut self.pending);
-                result.map(|()| receiving)
-            }
-            before => {
-                self.discarded.extend(before.map(|receiving| receiving.endings));
-                Receiving::begin(group, id, slot.pointer.next, data, &mut self.pending)
-            }
-        };
-        let applied = slot.state.as_ref().map(|state| state.meta.index);
-        let result = result.and_then(|receiving| {
-            receiving.check_newer(applied)?;
-            Ok(receiving)
-        });
-        if let Some(epoch) = epoch_before
-            && result.as_ref().map(|receiving| receiving.epoch) != Ok(epoch)
-        {
-            self.garbage.push_back(epoch_range(group, epoch)); // Refused or restarted.
-        }
-        let receiving = match result {
-            Ok(receiving) => receiving,
-            Err(problem) => {
-                drop(self.pending.take(false));
-                return Ok(Some(StoreDone::InstallRefused { group, id, problem }));
-            }
-        };
-        if chunk == 0 {
-            slot.pointer.next = receiving.epoch.next();
-            push_pointer(&mut self.pending, group, slot.pointer);
-        }
-        let before = slot.pointer.current;
-        if last {
-            slot.pointer.current = receiving.epoch;
-            push_pointer(&mut self.pending, group, slot.pointer);
-        }
-        self.store.write(self.pending.take(self.touched.is_empty()))?;
-        if last {
-            self.closing.push(Closing { group, receiving, before, sync: None });
-            return Ok(None);
-        }
-        let next = receiving.next;
-        slot.receiving = Some(receiving);
-        self.store.expect_bulk();
-        Ok(Some(StoreDone::Staged { group, id, next }))
-    }
-
     /// Deletes some obsolete keys. Each step is small, because a dropped epoch may be large and
     /// other groups share this thread.
     fn tidy(&mut self) -> Result<(), Stop> {
@@ -690,23 +600,28 @@ impl<S: Store> Worker<S> {
         let keys_max = self.caps.get(Cap::GarbageKeys, TIDY_KEYS) + written.0;
         let bytes_max = self.caps.get(Cap::GarbageBytes, TIDY_BYTES) + written.1;
         let mut bytes = 0;
-        if self.garbage.len() < SEARCHES_MAX {
-            self.search_garbage()?;
+        // Damaged ranges are skipped. Their repair deletes the whole epoch.
+        if self.garbage.len() < SEARCHES_MAX
+            && let Err(stop) = self.search_garbage()
+        {
+            self.tolerate(stop)?;
+            self.searches.pop_front();
         }
         // A range costs a search even if it is empty. Each deletion of a topic adds three.
         for _ in 0..SEARCHES_MAX + 3 * written.0 {
-            let Some((from, to)) = self.garbage.front_mut() else { break };
-            let paused = self.store.scan_lengths(from, to, keys_max, &mut |key, len| {
+            let Some((from, to)) = self.garbage.front() else { break };
+            let scanned = self.store.scan_lengths(from, to, keys_max, &mut |key, len| {
                 batch.writes.push((Bytes::copy_from_slice(key), None));
                 bytes += len;
                 batch.writes.len() < keys_max && bytes < bytes_max
-            })?;
+            });
+            let paused = scanned.or_else(|error| self.tolerate(error).map(|_| None))?;
             let is_full = self.caps.note(Cap::GarbageKeys, batch.writes.len() >= keys_max)
                 || self.caps.note(Cap::GarbageBytes, bytes >= bytes_max);
             let last = batch.writes.last().filter(|_| is_full).map(|(last, _)| last.to_vec());
             if let Some(last) = last.or(paused) {
                 // Let the next step start after the keys just deleted.
-                *from = key::next(last);
+                self.garbage[0].0 = key::next(last);
                 break;
             }
             self.garbage.pop_front();

@@ -261,6 +261,7 @@ impl Message {
             | Self::Receiving { .. }
             | Self::Disk { .. }
             | Self::Health(_)
+            | Self::Comparison(_)
             | Self::DiskFull { .. }
             | Self::Ping
             | Self::Pong => true,
@@ -280,6 +281,7 @@ impl Message {
                 | Body::BeatAnswer(_)
                 | Body::SnapshotNext { .. }
                 | Body::ProbeResponse { .. }
+                | Body::NeedSnapshot { .. }
                 | Body::TimeoutNow
                 | Body::ReadIndex { .. }
                 | Body::ReadIndexAnswer { .. } => true,

@@ -1,10 +1,13 @@
 //! A member's report of its own health. Since version 9.
 
+use alloc::vec::Vec;
 use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::bounded::{self, GROUPS_MAX};
 use crate::extensions::Extensions;
+use crate::ids::GroupId;
 
 /// Why a member that runs cannot do its work. It displays as the cause and the remedy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -24,6 +27,18 @@ pub enum Sickness {
     Starved,
 }
 
+/// What is wrong with the data of a replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Defect {
+    /// The replica has given up its state, and serves nothing until its leader has refilled it.
+    Damaged,
+    /// Some of its data cannot be read. It serves the rest until it can safely be refilled.
+    Unreadable,
+    /// Its rows differ from those of other replicas.
+    Diverged,
+}
+
 /// Sent to the other members when it changes, and repeated while it differs from the default.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct HealthReport {
@@ -32,8 +47,33 @@ pub struct HealthReport {
     pub(crate) is_strained: bool,
     /// The longest recent wait, rounded down.
     pub(crate) wait_ms: u64,
+    #[serde(deserialize_with = "bounded::list::<GROUPS_MAX, _, _>")]
+    pub(crate) defects: Vec<(GroupId, Defect)>,
     /// Later fields.
     pub extensions: Extensions,
+}
+
+impl HealthReport {
+    /// The memory that the lists take, in bytes.
+    #[must_use]
+    pub fn weight(&self) -> usize {
+        size_of_val(&self.defects[..]) + self.extensions.weight()
+    }
+}
+
+impl Defect {
+    /// All kinds, the most severe first.
+    pub const ALL: &[Self] = &[Self::Damaged, Self::Unreadable, Self::Diverged];
+
+    /// A stable name for the kind, such as `damaged`.
+    #[must_use]
+    pub fn code(self) -> &'static str {
+        match self {
+            Self::Damaged => "damaged",
+            Self::Unreadable => "unreadable",
+            Self::Diverged => "diverged",
+        }
+    }
 }
 
 impl Sickness {

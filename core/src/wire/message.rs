@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::comparison::ComparisonMessage;
 use super::health::HealthReport;
 use crate::bounded::{self, COMMANDS_MAX, GROUPS_MAX, MEMBERS_MAX};
 use crate::disk::{DiskFull, DiskLevel, DiskSpace};
@@ -304,6 +305,8 @@ pub enum Message {
     FinalizeResponse(FinalizeResponse),
     /// A member reports its health to another. Since version 9.
     Health(HealthReport),
+    /// A step in the comparison of a group's replicas. Since version 9.
+    Comparison(Box<ComparisonMessage>),
 }
 
 /// Whether a member could take over the leadership of a group. Add variants only at the end.

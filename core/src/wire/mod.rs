@@ -6,6 +6,7 @@
 //! | [`tunnel`] | the messages of connections that run through a gateway |
 //! | [`finalize`] | the messages that finalize an upgrade |
 //! | [`health`] | a member's report of its health |
+//! | [`comparison`] | the messages that compare replicas |
 //! | [`message`] | all messages between nodes |
 //! | [`frame`] | the frame format, its limits, and decoding errors |
 //! | [`Assembler`] | reassembles messages that arrive in chunks |
@@ -57,6 +58,7 @@
 //! The CRC detects accidental corruption; only TLS detects tampering. A bulk message of 16 MiB
 //! delays later bulk messages by its whole transfer time.
 
+pub mod comparison;
 pub mod finalize;
 pub mod frame;
 pub mod health;

@@ -55,7 +55,8 @@ pub(super) fn size(message: &Message) -> usize {
             Message::Sync(sync) => comparison(sync),
             Message::Request { part, .. } => len_usize(part.weight()),
             Message::Finalize(request) => request.extensions.weight(),
-            Message::Health(report) => report.extensions.weight(),
+            Message::Health(report) => report.weight(),
+            Message::Comparison(message) => message.extensions.weight(),
             Message::FinalizeResponse(response) => response.extensions.weight(),
             Message::Refuse(_)
             | Message::Open { .. }
@@ -155,9 +156,9 @@ fn body(body: &Body) -> usize {
             entries.iter().map(|e: &Entry| size_of_val(e) + e.body.size()).sum()
         }
         Body::Snapshot { data, .. } => data.len(),
-        Body::SnapshotProbe { extensions, .. } | Body::ProbeResponse { extensions, .. } => {
-            extensions.weight()
-        }
+        Body::SnapshotProbe { extensions, .. }
+        | Body::ProbeResponse { extensions, .. }
+        | Body::NeedSnapshot { extensions, .. } => extensions.weight(),
         Body::PreVote { .. }
         | Body::PreVoteAnswer { .. }
         | Body::Vote { .. }

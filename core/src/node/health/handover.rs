@@ -75,7 +75,10 @@ impl Node {
         let raft = &self.groups[&id].raft;
         if raft.is_leader() {
             self.health.led.insert(id, now);
-        } else if self.health.led.remove(&id).is_some_and(|until| now > until) && raft.is_voter() {
+        } else if self.health.led.remove(&id).is_some_and(|until| now > until)
+            && raft.is_voter()
+            && !raft.is_damaged()
+        {
             self.health.hold.on_leadership_lost(now, self.config.timers.election_max);
         }
     }

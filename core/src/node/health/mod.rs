@@ -42,7 +42,7 @@ use crate::raft::Raft;
 use crate::raft::message::{Body, Replica};
 use crate::shard::task::StoreTask;
 use crate::time::{Instant, nanos};
-use crate::wire::health::{HealthReport, Sickness};
+use crate::wire::health::{Defect, HealthReport, Sickness};
 use crate::wire::message::Message;
 
 /// The health of this member and its peers.
@@ -166,6 +166,20 @@ impl Node {
         self.health.report_of(member)?.sickness
     }
 
+    /// The defect of a member's replica, by its last report.
+    pub(super) fn defect_of(&self, member: MemberId, id: GroupId) -> Option<Defect> {
+        let own = Some(&self.health.own).filter(|_| member == self.me);
+        let defects = &own.or_else(|| self.health.report_of(member))?.defects;
+        defects.iter().find(|(group, _)| *group == id).map(|&(_, defect)| defect)
+    }
+
+    /// Reports this member's defects to a peer that has just connected.
+    pub(super) fn introduce_defects(&mut self, to: MemberId) {
+        if !self.health.own.defects.is_empty() && self.decodes(to, format::HEALTH_REPORTS) {
+            self.send(to, Message::Health(self.health.own.clone()));
+        }
+    }
+
     /// Notes the disk work among the outputs of a turn.
     pub(super) fn sample_disk(&mut self, now: Instant) {
         let health = &mut self.health;
@@ -210,7 +224,9 @@ impl Node {
             return true;
         }
         let has_entries = matches!(body, Body::Append { entries, .. } if !entries.is_empty());
-        let has_room = len_u64(self.persist.memory_bytes) < self.config.limits.log_bytes;
+        let damaged = self.groups.values().filter(|group| group.raft.is_damaged());
+        let exempt: usize = damaged.map(|group| group.counted_bytes).sum();
+        let has_room = len_u64(self.persist.memory_bytes - exempt) < self.config.limits.log_bytes;
         // A snapshot would need new files.
         let is_unwritable =
             matches!(body, Body::Snapshot { .. }) && self.health.has_lost_directory();
@@ -220,7 +236,8 @@ impl Node {
     /// Rule 1.
     fn report_health(&mut self, now: Instant) {
         let timeout = self.config.timers.election_max;
-        let report = self.health.assess(now, timeout);
+        let defects = self.repairs.defects().into_iter().collect();
+        let report = HealthReport { defects, ..self.health.assess(now, timeout) };
         let is_due = report != HealthReport::default() && now >= self.health.next_report;
         if report == self.health.own && !is_due {
             return;
@@ -248,10 +265,14 @@ impl Node {
 
     /// Whether each group has a connected, healthy majority without this member.
     fn is_spared(&self) -> bool {
-        let is_healthy = |voter: &Replica| {
-            self.links.conn_of(voter.member).is_some() && self.sickness_of(voter.member).is_none()
+        let is_healthy = |voter: &Replica, id| {
+            self.links.conn_of(voter.member).is_some()
+                && self.sickness_of(voter.member).is_none()
+                && !self.is_damaged_on(voter.member, id)
         };
-        self.members.len() > 1 && self.groups.values().all(|it| has_majority(&it.raft, is_healthy))
+        let mut groups = self.groups.iter();
+        self.members.len() > 1
+            && groups.all(|(&id, it)| has_majority(&it.raft, |voter| is_healthy(voter, id)))
     }
 }
 

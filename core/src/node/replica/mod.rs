@@ -54,6 +54,8 @@ pub(crate) struct Group {
     pub(crate) digest: u64,
     /// The last index that the store holds durably.
     pub(crate) persisted: LogIndex,
+    /// The index of the last snapshot that was installed since startup.
+    pub(crate) installed: LogIndex,
     /// Bytes of the Raft log in memory when the node last counted them.
     pub(crate) counted_bytes: usize,
     /// Bytes of waiting proposals when the node last counted them.
@@ -142,6 +144,7 @@ impl Group {
             stamp,
             digest,
             persisted: applied,
+            installed: LogIndex(0),
             counted_bytes: 0,
             counted_waiting: 0,
             calls: 0,
@@ -159,6 +162,24 @@ impl Group {
             trail: None,
             order_seen: None,
         }
+    }
+
+    /// A quarantined replica must not serve entries that its group has lost (data-loss rule 5).
+    pub(crate) fn serves_reads(&self) -> bool {
+        !self.raft.is_cast_off() && !self.raft.is_damaged()
+    }
+
+    pub(crate) fn serves_writes(&self) -> bool {
+        self.raft.is_leader() && !self.raft.is_damaged()
+    }
+
+    /// Forgets the work that the store will not finish, and what it has reported.
+    pub(crate) fn on_damaged(&mut self, fx: &mut Effects) {
+        self.raft.on_damaged(fx);
+        self.applying = 0;
+        self.reads.clear();
+        self.confirming.clear();
+        self.news = News { version: self.news.version, ..News::default() };
     }
 
     /// Notes on a leader that the registry has ordered a membership. Returns the last heartbeat
@@ -339,6 +360,19 @@ impl Group {
         if let Ok(index) = self.raft.propose(data, fx) {
             self.proposed.push_back(Proposed { index, waiters: Vec::new(), bytes: 0 });
         }
+    }
+
+    /// Proposes the entry after which the replicas are compared, and returns its index.
+    pub(crate) fn propose_verify(
+        &mut self,
+        now: Now,
+        version: u8,
+        fx: &mut Effects,
+    ) -> Option<LogIndex> {
+        self.version = self.version.max(version);
+        let items = Vec::from([Item::<Bytes>::Verify]);
+        let payload = Payload { version: self.version, stamp: self.stamp_now(now.instant), items };
+        self.raft.propose(payload.encode_with(now.wall_ms, self.allowance), fx).ok()
     }
 
     /// Proposes the staged items, in entries of about `entry_bytes` each, with a format version of
@@ -527,6 +561,9 @@ impl Group {
     /// for lagging followers.
     pub(crate) fn compaction_target(&self, tail_bytes: usize) -> LogIndex {
         let log = self.raft.log();
+        if self.raft.is_damaged() {
+            return log.cut_index();
+        }
         let mut index = self.persisted.min(self.raft.handed());
         let mut bytes = 0;
         while index > log.cut_index() {

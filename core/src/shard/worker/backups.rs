@@ -1,4 +1,4 @@
-//! Takes the snapshots for backups, between two entries.
+//! Takes the snapshots for backups and comparisons, between two entries.
 
 use alloc::vec::Vec;
 use core::mem;
@@ -12,7 +12,7 @@ use crate::store::Store;
 
 impl<S: Store> Worker<S> {
     /// Applies entries, and takes a snapshot after each entry that marks the point in the log
-    /// at which a backup reads the shard.
+    /// at which a backup or a comparison reads the shard.
     pub(super) fn apply_and_pin(
         &mut self,
         group: GroupId,
@@ -28,7 +28,7 @@ impl<S: Store> Worker<S> {
             if state.touch() {
                 self.touched.push(group);
             }
-            if state.backups.pinning.is_empty() {
+            if !state.needs_pin() {
                 self.reader.pinned.follow(group, Some(state));
                 return Ok(outcomes);
             }
@@ -37,6 +37,9 @@ impl<S: Store> Worker<S> {
             for id in mem::take(&mut state.backups.pinning) {
                 let snapshot = self.store.snapshot_range(&state.prefix, &key::after(&state.prefix));
                 self.reader.pinned.pin(id, state, snapshot);
+            }
+            if mem::take(&mut state.is_compared) {
+                self.pin_for_comparison(group);
             }
         }
     }

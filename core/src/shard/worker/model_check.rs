@@ -41,6 +41,8 @@ impl Clone for Worker<MemoryStore> {
             awaits_step: self.awaits_step,
             sender: Sender::new(limits.chunk_bytes),
             spools: self.spools.clone(),
+            repairs: self.repairs.clone(),
+            pins: Default::default(),
             garbage: self.garbage.clone(),
             searches: self.searches.clone(),
             discarded: Vec::new(),

@@ -39,6 +39,11 @@ impl<S: Store> Worker<S> {
         turn: Turn,
         done: &mut Vec<StoreDone>,
     ) -> Result<(), Stop> {
+        let id = read.id;
+        self.try_read(read, turn, done).or_else(|stop| self.fail_read(id, stop))
+    }
+
+    fn try_read(&mut self, read: Read, turn: Turn, done: &mut Vec<StoreDone>) -> Result<(), Stop> {
         let state = state_of(&mut self.groups, read.group);
         if let Query::Topic { topic, query } = &read.query
             && let Some(seq) = awaited_job(state, &self.store, &mut self.pending, topic, query)?
@@ -86,6 +91,11 @@ impl<S: Store> Worker<S> {
         turn: Turn,
         done: &mut Vec<StoreDone>,
     ) -> Result<(), Stop> {
+        let id = read.id;
+        self.try_admit(read, turn, done).or_else(|stop| self.fail_read(id, stop))
+    }
+
+    fn try_admit(&mut self, read: Read, turn: Turn, done: &mut Vec<StoreDone>) -> Result<(), Stop> {
         if turn == Turn::Resumed
             || self.admission.admits_any(read.peer)
             || (self.admission.admits_small(read.peer) && self.is_small(&read)?)
@@ -184,9 +194,18 @@ impl<S: Store> Worker<S> {
     /// One step of a long read.
     pub(super) fn step_read(&mut self) -> Result<(), Stop> {
         let has_room = |peer, is_large| self.admission.has_room_for(peer, is_large);
-        if let Some((read, peer, answer)) = self.reader.step(has_room)? {
-            self.respond(read, peer, answer);
+        match self.reader.step(has_room) {
+            Some((read, peer, Ok(answer))) => self.respond(read, peer, answer),
+            Some((read, _, Err(error))) => self.fail_read(read, error.into())?,
+            None => {}
         }
+        Ok(())
+    }
+
+    /// A read changes no state, so damage fails only the read.
+    fn fail_read(&mut self, read: ReadId, stop: Stop) -> Result<(), Stop> {
+        let problem = self.tolerate(stop)?;
+        self.answers.push(StoreDone::ReadFailed { read, problem });
         Ok(())
     }
 
@@ -295,9 +314,10 @@ impl<S: Store> Worker<S> {
         }
     }
 
-    /// Ends the reads of a dropped group. Long reads continue, since each has its own snapshot.
+    /// Ends the reads of a dropped or damaged group. Long reads continue on their own snapshots.
     pub(super) fn end_reads(&mut self, group: GroupId) {
         self.locked.remove_group(group);
+        self.pins.remove(&group);
         self.reader.pinned.follow(group, None);
         self.waits.entry(group).and_modify(|waits| waits.end_waves());
         let watching = self.watches.get(&group).map(Watches::waiting).unwrap_or_default();

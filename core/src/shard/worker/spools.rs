@@ -21,7 +21,7 @@ use crate::store::Store;
 /// One group's spool.
 #[derive(Clone)]
 pub(super) struct Spool {
-    prefix: [u8; key::PREFIX],
+    pub(super) prefix: [u8; key::PREFIX],
     /// The index up to which the blocks are deleted.
     trimmed: LogIndex,
     unwritten: VecDeque<Vec<Entry>>,
@@ -41,7 +41,8 @@ impl<S: Store> Worker<S> {
                 done.push(StoreDone::Spooled { group, shard_bytes });
             }
             SpoolTask::Read { replica, from, to } => {
-                let blocks = self.read_spool(group, from, to)?;
+                let blocks = self.read_spool(group, from, to);
+                let blocks = blocks.or_else(|stop| self.tolerate(stop).map(|_| Vec::new()))?;
                 done.push(StoreDone::SpoolRead { group, replica, blocks });
             }
             SpoolTask::Trim(index) => {

@@ -51,7 +51,8 @@ impl<S: Store> Worker<S> {
         for group in mem::take(&mut self.holding) {
             let Some(waits) = self.waits.get_mut(&group) else { continue };
             let procs = waits.on_heartbeat();
-            self.wake_polls(group, Some(procs), done)?;
+            let woken = self.wake_polls(group, Some(procs), done);
+            woken.or_else(|stop| self.abandon_state(group, stop, done))?;
         }
         Ok(())
     }
@@ -112,9 +113,7 @@ impl<S: Store> Worker<S> {
     /// sender of a snapshot, has left. The search visits only the topics that have keys.
     pub(super) fn begin_search(&mut self, group: GroupId) {
         let state = state_of(&mut self.groups, group);
-        let kinds =
-            [(key::BLOCK, key::BLOCK), (key::SCHEDULE, key::DEDUPE), (key::ATTRIBUTES, key::JOB)];
-        for (first, last) in kinds {
+        for (first, last) in key::COLLECTED {
             let start = |kind| key::join(&state.prefix, &[kind]);
             self.searches.push_back((group, start(first), key::after(&start(last))));
         }

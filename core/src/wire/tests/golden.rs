@@ -610,10 +610,10 @@ fn every_variant_has_golden_bytes() {
     }
     tags.sort_unstable();
     tags.dedup();
-    assert_eq!(tags, (0..=48).collect::<Vec<u8>>());
-    assert_eq!(postcard::from_bytes::<Message>(&[49]), unknown);
-    assert_eq!(raft_tags, (0..=15).collect::<Vec<u8>>());
-    assert_eq!(postcard::from_bytes::<Message>(&[4, 1, 1, 1, 1, 16]), unknown);
+    assert_eq!(tags, (0..=49).collect::<Vec<u8>>());
+    assert_eq!(postcard::from_bytes::<Message>(&[50]), unknown);
+    assert_eq!(raft_tags, (0..=16).collect::<Vec<u8>>());
+    assert_eq!(postcard::from_bytes::<Message>(&[4, 1, 1, 1, 1, 17]), unknown);
 }
 
 #[test]

@@ -5,8 +5,10 @@ use crate::extensions::Extensions;
 use crate::raft::message::SnapshotProbe;
 use crate::shard::topic::job::query::{JobQuery, JobState};
 use crate::shard::topic::query::TopicQuery;
+use crate::shard::{HashProgress, RowHashes};
+use crate::wire::comparison::{ComparisonMessage, ComparisonStep};
 use crate::wire::finalize::{FinalizeRequest, FinalizeResponse, Obstacle};
-use crate::wire::health::{HealthReport, Sickness};
+use crate::wire::health::{Defect, HealthReport, Sickness};
 
 pub(super) fn all() -> Vec<Golden> {
     let request = |commits| Message::Finalize(FinalizeRequest::new(300, 9, commits));
@@ -21,6 +23,14 @@ pub(super) fn all() -> Vec<Golden> {
     let report = HealthReport { sickness, is_strained: true, wait_ms: 300, ..Default::default() };
     let probe = SnapshotProbe { id: SnapshotId(6), attempt: 1, sent: 5 };
     let (index, last_term, none) = (LogIndex(9), Term(2), Extensions::default);
+    let defects = Defect::ALL.iter().map(|&defect| (GroupId(3), defect)).collect();
+    let comparison = |step| {
+        let (group, extensions) = (GroupId(3), none());
+        Message::Comparison(
+            ComparisonMessage { group, index, hash_version: 1, step, extensions }.into(),
+        )
+    };
+    let progress = |progress| comparison(ComparisonStep::Progress(progress));
     vec![
         (
             "snapshot probe",
@@ -32,7 +42,29 @@ pub(super) fn all() -> Vec<Golden> {
             raft(Body::ProbeResponse { probe, received: 4, staged: 3, extensions: none() }),
             "04030a0bc8010f060105040300",
         ),
-        ("health", Message::Health(report), "30010501ac0200"),
+        (
+            "need snapshot",
+            raft(Body::NeedSnapshot { index, last_term, extensions: none() }),
+            "04030a0bc80110090200",
+        ),
+        (
+            "health",
+            Message::Health(HealthReport { defects, ..report }),
+            "30010501ac020303000301030200",
+        ),
+        ("hash request", comparison(ComparisonStep::Request), "310309010000"),
+        ("hash steps", progress(HashProgress::Steps(7)), "3103090101000700"),
+        (
+            "hashes",
+            progress(HashProgress::Done(RowHashes::default())),
+            "31030901010100000000000000000000000000000000000000",
+        ),
+        ("no hashes", progress(HashProgress::Unavailable), "31030901010200"),
+        (
+            "diverged",
+            comparison(ComparisonStep::End { is_diverged: Some(true) }),
+            "3103090102010100",
+        ),
         ("newest jobs", newest, "0dc80103080174160170120401016b0708090001"),
         ("finalize, check", request(false), "2eac020900"),
         ("finalize, commit", request(true), "2eac020901010101"),

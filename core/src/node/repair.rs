@@ -1,0 +1,304 @@
+//! Decides when a replica with unreadable data is given up, so that its leader refills it. Until
+//! then the replica serves its other keys. T is the longest election timeout.
+//!
+//! 1. A replica is given up only while it has a *source*: another voter that is connected, has
+//!    caught up, and reports no damage in the group.
+//! 2. If only a scrub has found the damage, the other undamaged voters must also form a majority.
+//!    The refill could otherwise stop a shard that was serving.
+//! 3. Both must hold for a while, in which the reports of simultaneous findings arrive.
+//! 4. A damaged replica campaigns 3 T late.
+//! 5. A change of voters needs an undamaged majority of the new voters, one of them sound. Their
+//!    predecessors keep their data until that holds.
+//!
+//! # Limits
+//!
+//! A follower does not know how far the other followers are, and takes them to have caught up.
+//! Late reports can still stop every replica of a shard, but no readable data is deleted then.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::{fmt, mem};
+
+use super::Node;
+use crate::event::Halt;
+use crate::format;
+use crate::ids::{GroupId, MemberId, ReadId};
+use crate::io::Output;
+use crate::raft::message::Replica;
+use crate::shard::task::{Flaw, StoreTask};
+use crate::time::Instant;
+use crate::wire::health::Defect;
+use crate::wire::message::{AskError, Message};
+
+/// Why a replica is not being repaired. It displays as the cause and the remedy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum RepairObstacle {
+    /// The cluster's format has no repairs.
+    NotFinalized,
+    /// The group has no other voter.
+    OnlyCopy,
+    /// All other voters report damage too.
+    NoSoundCopy,
+    /// No sound voter is connected and has caught up, or the group has no leader.
+    NoSource,
+    /// No read needs the damaged data, and the other voters form no majority.
+    NoMajority,
+    /// This member has no replica of the group.
+    NoReplica,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Repairs {
+    /// The store's flaws, each with the time since which nothing has prevented its repair.
+    flaws: Vec<(Flaw, Option<Instant>)>,
+    /// The damaged replicas, and those that the store is about to give up on request.
+    damaged: BTreeSet<GroupId>,
+    pub(super) diverged: BTreeSet<GroupId>,
+    refilled: BTreeSet<GroupId>,
+}
+
+impl Repairs {
+    /// The most severe defect of each replica that has one.
+    pub(super) fn defects(&self) -> BTreeMap<GroupId, Defect> {
+        let mut defects = BTreeMap::new();
+        defects.extend(self.diverged.iter().map(|&id| (id, Defect::Diverged)));
+        let flawed = self.flaws.iter().flat_map(|(flaw, _)| &flaw.groups);
+        defects.extend(flawed.map(|&id| (id, Defect::Unreadable)));
+        defects.extend(self.damaged.iter().map(|&id| (id, Defect::Damaged)));
+        defects
+    }
+
+    pub(super) fn set_diverged(&mut self, id: GroupId, is_diverged: bool) {
+        if is_diverged {
+            self.diverged.insert(id);
+        } else {
+            self.diverged.remove(&id);
+        }
+    }
+
+    pub(super) fn on_refilled(&mut self, id: GroupId) {
+        self.forget(id);
+        self.refilled.insert(id);
+    }
+
+    pub(super) fn forget(&mut self, id: GroupId) {
+        self.damaged.remove(&id);
+        self.diverged.remove(&id);
+    }
+
+    fn flaws_of(&self, id: GroupId) -> impl Iterator<Item = &Flaw> {
+        self.flaws.iter().map(|(flaw, _)| flaw).filter(move |flaw| flaw.groups.contains(&id))
+    }
+}
+
+impl Node {
+    /// Gives up this member's replica of a group, so that it is refilled from another. The store
+    /// must implement [`Store::set_holes`](crate::store::Store::set_holes).
+    ///
+    /// # Errors
+    /// No other replica could refill it now. Nothing changed.
+    pub fn refill_replica(&mut self, now: Instant, group: GroupId) -> Result<(), RepairObstacle> {
+        self.check_source(now, group, false)?;
+        if self.repairs.damaged.insert(group) {
+            self.outputs.0.push(Output::Store(StoreTask::MarkDamaged { group }));
+        }
+        Ok(())
+    }
+
+    /// The groups whose replicas were refilled since the last call.
+    pub fn take_refills(&mut self) -> Vec<GroupId> {
+        mem::take(&mut self.repairs.refilled).into_iter().collect()
+    }
+
+    /// Restores an item of [`View::diverged`](super::View::diverged) after a restart.
+    pub fn note_diverged(&mut self, group: GroupId) {
+        self.repairs.set_diverged(group, self.groups.contains_key(&group));
+    }
+
+    pub(super) fn on_flaws(&mut self, flaws: Vec<Flaw>) {
+        let before = mem::take(&mut self.repairs.flaws);
+        for flaw in flaws {
+            let since = before.iter().find(|(known, _)| *known == flaw).and_then(|it| it.1);
+            self.repairs.flaws.push((flaw, since));
+        }
+        for (&id, group) in self.groups.iter_mut() {
+            group.raft.set_unreadable(self.repairs.flaws_of(id).any(|flaw| flaw.is_blocking));
+        }
+    }
+
+    /// Sends the callers of a replica that has lost its state to the other replicas.
+    pub(super) fn on_damaged(&mut self, now: Instant, id: GroupId) {
+        let reads = self.reads.iter().filter(|(_, read)| read.group == id);
+        for read in reads.map(|(&read, _)| read).collect::<Vec<ReadId>>() {
+            self.refuse_read(read);
+        }
+        let Some(group) = self.groups.get_mut(&id) else { return };
+        group.raft.delay_campaigns(now + self.config.timers.election_max * CAMPAIGN_DELAY);
+        for member in group.drop_waiters() {
+            self.send(member, Message::NotLeader { group: id, hint: None });
+        }
+        self.repairs.damaged.insert(id);
+        self.with_group(now, id, |group, fx| group.on_damaged(fx));
+        self.set_job_timer(id);
+    }
+
+    /// The caller of a sole voter could only time out, whereas a halt names the cause.
+    pub(super) fn on_read_failed(&mut self, read: ReadId, problem: String) {
+        let group = self.reads.get(read).and_then(|read| self.groups.get(&read.group));
+        match group.is_some_and(|group| group.raft.is_sole_voter()) {
+            true => self.halt(Halt::Store { problem }),
+            false => self.refuse_read(read),
+        }
+    }
+
+    pub(super) fn repair_tick(&mut self, now: Instant) {
+        let timers = &self.config.timers;
+        let (heartbeat, timeout) = (timers.heartbeat, timers.election_max);
+        for id in self.repairs.damaged.clone() {
+            self.with_group(now, id, |group, fx| {
+                if group.raft.leader().is_some() && !group.raft.is_leader() {
+                    group.raft.delay_campaigns(now + timeout * CAMPAIGN_DELAY);
+                    group.raft.on_beat_due(now, fx);
+                }
+            });
+        }
+        let mut flaws = mem::take(&mut self.repairs.flaws);
+        for (flaw, since) in &mut flaws {
+            let is_free = self.check_flaw(now, flaw).is_ok() && !self.health.is_out_of_service();
+            *since = is_free.then(|| since.unwrap_or(now));
+            let wait = if flaw.is_blocking { heartbeat * 2 } else { timeout * 2 };
+            if since.take_if(|since| now.since(*since) >= wait).is_some() {
+                let groups = flaw.groups.clone();
+                self.outputs.0.push(Output::Store(StoreTask::Contain { groups }));
+            }
+        }
+        self.repairs.flaws = flaws;
+    }
+
+    pub(super) fn repair_obstacle(&self, now: Instant, id: GroupId) -> Option<RepairObstacle> {
+        if self.repairs.damaged.contains(&id) {
+            return self.check_source(now, id, false).err();
+        }
+        self.repairs.flaws_of(id).find_map(|flaw| self.check_flaw(now, flaw).err())
+    }
+
+    /// Rule 5.
+    pub(super) fn can_keep_data(&self, id: GroupId, voters: &[Replica]) -> bool {
+        let undamaged = voters.iter().filter(|it| !self.is_damaged_on(it.member, id));
+        undamaged.count() * 2 > voters.len()
+            && voters.iter().any(|voter| self.is_readable_on(voter.member, id))
+    }
+
+    /// Whether a member has reported its replica as damaged.
+    pub(super) fn is_damaged_on(&self, member: MemberId, id: GroupId) -> bool {
+        self.defect_of(member, id) == Some(Defect::Damaged)
+    }
+
+    fn is_readable_on(&self, member: MemberId, id: GroupId) -> bool {
+        self.defect_of(member, id).is_none_or(|defect| defect == Defect::Diverged)
+    }
+
+    fn check_flaw(&self, now: Instant, flaw: &Flaw) -> Result<(), RepairObstacle> {
+        if self.versions.cluster < format::REPAIRS {
+            return Err(RepairObstacle::NotFinalized);
+        }
+        flaw.groups.iter().try_for_each(|&id| self.check_source(now, id, !flaw.is_blocking))
+    }
+
+    /// Rules 1 and 2.
+    fn check_source(
+        &self,
+        now: Instant,
+        id: GroupId,
+        needs_majority: bool,
+    ) -> Result<(), RepairObstacle> {
+        let group = self.groups.get(&id).ok_or(RepairObstacle::NoReplica)?;
+        let raft = &group.raft;
+        let others = || raft.membership().all_voters().filter(|voter| voter.id != raft.id());
+        let is_sound = |voter: &&Replica| self.is_readable_on(voter.member, id);
+        let is_current = |voter: &Replica| {
+            let is_near = raft.is_in_contact(now, voter.id) && group.has_caught_up(voter.id);
+            self.links.conn_of(voter.member).is_some()
+                && !self.is_damaged_on(voter.member, id)
+                && if raft.is_leader() { is_near } else { raft.has_leader_contact(now) }
+        };
+        let counts = |replica| others().any(|voter| voter.id == replica && is_current(voter));
+        if raft.is_sole_voter() {
+            Err(RepairObstacle::OnlyCopy)
+        } else if self.versions.cluster < format::REPAIRS {
+            Err(RepairObstacle::NotFinalized)
+        } else if others().find(is_sound).is_none() {
+            Err(RepairObstacle::NoSoundCopy)
+        } else if !others().filter(is_sound).any(is_current) {
+            Err(RepairObstacle::NoSource)
+        } else if needs_majority && !raft.membership().has_quorum(counts) {
+            Err(RepairObstacle::NoMajority)
+        } else {
+            Ok(())
+        }
+    }
+
+    fn refuse_read(&mut self, read: ReadId) {
+        if let Some(read) = self.reads.remove(read) {
+            let result = Err(AskError::NotReplica);
+            self.send(read.caller, Message::Answer { call: read.call, result });
+        }
+    }
+}
+
+impl RepairObstacle {
+    /// All obstacles.
+    pub const ALL: &[Self] = &[
+        Self::NotFinalized,
+        Self::OnlyCopy,
+        Self::NoSoundCopy,
+        Self::NoSource,
+        Self::NoMajority,
+        Self::NoReplica,
+    ];
+
+    /// A stable name for the obstacle, such as `only_copy`.
+    #[must_use]
+    pub fn code(self) -> &'static str {
+        match self {
+            Self::NotFinalized => "not_finalized",
+            Self::OnlyCopy => "only_copy",
+            Self::NoSoundCopy => "no_sound_copy",
+            Self::NoSource => "no_source",
+            Self::NoMajority => "no_majority",
+            Self::NoReplica => "no_replica",
+        }
+    }
+}
+
+impl fmt::Display for RepairObstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::NotFinalized => {
+                "repairs need a finalized upgrade: finalize it, or replace the member"
+            }
+            Self::OnlyCopy => {
+                "there is no other copy: keep the data directory, and restore a backup"
+            }
+            Self::NoSoundCopy => {
+                "all copies are damaged: keep the data directories, and restore a backup"
+            }
+            Self::NoSource => {
+                "no sound copy is reachable and up to date: start the other members, or check the \
+                 network"
+            }
+            Self::NoMajority => {
+                "a refill would pause the shard's writes: start the other members, or request it \
+                 with `ring verify --refill`"
+            }
+            Self::NoReplica => "the member has no replica of this shard: see `ring status`",
+        })
+    }
+}
+
+impl core::error::Error for RepairObstacle {}
+
+/// Rule 4, in election timeouts.
+const CAMPAIGN_DELAY: u32 = 3;
