@@ -193,7 +193,7 @@ fn raft(u: &mut Unstructured<'_>, lone: &Lone, peer: Option<MemberId>) -> Result
     Ok(RaftMessage { group, from, to, term: Term(term), body })
 }
 
-/// A probe for a snapshot, or a response to one.
+/// A probe for a snapshot, a response to one, or a request for a snapshot.
 fn snapshot_probe(
     (index, last_term): (LogIndex, Term),
     u: &mut Unstructured<'_>,

@@ -6,6 +6,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Instant;
 
 use libring::{Change, Node, Range};
 use ring_core::node::RepairObstacle;
@@ -35,7 +36,16 @@ fn a_repair_survives_a_kill() {
         repair_under_load(size, |cluster| {
             let scrub = ["request", "monitoring/verify", "--body=scrub", "--member", NAMES[0]];
             let _request = Program::spawn(cluster.members.calling(&[0, 1, 2], &scrub));
-            drop(cluster.members.program(0).wait_line("damaged"));
+            // The first kill precedes the hole, and the second follows it.
+            drop(cluster.members.program(0).wait_line("is unreadable"));
+            cluster.members.kill(0);
+            cluster.members.start_all();
+            let originals = cluster.members.data(0).join("damaged");
+            let deadline = Instant::now() + WAIT_TIMEOUT;
+            while !originals.exists() {
+                assert!(Instant::now() < deadline, "the table is not rewritten");
+                std::thread::yield_now();
+            }
             cluster.members.kill(0);
             cluster.members.start_all();
         });

@@ -5,6 +5,7 @@ mod catch_up;
 mod data_loss;
 mod failover;
 mod lost;
+mod refill;
 mod snapshots;
 
 use alloc::boxed::Box;

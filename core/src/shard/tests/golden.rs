@@ -20,6 +20,7 @@ fn payloads_are_frozen() {
     let bytes = encoded(&payload);
 
     assert_eq!(bytes, [1, 0x80, 2, 2, 0, 2, 0x80, 1, 1, 0xac, 2, 5, 4, 1, b'c']);
+    assert_eq!(encoded(&Item::<Bytes>::Verify), [2]);
     let borrowed: Payload<&[u8]> = postcard::from_bytes(&bytes).unwrap();
     assert_eq!(encoded(&borrowed), bytes, "borrowed and owned encode alike");
 }

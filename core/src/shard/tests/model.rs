@@ -40,7 +40,7 @@ impl Twin {
 
     fn item(&mut self, item: &Item<Bytes>) -> ItemOutcome {
         let (session, seq, first, command) = match item {
-            Item::Verify => ItemOutcome::Done(Outcome::Skipped),
+            Item::Verify => return ItemOutcome::Done(Outcome::Skipped),
             Item::Open { .. } => {
                 self.opened += 1;
                 let session = TwinSession { active: self.stamp, ..TwinSession::default() };
