@@ -8,6 +8,9 @@ fn quick_bounds_are_sound() {
     for configuration in configurations().into_iter().filter(|each| each.quick) {
         let report = explore(&configuration.bounds, usize::MAX, &mut |_, _, _| {});
         assert!(report.complete && report.broken.is_none(), "{}: {report}", configuration.name);
+        if configuration.bounds.times.damages > 0 {
+            assert!(report.refills > 0 && report.handovers > 0, "{report}");
+        }
     }
 }
 
@@ -30,6 +33,7 @@ fn logs_that_cannot_be_are_noticed() {
         in_flight: 2,
         unstored: 2,
         append_entries: 1024,
+        timeout: std::time::Duration::ZERO,
         times: Times { timeouts: 1, ..Times::CALM },
     };
     let report = explore(&bounds, usize::MAX, &mut |_, _, _| {});

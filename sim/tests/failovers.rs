@@ -2,7 +2,9 @@
 //! such bounds, because their faults overlap.
 
 mod catch_up;
+mod comparison;
 mod health;
+mod repair;
 
 use std::sync::MutexGuard;
 use std::time::Duration;

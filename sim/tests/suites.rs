@@ -22,6 +22,7 @@ suites! {
     any: Any,
     backups: Backups,
     churn: Churn,
+    damage: Damage,
     leases: Leases,
     mixed: Mixed,
     production: Production,

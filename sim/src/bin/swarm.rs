@@ -19,7 +19,7 @@ use sim::swarm::{Options, Report, Suite, commands, run_many, run_plan, shrink_pl
 /// Run one simulated cluster with faults per seed, and check each run
 #[derive(Parser)]
 #[command(version, group = ArgGroup::new("one").args(["seed", "plan_file"]))]
-#[command(group = ArgGroup::new("with_queues").args(["topics", "mixed", "backups", "production"]))]
+#[command(group = ArgGroup::new("with_queues").args(SUITES_WITH_QUEUES))]
 struct Args {
     /// Run only this seed, and print a full report
     #[arg(long, conflicts_with_all = ["seeds", "first"])]
@@ -65,7 +65,7 @@ struct Args {
     #[arg(long, conflicts_with = "plan_file")]
     small_limits: bool,
     /// Use job queues in every plan (by default, with odd seeds). Needs --topics, --mixed,
-    /// --backups or --production
+    /// --backups, --production or --damage
     #[arg(long, conflicts_with_all = ["plan_file", "small_limits"], requires = "with_queues")]
     queues: bool,
     /// Make members join and leave in every plan (by default, in one plan of three)
@@ -110,6 +110,11 @@ struct Args {
     #[arg(conflicts_with_all = ["topics", "replicas", "backups", "mixed", "production"])]
     #[arg(conflicts_with_all = ["rollbacks", "small_limits"])]
     sick: bool,
+    /// Run plans in which parts of stores become unreadable, and are repaired
+    #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases", "transactions"])]
+    #[arg(conflicts_with_all = ["topics", "replicas", "backups", "mixed", "production"])]
+    #[arg(conflicts_with_all = ["rollbacks", "sick"])]
+    damage: bool,
     /// Override the duration of the fault phase, in seconds
     #[arg(long)]
     chaos: Option<u64>,
@@ -121,6 +126,8 @@ struct Args {
     #[arg(conflicts_with_all = ["seeds", "first", "plan"])]
     timeline: Option<PathBuf>,
 }
+
+const SUITES_WITH_QUEUES: [&str; 5] = ["topics", "mixed", "backups", "production", "damage"];
 
 fn main() -> io::Result<ExitCode> {
     let args = Args::parse();
@@ -139,6 +146,7 @@ fn main() -> io::Result<ExitCode> {
             _ if args.production => Suite::Production,
             _ if args.rollbacks => Suite::Rollbacks,
             _ if args.sick => Suite::Sick,
+            _ if args.damage => Suite::Damage,
             (true, ..) => Suite::Churn,
             (_, true, ..) => Suite::Steady,
             (_, _, true, _) => Suite::Torn,

@@ -41,14 +41,14 @@ impl Chaos {
                 let Some(m) = find(cluster, *target).filter(may) else {
                     return false;
                 };
-                leave(cluster, m);
+                cluster.leave(m + 1);
             }
             Change::LeaveAndDie(target, long) => {
                 let may = |m: &usize| others(cluster, *m) > 0 && may_leave(cluster, *m);
                 let Some(m) = find(cluster, *target).filter(may) else {
                     return false;
                 };
-                leave(cluster, m);
+                cluster.leave(m + 1);
                 self.at(now + long, StepKind::Die(m));
             }
             Change::Bury(target) => {
@@ -104,7 +104,7 @@ impl Chaos {
         let Some(m) = find(cluster, target).filter(may) else {
             return false;
         };
-        leave(cluster, m);
+        cluster.leave(m + 1);
         let id = cluster.sim.oracle(|oracle| oracle.id_of(m));
         self.at(then, StepKind::Force(m, id));
         true
@@ -287,12 +287,6 @@ fn replicate(cluster: &Cluster, m: usize, replicas: u32) -> bool {
     let (inbox, action) = (&cluster.sim.machines[m].inbox, Action::SetReplication { replicas });
     drop(inbox.call(Ask { timeout: Duration::from_secs(3), partition: String::new(), action }));
     inbox.is_up()
-}
-
-fn leave(cluster: &mut Cluster, m: usize) {
-    lock(&cluster.sim.machines[m].state).leaving = true;
-    cluster.sim.oracle(|oracle| oracle.on_leave_asked(m));
-    cluster.sim.machines[m].inbox.push(Delivery::Leave { force: false });
 }
 
 /// Forces out a member that asked to leave and is still present.

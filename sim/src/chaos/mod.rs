@@ -9,16 +9,17 @@ use serde_json::Map;
 use crate::cluster::Cluster;
 use crate::lock;
 use crate::oracle::Violation;
-use crate::plan::{Change, Fault, Loss, Plan, Target};
+use crate::plan::{Change, Fault, Integrity, Loss, Target};
 use crate::world::clock::Nanos;
 use crate::world::disk::Disk;
 use crate::world::inbox::Delivery;
 use crate::world::member_id;
 use crate::world::net::MessageDrop;
 use crate::world::process::may_start_again;
-use crate::world::store::SimStore;
+use crate::world::store::{Extent, SimStore};
 
 mod churn;
+mod damage;
 mod restart;
 mod targeted;
 
@@ -98,7 +99,11 @@ const DEAD_FOR: Nanos = 300_000_000;
 const ROLL_BACK_AFTER: Nanos = 6_000_000_000;
 
 impl Chaos {
-    pub(crate) fn new(plan: &Plan) -> Self {
+    pub(crate) fn new(cluster: &Cluster) -> Self {
+        let plan = cluster.plan();
+        if plan.has_damage() {
+            cluster.watch_repairs();
+        }
         let mut chaos = Self {
             steps: BinaryHeap::new(),
             count: 0,
@@ -229,6 +234,7 @@ impl Chaos {
                 let problem = format!("{}: halted: {halt}", member_id(m));
                 cluster.sim.oracle(|oracle| oracle.fail("HALT", problem));
             }
+            damage::check_survived(cluster, m);
             let failed = state.halted.is_some() || state.unrecoverable.is_some();
             if failed && !state.lost {
                 // After a failed sync, only a reboot shows which data is durable.
@@ -286,6 +292,9 @@ impl Chaos {
             Fault::Upgrade(m, format, downtime) => self.upgrade(cluster, *m, *format, *downtime),
             Fault::Downgrade(m, downtime) => return self.downgrade(cluster, *m, *downtime),
             Fault::Finalize(m, timeout) => cluster.finalize(*m, *timeout),
+            Fault::Integrity(target, step) => {
+                return find(cluster, *target).is_some_and(|m| damage::begin(cluster, m, *step));
+            }
             Fault::RollingRestart(restart) => self.begin_rollout(now, restart),
             Fault::Crash(target, _)
             | Fault::Shutdown(target, _)
@@ -304,9 +313,7 @@ impl Chaos {
             | Fault::StoreWriteFails(target)
             | Fault::StoreSyncFails(target)
             | Fault::Unreadable(target, _) => {
-                let Some(m) = find(cluster, *target) else {
-                    return false;
-                };
+                let Some(m) = find(cluster, *target) else { return false };
                 self.begin_at(cluster, now, fault, m);
             }
         }
@@ -387,6 +394,7 @@ impl Chaos {
             | Fault::Upgrade(..)
             | Fault::Downgrade(..)
             | Fault::Finalize(..)
+            | Fault::Integrity(..)
             | Fault::RollingRestart(_)
             | Fault::Lose(..) => unreachable!("this fault does not target a single machine"),
         }
@@ -513,6 +521,9 @@ fn waits(cluster: &Cluster, fault: &Fault) -> bool {
     if let Fault::Seek(scenario, _) = fault {
         return !targeted::is_there(cluster, *scenario);
     }
+    if let Fault::Integrity(target, Integrity::Damage(group, Extent::LaterEpoch)) = fault {
+        return find(cluster, *target).is_none_or(|m| !damage::has_later_epoch(cluster, m, *group));
+    }
     let (Fault::Crash(target, _)
     | Fault::PowerCut(target, _)
     | Fault::Isolate(target, _)
@@ -521,7 +532,11 @@ fn waits(cluster: &Cluster, fault: &Fault) -> bool {
         return false;
     };
     let waits = match target {
-        Target::Sender | Target::Receiver | Target::Candidate | Target::Party(..) => true,
+        Target::Sender
+        | Target::Receiver
+        | Target::Candidate
+        | Target::Party(..)
+        | Target::Damaged => true,
         Target::Proposer | Target::Founder => !cluster.sim.oracle(|oracle| oracle.is_born()),
         Target::Machine(_) | Target::Leader(_) => false,
     };
@@ -538,6 +553,9 @@ fn find(cluster: &Cluster, target: Target) -> Option<usize> {
         }
         Target::Sender => cluster.sim.tracker(|tracker| tracker.sender())?,
         Target::Receiver => cluster.sim.tracker(|tracker| tracker.receiver())?,
+        Target::Damaged => cluster.sim.machines.iter().position(|machine| {
+            machine.inbox.is_up() && !lock(&machine.state).repairs.damaged.is_empty()
+        })?,
         Target::Candidate => cluster.sim.tracker(|tracker| tracker.candidate())?,
         Target::Proposer => cluster.sim.oracle(|oracle| oracle.proposer())?,
         Target::Founder => cluster.sim.oracle(|oracle| oracle.founder())?,

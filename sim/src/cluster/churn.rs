@@ -16,6 +16,14 @@ use crate::world::inbox::Delivery;
 use crate::world::net;
 
 impl Cluster {
+    /// Asks a member (counted from 1) to leave. The plan must allow membership changes.
+    pub fn leave(&self, member: usize) {
+        let machine = &self.sim.machines[member - 1];
+        lock(&machine.state).leaving = true;
+        self.sim.oracle(|oracle| oracle.on_leave_asked(member - 1));
+        machine.inbox.push(Delivery::Leave { force: false });
+    }
+
     /// True when every initial member has at some point learned that the cluster exists.
     pub(crate) fn is_founded(&mut self) -> bool {
         let founders = &self.sim.machines[..self.plan.begin()];

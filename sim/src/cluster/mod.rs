@@ -1,5 +1,10 @@
 //! The test API for a whole cluster: methods to inject faults, make client calls, and wait with a
 //! timeout.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `churn` | the current members, and whether the cluster has converged |
+//! | `repair` | damage, repairs and comparisons |
 
 use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
@@ -34,6 +39,7 @@ use crate::world::wal::recover_disk;
 use crate::world::{Sim, member_id, process};
 
 mod churn;
+mod repair;
 
 /// A simulated cluster that a test controls. The public methods number machines from 1, like member
 /// ids.
@@ -340,6 +346,7 @@ impl Cluster {
         {
             let state = &mut *lock(&machine.state);
             (state.starting, state.is_stopping, state.has_exited) = (false, false, false);
+            state.repairs.requested.clear();
         }
         self.handle.kill(*machine.node.get().expect("the node is set when the machine is created"));
         let how = match (power, state.has_exited) {

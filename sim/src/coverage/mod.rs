@@ -278,6 +278,7 @@ impl CoverageTracker {
             | Message::Remove { .. }
             | Message::Disk { .. }
             | Message::Health(_)
+            | Message::Comparison(_)
             | Message::DiskFull { .. }
             | Message::Receiving { .. }
             | Message::Ping
@@ -321,6 +322,7 @@ impl CoverageTracker {
                 reached.add_if(CoveragePoint::TransferLost, before == Some(term));
             }
             Body::ReadIndex { .. } => reached.add(CoveragePoint::FollowerRead),
+            Body::NeedSnapshot { .. } => reached.add(CoveragePoint::RefillRequested),
             Body::ProbeResponse { probe, received, .. } => {
                 reached.add_if(CoveragePoint::ChunkMissing, *received < probe.sent);
             }
@@ -448,6 +450,10 @@ impl CoverageTracker {
             | StoreTask::CloseWatch { .. }
             | StoreTask::WakePolls
             | StoreTask::Probe
+            | StoreTask::Contain { .. }
+            | StoreTask::MarkDamaged { .. }
+            | StoreTask::Hash { .. }
+            | StoreTask::Unpin { .. }
             | StoreTask::Spool { .. }
             | StoreTask::CloseLocked { .. }
             | StoreTask::CancelRead { .. }
@@ -484,6 +490,18 @@ impl CoverageTracker {
                 self.reached.add_if(CoveragePoint::SnapshotInSplit, split());
             }
             StoreDone::Spooled { .. } => self.reached.add(CoveragePoint::Spooled),
+            StoreDone::Flaws(flaws) => {
+                let spans = flaws.iter().any(|flaw| flaw.groups.len() > 1);
+                self.reached.add_if(CoveragePoint::DamageSpansGroups, spans);
+            }
+            StoreDone::Damaged { group } => {
+                self.reached.add_if(CoveragePoint::RegistryDamaged, *group == GroupId::DIRECTORY)
+            }
+            StoreDone::ReadFailed { .. } => self.reached.add(CoveragePoint::ReadMetDamage),
+            StoreDone::LoadFailed { .. } => self.reached.add(CoveragePoint::SnapshotMetDamage),
+            StoreDone::SpoolRead { blocks, .. } if blocks.is_empty() => {
+                self.reached.add(CoveragePoint::SpoolDamaged)
+            }
             StoreDone::SpoolRead { .. } => self.reached.add(CoveragePoint::SpoolRead),
             StoreDone::Locked { .. } => self.reached.add(CoveragePoint::ReadLocked),
             StoreDone::Deferred { .. } => self.reached.add(CoveragePoint::ReadDeferred),
@@ -498,6 +516,7 @@ impl CoverageTracker {
             | StoreDone::Unfinished
             | StoreDone::PollsHeld
             | StoreDone::Probed
+            | StoreDone::Hashed { .. }
             | StoreDone::Applied { .. }
             | StoreDone::Persisted { .. }
             | StoreDone::Loaded { .. }

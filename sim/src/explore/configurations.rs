@@ -2,6 +2,8 @@
 //! `cargo run --release -p sim --bin explore` searches all of them, and a test searches the quick
 //! ones.
 
+use std::time::Duration;
+
 use super::{Bounds, Start, Times};
 
 /// Bounds with a name.
@@ -20,15 +22,20 @@ pub struct Configuration {
 /// All configurations.
 #[must_use]
 pub fn configurations() -> Vec<Configuration> {
-    let times = Times { timeouts: 2, ..Times::CALM };
     let fresh = Bounds {
         start: vec![Start { term: 0, log: vec![] }; 3],
         term: 2,
         in_flight: 3,
         unstored: 2,
         append_entries: 1024,
-        times,
+        timeout: Duration::ZERO,
+        times: Times { timeouts: 2, ..Times::CALM },
     };
+    [with_sound_stores(fresh.clone()), with_damage(&fresh)].concat()
+}
+
+fn with_sound_stores(fresh: Bounds) -> Vec<Configuration> {
+    let times = fresh.times;
     // Figure 3.7(b) of Ongaro's dissertation, without the two servers that only follow. The first
     // replica has an entry of term 2, the third has an entry of term 3, and both replicas were
     // leaders.
@@ -89,6 +96,38 @@ pub fn configurations() -> Vec<Configuration> {
                 append_entries: 1,
                 ..with(&fresh, Times { timeouts: 1, proposals: 2, repeats: 1, ..times })
             },
+        ),
+    ]
+}
+
+fn with_damage(fresh: &Bounds) -> Vec<Configuration> {
+    let times = Times { timeouts: 1, damages: 1, ..Times::CALM };
+    let named = |name, about, quick, timeout, times| {
+        let bounds = Bounds { in_flight: 2, timeout, times, ..fresh.clone() };
+        Configuration { name, about, quick, bounds }
+    };
+    let (none, second) = (Duration::ZERO, Duration::from_secs(1));
+    vec![
+        named(
+            "refill",
+            "a damaged replica, a power cut",
+            true,
+            second,
+            Times { crashes: 1, ..times },
+        ),
+        named(
+            "refills",
+            "two damaged replicas, an entry, a duplicated message",
+            false,
+            second,
+            Times { damages: 2, proposals: 1, repeats: 1, ..times },
+        ),
+        named(
+            "damaged-elections",
+            "a damaged replica, two terms, an entry, a power cut",
+            false,
+            none,
+            Times { timeouts: 2, proposals: 1, crashes: 1, ..times },
         ),
     ]
 }

@@ -9,7 +9,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ring_core::ids::{Epoch, GroupId, LogIndex, LogSeq, MemberId, ReplicaId, Term};
+use ring_core::ids::{Epoch, GroupId, LogIndex, LogSeq, MemberId, ReplicaId, SnapshotId, Term};
 use ring_core::raft::message::{Body, Entry, EntryBody, Membership, Message, Replica};
 use ring_core::raft::{Durable, Effects, Raft, Settings};
 use ring_core::rng::Rng;
@@ -17,11 +17,17 @@ use ring_core::store::StoreState;
 use ring_core::time::Instant;
 use ring_core::wal::record::Record;
 
+use super::Bounds;
+
+mod refill;
+
 /// One replica of the group, with its durable state.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Member {
     raft: Raft,
-    append_entries: usize,
+    tuning: Tuning,
+    /// Stays zero if timeouts have no length, so that no states differ by time alone.
+    now: Instant,
     disk: Disk,
     /// The WAL batches that are written but not yet durable, oldest first and numbered from 1.
     unstored: VecDeque<Vec<Record>>,
@@ -30,6 +36,20 @@ pub(super) struct Member {
     /// The store's state at its last sync, and its state after each entry applied since that sync.
     /// After a power cut, the store is in one of these states.
     applied: Vec<StoreState>,
+    /// Whether the store has lost its state, which no restart undoes.
+    is_damaged: bool,
+    /// In each process, a damaged replica requests one refill and begins one handover.
+    may_request: bool,
+    may_hand_over: bool,
+    /// The received snapshots that the store has not installed.
+    installs: VecDeque<(SnapshotId, Bytes)>,
+}
+
+/// The settings that differ between searches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Tuning {
+    append_entries: usize,
+    timeout: Duration,
 }
 
 /// The state that results from replaying the WAL records on a disk: a simple model of recovery.
@@ -69,6 +89,12 @@ pub(super) enum Input {
     Read(u8),
     /// A leadership transfer to this replica is requested.
     Transfer(ReplicaId),
+    /// The store loses its state. With `compacts`, the applied entries were compacted just before.
+    Damage { compacts: bool },
+    /// A damaged replica's heartbeat timer fires.
+    Tick,
+    /// The store installs a snapshot.
+    Install,
 }
 
 /// The outputs of a step.
@@ -89,9 +115,6 @@ pub struct Start {
 }
 
 const GROUP: GroupId = GroupId(1);
-/// The constant time of every replica's clock. With timeouts of zero length, a deadline is due
-/// whenever the search chooses, and no states differ by time alone.
-const NOW: Instant = Instant(0);
 
 impl Member {
     /// A replica that was just started on its disk.
@@ -99,8 +122,9 @@ impl Member {
         id: ReplicaId,
         start: &Start,
         membership: &Membership,
-        append_entries: usize,
+        bounds: &Bounds,
     ) -> Self {
+        let tuning = Tuning { append_entries: bounds.append_entries, timeout: bounds.timeout };
         let entry = |(index, &term)| {
             let data = Bytes::copy_from_slice(&u64::to_be_bytes(term));
             let body = EntryBody::Data(data);
@@ -124,10 +148,22 @@ impl Member {
             version: 1,
         };
         let mut fx = Effects::default();
-        let raft = restart((id, append_entries), &disk, &store, &mut fx);
+        let raft = restart((id, tuning), &disk, &store, &mut fx);
         assert_eq!(fx, Effects::default(), "the store is not ahead of the log");
         let (unstored, held) = (VecDeque::new(), Vec::new());
-        Self { append_entries, raft, disk, unstored, held, applied: vec![store] }
+        Self {
+            raft,
+            tuning,
+            now: tuning.ready_at(),
+            disk,
+            unstored,
+            held,
+            applied: vec![store],
+            is_damaged: false,
+            may_request: false,
+            may_hand_over: false,
+            installs: VecDeque::new(),
+        }
     }
 
     /// The replica after an input, and its outputs. `None` if the input is not possible.
@@ -154,15 +190,18 @@ impl Member {
         let before = (self.raft.term(), self.raft.commit());
         match input {
             Input::Deliver(message) => {
-                self.raft.on_message(NOW, MemberId(message.from.0), message.clone(), &mut fx);
+                self.raft.on_message(self.now, MemberId(message.from.0), message.clone(), &mut fx);
             }
-            Input::Timeout => self.raft.on_wakeup(NOW, &mut fx),
-            Input::Beat => self.raft.on_beat_due(NOW, &mut fx),
+            Input::Timeout => {
+                self.now = self.now + self.tuning.timeout;
+                self.raft.on_wakeup(self.now, &mut fx);
+            }
+            Input::Beat => self.raft.on_beat_due(self.now, &mut fx),
             Input::Stored => {
                 let Some(records) = self.unstored.pop_front() else { return Ok(None) };
                 self.disk.replay(records);
                 self.release(&mut sent)?;
-                self.raft.on_stored(NOW, LogSeq(1), &mut fx);
+                self.raft.on_stored(self.now, LogSeq(1), &mut fx);
                 self.raft.renumber_batches(1);
             }
             Input::Crash { stored, applied } => self.crash(*stored, *applied, &mut fx),
@@ -174,12 +213,24 @@ impl Member {
             }
             Input::Read(number) => self.raft.read_index(u64::from(*number), &mut fx),
             Input::Transfer(to) => {
-                if self.raft.transfer(NOW, *to, &mut fx).is_err() {
+                if self.raft.transfer(self.now, *to, &mut fx).is_err() {
                     return Ok(None);
                 }
             }
+            Input::Damage { compacts } => {
+                if !self.damage(*compacts, &mut fx) {
+                    return Ok(None);
+                }
+            }
+            Input::Tick => {
+                if !self.tick(&mut fx) {
+                    return Ok(None);
+                }
+            }
+            Input::Install => self.install(&mut fx)?,
         }
         self.raft.flush(&mut fx);
+        self.load_snapshots(&mut fx)?;
         self.absorb(fx, &mut sent)?;
         self.hand_over()?;
         self.raft.check();
@@ -213,10 +264,7 @@ impl Member {
         if !fx.faults.is_empty() {
             return Err(format!("{} accuses a correct peer: {:?}", self.raft.id(), fx.faults));
         }
-        assert!(
-            fx.loads.is_empty() && fx.installs.is_empty(),
-            "the model checker never compacts a log"
-        );
+        self.installs.extend(fx.installs.into_iter().map(|install| (install.id, install.data)));
         Ok(())
     }
 
@@ -236,6 +284,9 @@ impl Member {
     /// Checks the invariant ONCE: entries are applied consecutively.
     fn hand_over(&mut self) -> Result<(), String> {
         for entry in self.raft.take_committed(usize::MAX) {
+            if self.is_damaged {
+                return Err(format!("REFILL: a damaged replica applies {entry:?}"));
+            }
             let mut store = self.store().clone();
             if entry.index != store.index.next() || entry.term < store.term {
                 return Err(format!("ONCE: {entry:?} is applied after {}", store.index));
@@ -259,7 +310,16 @@ impl Member {
         }
         self.held.clear();
         self.applied.truncate(1 + applied);
-        self.raft = restart((self.id(), self.append_entries), &self.disk, self.store(), fx);
+        self.installs.clear();
+        self.now = self.tuning.ready_at();
+        if self.is_damaged {
+            let Held { cut_index: index, cut_term: term, .. } = self.disk.log;
+            self.applied = vec![StoreState { index, term, ..self.store().clone() }];
+        }
+        self.raft = restart((self.id(), self.tuning), &self.disk, self.store(), fx);
+        if self.is_damaged {
+            self.become_damaged(fx);
+        }
     }
 
     /// Checks the invariant `PROMISE`: an outgoing message must remain true if this member loses
@@ -288,6 +348,7 @@ impl Member {
             | Body::SnapshotNext { .. }
             | Body::SnapshotProbe { .. }
             | Body::ProbeResponse { .. }
+            | Body::NeedSnapshot { .. }
             | Body::TimeoutNow
             | Body::ReadIndex { .. }
             | Body::ReadIndexAnswer { .. } => return Ok(()),
@@ -327,6 +388,14 @@ impl Member {
         self.raft.is_leader()
     }
 
+    pub(super) fn is_damaged(&self) -> bool {
+        self.is_damaged
+    }
+
+    pub(super) fn is_installing(&self) -> bool {
+        !self.installs.is_empty()
+    }
+
     pub(super) fn disk(&self) -> &Disk {
         &self.disk
     }
@@ -350,6 +419,13 @@ impl Member {
     /// The number of applied entries that the store can lose in a power cut.
     pub(super) fn unsynced(&self) -> usize {
         self.applied.len() - 1
+    }
+}
+
+impl Tuning {
+    /// A time at which a replica that started at zero may vote.
+    fn ready_at(self) -> Instant {
+        Instant(0) + self.timeout * 4
     }
 }
 
@@ -410,7 +486,7 @@ impl Held {
 }
 
 fn restart(
-    (id, append_entries): (ReplicaId, usize),
+    (id, tuning): (ReplicaId, Tuning),
     disk: &Disk,
     store: &StoreState,
     fx: &mut Effects,
@@ -424,13 +500,13 @@ fn restart(
         membership: disk.log.membership.clone(),
         entries: disk.log.entries.clone(),
     };
-    Raft::new((GROUP, id), settings(append_entries), durable, store, Rng::new(0), NOW, fx)
+    Raft::new((GROUP, id), settings(tuning), durable, store, Rng::new(0), Instant(0), fx)
 }
 
-fn settings(append_entries: usize) -> Settings {
+fn settings(Tuning { append_entries, timeout }: Tuning) -> Settings {
     Settings {
-        election_min: Duration::ZERO,
-        election_max: Duration::ZERO,
+        election_min: timeout,
+        election_max: timeout,
         append_bytes: 1 << 20,
         append_entries,
         appends_in_flight: 4,

@@ -5,6 +5,7 @@
 //! | `mod.rs` | bounds and report |
 //! | `search.rs` | what can happen in a state, and the search |
 //! | `member.rs` | one replica with its disk and store, and what a step of it does |
+//! | `member/refill.rs` | its damage and its snapshots |
 //! | `invariants.rs` | what must hold in every state |
 //! | `table.rs` | interning of values as numeric ids |
 //! | `configurations.rs` | the bounds that are searched |
@@ -16,6 +17,7 @@
 //! - A timeout fires.
 //! - The power fails, and any prefix of the unsynced data survives.
 //! - A replica gets a read.
+//! - A store loses its state, or installs a snapshot. A damaged replica seeks its refill.
 //! - A leader sends heartbeats, or gets a proposal or a leadership transfer.
 //!
 //! The search is breadth-first, so it finds a shortest path to a violation.
@@ -27,7 +29,7 @@
 //! - *Timeouts have zero length*: every deadline is always due, and the search chooses when it
 //!   fires. A replica therefore never assumes a live leader, and considers vote and pre-vote
 //!   requests that it would otherwise refuse. The search still covers those refusals, because they
-//!   have the same effect as a lost request.
+//!   have the same effect as a lost request. [`Bounds::timeout`] lifts this reduction.
 //! - *A lost message is one that stays in flight forever.* At most [`Bounds::in_flight`] messages
 //!   are in flight. When a step exceeds that limit, each way to drop the surplus is a separate
 //!   state. Equal messages count as one.
@@ -63,6 +65,9 @@ pub struct Bounds {
     pub unstored: usize,
     /// Maximum entries in one append.
     pub append_entries: usize,
+    /// The election timeout. Unless it is zero, each replica has a clock that only its own
+    /// timeouts advance. A leader then has recent contact with its followers, as a handover needs.
+    pub timeout: Duration,
     /// How often each event may happen on one path.
     pub times: Times,
 }
@@ -85,6 +90,8 @@ pub struct Times {
     pub reads: u8,
     /// Leadership transfers.
     pub transfers: u8,
+    /// Stores that lose their state.
+    pub damages: u8,
 }
 
 impl Times {
@@ -100,10 +107,12 @@ impl Times {
         proposals: 0,
         reads: 0,
         transfers: 0,
+        damages: 0,
     };
 
     fn pack(self) -> u32 {
         let all = [
+            self.damages,
             self.timeouts,
             self.crashes,
             self.repeats,
@@ -118,6 +127,7 @@ impl Times {
     fn unpack(packed: u32) -> Self {
         let nibble = |place: u32| u8::try_from(packed >> (4 * place) & 15).expect("four bits");
         Self {
+            damages: nibble(7),
             timeouts: nibble(6),
             crashes: nibble(5),
             repeats: nibble(4),
@@ -142,6 +152,10 @@ pub struct Report {
     pub members: usize,
     /// Distinct pairs of replica state and input, which is how often the real code ran.
     pub runs: usize,
+    /// Steps that completed a refill.
+    pub refills: u64,
+    /// Steps in which a damaged leader yielded to the successor that it had chosen.
+    pub handovers: u64,
     /// Wall time.
     pub took: Duration,
     /// Whether every state within the bounds was visited.
@@ -177,6 +191,9 @@ impl fmt::Display for Report {
             self.runs,
             self.took.as_secs_f64()
         )?;
+        if self.refills > 0 {
+            write!(f, "; {} refills, {} handovers", self.refills, self.handovers)?;
+        }
         let Some(broken) = &self.broken else { return Ok(()) };
         for (number, step) in (1..).zip(&broken.steps) {
             write!(f, "\n{number:>4}  {step}")?;
@@ -214,6 +231,8 @@ pub fn explore(
         depth,
         members: search.members(),
         runs: search.runs(),
+        refills: search.refills,
+        handovers: search.handovers,
         took: begin.elapsed(),
         complete: broken.is_none() && search.next.is_empty(),
         broken,

@@ -77,6 +77,8 @@ struct Known {
     disk_term: u64,
     unstored: usize,
     unsynced: usize,
+    is_damaged: bool,
+    is_installing: bool,
 }
 
 /// Cached properties of a message.
@@ -113,6 +115,8 @@ pub(super) struct Search<'a> {
     ways: Vec<Way>,
     pub(super) next: Frontier,
     pub(super) transitions: u64,
+    pub(super) refills: u64,
+    pub(super) handovers: u64,
 }
 
 impl<'a> Search<'a> {
@@ -135,16 +139,13 @@ impl<'a> Search<'a> {
             ways: Vec::new(),
             next: Frontier::default(),
             transitions: 0,
+            refills: 0,
+            handovers: 0,
         };
         let membership = member::membership(bounds.start.len());
         let mut members = Vec::new();
         for (replica, start) in membership.voters.iter().zip(&bounds.start) {
-            members.push(search.member(Member::new(
-                replica.id,
-                start,
-                &membership,
-                bounds.append_entries,
-            )));
+            members.push(search.member(Member::new(replica.id, start, &membership, bounds)));
         }
         let past = search.pasts.number(Past::default());
         let (left, messages) = (bounds.times.pack(), Vec::new());
@@ -223,6 +224,17 @@ impl<'a> Search<'a> {
             if let Some(reads) = less(left.reads) {
                 offer(Input::Read(left.reads), Times { reads, ..left });
             }
+            if let Some(damages) = less(left.damages) {
+                for compacts in [false, true] {
+                    offer(Input::Damage { compacts }, Times { damages, ..left });
+                }
+            }
+            if known.is_damaged {
+                offer(Input::Tick, left);
+            }
+            if known.is_installing {
+                offer(Input::Install, left);
+            }
             if !known.leads {
                 continue;
             }
@@ -261,6 +273,9 @@ impl<'a> Search<'a> {
         if known.term > self.bounds.term || known.unstored > self.bounds.unstored {
             return Ok(());
         }
+        let was = self.known[place(before)];
+        self.refills += u64::from(was.is_damaged && !known.is_damaged);
+        self.handovers += u64::from(was.is_damaged && was.leads && self.is_transfer_vote(action));
         let mut after = state.clone();
         after.left = left;
         after.members[action.at] = outcome.member;
@@ -278,6 +293,11 @@ impl<'a> Search<'a> {
         let way = Way { from: number, at, repeated: action.repeated, input: action.input };
         self.lose(&messages, &mut after, way);
         Ok(())
+    }
+
+    fn is_transfer_vote(&self, action: &Action) -> bool {
+        let body = action.message.map(|message| &self.messages.thing(message).body);
+        matches!(body, Some(Body::Vote { transfer: true, .. }))
     }
 
     /// Visits the state with these messages in flight. If the messages exceed the limit, visits one
@@ -353,6 +373,8 @@ impl<'a> Search<'a> {
             disk_term: disk.term.0,
             unstored: member.unstored(),
             unsynced: member.unsynced(),
+            is_damaged: member.is_damaged(),
+            is_installing: member.is_installing(),
         };
         let number = self.members.number(member);
         if place(number) == self.known.len() {
@@ -471,6 +493,9 @@ impl<'a> Search<'a> {
             other @ (Input::Timeout
             | Input::Beat
             | Input::Stored
+            | Input::Damage { .. }
+            | Input::Tick
+            | Input::Install
             | Input::Crash { .. }
             | Input::Propose(_)
             | Input::Read(_)
@@ -529,6 +554,7 @@ fn dead_after(message: &Message) -> Option<u64> {
         | Body::BeatAnswer(_)
         | Body::SnapshotNext { .. }
         | Body::ProbeResponse { .. }
+        | Body::NeedSnapshot { .. }
         | Body::TimeoutNow => Some(message.term.0),
         Body::PreVote { .. }
         | Body::Vote { .. }

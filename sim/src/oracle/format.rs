@@ -117,8 +117,10 @@ impl Oracle {
             if let Message::Finalize(_)
             | Message::FinalizeResponse(_)
             | Message::Health(_)
+            | Message::Comparison(_)
             | Message::Raft(RaftMessage {
-                body: Body::SnapshotProbe { .. } | Body::ProbeResponse { .. },
+                body:
+                    Body::SnapshotProbe { .. } | Body::ProbeResponse { .. } | Body::NeedSnapshot { .. },
                 ..
             }) = message.inner()
             {

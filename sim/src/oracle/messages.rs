@@ -64,6 +64,7 @@ impl Oracle {
             | Message::RemovalRefused { .. }
             | Message::Disk { .. }
             | Message::Health(_)
+            | Message::Comparison(_)
             | Message::DiskFull { .. }
             | Message::Receiving { .. }
             | Message::Ping
@@ -99,6 +100,13 @@ impl Oracle {
                 self.on_vote(member, group, term, to)
             }
             Body::Accepted { index } => self.on_accepted(member, group, term, *index),
+            Body::NeedSnapshot { index, .. } => {
+                if *index > self.applied(group) {
+                    let problem = format!("{} takes {group} {index} as committed", name(member));
+                    self.fail("REPAIR", problem);
+                }
+                false
+            }
             Body::ReadIndex { read } => {
                 let applied = self.applied(group);
                 self.groups.entry(group).or_default().asked.insert((from, *read), applied);

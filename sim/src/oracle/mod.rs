@@ -20,7 +20,9 @@
 //!   requested.
 //! - CONFIG: every majority of a membership intersects every majority of its predecessor in the
 //!   log. A replica uses the last membership in its log.
-//! - HASH: states with equal applied index have equal digests.
+//! - HASH: states with equal applied index have equal digests, and equal hashes of their rows.
+//! - REPAIR: damage halts no member, and a damaged replica applies, compacts and serves nothing.
+//!   See `world/process/repair.rs`.
 //! - ONCE: entries are passed to the store and applied in order, each once, starting from the
 //!   store's position. No entry is applied to a state that a complete snapshot is about to replace.
 //! - ORDER, TABLE, READY, R22: the groups carry out the membership changes requested by the
@@ -99,6 +101,7 @@ use std::fmt;
 use ring_core::ids::{GroupId, LogIndex, LogSeq, MemberId, ReplicaId, Term, len_u64, len_usize};
 use ring_core::raft::message::Membership;
 use ring_core::registry::genesis::Genesis;
+use ring_core::shard::RowHashes;
 
 mod answers;
 mod backup;
@@ -189,6 +192,7 @@ pub struct Oracle {
     former: BTreeMap<GroupId, model::Shard>,
     /// The last durable logs of removed replicas. Their earlier acknowledgements still count.
     buried: BTreeMap<(GroupId, ReplicaId), LogMirror>,
+    may_diverge: bool,
     violation: Option<Violation>,
     promises: u64,
     messages: u64,
@@ -201,6 +205,8 @@ struct GroupFacts {
     ledger: Vec<(Term, u64)>,
     /// By index: the digest of the state, and the member that first reported it.
     digests: BTreeMap<LogIndex, (u64, usize)>,
+    /// The same for the hashes of a comparison.
+    row_hashes: BTreeMap<LogIndex, (RowHashes, usize)>,
     /// By index and term: the hash of the entry and the term of the preceding entry.
     entries: BTreeMap<(LogIndex, Term), (u64, Term)>,
     /// By index and term: the memberships that any log holds or held. Index 0 has the membership of

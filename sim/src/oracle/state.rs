@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ring_core::ids::{GroupId, LogIndex, ReplicaId, len_u64, len_usize};
 use ring_core::raft::message::{Entry, EntryBody, Replica};
+use ring_core::shard::HashProgress;
 use ring_core::shard::task::{StoreDone, StoreTask};
 use ring_core::store::StoreState;
 
@@ -14,6 +15,14 @@ use crate::world::trace::Hash64;
 
 impl Oracle {
     pub(super) fn on_store_found(&mut self, member: usize, state: &StoreState) {
+        if state.is_damaged() {
+            let facts = &mut self.members[member];
+            let cut = facts.durable.get(&state.group).map_or(LogIndex(0), |mirror| mirror.cut);
+            let progress =
+                Progress { handed: cut, done: cut, persisted: cut, ..Progress::default() };
+            facts.progress.insert(state.group, progress);
+            return;
+        }
         let applied = self.applied(state.group);
         let progress = self.members[member].progress.entry(state.group).or_default();
         let problem = if state.index < progress.persisted {
@@ -67,6 +76,10 @@ impl Oracle {
             | StoreTask::CloseWatch { .. }
             | StoreTask::WakePolls
             | StoreTask::Probe
+            | StoreTask::Contain { .. }
+            | StoreTask::MarkDamaged { .. }
+            | StoreTask::Hash { .. }
+            | StoreTask::Unpin { .. }
             | StoreTask::Spool { .. }
             | StoreTask::CloseLocked { .. }
             | StoreTask::CancelRead { .. }
@@ -232,25 +245,9 @@ impl Oracle {
                     progress.persisted = progress.persisted.max(state.index);
                 }
             }
-            StoreDone::Installed { state, .. } => {
-                let progress = self.members[member].progress.entry(state.group).or_default();
-                if state.index < progress.done {
-                    let problem = format!(
-                        "{}: {}: a snapshot at {} replaces {}, which is applied",
-                        name(member),
-                        state.group,
-                        state.index,
-                        progress.done
-                    );
-                    return self.fail("ONCE", problem);
-                }
-                *progress = Progress {
-                    handed: state.index,
-                    done: state.index,
-                    persisted: state.index,
-                    ..Progress::default()
-                };
-                self.on_digest(member, state.group, state.index, state.digest);
+            StoreDone::Installed { state, .. } => self.on_installed(member, state),
+            StoreDone::Hashed { group, index, progress } => {
+                self.on_hashed(member, (*group, *index), progress)
             }
             StoreDone::Read { .. }
             | StoreDone::Locked { .. }
@@ -260,12 +257,59 @@ impl Oracle {
             | StoreDone::Unfinished
             | StoreDone::PollsHeld
             | StoreDone::Probed
+            | StoreDone::Flaws(_)
+            | StoreDone::Damaged { .. }
+            | StoreDone::ReadFailed { .. }
+            | StoreDone::LoadFailed { .. }
             | StoreDone::Spooled { .. }
             | StoreDone::SpoolRead { .. }
             | StoreDone::Loaded { .. }
             | StoreDone::Staged { .. }
             | StoreDone::InstallRefused { .. }
             | StoreDone::Failed { .. } => {}
+        }
+    }
+
+    fn on_installed(&mut self, member: usize, state: &StoreState) {
+        let progress = self.members[member].progress.entry(state.group).or_default();
+        if state.index < progress.done {
+            let problem = format!(
+                "{}: {}: a snapshot at {} replaces {}, which is applied",
+                name(member),
+                state.group,
+                state.index,
+                progress.done
+            );
+            return self.fail("ONCE", problem);
+        }
+        *progress = Progress {
+            handed: state.index,
+            done: state.index,
+            persisted: state.index,
+            ..Progress::default()
+        };
+        self.on_digest(member, state.group, state.index, state.digest);
+    }
+
+    /// Allows the rows of replicas to differ, because a test has changed some.
+    pub(crate) fn expect_divergence(&mut self) {
+        self.may_diverge = true;
+    }
+
+    /// Unlike a leader, this needs no confirmation, which would hide a transient difference.
+    fn on_hashed(
+        &mut self,
+        member: usize,
+        (group, index): (GroupId, LogIndex),
+        progress: &HashProgress,
+    ) {
+        let HashProgress::Done(hashes) = progress else { return };
+        let facts = self.groups.entry(group).or_default();
+        let (known, first) = facts.row_hashes.entry(index).or_insert((hashes.clone(), member));
+        if known != hashes && !self.may_diverge {
+            let (one, other) = (name(member), name(*first));
+            let problem = format!("{group} {index}: {one} has {hashes:x?}, but {other} {known:x?}");
+            self.fail("HASH", problem);
         }
     }
 

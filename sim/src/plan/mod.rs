@@ -25,6 +25,7 @@ use crate::world::release::Releases;
 mod backup;
 mod bootstrap;
 mod churn;
+mod damage;
 mod drops;
 mod faults;
 mod jobs;
@@ -46,6 +47,7 @@ mod transaction;
 
 pub use bootstrap::Birth;
 pub use churn::{Change, Name};
+pub use damage::Integrity;
 pub use jobs::JobLoad;
 pub use restart::RollingRestart;
 pub use targeted::Scenario;
@@ -217,6 +219,8 @@ pub enum Target {
     Founder,
     /// A party to a transaction in this phase. The fault waits until such a party exists.
     Party(Party, Phase),
+    /// A member with a damaged replica. The fault waits until such a member exists.
+    Damaged,
 }
 
 /// A fault and its duration.
@@ -293,6 +297,8 @@ pub enum Fault {
     Finalize(usize, Nanos),
     /// Members restart one by one.
     RollingRestart(RollingRestart),
+    /// A store is damaged, checked or repaired.
+    Integrity(Target, Integrity),
 }
 
 /// How a disk is lost.

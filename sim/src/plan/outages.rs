@@ -139,6 +139,7 @@ impl Outages {
             | Fault::Drop(..)
             | Fault::Reset(..)
             | Fault::Finalize(..)
+            | Fault::Integrity(..)
             | Fault::Slow(..)
             | Fault::Hang(..)
             | Fault::Shortage(..)
@@ -220,6 +221,7 @@ fn known(target: Target) -> Takes {
         Target::Leader(_)
         | Target::Sender
         | Target::Receiver
+        | Target::Damaged
         | Target::Candidate
         | Target::Proposer
         | Target::Founder

@@ -73,7 +73,7 @@ fn removals(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
 }
 
 /// Another program takes most of the free space of one disk, or of several at once.
-fn shortages(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
+pub(super) fn shortages(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let mut faults = Vec::new();
     let mut at = 2 * SECOND + rng.below(4 * SECOND);
     while at < nanos(plan.chaos) {

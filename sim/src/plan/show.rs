@@ -138,6 +138,7 @@ impl fmt::Display for Target {
             Self::Leader(group) => write!(f, "leader of {group}"),
             Self::Sender => write!(f, "sender of a snapshot"),
             Self::Receiver => write!(f, "receiver of a snapshot"),
+            Self::Damaged => write!(f, "member with a damaged replica"),
             Self::Candidate => write!(f, "candidate"),
             Self::Proposer => write!(f, "proposer of the cluster"),
             Self::Founder => write!(f, "holder of a bootstrap proposal"),
@@ -215,6 +216,7 @@ impl fmt::Display for Fault {
             }
             Self::Downgrade(m, long) => write!(f, "downgrade n{}, down for {}", m + 1, s(long)),
             Self::Finalize(m, long) => write!(f, "n{} finalizes within {}", m + 1, s(long)),
+            Self::Integrity(target, step) => write!(f, "{step} on {target}"),
             Self::RollingRestart(restart) => restart.fmt(f),
             Self::Churn(change) => change.fmt(f),
             Self::Seek(scenario, long) => write!(f, "{scenario}, for {}", s(long)),

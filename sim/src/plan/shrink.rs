@@ -328,6 +328,7 @@ impl Fault {
             Self::RollingRestart(restart) => Some(&mut restart.downtime),
             Self::Churn(change) => change.long(),
             Self::Reset(..)
+            | Self::Integrity(..)
             | Self::SyncFails(_)
             | Self::WriteFails(_)
             | Self::StoreWriteFails(_)
@@ -358,6 +359,7 @@ impl Fault {
             | Self::Island(target, _, _)
             | Self::Slow(target, _, _)
             | Self::Hang(target, _, _)
+            | Self::Integrity(target, _)
             | Self::Shortage(target, _, _)
             | Self::SyncFails(target)
             | Self::WriteFails(target)
@@ -452,6 +454,7 @@ impl Fault {
             | Self::Full(..)
             | Self::StoreWriteFails(_)
             | Self::StoreSyncFails(_)
+            | Self::Integrity(..)
             | Self::Unreadable(..) => Some(self),
         }
     }

@@ -3,7 +3,8 @@
 //! A run has two phases. Under faults, safety must hold. After all faults have ended, liveness must
 //! hold too: within bounded time every operation ends, every group has a leader, and all replicas
 //! have applied the same entries. All data is then read once more, and the checkers check the
-//! client history. Finally the clients stop, and no node may be left with unfinished work.
+//! client history. Finally the clients stop, and no node may be left with unfinished work. The
+//! replicas of each group must then compare as equal.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, Weak};
@@ -37,6 +38,7 @@ use crate::workload::watch::Watcher;
 use crate::world::Sim;
 use crate::world::clock::Nanos;
 use crate::world::net::nanos;
+use crate::world::release::CURRENT_FORMAT;
 use crate::world::timeline::{Timeline, TimelineRecorder};
 
 mod availability;
@@ -391,7 +393,7 @@ async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Res
     let topic_users = TopicUsers::start(&cluster, &crowd, end);
     let mut job_users = JobUsers::start(&cluster, &crowd, end);
     let mut operators = Operators::start(&cluster, &crowd, end);
-    let mut chaos = Chaos::new(&plan);
+    let mut chaos = Chaos::new(&cluster);
     let passed = chaos.run(&mut cluster, end).await;
     lock(&remains).faults = (chaos.done, chaos.skipped);
     passed.map_err(broken)?;
@@ -438,13 +440,25 @@ async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Res
     if cluster.sim.oracle(|oracle| oracle.strays()) > 0 {
         cluster.sim.tracker(|tracker| tracker.reach(CoveragePoint::CallStrayed));
     }
+    ends_clean(&mut cluster, &crowd).await
+}
+
+/// Stops the clients, and compares the replicas. Neither may leave unfinished work.
+async fn ends_clean(cluster: &mut Cluster, crowd: &NodeHandle) -> Result<(), Failure> {
     cluster.settled(SETTLE_MAX).await.map_err(stuck)?;
-    leaks::check(&cluster, &crowd).await?;
+    leaks::check(cluster, crowd).await?;
+    if cluster.sim.oracle(|oracle| oracle.cluster_format()) == CURRENT_FORMAT {
+        cluster.watch_repairs();
+        let verified = cluster.verified().await;
+        verified.map_err(|why| cluster.sim.violation(None).map_or_else(|| stuck(why), broken))?;
+        leaks::check(cluster, crowd).await?;
+    }
     cluster.sim.violation(None).map_or(Ok(()), |violation| Err(broken(violation)))
 }
 
 /// Waits until the cluster has recovered from the faults.
 async fn recovered(cluster: &mut Cluster) -> Result<(), Failure> {
+    cluster.repaired(SETTLE_MAX).await.map_err(stuck)?;
     cluster.settled(SETTLE_MAX).await.map_err(stuck)?;
     cluster.agreed(AGREE_MAX).await.map_err(stuck)?;
     if cluster.sim.net.is_stalled() {

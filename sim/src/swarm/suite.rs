@@ -33,11 +33,13 @@ pub enum Suite {
     Rollbacks,
     /// [`Plan::sick`].
     Sick,
+    /// [`Plan::damage`].
+    Damage,
 }
 
 impl Suite {
     /// The `swarm` flag of each suite.
-    pub(super) const FLAGS: [(Self, &str); 13] = [
+    pub(super) const FLAGS: [(Self, &str); 14] = [
         (Self::Any, ""),
         (Self::Churn, " --churn"),
         (Self::Replicas, " --replicas"),
@@ -51,6 +53,7 @@ impl Suite {
         (Self::Production, " --production"),
         (Self::Rollbacks, " --rollbacks"),
         (Self::Sick, " --sick"),
+        (Self::Damage, " --damage"),
     ];
 
     /// Every suite.
@@ -63,7 +66,12 @@ impl Suite {
     pub fn has_queues(self) -> bool {
         matches!(
             self,
-            Self::Topics | Self::Mixed | Self::Backups | Self::Production | Self::Rollbacks
+            Self::Topics
+                | Self::Mixed
+                | Self::Backups
+                | Self::Production
+                | Self::Rollbacks
+                | Self::Damage
         )
     }
 
@@ -81,6 +89,7 @@ impl Suite {
             Self::Mixed => Plan::mixed(seed),
             Self::Production => Plan::production(seed),
             Self::Rollbacks => Plan::rollbacks(seed),
+            Self::Damage => Plan::damage(seed),
             // Drops and small limits would exempt these plans from their main check.
             Self::Sick => return Plan::sick(seed),
         };

@@ -297,7 +297,8 @@ fn is_healthy(sim: &Sim) -> bool {
         let state = machine.state();
         let is_out = state.idle || state.lost || state.gone || state.left;
         let is_slow = state.slow > 1 || state.slow_store > 1 || sim.now() < state.stalled_until;
-        is_out || (machine.inbox.runs() && !is_slow && !state.may_be_too_small)
+        let is_sound = state.repairs.defects.is_empty();
+        is_out || (machine.inbox.runs() && !is_slow && is_sound && !state.may_be_too_small)
     };
     sim.net.is_healthy() && sim.machines[..sim.members].iter().all(is_fit)
 }

@@ -53,6 +53,15 @@ pub(crate) enum Delivery {
     Finalize {
         timeout: Duration,
     },
+    /// Makes the member give up its replica of a group.
+    Refill {
+        group: GroupId,
+    },
+    /// Makes a group's leader compare its replicas.
+    Compare {
+        group: GroupId,
+        is_urgent: bool,
+    },
     /// Begins a clean shutdown.
     Shutdown,
     /// Gives the node more addresses to dial.

@@ -1,6 +1,6 @@
 //! One simulated machine: its disk, store and clocks, and the state of its process.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, OnceLock};
 
 use madsim::task::NodeId;
@@ -8,9 +8,10 @@ use ring_core::config::Config;
 use ring_core::disk::DiskSpace;
 use ring_core::event::Halt;
 use ring_core::ids::{GroupId, SnapshotId};
-use ring_core::node::Unready;
+use ring_core::node::{Comparison, Unready};
 use ring_core::raft::Loss;
 use ring_core::wal::Tail;
+use ring_core::wire::health::Defect;
 
 use crate::lock;
 use crate::world::clock::{Clock, Nanos};
@@ -189,6 +190,34 @@ pub struct MachineState {
     pub stalled_until: Nanos,
     /// Recorded only while processes poll their readiness.
     pub catch_up: CatchUpRecord,
+    /// Recorded only after `Cluster::watch_repairs`.
+    pub repairs: RepairRecord,
+}
+
+/// A member's repairs and comparisons, as of its last turn.
+#[derive(Clone, Debug, Default)]
+pub struct RepairRecord {
+    pub(crate) is_watched: bool,
+    /// The cluster's format, as the member knows it.
+    pub(crate) format: u8,
+    /// The requests for a refill that have not reached the node.
+    pub(crate) requested: BTreeSet<GroupId>,
+    /// The replicas that wait for a refill.
+    pub damaged: BTreeSet<GroupId>,
+    /// The defects that the node reports.
+    pub defects: BTreeMap<GroupId, Defect>,
+    /// The completed refills of all its processes.
+    pub refills: usize,
+    pub(crate) pending_comparisons: usize,
+    pub(crate) comparisons: Vec<Comparison>,
+    /// Pauses the process after this many runs of a store that has a hole.
+    pub pause_after_runs: Option<u32>,
+}
+
+impl RepairRecord {
+    pub(crate) fn awaits_refill(&self, group: GroupId) -> bool {
+        self.requested.contains(&group) || self.defects.contains_key(&group)
+    }
 }
 
 /// What a machine has received for its shards, and what it has kept for other replicas.

@@ -43,7 +43,7 @@ message_kinds! {
     Query: Message::Ask { .. },
     QueryResult: Message::Answer { result: Ok(_), .. } | Message::LocalAnswer { .. },
     QueryError: Message::Answer { result: Err(_), .. },
-    Status: Message::AskStatus { .. } | Message::Status { .. },
+    Status: Message::AskStatus { .. } | Message::Status { .. } | Message::Comparison(_),
     Ping: Message::Ping | Message::Pong | Message::Receiving { .. },
     Table: Message::Table(_),
     TableVersion: Message::TableVersion(_),
@@ -72,7 +72,10 @@ message_kinds! {
     Rejected: Message::Raft(Raft { body: Body::Rejected { .. }, .. }),
     Snapshot: Message::Raft(Raft { body: Body::Snapshot { .. }, .. }),
     SnapshotNext: Message::Raft(Raft {
-        body: Body::SnapshotNext { .. } | Body::SnapshotProbe { .. } | Body::ProbeResponse { .. },
+        body: Body::SnapshotNext { .. }
+            | Body::SnapshotProbe { .. }
+            | Body::ProbeResponse { .. }
+            | Body::NeedSnapshot { .. },
         ..
     }),
     TimeoutNow: Message::Raft(Raft { body: Body::TimeoutNow, .. }),

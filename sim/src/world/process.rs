@@ -20,8 +20,8 @@ use ring_core::io::ProgressMeter;
 use ring_core::membership::Incarnation;
 use ring_core::node::StartError;
 use ring_core::rng::Rng;
-use ring_core::shard::Worker;
 use ring_core::shard::task::{StoreDone, StoreTask};
+use ring_core::shard::{HashProgress, Worker};
 use ring_core::wal::segment_name;
 use ring_core::wire::Message;
 use ring_core::{Input, Node, Outbox, Restored, carry_out};
@@ -48,6 +48,7 @@ use crate::world::{Sim, member_id, net};
 mod catch_up;
 mod finalize;
 mod lifecycle;
+mod repair;
 mod space;
 
 /// A node, together with its simulated world and its checkers.
@@ -74,6 +75,7 @@ struct Process {
     next_survey: Nanos,
     lifecycle: lifecycle::Lifecycle,
     formats: finalize::FormatWatch,
+    frozen: repair::Frozen,
     scratch: Scratch,
 }
 
@@ -165,6 +167,9 @@ async fn boot(
                 len.is_some_and(|len| len > log.tail.last_len)
             });
             sim.tracker(|tracker| tracker.on_boot(me, &log, &store, torn));
+            if store.iter().any(|state| state.is_damaged()) {
+                sim.tracker(|tracker| tracker.reach(CoveragePoint::StartedDamaged));
+            }
             sim.oracle(|oracle| oracle.on_boot(me, &log, &store));
             sim.note(me, format!("starts: boot {} seen, next {}", log.boot, log.tail.next_seq));
             let forgotten = machine.state().forgotten;
@@ -257,6 +262,7 @@ impl Process {
             next_survey: 0,
             lifecycle: lifecycle::Lifecycle::default(),
             formats: finalize::FormatWatch::default(),
+            frozen: repair::Frozen::new(),
             scratch: Scratch::default(),
         })
     }
@@ -315,15 +321,7 @@ impl Process {
         self.measure_disk(inputs.iter().any(|input| matches!(input, Input::Stored { .. })));
         for input in inputs.drain(..) {
             if let Input::Store(done) = &input {
-                let sim = &self.world.sim;
-                sim.oracle(|oracle| {
-                    oracle.on_done(self.world.me, done);
-                    oracle.on_news(self.world.me, done);
-                    oracle.on_outcomes(self.world.me, self.world.now, done);
-                });
-                sim.tracker(|tracker| {
-                    tracker.on_done(self.world.me, done, || sim.net.is_split());
-                });
+                self.observe_done(done);
             }
             let end = self.end_behind_snapshot(&input);
             self.traffic.check_early(&self.node);
@@ -347,6 +345,8 @@ impl Process {
         self.record_shortage();
         self.node.check();
         carry_out(&mut self.outbox, &mut self.world);
+        self.record_repairs();
+        self.excise();
         self.world.end_turn();
         self.check_decision();
         self.end_finalizations();
@@ -370,6 +370,21 @@ impl Process {
             let at = lock(&self.machine().clock).true_time(wakeup.at);
             at.max(self.world.now + 1)
         });
+    }
+
+    fn observe_done(&self, done: &StoreDone) {
+        let (sim, me) = (&self.world.sim, self.world.me);
+        sim.oracle(|oracle| {
+            oracle.on_done(me, done);
+            oracle.on_news(me, done);
+            oracle.on_outcomes(me, self.world.now, done);
+        });
+        sim.tracker(|tracker| tracker.on_done(me, done, || sim.net.is_split()));
+        if let StoreDone::Hashed { group, index, progress: HashProgress::Done(_) } = done
+            && self.node.view().group(*group).is_some_and(|it| it.applied() > *index)
+        {
+            sim.tracker(|tracker| tracker.reach(CoveragePoint::HashedUnderLoad));
+        }
     }
 
     fn observe(&self, now: ring_core::time::Now) {
@@ -410,12 +425,12 @@ impl Process {
         self.plan_request_tasks();
     }
 
-    /// If the input reports an installed snapshot and the Raft log holds the snapshot's last entry,
-    /// returns the group and the log's last index.
+    /// If the input reports an installed snapshot and the Raft log holds the snapshot's last entry
+    /// or has compacted it, returns the group and the log's last index.
     fn end_behind_snapshot(&self, input: &Input) -> Option<(GroupId, LogIndex)> {
         let Input::Store(StoreDone::Installed { state, .. }) = input else { return None };
         let log = self.node.view().group(state.group)?.raft().log();
-        let holds = log.term_at(state.index) == Some(state.term);
+        let holds = state.index < log.cut_index() || log.term_at(state.index) == Some(state.term);
         holds.then(|| (state.group, log.last_index()))
     }
 
@@ -615,11 +630,12 @@ impl Process {
         let mut done: Vec<StoreDone> = Vec::new();
         self.reads.on_tasks(&tasks);
         worker.run(tasks, &mut done);
-        worker.check_changed(&done);
+        self.world.sim.machines[self.world.me].store.inspect(|| worker.check_changed(&done));
         self.reads.on_done(&self.world.sim, self.world.me, &done);
         // Garbage matters only on a limited disk.
         self.world.syncing = worker.is_syncing() || (is_limited && worker.has_garbage());
         self.check_space("store");
+        self.on_store_run(&done);
         let wait = self.world.store_latency();
         self.world.at(self.world.now + wait, Due::StoreDone(done));
     }
@@ -633,39 +649,7 @@ impl Process {
             Delivery::DialFailed { dial } => {
                 self.scratch.inputs.push(Input::ConnectFailed { dial });
             }
-            Delivery::FrameBatch { conn, batch } => {
-                if !self.world.conns.contains_key(&conn) {
-                    return;
-                }
-                // A batch arrives whole, so a large one stands for a transfer in many reads.
-                if ProgressMeter::default().on_read(batch.bytes.len(), Default::default) {
-                    self.scratch.inputs.push(Input::Progress { conn });
-                }
-                let mut messages = std::mem::take(&mut self.scratch.messages);
-                let whole = self.world.receive(conn, &batch, &mut messages);
-                if lock(&self.machine().state).uninformed {
-                    messages.retain(|message| {
-                        !matches!(message.inner(), Message::Table(_) | Message::TableVersion(_))
-                    });
-                }
-                net::drop_messages(&self.world.sim, self.world.me, &mut messages);
-                let format = self.world.format;
-                for message in &mut messages {
-                    limit_handshake(message, format, |to| to == self.node.view().me());
-                }
-                if format < CURRENT_FORMAT {
-                    self.world.sim.oracle(|oracle| oracle.on_received_by_older(format, &messages));
-                }
-                self.note_handshakes(conn, &messages);
-                self.note_raft_messages(&messages);
-                self.note_received(conn, &messages);
-                let inputs = messages.drain(..).map(|message| Input::Message { conn, message });
-                self.scratch.inputs.extend(inputs);
-                self.scratch.messages = messages;
-                if !whole {
-                    self.on_broken(conn);
-                }
-            }
+            Delivery::FrameBatch { conn, batch } => self.on_frames(conn, &batch),
             Delivery::Broken { conn } => self.on_broken(conn),
             Delivery::Datagram { from, bytes } => {
                 self.scratch.inputs.push(Input::Datagram { from, bytes });
@@ -692,6 +676,10 @@ impl Process {
                 self.node.resign(now);
             }
             Delivery::Finalize { timeout } => self.begin_finalization(timeout),
+            Delivery::Refill { group } => self.request_refill(group),
+            Delivery::Compare { group, is_urgent } => {
+                _ = self.node.compare_replicas(group, is_urgent)
+            }
             Delivery::Shutdown => self.begin_shutdown(),
             Delivery::Join { addresses } => {
                 let now = lock(&self.machine().clock).now(self.world.now);
@@ -702,6 +690,40 @@ impl Process {
                     self.scratch.inputs.push(Input::Disconnected { conn });
                 }
             }
+        }
+    }
+
+    fn on_frames(&mut self, conn: ConnId, batch: &net::FrameBatch) {
+        if !self.world.conns.contains_key(&conn) {
+            return;
+        }
+        // A batch arrives whole, so a large one stands for a transfer in many reads.
+        if ProgressMeter::default().on_read(batch.bytes.len(), Default::default) {
+            self.scratch.inputs.push(Input::Progress { conn });
+        }
+        let mut messages = std::mem::take(&mut self.scratch.messages);
+        let whole = self.world.receive(conn, batch, &mut messages);
+        if lock(&self.machine().state).uninformed {
+            messages.retain(|message| {
+                !matches!(message.inner(), Message::Table(_) | Message::TableVersion(_))
+            });
+        }
+        net::drop_messages(&self.world.sim, self.world.me, &mut messages);
+        let format = self.world.format;
+        for message in &mut messages {
+            limit_handshake(message, format, |to| to == self.node.view().me());
+        }
+        if format < CURRENT_FORMAT {
+            self.world.sim.oracle(|oracle| oracle.on_received_by_older(format, &messages));
+        }
+        self.note_handshakes(conn, &messages);
+        self.note_raft_messages(&messages);
+        self.note_received(conn, &messages);
+        let inputs = messages.drain(..).map(|message| Input::Message { conn, message });
+        self.scratch.inputs.extend(inputs);
+        self.scratch.messages = messages;
+        if !whole {
+            self.on_broken(conn);
         }
     }
 
@@ -787,6 +809,7 @@ fn trace_done(done: &StoreDone) -> u64 {
         StoreDone::Applied { index, digest, .. } => digest ^ index.0,
         StoreDone::Read { read, .. }
         | StoreDone::Locked { read }
+        | StoreDone::ReadFailed { read, .. }
         | StoreDone::Deferred { read }
         | StoreDone::Cancelled { read } => read.0,
         StoreDone::AwaitSent { peer } => peer.0,
@@ -801,7 +824,10 @@ fn trace_done(done: &StoreDone) -> u64 {
         StoreDone::Installed { state, .. } => state.digest,
         StoreDone::InstallRefused { .. } => 1,
         StoreDone::Failed { .. } => 2,
-        StoreDone::Dropped { group } => u64::from(group.0),
+        StoreDone::Flaws(_) => 6,
+        StoreDone::LoadFailed { id } => id.0,
+        StoreDone::Hashed { index, .. } => index.0,
+        StoreDone::Dropped { group } | StoreDone::Damaged { group } => u64::from(group.0),
     }
 }
 

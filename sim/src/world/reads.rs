@@ -1,6 +1,7 @@
 //! Checks each read from a process's store against the replica's applied state at that moment.
+//! A damaged replica must apply nothing, read no snapshot, and answer no new read (check REPAIR).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ring_core::ids::{GroupId, LogIndex, ReadId};
 use ring_core::shard::command::{Answer, Query};
@@ -21,13 +22,17 @@ pub(crate) struct StoreReads {
     /// The long polls on semaphores whose group was dropped, each with the group's last applied
     /// index. The store answers them from that state, but reports the drop first.
     dropped: BTreeMap<ReadId, LogIndex>,
+    /// The damaged groups, each with the reads that it has received since.
+    damaged: BTreeMap<GroupId, BTreeSet<ReadId>>,
 }
 
 impl StoreReads {
     /// Creates the checker for a store whose groups were recovered with these states.
     pub(crate) fn of(states: &[StoreState]) -> Self {
         let applied = states.iter().map(|state| (state.group, state.index));
-        Self { applied: applied.collect(), ..Self::default() }
+        let damaged = states.iter().filter(|state| state.is_damaged());
+        let damaged = damaged.map(|state| (state.group, BTreeSet::new())).collect();
+        Self { applied: applied.collect(), damaged, ..Self::default() }
     }
 
     /// Records the reads among the tasks that the store is about to run.
@@ -37,6 +42,7 @@ impl StoreReads {
                 && !matches!(query, Query::Watch(_))
             {
                 self.open.insert(*read, (*group, query.clone(), *wall_ms));
+                self.damaged.entry(*group).and_modify(|reads| _ = reads.insert(*read));
             }
         }
     }
@@ -44,14 +50,22 @@ impl StoreReads {
     /// Checks the results of tasks, in completion order.
     pub(crate) fn on_done(&mut self, sim: &Sim, me: usize, done: &[StoreDone]) {
         for done in done {
+            if self.is_from_damaged(done) {
+                let problem = format!("n{}: a damaged replica reports {done:?}", me + 1);
+                sim.oracle(|oracle| oracle.fail("REPAIR", problem));
+            }
             match done {
+                StoreDone::Damaged { group } => _ = self.damaged.entry(*group).or_default(),
+                StoreDone::ReadFailed { read, .. } => _ = self.open.remove(read),
                 StoreDone::Applied { group, index, .. } => {
                     self.applied.insert(*group, *index);
                 }
                 StoreDone::Installed { state, .. } => {
                     self.applied.insert(state.group, state.index);
+                    self.damaged.remove(&state.group);
                 }
                 StoreDone::Dropped { group } => {
+                    self.damaged.remove(group);
                     let last = self.applied.remove(group).unwrap_or_default();
                     for (read, (of, query, _)) in &self.open {
                         if of == group && query.may_wait() && matches!(query, Query::Semaphore(_)) {
@@ -81,6 +95,9 @@ impl StoreReads {
                 | StoreDone::Unfinished
                 | StoreDone::PollsHeld
                 | StoreDone::Probed
+                | StoreDone::Flaws(_)
+                | StoreDone::LoadFailed { .. }
+                | StoreDone::Hashed { .. }
                 | StoreDone::Spooled { .. }
                 | StoreDone::SpoolRead { .. }
                 | StoreDone::Locked { .. }
@@ -90,5 +107,13 @@ impl StoreReads {
                 | StoreDone::Failed { .. } => {}
             }
         }
+    }
+
+    fn is_from_damaged(&self, done: &StoreDone) -> bool {
+        self.damaged.iter().any(|(damaged, reads)| {
+            matches!(done, StoreDone::Applied { group, .. } if group == damaged)
+                || matches!(done, StoreDone::Loaded { state, .. } if state.group == *damaged)
+                || matches!(done, StoreDone::Read { read, .. } if reads.contains(read))
+        })
     }
 }

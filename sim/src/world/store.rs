@@ -7,20 +7,34 @@
 //! same effect, since `write` need not have reached the operating system. An asynchronous sync
 //! completes some time after it begins; until then a power cut may undo the batches that the sync
 //! covers.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `space` | the space that the store takes on a limited disk |
+//! | `damage` | bad ranges, findings, holes and excisions |
+//! | `extent` | the keys that damage hits |
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque, btree_map};
 use std::mem;
+use std::ops::Bound;
 use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
 use ring_core::ids::{len_u64, len_usize};
 use ring_core::rng::Rng;
-use ring_core::store::{MemoryStore, Store, StoreError, SyncNumber, View, WriteBatch};
+use ring_core::store::{
+    Damage, KeyRange, MemoryStore, Store, StoreError, SyncNumber, View, WriteBatch,
+};
 
+use self::damage::{Flaws, Obstacles};
+pub use self::extent::Extent;
+pub(crate) use self::extent::keys_of;
 use self::space::Space;
 use crate::lock;
 use crate::world::clock::Nanos;
 
+mod damage;
+mod extent;
 mod space;
 
 type Map = BTreeMap<Bytes, Bytes>;
@@ -36,7 +50,10 @@ pub struct SimStore {
 pub struct SimSnapshot {
     map: Arc<Map>,
     /// A weak reference, so that `Arc::weak_count` gives the number of live snapshots.
-    _store: Weak<Mutex<Content>>,
+    store: Weak<Mutex<Content>>,
+    /// The holes and the number of excisions when the snapshot was taken.
+    holes: Vec<KeyRange>,
+    excisions: usize,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -57,6 +74,7 @@ struct Content {
     syncs: u64,
     /// Set if the disk is limited.
     space: Option<Space>,
+    flaws: Flaws,
 }
 
 /// The undo record of a batch.
@@ -102,6 +120,7 @@ impl SimStore {
         };
         let flushed = content.unsynced.iter().rposition(|batch| batch.is_flushed);
         content.undo_after(ends[kept].max(flushed.map_or(0, |last| last + 1)));
+        content.flaws.on_crash();
         // The batches that survive are on the disk.
         content.flush();
         content.unsynced.clear();
@@ -121,7 +140,9 @@ impl SimStore {
     pub fn wipe(&self) {
         let content = &mut *lock(&self.content);
         let space = content.space.as_ref().map(|_| Space::default());
+        let stale = content.flaws.stale.as_ref().map(|_| Map::new());
         *content = Content { space, ..Content::default() };
+        content.flaws.stale = stale;
     }
 
     /// An independent copy, to which the store can be rolled back later.
@@ -209,12 +230,29 @@ impl SimStore {
         Arc::weak_count(&self.content)
     }
 
-    fn readable(&self) -> Result<Arc<Map>, StoreError> {
+    fn readable(
+        &self,
+        is_read: impl Fn(&KeyRange) -> bool,
+    ) -> Result<(Arc<Map>, Obstacles), StoreError> {
         let content = lock(&self.content);
         if content.reads_fail {
             return Err(StoreError(String::from("read failed: I/O error")));
         }
-        Ok(Arc::clone(&content.map))
+        let Content { map, flaws, .. } = &*content;
+        Ok((Arc::clone(map), flaws.obstacles((&flaws.holes, flaws.excised.len()), is_read)))
+    }
+}
+
+impl SimSnapshot {
+    fn with_flaws<T>(&self, access: impl FnOnce(&mut Flaws) -> T) -> T {
+        match self.store.upgrade() {
+            Some(content) => access(&mut lock(&content).flaws),
+            None => access(&mut Flaws::default()),
+        }
+    }
+
+    fn obstacles(&self, is_read: impl Fn(&KeyRange) -> bool) -> Obstacles {
+        self.with_flaws(|flaws| flaws.obstacles((&self.holes, self.excisions), is_read))
     }
 }
 
@@ -225,6 +263,7 @@ impl Content {
         for batch in self.unsynced.drain(kept..).rev() {
             for (key, old) in batch.replaced.into_iter().rev() {
                 self.space.iter_mut().for_each(|space| space.on_undone(&key));
+                self.flaws.stale.iter_mut().for_each(|stale| _ = stale.remove(&key));
                 match old {
                     Some(value) => map.insert(key, value),
                     None => map.remove(&key),
@@ -259,11 +298,8 @@ impl Content {
 
 impl View for SimStore {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        let content = lock(&self.content);
-        if content.reads_fail {
-            return Err(StoreError(String::from("read failed: I/O error")));
-        }
-        Ok(content.map.get(key).cloned())
+        let (map, obstacles) = self.readable(|range| range.contains(key))?;
+        obstacles.get(&map, key).map_err(|met| lock(&self.content).flaws.on_read_failed(met))
     }
 
     fn scan(
@@ -273,15 +309,16 @@ impl View for SimStore {
         reverse: bool,
         visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
     ) -> Result<(), StoreError> {
-        let map = self.readable()?;
-        scan(&map, from, to, reverse, visit);
-        Ok(())
+        let (map, obstacles) = self.readable(|range| range.overlaps(from, to))?;
+        let result = obstacles.scan(&map, (from, to, reverse), visit);
+        result.map_err(|met| lock(&self.content).flaws.on_read_failed(met))
     }
 }
 
 impl View for SimSnapshot {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        Ok(self.map.get(key).cloned())
+        let obstacles = self.obstacles(|range| range.contains(key));
+        obstacles.get(&self.map, key).map_err(|met| self.with_flaws(|it| it.on_read_failed(met)))
     }
 
     fn scan(
@@ -291,8 +328,9 @@ impl View for SimSnapshot {
         reverse: bool,
         visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
     ) -> Result<(), StoreError> {
-        scan(&self.map, from, to, reverse, visit);
-        Ok(())
+        let obstacles = self.obstacles(|range| range.overlaps(from, to));
+        let result = obstacles.scan(&self.map, (from, to, reverse), visit);
+        result.map_err(|met| self.with_flaws(|flaws| flaws.on_read_failed(met)))
     }
 }
 
@@ -308,7 +346,7 @@ impl Store for SimStore {
             batch.writes.iter().for_each(|(key, _)| space.on_write(key));
         }
         let map = Arc::make_mut(&mut content.map);
-        let replaced = batch
+        let replaced: Vec<_> = batch
             .writes
             .into_iter()
             .map(|(key, value)| match value {
@@ -322,6 +360,9 @@ impl Store for SimStore {
                 }
             })
             .collect();
+        if let Some(stale) = &mut content.flaws.stale {
+            stale.extend(replaced.iter().cloned().filter_map(|(key, old)| Some((key, old?))));
+        }
         content.unsynced.push(Undo { is_flushed: false, replaced, whole: batch.whole });
         content.written += 1;
         Ok(())
@@ -390,31 +431,47 @@ impl Store for SimStore {
         u64::try_from(bytes).ok()
     }
 
+    fn damage(&self) -> Option<Damage> {
+        lock(&self.content).flaws.report()
+    }
+
+    fn set_holes(&mut self, holes: Vec<KeyRange>) -> Result<(), StoreError> {
+        assert!(holes.is_sorted_by(|one, next| one.to < next.from), "holes ascend with gaps");
+        lock(&self.content).flaws.holes = holes;
+        Ok(())
+    }
+
     fn snapshot(&self) -> SimSnapshot {
+        let content = lock(&self.content);
         SimSnapshot {
-            map: Arc::clone(&lock(&self.content).map),
-            _store: Arc::downgrade(&self.content),
+            map: Arc::clone(&content.map),
+            store: Arc::downgrade(&self.content),
+            holes: content.flaws.holes.clone(),
+            excisions: content.flaws.excised.len(),
         }
     }
 }
 
+/// Returns false if `visit` has stopped the scan.
 fn scan(
     map: &Map,
     from: &[u8],
     to: &[u8],
     reverse: bool,
     visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
-) {
+) -> bool {
     if from >= to {
-        return;
+        return true;
     }
-    let mut range =
-        map.range::<[u8], _>((std::ops::Bound::Included(from), std::ops::Bound::Excluded(to)));
-    if reverse {
-        let _ = range.rev().all(|(key, value)| visit(key, value));
-    } else {
-        let _ = range.all(|(key, value)| visit(key, value));
+    let mut range = map.range::<[u8], _>((Bound::Included(from), Bound::Excluded(to)));
+    match reverse {
+        true => range.rev().all(|(key, value)| visit(key, value)),
+        false => range.all(|(key, value)| visit(key, value)),
     }
+}
+
+fn rows_in<'a>(map: &'a Map, range: &KeyRange) -> btree_map::Range<'a, Bytes, Bytes> {
+    map.range::<[u8], _>((Bound::Included(&range.from[..]), Bound::Excluded(&range.to[..])))
 }
 
 #[cfg(test)]

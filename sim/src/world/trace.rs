@@ -210,6 +210,7 @@ impl Brief {
             Message::Zones(zones) => plain("zones", none, zones.version(), 0),
             Message::Remove { member, force } => plain("remove", none, member.0, (*force).into()),
             Message::RemovalRefused { member, .. } => plain("removal refused", none, member.0, 0),
+            Message::Comparison(_) => plain("comparison", none, 0, 0),
             Message::Health(_) => plain("health", none, 0, 0),
             Message::Disk { disk, .. } => plain("disk", none, disk.free_bytes, disk.total_bytes),
             Message::DiskFull { group, session, .. } => plain("disk full", *group, session.0, 0),
@@ -262,6 +263,7 @@ impl Brief {
             Body::SnapshotNext { chunk, .. } => ("snapshot next", *chunk, 0),
             Body::SnapshotProbe { probe, .. } => ("snapshot probe", probe.sent, probe.attempt),
             Body::ProbeResponse { received, staged, .. } => ("probe response", *received, *staged),
+            Body::NeedSnapshot { index, last_term, .. } => ("need snapshot", index.0, last_term.0),
             Body::TimeoutNow => ("time-out now", 0, 0),
             Body::ReadIndex { read } => ("read index", *read, 0),
             Body::ReadIndexAnswer { read, index } => {

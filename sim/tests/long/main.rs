@@ -9,6 +9,7 @@ mod common {
 mod backups;
 mod chaos;
 mod churn;
+mod damage;
 mod jobs;
 mod leases;
 mod limits;

@@ -270,6 +270,8 @@ impl Shard {
                     let id = SessionId(len_u64(self.sessions.len()));
                     Due { outcome: ItemOutcome::Opened(id), is_old: false }
                 }
+                Item::Verify if version < 9 => return Err(format!("Verify in format {version}")),
+                Item::Verify => Due { outcome: ItemOutcome::Done(Outcome::Skipped), is_old: false },
                 Item::Command { session, seq, first, command } => {
                     self.apply_command(&mut turn, *session, (*seq, *first), command)?
                 }

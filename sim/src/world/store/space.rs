@@ -40,6 +40,11 @@ impl Space {
         self.unflushed.extend((writes > 0).then(|| (key.clone(), writes)));
     }
 
+    /// An excision has dropped a row's bytes. An earlier value that returns takes no new space.
+    pub(super) fn on_excised(&mut self, key: &Bytes) {
+        self.bytes -= self.flushed.remove(key).unwrap_or(0);
+    }
+
     /// The bytes that a flush would write.
     pub(super) fn flush_bytes(&self, rows: &Map) -> u64 {
         self.unflushed.keys().map(|key| self.size_of(key, rows)).sum()

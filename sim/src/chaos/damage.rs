@@ -1,0 +1,57 @@
+//! Damages stores, but only while each group keeps a majority of sound voters.
+
+use ring_core::ids::GroupId;
+use ring_core::rng::Rng;
+use ring_core::store::StoreError;
+
+use crate::cluster::Cluster;
+use crate::plan::Integrity;
+use crate::world::release::CURRENT_FORMAT;
+use crate::world::store::{Extent, keys_of};
+
+/// Carries out a step on machine `m`. Returns false if it is not possible or not tolerated.
+pub(super) fn begin(cluster: &mut Cluster, m: usize, step: Integrity) -> bool {
+    match step {
+        Integrity::Damage(group, extent) => {
+            return may_damage(cluster, m, group)
+                && (extent != Extent::Boundary || may_damage(cluster, m, GroupId(group.0 + 1)))
+                && cluster.damage(m + 1, group, extent);
+        }
+        Integrity::Refill(group) if may_damage(cluster, m, group) => cluster.refill(m + 1, group),
+        Integrity::Refill(_) => return false,
+        Integrity::Scrub => cluster.sim.machines[m].store.scrub(),
+        Integrity::Compare(group) => cluster.request_comparison(m + 1, group, m.is_multiple_of(2)),
+    }
+    true
+}
+
+/// Whether machine `m` has a spool or an incoming snapshot of the group.
+pub(super) fn has_later_epoch(cluster: &Cluster, m: usize, group: GroupId) -> bool {
+    cluster.sim.machines[m].store.range_of(group, Extent::LaterEpoch, &mut Rng::new(0)).is_some()
+}
+
+/// Fails the run if damage has halted machine `m`, or has prevented its start.
+pub(super) fn check_survived(cluster: &Cluster, m: usize) {
+    let state = cluster.sim.machines[m].state();
+    let reason = state.halted.map(|halt| halt.to_string()).or(state.unrecoverable);
+    if let Some(reason) = reason.filter(|reason| reason.contains(&StoreError::damage("").0)) {
+        cluster.sim.oracle(|oracle| oracle.fail("REPAIR", format!("n{} is down: {reason}", m + 1)));
+    }
+}
+
+fn may_damage(cluster: &Cluster, m: usize, group: GroupId) -> bool {
+    let (sim, keys) = (&cluster.sim, keys_of(group));
+    if group.0 > cluster.plan().shards || cluster.repairs(m + 1).format < CURRENT_FORMAT {
+        return false;
+    }
+    let is_affected = |other: &usize| {
+        let machine = &sim.machines[*other];
+        let (state, ranges) = (machine.state(), machine.store.unreadable_ranges());
+        let has_flaw = ranges.iter().any(|range| range.overlaps(&keys.from, &keys.to));
+        *other == m || (!state.idle && (has_flaw || state.repairs.awaits_refill(group)))
+    };
+    let voters = sim.oracle(|oracle| oracle.membership(group)).map_or(0, |it| it.voters.len());
+    // The registry's voters may drop from five to three.
+    let voters = if cluster.plan().churns() { voters.min(3) } else { voters };
+    2 * (0..sim.members).filter(is_affected).count() < voters
+}
