@@ -111,8 +111,9 @@ impl Node {
         let ComparisonMessage { group, index, hash_version, step, extensions: _ } = it;
         let replica = self.groups.get(&group).filter(|_| hash_version == HASH_VERSION);
         let Some(raft) = replica.map(|replica| &replica.raft) else { return };
+        let can_hash = self.is_readable_on(self.me, group) && !self.health.is_out_of_service();
         match step {
-            ComparisonStep::Request if raft.is_damaged() || self.health.is_out_of_service() => {
+            ComparisonStep::Request if !can_hash => {
                 let step = ComparisonStep::Progress(HashProgress::Unavailable);
                 self.send_comparison(from, (group, index), step);
             }
@@ -231,8 +232,8 @@ impl Node {
     fn end_comparison(&mut self, Running { group, index, order, hashes, .. }: &Running) {
         let result = Comparison::of(*group, hashes);
         let is_final = result.differing.is_empty() || order.is_confirmation;
-        // A replica that is compared with no other always matches.
-        let has_verdict = is_final && result.unchecked.len() + 2 <= hashes.len().max(2);
+        // The unchecked replicas could outvote a single one, or decide a tie.
+        let has_verdict = is_final && (result.unchecked.is_empty() || result.matching.len() > 1);
         for (member, hashes) in hashes {
             let is_checked = has_verdict && hashes.is_some();
             let is_diverged = is_checked.then(|| result.differing.contains(member));

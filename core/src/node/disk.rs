@@ -321,7 +321,7 @@ impl Node {
     }
 
     /// The level of a member's disk, or `None` if the member is not connected.
-    fn level_of(&self, member: MemberId) -> Option<DiskLevel> {
+    pub(super) fn level_of(&self, member: MemberId) -> Option<DiskLevel> {
         let is_connected = member == self.me || self.links.conn_of(member).is_some();
         is_connected.then(|| self.disk_of(member).map_or(DiskLevel::Normal, |(_, level)| level))
     }
@@ -529,11 +529,13 @@ impl Node {
             && self.groups.get(&id).is_some_and(|group| !group.raft.is_leader())
     }
 
-    /// Rule 5. The registry is small, and a member's part in it must not depend on its disk.
+    /// Rule 5. The registry is small, and a member's part in it must not depend on its disk. A
+    /// damaged leader needs a successor with all entries.
     fn set_flows(&mut self, now: Instant, id: GroupId, offers_snapshots: bool) {
         let membership = self.groups[&id].raft.membership();
-        let can_suspend =
-            id != GroupId::DIRECTORY && self.has_majority_below(membership, DiskLevel::Critical);
+        let can_suspend = id != GroupId::DIRECTORY
+            && self.has_majority_below(membership, DiskLevel::Critical)
+            && !self.is_damaged_on(self.me, id);
         let flow_to = |member| match self.level_of(member).filter(|_| can_suspend) {
             Some(DiskLevel::Critical) => Flow::Snapshots,
             Some(DiskLevel::Exhausted) => Flow::SmallSnapshots,

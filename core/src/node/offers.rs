@@ -111,6 +111,7 @@ impl Node {
             let fitness = match self.obstacle(now, id, (leader, term)) {
                 Some(obstacle) => obstacle,
                 None if is_behind || self.declines_offers_of(now, leader) => Fitness::Behind,
+                None if self.repairs.yielding.contains(&id) => Fitness::Behind,
                 None => Fitness::Ready,
             };
             self.send(leader, Message::OfferResponse { group: id, term, fitness });
@@ -193,9 +194,11 @@ impl Node {
         if self.hand_over_for_health(now, id, (replica, fitness)) {
             return;
         }
-        // A successor with a backlog is better than a leader without room.
+        // A successor with a backlog is better than a leader without room or sound data.
+        let is_source =
+            is_near && self.repairs.yielding.contains(&id) && self.defect_of(from, id).is_none();
         if matches!(fitness, Fitness::Ready | Fitness::Behind)
-            && self.successor_with_room(now, id) == Some(replica)
+            && (is_source || self.successor_with_room(now, id) == Some(replica))
         {
             return self.transfer_leadership(now, id, replica.id);
         }

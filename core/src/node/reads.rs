@@ -85,6 +85,7 @@ impl Node {
             group,
             since,
             cursor,
+            continues,
             is_watch,
             waits,
             is_poll,
@@ -404,6 +405,8 @@ pub(super) struct PendingRead {
     pub(super) since: Instant,
     /// The scan that the read begins or continues.
     pub(super) cursor: Option<CursorId>,
+    /// Whether the read continues a scan, which no other replica can do.
+    pub(super) continues: bool,
     /// Whether the read counts against the limit for reads that wait for changes.
     pub(super) is_watch: bool,
     /// Whether the read may still wait in the store for a change.

@@ -1,14 +1,16 @@
 //! Decides when a replica with unreadable data is given up, so that its leader refills it. Until
 //! then the replica serves its other keys. T is the longest election timeout.
 //!
-//! 1. A replica is given up only while it has a *source*: another voter that is connected, has
-//!    caught up, and reports no damage in the group.
-//! 2. If only a scrub has found the damage, the other undamaged voters must also form a majority.
-//!    The refill could otherwise stop a shard that was serving.
+//! 1. A replica is given up only while it has a *source*: another voter that is connected, works,
+//!    has caught up, and reports no damage in the group.
+//! 2. If only a scrub has found the damage, the other undamaged voters must also form a majority,
+//!    and the snapshot must fit on the disk. The refill could otherwise stop a serving shard.
 //! 3. Both must hold for a while, in which the reports of simultaneous findings arrive.
 //! 4. A damaged replica campaigns 3 T late.
 //! 5. A change of voters needs an undamaged majority of the new voters, one of them sound. Their
 //!    predecessors keep their data until that holds.
+//! 6. A replica that cannot be read *yields* to a voter without a defect: it sends no snapshot, and
+//!    hands over its leadership. So does a diverged replica while another needs a refill.
 //!
 //! # Limits
 //!
@@ -21,14 +23,16 @@ use alloc::vec::Vec;
 use core::{fmt, mem};
 
 use super::Node;
+use crate::disk::DiskLevel;
 use crate::event::Halt;
 use crate::format;
 use crate::ids::{GroupId, MemberId, ReadId};
 use crate::io::Output;
 use crate::raft::message::Replica;
+use crate::shard::command::Answer;
 use crate::shard::task::{Flaw, StoreTask};
 use crate::time::Instant;
-use crate::wire::health::Defect;
+use crate::wire::health::{Defect, Sickness};
 use crate::wire::message::{AskError, Message};
 
 /// Why a replica is not being repaired. It displays as the cause and the remedy.
@@ -45,6 +49,8 @@ pub enum RepairObstacle {
     NoSource,
     /// No read needs the damaged data, and the other voters form no majority.
     NoMajority,
+    /// No read needs the damaged data, and the disk has no room for a second copy.
+    NoRoom,
     /// This member has no replica of the group.
     NoReplica,
 }
@@ -56,6 +62,8 @@ pub(super) struct Repairs {
     /// The damaged replicas, and those that the store is about to give up on request.
     damaged: BTreeSet<GroupId>,
     pub(super) diverged: BTreeSet<GroupId>,
+    /// The replicas of rule 6.
+    pub(super) yielding: BTreeSet<GroupId>,
     refilled: BTreeSet<GroupId>,
 }
 
@@ -120,11 +128,8 @@ impl Node {
     pub(super) fn on_flaws(&mut self, flaws: Vec<Flaw>) {
         let before = mem::take(&mut self.repairs.flaws);
         for flaw in flaws {
-            let since = before.iter().find(|(known, _)| *known == flaw).and_then(|it| it.1);
-            self.repairs.flaws.push((flaw, since));
-        }
-        for (&id, group) in self.groups.iter_mut() {
-            group.raft.set_unreadable(self.repairs.flaws_of(id).any(|flaw| flaw.is_blocking));
+            let known = before.iter().find(|(known, _)| known.groups == flaw.groups);
+            self.repairs.flaws.push((flaw, known.and_then(|&(_, since)| since)));
         }
     }
 
@@ -175,6 +180,7 @@ impl Node {
             }
         }
         self.repairs.flaws = flaws;
+        self.yield_to_sound_voters();
     }
 
     pub(super) fn repair_obstacle(&self, now: Instant, id: GroupId) -> Option<RepairObstacle> {
@@ -196,15 +202,39 @@ impl Node {
         self.defect_of(member, id) == Some(Defect::Damaged)
     }
 
-    fn is_readable_on(&self, member: MemberId, id: GroupId) -> bool {
+    pub(super) fn is_readable_on(&self, member: MemberId, id: GroupId) -> bool {
         self.defect_of(member, id).is_none_or(|defect| defect == Defect::Diverged)
+    }
+
+    /// Rule 6.
+    fn yield_to_sound_voters(&mut self) {
+        let mut affected = mem::take(&mut self.repairs.yielding);
+        affected.extend(self.repairs.defects().keys());
+        for id in affected {
+            let Some(raft) = self.groups.get(&id).map(|group| &group.raft) else { continue };
+            let voters = || raft.membership().voters.iter().map(|voter| voter.member);
+            let sound =
+                voters().filter(|&it| self.takes_offers(it) && self.defect_of(it, id).is_none());
+            let sound: Vec<MemberId> = sound.collect();
+            let would_spread = self.repairs.diverged.contains(&id)
+                && !sound.is_empty()
+                && voters().any(|voter| !self.is_readable_on(voter, id));
+            let yields = would_spread || self.repairs.flaws_of(id).any(|flaw| flaw.is_blocking);
+            if yields && raft.is_leader() {
+                sound.into_iter().for_each(|voter| self.send_offer(id, voter));
+            }
+            self.repairs.yielding.extend(yields.then_some(id));
+            self.groups.get_mut(&id).expect("found above").raft.set_suspect(yields);
+        }
     }
 
     fn check_flaw(&self, now: Instant, flaw: &Flaw) -> Result<(), RepairObstacle> {
         if self.versions.cluster < format::REPAIRS {
             return Err(RepairObstacle::NotFinalized);
         }
-        flaw.groups.iter().try_for_each(|&id| self.check_source(now, id, !flaw.is_blocking))
+        flaw.groups.iter().try_for_each(|&id| self.check_source(now, id, !flaw.is_blocking))?;
+        let fits = flaw.is_blocking || flaw.bytes <= self.headroom();
+        fits.then_some(()).ok_or(RepairObstacle::NoRoom)
     }
 
     /// Rules 1 and 2.
@@ -216,16 +246,17 @@ impl Node {
     ) -> Result<(), RepairObstacle> {
         let group = self.groups.get(&id).ok_or(RepairObstacle::NoReplica)?;
         let raft = &group.raft;
-        let others = || raft.membership().all_voters().filter(|voter| voter.id != raft.id());
+        let others = || raft.membership().voters.iter().filter(|voter| voter.id != raft.id());
         let is_sound = |voter: &&Replica| self.is_readable_on(voter.member, id);
         let is_current = |voter: &Replica| {
             let is_near = raft.is_in_contact(now, voter.id) && group.has_caught_up(voter.id);
-            self.links.conn_of(voter.member).is_some()
+            self.level_of(voter.member).is_some_and(|level| level < DiskLevel::Critical)
+                && self.sickness_of(voter.member).is_none_or(Sickness::is_slowness)
                 && !self.is_damaged_on(voter.member, id)
                 && if raft.is_leader() { is_near } else { raft.has_leader_contact(now) }
         };
         let counts = |replica| others().any(|voter| voter.id == replica && is_current(voter));
-        if raft.is_sole_voter() {
+        if others().next().is_none() {
             Err(RepairObstacle::OnlyCopy)
         } else if self.versions.cluster < format::REPAIRS {
             Err(RepairObstacle::NotFinalized)
@@ -242,7 +273,7 @@ impl Node {
 
     fn refuse_read(&mut self, read: ReadId) {
         if let Some(read) = self.reads.remove(read) {
-            let result = Err(AskError::NotReplica);
+            let result = read.continues.then_some(Answer::NoCursor).ok_or(AskError::NotReplica);
             self.send(read.caller, Message::Answer { call: read.call, result });
         }
     }
@@ -256,6 +287,7 @@ impl RepairObstacle {
         Self::NoSoundCopy,
         Self::NoSource,
         Self::NoMajority,
+        Self::NoRoom,
         Self::NoReplica,
     ];
 
@@ -268,6 +300,7 @@ impl RepairObstacle {
             Self::NoSoundCopy => "no_sound_copy",
             Self::NoSource => "no_source",
             Self::NoMajority => "no_majority",
+            Self::NoRoom => "no_room",
             Self::NoReplica => "no_replica",
         }
     }
@@ -292,6 +325,9 @@ impl fmt::Display for RepairObstacle {
             Self::NoMajority => {
                 "a refill would pause the shard's writes: start the other members, or request it \
                  with `ring verify --refill`"
+            }
+            Self::NoRoom => {
+                "the disk has no room for a second copy: enlarge it, or replace the member"
             }
             Self::NoReplica => "the member has no replica of this shard: see `ring status`",
         })

@@ -113,12 +113,7 @@ impl Raft {
 
     /// Whether a change of leader would undo a catch-up that is making progress.
     pub(crate) fn is_feeding(&self, now: Instant) -> bool {
-        let idle_max = self.settings.election_max * STUCK_TIMEOUTS;
-        self.followers().any(|progress| {
-            let catch_up = progress.catch_up.as_ref().filter(|it| it.restarts == 0);
-            progress.is_fed_from_store()
-                && catch_up.is_some_and(|it| now.since(it.meter.received_at) < idle_max)
-        })
+        self.followers().any(|progress| progress.is_being_fed(now, self.settings.election_max))
     }
 
     /// The member of each catch-up that needs a window, and whether its next entries are spooled.
@@ -269,6 +264,12 @@ impl Progress {
     pub(super) fn flight_bytes(&self) -> usize {
         let Mode::Replicate { flight } = &self.mode else { return 0 };
         flight.iter().map(|append| append.bytes).sum()
+    }
+
+    /// Whether a catch-up from the store is making progress.
+    pub(super) fn is_being_fed(&self, now: Instant, timeout: Duration) -> bool {
+        let catch_up = self.catch_up.as_ref().filter(|it| it.is_from_store && it.restarts == 0);
+        catch_up.is_some_and(|it| now.since(it.meter.received_at) < timeout * STUCK_TIMEOUTS)
     }
 
     fn needs_spool(&self, cut: LogIndex) -> bool {

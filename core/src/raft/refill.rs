@@ -23,8 +23,8 @@ use crate::time::Instant;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Soundness {
     Sound,
-    /// A snapshot would fail.
-    Unreadable,
+    /// A snapshot would fail, or spread a divergence.
+    Suspect,
     Damaged,
 }
 
@@ -41,9 +41,9 @@ impl Raft {
         self.soundness == Soundness::Damaged
     }
 
-    pub(crate) fn set_unreadable(&mut self, is_unreadable: bool) {
+    pub(crate) fn set_suspect(&mut self, is_suspect: bool) {
         if !self.is_damaged() {
-            self.soundness = if is_unreadable { Soundness::Unreadable } else { Soundness::Sound };
+            self.soundness = if is_suspect { Soundness::Suspect } else { Soundness::Sound };
         }
     }
 
@@ -85,6 +85,7 @@ impl Raft {
         let is_refilling_another = self.followers().any(|other| {
             other.replica != sender
                 && other.needs_refill(now, self.settings.election_min)
+                && other.is_being_fed(now, self.settings.election_max)
                 && matches!(other.mode, Mode::Snapshot(_))
         });
         let has_state = self.soundness == Soundness::Sound && self.handed >= index.max(LogIndex(1));

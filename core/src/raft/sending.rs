@@ -93,10 +93,10 @@ impl Raft {
 
     pub(super) fn begin_snapshot(&mut self, replica: ReplicaId, fx: &mut Effects) {
         let (id, commit) = (SnapshotId(self.rng.next()), self.commit);
-        let is_readable = self.soundness == Soundness::Sound;
+        let is_sound = self.soundness == Soundness::Sound;
         let Some(progress) = self.follower_mut(replica) else { return };
         progress.end_snapshot(fx);
-        if !is_readable {
+        if !is_sound {
             progress.mode = Mode::Probe { sent: true };
             return;
         }

@@ -348,6 +348,8 @@ pub struct Flaw {
     pub groups: Vec<GroupId>,
     /// Whether a read or a merge has needed the data.
     pub is_blocking: bool,
+    /// The approximate size of those states.
+    pub bytes: u64,
 }
 
 /// Information from applying entries, for the group's leader to act on. Every replica receives it,

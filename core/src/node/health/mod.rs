@@ -29,6 +29,7 @@ mod hold;
 mod waits;
 
 use alloc::collections::BTreeMap;
+use core::mem;
 use core::time::Duration;
 
 use self::hold::Hold;
@@ -196,7 +197,16 @@ impl Node {
         let health = &mut self.health;
         health.ticks += 1;
         health.waits.on_tick(now);
-        health.peers.retain(|_, (_, expires)| now < *expires);
+        health.peers.retain(|&peer, (report, expires)| {
+            if now < *expires {
+                return true;
+            }
+            // The defects of an absent member remain.
+            *report =
+                HealthReport { defects: mem::take(&mut report.defects), ..Default::default() };
+            let is_absent = self.members.contains_key(&peer) && self.links.conn_of(peer).is_none();
+            is_absent && !report.defects.is_empty()
+        });
         if health.needs_probe && health.waits.begin(now, Queue::Store) {
             health.needs_probe = false;
             self.outputs.0.push(Output::Store(StoreTask::Probe));

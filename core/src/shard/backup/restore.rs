@@ -84,6 +84,8 @@ impl<'a, S: Store> Shard<'a, S> {
             apply::apply(&mut self.state, self.store, &mut self.pending, entry, None)
                 .map_err(|Stop(problem)| StoreError(problem))?;
             self.state.backups.pinning.clear();
+            self.state.is_compared = false;
+            assert_eq!(self.state.meta.index, entry[0].index, "no pin delays an entry");
             if self.pending.bytes() >= BATCH_BYTES {
                 self.write()?;
             }

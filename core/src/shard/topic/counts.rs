@@ -100,15 +100,19 @@ impl Topics {
             if head.kept().contains(&oldest) {
                 // Read the timestamp from the store only if the oldest unfinished record has
                 // changed and is not the topic's last record.
-                counts.oldest_ms = Some(match tally.topics.get(topic) {
+                counts.oldest_ms = match tally.topics.get(topic) {
                     Some(Counted {
                         counts: ProcCounts { oldest_ms: Some(ms), .. },
                         oldest: seq,
                         ..
-                    }) if *seq == oldest => *ms,
-                    _ if oldest + 1 == head.next => head.ms,
-                    _ => Blocks { prefix, topic, view, pending }.mark(oldest)?.id.ms,
-                });
+                    }) if *seq == oldest => Some(*ms),
+                    _ if oldest + 1 == head.next => Some(head.ms),
+                    _ => match (Blocks { prefix, topic, view, pending }).mark(oldest) {
+                        // A metric is no reason to give up the replica.
+                        Err(error) if error.is_damage() => None,
+                        mark => Some(mark?.id.ms),
+                    },
+                };
             }
             tally.set(topic, Counted { counts, behind, oldest });
         }

@@ -43,7 +43,7 @@ impl<S: Store> Worker<S> {
     ) -> Result<(), Stop> {
         let problem = self.tolerate(stop)?;
         let state = self.groups[&group].state.as_ref();
-        if state.is_some_and(|state| state.meta.membership.all_voters().count() < 2) {
+        if state.is_some_and(|state| state.meta.membership.voters.len() < 2) {
             return Err(Stop(problem));
         }
         self.mark_damaged(group, done)
@@ -86,6 +86,7 @@ impl<S: Store> Worker<S> {
         let flaws = self.uncovered_findings().map(|Finding { range, is_blocking }| Flaw {
             groups: self.states_in(&range).collect(),
             is_blocking,
+            bytes: self.states_in(&range).filter_map(|group| self.approximate_bytes(group)).sum(),
         });
         let flaws: Vec<Flaw> = flaws.collect();
         if flaws != self.repairs.reported {
