@@ -147,6 +147,12 @@ pub trait Store: View {
         None
     }
 
+    /// Whether the store is marked with a format that has holes. Otherwise only a readable state
+    /// can show that the cluster has such a format.
+    fn allows_holes(&self) -> bool {
+        false
+    }
+
     /// Replaces the holes. They are durable on return, whether or not the earlier writes are.
     ///
     /// # Errors

@@ -4,6 +4,7 @@
 #![expect(clippy::wildcard_enum_match_arm, reason = "a test may panic on an unexpected variant")]
 
 mod backpressure;
+mod comparison;
 mod crash;
 mod exactly_once;
 mod expiry;

@@ -131,6 +131,7 @@ impl<S: Store> Worker<S> {
     fn may_make_holes(&self) -> bool {
         let mut states = self.groups.values().filter_map(|group| group.state.as_ref());
         states.any(|state| state.meta.version >= format::REPAIRS)
+            || self.store.allows_holes()
             || !self.repairs.damaged.is_empty()
             || !self.holes().is_empty()
     }

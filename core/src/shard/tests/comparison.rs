@@ -1,0 +1,44 @@
+//! Tests of `Item::Verify`, and of the hashes that follow it.
+
+use alloc::collections::BTreeMap;
+
+use super::*;
+use crate::registry::genesis::{Founder, Genesis};
+use crate::shard::backup::restore_shards;
+use crate::shard::{HashProgress, RowHashes};
+
+#[test]
+fn hashes_cover_the_entries_up_to_theirs_and_no_later_one() {
+    let hashes = hash_after(&entries("1")[..2]);
+    assert_eq!(hash_after(&entries("1")), hashes);
+    let other = hash_after(&entries("2"));
+    assert_eq!(other.differences(&hashes).collect::<Vec<_>>(), ["keys"]);
+}
+
+#[test]
+fn a_recovery_applies_the_entries_after_a_comparison() {
+    let members = vec![Founder { id: MemberId(1), name: "a".into(), address: "".into(), birth: 1 }];
+    let (cluster, name, mut store) = (Default::default(), Default::default(), MemoryStore::new());
+    let genesis = Genesis { cluster, name, members, shards: 1, replication: 1 };
+    restore_shards(&mut store, &genesis, BTreeMap::from([(GROUP, entries("1"))]), 1).unwrap();
+
+    let (mut worker, _) = Worker::new(store, &small_limits()).unwrap();
+    assert_eq!(get(&mut worker, "later").unwrap().0, "x");
+}
+
+/// The second of three entries is the comparison's.
+fn entries(value: &str) -> Vec<Entry> {
+    vec![
+        entry(1, data_of(9, 0, vec![open(), item(1, 1, 1, &put("k", value))])),
+        entry(2, data_of(9, 0, vec![Item::Verify])),
+        entry(3, data_of(9, 0, vec![item(1, 2, 1, &put("later", "x"))])),
+    ]
+}
+
+fn hash_after(entries: &[Entry]) -> RowHashes {
+    let hash = StoreTask::Hash { group: GROUP, index: LogIndex(2) };
+    match run(&mut Shard::new().worker, [apply(entries), hash]).pop() {
+        Some(StoreDone::Hashed { progress: HashProgress::Done(hashes), .. }) => hashes,
+        other => panic!("{other:?}"),
+    }
+}
