@@ -2,11 +2,10 @@
 
 use ring_core::ids::GroupId;
 use ring_core::rng::Rng;
-use ring_core::store::StoreError;
+use ring_core::store::{Store, StoreError};
 
 use crate::cluster::Cluster;
 use crate::plan::Integrity;
-use crate::world::release::CURRENT_FORMAT;
 use crate::world::store::{Extent, keys_of};
 
 /// Carries out a step on machine `m`. Returns false if it is not possible or not tolerated.
@@ -41,7 +40,7 @@ pub(super) fn check_survived(cluster: &Cluster, m: usize) {
 
 fn may_damage(cluster: &Cluster, m: usize, group: GroupId) -> bool {
     let (sim, keys) = (&cluster.sim, keys_of(group));
-    if group.0 > cluster.plan().shards || cluster.repairs(m + 1).format < CURRENT_FORMAT {
+    if group.0 > cluster.plan().shards || !sim.machines[m].store.allows_holes() {
         return false;
     }
     let is_affected = |other: &usize| {

@@ -212,6 +212,7 @@ impl Replica {
         let group = self.setup.group;
         let has_allowance = entries.iter().any(|entry| allowance_of(entry).is_some());
         self.applied = self.run([StoreTask::Apply { group, entries, answers: true }]);
+        self.applied.retain(|done| !matches!(done, StoreDone::Hashed { .. }));
         let Some(StoreDone::Applied { outcomes, news, .. }) = self.applied.first() else {
             return Err(format!("RECOUNT: an entry was not applied: {:?}", self.applied));
         };

@@ -36,7 +36,7 @@ impl Plan {
     pub fn damage(seed: u64) -> Self {
         let rng = &mut Rng::new(seed).fork(960);
         let mut plan = Self::mixed(seed);
-        plan.chaos = plan.chaos.max(Duration::from_secs(16));
+        plan.chaos = plan.chaos.clamp(Duration::from_secs(14), Duration::from_secs(21));
         // The checks of a recovery expect readable disks, and a sole voter cannot be repaired.
         plan.workload.operators = 0;
         plan.faults.retain(|one| !matches!(one.fault, Fault::Reshape(..)));

@@ -198,8 +198,6 @@ pub struct MachineState {
 #[derive(Clone, Debug, Default)]
 pub struct RepairRecord {
     pub(crate) is_watched: bool,
-    /// The cluster's format, as the member knows it.
-    pub(crate) format: u8,
     /// The requests for a refill that have not reached the node.
     pub(crate) requested: BTreeSet<GroupId>,
     /// The replicas that wait for a refill.

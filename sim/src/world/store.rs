@@ -435,6 +435,10 @@ impl Store for SimStore {
         lock(&self.content).flaws.report()
     }
 
+    fn allows_holes(&self) -> bool {
+        lock(&self.content).flaws.allows_holes
+    }
+
     fn set_holes(&mut self, holes: Vec<KeyRange>) -> Result<(), StoreError> {
         assert!(holes.is_sorted_by(|one, next| one.to < next.from), "holes ascend with gaps");
         lock(&self.content).flaws.holes = holes;

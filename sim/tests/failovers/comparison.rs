@@ -11,53 +11,61 @@ use sim::world::member_id;
 use sim::world::net::nanos;
 
 use super::repair::{end_sound, start_filled, submit};
-use super::{SHARD, put, state};
+use super::{SHARD, put, state, with_fewer_seeds};
 
-#[madsim::test]
-async fn a_lost_row_is_reported_with_its_member_and_cured_by_a_refill() {
-    let (mut cluster, [leader, follower, _]) = start_filled(3, |_| ()).await;
-    for victim in [follower, leader] {
-        cluster.lose_key(victim, "p", "1");
+#[test]
+fn a_lost_row_is_reported_with_its_member_and_cured_by_a_refill() {
+    with_fewer_seeds(|| async {
+        let (mut cluster, [leader, follower, _]) = start_filled(3, |_| ()).await;
+        for victim in [follower, leader] {
+            cluster.lose_key(victim, "p", "1");
 
-        let found = cluster.compare(SHARD).await;
-        assert_eq!((found.group, &found.differing[..]), (SHARD, &[member_id(victim - 1)][..]));
-        cluster.run(secs(3)).await;
-        assert!(!cluster.repairs(victim).defects.is_empty());
-        assert_eq!(cluster.repairs(victim).refills, 0, "the majority can be wrong");
+            let found = cluster.compare(SHARD).await;
+            assert_eq!((found.group, &found.differing[..]), (SHARD, &[member_id(victim - 1)][..]));
+            cluster.run(secs(3)).await;
+            assert!(!cluster.repairs(victim).defects.is_empty());
+            assert_eq!(cluster.repairs(victim).refills, 0, "the majority can be wrong");
 
-        cluster.refill(victim, SHARD);
-        cluster.until(secs(5), |sim| sim.machines[victim - 1].state().repairs.refills == 1).await;
-        cluster.settle().await;
-        cluster.verify().await;
-        end_sound(&mut cluster).await;
-    }
+            cluster.refill(victim, SHARD);
+            cluster
+                .until(secs(5), |sim| sim.machines[victim - 1].state().repairs.refills == 1)
+                .await;
+            cluster.settle().await;
+            cluster.verify().await;
+            end_sound(&mut cluster).await;
+        }
+    });
 }
 
-#[madsim::test]
-async fn a_silent_replica_is_unchecked() {
-    let (mut cluster, [_, silent, _]) = start_filled(3, |_| ()).await;
-    cluster.lose_key(silent, "p", "1");
-    cluster.pause(silent);
+#[test]
+fn a_silent_replica_is_unchecked() {
+    with_fewer_seeds(|| async {
+        let (mut cluster, [_, silent, _]) = start_filled(3, |_| ()).await;
+        cluster.lose_key(silent, "p", "1");
+        cluster.pause(silent);
 
-    let found = cluster.compare(SHARD).await;
-    assert_eq!(found.unchecked, [member_id(silent - 1)]);
-    assert_eq!((found.matching.len(), found.differing.len()), (2, 0));
+        let found = cluster.compare(SHARD).await;
+        assert_eq!(found.unchecked, [member_id(silent - 1)]);
+        assert_eq!((found.matching.len(), found.differing.len()), (2, 0));
+    });
 }
 
 /// A slow replica applies the compared entry together with later ones.
-#[madsim::test]
-async fn replicas_match_while_they_are_written() {
-    let (mut cluster, [leader, slow, _]) = start_filled(3, |_| ()).await;
-    state(&cluster, slow).slow_store = 100;
+#[test]
+fn replicas_match_while_they_are_written() {
+    with_fewer_seeds(|| async {
+        let (mut cluster, [leader, slow, _]) = start_filled(3, |_| ()).await;
+        state(&cluster, slow).slow_store = 100;
 
-    for round in 0..300 {
-        submit(&cluster, leader, put());
-        if round % 30 == 10 {
-            cluster.request_comparison(leader, SHARD, true);
+        for round in 0..300 {
+            submit(&cluster, leader, put());
+            if round % 30 == 10 {
+                cluster.request_comparison(leader, SHARD, true);
+            }
+            cluster.run(Duration::from_millis(2)).await;
         }
-        cluster.run(Duration::from_millis(2)).await;
-    }
-    end_sound(&mut cluster).await;
+        end_sound(&mut cluster).await;
+    });
 }
 
 /// Each replica collects the garbage of topics and queues at its own pace.

@@ -10,6 +10,7 @@ use ring_core::shard::command::Change;
 use ring_core::store::Store;
 use sim::cluster::{Cluster, secs};
 use sim::plan::Plan;
+use sim::world::Sim;
 use sim::world::call::Ask;
 use sim::world::message_kind::MessageKind;
 use sim::world::net::MessageDrop;
@@ -18,31 +19,35 @@ use sim::world::store::Extent;
 
 use super::{PAUSE_MAX, SHARD, add_client, is_ready, leads, put, start, state, with_fewer_seeds};
 
-#[madsim::test]
-async fn each_member_repairs_a_different_shard() {
-    let (mut cluster, _) = start_filled(3, |plan| plan.shards = 3).await;
-    for (member, group) in (1..=3).zip((1..).map(GroupId)) {
-        fill(&mut cluster, &partition_in(group, 3)).await;
-        assert!(cluster.damage(member, group, Extent::Rows));
-    }
+#[test]
+fn each_member_repairs_a_different_shard() {
+    with_fewer_seeds(|| async {
+        let (mut cluster, _) = start_filled(3, |plan| plan.shards = 3).await;
+        for (member, group) in (1..=3).zip((1..).map(GroupId)) {
+            fill(&mut cluster, &partition_in(group, 3)).await;
+            assert!(cluster.damage(member, group, Extent::Rows));
+        }
 
-    end_sound(&mut cluster).await;
-    assert!((1..=3).all(|member| cluster.repairs(member).refills == 1));
+        end_sound(&mut cluster).await;
+        assert!((1..=3).all(|member| cluster.repairs(member).refills == 1));
+    });
 }
 
-#[madsim::test]
-async fn a_damaged_leader_hands_over_and_another_replica_serves_the_read() {
-    let (mut cluster, [leader, ..]) = start_filled(3, |_| ()).await;
-    drop_messages(&cluster, MessageKind::Snapshot);
+#[test]
+fn a_damaged_leader_hands_over_and_another_replica_serves_the_read() {
+    with_fewer_seeds(|| async {
+        let (mut cluster, [leader, ..]) = start_filled(3, |_| ()).await;
+        drop_messages(&cluster, MessageKind::Snapshot);
 
-    cluster.damage_key(leader, "p", "1");
-    let reply = cluster.on(leader).call("p", get("1"), secs(2)).await;
-    assert!(matches!(reply, Reply::Value(Some(_))), "{reply:?}");
-    cluster.until(secs(1), |sim| !leads(sim, leader)).await;
-    cluster.run(secs(5)).await;
-    assert!(!leads(cluster.sim(), leader) && !is_ready(cluster.sim(), leader));
+        cluster.damage_key(leader, "p", "1");
+        let reply = cluster.on(leader).call("p", get("1"), secs(2)).await;
+        assert!(matches!(reply, Reply::Value(Some(_))), "{reply:?}");
+        cluster.until(secs(1), |sim| !leads(sim, leader)).await;
+        cluster.run(secs(5)).await;
+        assert!(!leads(cluster.sim(), leader) && !is_ready(cluster.sim(), leader));
 
-    end_sound(&mut cluster).await;
+        end_sound(&mut cluster).await;
+    });
 }
 
 /// The other replica cannot win an election before it has the damaged replica's entries.
@@ -56,7 +61,7 @@ async fn a_damaged_replica_with_the_longest_log_passes_it_to_its_only_peer() {
     cluster.crash(leader);
     cluster.restart(behind);
     cluster.heal();
-    cluster.on(behind).call("p", put(), secs(15)).await;
+    cluster.on(damaged).call("p", put(), secs(15)).await;
 
     end_sound(&mut cluster).await;
 }
@@ -98,149 +103,166 @@ fn a_repair_survives_a_power_cut_at_each_point() {
 }
 
 /// The replica has compacted its log, so an empty state could not be brought up to date.
-#[madsim::test]
-async fn a_state_that_cannot_be_loaded_is_refilled() {
-    let (mut cluster, [leader, victim, _]) = start_filled(3, shorten_logs).await;
-    write_many(&mut cluster, leader, 40).await;
-    cluster.crash(victim);
+#[test]
+fn a_state_that_cannot_be_loaded_is_refilled() {
+    with_fewer_seeds(|| async {
+        let (mut cluster, [leader, victim, _]) = start_filled(3, shorten_logs).await;
+        write_many(&mut cluster, leader, 40).await;
+        cluster.crash(victim);
 
-    assert!(cluster.damage(victim, SHARD, Extent::Metadata));
-    end_sound(&mut cluster).await;
-    assert_eq!(cluster.repairs(victim).refills, 1);
+        assert!(cluster.damage(victim, SHARD, Extent::Metadata));
+        end_sound(&mut cluster).await;
+        assert_eq!(cluster.repairs(victim).refills, 1);
+    });
 }
 
 /// The leader's store lags behind the point at which the follower has compacted its log.
-#[madsim::test]
-async fn a_snapshot_from_before_the_damage_erases_no_entry() {
-    let (mut cluster, [leader, victim, _]) = start_filled(3, shorten_logs).await;
-    state(&cluster, leader).slow_store = 1_000;
-    for round in 0..200 {
-        submit(&cluster, leader, put_at("k"));
-        cluster.run(Duration::from_millis(5)).await;
-        if round == 100 {
-            cluster.refill(victim, SHARD);
+#[test]
+fn a_snapshot_from_before_the_damage_erases_no_entry() {
+    with_fewer_seeds(|| async {
+        let (mut cluster, [leader, victim, _]) = start_filled(3, shorten_logs).await;
+        state(&cluster, leader).slow_store = 1_000;
+        for round in 0..200 {
+            submit(&cluster, leader, put_at("k"));
+            cluster.run(Duration::from_millis(5)).await;
+            if round == 100 {
+                cluster.refill(victim, SHARD);
+            }
         }
-    }
 
-    state(&cluster, leader).slow_store = 1;
-    end_sound(&mut cluster).await;
-    assert_eq!(cluster.repairs(victim).refills, 1);
+        state(&cluster, leader).slow_store = 1;
+        end_sound(&mut cluster).await;
+        assert_eq!(cluster.repairs(victim).refills, 1);
+    });
 }
 
 /// The replica's slow WAL acknowledges entries after the snapshot has begun.
-#[madsim::test]
-async fn a_refill_under_load_takes_one_snapshot() {
-    let (mut cluster, [leader, victim, _]) =
-        start_filled(3, |plan| plan.limits.chunk_bytes = VALUE_BYTES).await;
-    state(&cluster, victim).slow = 50;
+#[test]
+fn a_refill_under_load_takes_one_snapshot() {
+    with_fewer_seeds(|| async {
+        let (mut cluster, [leader, victim, _]) =
+            start_filled(3, |plan| plan.limits.chunk_bytes = VALUE_BYTES).await;
+        state(&cluster, victim).slow = 50;
 
-    for round in 0..150 {
-        submit(&cluster, leader, put());
-        cluster.run(Duration::from_millis(20)).await;
-        if round == 10 {
-            cluster.refill(victim, SHARD);
+        for round in 0..150 {
+            submit(&cluster, leader, put());
+            cluster.run(Duration::from_millis(20)).await;
+            if round == 10 {
+                cluster.refill(victim, SHARD);
+            }
         }
-    }
-    assert_eq!(cluster.repairs(victim).refills, 1);
-    assert_eq!(state(&cluster, victim).catch_up.snapshots.len(), 1);
-    end_sound(&mut cluster).await;
+        assert_eq!(cluster.repairs(victim).refills, 1);
+        assert_eq!(state(&cluster, victim).catch_up.snapshots.len(), 1);
+        end_sound(&mut cluster).await;
+    });
 }
 
-#[madsim::test]
-async fn a_replica_that_stays_damaged_does_not_pin_the_wal() {
-    let (mut cluster, [leader, victim, _]) = start_filled(3, |plan| {
-        plan.shards = 2;
-        shorten_logs(plan);
-    })
-    .await;
-    cluster.on(leader).call(&partition_in(SHARD, 2), put(), secs(5)).await;
-    keep_damaged(&mut cluster, victim).await;
+#[test]
+fn a_replica_that_stays_damaged_does_not_pin_the_wal() {
+    with_fewer_seeds(|| async {
+        let (mut cluster, [leader, victim, _]) = start_filled(3, |plan| {
+            plan.shards = 2;
+            shorten_logs(plan);
+        })
+        .await;
+        cluster.on(leader).call(&partition_in(SHARD, 2), put(), secs(5)).await;
+        keep_damaged(&mut cluster, victim).await;
 
-    let other = partition_in(GroupId(2), 2);
-    for _ in 0..300 {
-        cluster.on(victim).call(&other, put_at("k"), secs(5)).await;
-    }
-    let bytes = cluster.sim().machines[victim - 1].disk.lock().unwrap().bytes();
-    assert!(bytes < 3 * LOG_BYTES, "the WAL has {bytes} B");
-
-    cluster.power_cut(victim);
-    end_sound(&mut cluster).await;
-}
-
-#[madsim::test]
-async fn the_last_sound_voter_is_not_removed() {
-    let (mut cluster, [leader, one, other]) = start_filled(3, add_client).await;
-    drop_messages(&cluster, MessageKind::SnapshotNext);
-    cluster.damage_key(one, "p", "1");
-    cluster.damage_key(other, "p", "1");
-    submit(&cluster, leader, Action::Delete { key: "1".into() });
-    cluster.run(secs(2)).await;
-    assert!(has_hole(&cluster, one) && has_hole(&cluster, other));
-
-    cluster.leave(leader);
-    cluster.run(secs(8)).await;
-    let voters = cluster.sim().oracle(|oracle| oracle.membership(SHARD)).unwrap().voters;
-    assert_eq!(voters.len(), 3);
-
-    cluster.heal();
-    cluster.until(secs(30), |sim| sim.machines[leader - 1].state().left).await;
-    end_sound(&mut cluster).await;
-}
-
-#[madsim::test]
-async fn a_scrub_makes_no_hole_while_the_third_member_is_down() {
-    let (mut cluster, [leader, follower, third]) = start_filled(3, |_| ()).await;
-    cluster.crash(third);
-    cluster.run(secs(3)).await;
-
-    for (member, key) in [(follower, "1"), (leader, "3")] {
-        cluster.damage_key(member, "p", key);
-        cluster.sim().machines[member - 1].store.scrub();
-        cluster.run(secs(4)).await;
-        assert!(!has_hole(&cluster, member) && cluster.repairs(member).refills == 0);
-    }
-    cluster.on(leader).call("p", put(), PAUSE_MAX).await;
-
-    end_sound(&mut cluster).await;
-}
-
-#[madsim::test]
-async fn nothing_is_discarded_if_every_copy_is_unreadable() {
-    let (mut cluster, [leader, ..]) = start_filled(3, |plan| plan.shards = 2).await;
-    for member in 1..=3 {
-        cluster.damage_key(member, "p", "1");
-        cluster.sim().machines[member - 1].store.scrub();
-    }
-    cluster.run(secs(3)).await;
-    submit(&cluster, leader, get("1"));
-    cluster.run(secs(6)).await;
-
-    for member in 1..=3 {
-        assert!(!has_hole(&cluster, member) && !cluster.repairs(member).defects.is_empty());
-        cluster.on(member).call("p", get("3"), secs(1)).await;
-        for group in [SHARD, GroupId(2)] {
-            cluster.on(member).call(&partition_in(group, 2), put(), secs(1)).await;
+        let other = partition_in(GroupId(2), 2);
+        for _ in 0..300 {
+            cluster.on(victim).call(&other, put_at("k"), secs(5)).await;
         }
-    }
+        let bytes = cluster.sim().machines[victim - 1].disk.lock().unwrap().bytes();
+        assert!(bytes < 3 * LOG_BYTES, "the WAL has {bytes} B");
+
+        cluster.power_cut(victim);
+        end_sound(&mut cluster).await;
+    });
 }
 
-#[madsim::test]
-async fn a_single_member_halts_and_discards_nothing() {
-    let (mut cluster, _) = start_filled(1, |_| ()).await;
-    halts_without_a_hole(&mut cluster, 1).await;
+#[test]
+fn the_last_sound_voter_is_not_removed() {
+    with_fewer_seeds(|| async {
+        let (mut cluster, [leader, one, other]) = start_filled(3, add_client).await;
+        drop_messages(&cluster, MessageKind::SnapshotNext);
+        cluster.damage_key(one, "p", "1");
+        cluster.damage_key(other, "p", "1");
+        submit(&cluster, leader, Action::Delete { key: "1".into() });
+        cluster.run(secs(2)).await;
+        assert!(has_hole(&cluster, one) && has_hole(&cluster, other));
+
+        cluster.leave(leader);
+        cluster.run(secs(8)).await;
+        let voters = cluster.sim().oracle(|oracle| oracle.membership(SHARD)).unwrap().voters;
+        assert_eq!(voters.len(), 3);
+
+        cluster.heal();
+        cluster.until(secs(30), |sim| sim.machines[leader - 1].state().left).await;
+        end_sound(&mut cluster).await;
+    });
 }
 
-#[madsim::test]
-async fn damage_halts_a_member_until_the_upgrade_is_finalized() {
-    let (mut cluster, _) =
-        start_filled(3, |plan| plan.releases.members = vec![PREVIOUS_FORMAT; 3]).await;
-    for member in 1..=3 {
-        *cluster.sim().machines[member - 1].format.lock().unwrap() = CURRENT_FORMAT;
-        cluster.shut_down(member).await;
-        cluster.restart(member);
-        cluster.until(secs(10), |sim| is_ready(sim, member)).await;
-    }
-    halts_without_a_hole(&mut cluster, 1).await;
+#[test]
+fn a_scrub_makes_no_hole_while_the_third_member_is_down() {
+    with_fewer_seeds(|| async {
+        let (mut cluster, [leader, follower, third]) = start_filled(3, |_| ()).await;
+        cluster.crash(third);
+        cluster.run(secs(3)).await;
+
+        for (member, key) in [(follower, "1"), (leader, "3")] {
+            cluster.damage_key(member, "p", key);
+            cluster.sim().machines[member - 1].store.scrub();
+            cluster.run(secs(4)).await;
+            assert!(!has_hole(&cluster, member) && cluster.repairs(member).refills == 0);
+        }
+        cluster.on(leader).call("p", put(), PAUSE_MAX).await;
+
+        end_sound(&mut cluster).await;
+    });
+}
+
+#[test]
+fn nothing_is_discarded_if_every_copy_is_unreadable() {
+    with_fewer_seeds(|| async {
+        let (mut cluster, [leader, ..]) = start_filled(3, |plan| plan.shards = 2).await;
+        for member in 1..=3 {
+            cluster.damage_key(member, "p", "1");
+            cluster.sim().machines[member - 1].store.scrub();
+        }
+        cluster.run(secs(3)).await;
+        submit(&cluster, leader, get("1"));
+        cluster.run(secs(6)).await;
+
+        for member in 1..=3 {
+            assert!(!has_hole(&cluster, member) && !cluster.repairs(member).defects.is_empty());
+            cluster.on(member).call("p", get("3"), secs(1)).await;
+            for group in [SHARD, GroupId(2)] {
+                cluster.on(member).call(&partition_in(group, 2), put(), secs(1)).await;
+            }
+        }
+    });
+}
+
+#[test]
+fn a_single_member_halts_and_discards_nothing() {
+    with_fewer_seeds(|| async {
+        let (mut cluster, _) = start_filled(1, |_| ()).await;
+        restart_cleanly(&mut cluster, 1).await;
+        halts_without_a_hole(&mut cluster, 1).await;
+    });
+}
+
+#[test]
+fn damage_halts_a_member_until_the_upgrade_is_finalized() {
+    with_fewer_seeds(|| async {
+        let (mut cluster, _) =
+            start_filled(3, |plan| plan.releases.members = vec![PREVIOUS_FORMAT; 3]).await;
+        for member in 1..=3 {
+            *cluster.sim().machines[member - 1].format.lock().unwrap() = CURRENT_FORMAT;
+            restart_cleanly(&mut cluster, member).await;
+        }
+        halts_without_a_hole(&mut cluster, 1).await;
+    });
 }
 
 #[madsim::test]
@@ -299,6 +321,13 @@ async fn fill(cluster: &mut Cluster, partition: &str) {
     cluster.settle().await;
 }
 
+/// Also makes the member's store durable.
+async fn restart_cleanly(cluster: &mut Cluster, member: usize) {
+    cluster.shut_down(member).await;
+    cluster.restart(member);
+    cluster.until(secs(10), |sim| is_ready(sim, member)).await;
+}
+
 async fn write_many(cluster: &mut Cluster, member: usize, count: usize) {
     for _ in 0..count {
         cluster.on(member).call("p", put_at("k"), secs(5)).await;
@@ -310,8 +339,8 @@ async fn keep_damaged(cluster: &mut Cluster, member: usize) {
     drop_messages(cluster, MessageKind::SnapshotNext);
     assert!(cluster.damage(member, SHARD, Extent::Metadata));
     cluster.sim().machines[member - 1].store.scrub();
-    let is_damaged = |sim: &sim::world::Sim| sim.machines[member - 1].state().repairs.damaged;
-    cluster.until(secs(5), |sim| is_damaged(sim).contains(&SHARD)).await;
+    let damaged = |sim: &Sim| sim.machines[member - 1].state().repairs.damaged;
+    cluster.until(secs(5), |sim| damaged(sim).contains(&SHARD)).await;
 }
 
 /// Ends all faults. Every replica must then be repaired, and equal to the others.

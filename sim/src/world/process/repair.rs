@@ -32,7 +32,11 @@ impl Process {
             self.fail_repair("has a hole under an earlier format");
         }
         for done in done {
-            if let StoreDone::Damaged { group } = done
+            if let StoreDone::Applied { news, .. } = done {
+                self.machine().store.learn_format(news.version);
+            } else if let StoreDone::Installed { state, .. } = done {
+                self.machine().store.learn_format(state.version);
+            } else if let StoreDone::Damaged { group } = done
                 && self.node.view().group(*group).is_some_and(|it| it.raft().is_leader())
             {
                 self.world.sim.tracker(|tracker| tracker.reach(CoveragePoint::LeaderDamaged));
@@ -67,7 +71,6 @@ impl Process {
         }
         self.check_frozen();
         let (view, record) = (self.node.view(), &mut lock(&self.machine().state).repairs);
-        record.format = view.format();
         record.refills += refills.len();
         record.damaged = self.frozen.keys().copied().collect();
         record.defects = BTreeMap::from_iter(view.defects());

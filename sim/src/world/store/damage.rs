@@ -19,6 +19,8 @@ use crate::world::clock::Nanos;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Flaws {
     bad: Vec<BadRange>,
+    /// The durable marker of format 9.
+    pub(super) allows_holes: bool,
     pub(super) holes: Vec<KeyRange>,
     /// The excised ranges, oldest first. An earlier snapshot still has their unreadable bytes.
     pub(super) excised: Vec<KeyRange>,
@@ -49,6 +51,11 @@ impl SimStore {
     /// Makes the store remember the rows that an excision can bring back.
     pub(crate) fn keep_stale_rows(&self) {
         lock(&self.content).flaws.stale.get_or_insert_default();
+    }
+
+    /// Marks the store once a replica has reached format 9, as the runtime does.
+    pub(crate) fn learn_format(&self, format: u8) {
+        lock(&self.content).flaws.allows_holes |= format >= ring_core::format::REPAIRS;
     }
 
     /// Adds a latent bad range. `rng` decides the time and the effect of its excision.
