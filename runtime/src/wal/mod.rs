@@ -15,6 +15,7 @@
 
 mod blocks;
 mod direct;
+mod durable;
 mod presence;
 pub(crate) mod space;
 pub(crate) mod torn_end;
@@ -25,6 +26,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ring_core::disk::DiskSpace;
@@ -45,6 +47,7 @@ use crate::sys::time;
 
 use blocks::Blocks;
 use direct::DirectFile;
+pub(crate) use durable::Durable;
 use presence::Presence;
 use space::Gauge;
 use unlinked::Unlinked;
@@ -131,6 +134,9 @@ pub(crate) trait Disk: Send {
     fn record_newest(&mut self, _: SegmentId) -> io::Result<()> {
         Ok(())
     }
+
+    /// Notes a segment's durable length.
+    fn note_durable(&mut self, _: SegmentId, _: u64) {}
 
     /// Returns a file that was removed or replaced, given the open segment.
     fn find_lost(&self, _: SegmentId, _: &Self::File) -> Option<PathBuf> {
@@ -247,10 +253,11 @@ impl<D: Disk> Writer<D> {
         let Some(segment) = self.open.as_mut().filter(|segment| segment.dirty) else {
             return Ok(());
         };
-        let id = segment.id;
+        let (id, len) = (segment.id, segment.blocks.len());
         segment.dirty = false;
         let synced = self.disk.sync(&mut segment.file);
         synced.map_err(|e| self.problem("sync", Some(id), &e))?;
+        self.disk.note_durable(id, len);
         if new {
             let synced = self.disk.sync_names();
             synced.map_err(|e| self.problem("sync", None, &e))?;
@@ -286,21 +293,21 @@ pub(crate) struct Files {
     /// The path of the data directory, and `dir` as an open file.
     home: Option<(PathBuf, File)>,
     /// The segments that must exist.
-    segments: Vec<SegmentId>,
+    pub(crate) durable: Arc<Durable>,
 }
 
 impl Files {
     pub(crate) fn of(dir: &Path, fd_retry: FdRetry) -> Self {
         let unlinked = Unlinked::default();
-        Self { dir: dir.to_path_buf(), fd_retry, unlinked, home: None, segments: Vec::new() }
+        Self { dir: dir.to_path_buf(), fd_retry, unlinked, home: None, durable: Arc::default() }
     }
 
     /// Makes this the WAL of the data directory `root`, whose files are then guarded against loss.
     pub(crate) fn inside(self, root: &Path, tail: &Tail) -> Result<Self, OpenError> {
         let handle = File::open(&self.dir).map_err(OpenError::directory(&self.dir, "open"))?;
         let valid = tail.segments.iter().filter(|(_, len)| *len > 0);
-        let segments = valid.map(|(id, _)| *id).collect();
-        Ok(Self { home: Some((root.into(), handle)), segments, ..self })
+        valid.for_each(|(id, len)| self.durable.set(*id, *len));
+        Ok(Self { home: Some((root.into(), handle)), ..self })
     }
 
     /// Makes the recovered bytes durable. A killed process can leave bytes that are readable but
@@ -348,7 +355,6 @@ impl Disk for Files {
         if self.is_displaced() {
             return Err(io::Error::other("its directory was removed or replaced"));
         }
-        self.segments.push(segment);
         let path = self.path(segment);
         let create = |_: &Path| OpenOptions::new().create_new(true).write(true).open(&path);
         self.with_descriptor(create).map(DirectFile::new)
@@ -379,7 +385,7 @@ impl Disk for Files {
         if self.is_displaced() {
             return Ok(());
         }
-        self.segments.retain(|id| *id >= below);
+        self.durable.remove_below(below);
         // Oldest first, so that a crash leaves no gap.
         let ids = self.with_descriptor(segment_ids)?;
         for id in ids.into_iter().filter(|id| *id < below) {
@@ -404,9 +410,13 @@ impl Disk for Files {
         self.with_descriptor(|_| newest::record(&root, segment))
     }
 
+    fn note_durable(&mut self, segment: SegmentId, len: u64) {
+        self.durable.set(segment, len);
+    }
+
     fn find_lost(&self, segment: SegmentId, open: &DirectFile) -> Option<PathBuf> {
         let (root, _) = self.home.as_ref()?;
-        let segments = self.segments.iter().map(|id| self.path(*id));
+        let segments = self.durable.lengths().into_keys().map(|id| self.path(id));
         let mut all = [root.clone(), root.join(MARKER)].into_iter().chain(segments);
         let replaced = || Some(self.path(segment)).filter(|path| is_displaced(&open.file, path));
         all.find(|path| is_gone(path)).or_else(replaced)
@@ -427,4 +437,4 @@ const BUFFER_MOST: usize = 4 << 20;
 const BUFFER_TIME: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -67,7 +67,7 @@ impl Disk for Paper {
 
 /// Returns one batch per element of `opens`. The batch opens a new segment if the element is true,
 /// and otherwise appends to the current segment.
-fn batches(opens: &[bool]) -> Vec<Batch> {
+pub(crate) fn batches(opens: &[bool]) -> Vec<Batch> {
     let mut log = Log::new(&Tail::default(), 1 << 20);
     let batch = |opens: &bool| {
         if *opens {
@@ -211,10 +211,12 @@ fn files_are_recovered_and_removed_oldest_first() {
     assert_eq!(recovered.boot, Boot(1));
     assert_eq!(recovered.tail.next_seq, LogSeq(6));
     assert_eq!(recovered.tail.last, Some(SegmentId(3)));
+    assert_eq!(Vec::from_iter(writer.disk.durable.lengths()), recovered.tail.segments);
     Files::of(dir.path(), FdRetry::until(|| true)).secure(&recovered.tail).unwrap();
 
     writer.work_off(&mut vec![WalTask::Discard { below: SegmentId(3) }]).unwrap();
     assert_eq!(segment_ids(dir.path()).unwrap(), [SegmentId(3)]);
+    assert!(writer.disk.durable.lengths().into_keys().eq([SegmentId(3)]));
     let again = wal::recover(&mut Segments::of(dir.path()).unwrap()).unwrap();
     assert_eq!(again.tail.next_seq, LogSeq(6));
 }
