@@ -73,6 +73,35 @@ fn a_node_does_not_open_on_a_corrupt_wal() {
     checked.unwrap_or_else(|e| panic!("fails after the byte was restored: {e}"));
 }
 
+/// A single member has no other copy of a bad block. It names the file, serves nothing wrong, and
+/// discards nothing: after the byte is flipped back, all data is there.
+#[test]
+fn a_cluster_of_one_keeps_a_table_with_a_flipped_byte() {
+    let dir = tempfile::tempdir().expect("the temporary directory can be written");
+    let runtime = Runtime::new().expect("worker threads can be started");
+    let written: BTreeSet<u64> = (0..WRITES).collect();
+    runtime.block_on(async {
+        let node = write(dir.path(), 0).await;
+        node.close().await.unwrap_or_else(|e| panic!("{e}"));
+    });
+    let path = dir.path().join("store/tables/1");
+    let whole = fs::read(&path).expect("a close flushes the store");
+    let mut rotten = whole.clone();
+    rotten[50] ^= 4;
+    fs::write(&path, &rotten).expect("the directory is writable");
+    for _ in 0..2 {
+        let checked = runtime.block_on(one::check(dir.path(), &written, &written));
+        let message = checked.expect_err("every start reads the first block");
+        for part in ["tables/1 is damaged at byte 0", "restore a backup"] {
+            assert!(message.contains(part), "{message}");
+        }
+        assert_eq!(fs::read(&path).expect("the table stays"), rotten);
+    }
+    fs::write(&path, whole).expect("the directory is writable");
+    let checked = runtime.block_on(one::check(dir.path(), &written, &written));
+    checked.unwrap_or_else(|e| panic!("fails after the byte was restored: {e}"));
+}
+
 /// End to end, with processes. A member with a corrupt WAL reports the problem, its location and
 /// the remedy, and does not start; the other two continue. If only its last batch is corrupt, the
 /// member starts and gets the lost entries from the other two.

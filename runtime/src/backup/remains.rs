@@ -82,9 +82,9 @@ impl Damage {
     pub(super) fn note_read(&mut self, dir: &Path, store: &Readable, error: &StoreError) {
         let Ok(store) = &store.0 else { return };
         let problem = store.explain(&error.0);
-        match problem.starts_with(&*dir.join("store").to_string_lossy()) {
-            true => self.note(&problem),
-            false => self.note(&format!("{}: {problem}", dir.display())),
+        match problem.find(&*dir.join("store").to_string_lossy()) {
+            Some(path) => self.note(&problem[path..]),
+            None => self.note(&format!("{}: {problem}", dir.display())),
         }
     }
 

@@ -8,6 +8,7 @@
 //! | `NEWEST` | the name of the newest segment; see [`crate::data_dir::newest`] |
 //! | `CLOSED` | the clean shutdown marker; see [`crate::data_dir::clean_shutdown`] |
 //! | `FORGOTTEN` | the quarantined shards, if any; see [`crate::data_dir::quarantine`] |
+//! | `HEALTH` | known damage, and the state of the scrub; see `store::health` |
 //! | `store/` | the store; created atomically by renaming `store.new` |
 //! | `LIBRING.unfinished` | replaces `LIBRING` until a restore is complete |
 

@@ -38,7 +38,8 @@ use crate::request::{RequestHost, Requests};
 use crate::security::{Keys, follow};
 use crate::shared::Shared;
 use crate::shared::events::{Events, Listener};
-use crate::store::{self, DiskStore, Upkept, VolumeStore, store_error};
+use crate::shared::inbox::Item;
+use crate::store::{self, DiskStore, ScrubbedWal, Upkept, VolumeStore, store_error};
 use crate::sys::fd_retry::FdRetry;
 use crate::sys::locks::Mutex;
 use crate::sys::mailbox::Mailbox;
@@ -250,7 +251,12 @@ impl Threads {
         let (tasks, waited_for) = (Arc::clone(&self.tasks), Arc::clone(&self.tasks));
         let wake = Box::new(move || tasks.nudge());
         let fd_retry = FdRetry::until(move || waited_for.is_closed());
-        let store = DiskStore::open(&path, wake, fd_retry, &self.shared.logger)?;
+        let inbox = Arc::clone(&self.shared.inbox);
+        // The node may have stopped in the meantime.
+        let compact =
+            Box::new(move || inbox.put(Item::CompactWal { bytes_min: 0 }, 0).unwrap_or(()));
+        let wal = ScrubbedWal { dir: dir.clone(), durable: Arc::clone(&files.durable), compact };
+        let store = DiskStore::open_member(&path, wal, wake, fd_retry, &self.shared.logger)?;
         self.shared.store.get_or_init(|| store.control());
         let (worker, states) =
             Worker::new(store, &self.shared.options.limits).map_err(store_error(&path))?;

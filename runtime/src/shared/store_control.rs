@@ -1,6 +1,8 @@
-//! The interface through which other threads measure and compact the store.
+//! The interface through which other threads measure, compact and scrub the store.
 
 use std::path::PathBuf;
+
+use ring_core::ids::GroupId;
 
 /// A handle through which other threads read a store's size and start a full compaction. It does
 /// not keep the store open.
@@ -21,6 +23,43 @@ pub(crate) trait StoreControl: Send + Sync {
 
     /// Whether a full compaction is running, and its progress. `None` if the store has stopped.
     fn progress(&self) -> Option<(bool, Progress)>;
+
+    /// Starts a complete pass of the scrub, which is neither throttled nor paused. This method and
+    /// the following ones never wait for I/O.
+    fn scrub(&self);
+
+    /// Pauses or resumes the weekly scrub.
+    fn pause_scrub(&self, is_paused: bool);
+
+    fn integrity(&self) -> StoreIntegrity;
+
+    /// Records that a damaged replica was refilled.
+    fn note_refill(&self, group: GroupId);
+
+    /// Records the shards whose replicas differ.
+    fn set_diverged(&self, groups: Vec<GroupId>);
+}
+
+/// A store's scrubs and known damage.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct StoreIntegrity {
+    pub(crate) is_scrubbing: bool,
+    /// The progress of the running or last pass.
+    pub(crate) scrubbed_bytes: u64,
+    pub(crate) total_bytes: u64,
+    /// The number of weekly passes that this process has completed.
+    pub(crate) scheduled_passes: u64,
+    /// The end of the last complete pass, in milliseconds since the Unix epoch.
+    pub(crate) scrubbed_at_ms: Option<u64>,
+    /// At most 16 damaged places that are not yet rewritten, or files that the last pass could not
+    /// check.
+    pub(crate) problems: Vec<String>,
+    /// The number of damaged places that this process has found.
+    pub(crate) found_total: u64,
+    /// The number of each shard's refills in the last 24 hours.
+    pub(crate) recent_refills: Vec<(GroupId, u32)>,
+    /// The shards of the last [`StoreControl::set_diverged`], also of an earlier process.
+    pub(crate) diverged: Vec<GroupId>,
 }
 
 /// The progress of the last full compaction.

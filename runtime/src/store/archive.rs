@@ -7,7 +7,6 @@
 //! consist of *blocks*, each with its own checksum. That checksum covers the compressed bytes, and
 //! a second one covers both lengths, so a damaged block is never decompressed.
 
-use std::fs::File;
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use std::ops::Range;
 
@@ -117,7 +116,11 @@ pub(super) fn put_number(to: &mut Vec<u8>, number: usize, len: usize) {
 
 /// Checks the blocks of a table and reports the first flaw. Data blocks are skipped unless
 /// `with_data` is set.
-pub(super) fn check_table(file: &File, sections: &[Section], with_data: bool) -> Result<(), Flaw> {
+pub(super) fn check_table(
+    file: &mut (impl Read + Seek),
+    sections: &[Section],
+    with_data: bool,
+) -> Result<(), Flaw> {
     let mut file = BufReader::with_capacity(BUFFER, file);
     for (name, range) in sections {
         if name == b"data" && !with_data {

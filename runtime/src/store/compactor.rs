@@ -9,7 +9,7 @@ use lsm_tree::TableId;
 use ring_core::store::{StoreError, SyncNumber};
 
 use super::flusher::{Flusher, State};
-use super::survey::{Goal, Survey};
+use super::survey::{Findings, Goal, Survey};
 use super::sweep::Placed;
 use super::table::Table;
 use super::tables::{Recent, Swept};
@@ -91,10 +91,8 @@ impl Compactor<'_> {
     /// tombstones), the survey repeats until no table is swept. Repeating helps because a tombstone
     /// becomes dead once a sweep has removed the older entry that it hides.
     fn reclaim(&mut self, goal: Goal, mut recent: Recent) -> Result<(), StoreError> {
-        let tables = &self.flusher.tables;
         loop {
-            let findings = tables.attempt(0, || self.survey.run(tables, &recent, goal));
-            let findings = findings.map_err(|e| tables.why_not_merged(&e))?;
+            let findings = self.survey(&recent, goal)?;
             recent = Recent::new();
             self.idle_until = Instant::now() + findings.took * IDLE_FACTOR;
             if findings.wants_flush {
@@ -112,6 +110,15 @@ impl Compactor<'_> {
                 return Ok(());
             }
         }
+    }
+
+    /// Runs a survey. It selects nothing if it waits for a repair.
+    fn survey(&mut self, recent: &Recent, goal: Goal) -> Result<Findings, StoreError> {
+        let (tables, began) = (&self.flusher.tables, Instant::now());
+        tables.attempt(0, || self.survey.run(tables, recent, goal)).or_else(|error| {
+            let took = began.elapsed();
+            tables.postpone(&error).map(|()| Findings { took, ..Findings::default() })
+        })
     }
 
     /// Returns whether any table was swept.
@@ -154,8 +161,8 @@ impl Compactor<'_> {
         let mut is_flushed = self.flush()?;
         self.sweep_cheapest(goal)?;
         let mut pass = self.sweep_each()?;
-        // Run a second pass if the flush or a sweep lacked disk space, or if a merge replaced a
-        // table during the first pass.
+        // Run a second pass if the flush or a sweep lacked disk space or met damage, or if a merge
+        // replaced a table during the first pass.
         if !is_flushed || pass > Swept::Done {
             is_flushed = is_flushed || self.flush()?;
             pass = self.sweep_each()?;
@@ -168,9 +175,8 @@ impl Compactor<'_> {
     }
 
     fn sweep_cheapest(&mut self, goal: Goal) -> Result<(), StoreError> {
-        let tables = &self.flusher.tables;
-        let findings = tables.attempt(0, || self.survey.run(tables, &Recent::new(), goal));
-        self.sweep_all(&findings.map_err(|e| tables.why_not_merged(&e))?.sweeps).map(drop)
+        let findings = self.survey(&Recent::new(), goal)?;
+        self.sweep_all(&findings.sweeps).map(drop)
     }
 
     /// Asks the store thread to flush the memtable, and waits. Returns false if the disk has no

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use ring_core::ids::len_u64;
-use ring_core::store::{Store, StoreError, SyncNumber, View, WriteBatch};
+use ring_core::store::{Damage, KeyRange, Store, StoreError, SyncNumber, View, WriteBatch};
 
 use crate::error::OpenError;
 use crate::logger::Logger;
@@ -19,6 +19,7 @@ use crate::sys::fd_retry::FdRetry;
 use super::flusher::{Flusher, Wake};
 use super::memtable::Memtable;
 use super::pinned::{DiskSnapshot, Ranged};
+use super::scrub::ScrubbedWal;
 use super::tables::{Recent, Tables};
 
 /// An ordered store in a directory.
@@ -44,6 +45,8 @@ pub(crate) struct DiskStore {
     deleted: u64,
     /// Snapshots of key ranges that share the active memtable.
     ranged: RefCell<Ranged>,
+    /// A copy of the holes in the manifest, which is read without a lock.
+    holes: Vec<KeyRange>,
     flusher: Arc<Flusher>,
     threads: Vec<JoinHandle<()>>,
 }
@@ -62,8 +65,26 @@ impl DiskStore {
         Tables::make(path)
     }
 
-    /// Opens a store. `wake` is called on another thread when [`Store::synced`] should be polled.
-    pub(crate) fn open(
+    /// Opens a member's store. `wake` is called on any thread when [`Store::synced`] or
+    /// [`Store::damage`] should be polled.
+    pub(crate) fn open_member(
+        path: &Path,
+        wal: ScrubbedWal,
+        wake: Wake,
+        fd_retry: FdRetry,
+        logger: &Logger,
+    ) -> Result<Self, OpenError> {
+        let tables = Tables::open(path, Arc::new(fd_retry))?;
+        tables.open_health();
+        let mut store = Self::of(tables, wake, logger)?;
+        store.flusher.scrub.wal.get_or_init(|| wal);
+        store.begin("ring-scrub", logger, Flusher::scrub_all).map_err(OpenError::System)?;
+        Ok(store)
+    }
+
+    /// Opens a store without a scrub or the file `HEALTH`.
+    #[cfg(test)]
+    pub(super) fn open(
         path: &Path,
         wake: Wake,
         fd_retry: FdRetry,
@@ -74,6 +95,9 @@ impl DiskStore {
 
     pub(super) fn of(tables: Tables, wake: Wake, logger: &Logger) -> Result<Self, OpenError> {
         let flusher = Arc::new(Flusher::new(tables, wake));
+        let weak = Arc::downgrade(&flusher);
+        let note_damage = move || weak.upgrade().iter().for_each(|it| it.note_damage());
+        flusher.tables.findings.wake.get_or_init(|| Box::new(note_damage));
         let mut store = Self {
             recent: RefCell::default(),
             room: MEMTABLE_BYTES,
@@ -83,6 +107,7 @@ impl DiskStore {
             written: (0, 0),
             deleted: 0,
             ranged: RefCell::default(),
+            holes: flusher.tables.present().holes.to_vec(),
             flusher,
             threads: Vec::new(),
         };
@@ -174,8 +199,8 @@ impl DiskStore {
 impl View for DiskStore {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         match self.recent.borrow_mut().get(key) {
-            Some(value) => Ok(value),
-            None => self.flusher.levels().get(key),
+            Some(value) if !self.holes.iter().any(|hole| hole.contains(key)) => Ok(value),
+            Some(_) | None => self.flusher.levels().get(key),
         }
     }
 
@@ -260,6 +285,22 @@ impl Store for DiskStore {
 
     fn approximate_bytes(&self, from: &[u8], to: &[u8]) -> Option<u64> {
         Some(self.flusher.levels().approximate_bytes(Some(&self.sorted()), (from, to)))
+    }
+
+    fn damage(&self) -> Option<Damage> {
+        let findings = &self.flusher.tables.findings;
+        if findings.is_empty() && self.holes.is_empty() {
+            return None;
+        }
+        Damage::new(findings.list(), self.holes.clone())
+    }
+
+    fn set_holes(&mut self, holes: Vec<KeyRange>) -> Result<(), StoreError> {
+        self.flusher.tables.set_holes(&holes)?;
+        self.holes = holes;
+        self.flusher.publish();
+        self.flusher.note_damage();
+        Ok(())
     }
 
     fn snapshot(&self) -> DiskSnapshot {

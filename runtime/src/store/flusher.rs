@@ -17,6 +17,7 @@ use super::compactor::{self, Orders};
 use super::levels::Levels;
 use super::merge::L0_RUNS;
 use super::pinned::Ranged;
+use super::scrub::Scrub;
 use super::tables::{Recent, Tables};
 use crate::sys::fd_limit::POSTPONED_MAX;
 use crate::sys::locks::{Condvar, Mutex};
@@ -25,10 +26,11 @@ use crate::sys::panics::panic_text;
 /// The state shared by a store and its threads.
 pub(super) struct Flusher {
     pub(super) tables: Tables,
+    pub(super) scrub: Scrub,
     state: Mutex<State>,
     /// Notified when `state` changes.
     changed: Condvar,
-    /// Called when a flush completes or a thread fails.
+    /// Called when a flush completes, the findings change, or a thread fails.
     wake: Wake,
 }
 
@@ -51,6 +53,8 @@ pub(super) struct State {
     pause: Option<(Instant, usize)>,
     /// The number of runs that accumulated during a pause. They do not block writers.
     postponed: usize,
+    /// When the merge thread next looks for tables to repair, even during a pause.
+    repair_at: Option<Instant>,
     failed: Option<StoreError>,
     /// Whether a lost file caused that failure. Writes then collect in memory for as long as
     /// possible, because a halt could destroy the last copy of the data.
@@ -72,11 +76,13 @@ impl Flusher {
             unmerged: true,
             pause: None,
             postponed,
+            repair_at: Some(Instant::now()),
             failed: None,
             is_lost: false,
             stopping: false,
         };
-        Self { tables, state: Mutex::new(state), changed: Condvar::new(), wake }
+        let scrub = Scrub::new(Arc::clone(&tables.findings));
+        Self { tables, scrub, state: Mutex::new(state), changed: Condvar::new(), wake }
     }
 
     /// See [`Tables::hold_list`].
@@ -169,10 +175,18 @@ impl Flusher {
         self.state.lock().pause = Some((until, runs));
     }
 
+    /// Wakes the store and merge threads after a change of the findings or the holes.
+    pub(super) fn note_damage(&self) {
+        self.state.lock().repair_at = Some(Instant::now());
+        self.changed.notify_all();
+        (self.wake)();
+    }
+
     /// Stops the threads. A flush in progress completes, but no new flush starts.
     pub(super) fn stop(&self) {
         self.state.lock().stopping = true;
         self.tables.stop_merging();
+        self.scrub.stop();
         self.changed.notify_all();
     }
 
@@ -186,6 +200,10 @@ impl Flusher {
                     let frozen = state.levels.frozen[1..].to_vec();
                     let levels = Arc::new(state.levels.with(frozen, self.tables.present()));
                     state.flushed.0 += 1;
+                    if !self.tables.findings.is_empty() {
+                        // The new run may replace a damaged value.
+                        state.repair_at.get_or_insert_with(Instant::now);
+                    }
                     state.unmerged = true;
                     std::mem::replace(&mut state.levels, levels)
                 };
@@ -200,6 +218,14 @@ impl Flusher {
     /// Merges tables and sweeps them until the store is stopped.
     pub(super) fn merge_all(&self) {
         self.guard(|| compactor::run(self));
+    }
+
+    /// Scrubs the files until the store is stopped.
+    pub(super) fn scrub_all(&self) {
+        self.guard(|| {
+            self.scrub.run(&self.tables);
+            Ok(())
+        });
     }
 
     /// Publishes the result of a merge or sweep to readers, so that the replaced tables are
@@ -239,7 +265,7 @@ impl Flusher {
         }
     }
 
-    /// Runs merges as they become due, until `ready` returns a value. `ready` is called after each
+    /// Runs due repairs and merges until `ready` returns a value. `ready` is called after each
     /// merge, after each change of the state, and at `ask_at`. Fails if the store is stopped.
     pub(super) fn merge_until<T>(
         &self,
@@ -249,6 +275,16 @@ impl Flusher {
         let mut state = self.state.lock();
         loop {
             state.check_running()?;
+            if state.repair_at.take_if(|at| *at <= Instant::now()).is_some() {
+                drop(state);
+                let has_room = self.tables.repair()?;
+                self.publish();
+                state = self.state.lock();
+                if !has_room {
+                    state.repair_at.get_or_insert(Instant::now() + REPAIR_RETRY);
+                }
+                continue;
+            }
             let (now, runs) = (Instant::now(), state.levels.tables.unmerged());
             let pause = state.pause.filter(|&(until, most)| now < until && runs < most);
             let merges = pause.is_none() && std::mem::take(&mut state.unmerged);
@@ -260,7 +296,7 @@ impl Flusher {
                 }
                 state = self.state.lock();
                 if !has_merged && runs >= L0_RUNS {
-                    // The disk has no room for the merge, so flushes must not wait for the merge.
+                    // The merge lacks room or waits for a repair, so flushes must not wait for it.
                     state.postponed = runs.min(POSTPONED_MAX);
                     self.changed.notify_all();
                 }
@@ -271,7 +307,8 @@ impl Flusher {
             if let Some(found) = ready(&mut state) {
                 return Ok(found);
             } else if !merges {
-                let ends = [pause.map(|(until, _)| until), ask_at.filter(|&at| now < at)];
+                let ends =
+                    [pause.map(|(until, _)| until), ask_at.filter(|&at| now < at), state.repair_at];
                 state = self.changed.wait(state, ends.into_iter().flatten().min());
             }
         }
@@ -311,6 +348,8 @@ impl State {
     }
 }
 
+/// The interval at which a repair checks for room on a full disk.
+const REPAIR_RETRY: Duration = Duration::from_secs(1);
 const MODERATE_BYTES_PER_MS: u64 = 16 << 10;
 /// A store that has lost a file fails at this number of frozen memtables.
 const LOST_FROZEN_MAX: usize = 16;

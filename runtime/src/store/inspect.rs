@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use ring_core::config::Limits;
 use ring_core::shard::Worker;
+use ring_core::store::StoreError;
 use ring_core::wal::Recovered;
 
 use super::manifest::{self, List, Problem, ProblemKind, TABLES, WAY_OUT};
@@ -69,14 +70,19 @@ pub fn inspect_directory(dir: &Path) -> DirectoryReport {
     report.refuse(dir, check_marker(&dir.join("LIBRING")));
     let list = if store.is_dir() { report.look(&store) } else { None };
     let log = report.read_wal(dir);
+    let has_holes = list.as_ref().is_some_and(|list| !list.layout.holes.is_empty());
     if report.problems.is_empty() {
         match list.map(|list| Aside::of(&store, &list)).transpose() {
             Ok(aside) => {
-                let checked = log.map_or(Ok(()), |log| check_halves(dir, &log, &store, aside));
+                let check = |log| report.check_halves(dir, &log, &store, aside);
+                let checked = log.map_or(Ok(()), check);
                 report.refuse(dir, checked);
             }
             Err(error) => report.unchecked = Some(error.to_string()),
         }
+    }
+    if has_holes && !report.problems.iter().any(|problem| problem.remedy == REFILL) {
+        report.note_unrepaired(&store, "has an unfinished repair".into());
     }
     report
 }
@@ -139,20 +145,32 @@ impl DirectoryReport {
         };
         self.problems.push(problem);
     }
+
+    /// Checks that the store and the WAL are consistent.
+    fn check_halves(
+        &mut self,
+        dir: &Path,
+        log: &Recovered,
+        store: &Path,
+        aside: Option<Aside>,
+    ) -> Result<(), OpenError> {
+        let Some(aside) = aside else { return has_store(log, dir, store) };
+        let opened = aside.open()?;
+        let loaded = Worker::new(opened.clone(), &Limits::default());
+        let loaded = loaded.map_err(|error| StoreError(opened.explain(&error.0)));
+        let (_, mut states) = loaded.map_err(store_error(store))?;
+        for state in states.iter_mut().filter(|state| state.is_damaged()) {
+            self.note_unrepaired(store, format!("has a damaged replica of shard {}", state.group));
+            // Such a replica starts where its Raft log does.
+            state.index = log.groups.get(&state.group).map_or(state.index, |log| log.cut_index);
+        }
+        fits(log, &states).map_err(|problem| OpenError::Torn { dir: dir.into(), problem })
+    }
+
+    fn note_unrepaired(&mut self, store: &Path, problem: String) {
+        self.problems.push(DirectoryProblem { path: store.into(), problem, remedy: REFILL.into() });
+    }
 }
 
-/// Checks that the store and the WAL are consistent.
-fn check_halves(
-    dir: &Path,
-    log: &Recovered,
-    store: &Path,
-    aside: Option<Aside>,
-) -> Result<(), OpenError> {
-    let states = match aside {
-        Some(aside) => {
-            Worker::new(aside.open()?, &Limits::default()).map_err(store_error(store))?.1
-        }
-        None => return has_store(log, dir, store),
-    };
-    fits(log, &states).map_err(|problem| OpenError::Torn { dir: dir.into(), problem })
-}
+const REFILL: &str = "start this member, so that the other members repair it; if none has a sound \
+                      replica, restore a backup";

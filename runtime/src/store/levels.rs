@@ -40,6 +40,9 @@ impl Levels {
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        if self.tables.holes.iter().any(|hole| hole.contains(key)) {
+            return Err(self.tables.hole_error());
+        }
         for map in self.frozen.iter().rev() {
             if let Some(value) = map.get(key) {
                 return Ok(value.clone());
@@ -57,7 +60,7 @@ impl Levels {
         tombstones_max: usize,
         visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
     ) -> Result<Option<Vec<u8>>, StoreError> {
-        self.walk(recent, bounds, reverse, tombstones_max, |key, value| match value {
+        self.walk(recent, bounds, reverse, true, tombstones_max, |key, value| match value {
             Value::Inline(value) => Ok(visit(key, value)),
             Value::Separate(pointer) => Ok(visit(key, &self.tables.follow(key, pointer)?)),
         })
@@ -71,7 +74,7 @@ impl Levels {
         tombstones_max: usize,
         visit: &mut dyn FnMut(&[u8], usize) -> bool,
     ) -> Result<Option<Vec<u8>>, StoreError> {
-        self.walk(recent, bounds, false, tombstones_max, |key, value| match value {
+        self.walk(recent, bounds, false, false, tombstones_max, |key, value| match value {
             Value::Inline(value) => Ok(visit(key, value.len())),
             Value::Separate(pointer) => Ok(visit(key, len_usize(pointer.len.into()))),
         })
@@ -90,15 +93,19 @@ impl Levels {
         recent: Option<&Recent>,
         (from, to): Bounds<'_>,
         reverse: bool,
+        needs_values: bool,
         tombstones_max: usize,
         mut visit: impl FnMut(&[u8], Value<&[u8]>) -> Result<bool, StoreError>,
     ) -> Result<Option<Vec<u8>>, StoreError> {
         if from >= to {
             return Ok(None);
+        } else if self.tables.holes.iter().any(|hole| hole.overlaps(from, to)) {
+            return Err(self.tables.hole_error());
         }
         let newest_first = recent.into_iter().chain(self.frozen.iter().rev().map(Arc::as_ref));
         let mut memory = Memory::new(newest_first.map(|map| map.range(from, to, reverse)), reverse);
         let mut tables = self.tables.scan(from, to, reverse);
+        tables.needs_values = needs_values;
         let mut stored = tables.next().transpose()?;
         let mut skipped = 0;
         let stopped_at = loop {

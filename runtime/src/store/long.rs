@@ -16,6 +16,16 @@ pub(super) fn head(key: &[u8]) -> Option<&[u8]> {
     key.get(..HEAD)
 }
 
+/// The first key after all keys of the table entry `key`.
+pub(super) fn after(key: &[u8]) -> Vec<u8> {
+    let Some(head) = head(key) else { return [key, &[0]].concat() };
+    match head.iter().rposition(|byte| *byte < u8::MAX) {
+        Some(at) => [&head[..at], &[head[at] + 1]].concat(),
+        // No key of a shard begins like this.
+        None => head.repeat(2),
+    }
+}
+
 /// Decodes a bundle into key suffixes and values. Returns `None` if it is damaged.
 pub(super) fn open(bundle: &Bytes) -> Option<Map<Bytes>> {
     let mut rest = bundle.clone();

@@ -4,8 +4,8 @@
 //! has the layout of the crate `lsm-tree`, because releases up to 0.2.0 read it through that crate.
 //! Those releases would treat *value tables* (tables of large values; see `output`) as unlisted
 //! files and delete them. The store's format marker therefore changes before the first value table
-//! is listed. It changes again before the first compressed table is listed, which releases up to
-//! 0.5.0 would report as damaged.
+//! is listed. It changes again before the first compressed table or hole is listed: releases up to
+//! 0.5.0 would report the table as damaged, and ignore the hole.
 //!
 //! Releases up to 0.5.0 ignore the section with the tables' identities, and drop it when they write
 //! a manifest. It therefore never describes a table that they wrote.
@@ -13,10 +13,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::{self, File};
-use std::io::{self, Cursor, ErrorKind, Write};
+use std::io::{self, Cursor, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 
+use ring_core::store::KeyRange;
+
 use super::archive::{self, Flaw, Section, number, put_number};
+use super::uncached::{Uncached, is_eio};
 use crate::data_dir::{is_finder_file, sync_directory};
 use crate::error::hint::hint;
 
@@ -39,6 +42,7 @@ pub(super) struct Layout {
     pub(super) values: Vec<Listed>,
     /// The identities by table number. A table of an earlier release has none until it is verified.
     pub(super) identities: BTreeMap<u64, Identity>,
+    pub(super) holes: Vec<KeyRange>,
 }
 
 /// One table in a manifest.
@@ -220,7 +224,12 @@ fn encode(layout: &Layout) -> io::Result<Vec<u8>> {
         identities.extend_from_slice(&identity.created_at.to_le_bytes());
         identities.extend_from_slice(&identity.bytes.to_le_bytes());
     }
-    archive::build(&[
+    let mut holes = Vec::new();
+    for key in layout.holes.iter().flat_map(|hole| [&hole.from, &hole.to]) {
+        put_number(&mut holes, key.len(), 4);
+        holes.extend_from_slice(key);
+    }
+    let mut sections: Vec<(&str, &[u8])> = vec![
         ("format_version", &[3]),
         ("crate_version", b"3.1.10"),
         ("tree_type", &[0]),
@@ -231,7 +240,9 @@ fn encode(layout: &Layout) -> io::Result<Vec<u8>> {
         ("blob_gc_stats", &[0; 4]),
         (VALUES, &values),
         (IDENTITIES, &identities),
-    ])
+    ];
+    sections.extend((!holes.is_empty()).then_some((HOLES, &holes[..])));
+    archive::build(&sections)
 }
 
 /// Removes the leftovers of a crash: unlisted tables, other manifests and temporary files.
@@ -290,6 +301,26 @@ pub(super) fn read(dir: &Path) -> Result<List, Problem> {
     Ok(List { file, number: version, layout, tables })
 }
 
+/// Reads the marker, `current` and the manifest of an open store from the disk. Returns the first
+/// that is damaged.
+pub(super) fn find_damaged(dir: &Path, number: u64, marker: Marker) -> io::Result<Option<PathBuf>> {
+    let read = |name: &str| {
+        let mut bytes = Vec::new();
+        match Uncached::open(&dir.join(name))?.read_to_end(&mut bytes) {
+            Err(error) if !is_eio(&error) => Err(error),
+            Ok(_) | Err(_) => Ok(bytes),
+        }
+    };
+    if read(MARKER)? != marker.text().as_bytes() {
+        return Ok(Some(dir.join(MARKER)));
+    }
+    let Some((_, sum)) = parse_current(&read(CURRENT)?).filter(|named| named.0 == number) else {
+        return Ok(Some(dir.join(CURRENT)));
+    };
+    let name = file_name(number);
+    Ok((archive::checksum(&mut &read(&name)?[..])? != sum).then(|| dir.join(name)))
+}
+
 /// Parses the tables, which are listed by level and run.
 fn decode(bytes: &[u8], sections: &[Section]) -> Option<Layout> {
     let section = |section_name: &str| {
@@ -324,6 +355,14 @@ fn decode(bytes: &[u8], sections: &[Section]) -> Option<Layout> {
         let created_at = number(identities, 16)?;
         let bytes = u64::try_from(number(identities, 8)?).ok()?;
         layout.identities.insert(id, Identity { created_at, bytes });
+    }
+    let take_key = |rest: &mut &[u8]| {
+        let len = usize::try_from(number(rest, 4)?).ok()?;
+        archive::take(rest, len).map(<[u8]>::to_vec)
+    };
+    let holes = &mut section(HOLES).unwrap_or_default();
+    while !holes.is_empty() {
+        layout.holes.push(KeyRange::new(take_key(holes)?, take_key(holes)?));
     }
     rest.is_empty().then_some(layout)
 }
@@ -386,7 +425,7 @@ pub(super) fn check_frames(dir: &Path, list: &List) -> Result<(), Problem> {
 pub(super) fn check_table(dir: &Path, id: u64, with_data: bool) -> Result<(), Problem> {
     let (path, mut file) = open_table(dir, id)?;
     let sections = archive::sections(&mut file).map_err(Problem::flaw(&path))?;
-    archive::check_table(&file, &sections, with_data).map_err(Problem::flaw(&path))
+    archive::check_table(&mut file, &sections, with_data).map_err(Problem::flaw(&path))
 }
 
 /// Checks a whole table against its checksum, and returns its length.
@@ -425,6 +464,8 @@ pub(super) const LAST_LEVEL: u8 = 6;
 const VALUES: &str = "value_tables";
 /// The section that holds each [`Identity`].
 const IDENTITIES: &str = "table_identities";
+/// The section with the bounds of each hole. It is absent if there is none.
+const HOLES: &str = "holes";
 /// The checksum's type in `current`.
 const XXH3: u8 = 0;
 /// The file that names the current manifest, as in `lsm-tree`.

@@ -9,7 +9,7 @@ use lsm_tree::{InternalValue, UserKey};
 
 use super::manifest::LAST_LEVEL;
 use super::output::Output;
-use super::table::Table;
+use super::table::{Table, blame};
 use super::tables::Tables;
 use super::version::{Run, Version};
 
@@ -54,11 +54,13 @@ impl Merge {
     }
 
     /// Plans the merge of the two adjacent runs of level 0 that are smallest together, if that
-    /// level has grown because larger merges lack room.
-    pub(super) fn smallest_pair(version: &Version) -> Option<Self> {
+    /// level has grown because larger merges lack room or wait for a repair.
+    pub(super) fn smallest_pair(version: &Version, tables: &Tables) -> Option<Self> {
         let runs =
             Some(&version.runs[..version.unmerged()]).filter(|it| it.len() >= 2 * L0_RUNS)?;
-        let pair = runs.windows(2).min_by_key(|it| bytes(&it[0].tables) + bytes(&it[1].tables))?;
+        let is_blocked = |run: &Run| run.tables.iter().any(|table| tables.is_blocked(table));
+        let pairs = runs.windows(2).filter(|pair| !pair.iter().any(is_blocked));
+        let pair = pairs.min_by_key(|it| bytes(&it[0].tables) + bytes(&it[1].tables))?;
         let inputs = pair.iter().map(|run| run.tables.to_vec()).collect();
         Some(Self { inputs, level: 0, is_oldest: false })
     }
@@ -130,7 +132,8 @@ pub(super) fn read_through(table: &Table) -> impl Iterator<Item = lsm_tree::Resu
         Ok(entries) => (Some(entries), None),
         Err(error) => (None, Some(Err(error))),
     };
-    error.into_iter().chain(entries.into_iter().flatten())
+    let all = error.into_iter().chain(entries.into_iter().flatten());
+    all.map(|entry| entry.map_err(|e| blame(table.id(), e)))
 }
 
 fn overlapping<'a>(run: &'a [Table], least: &UserKey, greatest: &UserKey) -> &'a [Table] {

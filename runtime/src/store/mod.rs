@@ -26,9 +26,12 @@
 //! | `survey`, `sweep` | finding tables with dead entries; removing those entries |
 //! | `output` | new tables (the crate `lsm-tree`); compression; value tables for large values |
 //! | `table`, `sizes` | one table, and its size with and without compression; each shard's size |
-//! | `tables` | all changes to the list of tables; the detection of removed and foreign files |
+//! | `tables` | all changes to the list of tables; removed and foreign files; repairs |
 //! | `version` | an immutable list of tables, and reads of it |
 //! | `manifest` | the list of tables on disk, and the check of the store's directory |
+//! | `examine`, `findings` | locating the damage in one table; the known damage of all tables |
+//! | `scrub`, `uncached` | the thread that checks all files; reads that bypass the page cache |
+//! | `health` | the file `HEALTH` |
 //! | `inspect` | the report of `ring fsck` on a data directory |
 //! | `memory` | the store of a member without files |
 //! | `read_only` | a store opened without modifying it |
@@ -47,8 +50,11 @@
 mod archive;
 mod compactor;
 mod disk;
+mod examine;
+mod findings;
 mod flusher;
 mod front;
+mod health;
 mod inspect;
 mod levels;
 mod loader;
@@ -60,11 +66,13 @@ mod merge;
 mod output;
 mod pinned;
 mod read_only;
+mod scrub;
 mod sizes;
 mod survey;
 mod sweep;
 mod table;
 mod tables;
+mod uncached;
 mod upkeep;
 mod version;
 
@@ -88,6 +96,7 @@ pub use inspect::{DirectoryProblem, DirectoryReport, TableReport, inspect_direct
 pub(crate) use loader::Loader;
 pub(crate) use memory::VolumeStore;
 pub(crate) use read_only::ReadOnlyStore;
+pub(crate) use scrub::ScrubbedWal;
 use upkeep::Upkeep;
 pub(crate) use upkeep::Upkept;
 
@@ -182,9 +191,9 @@ fn answer(mut done: Vec<StoreDone>, place: &Path, shared: &Shared) -> bool {
 /// Returns a `map_err` adapter for a failed operation on the store at `path` before a member runs.
 pub(crate) fn store_error(path: &Path) -> impl FnOnce(StoreError) -> OpenError + use<> {
     let path = path.to_path_buf();
-    move |StoreError(problem)| OpenError::Store {
-        path,
-        problem: format!("{problem}; check its disk"),
+    move |error| {
+        let remedy = if error.is_damage() { "" } else { "; check its disk" };
+        OpenError::Store { path, problem: format!("{}{remedy}", error.0) }
     }
 }
 

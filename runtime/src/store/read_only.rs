@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ring_core::store::{Store, StoreError, View, WriteBatch};
+use ring_core::store::{Damage, Store, StoreError, View, WriteBatch};
 
 use super::levels::Levels;
 use super::manifest::{self, CURRENT, List, MARKER, ProblemKind, TABLES};
@@ -150,6 +150,10 @@ impl Store for ReadOnlyStore {
 
     fn approximate_bytes(&self, from: &[u8], to: &[u8]) -> Option<u64> {
         Some(self.levels.approximate_bytes(None, (from, to)))
+    }
+
+    fn damage(&self) -> Option<Damage> {
+        Damage::new(self.levels.tables.findings.list(), self.levels.tables.holes.to_vec())
     }
 
     fn snapshot(&self) -> Self {

@@ -4,16 +4,20 @@
 //! use [`Table::uncompressed_bytes`], so they do not depend on how well the data compresses.
 
 use std::fs::File;
-use std::ops::Deref;
+use std::ops::{Deref, RangeBounds};
 use std::sync::Arc;
+use std::{fmt, io};
 
 use lsm_tree::table::block::decoder::ParsedItem;
 use lsm_tree::table::{Block, DataBlock, IndexBlock, KeyedBlockHandle};
-use lsm_tree::{CompressionType, SeqNo, TableId};
+use lsm_tree::{CompressionType, InternalValue, SeqNo, TableId, UserKey};
+use ring_core::store::KeyRange;
 
 use super::archive::HEADER_LEN;
+use super::long;
 use super::manifest::Identity;
 use super::sizes::Sizes;
+use super::tables::{cause, may_be_damage};
 
 /// A table of `lsm-tree`, with the sizes that the crate does not report.
 #[derive(Clone, Debug)]
@@ -65,9 +69,54 @@ impl Table {
     /// The last key of each block, and its length on disk. In a table with a two-level index, which
     /// only older releases wrote, the result describes index blocks instead of data blocks.
     pub(super) fn blocks(&self) -> lsm_tree::Result<Vec<KeyedBlockHandle>> {
-        read_index(self, &File::open(&*self.path)?)
+        read_index(self, &File::open(&*self.path)?).map_err(|e| blame(self.id(), e))
+    }
+
+    /// The range of all its keys.
+    pub(super) fn keys(&self) -> KeyRange {
+        let keys = &self.metadata.key_range;
+        KeyRange::new(keys.min().to_vec(), long::after(keys.max()))
+    }
+
+    pub(super) fn range<R: RangeBounds<UserKey> + Send>(
+        &self,
+        range: R,
+    ) -> impl DoubleEndedIterator<Item = lsm_tree::Result<InternalValue>> + use<R> {
+        let id = self.id();
+        self.inner.range(range).map(move |entry| entry.map_err(|e| blame(id, e)))
     }
 }
+
+/// Attaches the table to an error that may be damage, because `lsm-tree` names no file.
+#[cold]
+pub(super) fn blame(id: TableId, error: lsm_tree::Error) -> lsm_tree::Error {
+    if !may_be_damage(&error) {
+        return error;
+    }
+    let kind =
+        if let lsm_tree::Error::Io(e) = &error { e.kind() } else { io::ErrorKind::InvalidData };
+    io::Error::new(kind, Blamed { id, cause: cause(&error) }).into()
+}
+
+/// The table that [`blame`] has attached to an error.
+pub(super) fn blamed(error: &lsm_tree::Error) -> Option<TableId> {
+    let lsm_tree::Error::Io(error) = error else { return None };
+    error.get_ref()?.downcast_ref::<Blamed>().map(|blamed| blamed.id)
+}
+
+#[derive(Debug)]
+struct Blamed {
+    id: TableId,
+    cause: String,
+}
+
+impl fmt::Display for Blamed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.cause)
+    }
+}
+
+impl std::error::Error for Blamed {}
 
 impl Deref for Table {
     type Target = lsm_tree::Table;

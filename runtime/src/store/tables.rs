@@ -5,8 +5,9 @@
 //! space in small steps.
 
 mod guard;
+mod repair;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::iter::Peekable;
@@ -17,8 +18,9 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use lsm_tree::{InternalValue, SeqNo, TableId, ValueType};
-use ring_core::store::{Map, Range, StoreError};
+use ring_core::store::{KeyRange, Map, Range, StoreError};
 
+use super::findings::{Findings, REMEDY};
 use super::flusher::RUNS_MAX;
 use super::long;
 use super::manifest::{
@@ -27,7 +29,8 @@ use super::manifest::{
 use super::merge::Merge;
 use super::output::{Files, Output, Written};
 use super::sweep::Placed;
-use super::table::Table;
+use super::table::{Table, blamed};
+use super::uncached::is_eio;
 use super::version::{self, Version};
 use crate::data_dir::{check_access, create_private, sync_directory};
 use crate::error::OpenError;
@@ -46,6 +49,9 @@ pub(super) type Recent = Map<Option<Bytes>>;
 pub(super) struct Tables {
     dir: PathBuf,
     pub(super) files: Files,
+    pub(super) findings: Arc<Findings>,
+    /// The links to damaged tables that this process has made, with the tables' ranges.
+    originals: Mutex<BTreeMap<PathBuf, KeyRange>>,
     /// The current version.
     present: Mutex<Arc<Version>>,
     /// Held while the manifest changes. Readers never wait for it.
@@ -55,9 +61,9 @@ pub(super) struct Tables {
     /// See [`Tables::keep_free`].
     owed_bytes: AtomicU64,
     reserve_bytes: AtomicU64,
-    fd_retry: Arc<FdRetry>,
+    pub(super) fd_retry: Arc<FdRetry>,
     /// The open directory. Duplicating this descriptor tests how many descriptors are free.
-    handle: File,
+    handle: Arc<File>,
     /// The finding of [`Tables::find_lost`], and the number of tables that it has looked up.
     lost: OnceLock<PathBuf>,
     looked_up: AtomicUsize,
@@ -79,6 +85,8 @@ pub(super) enum Swept {
     /// Nothing in the table is dead.
     Clean,
     Done,
+    /// The sweep waits for a repair.
+    Blocked,
     /// A merge has replaced the table.
     Gone,
     NoRoom,
@@ -139,17 +147,21 @@ impl Tables {
         removed.map_err(OpenError::directory(dir, "remove old files of"))?;
         files.ids.set(version.tables().map(Table::id).max().unwrap_or(0) + 1);
         files.seqnos.set(version.tables().map(|it| it.get_highest_seqno()).max().unwrap_or(0) + 1);
+        let version = Arc::new(version);
+        version.findings.set_present(&version);
         Ok(Self {
             dir: dir.into(),
             files,
-            present: Mutex::new(Arc::new(version)),
+            findings: Arc::clone(&version.findings),
+            originals: Mutex::default(),
+            present: Mutex::new(version),
             listing: Mutex::new(Listing { marker, is_broken: false }),
             separates: AtomicBool::new(marker >= Marker::Values),
             stopping: AtomicBool::new(false),
             owed_bytes: AtomicU64::new(0),
             reserve_bytes: AtomicU64::new(0),
             fd_retry,
-            handle: File::open(dir).map_err(OpenError::directory(dir, "open"))?,
+            handle: File::open(dir).map_err(OpenError::directory(dir, "open"))?.into(),
             lost: OnceLock::new(),
             looked_up: AtomicUsize::new(0),
             #[cfg(test)]
@@ -276,7 +288,7 @@ impl Tables {
         let version = self.present();
         let Some(merge) = Merge::due(&version, self.files.table_bytes) else { return Ok(false) };
         let is_forced = version.unmerged() >= RUNS_MAX;
-        let pair = Merge::smallest_pair(&version);
+        let pair = Merge::smallest_pair(&version, self);
         drop(version);
         let fits = merge.runs() == 1 || merge.output_bytes() <= self.spare_room();
         if fits && self.run_merge(&merge, Some(self.reserve_bytes()))? {
@@ -284,21 +296,31 @@ impl Tables {
         }
         // Without room, sweeps may make some. Meanwhile small merges limit the number of runs.
         let pair = pair.filter(|pair| is_forced || pair.output_bytes() <= self.room() / 2);
-        pair.map_or(Ok(false), |pair| self.run_merge(&pair, (!is_forced).then_some(1)))
+        let room_min = (!is_forced).then_some(1);
+        let has_merged = pair.map_or(Ok(false), |pair| self.run_merge(&pair, room_min))?;
+        if is_forced && !has_merged {
+            // Writers would wait forever, and the store thread could not make a hole.
+            let problem = self.findings.problems(1).concat();
+            return Err(StoreError(format!("cannot merge tables: {problem}: {REMEDY}")));
+        }
+        Ok(has_merged)
     }
 
     /// Runs a merge. Cancels it and returns false if the room falls below `room_min`. Without that
-    /// limit, a full disk is an error.
+    /// limit, a full disk is an error. Also returns false if the merge waits for a repair.
     fn run_merge(&self, merge: &Merge, room_min: Option<u64>) -> Result<bool, StoreError> {
         let written = if merge.runs() == 1 {
             Written { keys: merge.tables().cloned().collect(), values: Vec::new() }
+        } else if merge.tables().any(|table| self.is_blocked(table)) {
+            return Ok(false);
         } else {
             self.verify(merge.tables())?;
             let least = room_min.unwrap_or(0);
             let write = || self.output(u64::MAX, least, |output| merge.write(self, output));
             match self.attempt(merge.runs(), write) {
                 Err(error) if is_full(&error) && room_min.is_some() => return Ok(false),
-                written => written.map_err(|e| self.why_not_merged(&e))?,
+                Err(error) => return self.postpone(&error).map(|()| false),
+                Ok(written) => written,
             }
         };
         let listed = self.change(|version| {
@@ -319,6 +341,9 @@ impl Tables {
         let Some(placed) = Placed::all(&version).find(|placed| placed.table.id() == id) else {
             return Ok(Swept::Gone);
         };
+        if self.is_blocked(placed.table) {
+            return Ok(Swept::Blocked);
+        }
         self.verify([placed.table])?;
         let write = || {
             if !placed.needs_sweep(self)? {
@@ -330,7 +355,7 @@ impl Tables {
             Ok(Some(written)) => written,
             Ok(None) => return Ok(Swept::Clean),
             Err(error) if is_full(&error) => return Ok(Swept::NoRoom),
-            Err(e) => return Err(self.why_not_merged(&e)),
+            Err(error) => return self.postpone(&error).map(|()| Swept::Blocked),
         };
         let listed = self.change(|version| {
             version.replace(&BTreeSet::from([id]), &written.keys);
@@ -395,7 +420,9 @@ impl Tables {
         for table in before.tables().filter(|table| !kept.contains(&table.id())) {
             table.is_deleted.store(true, Ordering::Release);
         }
-        *self.present.lock() = Arc::new(version);
+        let version = Arc::new(version);
+        *self.present.lock() = Arc::clone(&version);
+        self.findings.set_present(&version);
         listing.is_broken = false;
         drop(listing);
         if let Err(error) = fs::remove_file(self.dir.join(manifest::file_name(before.number))) {
@@ -410,14 +437,15 @@ impl Tables {
         Err(io::Error::other(format!("{} was removed or replaced", path.display())))
     }
 
-    /// The error of a background read or rewrite of tables, with the damaged file if there is one.
-    pub(super) fn why_not_merged(&self, error: &lsm_tree::Error) -> StoreError {
-        let why = if is_damage(error) {
-            self.present().why_not_read(error, &[], Some(&[])).0
-        } else {
-            format!("{}: {}", self.dir.join(TABLES).display(), text(error))
-        };
-        StoreError(format!("cannot merge tables: {why}"))
+    /// Handles the error of a merge, sweep or survey. Succeeds if the work can wait for a repair.
+    pub(super) fn postpone(&self, error: &lsm_tree::Error) -> Result<(), StoreError> {
+        let version = self.present();
+        let why = version.why_not_read(error, None);
+        let table = blamed(error).and_then(|id| version.table(id));
+        if why.is_damage() && table.is_some_and(|table| self.is_blocked(table)) {
+            return Ok(());
+        }
+        Err(StoreError(format!("cannot merge tables: {}", why.0)))
     }
 
     /// Aborts the current merge or sweep, and all later ones.
@@ -452,7 +480,7 @@ struct Run<'a> {
 impl Run<'_> {
     /// Returns a bundle with this run's changes applied.
     fn bundle(&mut self, head: &[u8]) -> Result<InternalValue, StoreError> {
-        let mut map = self.before.bundle(head)?;
+        let mut map = self.before.bundle_to_change(head)?;
         while let Some((key, value)) = self.pairs.next_if(|(key, _)| key.starts_with(head)) {
             let rest = key.slice(head.len()..);
             match value {
@@ -493,19 +521,32 @@ fn entry(key: Bytes, value: Option<Bytes>, point: SeqNo) -> InternalValue {
 
 /// The message for an `lsm-tree` error.
 pub(super) fn text(error: &lsm_tree::Error) -> String {
-    let what = if let lsm_tree::Error::Io(e) = error {
-        if error.is_fd_exhausted() {
-            return format!("{e}: {RAISE}");
-        } else if is_full(error) {
-            return format!("{e} ({OTHER_LIMITS})");
-        } else if !is_damage(error) {
-            return e.to_string();
-        }
-        e.to_string()
+    let cause = cause(error);
+    if error.is_fd_exhausted() {
+        format!("{cause}: {RAISE}")
+    } else if is_full(error) {
+        format!("{cause} ({OTHER_LIMITS})")
+    } else if is_damage(error) {
+        format!("it is damaged ({cause}): {REMEDY}")
     } else {
-        format!("{error:?}")
-    };
-    format!("it is damaged ({what}): replace this member by a new one on an empty directory")
+        cause
+    }
+}
+
+/// Like [`text`], without a remedy.
+pub(super) fn cause(error: &lsm_tree::Error) -> String {
+    if let lsm_tree::Error::Io(error) = error {
+        let is_short = error.kind() == ErrorKind::UnexpectedEof;
+        if is_short { String::from("a block is cut short") } else { error.to_string() }
+    } else if let lsm_tree::Error::ChecksumMismatch { .. } = error {
+        String::from("the checksum of a block does not match")
+    } else {
+        String::from("a block is invalid")
+    }
+}
+
+pub(super) fn may_be_damage(error: &lsm_tree::Error) -> bool {
+    is_damage(error) || matches!(error, lsm_tree::Error::Io(e) if is_eio(e))
 }
 
 fn is_full(error: &lsm_tree::Error) -> bool {

@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use ring_core::format;
+use ring_core::ids::GroupId;
 use ring_core::shard::Worker;
 use ring_core::shard::task::StoreDone;
 use ring_core::store::{Store, StoreError, SyncNumber};
@@ -19,7 +20,7 @@ use super::survey::Goal;
 use super::tables::Recent;
 use crate::shared::Shared;
 use crate::shared::inbox::Item;
-use crate::shared::store_control::{Progress, StoreControl};
+use crate::shared::store_control::{Progress, StoreControl, StoreIntegrity};
 use crate::sys::mailbox::Closed;
 
 /// A store that the store thread can run.
@@ -253,6 +254,34 @@ impl StoreControl for std::sync::Weak<Flusher> {
         if let Some(flusher) = self.upgrade() {
             flusher.order(|orders| orders.compact = true);
         }
+    }
+
+    fn scrub(&self) {
+        if let Some(flusher) = self.upgrade() {
+            flusher.scrub.request();
+        }
+    }
+
+    fn pause_scrub(&self, is_paused: bool) {
+        if let Some(flusher) = self.upgrade() {
+            flusher.scrub.pause(is_paused);
+        }
+    }
+
+    fn note_refill(&self, group: GroupId) {
+        if let Some(flusher) = self.upgrade() {
+            flusher.scrub.note_refill(group);
+        }
+    }
+
+    fn set_diverged(&self, groups: Vec<GroupId>) {
+        if let Some(flusher) = self.upgrade() {
+            flusher.scrub.set_diverged(groups);
+        }
+    }
+
+    fn integrity(&self) -> StoreIntegrity {
+        self.upgrade().map(|flusher| flusher.scrub.integrity()).unwrap_or_default()
     }
 
     fn progress(&self) -> Option<(bool, Progress)> {

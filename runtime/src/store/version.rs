@@ -4,24 +4,24 @@
 //! table's file is removed when the last version that lists the table is dropped.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::ops::{Bound, Range};
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use lsm_tree::merge::Merger;
 use lsm_tree::mvcc_stream::MvccStream;
 use lsm_tree::table::filter::standard_bloom::Builder as Filter;
 use lsm_tree::{InternalValue, SeqNo, TableId, UserKey};
-use ring_core::store::{Map, StoreError};
+use ring_core::store::{KeyRange, Map, StoreError};
 
+use super::findings::{Findings, REMEDY, entry_range};
 use super::long;
 use super::manifest::{Identity, Layout, Listed, Marker, TABLES};
 use super::output::Pointer;
 use super::sizes::Totals;
-use super::table::{Table, identity};
+use super::table::{Table, blame, blamed, identity};
 use super::tables::text;
 use crate::sys::fd_retry::{FdRetry, IsFdExhausted};
 
@@ -33,6 +33,7 @@ use crate::sys::fd_retry::{FdRetry, IsFdExhausted};
 /// 2. If two runs have the same key, the entry in the earlier run has the greater sequence number.
 /// 3. Large values are kept in *value tables*, each identified by a *generation* number. If the
 ///    newest entry of a key points to a generation, the value table of that generation has the key.
+///    This does not hold in a hole, or in a former hole until its keys are deleted.
 #[derive(Clone)]
 pub(super) struct Version {
     dir: PathBuf,
@@ -47,7 +48,10 @@ pub(super) struct Version {
     pub(super) unverified: BTreeMap<TableId, Option<Identity>>,
     /// The sizes of the shards in all tables of the manifest.
     pub(super) totals: Arc<Totals>,
-    fd_retry: Arc<FdRetry>,
+    pub(super) holes: Arc<[KeyRange]>,
+    /// Shared by all versions of the store.
+    pub(super) findings: Arc<Findings>,
+    pub(super) fd_retry: Arc<FdRetry>,
 }
 
 /// Tables that are sorted and do not overlap.
@@ -91,9 +95,10 @@ impl Version {
         let open_all = |listed: &[Listed]| -> lsm_tree::Result<Vec<Table>> {
             listed.iter().copied().map(&open).collect()
         };
-        let (runs, values, unverified, totals) = Default::default();
+        let (runs, values, unverified, totals, findings) = Default::default();
+        let (dir, holes) = (dir.into(), layout.holes[..].into());
         let mut version =
-            Self { dir: dir.into(), number, runs, values, unverified, totals, fd_retry };
+            Self { dir, number, runs, values, unverified, totals, holes, findings, fd_retry };
         for (level, run) in layout.runs.iter().filter(|(_, run)| !run.is_empty()) {
             // The manifest's format allows several runs in any level. If a level has several, move
             // the earlier runs to level 0, where they keep their order.
@@ -139,12 +144,13 @@ impl Version {
             Some((table.id(), recorded.unwrap_or(Some(identity(table)))?))
         });
         let values = self.values.values().map(listed).collect();
-        Layout { runs: runs.collect(), values, identities: identities.collect() }
+        let holes = self.holes.to_vec();
+        Layout { runs: runs.collect(), values, identities: identities.collect(), holes }
     }
 
-    /// The oldest format marker that allows these tables.
+    /// The oldest format marker that allows these tables and holes.
     pub(super) fn marker(&self) -> Marker {
-        if self.tables().any(Table::is_compressed) {
+        if self.tables().any(Table::is_compressed) || !self.holes.is_empty() {
             Marker::Compressed
         } else if self.values.is_empty() {
             Marker::Plain
@@ -156,6 +162,28 @@ impl Version {
     /// All tables, including value tables.
     pub(super) fn tables(&self) -> impl Iterator<Item = &Table> {
         self.runs.iter().flat_map(|run| run.tables.iter()).chain(self.values.values())
+    }
+
+    pub(super) fn table(&self, id: TableId) -> Option<&Table> {
+        self.tables().find(|table| table.id() == id)
+    }
+
+    /// Whether this is one of the value tables.
+    pub(super) fn has_values_in(&self, table: &Table) -> bool {
+        self.values.get(&table.get_highest_seqno()).is_some_and(|it| it.id() == table.id())
+    }
+
+    pub(super) fn is_in_hole(&self, range: &KeyRange) -> bool {
+        self.holes.iter().any(|hole| hole.covers(range))
+    }
+
+    /// The error of a read that overlaps a hole.
+    #[cold]
+    pub(super) fn hole_error(&self) -> StoreError {
+        let dir = self.dir.display();
+        StoreError::damage(format_args!(
+            "{dir} has a damaged replica that was not refilled: {REMEDY}"
+        ))
     }
 
     pub(super) fn uncompressed_bytes(&self) -> u64 {
@@ -237,14 +265,30 @@ impl Version {
     }
 
     /// The bundle under a key, if there is one; see [`long`].
-    pub(super) fn bundle(&self, head: &[u8]) -> Result<Map<Bytes>, StoreError> {
+    fn bundle(&self, head: &[u8]) -> Result<Map<Bytes>, StoreError> {
         self.read(head)?.map_or_else(|| Ok(Map::new()), |bundle| self.open_bundle(head, &bundle))
+    }
+
+    /// The bundle that a flush changes. It counts as empty if a repair has dropped it, or will.
+    pub(super) fn bundle_to_change(&self, head: &[u8]) -> Result<Map<Bytes>, StoreError> {
+        self.bundle(head).or_else(|error| {
+            let found = self.fd_retry.run(|| find(&self.runs, head)?.map_or(Ok(None), value_of));
+            let is_lost = (error.is_damage() && self.is_in_hole(&entry_range(head)))
+                || matches!(found, Ok(Some(value)) if self.is_dangling(head, &value));
+            if is_lost { Ok(Map::new()) } else { Err(error) }
+        })
+    }
+
+    /// Whether this is a pointer to a value that was dropped; see invariant 3.
+    fn is_dangling(&self, key: &[u8], value: &Value<Bytes>) -> bool {
+        let Value::Separate(pointer) = value else { return false };
+        matches!(self.find_value(key, *pointer), Ok(None))
     }
 
     /// Reads the value that the tables store under a key, without looking inside bundles.
     fn read(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         let found = self.fd_retry.run(|| find(&self.runs, key)?.map_or(Ok(None), value_of));
-        let found = found.map_err(|e| self.why_not_read(&e, key, None))?;
+        let found = found.map_err(|e| self.why_not_read(&e, Some(&entry_range(key))))?;
         found.map(|value| self.resolve(key, value)).transpose()
     }
 
@@ -257,15 +301,14 @@ impl Version {
 
     /// Reads a value from the value table that `pointer` names.
     pub(super) fn follow(&self, key: &[u8], pointer: Pointer) -> Result<Bytes, StoreError> {
-        let table = self.values.get(&pointer.generation);
-        let found = self.fd_retry.run(|| table.map_or(Ok(None), |table| find_in(table, key)));
-        let missing = lsm_tree::Error::InvalidHeader("a large value is missing");
-        let found = found.and_then(|entry| entry.ok_or(missing));
-        found.map(|entry| entry.value.into()).map_err(|e| {
-            let place =
-                table.map_or_else(|| self.dir.join(TABLES), |table| table.path.to_path_buf());
-            StoreError(format!("{}: {}", place.display(), text(&e)))
-        })
+        let missing = || io::Error::new(io::ErrorKind::InvalidData, "a large value is missing");
+        let found = self.find_value(key, pointer).and_then(|it| Ok(it.ok_or_else(missing)?));
+        found.map_err(|e| self.why_not_read(&e, Some(&entry_range(key))))
+    }
+
+    fn find_value(&self, key: &[u8], pointer: Pointer) -> lsm_tree::Result<Option<Bytes>> {
+        let Some(table) = self.values.get(&pointer.generation) else { return Ok(None) };
+        Ok(self.fd_retry.run(|| find_in(table, key))?.map(|entry| entry.value.into()))
     }
 
     /// The keys in `from..to`, ascending or descending, including tombstones. `from` must be less
@@ -273,7 +316,8 @@ impl Version {
     pub(super) fn scan<'a>(&'a self, from: &'a [u8], to: &'a [u8], reverse: bool) -> Scan<'a> {
         let span = span(from, to);
         let entries = entries(&self.runs, &span, reverse);
-        Scan { version: self, entries, span, bundle: Vec::new(), from, to, reverse }
+        let bundle = Vec::new();
+        Scan { version: self, entries, span, bundle, from, to, reverse, needs_values: true }
     }
 
     /// All keys and values.
@@ -295,39 +339,19 @@ impl Version {
         long::open(bundle).ok_or_else(|| StoreError(problem()))
     }
 
-    /// The error for a failed read of the range `from..to`, or of the key `from` if `to` is `None`.
-    /// `lsm-tree` does not name the damaged file, so the tables that could be at fault are read
-    /// again, for a limited time.
+    /// The error for a failed read of the `needed` keys, or for failed background work. Confirmed
+    /// damage is recorded first.
+    #[cold]
     pub(super) fn why_not_read(
         &self,
         error: &lsm_tree::Error,
-        from: &[u8],
-        to: Option<&[u8]>,
+        needed: Option<&KeyRange>,
     ) -> StoreError {
-        let problem = text(error);
-        let until = Instant::now() + BLAME_TIME;
-        let from = Bound::Included(UserKey::from(from));
-        let to = match to {
-            None => from.clone(),
-            Some([]) => Bound::Unbounded,
-            Some(to) => Bound::Excluded(UserKey::from(to)),
-        };
-        let is_bad = |table: &&Table| {
-            let mut entries = table.range((from.clone(), to.clone()));
-            catch_unwind(AssertUnwindSafe(|| {
-                entries.any(|entry| entry.is_err() || Instant::now() > until)
-            }))
-            .map_or(true, |bad| bad && Instant::now() <= until)
-        };
-        let place = self.dir.join(TABLES);
-        if error.is_fd_exhausted() {
-            return StoreError(format!("{}: {problem}", place.display()));
-        }
-        let place = match self.tables().find(is_bad) {
-            Some(table) => place.join(table.id().to_string()),
-            None => place,
-        };
-        StoreError(format!("{}: {problem}", place.display()))
+        let table = blamed(error).and_then(|id| self.table(id));
+        table.and_then(|table| self.findings.confirm(self, table, needed)).unwrap_or_else(|| {
+            let place = table.map_or_else(|| self.dir.join(TABLES), |it| it.path.to_path_buf());
+            StoreError(format!("{}: {}", place.display(), text(error)))
+        })
     }
 }
 
@@ -335,8 +359,10 @@ impl Version {
 pub(super) fn find(runs: &[Run], key: &[u8]) -> lsm_tree::Result<Option<InternalValue>> {
     let hash = Filter::get_hash(key);
     for table in runs.iter().filter_map(|run| run.table_for(key)) {
-        if let Some(found) = table.get(key, SeqNo::MAX, hash)? {
-            return Ok(Some(found));
+        match table.get(key, SeqNo::MAX, hash) {
+            Ok(None) => {}
+            Ok(found) => return Ok(found),
+            Err(error) => return Err(blame(table.id(), error)),
         }
     }
     Ok(None)
@@ -344,7 +370,7 @@ pub(super) fn find(runs: &[Run], key: &[u8]) -> lsm_tree::Result<Option<Internal
 
 /// The entry of a key in one table.
 pub(super) fn find_in(table: &Table, key: &[u8]) -> lsm_tree::Result<Option<InternalValue>> {
-    table.get(key, SeqNo::MAX, Filter::get_hash(key))
+    table.get(key, SeqNo::MAX, Filter::get_hash(key)).map_err(|e| blame(table.id(), e))
 }
 
 /// The newest entry in these runs for each key in `span`.
@@ -414,6 +440,8 @@ pub(super) struct Scan<'a> {
     from: &'a [u8],
     to: &'a [u8],
     reverse: bool,
+    /// If false, a bundle that was dropped appears as one key, so that it can be deleted.
+    pub(super) needs_values: bool,
 }
 
 impl Scan<'_> {
@@ -432,16 +460,22 @@ impl Scan<'_> {
                     self.entries = entries(&self.version.runs, &self.span, self.reverse);
                 }
                 Err(e) => {
-                    let from = long::head(self.from).unwrap_or(self.from);
-                    let to = long::head(self.to).unwrap_or(self.to);
-                    return Some(Err(self.version.why_not_read(&e, from, Some(to))));
+                    // A scan also loads the block after one that ends with the key `to`.
+                    let to = [&entry_range(self.to).to[..], &[0]].concat();
+                    let needed = KeyRange::new(entry_range(self.from).from, to);
+                    return Some(Err(self.version.why_not_read(&e, Some(&needed))));
                 }
             }
         }
     }
 
     fn unpack(&mut self, head: &[u8], bundle: Value<Bytes>) -> Result<(), StoreError> {
-        let map = self.version.open_bundle(head, &self.version.resolve(head, bundle)?)?;
+        let mut map = Map::new();
+        if !self.needs_values && self.version.is_dangling(head, &bundle) {
+            map.insert(Bytes::new(), Bytes::new());
+        } else {
+            map = self.version.open_bundle(head, &self.version.resolve(head, bundle)?)?;
+        }
         let pairs = map.iter().map(|(rest, value)| ([head, rest].concat().into(), value.clone()));
         let is_in = |pair: &(Bytes, Bytes)| *self.from <= pair.0[..] && pair.0[..] < *self.to;
         self.bundle = pairs.filter(is_in).collect();
@@ -477,6 +511,3 @@ impl Iterator for Scan<'_> {
 
 /// A key and its value. The value is `None` for a tombstone.
 type Pair = (Bytes, Option<Value<Bytes>>);
-
-/// How long the search for a damaged file may take.
-const BLAME_TIME: Duration = Duration::from_secs(2);

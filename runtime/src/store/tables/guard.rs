@@ -56,6 +56,9 @@ impl Tables {
             if matches!(problem.what, ProblemKind::Replaced) {
                 // Make the next start refuse the file. If this fails, it is found here again.
                 drop(self.change(|version| version.unverified.extend([(table.id(), Some(NONE))])));
+            } else if matches!(self.findings.check(&self.present(), table), Ok(true)) {
+                // It is the listed file. Its finding becomes blocking when a bad block is needed.
+                continue;
             } else if !is_verified && !matches!(problem.what, ProblemKind::Gone) {
                 // Only the reads of the bad blocks fail, as they did before the upgrade.
                 tracing::error!("{problem}");
