@@ -294,6 +294,10 @@ impl fmt::Display for Halt {
             Self::Log { problem } => {
                 write!(f, "the WAL failed: {problem}; fix the disk and start this member again")
             }
+            // Damage survives a restart, so its description has another remedy.
+            Self::Store { problem } if problem.contains("restore a backup") => {
+                write!(f, "the store failed: {problem}")
+            }
             Self::Store { problem } => {
                 write!(f, "the store failed: {problem}; fix the disk and start this member again")
             }

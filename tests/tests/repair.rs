@@ -40,7 +40,7 @@ fn a_repair_survives_a_kill() {
             drop(cluster.members.program(0).wait_line("is unreadable"));
             cluster.members.kill(0);
             cluster.members.start_all();
-            let originals = cluster.members.data(0).join("damaged");
+            let originals = cluster.members.data(0).join("store/damaged");
             let deadline = Instant::now() + WAIT_TIMEOUT;
             while !originals.exists() {
                 assert!(Instant::now() < deadline, "the table is not rewritten");

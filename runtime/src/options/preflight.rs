@@ -118,6 +118,10 @@ pub(crate) fn fits(log: &Recovered, store: &[StoreState]) -> Result<(), String> 
     }
     for (group, recovered) in &log.groups {
         let held = store.iter().find(|state| state.group == *group);
+        // A damaged replica starts where its Raft log does.
+        if held.is_some_and(StoreState::is_damaged) {
+            continue;
+        }
         let held = held.map_or_else(Default::default, |state| state.index);
         if held < recovered.cut_index {
             return Err(format!(

@@ -158,11 +158,9 @@ impl DirectoryReport {
         let opened = aside.open()?;
         let loaded = Worker::new(opened.clone(), &Limits::default());
         let loaded = loaded.map_err(|error| StoreError(opened.explain(&error.0)));
-        let (_, mut states) = loaded.map_err(store_error(store))?;
-        for state in states.iter_mut().filter(|state| state.is_damaged()) {
+        let (_, states) = loaded.map_err(store_error(store))?;
+        for state in states.iter().filter(|state| state.is_damaged()) {
             self.note_unrepaired(store, format!("has a damaged replica of shard {}", state.group));
-            // Such a replica starts where its Raft log does.
-            state.index = log.groups.get(&state.group).map_or(state.index, |log| log.cut_index);
         }
         fits(log, &states).map_err(|problem| OpenError::Torn { dir: dir.into(), problem })
     }
