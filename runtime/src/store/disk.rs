@@ -83,8 +83,8 @@ impl DiskStore {
     }
 
     /// Opens a store without a scrub or the file `HEALTH`.
-    #[cfg(test)]
-    pub(super) fn open(
+    #[cfg(any(test, feature = "__bench"))]
+    pub(crate) fn open(
         path: &Path,
         wake: Wake,
         fd_retry: FdRetry,
