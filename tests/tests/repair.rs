@@ -69,7 +69,7 @@ fn repair_under_load(size: Size, disturb: impl Fn(&mut Cluster)) {
 
     cluster.settle();
     cluster.check_data();
-    journal.check(&cluster.runtime.block_on(scan_all(&cluster.client, LOAD.partitions)));
+    journal.tally().check(&cluster.runtime.block_on(scan_all(&cluster.client, LOAD.partitions)));
     for k in 1..3 {
         drop(cluster.members.program(k).wait_line("has refilled"));
     }
