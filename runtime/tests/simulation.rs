@@ -1,8 +1,10 @@
 //! Tests of `libring::simulation`: its faults, its replay and its reports.
 
 mod faults;
+mod leaving;
 mod lost_responses;
 mod reports;
+mod rotation;
 mod timeline;
 
 use std::cell::RefCell;

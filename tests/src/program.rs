@@ -23,6 +23,7 @@ pub fn ring() -> Command {
         .env_remove("RING_CONNECT")
         .env_remove("RING_KEYS")
         .env_remove("RING_SECRET")
+        .env_remove("RING_ACCEPT_SECRET")
         .env_remove("RING_SEED")
         .env("RING_LOG", "off")
         .env("XDG_STATE_HOME", "/nonexistent/ring-tests");

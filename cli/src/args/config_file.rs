@@ -403,7 +403,8 @@ const NO_WORDS: [&str; 6] =
     ["config", "help", "version", "connect", "single_connection", "timeout"];
 
 /// An example of each key.
-const EXAMPLES: [(&str, &str); 29] = [
+const EXAMPLES: [(&str, &str); 31] = [
+    ("accept_secret_file", "accept-secret-file = \"new.secret\""),
     ("advertise", "advertise = \"10.0.0.1:4701\""),
     ("cluster", "cluster = \"shop\""),
     ("data", "data = \"data/a\""),
@@ -413,6 +414,7 @@ const EXAMPLES: [(&str, &str); 29] = [
     ("join", "join = [\"10.0.0.1:4701\", \"10.0.0.2:4701\"]"),
     ("json", "json = true"),
     ("keys", "keys = \"keys/members/a\""),
+    ("leave_on_close", "leave-on-close = \"20s\""),
     (LIMITS, "limits = { history_bytes = \"16MiB\" }"),
     ("listen", "listen = \"10.0.0.1:4701\""),
     ("log", "log = \"info\""),

@@ -73,6 +73,7 @@ impl Variables {
             variables.origins.push((id.to_owned(), name));
         }
         environment.remove(secret::VARIABLE);
+        environment.remove(secret::ACCEPT_VARIABLE);
         let longs: Vec<&str> = flags().filter_map(Arg::get_long).collect();
         let mut given = flags().filter(|arg| is_typed(arg)).chain(active);
         let has_peers = given.any(|arg| matches!(arg.get_long(), Some("member" | "join")));
@@ -257,7 +258,8 @@ mod tests {
     fn only_misspelled_variables_cause_a_warning() {
         let variables = "RING_PORT=tcp://10.0.0.1:4701 RING_PORT_4701_TCP_ADDR=10.0.0.1 \
                          RING_SERVICE_HOST=10.0.0.1 RING_SERVICE_PORT=4701 RING_METRICS_PORT=1 \
-                         RING_SECRET=s RING_LOCK_NAME=l RING_HEADERS={} RING_ADVERTIZE=h:1";
+                         RING_SECRET=s RING_ACCEPT_SECRET=t \
+                         RING_LOCK_NAME=l RING_HEADERS={} RING_ADVERTIZE=h:1";
         let typed = args::matches(words("")).expect("no flags");
         let typed = typed.subcommand_matches("serve").expect("the subcommand is `serve`");
         let read = Variables::read(environment(variables), &serve_command(), typed);

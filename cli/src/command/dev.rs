@@ -156,6 +156,10 @@ impl Plan {
             let problem = "--tls generates keys, so it conflicts with --secret-file: give only one";
             return Err(Stop::new(Code::Usage, problem));
         }
+        if args.tls && common.accept_secret_file.is_some() {
+            let problem = "--accept-secret-file needs a main secret, so it conflicts with --tls";
+            return Err(Stop::new(Code::Usage, problem));
+        }
         let secret = if args.tls { None } else { secret::read(common)? };
         let shards = args.shards.filter(|&shards| shards != 0);
         let requested_shape = |kept: Option<&Shape>| {

@@ -78,6 +78,10 @@ pub(crate) struct Serve {
     /// Keep everything in memory; it is gone when the command ends
     #[arg(long)]
     pub(crate) memory: bool,
+    /// On SIGTERM or SIGINT, first leave the cluster, for at most this long; for a member that will
+    /// not return, as with `--memory` [default: stay a member]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    pub(crate) leave_on_close: Option<Duration>,
     /// Allow listening on a non-local address without keys or a secret; connections are then
     /// neither encrypted nor authenticated
     #[arg(long)]
@@ -141,6 +145,7 @@ pub(crate) async fn run(common: &Common, args: &Serve) -> Result<(), Stop> {
         return Ok(());
     };
     let (node, events) = node.map_err(|e| args.origins.place_open(&e, Stop::open(&what, &e)))?;
+    node.leave_on_close(args.leave_on_close.unwrap_or_default());
     report.line(
         "up",
         format!(
@@ -292,6 +297,7 @@ pub(crate) fn options(common: &Common, args: &Serve) -> Result<Options, Stop> {
             args.origins.place(error.field, Stop::new(Code::Usage, line))
         })?;
     }
+    let main = secret::read_main(common).map_err(|stop| args.origins.place("secret_file", stop))?;
     Ok(Options {
         timers,
         limits: default.limits,
@@ -310,7 +316,8 @@ pub(crate) fn options(common: &Common, args: &Serve) -> Result<Options, Stop> {
         listen: args.listen.clone(),
         data,
         keys: keys.map_err(|stop| args.origins.place("keys", stop))?,
-        secret: secret::read(common).map_err(|stop| args.origins.place("secret_file", stop))?,
+        secret: secret::with_accepted(common, main, None)
+            .map_err(|stop| args.origins.place("accept_secret_file", stop))?,
         insecure: args.insecure,
         shards: args.shards.unwrap_or(default.shards),
         replication: args.replication.unwrap_or(default.replication),

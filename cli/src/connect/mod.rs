@@ -91,6 +91,7 @@ impl Target {
         let way_out = "start one with `ring dev`, or name one with --connect ADDR or RING_CONNECT";
         let none = |why: String| Stop::new(Code::Unreachable, format!("{why}: {way_out}"));
         let path = dev_state::path().ok_or_else(|| none(String::from("no cluster is named")))?;
+        let has_file = common.secret_file.is_some() || common.accept_secret_file.is_some();
         match dev_state::find(&path) {
             Found::Running(state) => Ok(Self {
                 addresses: state.addresses,
@@ -99,7 +100,7 @@ impl Target {
                 keys: common.keys.clone().or(state.keys.filter(|_| common.secret_file.is_none())),
                 // Ignore `RING_SECRET` unless the dev cluster uses a secret: the variable may be
                 // meant for another cluster.
-                secret: match state.has_secret || common.secret_file.is_some() {
+                secret: match state.has_secret || has_file {
                     true => secret::read(common)?.inspect(secret::warn_if_odd),
                     false => None,
                 },

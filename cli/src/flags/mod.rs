@@ -5,7 +5,7 @@
 //! | `suggest` | the closest known name for a misspelled one |
 //! | `time` | durations |
 //! | `limits` | `--limits` |
-//! | `secret` | `--secret-file` and `RING_SECRET` |
+//! | `secret` | `--secret-file`, `--accept-secret-file` and their variables |
 //! | `write` | the TTL of a key; the headers and the schedule of a record |
 
 pub(crate) mod limits;
@@ -51,6 +51,10 @@ pub(crate) struct Common {
     /// of RING_SECRET, unless keys are given]
     #[arg(long, global = true, value_name = "FILE", conflicts_with = "keys")]
     pub(crate) secret_file: Option<PathBuf>,
+    /// File with a second secret that peers may use, while the secret is rotated [default: the
+    /// value of RING_ACCEPT_SECRET, unless keys are given]
+    #[arg(long, global = true, value_name = "FILE", conflicts_with = "keys")]
+    pub(crate) accept_secret_file: Option<PathBuf>,
     /// How long to wait for a response, like 500ms, 10s, 2m, 1h or 7d [default: 10s; for status 3s]
     #[arg(long, global = true, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) timeout: Option<Duration>,

@@ -1,8 +1,10 @@
-//! The shared secret of a command: from `--secret-file`, or from the environment.
+//! The shared secret of a command, and the one that it also accepts: from files, or from the
+//! environment.
 
 use std::env;
+use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use libring::Secret;
 
@@ -13,10 +15,18 @@ use crate::flags::Common;
 /// because other users can read a command line.
 pub(crate) const VARIABLE: &str = "RING_SECRET";
 const FILE_VARIABLE: &str = "RING_SECRET_FILE";
+/// The same two variables for the accepted secret.
+pub(crate) const ACCEPT_VARIABLE: &str = "RING_ACCEPT_SECRET";
+const ACCEPT_FILE_VARIABLE: &str = "RING_ACCEPT_SECRET_FILE";
+
+/// Reads the main secret, together with the accepted one.
+pub(crate) fn read(common: &Common) -> Result<Option<Secret>, Stop> {
+    with_accepted(common, read_main(common)?, None)
+}
 
 /// Reads the secret from `--secret-file`. If neither that flag nor keys are given, falls back to
 /// `RING_SECRET`.
-pub(crate) fn read(common: &Common) -> Result<Option<Secret>, Stop> {
+pub(crate) fn read_main(common: &Common) -> Result<Option<Secret>, Stop> {
     match (&common.secret_file, env::var_os(VARIABLE)) {
         (Some(path), _) => from_file("--secret-file", path).map(Some),
         (None, Some(value)) if common.keys.is_none() => {
@@ -26,14 +36,34 @@ pub(crate) fn read(common: &Common) -> Result<Option<Secret>, Stop> {
     }
 }
 
-/// Like [`read`], but falls back to `RING_SECRET_FILE`, so that a client works in the environment
-/// of a member.
+/// Like [`read`], but falls back to the variables that name files, so that a client works in the
+/// environment of a member.
 pub(crate) fn read_for_client(common: &Common) -> Result<Option<Secret>, Stop> {
-    let path = env::var_os(FILE_VARIABLE).filter(|path| !path.is_empty() && common.keys.is_none());
-    match (read(common)?, path) {
-        (None, Some(path)) => from_file(FILE_VARIABLE, Path::new(&path)).map(Some),
-        (secret, _) => Ok(secret),
-    }
+    let path = |name: &str| variable(common, name).map(PathBuf::from);
+    let main = match (read_main(common)?, path(FILE_VARIABLE)) {
+        (None, Some(path)) => Some(from_file(FILE_VARIABLE, &path)?),
+        (main, _) => main,
+    };
+    with_accepted(common, main, path(ACCEPT_FILE_VARIABLE))
+}
+
+/// Adds the accepted secret: from its flag, from its variable, or else from the file `fallback`.
+pub(crate) fn with_accepted(
+    common: &Common,
+    main: Option<Secret>,
+    fallback: Option<PathBuf>,
+) -> Result<Option<Secret>, Stop> {
+    let value = variable(common, ACCEPT_VARIABLE);
+    let (source, accepted) = match (&common.accept_secret_file, value, fallback) {
+        (Some(path), _, _) => ("--accept-secret-file", Secret::read(path)),
+        (None, Some(value), _) => (ACCEPT_VARIABLE, Secret::new(value.as_bytes())),
+        (None, None, Some(path)) => (ACCEPT_FILE_VARIABLE, Secret::read(path)),
+        (None, None, None) => return Ok(main),
+    };
+    let Some(main) = main else {
+        return Err(wrong(source, "needs a main secret: give --secret-file, or set RING_SECRET"));
+    };
+    Ok(Some(main.accepting(accepted.map_err(|error| wrong(source, &error.problem))?)))
 }
 
 /// Prints the warning about a client's secret, because the command hides a client's log output.
@@ -41,6 +71,11 @@ pub(crate) fn warn_if_odd(secret: &Secret) {
     if let Some(warning) = secret.warning() {
         warn(&format!("warning: {warning}"));
     }
+}
+
+/// The value of a variable, unless it is empty or keys override it.
+fn variable(common: &Common, name: &str) -> Option<OsString> {
+    env::var_os(name).filter(|value| !value.is_empty() && common.keys.is_none())
 }
 
 fn from_file(setting: &str, path: &Path) -> Result<Secret, Stop> {

@@ -25,7 +25,8 @@ fn distance(one: &str, other: &str) -> usize {
 }
 
 /// Key names of other programs, each with its equivalent here.
-const OTHER_WORDS: [(&str, &str); 11] = [
+const OTHER_WORDS: [(&str, &str); 12] = [
+    ("accept-secret", "accept-secret-file"),
     ("address", "listen"),
     ("bind", "listen"),
     ("cluster-name", "cluster"),

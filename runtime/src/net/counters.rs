@@ -36,6 +36,8 @@ pub(crate) struct Counters {
     pub(crate) refused: AtomicUsize,
     /// Connections that could not be secured for another reason.
     pub(crate) unsecured: AtomicUsize,
+    /// Open connections whose peer uses the accepted secret.
+    pub(crate) with_accepted_secret: AtomicUsize,
 }
 
 impl Counters {

@@ -178,6 +178,7 @@ impl Net {
                 Ok(Ok(socket)) => match net.secure(socket, address.clone(), true).await {
                     Some((stream, peer)) => {
                         net.unreached.lock().remove(&address);
+                        net.shared.events.obstacles().on_reached(&address);
                         let link = net.link(None);
                         return net.serve(stream, link, Some(dial), None, peer).await;
                     }
@@ -210,6 +211,7 @@ impl Net {
     /// member may still be starting.
     fn note_unreached(&self, address: String, problem: String) {
         tracing::debug!(address, problem, "cannot connect");
+        self.shared.events.obstacles().on_unreached(&address, &problem);
         let now = time::now();
         let mut unreached = self.unreached.lock();
         if unreached.len() >= UNREACHED_MAX {
@@ -326,6 +328,9 @@ impl Net {
         if shared.inbox.put(Item::Connected { link: Arc::clone(&link), dial }, 0).is_err() {
             return;
         }
+        let secured = shared.options.keys.as_ref().zip(peer.proof.as_ref());
+        let is_counted = secured.is_some_and(|(keys, proof)| keys.is_of_accepted_secret(proof));
+        shared.counters.with_accepted_secret.fetch_add(is_counted.into(), Ordering::Relaxed);
         match stream {
             Stream::Plain(Socket::Tcp(socket)) => {
                 let (from, to) = socket.into_split();
@@ -344,6 +349,7 @@ impl Net {
                 exchange(&shared, &link, from, to, &peer).await;
             }
         }
+        shared.counters.with_accepted_secret.fetch_sub(is_counted.into(), Ordering::Relaxed);
         drop((place, alive));
     }
 }

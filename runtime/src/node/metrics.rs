@@ -152,6 +152,9 @@ pub(super) async fn scrape(shared: &Shared) -> Result<String, Error> {
     }
     let is_ready = u64::from(shared.readiness().is_ok());
     text.gauge("ring_readyz", "1 while the node has a majority and has caught up", is_ready);
+    let count = shared.counters.with_accepted_secret.load(std::sync::atomic::Ordering::Relaxed);
+    let help = "Open connections whose peer uses the accepted secret";
+    text.gauge("ring_accepted_secret_connections", help, len_u64(count));
     let name = "ring_election_timeout_seconds";
     text.head(name, "gauge", "The election timeout of this node");
     text.sample(name, "", shared.options.timers.election_min.as_secs_f64());

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `starting`, `threads`, `stopped` | starting and stopping a node's threads |
 //! | `opening` | the wait until a node is up, and its cancellation |
+//! | `leaving` | leaving the cluster on close |
 //! | `engine` | feeds inputs to core and carries out its outputs |
 //! | `connection`, `access` | accepting, dialling and serving connections; permission checks |
 //! | `datagrams`, `resolve` | the tasks that carry UDP datagrams; repeated host name lookups |
@@ -32,6 +33,7 @@ mod engine;
 pub(crate) mod fetch;
 mod http;
 pub(crate) mod integrity;
+mod leaving;
 pub(crate) mod load;
 pub(crate) mod metrics;
 pub(crate) mod opening;
@@ -414,6 +416,8 @@ impl Node {
     /// 2 s for its running handlers. It then transfers its leaderships, and waits at most
     /// `election_min` for that. Then this node's calls in flight fail with [`Failure::Closed`], all
     /// data is written and synced, and connections, threads and files are closed.
+    ///
+    /// The member stays registered, unless [`Node::leave_on_close`] was called.
     ///
     /// When this resolves, another node can open the data directory. Closing a halted node only
     /// releases its resources, and closing a closed node does nothing. If a shutdown has already

@@ -24,7 +24,7 @@ use super::connection::Net;
 use super::datagrams::{receive, scope_of, transmit};
 use super::engine::{Engine, Log};
 use super::stopped::{StopGuard, Stopped};
-use super::{http, placements};
+use super::{http, leaving, placements};
 use crate::data_dir::clean_shutdown;
 use crate::data_dir::quarantine;
 use crate::data_dir::{Directory, Segments, newest};
@@ -462,6 +462,11 @@ impl Threads {
             // before other nodes can acquire the leases.
             self.shared.calls.leases.lose_all();
             self.shared.calls.release_all().await;
+            let leave = leaving::before_close(&self.shared);
+            match &self.sockets {
+                Some(sockets) => sockets.block_on(leave),
+                None => leave.await,
+            }
             self.shared.inbox.resign().await;
             self.shared.inbox.end_waits().await;
         } else {

@@ -41,7 +41,7 @@ use crate::security::{Keys, Secret};
 ///
 /// Keys may have hyphens or underscores. An unknown key is an error, except under
 /// `#[serde(flatten)]`. `log` and `json` set the command's output, and have no effect here.
-/// Environment variables are not read.
+/// Environment variables are not read. The application must apply [`NodeConfig::leave_on_close`].
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct NodeConfig {
@@ -55,9 +55,13 @@ pub struct NodeConfig {
     zone: Scalar<String>,
     data: Scalar<String>,
     memory: Scalar<bool>,
+    #[serde(alias = "leave-on-close")]
+    leave_on_close: Scalar<Duration>,
     keys: Scalar<String>,
     #[serde(alias = "secret-file")]
     secret_file: Scalar<String>,
+    #[serde(alias = "accept-secret-file")]
+    accept_secret_file: Scalar<String>,
     insecure: Scalar<bool>,
     shards: Scalar<u32>,
     replication: Scalar<u32>,
@@ -91,12 +95,19 @@ pub struct NodeConfig {
 }
 
 impl NodeConfig {
+    /// The value of `leave-on-close`. [`Options`] has no field for it, so pass it to
+    /// [`Node::leave_on_close`](crate::Node::leave_on_close) once the node is open.
+    #[must_use]
+    pub fn leave_on_close(&self) -> Option<Duration> {
+        self.leave_on_close.0
+    }
+
     /// Builds the options, and reads the files that `keys` or `secret-file` names. Relative paths
     /// start at the working directory. [`Node::open`](crate::Node::open) makes further checks.
     ///
     /// # Errors
     /// Two keys conflict, neither `data` nor `memory` is set, `election-timeout` is out of range,
-    /// or the keys or the secret cannot be read.
+    /// `accept-secret-file` lacks `secret-file`, or the keys or a secret cannot be read.
     pub fn into_options(self) -> Result<Options, ConfigError> {
         self.check()?;
         let mut base = Options::default();
@@ -112,6 +123,7 @@ impl NodeConfig {
         let keys = self.keys.0.as_ref().map(Keys::read).transpose();
         Ok(Options {
             detector: self.detector(),
+            secret: self.secret()?,
             name: self.name.0.unwrap_or(base.name),
             cluster: self.cluster.0.unwrap_or(base.cluster),
             members: self
@@ -132,7 +144,6 @@ impl NodeConfig {
             data: self.data.0.map_or(Data::Memory, |dir| Data::Dir(dir.into())),
             keys: keys
                 .map_err(|error| ConfigError { field: "keys", problem: error.to_string() })?,
-            secret: self.secret_file.0.map(Secret::read).transpose()?,
             insecure: self.insecure.is_on(),
             shards: self.shards.0.unwrap_or(base.shards),
             replication: self.replication.0.unwrap_or(base.replication),
@@ -167,6 +178,15 @@ impl NodeConfig {
             }
         }
         Ok(())
+    }
+
+    fn secret(&self) -> Result<Option<Secret>, ConfigError> {
+        let secret = self.secret_file.0.as_ref().map(Secret::read).transpose()?;
+        let Some(path) = &self.accept_secret_file.0 else { return Ok(secret) };
+        let wrong = |problem: String| ConfigError { field: "accept_secret_file", problem };
+        let secret = secret.ok_or_else(|| wrong("needs a main secret: set secret_file".into()))?;
+        let accepted = Secret::read(path).map_err(|error| wrong(error.problem))?;
+        Ok(Some(secret.accepting(accepted)))
     }
 
     fn detector(&self) -> Detector {

@@ -51,6 +51,9 @@
 //! then the old key is removed. Call [`rotate`] for each step, and distribute the resulting file to
 //! all members before the next step. No datagram is lost in the process.
 //!
+//! The keys of all shared secrets have the same id. While a secret is rotated, the receiver
+//! therefore tries both keys. They share the sender's replay window.
+//!
 //! # Limits
 //!
 //! All members share one key, so a datagram proves only that it comes from *some* member of the
@@ -136,8 +139,8 @@ pub struct Opener {
 struct Sender {
     start: Start,
     window: Window,
-    /// Derived keys by id, at most one per cluster key.
-    keys: Vec<(u8, LessSafeKey)>,
+    /// Derived keys by the position of their cluster key, since two keys may have one id.
+    keys: BTreeMap<usize, LessSafeKey>,
     /// When the sender was introduced, or its last datagram was opened.
     last_contact: Instant,
 }
@@ -243,7 +246,7 @@ impl Opener {
     /// Replaces the keys.
     pub fn set_keys(&mut self, keys: DatagramKeys) {
         for sender in self.senders.values_mut() {
-            // An id may now refer to a different key.
+            // A position may now refer to a different key.
             sender.keys.clear();
         }
         self.keys = keys;
@@ -279,7 +282,8 @@ impl Opener {
             self.senders.remove(&silent);
         }
         let window = Window::beginning_at(next);
-        self.senders.insert(from, Sender { start, window, keys: Vec::new(), last_contact: now });
+        self.senders
+            .insert(from, Sender { start, window, keys: BTreeMap::new(), last_contact: now });
         Ok(())
     }
 
@@ -288,7 +292,7 @@ impl Opener {
         self.senders.remove(&from);
     }
 
-    /// Opens a datagram in place. It makes no allocation whose size the sender controls.
+    /// Opens a datagram in place. It is copied only if two keys have its key id.
     ///
     /// # Errors
     /// See [`Dropped`]. The drop is counted, and the datagram's contents are lost.
@@ -320,25 +324,27 @@ impl Opener {
         }
         let (head, body) = datagram.split_at_mut(HEADER_BYTES);
         let header = Header::decode(head).ok_or(Dropped::Version)?;
-        let prk = self.keys.opening(header.key).ok_or(Dropped::UnknownKey)?;
+        let mut candidates = self.keys.opening(header.key).peekable();
+        candidates.peek().ok_or(Dropped::UnknownKey)?;
         let from = header.sender;
         let sender = self.senders.get_mut(&from).ok_or(Dropped::UnknownSender)?;
         sender.window.look(header.counter)?;
-        let key = match sender.keys.iter().position(|(id, _)| *id == header.key) {
-            Some(place) => &sender.keys[place].1,
-            None => {
-                let key = derive(prk, self.cluster, from, sender.start);
-                sender.keys.push((header.key, key));
-                &sender.keys[sender.keys.len() - 1].1
+        let len = loop {
+            let (place, prk) = candidates.next().ok_or(Dropped::Forged)?;
+            let key = sender.keys.entry(place);
+            let key = key.or_insert_with(|| derive(prk, self.cluster, from, sender.start));
+            // A failed attempt overwrites the ciphertext, which the next key needs.
+            let copy = candidates.peek().is_some().then(|| body.to_vec());
+            let aad = Aad::from(associated(head, self.cluster));
+            if let Ok(plain) = key.open_in_place(nonce(header.counter), aad, body) {
+                break plain.len();
             }
+            body.copy_from_slice(&copy.ok_or(Dropped::Forged)?);
         };
-        let aad = Aad::from(associated(head, self.cluster));
-        let plain =
-            key.open_in_place(nonce(header.counter), aad, body).map_err(|_| Dropped::Forged)?;
         // Record the counter only after authentication: a forged datagram must not move the window.
         sender.window.take(header.counter);
         sender.last_contact = now;
-        Ok(Opened { from, counter: header.counter, plain })
+        Ok(Opened { from, counter: header.counter, plain: &body[..len] })
     }
 }
 

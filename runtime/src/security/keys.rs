@@ -17,6 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::datagram::DatagramKeys;
 use super::fault::Fault;
 use super::files::{CA_FILE, CERTIFICATE_FILE, DATAGRAM_FILE, Files, KEY_FILE, REVOKED_FILE};
+use super::issuer::{Issuer, Signed};
 use super::revoked::Revoked;
 use super::subject::{Role, Subject};
 use super::tls::{Failed, Proof, Secured, Tls, client_verifier, provider};
@@ -49,6 +50,8 @@ struct Inner {
     tls: Tls,
     /// The datagram keys and the contents of their file.
     datagram: Option<(DatagramKeys, Vec<u8>)>,
+    /// The CA of the accepted secret, during a rotation.
+    accepted: Option<Issuer>,
 }
 
 /// A node's certificate, with its key and its CA.
@@ -124,7 +127,8 @@ impl Keys {
     ) -> Result<Self, KeysError> {
         let (own, revoked) = (Arc::new(own), Arc::new(revoked));
         let tls = own.tls(place, &revoked)?;
-        let inner = Inner { place: place.to_path_buf(), dir, own, revoked, tls, datagram: None };
+        let place = place.to_path_buf();
+        let inner = Inner { place, dir, own, revoked, tls, datagram: None, accepted: None };
         let keys = Self { inner: Arc::new(inner) };
         match datagram {
             Some(file) => keys.with_datagram(file),
@@ -206,6 +210,23 @@ impl Keys {
     /// Whether a certificate of a peer's chain is revoked.
     pub(crate) fn revokes(&self, proof: &Proof) -> bool {
         self.revoked().breaks(&proof.chain)
+    }
+
+    /// Marks a trusted CA as that of the accepted secret, and adds that secret's datagram key.
+    pub(super) fn accepting(mut self, authority: &CertificateDer<'_>, datagram: &[u8; 32]) -> Self {
+        let inner = Arc::make_mut(&mut self.inner);
+        inner.accepted = Issuer::of(authority);
+        if let Some((keys, _)) = &mut inner.datagram {
+            keys.accept(datagram);
+        }
+        self
+    }
+
+    /// Whether a peer's certificate comes from the accepted secret.
+    pub(crate) fn is_of_accepted_secret(&self, proof: &Proof) -> bool {
+        let Some(authority) = &self.inner.accepted else { return false };
+        let signed = proof.chain.first().and_then(|certificate| Signed::parse(certificate));
+        signed.is_some_and(|signed| authority.has_signed(&signed))
     }
 
     pub(crate) async fn accept<S>(&self, socket: S) -> Result<Secured<S>, Failed<S>>

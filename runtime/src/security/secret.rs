@@ -5,6 +5,9 @@
 //! At each start, a node generates a new key and signs a certificate for itself. The result is used
 //! like keys that were read from files.
 //!
+//! During a rotation, a node also trusts the CA and the datagram key of a second, *accepted*
+//! secret. It never signs or seals with those.
+//!
 //! The derivation and the CA's name are part of the protocol: nodes that differ in either of them
 //! cannot connect.
 
@@ -36,7 +39,11 @@ use crate::sys::locks::{Mutex, MutexGuard};
 /// Anyone who has the secret has all permissions. Anyone who can reach a member can test guesses
 /// offline, so use a long random value, such as the output of `openssl rand -hex 32`.
 #[derive(Clone)]
-pub struct Secret(Arc<[u8]>);
+pub struct Secret {
+    bytes: Arc<[u8]>,
+    /// Differs from this secret, and accepts no other.
+    accepted: Option<Arc<Secret>>,
+}
 
 /// The key material that all nodes of a cluster derive from its secret.
 #[derive(Clone, Copy)]
@@ -72,7 +79,7 @@ impl Secret {
         if bytes.len() > Self::BYTES_MAX {
             return wrong(format!("longer than {} bytes; {GENERATE}", Self::BYTES_MAX));
         }
-        Ok(Self(bytes.into()))
+        Ok(Self { bytes: bytes.into(), accepted: None })
     }
 
     /// Reads a secret from a file.
@@ -93,21 +100,38 @@ impl Secret {
         Self::new(bytes).map_err(|error| wrong(error.problem))
     }
 
+    /// Makes a node also accept the peers that use `other`. The node itself still uses this secret.
+    /// Only one other secret is accepted: the last one given, without any that it accepts itself.
+    ///
+    /// To replace a secret without an outage, restart all members and clients three times: with
+    /// `old.accepting(new)`, then with `new.accepting(old)`, and then with `new`.
+    #[must_use]
+    pub fn accepting(self, other: Self) -> Self {
+        let differs = other.bytes != self.bytes;
+        let other = Self { bytes: other.bytes, accepted: None };
+        Self { bytes: self.bytes, accepted: differs.then(|| Arc::new(other)) }
+    }
+
     /// A warning if an editor or a shell seems to have changed the secret. It shows nothing of the
     /// secret. Repairing the secret instead would change the keys of an existing cluster.
     #[doc(hidden)]
     #[must_use]
     pub fn warning(&self) -> Option<String> {
-        let (problem, remedy) = oddity(&self.0)?;
+        let (which, (problem, remedy)) = match oddity(&self.bytes) {
+            Some(found) => ("secret", found),
+            None => ("accepted secret", oddity(&self.accepted.as_ref()?.bytes)?),
+        };
         Some(format!(
-            "the secret {problem}, and is used as it is: unless all nodes have it in this form, \
+            "the {which} {problem}, and is used as it is: unless all nodes have it in this form, \
              {remedy}"
         ))
     }
 
     /// Issues the keys of one node. Blocks during key derivation, unless the result is cached.
     pub(crate) fn issue(&self, subject: &Subject) -> io::Result<Keys> {
-        let keys = self.derive_cached(&subject.cluster).and_then(|derived| derived.issue(subject));
+        let derive = |secret: &Self| secret.derive_cached(&subject.cluster);
+        let accepted = self.accepted.as_deref().map(derive).transpose();
+        let keys = accepted.and_then(|accepted| derive(self)?.issue(subject, accepted));
         keys.map_err(|e| io::Error::other(format!("cannot derive keys from the secret: {e}")))
     }
 
@@ -121,8 +145,9 @@ impl Secret {
     }
 
     fn derive_with(&self, cache: &mut Cache, cluster: &str) -> Result<Derived, Failure> {
-        let found =
-            cache.iter().position(|(secret, name, _)| secret.0 == self.0 && name == cluster);
+        let found = cache
+            .iter()
+            .position(|(secret, name, _)| secret.bytes == self.bytes && name == cluster);
         let derived = match found.and_then(|at| cache.remove(at)) {
             Some((_, _, derived)) => derived,
             None => self.derive(cluster)?,
@@ -139,7 +164,7 @@ impl Secret {
         let salt = [SALT_LABEL, cluster.as_bytes()].concat();
         let mut halves = [[0; 32]; 2];
         let argon2 = Argon2::new(Algorithm::Argon2id, Version::V0x13, params);
-        argon2.hash_password_into(&self.0, &salt, halves.as_flattened_mut())?;
+        argon2.hash_password_into(&self.bytes, &salt, halves.as_flattened_mut())?;
         let [authority_seed, datagram_key] = halves;
         Ok(Derived { authority_seed, datagram_key })
     }
@@ -161,7 +186,7 @@ impl Derived {
         Ok(CertifiedIssuer::self_signed(params, KeyPair::try_from(key.as_ref())?)?)
     }
 
-    fn issue(&self, subject: &Subject) -> Result<Keys, Failure> {
+    fn issue(&self, subject: &Subject, accepted: Option<Self>) -> Result<Keys, Failure> {
         let (authority, key) = (self.authority()?, KeyPair::generate_for(&PKCS_ED25519)?);
         let is_member = subject.role == Role::Member;
         let mut params = timeless(subject.role.as_str());
@@ -171,12 +196,20 @@ impl Derived {
         params.extended_key_usages.extend(is_member.then_some(ExtendedKeyUsagePurpose::ServerAuth));
         let certificate = params.signed_by(&key, &authority)?;
         let datagram = is_member.then(|| datagram::file_with(self.datagram_key));
-        Ok(Keys::from_pem(
-            authority.pem().as_bytes(),
+        let mut trusted = authority.pem();
+        if let Some(accepted) = accepted {
+            trusted.push_str(&accepted.authority()?.pem());
+        }
+        let keys = Keys::from_pem(
+            trusted.as_bytes(),
             certificate.pem().as_bytes(),
             key.serialize_pem().as_bytes(),
             datagram.as_deref(),
-        )?)
+        )?;
+        Ok(match accepted {
+            Some(accepted) => keys.accepting(accepted.authority()?.der(), &accepted.datagram_key),
+            None => keys,
+        })
     }
 }
 

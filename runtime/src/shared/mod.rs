@@ -6,6 +6,7 @@
 //! | `calls` | calls in flight |
 //! | `observer` | on a simulated host: the timeline of the calls, and lost responses |
 //! | `events` | events, and the node state derived from them |
+//! | `obstacles` | why a node is not up yet |
 //! | `health` | readiness and liveness |
 //! | `leases` | the permits, locks and leaderships that this node holds |
 //! | `request_command`, `stream_state` | commands to core about requests; buffers of streams |
@@ -24,6 +25,7 @@ pub(crate) mod inbox;
 pub(crate) mod leases;
 pub(crate) mod meters;
 pub(crate) mod observer;
+mod obstacles;
 pub(crate) mod rejections;
 pub(crate) mod request_command;
 pub(crate) mod resolved;
@@ -38,6 +40,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use ring_core::call::Failure;
 use ring_core::disk::DiskFull;
@@ -119,6 +122,8 @@ pub(crate) struct Shared {
     /// True if, when the node stopped, it had no reason to suspect data loss on its disk. See
     /// [`crate::data_dir::clean_shutdown`].
     pub(crate) is_sure: AtomicBool,
+    /// How long a clean shutdown tries to leave the cluster. Zero if it does not leave.
+    pub(crate) leave_limit: Mutex<Duration>,
     /// The first bug detected in libring, in core or a layer above it.
     pub(crate) defect: OnceLock<String>,
 }
@@ -169,6 +174,7 @@ impl Shared {
             blocking_disk: Mutex::new(None),
             zones: Default::default(),
             is_sure: AtomicBool::new(false),
+            leave_limit: Mutex::new(Duration::ZERO),
             defect: OnceLock::new(),
         }
     }

@@ -3,6 +3,7 @@
 
 mod full_disk;
 mod grow;
+mod rollouts;
 mod sans_io;
 mod sans_io_host;
 mod zones;

@@ -85,6 +85,35 @@ fn a_client_works_in_the_environment_of_a_member() {
 }
 
 #[test]
+fn an_accepted_secret_comes_from_a_file_or_a_variable_and_is_never_shown() {
+    let user = User::with_secret();
+    user.write("new.secret", "battery-horse");
+    let address = user.ports.address(0);
+    let start = |line: &str, name: &str, value: &str| {
+        let mut command = user.command(line);
+        command.env(name, value).env("RING_LOG", "trace");
+        Program::spawn(command)
+    };
+    let serve = format!("serve --memory --listen {address} --secret-file new.secret");
+    let member = start(&serve, "RING_ACCEPT_SECRET", SECRET);
+    drop(member.wait_line(" is up: "));
+
+    let put = format!("--connect {address} --timeout 1h kv put k v --secret-file shop.secret");
+    user.run(&format!("{put} --accept-secret-file new.secret")).ok();
+    start(&put, "RING_ACCEPT_SECRET_FILE", "new.secret").wait_exit().ok();
+    start(&put, "RING_ACCEPT_SECRET", "battery-horse").wait_exit().ok();
+    user.run(&put).refused(3, &["it has another secret"]);
+
+    let alone = start("serve --memory", "RING_ACCEPT_SECRET", SECRET).wait_exit();
+    alone.refused(2, &["RING_ACCEPT_SECRET: needs a main secret"]);
+    let help = start("serve --help", "RING_ACCEPT_SECRET", SECRET).wait_exit();
+    member.terminate();
+    for exit in [member.wait_exit(), alone, help] {
+        assert!(!format!("{}{}", exit.stdout, exit.stderr).contains("horse"), "{exit:?}");
+    }
+}
+
+#[test]
 fn keys_win_over_the_variable() {
     let user = User::new();
     user.run("keys new k --member one --client ops").ok();
@@ -112,6 +141,9 @@ fn a_secret_that_cannot_be_used_is_a_usage_error() {
         ("serve --config both.toml", "conflicts with keys"),
         ("serve --memory --secret-file shop.secret --keys k/members/one", "--keys"),
         ("--keys k/members/one serve --memory --secret-file shop.secret", "keys"),
+        ("serve --memory --accept-secret-file shop.secret", "--accept-secret-file: needs a main"),
+        ("serve --memory --secret-file shop.secret --accept-secret-file empty", "--accept-secret"),
+        ("dev --tls --accept-secret-file shop.secret", "--accept-secret-file needs a main"),
         ("dev --tls --secret-file shop.secret", "give only one"),
     ] {
         user.run(line).refused(2, &[needle]);

@@ -74,8 +74,17 @@ impl DatagramKeys {
         (short(*id), prk)
     }
 
-    pub(super) fn opening(&self, id: u8) -> Option<&Prk> {
-        self.keys.iter().find(|(known, _)| short(*known) == id).map(|(_, prk)| prk)
+    /// The keys with this id, each with its position.
+    pub(super) fn opening(&self, id: u8) -> impl Iterator<Item = (usize, &Prk)> {
+        let keys = self.keys.iter().enumerate();
+        keys.filter(move |(_, (known, _))| short(*known) == id).map(|(at, (_, prk))| (at, prk))
+    }
+
+    /// Adds the key of an accepted secret, for opening. It shares the id of the sealing key,
+    /// because release 0.5.0 requires one id for the keys of all secrets.
+    pub(crate) fn accept(&mut self, secret: &[u8; 32]) {
+        let id = self.keys[0].0;
+        self.keys.push((id, extract(secret)));
     }
 }
 

@@ -53,6 +53,25 @@ fn open(opener: &mut Opener, datagram: &[u8]) -> Result<Vec<u8>, Dropped> {
 }
 
 #[test]
+fn two_keys_with_one_id_both_open_and_share_the_window() {
+    let sealed = |byte, counter| {
+        let keys = keys(&format!("seal 1 {}", key(byte)));
+        let mut out = Vec::new();
+        Sealer::new(&keys, CLUSTER, ANN, start(1)).seal(counter, b"x", &mut out).unwrap();
+        out
+    };
+    let mut both = one_key();
+    both.accept(&[8; 32]);
+    let mut opener = opener(&sealer());
+    opener.set_keys(both);
+    for (counter, byte, other) in [(0, 8, 7), (1, 7, 8)] {
+        assert_eq!(open(&mut opener, &sealed(9, counter)), Err(Dropped::Forged));
+        assert_eq!(open(&mut opener, &sealed(byte, counter)).unwrap(), b"x");
+        assert_eq!(open(&mut opener, &sealed(other, counter)), Err(Dropped::Replayed));
+    }
+}
+
+#[test]
 fn a_sealed_datagram_opens() {
     let mut sealer = sealer();
     let mut opener = opener(&sealer);

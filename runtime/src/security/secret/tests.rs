@@ -44,7 +44,7 @@ fn certificates_are_valid_at_any_clock_time() {
     let derived = Derived { authority_seed: [1; 32], datagram_key: [2; 32] };
     let year_9000 = 221_845_392_000;
     let subject = Subject { cluster: "shop".into(), role: Role::Client, name: "a".into() };
-    assert!(derived.issue(&subject).unwrap().expires_at() > year_9000);
+    assert!(derived.issue(&subject, None).unwrap().expires_at() > year_9000);
 
     let authority = derived.authority().unwrap();
     let certificate = timeless("a").signed_by(&KeyPair::generate().unwrap(), &authority).unwrap();
@@ -63,13 +63,14 @@ fn the_cache_keeps_the_most_recently_used_derivations() {
     let mut seed = |secret: Secret, cluster| secret.derive_with(&mut cache, cluster).unwrap();
     assert_eq!(seed(secret(), "c0").authority_seed, [0; 32]);
     assert_ne!(seed(Secret::new("another").unwrap(), "c0").authority_seed, [0; 32]);
-    let has = |cluster| cache.iter().any(|(it, name, _)| it.0 == secret().0 && name == cluster);
+    let has =
+        |cluster| cache.iter().any(|(it, name, _)| it.bytes == secret().bytes && name == cluster);
     assert_eq!((cache.len(), has("c0"), has("c1")), (CACHED_MAX, true, false));
 }
 
 #[test]
 fn a_byte_order_mark_and_line_ends_are_not_part_of_a_secret() {
-    let bytes = |text: &str| Secret::new(text).map(|secret| secret.0.to_vec());
+    let bytes = |text: &str| Secret::new(text).map(|secret| secret.bytes.to_vec());
     for text in ["a b", "a b\n", "a b\r\n", "a b\r", "\u{feff}a b\r\n\r\n"] {
         assert_eq!(bytes(text).unwrap(), b"a b", "{text:?}");
     }
@@ -100,6 +101,14 @@ fn a_warning_names_what_is_odd_about_a_secret() {
             assert!(warning(&bytes).contains("UTF-16"), "{bytes:?}");
         }
     }
+}
+
+#[test]
+fn an_accepted_secret_is_checked_and_never_shown() {
+    let both = secret().accepting(Secret::new("'c0ffee'").unwrap());
+    assert!(both.warning().unwrap().starts_with("the accepted secret is in quotes"));
+    assert_eq!(format!("{both:?}"), "Secret { .. }");
+    assert!(secret().accepting(both).accepted.is_none(), "it is the same secret");
 }
 
 #[test]

@@ -39,13 +39,21 @@ fn every_key_has_the_same_effect() {
         toml::from_str::<NodeConfig>(example).expect(example);
         let (key, _) = example.split_once(" = ").expect("KEY = VALUE");
         let data = if ["data", "memory"].contains(&id) { "" } else { "memory = true\n" };
-        let names_missing_file = ["keys", "secret_file"].contains(&id);
+        let names_missing_file = ["keys", "secret_file", "accept_secret_file"].contains(&id);
         assert_eq!(compare(&format!("{data}{example}")), !names_missing_file, "{example}");
         // Only the command interprets the filter of its log output.
         for value in values.iter().filter(|_| id != "log") {
             compare(&format!("{data}{} = {value}", key.replace('-', "_")));
         }
     }
+}
+
+#[test]
+fn the_keys_that_options_do_not_show_are_read() {
+    let text = "memory = true\nleave-on-close = '20s'\naccept-secret-file = 'new'";
+    let config: NodeConfig = toml::from_str(text).expect(text);
+    assert_eq!(config.leave_on_close().map(|limit| limit.as_secs()), Some(20));
+    assert_eq!(config.into_options().expect_err("no main secret").field, "accept_secret_file");
 }
 
 #[test]

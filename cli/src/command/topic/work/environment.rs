@@ -40,12 +40,16 @@ impl Environment {
             ("RING_CLUSTER", common.cluster.clone().map(OsString::from)),
             ("RING_KEYS", common.keys.as_ref().map(absolute)),
             ("RING_SECRET_FILE", common.secret_file.as_ref().map(absolute)),
+            ("RING_ACCEPT_SECRET_FILE", common.accept_secret_file.as_ref().map(absolute)),
             ("RING_SINGLE_CONNECTION", common.single_connection.then(|| "1".into())),
         ];
         let given = given.into_iter().filter(|(_, value)| value.is_some());
         all.extend(given.map(|(name, value)| (name.into(), value)));
         if common.secret_file.is_some() {
             all.insert("RING_SECRET".into(), None); // It would take precedence over the file.
+        }
+        if common.accept_secret_file.is_some() {
+            all.insert("RING_ACCEPT_SECRET".into(), None);
         }
         Self(all)
     }

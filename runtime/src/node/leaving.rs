@@ -1,0 +1,124 @@
+//! The step of a clean shutdown in which a member leaves its cluster, or warns that it stays.
+//!
+//! A member in memory can never return. If it only closes, it remains a voter, and replacing a few
+//! such members costs shards their majority. Leaving is still an option, because a test that
+//! imitates a failure makes the same calls as a deployment.
+
+use std::time::Duration;
+
+use ring_core::event::Event;
+use ring_core::ids::MemberId;
+use ring_core::registry::{Assignment, ChangeRefused, Table};
+
+use super::Node;
+use super::metrics::with_core;
+use crate::options::Data;
+use crate::shared::Shared;
+use crate::shared::events::{Events, Phase};
+use crate::sys::time;
+
+impl Node {
+    /// Makes [`Node::close`] first [leave](Node::leave) the cluster, which may take up to `limit`.
+    /// Use it for a member that will not return, such as a deployed member in memory. A limit of
+    /// zero turns it off. It has no effect on a client, or on a node that is dropped.
+    ///
+    /// The leave is never forced. The member closes without it at the limit, or as soon as no
+    /// connected member could take its replicas. It then logs those that other members still need.
+    pub fn leave_on_close(&self, limit: Duration) {
+        *self.inner.shared.leave_limit.lock() = limit;
+    }
+}
+
+/// Leaves the cluster if the application has requested that. Needs the timers of a runtime.
+pub(super) async fn before_close(shared: &Shared) {
+    let is_up = *shared.events.phase().borrow() == Phase::Up;
+    let Some(&me) = shared.me.get().filter(|_| is_up && !shared.options.client) else { return };
+    let limit = *shared.leave_limit.lock();
+    if limit.is_zero() {
+        return warn_of_staying(shared, me);
+    }
+    let cause = match time::timeout(limit, leave(shared, me)).await {
+        Ok(()) => "no connected member could take them".into(),
+        Err(_) => format!("they did not move within {limit:?}"),
+    };
+    warn_of_replicas(shared, me, &cause);
+}
+
+/// Resolves once this member has left, or cannot leave. The request is repeated, because a refusal
+/// is transient while links are coming up.
+async fn leave(shared: &Shared, me: MemberId) {
+    let mut events = Events::of(&shared.events);
+    while has_connected_successor(shared, me) {
+        if with_core(shared, |node, _| node.leave(false)).await.is_err()
+            || time::timeout(shared.options.timers.heartbeat, ended(&mut events)).await.is_ok()
+        {
+            return;
+        }
+    }
+}
+
+async fn ended(events: &mut Events) {
+    while let Some(event) = events.next().await {
+        let is_last = matches!(event, Event::ChangeRefused { reason: ChangeRefused::LastMember });
+        if is_last || event == Event::Left {
+            return;
+        }
+    }
+}
+
+fn has_connected_successor(shared: &Shared, me: MemberId) -> bool {
+    let connected = shared.events.connected();
+    match shared.events.table() {
+        Some(table) => successors(&table, me).any(|member| connected.contains(&member)),
+        // Initial members are up before they have a table.
+        None => connected.iter().any(|&peer| peer != me && !peer.is_client()),
+    }
+}
+
+/// Warns if a member in memory has a replica that a connected member could have taken over.
+fn warn_of_staying(shared: &Shared, me: MemberId) {
+    let Some(table) = shared.events.table() else { return };
+    let connected = shared.events.connected();
+    let could_take_over = |member: MemberId| {
+        connected.contains(&member) && held(&table, me).any(|it| it.on_member(member).is_none())
+    };
+    if shared.options.data == Data::Memory && successors(&table, me).any(could_take_over) {
+        tracing::warn!(
+            target: "libring::health",
+            "closing without leaving: member {:?} is in memory and cannot return, but remains a \
+             voter, so replacing more members can lose data. Set the option to leave on close, \
+             or call `leave` first",
+            shared.options.name
+        );
+    }
+}
+
+/// Warns of the replicas that remain after an attempt to leave, unless this is the last member.
+fn warn_of_replicas(shared: &Shared, me: MemberId, cause: &str) {
+    let Some(table) = shared.events.table() else { return };
+    let groups: Vec<String> = held(&table, me).map(|it| it.group.to_string()).collect();
+    if !groups.is_empty() && successors(&table, me).next().is_some() {
+        tracing::warn!(
+            target: "libring::health",
+            replicas = groups.len(),
+            groups = groups[..groups.len().min(LISTED_MAX)].join(", "),
+            "closing before the leave has ended: member {:?} still holds replicas, because \
+             {cause}. If the cluster keeps running, remove this member with `ring leave` before \
+             you stop another",
+            shared.options.name
+        );
+    }
+}
+
+/// The other members that may receive replicas.
+fn successors(table: &Table, me: MemberId) -> impl Iterator<Item = MemberId> {
+    table.active().filter(move |&(id, weight)| id != me && weight > 0).map(|(id, _)| id)
+}
+
+/// The groups that have a replica on this member.
+fn held(table: &Table, me: MemberId) -> impl Iterator<Item = &Assignment> {
+    table.groups.iter().filter(move |group| group.replicas().any(|replica| replica.member == me))
+}
+
+/// The maximum number of groups that a warning names.
+const LISTED_MAX: usize = 32;
