@@ -454,6 +454,8 @@ typedef struct {
   ring_transport_t *transport;
   int64_t election_timeout_ns;
   ring_bytes_t zone;
+  ring_bytes_t accept_secret;
+  int64_t leave_on_close_ns;
 } ring_options_t;
 typedef struct {
   uint32_t op;

@@ -68,10 +68,17 @@ export interface Options {
   data?: string | undefined;
   /** Keeps the data in memory only. */
   memory?: boolean | undefined;
+  /**
+   * `close` first tries for this long to leave the cluster, in addition to its own `timeout`. Set
+   * it on members in memory, which cannot return. Default: the member does not leave.
+   */
+  leaveOnClose?: number | undefined;
   /** The directory with this node's TLS keys, as created by `ring keys`. */
   keys?: string | undefined;
   /** A secret that all members and clients share, in place of `keys`: 1 to 4,096 bytes. */
   secret?: string | Uint8Array | undefined;
+  /** A second secret that peers may use while the secret is rotated. Needs `secret`. */
+  acceptSecret?: string | Uint8Array | undefined;
   /** Allows listening on a non-local address without keys or a secret. */
   insecure?: boolean | undefined;
   /**

@@ -43,9 +43,8 @@ impl Fault {
         Self::new(self.code, operation.message(&self.text))
     }
 
-    pub(crate) fn open_timed_out() -> Self {
-        let text = "the node was not up in time: is a majority of the members running?";
-        Self::new(status::RING_TIMEOUT, text)
+    pub(crate) fn open_timed_out(reason: &str) -> Self {
+        Self::new(status::RING_TIMEOUT, format!("the node was not up in time: {reason}"))
     }
 
     pub(crate) fn open_cancelled() -> Self {
@@ -220,10 +219,13 @@ impl From<OpenError> for Fault {
 
 impl From<OpenFailure> for Fault {
     fn from(failure: OpenFailure) -> Self {
-        let fault = Self::from(failure.error);
+        let mut fault = Self::from(failure.error);
+        if let Some(reason) = &failure.reason {
+            fault.text = format!("{}; {reason}", fault.text).into();
+        }
         match failure.cause {
             Some(OpenCause::Cancelled) => Self::open_cancelled(),
-            Some(OpenCause::TimedOut) => Self::open_timed_out(),
+            Some(OpenCause::TimedOut) => Self::open_timed_out(&failure.reason.unwrap_or_default()),
             Some(OpenCause::NotLeft) => Self { code: status::RING_OUTCOME_UNKNOWN, ..fault },
             Some(OpenCause::ConnectionRefused) => {
                 Self { detail: status::RING_CAUSE_CONNECTION_REFUSED, ..fault }

@@ -11,6 +11,7 @@ use libring::{Data, Node, OpenError, Options};
 use tokio::time::sleep;
 
 use crate::common::hosts::{client, client_options, seconds, small};
+use crate::common::log_capture::LogCapture;
 
 /// Starts a cluster of one that holds a key. Returns a client, and the options of a second member.
 async fn cluster_of_one(sim: &Sim) -> (Node, Options) {
@@ -158,5 +159,31 @@ fn a_client_waits_for_the_timeout_of_its_open_and_reports_the_cause() {
 
         sim.pause(&host, seconds(30));
         assert_eq!(cause_with(client_options(&join)).await, None, "a silent member is not gone");
+    });
+}
+
+#[test]
+fn a_waiting_member_logs_its_reason_once_and_times_out_with_it() {
+    Simulation::new().seeds(1).run(async |sim| {
+        let (client, joiner) = cluster_of_one(&sim).await;
+        let name = client.members()[0].name.clone();
+        let join = vec![format!("{name}:1")];
+        let cases = [
+            (Options { name, ..joiner.clone() }, "another running member has this name"),
+            (Options { cluster: "other".into(), ..joiner.clone() }, "\"ring\""),
+            (Options { join: join.clone(), ..joiner.clone() }, "cannot connect to"),
+            (Options { join, expect: Some(3), ..joiner }, "found 1 of 3 initial members"),
+        ];
+        for (options, expected) in cases {
+            let log = LogCapture::default();
+            let prefix = format!("node {:?} is not up yet", options.name);
+            let opening = start(&sim, Options { logger: Some(log.dispatch()), ..options }).await;
+            let opened = opening.finish(pending(), Some(seconds(17)), false);
+            let failure = sim.on("joiner", opened).await.unwrap_err();
+            assert_eq!(failure.cause, Some(OpenCause::TimedOut));
+            let reason = failure.reason.unwrap();
+            assert!(reason.contains(expected), "{reason}");
+            assert_eq!(log.lines(&prefix), [format!("{prefix}: {reason}")]);
+        }
     });
 }

@@ -45,7 +45,7 @@ AT(ring_event_t, b, 32);
 AT(ring_event_t, data, 40);
 AT(ring_event_t, owner, 56);
 
-SIZE(ring_options_t, 352);
+SIZE(ring_options_t, 376);
 AT(ring_options_t, size, 0);
 AT(ring_options_t, flags, 4);
 AT(ring_options_t, name, 8);
@@ -88,6 +88,8 @@ AT(ring_options_t, secret, 304);
 AT(ring_options_t, transport, 320);
 AT(ring_options_t, election_timeout_ns, 328);
 AT(ring_options_t, zone, 336);
+AT(ring_options_t, accept_secret, 352);
+AT(ring_options_t, leave_on_close_ns, 368);
 
 SIZE(ring_limit_t, 24);
 AT(ring_limit_t, name, 0);

@@ -2,6 +2,7 @@
 #include "check.h"
 
 static ring_error_t err = {sizeof err, 0, 0, ""};
+static ring_bytes_t accepted;
 
 static ring_status_t open_with(ring_bytes_t secret, ring_bytes_t address, uint32_t flags,
                                ring_node_t **node) {
@@ -9,6 +10,7 @@ static ring_status_t open_with(ring_bytes_t secret, ring_bytes_t address, uint32
   ring_options_init(&options, sizeof options);
   options.flags = flags;
   options.secret = secret;
+  options.accept_secret = accepted;
   options.timeout_ns = 60 * SECONDS;
   if (flags & RING_CLIENT) {
     options.join = &address;
@@ -39,6 +41,20 @@ int main(int argc, char **argv) {
   CHECK_STATUS(open_with(secret, address, RING_CLIENT, &client), RING_OK);
   CHECK_STATUS(ring_call(client, &put, &ev, &err), RING_OK);
   ring_events_release(&ev, 1);
+  ring_node_free(client);
+  ring_node_free(member);
+
+  accepted = ring_text("");
+  CHECK_STATUS(open_with(secret, address, RING_MEMORY, &member), RING_INVALID);
+  CHECK(strstr(err.text, "accept_secret: empty"));
+  accepted = prefix;
+  CHECK_STATUS(open_with(none(), address, RING_MEMORY, &member), RING_INVALID);
+  CHECK(strstr(err.text, "accept_secret: also set `secret`"));
+
+  /* The member is at step 1 of a rotation, and the client at step 2. */
+  CHECK_STATUS(open_with(secret, address, RING_MEMORY, &member), RING_OK);
+  accepted = secret;
+  CHECK_STATUS(open_with(prefix, address, RING_CLIENT, &client), RING_OK);
   ring_node_free(client);
   ring_node_free(member);
   return 0;

@@ -54,6 +54,7 @@ programs! {
     forked: ["DIR", "ADDRESS"], valgrind: false;
     jobs: [], valgrind: false;
     kv: ["DIR"], valgrind: false;
+    leaving: ["ADDRESS", "SECOND"], valgrind: false;
     limits: [], valgrind: false;
     log: ["DIR", "ADDRESS"], valgrind: true;
     many: ["200"], valgrind: false;

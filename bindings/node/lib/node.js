@@ -10,7 +10,7 @@ const { RingError, cancelled, withCause } = require('./error.js');
 const { toEvent } = require('./events.js');
 const { Handlers } = require('./handlers.js');
 const { toIds, withJson } = require('./json.js');
-const { LEVELS, read: readOptions } = require('./options.js');
+const { LEVELS, invalidOptions, read: readOptions } = require('./options.js');
 const { attach, capture } = require('./origin.js');
 const { Partition, partitions } = require('./partition.js');
 const { fire, request } = require('./requests.js');
@@ -134,7 +134,7 @@ function openError([status, text, cause = 0], signal) {
     const isUndone = status !== RING_OUTCOME_UNKNOWN;
     return isUndone ? cancelled('open', signal) : new RingError(status, text).causedBy(signal);
   }
-  const error = status === RING_INVALID ? check.invalid(text) : new RingError(status, text);
+  const error = status === RING_INVALID ? invalidOptions(text) : new RingError(status, text);
   return withCause(error, cause);
 }
 

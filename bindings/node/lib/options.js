@@ -71,6 +71,7 @@ const NUMBERS = {
   syncInterval: check.milliseconds,
   suspicionMin: check.positive,
   suspicionMax: check.positive,
+  leaveOnClose: check.milliseconds,
   logLevel: level,
 };
 
@@ -85,6 +86,7 @@ const TEXTS = {
   metrics: check.filled,
   zone: check.name,
   secret,
+  acceptSecret: secret,
 };
 
 /**
@@ -108,7 +110,7 @@ const KNOWN = [...Object.keys(FLAGS), ...Object.keys(TEXTS), ...Object.keys(NUMB
 /** @typedef {import('./transport.js').Transport} Transport */
 /** @typedef {(level: string, line: string) => void} Log */
 
-/** Without `log`, only warnings about procs, sickness and secrets are shown. @type {Log} */
+/** Without `log`, only warnings about procs, health and secrets are shown. @type {Log} */
 function warnByDefault(level, line) {
   const [, text] = /^(.*) \[libring::(?:procs|health|secret)\]$/.exec(line) ?? [];
   if (text && ['warn', 'error'].includes(level)) process.emitWarning(text, 'RingWarning');
@@ -175,5 +177,14 @@ function read(given) {
   };
 }
 
+/**
+ * The error for options that the library has rejected.
+ * @param {string} text the library's message, which names options as C does
+ */
+function invalidOptions(text) {
+  return check.invalid(text.replace(/\baccept_secret:/, 'acceptSecret:'));
+}
+
 exports.LEVELS = LEVELS;
+exports.invalidOptions = invalidOptions;
 exports.read = read;

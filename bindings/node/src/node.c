@@ -47,10 +47,10 @@ static void on_log(void *arg, int32_t level, ring_bytes_t line) {
 enum {
   FLAGS, SHARDS, REPLICATION, MAX_INFLIGHT, TIMEOUT, OPEN_TIMEOUT, WEIGHT, EXPECT, REPLACE_AFTER,
   ELECTION_TIMEOUT, PROBE_INTERVAL, PROBE_TIMEOUT, SYNC_INTERVAL, SUSPICION_MIN, SUSPICION_MAX,
-  LOG_LEVEL, NUMBERS
+  LEAVE_ON_CLOSE, LOG_LEVEL, NUMBERS
 };
 /* Positions in the argument `texts` of `openNode`. */
-enum { NAME, CLUSTER, LISTEN, DATA, KEYS, ADVERTISE, METRICS, ZONE, SECRET, TEXTS };
+enum { NAME, CLUSTER, LISTEN, DATA, KEYS, ADVERTISE, METRICS, ZONE, SECRET, ACCEPT_SECRET, TEXTS };
 
 /* `list` has a value for each limit, in the order of ring_limit_info(). 0 means not set. */
 static bool read_limits(napi_env env, arena_t *arena, napi_value list, ring_options_t *o) {
@@ -100,6 +100,7 @@ bool read_options(napi_env env, arena_t *arena, napi_value *args, ring_options_t
   o->sync_interval_ns = nanoseconds(numbers[SYNC_INTERVAL]);
   o->suspicion_min = (uint32_t)numbers[SUSPICION_MIN];
   o->suspicion_max = (uint32_t)numbers[SUSPICION_MAX];
+  o->leave_on_close_ns = nanoseconds(numbers[LEAVE_ON_CLOSE]);
   o->log_level = (int32_t)numbers[LOG_LEVEL];
   o->name = texts[NAME];
   o->cluster = texts[CLUSTER];
@@ -110,6 +111,7 @@ bool read_options(napi_env env, arena_t *arena, napi_value *args, ring_options_t
   o->metrics = texts[METRICS];
   o->zone = texts[ZONE];
   if (texts[SECRET].len > 0) o->secret = texts[SECRET];
+  if (texts[ACCEPT_SECRET].len > 0) o->accept_secret = texts[ACCEPT_SECRET];
   o->members = members;
   o->join = join;
   o->tags = (const ring_pair_t *)tags; /* a pair is two views */

@@ -4,7 +4,7 @@
 
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
-const { openTwo } = require('./nodes.js');
+const { neighbours, openOne, openTwo, runAlone } = require('./nodes.js');
 
 /** A promise and its `resolve`. @returns {[Promise<void>, () => void]} */
 function gate() {
@@ -42,4 +42,26 @@ test('the caller of a handler that outlasts the close continues as after a crash
   await begun;
   await member.close({ timeout: 50 });
   await failed;
+});
+
+test('`leaveOnClose` moves the data, however short the timeout of `close` is', async (t) => {
+  const [a, b] = ['a', 'b'].map(neighbours(t));
+  const first = await openOne(t, { ...a, leaveOnClose: 60_000 });
+  const partition = (await openOne(t, { ...b, join: [a.listen] })).partition('p');
+  await partition.put('k', 'v');
+  await first.close({ timeout: 1 });
+  assert.equal(String((await partition.get('k'))?.value), 'v');
+});
+
+test('a member in memory that does not leave warns, even if the process exits', async (t) => {
+  const [a, b] = ['a', 'b'].map(neighbours(t));
+  const output = await runAlone(`
+    process.on('warning', ({ message }) => console.log(message));
+    const first = await open(${JSON.stringify({ ...a, replication: 1 })});
+    const second = await open(${JSON.stringify({ ...b, join: a.listen })});
+    await second.partition('p').put('k', 'v');
+    await first.close();
+    process.exit();
+  `);
+  assert.match(output, /closing without leaving/);
 });

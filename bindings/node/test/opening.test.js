@@ -9,6 +9,7 @@ const { once } = require('node:events');
 const { test } = require('node:test');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { open } = require('../index.js');
+const { warnings } = require('./nodes.js');
 
 /** @typedef {import('../simulation.js').Sim} Sim */
 
@@ -105,4 +106,17 @@ test("the node's timeout does not shorten a longer one", () =>
       ),
     );
     assert.deepEqual((await Promise.all(failures)).flat(), []);
+  }));
+
+test('an open warns once of why it waits, and times out with that reason', (t) =>
+  simulate({ seeds: 1 }, async (sim) => {
+    const seen = warnings(t);
+    await openFirst(sim);
+    const options = { ...MEMBER, name: 'a', listen: 'b:7000', join: 'a:7000', openTimeout: 17_000 };
+    const message = /another running member has this name: rename/;
+    const opening = sim.on('b', () => open(options));
+    await assert.rejects(opening, { code: 'RING_TIMEOUT', message });
+    assert.equal(seen().filter((text) => message.test(text)).length, 1);
+
+    await assert.rejects(open({ client: true, join: 'a:1' }), /cannot connect to a:1: /);
   }));

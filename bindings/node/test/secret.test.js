@@ -5,6 +5,7 @@ const assert = require('node:assert/strict');
 const { on } = require('node:events');
 const { test } = require('node:test');
 const { inspect } = require('node:util');
+const { withSecurity } = require('../compat/shared/network.js');
 const { open } = require('../index.js');
 const { makeFolder, openOne } = require('./nodes.js');
 
@@ -73,10 +74,44 @@ test('an invalid secret is rejected without being shown', async () => {
 test('neither the log output nor the inspected node shows the secret', async (t) => {
   /** @type {string[]} */
   const lines = [];
-  const { member } = await secured(t, { logLevel: 'trace', log: (_, line) => lines.push(line) });
+  const { member } = await secured(t, {
+    acceptSecret: 'another horse',
+    logLevel: 'trace',
+    log: (_, line) => lines.push(line),
+  });
   await member.partition('p').put('k', 'v');
   const shown = inspect(member, { showHidden: true, depth: null, getters: true });
   await member.close();
   assert.ok(lines.length > 0);
   assert.doesNotMatch([shown, ...lines].join('\n'), /horse|68 6f 72 73 65/);
+});
+
+test('nodes at adjacent steps of a rotation connect', async (t) => {
+  const { client } = await secured(t, { acceptSecret: 'new' });
+  const node = await open({ ...client, secret: 'new', acceptSecret: Buffer.from(SECRET) });
+  t.after(() => node.close());
+  await node.partition('p').put('k', 'v');
+});
+
+test('an invalid accepted secret is named without being shown', async () => {
+  /** @type {[object, RegExp][]} */
+  const cases = [
+    [{ acceptSecret: '1234' }, /acceptSecret: also set `secret`/],
+    [{ secret: SECRET, acceptSecret: '' }, /acceptSecret: empty/],
+    [{ secret: SECRET, acceptSecret: '1234'.repeat(1025) }, /acceptSecret: longer/],
+    [{ secret: SECRET, acceptSecret: 1234 }, /acceptSecret: expected a string or bytes/],
+  ];
+  for (const [options, message] of cases) {
+    const opening = open({ memory: true, ...options });
+    await assert.rejects(opening, { code: 'RING_INVALID', message });
+    await assert.rejects(opening, (/** @type {Error} */ error) => !error.message.includes('1234'));
+  }
+});
+
+test('the drop-ins read RING_ACCEPT_SECRET, unless the program has its own settings', (t) => {
+  process.env.RING_ACCEPT_SECRET = 'variable';
+  t.after(() => delete process.env.RING_ACCEPT_SECRET);
+  const given = [{}, { acceptSecret: 'own' }, { secret: 'own' }, { keys: 'keys' }];
+  const accepted = given.map((ring) => withSecurity(ring, 'cookie').acceptSecret);
+  assert.deepEqual(accepted, ['variable', 'own', undefined, undefined]);
 });

@@ -60,3 +60,21 @@ def test_a_client_waits_for_its_open_timeout() -> None:
             assert sim.now() >= 5
 
     simulate(scenario, seeds=1)
+
+
+def test_a_timeout_names_the_reason() -> None:
+    async def scenario(sim: Sim) -> None:
+        join = sim.cluster(1, shards=1)
+        reasons: list[str] = []
+
+        async def main() -> None:
+            with pytest.raises(libring.RingTimeout) as raised:
+                await libring.open(name="m1", listen="b:1", join=join, memory=True, open_timeout=8)
+            reasons.append(str(raised.value))
+
+        sim.host("b", main)
+        while not reasons:
+            await asyncio.sleep(1)
+        assert "another running member has this name" in reasons[0]
+
+    simulate(scenario, seeds=1)

@@ -54,3 +54,18 @@ def test_a_child_that_is_forked_during_a_derivation_derives_its_own() -> None:
     command = [sys.executable, "-c", FORKS]
     ended = subprocess.run(command, capture_output=True, text=True, timeout=120)
     assert ended.returncode == 0, ended.stderr
+
+
+async def test_nodes_at_adjacent_steps_of_a_rotation_connect() -> None:
+    address = f"127.0.0.1:{find_ports(1)}"
+    client = libring.open(client=True, join=address, secret="new", accept_secret=SECRET)
+    async with one(listen=address, secret=SECRET, accept_secret=b"new"), client as node:
+        await node.partition("p").put("k", "v")
+        assert "horse" not in repr([node, client])
+
+
+async def test_an_accepted_secret_needs_a_main_secret() -> None:
+    with pytest.raises(libring.InvalidArgument, match="accept_secret: also set `secret`") as raised:
+        await one(accept_secret=SECRET)
+    assert "horse" not in repr(raised.value)
+    await (await one(accept_secret=None)).close()

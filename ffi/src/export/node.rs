@@ -231,6 +231,7 @@ unsafe fn read_request(
         options,
         keys_dir,
         timeout,
+        leave_on_close: nanos(o.leave_on_close_ns),
         keeps_admitted,
         has_causes,
         has_previous_format,
@@ -291,7 +292,8 @@ pub unsafe extern "C" fn ring_node_withdraw(
 /// RING_OP_DRAIN. Other operations run to completion, or end with the node after `timeout_ns`
 /// (negative: no limit beyond each operation's deadline). Then streams are reset, all data is
 /// written, and RING_EV_CLOSED arrives in `cq` with `tag`; it is the node's last event in any
-/// queue. A closed member does not leave the cluster: it is down until it is opened again.
+/// queue. A closed member is down until it is opened again. It leaves the cluster only with
+/// `leave_on_close_ns`, a time that `timeout_ns` does not shorten.
 /// Ownership: ring_node_free() is still required. Call it after RING_EV_CLOSED, or earlier to stop
 /// the node at once.
 /// Threads: any, but not in callbacks, and also during other calls on the node; does not block.
@@ -625,8 +627,8 @@ pub(super) unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option
         zone: given(text(o.zone, "zone")?),
         // A library thread loads the keys.
         keys: None,
-        // SAFETY: the caller guarantees that the view is readable.
-        secret: unsafe { read_secret(o.secret)? },
+        // SAFETY: the caller guarantees that the views are readable.
+        secret: unsafe { read_secrets(o)? },
         data,
         // SAFETY: the caller passes a readable array of readable views.
         tags: unsafe { read_tags(o.tags, o.n_tags)? },
@@ -649,16 +651,32 @@ pub(super) unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option
     Ok((options, keys_dir))
 }
 
-/// Reads the shared secret; a NULL view means none. An empty secret is an error, because it usually
+/// Reads the shared secret, and the one that is also accepted.
+///
+/// # Safety
+/// Both views meet the requirements of [`raw::bytes`].
+unsafe fn read_secrets(o: &ring_options_t) -> Result<Option<Secret>, Fault> {
+    // SAFETY: the caller guarantees that the view is readable.
+    let secret = unsafe { read_secret(o.secret, "secret")? };
+    // SAFETY: the caller guarantees that the view is readable.
+    let accepted = unsafe { read_secret(o.accept_secret, "accept_secret")? };
+    match (secret, accepted) {
+        (Some(secret), Some(accepted)) => Ok(Some(secret.accepting(accepted))),
+        (None, Some(_)) => Err(Fault::invalid("accept_secret: also set `secret`, the main secret")),
+        (secret, None) => Ok(secret),
+    }
+}
+
+/// Reads one secret; a NULL view means none. An empty secret is an error, because it usually
 /// comes from an unset variable.
 ///
 /// # Safety
 /// The view meets the requirements of [`raw::bytes`].
-unsafe fn read_secret(view: ring_bytes_t) -> Result<Option<Secret>, Fault> {
+unsafe fn read_secret(view: ring_bytes_t, field: &'static str) -> Result<Option<Secret>, Fault> {
     // SAFETY: the caller guarantees that the view is readable.
-    let bytes = unsafe { raw::bytes(view, "secret")? };
+    let bytes = unsafe { raw::bytes(view, field)? };
     let secret = (!view.ptr.is_null()).then(|| Secret::new(bytes));
-    Ok(secret.transpose().map_err(OpenError::Config)?)
+    secret.transpose().map_err(|error| Fault::from(ConfigError { field, ..error }))
 }
 
 fn timers(o: &ring_options_t) -> Result<Timers, Fault> {

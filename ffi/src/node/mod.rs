@@ -68,6 +68,7 @@ pub(crate) struct Handle {
     pub(crate) closing: AtomicBool,
     /// Makes a close stop waiting for operations in flight.
     hurry: AtomicBool,
+    leaves_on_close: bool,
     /// Wakes [`Self::settled`].
     changed: Notify,
     pub(crate) pending: PendingOps,
@@ -137,13 +138,22 @@ impl Audience {
 }
 
 impl Handle {
-    fn new(node: Node, options: &Options, audience: Option<Arc<Audience>>) -> Arc<Self> {
+    fn new(
+        node: Node,
+        options: &Options,
+        leave_on_close: Option<Duration>,
+        audience: Option<Arc<Audience>>,
+    ) -> Arc<Self> {
+        if let Some(limit) = leave_on_close {
+            node.leave_on_close(limit);
+        }
         let handle = Arc::new(Self {
             node,
             in_flight: AtomicUsize::new(0),
             draining: AtomicBool::new(false),
             closing: AtomicBool::new(false),
             hurry: AtomicBool::new(false),
+            leaves_on_close: leave_on_close.is_some(),
             changed: Notify::new(),
             pending: PendingOps::default(),
             jobs: Jobs::default(),
@@ -288,6 +298,10 @@ impl Handle {
             let task = lock(&self.closing_task).take();
             drop(task);
             return self.stop_now();
+        }
+        if self.leaves_on_close {
+            // The closing thread, which is joined below, may be waiting for replicas to move.
+            self.node.fail_stop();
         }
         let this = Arc::clone(&self);
         let stop = || spawn("ring-free", &self.logger, move || this.stop_now());

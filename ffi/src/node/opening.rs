@@ -25,6 +25,7 @@ pub(crate) struct Request {
     pub(crate) options: Options,
     pub(crate) keys_dir: Option<String>,
     pub(crate) timeout: Option<Duration>,
+    pub(crate) leave_on_close: Option<Duration>,
     /// Whether RING_KEEP_ADMITTED is set.
     pub(crate) keeps_admitted: bool,
     /// Whether RING_REFUSAL_CAUSES is set.
@@ -112,10 +113,10 @@ impl Request {
 
     fn block(mut self, is_freed: &Watched<bool>) -> Result<Arc<Handle>, Fault> {
         self.prepare()?;
+        let late = || Fault::open_timed_out("it is still starting or recovering: allow more time");
         // A node has no timers until it has started.
-        let started =
-            block_on(self.start_node(), self.timeout).ok_or_else(Fault::open_timed_out)??;
-        block_on(self.until_up(started, is_freed), None).ok_or_else(Fault::open_timed_out)?
+        let started = block_on(self.start_node(), self.timeout).ok_or_else(late)??;
+        block_on(self.until_up(started, is_freed), None).ok_or_else(late)?
     }
 
     fn prepare(&mut self) -> Result<(), Fault> {
@@ -152,7 +153,7 @@ impl Request {
             biased;
             () = is_freed.until(|is_set| is_set.then_some(())) => Err(Fault::open_cancelled()),
             node = started.opening.finish(cancelled, self.timeout, self.keeps_admitted) => {
-                Ok(Handle::new(node?, &self.options, started.audience))
+                Ok(Handle::new(node?, &self.options, self.leave_on_close, started.audience))
             }
         }
     }

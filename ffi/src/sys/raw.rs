@@ -41,6 +41,7 @@ unsafe impl Sized32 for ring_options_t {
         offset_of!(ring_options_t, log),
         offset_of!(ring_options_t, limits),
         offset_of!(ring_options_t, election_timeout_ns),
+        offset_of!(ring_options_t, accept_secret),
     ];
 }
 // SAFETY: `size` comes first, and the integers and nullable pointers accept any bits.

@@ -6,6 +6,7 @@
 
 use std::future::pending;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::Node;
@@ -74,6 +75,7 @@ impl Opening {
     ) -> Result<Node, OpenFailure> {
         let Self { node, begun } = self;
         let timeout = timeout.map(|timeout| timeout.saturating_sub(time::now() - begun));
+        node.warn_while_waiting(timeout);
         let late = async {
             match timeout {
                 Some(timeout) if !node.inner.shared.options.client => {
@@ -91,11 +93,13 @@ impl Opening {
         if interruption.is_none() || (keeps_admitted && !node.stop_unless_up()) {
             return Ok(node);
         }
+        // Read the reason first, because the registry may also refuse the withdrawal.
+        let reason = Some(reason_of_wait(&node.inner.shared));
         if !keeps_admitted && node.withdraw().await? {
             // A clean shutdown delivers the request that revokes a registration in flight.
             let _: Result<(), Error> = node.close_within(Duration::ZERO).await;
         }
-        Err(OpenFailure { error: OpenError::Closed, cause: interruption })
+        Err(OpenFailure { error: OpenError::Closed, cause: interruption, reason })
     }
 }
 
@@ -132,7 +136,7 @@ impl Node {
         shared.logger.run(|| tracing::error!("{NOT_LEFT}"));
         let join = shared.options.join.clone();
         let error = OpenError::Unreachable { join, refused: Some(NOT_LEFT.to_owned()) };
-        Err(OpenFailure { error, cause: Some(OpenCause::NotLeft) })
+        Err(OpenFailure { error, cause: Some(OpenCause::NotLeft), reason: None })
     }
 
     fn is_joiner_in_memory(&self) -> bool {
@@ -162,6 +166,15 @@ impl Node {
         }
         self.fail_stop();
         true
+    }
+
+    /// Starts the warnings of a long wait, unless a timeout will soon report the reason.
+    fn warn_while_waiting(&self, timeout: Option<Duration>) {
+        let shared = &self.inner.shared;
+        let timeout = timeout.or(shared.options.client.then_some(shared.options.deadline));
+        if has_peers(&shared.options) && timeout.is_none_or(|timeout| timeout > QUIET_TIMEOUT_MAX) {
+            self.spawn(warn_of_reasons(Arc::clone(shared)));
+        }
     }
 
     /// Only a client observes `timeout`. Its default is the deadline of calls.
@@ -204,6 +217,56 @@ impl Node {
     }
 }
 
+/// Logs each reason once, until the node is up. The Node.js package prints the warnings of the
+/// target `libring::health` by default.
+async fn warn_of_reasons(shared: Arc<Shared>) {
+    let mut logged = Vec::new();
+    while logged.len() < WARNINGS_MAX {
+        time::sleep(WARNING_INTERVAL).await;
+        if open_result(&shared.events.phase().borrow()).is_some() {
+            return;
+        }
+        let (name, reason) = (&shared.options.name, reason_of_wait(&shared));
+        if !logged.contains(&reason) {
+            shared.logger.run(|| {
+                tracing::warn!(target: "libring::health", "node {name:?} is not up yet: {reason}");
+            });
+            logged.push(reason);
+        }
+    }
+}
+
+/// The last known reason why a node is not up, with its remedy.
+fn reason_of_wait(shared: &Shared) -> String {
+    let rejection = shared.rejections.recent(time::now()).pop_first();
+    let rejection = rejection.map(|(address, last)| format!("{address}: {}", last.why));
+    let known = shared.events.obstacles().reason(rejection);
+    known.unwrap_or_else(|| {
+        if !has_peers(&shared.options) {
+            "it is still starting: allow more time".to_owned()
+        } else if shared.events.connected().is_empty() {
+            let silence = "no member has answered: start the members, or correct their addresses";
+            last_refusal(shared).unwrap_or_else(|| silence.to_owned())
+        } else {
+            "the cluster has not admitted it: is a majority of the members running?".to_owned()
+        }
+    })
+}
+
+fn has_peers(options: &Options) -> bool {
+    options.client
+        || !options.join.is_empty()
+        || options.expect > Some(1)
+        || options.members.len() > 1
+}
+
+fn last_refusal(shared: &Shared) -> Option<String> {
+    match &*shared.events.phase().borrow() {
+        Phase::Opening { refused } => refused.clone(),
+        Phase::Up | Phase::Halted(_) | Phase::Closed => None,
+    }
+}
+
 /// Resolves once every peer in `join` has turned out to use another secret or cluster name than
 /// this client. Unlike TLS keys, these settings cannot change while a node runs, so the client can
 /// fail without waiting for its deadline.
@@ -232,6 +295,8 @@ pub struct OpenFailure {
     pub error: OpenError,
     /// What `error` has no variant or field for.
     pub cause: Option<OpenCause>,
+    /// The last known reason why the node was not up, unless `error` gives it.
+    pub reason: Option<String>,
 }
 
 /// The cause of an [`OpenFailure`].
@@ -254,10 +319,8 @@ impl OpenFailure {
     /// The failure of a client that no member has admitted.
     fn unreachable(shared: &Shared) -> Self {
         let join = shared.options.join.clone();
-        let refused = match &*shared.events.phase().borrow() {
-            Phase::Opening { refused } => refused.clone(),
-            Phase::Up | Phase::Halted(_) | Phase::Closed => None,
-        };
+        let refused = last_refusal(shared);
+        let reason = shared.events.obstacles().dial().filter(|_| refused.is_none());
         let cause = if shared.rejections.are_all_closed(&join) {
             Some(OpenCause::ConnectionRefused)
         } else if shared.rejections.are_all(time::now(), &join, |last| last.has_other_name) {
@@ -265,16 +328,21 @@ impl OpenFailure {
         } else {
             None
         };
-        Self { error: OpenError::Unreachable { join, refused }, cause }
+        Self { error: OpenError::Unreachable { join, refused }, cause, reason }
     }
 }
 
 impl From<OpenError> for OpenFailure {
     fn from(error: OpenError) -> Self {
-        Self { error, cause: None }
+        Self { error, cause: None, reason: None }
     }
 }
 
+/// How often a waiting open looks for a new reason to log.
+const WARNING_INTERVAL: Duration = Duration::from_secs(5);
+const WARNINGS_MAX: usize = 32;
+/// The longest timeout with which a waiting open logs no reason.
+const QUIET_TIMEOUT_MAX: Duration = Duration::from_secs(10);
 /// How long a client that is up waits for its other connections before `open` returns.
 const CONNECT_TIME: Duration = Duration::from_millis(500);
 /// How long a member whose open was interrupted tries to leave.

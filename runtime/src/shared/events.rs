@@ -14,6 +14,7 @@ use ring_core::registry::genesis::Genesis;
 use ring_core::ring::Placement;
 use tokio::sync::broadcast;
 
+use super::obstacles::Obstacles;
 use crate::error::explain;
 use crate::logger::log_event;
 use crate::security::{NoticeSource, Notices};
@@ -30,6 +31,7 @@ pub(crate) struct Publisher {
     /// Suppresses repeated log output.
     notices: Notices,
     phase: Watched<Phase>,
+    obstacles: Mutex<Obstacles>,
     /// The cluster's bootstrap record, set when the node is up.
     genesis: OnceLock<Genesis>,
     /// The latest registry table: the members and the placement of shards.
@@ -64,6 +66,7 @@ impl Publisher {
             listeners: Mutex::new(Some(broadcast::Sender::new(EVENTS))),
             notices: Notices::default(),
             phase: Watched::new(Phase::Opening { refused: None }),
+            obstacles: Mutex::default(),
             genesis: OnceLock::new(),
             table: Mutex::new(None),
             replication: Mutex::new(None),
@@ -124,6 +127,9 @@ impl Publisher {
 
     /// Updates the cached view and delivers the event to the application.
     pub(crate) fn emit(&self, event: Event) {
+        if self.genesis.get().is_none() {
+            self.obstacles().on_event(&event);
+        }
         match &event {
             Event::Up { genesis } => {
                 let _: Result<(), Genesis> = self.genesis.set(genesis.clone());
@@ -217,6 +223,10 @@ impl Publisher {
 
     pub(crate) fn is_ready(&self) -> bool {
         self.is_ready.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn obstacles(&self) -> MutexGuard<'_, Obstacles> {
+        self.obstacles.lock()
     }
 
     pub(crate) fn phase(&self) -> &Watched<Phase> {

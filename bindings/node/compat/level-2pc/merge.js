@@ -42,9 +42,10 @@ async function moveData(session, context, other) {
   const { mesh, settings, store, changed } = context;
   const { signal } = session;
   const life = scope(signal);
-  const { cluster = 'level-2pc', keys, secret, insecure, timeout } = settings.ring;
+  const { cluster = 'level-2pc', keys, secret, acceptSecret, insecure, timeout } = settings.ring;
+  const security = { keys, secret, acceptSecret, insecure };
   const transport = mesh.transport(life.signal);
-  const options = { cluster, keys, secret, insecure, timeout, gossip: false, transport, signal };
+  const options = { cluster, ...security, timeout, gossip: false, transport, signal };
   const join = String(other.name);
   const isAlone = () => session.node.members({ clients: true }).length === 1;
   let client;

@@ -49,8 +49,9 @@ function planSpawn(options) {
     const refusal = isUnsafe && count > 0 ? NO_PROCESSORS : undefined;
     if (refusal) warn(refusal);
     else if (count > 0) {
-      const { cluster, keys, secret, insecure, timeout, limits } = ring;
-      const client = { client: true, join, cluster, keys, secret, insecure, timeout, limits };
+      const { cluster, keys, secret, acceptSecret, insecure, timeout, limits } = ring;
+      const security = { keys, secret, acceptSecret, insecure };
+      const client = { client: true, join, cluster, ...security, timeout, limits };
       const workers = new Workers(node, { client, concurrency, restartAfter });
       defer(() => workers.stop());
       await workers.start(count);

@@ -1,6 +1,7 @@
 // @ts-check
 'use strict';
-// An orderly exit from a cluster.
+// An orderly exit from a cluster. Unlike the option `leaveOnClose`, it forces the leave past absent
+// members, waits as long as replicas keep moving, and reports a failure to its caller.
 
 const { setTimeout: delay } = require('node:timers/promises');
 const { failure } = require('./callbacks.js');

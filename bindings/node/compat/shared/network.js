@@ -11,7 +11,8 @@ const LOOPBACK = '127.0.0.1';
 
 /**
  * Adds the security settings of the environment to the option `ring`. The order of precedence is
- * `ring.keys`, `ring.secret`, `RING_SECRET`, and then the cookie.
+ * `ring.keys`, `ring.secret`, `RING_SECRET`, and then the cookie. Like `RING_SECRET`,
+ * `RING_ACCEPT_SECRET` is ignored beside the first two: it may be meant for another cluster.
  * @param {OpenOptions} [ring]
  * @param {string} [cookie] clusterluck's shared secret
  * @returns {OpenOptions}
@@ -20,6 +21,8 @@ function withSecurity(ring = {}, cookie) {
   const options = { ...ring };
   const secret = ring.secret ?? (process.env.RING_SECRET || cookie || undefined);
   if (ring.keys === undefined && secret !== undefined) options.secret = secret;
+  if (ring.keys === undefined && ring.secret === undefined && process.env.RING_ACCEPT_SECRET)
+    options.acceptSecret ??= process.env.RING_ACCEPT_SECRET;
   if (ring.insecure === undefined && process.env.RING_INSECURE === '1') options.insecure = true;
   return options;
 }

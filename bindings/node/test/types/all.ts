@@ -36,6 +36,8 @@ const options: Required<Omit<Options, 'signal' | 'log'>> & Pick<Options, 'signal
   memory: false,
   keys: 'keys/members/one',
   secret: new Uint8Array(32),
+  acceptSecret: 'previous',
+  leaveOnClose: 20_000,
   insecure: false,
   holdRequests: true,
   singleConnection: false,

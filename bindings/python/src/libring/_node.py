@@ -182,7 +182,7 @@ class Node(Topics, Queues):
 
         A member passes new requests on to other members. Running handlers and operations in flight
         complete first, for at most `timeout` seconds; if `timeout` is not given, each of them keeps
-        its own timeout. Closing is idempotent.
+        its own timeout. The option `leave_on_close` adds its own time. Closing is idempotent.
         """
         core = self.core
         if core.loop is None:

@@ -61,10 +61,15 @@ class Options(TypedDict, total=False):
     """The data directory, created if it is missing. Default: "ring-data"."""
     memory: bool
     """Keeps the data in memory only. It is lost when the node closes."""
+    leave_on_close: Duration | None
+    """`close()` first tries for this long to leave the cluster, in addition to its own `timeout`.
+    Set it on members in memory, which cannot return. Default: the member does not leave."""
     keys: str | os.PathLike[str]
     """The directory with this node's TLS keys, created by `ring keys`. Encrypts all traffic."""
     secret: Data
     """A secret that all members and clients share, in place of `keys`: 1 to 4,096 bytes."""
+    accept_secret: Data | None
+    """A second secret that peers may use while the secret is rotated. Needs `secret`."""
     insecure: bool
     """Allows listening on a non-local address without keys or a secret."""
     hold_requests: bool
@@ -125,7 +130,9 @@ class NodeOptions:
         self._set_flags()
         self._set_data()
         if "secret" in given:
-            self._view(self.c.secret, to_secret(given["secret"]))
+            self._view(self.c.secret, to_secret(given["secret"], "secret"))
+        if options.get("accept_secret") is not None:
+            self._view(self.c.accept_secret, to_secret(options["accept_secret"], "accept_secret"))
         for name, most in COUNTS.items():
             if name in given:
                 least = 0 if name in ("shards", "weight") else 1
@@ -252,14 +259,14 @@ def process_name() -> str:
     return f"{socket.gethostname()}:{os.getpid()}" if process is None else process.name()
 
 
-def to_secret(value: Data) -> bytes:
+def to_secret(value: Data, name: str) -> bytes:
     """Returns a secret's bytes. The value never appears in an exception or its cause."""
     try:
-        secret = to_bytes(value, "secret")
+        secret = to_bytes(value, name)
     except ValueError:
-        raise ValueError("secret: this text cannot be written as UTF-8") from None
+        raise ValueError(f"{name}: this text cannot be written as UTF-8") from None
     if not secret:
-        text = "secret: empty; generate one with `openssl rand -hex 32`"
+        text = f"{name}: empty; generate one with `openssl rand -hex 32`"
         raise InvalidArgument(text, code=lib.RING_INVALID)
     return secret
 
@@ -284,6 +291,7 @@ COUNTS: Final = {
 TIMES: Final = (
     "timeout",
     "open_timeout",
+    "leave_on_close",
     "replace_after",
     "election_timeout",
     "probe_interval",

@@ -352,6 +352,17 @@ def test_an_error_report_omits_the_secret() -> None:
     assert "s3" * 8 not in report
 
 
+def test_an_accepted_secret_reaches_the_client_and_no_error_report() -> None:
+    options = {"join": f"127.0.0.1:{find_ports(1)}", "accept_secret": "s3" * 8}
+    backend = RingBackend("secret", {"OPTIONS": options})
+    del options  # the report shows this function's variables
+    assert backend.check() == []
+    with pytest.raises(libring.InvalidArgument, match="accept_secret: also set") as raised:
+        backend.get_result("default:1-1")
+    report = ExceptionReporter(None, raised.type, raised.value, raised.tb).get_traceback_html()
+    assert "s3" * 8 not in report
+
+
 def test_a_server_that_forks_after_its_first_task(tasks: Any) -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         command = ["-m", "gunicorn", "--preload", "--no-control-socket", "mailer.wsgi"]
