@@ -79,6 +79,12 @@ tests:
         values: 2x60
       - series: 'ring_members_alive{job="other", instance="b"}'
         values: 3x60
+      - series: 'ring_members_registered{job="autoscaled", instance="c"}'
+        values: 9x60
+      - series: 'ring_members_alive{job="autoscaled", instance="c"}'
+        values: 3x60
+      - series: 'ring_members_down{job="autoscaled", instance="c"}'
+        values: 0x60
     alert_rule_test:
       - {eval_time: 2m, alertname: RingMemberDown, exp_alerts: []}
       - eval_time: 30m

@@ -40,7 +40,8 @@ groups:
           summary: This member has a majority but is not ready. Its /readyz gives the reason.
 
       - alert: RingMemberDown
-        expr: max by (job) (ring_members_registered - ring_members_alive) > 0
+        # Release 0.5.0 lacks ring_members_down.
+        expr: max by (job) (ring_members_down or (ring_members_registered - ring_members_alive)) > 0
         for: 3m
         labels: {severity: warning}
         annotations:

@@ -193,3 +193,7 @@ pub const COMPRESSED_TABLES: u8 = 9;
 pub const REPAIRS: u8 = 9;
 /// `Item::Verify` and `Message::Comparison`.
 pub const COMPARISONS: u8 = 9;
+/// A member that supports this format makes no member of weight 0 a voter of the registry.
+pub const WEIGHTED_VOTERS: u8 = 9;
+/// A member that supports this format serves the route `monitoring/backup`.
+pub const BACKUP_NOTICES: u8 = 9;

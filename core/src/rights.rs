@@ -171,7 +171,7 @@ impl Right {
     pub fn of_route(route: &str) -> Self {
         match route {
             "monitoring/info" | "monitoring/memory" | "monitoring/trace" => Self::Read,
-            "monitoring/compact" | "monitoring/verify" => Self::Admin,
+            "monitoring/compact" | "monitoring/verify" | "monitoring/backup" => Self::Admin,
             _ => Self::Write,
         }
     }

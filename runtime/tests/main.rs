@@ -3,6 +3,7 @@
 //! need a process of their own.
 #![expect(clippy::unwrap_used, reason = "tests")]
 
+mod admin_calls;
 mod alone;
 mod backpressure;
 mod backup;

@@ -91,6 +91,36 @@ async fn a_member_is_ready_while_its_promotion_waits_for_another() {
     }
 }
 
+/// Members of weight 0 get no vote, even in zones of their own. When they die, the others stay
+/// ready, and forget them long before `replace_after`. They register again when they return.
+#[test]
+fn the_death_of_all_members_of_weight_0_changes_no_readiness() {
+    with_fewer_seeds(|| async {
+        let mut cluster = start(3, |plan| {
+            (plan.spares, plan.weights) = (3, vec![1, 1, 1, 0, 0, 0]);
+            plan.zones = [0, 0, 0, 1, 2, 3].map(Some).into();
+            plan.clocks.resize(6, (0, 0));
+        })
+        .await;
+        let registered =
+            |sim: &Sim| sim.oracle(|oracle| oracle.newest_table().map(|it| it.members.len()));
+        (4..=6).for_each(|member| cluster.join(member));
+        cluster.until(secs(20), |sim| registered(sim) == Some(6)).await;
+        cluster.settle().await;
+
+        (4..=6).for_each(|member| cluster.crash(member));
+        let are_forgotten = |sim: &Sim| {
+            assert!((1..=3).all(|member| is_ready(sim, member)));
+            registered(sim) == Some(3)
+        };
+        cluster.until(secs(45), are_forgotten).await;
+
+        cluster.boot_all();
+        cluster.until(secs(20), |sim| registered(sim) == Some(6)).await;
+        cluster.settle().await;
+    });
+}
+
 /// Leadership returns only after the time in which a member that has crashed does not campaign.
 #[madsim::test]
 async fn writes_do_not_pause_when_a_crashed_leader_returns() {

@@ -218,6 +218,32 @@ fn machines_whose_own_name_leads_to_themselves_form_a_cluster() {
     }
 }
 
+/// Without a default route, only a second member shows which address of the machine others reach.
+#[test]
+fn a_first_member_whose_name_leads_to_itself_gossips() {
+    let network = match Network::new(2) {
+        Ok(network) => network,
+        Err(why) => return skip("a_first_member_whose_name_leads_to_itself_gossips", &why),
+    };
+    let dir = tempfile::tempdir().expect("the temporary directory can be written");
+    let start = |k: usize, first_host: &str, flags: &str| {
+        let file = dir.path().join(k.to_string());
+        fs::write(&file, format!("{first_host} node-a\n")).expect("the directory is writable");
+        let mut member = ring();
+        member.args(format!("serve --memory --shards 1 --insecure --log info {flags}").split(' '));
+        let mount = format!("mount --bind '{}' /etc/hosts", file.display());
+        Program::spawn(network.inside(k, &after(&mount, &member)))
+    };
+    let first = start(0, "127.0.1.1", "--name a --listen 0.0.0.0:7400 --advertise node-a:7400");
+    drop(first.wait_line(" is up: "));
+
+    let host = network.address(0).replace(":7400", "");
+    let flags = format!("--name b --listen {} --join node-a:7400", network.address(1));
+    let _second = start(1, &host, &flags);
+    let line = first.wait_line("the gossip address changed");
+    assert!(line.contains(&network.address(0)), "{line}");
+}
+
 /// Simulated hosts: processes in separate mount namespaces, each of which resolves names only
 /// through a private hosts file. Host `k` is 127.0.0.`k`, and all use the same port.
 struct Hosts {

@@ -313,9 +313,11 @@ pub(crate) fn here(node: &Node, status: &MemberStatus) -> BTreeSet<MemberId> {
     connected.map(|member| member.id).chain(peers).collect()
 }
 
-/// The registered members that are not in `here`.
+/// The members that are not in `here`, except those of weight 0 without replicas.
 pub(crate) fn away(node: &Node, here: &BTreeSet<MemberId>) -> Vec<Member> {
-    node.members().into_iter().filter(|member| !here.contains(&member.id)).collect()
+    let skipped = node.directory().map(|table| table.non_storing()).unwrap_or_default();
+    let is_away = |member: &Member| !here.contains(&member.id) && !skipped.contains(&member.id);
+    node.members().into_iter().filter(is_away).collect()
 }
 
 pub(crate) fn names(members: &[Member]) -> String {

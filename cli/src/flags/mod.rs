@@ -87,7 +87,12 @@ impl Common {
 #[derive(Debug, Args)]
 pub(crate) struct Log {
     /// Filter for log output on stderr, like `info` or `libring=debug`
-    #[arg(long, value_name = "FILTER", env = "RING_LOG", default_value = "warn")]
+    #[arg(
+        long,
+        value_name = "FILTER",
+        env = "RING_LOG",
+        default_value = "warn,libring::admin=info"
+    )]
     pub(crate) log: String,
 }
 

@@ -194,6 +194,7 @@ impl Node {
             }
             Message::AskStatus { call, leave } => {
                 if leave != Leave::No {
+                    self.note_removal(from, self.me, leave == Leave::Forced);
                     self.leave(leave == Leave::Forced);
                 }
                 let status = self.status(now);

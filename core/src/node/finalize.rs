@@ -157,6 +157,8 @@ impl Node {
         if !self.controller.leads() {
             return;
         }
+        let what = alloc::format!("finalize the upgrade to format {}", request.format);
+        self.note_admin_call(from, (request.call, 0), what);
         let obstacle = self.obstacle_to(request.format);
         if commits && obstacle.is_none() {
             self.write_format(now, request.format);

@@ -1,4 +1,4 @@
-//! Reports whether this node is connected to a majority of the registered members.
+//! Reports whether this node is connected to a majority of the storing members.
 
 use alloc::vec::Vec;
 
@@ -29,11 +29,11 @@ impl Node {
         self.event(if is_ready { Event::Ready } else { Event::NotReady });
     }
 
-    /// Returns the number of connected registered members (including this node, if it is one) and
-    /// the total number of registered members. `None` if this node does not know the members yet.
+    /// Returns the number of connected storing members (including this node, if it is one) and
+    /// the total number of storing members. `None` if this node does not know the members yet.
     pub(super) fn count_connected(&self) -> Option<(usize, usize)> {
         let registered: Vec<MemberId> = match (&self.table, &self.genesis) {
-            (Some(table), _) => table.members.iter().map(|member| member.id).collect(),
+            (Some(table), _) => table.storing().map(|member| member.id).collect(),
             (None, Some(genesis)) if !self.expects_table => {
                 genesis.members.iter().map(|founder| founder.id).collect()
             }
@@ -45,6 +45,6 @@ impl Node {
 
     fn count_first_dials(&self, now: Instant) -> usize {
         let table = self.table.iter().filter(|_| now < self.first_dials_until);
-        table.flat_map(|table| &table.members).filter(|it| self.links.is_first_dial(it.id)).count()
+        table.flat_map(|table| table.storing()).filter(|it| self.links.is_first_dial(it.id)).count()
     }
 }

@@ -39,6 +39,7 @@
 //! | `disk.rs` | keeps a member running on a disk that fills up |
 //! | `allowance.rs` | keeps the background work of shards within their disks |
 //! | `writes.rs` | the leader's side of writes |
+//! | `admin_calls.rs` | the administrative and destructive calls that this member should log |
 //! | `rounds.rs` | batches the proposals of all leaders on this member |
 //! | `reads.rs` | queries that this member has received and not yet answered |
 //! | `stale_reads.rs` | reads from a local replica, and the bound on their staleness |
@@ -62,6 +63,7 @@
 //! | `turn.rs` | ends a turn: timers, the WAL batch, outgoing messages |
 //! | `view.rs` | read-only accessors |
 
+mod admin_calls;
 mod allowance;
 mod bootstrap;
 mod calls;
@@ -169,6 +171,7 @@ use workers::Workers;
 
 pub use crate::raft::catch_up::{Transfer, TransferPhase};
 pub use crate::wire::health::{Defect, Sickness};
+pub use admin_calls::AdminCall;
 pub use comparison::Comparison;
 pub use finalize::NotFinalized;
 pub(crate) use readiness::CatchUp;
@@ -260,6 +263,7 @@ pub struct Node {
     disks: Disks,
     health: health::Health,
     repairs: repair::Repairs,
+    admin_calls: admin_calls::AdminCalls,
     comparisons: comparison::Comparisons,
     allowances: Allowances,
     /// Bytes of pending proposals over all groups, as counted in each group's last turn.

@@ -1,7 +1,7 @@
 //! Readiness: whether this node can serve calls, and whether its replicas can be relied on while
 //! another member restarts.
 //!
-//! A client is ready while it is connected to a majority of the registered members. A member must
+//! A client is ready while it is connected to a majority of the storing members. A member must
 //! also have caught up in each of its groups:
 //!
 //! 1. *The group has a leader.* An interruption of up to two election timeouts is tolerated, so
@@ -39,7 +39,8 @@ use crate::time::{Instant, Now};
 pub enum Unready {
     /// The cluster has not formed yet, or has not admitted this node yet.
     Starting,
-    /// The node is not connected to a majority of the registered members.
+    /// The node is not connected to a majority of the registered members. Those of weight 0 without
+    /// replicas are not counted.
     NoMajority {
         /// The number of registered members that the node is connected to, including itself.
         connected: usize,

@@ -112,7 +112,10 @@ impl Node {
         }
         let Some(genesis) = &self.genesis else { return };
         let replicas = self.replicas_under(self.controller.replication());
-        self.controller.drive_in_zones(now, |table, zones| placed(table, zones, genesis, replicas));
+        let is_mixed = self.may_older_member_lead();
+        self.controller.on_releases(is_mixed);
+        self.controller
+            .drive_in_zones(now, |table, zones| placed(table, zones, genesis, replicas, is_mixed));
         for (member, reason) in self.controller.take_refused() {
             self.send(member, Message::ChangeRefused(reason));
         }
@@ -781,6 +784,7 @@ fn placed(
     zones: &Zones,
     genesis: &Genesis,
     replicas: u32,
+    is_mixed: bool,
 ) -> impl Placement + use<> {
     let placement =
         ShardPlacement::in_zones(table.active(), |id| zones.of(id), genesis.shards, replicas);
@@ -788,5 +792,6 @@ fn placed(
         placement: move |group| placement.replicas(group).to_vec(),
         replicas,
         zones: zones.clone(),
+        is_mixed,
     }
 }

@@ -91,6 +91,9 @@ impl Node {
     }
 
     pub(super) fn on_remove(&mut self, from: MemberId, member: MemberId, force: bool) {
+        if self.controller.leads() && self.members.contains_key(&member) {
+            self.note_removal(from, member, force);
+        }
         self.controller.request_removal(from, member, force);
         self.registry_due = true;
         // The caller may have missed the table that reflects its request.

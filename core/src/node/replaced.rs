@@ -41,7 +41,7 @@ impl Node {
         refusals.insert(address.clone(), now + ttl);
 
         let members: Vec<&String> = match &self.table {
-            Some(table) => table.members.iter().map(|it| &it.address).collect(),
+            Some(table) => table.storing().map(|it| &it.address).collect(),
             None => self.genesis.iter().flat_map(|it| &it.members).map(|it| &it.address).collect(),
         };
         let refusing = members.iter().filter(|it| refusals.contains_key(**it)).count();

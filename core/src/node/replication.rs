@@ -137,6 +137,10 @@ impl Node {
         if !requested.is_sound() {
             return self.peer_fault(Some(from), UNSOUND);
         }
+        if self.controller.leads() {
+            let what = alloc::format!("set the number of replicas to {}", requested.replicas);
+            self.note_admin_call(from, (requested.serial, 0), what);
+        }
         // Ignore the request in a cluster at an older version, where some members could not decode
         // the stored setting.
         if self.versions.cluster >= format::REPLICATION_CHANGES {

@@ -167,6 +167,7 @@ impl Node {
             replacement: Default::default(),
             health: super::health::Health::new(&config.timers),
             repairs: Default::default(),
+            admin_calls: Default::default(),
             comparisons: Default::default(),
             renewals: Vec::new(),
             registry_due: false,

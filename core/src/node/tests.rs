@@ -8,6 +8,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
+mod admin_calls;
 mod backups;
 mod basics;
 mod bootstrap;

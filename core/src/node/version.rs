@@ -122,6 +122,15 @@ impl Node {
         self.connected_peers.get(&member).is_some_and(|peer| peer.version < version)
     }
 
+    /// Whether the registry could get a leader that chooses voters regardless of their weights. An
+    /// unreachable member may return with an earlier release until the upgrade is finalized.
+    pub(super) fn may_older_member_lead(&self) -> bool {
+        let mut active = self.table.iter().flat_map(|table| table.active());
+        let is_older = |id| self.version_of(id) < format::WEIGHTED_VOTERS;
+        self.versions.cluster < format::WEIGHTED_VOTERS
+            && active.any(|(id, weight)| weight > 0 && is_older(id))
+    }
+
     /// The version that all initial members support (rule 4). It counts only when this member is
     /// about to store the genesis. Later, the members may have been upgraded with their data.
     pub(super) fn initial_version(&self, genesis: &Genesis) -> u8 {

@@ -66,6 +66,22 @@ impl<'a> View<'a> {
         table.unwrap_or_else(|| self.genesis().into_iter().flat_map(Registered::founders).collect())
     }
 
+    /// The registered members, except those of weight 0 without replicas.
+    #[must_use]
+    pub fn storing(&self) -> Vec<MemberId> {
+        match &self.0.table {
+            Some(table) => table.storing().map(|member| member.id).collect(),
+            None => self.registered().iter().map(|member| member.id).collect(),
+        }
+    }
+
+    /// The registered members that support a format, among this node and those connected to it.
+    #[must_use]
+    pub fn supporting(&self, format: u8) -> Vec<MemberId> {
+        let members = self.registered().into_iter().map(|member| member.id);
+        members.filter(|&member| self.0.version_of(member) >= format).collect()
+    }
+
     /// The members and clients that are connected, sorted.
     pub fn connected(&self) -> impl Iterator<Item = MemberId> + use<'a> {
         self.0.links.connected()

@@ -55,6 +55,8 @@ pub struct Director {
     /// Groups whose orders have been unsettled for `replace_after`, and no longer count towards
     /// `moving_max`.
     stalled: BTreeSet<GroupId>,
+    /// The last value of [`Placement::is_mixed`].
+    is_mixed: bool,
 }
 
 /// A request to remove a member that is down.
@@ -119,6 +121,9 @@ const CHANGES_MAX: usize = 4096;
 /// this number of shards, a version therefore moves more shards, and follows [`PAUSE`] later.
 const SHARDS_PER_STEP: u64 = 128;
 const PAUSE: Duration = Duration::from_millis(50);
+/// The longest wait for an unreachable member that stores nothing. Its removal moves no data, and
+/// such members would otherwise fill the table of an autoscaled service.
+const NON_STORING_ABSENCE_MAX: Duration = Duration::from_secs(30);
 
 impl Director {
     /// Creates an idle controller.
@@ -141,6 +146,7 @@ impl Director {
             under_way: BTreeMap::new(),
             tracked: 0,
             stalled: BTreeSet::new(),
+            is_mixed: false,
         }
     }
 
@@ -236,6 +242,15 @@ impl Director {
         }
         let since = self.presence.entry(member).or_default();
         *since = if is_here { None } else { since.or(Some(now)) };
+    }
+
+    /// Plans again if [`Placement::is_mixed`] has changed.
+    pub(crate) fn on_releases(&mut self, is_mixed: bool) {
+        if core::mem::replace(&mut self.is_mixed, is_mixed) != is_mixed
+            && let Stage::Ready { is_idle, .. } = &mut self.stage
+        {
+            *is_idle = false;
+        }
     }
 
     /// Notes that this node has seen a table of this version. If the controller has read an older
@@ -426,16 +441,21 @@ impl Director {
         }
     }
 
-    /// Queues a change to declare a member lost once it has been unreachable for `replace_after`,
+    /// Queues a change to declare a member lost once it has been unreachable for too long,
     /// and a change to reactivate it when it returns.
     fn note_absent_members(&mut self, now: Instant) {
         let Stage::Ready { table, .. } = &self.stage else { return };
         self.presence.retain(|&member, _| table.member(member).is_some());
+        let non_storing = table.non_storing();
+        let absence_max = |member: MemberId| match non_storing.contains(&member) {
+            true => self.settings.replace_after.min(NON_STORING_ABSENCE_MAX),
+            false => self.settings.replace_after,
+        };
         for member in &table.members {
             let Some(since) = self.presence.get(&member.id) else { continue };
             let change = match member.standing {
                 Standing::Active => since
-                    .filter(|&since| now.since(since) >= self.settings.replace_after)
+                    .filter(|&since| now.since(since) >= absence_max(member.id))
                     .map(|_| Change::Lose(member.id)),
                 Standing::Lost if since.is_none() => Some(Change::Return(member.id)),
                 Standing::Lost | Standing::Leaving => None,

@@ -141,6 +141,12 @@ pub trait Placement {
     fn zone_of(&self, _member: MemberId) -> Option<&str> {
         None
     }
+
+    /// Whether a member of release 0.5.0 or older may come to lead the registry. It would make
+    /// members of weight 0 voters again, so those that have a replica of the registry keep it.
+    fn is_mixed(&self) -> bool {
+        false
+    }
 }
 
 impl<F: Fn(GroupId) -> Vec<MemberId>> Placement for F {
@@ -420,10 +426,16 @@ impl Table {
     }
 
     /// The registry group's target: an odd number of voters, active members first. In a cluster of
-    /// two, the second member is a learner.
+    /// two, the second member is a learner. Members of weight 0 count only if no other is active.
     fn desired_for_registry(&self, assignment: &Assignment, placement: &impl Placement) -> Desired {
         let place = |member: &MemberId| assignment.voters.iter().position(|v| v.member == *member);
         let mut there: Vec<MemberId> = self.active().map(|(member, _)| member).collect();
+        let is_weightless = self.active().all(|(_, weight)| weight == 0);
+        let may_vote = |id: &MemberId| {
+            let is_kept = placement.is_mixed() && assignment.on_member(*id).is_some();
+            is_weightless || is_kept || self.member(*id).is_some_and(|member| member.weight > 0)
+        };
+        there.retain(may_vote);
         // Current voters come first and keep their positions. The sort is stable, so the other
         // members remain sorted by id.
         there.sort_by_key(|member| place(member).unwrap_or(usize::MAX));
@@ -433,7 +445,7 @@ impl Table {
         let ranks: BTreeMap<MemberId, usize> =
             there.iter().map(|&id| (id, placement.zone_of(id).map_or(0, &mut rank))).collect();
         there.sort_by_key(|member| ranks[member]);
-        let lost = assignment.voters.iter().map(|r| r.member);
+        let lost = assignment.voters.iter().map(|r| r.member).filter(may_vote);
         let lost = lost.filter(|&member| assignment.settled && self.is_lost(member));
         // Limit the number of lost voters, so that the active members have a majority on their own.
         let most = there.len().saturating_sub(1).max(usize::from(there.len() == 1));

@@ -42,6 +42,7 @@ pub(crate) struct Limited<P> {
     pub(crate) placement: P,
     pub(crate) replicas: u32,
     pub(crate) zones: Zones,
+    pub(crate) is_mixed: bool,
 }
 
 impl<P: Placement> Placement for Limited<P> {
@@ -55,6 +56,10 @@ impl<P: Placement> Placement for Limited<P> {
 
     fn zone_of(&self, member: MemberId) -> Option<&str> {
         self.zones.of(member)
+    }
+
+    fn is_mixed(&self) -> bool {
+        self.is_mixed
     }
 }
 
@@ -88,5 +93,9 @@ impl<P: Placement, H: Fn(&MemberId) -> bool> Placement for Cautious<'_, P, H> {
 
     fn zone_of(&self, member: MemberId) -> Option<&str> {
         self.placement.zone_of(member)
+    }
+
+    fn is_mixed(&self) -> bool {
+        self.placement.is_mixed()
     }
 }

@@ -242,6 +242,26 @@ impl Table {
         self.groups.iter().any(|group| group.replicas().any(|replica| replica.member == member))
     }
 
+    /// The *storing* members, sorted by id: all except those of weight 0 without any replica. Only
+    /// they count towards a majority of the members.
+    pub fn storing(&self) -> impl Iterator<Item = &Registered> {
+        let non_storing = self.non_storing();
+        self.members.iter().filter(move |member| !non_storing.contains(&member.id))
+    }
+
+    /// The members of weight 0 without any replica. No group is affected if they fail.
+    #[must_use]
+    pub fn non_storing(&self) -> BTreeSet<MemberId> {
+        let weightless = self.members.iter().filter(|member| member.weight == 0);
+        let mut members: BTreeSet<MemberId> = weightless.map(|member| member.id).collect();
+        if !members.is_empty() {
+            for replica in self.groups.iter().flat_map(|group| group.replicas()) {
+                members.remove(&replica.member);
+            }
+        }
+        members
+    }
+
     /// Encodes the table for storage.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {

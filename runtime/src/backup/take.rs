@@ -40,7 +40,9 @@ impl Node {
             let summary = node.take_backup(&mut output, job)?;
             output.finish().map(|()| summary)
         };
-        control.run(take).await
+        let summary = control.run(take).await?;
+        self.announce_backup().await;
+        Ok(summary)
     }
 
     fn take_backup(&self, output: &mut Output, job: &mut Job<'_>) -> Result<Summary, BackupError> {

@@ -50,6 +50,8 @@ pub(crate) struct Link {
     welcome: AtomicBool,
     /// The identity in a member's first handshake message, and the matching certificate.
     pub(crate) proven: OnceLock<Box<(Identity, Proof)>>,
+    /// The name in the peer's certificate. A client may give another in its handshake.
+    pub(crate) certified_name: OnceLock<String>,
     /// The permit that counts this connection against the limit on handshakes in progress. It is
     /// released at the `Welcome` message.
     stranger: Mutex<Option<OwnedSemaphorePermit>>,
@@ -132,6 +134,7 @@ impl Link {
             most: AtomicUsize::new(STRANGER_QUEUE_BYTES),
             welcome: AtomicBool::new(false),
             proven: OnceLock::new(),
+            certified_name: OnceLock::new(),
             stranger: Mutex::new(stranger),
         }
     }
@@ -367,6 +370,9 @@ impl Link {
             }
             return;
         };
+        if let Some(proof) = proof {
+            self.certified_name.get_or_init(|| proof.subject.name.clone());
+        }
         if let Some(proof) = proof.filter(|_| !identity.member.is_client()) {
             self.proven.get_or_init(|| Box::new((identity.clone(), proof.clone())));
         }

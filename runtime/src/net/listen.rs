@@ -385,7 +385,8 @@ pub(crate) async fn gossip_address_among(
             Some(other) if is_everywhere => {
                 let source = source_towards(other).await;
                 let source = source.filter(|source| can_receive_at(local, *source));
-                found.set_ip(source.unwrap_or(local.ip()));
+                // Without a route, a loopback address serves until `follow_members` finds one.
+                found.set_ip(source.unwrap_or(found.ip()));
             }
             Some(_) => found.set_ip(local.ip()),
         }

@@ -130,7 +130,7 @@ impl Activity {
 
 /// Counts the shards that are led by this member and have too few connected voters.
 fn under_replicated(view: View<'_>, replication: u32) -> u64 {
-    let target = u64::from(replication).min(len_u64(view.registered().len()));
+    let target = u64::from(replication).min(len_u64(view.storing().len()));
     let reached: BTreeSet<MemberId> = view.connected().chain([view.me()]).collect();
     let short = view.groups().filter(|(id, group)| {
         let voters = group.raft().membership().voters.iter();

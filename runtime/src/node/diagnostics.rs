@@ -182,6 +182,7 @@ impl Shared {
         let mut absent = self.registered();
         absent
             .retain(|member| !connected.contains(&member.id) && self.me.get() != Some(&member.id));
+        absent.sort_by_key(|member| member.weight == 0);
         let mut detail =
             Operation::on("not connected to member", &absent.first()?.name).to_string();
         if let others @ 1.. = absent.len() - 1 {

@@ -29,6 +29,7 @@ use ring_core::wal::record::Batch;
 use ring_core::wire::Message;
 use ring_core::wire::message::Refusal;
 
+use super::admin_calls;
 use super::commit_timer::CommitTimer;
 use super::condition::{Change, Condition};
 use super::connection::Net;
@@ -199,7 +200,7 @@ impl Engine {
                     link.put_back(messages);
                 }
                 Item::Disconnected { conn } => {
-                    if self.world.links.remove(&conn).is_some() {
+                    if self.world.remove_link(&mut self.node, conn) {
                         self.node.handle(now, Input::Disconnected { conn });
                     }
                 }
@@ -273,6 +274,7 @@ impl Engine {
         self.finalizations.end_turn(&mut self.node);
         self.publish_zones();
         self.publish_blocking_disk(now.instant);
+        self.world.log_admin_calls(&mut self.node);
         carry_out(&mut self.outbox, &mut self.world);
         self.node.renewals().iter().for_each(|renewal| self.world.on_renewed(renewal));
         self.world.end_turn();
@@ -539,6 +541,21 @@ impl Host {
     fn answer(&mut self, request: RequestId, mut answer: Answer) {
         self.shared.calls.leases.on_reply(request, &mut answer);
         self.answers.push((request, answer));
+    }
+
+    /// Returns whether the link existed. Its calls are logged first, with its certificate.
+    fn remove_link(&mut self, node: &mut Node, conn: ConnId) -> bool {
+        self.log_admin_calls(node);
+        self.links.remove(&conn).is_some()
+    }
+
+    fn log_admin_calls(&mut self, node: &mut Node) {
+        for call in node.take_admin_calls() {
+            let link = call.conn.and_then(|conn| self.links.get(&conn));
+            let certificate = link.and_then(|link| link.certified_name.get().cloned());
+            let member = self.shared.options.name.clone();
+            self.log(move || admin_calls::log(&call, certificate.as_deref(), &member));
+        }
     }
 
     fn on_renewed(&self, renewal: &Renewal) {

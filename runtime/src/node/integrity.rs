@@ -92,7 +92,11 @@ pub(super) fn explain_defect(defect: Defect, obstacle: Option<RepairObstacle>) -
 }
 
 /// Handles `monitoring/verify`: begins the step that the body names, and responds after a pause.
-pub(crate) async fn verify(shared: &Shared, body: &str) -> Result<String, HandlerError> {
+pub(crate) async fn verify(
+    shared: &Shared,
+    caller: MemberId,
+    body: &str,
+) -> Result<String, HandlerError> {
     let mut words = body.split_whitespace();
     let step = words.next();
     let groups = words.map(|word| word.parse().map(GroupId));
@@ -104,7 +108,8 @@ pub(crate) async fn verify(shared: &Shared, body: &str) -> Result<String, Handle
         (Some("compare"), groups) => queued = compare(shared, groups.to_vec()).await?,
         (Some("refill"), &[group]) => {
             shared.store.get().ok_or("the member has no store on disk: replace the member")?;
-            with_core(shared, move |node, now| node.refill_replica(now, group)).await??;
+            with_core(shared, move |node, now| node.refill_replica_for(now, caller, group))
+                .await??;
         }
         _ => return Err(USAGE.into()),
     }

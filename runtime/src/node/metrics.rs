@@ -42,7 +42,7 @@ pub struct Metrics {
     pub registered: u64,
     /// The number of registered members that this node considers alive.
     pub alive: u64,
-    /// Whether more than half of the registered members are connected.
+    /// Whether more than half of the storing members are connected.
     pub is_ready: bool,
     /// Accepted and closed connections.
     pub connections: Connections,
@@ -149,6 +149,11 @@ pub(super) async fn scrape(shared: &Shared) -> Result<String, Error> {
         let shards = look(shared, |view, _| view.led_queue_shards().collect()).await?;
         text.queues(&queues::list(shared, shards).await, shared.clock.wall_ms());
         text.job_runs(&shared.meters);
+        let help = "Members that are not alive, except those of weight 0 without replicas";
+        text.gauge("ring_members_down", help, look(shared, |view, _| count_down(view)).await?);
+        let at = shared.meters.last_backup_ms.load(std::sync::atomic::Ordering::Relaxed) / 1000;
+        let help = "When the last backup was complete, in seconds since 1970; 0 before the first";
+        text.gauge("ring_last_backup_timestamp_seconds", help, at);
     }
     let is_ready = u64::from(shared.readiness().is_ok());
     text.gauge("ring_readyz", "1 while the node has a majority and has caught up", is_ready);
@@ -165,6 +170,11 @@ pub(super) async fn scrape(shared: &Shared) -> Result<String, Error> {
     text.head("ring_build_info", "gauge", "Always 1; the label is the library's version");
     text.sample("ring_build_info", concat!("{version=\"", env!("CARGO_PKG_VERSION"), "\"}"), 1);
     Ok(text.0)
+}
+
+fn count_down(view: View<'_>) -> u64 {
+    let down = view.storing().into_iter().filter(|&id| view.alive().all(|alive| alive != id));
+    len_u64(down.count())
 }
 
 fn transfer_metrics(view: View<'_>) -> String {

@@ -18,11 +18,13 @@
 //! | `retry` | the calls that may take several attempts |
 //! | `http` | the HTTP endpoint for metrics |
 //! | `replication`, `compaction` | changing the replica count; disk usage and manual compaction |
+//! | `admin_calls` | the log output about administrative calls; the notice of a backup |
 //! | `upgrade` | finalizing an upgrade |
 //! | `submit` | the callback interface for language bindings |
 
 mod access;
 pub(crate) mod activity;
+mod admin_calls;
 mod commit_timer;
 pub(crate) mod compaction;
 mod condition;

@@ -11,6 +11,7 @@ use tokio::net::lookup_host;
 use tokio::sync::oneshot;
 
 use super::connection::Net;
+use super::metrics::look;
 use crate::net::listen::{can_receive_at, gossip_address_among};
 use crate::options::address::is_host_name;
 use crate::security::NoticeSource;
@@ -39,6 +40,9 @@ impl Net {
         let own = options.reached_at().filter(|name| is_host_name(name));
         if let (Some(name), Some((local, announced))) = (own, gossip) {
             self.tasks.spawn(follow_own(Arc::clone(shared), name.to_owned(), local, announced));
+            if announced.ip().is_loopback() && local.ip().is_unspecified() {
+                self.tasks.spawn(follow_members(Arc::clone(shared), local, announced));
+            }
         }
     }
 }
@@ -108,6 +112,29 @@ async fn follow_own(
     }
 }
 
+/// Replaces a gossip address on loopback once a member on another machine is registered. A first
+/// member without a default route cannot know earlier which of its addresses others reach.
+async fn follow_members(shared: Arc<Shared>, local: SocketAddr, announced: SocketAddr) {
+    let (mut options, mut waited) = (shared.options.clone(), Duration::ZERO);
+    loop {
+        sleep(MEMBERS_INTERVAL).await;
+        waited += MEMBERS_INTERVAL;
+        let Ok(registered) = look(&shared, |view, _| view.registered()).await else { return };
+        let members: Vec<_> = registered.into_iter().map(|it| (it.name, it.address)).collect();
+        if members == options.members && waited < OWN_INTERVAL_MAX {
+            continue;
+        }
+        (options.members, waited) = (members, Duration::ZERO);
+        let found = gossip_address_among(&options, local, &[announced]).await;
+        if let Some(address) = found.filter(|&address| address != announced) {
+            tracing::info!(old = %announced, new = %address, "the gossip address changed");
+            // The node may have stopped.
+            let _ = shared.inbox.put(Item::Resolved(Resolved::Gossip(address)), 0);
+            return;
+        }
+    }
+}
+
 /// Returns the addresses of a host name, or an empty list if the lookup fails.
 async fn look_up(name: &str) -> Vec<SocketAddr> {
     let found = lookup_host(name).await.map(Vec::from_iter);
@@ -118,5 +145,6 @@ const UNCOVERED: &str = "the bootstrap waits until more than half of the address
                          name answer: start those members, remove stale DNS records, or give \
                          `join` one entry for each initial member";
 const JOIN_INTERVAL_MAX: Duration = Duration::from_secs(60);
+const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);
 const OWN_INTERVAL_MIN: Duration = Duration::from_millis(250);
 const OWN_INTERVAL_MAX: Duration = Duration::from_secs(10);

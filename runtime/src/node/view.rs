@@ -42,7 +42,7 @@ pub struct View {
     pub members: Vec<Member>,
     /// The clients connected to this node, sorted. Clients of other members are not included.
     pub clients: Vec<MemberId>,
-    /// Whether a majority of the registered members is connected, counting this member. While this
+    /// Whether a majority of the storing members is connected, counting this member. While this
     /// is false, calls that need a majority have to wait.
     pub is_ready: bool,
 }

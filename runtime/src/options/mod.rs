@@ -60,7 +60,7 @@ pub struct Options {
     /// listening address.
     pub advertise: Option<String>,
     /// This member's share of the shards, relative to other members. With weight 0, the member
-    /// holds no shard. Default: 1.
+    /// holds no replica, owns no key, and counts towards no majority. Default: 1.
     pub weight: u16,
     /// This member's zone: a name for the members that may fail together, such as a data centre.
     /// Each shard's replicas are spread over the zones. A member without one is a zone of its own.

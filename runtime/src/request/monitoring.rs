@@ -1,5 +1,5 @@
-//! The built-in monitoring routes of every member: identity, memory use, compaction, verification
-//! and requested keys. Responses are JSON.
+//! The built-in monitoring routes of every member: identity, memory use, compaction, verification,
+//! backups and requested keys. Responses are JSON.
 
 use std::collections::VecDeque;
 use std::fmt::Write;
@@ -30,6 +30,8 @@ pub(crate) const INFO: &str = "monitoring/info";
 pub(crate) const COMPACT: &str = "monitoring/compact";
 /// Starts a scrub, comparisons or a refill, or reports their progress.
 const VERIFY: &str = "monitoring/verify";
+/// Records that a backup has just been completed.
+pub(crate) const BACKUP: &str = "monitoring/backup";
 /// Reports the keys of incoming requests on the stream `keys`, one `{"key":…,"slot":…}` line each.
 /// Every 500 ms it sends the keys that were requested since the last report. A report holds at most
 /// the 100 newest keys.
@@ -88,6 +90,7 @@ pub(crate) fn add(inner: &Inner) -> Result<(), HandleError> {
     routes.add(Some(INFO), Handler::new(info, own()))?;
     routes.add(Some(COMPACT), Handler::new(compact, own()))?;
     routes.add(Some(VERIFY), Handler::new(verify, own()))?;
+    routes.add(Some(BACKUP), Handler::new(backup, own()))?;
     routes.add(Some(TRACE), Handler::new(trace, own()))
 }
 
@@ -120,7 +123,13 @@ async fn compact(incoming: Incoming) -> Result<Response, HandlerError> {
 async fn verify(incoming: Incoming) -> Result<Response, HandlerError> {
     let shared = shared_of(&incoming)?;
     let body = String::from_utf8_lossy(incoming.body()).into_owned();
-    integrity::verify(&shared, &body).await.map(Response::new)
+    integrity::verify(&shared, incoming.caller(), &body).await.map(Response::new)
+}
+
+async fn backup(incoming: Incoming) -> Result<Response, HandlerError> {
+    let shared = shared_of(&incoming)?;
+    shared.meters.last_backup_ms.store(shared.clock.wall_ms(), Ordering::Relaxed);
+    Ok(Response::new(String::from("{}")))
 }
 
 async fn info(incoming: Incoming) -> Result<Response, HandlerError> {

@@ -15,6 +15,8 @@ pub(crate) struct Meters {
     pub(crate) leader_changes: AtomicU64,
     pub(crate) reads_served: AtomicU64,
     pub(crate) writes_served: AtomicU64,
+    /// The wall-clock time of the last notice of a complete backup, or 0.
+    pub(crate) last_backup_ms: AtomicU64,
     /// The run times of this node's handlers, by queue. Each is updated once per job.
     pub(crate) job_runs: Mutex<BTreeMap<String, Arc<Mutex<Histogram>>>>,
 }

@@ -13,9 +13,20 @@ use super::Cluster;
 use crate::coverage::CoveragePoint;
 use crate::lock;
 use crate::world::inbox::Delivery;
+use crate::world::machine::Joins;
 use crate::world::net;
 
 impl Cluster {
+    /// Starts an unused spare machine (counted from 1), which joins through the first member.
+    pub fn join(&mut self, member: usize) {
+        let machine = &self.sim.machines[member - 1];
+        let through = vec![net::address(0).to_string()];
+        *lock(&machine.joins) = Some(Joins { name: format!("n{member}"), through });
+        lock(&machine.state).idle = false;
+        self.sim.oracle(|oracle| oracle.on_renewed(member - 1));
+        self.boot(member - 1);
+    }
+
     /// Asks a member (counted from 1) to leave. The plan must allow membership changes.
     pub fn leave(&self, member: usize) {
         let machine = &self.sim.machines[member - 1];
@@ -170,7 +181,12 @@ impl Cluster {
         let Some(assignment) = table.group(group) else {
             return Some(format!("{group} is in no table"));
         };
-        let active: BTreeSet<MemberId> = table.active().map(|(member, _)| member).collect();
+        let weighted = table.active().filter(|&(_, weight)| weight > 0);
+        let active: BTreeSet<MemberId> = weighted.map(|(member, _)| member).collect();
+        let is_weightless = |id| table.member(id).is_some_and(|member| member.weight == 0);
+        if assignment.replicas().any(|replica| is_weightless(replica.member)) {
+            return Some(format!("{group} has a replica on a member of weight 0: {assignment:?}"));
+        }
         let set = self.sim.oracle(|oracle| oracle.replicas_set());
         let replicas = usize::try_from(set.unwrap_or(self.plan.replication)).expect("small");
         let expected = match (group, active.len()) {

@@ -724,6 +724,7 @@ fn machine(plan: &Plan, m: usize) -> Machine {
         single_connection: client && plan.single_connection,
         members: founders(if client { members } else { plan.members }),
         zone: plan.zones.get(m).copied().flatten().map(|zone| format!("z{zone}")),
+        weight: plan.weights.get(m).copied().unwrap_or(1),
         shards: plan.shards,
         replication: plan.replication,
         timers: plan.timers.clone(),

@@ -86,7 +86,8 @@ impl Oracle {
         let (Some(missed), Some(genesis)) = (self.leaves.asked.get(&id), self.genesis()) else {
             return false;
         };
-        let left: Vec<MemberId> = next.active().map(|(member, _)| member).collect();
+        let weighted = next.active().filter(|&(_, weight)| weight > 0);
+        let left: Vec<MemberId> = weighted.map(|(member, _)| member).collect();
         let here = left.iter().filter(|member| !missed.contains(member)).count();
         let votes = before.groups.iter().any(|group| {
             let is_shard = group.group != GroupId::DIRECTORY;

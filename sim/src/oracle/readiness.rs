@@ -1,6 +1,7 @@
 //! Checks what a node's readiness claims (check READINESS). A ready node:
 //!
-//! 1. has connections to a majority of the registered members, and has not begun to shut down;
+//! 1. has connections to a majority of the registered members that have a weight or a replica, and
+//!    has not begun to shut down;
 //! 2. has recently received a message from each group in which it votes, unless it leads the group;
 //! 3. has applied every entry that any member had applied when the replica was last out of contact
 //!    (at startup, without a majority, or without a leader), or [`LAG_MAX`] ago;
@@ -131,7 +132,12 @@ impl Oracle {
     }
 
     fn has_majority(&self, poll: &ReadinessPoll<'_>) -> bool {
-        let registered = poll.view.registered();
+        let mut registered = poll.view.registered();
+        registered.retain(|member| {
+            let groups = poll.view.directory().into_iter().flat_map(|table| &table.groups);
+            let lists = groups.flat_map(|it| [&it.voters, &it.learners, &it.retiring]);
+            member.weight > 0 || lists.flatten().any(|replica| replica.member == member.id)
+        });
         let connected = registered.iter().filter(|member| {
             // A tunnel through a gateway is not a connection of the simulated network.
             if poll.config.single_connection {

@@ -88,6 +88,9 @@ pub struct Plan {
     /// The zone of each machine. Machines beyond the end of the list have none.
     #[serde(default)]
     pub zones: Vec<Option<u64>>,
+    /// The weight of each machine. Machines beyond the end of the list have weight 1.
+    #[serde(default)]
+    pub weights: Vec<u16>,
     /// The capacity of each member's disk, if it is limited.
     #[serde(default)]
     pub disk_bytes: Option<u64>,

@@ -61,6 +61,7 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
         spares: 0,
         birth: None,
         zones: Vec::new(),
+        weights: Vec::new(),
         disk_bytes: None,
         clients,
         shards,

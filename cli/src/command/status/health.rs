@@ -180,7 +180,7 @@ impl Report {
         let mut line = format!("{shards} without a leader: start the members that are missing");
         if self.are_silent_members_connected() {
             line = format!("{line}; {ONLY_THIS_CLIENT}");
-        } else if self.answering().count() * 2 <= self.members.len() {
+        } else if self.silent().count() * 2 >= self.storing().count() {
             line = format!("{line}; {RECOVER}");
         }
         Err(Stop::new(Code::No, line))
@@ -226,9 +226,8 @@ impl Report {
     /// The worst problem and its remedy.
     fn cause(&self) -> Option<String> {
         let silent = |is_lost: bool| {
-            let members = self.members.iter().filter(|(_, status)| status.is_err());
-            let of = members.filter(|(member, _)| (member.standing == Standing::Lost) == is_lost);
-            of.map(|(member, _)| member.name.as_str()).collect::<Vec<_>>()
+            let of = self.silent().filter(|member| (member.standing == Standing::Lost) == is_lost);
+            of.map(|member| member.name.as_str()).collect::<Vec<_>>()
         };
         let (silent, lost) = (silent(false), silent(true));
         let cause = match (&silent[..], &lost[..]) {
@@ -269,8 +268,8 @@ impl Report {
     fn are_silent_members_connected(&self) -> bool {
         let statuses = self.members.iter().filter_map(|(_, status)| status.as_ref().ok());
         let reached: BTreeSet<_> = statuses.flat_map(|status| &status.connected).collect();
-        let mut silent = self.members.iter().filter(|(_, status)| status.is_err()).peekable();
-        silent.peek().is_some() && silent.all(|(it, _)| !it.connected && reached.contains(&it.id))
+        let mut silent = self.silent().peekable();
+        silent.peek().is_some() && silent.all(|it| !it.connected && reached.contains(&it.id))
     }
 
     fn shard_count(&self) -> usize {
@@ -294,10 +293,21 @@ impl Report {
         here.map(|(member, _)| member.id)
     }
 
+    /// All members except those of weight 0 without replicas, on which no shard depends.
+    pub(super) fn storing(&self) -> impl Iterator<Item = &(Member, Result<MemberStatus, String>)> {
+        let skipped = self.directory.as_deref().map(Table::non_storing).unwrap_or_default();
+        self.members.iter().filter(move |(member, _)| !skipped.contains(&member.id))
+    }
+
+    /// The storing members that do not answer.
+    pub(super) fn silent(&self) -> impl Iterator<Item = &Member> {
+        self.storing().filter(|(_, status)| status.is_err()).map(|(member, _)| member)
+    }
+
     /// All problems, each with its cause and remedy.
     pub(crate) fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
-        for (member, status) in &self.members {
+        for (member, status) in self.storing() {
             let name = &member.name;
             match (status, member.standing) {
                 (Err(why), Standing::Lost) => problems.push(format!(
@@ -313,7 +323,7 @@ impl Report {
                     problems.push(format!("{name} was lost and is back: it gets replicas again"));
                 }
                 (Ok(status), Standing::Active | Standing::Leaving) => {
-                    let missing = self.members.iter().filter(|(other, answer)| {
+                    let missing = self.storing().filter(|(other, answer)| {
                         other.id != member.id
                             && answer.is_ok()
                             && !status.connected.contains(&other.id)
@@ -352,7 +362,7 @@ impl Report {
 
     /// Reports members that respond to this client but that other members do not consider alive.
     fn suspicion_problems(&self) -> Vec<String> {
-        let reached = self.members.iter().filter(|(_, status)| status.is_ok());
+        let reached = self.storing().filter(|(_, status)| status.is_ok());
         let suspicion_problem = |(member, _): &(Member, Result<MemberStatus, String>)| {
             let suspects = |peer: &MemberStatus| {
                 let thought = peer.members.iter().find(|(id, _)| *id == member.id)?;
@@ -708,6 +718,19 @@ pub(crate) mod tests {
                 members: members.iter().map(listed).collect(),
             })),
         }
+    }
+
+    #[test]
+    fn a_silent_member_of_weight_0_is_a_problem_only_while_it_has_replicas() {
+        let mut report = Report { replication: 2, ..report(&[1, 2], Standing::Active) };
+        Arc::make_mut(report.directory.as_mut().unwrap()).members[2].weight = 0;
+        assert!(report.summary().contains("m3 does not answer"));
+
+        for group in &mut Arc::make_mut(report.directory.as_mut().unwrap()).groups {
+            group.voters.truncate(2);
+        }
+        let healthy = "healthy: 2 of 3 members answer, 2 shards, nothing on the move";
+        assert_eq!(report.summary(), healthy);
     }
 
     /// The verdict is a failure in both cases: when the shard still reports a leader, and when no

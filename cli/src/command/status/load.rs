@@ -91,7 +91,7 @@ impl Load {
 
     /// The names of the members that reported nothing.
     fn missing(&self, report: &Report) -> Vec<String> {
-        let missing = report.members.iter().filter(|(member, _)| !self.0.contains_key(&member.id));
+        let missing = report.storing().filter(|(member, _)| !self.0.contains_key(&member.id));
         missing.map(|(member, _)| member.name.clone()).collect()
     }
 }

@@ -19,7 +19,7 @@ impl Report {
 
     /// The number of zones. A member without a zone is a zone of its own.
     fn zone_count(&self) -> usize {
-        let zones = self.members.iter().map(|(it, _)| self.zones.of(it.id).ok_or(it.id));
+        let zones = self.storing().map(|(it, _)| self.zones.of(it.id).ok_or(it.id));
         zones.collect::<BTreeSet<_>>().len()
     }
 
@@ -34,7 +34,7 @@ impl Report {
                 String::from("the cluster survives the loss of any one")
             }
             Some(names) => {
-                let remedy = if self.answering().count() < self.members.len() {
+                let remedy = if self.silent().next().is_some() {
                     "start the members that are down"
                 } else if self.replication < 3 {
                     "raise the number of replicas to 3 with `ring replicas`"

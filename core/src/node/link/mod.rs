@@ -25,7 +25,7 @@ use alloc::vec::Vec;
 use core::mem;
 use core::time::Duration;
 
-use crate::config::{ADMIN_CLIENT, ADMIN_CLIENTS_MAX, Timers};
+use crate::config::{ADMIN_CLIENT, ADMIN_CLIENTS_MAX, TEXT_MAX, Timers};
 use crate::event::Event;
 use crate::ids::{Boot, ConnId, LogSeq, MemberId};
 use crate::io::{Dial, Output};
@@ -95,6 +95,8 @@ struct Conn {
     boot: Boot,
     /// The certificate of the peer, if that is a client.
     credential: Credential,
+    /// The name of the peer, if that is a client.
+    client_name: Option<String>,
     /// The negotiated protocol version, or 0 before the handshake.
     version: u16,
     /// The messages (*parts*) of the request protocol that arrived before the link was up on this
@@ -476,6 +478,7 @@ impl Links {
                 pongs: 0,
                 boot: Boot(0),
                 credential: Credential::default(),
+                client_name: None,
                 version: 0,
                 early: Vec::new(),
                 early_weight: 0,
@@ -552,6 +555,8 @@ impl Links {
                 return Some(Handshake::Refused { peer: Some(peer.member), reason });
             }
             self.conns.get_mut(&conn)?.credential = credential;
+            self.conns.get_mut(&conn)?.client_name =
+                Some(peer.name.chars().take(TEXT_MAX).collect());
         }
         let seen = admission.boots.get(&peer.member).copied().unwrap_or_default();
         let founded = admission.members.get(&peer.member).is_some_and(|(_, birth)| birth.is_some());
@@ -793,6 +798,11 @@ impl Links {
     /// The protocol version negotiated with a connected member.
     pub(crate) fn speaks_of(&self, member: MemberId) -> Option<u16> {
         Some(self.conns.get(&self.conn_of(member)?)?.version)
+    }
+
+    /// The name in the handshake of a connected client.
+    pub(crate) fn client_name(&self, client: MemberId) -> Option<&String> {
+        self.conns.get(&self.conn_of(client)?)?.client_name.as_ref()
     }
 
     /// True when a connection to this member is up, or about to be.

@@ -5,6 +5,7 @@ mod removal;
 mod replication;
 mod tables;
 mod upgrade;
+mod weights;
 mod zones;
 
 use super::*;

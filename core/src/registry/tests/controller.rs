@@ -422,3 +422,54 @@ fn the_stored_form_of_zones_is_frozen() {
     assert_eq!((zones.version(), zones.of(MemberId(2))), (7, Some("z")));
     assert_eq!(table.encode_all(replication, &zones), bytes);
 }
+
+#[test]
+fn members_of_weight_0_get_no_vote_in_any_zone() {
+    let mut zones = Zones::default();
+    for (member, zone) in (1..).zip(["a", "a", "a", "b", "c"]) {
+        zones.set(MemberId(member), Some(zone.to_string()));
+    }
+    for (founders, is_mixed) in [(1, false), (3, false), (3, true)] {
+        let table = Table::of_genesis(&genesis(founders, 1));
+        let table = with(&table, &[registration(4, 0), registration(5, 0)]);
+        let placement = |_: GroupId| everywhere(&table);
+        let placement = Limited { placement, replicas: 3, zones: zones.clone(), is_mixed };
+        let next = table.advanced(&placement, 100, &NO_GROUPS).unwrap_or_else(|| table.clone());
+        assert_eq!(Vec::from_iter(next.non_storing()), ids(&[4, 5]));
+    }
+}
+
+#[test]
+fn a_voter_of_weight_0_is_removed_unless_no_member_has_a_weight() {
+    let five = Table::of_genesis(&genesis(5, 1));
+    let changes = [registration(1, 0), registration(2, 0), Change::Lose(MemberId(2))];
+    let next = settled(with(&five, &changes), 100);
+    assert_eq!((voters(&next, 0), next.member(MemberId(2))), (ids(&[3, 4, 5]), None));
+
+    let changes = [3, 4, 5, 6].map(|member| registration(member, 0));
+    assert_eq!(voters(&settled(with(&next, &changes), 100), 0), ids(&[1, 3, 4, 5, 6]));
+}
+
+#[test]
+fn only_a_member_without_replicas_is_given_up_early() {
+    let table = with(&Table::of_genesis(&genesis(3, 1)), &[registration(3, 0), registration(4, 0)]);
+    // The replicas of member 3 are retiring.
+    let table = table.advanced(&|_| ids(&[1, 2]), 100, &NO_GROUPS).unwrap();
+    let active_after = |seconds| {
+        let mut controller = Director::new(DirectorSettings {
+            replace_after: Duration::from_secs(300),
+            name_after: Duration::from_secs(2),
+            moving_max: 8,
+            members_max: EVERYONE,
+        });
+        controller.on_lead(Some(Term(1)));
+        controller.on_read(Some((table.clone(), Revision(7))));
+        for member in 1..=4 {
+            controller.on_presence(Instant(0), MemberId(member), member <= 2);
+        }
+        controller.drive(Instant(0) + Duration::from_secs(seconds), |_| |_: GroupId| ids(&[1, 2]));
+        let Some(Ask::Write { value, .. }) = controller.take_ask() else { return 4 };
+        Table::decode(&value).unwrap().active().count()
+    };
+    assert_eq!([29, 30, 300].map(active_after), [4, 3, 2]);
+}

@@ -1,0 +1,213 @@
+//! Collects the administrative and destructive calls that this member leads, for its log output.
+//!
+//! A call is noted when it arrives, so it may still fail.
+//!
+//! # Limits
+//!
+//! A retry is noted again if it reaches another leader, or is a new attempt of a transaction.
+
+use alloc::collections::VecDeque;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use core::mem;
+
+use serde::Deserialize;
+
+use super::readiness::name_of;
+use super::{Node, RepairObstacle};
+use crate::config::TEXT_MAX;
+use crate::ids::{ConnId, GroupId, MemberId, Seq, SessionId};
+use crate::shard::backup::command::BackupStep;
+use crate::shard::command::BACKUP_VARIANT;
+use crate::shard::topic::command::ProcOp;
+use crate::shard::topic::id::{Offset, is_subscription};
+use crate::shard::topic::job::command::DEFAULT_PREFIX;
+use crate::shard::transaction::command::TxnId;
+use crate::time::Instant;
+
+/// An administrative or destructive call that this member has received as its leader.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub struct AdminCall {
+    /// The caller's id.
+    pub caller: MemberId,
+    /// The name in the caller's handshake, unescaped. A client may choose any.
+    pub name: String,
+    /// The caller's connection, unless the caller is this member.
+    pub conn: Option<ConnId>,
+    /// The name of the gateway, if that connection is a tunnel.
+    pub gateway: Option<String>,
+    /// The request, such as `delete the topic "t"`. Names in it are escaped.
+    pub what: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct AdminCalls {
+    untaken: Vec<AdminCall>,
+    /// The recent calls, oldest first, each with the wall-clock time at which it last arrived.
+    recent: VecDeque<((MemberId, CallId, String), u64)>,
+}
+
+/// Numbers that distinguish equal calls of one caller, and that a retry repeats.
+type CallId = (u64, u64);
+
+impl Node {
+    /// Takes the calls to log. Call it after each [`Node::flush`]: at most 1,024 are kept.
+    #[inline]
+    pub fn take_admin_calls(&mut self) -> Vec<AdminCall> {
+        mem::take(&mut self.admin_calls.untaken)
+    }
+
+    /// As [`Node::refill_replica`], and notes the caller.
+    ///
+    /// # Errors
+    /// The same as [`Node::refill_replica`].
+    pub fn refill_replica_for(
+        &mut self,
+        now: Instant,
+        caller: MemberId,
+        group: GroupId,
+    ) -> Result<(), RepairObstacle> {
+        let what = format!("refill the replica of {}", name_of(group));
+        self.note_admin_call(caller, (now.0, 0), what);
+        self.refill_replica(now, group)
+    }
+
+    pub(super) fn note_removal(&mut self, caller: MemberId, member: MemberId, force: bool) {
+        let manner = if force { " by force" } else { "" };
+        let what = format!("remove the member {:?}{manner}", self.peer_name(member));
+        self.note_admin_call(caller, (0, 0), what);
+    }
+
+    /// Runs for every write, so it decodes no more than it must, and does not allocate for an
+    /// ordinary command.
+    #[inline]
+    pub(super) fn note_command(&mut self, caller: MemberId, id: (SessionId, Seq), bytes: &[u8]) {
+        if bytes.first().is_some_and(|&variant| u32::from(variant) >= TRANSACTION)
+            && let Some((id, what)) = describe_command((id.0.0, id.1.0), bytes)
+        {
+            self.note_admin_call(caller, id, what);
+        }
+    }
+
+    pub(super) fn note_admin_call(&mut self, caller: MemberId, id: CallId, what: String) {
+        let (key, now) = ((caller, id, what.clone()), self.wall_ms);
+        let AdminCalls { recent, untaken } = &mut self.admin_calls;
+        recent.retain(|(_, at)| now.abs_diff(*at) < RETRY_GAP_MS_MAX);
+        if let Some((_, at)) = recent.iter_mut().find(|(known, _)| *known == key) {
+            *at = now;
+            return;
+        }
+        if untaken.len() >= UNTAKEN_MAX {
+            return;
+        }
+        if recent.len() >= RECENT_MAX {
+            recent.pop_front();
+        }
+        recent.push_back((key, now));
+
+        let conn = self.links.conn_of(caller);
+        let carrier = conn.and_then(|conn| self.tunnels.carrier(conn));
+        let gateway = carrier.and_then(|conn| self.links.member_of(conn));
+        let (name, gateway) = (self.peer_name(caller), gateway.map(|id| self.peer_name(id)));
+        self.admin_calls.untaken.push(AdminCall { caller, name, conn, gateway, what });
+    }
+
+    fn peer_name(&self, id: MemberId) -> String {
+        let own = (id == self.me).then_some(&self.config.name);
+        let name = own
+            .or_else(|| self.members.get(&id).map(|(name, _)| name))
+            .or_else(|| self.connected_peers.get(&id).map(|peer| &peer.name))
+            .or_else(|| self.links.client_name(id));
+        name.cloned().unwrap_or_else(|| id.to_string())
+    }
+}
+
+fn describe_command(id: CallId, mut bytes: &[u8]) -> Option<(CallId, String)> {
+    let bytes = &mut bytes;
+    match take::<u32>(bytes)? {
+        TRANSACTION => Some((id, describe_transaction(bytes)?)),
+        TOPIC => match take::<(&[u8], u32)>(bytes)? {
+            (topic, COLLECT) => Some((id, format!("remove records of the topic {}", quote(topic)))),
+            (topic, DELETE) => Some((id, format!("delete the topic {}", quote(topic)))),
+            _ => None,
+        },
+        BACKUP_VARIANT => {
+            let (backup, step) = take::<(u64, BackupStep)>(bytes)?;
+            (step == BackupStep::Pin).then(|| ((backup, 0), String::from("take a backup")))
+        }
+        _ => None,
+    }
+}
+
+/// Recognizes the transactions with which `ops_of` destroys or moves a proc.
+fn describe_transaction(bytes: &mut &[u8]) -> Option<String> {
+    match take::<u32>(bytes)? {
+        TRANSACT => {}
+        PREPARE => _ = take::<(TxnId, u64)>(bytes)?,
+        DECIDE => {
+            let (_, others) = take::<(TxnId, usize)>(bytes)?;
+            for _ in 0..others {
+                take::<GroupId>(bytes)?;
+            }
+        }
+        _ => return None,
+    }
+    for _ in 0..take::<usize>(bytes)? {
+        take::<u32>(bytes).filter(|&op| op == TOPIC_OP)?;
+        match take::<(&[u8], u32)>(bytes)? {
+            (_, READ_END) => {}
+            (_, UNREGISTER) => _ = take::<&[u8]>(bytes)?,
+            (topic, PROC) => return describe_proc_op(topic, take(bytes)?),
+            _ => return None,
+        }
+    }
+    None
+}
+
+fn describe_proc_op(topic: &[u8], (name, op): (&[u8], ProcOp<&[u8]>)) -> Option<String> {
+    if !matches!(op, ProcOp::Destroy | ProcOp::Seek(_)) || is_subscription(name) {
+        return None;
+    }
+    let verb = if op == ProcOp::Destroy { "destroy" } else { "seek" };
+    Some(match name.strip_prefix(DEFAULT_PREFIX.as_bytes()) {
+        Some(queue) if op == ProcOp::Seek(Offset::Live) => {
+            format!("clear the queue {}", quote(queue))
+        }
+        Some(queue) => format!("{verb} the queue {}", quote(queue)),
+        None => format!("{verb} the proc {} of the topic {}", quote(name), quote(topic)),
+    })
+}
+
+fn take<'a, T: Deserialize<'a>>(bytes: &mut &'a [u8]) -> Option<T> {
+    let (value, rest) = postcard::take_from_bytes(mem::take(bytes)).ok()?;
+    *bytes = rest;
+    Some(value)
+}
+
+fn quote(name: &[u8]) -> String {
+    format!("{:?}", String::from_utf8_lossy(&name[..name.len().min(TEXT_MAX)]))
+}
+
+const UNTAKEN_MAX: usize = 1024;
+const RECENT_MAX: usize = 256;
+/// After this pause, an equal call counts as a new one.
+const RETRY_GAP_MS_MAX: u64 = 30_000;
+
+// The frozen numbers of variants of `Command`,
+const TRANSACTION: u32 = 7;
+const TOPIC: u32 = 8;
+// of `TopicCommand`,
+const COLLECT: u32 = 1;
+const DELETE: u32 = 5;
+// of `TransactionCommand`,
+const TRANSACT: u32 = 0;
+const PREPARE: u32 = 2;
+const DECIDE: u32 = 3;
+// of `Op`,
+const TOPIC_OP: u32 = 5;
+// and of `TopicOp`.
+const READ_END: u32 = 1;
+const PROC: u32 = 2;
+const UNREGISTER: u32 = 4;
