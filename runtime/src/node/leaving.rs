@@ -37,10 +37,12 @@ pub(super) async fn before_close(shared: &Shared) {
     if limit.is_zero() {
         return warn_of_staying(shared, me);
     }
+    *shared.leave_runtime.lock() = tokio::runtime::Handle::try_current().ok();
     let cause = match time::timeout(limit, leave(shared, me)).await {
         Ok(()) => "no connected member could take them".into(),
         Err(_) => format!("they did not move within {limit:?}"),
     };
+    *shared.leave_runtime.lock() = None;
     warn_of_replicas(shared, me, &cause);
 }
 

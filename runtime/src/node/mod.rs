@@ -492,11 +492,14 @@ impl Inner {
     /// A timer on the node's own runtime, so that the caller may use any executor.
     pub(crate) fn alarm(&self, after: Duration) -> impl Future<Output = ()> + use<> {
         let (ring, rung) = oneshot::channel();
+        let timer = async move {
+            time::sleep(after).await;
+            let _: Result<(), ()> = ring.send(());
+        };
         if let Some(threads) = &*self.threads.lock() {
-            threads.spawn(async move {
-                time::sleep(after).await;
-                let _: Result<(), ()> = ring.send(());
-            });
+            threads.spawn(timer);
+        } else if let Some(runtime) = &*self.shared.leave_runtime.lock() {
+            runtime.spawn(timer);
         }
         async {
             let _: Result<(), oneshot::error::RecvError> = on_any_executor(rung).await;

@@ -124,6 +124,8 @@ pub(crate) struct Shared {
     pub(crate) is_sure: AtomicBool,
     /// How long a clean shutdown tries to leave the cluster. Zero if it does not leave.
     pub(crate) leave_limit: Mutex<Duration>,
+    /// The runtime of that leave while it runs, for the timers of the calls meanwhile.
+    pub(crate) leave_runtime: Mutex<Option<tokio::runtime::Handle>>,
     /// The first bug detected in libring, in core or a layer above it.
     pub(crate) defect: OnceLock<String>,
 }
@@ -175,6 +177,7 @@ impl Shared {
             zones: Default::default(),
             is_sure: AtomicBool::new(false),
             leave_limit: Mutex::new(Duration::ZERO),
+            leave_runtime: Mutex::new(None),
             defect: OnceLock::new(),
         }
     }
