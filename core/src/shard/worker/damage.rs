@@ -107,6 +107,8 @@ impl<S: Store> Worker<S> {
         if self.repairs.damaged.insert(group) {
             self.answers.push(StoreDone::Damaged { group });
         }
+        // Without the state, the response to a long poll could be false.
+        self.waits.remove(&group);
         self.end_reads(group);
     }
 
