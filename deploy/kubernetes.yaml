@@ -66,6 +66,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: RING_SECRET
               valueFrom: {secretKeyRef: {name: ring, key: secret}}
+            # This key exists only while the secret is being rotated.
+            - name: RING_ACCEPT_SECRET
+              valueFrom: {secretKeyRef: {name: ring, key: accept-secret, optional: true}}
             # DNS caches keep the old address of a replaced pod for longer than a lease lasts.
             - name: RING_ADVERTISE
               value: $(POD_IP):4701

@@ -22,6 +22,7 @@ const CONTAINERFILE: &str = include_str!("../../../deploy/Containerfile");
 const MANIFEST: &str = include_str!("../../../deploy/kubernetes.yaml");
 const ALERTS: &str = include_str!("../../../deploy/alerts.yml");
 const DASHBOARD: &str = include_str!("../../../deploy/dashboard.json");
+const GUIDE: &str = include_str!("../../../docs/guide/deployment.md");
 
 #[test]
 fn the_unit_forms_a_cluster() {
@@ -113,6 +114,18 @@ fn the_image_starts_a_member_with_every_metric_that_alerts_and_dashboard_query()
     }
 }
 
+#[test]
+fn the_job_in_the_guide_has_the_security_contexts_of_the_manifest() {
+    let indent = |line: &str| line.len() - line.trim_start().len();
+    let contexts: Vec<&str> = MANIFEST.split("securityContext:\n").skip(1).collect();
+    assert_eq!(contexts.len(), 2);
+    for context in contexts {
+        for line in context.lines().take_while(|line| indent(line) >= indent(context)) {
+            assert!(GUIDE.lines().any(|known| known == line), "the Job lacks {line}");
+        }
+    }
+}
+
 /// The command line and the whole environment of a process.
 struct Launch {
     words: Vec<String>,
@@ -137,6 +150,9 @@ fn pod(k: usize) -> Launch {
             "valueFrom: {fieldRef: {fieldPath: status.podIP}}" => String::from("10.0.0.1"),
             "valueFrom: {fieldRef: {fieldPath: metadata.name}}" => format!("ring-{k}"),
             "valueFrom: {secretKeyRef: {name: ring, key: secret}}" => String::from(SECRET),
+            "valueFrom: {secretKeyRef: {name: ring, key: accept-secret, optional: true}}" => {
+                String::from("the next secret of this test")
+            }
             plain => plain.strip_prefix("value: ").expect(plain).trim_matches('"').to_owned(),
         };
         let expand = |value: String, (name, with): (&String, &String)| {
