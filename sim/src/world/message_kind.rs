@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 
 macro_rules! message_kinds {
     ($($name:ident: $pattern:pat,)*) => {
-        /// A kind of message. Each message has exactly one.
+        /// A kind of message. Each message has exactly one. Plans draw from this list, so a new
+        /// kind would change the faults of recorded seeds.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
         pub enum MessageKind {
             $(#[doc = concat!("`", stringify!($pattern), "`")] $name,)*
