@@ -57,6 +57,8 @@ async fn take(common: &Common, file: &Path) -> Result<(), Stop> {
     let target = if is_stream(file) { Target::Stream(stream(&io::stdout())?) } else { file.into() };
     let node = connect(common, common.timeout_or(Options::default().deadline)).await?;
     let summary = watched("backup", |control| node.backup(target, control)).await?;
+    // A node that is merely dropped discards its notice of the backup to the members.
+    drop(node.close().await);
     if is_stream(file) {
         sync_stdout()?;
     }
