@@ -67,8 +67,8 @@ pub enum Event {
         /// The address dialled.
         address: String,
     },
-    /// More than half of the registered members are connected to this node. A member counts itself
-    /// as connected. Operations that need a majority can proceed. A client first waits for the
+    /// More than half of the members that store data are connected to this node. A member counts
+    /// itself. Operations that need a majority can proceed. A client first waits for the
     /// registry.
     Ready,
     /// A majority is no longer connected. Operations that need a majority wait.

@@ -60,6 +60,7 @@ async fn start_web(name: &'static str, seed: &str) -> Result<Node, Box<dyn Error
     let (join, tags) = (vec![seed.into()], vec![web_tag()]);
     let options = Options { weight: 0, join, tags, hold_requests: true, ..options(name) };
     let node = Node::open(options).await?;
+    node.leave_on_close(Duration::from_secs(20));
     node.handle("whose", move |_: Incoming| async move { Ok::<_, HandlerError>(name) })?;
     node.serve();
     Ok(node)

@@ -169,7 +169,7 @@ pub const RING_EV_HALTED: u32 = 18;
 /// than `a` nanoseconds earlier. UINT64_MAX: the bound is unknown, because the replica has not
 /// reached its leader since it started. Emitted again if the scan restarts before its first key.
 pub const RING_EV_STALENESS: u32 = 19;
-/// `b` is 1: a majority of the registered members, counting this one, is connected, so operations
+/// `b` is 1: a majority of the storing members, counting this one, is connected, so operations
 /// that need a majority can proceed. `b` is 0: that majority is lost, and such operations wait.
 pub const RING_EV_READY: u32 = 20;
 /// The node makes its first attempt to reconnect to member `a`. `data` is the address.

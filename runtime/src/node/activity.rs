@@ -35,7 +35,7 @@ pub struct Activity {
     /// The number of times that one of this member's replicas has learned of a new leader.
     pub leader_changes: u64,
     /// Among the shards that this member currently leads, the number with too few connected voters.
-    /// The required number is the replication factor or the number of registered members, whichever
+    /// The required number is the replication factor or the number of storing members, whichever
     /// is lower.
     pub under_replicated: u64,
     /// Why this member cannot do its work, if it is sick. Releases before 0.6.0 report `None`.
