@@ -287,6 +287,11 @@ impl Store for DiskStore {
         Some(self.flusher.levels().approximate_bytes(Some(&self.sorted()), (from, to)))
     }
 
+    /// Holes and compression come with the same format.
+    fn allows_holes(&self) -> bool {
+        self.flusher.tables.compresses()
+    }
+
     fn damage(&self) -> Option<Damage> {
         let findings = &self.flusher.tables.findings;
         if findings.is_empty() && self.holes.is_empty() {
