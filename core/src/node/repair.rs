@@ -7,8 +7,9 @@
 //!    and the snapshot must fit on the disk. The refill could otherwise stop a serving shard.
 //! 3. Both must hold for a while, in which the reports of simultaneous findings arrive.
 //! 4. A damaged replica campaigns 3 T late.
-//! 5. A change of voters needs an undamaged majority of the new voters, one of them sound. Their
-//!    predecessors keep their data until that holds.
+//! 5. A change of voters needs an undamaged majority of the new voters, one of them readable. If a
+//!    present voter has no defect, so must a new one. Their predecessors keep their data until that
+//!    holds.
 //! 6. A replica that cannot be read *yields* to a voter without a defect: it sends no snapshot, and
 //!    hands over its leadership. So does a diverged replica while another needs a refill.
 //!
@@ -28,6 +29,7 @@ use crate::event::Halt;
 use crate::format;
 use crate::ids::{GroupId, MemberId, ReadId};
 use crate::io::Output;
+use crate::raft::Soundness;
 use crate::raft::message::Replica;
 use crate::shard::command::Answer;
 use crate::shard::task::{Flaw, StoreTask};
@@ -62,6 +64,8 @@ pub(super) struct Repairs {
     /// The damaged replicas, and those that the store is about to give up on request.
     damaged: BTreeSet<GroupId>,
     pub(super) diverged: BTreeSet<GroupId>,
+    /// The replicas that had a defect at the last tick.
+    defective: BTreeSet<GroupId>,
     /// The replicas of rule 6.
     pub(super) yielding: BTreeSet<GroupId>,
     refilled: BTreeSet<GroupId>,
@@ -193,8 +197,12 @@ impl Node {
     /// Rule 5.
     pub(super) fn can_keep_data(&self, id: GroupId, voters: &[Replica]) -> bool {
         let undamaged = voters.iter().filter(|it| !self.is_damaged_on(it.member, id));
+        let is_sound = |voter: &Replica| self.defect_of(voter.member, id).is_none();
+        let present = self.groups.get(&id).map(|group| group.raft.membership());
+        let has_sound_copy = present.is_some_and(|it| it.all_voters().any(is_sound));
         undamaged.count() * 2 > voters.len()
             && voters.iter().any(|voter| self.is_readable_on(voter.member, id))
+            && (!has_sound_copy || voters.iter().any(is_sound))
     }
 
     /// Whether a member has reported its replica as damaged.
@@ -208,23 +216,30 @@ impl Node {
 
     /// Rule 6.
     fn yield_to_sound_voters(&mut self) {
-        let mut affected = mem::take(&mut self.repairs.yielding);
-        affected.extend(self.repairs.defects().keys());
+        let defective = self.repairs.defects().into_keys().collect();
+        let mut affected = mem::replace(&mut self.repairs.defective, defective);
+        affected.extend(&self.repairs.defective);
+        self.repairs.yielding.clear();
         for id in affected {
             let Some(raft) = self.groups.get(&id).map(|group| &group.raft) else { continue };
             let voters = || raft.membership().voters.iter().map(|voter| voter.member);
             let sound =
                 voters().filter(|&it| self.takes_offers(it) && self.defect_of(it, id).is_none());
             let sound: Vec<MemberId> = sound.collect();
-            let would_spread = self.repairs.diverged.contains(&id)
-                && !sound.is_empty()
-                && voters().any(|voter| !self.is_readable_on(voter, id));
+            let is_outvoted = self.repairs.diverged.contains(&id) && !sound.is_empty();
+            let would_spread = is_outvoted && voters().any(|it| !self.is_readable_on(it, id));
             let yields = would_spread || self.repairs.flaws_of(id).any(|flaw| flaw.is_blocking);
             if yields && raft.is_leader() {
                 sound.into_iter().for_each(|voter| self.send_offer(id, voter));
             }
             self.repairs.yielding.extend(yields.then_some(id));
-            self.groups.get_mut(&id).expect("found above").raft.set_suspect(yields);
+            // A request for a refill may arrive before the report of the damage.
+            let soundness = match (yields, is_outvoted) {
+                (true, _) => Soundness::Suspect,
+                (false, true) => Soundness::Diverged,
+                (false, false) => Soundness::Sound,
+            };
+            self.groups.get_mut(&id).expect("found above").raft.set_soundness(soundness);
         }
     }
 

@@ -73,7 +73,7 @@ use failover::Failover;
 pub(crate) use flow::Flow;
 use log::Log;
 use message::{Body, Entry, EntryBody, Membership, Message, Replica};
-use refill::Soundness;
+pub(crate) use refill::Soundness;
 use sending::Sending;
 use snapshot::{Installing, Receiving};
 use spool::Spool;

@@ -21,8 +21,10 @@ use crate::time::Instant;
 
 /// The condition of a replica's state in the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Soundness {
+pub(crate) enum Soundness {
     Sound,
+    /// A refill would spread a divergence, and another voter could send it instead.
+    Diverged,
     /// A snapshot would fail, or spread a divergence.
     Suspect,
     Damaged,
@@ -41,9 +43,10 @@ impl Raft {
         self.soundness == Soundness::Damaged
     }
 
-    pub(crate) fn set_suspect(&mut self, is_suspect: bool) {
+    /// Only a refill makes a damaged replica sound.
+    pub(crate) fn set_soundness(&mut self, soundness: Soundness) {
         if !self.is_damaged() {
-            self.soundness = if is_suspect { Soundness::Suspect } else { Soundness::Sound };
+            self.soundness = soundness;
         }
     }
 

@@ -37,6 +37,44 @@ fn a_lost_row_is_reported_with_its_member_and_cured_by_a_refill() {
     });
 }
 
+/// Otherwise the diverged rows would become the majority.
+#[test]
+fn a_diverged_leader_refills_no_follower() {
+    with_fewer_seeds(|| async {
+        let (mut cluster, [leader, follower, _]) = start_filled(3, |_| ()).await;
+        cluster.lose_key(leader, "p", "1");
+        cluster.compare(SHARD).await;
+        cluster.run(secs(1)).await;
+
+        cluster.refill(follower, SHARD);
+        cluster
+            .until(secs(10), |sim| sim.machines[follower - 1].state().repairs.refills == 1)
+            .await;
+        cluster.settle().await;
+        assert_eq!(cluster.compare(SHARD).await.differing, [member_id(leader - 1)]);
+    });
+}
+
+#[test]
+fn a_diverged_replica_does_not_become_the_only_copy() {
+    with_fewer_seeds(|| async {
+        let (mut cluster, [leader, diverged, third]) = start_filled(3, |_| ()).await;
+        cluster.lose_key(diverged, "p", "1");
+        cluster.compare(SHARD).await;
+        cluster.run(secs(1)).await;
+
+        cluster.leave(third);
+        cluster.until(secs(30), |sim| sim.machines[third - 1].state().left).await;
+        cluster.leave(leader);
+        cluster.run(secs(8)).await;
+        let voters = cluster.sim().oracle(|oracle| oracle.membership(SHARD)).unwrap().voters;
+        assert_eq!(voters.len(), 2);
+
+        cluster.refill(diverged, SHARD);
+        cluster.until(secs(30), |sim| sim.machines[leader - 1].state().left).await;
+    });
+}
+
 #[test]
 fn a_silent_replica_is_unchecked() {
     with_fewer_seeds(|| async {
