@@ -263,6 +263,12 @@ export interface Watch extends AsyncIterableIterator<Watched, undefined> {
    * Resolves when the watch is established. Every change after the returned revision is reported.
    */
   ready(): Promise<Revision>;
+  /**
+   * The revision up to which all changes were yielded, or undefined until the watch is established.
+   * To resume, pass it as `after`. The revision of a change does not suffice, because the other
+   * changes of its batch may still follow.
+   */
+  readonly revision?: Revision | undefined;
   return(): Promise<IteratorReturnResult<undefined>>;
 }
 

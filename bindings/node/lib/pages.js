@@ -49,6 +49,8 @@ class Pages {
   /** Buffered items. Those from `#at` on have not been taken. @type {T[]} */
   #items = [];
   #at = 0;
+  /** Whether the last drain may have left a part of its page in the queue. */
+  #isPagePartial = false;
   /** @type {Error | undefined} */
   #error = undefined;
   /** Ends a wait for events. */
@@ -85,6 +87,12 @@ class Pages {
     return undefined;
   }
 
+  /**
+   * Called just before `next` yields an item.
+   * @param {T} _item
+   */
+  onYield(_item) {}
+
   /** Starts the operation. `next` does so implicitly. */
   begin() {
     if (this.#state !== 'new') return;
@@ -104,9 +112,7 @@ class Pages {
 
   /** @returns {Promise<IteratorResult<T, undefined>>} */
   next() {
-    if (this.#waiting === 0 && this.#at < this.#items.length) {
-      return Promise.resolve({ done: false, value: this.#items[this.#at++] });
-    }
+    if (this.#waiting === 0 && this.#at < this.#items.length) return Promise.resolve(this.#yield());
     this.#waiting++;
     const next = this.#last.then(() => this.#next()).finally(() => this.#waiting--);
     this.#last = next.catch(() => {});
@@ -126,6 +132,12 @@ class Pages {
     this.#items = [];
     this.#at = 0;
     return items;
+  }
+
+  /** Returns the next item without taking it, or undefined at the end of a page. */
+  peek() {
+    if (this.#at === this.#items.length && this.#isPagePartial) this.#fill();
+    return this.#items.at(this.#at);
   }
 
   /** Whether all items were read without an error. */
@@ -153,7 +165,7 @@ class Pages {
   /** @returns {Promise<IteratorResult<T, undefined>>} */
   async #next() {
     for (;;) {
-      if (this.#at < this.#items.length) return { done: false, value: this.#items[this.#at++] };
+      if (this.#at < this.#items.length) return this.#yield();
       if (this.#error) {
         const error = this.#error;
         this.#error = undefined;
@@ -165,6 +177,13 @@ class Pages {
     }
   }
 
+  /** @returns {IteratorYieldResult<T>} */
+  #yield() {
+    const value = this.#items[this.#at++];
+    this.onYield(value);
+    return { done: false, value };
+  }
+
   /** Drains the queue. @returns {boolean} whether it had any events */
   #fill() {
     if (!this.#queue) return true;
@@ -173,7 +192,7 @@ class Pages {
       this.#at = 0;
     }
     let isEmpty = true;
-    drain(
+    this.#isPagePartial = drain(
       this.#queue,
       (record) => {
         isEmpty = false;
@@ -309,7 +328,14 @@ class Lasting extends Pages {
 
 /** @extends {Lasting<Put | Delete>} */
 class Watch extends Lasting {
-  #revision = 0;
+  #start = 0;
+  /** @type {number | undefined} */
+  #revision = undefined;
+
+  /** The revision up to which all changes were yielded; undefined until the watch is ready. */
+  get revision() {
+    return this.#revision;
+  }
 
   /**
    * Resolves when the watch is established. Every change after the returned revision is reported.
@@ -317,12 +343,18 @@ class Watch extends Lasting {
    */
   async ready() {
     await this.begun();
-    return this.#revision;
+    return this.#start;
+  }
+
+  /** @param {Put | Delete} change */
+  onYield({ revision }) {
+    // The changes of a batch share a revision, and arrive in one page.
+    if (this.peek()?.revision !== revision) this.#revision = revision;
   }
 
   /** @param {Record} record @returns {Put | Delete | undefined} */
   read(record) {
-    if (record.kind === RING_EV_WATCHING) this.#revision = record.a;
+    if (record.kind === RING_EV_WATCHING) this.#revision = this.#start = record.a;
     if (record.kind === RING_EV_CHANGED)
       return decodable(/** @type {Put} */ ({ type: 'put', ...itemOf(record) }));
     if (record.kind === RING_EV_REMOVED)

@@ -108,6 +108,31 @@ test('a watch reports changes in order, from any revision', async (t) => {
   }
 });
 
+test("a watch's revision advances only after the last change of a batch", async (t) => {
+  const users = (await openOne(t)).partition('users');
+  const start = await users.put('first', '');
+  // The events of a page are drained 256 at a time.
+  const sizes = [256, 1, 2, 255, 600];
+  const revisions = [];
+  for (const length of sizes) {
+    const keys = Array.from({ length }, (_, index) => String(index));
+    revisions.push(await users.batch(keys.map((key) => ({ type: 'put', key, value: '' }))));
+  }
+
+  const watch = users.watch({ after: start });
+  assert.equal(watch.revision, undefined);
+  await watch.ready();
+  for (const [batch, size] of sizes.entries()) {
+    for (let change = 0; change < size; change++) {
+      assert.equal(watch.revision, revisions[batch - 1] ?? start);
+      await watch.next();
+    }
+    assert.equal(watch.revision, revisions[batch]);
+  }
+  await watch.return();
+  assert.deepEqual([await watch.ready(), watch.revision], [start, revisions.at(-1)]);
+});
+
 test('a watch ends with its node', async (t) => {
   const node = await openOne(t);
   const watch = node.partition('users').watch();
