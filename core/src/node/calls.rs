@@ -14,7 +14,7 @@ use crate::error::Refused;
 use crate::ids::RequestId;
 use crate::io::Output;
 use crate::ring::{home_shard, shard_of};
-use crate::shard::command::{Command, Query, Scan, Watch};
+use crate::shard::command::{CATCH_UP_LIMIT, Command, Query, Scan, Watch};
 use crate::time::{Instant, Now};
 use crate::wire::message::Leave;
 
@@ -105,7 +105,8 @@ impl Node {
             }
             Action::ScanClose { cursor } => self.next_page(now, request, deadline, cursor, None),
             Action::Watch { from, to, after, limit } => {
-                let watch = Watch { partition, from, to, after, limit, wait: true };
+                let wait = limit != CATCH_UP_LIMIT;
+                let watch = Watch { partition, from, to, after, limit, wait };
                 let query = Query::Watch(Box::new(watch));
                 self.router.query(now, request, deadline, group, query, true);
             }

@@ -86,6 +86,7 @@ impl Node {
             since,
             cursor,
             continues,
+            closes: matches!(query, Query::ScanClose { .. }),
             is_watch,
             waits,
             is_poll,
@@ -338,20 +339,18 @@ impl Node {
         }
     }
 
-    /// Extends a scan's idle timeout after the store has returned a page, or forgets the scan after
-    /// its last page.
-    pub(super) fn on_page_done(
-        &mut self,
-        now: Instant,
-        caller: MemberId,
-        cursor: CursorId,
-        answer: &Answer,
-    ) {
+    /// Extends a scan's idle timeout after the store has returned a page. After the last of several
+    /// pages, the store retains the changes of the range for one more `cursor_ttl`.
+    pub(super) fn on_page_done(&mut self, now: Instant, read: &PendingRead, answer: &Answer) {
+        let (caller, Some(cursor)) = (read.caller, read.cursor) else { return };
         // Keep the scan in `cursors` after `NoCursor`: the query may have been a duplicate, and the
         // store may still have the scan.
         let Answer::Page(page) = answer else { return };
         if page.more {
             let until = now + self.config.timers.cursor_idle(page.items.len());
+            self.cursors.insert(cursor, OpenScan { caller, until });
+        } else if (read.continues || read.is_deferred) && !read.closes {
+            let until = now + self.config.timers.cursor_ttl;
             self.cursors.insert(cursor, OpenScan { caller, until });
         } else {
             self.cursors.remove(&cursor);
@@ -388,7 +387,7 @@ fn cursor_of(query: &Query) -> Option<CursorId> {
     }
 }
 
-/// A scan between two pages.
+/// A scan between two pages, or shortly after its last one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct OpenScan {
     caller: MemberId,
@@ -407,6 +406,8 @@ pub(super) struct PendingRead {
     pub(super) cursor: Option<CursorId>,
     /// Whether the read continues a scan, which no other replica can do.
     pub(super) continues: bool,
+    /// Whether the read ends a scan early.
+    closes: bool,
     /// Whether the read counts against the limit for reads that wait for changes.
     pub(super) is_watch: bool,
     /// Whether the read may still wait in the store for a change.

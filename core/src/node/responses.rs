@@ -70,9 +70,7 @@ impl Node {
         {
             self.adapt_job_answer(now, &read, answer);
         }
-        if let Some(cursor) = read.cursor {
-            self.on_page_done(now, caller, cursor, &answer);
-        }
+        self.on_page_done(now, &read, &answer);
         if caller != self.me && is_large(answer.size(), self.config.limits.response_bytes) {
             self.responses.by_peer.entry(caller).or_default().later.insert(call);
             if !read.is_deferred {

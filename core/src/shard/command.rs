@@ -473,6 +473,10 @@ impl Query {
 /// The maximum time for which a replica holds a long poll.
 pub const WATCH_WAIT: Duration = Duration::from_secs(5);
 
+/// The `limit` that marks a catch-up: a single query of changes, which neither waits nor belongs to
+/// a watch. `Action::Watch` is closed, so no field can say this.
+pub const CATCH_UP_LIMIT: u32 = 1025 << 21;
+
 /// A query for the changes in a key range of a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Watch {

@@ -48,6 +48,13 @@ pub(super) enum Progress {
     Refused,
 }
 
+impl Progress {
+    /// Whether a scan goes on, in further steps or pages.
+    pub(super) fn has_further_steps(&self) -> bool {
+        matches!(self, Self::Unfinished | Self::Done(Answer::Page(Page { more: true, .. })))
+    }
+}
+
 /// A read that needs further steps.
 enum Job<V> {
     Count {

@@ -6,6 +6,9 @@
 //! therefore needs the group's [`History`] only for its first query at a replica. Changes outside
 //! its range cannot end it or wake it.
 //!
+//! A scan of several pages has a position too, at its revision, so that a watch of the same range
+//! can follow it on a busy shard. A catch-up has one only until it is answered.
+//!
 //! Invariants:
 //! 1. A range's backlog has every change of the range after `complete`, in order.
 //! 2. A range's `complete` is at most the lowest position among its watches.
@@ -27,11 +30,11 @@ use core::ops::Bound;
 use bytes::Bytes;
 
 use super::admission::{Peer, Read};
-use super::command::{Answer, Changed, Query, Watch};
+use super::command::{Answer, CATCH_UP_LIMIT, Changed, Query, Scan, Watch};
 use super::history::{History, Memory};
 use super::state::State;
 use crate::caps::Cap;
-use crate::ids::{ReadId, Revision, len_usize};
+use crate::ids::{CursorId, ReadId, Revision, len_usize};
 use crate::outstanding::Outstanding;
 use crate::time::nanos;
 
@@ -44,6 +47,8 @@ pub(super) struct Watches {
     open: BTreeMap<ReadId, (Watch, Peer)>,
     /// The open queries that wait for a change.
     waiting: BTreeMap<ReadId, Read>,
+    /// The scans that have a position, oldest first, each with the query of its first page.
+    scans: VecDeque<(CursorId, ReadId, Watch)>,
     /// The group's revision, up to which the backlogs are filled.
     revision: Revision,
     /// The memory of all backlogs in bytes. A change that several backlogs share counts once.
@@ -107,7 +112,7 @@ impl Watches {
             self.open.insert(read, (Watch { after: Some(after), ..watch.clone() }, peer)).is_none();
         let now = self.revision;
         let range = self.find(watch).expect("found or filled just now");
-        let continues = watch.after.is_some() && watch.limit > 0;
+        let continues = watch.after.is_some() && ![0, CATCH_UP_LIMIT].contains(&watch.limit);
         let is_added = is_new && !range.move_position((read, peer), after, continues);
         let (freed, answer) = (range.prune(), range.page(watch, after, now, memory));
         self.bytes -= freed;
@@ -130,7 +135,9 @@ impl Watches {
     pub(super) fn finish(&mut self, read: ReadId, upto: Option<Revision>) {
         let Some((watch, peer)) = self.open.remove(&read) else { return };
         let after = watch.after.unwrap_or_default();
-        if let Some(range) = self.find(&watch) {
+        if watch.limit == CATCH_UP_LIMIT {
+            self.remove_position(read, &watch);
+        } else if let Some(range) = self.find(&watch) {
             range.waiting.remove(&read);
             range.answered.insert((upto.unwrap_or(after), peer, after, read));
         }
@@ -142,6 +149,44 @@ impl Watches {
         let upto = self.open[&read].0.after.unwrap_or_default().max(self.revision);
         self.finish(read, Some(upto));
         Some(Answer::Changes { changes: Vec::new(), upto })
+    }
+
+    /// Retains the changes that follow the first page of a scan, until [`Watches::release`].
+    pub(super) fn retain_for(&mut self, read: ReadId, scan: &Scan, state: &State) {
+        if self.ranges.is_empty() {
+            self.sweep.stamp = state.meta.stamp;
+        }
+        self.release(scan.cursor);
+        if self.scans.len() >= SCANS_MAX {
+            self.release_oldest();
+        }
+        let now = state.meta.revision;
+        self.revision = now;
+        let (partition, from, to) = (scan.partition.clone(), scan.from.clone(), scan.to.clone());
+        let watch = Watch { partition, from, to, after: Some(now), limit: 0, wait: false };
+        if self.find(&watch).is_none_or(|range| range.complete > now) {
+            self.fill(&watch, now, &state.history);
+        }
+        self.find(&watch).expect("found or filled just now").positions.insert((now, read));
+        self.scans.push_back((scan.cursor, read, watch));
+    }
+
+    /// Removes the position of a scan, if it has one.
+    pub(super) fn release(&mut self, cursor: CursorId) {
+        let place = self.scans.iter().position(|(scan, ..)| *scan == cursor);
+        if let Some((_, read, watch)) = place.and_then(|place| self.scans.remove(place)) {
+            self.remove_position(read, &watch);
+        }
+    }
+
+    /// Removes the position of the oldest scan. Returns whether there was one.
+    pub(super) fn release_oldest(&mut self) -> bool {
+        let oldest = self.scans.pop_front();
+        oldest.map(|(_, read, watch)| self.remove_position(read, &watch)).is_some()
+    }
+
+    pub(super) fn has_scans(&self) -> bool {
+        !self.scans.is_empty()
     }
 
     /// Copies newly applied changes to the backlogs, before the history evicts any of them. Returns
@@ -217,7 +262,7 @@ impl Watches {
 
     fn find(&mut self, watch: &Watch) -> Option<&mut Range> {
         let ranges = self.ranges.get_mut(&watch.partition)?.get_mut(shared_prefix(watch))?;
-        ranges.iter_mut().find(|range| (&range.from, &range.to) == (&watch.from, &watch.to))
+        ranges.iter_mut().find(|range| range.is_of(watch))
     }
 
     /// Creates a range, or adds earlier changes to the backlog of an existing range. The changes
@@ -240,6 +285,25 @@ impl Watches {
         }
         range.backlog.append(&mut later);
         self.bytes += bytes;
+    }
+
+    /// Removes one position, and its range if that has no other.
+    fn remove_position(&mut self, read: ReadId, watch: &Watch) {
+        let Some(by_prefix) = self.ranges.get_mut(&watch.partition) else { return };
+        let Some(ranges) = by_prefix.get_mut(shared_prefix(watch)) else { return };
+        let Some(place) = ranges.iter().position(|range| range.is_of(watch)) else { return };
+        let range = &mut ranges[place];
+        range.positions.remove(&(watch.after.unwrap_or_default(), read));
+        self.bytes -= range.prune();
+        if range.positions.is_empty() {
+            ranges.remove(place);
+        }
+        if ranges.is_empty() {
+            by_prefix.remove(shared_prefix(watch));
+        }
+        if by_prefix.is_empty() {
+            self.ranges.remove(&watch.partition);
+        }
     }
 
     fn remove_stale(&mut self, stamp: u64) {
@@ -281,6 +345,10 @@ impl Range {
             answered: BTreeSet::new(),
             waiting: BTreeSet::new(),
         }
+    }
+
+    fn is_of(&self, watch: &Watch) -> bool {
+        (&self.from, &self.to) == (&watch.from, &watch.to)
     }
 
     fn contains(&self, key: &[u8]) -> bool {
@@ -406,6 +474,9 @@ fn size(changed: &Changed) -> usize {
 const CHANGE_BYTES: usize = size_of::<Changed>() + 80;
 /// The number of changes that a backlog may always hold, regardless of `history_bytes`.
 const BACKLOG_MIN: usize = 32;
+/// The number of scans for which a group retains changes. Each change may be compared with the
+/// range of each.
+const SCANS_MAX: usize = 256;
 /// The memory of a range with one position, excluding its keys.
 const RANGE_BYTES: usize = 1 << 10;
 /// A sweep starts early once the ranges and positions added since the last sweep use this number of

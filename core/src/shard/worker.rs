@@ -361,7 +361,7 @@ impl<S: Store> Worker<S> {
             StoreTask::CloseLocked { read, group, answers: false } => {
                 self.locked.remove(group, read);
             }
-            StoreTask::CloseCursor { cursor } => self.reader.close(cursor),
+            StoreTask::CloseCursor { cursor } => self.close_cursor(cursor),
             StoreTask::Persist => self.persist(done)?,
             StoreTask::Spool { group, task } => self.run_spool_task(group, task, done)?,
             StoreTask::Load { group, id, chunk } => self.load(group, id, chunk, done)?,

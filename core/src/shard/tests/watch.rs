@@ -1,7 +1,7 @@
 //! A watch receives every change once and in order, or learns that some were compacted.
 
 use super::*;
-use crate::shard::command::{Changed, Watch};
+use crate::shard::command::{CATCH_UP_LIMIT, Changed, Watch};
 
 pub(super) fn watch(after: Option<u64>, wait: bool) -> Query {
     let after = after.map(Revision);
@@ -228,4 +228,65 @@ fn the_backlogs_of_ranges_without_watches_are_freed() {
     shard.command(35, &put("k", &large));
     shard.command(36, &put("z", "v"));
     assert_eq!(revisions(&mut shard, 5, Some(34)), Ok(vec![35, 36]));
+}
+
+/// Writes `k1` and `k2`, and opens a scan of the watched range whose first page has one of them.
+fn shard_with_scan(watch_bytes: usize) -> Shard {
+    let limits = Limits { history_bytes: 0, watch_bytes, ..Limits::default() };
+    let mut shard = Shard::with_limits(&limits);
+    shard.command(1, &batch(&[("k1", Some("a")), ("k2", Some("b"))]));
+    run(&mut shard.worker, [read(1, scan_of("k", None, false, 1, 7))]);
+    shard
+}
+
+#[test]
+fn a_scan_retains_the_changes_of_its_range_until_it_is_closed() {
+    let cursor = CursorId(7);
+    let last_page =
+        || read(2, Query::ScanNext { cursor, page: 1, revision: Revision(1), limit: 9 });
+    let cases = [
+        (vec![last_page()], Ok(vec![2])),
+        (vec![last_page(), StoreTask::CloseCursor { cursor }], Err(3)),
+        (vec![read(2, Query::ScanClose { cursor })], Err(3)),
+    ];
+    for (tasks, expected) in cases {
+        let mut shard = shard_with_scan(1 << 20);
+        shard.command(2, &put("k1", "new"));
+        shard.command(3, &put("a", "elsewhere"));
+        run(&mut shard.worker, tasks);
+        assert_eq!(revisions(&mut shard, 3, Some(1)), expected);
+    }
+}
+
+#[test]
+fn the_changes_of_a_scan_are_shed_before_those_of_a_watch() {
+    let mut shard = shard_with_scan(10 << 10);
+    let (partition, from, to) = (bytes("p"), bytes("a"), Some(bytes("b")));
+    let other = Watch { partition, from, to, after: Some(Revision(1)), limit: 9, wait: false };
+    let other = Query::Watch(Box::new(other));
+    run(&mut shard.worker, [read(2, other.clone())]);
+    let large = "x".repeat(7 << 10);
+    shard.command(2, &put("a", &large));
+    shard.command(3, &put("k1", &large[..4 << 10]));
+    shard.command(4, &put("c", "v"));
+
+    assert_eq!(revisions(&mut shard, 3, Some(1)), Err(4));
+    let done = run(&mut shard.worker, [read(4, other)]);
+    assert_eq!(reported(&done), [(4, changes(&[(2, "a", Some(&large))], 4))]);
+}
+
+#[test]
+fn a_catch_up_leaves_the_positions_as_they_were() {
+    let mut shard = Shard::with_limits(&Limits { history_bytes: 0, ..Limits::default() });
+    assert_eq!(revisions(&mut shard, 1, None), Ok(vec![]));
+    shard.command(1, &put("k", "1"));
+    shard.command(2, &put("k", "2"));
+    let Query::Watch(mut catch_up) = watch(Some(0), false) else { unreachable!() };
+    catch_up.limit = CATCH_UP_LIMIT;
+    let done = run(&mut shard.worker, [read(2, Query::Watch(catch_up))]);
+    assert_eq!(reported(&done), [(2, changes(&[(1, "k", Some("1")), (2, "k", Some("2"))], 2))]);
+
+    assert_eq!(revisions(&mut shard, 3, Some(0)), Ok(vec![1, 2]), "the watch has its position");
+    assert_eq!(revisions(&mut shard, 4, Some(2)), Ok(vec![]));
+    assert_eq!(revisions(&mut shard, 5, Some(0)), Err(2), "no other position is left");
 }

@@ -15,7 +15,7 @@ use alloc::vec::Vec;
 
 use super::{Stop, Worker, state_of};
 use crate::caps::Cap;
-use crate::ids::{GroupId, ReadId};
+use crate::ids::{CursorId, GroupId, ReadId};
 use crate::shard::admission::{Peer, Read};
 use crate::shard::command::{Answer, Query};
 use crate::shard::kv;
@@ -156,7 +156,15 @@ impl<S: Store> Worker<S> {
             self.bound_backlogs(read.group);
             return Ok(());
         }
-        match self.reader.answer(state, &self.store, &mut self.pending, &read)? {
+        let progress = self.reader.answer(state, &self.store, &mut self.pending, &read)?;
+        if let Query::Scan(scan) = &read.query
+            && progress.has_further_steps()
+        {
+            self.watches.entry(read.group).or_default().retain_for(read.id, scan, state);
+        } else if let Query::ScanClose { cursor } = read.query {
+            self.watches.entry(read.group).and_modify(|watches| watches.release(cursor));
+        }
+        match progress {
             Progress::Unfinished => self.answers.push(StoreDone::Deferred { read: read.id }),
             Progress::Refused => self.answers.push(StoreDone::Cancelled { read: read.id }),
             Progress::Done(answer) => {
@@ -177,6 +185,12 @@ impl<S: Store> Worker<S> {
     fn respond(&mut self, read: ReadId, peer: Peer, answer: Answer) {
         self.admission.charge(peer, answer.size());
         self.answers.push(StoreDone::Read { read, answer });
+    }
+
+    /// Releases the snapshot of a scan, and the changes that were retained for it.
+    pub(super) fn close_cursor(&mut self, cursor: CursorId) {
+        self.reader.close(cursor);
+        self.watches.values_mut().for_each(|watches| watches.release(cursor));
     }
 
     /// Runs the deferred reads whose budgets now have room.
@@ -265,12 +279,16 @@ impl<S: Store> Worker<S> {
         }
         loop {
             let bytes: usize = self.watches.values().map(Watches::bytes).sum();
-            let largest = self.watches.values_mut().max_by_key(|watches| watches.bytes());
-            match largest {
-                Some(largest) if bytes > self.memory.watch_bytes => {
-                    largest.shed(bytes - self.memory.watch_bytes);
-                }
-                Some(_) | None => return,
+            if bytes <= self.memory.watch_bytes {
+                return;
+            }
+            // No watch may ever follow a scan, so its changes go first.
+            let priority = |watches: &&mut Watches| {
+                (watches.bytes() > 0 && watches.has_scans(), watches.bytes())
+            };
+            let Some(largest) = self.watches.values_mut().max_by_key(priority) else { return };
+            if !largest.release_oldest() {
+                largest.shed(bytes - self.memory.watch_bytes);
             }
         }
     }
