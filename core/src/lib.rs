@@ -31,7 +31,7 @@
 //! | `transaction` | 5 | **transactions**: the coordinator and resolver of two-phase commit |
 //! | `topic` | 5 | **topics**: this node's consumers and subscriptions |
 //! | `router` | 5 | routes calls to shard leaders, and retries them |
-//! | [`reader`] | 5 | the positions of scans, watches, observers, ranges and tails |
+//! | [`reader`] | 5 | the positions of scans, watches, observers, ranges and tails; mirrors |
 //! | [`backup`] | 5 | backup, salvage and restore |
 //! | [`node`] | 6 | one member or client: connects all of the above |
 //!

@@ -237,7 +237,7 @@
 //! | 5 | `wal` | the write-ahead log (WAL): its thread and files |
 //! | 5 | `store` | the store, an LSM tree, and its threads |
 //! | 6 | `node` | [`Node`], its threads and connections, and the engine that runs core |
-//! | 6 | `partition` | key-value partitions, scans and watches |
+//! | 6 | `partition` | key-value partitions, scans, watches and mirrors |
 //! | 6 | `semaphore` | semaphores, locks and elections |
 //! | 6 | `transaction` | transactions |
 //! | 6 | `topic` | topics, procs, processors and job queues |
@@ -289,6 +289,7 @@ mod wal;
 
 pub use crate::partition::keys::expires_at;
 pub use bytes::Bytes;
+pub use error::mirror::MirrorError;
 pub use error::{Error, OpenError, ScanError};
 #[cfg(feature = "json")]
 pub use json::Json;
@@ -298,6 +299,7 @@ pub use options::file::NodeConfig;
 #[doc(hidden)]
 pub use options::units;
 pub use options::{Data, Options};
+pub use partition::mirror::{Mirror, MirrorItems, MirrorOptions};
 pub use partition::scan::{Item, Range, Scan};
 pub use partition::watch::{Watch, WatchError};
 pub use partition::{Compared, Local, Partition, Value};

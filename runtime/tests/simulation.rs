@@ -3,6 +3,7 @@
 mod faults;
 mod leaving;
 mod lost_responses;
+mod mirrors;
 mod reports;
 mod rotation;
 mod timeline;

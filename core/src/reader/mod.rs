@@ -11,15 +11,18 @@
 //! |---|---|
 //! | `scan.rs` | the keys of a range, from one snapshot |
 //! | `watch.rs` | the changes to a range of keys |
+//! | `mirror.rs` | a copy of a range of keys. It has two calls in flight, and a contract of its own |
 //! | `leader.rs` | the leaders of an election |
 //! | `records.rs` | ranges and tails of a topic |
 
 mod leader;
+mod mirror;
 mod records;
 mod scan;
 mod watch;
 
 pub use leader::LeaderReader;
+pub use mirror::{MirrorCall, MirrorCopy, MirrorEnd, MirrorReader};
 pub use records::{RecordBatch, RecordReader};
 pub use scan::ScanReader;
 pub use watch::WatchReader;

@@ -89,6 +89,17 @@ impl<V: Clone> Map<V> {
         }
     }
 
+    /// Returns the greatest key.
+    pub(crate) fn last_key(&self) -> Option<&[u8]> {
+        let mut node = &self.root;
+        loop {
+            match node {
+                Node::Leaf(leaf) => return leaf.pairs.last().map(|(key, _)| &key[..]),
+                Node::Inner(inner) => node = &inner.pairs.last()?.1,
+            }
+        }
+    }
+
     /// Sets the value of a key, and returns the previous value.
     pub fn insert(&mut self, key: Bytes, value: V) -> Option<V> {
         let (before, split) = self.root.insert(key, value);

@@ -6,6 +6,7 @@ pub(crate) mod finalize;
 pub(crate) mod hint;
 pub(crate) mod incomplete;
 pub(crate) mod input;
+pub(crate) mod mirror;
 pub(crate) mod operation;
 pub(crate) mod proc_warnings;
 

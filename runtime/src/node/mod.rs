@@ -491,9 +491,10 @@ impl Inner {
 
     /// A timer on the node's own runtime, so that the caller may use any executor.
     pub(crate) fn alarm(&self, after: Duration) -> impl Future<Output = ()> + use<> {
-        let (ring, rung) = oneshot::channel();
+        let (mut ring, rung) = oneshot::channel();
         let timer = async move {
-            time::sleep(after).await;
+            // An alarm that is dropped leaves no task behind.
+            let _: Result<(), _> = time::timeout(after, ring.closed()).await;
             let _: Result<(), ()> = ring.send(());
         };
         if let Some(threads) = &*self.threads.lock() {

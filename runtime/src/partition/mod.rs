@@ -2,6 +2,7 @@
 
 pub(crate) mod keys;
 mod list;
+pub(crate) mod mirror;
 pub(crate) mod scan;
 pub(crate) mod watch;
 

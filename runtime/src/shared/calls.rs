@@ -110,7 +110,7 @@ struct Waiting {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin {
     Program,
-    /// A worker loop, which handles refusals and repeats its calls by itself.
+    /// A worker loop or a mirror, which handles refusals and repeats its calls by itself.
     WorkLoop,
 }
 

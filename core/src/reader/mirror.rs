@@ -1,0 +1,431 @@
+//! Keeps a copy of a range of keys in memory, and knows how stale it is.
+//!
+//! The reader makes two sequences of calls at once. One is a watch, which delivers the changes. The
+//! other first scans the range, and then *confirms* the copy again and again.
+//!
+//! A watch proves no freshness. It does not wait for a prepared transaction, which may have been
+//! acknowledged already, and it is silent for seconds while nothing changes. A confirmation
+//! therefore reads the range linearizably, which does wait for such transactions, and then fetches
+//! the changes up to the revision of that read.
+//!
+//! Invariants:
+//! 1. The copy is the range as of `State::upto`. Pages of changes hold whole revisions, and a load
+//!    replaces the copy only when it is complete.
+//! 2. `State::upto` never decreases: changes at or below it are skipped, and a load reads
+//!    linearizably.
+//! 3. The copy has every write that was acknowledged before the read in `State::confirmed` began.
+//! 4. The watch opens before the scan, so its position is never beyond a change that the copy lacks.
+//!
+//! # Limits
+//! During a reload, the old copy, the new copy and the changes in between may each take
+//! `max_bytes`.
+
+mod copy;
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use bytes::Bytes;
+
+pub use self::copy::MirrorCopy;
+use self::copy::{Keys, size};
+use super::{Reader, ScanReader, WatchReader};
+use crate::call::{Action, Consistency, Failure, Reply};
+use crate::ids::Revision;
+use crate::shard::command::{CATCH_UP_LIMIT, Changed};
+use crate::time::Instant;
+
+/// The state of a mirror.
+///
+/// A driver submits every call that [`MirrorReader::poll`] returns, and reports each result. It
+/// polls again after each report, and at [`MirrorReader::due`].
+#[derive(Clone, Debug)]
+pub struct MirrorReader {
+    from: Bytes,
+    to: Option<Bytes>,
+    max_bytes: u64,
+    /// The time between the starts of two confirmations.
+    interval: Duration,
+    copy: Option<State>,
+    watch: WatchReader,
+    watching: Slot,
+    task: Task,
+    reading: Slot,
+    /// The number of refreshes that have been requested.
+    refreshes: u64,
+    /// The number of loads that were abandoned since the last complete one.
+    restarts: u32,
+    /// Actions that release snapshots.
+    closes: VecDeque<Action>,
+    last_call: u64,
+}
+
+/// A call that the driver submits.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MirrorCall {
+    /// The number with which the driver reports the result.
+    pub id: u64,
+    /// The action, on the mirror's partition.
+    pub action: Action,
+    /// How long a replica may hold the call. Add it to the call's timeout.
+    pub wait: Duration,
+}
+
+/// Why a mirror cannot continue.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum MirrorEnd {
+    /// The range has outgrown `max_bytes`.
+    TooLarge,
+    /// The first load was interrupted again and again, or a reply was of the wrong kind.
+    Failed(Failure),
+}
+
+#[derive(Clone, Debug)]
+struct State {
+    keys: Keys,
+    /// The revision of the load, or of the last change since then.
+    revision: Revision,
+    /// The range has not changed between `revision` and this revision.
+    upto: Revision,
+    confirmed: Start,
+}
+
+/// The moment at which a linearizable read began.
+#[derive(Clone, Copy, Debug, Default)]
+struct Start {
+    at: Instant,
+    /// The number of refreshes that were requested before it. Two events may share an instant.
+    refreshes: u64,
+}
+
+/// What the second sequence of calls is doing.
+#[derive(Clone, Debug)]
+enum Task {
+    Load(Load),
+    Idle,
+    /// Reads the first key of the range, to learn the revision that the copy must reach.
+    Confirm(Start),
+    CatchUp(Start, Revision),
+}
+
+#[derive(Clone, Debug)]
+struct Load {
+    scan: ScanReader,
+    start: Start,
+    keys: Keys,
+    /// The changes that the watch has delivered meanwhile, and their size.
+    changes: Vec<Changed>,
+    changes_bytes: u64,
+}
+
+/// The one call that a sequence may have in flight.
+#[derive(Clone, Copy, Debug, Default)]
+struct Slot {
+    /// The call's id, and `State::upto` or the watch's position when it began.
+    call: Option<(u64, Revision)>,
+    /// The end of the pause after a failure.
+    pause: Option<Instant>,
+}
+
+impl MirrorReader {
+    /// Mirrors the keys in `from..to`. With `max_staleness`, it confirms the copy often enough to
+    /// stay within that bound on a healthy cluster.
+    #[must_use]
+    pub fn new(
+        from: Bytes,
+        to: Option<Bytes>,
+        max_bytes: u64,
+        max_staleness: Option<Duration>,
+    ) -> Self {
+        Self {
+            max_bytes,
+            interval: max_staleness.map_or(INTERVAL_MAX, |max| (max / 3).min(INTERVAL_MAX)),
+            copy: None,
+            watch: WatchReader::new(from.clone(), to.clone(), None),
+            watching: Slot::default(),
+            task: Task::Load(Load::new(&from, to.as_ref())),
+            reading: Slot::default(),
+            refreshes: 0,
+            restarts: 0,
+            closes: VecDeque::new(),
+            last_call: 0,
+            from,
+            to,
+        }
+    }
+
+    /// The current copy, once the first load is complete. This takes constant time.
+    #[must_use]
+    pub fn copy(&self) -> Option<MirrorCopy> {
+        let State { keys, revision, confirmed, upto: _ } = self.copy.clone()?;
+        let (confirmed, refreshes) = (confirmed.at, confirmed.refreshes);
+        Some(MirrorCopy { keys, revision, confirmed, refreshes })
+    }
+
+    /// Whether the mirror waits through outages, which it does once it has a copy. Otherwise the
+    /// driver ends it at the first failed call.
+    #[must_use]
+    pub fn resumes(&self) -> bool {
+        self.copy.is_some()
+    }
+
+    /// Sets the number of refreshes that callers have requested so far. Each is complete once
+    /// [`MirrorCopy::refreshes`] has reached its number.
+    pub fn request_refreshes(&mut self, count: u64) {
+        self.refreshes = self.refreshes.max(count);
+    }
+
+    /// Returns the next call to submit, if there is one.
+    pub fn poll(&mut self, now: Instant) -> Option<MirrorCall> {
+        let id = self.last_call + 1;
+        let (action, wait) = if let Some(close) = self.closes.pop_front() {
+            (close, Duration::ZERO)
+        } else if self.watching.is_free(now) && self.has_room_for_changes() {
+            self.watching.call = Some((id, self.watch.revision().unwrap_or_default()));
+            (self.watch.action(), self.watch.wait())
+        } else if self.reading.is_free(now) {
+            let action = self.next_read(now)?;
+            self.reading.call = Some((id, self.upto()));
+            (action, Duration::ZERO)
+        } else {
+            return None;
+        };
+        self.last_call = id;
+        Some(MirrorCall { id, action, wait })
+    }
+
+    /// When [`MirrorReader::poll`] may have a further call, unless a result arrives first.
+    #[must_use]
+    pub fn due(&self) -> Option<Instant> {
+        let is_idle = matches!(self.task, Task::Idle);
+        let confirmation = self.copy.as_ref().filter(|_| is_idle);
+        let confirmation = confirmation.map(|copy| copy.confirmed.at + self.interval);
+        [self.watching.pause, self.reading.pause.or(confirmation)].into_iter().flatten().min()
+    }
+
+    /// Handles the reply to a call.
+    ///
+    /// # Errors
+    /// The mirror has ended, and the driver closes it.
+    pub fn on_reply(&mut self, now: Instant, id: u64, reply: Reply) -> Result<(), MirrorEnd> {
+        if let Some(after) = self.watching.finish(id) {
+            self.on_watched(now, after, reply)?;
+        } else if let Some(after) = self.reading.finish(id) {
+            self.on_read(now, after, reply)?;
+        } else {
+            self.close_page(&reply);
+        }
+        self.end_confirmation();
+        Ok(())
+    }
+
+    /// Handles a call that was interrupted, or that has failed for a transient reason.
+    ///
+    /// # Errors
+    /// The mirror has ended, and the driver closes it.
+    pub fn on_failure(&mut self, now: Instant, id: u64) -> Result<(), MirrorEnd> {
+        if self.watching.finish(id).is_some() {
+            self.watching.pause = Some(now + RETRY_PAUSE);
+        } else if self.reading.finish(id).is_some() {
+            match self.task {
+                // The page may have been read, so the snapshot cannot be continued.
+                Task::Load(_) => return self.reload(now),
+                Task::Confirm(_) => self.task = Task::Idle,
+                Task::Idle | Task::CatchUp(..) => {}
+            }
+            self.reading.pause = Some(now + RETRY_PAUSE);
+        }
+        Ok(())
+    }
+
+    /// Ends the mirror. Returns the actions that release its snapshots.
+    pub fn close(mut self) -> impl Iterator<Item = Action> {
+        self.close_load();
+        self.closes.into_iter()
+    }
+
+    fn upto(&self) -> Revision {
+        self.copy.as_ref().map_or(Revision(0), |copy| copy.upto)
+    }
+
+    /// Beyond this bound, the changes during a load wait in the replica.
+    fn has_room_for_changes(&self) -> bool {
+        !matches!(&self.task, Task::Load(load) if load.changes_bytes > self.max_bytes)
+    }
+
+    fn next_read(&mut self, now: Instant) -> Option<Action> {
+        let start = Start { at: now, refreshes: self.refreshes };
+        let (from, to) = (self.from.clone(), self.to.clone());
+        match &mut self.task {
+            Task::Load(load) => {
+                if load.scan.revision().is_none() {
+                    load.start = start;
+                }
+                self.watch.is_open().then(|| load.scan.action())
+            }
+            Task::Idle | Task::Confirm(_) => {
+                let last = self.copy.as_ref()?.confirmed;
+                if last.refreshes == self.refreshes && now < last.at + self.interval {
+                    return None;
+                }
+                self.task = Task::Confirm(start);
+                let consistency = Consistency::Linearizable;
+                Some(Action::Scan { from, to, reverse: false, limit: 1, consistency })
+            }
+            Task::CatchUp(..) => {
+                Some(Action::Watch { from, to, after: Some(self.upto()), limit: CATCH_UP_LIMIT })
+            }
+        }
+    }
+
+    fn on_watched(&mut self, now: Instant, after: Revision, reply: Reply) -> Result<(), MirrorEnd> {
+        let is_loading = matches!(self.task, Task::Load(_));
+        if matches!(reply, Reply::Compacted { .. }) {
+            if is_loading || self.upto() <= after {
+                return self.reload(now);
+            }
+            // A scan or a catch-up has overtaken the watch.
+            self.watch = WatchReader::new(self.from.clone(), self.to.clone(), Some(self.upto()));
+            return Ok(());
+        }
+        let changes = self.watch.on_reply(reply).map_err(|_| MALFORMED)?;
+        if let Task::Load(load) = &mut self.task {
+            let sizes = changes.iter().map(|it| size(&it.key, it.value.as_deref().unwrap_or(&[])));
+            load.changes_bytes += sizes.sum::<u64>();
+            load.changes.extend(changes);
+            return Ok(());
+        }
+        self.apply(&changes, self.watch.revision().unwrap_or_default())
+    }
+
+    fn on_read(&mut self, now: Instant, after: Revision, reply: Reply) -> Result<(), MirrorEnd> {
+        match (&mut self.task, reply) {
+            (Task::Load(load), reply) => {
+                for (key, value, revision) in load.scan.on_reply(reply).map_err(|_| MALFORMED)? {
+                    load.keys.set(&key, Some(&value), revision);
+                }
+                if load.keys.bytes() > self.max_bytes {
+                    return Err(MirrorEnd::TooLarge);
+                }
+                self.end_load()
+            }
+            (&mut Task::Confirm(start), Reply::Page { page, cursor, age: _ }) => {
+                self.closes.extend(cursor.map(|cursor| Action::ScanClose { cursor }));
+                self.task = Task::CatchUp(start, page.revision);
+                Ok(())
+            }
+            (Task::CatchUp(..), Reply::Changes { changes, upto }) => self.apply(&changes, upto),
+            // The watch has fetched the missing changes, so the replica has dropped them.
+            (Task::CatchUp(..), Reply::Compacted { .. })
+                if self.copy.as_ref().is_some_and(|copy| copy.upto > after) =>
+            {
+                Ok(())
+            }
+            (Task::CatchUp(..), Reply::Compacted { .. }) => self.reload(now),
+            (Task::Idle | Task::Confirm(_) | Task::CatchUp(..), _) => Err(MALFORMED),
+        }
+    }
+
+    /// Replaces the copy if the scan is complete.
+    fn end_load(&mut self) -> Result<(), MirrorEnd> {
+        let Task::Load(load) = &mut self.task else { return Ok(()) };
+        let Some(revision) = load.scan.revision().filter(|_| load.scan.is_done()) else {
+            return Ok(());
+        };
+        let (keys, changes) = (load.keys.clone(), core::mem::take(&mut load.changes));
+        self.copy = Some(State { keys, revision, upto: revision, confirmed: load.start });
+        self.task = Task::Idle;
+        self.restarts = 0;
+        self.apply(&changes, self.watch.revision().unwrap_or_default())
+    }
+
+    /// Applies the changes up to `upto`, which must begin at or before the copy's position.
+    fn apply(&mut self, changes: &[Changed], upto: Revision) -> Result<(), MirrorEnd> {
+        let Some(copy) = &mut self.copy else { return Ok(()) };
+        for changed in changes.iter().filter(|changed| changed.revision > copy.upto) {
+            copy.keys.set(&changed.key, changed.value.as_deref(), changed.revision);
+            copy.revision = changed.revision;
+        }
+        copy.upto = copy.upto.max(upto);
+        if copy.keys.bytes() > self.max_bytes { Err(MirrorEnd::TooLarge) } else { Ok(()) }
+    }
+
+    /// Ends a catch-up that has reached its revision, whichever call has brought the changes.
+    fn end_confirmation(&mut self) {
+        if let Task::CatchUp(start, revision) = self.task
+            && let Some(copy) = &mut self.copy
+            && copy.upto >= revision
+        {
+            copy.confirmed = start;
+            self.task = Task::Idle;
+            self.reading = Slot::default();
+        }
+    }
+
+    /// Begins a new watch and a new scan. The old copy stays until they are complete.
+    fn reload(&mut self, now: Instant) -> Result<(), MirrorEnd> {
+        // Each load reads the whole range, so repeated ones back off.
+        let pause = (RETRY_PAUSE * ((1 << self.restarts.min(8)) - 1)).min(INTERVAL_MAX);
+        self.restarts = self.restarts.saturating_add(1);
+        if self.copy.is_none() && self.restarts > FIRST_LOAD_RESTARTS_MAX {
+            return Err(MirrorEnd::Failed(Failure::Interrupted));
+        }
+        self.close_load();
+        self.task = Task::Load(Load::new(&self.from, self.to.as_ref()));
+        self.watch = WatchReader::new(self.from.clone(), self.to.clone(), None);
+        self.watching = Slot { call: None, pause: Some(now + pause) };
+        self.reading = Slot::default();
+        Ok(())
+    }
+
+    fn close_load(&mut self) {
+        if let Task::Load(load) = &mut self.task {
+            self.closes.extend(load.scan.close());
+        }
+    }
+
+    /// Releases the snapshot that an abandoned call has opened.
+    fn close_page(&mut self, reply: &Reply) {
+        if let &Reply::Page { cursor: Some(cursor), .. } = reply {
+            self.closes.push_back(Action::ScanClose { cursor });
+        }
+    }
+}
+
+impl Load {
+    fn new(from: &Bytes, to: Option<&Bytes>) -> Self {
+        let (from, to, consistency) = (from.clone(), to.cloned(), Consistency::Linearizable);
+        Self {
+            scan: ScanReader::new(from, to, false, None, consistency, PAGE_KEYS),
+            start: Start::default(),
+            keys: Keys::default(),
+            changes: Vec::new(),
+            changes_bytes: 0,
+        }
+    }
+}
+
+impl Slot {
+    /// Whether a call may begin. Forgets a pause that has ended.
+    fn is_free(&mut self, now: Instant) -> bool {
+        self.pause.take_if(|end| *end <= now);
+        self.call.is_none() && self.pause.is_none()
+    }
+
+    /// Ends the call with this id, if it is in flight. Returns the position at its start.
+    fn finish(&mut self, id: u64) -> Option<Revision> {
+        self.call.take_if(|(call, _)| *call == id).map(|(_, after)| after)
+    }
+}
+
+const MALFORMED: MirrorEnd = MirrorEnd::Failed(Failure::Malformed);
+const INTERVAL_MAX: Duration = Duration::from_secs(5);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+const FIRST_LOAD_RESTARTS_MAX: u32 = 3;
+const PAGE_KEYS: u64 = 4096;
+
+#[cfg(test)]
+mod tests;
