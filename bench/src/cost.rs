@@ -5,7 +5,7 @@
 //!
 //! Not measured: system calls, TLS, the LSM store, thread switches and cache misses. The counts
 //! include the scheduler and the network of the simulation, and the members' idle work meanwhile.
-//! The exception is `get-from-table`, which measures only the LSM store.
+//! The exceptions are `get-from-table` and the rows of mirrors, which need no cluster.
 
 use std::fs;
 use std::path::Path;
@@ -79,7 +79,8 @@ pub(crate) fn run(
              has two puts, usually in two shards. A job is added, run and completed. Four \
              rows run and complete a job with a result: as a child, and while callers wait \
              for other jobs. `get-from-table` is only the lookup in a cached block of a store on \
-             disk, which a real member adds to `get`.",
+             disk, which a real member adds to `get`. The rows of mirrors are only the change \
+             of the copy, while an iteration is open.",
         )],
         tables: vec![table],
         notes: Vec::new(),

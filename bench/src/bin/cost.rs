@@ -16,9 +16,13 @@ use libring::diagnostics::Role;
 use libring::simulation::{Sim, Simulation};
 use libring::{
     Data, Error, HandlerError, Incoming, Job, JobError, JobOptions, Node, Options, Queue,
-    QueueSettings, Request, WorkerOptions,
+    QueueSettings, Request, Revision, WorkerOptions,
 };
+use ring_core::call::Reply;
+use ring_core::reader::MirrorReader;
+use ring_core::shard::command::{Changed, Page};
 use ring_core::store::{Store, View, WriteBatch};
+use ring_core::time::Instant;
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -58,7 +62,7 @@ type Problem = Box<dyn std::error::Error>;
 
 fn main() {
     let is_check = std::env::args().nth(1).as_deref() == Some("--check");
-    if !is_check && let Err(error) = count_table_gets() {
+    if !is_check && let Err(error) = count_table_gets().and_then(|()| count_mirrors()) {
         eprintln!("cost: {error}");
         exit(1)
     }
@@ -74,7 +78,6 @@ fn main() {
 }
 
 /// Measures the lookup of a key in the tables of a store on disk, which simulated hosts lack.
-#[expect(clippy::print_stdout, reason = "the result of a benchmark is what it prints")]
 fn count_table_gets() -> Result<(), Problem> {
     let dir = tempfile::tempdir()?;
     let keys: Vec<Bytes> = (0..CALLS).map(|number| format!("{number:020}").into()).collect();
@@ -92,13 +95,50 @@ fn count_table_gets() -> Result<(), Problem> {
         Ok(())
     };
     read_all()?;
+    count_alone("get-from-table", read_all)
+}
+
+/// Measures a change of a small and of a large mirror, while an iteration holds the previous state.
+fn count_mirrors() -> Result<(), Problem> {
+    let key = |number: u32| Bytes::from(format!("{number:020}"));
+    let now = Instant::default();
+    for keys in [1_000, 1_000_000] {
+        let mut reader = MirrorReader::new(Bytes::new(), None, u64::MAX, None);
+        let answer = |reader: &mut MirrorReader, reply| -> Result<(), Problem> {
+            let call = reader.poll(now).ok_or("the mirror makes no call")?;
+            Ok(reader.on_reply(now, call.id, reply).map_err(|end| format!("{end:?}"))?)
+        };
+        let opened = Reply::Changes { changes: Vec::new(), upto: Revision(0) };
+        answer(&mut reader, opened.clone())?;
+        let watch = reader.poll(now).ok_or("the mirror does not watch")?;
+        let items = (0..keys).map(|number| (key(number), VALUE, Revision(0))).collect();
+        let page = Page { items, more: false, revision: Revision(0) };
+        answer(&mut reader, Reply::Page { page, cursor: None, age: None })?;
+        reader.on_reply(now, watch.id, opened).map_err(|end| format!("{end:?}"))?;
+
+        count_alone(&format!("change-in-mirror-of-{keys}"), || {
+            for number in 1..=CALLS {
+                let _iteration = reader.copy();
+                let (revision, key) = (Revision(number.into()), key(number * 7919 % keys));
+                let changes = vec![Changed { revision, key, value: Some(VALUE) }];
+                answer(&mut reader, Reply::Changes { changes, upto: revision })?;
+            }
+            Ok(())
+        })?;
+    }
+    Ok(())
+}
+
+/// Measures `CALLS` calls that need no cluster.
+#[expect(clippy::print_stdout, reason = "the result of a benchmark is what it prints")]
+fn count_alone(name: &str, work: impl FnOnce() -> Result<(), Problem>) -> Result<(), Problem> {
     callgrind_mark();
     let region = Region::new(ALLOCATOR);
-    read_all()?;
+    work()?;
     let used = region.change();
     callgrind_mark();
     let allocations = used.allocations + used.reallocations;
-    println!("get-from-table {CALLS} {allocations} {} 0 0", used.bytes_allocated);
+    println!("{name} {CALLS} {allocations} {} 0 0", used.bytes_allocated);
     Ok(())
 }
 

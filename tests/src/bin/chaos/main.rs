@@ -2,6 +2,7 @@
 //! suite.
 //!
 //! - `chaos SEEDS` runs the Rust API.
+//! - `chaos mirrors SEEDS` runs its mirrors.
 //! - `chaos judge` checks the journal of one run, which it reads as JSON from standard input. The
 //!   suites of the Python and Node.js packages call this.
 //!
@@ -10,12 +11,14 @@
 //! | `journal` | what the programs of a run have seen |
 //! | `checker` | the checks of a journal |
 //! | `scenario`, `workloads` | the phases of a run, and the Rust programs |
+//! | `mirrors` | the run of mirrors, and its checks |
 //! | `steady` | the checks of a worker's attempts and slots, in a phase without faults |
 
 #![expect(clippy::unwrap_used, reason = "a panic fails the run")]
 
 mod checker;
 mod journal;
+mod mirrors;
 mod scenario;
 mod steady;
 mod workloads;
@@ -26,16 +29,16 @@ use std::time::Duration;
 use libring::simulation::Simulation;
 
 fn main() -> ExitCode {
-    let argument = std::env::args().nth(1).unwrap_or_default();
-    let result = match (argument.as_str(), argument.parse()) {
+    let first = std::env::args().nth(1).unwrap_or_default();
+    let seeds = std::env::args().next_back().unwrap_or_default().parse();
+    let simulation = |seeds| Simulation::new().seeds(seeds).tick(Duration::from_millis(10));
+    let result = match (first.as_str(), seeds) {
         ("judge", _) => serde_json::from_reader(std::io::stdin().lock())
             .map_err(|error| error.to_string())
             .and_then(|entries: Vec<journal::Entry>| checker::check(&entries)),
-        (_, Ok(seeds)) => {
-            let simulation = Simulation::new().seeds(seeds).tick(Duration::from_millis(10));
-            simulation.try_run(scenario::run).map_err(|error| error.report)
-        }
-        _ => Err(String::from("usage: chaos SEEDS | chaos judge < JOURNAL")),
+        ("mirrors", Ok(seeds)) => simulation(seeds).try_run(mirrors::run).map_err(|it| it.report),
+        (_, Ok(seeds)) => simulation(seeds).try_run(scenario::run).map_err(|it| it.report),
+        _ => Err(String::from("usage: chaos [mirrors] SEEDS | chaos judge < JOURNAL")),
     };
     result
         .inspect_err(|problem| eprintln!("{problem}"))

@@ -93,7 +93,7 @@ async fn program(host: &'static str, journal: Journal, control: Rc<Control>) {
     }
 }
 
-fn options(host: &str) -> Options {
+pub(crate) fn options(host: &str) -> Options {
     let address = |member| format!("{member}:7000");
     let options = Options { name: host.into(), deadline: seconds(5), ..Options::default() };
     if CLIENTS.contains(&host) {
@@ -174,5 +174,5 @@ pub(crate) const fn seconds(count: u64) -> Duration {
     Duration::from_secs(count)
 }
 
-const MEMBERS: [&str; 3] = ["m1", "m2", "m3"];
-const CLIENTS: [&str; 2] = ["a", "b"];
+pub(crate) const MEMBERS: [&str; 3] = ["m1", "m2", "m3"];
+pub(crate) const CLIENTS: [&str; 2] = ["a", "b"];
