@@ -47,7 +47,8 @@ pub(super) struct Watches {
     open: BTreeMap<ReadId, (Watch, Peer)>,
     /// The open queries that wait for a change.
     waiting: BTreeMap<ReadId, Read>,
-    /// The scans that have a position, oldest first, each with the query of its first page.
+    /// The scans that have a position, each with the query of its first page. The one that has been
+    /// idle longest is first.
     scans: VecDeque<(CursorId, ReadId, Watch)>,
     /// The group's revision, up to which the backlogs are filled.
     revision: Revision,
@@ -117,7 +118,7 @@ impl Watches {
         let (freed, answer) = (range.prune(), range.page(watch, after, now, memory));
         self.bytes -= freed;
         self.sweep.newest = self.sweep.newest.max(read);
-        if is_added {
+        if is_added && watch.limit != CATCH_UP_LIMIT {
             self.sweep.added_bytes += RANGE_BYTES + watch.from.len() * 2;
         }
         answer
@@ -171,15 +172,20 @@ impl Watches {
         self.scans.push_back((scan.cursor, read, watch));
     }
 
+    /// Keeps finished scans from evicting one that is still being read.
+    pub(super) fn on_page(&mut self, cursor: CursorId) {
+        let scan = self.take_scan(cursor);
+        self.scans.extend(scan);
+    }
+
     /// Removes the position of a scan, if it has one.
     pub(super) fn release(&mut self, cursor: CursorId) {
-        let place = self.scans.iter().position(|(scan, ..)| *scan == cursor);
-        if let Some((_, read, watch)) = place.and_then(|place| self.scans.remove(place)) {
+        if let Some((_, read, watch)) = self.take_scan(cursor) {
             self.remove_position(read, &watch);
         }
     }
 
-    /// Removes the position of the oldest scan. Returns whether there was one.
+    /// Removes the position of the scan that has been idle longest. Returns whether there was one.
     pub(super) fn release_oldest(&mut self) -> bool {
         let oldest = self.scans.pop_front();
         oldest.map(|(_, read, watch)| self.remove_position(read, &watch)).is_some()
@@ -285,6 +291,10 @@ impl Watches {
         }
         range.backlog.append(&mut later);
         self.bytes += bytes;
+    }
+
+    fn take_scan(&mut self, cursor: CursorId) -> Option<(CursorId, ReadId, Watch)> {
+        self.scans.remove(self.scans.iter().position(|(scan, ..)| *scan == cursor)?)
     }
 
     /// Removes one position, and its range if that has no other.

@@ -161,6 +161,8 @@ impl<S: Store> Worker<S> {
             && progress.has_further_steps()
         {
             self.watches.entry(read.group).or_default().retain_for(read.id, scan, state);
+        } else if let Query::ScanNext { cursor, .. } = read.query {
+            self.watches.entry(read.group).and_modify(|watches| watches.on_page(cursor));
         } else if let Query::ScanClose { cursor } = read.query {
             self.watches.entry(read.group).and_modify(|watches| watches.release(cursor));
         }

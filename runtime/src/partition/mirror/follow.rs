@@ -1,12 +1,14 @@
 //! The task that keeps a mirror current. It runs on the node's own threads, so an application that
 //! blocks its executor still has a current mirror.
 
+use std::convert::Infallible;
 use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use ring_core::call::Failure;
+use ring_core::call::{Action, Failure, Reply};
+use ring_core::error::Refused;
 use ring_core::reader::{MirrorCall, MirrorCopy, MirrorEnd, MirrorReader};
 use tokio::sync::{Notify, mpsc};
 
@@ -15,6 +17,7 @@ use crate::error::mirror::MirrorError;
 use crate::partition::Partition;
 use crate::shared::Shared;
 use crate::shared::calls::{Answer, Origin};
+use crate::shared::events::Phase;
 use crate::sys::locks::RwLock;
 use crate::sys::time;
 
@@ -127,20 +130,27 @@ impl Follower {
     }
 
     async fn run(self, mut reader: MirrorReader) {
-        let Err(error) = self.follow(&mut reader).await;
+        // It holds one result for each call in flight.
+        let (sender, mut results) = mpsc::unbounded_channel();
+        let Err(error) = self.follow(&mut reader, sender, &mut results).await;
         self.published.end(error);
-        for action in reader.close() {
-            // Best effort: if the call fails, the snapshot expires after its idle timeout.
-            drop(self.shared.calls.call(&self.partition, action, self.deadline));
+
+        // Best effort: if a call fails, the snapshot expires after its idle timeout.
+        let close = |action| drop(self.shared.calls.call(&self.partition, action, self.deadline));
+        reader.close().for_each(close);
+        while let Some((_, answer)) = results.recv().await {
+            if let Ok(Reply::Page { cursor: Some(cursor), .. }) = answer {
+                close(Action::ScanClose { cursor });
+            }
         }
     }
 
     async fn follow(
         &self,
         reader: &mut MirrorReader,
-    ) -> Result<std::convert::Infallible, MirrorError> {
-        // It holds one result for each call in flight.
-        let (sender, mut results) = mpsc::unbounded_channel();
+        sender: mpsc::UnboundedSender<(u64, Answer)>,
+        results: &mut mpsc::UnboundedReceiver<(u64, Answer)>,
+    ) -> Result<Infallible, MirrorError> {
         loop {
             self.published.inspect(|_| Some(()))?;
             let now = self.shared.clock.instant();
@@ -189,7 +199,7 @@ impl Follower {
         let handled = match answer {
             Ok(reply) => reader.on_reply(now, id, reply),
             Err(Error::Failed(Failure::Interrupted)) => reader.on_failure(now, id),
-            Err(Error::Failed(Failure::Closed { .. })) => return Err(MirrorError::Closed),
+            Err(Error::Failed(Failure::Closed { .. })) => return Err(self.stopped()),
             Err(error) if error.is_transient() && self.shared.is_replaced() => {
                 return Err(MirrorError::Replaced);
             }
@@ -202,10 +212,18 @@ impl Follower {
             _ => MirrorError::Call(Failure::Malformed.into()),
         })
     }
+
+    /// The error for a node that has stopped.
+    fn stopped(&self) -> MirrorError {
+        match *self.shared.events.phase().borrow() {
+            Phase::Halted(_) => MirrorError::Call(Refused::Halted.into()),
+            Phase::Opening { .. } | Phase::Up | Phase::Closed => MirrorError::Closed,
+        }
+    }
 }
 
 impl Drop for Follower {
     fn drop(&mut self) {
-        self.published.end(MirrorError::Closed);
+        self.published.end(self.stopped());
     }
 }
