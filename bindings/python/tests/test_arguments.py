@@ -122,3 +122,15 @@ async def test_errors_of_a_closed_node_name_the_call_and_its_subject() -> None:
     for text, call in calls.items():
         with pytest.raises(libring.RingClosed, match=f"^{text}: the node is closed"):
             await call
+
+
+@pytest.mark.parametrize("kind", [bytearray, memoryview])
+async def test_every_kind_of_bytes_works_as_a_key_a_value_and_a_bound(kind: Any) -> None:
+    async with one() as node:
+        partition = node.partition("p")
+        await partition.put(kind(b"a"), kind(b"1"), ttl=600)
+        revision = await partition.batch([(kind(b"b"), kind(b"2"))])
+        assert await partition.increment(kind(b"a")) == 2
+        assert await partition.get_many([kind(b"b")]) == [(b"2", revision)]
+        assert [item.key async for item in partition.scan(end=kind(b"b"))] == [b"a"]
+        assert libring.slot(kind(b"a")) == libring.slot("a")

@@ -36,7 +36,7 @@ _BYTES: Final = ffi.typeof("uint8_t[]")
 
 
 def to_view(value: Data, name: str) -> Any:
-    """Converts a value to a buffer for C. A `bytes` object is not copied."""
+    """Converts a value to `bytes`, which cffi passes to C. A `bytes` object is not copied."""
     if type(value) is bytes:
         return value
     if isinstance(value, str):
@@ -45,14 +45,12 @@ def to_view(value: Data, name: str) -> Any:
         except UnicodeEncodeError as error:
             raise ValueError(f"{name}: this text cannot be written as UTF-8") from error
     if isinstance(value, (bytes, bytearray, memoryview)):
-        return ffi.from_buffer(value)
+        return bytes(value)
     raise TypeError(f"{name}: expected bytes or str, not {type(value).__name__}")
 
 
 def to_bytes(value: Data, name: str) -> bytes:
     """Returns an immutable copy, which the caller cannot change later."""
-    if isinstance(value, (bytes, bytearray, memoryview)):
-        return bytes(value)
     return bytes(to_view(value, name))
 
 
