@@ -7,4 +7,5 @@ mod grow;
 mod rollouts;
 mod sans_io;
 mod sans_io_host;
+mod state_machine;
 mod zones;
