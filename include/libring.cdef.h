@@ -66,6 +66,7 @@ typedef enum libring_int_option_t {
   LIBRING_EVERY_MS = 62,
   LIBRING_OVERLAP = 63,
   LIBRING_SKIP_TRANSIENT = 64,
+  LIBRING_MAX_STALENESS_MS = 65,
 } libring_int_option_t;
 typedef enum libring_bytes_option_t {
   LIBRING_PREFIX = 1001,
@@ -249,6 +250,7 @@ typedef struct libring_result_t {
   const struct libring_member_t *member;
   const struct libring_event_t *event;
   const char *outcome;
+  const ring_mirror_t *mirror;
 } libring_result_t;
 typedef void libring_callback_t(void *arg, struct libring_result_t *owned, const ring_error_t *end);
 #define LIBRING_END -1000
@@ -307,6 +309,21 @@ ring_status_t libring_job_set_result(const struct libring_job_t *job,
                                      ring_bytes_t result,
                                      ring_error_t *err);
 bool libring_request_cancelled(const struct libring_request_t *request);
+ring_status_t libring_mirror_get(const ring_mirror_t *mirror,
+                                 ring_bytes_t key,
+                                 struct libring_result_t **out,
+                                 ring_error_t *err);
+ring_status_t libring_mirror_scan(const ring_mirror_t *mirror,
+                                  ring_bytes_t from,
+                                  ring_bytes_t to,
+                                  uint32_t flags,
+                                  uint64_t limit,
+                                  struct libring_result_t **out,
+                                  ring_error_t *err);
+int64_t libring_mirror_size(const ring_mirror_t *mirror, ring_error_t *err);
+int64_t libring_mirror_revision(const ring_mirror_t *mirror, ring_error_t *err);
+int64_t libring_mirror_staleness_ms(const ring_mirror_t *mirror, ring_error_t *err);
+void libring_mirror_close(const ring_mirror_t *mirror);
 ring_status_t libring_core_submit(ring_core_t *core,
                                   uint64_t now_ns,
                                   struct libring_op_t *owned,
@@ -364,6 +381,9 @@ struct libring_op_t *libring_op_expect_value(const char *partition,
 struct libring_op_t *libring_op_expect_range(const char *partition,
                                              uint32_t count,
                                              uint64_t revision);
+struct libring_op_t *libring_op_mirror(const char *partition);
+struct libring_op_t *libring_op_mirror_refresh(const ring_mirror_t *mirror);
+struct libring_op_t *libring_op_mirror_changed(const ring_mirror_t *mirror);
 struct libring_op_t *libring_op_lock(const char *name);
 struct libring_op_t *libring_op_lock_shared(const char *name);
 struct libring_op_t *libring_op_acquire(const char *name);

@@ -82,7 +82,7 @@ typedef enum libring_int_option_t {
    */
   LIBRING_REVERSE = 9,
   /**
-   * Watches the changes after this revision.
+   * Watches, or waits for, the changes after this revision.
    */
   LIBRING_AFTER_REVISION = 10,
   /**
@@ -154,7 +154,7 @@ typedef enum libring_int_option_t {
    */
   LIBRING_MAX_AGE_MS = 27,
   /**
-   * Removes the oldest records beyond this size.
+   * Removes the oldest records beyond this size. For a mirror: the size at which it ends.
    */
   LIBRING_MAX_BYTES = 28,
   /**
@@ -301,6 +301,10 @@ typedef enum libring_int_option_t {
    * A transient error, such as an outage, becomes RING_NOT_FOUND after 100 ms.
    */
   LIBRING_SKIP_TRANSIENT = 64,
+  /**
+   * The staleness beyond which the reads of a mirror fail, at least 1 s.
+   */
+  LIBRING_MAX_STALENESS_MS = 65,
 } libring_int_option_t;
 
 /**
@@ -1015,6 +1019,10 @@ typedef struct libring_result_t {
    * The outcome of a child: "pending", "completed", "dead", "cancelled" or "removed".
    */
   const char *outcome;
+  /**
+   * A mirror. Freeing the result closes it.
+   */
+  const ring_mirror_t *mirror;
 } libring_result_t;
 
 /**
@@ -1238,6 +1246,52 @@ ring_status_t libring_job_set_result(const struct libring_job_t *job,
  * Whether the caller of a request no longer waits. Does not block. True for NULL.
  */
 RING_API bool libring_request_cancelled(const struct libring_request_t *request);
+
+/**
+ * Reads a key of a mirror, or fails with RING_NOT_FOUND. The result has `value` and `revision`.
+ * `out` may be NULL. Like all reads of a mirror, it works on any thread and never waits for I/O.
+ */
+RING_API
+ring_status_t libring_mirror_get(const ring_mirror_t *mirror,
+                                 ring_bytes_t key,
+                                 struct libring_result_t **out,
+                                 ring_error_t *err);
+
+/**
+ * Copies the mirrored keys from `from` (inclusive) to `to` (exclusive; empty: no end) out of one
+ * state. `flags` may have RING_REVERSE, and RING_PREFIX, which makes `from` a prefix. A `limit` of
+ * 0 means all. The result has `revision`, and `items` with `key`, `value` and `revision`.
+ */
+RING_API
+ring_status_t libring_mirror_scan(const ring_mirror_t *mirror,
+                                  ring_bytes_t from,
+                                  ring_bytes_t to,
+                                  uint32_t flags,
+                                  uint64_t limit,
+                                  struct libring_result_t **out,
+                                  ring_error_t *err);
+
+/**
+ * Returns the number of a mirror's keys, or a negative status.
+ */
+RING_API int64_t libring_mirror_size(const ring_mirror_t *mirror, ring_error_t *err);
+
+/**
+ * Returns the revision of a mirror's state, or a negative status.
+ */
+RING_API int64_t libring_mirror_revision(const ring_mirror_t *mirror, ring_error_t *err);
+
+/**
+ * Returns a bound on staleness, or a negative status. The mirror has every write that was
+ * acknowledged longer ago.
+ */
+RING_API int64_t libring_mirror_staleness_ms(const ring_mirror_t *mirror, ring_error_t *err);
+
+/**
+ * Ends a mirror before its result is freed: waits and reads on other threads then fail with
+ * RING_CLOSED. Does not block. NULL is ignored.
+ */
+RING_API void libring_mirror_close(const ring_mirror_t *mirror);
 
 /**
  * Starts an operation on a sans-IO member. Its events arrive as RING_FX_EVENT with this `tag`, and
@@ -1465,6 +1519,28 @@ LIBRING_MUST_USE
 struct libring_op_t *libring_op_expect_range(const char *partition,
                                              uint32_t count,
                                              uint64_t revision);
+
+/**
+ * Loads a range of keys into memory, and keeps it current until the result is freed.
+ * Options: LIBRING_PREFIX, LIBRING_FROM, LIBRING_TO, LIBRING_MAX_BYTES,
+ * LIBRING_MAX_STALENESS_MS, LIBRING_TIMEOUT_MS.
+ * Result: mirror, revision.
+ */
+RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_mirror(const char *partition);
+
+/**
+ * Waits until the mirror has every write that was acknowledged before this call.
+ * Options: LIBRING_TIMEOUT_MS.
+ * Result: revision.
+ */
+RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_mirror_refresh(const ring_mirror_t *mirror);
+
+/**
+ * Waits for a state that is newer than the one that this call last reported, or than the load.
+ * Options: LIBRING_AFTER_REVISION, LIBRING_TIMEOUT_MS.
+ * Result: revision.
+ */
+RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_mirror_changed(const ring_mirror_t *mirror);
 
 /**
  * Acquires an exclusive lock, or fails with RING_TAKEN after the wait.

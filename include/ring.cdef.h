@@ -15,6 +15,12 @@
 #define RING_CAUSE_ROLLED_BACK 4
 #define RING_CAUSE_CANNOT_LISTEN 5
 #define RING_CAUSE_UNPROTECTED 6
+#define RING_CAUSE_MIRROR_TOO_LARGE 7
+#define RING_CAUSE_MIRROR_STALE 8
+#define RING_CAUSE_MIRROR_REPLACED 9
+#define RING_CAUSE_MIRROR_CLOSED 10
+#define RING_CAUSE_MIRROR_FORKED 11
+#define RING_CAUSE_MIRROR_OUT_OF_RANGE 12
 #define RING_ARG_FROM 1
 #define RING_ARG_TO 2
 #define RING_ARG_CONCURRENCY 3
@@ -328,6 +334,11 @@
 #define RING_PROGRESS_BYTES_MAX 1024
 #define RING_RESULT_BYTES_MAX 65536
 #define RING_UNLIMITED 9223372036854775807
+#define RING_OP_MIRROR_OPEN 97
+#define RING_OP_MIRROR_REFRESH 98
+#define RING_OP_MIRROR_CHANGED 99
+#define RING_ARG_MAX_BYTES 50
+#define RING_ARG_MAX_STALENESS 51
 #define RING_BACKUP_TAKE 1
 #define RING_BACKUP_CHECK 2
 #define RING_BACKUP_LIST 3
@@ -355,6 +366,8 @@
 #define RING_FAULT_CHAOS 11
 typedef struct ring_core_t ring_core_t;
 typedef struct ring_cq_t ring_cq_t;
+typedef struct ring_mirror_iter_t ring_mirror_iter_t;
+typedef struct ring_mirror_t ring_mirror_t;
 typedef struct ring_node_t ring_node_t;
 typedef struct ring_sim_t ring_sim_t;
 typedef struct ring_transport_t ring_transport_t;
@@ -556,6 +569,11 @@ typedef struct {
   size_t n_args;
 } ring_op_t;
 typedef struct {
+  ring_bytes_t key;
+  ring_bytes_t value;
+  uint64_t revision;
+} ring_mirror_item_t;
+typedef struct {
   uint32_t size;
   uint32_t kind;
   uint64_t tag;
@@ -743,6 +761,33 @@ ring_status_t ring_run_set_result(ring_node_t *n,
                                   ring_id_t run,
                                   ring_bytes_t result,
                                   ring_error_t *err);
+ring_status_t ring_mirror_new(ring_node_t *n, ring_mirror_t **out, ring_error_t *err);
+ring_id_t ring_mirror_id(const ring_mirror_t *m);
+int64_t ring_mirror_get(const ring_mirror_t *m,
+                        const void *key,
+                        size_t key_len,
+                        void *buf,
+                        size_t cap,
+                        uint64_t *revision,
+                        ring_error_t *err);
+int64_t ring_mirror_size(const ring_mirror_t *m, ring_error_t *err);
+int64_t ring_mirror_revision(const ring_mirror_t *m, ring_error_t *err);
+int64_t ring_mirror_staleness(const ring_mirror_t *m, ring_error_t *err);
+ring_status_t ring_mirror_scan(const ring_mirror_t *m,
+                               ring_bytes_t from,
+                               ring_bytes_t to,
+                               uint32_t flags,
+                               uint64_t limit,
+                               ring_mirror_iter_t **out,
+                               ring_error_t *err);
+int64_t ring_mirror_iter_next(ring_mirror_iter_t *it,
+                              ring_mirror_item_t *out,
+                              uint32_t max,
+                              ring_error_t *err);
+uint64_t ring_mirror_iter_revision(const ring_mirror_iter_t *it);
+void ring_mirror_iter_free(ring_mirror_iter_t *it);
+void ring_mirror_close(const ring_mirror_t *m);
+void ring_mirror_free(ring_mirror_t *m);
 ring_status_t ring_backup_start(ring_node_t *n,
                                 ring_cq_t *cq,
                                 const ring_backup_t *job,

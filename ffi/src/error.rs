@@ -5,8 +5,8 @@ use std::borrow::Cow;
 use libring::errors::FinalizeError;
 use libring::raw::{OpenCause, OpenFailure};
 use libring::{
-    ConfigError, Error, Failure, Halt, HandleError, KeyError, OpenError, Operation, Refusal,
-    Refused, RequestFailure, SemaphoreError, TopicError, TrackError, Unready,
+    ConfigError, Error, Failure, Halt, HandleError, KeyError, MirrorError, OpenError, Operation,
+    Refusal, Refused, RequestFailure, SemaphoreError, TopicError, TrackError, Unready,
 };
 
 use crate::header::status::{self, ring_status_t};
@@ -40,7 +40,7 @@ impl Fault {
 
     /// Prefixes the message with the name of the call and of the object that it acted on.
     pub(crate) fn of(self, operation: &Operation) -> Self {
-        Self::new(self.code, operation.message(&self.text))
+        Self { text: operation.message(&self.text).into(), ..self }
     }
 
     pub(crate) fn open_timed_out(reason: &str) -> Self {
@@ -176,6 +176,26 @@ impl From<Unready> for Fault {
             Unready::Stalled => status::RING_UNREADY_STALLED,
         };
         Self { detail, ..Self::new(status::RING_AGAIN, reason.to_string()) }
+    }
+}
+
+impl From<MirrorError> for Fault {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "`MirrorError` is not exhaustive")]
+    fn from(error: MirrorError) -> Self {
+        let (code, detail) = match &error {
+            MirrorError::TooLarge { .. } => {
+                (status::RING_TOO_LARGE, status::RING_CAUSE_MIRROR_TOO_LARGE)
+            }
+            MirrorError::Stale { .. } => (status::RING_TIMEOUT, status::RING_CAUSE_MIRROR_STALE),
+            MirrorError::Replaced => (status::RING_CLOSED, status::RING_CAUSE_MIRROR_REPLACED),
+            MirrorError::Forked => (status::RING_FORKED, status::RING_CAUSE_MIRROR_FORKED),
+            MirrorError::OutOfRange => {
+                (status::RING_INVALID, status::RING_CAUSE_MIRROR_OUT_OF_RANGE)
+            }
+            MirrorError::Call(error) => (code_of(error), 0),
+            _ => (status::RING_CLOSED, status::RING_CAUSE_MIRROR_CLOSED),
+        };
+        Self { detail, ..Self::new(code, error.to_string()) }
     }
 }
 

@@ -75,6 +75,7 @@ fn header() -> String {
         "header/topic",
         "header/work",
         "header/job",
+        "header/mirror",
         "header/backup",
     ];
     let exports = [
@@ -84,6 +85,7 @@ fn header() -> String {
         "export/cq",
         "export/node",
         "export/run",
+        "export/mirror",
         "export/backup",
         "header/transport",
         "export/transport",

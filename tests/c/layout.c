@@ -276,6 +276,11 @@ AT(ring_host_t, life, 16);
 AT(ring_host_t, is_running, 20);
 AT(ring_host_t, resumes_ns, 24);
 
+SIZE(ring_mirror_item_t, 40);
+AT(ring_mirror_item_t, key, 0);
+AT(ring_mirror_item_t, value, 16);
+AT(ring_mirror_item_t, revision, 32);
+
 SIZE(ring_input_t, 40);
 AT(ring_input_t, size, 0);
 AT(ring_input_t, kind, 4);

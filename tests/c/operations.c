@@ -632,6 +632,25 @@ static void counter(void) {
   must(succeed(on_key(RING_OP_TTL, "sold", "")) != UINT64_MAX, "the counter has a TTL");
 }
 
+/* A copy of a range in memory. Its reads are direct functions. */
+static void mirror(void) {
+  ring_mirror_t *fruit;
+  must(ring_mirror_new(node, &fruit, NULL) == RING_OK, "ring_mirror_new");
+  ring_op_t open = on_key(RING_OP_MIRROR_OPEN, NULL, NULL);
+  ring_op_t refresh = ring_op(RING_OP_MIRROR_REFRESH), changed = ring_op(RING_OP_MIRROR_CHANGED);
+  open.target = refresh.target = changed.target = ring_mirror_id(fruit);
+  release(call(open));
+
+  release(call(on_key(RING_OP_PUT, "lime", "green")));
+  release(call(refresh));
+  char value[16];
+  must(ring_mirror_get(fruit, "lime", 4, value, sizeof value, NULL, NULL) == 5, "get of a mirror");
+  ring_event_t done = call(changed);
+  must(done.status == RING_OK && done.a > 0, "a change of a mirror");
+  release(done);
+  ring_mirror_free(fruit);
+}
+
 static void many_keys(void) {
   ring_bytes_t keys[] = {ring_text("sold"), ring_text("stolen")};
   ring_op_t op = on_key(RING_OP_GET_MANY, "", "");
@@ -700,6 +719,7 @@ int main(void) {
   recurring_job();
   counter();
   many_keys();
+  mirror();
   replication();
   finalization();
   inspect(RING_OP_STATUS);

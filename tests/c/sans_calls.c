@@ -461,6 +461,7 @@ static void a_refusal_names_the_call_and_the_cause(void) {
   REFUSED(m0, libring_op_queue_work("mail", 1), RING_UNSUPPORTED, "mail");
   REFUSED(m0, libring_op_subscribe("words"), RING_UNSUPPORTED, "subscribe");
   REFUSED(m0, libring_op_metrics(), RING_UNSUPPORTED, "open a node");
+  REFUSED(m0, libring_op_mirror("flags"), RING_UNSUPPORTED, "mirrors");
   REFUSED(m0, with_int(get("a"), LIBRING_PERMITS, 1), RING_INVALID, "LIBRING_PERMITS");
   REFUSED(m0, NULL, RING_INVALID, "NULL");
   EXPLAINED(libring_core_submit(m0->core, now, libring_op_get("", ring_text("a")), 1, NULL, NULL),

@@ -43,6 +43,19 @@ static void await_open(world_t *world) {
   CHECK_STATUS(event.status, RING_OK);
 }
 
+static void start_client(world_t *world) {
+  ring_bytes_t member = ring_text("m1:7000");
+  ring_options_t options;
+  ring_options_init(&options, sizeof options);
+  options.flags = RING_CLIENT;
+  options.join = &member;
+  options.n_join = 1;
+  options.timeout_ns = 5 * SECONDS;
+  CHECK_STATUS(ring_sim_enter(world->sim, ring_text("client")), RING_OK);
+  CHECK_STATUS(ring_node_start(&options, world->cq, 0, &world->node, NULL), RING_OK);
+  world->loop = open_loop(world->node);
+}
+
 static world_t open_world(void) {
   world_t world = {.cq = new_queue()};
   ring_options_t options;
@@ -50,16 +63,7 @@ static world_t open_world(void) {
   options.shards = 2;
   CHECK_STATUS(ring_sim_open(1, &world.sim, NULL), RING_OK);
   CHECK_STATUS(ring_sim_cluster(world.sim, 3, &options), RING_OK);
-
-  ring_bytes_t member = ring_text("m1:7000");
-  ring_options_init(&options, sizeof options);
-  options.flags = RING_CLIENT;
-  options.join = &member;
-  options.n_join = 1;
-  options.timeout_ns = 5 * SECONDS;
-  CHECK_STATUS(ring_sim_enter(world.sim, ring_text("client")), RING_OK);
-  CHECK_STATUS(ring_node_start(&options, world.cq, 0, &world.node, NULL), RING_OK);
-  world.loop = open_loop(world.node);
+  start_client(&world);
   CHECK_STATUS(run(&world, get("early")), RING_CLOSED);
   await_open(&world);
   return world;
@@ -162,6 +166,91 @@ static void a_free_does_not_block_and_a_crash_ends_operations(void) {
   free_world(&world);
 }
 
+static libring_result_t *open_mirror(world_t *world, libring_op_t *op) {
+  outcome_t opened;
+  start(world->loop, op, &opened);
+  while (!opened.has_ended) advance(world);
+  CHECK_STATUS(opened.end.code, RING_OK);
+  return opened.last;
+}
+
+static void advance_by(world_t *world, int64_t time_ns) {
+  int64_t end_ns = world->now_ns + time_ns;
+  while (world->now_ns < end_ns) advance(world);
+}
+
+static void a_mirror_serves_through_an_outage_unless_it_has_a_bound(void) {
+  world_t world = open_world();
+  ring_error_t err;
+  ring_bytes_t key = ring_text("key");
+  CHECK_STATUS(run(&world, put("key", "")), RING_OK);
+  libring_result_t *plain = open_mirror(&world, libring_op_mirror("test"));
+  libring_result_t *bounded =
+      open_mirror(&world, with_int(libring_op_mirror("test"), LIBRING_MAX_STALENESS_MS, 3000));
+  outcome_t changed;
+  start(world.loop, libring_op_mirror_changed(plain->mirror), &changed);
+
+  inject(&world, RING_FAULT_CRASH, "m2");
+  inject(&world, RING_FAULT_CRASH, "m3");
+  advance_by(&world, 20 * SECONDS);
+  CHECK_STATUS(libring_mirror_get(plain->mirror, key, NULL, NULL), RING_OK);
+  CHECK_ERROR(libring_mirror_get(bounded->mirror, key, NULL, &err), err, RING_TIMEOUT, "staleness");
+  CHECK(err.detail == RING_CAUSE_MIRROR_STALE);
+  CHECK(libring_mirror_staleness_ms(bounded->mirror, NULL) >= 19000);
+  CHECK_STATUS(run(&world, libring_op_mirror_refresh(plain->mirror)), RING_TIMEOUT);
+  CHECK(!changed.has_ended);
+
+  inject(&world, RING_FAULT_RESTART, "m2");
+  CHECK_STATUS(run(&world, with_int(put("key", "new"), LIBRING_TIMEOUT_MS, 60000)), RING_OK);
+  CHECK_STATUS(finish(&world, &changed), RING_OK);
+  CHECK_STATUS(run(&world, libring_op_mirror_refresh(bounded->mirror)), RING_OK);
+  CHECK_STATUS(libring_mirror_get(bounded->mirror, key, NULL, NULL), RING_OK);
+
+  start(world.loop, libring_op_mirror_changed(plain->mirror), &changed);
+  inject(&world, RING_FAULT_CRASH, "client");
+  CHECK_STATUS(finish(&world, &changed), RING_CLOSED);
+  CHECK(changed.end.detail == RING_CAUSE_MIRROR_CLOSED);
+  libring_result_free(plain);
+  free_world(&world);
+  CHECK(libring_mirror_size(bounded->mirror, NULL) == RING_CLOSED);
+  libring_result_free(bounded);
+}
+
+/* Starts a new cluster of one at the address that the client knows. */
+static ring_node_t *start_member(world_t *world) {
+  ring_options_t options = memory_options();
+  options.flags |= RING_INSECURE;
+  options.listen = ring_text("m1:7000");
+  ring_node_t *member;
+  CHECK_STATUS(ring_sim_enter(world->sim, ring_text("m1")), RING_OK);
+  CHECK_STATUS(ring_node_start(&options, world->cq, 0, &member, NULL), RING_OK);
+  return member;
+}
+
+static void a_mirror_ends_with_its_cluster(void) {
+  world_t world = {.cq = new_queue()};
+  CHECK_STATUS(ring_sim_open(1, &world.sim, NULL), RING_OK);
+  ring_node_t *member = start_member(&world);
+  start_client(&world);
+  await_open(&world);
+  await_open(&world);
+  libring_result_t *opened = open_mirror(&world, libring_op_mirror("test"));
+  outcome_t changed;
+  start(world.loop, libring_op_mirror_changed(opened->mirror), &changed);
+
+  inject(&world, RING_FAULT_CRASH, "m1");
+  ring_node_free(member);
+  member = start_member(&world);
+  CHECK_STATUS(finish(&world, &changed), RING_CLOSED);
+  CHECK(changed.end.detail == RING_CAUSE_MIRROR_REPLACED);
+  ring_error_t err;
+  CHECK(libring_mirror_size(opened->mirror, &err) == RING_CLOSED);
+  CHECK(err.detail == RING_CAUSE_MIRROR_REPLACED);
+  libring_result_free(opened);
+  ring_node_free(member);
+  free_world(&world);
+}
+
 static ring_status_t never_runs(libring_txn_t *txn, void *arg) {
   (void)txn;
   (void)arg;
@@ -186,6 +275,8 @@ static void *run_all(void *arg) {
   CHECK(digest != 0 && digest == a_job_is_completed_without_one_member());
   forever_outlasts_an_outage_and_a_lease_does_not();
   a_free_does_not_block_and_a_crash_ends_operations();
+  a_mirror_serves_through_an_outage_unless_it_has_a_bound();
+  a_mirror_ends_with_its_cluster();
   a_blocking_function_fails_the_run();
   return arg;
 }

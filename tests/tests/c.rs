@@ -58,6 +58,7 @@ programs! {
     limits: [], valgrind: false;
     log: ["DIR", "ADDRESS"], valgrind: true;
     many: ["200"], valgrind: false;
+    mirror: [], valgrind: true;
     opening: ["DIR", "ADDRESS"], valgrind: true;
     panic: [], valgrind: true;
     queue: [], valgrind: false;
@@ -79,6 +80,7 @@ programs! {
     typed_job_results: [], valgrind: true;
     typed_jobs: [], valgrind: true;
     typed_loops: [], valgrind: true;
+    typed_mirrors: [], valgrind: true;
     typed_simulation: [], valgrind: true;
     typed_transactions: [], valgrind: true;
     waiting: [], valgrind: true;

@@ -112,10 +112,12 @@ fn the_table_of_calls_has_no_hole() {
         assert_eq!(spelled.len(), calls.len(), "{language} and Rust have different calls");
     }
     let place = root().join("docs/reference/calls.md");
-    if env::var_os("RING_WRITE_CALLS").is_some() {
-        fs::write(&place, &table).expect("the table can be written");
-    }
     let found = fs::read_to_string(&place).unwrap_or_default();
+    // The sections after the table are not generated.
+    table.extend(found.find("\n## ").map(|start| &found[start..]));
+    if env::var_os("RING_WRITE_CALLS").is_some() {
+        return fs::write(&place, &table).expect("the table can be written");
+    }
     let how = "run RING_WRITE_CALLS=1 cargo test --workspace --test processes conformance::";
     assert!(found == table, "docs/reference/calls.md does not match the drivers: {how}");
 }

@@ -7,6 +7,7 @@
 //! | `cq` | completion queues |
 //! | `node` | nodes and their operations |
 //! | `run` | the progress and the result of a running job |
+//! | `mirror` | the handle of a mirror, and its reads |
 //! | `backup` | backup, restore and recovery |
 //! | `transport` | connections that the host opens and accepts |
 //! | `sans_io` | a member whose I/O the host performs |
@@ -16,6 +17,7 @@ mod abi;
 mod backup;
 mod cq;
 mod limits;
+pub(crate) mod mirror;
 pub(crate) mod node;
 mod run;
 pub(crate) mod sans_io;

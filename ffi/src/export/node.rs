@@ -293,7 +293,7 @@ pub unsafe extern "C" fn ring_node_withdraw(
 /// (negative: no limit beyond each operation's deadline). Then streams are reset, all data is
 /// written, and RING_EV_CLOSED arrives in `cq` with `tag`; it is the node's last event in any
 /// queue. A closed member is down until it is opened again. It leaves the cluster only with
-/// `leave_on_close_ns`, a time that `timeout_ns` does not shorten.
+/// `leave_on_close_ns`, a time that `timeout_ns` does not shorten. Mirrors are closed at the start.
 /// Ownership: ring_node_free() is still required. Call it after RING_EV_CLOSED, or earlier to stop
 /// the node at once.
 /// Threads: any, but not in callbacks, and also during other calls on the node; does not block.

@@ -8,6 +8,7 @@ use super::args::{ring_arg_t, ring_op_info_t};
 use super::backup::ring_backup_t;
 use super::keys::ring_write_options_t;
 use super::limits::{ring_limit_info_t, ring_limit_t};
+use super::mirror::ring_mirror_item_t;
 use super::sans_io::{ring_core_options_t, ring_effect_t, ring_file_t, ring_input_t};
 use super::simulation::{ring_fault_t, ring_host_t, ring_sim_options_t};
 use super::topic::{ring_proc_options_t, ring_proc_t};
@@ -39,6 +40,7 @@ layout!(ring_proc_options_t, 24, max_pending: 0, reserved: 4, backoff_min_ns: 8,
 layout!(ring_proc_t, 80, flags: 0, max_reclaims: 4, reclaim_timeout_ns: 8, topic: 16, name: 32, offset: 48, dead_letter: 64);
 layout!(ring_backup_t, 144, size: 0, kind: 4, tag: 8, flags: 16, replication: 20, file: 24, data_dir: 40, name: 56, cluster: 72, partition: 88, source: 104, dirs: 120, n_dirs: 128, shards: 136, reserved: 140);
 layout!(ring_core_options_t, 232, size: 0, flags: 4, name: 8, cluster: 24, members: 40, n_members: 48, join: 56, n_join: 64, shards: 72, replication: 76, seed: 80, now_ns: 88, address: 96, gossip: 112, files: 128, n_files: 136, limits: 144, n_limits: 152, tags: 160, n_tags: 168, zone: 176, weight: 192, expect: 196, timeout_ns: 200, election_timeout_ns: 208, probe_interval_ns: 216, replace_after_ns: 224);
+layout!(ring_mirror_item_t, 40, key: 0, value: 16, revision: 32);
 layout!(ring_file_t, 24, number: 0, data: 8);
 layout!(ring_input_t, 40, size: 0, kind: 4, peer: 8, token: 16, data: 24);
 layout!(ring_effect_t, 104, size: 0, kind: 4, peer: 8, token: 16, data: 24, event: 40);

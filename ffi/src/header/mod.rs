@@ -11,6 +11,7 @@
 //! | `types` | options, operations and events |
 //! | `args` | tagged arguments, and the description of an operation |
 //! | `keys`, `topic`, `work`, `job`, `backup`, `limits`, `transport`, `sans_io` | their features |
+//! | `mirror` | mirrors |
 //! | `simulation` | faults, and the settings of a simulation |
 //! | `layout` | compile-time assertions of struct sizes and field offsets |
 
@@ -20,6 +21,7 @@ pub(crate) mod job;
 pub(crate) mod keys;
 mod layout;
 pub(crate) mod limits;
+pub(crate) mod mirror;
 pub(crate) mod sans_io;
 pub(crate) mod simulation;
 pub(crate) mod status;

@@ -67,7 +67,7 @@ pub const RING_RESET: ring_status_t = -20;
 /// (ring_core_t) does not support:
 ///
 /// - without RING_CORE_EXTENDED: requests, tracked keys, and ranges and tails of topics;
-/// - byte streams, subscriptions and metrics;
+/// - byte streams, subscriptions, mirrors and metrics;
 /// - operations of several steps: RING_OP_DELETE_RANGE, RING_OP_PARTITIONS, RING_OP_REPLAY,
 ///   RING_OP_PROC_APPLY, and RING_OP_TOPIC_DELETE with RING_FORCE;
 /// - listing procs, inspecting a proc without naming its topic, and waiting for procs;
@@ -123,7 +123,8 @@ pub const RING_WRONG_KIND: ring_status_t = -39;
 pub const RING_NOT_INTEGER: ring_status_t = -40;
 /// The sum does not fit in a signed 64-bit integer. Nothing happened.
 pub const RING_OVERFLOW: ring_status_t = -41;
-/// The requested values are too large for one response: get fewer keys.
+/// The requested values are too large for one response: get fewer keys. Or a mirror has outgrown
+/// its maximum size.
 pub const RING_TOO_LARGE: ring_status_t = -42;
 /// The sum of an increment is outside its bounds. Nothing happened.
 pub const RING_OUT_OF_BOUNDS: ring_status_t = -43;
@@ -167,3 +168,16 @@ pub const RING_CAUSE_ROLLED_BACK: u64 = 4;
 pub const RING_CAUSE_CANNOT_LISTEN: u64 = 5;
 /// An address beyond loopback needs a secret, keys or RING_INSECURE.
 pub const RING_CAUSE_UNPROTECTED: u64 = 6;
+/// With RING_TOO_LARGE: the mirror has outgrown RING_ARG_MAX_BYTES, and has ended.
+pub const RING_CAUSE_MIRROR_TOO_LARGE: u64 = 7;
+/// With RING_TIMEOUT: the mirror exceeds RING_ARG_MAX_STALENESS. It serves again once it reaches
+/// its shard.
+pub const RING_CAUSE_MIRROR_STALE: u64 = 8;
+/// With RING_CLOSED: the mirror has ended, because another cluster has replaced its cluster.
+pub const RING_CAUSE_MIRROR_REPLACED: u64 = 9;
+/// With RING_CLOSED: the mirror or its node was closed.
+pub const RING_CAUSE_MIRROR_CLOSED: u64 = 10;
+/// With RING_FORKED: the mirror belongs to the parent of this process.
+pub const RING_CAUSE_MIRROR_FORKED: u64 = 11;
+/// With RING_INVALID: the key is outside the mirrored range. The mirror still works.
+pub const RING_CAUSE_MIRROR_OUT_OF_RANGE: u64 = 12;

@@ -56,8 +56,9 @@ pub struct ring_error_t {
     pub size: u32,
     /// The code that the call returned.
     pub code: ring_status_t,
-    /// One of RING_UNREADY_* after ring_node_readiness() and ring_node_liveness(). A failed open
-    /// may have one of RING_CAUSE_*. The manual of libring.h lists its other uses. Otherwise 0.
+    /// One of RING_UNREADY_* after ring_node_readiness() and ring_node_liveness(). A failed open,
+    /// and a failed call on a mirror, may have one of RING_CAUSE_*. The manual of libring.h lists
+    /// its other uses. Otherwise 0.
     pub detail: u64,
     /// The cause, location and remedy: UTF-8, NUL-terminated, truncated to fit.
     pub text: [c_char; 240],
@@ -490,7 +491,7 @@ pub struct ring_op_t {
     /// less: no limit.
     pub timeout_ns: i64,
     /// RING_OP_STATUS, RING_OP_LEAVE, RING_TO_MEMBER: the member; 0 is this one. RING_OP_RESPOND:
-    /// the request.
+    /// the request. RING_OP_MIRROR_*: the mirror's ring_mirror_id().
     pub target: u64,
     /// RING_OP_CAS: the revision that the key must have; 0: it must not exist. RING_AFTER: the
     /// revision. RING_OP_RENEW, RING_OP_RELEASE: the token.
@@ -769,7 +770,8 @@ pub const RING_BY_HAND: u32 = 16;
 /// removed when this node is closed, or has been dead or cut off for 10 s.
 pub const RING_WHILE_UP: u32 = 32;
 
-/// RING_OP_SCAN, RING_OP_WATCH, RING_OP_DELETE_RANGE: the keys that begin with `key`.
+/// RING_OP_SCAN, RING_OP_WATCH, RING_OP_DELETE_RANGE, RING_OP_MIRROR_OPEN: the keys that begin with
+/// `key`.
 pub const RING_PREFIX: u16 = 1;
 /// RING_OP_SCAN: from the end of the range to its beginning.
 pub const RING_REVERSE: u16 = 2;
@@ -793,7 +795,7 @@ pub const RING_ONCE: u16 = 256;
 pub const RING_ERROR: u16 = 512;
 /// RING_OP_HANDLE: all routes without a handler of their own; `route` is empty.
 pub const RING_REST: u16 = 1024;
-/// RING_OP_WATCH: starts after revision `expect`.
+/// RING_OP_WATCH, RING_OP_MIRROR_CHANGED: starts after revision `expect`.
 pub const RING_AFTER: u16 = 2048;
 /// RING_OP_TRACK: also reports the owner's successor.
 pub const RING_NEXT: u16 = 4096;

@@ -35,8 +35,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use libring::simulation::embedding::{self, Task};
 use libring::{
-    Action, Error, Event as NodeEvent, Member, Node, Options, Refused, Reply, RequestId,
-    SemaphoreAction, TransactionAction,
+    Action, Error, Event as NodeEvent, Member, MirrorError, Node, Options, Refused, Reply,
+    RequestId, SemaphoreAction, TransactionAction,
 };
 use tokio::sync::Notify;
 use tracing::Dispatch;
@@ -48,6 +48,7 @@ use crate::error::{Fault, cause_of_refusal, code_of};
 use crate::header::status;
 use crate::header::types::{RING_EV_CLOSED, RING_EV_DONE};
 use crate::op::backup::Jobs;
+use crate::op::mirror::slot::Mirrors;
 use crate::op::pager::Pager;
 use crate::op::request::handler::Route;
 use crate::op::retried::is_retried;
@@ -73,6 +74,7 @@ pub(crate) struct Handle {
     changed: Notify,
     pub(crate) pending: PendingOps,
     pub(crate) jobs: Jobs,
+    pub(crate) mirrors: Mirrors,
     /// The receiver of the node's own events.
     audience: Option<Arc<Audience>>,
     /// The default timeout of operations.
@@ -157,6 +159,7 @@ impl Handle {
             changed: Notify::new(),
             pending: PendingOps::default(),
             jobs: Jobs::default(),
+            mirrors: Mirrors::default(),
             audience,
             deadline: options.deadline,
             requests_max: options.limits.requests,
@@ -183,7 +186,11 @@ impl Handle {
     /// Begins an operation.
     pub(crate) fn submit(self: &Arc<Self>, op: Op<'_>, target: Target) -> Result<u64, Fault> {
         let operation = op.operation();
-        let begun = self.begin_one().and_then(|()| {
+        let admitted = self.begin_one().map_err(|fault| match (&op.command, fault.code) {
+            (Command::Mirror(_), status::RING_CLOSED) => MirrorError::Closed.into(),
+            _ => fault,
+        });
+        let begun = admitted.and_then(|()| {
             self.begin(op, Sink { target, operation }).inspect_err(|_| self.end_one())
         });
         begun.map_err(|fault| fault.of(&operation))
@@ -192,6 +199,7 @@ impl Handle {
     /// Runs an operation to completion. Returns its event, and its failure if any.
     pub(crate) fn call(self: &Arc<Self>, op: Op<'_>) -> Result<(Event, Option<Fault>), Fault> {
         let (one, operation) = (Arc::new(OneEvent::default()), op.operation());
+        let has_cause = matches!(op.command, Command::Mirror(_));
         self.submit(op, Target::Call(Arc::clone(&one)))?;
         if self.is_simulated && !one.has_come() {
             return Err(would_block("ring_call()", "ring_submit()"));
@@ -209,7 +217,8 @@ impl Handle {
             }
             (code, text) => Some(Fault::new(code, String::from_utf8_lossy(text).into_owned())),
         };
-        Ok((event, fault))
+        let detail = if has_cause { event.b } else { 0 };
+        Ok((event, fault.map(|fault| Fault { detail, ..fault })))
     }
 
     /// Cancels an operation at its submitter's request.
@@ -417,6 +426,7 @@ impl Handle {
             }
             Command::Loop(work) => return self.begin_loop((tag, partition, timeout), work, sink),
             Command::Queue(op) => return self.begin_queue((tag, timeout), *op, sink),
+            Command::Mirror(op) => return self.begin_mirror((tag, partition, timeout), *op, sink),
             Command::Work(op) => return self.begin_work(tag, op, sink),
             Command::Hold(hold) => return self.begin_hold((tag, partition, timeout), *hold, sink),
             Command::Contended => return self.begin_contended((tag, timeout), sink),

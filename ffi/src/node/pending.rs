@@ -23,6 +23,7 @@ use super::event::failed;
 use crate::error::Fault;
 use crate::header::status;
 use crate::header::types::RING_EV_DONE;
+use crate::op::mirror::MirrorWait;
 use crate::op::pager::Pager;
 use crate::op::request::handler::{Route, Session};
 use crate::op::request::stream::Stream;
@@ -95,6 +96,7 @@ impl Ops {
             OpKind::Handle(_) | OpKind::Track(_) | OpKind::Loop(_) | OpKind::Work(_) => {
                 Some(&mut self.lasting)
             }
+            OpKind::Mirror(_) => Some(&mut self.lasting),
             OpKind::Respond => None, // bounded by the number of delivered requests
             OpKind::Hold(_) | OpKind::Claim(_) => None, // bounded by core's limit on calls
         }
@@ -129,6 +131,7 @@ pub(crate) enum OpKind {
     Track(#[expect(dead_code, reason = "it is only dropped")] oneshot::Sender<()>),
     /// Like `Track`, but the task writes to the cluster.
     Loop(#[expect(dead_code, reason = "it is only dropped")] oneshot::Sender<()>),
+    Mirror(MirrorWait),
 }
 
 /// The target of a cancellation.
@@ -218,6 +221,10 @@ impl PendingOps {
         Some(Arc::clone(worker))
     }
 
+    pub(crate) fn ops_of_mirror(&self, mirror: u64) -> Vec<u64> {
+        self.ops_that(|entry| matches!(&entry.op_kind, OpKind::Mirror(it) if it.slot.id == mirror))
+    }
+
     /// Adds events of an operation, unless the operation has ended: no event may follow its DONE.
     pub(crate) fn push_while_open(&self, id: u64, queue: &Queue, events: Vec<Event>) {
         let ops = lock(&self.ops);
@@ -289,7 +296,7 @@ impl Handle {
             OpKind::Respond => Found::Respond,
             OpKind::Hold(waiting) => Found::Hold(Arc::clone(waiting)),
             OpKind::Task { changes } => Found::Task { changes: *changes },
-            OpKind::Track(_) => Found::Track,
+            OpKind::Track(_) | OpKind::Mirror(_) => Found::Track,
             OpKind::Loop(_) => Found::Task { changes: true },
             OpKind::Claim(call) => Found::Claim(Arc::clone(call)),
         });
@@ -330,9 +337,10 @@ impl Handle {
     /// Cancels the operations that last until cancelled, because the node is closing.
     pub(crate) fn cancel_lasting(self: &Arc<Self>) {
         self.jobs.cancel_all();
+        self.mirrors.close();
         let lasts = |entry: &Entry| match entry.op_kind {
             OpKind::Handle(_) | OpKind::Track(_) | OpKind::Hold(_) | OpKind::Claim(_) => true,
-            OpKind::Loop(_) | OpKind::Work(_) => true,
+            OpKind::Loop(_) | OpKind::Work(_) | OpKind::Mirror(_) => true,
             OpKind::Request(..) | OpKind::Respond | OpKind::Task { .. } => false,
         };
         let pagers: Vec<u64> = lock(&self.pending.pagers).keys().copied().collect();
@@ -348,6 +356,7 @@ impl Handle {
     /// Ends all pending work, after the node has stopped.
     pub(crate) fn end_pending(&self) {
         self.jobs.stop();
+        self.mirrors.close();
         let sessions = std::mem::take(&mut *lock(&self.pending.sessions));
         let runs = std::mem::take(&mut *lock(&self.pending.runs));
         drop((sessions, runs)); // with no lock held
@@ -373,6 +382,7 @@ impl Handle {
                 | OpKind::Work(_)
                 | OpKind::Respond
                 | OpKind::Track(_)
+                | OpKind::Mirror(_)
                 | OpKind::Hold(_)
                 | OpKind::Claim(_) => cancelled(),
             };

@@ -9,6 +9,7 @@ use super::table::{Row, only_with};
 use crate::error::Fault;
 use crate::header::args::*;
 use crate::header::job::*;
+use crate::header::mirror::{RING_ARG_MAX_BYTES, RING_ARG_MAX_STALENESS};
 use crate::header::types::ring_op_t;
 use crate::sys::raw;
 
@@ -190,6 +191,8 @@ const KINDS: &[(u32, &str, Kind)] = kinds![
     RING_ARG_ERROR_TYPE: Bytes,
     RING_ARG_STACK: Bytes,
     RING_ARG_ELAPSED: Count,
+    RING_ARG_MAX_BYTES: Count,
+    RING_ARG_MAX_STALENESS: Count,
 ];
 /// A sanity bound. `ring_core` enforces a stricter limit on a run's output.
 const ARGS_MAX: usize = 1 << 24;

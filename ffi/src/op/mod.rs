@@ -8,6 +8,7 @@
 //! | `loops` | operations that repeat calls, such as the deletion of a range |
 //! | `retried` | calls that may take several attempts |
 //! | `scan`, `pager` | the pages of scans and watches; scans and watches in progress |
+//! | `mirror` | mirrors |
 //! | `semaphore` | semaphores, locks and elections |
 //! | `transaction` | the steps of a transaction, and its conflict |
 //! | `topic` | topics and procs |
@@ -25,6 +26,8 @@ pub(crate) mod job;
 pub(crate) mod keys;
 #[deny(unsafe_code)]
 pub(crate) mod loops;
+#[deny(unsafe_code)]
+pub(crate) mod mirror;
 mod options;
 #[deny(unsafe_code)]
 pub(crate) mod pager;
@@ -57,6 +60,7 @@ use serde_json::{Value, json};
 
 use self::args::Args;
 use self::loops::Loop;
+use self::mirror::MirrorOp;
 use self::request::handler::{HandlerSpec, Reply};
 use self::request::{OutgoingRequest, Parts, To};
 use self::scan::{PAGE_KEYS, Paging};
@@ -66,6 +70,7 @@ use self::topic::work::WorkOp;
 use crate::error::Fault;
 use crate::header::job::{RING_OP_JOB_ADD, RING_OP_JOB_STAGE_RESULT};
 use crate::header::keys::*;
+use crate::header::mirror::{RING_OP_MIRROR_CHANGED, RING_OP_MIRROR_OPEN};
 use crate::header::topic::{
     RING_OP_COMMIT, RING_OP_PROC_APPLY, RING_OP_PROC_SEEK, RING_OP_UNSCHEDULE,
     RING_OP_WAIT_FOR_PROCS,
@@ -118,6 +123,7 @@ pub(crate) enum Command {
         force: bool,
     },
     Pages(Paging),
+    Mirror(Box<MirrorOp>),
     /// A query that completes immediately.
     Query(LocalQuery),
     Request(Box<OutgoingRequest>),
@@ -148,6 +154,7 @@ impl Command {
         match self {
             Self::Pages(_) | Self::Request(_) | Self::Respond(_) => true,
             Self::Handle(_) | Self::Track(..) | Self::Hold(_) | Self::TopicTask(_) => true,
+            Self::Mirror(_) => true,
             Self::Loop(_) | Self::Finalize(_) => false,
             Self::Queue(op) => op.is_wait(),
             Self::Work(op) => matches!(op, WorkOp::Start(_)),
@@ -269,6 +276,7 @@ impl Op<'_> {
             }
             Command::Leave { member: None, .. } => Operation::new("leave of this member"),
             Command::Pages(pages) => Operation::of(self.partition, &pages.action()),
+            Command::Mirror(op) => op.operation(self.partition),
             Command::Query(LocalQuery::Owners { key, .. }) => Operation::on("owners of key", key),
             Command::Query(LocalQuery::SlotOwners { .. }) => Operation::new("owners of a slot"),
             Command::Query(LocalQuery::ClusterId) => Operation::new("id of the cluster"),
@@ -389,6 +397,10 @@ unsafe fn read_command(op: &ring_op_t, args: Args<'_>) -> Result<Command, Fault>
         }
         RING_OP_SCAN => {
             return scan(op, copy(op.key, "key")?, copy(op.value, "value")?, consistency);
+        }
+        RING_OP_MIRROR_OPEN..=RING_OP_MIRROR_CHANGED => {
+            let range = (copy(op.key, "key")?, copy(op.value, "value")?);
+            return MirrorOp::read(op, &args, range).map(Box::new).map(Command::Mirror);
         }
         RING_OP_STATUS => {
             return Ok(Command::Status(member(op.target)));

@@ -9,6 +9,7 @@ use crate::error::Fault;
 use crate::header::args::*;
 use crate::header::job::*;
 use crate::header::keys::*;
+use crate::header::mirror::*;
 use crate::header::topic::*;
 use crate::header::types::*;
 use crate::header::work::*;
@@ -353,6 +354,12 @@ const ROWS: &[Row] = &[
     row!(RING_OP_JOB_STAGE_RESULT, "result of a job", "", RING_RESULT_NUMBERS)
         .args(&[RING_ARG_ELAPSED]),
     row!(RING_OP_FINALIZE_UPGRADE, "finalization of the upgrade", "", RING_RESULT_NUMBERS),
+    row!(RING_OP_MIRROR_OPEN, "mirror", "of", RING_RESULT_NUMBERS)
+        .flags(RING_PREFIX)
+        .args(&[RING_ARG_MAX_BYTES, RING_ARG_MAX_STALENESS]),
+    row!(RING_OP_MIRROR_REFRESH, "refresh of a mirror", "", RING_RESULT_NUMBERS),
+    row!(RING_OP_MIRROR_CHANGED, "wait for a change of a mirror", "", RING_RESULT_NUMBERS)
+        .flags(RING_AFTER),
 ];
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ use super::operation::libring_op_t;
 use super::options::Kind;
 use super::types::{libring_job_t, libring_lease_t, libring_request_t};
 use crate::error::Fault;
+use crate::export::mirror::ring_mirror_t;
 use crate::header::types::ring_bytes_t;
 use crate::sys::{guard, raw};
 
@@ -50,6 +51,7 @@ c_types! {
     Lease(*const libring_lease_t) for Lease;
     Job(*const libring_job_t) for Job;
     Request(*const libring_request_t) for Request;
+    Mirror(*const ring_mirror_t) for Mirror;
     Keys(*const ring_bytes_t) for Keys;
     Ops(*const *mut libring_op_t) for Ops;
     Length(usize) for Length;
@@ -162,6 +164,7 @@ unsafe fn read(
             }
             Argument::Job(job) => op.answer(delivery(borrow(job, name)?.internal)?),
             Argument::Request(request) => op.answer(delivery(borrow(request, name)?.internal)?),
+            Argument::Mirror(mirror) => op.draft.op.target = borrow(mirror, name)?.slot.id,
             Argument::Keys(keys) => {
                 for &key in raw::array(keys, length, ELEMENTS_MAX, name)? {
                     op.draft.set_bytes(Place::List, view(key, name)?);

@@ -15,6 +15,7 @@ use super::packed::{Fields, Packed, Record};
 use super::types::*;
 use crate::error::Fault;
 use crate::header::job::*;
+use crate::header::mirror::{RING_OP_MIRROR_CHANGED, RING_OP_MIRROR_OPEN};
 use crate::header::status::*;
 use crate::header::topic::RING_EV_RECORD;
 use crate::header::types::*;
@@ -69,6 +70,7 @@ shapes! {
     ClusterId: "cluster_id",
     Response: "value, headers",
     Lease: "lease",
+    Mirror: "mirror, revision",
     Ids: "id, items (id)",
     Committed: "id, items (id), duplicate, cancelled, scheduled",
     Added: "id, items (id), duplicate",
@@ -101,6 +103,8 @@ pub(super) struct Decoder {
     lease_name: Vec<u8>,
     limit: u64,
     is_deduplicated: bool,
+    /// Whether a failure has its cause in `b`.
+    has_cause: bool,
     /// The indexes of the steps that require a lease.
     lease_steps: Vec<u64>,
     /// For each step of `ring.h`, the index of its part. A child has that of its parent.
@@ -122,6 +126,7 @@ impl Decoder {
             lease_name: lease_name.to_vec(),
             limit: op.draft.op.limit,
             is_deduplicated: op.has(DEDUPE_KEY),
+            has_cause: matches!(op.constructor.code, RING_OP_MIRROR_OPEN..=RING_OP_MIRROR_CHANGED),
             lease_steps: steps.map(|(index, _)| index).collect(),
             parts_by_step: parts.flat_map(|(at, part)| part.family().map(move |_| at)).collect(),
         }
@@ -148,6 +153,7 @@ impl Decoder {
             (code, text) => Fault::new(code, String::from_utf8_lossy(text).into_owned()),
         };
         let detail = match done.status {
+            _ if self.has_cause => done.b,
             RING_CONFLICT | RING_HANDLER_ERROR => a,
             RING_OUT_OF_BOUNDS | RING_NOT_INTEGER | RING_OVERFLOW => a,
             RING_COMPACTED => done.b,
@@ -183,7 +189,7 @@ impl Decoder {
                     }
                 });
             }
-            Shape::Revision => out.revision = a,
+            Shape::Revision | Shape::Mirror => out.revision = a,
             Shape::Deleted => {
                 out.revision = a;
                 out.changed = b != 0;
@@ -489,6 +495,6 @@ fn left_ms(nanos: u64) -> i64 {
 }
 
 /// Rounds up, so that data never seems fresher than it is.
-fn age_ms(nanos: u64) -> i64 {
+pub(super) fn age_ms(nanos: u64) -> i64 {
     left_ms(nanos.saturating_add(999_999))
 }

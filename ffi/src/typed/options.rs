@@ -63,6 +63,7 @@ pub(super) enum Kind {
     Lease,
     Job,
     Request,
+    Mirror,
     Keys,
     Ops,
     /// The length of the array before it.
@@ -150,7 +151,7 @@ settings! {
     LIMIT: Positive = 8;
     /// Reads from the end to the start.
     REVERSE: Switch = 9;
-    /// Watches the changes after this revision.
+    /// Watches, or waits for, the changes after this revision.
     AFTER_REVISION: Natural = 10;
     /// The first result has `started`, and a watch's `revision`.
     REPORT_START: Switch = 11;
@@ -186,7 +187,7 @@ settings! {
     WITH_SCHEDULED: Switch = 26;
     /// Removes the records of at least this age.
     MAX_AGE_MS: Time = 27;
-    /// Removes the oldest records beyond this size.
+    /// Removes the oldest records beyond this size. For a mirror: the size at which it ends.
     MAX_BYTES: Natural = 28;
     /// Removes the oldest records beyond this number.
     MAX_RECORDS: Natural = 29;
@@ -260,6 +261,8 @@ settings! {
     OVERLAP: Switch = 63;
     /// A transient error, such as an outage, becomes RING_NOT_FOUND after 100 ms.
     SKIP_TRANSIENT: Switch = 64;
+    /// The staleness beyond which the reads of a mirror fail, at least 1 s.
+    MAX_STALENESS_MS: Period = 65;
 }
 
 settings! {

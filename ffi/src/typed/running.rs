@@ -12,6 +12,7 @@ use super::operation::libring_op_t;
 use super::options::{HOLDER, OUTPUT_TOPIC};
 use super::types::libring_result_t;
 use crate::error::Fault;
+use crate::export::mirror::ring_mirror_t;
 use crate::header::status::*;
 use crate::header::topic::{RING_EV_LOG, RING_EV_RECORD};
 use crate::header::typed_status::LIBRING_END;
@@ -35,6 +36,8 @@ pub(super) struct Running {
     is_stopped: bool,
     /// The jobs that are completed if this transaction commits.
     completed: Vec<Arc<Delivery>>,
+    /// The mirror that is being loaded. It is closed with this struct, unless a result shares it.
+    mirror: Option<Arc<ring_mirror_t>>,
 }
 
 /// What an event means to the program. Some events mean nothing.
@@ -55,7 +58,7 @@ pub(super) fn call(
         return Err(op.invalid("it has many results: use libring_iter_open or a loop"));
     }
     let acquires = op.constructor.code == RING_OP_ACQUIRE;
-    if !needs_result && (acquires || matches!(shape, Shape::Claim | Shape::Name)) {
+    if !needs_result && (acquires || matches!(shape, Shape::Claim | Shape::Name | Shape::Mirror)) {
         return Err(op.invalid("out must not be NULL, or nothing could release what it returns"));
     }
     let slot = Arc::new(OneEvent::default());
@@ -75,14 +78,20 @@ impl Running {
         tag: u64,
         target: Target,
     ) -> Result<Self, Fault> {
-        Self::submit(Owner::Node(Arc::downgrade(handle)), op, |op| {
+        let mut mirror = None;
+        if op.constructor.shape == Shape::Mirror {
+            let empty = mirror.insert(Arc::new(ring_mirror_t::new(handle)?));
+            op.draft.op.target = empty.slot.id;
+        }
+        let running = Self::submit(Owner::Node(Arc::downgrade(handle)), op, |op| {
             check_holder(op, |holder| handle.node.valid_lease(holder).map(|(name, _)| name))?;
             if op.constructor.shape == Shape::Events {
                 op.check()?;
                 return node_event::follow(handle, tag, target);
             }
             handle.submit(Op { tag, ..op.parse()? }, target)
-        })
+        })?;
+        Ok(Self { mirror, ..running })
     }
 
     pub(super) fn start_sans_io(
@@ -132,6 +141,7 @@ impl Running {
             stop_within: op.draft.stop_within_ns.map(|it| Duration::from_nanos(it.unsigned_abs())),
             is_stopped: false,
             completed: deliveries,
+            mirror: None,
         })
     }
 
@@ -225,7 +235,12 @@ impl Running {
     fn decode(&self, event: &Event, delivery: Option<Delivery>) -> Box<OwnedResult> {
         OwnedResult::build(|arena| {
             let internal = delivery.map_or(ptr::null(), |it| arena.keep(Arc::new(it)));
-            self.decoder.result(event, internal.cast(), arena)
+            let mut result = self.decoder.result(event, internal.cast(), arena);
+            if let Some(mirror) = &self.mirror {
+                arena.keep(Arc::clone(mirror));
+                result.mirror = Arc::as_ptr(mirror);
+            }
+            result
         })
     }
 }

@@ -3,6 +3,8 @@
 
 use std::ffi::{c_char, c_void};
 
+use crate::export::mirror::ring_mirror_t;
+
 /// The value of a time or a limit that has no bound.
 pub const LIBRING_FOREVER: i64 = -1;
 
@@ -86,6 +88,8 @@ pub struct libring_result_t {
     pub event: *const libring_event_t,
     /// The outcome of a child: "pending", "completed", "dead", "cancelled" or "removed".
     pub outcome: *const c_char,
+    /// A mirror. Freeing the result closes it.
+    pub mirror: *const ring_mirror_t,
 }
 
 /// A header, or a tag of a member.

@@ -12,11 +12,12 @@ use tests::skip::skip;
 use super::{HEADER, Library, Place, VALGRIND, root};
 
 /// Each example, and its output.
-const EXAMPLES: [(&str, &str); 11] = [
+const EXAMPLES: [(&str, &str); 12] = [
     ("kv.c", "apple is red\npear is green\nplum is blue\n"),
     ("lock.c", "part 1, with token 1\npart 2, with token 1\nthe backup is recorded\n"),
     ("loop.c", "theme is dark\n"),
     ("members.c", "b has joined\na\nb\n"),
+    ("mirror.c", "search is on\n"),
     ("owned.cpp", "countess\n"),
     ("pipeline.c", "HELLO\nWORLD\n"),
     ("pool.c", "remind ada\nwelcome ada\n"),

@@ -203,6 +203,7 @@ impl Machine {
             Command::Loop(_) | Command::Contended => Err(unsupported("calls of several steps")),
             Command::Queue(_) => Err(unsupported("calls on queues other than adding jobs")),
             Command::Work(_) => Err(unsupported("worker loops")),
+            Command::Mirror(_) => Err(unsupported("mirrors")),
             Command::Metrics => Err(unsupported("metrics")),
             #[cfg(feature = "test-ops")]
             Command::Echo(_) | Command::PanicInCompletion => {

@@ -107,4 +107,5 @@ constructors! {
 pub(in crate::typed) const EXPIRY: &[Accepted] =
     &[TTL_MS.at(TtlNs), EXPIRES_AT_MS.at(AtMs), EPHEMERAL.at(WriteFlag(RING_WHILE_UP))];
 const KEEP: &[Accepted] = &[KEEP_TTL.at(WriteFlag(RING_KEEP_TTL))];
-const RANGE: &[Accepted] = &[PREFIX.at(Key).with(Flag(RING_PREFIX)), FROM.at(Key), TO.at(Value)];
+pub(super) const RANGE: &[Accepted] =
+    &[PREFIX.at(Key).with(Flag(RING_PREFIX)), FROM.at(Key), TO.at(Value)];

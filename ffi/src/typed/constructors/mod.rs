@@ -4,6 +4,7 @@
 //! | module | constructors for |
 //! |---|---|
 //! | `keys` | partitions and transactions |
+//! | `mirrors` | mirrors |
 //! | `leases` | semaphores, locks and elections |
 //! | `cluster` | membership, the ring and requests |
 //! | `topics` | topics and procs |
@@ -56,6 +57,7 @@ macro_rules! constructors {
 pub(super) mod cluster;
 pub(super) mod keys;
 pub(super) mod leases;
+pub(super) mod mirrors;
 pub(super) mod queues;
 pub(super) mod topics;
 

@@ -6,12 +6,14 @@
 //! | `values` | options, results, leases, jobs and requests |
 //! | `blocking` | calls, iterators and transactions |
 //! | `event_loop` | loops |
+//! | `mirror` | the reads of a mirror |
 //! | `sans_io` | a sans-IO member |
 
 #![expect(unsafe_code, reason = "dereferences C pointers")]
 
 mod blocking;
 mod event_loop;
+mod mirror;
 mod node;
 mod sans_io;
 mod values;

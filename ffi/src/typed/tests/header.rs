@@ -169,7 +169,7 @@ fn list(elements: impl Iterator<Item = String>) -> String {
 /// The groups of options that the manual names, because many constructors have them.
 const OPTION_GROUPS: [(&str, &[Accepted]); 2] =
     [("expiry", EXPIRY), ("proc options", PROC_OPTIONS)];
-const MODULES: [&str; 11] = [
+const MODULES: [&str; 12] = [
     "header/typed_status",
     "typed/types",
     "typed/operation",
@@ -180,6 +180,7 @@ const MODULES: [&str; 11] = [
     "typed/export/blocking",
     "typed/export/event_loop",
     "typed/export/values",
+    "typed/export/mirror",
     "typed/export/sans_io",
 ];
 const MANUAL: &str = "docs/reference/c.md";

@@ -11,11 +11,12 @@ mod completeness;
 mod generate;
 mod header;
 
-use super::constructors::{Constructor, cluster, keys, leases, queues, topics};
+use super::constructors::{Constructor, cluster, keys, leases, mirrors, queues, topics};
 
 /// The constructors, by the headings of the manual.
-const GROUPS: [(&str, &[&Constructor]); 5] = [
+const GROUPS: [(&str, &[&Constructor]); 6] = [
     ("Keys and transactions", keys::ROWS),
+    ("Mirrored ranges", mirrors::ROWS),
     ("Leases", leases::ROWS),
     ("The cluster and requests", cluster::ROWS),
     ("Topics and procs", topics::ROWS),
