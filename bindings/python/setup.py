@@ -168,7 +168,8 @@ class BuildExt(build_ext):
         ffi = FFI()
         ffi.cdef(declarations.read_text())
         ffi.cdef((SOURCES / "native.h").read_text())
-        ffi.set_source("libring._ring", (SOURCES / "native.c").read_text())
+        helpers = [(SOURCES / name).read_text() for name in ("native.c", "lookup.c")]
+        ffi.set_source("libring._ring", "\n".join(helpers))
         source = build / "_ring.c"
         ffi.emit_c_code(str(source))
 
@@ -232,6 +233,7 @@ module = Extension(
     sources=[],
     libraries=["ring"],
     extra_link_args=[f"-Wl,-rpath,{SYSTEM.run_path}", "-pthread"],
+    define_macros=[("Py_LIMITED_API", "0x030B0000")],
     py_limited_api=True,
 )
 setup(

@@ -64,6 +64,17 @@ def test_the_program_of_a_guide(page: str, output: str) -> None:
     assert (ended.stdout, ended.stderr) == (output, "")
 
 
+def test_the_programs_of_the_mirror_guide() -> None:
+    """Each prints the comments that follow its calls of `print`, in order."""
+    programs = programs_of((CHECKOUT / "docs/guide/mirrors.md").read_text())
+    assert programs
+    for program in programs:
+        expected = re.findall(r"\bprint\(.*\)  # (.*)", program)
+        assert expected, program
+        ended = run_python(program)
+        assert (ended.stdout.splitlines(), ended.stderr, ended.returncode) == (expected, "", 0)
+
+
 def test_the_first_simulation_of_the_testing_guide() -> None:
     program, _, _ = programs_of((CHECKOUT / "docs/guide/testing.md").read_text())
     assert run_python(program).returncode == 0
@@ -164,6 +175,11 @@ async def test_the_handlers_of_the_manual() -> None:
         with pytest.raises(libring.HandlerError, match="no route any") as error:
             await node.request("ada", "any")
         assert error.value.code == 404
+
+
+async def test_the_mirror_of_the_manual() -> None:
+    async with one() as node:
+        assert (await run_part(blocks("Mirrors")[0], node))["theme"] == "dark"
 
 
 async def test_the_streams_of_the_manual() -> None:

@@ -50,6 +50,9 @@ from libring._errors import (
     InvalidArgument,
     LeaseLost,
     Locked,
+    MirrorReplaced,
+    MirrorStale,
+    MirrorTooLarge,
     Misuse,
     NameTaken,
     NoClaim,
@@ -82,6 +85,7 @@ from libring._errors import (
 from libring._events import Event, EventKind, Events
 from libring._health import Health
 from libring._limits import Limits
+from libring._mirror import Mirror, MirrorOpening, MirrorScan
 from libring._native.backups import Progress
 from libring._native.streams import Stream
 from libring._native.values import Body, Data
@@ -242,6 +246,12 @@ __all__ = [
     "Member",
     "MemberState",
     "MemberStatus",
+    "Mirror",
+    "MirrorOpening",
+    "MirrorReplaced",
+    "MirrorScan",
+    "MirrorStale",
+    "MirrorTooLarge",
     "Misuse",
     "NameTaken",
     "NewJob",

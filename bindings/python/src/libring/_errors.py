@@ -240,6 +240,18 @@ class Compacted(RingError):
         self.first = first
 
 
+class MirrorStale(RingTimeout):
+    """The mirror is staler than `max_staleness`. It serves again once it reaches its shard."""
+
+
+class MirrorTooLarge(TooLarge):
+    """The mirrored range has outgrown `max_bytes`. The mirror has ended."""
+
+
+class MirrorReplaced(RingClosed):
+    """Another cluster has replaced the mirror's cluster: open a new node and a new mirror."""
+
+
 class HandlerError(RingError):
     """An error response. A handler raises it, and the caller receives it.
 

@@ -15,6 +15,7 @@ from libring._native.core import REFUSED, Answer, Calls, Feed, RawEvent
 from libring._native.subjects import describe
 from libring._native.values import (
     NO_OPTIONS,
+    Arg,
     Body,
     Data,
     Duration,
@@ -23,6 +24,7 @@ from libring._native.values import (
     to_count,
     to_expiry,
     to_nanos,
+    to_range,
     to_text,
     to_view,
 )
@@ -30,6 +32,7 @@ from libring._request.requests import ask
 from libring._ring import lib
 
 if TYPE_CHECKING:
+    from libring._mirror import MirrorOpening
     from libring._node import Node
     from libring._request.messages import Response
 
@@ -420,16 +423,39 @@ class Partition:
             op.c.expect = to_count(after, "after")
         return Watch(self._calls, op, self)
 
+    def mirror(
+        self,
+        *,
+        prefix: Data | None = None,
+        start: Data = b"",
+        end: Data = b"",
+        max_bytes: int | None = None,
+        max_staleness: Duration | None = None,
+        timeout: Duration | None = None,
+    ) -> MirrorOpening:
+        """Loads a range of keys, given as in `scan`, into a `Mirror`, and keeps it current.
+
+        The mirror ends with `MirrorTooLarge` when its keys and values, plus 128 bytes for each key,
+        exceed `max_bytes`, by default 64 MiB. It serves through outages, unless its staleness
+        exceeds `max_staleness`, which is at least 1 s. Set that for data that must not outlive its
+        removal, such as tokens. `timeout` applies to each page of the load.
+        """
+        from libring._mirror import MirrorOpening  # that module imports this one
+
+        op = self._range(lib.RING_OP_MIRROR_OPEN, prefix, start, end, timeout)
+        if max_bytes is not None:
+            to_count(max_bytes, "max_bytes", most=2**63 - 1)
+        op.args(
+            Arg(lib.RING_ARG_MAX_BYTES, max_bytes),
+            Arg(lib.RING_ARG_MAX_STALENESS, to_nanos(max_staleness, "max_staleness") or None),
+        )
+        return MirrorOpening(self, op)
+
     def _range(
         self, code: int, prefix: Data | None, start: Data, end: Data, timeout: Duration | None
     ) -> Op:
         op = self._new(code, 0, timeout)
-        first, last = to_view(start, "start"), to_view(end, "end")
-        if prefix is not None:
-            if len(first) or len(last):
-                raise TypeError("prefix: cannot be combined with `start` or `end`")
-            op.c.flags |= lib.RING_PREFIX
-            first = to_view(prefix, "prefix")
+        op.c.flags, first, last = to_range(prefix, start, end)
         op.view(op.c.key, first)
         op.view(op.c.value, last)
         return op

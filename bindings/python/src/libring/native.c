@@ -145,6 +145,11 @@ static int64_t py_lease_left(py_node_t *n, const char *holder, size_t len) {
   return left > 0 ? left : 0;
 }
 
+static ring_status_t py_mirror_new(py_node_t *n, ring_mirror_t **out, ring_error_t *err) {
+  CALL(n, ring_mirror_new(n->node, out, err));
+  return status;
+}
+
 /* An operation on a key of a partition. */
 static uint64_t py_op(py_node_t *n, ring_cq_t *cq, uint64_t tag, uint16_t code, uint16_t flags,
                       int64_t timeout_ns, const char *partition, size_t partition_len,

@@ -1,4 +1,4 @@
-/* The declarations of native.c, as cffi reads them. */
+/* The declarations of native.c and lookup.c, as cffi reads them. */
 typedef struct { ...; } py_node_t;
 void py_node_init(py_node_t *n);
 void py_node_forked(py_node_t *n);
@@ -23,6 +23,7 @@ ring_status_t py_run_set_result(py_node_t *n, ring_id_t run, const char *result,
                                 ring_error_t *err);
 ring_status_t py_health(py_node_t *n, int is_readiness, ring_error_t *err);
 int64_t py_lease_left(py_node_t *n, const char *holder, size_t len);
+ring_status_t py_mirror_new(py_node_t *n, ring_mirror_t **out, ring_error_t *err);
 uint64_t py_op(py_node_t *n, ring_cq_t *cq, uint64_t tag, uint16_t code, uint16_t flags,
                int64_t timeout_ns, const char *partition, size_t partition_len,
                const char *key, size_t key_len, const char *value, size_t value_len);
@@ -33,3 +34,4 @@ uint64_t py_request(py_node_t *n, ring_cq_t *cq, uint64_t tag, uint16_t flags,
 uint64_t py_respond(py_node_t *n, ring_cq_t *cq, uint64_t tag, uint64_t request,
                     uint16_t flags, uint32_t code, const char *body, size_t body_len);
 void py_log_to(ring_options_t *o, int fd, int32_t level);
+int py_add_mirror_get(void);

@@ -93,6 +93,23 @@ def to_count(value: int, name: str, least: int = 0, most: int = 2**64 - 1) -> in
     return value
 
 
+class KeyRange(NamedTuple):
+    """A range of keys, as the `flags`, `key` and `value` of an operation."""
+
+    flags: int
+    first: Any
+    last: Any
+
+
+def to_range(prefix: Data | None, start: Data, end: Data) -> KeyRange:
+    first, last = to_view(start, "start"), to_view(end, "end")
+    if prefix is None:
+        return KeyRange(0, first, last)
+    if len(first) or len(last):
+        raise TypeError("prefix: cannot be combined with `start` or `end`")
+    return KeyRange(lib.RING_PREFIX, to_view(prefix, "prefix"), last)
+
+
 def to_flag(value: bool, name: str) -> bool:
     if not isinstance(value, bool):
         raise TypeError(f"{name}: expected True or False, not {type(value).__name__}")

@@ -27,7 +27,7 @@ from libring._ring import lib
 from libring._semaphore.semaphores import SemaphoreInfo
 from libring.sync._backups import check_backup, list_backup, recover, restore
 from libring.sync._blocking import Blocking, Relayed, background, now
-from libring.sync._partition import Partition, Scan, Watch
+from libring.sync._partition import Mirror, Partition, Scan, Watch
 from libring.sync._queues import Listing, Queue, QueueKey, Queues, Worker
 from libring.sync._semaphores import Election, Lease, Lock, Observer, Semaphore
 from libring.sync._topics import Claim, Logs, Proc, Processor, Subscription, Topic, Topics
@@ -54,6 +54,7 @@ __all__ = [
     "Listing",
     "Lock",
     "Logs",
+    "Mirror",
     "Node",
     "Observer",
     "Partition",

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import libring
 from libring._backups import partition_job
+from libring._mirror import MirrorReads
 from libring._native.backups import OnProgress, Path
 from libring._native.values import Data, Duration
 from libring._partition import Change, Item
@@ -81,6 +82,24 @@ class Watch:
         self._watch.close()
 
 
+class Mirror(MirrorReads):
+    """A copy of a key range in memory, which any thread may use. See `libring.Mirror`."""
+
+    def __init__(self, mirror: libring.Mirror) -> None:
+        super().__init__(mirror._partition, mirror._handle)
+        self._inner = mirror
+
+    def __repr__(self) -> str:
+        return f"<libring.sync.Mirror of {self._partition.name!r}>"
+
+    refresh = waiting(libring.Mirror.refresh)
+    changed = waiting(libring.Mirror.changed)
+
+
+def load(opening: libring.MirrorOpening) -> Mirror:
+    return Mirror(now(opening._load()))
+
+
 class Partition:
     """A named, replicated map. See `libring.Partition`."""
 
@@ -106,6 +125,7 @@ class Partition:
     info = waiting(libring.Partition.info)
     scan = wrapping(libring.Partition.scan, Scan)
     watch = wrapping(libring.Partition.watch, Watch)
+    mirror = wrapping(libring.Partition.mirror, load)
 
     def restore(
         self,
