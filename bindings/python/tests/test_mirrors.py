@@ -73,7 +73,7 @@ async def test_a_get_returns_what_the_partition_does() -> None:
 def test_a_usual_get_bypasses_cffi_and_leaks_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr(MirrorHandle, "get")
     with one_sync() as node:
-        node.partition("p").batch({"small": "value", "large": bytes(5000)})
+        node.partition("p").batch({"small": b"value", "large": bytes(5000)})
         mirror = node.partition("p").mirror()
         keys: list[libring.Data] = ["small", b"large", "absent"]
         blocks = sys.getallocatedblocks()
