@@ -57,7 +57,7 @@ export class RingError extends Error {
   readonly code: ErrorCode;
   /** True if the operation may have taken effect, or still may. If false, it never will. */
   readonly outcomeUnknown: boolean;
-  /** After some failed opens and halts: the name of a `RING_CAUSE_*` in ring.h. */
+  /** For some failed opens, halts and calls of mirrors: the name of a `RING_CAUSE_*` in ring.h. */
   readonly causeCode?: string;
   /** RING_HANDLER_ERROR: the handler's code. */
   readonly handlerCode: number | undefined;

@@ -3,6 +3,7 @@ import { EventEmitter } from 'node:events';
 import { Duplex, Readable, Writable } from 'node:stream';
 import type { BackupOptions, BackupSummary, PartitionRestoreOptions, Path } from './backups.js';
 import type { RingError } from './errors.js';
+import type { Mirror, MirrorOptions } from './mirrors.js';
 import type { Job, JobOptions, JobRelations } from './queues.js';
 import type { Queue, QueueHandleOptions, QueueStatus } from './queues.js';
 import type { Claim, ClaimOptions, LogBody, LogId, NewLog, Proc, ProcInfo } from './topics.js';
@@ -12,6 +13,7 @@ import type { PruneOptions, ReclaimOptions, RecordOptions, Topic, TopicInfo } fr
 export * from './backups.js';
 export * from './errors.js';
 export * from './limits.js';
+export * from './mirrors.js';
 export * from './queues.js';
 export * from './topics.js';
 export * from './transport.js';
@@ -709,6 +711,8 @@ export class Partition {
   batch(changes: readonly Change[], options?: CallOptions): Promise<Revision>;
   scan(options?: ScanOptions): Scan;
   watch(options?: WatchOptions): Watch;
+  /** Loads a range of keys into memory, and keeps it current. Resolves once it is loaded. */
+  mirror(options?: MirrorOptions): Promise<Mirror>;
   info(options?: CallOptions): Promise<PartitionInfo>;
   /** Writes a backup's keys into this partition, with new revisions. Returns the number of keys. */
   restore(file: Path, options?: PartitionRestoreOptions): Promise<number>;

@@ -7,6 +7,7 @@ const { HandlerError, RingError } = require('./lib/error.js');
 const { RingNode, open } = require('./lib/node.js');
 const { Lease } = require('./lib/lease.js');
 const { Log } = require('./lib/log.js');
+const { Mirror } = require('./lib/mirror.js');
 const { Partition } = require('./lib/partition.js');
 const { Proc } = require('./lib/proc.js');
 const { Queue, QueueKey } = require('./lib/queue/queue.js');
@@ -19,7 +20,7 @@ const { Transport } = require('./lib/transport.js');
 
 const HANDLES = [Claim, Election, Partition, Proc, Queue, QueueKey, Semaphore, Topic, Transaction];
 const BASE_CLASSES = [Lock, RingNode].map(Object.getPrototypeOf);
-for (const type of [RingNode, ...HANDLES, ...BASE_CLASSES]) warnOfSurplus(type);
+for (const type of [RingNode, Mirror, ...HANDLES, ...BASE_CLASSES]) warnOfSurplus(type);
 
 module.exports = {
   Claim,
@@ -28,6 +29,7 @@ module.exports = {
   Lease,
   Lock,
   Log,
+  Mirror,
   Partition,
   PermanentError,
   Postpone,

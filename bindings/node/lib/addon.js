@@ -13,6 +13,9 @@ const { PLATFORM } = require('./platform.js');
  * @typedef {{ readonly queue: unique symbol }} Handle
  */
 /** @typedef {number | [status: number, text: string]} Outcome */
+/** @typedef {{ readonly mirror: unique symbol }} MirrorHandle */
+/** @typedef {{ readonly iteration: unique symbol }} IterationHandle */
+/** @typedef {[status: number, text: string, cause: number]} Failure */
 /**
  * The functions of src/simulation.c.
  * @typedef {object} Simulation
@@ -73,6 +76,17 @@ const { PLATFORM } = require('./platform.js');
  * @property {(queue: Handle, id: number) => number} connected
  * @property {(queue: Handle, id: number, reason: string) => void} connectFailed
  * @property {(queue: Handle, from: string) => number} accept
+ * @property {(queue: Handle) => MirrorHandle | Failure} mirrorNew
+ * @property {(mirror: MirrorHandle) => void} mirrorClose
+ * @property {(mirror: MirrorHandle, key: string | Uint8Array, bodies: Buffer[]) =>
+ *   boolean | Failure} mirrorGet
+ * @property {(mirror: MirrorHandle) => number | Failure} mirrorSize
+ * @property {(mirror: MirrorHandle) => number | Failure} mirrorRevision
+ * @property {(mirror: MirrorHandle) => number | Failure} mirrorStaleness
+ * @property {(mirror: MirrorHandle, from: string | Uint8Array, to: string | Uint8Array,
+ *   flags: number, limit: number) => IterationHandle | Failure} mirrorScan
+ * @property {(iteration: IterationHandle) => Buffer | undefined | Failure} mirrorNext
+ * @property {(iteration: IterationHandle) => void} mirrorEndScan
  * @property {(key: string | Uint8Array) => number} slot
  * @property {(status: number) => string} statusName
  * @property {{ readonly [name: string]: number }} constants

@@ -7,6 +7,8 @@ const check = require('./check.js');
 const { WORD, readWord } = require('./fields.js');
 const { Scan, Watch, sourceOf, timeOf } = require('./pages.js');
 const { decodable, toIds, withJson } = require('./json.js');
+const { openMirror } = require('./mirror.js');
+const { boundsOf } = require('./range.js');
 const { request } = require('./requests.js');
 const { warnOnce } = require('./warn.js');
 const { EXPIRY, expiryOf, flattenExpiry, flattenWrites } = require('./writes.js');
@@ -15,8 +17,7 @@ const { RING_NOT_FOUND, RING_CONFLICT, RING_OK } = addon.constants;
 const { RING_OP_GET, RING_OP_PUT, RING_OP_DELETE, RING_OP_CAS, RING_OP_BATCH, RING_OP_INFO } =
   addon.constants;
 const { RING_OP_SCAN, RING_OP_WATCH } = addon.constants;
-const { RING_PREFIX, RING_REVERSE, RING_LOCAL, RING_IF_VALUE, RING_REMOVE, RING_AFTER } =
-  addon.constants;
+const { RING_REVERSE, RING_LOCAL, RING_IF_VALUE, RING_REMOVE, RING_AFTER } = addon.constants;
 const { RING_OP_TTL, RING_OP_INCREMENT, RING_OP_GET_MANY } = addon.constants;
 const { RING_OP_DELETE_RANGE, RING_OP_PARTITIONS } = addon.constants;
 
@@ -311,6 +312,14 @@ class Partition {
   }
 
   /**
+   * Loads a range of keys into memory, and keeps it current.
+   * @param {import('../index.js').MirrorOptions} [options]
+   */
+  mirror(options) {
+    return openMirror(this.#calls, this.name, options);
+  }
+
+  /**
    * @param {number} op
    * @param {number} flags
    * @param {RangeOptions} range
@@ -361,17 +370,6 @@ class Partition {
     check.options(options, Object.keys(options ?? {}));
     return require('./level.js').open(this, options);
   }
-}
-
-/**
- * Validates a range of keys, and converts it to the library's format.
- * @param {RangeOptions} range
- */
-function boundsOf({ prefix, from = '', to = '' }) {
-  if (prefix !== undefined && (from !== '' || to !== ''))
-    throw check.invalid('prefix: cannot be combined with `from` or `to`');
-  const flag = prefix === undefined ? 0 : RING_PREFIX;
-  return { key: check.bytes('from', prefix ?? from), end: check.bytes('to', to), flag };
 }
 
 /** Reads the result of `getMany`, as ring_value_next() of ring.h does. @param {Record} record */

@@ -78,6 +78,10 @@ NAPI_MODULE_INIT() {
       {"leaseLeft", op_lease_left}, {"startJob", job_start},   {"cancelJob", job_cancel},
       {"connected", transport_connected}, {"connectFailed", transport_failed},
       {"accept", transport_accept}, {"health", node_health}, {"report", run_report},
+      {"mirrorNew", mirror_new},   {"mirrorClose", mirror_close}, {"mirrorGet", mirror_get},
+      {"mirrorSize", mirror_size}, {"mirrorRevision", mirror_revision},
+      {"mirrorStaleness", mirror_staleness}, {"mirrorScan", mirror_scan},
+      {"mirrorNext", mirror_next}, {"mirrorEndScan", mirror_end_scan},
   };
   /* build.js generates constants.h, which lists the constants that ring.h defines. */
   static const struct {

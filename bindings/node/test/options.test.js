@@ -26,7 +26,7 @@ test('calls reject non-object options, `EX`, `PX`, and a misplaced `ttl` or `del
     each(p, 'increment', [key, 1]),
     each(p, 'compareAndSet', [key, { absent: true }, 'v']),
     each(p, 'batch', [[{ type: 'put', key, value: 'v' }]]),
-    each(p, 'info scan watch deleteRange clear'),
+    each(p, 'info scan watch mirror deleteRange clear'),
     each(topic, 'commit commitAll', [['x']]),
     each(topic, 'length info procs range tail retain gc subscribe scheduled delete replay'),
     each(proc, 'create claim inspect disable resume destroy update'),
