@@ -35,7 +35,7 @@ function makeProject(t) {
   const folder = makeFolder(t);
   const modules = path.join(folder, 'node_modules');
   // The runners would transform a linked package as they do the project's own code.
-  const filter = (/** @type {string} */ file) => !/\/(test|bench|prebuilds)$/.test(file);
+  const filter = (/** @type {string} */ file) => !/\/(test|bench|examples|prebuilds)$/.test(file);
   fs.cpSync(PACKAGE, path.join(modules, 'libring'), { recursive: true, filter });
   fs.symlinkSync(path.join(PACKAGE, 'prebuilds'), path.join(modules, 'libring/prebuilds'));
   for (const name of ['.bin', 'jest', 'vitest'])
