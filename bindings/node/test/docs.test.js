@@ -39,8 +39,10 @@ async function run(t, program) {
   fs.writeFileSync(path.join(folder, 'quick.mjs'), program);
   const env = { ...process.env, NODE_TEST_CONTEXT: undefined };
   const child = spawn(process.execPath, ['quick.mjs'], { cwd: folder, env, timeout: 60_000 });
-  const [out, err] = await Promise.all([text(child.stdout), text(child.stderr)]);
+  const exited = once(child, 'exit');
+  const [out, err] = await Promise.all([text(child.stdout), text(child.stderr), exited]);
   assert.equal(err, '');
+  assert.equal(child.signalCode, null, 'the program must exit by itself');
   return out;
 }
 
@@ -68,6 +70,17 @@ for (const [page, expected] of Object.entries({
     assert.deepEqual(outputs, expected);
   });
 }
+
+test('the programs of the guide to mirrors print what their comments say', async (t) => {
+  const page = 'docs/guide/mirrors.md';
+  const programs = programsOf(page);
+  const blocks = fs.readFileSync(path.join(ROOT, page), 'utf8').match(/^```js$/gm);
+  assert.equal(programs.length, blocks?.length, 'each block must begin with `import`');
+  for (const program of programs) {
+    const comments = [...program.matchAll(/console\.log\(.*?; \/\/ (.*)$/gm)];
+    assert.equal(await run(t, program), comments.map(([, line]) => `${line}\n`).join(''));
+  }
+});
 
 test('the Fastify test of the testing guide passes, and fails without `dedupe`', async (t) => {
   const [program, ...others] = programsOf('docs/guide/testing.md');
@@ -98,6 +111,8 @@ test('the web server of the guide responds, and exits on SIGTERM', async (t) => 
 });
 
 for (const [name, output] of Object.entries({
+  'entities/main':
+    'transactional: 70 left, and 70 after a retry\n' + 'resident: 70 left, and 70 after a retry\n',
   kv: 'ada: programmer\nalan: logician\nthe session has expired\n',
   lock: 'visits: 3\n',
   pipeline: 'HELLO WORLD HELLO AGAIN\n',
