@@ -124,8 +124,8 @@ pub enum Action {
         /// only the current revision.
         after: Option<Revision>,
         /// Maximum number of changes in one reply. A limit of 0 counts as 1, and marks the first
-        /// call of a watch. With [`CATCH_UP_LIMIT`](crate::shard::command::CATCH_UP_LIMIT), the call
-        /// does not wait.
+        /// call of a watch. With [`CATCH_UP_LIMIT`](crate::shard::command::CATCH_UP_LIMIT), the
+        /// call does not wait.
         limit: u32,
     },
     /// Reads the partition's statistics. Returns `Reply::Info`.

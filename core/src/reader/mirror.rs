@@ -14,7 +14,7 @@
 //! 2. `State::upto` never decreases: changes at or below it are skipped, and a load reads
 //!    linearizably.
 //! 3. The copy has every write that was acknowledged before the read in `State::confirmed` began.
-//! 4. The watch opens before the scan, so its position is never beyond a change that the copy lacks.
+//! 4. The watch opens before the scan, so it never passes a change that the copy lacks.
 //!
 //! # Limits
 //! During a reload, the old copy, the new copy and the changes in between may each take

@@ -2,7 +2,7 @@
 //!
 //! A write sets its program's keys `a` and `b` and one of four slots to the write's number, and
 //! deletes the other slots. It is a batch, or a transaction that also writes to another shard. The
-//! members have small pages and buffers, so that loads take several pages and watches are compacted.
+//! members have small pages and buffers, so loads take several pages, and watches are compacted.
 
 mod checker;
 
