@@ -6,7 +6,7 @@ use ring_core::store::{Store, StoreError};
 
 use crate::cluster::Cluster;
 use crate::plan::Integrity;
-use crate::world::store::{Extent, keys_of};
+use crate::world::store::Extent;
 
 /// Carries out a step on machine `m`. Returns false if it is not possible or not tolerated.
 pub(super) fn begin(cluster: &mut Cluster, m: usize, step: Integrity) -> bool {
@@ -39,14 +39,13 @@ pub(super) fn check_survived(cluster: &Cluster, m: usize) {
 }
 
 fn may_damage(cluster: &Cluster, m: usize, group: GroupId) -> bool {
-    let (sim, keys) = (&cluster.sim, keys_of(group));
+    let sim = &cluster.sim;
     if group.0 > cluster.plan().shards || !sim.machines[m].store.allows_holes() {
         return false;
     }
     let is_affected = |other: &usize| {
         let machine = &sim.machines[*other];
-        let (state, ranges) = (machine.state(), machine.store.unreadable_ranges());
-        let has_flaw = ranges.iter().any(|range| range.overlaps(&keys.from, &keys.to));
+        let (state, has_flaw) = (machine.state(), machine.store.is_unreadable(group));
         *other == m || (!state.idle && (has_flaw || state.repairs.awaits_refill(group)))
     };
     let voters = sim.oracle(|oracle| oracle.membership(group)).map_or(0, |it| it.voters.len());

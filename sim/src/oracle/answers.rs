@@ -175,11 +175,17 @@ impl Oracle {
         self.answers.shards.get(&group).filter(|_| !may_differ)
     }
 
-    /// Checks what a store reports about its state after applied entries.
-    pub(crate) fn on_news(&mut self, member: usize, done: &StoreDone) {
+    /// Checks what a store reports about its state after applied entries. `is_unreadable` tells
+    /// whether a part of a group's keys cannot be read from that store.
+    pub(crate) fn on_news(
+        &mut self,
+        member: usize,
+        done: &StoreDone,
+        is_unreadable: impl Fn(GroupId) -> bool,
+    ) {
         let StoreDone::Applied { group, index, stamp, news, .. } = done else { return };
         let Some(shard) = self.model_for(member, *group) else { return };
-        if let Err(problem) = shard.check_news(*index, *stamp, news) {
+        if let Err(problem) = shard.check_news((*index, *stamp), news, is_unreadable(*group)) {
             self.fail("DERIVED", format!("{problem}, on {} in {group}", name(member)));
         }
     }

@@ -68,11 +68,11 @@ impl Plan {
     }
 
     /// Whether a shard's majority may come to need a replica that its member has no room for. Only
-    /// a larger disk helps then.
+    /// a larger disk helps then. A refill needs room for a second copy.
     pub(crate) fn may_outgrow_disks(&self) -> bool {
         let changes_voters = |it: &Scheduled| matches!(it.fault, Fault::Reshape(..));
         self.workload.job_load.is_heavy()
-            && (self.churns() || self.faults.iter().any(changes_voters))
+            && (self.churns() || self.has_damage() || self.faults.iter().any(changes_voters))
     }
 
     /// Sets the load, and the limits that it needs.

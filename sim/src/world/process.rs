@@ -376,7 +376,7 @@ impl Process {
         let (sim, me) = (&self.world.sim, self.world.me);
         sim.oracle(|oracle| {
             oracle.on_done(me, done);
-            oracle.on_news(me, done);
+            oracle.on_news(me, done, |group| self.machine().store.is_unreadable(group));
             oracle.on_outcomes(me, self.world.now, done);
         });
         sim.tracker(|tracker| tracker.on_done(me, done, || sim.net.is_split()));

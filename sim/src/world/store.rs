@@ -28,7 +28,6 @@ use ring_core::store::{
 
 use self::damage::{Flaws, Obstacles};
 pub use self::extent::Extent;
-pub(crate) use self::extent::keys_of;
 use self::space::Space;
 use crate::lock;
 use crate::world::clock::Nanos;

@@ -84,12 +84,19 @@ impl Shard {
     }
 
     /// Checks what a store reports about its state after an entry.
-    pub(in crate::oracle) fn check_news(&self, index: LogIndex, stamp: u64, news: &News) -> Found {
+    pub(in crate::oracle) fn check_news(
+        &self,
+        (index, stamp): (LogIndex, u64),
+        news: &News,
+        is_unreadable: bool,
+    ) -> Found {
         match self.summary_at(index) {
-            Some(summary) if stamp != summary.stamp || !summary.fits_news(news) => Err(format!(
-                "a store's report differs from the model: {index} at {stamp}: {news:?}, expected \
+            Some(summary) if stamp != summary.stamp || !summary.fits_news(news, is_unreadable) => {
+                Err(format!(
+                    "a store's report differs from the model: {index} at {stamp}: {news:?}, expected \
                  {summary:?}"
-            )),
+                ))
+            }
             Some(_) | None => Ok(()),
         }
     }
@@ -132,7 +139,7 @@ impl Summary {
             && (may_be_full || writes.all(|(txn, key)| is_listed(txn, key)))
     }
 
-    fn fits_news(&self, news: &News) -> bool {
+    fn fits_news(&self, news: &News, is_unreadable: bool) -> bool {
         // `topic_ahead`, `freed` and `turned_away` depend on how long the replica has been running.
         // `topics` counts rows in memory, which the model does not have.
         let News {
@@ -164,9 +171,16 @@ impl Summary {
             Chore::Inquire { txn, is_late: _ } => self.prepared.iter().any(|it| it.1 == *txn),
             Chore::Reserve { partition: _, time: _ } => true,
         };
+        // The age of the oldest record omits a topic whose record is unreadable.
+        let mut procs = *procs;
+        if is_unreadable
+            && procs.oldest_ms.is_none_or(|ms| self.procs.oldest_ms.is_some_and(|it| ms > it))
+        {
+            procs.oldest_ms = self.procs.oldest_ms;
+        }
         fits_due
             && chores.iter().all(is_needed)
-            && (*version, *schedule_due, *procs) == (self.version, self.schedule_due, self.procs)
+            && (*version, *schedule_due, procs) == (self.version, self.schedule_due, self.procs)
             && fits_expiring
             && (prepared, decided) == self.counts()
             && oldest == self.prepared.first().map_or(0, |(since, _, _)| self.stamp - since)

@@ -9,9 +9,11 @@ use std::mem;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ring_core::ids::GroupId;
 use ring_core::rng::Rng;
 use ring_core::store::{Damage, Finding, KeyRange, StoreError};
 
+use super::extent::keys_of;
 use super::{Content, Map, SimStore, rows_in, scan};
 use crate::lock;
 use crate::world::clock::Nanos;
@@ -77,6 +79,12 @@ impl SimStore {
     pub fn unreadable_ranges(&self) -> Vec<KeyRange> {
         let flaws = &lock(&self.content).flaws;
         flaws.bad.iter().map(|bad| &bad.range).chain(&flaws.holes).cloned().collect()
+    }
+
+    /// Whether a bad range or a hole overlaps the keys of a group.
+    pub(crate) fn is_unreadable(&self, group: GroupId) -> bool {
+        let keys = keys_of(group);
+        self.unreadable_ranges().iter().any(|range| range.overlaps(&keys.from, &keys.to))
     }
 
     /// Removes a row without a trace, as a bug would.

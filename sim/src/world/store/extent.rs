@@ -73,7 +73,7 @@ impl SimStore {
 }
 
 /// The keys of all epochs of a group.
-pub(crate) fn keys_of(group: GroupId) -> KeyRange {
+pub(super) fn keys_of(group: GroupId) -> KeyRange {
     let start = |group: u32| [&[STATE][..], &group.to_be_bytes()].concat();
     KeyRange::new(start(group.0), start(group.0 + 1))
 }
