@@ -68,5 +68,9 @@ pub(crate) fn text(bytes: &[u8]) -> String {
 pub struct Rust;
 
 #[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/mirrors.md")]
+pub struct Mirrors;
+
+#[cfg(doctest)]
 #[doc = include_str!("../../README.md")]
 pub struct Readme;
