@@ -102,6 +102,32 @@ fn a_repair_survives_a_power_cut_at_each_point() {
     });
 }
 
+/// A delete reads its key, so the entry fails between the puts. No refill hides the result.
+#[test]
+fn a_half_applied_entry_does_not_survive_a_power_cut() {
+    with_fewer_seeds(|| async {
+        let (mut cluster, [leader, victim, _]) = start_filled(3, |_| ()).await;
+        write_many(&mut cluster, leader, 1).await;
+        drop_messages(&cluster, MessageKind::SnapshotNext);
+        cluster.damage_key(victim, "p", "3");
+        for action in [put_at("before"), Action::Delete { key: "3".into() }, put_at("after")] {
+            submit(&cluster, leader, action);
+        }
+        for _ in 0..500 {
+            if cluster.repairs(victim).damaged.is_empty() {
+                cluster.run(Duration::from_millis(2)).await;
+            }
+        }
+        assert!(cluster.repairs(victim).damaged.contains(&SHARD));
+
+        cluster.power_cut(victim);
+        cluster.boot_all();
+        cluster.run(secs(3)).await;
+        write_many(&mut cluster, leader, 3).await;
+        end_sound(&mut cluster).await;
+    });
+}
+
 /// The replica has compacted its log, so an empty state could not be brought up to date.
 #[test]
 fn a_state_that_cannot_be_loaded_is_refilled() {

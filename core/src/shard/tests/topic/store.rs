@@ -3,6 +3,7 @@
 use core::cell::Cell;
 
 use super::*;
+use crate::shard::HashProgress;
 use crate::store::{StoreError, WriteBatch};
 
 /// A store that counts its reads and runs out of room.
@@ -119,6 +120,31 @@ fn removed_records_are_deleted_in_steps_even_after_a_restart_or_snapshot() {
         assert_eq!(stored(&worker, key::BLOCK).len(), 2);
         assert_eq!(bodies(&logs_of(&mut worker, "t")), ["b", "a", "b"]);
     }
+}
+
+#[test]
+fn a_comparison_skips_the_removed_records_that_are_not_deleted_yet() {
+    let mut bench = with_blocks(2000);
+    bench.write(keep_last(3));
+    let mut collected = copy_of(&mut bench.worker);
+    drop_garbage(&mut collected);
+    assert!(stored(&bench.worker, key::BLOCK).len() > 500);
+
+    let verify = [entry(bench.entries.len() as u64 + 1, data_of(9, 0, vec![Item::Verify]))];
+    let [first, second] = [bench.worker, collected].map(|mut worker| {
+        run(&mut worker, [apply(&verify)]);
+        loop {
+            let hash = StoreTask::Hash { group: GROUP, index: verify[0].index };
+            match run(&mut worker, [hash]).pop() {
+                Some(StoreDone::Hashed { progress: HashProgress::Done(hashes), .. }) => {
+                    break hashes;
+                }
+                Some(StoreDone::Hashed { progress: HashProgress::Steps(_), .. }) => {}
+                other => panic!("{other:?}"),
+            }
+        }
+    });
+    assert_eq!(first, second);
 }
 
 /// A transaction survives entirely or not at all when the store runs out of space. Each transaction
