@@ -25,7 +25,7 @@ async function startChat(node, server, sessions, flags) {
 
   io.on('connection', (socket) => {
     const { user } = sessionOf(socket.request);
-    socket.on('say', (text) => {
+    socket.on('chat', (text) => {
       if (typeof text !== 'string' || flags.isEnabled('mute-chat')) return;
       io.emit('said', `${user}: ${text}`);
     });

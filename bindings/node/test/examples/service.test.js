@@ -84,9 +84,9 @@ async function connect(t, url, cookie) {
  * @param {Socket[]} listeners
  * @returns {Promise<unknown[]>} the next message of each listener
  */
-function say(speaker, text, listeners) {
+function broadcast(speaker, text, listeners) {
   const received = Promise.all(listeners.map((socket) => next(socket, 'said')));
-  speaker.emit('say', text);
+  speaker.emit('chat', text);
   return received;
 }
 
@@ -100,14 +100,14 @@ test('sessions, the rate limit, the chat and the flags survive `kill -9`', async
   const atA = await connect(t, a, ada);
   const atB = await connect(t, b, alan);
   const atC = await connect(t, c, ada);
-  assert.deepEqual(await say(atA, 'one', [atA, atB, atC]), Array(3).fill('ada: one'));
+  assert.deepEqual(await broadcast(atA, 'one', [atA, atB, atC]), Array(3).fill('ada: one'));
 
   await processes.end('a', 'SIGKILL');
   await persist(() => node.partition('flags').put('new-greeting', 'on'));
   await untilPage(b, 'welcome back, ada', ada);
   await untilPage(c, 'welcome back, alan', alan);
   await persist(() => node.topic('socket.io').info());
-  assert.deepEqual(await say(atB, 'two', [atB, atC]), Array(2).fill('alan: two'));
+  assert.deepEqual(await broadcast(atB, 'two', [atB, atC]), Array(2).fill('alan: two'));
 
   // Two of the five logins are used. Only the first refusal of each process is counted.
   const rates = node.partition('login-rates');
@@ -137,7 +137,7 @@ test('without a majority, a process serves its flags and its own sockets', async
   assert.equal((await send('GET', `${urls[0]}/flags`)).text, '["new-greeting"]');
   // An awaited commit would take the node's timeout of 10 s.
   const late = sleep(8000, 'late', { ref: false });
-  assert.deepEqual(await Promise.race([say(socket, 'alone', [socket]), late]), ['ada: alone']);
+  assert.deepEqual(await Promise.race([broadcast(socket, 'alone', [socket]), late]), ['ada: alone']);
 });
 
 test('a process that falls behind the retention makes its clients reconnect', async (t) => {
@@ -156,5 +156,5 @@ test('a process that falls behind the retention makes its clients reconnect', as
   const reconnected = next(atA, 'connect');
   processes.signal('a', 'SIGCONT');
   await reconnected;
-  assert.deepEqual(await say(atB, 'again', [atA]), ['ada: again']);
+  assert.deepEqual(await broadcast(atB, 'again', [atA]), ['ada: again']);
 });
