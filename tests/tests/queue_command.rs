@@ -356,7 +356,7 @@ async fn each_queue_has_its_own_series_up_to_a_limit() {
     let second = queue.clone().with_proc("audit");
     queue.add(Bytes::new()).await.expect("the queue is created");
     second.pause().await.expect("the second queue is created");
-    queue.add_with(Bytes::new(), JobOptions::new().key("secret")).await.expect("it is added");
+    queue.add_with(Bytes::new(), JobOptions::new().key("ada@")).await.expect("it is added");
     let handler = |_: Job| async { Ok::<_, JobError>(()) };
     let worker = queue.work(WorkerOptions::new(), handler).await.expect("the worker starts");
     node.wait_for_procs(&[queue.proc().name()], WAIT_TIMEOUT).await.expect("the jobs complete");
@@ -373,7 +373,7 @@ async fn each_queue_has_its_own_series_up_to_a_limit() {
     ] {
         assert!(text.lines().any(|it| it == line), "no {line} in:\n{text}");
     }
-    assert!(!text.contains("secret"), "{text}");
+    assert!(!text.contains("ada@"), "{text}");
 
     let mut created = tokio::task::JoinSet::new();
     for number in 0..1010 {
