@@ -281,7 +281,7 @@ static void mistakes_are_refused(void) {
 
   ring_mirror_iter_t *iter;
   ring_mirror_item_t item;
-  ring_bytes_t key = ring_text("a");
+  ring_bytes_t key = ring_text("none/a");
   CHECK_CAUSE(ring_mirror_get(mirror, NULL, 1, NULL, 0, NULL, &err), RING_INVALID, 0);
   CHECK_CAUSE(ring_mirror_get(mirror, "none/", 5, NULL, 1, NULL, &err), RING_INVALID, 0);
   CHECK_CAUSE(ring_mirror_scan(mirror, key, key, RING_LOCAL, 0, &iter, &err), RING_INVALID, 0);

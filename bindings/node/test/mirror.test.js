@@ -72,7 +72,7 @@ test('a scan selects among the mirrored keys', async (t) => {
   assert.equal(keysOf({}).length, 150);
   assert.deepEqual(keysOf({ prefix: '12', reverse: true, limit: 2 }), ['129', '128']);
   assert.deepEqual(keysOf({ from: '050', to: '102' }), ['100', '101']);
-  assert.deepEqual(keysOf({ prefix: '0' }), []);
+  assert.throws(() => keysOf({ prefix: '0' }), { causeCode: 'RING_CAUSE_MIRROR_OUT_OF_RANGE' });
   assert.equal(mirror.scan().next().value?.json(), 1);
 
   const scan = mirror.scan();

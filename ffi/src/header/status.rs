@@ -179,5 +179,5 @@ pub const RING_CAUSE_MIRROR_REPLACED: u64 = 9;
 pub const RING_CAUSE_MIRROR_CLOSED: u64 = 10;
 /// With RING_FORKED: the mirror belongs to the parent of this process.
 pub const RING_CAUSE_MIRROR_FORKED: u64 = 11;
-/// With RING_INVALID: the key is outside the mirrored range. The mirror still works.
+/// With RING_INVALID: the key or the scan is outside the mirrored range. The mirror still works.
 pub const RING_CAUSE_MIRROR_OUT_OF_RANGE: u64 = 12;

@@ -18,7 +18,7 @@ pub enum MirrorError {
         /// The bound.
         max_staleness: Duration,
     },
-    /// The key is outside the mirrored range. The mirror still works.
+    /// The key, or the whole of a scan, is outside the mirrored range. The mirror still works.
     OutOfRange,
     /// The range has outgrown [`MirrorOptions::max_bytes`](crate::MirrorOptions::max_bytes).
     #[non_exhaustive]
@@ -46,7 +46,7 @@ impl fmt::Display for MirrorError {
                  {max_staleness:?}: check that a majority of the members is reachable"
             ),
             Self::OutOfRange => {
-                f.write_str("the key is outside the mirrored range: mirror a range that has it")
+                f.write_str("outside the mirrored range: mirror a range that has these keys")
             }
             Self::TooLarge { max_bytes } => write!(
                 f,

@@ -50,6 +50,9 @@ fn a_mirror_has_its_range_in_order() {
         assert_eq!(mirror.get("k007").unwrap(), partition.get("k007").await.unwrap());
         assert_eq!(mirror.get("k200"), Ok(None));
         assert_eq!(mirror.get("other"), Err(MirrorError::OutOfRange));
+        for outside in [Range::prefix("j"), Range::all().from("l")] {
+            assert_eq!(mirror.scan(outside).unwrap_err(), MirrorError::OutOfRange);
+        }
     });
 }
 

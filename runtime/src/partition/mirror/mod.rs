@@ -142,15 +142,21 @@ impl Mirror {
     /// state, however long it takes, and delays no change.
     ///
     /// # Errors
-    /// [`MirrorError::Stale`], or the error that has ended the mirror.
+    /// [`MirrorError::OutOfRange`] if `range` lies entirely outside the mirrored range, or any
+    /// error of [`Mirror::len`].
     pub fn scan(&self, range: Range) -> Result<MirrorItems, MirrorError> {
+        let Inner { from, to, .. } = &*self.inner;
+        let ends_before = range.to.as_ref().is_some_and(|end| end <= from);
+        if ends_before || to.as_ref().is_some_and(|to| range.from >= to) {
+            return Err(MirrorError::OutOfRange);
+        }
         Ok(MirrorItems::new(self.read(MirrorCopy::clone)?, range))
     }
 
     /// Returns the number of keys.
     ///
     /// # Errors
-    /// See [`Mirror::scan`].
+    /// [`MirrorError::Stale`], or the error that has ended the mirror.
     pub fn len(&self) -> Result<usize, MirrorError> {
         self.read(MirrorCopy::count)
     }
@@ -158,7 +164,7 @@ impl Mirror {
     /// Returns whether the range has no keys.
     ///
     /// # Errors
-    /// See [`Mirror::scan`].
+    /// See [`Mirror::len`].
     pub fn is_empty(&self) -> Result<bool, MirrorError> {
         Ok(self.len()? == 0)
     }
