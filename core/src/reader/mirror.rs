@@ -103,6 +103,7 @@ struct Start {
 
 /// What the second sequence of calls is doing.
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "a mirror has one task")]
 enum Task {
     Load(Load),
     Idle,

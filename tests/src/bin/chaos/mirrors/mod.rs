@@ -15,6 +15,8 @@ use libring::{
     Bytes, Change, Error, Item, Limits, Mirror, MirrorError, MirrorOptions, Node, OpenError,
     Options, Range,
 };
+use ring_core::ids::GroupId;
+use ring_core::ring::shard_of;
 use tokio::time::{sleep, timeout};
 
 use self::checker::{History, Observation, Outcome, Write};
@@ -44,6 +46,7 @@ struct Reader {
 }
 
 pub(crate) async fn run(sim: Sim) -> Result<(), String> {
+    assert_eq!(shard_of(PARTITION.as_bytes(), 2), GroupId(1));
     let run = Rc::new(Run {
         sim: sim.clone(),
         history: RefCell::default(),
@@ -240,4 +243,5 @@ impl Run {
     }
 }
 
-const PARTITION: &str = "mirrored";
+/// It is in the first shard, because the last shard of a transaction decides it, and so never lags.
+const PARTITION: &str = "shared";
