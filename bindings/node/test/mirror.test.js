@@ -154,7 +154,7 @@ test('invalid arguments are refused, and leave a mirror working', async (t) => {
   assert.throws(() => mirror.get('bob'), {
     code: 'RING_INVALID',
     causeCode: 'RING_CAUSE_MIRROR_OUT_OF_RANGE',
-    message: /^mirror of "users": the key is outside/,
+    message: /^mirror of "users": outside the mirrored range/,
   });
   assert.equal(mirror.get('ada'), undefined);
 });
