@@ -68,8 +68,56 @@ pub(crate) fn text(bytes: &[u8]) -> String {
 pub struct Rust;
 
 #[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/kv.md")]
+pub struct Keys;
+
+#[cfg(doctest)]
 #[doc = include_str!("../../docs/guide/mirrors.md")]
 pub struct Mirrors;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/transactions.md")]
+pub struct Transactions;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/semaphores.md")]
+pub struct Semaphores;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/queues.md")]
+pub struct Queues;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/job-results.md")]
+pub struct JobResults;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/topics.md")]
+pub struct Topics;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/procs.md")]
+pub struct Procs;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/requests.md")]
+pub struct Requests;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/failures.md")]
+pub struct Failures;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/web-servers.md")]
+pub struct WebServers;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/testing.md")]
+pub struct Testing;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/clusters.md")]
+pub struct Clusters;
 
 #[cfg(doctest)]
 #[doc = include_str!("../../README.md")]

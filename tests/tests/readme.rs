@@ -81,6 +81,8 @@ fn every_block_is_under_test() {
                 "c" | "cpp" => is_compiled,
                 "sh" => is_typed || is_compiled || tls.contains(&included),
                 "toml" => is_typed,
+                // `guides.test.js` and `test_guides.py` find these.
+                "js" | "python" if page.starts_with("docs/guide/") => true,
                 "js" => read("bindings/node/test/docs.test.js").contains(&page),
                 "python" => read("bindings/python/tests/test_docs.py").contains(&page),
                 _ => false,

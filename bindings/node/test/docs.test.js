@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Runs the programs in the documentation unchanged.
+// Runs the programs in the documentation unchanged, except those that guides.test.js runs.
 
 const assert = require('node:assert/strict');
 const { execFile, spawn } = require('node:child_process');
@@ -9,41 +9,19 @@ const fs = require('node:fs');
 const os = require('node:os');
 const path = require('node:path');
 const readline = require('node:readline');
-const { text } = require('node:stream/consumers');
 const { test } = require('node:test');
 const { promisify } = require('node:util');
 const { open } = require('../index.js');
+const { ROOT, run } = require('./manual.js');
 const { reservePort } = require('./reserve-port.js');
 const { findBuilt, makeFolder } = require('./nodes.js');
 
-const ROOT = path.resolve(__dirname, '../../..');
 const PROGRAMS = programsOf('docs/reference/node.md');
 
 /** @param {string} page @returns {string[]} */
 function programsOf(page) {
   const text = fs.readFileSync(path.join(ROOT, page), 'utf8');
   return [...text.matchAll(/^```js\n(import .*?)^```/gms)].map(([, program]) => program);
-}
-
-/**
- * Runs a program in a directory that has the package, and returns its output.
- * @param {import('node:test').TestContext} t
- * @param {string} program
- */
-async function run(t, program) {
-  const folder = makeFolder(t);
-  fs.mkdirSync(path.join(folder, 'node_modules'));
-  fs.symlinkSync(path.resolve(__dirname, '..'), path.join(folder, 'node_modules/libring'));
-  const fastify = 'node_modules/fastify';
-  fs.symlinkSync(path.join(__dirname, fastify), path.join(folder, fastify));
-  fs.writeFileSync(path.join(folder, 'quick.mjs'), program);
-  const env = { ...process.env, NODE_TEST_CONTEXT: undefined };
-  const child = spawn(process.execPath, ['quick.mjs'], { cwd: folder, env, timeout: 60_000 });
-  const exited = once(child, 'exit');
-  const [out, err] = await Promise.all([text(child.stdout), text(child.stderr), exited]);
-  assert.equal(err, '');
-  assert.equal(child.signalCode, null, 'the program must exit by itself');
-  return out;
 }
 
 test('the quick start prints the documented output', async (t) => {
@@ -53,33 +31,6 @@ test('the quick start prints the documented output', async (t) => {
 
 test("the example of the package's README runs", async (t) => {
   assert.equal(await run(t, programsOf('bindings/node/README.md')[0]), 'send the report\n');
-});
-
-for (const [page, expected] of Object.entries({
-  'docs/guide/job-results.md': ['completed { bytes: 6 }\n'],
-  'docs/guide/kv.md': ['countess\n', 'call 1 of 100\n'],
-  'docs/guide/queues.md': ['mail to ada\n', 'globex: gone\n', '2026-01-01T00:05:00.000Z\n'],
-  'docs/guide/requests.md': ['hello, Ada\n'],
-  'docs/guide/semaphores.md': ['saved with token 1\n'],
-  'docs/guide/topics.md': ['HELLO\nWORLD\n'],
-  'docs/guide/transactions.md': ['70 left\n'],
-})) {
-  test(`the programs of ${page} print the documented output`, async (t) => {
-    const outputs = [];
-    for (const program of programsOf(page)) outputs.push(await run(t, program));
-    assert.deepEqual(outputs, expected);
-  });
-}
-
-test('the programs of the guide to mirrors print what their comments say', async (t) => {
-  const page = 'docs/guide/mirrors.md';
-  const programs = programsOf(page);
-  const blocks = fs.readFileSync(path.join(ROOT, page), 'utf8').match(/^```js$/gm);
-  assert.equal(programs.length, blocks?.length, 'each block must begin with `import`');
-  for (const program of programs) {
-    const comments = [...program.matchAll(/console\.log\(.*?; \/\/ (.*)$/gm)];
-    assert.equal(await run(t, program), comments.map(([, line]) => `${line}\n`).join(''));
-  }
 });
 
 test('the Fastify test of the testing guide passes, and fails without `dedupe`', async (t) => {

@@ -1,4 +1,4 @@
-"""The Python programs of the manual run as printed."""
+"""The Python programs of the manual run as printed. test_guides.py runs those of most guides."""
 
 from __future__ import annotations
 
@@ -45,34 +45,6 @@ def test_the_example_of_the_readme() -> None:
 def test_the_program_with_a_transport() -> None:
     ended = run_python(blocks("Transports")[0])
     assert (ended.stdout, ended.stderr) == ("countess\n", "")
-
-
-@pytest.mark.parametrize(
-    ("page", "output"),
-    [
-        ("docs/guide/job-results.md", "words: 3\n"),
-        ("docs/guide/kv.md", "fig\n"),
-        ("docs/guide/procs.md", "['HELLO', 'WORLD']\n"),
-        ("docs/guide/queues.md", "revenue: 250\n"),
-        ("docs/guide/requests.md", "COUNTESS\n"),
-        ("docs/guide/transactions.md", "70 left\n"),
-    ],
-)
-def test_the_program_of_a_guide(page: str, output: str) -> None:
-    [program] = programs_of((CHECKOUT / page).read_text())
-    ended = run_python(program)
-    assert (ended.stdout, ended.stderr) == (output, "")
-
-
-def test_the_programs_of_the_mirror_guide() -> None:
-    """Each prints the comments that follow its calls of `print`, in order."""
-    programs = programs_of((CHECKOUT / "docs/guide/mirrors.md").read_text())
-    assert programs
-    for program in programs:
-        expected = re.findall(r"\bprint\(.*\)  # (.*)", program)
-        assert expected, program
-        ended = run_python(program)
-        assert (ended.stdout.splitlines(), ended.stderr, ended.returncode) == (expected, "", 0)
 
 
 def test_the_first_simulation_of_the_testing_guide() -> None:
