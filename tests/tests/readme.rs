@@ -117,7 +117,7 @@ async fn every_metric_is_in_the_table() {
     let exported = text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
     let exported = exported.chain(["ring_certificate_expiry_timestamp_seconds"]);
 
-    let page = read("docs/guide/monitoring.md");
+    let page = read("docs/reference/metrics.md");
     let listed = page.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
     let listed = listed.filter(|name| name.starts_with("ring_"));
     assert_eq!(listed.collect::<BTreeSet<_>>(), exported.collect::<BTreeSet<_>>());

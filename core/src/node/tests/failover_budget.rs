@@ -42,7 +42,7 @@ fn every_failover_fits_into_a_default_lease_and_a_default_claim() {
 
 #[test]
 fn the_manual_lists_the_same_sums() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/guide/clusters.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/membership.md");
     let manual = std::fs::read_to_string(path).unwrap();
     let seconds = |time: Duration| format!("{:.2} s", time.as_secs_f64());
     for (failure, time) in budget() {

@@ -34,7 +34,7 @@ fn few_members_lead_evenly() {
 }
 
 /// With the default shard count, no member leads or holds more shards than the table in
-/// `docs/guide/clusters.md` states.
+/// `docs/reference/membership.md` states.
 #[test]
 fn the_default_serves_three_to_nine_members() {
     let mut rng = Rng::new(1);

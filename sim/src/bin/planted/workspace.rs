@@ -115,7 +115,7 @@ const CRATES: [&str; 2] = ["core", "sim"];
 const OTHER_FILES: [&str; 5] = [
     "Cargo.lock",
     ".cargo/config.toml",
-    "docs/guide/clusters.md",
+    "docs/reference/membership.md",
     "runtime/src/simulation/page.html",
     "runtime/src/simulation/page.js",
 ];
