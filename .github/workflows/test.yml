@@ -83,3 +83,16 @@ jobs:
         run: |
           node build.js
           npm test
+
+  # `.ci/run deny` checks the rest of deny.toml. The database of advisories needs the network.
+  advisories:
+    runs-on: ubuntu-latest
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: EmbarkStudios/cargo-deny-action@v2
+        with:
+          arguments: --workspace --locked
+          command: check advisories
