@@ -1,4 +1,4 @@
-/** A path, or a `file:` URL. */
+/** A path, or a `file:` URL. A backup's file must not be a pipe or a device. */
 export type Path = string | URL;
 
 /** The progress of a backup, check, restore or recovery. */
@@ -8,6 +8,11 @@ export interface Progress {
   percent: number;
 }
 
+/**
+ * The options of every call that writes or reads a backup. There is no `timeout`: use
+ * `AbortSignal.timeout()`. A call is also cancelled if its node closes, and cleans up before it
+ * rejects.
+ */
 export interface BackupOptions {
   /** Cancels the call, which rejects after it has cleaned up. */
   signal?: AbortSignal | undefined;
@@ -30,11 +35,13 @@ export interface RestoreOptions extends BackupOptions {
   replication?: number | undefined;
 }
 
+/** The options of `restore`, which can also change the number of shards. */
 export interface ClusterRestoreOptions extends RestoreOptions {
   /** The number of shards of the new cluster, 1 to 65536. Default: as in the old cluster. */
   shards?: number | undefined;
 }
 
+/** The options of `partition.restore`, which copies one partition into a running cluster. */
 export interface PartitionRestoreOptions extends BackupOptions {
   /** The partition's name in the backup. Default: the name of the target partition. */
   source?: string | undefined;
@@ -72,12 +79,14 @@ export interface BackupListing {
   procs: { name: string; topic: string }[];
 }
 
+/** The result of `recover`. Check each shard for data that may be `missing`. */
 export interface Recovered {
   /** The name of the new cluster. */
   cluster: string;
   shards: RecoveredShard[];
 }
 
+/** The state that a recovery has found for one shard. */
 export interface RecoveredShard {
   shard: number;
   /** The data directory with the shard's newest state. Absent if no directory has the shard. */
@@ -92,11 +101,17 @@ export interface RecoveredShard {
   dropped: string[];
 }
 
-/** Checks every byte of a backup. */
+/**
+ * Checks every byte of a backup, and returns its summary. It fails with `RING_BAD_BACKUP` if the
+ * file is not a complete backup.
+ */
 export function checkBackup(file: Path, options?: BackupOptions): Promise<BackupSummary>;
 /** Checks a backup and lists its contents. */
 export function listBackup(file: Path, options?: BackupOptions): Promise<BackupListing>;
-/** Bootstraps a one-member cluster from a backup. */
+/**
+ * Bootstraps a one-member cluster from a backup, and returns the backup's summary. Then open the
+ * member with the same `data`, `name` and `cluster`.
+ */
 export function restore(file: Path, options: ClusterRestoreOptions): Promise<BackupSummary>;
 /**
  * Bootstraps a one-member cluster from the data directories of stopped members. The directories are

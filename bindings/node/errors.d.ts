@@ -50,7 +50,10 @@ export type ErrorCode =
   | 'RING_RUNNING'
   | 'RING_HAS_WORKERS';
 
-/** The error of a failed call. */
+/**
+ * The error of a failed call. Branch on `code`, and check `outcomeUnknown` before you repeat a
+ * write.
+ */
 export class RingError extends Error {
   private constructor();
   /** The name of the status in ring.h, such as `RING_TIMEOUT`. */
@@ -77,6 +80,8 @@ export class RingError extends Error {
 
 /** An error for a handler to respond with. The caller receives its code and message. */
 export class HandlerError extends Error {
+  /** `code` is an integer below 0xFFFFFFF0. The message is cut off after 4 KiB. */
   constructor(code: number, message: string);
+  /** The caller receives this number as {@link RingError.handlerCode}. */
   readonly code: number;
 }

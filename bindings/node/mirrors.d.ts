@@ -23,6 +23,7 @@ export interface MirrorOptions extends RangeOptions {
 /** Selects among the mirrored keys. Default: all of them, in ascending order. */
 export type MirrorScanOptions = Omit<ScanOptions, 'local' | keyof CallOptions>;
 
+/** The revision that `mirror.changed` waits to pass, and the limits of the wait. */
 export interface MirrorChangedOptions {
   /** Waits for a revision above this one. */
   after?: Revision | undefined;
@@ -42,7 +43,9 @@ export interface MirrorScan extends IterableIterator<Item & Decodable, undefined
   readonly revision: Revision;
   /** Returns all remaining items. */
   toArray(): (Item & Decodable)[];
+  /** Ends the iteration and releases its state, as `break` does. */
   return(): IteratorReturnResult<undefined>;
+  /** Returns this iterator, so that `for…of` continues at its position. */
   [Symbol.iterator](): MirrorScan;
 }
 
@@ -57,6 +60,9 @@ export interface MirrorScan extends IterableIterator<Item & Decodable, undefined
  *
  * An open mirror keeps the process alive. Once it has ended, each call except `close` fails with
  * the same `RingError`, whose `causeCode` gives the reason.
+ *
+ * A mirror counts as one call towards `maxInflight`. Its results inherit `text()` and `json()` from
+ * a class, so spread one before a strict comparison with a plain object.
  */
 export class Mirror implements Disposable, Iterable<Item & Decodable> {
   private constructor();
@@ -65,8 +71,12 @@ export class Mirror implements Disposable, Iterable<Item & Decodable> {
    * mirrored range fails with `RING_INVALID`.
    */
   get(key: Bytes): (Found & Decodable) | undefined;
-  /** Iterates over the present state, in the order of its keys. */
+  /**
+   * Iterates over the present state, in the order of its keys. A range outside the mirrored one
+   * fails with `RING_INVALID`.
+   */
   scan(options?: MirrorScanOptions): MirrorScan;
+  /** Iterates over all mirrored keys, as `scan()` does. */
   [Symbol.iterator](): MirrorScan;
   /** The number of keys. */
   readonly size: number;
@@ -91,8 +101,10 @@ export class Mirror implements Disposable, Iterable<Item & Decodable> {
   changed(options?: MirrorChangedOptions): Promise<Revision>;
   /**
    * Ends the mirror and releases its memory, as closing its node or garbage collection does.
-   * Pending calls reject, and open scans continue.
+   * Pending calls reject, and open scans continue. In a simulation, garbage collection ends no
+   * mirror.
    */
   close(): void;
+  /** Closes the mirror at the end of a `using` block. */
   [Symbol.dispose](): void;
 }

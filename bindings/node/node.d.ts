@@ -12,9 +12,13 @@ import type { RecordBatch, Topic, TopicInfo } from './topics.js';
 import type { Transaction } from './transactions.js';
 import type { Bytes, CallOptions, Headers, MemberId } from './values.js';
 
-/** A member or a client of a cluster. Created by `open`. */
+/**
+ * A member or a client of a cluster. Created by {@link open}. `node.on(name, listener)` receives
+ * its {@link Events}.
+ */
 export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
   private constructor();
+  /** Returns this node's own id. */
   whoami(): MemberId;
   /** Returns the cluster's id as a decimal number. It distinguishes clusters with the same name. */
   clusterId(): string;
@@ -25,12 +29,31 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
   readiness(): Health;
   /** Checks that this node is open, has not halted, and makes progress. */
   liveness(): Health;
+  /** Lists the registered members that this node knows, with their states. It performs no I/O. */
   members(options?: { clients?: false }): Member[];
+  /** With `clients`, also lists the clients that are connected to this member. */
   members(options: { clients: boolean }): (Member | ConnectedClient)[];
+  /** Returns the status that a member reports, by default this one. A client must give the id. */
   status(member?: MemberId, options?: CallOptions): Promise<MemberStatus>;
+  /** Returns this node's metrics in the Prometheus text format. */
   metrics(options?: CallOptions): Promise<string>;
+  /** Adds seed addresses, which the node keeps dialling to reach the members of its cluster. */
   join(addresses: string | readonly string[], options?: CallOptions): Promise<void>;
+  /**
+   * Leaves the cluster, and resolves when this member's replicas have moved to other members. Close
+   * the node afterwards.
+   *
+   * The call has no timeout. If the leave is refused, the node remains a member, and the call fails
+   * with `RING_INVALID` and the reason.
+   */
   leave(): Promise<void>;
+  /**
+   * Begins the leave of a member, and returns that member's status. A refusal appears in `stays`,
+   * possibly only in a later status.
+   *
+   * With `force`, the member leaves even if too many others are down for a majority to remain.
+   * Those are declared lost, and their shards keep fewer replicas.
+   */
   tellToLeave(
     member: MemberId,
     options?: CallOptions & { force?: boolean | undefined },
@@ -44,15 +67,35 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
    * without it. Does nothing if the cluster has that format. The error names a member in the way.
    */
   finalizeUpgrade(format: number, options?: CallOptions): Promise<void>;
-  /** Writes an online backup of the whole cluster to a file. */
+  /**
+   * Writes an online backup of the whole cluster to a file, and returns its summary. The backup has
+   * every write that was acknowledged before the call, and no partial transaction.
+   */
   backup(file: Path, options?: BackupOptions): Promise<BackupSummary>;
+  /** Returns a key's slot on the hash ring, 0 to 65,535. It is the same on every node. */
   slot(key: Bytes): number;
+  /**
+   * Returns the member that handles requests for a key, or undefined if there is none. Nodes may
+   * disagree while a change of the membership spreads.
+   */
   owner(key: Bytes): MemberId | undefined;
+  /** Returns a key's owner and its successors in order, `count` members at most. */
   owners(key: Bytes, count: number): MemberId[];
   /** As `owners`, for the keys of a slot, 0 to 65,535. */
   slotOwners(slot: number, count: number): MemberId[];
+  /** Returns the first successor of a key's owner that is not in `skip`, if there is one. */
   next(key: Bytes, skip?: readonly MemberId[]): MemberId | undefined;
+  /**
+   * Returns whether this member owns a key. Ownership is not a lock: two members may both claim a
+   * key while a change of the membership spreads.
+   */
   isMine(key: Bytes): boolean;
+  /**
+   * Waits until a key moves away from this member, and returns its new owner, if it has one.
+   * Meanwhile, `onNext` receives each member that becomes next in line for the key.
+   *
+   * The wait has no limit. It fails with `RING_CONFLICT` if another member owns the key.
+   */
   track(
     key: Bytes,
     options?: {
@@ -60,7 +103,12 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
       onNext?: ((next: MemberId, before: MemberId | undefined) => void) | undefined;
     },
   ): Promise<MemberId | undefined>;
+  /**
+   * Waits, without a limit, until this member owns a key. It fails with `RING_CONFLICT` if the
+   * member already does.
+   */
   replica(key: Bytes, options?: { signal?: AbortSignal | undefined }): Promise<void>;
+  /** Returns a handle to a partition. It performs no I/O. */
   partition(name: string): Partition;
   /** Lists the partitions that have keys. The order is stable, but not alphabetical. */
   partitions(options?: PartitionsOptions): Promise<string[]>;
@@ -69,8 +117,14 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
    */
   transaction(options?: CallOptions): Transaction;
   /**
-   * Runs a function in a transaction and commits it. On a conflict the function runs again, so it
-   * must have no side effects. No attempt starts after `timeout`.
+   * Runs `work` in a transaction, commits it, and returns the result of `work`. If data that it
+   * read has changed, `work` runs again, so it must have no side effects.
+   *
+   * No attempt starts after `timeout`: the call then fails with the last `RING_CONFLICT`. None
+   * starts after an unknown outcome either. If `work` throws, nothing is committed.
+   *
+   * If `work` returns an array of promises, the commit waits for them. A generator function is a
+   * `TypeError`.
    */
   transact<T>(
     work: (transaction: Transaction) => T | Promise<T>,
@@ -80,36 +134,63 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
   queue<T = any>(name: string, options?: QueueHandleOptions<T>): Queue<T>;
   /** Lists all queues, ordered by name. */
   queues(options?: CallOptions): Promise<QueueStatus[]>;
+  /**
+   * Returns a handle to a topic. It performs no I/O. A name that begins with `{partition}` is
+   * stored in the shard of that partition.
+   */
   topic(name: string): Topic;
-  /** Appends records to any topics atomically. */
+  /**
+   * Appends records to any topics atomically, and returns their ids in order. After an unknown
+   * outcome, a retry may append them twice.
+   */
   commit(logs: readonly NewLog[], options?: CallOptions): Promise<LogId[]>;
+  /** Appends one record to its topic, and returns its id. */
   commit(log: NewLog, options?: CallOptions): Promise<LogId>;
-  /** With `scheduled`, also lists the topics that have only scheduled records. */
+  /**
+   * Lists all topics, ordered by name. With `scheduled`, also lists those that have only scheduled
+   * records.
+   */
   topics(options?: CallOptions & { scheduled?: boolean | undefined }): Promise<TopicInfo[]>;
+  /** Lists the procs and subscriptions of all topics, ordered by topic and name. */
   procs(options?: CallOptions): Promise<ProcInfo[]>;
   /** As `topic.gc`, for every topic. */
   gc(options: PruneOptions): Promise<number>;
+  /**
+   * Returns the proc with this name, in any topic. It fails with `RING_NO_PROC` if there is none.
+   */
   findProc(name: string, options?: CallOptions): Promise<Proc>;
-  /** Claims records from any of these procs, rotating among those that have records. */
+  /**
+   * As {@link Proc.claim}, from any of up to 1,024 procs. It rotates among those that have records.
+   */
   available(procs: readonly Proc[], options?: ClaimOptions): Promise<Claim | undefined>;
+  /** As {@link Claim.ack}, for the claim with this token, which any node may have obtained. */
   ack(token: string, options?: CallOptions): Promise<void>;
+  /** As {@link Claim.ackCommit}, for the claim with this token. */
   ackCommit(
     token: string,
     logs: NewLog | readonly NewLog[],
     options?: CallOptions,
   ): Promise<LogId[]>;
-  /** As `claim.extend`. Returns the milliseconds for which the claim is certain to stay open. */
+  /**
+   * As {@link Claim.extend}, for the claim with this token. Returns the milliseconds for which the
+   * claim is certain to stay open.
+   */
   extend(token: string, time: number, options?: CallOptions): Promise<number>;
+  /** As {@link Claim.reclaim}, for the claim with this token. */
   reclaim(token: string, options?: ReclaimOptions): Promise<void>;
+  /** As {@link Claim.giveBack}, for the claim with this token. */
   giveBack(token: string, options?: CallOptions): Promise<void>;
   /**
    * Waits until these procs (default: all) have acked all records. Without `timeout` it waits
-   * indefinitely.
+   * indefinitely. A disabled or missing proc counts as done.
    */
   waitForProcs(names?: string | readonly string[], options?: CallOptions): Promise<void>;
   /**
    * Starts a processor: a loop that claims records and passes them to `handler`. If `handler` is
    * the path or URL of a module, the module's default export runs on worker threads.
+   *
+   * The handler's output is committed to `to` together with the ack, so it is appended exactly
+   * once, although the handler may run again. {@link ProcessorHandler} describes the output.
    */
   processor(
     name: string,
@@ -119,44 +200,100 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
     },
     handler: ProcessorHandler<RecordBatch> | string | URL,
   ): Promise<Processor>;
-  /** Returns a handle to a semaphore. If `permits` is omitted, the semaphore must exist. */
+  /**
+   * Returns a handle to a semaphore. With `permits`, its first use creates the semaphore; otherwise
+   * the semaphore must exist. A name that begins with `{partition}` is stored in the shard of that
+   * partition.
+   */
   semaphore(name: string, permits?: number): Semaphore;
+  /**
+   * Returns a handle to a lock in exclusive mode. Its property `shared` is the shared mode.
+   * Semaphores, locks and elections share one namespace.
+   */
   lock(name: string): Lock;
+  /** Returns a handle to an election. The node is not a candidate until it calls `elect`. */
   election(name: string): Election;
   /** Lists the semaphores, locks and elections that have waiters, the most contended first. */
   contended(options?: CallOptions): Promise<Holders[]>;
+  /**
+   * Sends a request to the owner of a key, and returns the response. A body that is an async
+   * iterable is streamed, and one that is neither text nor bytes is sent as JSON.
+   *
+   * A request that may already have been handled is sent again, to the next member in line, so make
+   * handlers idempotent. With `once` or with streams, the call fails with `RING_OUTCOME_UNKNOWN`
+   * instead.
+   *
+   * It fails with `RING_HANDLER_ERROR` if the handler throws, and with `RING_NO_HANDLER` if the
+   * route has no handler.
+   */
   request(key: Bytes, route: string, body?: Body, options?: RequestOptions): PendingResponse;
+  /** As `request`, but to one member, which may be this one. */
   requestTo(
     member: MemberId,
     route: string,
     body?: Body,
     options?: RequestOptions,
   ): PendingResponse;
+  /**
+   * Sends a one-way request to the owner of a key, and resolves when it is sent. It is handled at
+   * most once, and its loss is not reported. The body cannot be a stream.
+   */
   fire(
     key: Bytes,
     route: string,
     body?: Body,
     options?: CallOptions & { headers?: Headers | undefined },
   ): Promise<void>;
-  /** Sends a one-way request to one member, which may be this one. Resolves when it is sent. */
+  /** As `fire`, but to one member, which may be this one. */
   fireTo(
     member: MemberId,
     route: string,
     body?: Body,
     options?: CallOptions & { headers?: Headers | undefined },
   ): Promise<void>;
+  /**
+   * Adds the handler of a route. It throws `RING_CONFLICT` if the route has one. If several routes
+   * and patterns match a request, the handler that was added first runs.
+   */
   handle(route: string, handler: Handler): this;
+  /** Adds a handler for the requests that match a pattern, whatever their route. */
   handle(pattern: Pattern, handler: Handler): this;
+  /** Adds the fallback handler, which receives the requests that match no route or pattern. */
   handle(rest: Handler): this;
+  /**
+   * Removes the handler of a route or a pattern, or without an argument the fallback handler.
+   * Returns whether it existed. Requests that it has already received still complete.
+   */
   unhandle(what?: string | Pattern): boolean;
+  /** Declares that all handlers are added, which ends the option `holdRequests`. */
   serve(): void;
+  /**
+   * Keeps the process alive until the node is closed. A member that only stores data needs this,
+   * because an idle node does not prevent an exit.
+   */
   ref(): this;
+  /** Undoes `ref`. Pending calls, handlers and workers still keep the process alive. */
   unref(): this;
+  /**
+   * Closes the node, once its request handlers and calls in flight have completed or `timeout`
+   * milliseconds have passed. The call is idempotent.
+   *
+   * A member passes new requests on to other members. The node's leases end, and the runs of its
+   * workers and processors are cancelled, so await their `stop()` first. With `leaveOnClose` the
+   * member also leaves, which `timeout` does not shorten.
+   */
   close(options?: { timeout?: number | undefined }): Promise<void>;
+  /** Closes the node at the end of an `await using` block. */
   [Symbol.asyncDispose](): Promise<void>;
 }
 
-/** Opens a node and waits until it is up. */
+/**
+ * Opens a node, and resolves once it is up. The defaults give a one-member cluster with its data in
+ * the directory `ring-data`.
+ *
+ * A member waits for its cluster indefinitely, unless `openTimeout` is set. An invalid option
+ * causes a `TypeError`. An aborted call frees its port and directory before it rejects.
+ */
 export function open(options?: OpenOptions): Promise<RingNode>;
 /** The version of the C library. */
 export const version: string;

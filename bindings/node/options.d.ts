@@ -1,3 +1,4 @@
+/** The severity of a line of log output, from the least verbose level to the most verbose. */
 export type LogLevel = 'error' | 'warn' | 'info' | 'debug' | 'trace';
 
 /**
@@ -111,6 +112,7 @@ export interface Options {
 
 /** The options of `open`. Here `join` may also be one address or a readonly array. */
 export interface OpenOptions extends Omit<Options, 'join'> {
+  /** Seed addresses, for a client or for a member that joins a cluster. */
   join?: string | readonly string[] | undefined;
   /** `signal` and `openTimeout` have no effect once the cluster has admitted the node. */
   keepAdmitted?: boolean | undefined;

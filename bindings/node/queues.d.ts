@@ -9,19 +9,28 @@ export type JobState = 'delayed' | 'waiting' | 'running' | 'retrying' | 'dead' |
 
 /** Converts the data of jobs to payloads, and back. Both functions are synchronous. */
 export interface Codec<T> {
+  /** Converts the data of a job that is added or scheduled. */
   encode(data: T): Bytes;
+  /**
+   * Converts a stored payload. If it throws, the job's attempt fails, and `get` and `jobs` return
+   * the job with `decodeError` in place of `data`.
+   */
   decode(payload: Buffer): T;
 }
+/**
+ * The options of `node.queue`. They belong to the handle; `queue.configure` sets the stored ones.
+ */
 export interface QueueHandleOptions<T> {
   /**
    * The queue's proc. Default: `queue:NAME`. An existing shared proc is adopted with its options
    * and its position. A new one receives every job beside the topic's other procs.
    */
   proc?: string | undefined;
-  /** Default: JSON. */
+  /** Default: JSON, even for a string. Bytes and other formats need a codec. */
   codec?: Codec<T> | undefined;
 }
 
+/** When a job is due, and its place among the queue's other jobs. */
 export interface JobOptions {
   /**
    * 1 to 255 bytes of UTF-8. Keys take turns, and each has its own concurrency and rate. By default
@@ -37,9 +46,11 @@ export interface JobOptions {
   /** At most 8 KiB. */
   headers?: Headers | undefined;
 }
+/** A job for `queue.addMany`, or a child of another job. */
 export interface NewJob<T> extends JobOptions {
   data: T;
 }
+/** The deadline and the deduplication of a call that adds jobs. */
 export interface AddManyOptions extends CallOptions {
   /** The call adds nothing if an earlier one had this key, of 1 to 255 bytes. */
   dedupe?: Bytes | undefined;
@@ -60,6 +71,7 @@ export interface JobRelations<T = any> {
    */
   children?: readonly NewJob<T>[] | undefined;
 }
+/** The options of `queue.add`. */
 export interface AddOptions<T = any> extends JobOptions, JobRelations<T>, AddManyOptions {}
 
 /** A limit on starts: any span shorter than `per` holds at most `limit + burst - 1` of them. */
@@ -71,6 +83,7 @@ export interface Rate {
   /** The most starts at one moment. Default: 1 plus the whole starts of 100 ms. */
   burst?: number | undefined;
 }
+/** Changes to the limits of keys. A limit that is not given keeps its value. */
 export interface KeySettings {
   /** The most jobs of a key that run at once, up to 100,000. With 1, they also finish in order. */
   concurrency?: number | undefined;
@@ -99,6 +112,7 @@ export interface QueueSettings extends CallOptions {
   keepCompleted?: number | undefined;
 }
 
+/** The limits in force for a key. `KeySettings` describes them. */
 export interface KeyLimits {
   concurrency: number;
   rate?: Rate & { burst: number };
@@ -117,11 +131,13 @@ export interface QueueOptions {
   /** The topic to which dead jobs move, if the queue has adopted a proc that has one. */
   deadLetter?: string;
 }
+/** The options of a queue and the numbers of its jobs, from `queue.status`. */
 export interface QueueStatus {
   name: string;
   proc: string;
   paused: boolean;
   options: QueueOptions;
+  /** The number of jobs in each state. */
   counts: { [state in JobState]: number };
   /** Completed jobs, failed attempts, dead jobs and skipped occurrences since the creation. */
   totals: { completed: number; failed: number; dead: number; skipped: number };
@@ -140,6 +156,7 @@ export interface QueueStatus {
   /** How many of `counts.dead` were cancelled. */
   cancelled?: number;
 }
+/** The limits of a key and the numbers of its jobs, from `queue.keys`. */
 export interface KeyStatus {
   key: string;
   waiting: number;
@@ -148,6 +165,7 @@ export interface KeyStatus {
   paused: boolean;
   /** The limits in force. */
   limits: KeyLimits;
+  /** The limits that are set for this key, in place of those of `perKey`. */
   overrides: KeySettings;
 }
 
@@ -156,6 +174,7 @@ export type Decoded<T> = { payload: Buffer } & (
   | { data: T; decodeError: undefined }
   | { data: undefined; decodeError: TypeError }
 );
+/** The fields that a stored job and a running attempt have in common. */
 export interface JobDetails {
   readonly id: JobId;
   readonly key: string | undefined;
@@ -238,6 +257,7 @@ export interface FailedAttempt {
   startedAt?: number;
   endedAt: number;
 }
+/** How a child has ended, or `pending` if it has not. */
 export type ChildOutcome = 'pending' | 'completed' | 'dead' | 'cancelled' | 'removed';
 /** The outcome of a child, which its parent keeps beyond the child's removal. */
 export interface Child<R = any> {
@@ -247,6 +267,7 @@ export interface Child<R = any> {
   result: R | undefined;
   rawResult: Buffer | undefined;
 }
+/** Selects the jobs that `queue.jobs` lists: those in one state, or with one key. */
 export interface JobFilter extends CallOptions {
   state?: JobState | undefined;
   key?: string | undefined;
@@ -257,6 +278,7 @@ export interface Listing<T> extends AsyncIterableIterator<T, undefined> {
   toArray(): Promise<T[]>;
 }
 
+/** When a schedule adds jobs: by a cron expression, or at a fixed interval. */
 export type ScheduleRule =
   | {
       /** Five fields, or six with seconds. */
@@ -271,10 +293,12 @@ export type ScheduleRule =
       cron?: undefined;
       timeZone?: undefined;
     };
+/** The options of a schedule, and the key and priority of its jobs. */
 export interface ScheduleOptions extends Pick<JobOptions, 'key' | 'priority'>, CallOptions {
   /** Adds a job at each occurrence, even while the previous job is unfinished. Default: false. */
   overlap?: boolean | undefined;
 }
+/** The rule, the data and the history of a schedule, from `queue.schedules`. */
 export type ScheduleStatus<T = any> = Decoded<T> & {
   name: string;
   cron?: string;
@@ -296,6 +320,7 @@ export type ScheduleStatus<T = any> = Decoded<T> & {
 export type JobHandler<T = any> = (job: Job<T>) => unknown;
 /** A handler that may set progress and a result. Its return value is ignored too. */
 export type ActiveJobHandler<T = any> = (job: ActiveJob<T>) => unknown;
+/** The limits of one worker, and where it reports failures. */
 export interface WorkerOptions<T = any> {
   /** The most handlers that run at once in this worker, up to 4,096. Default: 16. */
   concurrency?: number | undefined;
@@ -309,6 +334,9 @@ export interface WorkerOptions<T = any> {
    */
   onError?: ((error: unknown, job: Job<T | undefined> | undefined) => void) | undefined;
 }
+/**
+ * A handler that runs on the jobs of a queue. Created by `queue.work()`. `await using` stops it.
+ */
 export interface Worker extends AsyncDisposable {
   /** Resolves when the worker has stopped, with the error if one caused the stop. */
   readonly ended: Promise<RingError | undefined>;
@@ -325,7 +353,9 @@ export interface QueueKey {
   readonly key: string;
   /** Overrides the given limits of `perKey`. */
   configure(settings: KeySettings & CallOptions): Promise<void>;
+  /** Stops new starts of this key's jobs. Running jobs finish. */
   pause(options?: CallOptions): Promise<void>;
+  /** Ends the key's pause. */
   resume(options?: CallOptions): Promise<void>;
   /** Removes the key's overrides and its pause. */
   reset(options?: CallOptions): Promise<void>;
@@ -338,16 +368,32 @@ export interface QueueKey {
 export class Queue<T = any> {
   private constructor();
   readonly name: string;
-  /** Adds a job. A duplicate adds nothing, and returns the id of the earlier job. */
+  /**
+   * Adds a job. A duplicate adds nothing, and returns the id of the earlier job.
+   *
+   * One node's additions apply in call order. After an unknown outcome, a retry may add the job
+   * twice, unless it has `dedupe` or `ref`.
+   */
   add(data: T, options?: AddOptions<T>): Promise<{ id: JobId; duplicate: boolean }>;
-  /** Adds up to 1,000 jobs atomically. */
+  /**
+   * Adds up to 1,000 jobs atomically, and returns their ids in order. After an unknown outcome, a
+   * retry may add them twice, unless it has `dedupe`.
+   */
   addMany(
     jobs: readonly NewJob<T>[],
     options?: AddManyOptions,
   ): Promise<{ ids: JobId[]; duplicate: boolean }>;
-  /** Runs a function on this thread, or the default export of a module on worker threads. */
+  /**
+   * Starts a worker, which calls `handler` for up to 16 jobs at once by default. A function runs on
+   * this thread. Given a module's URL, or its path from the working directory, the default export
+   * runs on worker threads.
+   *
+   * A job is completed when its handler resolves. If the handler throws, the attempt fails;
+   * {@link Retry}, {@link Postpone} and {@link PermanentError} choose what follows. A job runs at
+   * least once, so make the handler idempotent.
+   */
   work(handler: ActiveJobHandler<T> | string | URL, options?: WorkerOptions<T>): Promise<Worker>;
-  /** Returns undefined if the job is unknown, removed or no longer kept. */
+  /** Returns a job, or undefined if it is unknown, removed or no longer kept. */
   get(id: JobTarget, options?: CallOptions): Promise<JobInfo<T> | undefined>;
   /**
    * Returns the job once it is completed or dead, or undefined once it is unknown or removed.
@@ -362,6 +408,7 @@ export class Queue<T = any> {
   cancel(id: JobTarget, options?: CallOptions): Promise<boolean>;
   /** Lists a job's children in order. `RING_INTERRUPTED` if the job is removed between pages. */
   children<R = any>(id: JobTarget, options?: CallOptions): Listing<Child<R>>;
+  /** Lists the queue's jobs, or those that match a filter. It omits results and failures. */
   jobs(filter?: JobFilter): Listing<JobInfo<T>>;
   /** Lists the keys that have waiting, running or retrying jobs, overrides, or a pause. */
   keys(options?: CallOptions): Listing<KeyStatus>;
@@ -373,14 +420,18 @@ export class Queue<T = any> {
   retry(id: JobTarget, options?: CallOptions): Promise<boolean>;
   /** Retries the jobs that are dead when the call begins, and returns their number. */
   retryDead(options?: CallOptions): Promise<number>;
-  /** If the result is true, the job never starts again. A running job gives `RING_RUNNING`. */
+  /**
+   * Removes a job. If the result is true, the job never starts again. The call fails with
+   * `RING_RUNNING` for a running job.
+   */
   remove(id: JobTarget, options?: CallOptions): Promise<boolean>;
   /** Changes the given options, for all workers. */
   configure(settings: QueueSettings): Promise<void>;
-  /** Returns undefined if the queue does not exist. */
+  /** Returns the queue's options and counts, or undefined if the queue does not exist. */
   status(options?: CallOptions): Promise<QueueStatus | undefined>;
   /** Stops new starts. Running jobs finish, and jobs can still be added. */
   pause(options?: CallOptions): Promise<void>;
+  /** Ends the queue's pause. */
   resume(options?: CallOptions): Promise<void>;
   /** Removes all jobs, and cancels those that are running. Options and schedules stay. */
   clear(options?: CallOptions): Promise<void>;
@@ -391,6 +442,7 @@ export class Queue<T = any> {
   waitUntilDone(options?: CallOptions): Promise<void>;
   /** Removes the queue, and returns whether it existed. Its workers end with `RING_NO_PROC`. */
   destroy(options?: CallOptions): Promise<boolean>;
+  /** Returns a handle with which to limit or pause the jobs of one key. It performs no I/O. */
   key(key: string): QueueKey;
   /**
    * Creates or replaces a schedule. An unchanged rule keeps its next occurrence, so every process
@@ -399,6 +451,7 @@ export class Queue<T = any> {
   schedule(name: string, rule: ScheduleRule, data: T, options?: ScheduleOptions): Promise<void>;
   /** Removes a schedule, but not the jobs that it has added. Returns whether it existed. */
   unschedule(name: string, options?: CallOptions): Promise<boolean>;
+  /** Lists the queue's schedules, ordered by name. */
   schedules(options?: CallOptions): Promise<ScheduleStatus<T>[]>;
 }
 

@@ -21,6 +21,7 @@ export interface Holding {
   left: number;
 }
 
+/** The holders and the number of waiters of a semaphore, a lock or an election. */
 export interface Holders {
   name: string;
   kind: 'semaphore' | 'lock' | 'election';
@@ -37,6 +38,7 @@ export interface Holders {
   holders: { holder: string; token: number; left: number; value: string }[];
 }
 
+/** The leader of an election, as an observer yields it. */
 export interface Leader {
   /** The value that the leader published. */
   value: Buffer;
@@ -46,9 +48,10 @@ export interface Leader {
 
 /**
  * Yields the current leader and then each new one, or null when there is none. Short-lived leaders
- * may be skipped.
+ * may be skipped. The latest leader is never skipped.
  */
 export interface Observer extends AsyncIterableIterator<Leader | null, undefined> {
+  /** Ends the observation, as `break` does. */
   return(): Promise<IteratorReturnResult<undefined>>;
 }
 
@@ -56,11 +59,19 @@ export interface Observer extends AsyncIterableIterator<Leader | null, undefined
 declare class Permits {
   protected constructor();
   readonly name: string;
+  /**
+   * Waits in the queue, and returns a lease. The node renews the lease until it is released, so an
+   * unreleased lease lasts as long as its node.
+   *
+   * It fails with `RING_TAKEN` when `wait` has passed. A call that fails or is cancelled acquires
+   * nothing.
+   */
   acquire(options?: HoldOptions): Promise<Lease>;
   /** Acquires without waiting. Returns undefined if no permit is free or there are waiters. */
   tryAcquire(options?: Omit<HoldOptions, 'wait'>): Promise<Lease | undefined>;
   /**
-   * Acquires a lease, runs a function and releases the lease. Rejects as soon as the lease is lost.
+   * Acquires a lease as `acquire` does, and runs `work` under it as {@link Lease.run} does. Returns
+   * the result of `work`, or rejects as soon as the lease is lost.
    */
   run<T>(work: (lease: Lease) => T | Promise<T>, options?: HoldOptions): Promise<T>;
   /**
@@ -70,11 +81,17 @@ declare class Permits {
   read(options?: CallOptions): Promise<Holders | undefined>;
   /**
    * Acquires a lease for a named holder. The holder must call `renew`, and may do so from any
-   * process. The call is idempotent: repeating it returns the holder's current lease.
+   * process. The call is idempotent: repeating it returns the holder's current lease. Two tasks
+   * must therefore not share a name.
    */
   acquireAs(holder: string, options?: HoldOptions): Promise<Holding>;
-  /** Acquires without waiting. Returns undefined if no permit is free or there are waiters. */
+  /** As `acquireAs`, but returns undefined instead of waiting for other holders or waiters. */
   tryAcquireAs(holder: string, options?: Omit<HoldOptions, 'wait'>): Promise<Holding | undefined>;
+  /**
+   * Extends a named holder's lease to `lease` milliseconds from now, and never shortens it. If the
+   * lease has ended, the call fails with `RING_NOT_HELD`, or with `RING_FENCED` if another holder
+   * has taken over.
+   */
   renew(
     holder: string,
     token: number,
@@ -82,19 +99,34 @@ declare class Permits {
   ): Promise<Holding>;
   /**
    * Releases a named holder's lease. Without a token, releases the holder's current lease. Returns
-   * false if the holder had no lease.
+   * false if the holder had no lease. It fails with `RING_FENCED` if the lease expired and another
+   * holder has acquired it since.
    */
   release(holder: string, token?: number, options?: CallOptions): Promise<boolean>;
 }
 
-/** A distributed counting semaphore. Created by `node.semaphore(name, permits)`. */
+/**
+ * A distributed counting semaphore. Created by `node.semaphore(name, permits)`. Waiters are served
+ * in FIFO order.
+ */
 export class Semaphore extends Permits {
   private constructor();
+  /**
+   * Creates the semaphore now, unless it exists. The handle must have `permits`. If the semaphore
+   * has another number, the call fails with `RING_CONFLICT`.
+   */
   create(options?: CallOptions): Promise<void>;
+  /**
+   * Deletes the semaphore. Its waiters fail with `RING_NOT_FOUND`. Permits that are still held
+   * count against a new semaphore of the same name until their leases end.
+   */
   destroy(options?: CallOptions): Promise<void>;
 }
 
-/** A distributed lock, exclusive or shared. Created by `node.lock(name)`. */
+/**
+ * A distributed lock, exclusive or shared. Created by `node.lock(name)`. Waiters are served in FIFO
+ * order, so shared holders do not overtake a waiting exclusive one.
+ */
 export class Lock extends Permits {
   private constructor();
   /** The same lock in shared mode. */
@@ -105,9 +137,21 @@ export class Lock extends Permits {
 export class Election {
   private constructor();
   readonly name: string;
-  /** Resolves when this node is elected, and publishes `value`. To resign, release the lease. */
+  /**
+   * Resolves when this node is elected, and publishes `value`. To resign, release the lease.
+   *
+   * Without `wait`, a candidate waits indefinitely. `value` has at most 4 KiB, and is usually the
+   * leader's address.
+   */
   elect(value: Bytes, options?: HoldOptions): Promise<Lease>;
+  /**
+   * Iterates over the election's leaders, without becoming a candidate. It never ends by itself.
+   */
   observe(options?: { signal?: AbortSignal | undefined }): Observer;
+  /**
+   * Returns the leader as the only holder, and the number of waiting candidates. Returns undefined
+   * if there are neither.
+   */
   read(options?: CallOptions): Promise<Holders | undefined>;
 }
 
@@ -116,6 +160,7 @@ export class Election {
  */
 export class Lease implements AsyncDisposable {
   private constructor();
+  /** The name of the semaphore, lock or election. */
   readonly name: string;
   /** The holder name that this node generated. */
   readonly holder: string;
@@ -126,13 +171,24 @@ export class Lease implements AsyncDisposable {
   readonly token: number;
   /** Milliseconds for which the lease is valid without renewal; 0 if it is lost or released. */
   readonly left: number;
+  /**
+   * Whether the lease is still valid. Check it before an action that must not happen twice, because
+   * a busy event loop delays `signal`.
+   */
   readonly isHeld: boolean;
   /** Aborted when the lease is lost, shortly before another holder can acquire it. */
   readonly signal: AbortSignal;
-  /** Runs a function and then releases the lease. Rejects as soon as the lease is lost. */
+  /**
+   * Runs `work`, releases the lease, and returns the result. It rejects with `RING_NOT_HELD` as
+   * soon as the lease is lost, but `work` continues until it checks `signal`.
+   *
+   * The lease is released when `work` resolves. A generator function is therefore a `TypeError`,
+   * and a returned generator or array of promises causes a warning.
+   */
   run<T>(work: (lease: Lease) => T | Promise<T>): Promise<T>;
-  /** Releases the lease. Returns false if it was already lost. */
+  /** Releases the lease. Returns false if it was already lost. The call is idempotent. */
   release(): Promise<boolean>;
+  /** Releases the lease at the end of an `await using` block. If that fails, the lease expires. */
   [Symbol.asyncDispose](): Promise<void>;
 }
 

@@ -1,8 +1,13 @@
-// Runs an application, unchanged, on simulated hosts: real nodes on one thread, in virtual time,
-// with faults, and with a seed that replays the run. Load this module before the application's.
+/**
+ * Runs an application, unchanged, on simulated hosts: real nodes on one thread, in virtual time,
+ * with faults, and with a seed that replays the run. Load this module before the application's.
+ *
+ * @module libring/simulation
+ */
 
 import type { Options } from './index.js';
 
+/** The seeds that `simulate` runs, and the time and randomness within a run. */
 export interface SimulationOptions {
   /** Runs the seeds from 1 to this number. Default: 1. The variable RING_SEEDS overrides it. */
   seeds?: number;
@@ -49,6 +54,7 @@ export type ClusterOptions = Omit<
  * host, that of a zone stands for all of the zone's hosts.
  */
 export interface Sim {
+  /** The seed of this run. `RING_SEED` replays it. */
   readonly seed: number;
   /** Starts a cluster on the hosts `m1`, `m2` and so on, and returns their addresses. */
   cluster(members: number, options?: ClusterOptions): string[];
@@ -107,6 +113,7 @@ export interface Sim {
 
 /** A seed has failed, or is not deterministic. The message says how to replay it. */
 export class SimulationError extends Error {
+  /** The seed that has failed. */
   readonly seed: number;
 }
 
@@ -119,6 +126,7 @@ export function simulate(
   options: SimulationOptions,
   scenario: (sim: Sim) => unknown,
 ): Promise<void>;
+/** As the other overload, with the options last. By default it runs only the seed 1. */
 export function simulate(
   scenario: (sim: Sim) => unknown,
   options?: SimulationOptions,

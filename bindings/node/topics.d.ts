@@ -15,6 +15,7 @@ export type Offset = string;
  * any other value is stored as JSON.
  */
 export type LogBody = Bytes | Log | JsonValue | object;
+/** The headers of a record, and the time at which it is appended. Default: at once. */
 export interface RecordOptions {
   /** At most 8 KiB of headers per record. Header names must be distinct and non-empty. */
   headers?: Headers | undefined;
@@ -23,10 +24,12 @@ export interface RecordOptions {
   /** Schedules the record for this time. A number is milliseconds since 1970. */
   at?: Date | number | undefined;
 }
+/** A record to append, with its topic. */
 export interface NewLog extends RecordOptions {
   topic: string;
   body: LogBody;
 }
+/** The options of `topic.commit`, including deduplication. */
 export interface CommitOptions extends RecordOptions, CallOptions {
   /**
    * A deduplication key of 1 to 255 bytes. The commit adds nothing if an earlier commit to the
@@ -36,6 +39,7 @@ export interface CommitOptions extends RecordOptions, CallOptions {
   /** Milliseconds for which the topic remembers `dedupe`, at most 24 hours. Default: 600,000. */
   dedupeWindow?: number | undefined;
 }
+/** The options of a commit without `dedupe`, which returns only ids. */
 export type PlainCommitOptions = RecordOptions & CallOptions & { dedupe?: undefined };
 /** The result of a commit with `dedupe`. A duplicate returns the original commit's ids. */
 export interface Deduplicated {
@@ -46,6 +50,7 @@ export interface Deduplicated {
   /** Present if this is a duplicate of a commit whose scheduled record was cancelled. */
   cancelled?: true;
 }
+/** A summary of the records of a topic that are not yet due. */
 export interface Schedule {
   /** The number of scheduled records. */
   records: number;
@@ -53,6 +58,7 @@ export interface Schedule {
   nextDue: number | undefined;
 }
 
+/** The bounds of a range of records. They are inclusive by default. */
 export interface LogRangeOptions extends CallOptions {
   /** The bound at the older end of the range, even for `revrange`. */
   start?: Position | undefined;
@@ -60,6 +66,7 @@ export interface LogRangeOptions extends CallOptions {
   end?: Position | undefined;
   /** Excludes the records at both bounds (`true`), or at the named bound. */
   exclusive?: boolean | 'start' | 'end' | undefined;
+  /** Maximum number of records. Default: no limit. */
   limit?: number | undefined;
 }
 /**
@@ -74,6 +81,7 @@ export interface PruneOptions extends CallOptions {
   /** Removes all but this number of the newest records. */
   count?: number | undefined;
 }
+/** Where a proc starts, how it delivers records, and what it does after failures. */
 export interface ProcOptions {
   /** Default: `>`. */
   offset?: Offset | undefined;
@@ -106,7 +114,9 @@ export interface Backoff {
   min: number;
   max: number;
 }
+/** The options of a proc that can change after its creation. */
 export interface ProcUpdate extends Omit<ProcOptions, 'offset' | 'shared'>, CallOptions {}
+/** The cause of a claim's failure, and the delay before the next attempt. */
 export interface ReclaimOptions extends CallOptions {
   /** Milliseconds before the records are delivered again. Default: the proc's backoff. */
   delay?: number | undefined;
@@ -116,16 +126,19 @@ export interface ReclaimOptions extends CallOptions {
    */
   error?: unknown;
 }
+/** The size of a claim, and how long to wait for records. */
 export interface ClaimOptions extends CallOptions {
-  /** Maximum number of records. Default: 1. */
+  /** Maximum number of records, up to 4,096. A claim has fewer above 1 MiB. Default: 1. */
   count?: number | undefined;
   /** Milliseconds to wait for records, in addition to `timeout`. Default: 0. */
   wait?: number | undefined;
 }
+/** The options of a subscription: those of a serial proc, and the size of its claims. */
 export interface SubscribeOptions extends Omit<ProcOptions, 'shared' | 'maxPending'>, CallOptions {
   /** Maximum number of records in a claim. Default: 1. */
   count?: number | undefined;
 }
+/** The topics of a processor, the limits of its runs, and the options of its procs. */
 export interface ProcessorOptions extends ProcOptions {
   /** The input topics. If there are several, each gets a proc named `{name}__{topic}`. */
   from: string | string[];
@@ -150,16 +163,20 @@ export interface ProcessorOptions extends ProcOptions {
   onError?: ((error: unknown, claim: Claim | undefined) => void) | undefined;
 }
 
+/** The size and the retention rule of a topic. */
 export interface TopicInfo {
   topic: string;
+  /** The number of stored records. */
   length: number;
   bytes: number;
   /** The id of the last committed record, even if it has been removed. */
   last: LogId;
+  /** The rule that `topic.retain` has set, if any. Times are in milliseconds. */
   retention?: { age?: number; bytes?: number; count?: number; interval: number; finished?: true };
   /** The number of scheduled records, from `node.topics({ scheduled: true })`. */
   scheduled?: number;
 }
+/** The options and the progress of a proc. `ProcOptions` describes the options. */
 export interface ProcInfo {
   topic: string;
   name: string;
@@ -182,7 +199,9 @@ export interface ProcInfo {
   reclaims: number;
   /** Milliseconds since 1970. */
   createdAt: number;
+  /** The time of the last claim, in milliseconds since 1970. */
   claimedAt?: number;
+  /** The time of the last ack, in milliseconds since 1970. */
   ackedAt?: number;
   /** This and the following fields are enumerable only for a shared proc. */
   shared: boolean;
@@ -202,11 +221,14 @@ export interface ProcInfo {
   lastError?: string;
 }
 
+/** An iterator over records, which fetches them page by page. Also exported as `Records`. */
 export interface Logs extends AsyncIterableIterator<Log, undefined> {
   /** Reads all remaining records into memory. */
   toArray(): Promise<Log[]>;
+  /** Ends the iteration, as `break` does. */
   return(): Promise<IteratorReturnResult<undefined>>;
 }
+/** An iterator over records that waits for new ones. Created by `topic.tail()`. */
 export interface Tail extends Logs {
   /**
    * Resolves once the offset has been converted to a position. With `$>`, every record committed
@@ -218,8 +240,11 @@ export interface Tail extends Logs {
  * Yields the next claim once the previous one has ended. Leaving the loop cancels the subscription.
  */
 export interface Subscription extends AsyncIterableIterator<Claim, undefined>, AsyncDisposable {
+  /** The subscription's proc, which can be inspected, disabled or resumed. */
   readonly proc: Proc;
+  /** Ends the iteration, and removes the subscription's proc. The call is idempotent. */
   cancel(options?: CallOptions): Promise<void>;
+  /** Cancels the subscription, as `break` does. If that fails, it ends when its lease expires. */
   return(): Promise<IteratorReturnResult<undefined>>;
 }
 
@@ -228,10 +253,31 @@ export interface Batch extends Pick<Claim, 'logs' | 'topic' | 'token' | 'reclaim
   /** Aborted when the claim is lost, `maxRunTime` has passed, or the processor is aborted. */
   readonly signal: AbortSignal;
 }
-/** A batch as a handler receives it. `records` is a non-enumerable alias of `logs`. */
+/**
+ * A batch as a handler receives it. `records` is a non-enumerable alias of `logs`, so a spread or
+ * JSON has only `logs`.
+ */
 export interface RecordBatch extends Batch, Pick<Claim, 'records'> {}
-/** Returns nothing, one body, or an array of bodies or promises. A generator yields bodies. */
+/**
+ * Processes one batch. The ack follows once the result is consumed, so the handler must await any
+ * other work itself. If it throws, the claim fails. An error with the property `retryDelay`, such
+ * as a {@link Retry}, replaces the backoff.
+ *
+ * With `to`, the result becomes the output:
+ *
+ * - A body gives one record, and `undefined` or `null` none.
+ * - An array (also of promises), an iterator or an object stream gives one record per item.
+ * - Any other readable stream or async iterable is a `TypeError`. So is the target of `pipe()`,
+ *   unless it is a readable object stream.
+ *
+ * Without `to`, a body is ignored. Arrays, iterators, streams and async iterables are consumed to
+ * their end, and the target of `pipe()` is awaited until writing has finished.
+ */
 export type ProcessorHandler<B extends Batch = Batch> = (batch: B) => unknown;
+/**
+ * A handler that runs on the records of topics. Created by `node.processor()`. `await using` stops
+ * it.
+ */
 export interface Processor extends AsyncDisposable {
   /** In the order of `from`. */
   readonly procs: Proc[];
@@ -245,32 +291,52 @@ export interface Processor extends AsyncDisposable {
   stop(options?: { timeout?: number | undefined }): Promise<void>;
 }
 
-/** One record of a topic. Also exported as `Record`. */
+/**
+ * One record of a topic. Also exported as `Record`. Committing it as a body does not copy its
+ * headers.
+ */
 export class Log {
   private constructor();
   readonly id: LogId;
+  /** The timestamp of the id, in milliseconds since 1970. It never decreases within a topic. */
   readonly ms: number;
+  /** The record's sequence number in the topic, from 0 and without gaps. */
   readonly seq: number;
   readonly body: Buffer;
   /** The headers as strings. */
   readonly headers: { [name: string]: string };
   /** All headers in order, with their values as bytes. */
   readonly rawHeaders: [name: string, value: Buffer][];
+  /** The body as UTF-8 text. */
   text(): string;
+  /** The body, parsed as JSON. */
   json(options?: JsonOptions): any;
+  /** The body, parsed as JSON and cast to `T`. The type is not checked at run time. */
   json<T>(options?: JsonOptions): T;
 }
 
-/** An ordered, replicated sequence of records. Created by `node.topic(name)`. */
+/**
+ * An ordered, replicated sequence of records. Created by `node.topic(name)`. Its first commit
+ * creates it.
+ */
 export class Topic {
   private constructor();
   readonly name: string;
-  /** Appends one record, unless a recent commit to the topic used the same `dedupe` key. */
+  /**
+   * Appends one record, unless a recent commit to the topic used the same `dedupe` key. With the
+   * same key, the call is safe to repeat after an unknown outcome.
+   */
   commit(
     body: LogBody,
     options: CommitOptions & { dedupe: Bytes },
   ): Promise<Deduplicated & { id: LogId | ScheduleId }>;
-  /** Appends one record, even if the body is an array. A scheduled record has a schedule id. */
+  /**
+   * Appends one record, even if the body is an array, and returns its id. With `delay` or `at` the
+   * result is a schedule id.
+   *
+   * One node's commits to a topic are applied in call order. After an unknown outcome, a retry may
+   * append the record twice: use `dedupe`.
+   */
   commit(body: LogBody, options?: PlainCommitOptions): Promise<LogId | ScheduleId>;
   /**
    * Appends records atomically and contiguously, unless a recent commit to the topic used the same
@@ -293,20 +359,26 @@ export class Topic {
     id: ScheduleId,
     options?: CallOptions & { freeKey?: boolean | undefined },
   ): Promise<boolean>;
+  /** Returns the number of scheduled records, and their earliest due time. */
   scheduled(options?: CallOptions): Promise<Schedule>;
   /**
-   * Removes the topic with its records, schedule and retention rule. Fails if the topic has procs
-   * or subscriptions. With `force`, those are destroyed first, and the call is not atomic.
+   * Removes the topic with its records, schedule and retention rule. It fails with `RING_IN_USE` if
+   * the topic has procs or subscriptions. With `force`, those are destroyed first, and the call is
+   * not atomic.
    */
   delete(options?: CallOptions & { force?: boolean | undefined }): Promise<void>;
   /**
    * Moves each record of this dead-letter topic to the topic that it came from, or to `to`. Returns
-   * the number of records moved. `timeout` applies to each batch. `proc` selects the letters of
-   * one proc.
+   * the number of records moved. `timeout` applies to each batch. `proc` selects the letters of one
+   * proc. After an error some records may have moved: repeat the call.
    */
   replay(
     options?: CallOptions & { to?: string | undefined; proc?: string | undefined },
   ): Promise<number>;
+  /**
+   * Yields the records between two positions, oldest first, by default all. It fails with
+   * `RING_COLLECTED` if records are removed before it reaches them.
+   */
   range(options?: LogRangeOptions): Logs;
   /** Yields the same records as `range` with the same bounds, newest first. */
   revrange(options?: LogRangeOptions): Logs;
@@ -315,7 +387,12 @@ export class Topic {
    * removal of records.
    */
   tail(options?: CallOptions & { offset?: Offset | undefined; limit?: number | undefined }): Tail;
+  /** Returns the number of stored records. */
   length(options?: CallOptions): Promise<number>;
+  /**
+   * Returns the topic's length, size, last id and retention rule. It fails with `RING_NO_TOPIC`
+   * before the first commit.
+   */
   info(options?: CallOptions): Promise<TopicInfo>;
   /** Removes records once, and returns the number removed. */
   gc(options: PruneOptions): Promise<number>;
@@ -332,8 +409,14 @@ export class Topic {
    * given options are changed.
    */
   proc(name: string, options?: ProcOptions): Proc;
+  /** Returns a handle to a proc that must exist. Its claims neither create nor change the proc. */
   existingProc(name: string): Proc;
+  /** Lists the procs and subscriptions of this topic, ordered by name. */
   procs(options?: CallOptions): Promise<ProcInfo[]>;
+  /**
+   * Creates an anonymous proc, and returns an iterator over its claims. The caller must ack each
+   * claim. The proc is removed when the subscription is cancelled or its node closes.
+   */
   subscribe(options?: SubscribeOptions): Promise<Subscription>;
 }
 
@@ -356,9 +439,18 @@ export class Proc {
    * claim.
    */
   claim(options?: ClaimOptions): Promise<Claim | undefined>;
+  /**
+   * Returns the proc's options and progress. It fails with `RING_NO_PROC` if there is no such proc.
+   */
   inspect(options?: CallOptions): Promise<ProcInfo>;
+  /**
+   * Stops the delivery of records. An open claim remains valid, and new claims fail with
+   * `RING_DISABLED`.
+   */
   disable(options?: CallOptions): Promise<void>;
+  /** Resumes the delivery of records, and resets the count of failures. */
   resume(options?: CallOptions): Promise<void>;
+  /** Deletes the proc, ends its open claims, and frees its name. */
   destroy(options?: CallOptions): Promise<void>;
 }
 
@@ -383,6 +475,10 @@ export class Claim {
   readonly reclaims: number;
   /** Milliseconds for which the claim is guaranteed to stay open. */
   readonly left: number;
+  /**
+   * Marks the records as processed. The call is safe to repeat, also after an unknown outcome. It
+   * fails with `RING_FENCED` if the claim has ended otherwise, as by a timeout.
+   */
   ack(options?: CallOptions): Promise<void>;
   /**
    * Acks the claim and appends records atomically. If the claim was already acked, appends nothing

@@ -4,28 +4,43 @@ import type { Lease } from './semaphores.js';
 import type { LogBody, LogId, RecordOptions } from './topics.js';
 import type { Bytes, CallOptions, Decodable } from './values.js';
 
+/** The range, the direction and the length of a scan in a transaction. */
 export type TransactionScanOptions = Omit<ScanOptions, 'local' | keyof CallOptions>;
 /**
  * An optimistic transaction over any partitions. It commits only if everything that it read is
  * unchanged. Its reads see its own writes. To abort it, drop it without committing.
+ *
+ * Reads are awaited, and may run concurrently. Changes and conditions are buffered until the
+ * commit. Any call after the commit, even a failed one, fails with `RING_MISUSE`.
  */
 export class Transaction {
   private constructor();
+  /**
+   * Returns a key's value, or undefined if the key does not exist. The transaction commits only if
+   * that has not changed. Reading a key after its `increment` fails with `RING_INVALID`.
+   */
   get(partition: string, key: Bytes): Promise<(Buffer & Decodable) | undefined>;
-  /** Reads a range of at most 4,096 keys. */
+  /**
+   * Reads a range of at most 4,096 keys. The transaction commits only if no key in the part that
+   * was read has since been changed, added or deleted.
+   */
   scan(
     partition: string,
     options?: TransactionScanOptions,
   ): Promise<(Omit<Item, 'revision'> & Decodable)[]>;
-  /** Sets a key. A TTL counts from the commit. */
+  /** Sets a key. The last change of a key wins. A TTL counts from the commit. */
   put(partition: string, key: Bytes, value: Bytes, options?: Expiry): void;
+  /** Removes a key as part of the commit, if it exists. */
   delete(partition: string, key: Bytes): void;
   /**
    * Adds `by` (default: 1) to a counter, as `partition.increment` does. Concurrent increments do
    * not conflict. The commit fails with `RING_OUT_OF_BOUNDS` if the sum is outside the bounds.
    */
   increment(partition: string, key: Bytes, by?: number | bigint, bounds?: IncrementBounds): void;
-  /** Adds a condition on the key's state before this transaction's changes. */
+  /**
+   * Adds a condition on the key's state before this transaction's changes. If it does not hold, the
+   * commit fails with `RING_CONFLICT`, and `transact` does not retry.
+   */
   expect(partition: string, key: Bytes, expect: Expect): void;
   /**
    * Releases a lease as part of the commit. The commit succeeds only if the lease is still held.
@@ -50,7 +65,13 @@ export class Transaction {
     options?: JobOptions & JobRelations<C>,
   ): void;
   /**
-   * Applies all changes atomically. Await all reads first. Do not call it inside `node.transact`.
+   * Applies all changes atomically, and returns the ids of the added jobs and records. The
+   * transaction ends whether or not this succeeds.
+   *
+   * It fails with `RING_CONFLICT` if a key differs from what was read or expected, and with
+   * `RING_NOT_HELD` if a lease has ended. It fails with `RING_MISUSE` during a read, and inside
+   * `node.transact`. After an unknown outcome, either all changes took effect or none did, and the
+   * leases that it would release count as lost.
    */
   commit(): Promise<LogId[]>;
 }

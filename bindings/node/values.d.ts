@@ -5,14 +5,15 @@ export type MemberId = bigint;
 /** The sequence number of a change in a shard, starting at 1. */
 export type Revision = number;
 
-/** Options of every call. */
+/** The deadline and the cancellation of a call. */
 export interface CallOptions {
-  /** Milliseconds. Default: the node's `timeout`. */
+  /** Milliseconds until the call fails. Default: the node's `timeout`. */
   timeout?: number | undefined;
-  /** Cancels the call. */
+  /** Cancels the call, which rejects with an `AbortError`. A write may still take effect. */
   signal?: AbortSignal | undefined;
 }
 
+/** Controls how `json()` parses a value. */
 export interface JsonOptions {
   /** Returns integers beyond 2^53 as bigints. By default they are rounded, with a warning. */
   bigint?: boolean | undefined;
@@ -22,14 +23,17 @@ export interface JsonOptions {
 export interface Decodable {
   /** The value as UTF-8 text. */
   text(): string;
-  /** The value, parsed as JSON. A type argument is not checked at run time. */
+  /** The value, parsed as JSON. */
   json(options?: JsonOptions): any;
+  /** The value, parsed as JSON and cast to `T`. The type is not checked at run time. */
   json<T>(options?: JsonOptions): T;
 }
 
+/** A value that is sent or stored as JSON. */
 export type JsonValue =
   string | number | boolean | null | readonly JsonValue[] | { readonly [name: string]: unknown };
 
+/** The headers of a request, a record or a job. An array or a map fixes their order. */
 export type Headers =
   | { [name: string]: Bytes }
   | [name: string, value: Bytes][]

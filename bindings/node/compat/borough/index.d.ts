@@ -1,5 +1,6 @@
 import type * as types from './types.js';
 
+/** Creates a node, with or without `new`. */
 declare const Borough: {
   (options?: types.Options): types.Instance;
   new (options?: types.Options): types.Instance;

@@ -1,4 +1,11 @@
 /// <reference types="node" />
+
+/**
+ * The API of the package level-2pc. The module exports one function, `Replicator(db, options)`.
+ *
+ * @module libring/level-2pc
+ */
+
 import { EventEmitter } from 'node:events';
 import { Duplex } from 'node:stream';
 import type { OpenOptions } from '../../index.js';
@@ -13,13 +20,16 @@ interface Replicator extends EventEmitter<Replicator.Events> {
 
 /** Changes `db`, a database of `level` 1 to 6, in place. */
 declare const Replicator: {
+  /** Makes the reads and writes of `db` replicated, and begins to dial the peers. */
   (db: Replicator.Database, options?: Replicator.Options): Replicator;
+  /** The same as a call without `new`. */
   new (db: Replicator.Database, options?: Replicator.Options): Replicator;
 };
 
 declare namespace Replicator {
   /** A levelup database. */
   interface Database {
+    /** Returns whether levelup has opened the database. */
     isOpen(): boolean;
   }
 
@@ -29,18 +39,21 @@ declare namespace Replicator {
     addPeer(peer: PeerOptions): void;
   };
 
+  /** The address at which to dial a peer. */
   interface PeerOptions {
     /** Default: `localhost`. */
     host?: string | undefined;
     port: number | string;
   }
 
+  /** The address of a peer, with its host filled in. */
   interface Peer extends PeerOptions {
     host: string;
   }
 
   /** A duplex stream that emits `connect`. */
   interface Connection extends NodeJS.ReadWriteStream {
+    /** Closes the connection at once, if the stream supports that. */
     destroy?(): unknown;
   }
 

@@ -1,5 +1,6 @@
 import type * as types from './types.js';
 
+/** Creates a node and starts it, with or without `new`. It emits `up` once it is ready. */
 declare const UpRing: {
   (options?: types.Options): types.Instance;
   new (options?: types.Options): types.Instance;
