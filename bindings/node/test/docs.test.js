@@ -24,6 +24,17 @@ function programsOf(page) {
   return [...text.matchAll(/^```js\n(import .*?)^```/gms)].map(([, program]) => program);
 }
 
+/**
+ * Returns all `js` blocks of a page. A further block fails the test, until one runs it.
+ * @param {string} page @param {number} count @returns {string[]}
+ */
+function blocksOf(page, count) {
+  const text = fs.readFileSync(path.join(ROOT, page), 'utf8');
+  const blocks = [...text.matchAll(/^```js\n(.*?)^```/gms)].map(([, block]) => block);
+  assert.equal(blocks.length, count, `each block of ${page} needs a test`);
+  return blocks;
+}
+
 test('the quick start prints the documented output', async (t) => {
   assert.equal(PROGRAMS.length, 3);
   assert.equal(await run(t, PROGRAMS[0]), 'ada: countess\nhello, Ada\n');
@@ -33,9 +44,15 @@ test("the example of the package's README runs", async (t) => {
   assert.equal(await run(t, programsOf('bindings/node/README.md')[0]), 'send the report\n');
 });
 
+test('the first simulation, the crash and the unit test of the testing guide pass', async (t) => {
+  const [first, crash, , unit] = blocksOf('docs/guide/testing.md', 4);
+  assert.equal(await run(t, first), '');
+  assert.equal(await run(t, crash), '');
+  assert.match(await run(t, unit), /^. pass 1$/m);
+});
+
 test('the Fastify test of the testing guide passes, and fails without `dedupe`', async (t) => {
-  const [program, ...others] = programsOf('docs/guide/testing.md');
-  assert.equal(others.length, 0);
+  const [, , program] = blocksOf('docs/guide/testing.md', 4);
   assert.match(await run(t, program), /^. pass 1$/m);
   const blind = program.replace(', { dedupe: id }', '');
   assert.match(await run(t, blind), /seed \d failed .*AssertionError/);
@@ -45,8 +62,7 @@ test('the web server of the guide responds, and exits on SIGTERM', async (t) => 
   const member = await open({ memory: true, listen: '127.0.0.1:0' });
   t.after(() => member.close());
   await member.partition('pages').put('/', 'hello');
-  const [program, ...others] = programsOf('docs/guide/web-servers.md');
-  assert.equal(others.length, 0);
+  const [program] = blocksOf('docs/guide/web-servers.md', 2);
   const server = spawn(process.execPath, ['--input-type=module', '--eval', program], {
     cwd: path.resolve(__dirname, '..'),
     env: { ...process.env, RING_CONNECT: member.members()[0].address, PORT: '0' },
@@ -59,6 +75,24 @@ test('the web server of the guide responds, and exits on SIGTERM', async (t) => 
   assert.equal((await fetch(`${url}/missing`)).status, 404);
   server.kill('SIGTERM');
   assert.deepEqual(await once(server, 'exit'), [0, null]);
+});
+
+test('the worker of the web server guide runs a job, and exits on SIGTERM', async (t) => {
+  const member = await open({ memory: true, listen: '127.0.0.1:0' });
+  t.after(() => member.close());
+  await member.queue('mails').add('ada');
+  const [, program] = blocksOf('docs/guide/web-servers.md', 2);
+  const worker = spawn(process.execPath, ['--input-type=module', '--eval', program], {
+    cwd: path.resolve(__dirname, '..'),
+    env: { ...process.env, RING_CONNECT: member.members()[0].address },
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
+  t.after(() => worker.kill('SIGKILL'));
+  const [line] = await once(readline.createInterface({ input: worker.stdout }), 'line');
+  assert.equal(line, 'mail to ada');
+  worker.kill('SIGTERM');
+  assert.deepEqual(await once(worker, 'exit'), [0, null]);
+  assert.equal((await member.queue('mails').status())?.counts.waiting, 0);
 });
 
 for (const [name, output] of Object.entries({

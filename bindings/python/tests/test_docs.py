@@ -14,6 +14,7 @@ import pytest
 from helpers import CHECKOUT, find_built, find_ports, one, run_python
 
 import libring
+import libring.sync
 from libring import Request
 
 MANUAL = (CHECKOUT / "docs/reference/python.md").read_text()
@@ -29,6 +30,17 @@ def blocks(heading: str) -> list[str]:
 
 def programs_of(page: str) -> list[str]:
     return re.findall(r"^```python\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
+
+
+def programs_of_guide(page: str, *names: str) -> dict[str, str]:
+    """Names the blocks of a guide. A further block is an error, until a test runs it."""
+    programs = programs_of((CHECKOUT / "docs/guide" / page).read_text())
+    return dict(zip(names, programs, strict=True))
+
+
+# django_shop/under_pytest_django.py runs "django", and django_tasks/ runs "settings".
+TESTING = programs_of_guide("testing.md", "first", "crash", "fastapi", "django", "unit")
+WEB_SERVERS = programs_of_guide("web-servers.md", "asgi", "wsgi", "worker", "settings")
 
 
 def test_the_quick_start_of_a_member() -> None:
@@ -47,15 +59,21 @@ def test_the_program_with_a_transport() -> None:
     assert (ended.stdout, ended.stderr) == ("countess\n", "")
 
 
-def test_the_first_simulation_of_the_testing_guide() -> None:
-    program, _, _ = programs_of((CHECKOUT / "docs/guide/testing.md").read_text())
-    assert run_python(program).returncode == 0
+@pytest.mark.parametrize("name", ["first", "crash"])
+def test_a_simulation_of_the_testing_guide(name: str) -> None:
+    ended = run_python(TESTING[name])
+    assert ended.returncode == 0, ended.stderr
+
+
+def test_the_unit_test_of_the_testing_guide(tmp_path: Path) -> None:
+    (tmp_path / "test_visits.py").write_text(TESTING["unit"])
+    command = [sys.executable, "-m", "pytest", "--quiet"]
+    report = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True).stdout
+    assert "\n1 passed in " in report, report
 
 
 def test_the_failing_seed_of_the_testing_guide(tmp_path: Path) -> None:
-    # django_shop/under_pytest_django.py runs the third program.
-    _, program, _ = programs_of((CHECKOUT / "docs/guide/testing.md").read_text())
-    (tmp_path / "test_shop.py").write_text(program)
+    (tmp_path / "test_shop.py").write_text(TESTING["fastapi"])
     command = [sys.executable, "-m", "pytest", "--quiet", "--tb=auto", "-rN"]
     report = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True).stdout
     assert "AssertionError: a card was charged twice\n" in report
@@ -116,8 +134,7 @@ def test_the_quick_start_of_a_client(port: int) -> None:
 def test_the_wsgi_application_works_on_both_sides_of_a_fork(
     port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    page = (CHECKOUT / "docs/guide/web-servers.md").read_text()
-    program = programs_of(page)[0]  # django_tasks/ runs the second program
+    program = WEB_SERVERS["wsgi"]
     monkeypatch.setenv("RING_CONNECT", f"127.0.0.1:{port}")
     server = """
         get_node().partition("pages").put("/", "hello")
@@ -127,6 +144,37 @@ def test_the_wsgi_application_works_on_both_sides_of_a_fork(
     """
     ended = run_python(program + textwrap.dedent(server), warnings="ignore::DeprecationWarning")
     assert (ended.stdout, ended.stderr) == ("200 OK\nb'hello'\n" * 2, "")
+
+
+def test_the_asgi_application_serves_pages(monkeypatch: pytest.MonkeyPatch) -> None:
+    browser = """
+        import time
+        from fastapi.testclient import TestClient
+
+        with TestClient(app) as client:
+            while client.get("/ready").status_code == 503:  # until the node's next check
+                time.sleep(0.01)
+            for path in ["/", "/missing", "/ready"]:
+                response = client.get(path)
+                print(response.status_code, response.text)
+    """
+    with libring.sync.open(memory=True, listen="127.0.0.1:0") as member:
+        member.partition("pages").put("/", "hello")
+        monkeypatch.setenv("RING_CONNECT", member.members()[0].address)
+        ended = run_python(WEB_SERVERS["asgi"] + textwrap.dedent(browser))
+    assert (ended.stdout, ended.stderr) == ("200 hello\n404 \n200 ready\n", "")
+
+
+def test_the_worker_runs_a_job_and_exits_on_sigterm(monkeypatch: pytest.MonkeyPatch) -> None:
+    with libring.sync.open(memory=True, listen="127.0.0.1:0") as member:
+        member.queue("mails").add("ada")
+        monkeypatch.setenv("RING_CONNECT", member.members()[0].address)
+        command = [sys.executable, "-c", WEB_SERVERS["worker"]]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as worker:
+            assert worker.stdout is not None
+            line = worker.stdout.readline()
+            worker.terminate()
+        assert (line, worker.returncode) == ("mail to ada\n", 0)
 
 
 async def run_part(text: str, node: libring.Node) -> dict[str, object]:

@@ -6,9 +6,8 @@ import time
 import pytest
 from django.db import transaction
 from django.test import Client
-from helpers import CHECKOUT
 from shops import get_node, simulate_shop
-from test_docs import programs_of
+from test_docs import TESTING
 
 from django_shop.models import Order
 from libring.simulation import Sim, simulate
@@ -17,9 +16,8 @@ pytestmark = pytest.mark.django_db(transaction=True)
 
 
 def test_the_program_of_the_guide(monkeypatch: pytest.MonkeyPatch) -> None:
-    _, _, program = programs_of((CHECKOUT / "docs/guide/testing.md").read_text())
     names = {**globals(), "Client": Client, "get_node": get_node}
-    exec(program, names)
+    exec(TESTING["django"], names)
     names["test_a_retried_order_is_stored_once"](monkeypatch)
 
 

@@ -379,7 +379,7 @@ def test_a_server_that_forks_after_its_first_task(tasks: Any) -> None:
 
 def test_the_settings_of_the_manual(tasks: Any, member: libring.sync.Node, tmp_path: Path) -> None:
     page = (CHECKOUT / "docs/guide/web-servers.md").read_text()
-    _, block = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
+    *_, block = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
     assert "127.0.0.1:4701" in block
     block = block.replace("127.0.0.1:4701", os.environ["MAILER_JOIN"])
     head = "from mailer.settings import FOLDER\nINSTALLED_APPS = []\n"
