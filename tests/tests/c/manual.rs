@@ -58,7 +58,8 @@ fn the_examples_work_as_c11() {
     run_examples(&place, &["cc"], "c11", &wrapper);
 }
 
-/// A block has declarations of the headers, or parts of one example with `// ...` between them.
+/// A block has declarations of the headers, whole structs of `ring.h`, or parts of one example with
+/// `// ...` between them.
 #[test]
 fn each_block_comes_from_a_header_or_an_example() {
     let headers = without_spaces(&[HEADER, TYPED_HEADER].concat());
@@ -67,14 +68,17 @@ fn each_block_comes_from_a_header_or_an_example() {
         [';', '{'].iter().any(|end| headers.contains(&format!("{declaration}{end}")))
     };
     let read = |file| fs::read_to_string(root().join(DIRECTORY).join(file)).expect("an example");
-    let files = EXAMPLES.iter().map(|(file, _)| *file).chain(["example.h"]);
+    let files = EXAMPLES.iter().map(|(file, _)| *file).chain(["example.h", "sans_io_host.c"]);
     let examples: Vec<String> = files.map(|file| without_spaces(&read(file))).collect();
-    let sans_io = include_str!("../../../docs/reference/sans-io.md");
-    for block in [blocks(MANUAL, "c"), blocks(MANUAL, "cpp"), blocks(sans_io, "c")].concat() {
+    let structs = without_spaces(include_str!("../../../include/ring.cdef.h"));
+    let is_struct =
+        |text: &str| text.starts_with("typedef struct") && structs.contains(&without_spaces(text));
+    for block in [blocks(MANUAL, "c"), blocks(MANUAL, "cpp"), blocks(SANS_IO, "c")].concat() {
         let code = without_spaces(block);
         let is_source = |example: &String| code.split("//...").all(|part| example.contains(part));
-        let is_current =
-            examples.iter().any(is_source) || code.split_terminator(';').all(is_declared);
+        let is_current = examples.iter().any(is_source)
+            || code.split_terminator(';').all(is_declared)
+            || block.split("\n\n").all(is_struct);
         assert!(is_current, "this block is in no example and no header:\n{block}");
     }
 }
@@ -108,6 +112,21 @@ fn the_manual_has_every_function_and_field() {
         structs += 1;
     }
     assert!(structs > 0, "the header's structs were not found");
+}
+
+#[test]
+fn the_sans_io_page_has_every_function_flag_input_and_effect() {
+    let symbols = include_str!("../../../ffi/exports.txt").lines();
+    for name in symbols.filter(|symbol| symbol.contains("ring_core_")) {
+        assert!(SANS_IO.contains(&format!(" {name}(")), "the page lacks {name}");
+    }
+    let constants =
+        HEADER.lines().filter_map(|line| line.strip_prefix("#define ")?.split_once(' '));
+    for (name, _) in constants.filter(|(name, _)| *name != "RING_IN_USE") {
+        if ["RING_CORE_", "RING_IN_", "RING_FX_"].iter().any(|prefix| name.starts_with(prefix)) {
+            assert!(SANS_IO.contains(&format!("`{name}`")), "the page lacks {name}");
+        }
+    }
 }
 
 /// Runs the page's commands, with this test's libraries instead of the checkout's.
@@ -179,4 +198,5 @@ fn without_spaces(code: &str) -> String {
 
 const DIRECTORY: &str = "bindings/c/examples";
 const MANUAL: &str = include_str!("../../../docs/reference/c.md");
+const SANS_IO: &str = include_str!("../../../docs/reference/sans-io.md");
 const TYPED_HEADER: &str = include_str!("../../../include/libring.h");
