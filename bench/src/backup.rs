@@ -144,9 +144,6 @@ fn section(bytes: u64, rows: &[Timed], rates: &[f64]) -> Section {
                 of_cp("backup"),
                 of_cp("writes and backup")
             ),
-            "Goal: half of cp's rate, at most 100 MiB of extra memory, and concurrent writes at \
-             0.8 of their normal rate."
-                .into(),
         ],
         figures: json!({ "bytes": bytes, "commands": rows, "puts_a_second": rates }),
     }

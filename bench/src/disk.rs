@@ -152,11 +152,7 @@ fn section(load: Load, reference: Reference, rows: &[(&str, Figures)]) -> Sectio
             show(float(lz4_bytes) / 1e6),
         )],
         tables: vec![table],
-        notes: vec![String::from(
-            "Goals for JSON: tables of at most 1.2 times what lz4 gives, at most 4 bytes written \
-             per byte, and CPU times within 10 % of format 8. For random bytes: tables at most \
-             2 % larger than with format 8.",
-        )],
+        notes: Vec::new(),
         figures: json!({ "bytes": bytes, "lz4_bytes": lz4_bytes, "stores": rows }),
     }
 }

@@ -301,11 +301,10 @@ fn section(
     results: &Results,
     times: &HandOvers,
     held: &Held,
-    mut notes: Vec<String>,
+    notes: Vec<String>,
 ) -> Section {
     let (rates, free) = cluster::rates(results);
     let ([passed, cores], one) = one_lock(times, held);
-    notes.extend(GOALS.map(|goal| format!("Goal: {goal}.")));
     let seconds = plan.window.as_secs_f64();
     Section {
         name: String::from("locks"),
@@ -397,9 +396,3 @@ const PUT: &str = "put";
 const KEYS: u64 = 156 * SPREAD;
 const VALUE_BYTES: usize = 64;
 const WARMUP: Duration = Duration::from_millis(300);
-const GOALS: [&str; 4] = [
-    "a lock costs at most 2.2 puts",
-    "256 callers acquire locks at 10 times etcd's rate",
-    "a handover takes as long as a put: one round of replication and one message",
-    "a held lock costs all members together less than 1 % of a core",
-];

@@ -499,15 +499,13 @@ fn section(plan: &Plan, moved: &Moved, outages: &[f64]) -> Section {
     let last = sorted.len().saturating_sub(1);
     let place = |permille: usize| sorted.get((sorted.len() * permille / 1000).min(last)).copied();
     let figure = |figure: Option<f64>| show(figure.unwrap_or(f64::NAN) * 1e3);
-    let mut killed =
-        Columns::new(&["kills", "partitions", "p50 ms", "p99 ms", "max ms", "goal ms"]);
+    let mut killed = Columns::new(&["kills", "partitions", "p50 ms", "p99 ms", "max ms"]);
     killed.rows.push(vec![
         plan.kills.to_string(),
         outages.len().to_string(),
         figure(Some(median(sorted.iter().copied()))),
         figure(place(990)),
         figure(sorted.last().copied()),
-        show(OUTAGE_GOAL.as_secs_f64() * 1e3),
     ]);
     let rates = |rates: &Rates| {
         json!({ "per_second": rates.per_second, "slowest_second": rates.least, "errors": rates.errors,
@@ -551,7 +549,6 @@ const LOAD_BYTES: usize = 64;
 const LOAD_KEYS: u64 = 10_000;
 /// The CPU use, as a share of a core, below which the four members count as idle.
 const CORES_AT_REST: f64 = 0.08;
-const OUTAGE_GOAL: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(50);
 const TIMEOUT: Duration = Duration::from_secs(60);
 const MOVE_TIMEOUT: Duration = Duration::from_secs(600);

@@ -163,7 +163,6 @@ async fn workers(plan: &Plan, ring: &Path, section: &mut Section) -> Result<(), 
         }
     }
     section.tables.push(table);
-    section.notes.push(String::from("Goal: 256 workers reach twice JetStream's rate."));
     members.client.close().await
 }
 
@@ -186,7 +185,7 @@ async fn increment(plan: &Plan, ring: &Path, section: &mut Section) -> Result<()
     }
     let [puts, increments] = places.map(|place| &results[&(place, System::Ring)]);
     section.notes.push(format!(
-        "Increments of one key reach {} of the put rate. Goal: 0.8.",
+        "Increments of one key reach {} of the put rate.",
         ratio(increments, puts, |measured| measured.per_second)
     ));
     let (table, figures) = cluster::rates(&results);

@@ -77,7 +77,6 @@ pub(crate) fn run(plan: &Plan, ring: &Path) -> Result<Section, String> {
          commit's latency.",
         show(median(woken))
     ));
-    notes.extend(GOALS.map(|goal| format!("Goal: {goal}.")));
     Ok(Section {
         name: String::from("topics"),
         title: String::from("commits and claims, compared with puts and JetStream"),
@@ -230,10 +229,3 @@ const PROCS: usize = 64;
 const BACKLOG: u32 = 80_000;
 const WAKES: usize = 200;
 const WARMUP: Duration = Duration::from_millis(300);
-const GOALS: [&str; 4] = [
-    "256 commits in flight reach 0.9 of the put rate, and 20 times JetStream's",
-    "batches of 100 reach 300,000 records per second with 100-byte records, and half of the \
-     disk's rate with 4 KiB records",
-    "64 procs claim and ack faster than JetStream's consumers",
-    "a waiting claim returns within one round trip of the commit",
-];

@@ -76,7 +76,6 @@ pub(crate) fn run(plan: &Plan, ring: &Path) -> Result<Section, String> {
         run_round(plan, system, ring, round)
     })?;
     let (rates, figures) = cluster::rates(&results);
-    notes.extend(GOALS.map(|goal| format!("Goal: {goal}.")));
     Ok(Section {
         name: String::from("transactions"),
         title: String::from("transactions of two puts, compared with puts and etcd"),
@@ -178,8 +177,3 @@ const TWO_SHARDS: &str = "two shards";
 const TURNS: usize = 2;
 const VALUE_BYTES: usize = 64;
 const WARMUP: Duration = Duration::from_millis(300);
-const GOALS: [&str; 3] = [
-    "a transaction within one shard costs as much as a put",
-    "with one caller, a transaction over two shards takes at most 3 times as long as a put",
-    "256 callers over two shards reach a quarter of the put rate, and 5 times etcd's rate",
-];

@@ -55,12 +55,12 @@ pub(super) async fn run(plan: &Plan, ring: &Path, section: &mut Section) -> Resu
     let first = Members::start(plan, ring, "jobs").await?;
     let records = first.client.topic(0, "records");
     fill(&records, plan.jobs, None).await?;
-    let ratios = ["rate / processor", "CPU / processor", "added/s", "goal"];
+    let ratios = ["rate / processor", "CPU / processor", "added/s"];
     let rates = Columns::new(&[&["jobs"][..], &RUN, &ratios].concat());
     let reads = ["get / key's get", "page of 256 / key's get"];
     let backlog = ["backlog", "size", "built in s", "PSS MiB, each", "PSS / records"];
     let backlogs = Columns::new(&[&backlog[..], &reads].concat());
-    let others = Columns::new(&["figure", "measured", "goal"]);
+    let others = Columns::new(&["figure", "measured"]);
     let mut bench = Bench { plan, section, first, records, rates, backlogs, others };
 
     bench.keys().await?;
@@ -78,14 +78,14 @@ pub(super) async fn run(plan: &Plan, ring: &Path, section: &mut Section) -> Resu
 
 impl Bench<'_> {
     async fn keys(&mut self) -> Result<(), String> {
-        let cases: [(&str, OptionsOf, &str); 3] = [
-            ("plain", plain, "0.97"),
-            ("over 1,000 keys", |number| own_key(number % 1000), "0.4"),
-            ("with a key each", own_key, "0.4"),
+        let cases: [(&str, OptionsOf); 3] = [
+            ("plain", plain),
+            ("over 1,000 keys", |number| own_key(number % 1000)),
+            ("with a key each", own_key),
         ];
-        for (number, (name, options, goal)) in cases.into_iter().enumerate() {
+        for (number, (name, options)) in cases.into_iter().enumerate() {
             let queue = queue(&self.first, &format!("keys-{number}"));
-            self.compare((name, goal), (None, &queue), options).await?;
+            self.compare(name, (None, &queue), options).await?;
         }
 
         let (ordered, count) = (queue(&self.first, "ordered"), SAMPLES.min(self.plan.jobs));
@@ -93,7 +93,7 @@ impl Bench<'_> {
         let run = measure(&self.first.servers, count, work(&ordered, count, || Ok(()))).await?;
         let partition = self.first.client.partition(0);
         let put = latency(async || partition.put("key", "value").await).await?;
-        self.report("time of a job of one ordered key / a put", 1.0 / run.per_second / put, "2");
+        self.report("time of a job of one ordered key / a put", 1.0 / run.per_second / put);
         Ok(())
     }
 
@@ -108,7 +108,7 @@ impl Bench<'_> {
             let run = work(&queue, paced + u64::from(rate.burst), || Ok(()));
             let reached = measure(&self.first.servers, paced, run).await?.per_second;
             let name = format!("starts / a limit of {limit} a second");
-            self.report(&name, reached / f64::from(limit), "0.9");
+            self.report(&name, reached / f64::from(limit));
         }
         Ok(())
     }
@@ -143,7 +143,7 @@ impl Bench<'_> {
         match kind {
             Backlog::Delayed | Backlog::Dead => {
                 let name = format!("plain, beside {size} {}", kind.name());
-                self.compare((&name, "0.97"), (Some(members), &queue), plain).await
+                self.compare(&name, (Some(members), &queue), plain).await
             }
             Backlog::OneKey => self.fairness(&queue).await,
             Backlog::Records | Backlog::Retrying | Backlog::Keys => Ok(()),
@@ -154,7 +154,7 @@ impl Bench<'_> {
     /// unless `members` names another.
     async fn compare(
         &mut self,
-        (name, goal): (&str, &str),
+        name: &str,
         (members, queue): (Option<&Members>, &Queue),
         options: OptionsOf,
     ) -> Result<(), String> {
@@ -174,7 +174,7 @@ impl Bench<'_> {
         row.extend(cells(&ours));
         row.push(ratio(&ours, &theirs, |run| run.per_second));
         row.push(ratio(&ours, &theirs, |run| run.cpu_us));
-        row.extend([show(median(added.iter().map(|run| run.per_second))), String::from(goal)]);
+        row.push(show(median(added.iter().map(|run| run.per_second))));
         self.rates.rows.push(row);
         self.section.figures["jobs"]["rates"][name] =
             json!({ "queue": ours, "processor": theirs, "added": added });
@@ -193,15 +193,15 @@ impl Bench<'_> {
                 break;
             }
         }
-        self.report("grants until a job of another key starts", float(grants), "2");
+        self.report("grants until a job of another key starts", float(grants));
         let empty = time_to_start(&queue(&self.first, "empty")).await?;
         let behind = time_to_start(backlog).await?;
-        self.report("its latency / that in an empty queue", behind / empty, "2");
+        self.report("its latency / that in an empty queue", behind / empty);
         Ok(())
     }
 
-    fn report(&mut self, name: &str, figure: f64, goal: &str) {
-        self.others.rows.push(vec![name.into(), show(figure), goal.into()]);
+    fn report(&mut self, name: &str, figure: f64) {
+        self.others.rows.push(vec![name.into(), show(figure)]);
         self.section.figures["jobs"][name] = json!(figure);
     }
 }

@@ -43,9 +43,7 @@ pub(super) async fn run(plan: &Plan, ring: &Path, section: &mut Section) -> Resu
         }
         let [writes, increments] = places.map(|place| &results[&(place, System::Ring)]);
         let factor = ratio(increments, writes, |measured| measured.per_second);
-        section
-            .notes
-            .push(format!("`{}` is {factor} times as fast as `{}`. Goal: 5.", names[1], names[0]));
+        section.notes.push(format!("`{}` is {factor} times as fast as `{}`.", names[1], names[0]));
     }
     let (table, figures) = cluster::rates(&results);
     section.tables.push(table);

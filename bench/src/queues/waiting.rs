@@ -68,10 +68,6 @@ pub(super) async fn run(plan: &Plan, ring: &Path, section: &mut Section) -> Resu
             json!({ "runs": case.runs, "pss_mib": pss, "idle_cpu_percent": idle });
     }
     section.tables.push(table);
-    section.notes.push(String::from(
-        "Goal: with scheduled records or retries, claims cost at most 1.5 times as much as with \
-         none. The schedule takes no more memory than ordinary records, and no CPU time when idle.",
-    ));
     for case in cases {
         case.members.client.close().await?;
     }
