@@ -2,9 +2,11 @@
  * Three members that bootstrap with `expect`: their events during and after opening, their status,
  * local reads and their staleness, a client, and a request to leave that is refused and then
  * forced. argv[1] to argv[3]: the listen addresses. */
+#include <poll.h>
+
 #include "check.h"
 
-enum { MEMBERS = 3 };
+enum { MEMBERS = 3, PAUSE_MS = 10 };
 
 struct member {
   char **addresses;
@@ -44,6 +46,12 @@ static ring_event_t next_of(ring_cq_t *cq, uint32_t kind, char *text, size_t roo
   do ev = next_event(cq, text, room);
   while (ev.kind != kind);
   return ev;
+}
+
+/* Pauses a loop that polls for a state without an event. Fails once the pauses total a minute. */
+static void pause_polling(int *pauses) {
+  CHECK(++*pauses <= 60 * 1000 / PAUSE_MS);
+  poll(NULL, 0, PAUSE_MS);
 }
 
 /* Runs an operation, and copies its data to `text`. */
@@ -111,12 +119,13 @@ static void local(ring_node_t *node) {
   ring_op_t op = new_op(RING_OP_GET, 1, "key", "");
   op.flags = RING_LOCAL;
   ring_event_t ev;
-  ring_status_t s;
-  do { /* until the replica has heard of its leader, and of the write */
-    s = ring_call(node, &op, &ev, NULL);
+  /* Wait until the replica has had contact with its leader, and has the write. */
+  for (int pauses = 0;; pause_polling(&pauses)) {
+    ring_status_t s = ring_call(node, &op, &ev, NULL);
     CHECK(s == RING_OK || s == RING_NOT_FOUND);
     ring_events_release(&ev, 1);
-  } while (s != RING_OK || ev.b == UINT64_MAX);
+    if (s == RING_OK && ev.b != UINT64_MAX) break;
+  }
   CHECK(ev.b < 60 * (uint64_t)SECONDS);
   op.key = ring_text("none");
   ev = call(node, op, RING_NOT_FOUND, text, sizeof text);
@@ -149,13 +158,12 @@ static void client(struct member *members) {
   CHECK(call(members[0].node, op, RING_OK, text, sizeof text).b == MEMBERS && !strstr(text, "client"));
   CHECK(strstr(text, "\"connected\":true"));
   op.flags = RING_WITH_CLIENTS;
-  while (call(members[0].node, op, RING_OK, text, sizeof text).b != MEMBERS + 1) {
-  }
+  int pauses = 0;
+  while (call(members[0].node, op, RING_OK, text, sizeof text).b != MEMBERS + 1) pause_polling(&pauses);
   CHECK(strstr(text, "{\"client\":true,\"id\":"));
   CHECK(call(node, op, RING_OK, text, sizeof text).b == MEMBERS);
   ring_node_free(node);
-  while (call(members[0].node, op, RING_OK, text, sizeof text).b != MEMBERS) {
-  }
+  while (call(members[0].node, op, RING_OK, text, sizeof text).b != MEMBERS) pause_polling(&pauses);
 }
 
 /*
@@ -169,7 +177,7 @@ static void leave(struct member *members) {
   ring_node_free(members[2].node);
   next_of(members[0].events, RING_EV_RECONNECTING, text, sizeof text);
   CHECK(strcmp(text, members[0].addresses[2]) == 0);
-  CHECK_STATUS(call(members[0].node, op, RING_OK, text, sizeof text).status, RING_OK);
+  call(members[0].node, op, RING_OK, text, sizeof text);
   next_of(members[1].events, RING_EV_STAYS, text, sizeof text);
   CHECK(strstr(text, "majority"));
   op.flags = RING_FORCE;
