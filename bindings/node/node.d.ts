@@ -224,7 +224,8 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
    * instead.
    *
    * It fails with `RING_HANDLER_ERROR` if the handler throws, and with `RING_NO_HANDLER` if the
-   * route has no handler.
+   * route has no handler. A member that has pattern handlers reports an unmatched request as
+   * `RING_HANDLER_ERROR` instead.
    */
   request(key: Bytes, route: string, body?: Body, options?: RequestOptions): PendingResponse;
   /** As `request`, but to one member, which may be this one. */

@@ -104,7 +104,11 @@ export interface ScanOptions extends RangeOptions {
   local?: boolean | undefined;
 }
 
-/** The range of a watch, and the revision after which it begins. */
+/**
+ * The range of a watch, and the revision after which it begins. `timeout` is the longest outage
+ * that the watch tolerates, at least 10,000. By default an established watch waits through any
+ * outage.
+ */
 export interface WatchOptions extends RangeOptions {
   /** Reports changes after this revision. Default: the current revision. */
   after?: Revision | undefined;
