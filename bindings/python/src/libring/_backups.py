@@ -42,6 +42,7 @@ class BackupSummary:
     bytes: int
     """The length of the file."""
     checksum: str
+    """Sixteen hexadecimal digits."""
     partitions: int
     keys: int
     semaphores: int
@@ -123,7 +124,7 @@ async def restore(
     """Bootstraps a one-member cluster from a backup, and returns the backup's summary.
 
     `shards` is 1 to 65536; by default as in the old cluster. The other keywords are those of
-    `NewMember`.
+    `libring.NewMember`. Then open the member with the same `data`, `name` and `cluster`.
     """
     return await restore_job(file, shards, member).run(progress)
 

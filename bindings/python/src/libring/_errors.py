@@ -8,21 +8,19 @@ from libring._ring import ffi, lib
 
 
 class RingError(Exception):
-    """A call failed.
-
-    `code` is the status number in `ring.h`, and `name` is its name there, such as "RING_TIMEOUT".
-    If `outcome_unknown` is true, the operation may have taken effect, or still may. Otherwise it
-    had no effect.
-    """
+    """A call failed. Check `outcome_unknown` before you repeat a write."""
 
     outcome_unknown: bool = False
+    """Whether the operation may have taken effect, or still may. If False, it had no effect."""
 
     def __init__(self, text: str = "", *, code: int = 0) -> None:
         super().__init__(text)
         self.code = code
+        """The status number in `ring.h`."""
 
     @property
     def name(self) -> str:
+        """The name of the status in `ring.h`, such as "RING_TIMEOUT"."""
         return status_name(self.code)
 
 
@@ -227,6 +225,7 @@ class Interrupted(RingError):
     def __init__(self, text: str = "", *, code: int = 0, key: bytes = b"") -> None:
         super().__init__(text, code=code)
         self.key = key
+        """The key at which to resume: pass it as `start`, or as `end` in a reverse scan."""
 
 
 class Compacted(RingError):
@@ -238,6 +237,7 @@ class Compacted(RingError):
     def __init__(self, text: str = "", *, code: int = 0, first: int = 0) -> None:
         super().__init__(text, code=code)
         self.first = first
+        """Changes before this revision are no longer available."""
 
 
 class MirrorStale(RingTimeout):
@@ -266,9 +266,11 @@ class HandlerError(RingError):
             raise ValueError(f"code: {code} is not between 0 and 4,294,967,295")
         super().__init__(text, code=code)
         self.text = text
+        """The handler's message."""
 
     @property
     def name(self) -> str:
+        """Always "RING_HANDLER_ERROR", whatever the handler's code."""
         return "RING_HANDLER_ERROR"
 
     def __str__(self) -> str:

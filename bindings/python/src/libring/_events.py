@@ -37,6 +37,7 @@ EventKind = Literal[
     "proc_disabled",
     "schedule_stalled",
 ]
+"""The kinds of `Event`. The manual's page on events describes each."""
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -58,6 +59,7 @@ class Event:
     is_up: bool = False
     """For `member`: whether the member is connected. For `ready`: whether a majority is."""
     shard: int | None = None
+    """For `leader`: the shard whose leader has changed."""
     slots: tuple[range, ...] = ()
     """For `move` and `steal`: the hash ring slots that this member lost or gained."""
     found: tuple[str, ...] = ()
@@ -69,6 +71,7 @@ class Event:
     token: int = 0
     """For `lease_lost`: the lease's token."""
     topic: str = ""
+    """For `topic_ahead` and `proc_disabled`, the topic. For `schedule_stalled`, the queue."""
     ms: int = 0
     """For `topic_ahead`: how far the topic's record ids are ahead of the clock, in milliseconds."""
     text: str = ""

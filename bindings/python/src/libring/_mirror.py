@@ -42,6 +42,8 @@ class MirrorReads:
         """Iterates over the mirrored keys within a range, which is given as in `Partition.scan`.
 
         The iteration sees the state at this call, however long it takes, and delays no change.
+        Raises `InvalidArgument` for a range outside the mirrored one. `for item in mirror` scans
+        all keys.
         """
         keys = to_range(prefix, start, end)
         most = 0 if limit is None else to_count(limit, "limit", least=1)
@@ -51,9 +53,11 @@ class MirrorReads:
         return self.scan()
 
     def __contains__(self, key: Data) -> bool:
+        """Whether the key exists. Raises `InvalidArgument` outside the mirrored range."""
         return self.get(key) is not None
 
     def __len__(self) -> int:
+        """The number of keys. An empty mirror is falsy, like a `dict`."""
         return self._handle.size()
 
     @property
@@ -88,8 +92,12 @@ class Mirror(MirrorReads):
     and never returns to an earlier state. It lags behind the partition, also behind this program's
     own writes: see `refresh` and `staleness`.
 
-    Reads are not awaited. They raise `MirrorStale` beyond `max_staleness`. After `MirrorTooLarge`
-    or a `RingClosed` the mirror has ended, and every call raises that error.
+    Reads are not awaited, and a `get` does not release the GIL. Any thread may read or close a
+    mirror. It keeps its node from being garbage-collected.
+
+    Beyond `max_staleness`, `get`, `in`, `len` and the start of an iteration raise `MirrorStale`.
+    After `MirrorTooLarge` or a `RingClosed` the mirror has ended, and every call raises that error.
+    A child of `fork()` gets `RingForked`, while the parent's mirror still works.
     """
 
     def __init__(self, partition: Partition, handle: MirrorHandle, revision: int) -> None:
@@ -165,7 +173,8 @@ class MirrorOpening:
 class MirrorScan:
     """An iterator over the `Item`s of one state of a mirror, in the order of their keys.
 
-    That state stays in memory until the iterator ends, is closed or is dropped.
+    That state stays in memory until the iterator ends, is closed or is dropped. It works in `with`.
+    Only one thread at a time may advance it.
     """
 
     revision: int

@@ -47,6 +47,7 @@ from libring._transactions import Transaction, check_work, transact
 H = TypeVar("H", bound=Handler)
 T = TypeVar("T")
 MemberState = Literal["alive", "suspect", "failed", "left"]
+"""The state of a member, as the failure detector sees it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,14 +57,19 @@ class Member:
     id: int
     name: str = ""
     address: str = ""
+    """The address at which other nodes dial the member."""
     weight: int = 0
+    """The member's relative share of keys and shards."""
     standing: str = ""
     """The member's registered status: "Active", "Leaving" or "Lost"."""
     state: MemberState | None = None
     """The failure detector's view."""
     tags: dict[str, str] = field(default_factory=dict)
+    """The application's metadata about the member."""
     connected: bool = False
+    """Whether this node is connected to the member."""
     client: bool = False
+    """Whether this is a client of this member. Only `members(clients=True)` lists clients."""
     zone: str | None = None
 
 
@@ -86,13 +92,17 @@ class MemberStatus(TypedDict):
     member: int
     name: str
     boot: int
+    """A counter of the member's starts."""
     uptime: int
     """Nanoseconds since the member started."""
     connected: list[int]
+    """The other members that it is connected to."""
     clients: int
+    """The number of clients that are connected to it."""
     log_bytes: int
     """The size of the WAL."""
     groups: list[GroupStatus]
+    """The status of each of its replicas."""
     members: list[list[Any]]
     """Pairs of an id and a state: "Alive", "Suspect", "Dead" or "Left"."""
     tags: list[list[str]]
@@ -146,19 +156,26 @@ class Opening:
 def open(**options: Unpack[Options]) -> Opening:
     """Opens a node: `async with libring.open(...) as node:` or `node = await libring.open(...)`.
 
-    The defaults give a one-member cluster with its data in the directory "ring-data". See `Options`
-    for the keywords. A cancelled call releases the node's port and directory before it raises.
-    A joining member in memory first tries for up to 10 s to leave its cluster.
+    The defaults give a one-member cluster with its data in the directory "ring-data". The keywords
+    are those of `libring.Options`. The node is returned once it is up. A member waits for its
+    cluster indefinitely, unless `open_timeout` is set.
+
+    A cancelled call releases the node's port and directory before it raises. A joining member in
+    memory first tries for up to 10 s to leave its cluster.
     """
     return Opening(options)
 
 
 class Node(Topics, Queues):
-    """A member of a cluster, or a client of one. It belongs to one event loop."""
+    """A member of a cluster, or a client of one. Created by `libring.open`.
+
+    It belongs to the event loop that opened it.
+    """
 
     def __init__(self, core: Core, broadcaster: Broadcaster, name: str, timeout: float) -> None:
         self.name = name
         self.timeout: Final = timeout
+        """The timeout in seconds of calls that do not set their own."""
         self.core = core
         self._broadcaster = broadcaster
         self._handlers = Handlers(core)
@@ -183,6 +200,9 @@ class Node(Topics, Queues):
         A member passes new requests on to other members. Running handlers and operations in flight
         complete first, for at most `timeout` seconds; if `timeout` is not given, each of them keeps
         its own timeout. The option `leave_on_close` adds its own time. Closing is idempotent.
+
+        The node's leases end, and the runs of its workers and processors are cancelled, so await
+        their `stop()` first. The call does not wait for streams that outlive their requests.
         """
         core = self.core
         if core.loop is None:
@@ -240,7 +260,9 @@ class Node(Topics, Queues):
         raise error_of(lib.RING_CLOSED, "leave: the node was closed before it had left")
 
     async def tell_to_leave(self, member: int, *, force: bool = False) -> dict[str, Any]:
-        """Asks a member to leave. Returns the member's status once the request has arrived.
+        """Begins the leave of a member, and returns that member's status.
+
+        A refusal appears in `stays`, possibly only in a later status.
 
         With `force`, the member leaves even if too many other members are down for a majority to
         remain. The members that are down are declared lost, and their shards keep fewer replicas.
@@ -269,7 +291,11 @@ class Node(Topics, Queues):
         await self._perform(op)
 
     async def backup(self, file: Path, *, progress: OnProgress = None) -> BackupSummary:
-        """Writes an online backup of the whole cluster to a file."""
+        """Writes an online backup of the whole cluster to a file, and returns its summary.
+
+        The backup has every write that was acknowledged before the call, and no partial
+        transaction. `libring.Progress` describes `progress` and cancellation.
+        """
         return await backup_job(self.core, file).run(progress)
 
     # Cluster state
@@ -300,7 +326,7 @@ class Node(Topics, Queues):
     async def status(
         self, member: int | None = None, *, timeout: Duration | None = None
     ) -> MemberStatus:
-        """Returns the status of a member, by default this one."""
+        """Returns the status of a member, by default this one. A client must give the id."""
         op = Op(lib.RING_OP_STATUS, timeout=to_nanos(timeout))
         op.c.target = 0 if member is None else to_count(member, "member", least=1)
         return cast(MemberStatus, to_object(await self._perform(op)))
@@ -345,7 +371,11 @@ class Node(Topics, Queues):
         return None
 
     def is_mine(self, key: Data) -> bool:
-        """Whether this member owns a key."""
+        """Whether this member owns a key.
+
+        Ownership is not a lock: two members may both claim a key while a change of the membership
+        spreads.
+        """
         return self.owner(key) == self._id
 
     def slot(self, key: Data) -> int:
@@ -387,7 +417,7 @@ class Node(Topics, Queues):
     def lock(
         self, name: str, *, lease: Duration | None = None, wait: Duration | None = None
     ) -> Lock:
-        """Returns a handle to a read/write lock. The arguments are as for `semaphore`."""
+        """Returns a handle to a lock in exclusive mode. The arguments are as for `semaphore`."""
         return Lock(self, self.core, name, lease, wait)
 
     def election(
@@ -406,7 +436,8 @@ class Node(Topics, Queues):
     def transaction(self, *, timeout: Duration | None = None) -> Transaction:
         """Begins a transaction, without retries: `async with node.transaction() as t:`.
 
-        `timeout` applies to each read and to the commit.
+        The transaction commits at the end of the block, unless the block raises. Without a block,
+        await `t.commit()`. `timeout` applies to each read and to the commit.
         """
         return Transaction(self, self.core, timeout)
 
@@ -417,6 +448,9 @@ class Node(Topics, Queues):
 
         If data that `work` read has changed, `work` runs again, so `work` must have no side
         effects. No attempt starts after `timeout` or after `OutcomeUnknown`.
+
+        If `work` yields, or returns unfinished work that uses the transaction, the call raises
+        `TypeError` and commits nothing.
         """
         check_work(work)
         return await transact(self, self.core, work, timeout, asyncio.sleep)
@@ -424,7 +458,7 @@ class Node(Topics, Queues):
     # Partitions and requests
 
     def partition(self, name: str) -> Partition:
-        """Returns a handle to a partition."""
+        """Returns a handle to a partition. It performs no I/O."""
         return Partition(self, self.core, name)
 
     async def partitions(
@@ -456,6 +490,9 @@ class Node(Topics, Queues):
         `body` is bytes, text, JSON, or an async iterable, which is sent as a stream. A request that
         may already have been handled is resent, to the next member on the hash ring. With `once`,
         or with a streamed body, the call raises `OutcomeUnknown` instead.
+
+        Raises `HandlerError` if the handler fails, and `NoHandler` if the route has no handler. A
+        member that has pattern handlers reports an unmatched request as a `HandlerError` instead.
         """
         return await ask(
             self.core, self.core, 0, 0, to_view(key, "key"), route, body, headers, once, timeout
@@ -485,7 +522,7 @@ class Node(Topics, Queues):
         *,
         headers: Mapping[str, Data] | None = None,
     ) -> None:
-        """Sends a one-way request to the owner of a key, at most once."""
+        """Sends a one-way request to the owner of a key, at most once. A loss is not reported."""
         op = new_request(lib.RING_ONE_WAY, 0, to_view(key, "key"), route, body, headers, None)
         await self._perform(op)
 
@@ -527,7 +564,12 @@ class Node(Topics, Queues):
         """Adds a handler, a function of the `Request`, for a route. Also usable as a decorator.
 
         `route` may also be a pattern: required values of headers or of fields in the JSON body. If
-        several handlers match a request, the one added first handles it.
+        several handlers match a request, the one added first handles it. Raises `Conflict` if the
+        route already has a handler.
+
+        A handler returns a body or a `libring.Response`, or calls `await request.respond(...)` and
+        keeps running. Its task is cancelled at the request's deadline. An exception other than
+        `HandlerError` is logged, and reaches the caller with code 0.
         """
         if handler is None:
             return lambda handler: self.handle(route, handler)
@@ -542,7 +584,10 @@ class Node(Topics, Queues):
         return handler
 
     def unhandle(self, route: str | Pattern | None) -> bool:
-        """Removes the handler of a route or a pattern, or with None the fallback handler."""
+        """Removes the handler of a route or a pattern, or with None the fallback handler.
+
+        Returns whether it existed. Requests that it has already received still complete.
+        """
         return self._handlers.remove(route)
 
     def serve(self) -> None:

@@ -41,6 +41,7 @@ class Value(NamedTuple):
     """The value of a key."""
 
     value: bytes
+    """The stored bytes. Text was stored as UTF-8."""
     revision: int
     """The revision of the key's last change. Revisions increase with each change in the shard."""
 
@@ -66,6 +67,7 @@ class Local(NamedTuple):
     """The value of a key on one replica."""
 
     value: Value | None
+    """None if the replica has no such key."""
     staleness: float | None
     """The read sees every write acknowledged more than this many seconds ago. None: unknown."""
 
@@ -74,6 +76,7 @@ class Compared(NamedTuple):
     """The result of a compare-and-set."""
 
     swapped: bool
+    """Whether the key met the condition, and so was set or deleted."""
     revision: int
     """The key's revision now; 0 when it does not exist."""
 
@@ -84,6 +87,7 @@ class Item(NamedTuple):
     key: bytes
     value: bytes
     revision: int
+    """The revision of the key's last change."""
 
     def text(self) -> str:
         """The value as UTF-8 text."""
@@ -100,6 +104,7 @@ class Change(NamedTuple):
     key: bytes
     value: bytes | None
     revision: int
+    """The revision of the change. The changes of one batch have the same revision."""
 
     def text(self) -> str | None:
         """The value as UTF-8 text; None if the key was deleted."""
@@ -114,13 +119,21 @@ class Info(NamedTuple):
     """Statistics of a partition."""
 
     shard: int
+    """The shard that holds the partition."""
     replicas: list[int]
+    """The members assigned to the shard. A new replica may still be catching up."""
     leader: int | None
+    """The shard's leader, if it is known."""
     keys: int
+    """The number of keys."""
     bytes: int
+    """The total size of the keys and values."""
     revision: int
+    """The revision of the shard's last change."""
     applied: int
+    """The index of the last Raft entry that the queried replica had applied."""
     applied_term: int
+    """The term of that entry."""
 
     @property
     def voters(self) -> list[int]:
@@ -151,6 +164,9 @@ class Partition:
 
     Keys and values are bytes; text is encoded as UTF-8. Calls see every write that completed before
     them, through any member. `timeout` is in seconds and defaults to the node's.
+
+    A write returns once it is durable on a majority of the replicas. After `libring.OutcomeUnknown`
+    it may have taken effect, or still may.
     """
 
     def __init__(self, node: Node, calls: Calls, name: str) -> None:
@@ -254,7 +270,11 @@ class Partition:
         With `ttl` the key expires after that many seconds in which its shard had a leader, unless
         it is written again. With `expires_at` it expires at that time, by the leader's clock. With
         `while_up` the key is ephemeral: it is deleted when this node closes, or has been dead or
-        disconnected for ten seconds. With `keep_ttl` the key keeps its current expiry.
+        disconnected for ten seconds. With `keep_ttl` the key keeps its current expiry. At most one
+        of these four may be given.
+
+        A key has at most 64 KiB, and a value by default 8 MiB. After `OutcomeUnknown` the key may
+        have the new value, and a retry may overwrite another caller's later write.
         """
         if ttl is None and expires_at is None and not while_up and not keep_ttl:
             answer = await self._op(lib_put, 0, key, value, timeout)
@@ -311,6 +331,8 @@ class Partition:
         The call deletes in batches and is not atomic: keys written meanwhile may remain. `timeout`
         applies to each batch. After an error or a cancellation some keys may be gone: repeat the
         call.
+
+        The range needs a non-empty prefix or bound. `clear` removes all keys.
         """
         op = self._range(lib.RING_OP_DELETE_RANGE, prefix, start, end, timeout)
         if not op.c.key.len and not op.c.value.len:
@@ -337,7 +359,10 @@ class Partition:
         """Sets a key if its revision equals `revision`, or if its value equals `expect`.
 
         Revision 0 means that the key must not exist. A `value` of None deletes the key. The expiry
-        is given as for `put`.
+        is given as for `put`. A failed condition is not an error: the result's `swapped` is False.
+
+        After `OutcomeUnknown`, repeat the call with the same `revision`, which succeeds at most
+        once. If the condition then fails, read the key to learn whether the first call wrote it.
         """
         if (revision is None) == (expect is None):
             raise TypeError("compare_and_set: give either `revision` or `expect`")
@@ -395,6 +420,9 @@ class Partition:
 
         The range is all keys that begin with `prefix`, or those from `start` on (inclusive) up to
         `end` (exclusive). `timeout` is for each page of about a thousand keys.
+
+        `reverse` yields the keys in descending order, and `limit` bounds their number. A `local`
+        scan reads from any replica, as `get_local` does.
         """
         op = self._range(lib.RING_OP_SCAN, prefix, start, end, timeout)
         op.c.flags |= (lib.RING_REVERSE if reverse else 0) | (lib.RING_LOCAL if local else 0)
@@ -415,7 +443,7 @@ class Partition:
 
         The watch starts at the current revision. To continue from a scan or another watch, pass its
         revision as `after`. `timeout` is how long the shard may be unreachable, at least 10
-        seconds.
+        seconds. By default an established watch waits through any outage.
         """
         op = self._range(lib.RING_OP_WATCH, prefix, start, end, timeout)
         if after is not None:
@@ -439,6 +467,9 @@ class Partition:
         exceed `max_bytes`, by default 64 MiB. It serves through outages, unless its staleness
         exceeds `max_staleness`, which is at least 1 s. Set that for data that must not outlive its
         removal, such as tokens. `timeout` applies to each page of the load.
+
+        Await the result, or use it in `async with`, which closes the mirror. In `libring.sync` the
+        call blocks, and its result works in `with`.
         """
         from libring._mirror import MirrorOpening  # that module imports this one
 
@@ -461,7 +492,11 @@ class Partition:
         return op
 
     async def info(self, *, timeout: Duration | None = None) -> Info:
-        """Returns statistics of the partition. Counting the keys of a large partition is slow."""
+        """Returns the partition's shard, replicas, leader and size.
+
+        It counts the keys, which takes longer than the default timeout if there are more than a few
+        million.
+        """
         status, _, _, data, _ = await self._op(lib.RING_OP_INFO, 0, b"", b"", timeout)
         if status:
             raise error_of(status, data)
@@ -483,6 +518,7 @@ class Partition:
         `source` is the partition's name in the backup. This partition must be empty unless
         `replace` is set, which deletes the keys that are not in the backup. After `OutcomeUnknown`
         or a cancellation some keys may have changed: repeat the call with `replace`.
+        `libring.Progress` describes `progress`.
         """
         return await partition_job(self._node.core, self.name, file, source, replace).run(progress)
 

@@ -73,6 +73,9 @@ class Transaction:
 
     Its reads see its own writes. It holds no locks before the commit, and dropping it aborts it.
     `async with` commits it unless the block raises.
+
+    Reads are awaited, and may run concurrently. Changes and conditions are buffered until the
+    commit. Any call after the commit, even a failed one, raises `Misuse`.
     """
 
     def __init__(self, node: Node, calls: Calls, timeout: Duration | None) -> None:
@@ -180,7 +183,7 @@ class Transaction:
             self._expiries[place] = expiry
 
     def delete(self, partition: str, key: Data) -> None:
-        """Removes a key."""
+        """Removes a key as part of the commit, if it exists."""
         place = self._place(partition, key)
         self._changes[place], self._expiries[place] = None, NO_OPTIONS
 
@@ -297,7 +300,10 @@ class Transaction:
         """Applies all changes atomically. The transaction ends whether or not this succeeds.
 
         Raises `Conflict` if a key differs from what was read or expected, and `NotHeld` if a lease
-        has ended.
+        has ended. Raises `Misuse` during a read, and inside `transact`.
+
+        Returns the ids of the added jobs and records. After `OutcomeUnknown`, either all changes
+        took effect or none did.
         """
         if self._is_lent:
             raise error_of(lib.RING_MISUSE, "`transact` commits its transaction itself")

@@ -17,7 +17,12 @@ T = TypeVar("T")
 
 
 class Progress(NamedTuple):
-    """The progress of a backup, check, restore or recovery."""
+    """The progress of a backup, check, restore or recovery.
+
+    These calls take `progress=`, a plain function that receives this tuple at most ten times per
+    second. They end early, after cleaning up, if it raises, the task is cancelled or the node
+    closes. Their file must not be a pipe or a device.
+    """
 
     bytes: int
     """Bytes copied or read so far."""

@@ -124,7 +124,8 @@ class End:
 class Stream:
     """An end of a stream: read it with `async for`, write to it, or both.
 
-    Only one read and one write may be in progress. Dropping an unfinished stream resets it.
+    Only one read and one write may be in progress. Each side buffers at most 256 KiB of unread
+    data. Dropping an unfinished stream resets it, which raises `StreamBroken` at its other end.
     """
 
     def __init__(self, end: End) -> None:

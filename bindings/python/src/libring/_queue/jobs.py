@@ -20,13 +20,19 @@ from libring._topic.reporters import reporters
 T = TypeVar("T")
 
 JobState: TypeAlias = Literal["delayed", "waiting", "running", "retrying", "dead", "completed"]
+"""A postponed job is "retrying", a cancelled job "dead", and a blocked parent "delayed"."""
 ChildOutcome: TypeAlias = Literal["pending", "completed", "dead", "cancelled", "removed"]
+"""How a child has ended, or "pending" if it has not."""
 Parts: TypeAlias = tuple[bytes, WriteOptions, tuple[Arg, ...]]
 """A new job's payload, write options and arguments."""
 
 
 class Codec(NamedTuple, Generic[T]):
-    """Converts the payloads of a queue: `Codec(pickle.dumps, pickle.loads)`."""
+    """Converts the payloads of a queue: `Codec(pickle.dumps, pickle.loads)`.
+
+    A payload that cannot be encoded raises `InvalidArgument`. One that cannot be decoded fails its
+    attempt. `Queue.get` and `Queue.jobs` still return that job, and only reading its `data` raises.
+    """
 
     encode: Callable[[T], Data]
     decode: Callable[[bytes], T]
@@ -47,12 +53,16 @@ class NewJob(Generic[T]):
 
 @dataclass(slots=True)
 class Job(Generic[T]):
-    """One attempt of a job, as its handler receives it."""
+    """One attempt of a job, as its handler receives it.
+
+    `Job(id, data, key=...)` makes one for a unit test of a handler.
+    """
 
     id: LogId
     data: T
     _: KW_ONLY
     key: str | None = None
+    """The job's key, decoded with `surrogateescape`."""
     priority: int = 0
     attempt: int = 1
     """The number of this attempt, from 1."""
@@ -66,6 +76,7 @@ class Job(Generic[T]):
     token: str = field(default="", repr=False)
     """The token of the job's claim, which `Transaction.ack` uses."""
     ref: str | None = None
+    """The job's unique name in its queue, if it was added with one."""
     parent: LogId | None = None
     """The parent, while the queue has it."""
     children: ChildCounts | None = None
@@ -92,7 +103,8 @@ class Job(Generic[T]):
         """Sets up to 1 KiB of JSON as `JobInfo.progress`, from any thread and without blocking.
 
         The queue receives the first value at once, and then the latest at most once a second.
-        Progress ends with the attempt.
+        Progress ends with the attempt. A value that is not JSON raises `InvalidArgument`, whatever
+        the queue's codec.
         """
         encoded = to_report(progress, "progress", lib.RING_PROGRESS_BYTES_MAX)
         if reporter := reporters.get(id(self.token)):
@@ -128,19 +140,22 @@ class Encoded(Generic[T]):
 
 @dataclass(frozen=True)
 class JobInfo(Encoded[T]):
-    """A job as its queue has stored it."""
+    """A job as its queue has stored it. Times are `datetime`s in UTC."""
 
     id: LogId
     state: JobState
     attempts: int
     """The number of failed attempts."""
     last_error: str | None
+    """The first KiB of the error of the last failed attempt."""
     key: str | None
     priority: int
     due_at: datetime | None
     """When a delayed or retrying job is due."""
     schedule: str | None
+    """The schedule that added the job."""
     scheduled_at: datetime | None
+    """The occurrence of that schedule."""
     headers: Headers
     _: KW_ONLY
     ref: str | None = None
@@ -180,13 +195,19 @@ class FailedAttempt:
     """A failed attempt of a job. A first stall may lack `worker` and `started_at`."""
 
     attempt: int
+    """The number of the attempt, from 1."""
     type: str | None
     """The exception's class, or "stall" if the claim timed out. A `PermanentError` or `Retry` that
     was raised `from` another exception has the class of that cause."""
     error: str
+    """The first KiB of the error."""
     stack: str | None
-    """The traceback, with the exception's causes. It loses its middle above 4 KiB."""
+    """The traceback, with the exception's causes. It loses its middle above 4 KiB.
+
+    In a simulation it has no frames.
+    """
     worker: str | None
+    """The name of the worker's node."""
     started_at: datetime | None
     ended_at: datetime
 

@@ -66,7 +66,8 @@ class Queue(Generic[T]):
     """A queue of jobs with payloads of type `T`.
 
     The first call that adds a job, sets an option or starts a worker creates the queue. A read of a
-    missing queue is empty. A call on one job takes either its id or its `ref`.
+    missing queue is empty. A call on one job takes either its id or its `ref`. An id is a
+    `RecordId` or its text.
     """
 
     def __init__(self, link: Link, name: str, proc: str | None, codec: Codec[T]) -> None:
@@ -108,6 +109,9 @@ class Queue(Generic[T]):
 
         Up to 999 `children`, each a payload or a `NewJob`, are added with the job. It stays delayed
         until all of them have ended, in any way.
+
+        `delay` or `at` sets when the job is due. The id has the attribute `duplicate`. After
+        `OutcomeUnknown`, a retry may add the job twice, unless it has `dedupe` or `ref`.
         """
         job = NewJob(data, key=key, priority=priority, delay=delay, at=at, headers=headers)
         family = to_family(job, ref, children, self._codec)
@@ -121,7 +125,10 @@ class Queue(Generic[T]):
         dedupe_window: Duration | None = None,
         timeout: Duration | None = None,
     ) -> list[LogId]:
-        """Adds up to 1,000 jobs atomically. Each is a payload, or a `NewJob` with options."""
+        """Adds up to 1,000 jobs atomically. Each is a payload, or a `NewJob` with options.
+
+        Returns their ids in order. `dedupe` applies to the whole call.
+        """
         return await self._add(to_batch(jobs, "jobs", self._codec), dedupe, dedupe_window, timeout)
 
     def work(
@@ -137,11 +144,15 @@ class Queue(Generic[T]):
         """Runs `handler` on the queue's jobs, 16 at once by default.
 
         A job is completed when its handler returns. An exception is a failed attempt, and so is a
-        handler that outlasts `max_run_time`, an hour by default. `on_error(error, job)` replaces
-        the log output for failed attempts.
+        handler that outlasts `max_run_time`, an hour by default. `libring.Retry`,
+        `libring.Postpone` and `libring.PermanentError` choose what follows. A job runs at least
+        once, so make the handler idempotent.
 
         An `async def` runs in a task, and a plain function on a thread. With `processes` both run
         in a pool of processes, each replaced after `restart_after` jobs.
+
+        `on_error(error, job)` replaces the log output for failed attempts. It may be an
+        `async def`. It runs on the event loop, so it must not block.
         """
         if on_error is not None and not callable(on_error):
             raise TypeError(f"on_error: expected a function, not {type(on_error).__name__}")
@@ -253,7 +264,10 @@ class Queue(Generic[T]):
     async def configure(
         self, *, timeout: Duration | None = None, **settings: Unpack[QueueSettings]
     ) -> None:
-        """Changes the given options for all workers, and keeps the other options."""
+        """Changes the given options for all workers, and keeps the other options.
+
+        The keywords are those of `libring.QueueSettings`.
+        """
         await self._perform(lib.RING_OP_QUEUE_CONFIGURE, timeout, b"", *to_queue_args(settings))
 
     async def status(self, *, timeout: Duration | None = None) -> QueueStatus | None:
@@ -318,6 +332,8 @@ class Queue(Generic[T]):
         Give either `cron`, which is in UTC without a `time_zone`, or `every`. An unchanged rule
         keeps its next occurrence, so every process may make this call when it starts. Without
         `overlap`, an occurrence adds nothing while the schedule's last job is unfinished.
+
+        `time_zone` is a name or a `ZoneInfo`. `every` is at least 1 s.
         """
         zone = None if time_zone is None else to_text(_zone_name(time_zone), "time_zone")
         args = (
@@ -394,7 +410,10 @@ class QueueKey:
     async def configure(
         self, *, timeout: Duration | None = None, **settings: Unpack[KeySettings]
     ) -> None:
-        """Overrides the given limits of the queue's `per_key`."""
+        """Overrides the given limits of the queue's `per_key`.
+
+        The keywords are those of `libring.KeySettings`.
+        """
         args = to_key_args(settings)
         await self._queue._perform(lib.RING_OP_QUEUE_KEY_CONFIGURE, timeout, self._key, *args)
 
@@ -462,6 +481,9 @@ class Queues:
         """Returns a handle to a queue. Its payloads are JSON unless a `codec` is given.
 
         `proc` names the queue's proc, instead of "queue:NAME". An existing shared proc is adopted.
+
+        Bytes need a `libring.Codec`. A payload that JSON cannot hold, such as NaN, raises
+        `InvalidArgument`.
         """
         return Queue(self._link(), name, proc, JSON if codec is None else codec)
 

@@ -15,7 +15,9 @@ class Rate(NamedTuple):
     """A limit on starts: any span shorter than `per` holds at most `limit + burst - 1` of them."""
 
     limit: int
+    """The number of starts in each period, 1 to 1,000,000."""
     per: Duration
+    """The period, at least 1 ms."""
     burst: int | None = None
     """The most starts at one moment. Default: 1 plus the whole starts of 100 ms."""
 

@@ -22,6 +22,7 @@ class QueueStatus:
 
     name: str
     proc: str
+    """The name of the queue's proc."""
     paused: bool
     options: QueueOptions
     counts: JobCounts
@@ -29,6 +30,7 @@ class QueueStatus:
     waiting_since: datetime | None
     """When the longest wait for a worker began. It ignores jobs that wait for their key."""
     schedules: int
+    """The number of schedules."""
     next_occurrence: datetime | None
     """The earliest occurrence that a schedule has not handled."""
     bytes: int | None = None
@@ -98,6 +100,7 @@ class KeyStatus:
     limits: KeySettings
     """The limits in force."""
     overrides: KeySettings
+    """The limits that are set for this key, in place of those of `per_key`."""
 
 
 @dataclass(frozen=True)
@@ -114,7 +117,9 @@ class ScheduleStatus(Encoded[T]):
     next_at: datetime | None
     """The next occurrence; None until the shard's leader has computed it."""
     last_job: LogId | None
+    """The id of the last job that the schedule has added."""
     added: int
+    """The number of jobs that the schedule has added."""
     skipped: int
     """The occurrences that added no job: they were missed, or the last job was unfinished."""
 

@@ -25,6 +25,7 @@ class Message:
     body: bytes
     """The body, or empty if it is streamed. `read()` works in both cases."""
     headers: Mapping[str, bytes]
+    """The headers by name, with their values as bytes."""
 
     def __init__(self, body: bytes, headers: Mapping[str, bytes], ends: dict[str, End]) -> None:
         self.body = body

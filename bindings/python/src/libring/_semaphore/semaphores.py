@@ -46,9 +46,13 @@ class SemaphoreInfo(NamedTuple):
     kind: str
     """"semaphore", "lock" or "election"."""
     permits: int
+    """The maximum number of holders. 0 if the semaphore was destroyed but is still held."""
     active: int
+    """The number of holders."""
     waiting: int
+    """The number of waiters."""
     holders: list[Holder]
+    """The first 256 holders; empty in the results of `Node.contended`."""
 
 
 class Leader(NamedTuple):
@@ -136,11 +140,15 @@ class Claim(Place):
         return Lease(self._node, self._calls, state)
 
     async def acquire(self) -> Lease:
-        """Waits in the queue and acquires. Raises `Taken` if the wait times out."""
+        """Waits in the queue and acquires. Raises `Taken` if the wait times out.
+
+        Keep a reference to the lease: an unreferenced one is released. A call that fails or is
+        cancelled acquires nothing.
+        """
         return await self._acquire(0)
 
     async def try_acquire(self) -> Lease | None:
-        """Acquires without waiting. Returns None if that is not possible."""
+        """Acquires without waiting. Returns None if no permit is free or there are waiters."""
         try:
             return await self._acquire(lib.RING_TRY)
         except Taken:

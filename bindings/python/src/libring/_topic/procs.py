@@ -47,7 +47,7 @@ Failure: TypeAlias = str | BaseException
 
 @dataclass(frozen=True, slots=True)
 class ProcInfo:
-    """The state of a proc."""
+    """The options and the progress of a proc. `libring.ProcOptions` describes the options."""
 
     topic: str
     name: str
@@ -68,7 +68,9 @@ class ProcInfo:
     created_ms: int
     """Milliseconds since 1970."""
     claimed_ms: int | None
+    """The time of the last claim, in milliseconds since 1970."""
     acked_ms: int | None
+    """The time of the last ack, in milliseconds since 1970."""
     token: str | None = None
     """The token of the open claim, with which any node can ack or reclaim it."""
     shared: bool = field(default=False, compare=False)
@@ -195,7 +197,10 @@ class Proc:
     async def update(
         self, *, timeout: Duration | None = None, **options: Unpack[ProcOptions]
     ) -> None:
-        """Changes the given options of an existing proc, and keeps its other options."""
+        """Changes the given options of an existing proc, and keeps its other options.
+
+        The keywords are those of `libring.ProcOptions`, except `offset` and `shared`.
+        """
         if "offset" in options:
             raise TypeError("offset: cannot be updated; call seek() to move the proc")
         fields = to_fields(self._fields.topic, self._fields.name, options)
@@ -269,20 +274,25 @@ class Proc:
 class Claim:
     """A batch of records, reserved for the caller until the claim is ended or times out.
 
-    Any node can end the claim with `token`. `reclaims` is the number of consecutive failed claims
-    before this one; for a shared proc, it is the number of failed attempts to process the claimed
-    record.
+    `topic` and `proc` name its origin.
     """
 
     def __init__(self, link: Link, details: int, left: int, data: bytes) -> None:
         self._link = link
         self._until = None if left == 2**64 - 1 else time.monotonic() + left / 1e9
         self.reclaims = details & 0xFFFF_FFFF
+        """The number of consecutive failed claims before this one.
+
+        For a shared proc, it is the number of failed attempts to process the claimed record.
+        """
         token, records = split_records(data)
         self.token = token.decode()
+        """The token with which any node can end the claim."""
         self.proc, _, self.topic = self.token.split(".", 2)[2].partition("@")
         self.records: list[Log] = [link.to_log(*record) for record in records]
+        """The records, in order. Never empty."""
         self.logs = self.records
+        """The same as `records`."""
 
     def __repr__(self) -> str:
         return f"<libring.Claim {self.token!r}>"

@@ -94,7 +94,10 @@ class Headers(dict[str, bytes]):
 
 
 class Log(NamedTuple):
-    """One record of a topic. Also exported as `Record`."""
+    """One record of a topic: the tuple `(id, body)`. Also exported as `Record`.
+
+    Committing it as a body does not copy its headers.
+    """
 
     id: LogId
     body: bytes
@@ -105,9 +108,11 @@ class Log(NamedTuple):
         return Headers(getattr(self, "_headers", ()))
 
     def text(self) -> str:
+        """The body as UTF-8 text."""
         return self.body.decode()
 
     def json(self) -> Any:
+        """The body, parsed as JSON."""
         return json.loads(self.body)
 
 
@@ -121,9 +126,12 @@ class Batch(NamedTuple):
     """The input of one call of a processor's handler: the records and details of one claim."""
 
     logs: list[Log]
+    """The records, in order. `records` is the same list."""
     topic: str
     token: str
+    """The token of the claim, which `Transaction.ack` takes."""
     reclaims: int
+    """The number of consecutive failed claims before this one."""
 
     @property
     def records(self) -> list[Log]:

@@ -82,10 +82,12 @@ class TopicInfo:
 
     topic: str
     length: int
+    """The number of stored records."""
     bytes: int
     last: LogId
     """The id of the last committed record, even if it has been removed."""
     retention: Retention | None
+    """The rule that `Topic.retain` has set, if any."""
     scheduled: int | None = field(default=None, compare=False, repr=False)
     """The number of scheduled records, from `Node.topics(scheduled=True)`."""
 
@@ -99,6 +101,7 @@ class Schedule:
     """Statistics of the scheduled records of a topic."""
 
     records: int
+    """The number of scheduled records."""
     next_due_ms: int | None
     """The earliest due time of any scheduled record, in milliseconds since 1970."""
 
@@ -165,6 +168,8 @@ class Topic(Scope):
         `ScheduleId`. The topic remembers the `dedupe` key for `dedupe_window` seconds, 600 by
         default. During that time, another commit with the same key adds nothing and returns the
         original id, with `duplicate` set.
+
+        After `OutcomeUnknown`, a retry may append the record twice, unless it has `dedupe`.
         """
         op = commit_op(self._topic, dedupe, dedupe_window, timeout)
         op.view(op.c.value, to_log_body(body))
@@ -242,7 +247,11 @@ class Topic(Scope):
         exclusive: Exclusive = False,
         timeout: Duration | None = None,
     ) -> Logs:
-        """Yields the records between two positions, oldest first."""
+        """Yields the records between two positions, oldest first.
+
+        `start` is the older bound. Both bounds are inclusive, unless `exclusive` is True or names
+        one. Raises `Collected` if records are removed before the iteration reaches them.
+        """
         if exclusive not in SKIPS:
             raise ValueError(f'exclusive: expected True, "start" or "end", not {exclusive!r}')
         op = new_op(lib.RING_OP_RANGE, timeout, self._topic, to_position(start, "start"))
@@ -301,7 +310,10 @@ class Topic(Scope):
         await self._to.perform(op)
 
     def proc(self, name: str, **options: Unpack[ProcOptions]) -> Proc:
-        """Returns a handle to a proc of this topic. `claim` creates the proc if needed."""
+        """Returns a handle to a proc of this topic. `claim` creates the proc if needed.
+
+        The keywords are those of `libring.ProcOptions`.
+        """
         return Proc(self._to, self.name, name, options)
 
     def existing_proc(self, name: str) -> Proc:
@@ -309,7 +321,10 @@ class Topic(Scope):
         return Proc(self._to, self.name, name, None)
 
     def subscribe(self, *, count: int = 1, **options: Unpack[ProcOptions]) -> Subscription:
-        """Yields claims: batches of up to `count` records, each of which the caller must ack."""
+        """Yields claims: batches of up to `count` records, each of which the caller must ack.
+
+        The other keywords are those of `libring.ProcOptions` for a serial proc.
+        """
         return Subscription(self._to, self.name, count, options)
 
     def _link(self) -> Link:
@@ -381,7 +396,7 @@ class Topics(Scope):
         return [to_topic_info(one) for one in json.loads((await self._link().perform(op))[3])]
 
     async def find_proc(self, name: str, *, timeout: Duration | None = None) -> Proc:
-        """Finds the proc with this name, in any topic."""
+        """Finds the proc with this name, in any topic. Raises `NoProc` if there is none."""
         found = await self._find(lib.RING_OP_PROC_INSPECT, timeout, to_text(name, "name"))
         return Proc(self._link(), found["topic"], name, None)
 
@@ -458,13 +473,18 @@ class Topics(Scope):
 
         If there are several sources, each gets a proc "{name}__{topic}". A *run* is one call of the
         handler. Without `shared`, each proc has one run at a time. At most `concurrency` runs are
-        active at once; with `shared` the default is 16.
-        A run's claim is extended for up to `max_run_time` seconds, after which the run fails. With
-        `shared`, `max_run_time` defaults to an hour. Without `shared`, claims are not extended by
-        default.
+        active at once; with `shared` the default is 16. A run's claim is extended for up to
+        `max_run_time` seconds, after which the run fails. With `shared`, `max_run_time` defaults to
+        an hour. Without `shared`, claims are not extended by default.
 
         With `processes` the runs use a pool of processes, each replaced after `restart_after` runs.
-        An existing proc takes the given options and keeps its other options.
+        An existing proc takes the given options and keeps its other options. `max_run_time` may be
+        `math.inf` or "never".
+
+        The handler receives a `libring.Batch`. It returns None, a body or a `list` of bodies, or
+        yields bodies. A returned generator, `map`, coroutine or future is completed before the ack,
+        even inside a list. `libring.Retry` replaces the backoff. An ack that arrives after its
+        claim has ended is logged as a warning.
         """
         node = self._link().node
         link = Link(node, node.core)

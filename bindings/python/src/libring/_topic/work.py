@@ -94,7 +94,9 @@ class Work(ABC, Generic[C]):
         """Stops claiming, and waits for all runs and their acks. Procs and queues remain.
 
         After `timeout` seconds, it cancels the handlers and releases their claims without counting
-        an attempt. If one of these handlers awaits the call, it does not wait.
+        an attempt. If one of these handlers awaits the call, it does not wait. In another task that
+        a handler has started, as `wait_for` and `gather` do, it waits for that handler, and logs a
+        warning after 2 s.
         """
         self._stop_claiming(timeout)
         if asyncio.current_task() in self._tasks:

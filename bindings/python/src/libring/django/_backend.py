@@ -50,6 +50,7 @@ class RingBackend(BaseTaskBackend):
         return {"keep_completed": timedelta(days=1), **given}
 
     def validate_task(self, task: Task[..., Any]) -> None:
+        """Raises `InvalidTask` if Django rejects the task, or if its queue's name is invalid."""
         super().validate_task(with_absolute_time(task))
         if not re.fullmatch(QUEUE_NAME, task.queue_name):
             raise InvalidTask(f"queue_name: {task.queue_name!r} {QUEUE_NAME_RULE}")
@@ -57,6 +58,7 @@ class RingBackend(BaseTaskBackend):
     def enqueue(
         self, task: Task[P, R], args: list[Any], kwargs: dict[str, Any]
     ) -> TaskResult[P, R]:
+        """Adds the task as a job, and returns its result. `run_after` sets when it is due."""
         self.validate_task(task)
         task = with_absolute_time(task)
         payload = to_payload(task, args, kwargs)
@@ -68,6 +70,7 @@ class RingBackend(BaseTaskBackend):
         return result
 
     def get_result(self, result_id: str) -> TaskResult[..., Any]:
+        """Reads a task's state. Raises `TaskResultDoesNotExist` if it is unknown or not kept."""
         parts = RESULT_ID.fullmatch(str(result_id))
         if parts is None or (self.queues and parts["queue"] not in self.queues):
             raise TaskResultDoesNotExist(result_id)

@@ -486,6 +486,7 @@ class Both:
 
     @property
     def headers(self) -> Mapping[str, bytes]:
+        """The headers by name, with their values as bytes."""
         return self._message.headers
 
     @property
