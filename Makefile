@@ -3,7 +3,7 @@
 SEED ?= 1
 N ?= 100
 
-.PHONY: verify quick fix sim swarm planted header install packages dist dist-check
+.PHONY: verify quick fix sim swarm planted header docs install packages dist dist-check
 
 verify:
 	.ci/run --all
@@ -42,6 +42,10 @@ planted:
 # Generates include/ring.h and include/ring.cdef.h from the sources of ffi.
 header:
 	RING_WRITE_HEADER=1 cargo test -p ring-ffi --lib --test header _is_fresh
+
+# Builds the manual and the API references as a static site in target/site.
+docs:
+	docs/site/build
 
 # Installs the C library, its header and the command: make install PREFIX=/usr/local DESTDIR=
 install:

@@ -1,0 +1,62 @@
+"""Extensions of griffe, which reads the Python package for mkdocstrings without importing it."""
+
+import re
+from collections.abc import Iterator
+from typing import Any
+
+import griffe
+
+
+class DerivedMethods(griffe.Extension):
+    """Shows `pause = waiting(libring.Queue.pause)` in `libring.sync` as the method that it is."""
+
+    def on_package(self, *, pkg: griffe.Module, **_: Any) -> None:
+        for member in list(descendants(pkg["sync"])):
+            if not isinstance(member, griffe.Attribute) or member.parent is None:
+                continue
+            call = member.value
+            if isinstance(call, griffe.ExprCall) and str(call.function) in ("waiting", "wrapping"):
+                member.parent.set_member(member.name, derive(member, *call.arguments))
+
+
+class CrossReferences(griffe.Extension):
+    """Links a name such as `libring.Queue.add` in a docstring to its entry."""
+
+    def on_package(self, *, pkg: griffe.Module, **_: Any) -> None:
+        # An optional reference stays plain code if the name has no entry.
+        link = r'<autoref identifier="\1" optional>\g<0></autoref>'
+        for member in descendants(pkg):
+            if docstring := member.docstring:
+                docstring.value = re.sub(r"`(libring(?:\.\w+)+)(?:\(\))?`", link, docstring.value)
+
+
+def descendants(parent: griffe.Object) -> Iterator[griffe.Object]:
+    yield parent
+    for member in parent.members.values():
+        if isinstance(member, griffe.Object):
+            yield from descendants(member)
+
+
+def derive(
+    attribute: griffe.Attribute, method: str | griffe.Expr, wrap: str | griffe.Expr | None = None
+) -> griffe.Function:
+    """The method that `waiting(method)` or `wrapping(method, wrap)` returns."""
+
+    def resolve(name: str | griffe.Expr) -> Any:
+        assert isinstance(name, griffe.Expr)
+        return attribute.modules_collection[name.canonical_path]
+
+    original = resolve(method)
+    if wrap is None:
+        returns = original.returns
+    elif isinstance(wrap, griffe.ExprLambda):
+        returns = wrap.body
+    else:
+        returns = wrap if resolve(wrap).is_class else resolve(wrap).returns
+    return griffe.Function(
+        attribute.name,
+        lineno=attribute.lineno,
+        parameters=original.parameters,
+        returns=returns,
+        docstring=original.docstring and griffe.Docstring(original.docstring.value),
+    )
