@@ -53,7 +53,7 @@ markdown_extensions:
   - sane_lists
   - tables
   - toc: { permalink: true }
-  - pymdownx.highlight
+  - pymdownx.highlight: { default_lang: python } # for the indented blocks of docstrings
   - pymdownx.superfences
   - pymdownx.tabbed: { alternate_style: true }
 

@@ -26,7 +26,7 @@ const TYPES = {
 const SEARCHES = {
   'leader election': ['guide/semaphores.html'],
   'distributed lock': ['guide/semaphores.html'],
-  cron: ['guide/queues.html', 'reference/cron.html'],
+  cron: ['guide/schedules.html', 'reference/cron.html'],
   rollback: ['guide/upgrading.html'],
 };
 const FIRST_RESULTS = 3;
@@ -111,7 +111,7 @@ test('the choice of a language applies to every example, on later pages too', as
 test('the page of each language links to its generated reference', async (t) => {
   for (const [name, title] of Object.entries({
     node: /libring for Node\.js/,
-    python: /Overview/,
+    python: /^libring - libring$/,
     rust: /libring - Rust/,
   })) {
     const page = await open(t, `reference/${name}.html`);

@@ -34,7 +34,7 @@ def on_files(files: Files, config: MkDocsConfig) -> None:
     files.append(File.generated(config, OVERVIEW, content=overview()))
     for module in MODULES:
         for name, markdown in python_pages(module).items():
-            content = "---\nsearch: {boost: 0.3}\n---\n" + markdown
+            content = f"---\ntitle: {name}\nsearch: {{boost: 0.3}}\n---\n{markdown}"
             files.append(File.generated(config, python_uri(name), content=content))
     # MkDocs accepts a link only to a file that it knows.
     for _, _, uri in LANGUAGES:
@@ -53,7 +53,7 @@ def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
     ]
     if not links:
         return markdown
-    heading, _, rest = markdown.lstrip().partition("\n")
+    heading, rest = markdown.lstrip().split("\n", 1)
     notice = f"**API reference**, with every type and method: {', '.join(links)}"
     return f'{heading}\n\n!!! info ""\n    {notice}\n{rest}'
 

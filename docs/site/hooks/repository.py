@@ -1,11 +1,11 @@
 """Makes pages of the README, the manual, and every file or folder that their links reach.
 
-| in the repository  | on the site                           |
-|--------------------|---------------------------------------|
-| `README.md`        | `index.html`                          |
-| `docs/guide/kv.md` | `guide/kv.html`                       |
-| `deploy`           | `repository/deploy/index.html`        |
-| `include/ring.h`   | `repository/include/ring.h.html`      |
+The paths of the repository map to those of the site like this:
+
+    README.md           index.html
+    docs/guide/kv.md    guide/kv.html
+    deploy              repository/deploy/index.html, a list of its files
+    include/ring.h      repository/include/ring.h.html, highlighted
 """
 
 import logging
