@@ -116,8 +116,12 @@ pub struct WebServers;
 pub struct Testing;
 
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/guide/clusters.md")]
-pub struct Clusters;
+#[doc = include_str!("../../docs/guide/schedules.md")]
+pub struct Schedules;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/health.md")]
+pub struct Health;
 
 #[cfg(doctest)]
 #[doc = include_str!("../../README.md")]

@@ -50,6 +50,19 @@ fn a_backup_is_taken_and_each_disaster_has_its_way_out() {
 }
 
 #[test]
+fn the_commands_that_inspect_a_cluster_work() {
+    type_page("docs/guide/health.md");
+    type_page("docs/guide/monitoring.md");
+    type_page("docs/guide/troubleshooting.md");
+}
+
+#[test]
+fn the_commands_that_maintain_a_cluster_work() {
+    type_page("docs/guide/disk.md");
+    type_page("docs/guide/upgrading.md");
+}
+
+#[test]
 fn a_command_runs_under_a_lock() {
     type_page("docs/guide/semaphores.md");
 }
