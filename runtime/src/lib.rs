@@ -195,8 +195,11 @@
 //! - Calls on a [`Partition`] are linearizable unless documented otherwise. With [`Data::Dir`], an
 //!   acknowledged write survives a power loss on any minority of the members. If all members lose
 //!   power, the write is available again once they restart.
-//! - Every call ends within its deadline. After an error, [`Error::is_outcome_unknown`] reports
-//!   whether the call may have taken effect or certainly did not.
+//! - A call ends within its deadline. By default a campaign in an election and the opening of a
+//!   member have none, and watches, observers, tails and workers wait through any outage. Backups
+//!   and restores have no overall deadline.
+//! - After an error, [`Error::is_outcome_unknown`] reports whether the call may have taken effect
+//!   or certainly did not.
 //! - Memory use is bounded for calls in flight, incoming messages and send queues. At a limit, a
 //!   call is rejected with [`Refused::Full`], a peer's socket is no longer read, or its connection
 //!   is closed.

@@ -122,8 +122,8 @@ pub const RING_IN_STORED: u32 = 6;
 pub const RING_IN_STORE_FAILED: u32 = 7;
 /// The wall clock is at `token` milliseconds since 1970. The member extrapolates later wall-clock
 /// times with the monotonic clock. Pass this input after ring_core_open() and whenever the clock is
-/// set. Only record ids and the timestamps of procs use the wall clock; without this input, both
-/// use the monotonic clock.
+/// set. Record ids, timestamps, delays, schedules and expiry at a given time use the wall clock;
+/// without this input, they use the monotonic clock.
 pub const RING_IN_WALL_CLOCK: u32 = 8;
 /// A datagram arrived. The first `token` bytes of `data` are the numeric "ip:port" of its sender,
 /// and the others are its payload. A corrupt or foreign datagram is dropped.

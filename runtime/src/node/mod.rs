@@ -395,7 +395,7 @@ impl Node {
     ///
     /// # Errors
     /// [`Unready::Halted`]; [`Unready::Stopping`] once the node is closed; [`Unready::Stalled`] if
-    /// its core thread has made no progress for 10 s, or for four election timeouts if that is
+    /// its core thread has made no progress for 10 s, or for four times `election_max` if that is
     /// longer, or if its disk has stalled for a minute and no shard needs this member.
     #[doc(alias("health", "livez"))]
     pub fn liveness(&self) -> Result<(), Unready> {

@@ -132,8 +132,8 @@ pub enum Data {
     /// In a directory, which is created if missing. An acknowledged write survives power loss.
     Dir(PathBuf),
     /// In memory only. The WAL and the store are lost when the node stops, including all writes
-    /// that it acknowledged. An all-in-memory cluster suits tests and caches. After a restart the
-    /// member has lost its data, so the cluster does not recognize it and rejects it.
+    /// that it acknowledged. An all-in-memory cluster suits tests and caches. A restarted member
+    /// has a new identity. Its cluster admits it through `join`, and rejects it otherwise.
     Memory,
 }
 

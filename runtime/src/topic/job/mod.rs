@@ -330,8 +330,8 @@ impl<T: Payload> fmt::Debug for Queue<T> {
 /// The error of a ref or a wait on a queue that does not keep its ended jobs.
 pub(crate) fn not_kept() -> Error {
     let what = "a ref or a wait on a queue that does not keep its ended jobs: set keep_completed \
-                (keepCompleted, --keep-completed) above 0. If it is, set keep_dead above 0, which \
-                replaces a dead-letter topic";
+                (keepCompleted, --keep-completed) and keep_dead above 0. The latter replaces a \
+                dead-letter topic";
     Refused::Invalid { what }.into()
 }
 
