@@ -2,8 +2,9 @@
 
 SEED ?= 1
 N ?= 100
+MINUTES ?= 60
 
-.PHONY: verify quick fix sim swarm planted header docs install packages dist dist-check
+.PHONY: verify quick fix sim swarm planted soak header docs install packages dist dist-check
 
 verify:
 	.ci/run --all
@@ -38,6 +39,13 @@ swarm:
 planted:
 	cargo build --workspace --bin planted --test public_paths
 	$(or $(CARGO_TARGET_DIR),target)/debug/planted $(BUGS)
+
+# Runs five members under load and faults, without an operator: make soak SEED=42 MINUTES=60
+soak:
+	cargo build --release
+	cargo build --workspace --bin soak --test public_paths
+	$(or $(CARGO_TARGET_DIR),target)/debug/soak --seed $(SEED) --minutes $(MINUTES) \
+		--ring $(or $(CARGO_TARGET_DIR),target)/release/ring $(SOAK_FLAGS)
 
 # Generates include/ring.h and include/ring.cdef.h from the sources of ffi.
 header:
