@@ -3,10 +3,11 @@
 //! `tests/formats/N.tar.gz` is a data directory written by the commit that froze format N.
 //! `RING_WRITE_FORMAT=1 cargo test --workspace --test processes format_N` writes the archive of
 //! the current format. Run that command once, when the format is frozen. From format 5 on, `N.ring`
-//! is a backup written by that commit.
+//! is a backup written by that commit. `9.tar.gz` holds the directories of three members.
 
 mod format_7;
 mod format_8;
+mod format_9;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -224,15 +225,22 @@ async fn replicas_of_released_data_match() {
     }
 }
 
-/// The options of the member in `dir`, and of members restored from the format's backup with the
-/// same, fewer and more shards. The flag is true for a restored member.
+/// The options of the member in `dir`, and of the [`restored`] members. The flag is true for those.
 async fn original_and_restored(format: u8, dir: &Path) -> Vec<(Options, bool)> {
+    let mut all = vec![(options(dir), false)];
+    all.extend(restored(format, dir).await.into_iter().map(|options| (options, true)));
+    all
+}
+
+/// Restores the format's backup below `dir` with the same, fewer and more shards, and returns the
+/// options of these members.
+async fn restored(format: u8, dir: &Path) -> Vec<Options> {
     let (file, new) = (backup_file(format), dir.join("new"));
     let restored = backup::restore(&file, NewMember::at(new.join("data")), Control::default());
     restored.await.expect("the backup is valid");
-    let mut all = vec![(options(dir), false), (options(&new), true)];
+    let mut all = vec![options(&new)];
     for shards in [1, 16] {
-        all.push((resharded(&file, &dir.join(shards.to_string()), shards).await, true));
+        all.push(resharded(&file, &dir.join(shards.to_string()), shards).await);
     }
     all
 }
@@ -293,10 +301,14 @@ fn pack(format: u8, dir: &Path) {
 /// A copy of a directory of this format.
 fn unpacked(format: u8) -> TempDir {
     let dir = tempfile::tempdir().expect("the temporary directory can be written");
-    let mut tar = Command::new("tar");
-    tar.arg("-xzf").arg(archive(format)).arg("-C").arg(dir.path());
-    assert!(tar.status().expect("tar is installed").success());
+    unpack(format, dir.path());
     dir
+}
+
+fn unpack(format: u8, dir: &Path) {
+    let mut tar = Command::new("tar");
+    tar.arg("-xzf").arg(archive(format)).arg("-C").arg(dir);
+    assert!(tar.status().expect("tar is installed").success());
 }
 
 fn archive(format: u8) -> PathBuf {
