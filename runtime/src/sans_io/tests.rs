@@ -10,7 +10,7 @@ use ring_core::store::{MemoryStore, Store, SyncNumber, View, WriteBatch};
 use ring_core::wal::record::Checkpoint;
 use ring_core::wal::{Log, Tail};
 
-use super::format::Kind;
+use super::format::{Kind, Place, VERSION_FINALIZED};
 use super::reopen::reopen;
 use super::store::Delta;
 use super::{FileEffect, Files};
@@ -129,4 +129,11 @@ fn the_newest_segment_is_recorded_between_its_sync_and_its_report() {
     ];
     assert_eq!(files.take_effects()[1..], expected);
     assert!(files.on_synced(3).is_none() && files.on_synced(4).is_some());
+}
+
+#[test]
+fn the_trailer_of_format_9_has_its_golden_bytes() {
+    let trailer = Place { birth: 1, number: 2, offset: 3 }.trailer(VERSION_FINALIZED);
+    let fields = [9_u64, 1, 2, 3].map(u64::to_le_bytes).concat();
+    assert_eq!(trailer, [&b"\xde\x38\xb2\x39RGST"[..], &fields].concat());
 }

@@ -144,6 +144,9 @@ mod tests {
             diverged: vec![GroupId(4)],
         };
         let text = record.encode();
+        let golden = "table 3\nblocking 3 0\nblocking 3 4100\ntable 5\ndue 7\npass 2 9\n\
+                      scrubbed 1\nrefill 2 6\ndiverged 4\ncrc32 06131970\n";
+        assert_eq!(text, golden);
         assert_eq!(Record::decode(&text), Some(record));
         for at in 0..text.len() {
             assert_eq!(Record::decode(&text[..at]), None);

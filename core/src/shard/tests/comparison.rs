@@ -5,7 +5,7 @@ use alloc::collections::BTreeMap;
 use super::*;
 use crate::registry::genesis::{Founder, Genesis};
 use crate::shard::backup::restore_shards;
-use crate::shard::{HashProgress, RowHashes};
+use crate::shard::{HASH_VERSION, HashProgress, RowHashes};
 
 #[test]
 fn hashes_cover_the_entries_up_to_theirs_and_no_later_one() {
@@ -13,6 +13,19 @@ fn hashes_cover_the_entries_up_to_theirs_and_no_later_one() {
     assert_eq!(hash_after(&entries("1")), hashes);
     let other = hash_after(&entries("2"));
     assert_eq!(other.differences(&hashes).collect::<Vec<_>>(), ["keys"]);
+}
+
+/// Replicas of two releases would seem to have diverged if these changed under one version.
+#[test]
+fn hashes_are_frozen() {
+    let encoded = postcard::to_allocvec(&hash_after(&entries("1"))).unwrap();
+    let hashes: [u64; 18] = postcard::from_bytes(&encoded).unwrap();
+    let mut frozen = [0; 18];
+    frozen[0] = 8_124_510_698_328_352_540;
+    frozen[1] = 9_030_200_266_537_915_645;
+    frozen[2] = 10_007_756_183_804_959_399;
+    frozen[14] = 1_414_755_211_970_327_899;
+    assert_eq!((HASH_VERSION, hashes), (1, frozen));
 }
 
 #[test]
