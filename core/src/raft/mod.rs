@@ -15,6 +15,7 @@
 //! | `effects.rs` | the outputs of a replica |
 //! | `election.rs` | pre-vote, vote, leadership transfer |
 //! | `failover.rs` | fast failover: an early election when the connection to the leader closes |
+//! | `progress.rs` | the leader's replication state for each other replica |
 //! | `replication.rs` | appends, commit, heartbeats, check-quorum, membership changes |
 //! | `flow.rs` | suspends replication to a follower without disk space |
 //! | `read_index.rs` | ReadIndex |
@@ -41,6 +42,7 @@ mod failover;
 mod flow;
 pub mod log;
 pub mod message;
+mod progress;
 pub mod quorum;
 mod read_index;
 mod refill;
@@ -64,7 +66,6 @@ use crate::rng::Rng;
 use crate::store::StoreState;
 use crate::time::Instant;
 use crate::wal::record::Record;
-use catch_up::CatchUp;
 pub(crate) use catch_up::Pace;
 use data_loss::DataLossState;
 pub use data_loss::Loss;
@@ -73,8 +74,8 @@ use failover::Failover;
 pub(crate) use flow::Flow;
 use log::Log;
 use message::{Body, Entry, EntryBody, Membership, Message, Replica};
+use progress::{Mode, Progress, SentAppend};
 pub(crate) use refill::Soundness;
-use sending::Sending;
 use snapshot::{Installing, Receiving};
 use spool::Spool;
 pub use spool::SpoolTask;
@@ -200,56 +201,6 @@ struct ReadRound {
 enum ReadFrom {
     Here(u64),
     Replica(Replica, u64),
-}
-
-/// The leader's replication state for one other replica.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Progress {
-    replica: Replica,
-    /// The highest index that the replica has acknowledged as durable on the current connection.
-    matched: LogIndex,
-    /// The highest index acknowledged on earlier connections. It is kept until the replica has
-    /// reported the state of its log again.
-    confirmed: LogIndex,
-    /// The compaction point when this leader began to track the replica, which it may have reached.
-    presumed: LogIndex,
-    /// The next index to send.
-    next: LogIndex,
-    mode: Mode,
-    flow: Flow,
-    catch_up: Option<Box<CatchUp>>,
-    /// When the replica last reported that it is damaged.
-    refill_requested: Option<Instant>,
-    /// Time of the last message from the replica in this term. It also stands for the time of
-    /// sending, because a response or a heartbeat shortly precedes whatever is sent.
-    last_contact: Instant,
-    /// The last heartbeat round that the replica responded to.
-    round: u64,
-    /// The heartbeat round that was current when an append or a snapshot chunk was last sent to the
-    /// replica.
-    sent_round: u64,
-    /// The heartbeat round sent by the last periodic tick. Between ticks, further rounds are
-    /// started for reads.
-    tick_round: u64,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Mode {
-    /// One append at a time, to find where the logs agree.
-    Probe { sent: bool },
-    /// Pipelined appends.
-    Replicate { flight: VecDeque<SentAppend> },
-    /// The replica needs entries that have been compacted.
-    Snapshot(Sending),
-}
-
-/// An append in flight.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct SentAppend {
-    last: LogIndex,
-    bytes: usize,
-    /// Recorded only during a catch-up.
-    sent_at: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
