@@ -160,8 +160,7 @@ impl Raft {
     /// Rule 1: probes the log of `member` as soon as that member has connected.
     pub fn on_peer_linked(&mut self, member: MemberId) {
         let (cut, last) = (self.log.cut_index(), self.log.last_index());
-        let State::Leader(leader) = &mut self.state else { return };
-        for progress in leader.progress.values_mut().filter(|p| p.replica.member == member) {
+        for progress in self.followers_mut().filter(|p| p.replica.member == member) {
             if let Mode::Probe { sent } = &mut progress.mode {
                 *sent = false;
                 // Only the replica's response shows whether it needs a snapshot.
