@@ -104,10 +104,10 @@ impl Node {
 
     fn share_window(&mut self, now: Instant, peer: MemberId, mut catch_ups: Vec<(GroupId, bool)>) {
         let heartbeat = self.config.timers.heartbeat;
-        let has_probes =
+        let has_backpressure =
             self.links.conn_of(peer).is_some() && self.decodes(peer, format::SNAPSHOT_PROBES);
         let mut readers = 1;
-        if has_probes {
+        if has_backpressure {
             readers = READERS_MAX;
             let ticks = len_usize(now.0 / nanos(heartbeat).max(1) % len_u64(catch_ups.len()));
             let first = ticks * READERS_MAX % catch_ups.len();
@@ -124,7 +124,8 @@ impl Node {
             readers = 0;
         }
         for (id, is_spooled) in catch_ups {
-            let pace = Pace { window_bytes_max, heartbeat, has_probes, may_read: readers > 0 };
+            let pace =
+                Pace { window_bytes_max, heartbeat, has_backpressure, may_read: readers > 0 };
             readers = readers.saturating_sub(is_spooled.into());
             self.with_group(now, id, |group, fx| group.raft.set_pace(peer, pace, fx));
         }

@@ -53,8 +53,9 @@ pub enum TransferPhase {
 pub(crate) struct Pace {
     pub(crate) window_bytes_max: usize,
     pub(crate) heartbeat: Duration,
-    /// Whether the peer knows snapshot probes. If not, it gets the spool only after a snapshot.
-    pub(crate) has_probes: bool,
+    /// Whether the peer responds to snapshot probes, and withholds acknowledgements while its store
+    /// is far behind. If not, it gets the spool only after a snapshot.
+    pub(crate) has_backpressure: bool,
     /// Whether the spool may be read for this catch-up.
     pub(crate) may_read: bool,
 }
@@ -135,9 +136,9 @@ impl Raft {
         let (replica, needs_spool) = (progress.replica.id, progress.needs_spool(cut));
         let Some(catch_up) = &mut progress.catch_up else { return };
         catch_up.window.limit(pace.window_bytes_max, pace.heartbeat);
-        catch_up.has_probes = pace.has_probes;
+        catch_up.has_probes = pace.has_backpressure;
         catch_up.may_read = pace.may_read;
-        if needs_spool && !pace.has_probes && !catch_up.has_snapshot {
+        if needs_spool && !pace.has_backpressure && !catch_up.has_snapshot {
             self.begin_snapshot(replica, fx);
         }
     }
