@@ -30,7 +30,7 @@ use bytes::Bytes;
 
 pub use self::copy::MirrorCopy;
 use self::copy::{Keys, size};
-use super::{Reader, ScanReader, WatchReader};
+use super::{Reader, ScanReader, WatchReader, close_abandoned};
 use crate::call::{Action, Consistency, Failure, Reply};
 use crate::ids::Revision;
 use crate::shard::command::{CATCH_UP_LIMIT, Changed};
@@ -217,7 +217,7 @@ impl MirrorReader {
         } else if let Some(after) = self.reading.finish(id) {
             self.on_read(now, after, reply)?;
         } else {
-            self.close_page(&reply);
+            self.closes.extend(close_abandoned(&reply));
         }
         self.end_confirmation();
         Ok(())
@@ -385,13 +385,6 @@ impl MirrorReader {
     fn close_load(&mut self) {
         if let Task::Load(load) = &mut self.task {
             self.closes.extend(load.scan.close());
-        }
-    }
-
-    /// Releases the snapshot that an abandoned call has opened.
-    fn close_page(&mut self, reply: &Reply) {
-        if let &Reply::Page { cursor: Some(cursor), .. } = reply {
-            self.closes.push_back(Action::ScanClose { cursor });
         }
     }
 }

@@ -24,7 +24,7 @@ mod watch;
 pub use leader::LeaderReader;
 pub use mirror::{MirrorCall, MirrorCopy, MirrorEnd, MirrorReader};
 pub use records::{RecordBatch, RecordReader};
-pub use scan::ScanReader;
+pub use scan::{ScanReader, close_abandoned};
 pub use watch::WatchReader;
 
 use core::time::Duration;

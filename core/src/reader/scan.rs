@@ -10,6 +10,13 @@ use super::Reader;
 use crate::call::{Action, Consistency, Reply};
 use crate::ids::{CursorId, Revision, len_u64};
 
+/// The action that releases the snapshot of a reply that nobody will read, if the reply holds one.
+#[must_use]
+pub fn close_abandoned(reply: &Reply) -> Option<Action> {
+    let &Reply::Page { cursor: Some(cursor), .. } = reply else { return None };
+    Some(Action::ScanClose { cursor })
+}
+
 /// Reads a range of keys from one snapshot. It does not resume, because an outage loses the
 /// snapshot. However the scan ends, the driver submits the action of [`ScanReader::close`].
 #[derive(Clone, Debug)]

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use libring::{Action, Diagnostics, Error, Operation, Reply, RequestId};
+use ring_core::reader::close_abandoned;
 
 use super::scan::Paging;
 use crate::error::Fault;
@@ -79,8 +80,8 @@ impl Pager {
         let (this, node) = (Arc::downgrade(self), Weak::clone(&self.handle));
         let callback = move |_, answer| match (this.upgrade(), node.upgrade(), answer) {
             (Some(this), Some(handle), answer) => this.on_answer(&handle, answer),
-            (None, Some(handle), Ok(Reply::Page { cursor: Some(cursor), .. })) => {
-                let close = Action::ScanClose { cursor };
+            (None, Some(handle), Ok(reply)) => {
+                let Some(close) = close_abandoned(&reply) else { return };
                 let _: Result<RequestId, Error> = handle.node.submit("", close, None, |_, _| {});
             }
             _ => {}
@@ -128,8 +129,8 @@ impl Pager {
         let Some(pages) = state.as_mut() else {
             drop(state);
             // The operation was cancelled meanwhile: close the cursor that it opened.
-            if let Ok(Reply::Page { cursor: Some(cursor), .. }) = answer {
-                self.let_go(handle, Action::ScanClose { cursor });
+            if let Some(close) = answer.as_ref().ok().and_then(close_abandoned) {
+                self.let_go(handle, close);
             }
             return;
         };

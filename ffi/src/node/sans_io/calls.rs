@@ -10,6 +10,7 @@ use libring::raw::{
 use libring::sans_io::{Retry, RetryStep, is_transient};
 use libring::{Diagnostics, Error, Failure};
 use ring_core::ids::Boot;
+use ring_core::reader::close_abandoned;
 use ring_core::rng::Rng;
 use ring_core::time::{Instant, nanos};
 
@@ -212,8 +213,8 @@ impl Machine {
         if let Some(claimed) = reply.claimed() {
             let topic::Call { topic, action, .. } = topic::Call::release(&claimed.token);
             self.call_detached(&topic, action);
-        } else if let &Reply::Page { cursor: Some(cursor), .. } = reply {
-            self.call_detached("", Action::ScanClose { cursor });
+        } else if let Some(close) = close_abandoned(reply) {
+            self.call_detached("", close);
         }
     }
 

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use ring_core::call::{Action, Failure, Reply};
+use ring_core::call::Failure;
 use ring_core::error::Refused;
-use ring_core::reader::{MirrorCall, MirrorCopy, MirrorEnd, MirrorReader};
+use ring_core::reader::{MirrorCall, MirrorCopy, MirrorEnd, MirrorReader, close_abandoned};
 use tokio::sync::{Notify, mpsc};
 
 use crate::error::Error;
@@ -139,8 +139,8 @@ impl Follower {
         let close = |action| drop(self.shared.calls.call(&self.partition, action, self.deadline));
         reader.close().for_each(close);
         while let Some((_, answer)) = results.recv().await {
-            if let Ok(Reply::Page { cursor: Some(cursor), .. }) = answer {
-                close(Action::ScanClose { cursor });
+            if let Some(action) = answer.as_ref().ok().and_then(close_abandoned) {
+                close(action);
             }
         }
     }
