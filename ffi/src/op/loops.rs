@@ -55,14 +55,11 @@ impl Handle {
         sink: Sink,
     ) -> Result<u64, Fault> {
         let this = Arc::clone(self);
-        self.begin_lasting(tag, sink, true, |id| async move {
+        let work = |_| async move {
             let timeout = timeout.unwrap_or(this.deadline);
-            if let Err(error) = this.node.finalize_upgrade_within(format, timeout).await {
-                // Only the first end of an operation counts, and `Error` cannot name the member.
-                this.end_op_with(id, Err(error.into()));
-            }
-            Ok((0, Bytes::new()))
-        })
+            this.node.finalize_upgrade_within(format, timeout).await.map(|_| (0, Bytes::new()))
+        };
+        self.begin_lasting_with(tag, sink, true, |_, error| Fault::from(error), work)
     }
 
     pub(crate) fn begin_loop(

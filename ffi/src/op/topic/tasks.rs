@@ -172,6 +172,21 @@ impl Handle {
         changes: bool,
         work: impl FnOnce(u64) -> F,
     ) -> Result<u64, Fault> {
+        self.begin_lasting_with(tag, sink, changes, Self::fault, work)
+    }
+
+    /// As [`Handle::begin_lasting`], for a future with any error, which `fault` converts.
+    pub(crate) fn begin_lasting_with<
+        E: Send + 'static,
+        F: Future<Output = Result<(u64, Bytes), E>> + Send + 'static,
+    >(
+        self: &Arc<Self>,
+        tag: u64,
+        sink: Sink,
+        changes: bool,
+        fault: fn(&Self, E) -> Fault,
+        work: impl FnOnce(u64) -> F,
+    ) -> Result<u64, Fault> {
         self.pending.check_lasting(self.tracks_max)?;
         let (id, (stop, stopped)) = (self.pending.new_op(0), oneshot::channel());
         let op_kind = if changes { OpKind::Loop(stop) } else { OpKind::Track(stop) };
@@ -182,7 +197,7 @@ impl Handle {
                 biased;
                 _ = stopped => {}
                 result = work => {
-                    this.end_op_with(id, result.map_err(|error| this.fault(error)));
+                    this.end_op_with(id, result.map_err(|error| fault(&this, error)));
                 }
             }
         });
