@@ -106,7 +106,7 @@ impl Measured {
 }
 
 /// Runs `read` on core's state when core next processes its inputs, and returns the result.
-pub(super) async fn look<T: Send + 'static>(
+pub(crate) async fn look<T: Send + 'static>(
     shared: &Shared,
     read: impl FnOnce(View<'_>, Instant) -> T + Send + 'static,
 ) -> Result<T, Error> {

@@ -16,6 +16,7 @@ use super::{HandleError, Handler, HandlerError, Incoming, Response, StreamWriter
 use crate::node::activity::Activity;
 use crate::node::compaction::DiskState;
 use crate::node::integrity::{self, Integrity};
+use crate::node::metrics::look;
 use crate::node::{Inner, load};
 use crate::shared::Shared;
 use crate::sys::locks::Mutex;
@@ -112,7 +113,7 @@ fn gone() -> HandlerError {
 async fn compact(incoming: Incoming) -> Result<Response, HandlerError> {
     let shared = shared_of(&incoming)?;
     // Such a member compacts nothing, so the caller would wait forever.
-    if let Some(lost @ Sickness::DirectoryLost) = Activity::of(&shared).await?.sickness {
+    if let Some(lost @ Sickness::DirectoryLost) = look(&shared, |view, _| view.sickness()).await? {
         let text = format!("the member is sick: {lost}");
         return Err(HandlerError::new(HandlerError::UNNAMED, text));
     }
