@@ -74,6 +74,15 @@ pub fn cut_power<'a>(disks: impl IntoIterator<Item = &'a Disk>) -> Result<(), St
     run(Command::new(program).args(disks.into_iter().map(|disk| &disk.place)))
 }
 
+/// Copies a directory with its owners, permissions and times.
+///
+/// # Panics
+/// If the copy fails.
+pub fn copy_directory(from: &Path, to: &Path) {
+    let copied = Command::new("cp").arg("-a").arg(from).arg(to).status();
+    assert!(copied.is_ok_and(|status| status.success()), "cannot copy {}", from.display());
+}
+
 /// Mounts with a writeback delay longer than any test, so that a power cut loses all unsynced data.
 fn mount(image: &Path, place: &Path) -> Result<(), String> {
     let mut mount = Command::new("mount");

@@ -8,6 +8,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
+use tests::disks::copy_directory;
 use tests::members::Members;
 use tests::ports::Ports;
 use tests::program::{Exit, Program, ring, run_ring};
@@ -441,7 +442,7 @@ fn a_rolled_back_directory_is_refused() {
     members.start_all();
     members.stop(2);
     let backup = members.dir().join("backup");
-    copy(&members.data(2), &backup);
+    copy_directory(&members.data(2), &backup);
     for _start in 0..2 {
         members.start(2);
         // A rollback is detected only if a peer has seen the member restart since the copy was
@@ -498,9 +499,4 @@ fn mentions_place(line: &str, damaged: usize) -> bool {
     let (_, tail) = line.split_once("at byte ").unwrap_or_default();
     let digits: String = tail.chars().take_while(char::is_ascii_digit).collect();
     digits.parse().is_ok_and(|offset: usize| offset <= damaged)
-}
-
-fn copy(from: &Path, to: &Path) {
-    let copied = Command::new("cp").arg("-a").arg(from).arg(to).status();
-    assert!(copied.is_ok_and(|status| status.success()), "cannot copy {}", from.display());
 }

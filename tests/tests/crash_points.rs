@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use tempfile::TempDir;
+use tests::disks::copy_directory;
 use tests::program::{Exit, Program};
 use tests::skip::skip;
 use tests::{WAIT_TIMEOUT, native, one};
@@ -334,7 +335,7 @@ impl<'a> Run<'a> {
         let dir = tempfile::tempdir().expect("the temporary directory can be written");
         let run = Self { scenario, dir };
         match &scenario.base {
-            Some(base) => copy(&base.path().join("data"), &run.data()),
+            Some(base) => copy_directory(&base.path().join("data"), &run.data()),
             None => fs::create_dir(run.data()).expect("the directory is writable"),
         }
         run
@@ -538,11 +539,6 @@ fn sample(total: usize) -> Vec<usize> {
     }
     let requested: usize = requested.parse().expect("RING_CRASH_POINTS is a number or `all`");
     (0..requested.min(total)).map(|k| k * total / requested.min(total)).collect()
-}
-
-fn copy(from: &Path, to: &Path) {
-    let copied = Command::new("cp").arg("-a").arg(from).arg(to).status();
-    assert!(copied.is_ok_and(|status| status.success()), "cannot copy {}", from.display());
 }
 
 /// The system calls that the fault injection library counts.

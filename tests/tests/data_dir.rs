@@ -11,6 +11,7 @@ use std::process::Command;
 use libring::{Node, inspect_directory};
 use serde_json::Value;
 use tempfile::TempDir;
+use tests::disks::copy_directory;
 use tests::ports::Ports;
 use tests::program::{Exit, Program, install, ring};
 use tests::skip::skip;
@@ -294,8 +295,7 @@ fn a_check_notices_a_store_older_than_its_wal() {
         });
     };
     write(0);
-    let copied = Command::new("cp").arg("-a").arg(data.join("store")).arg(&older).status();
-    assert!(copied.is_ok_and(|status| status.success()), "the copy succeeds");
+    copy_directory(&data.join("store"), &older);
     write(100);
     let report = inspect_directory(&data);
     assert!(report.problems.is_empty() && report.unchecked.is_none(), "{report:?}");
