@@ -10,6 +10,7 @@ use libring::{Diagnostics, Error, Failure, OpenError, RequestFailure, SemaphoreE
 use serde_json::{Map, Value};
 use tracing::Level;
 
+use crate::date::format_date;
 use crate::outlet::Outlet;
 use crate::text::{escape, escape_lines, json_text};
 
@@ -219,8 +220,7 @@ pub(crate) fn is_json() -> bool {
 
 /// Formats a JSON line with the current time, the level, the message and `fields`.
 pub(crate) fn json_line(level: Level, message: &str, mut fields: Map<String, Value>) -> String {
-    let time = humantime::format_rfc3339_micros(SystemTime::now().max(SystemTime::UNIX_EPOCH));
-    fields.insert("time".into(), time.to_string().into());
+    fields.insert("time".into(), format_date(SystemTime::now(), 6).into());
     fields.insert("level".into(), level.as_str().into());
     fields.insert("message".into(), message.into());
     json_text(&fields.into())

@@ -24,6 +24,7 @@
 //! | layer | module | contents |
 //! |---|---|---|
 //! | 0 | `text` | decoding of input files, escaping of output |
+//! | 0 | `date` | parsing and formatting of dates |
 //! | 0 | `outlet` | output that cannot block a long-running command |
 //! | 0 | `exit` | exit codes, and messages on stderr |
 //! | 1 | `flags` | flags that subcommands share, and the parsers of their values |
@@ -38,6 +39,7 @@ mod args;
 mod child;
 mod command;
 mod connect;
+mod date;
 mod exit;
 mod flags;
 mod outlet;

@@ -10,6 +10,8 @@ pub(crate) use libring::units::{parse_duration, parse_wait};
 use ring_core::shard::semaphore::command::LEASE_MAX;
 use ring_core::shard::ttl::LIFE_MAX;
 
+use crate::date::parse_rfc_3339;
+
 pub(crate) fn parse_lease(text: &str) -> Result<Duration, String> {
     above_zero(at_most(parse_time(text)?, LEASE_MAX)?)
 }
@@ -30,25 +32,11 @@ pub(crate) fn parse_age(text: &str) -> Result<Duration, String> {
 /// Parses a date and time in RFC 3339 format. The time zone is required, so that a local time is
 /// not mistaken for UTC.
 pub(crate) fn parse_date(text: &str) -> Result<SystemTime, &'static str> {
-    let date = rfc_3339(&text.trim().to_ascii_uppercase().replacen(' ', "T", 1)).ok_or(
+    let date = parse_rfc_3339(&text.trim().to_ascii_uppercase().replacen(' ', "T", 1)).ok_or(
         "not a date with a time zone and seconds, like 2030-01-31T08:00:00Z in UTC or \
          2030-01-31T09:00:00+01:00, which `date -Iseconds` prints",
     )?;
     if date < UNIX_EPOCH + YEAR_3000 { Ok(date) } else { Err("must be before the year 3000") }
-}
-
-fn rfc_3339(text: &str) -> Option<SystemTime> {
-    if text.ends_with('Z') {
-        return humantime::parse_rfc3339(text).ok();
-    }
-    let (local, zone) = text.split_at(text.rfind(['+', '-'])?);
-    let local = humantime::parse_rfc3339(&format!("{local}Z")).ok()?;
-    let digits = zone[1..].replacen(':', "", 1);
-    let number: u64 = digits.parse().ok().filter(|_| digits.len() == 4)?;
-    let (hours, minutes) = (number / 100, number % 100);
-    let offset = Duration::from_secs((hours * 60 + minutes) * 60);
-    let date = if zone.starts_with('+') { local - offset } else { local + offset };
-    (hours < 24 && minutes < 60).then_some(date.max(UNIX_EPOCH))
 }
 
 /// Whether a word could be the rest of a time that contains a blank, as in `30 m` or `1h 30m`.

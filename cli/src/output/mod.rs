@@ -11,6 +11,7 @@ use comfy_table::{ContentArrangement, Table, presets};
 use libring::{ClaimToken, Refused, is_hidden};
 use serde_json::Value;
 
+use crate::date::format_date;
 use crate::exit::Stop;
 use crate::text::{escape, escape_lines, is_hidden_in_lines, json_text};
 
@@ -121,9 +122,7 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
 
 /// Formats milliseconds since 1970 as a date in UTC.
 pub(crate) fn date(ms: u64) -> String {
-    const END_OF_9999: u64 = 253_402_300_799_999;
-    let time = UNIX_EPOCH + Duration::from_millis(ms.min(END_OF_9999));
-    humantime::format_rfc3339_seconds(time).to_string()
+    format_date(UNIX_EPOCH + Duration::from_millis(ms), 0)
 }
 
 /// Formats a size in bytes with a binary unit.

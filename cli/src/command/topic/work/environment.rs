@@ -15,6 +15,7 @@ use serde_json::Map;
 use super::Kind;
 use super::job_files::JobFiles;
 use crate::command::topic::record::put_headers;
+use crate::date::format_date;
 use crate::exit::warn;
 use crate::flags::Common;
 use crate::text;
@@ -90,7 +91,7 @@ impl Environment {
 
 /// The variables of a job. One without a value is removed, since this worker may have inherited it.
 fn of_job(queue: &[u8], job: Job) -> Variables {
-    let occurrence = job.scheduled_at.map(|at| humantime::format_rfc3339_millis(at).to_string());
+    let occurrence = job.scheduled_at.map(|at| format_date(at, 3));
     let all: [(&str, Option<Vec<u8>>); 10] = [
         ("RING_QUEUE", Some(queue.into())),
         ("RING_JOB_ID", Some(job.id.to_string().into())),
