@@ -61,7 +61,8 @@ plugins:
   - search:
       # Also splits `libring.Queue.pause` and `pause()` into words.
       separator: '[\s\-,:;.!?=\[\]()"/]+'
-      pipeline: [stemmer, stopWordFilter, trimmer]
+      # No stemmer: the theme does not stem a query, so "election" would no longer match itself.
+      pipeline: [stopWordFilter, trimmer]
   - mkdocstrings:
       handlers:
         python:

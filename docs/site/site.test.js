@@ -28,6 +28,8 @@ const SEARCHES = {
   'distributed lock': ['guide/semaphores.html'],
   cron: ['guide/schedules.html', 'reference/cron.html'],
   rollback: ['guide/upgrading.html'],
+  // A stemmer in the index would lose this word.
+  election: ['guide/semaphores.html'],
 };
 const FIRST_RESULTS = 3;
 const PHONE_WIDTH = 375;

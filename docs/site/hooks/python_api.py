@@ -19,6 +19,14 @@ class DerivedMethods(griffe.Extension):
                 member.parent.set_member(member.name, derive(member, *call.arguments))
 
 
+class HiddenAssignments(griffe.Extension):
+    """Omits the value in `self.name = name`, which means nothing outside the constructor."""
+
+    def on_attribute_instance(self, *, attr: griffe.Attribute, **_: Any) -> None:
+        if attr.labels == {"instance-attribute"}:
+            attr.value = None
+
+
 class CrossReferences(griffe.Extension):
     """Links a name such as `libring.Queue.add` in a docstring to its entry."""
 
