@@ -7,8 +7,8 @@ export type LogLevel = 'error' | 'warn' | 'info' | 'debug' | 'trace';
  */
 export interface Options {
   /**
-   * This member's own name, one of `members`. Default: `one`. A client may have any name, by
-   * default its host name and process id.
+   * This member's name: unique in its cluster, and one of `members` if that is given. Default:
+   * `one`. A client may have any name, by default its host name and process id.
    */
   name?: string | undefined;
   /** The cluster's name. Default: `ring`. */

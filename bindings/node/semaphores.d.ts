@@ -145,7 +145,8 @@ export class Election {
    */
   elect(value: Bytes, options?: HoldOptions): Promise<Lease>;
   /**
-   * Iterates over the election's leaders, without becoming a candidate. It never ends by itself.
+   * Iterates over the election's leaders, without becoming a candidate. It ends without an error
+   * when the node closes, and `signal` stops it sooner.
    */
   observe(options?: { signal?: AbortSignal | undefined }): Observer;
   /**

@@ -6,6 +6,15 @@ from typing import Any
 
 import griffe
 
+INTERNALS = {
+    "_node.Node": ["core"],
+    "_request.messages.Message": ["adopt", "give_up"],
+    "_request.messages.Request": ["answer", "is_answered", "on_gone", "task"],
+    "_request.messages.Response": ["answer", "of"],
+    "_semaphore.leases.Lease": ["begin", "end"],
+    "_transport.Transport": ["users"],
+}
+
 
 class DerivedMethods(griffe.Extension):
     """Shows `pause = waiting(libring.Queue.pause)` in `libring.sync` as the method that it is."""
@@ -25,6 +34,15 @@ class HiddenAssignments(griffe.Extension):
     def on_attribute_instance(self, *, attr: griffe.Attribute, **_: Any) -> None:
         if attr.labels == {"instance-attribute"}:
             attr.value = None
+
+
+class HiddenInternals(griffe.Extension):
+    """Omits the members that only the package itself uses, although their names are public."""
+
+    def on_package(self, *, pkg: griffe.Module, **_: Any) -> None:
+        for owner, names in INTERNALS.items():
+            for name in names:
+                pkg[owner].del_member(name)
 
 
 class CrossReferences(griffe.Extension):

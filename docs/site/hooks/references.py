@@ -54,7 +54,8 @@ def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
     if not links:
         return markdown
     heading, rest = markdown.lstrip().split("\n", 1)
-    notice = f"**API reference**, with every type and method: {', '.join(links)}"
+    notice = f"**API reference**, with every type and method: {', '.join(links)}."
+    notice += " Those of Node.js and Rust have their own search."
     return f'{heading}\n\n!!! info ""\n    {notice}\n{rest}'
 
 

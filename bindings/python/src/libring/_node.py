@@ -447,7 +447,8 @@ class Node(Topics, Queues):
         """Runs `work` in a transaction, commits it, and returns what `work` returned.
 
         If data that `work` read has changed, `work` runs again, so `work` must have no side
-        effects. No attempt starts after `timeout` or after `OutcomeUnknown`.
+        effects. No attempt starts after `timeout` or after `OutcomeUnknown`. Each read and the
+        commit have the whole `timeout`, so the call can last longer.
 
         If `work` yields, or returns unfinished work that uses the transaction, the call raises
         `TypeError` and commits nothing.

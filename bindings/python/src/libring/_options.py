@@ -27,9 +27,9 @@ class Options(TypedDict, total=False):
     """The keywords of `open()`. Times are in seconds."""
 
     name: str
-    """This member's own name, one of `members`. Default: "one".
+    """This member's name: unique in its cluster, and one of `members` if that is given.
 
-    A client may have any name, by default its host name and process id.
+    Default: "one". A client may have any name, by default its host name and process id.
     """
     cluster: str
     """The cluster's name. Nodes with different cluster names never connect. Default: "ring"."""

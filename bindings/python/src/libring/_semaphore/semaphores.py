@@ -92,7 +92,11 @@ class Place:
         return answer
 
     async def read(self) -> SemaphoreInfo | None:
-        """Returns the holders and waiter count; None for a missing semaphore or an unheld lock."""
+        """Returns the holders and the number of waiters.
+
+        An election's holder is its leader. The result is None for a semaphore that does not exist,
+        and for a lock or an election with neither.
+        """
         try:
             answer = await self._perform(self._new(lib.RING_OP_HOLDERS))
         except NotFound:

@@ -24,7 +24,7 @@ from libring._ring import lib
 
 
 class LogId(NamedTuple):
-    """The id of a record within its topic, written "{ms}-{seq}". Also exported as `RecordId`."""
+    """The id of a record or a job, written "{ms}-{seq}". Also exported as `RecordId`."""
 
     ms: int
     """Milliseconds since 1970. Never decreases within a topic."""
@@ -36,7 +36,7 @@ class LogId(NamedTuple):
 
     @property
     def duplicate(self) -> bool:
-        """True if the commit that returned this id was a duplicate, and so added nothing."""
+        """True if the call that returned this id added nothing, as `dedupe` or `ref` matched."""
         return isinstance(self, (Duplicate, ScheduledDuplicate))
 
     @property

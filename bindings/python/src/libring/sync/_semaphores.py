@@ -91,7 +91,11 @@ class Blocks:
         return None if lease is None else Lease(lease)
 
     def read(self) -> SemaphoreInfo | None:
-        """Returns the holders and waiter count; None for a missing semaphore or an unheld lock."""
+        """Returns the holders and the number of waiters.
+
+        An election's holder is its leader. The result is None for a semaphore that does not exist,
+        and for a lock or an election with neither.
+        """
         return now(self._claim.read())
 
     def acquire_as(self, holder: Data) -> Holding:
