@@ -42,6 +42,9 @@ fn topics() {
 
 /// - `delayed`: the copies of delayed jobs fill the disks, without any call.
 /// - `failing`: the errors of failed jobs use up the reserve.
+/// - 137: a follower that was paused accepts more entries in one turn than it has room for.
+/// - 141, 435: a replica with a full disk applies an old entry with a large allowance.
+/// - 239: the commit of a prepared transaction fills a disk.
 #[test]
 fn queues() {
     every_plan_passes("queues");

@@ -13,14 +13,19 @@
 //!    debt. The allowances of old entries may not have considered its disk.
 //! 5. A `Cancel` of a few bytes may rewrite a whole family. While a disk is tight, a member has
 //!    only as many in flight as a quarter of the spare bytes covers, and at least one.
+//! 6. A replica with a critical disk does not apply an entry whose background work may exceed its
+//!    headroom. It waits for space, or for a snapshot that replaces the entry. If it leads, it
+//!    transfers the group to any voter with a better level.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::Node;
-use crate::disk::DiskSpace;
+use crate::disk::{DiskLevel, DiskSpace};
 use crate::ids::{GroupId, LogIndex, len_u64};
+use crate::raft::message::EntryBody;
+use crate::shard::command::Payload;
 use crate::shard::{Allowance, Growth, SpaceNews};
 use crate::time::{Instant, Now};
 
@@ -43,7 +48,7 @@ struct Granted {
     expires: Instant,
 }
 
-/// How a replica hands committed entries to the store (rule 4).
+/// How a replica hands committed entries to the store (rules 4 and 6).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ApplyPace {
     Batches,
@@ -108,6 +113,7 @@ impl Node {
         news: SpaceNews,
     ) {
         self.disks.owe(news.excess_bytes);
+        self.disks.set_prepared(id, news.prepared_bytes);
         self.allowances.cancellations.retain(|&(group, at)| group != id || at > index);
         if news.background_bytes > 0
             && let Some(spare) = self.tight_disks(id).map(spare_bytes).min()
@@ -126,16 +132,52 @@ impl Node {
         }
     }
 
-    /// Rule 4.
+    /// Rules 4 and 6.
     pub(super) fn apply_pace(&self, now: Instant, id: GroupId) -> ApplyPace {
         let group = &self.groups[&id];
-        if group.raft.is_leader() || !group.has_background_work || self.own_tight_disk().is_none() {
+        let is_follower = !group.raft.is_leader();
+        if !group.has_background_work
+            || self.own_tight_disk().is_none()
+            || !(is_follower || self.lacks_room_for_work())
+        {
             ApplyPace::Batches
-        } else if group.applying > 0 || self.allowances.debt_ends > now + DEBT_MAX / 2 {
+        } else if group.applying > 0
+            || (is_follower && self.allowances.debt_ends > now + DEBT_MAX / 2)
+            || self.may_overfill_disk(id)
+        {
             ApplyPace::Paused
         } else {
             ApplyPace::OneEntry
         }
+    }
+
+    /// Rule 6, for the next entry of a group. `has_background_work` is true until a replica has
+    /// applied an entry, also in the registry, which has no such work.
+    pub(super) fn may_overfill_disk(&self, id: GroupId) -> bool {
+        let has_work = id != GroupId::DIRECTORY && self.groups[&id].has_background_work;
+        if !(has_work && self.lacks_room_for_work()) {
+            return false;
+        }
+        let raft = &self.groups[&id].raft;
+        let next = raft.log().entry(raft.handed().next()).map(|entry| &entry.body);
+        let Some(EntryBody::Data(data)) = next else { return false };
+        let Some((_, _, allowance)) = Payload::<&[u8]>::decode_with_allowance(data) else {
+            return false;
+        };
+        match allowance {
+            // The row of a job with a long error has four times the size that an allowance assumes.
+            Some(Allowance { bytes, is_requested }) => is_requested && bytes > self.headroom() / 4,
+            // Such an entry seldom has any work. A shard that needs this replica takes the risk,
+            // because the replica could otherwise never apply a deletion.
+            None => {
+                self.has_majority_below(raft.membership(), DiskLevel::Critical)
+                    && (!raft.is_leader() || self.voters_with_room(id).next().is_some())
+            }
+        }
+    }
+
+    fn lacks_room_for_work(&self) -> bool {
+        self.disks.level() >= DiskLevel::Critical && self.headroom() < WORK_BYTES_MAX
     }
 
     fn grant_allowance(&mut self, now: Instant, id: GroupId, allowance: Allowance) {
@@ -160,5 +202,7 @@ fn spare_bytes(disk: DiskSpace) -> u64 {
 
 /// The most debt that a member has. One entry of rule 2 causes half of it.
 const DEBT_MAX: Duration = Duration::from_secs(4);
+/// About the most background work of one entry: a MiB of payloads, and the rows of 1,000 jobs.
+const WORK_BYTES_MAX: u64 = 2 << 20;
 /// The size of the rows of 1,000 jobs with long errors.
 const FAMILY_BYTES: u64 = 1 << 20;

@@ -1,8 +1,8 @@
 //! Keeps a member running on a disk that fills up. [`DiskLevel`] defines the thresholds.
 //!
 //! Everything in the WAL may have to be written once more, to the store. So may snapshot chunks,
-//! and whatever an entry has written beyond its own size. The *headroom* is the free space that
-//! remains after that. `allowance.rs` limits the work that no command pays for.
+//! prepared transactions, and whatever an entry has written beyond its own size. The *headroom* is
+//! the free space that remains after that. `allowance.rs` limits the work that no command pays for.
 //!
 //! 1. A member compacts its WAL early enough that the headroom stays above the reserve, and in
 //!    small steps once that is impossible. A compaction copies no entries for which it has no room.
@@ -61,6 +61,11 @@ pub(super) struct Disks {
     /// of them that the store sync in progress covers.
     unlogged_bytes: u64,
     syncing_unlogged_bytes: u64,
+    /// The size of each shard's prepared transactions, and their sum. A small entry commits them.
+    prepared: BTreeMap<GroupId, u64>,
+    prepared_bytes: u64,
+    /// The size of the entries that leaders have sent in this turn. The WAL gets them at its end.
+    admitted_bytes: u64,
     peers: BTreeMap<MemberId, Report>,
     next_report: Instant,
     next_snapshot: Instant,
@@ -122,6 +127,20 @@ impl Disks {
         }
     }
 
+    /// Notes the size of a shard's prepared transactions.
+    pub(super) fn set_prepared(&mut self, id: GroupId, bytes: u64) {
+        let earlier = match bytes {
+            0 => self.prepared.remove(&id),
+            _ => self.prepared.insert(id, bytes),
+        };
+        self.prepared_bytes = self.prepared_bytes - earlier.unwrap_or(0) + bytes;
+    }
+
+    /// The turn's records have gone to the WAL, which accounts for them from now on.
+    pub(super) fn on_sealed(&mut self) {
+        self.admitted_bytes = 0;
+    }
+
     pub(super) fn on_sync_begun(&mut self) {
         self.syncing_unlogged_bytes = self.unlogged_bytes;
     }
@@ -164,9 +183,9 @@ impl Node {
         self.disks.spend(self.unstored_bytes);
     }
 
-    /// The bytes that the store may have to write before the WAL can shrink.
+    /// The bytes that the store may have to write for the entries that this member has stored.
     pub(super) fn owed_bytes(&self) -> u64 {
-        self.log.bytes() + self.disks.unlogged_bytes
+        self.log.bytes() + self.disks.unlogged_bytes + self.disks.prepared_bytes
     }
 
     pub(super) fn headroom(&self) -> u64 {
@@ -206,9 +225,12 @@ impl Node {
         peers.map(|(disk, _)| disk).chain(self.own_tight_disk())
     }
 
-    /// Rule 6: whether entries of this size may be stored.
+    /// Rule 6: whether entries of this size may be stored. Prepared transactions do not count,
+    /// because they would block the entries that resolve them.
     fn has_room_for_entries(&self, bytes: u64) -> bool {
-        self.headroom() >= self.disks.room_needed(bytes)
+        let free = self.disks.own.map_or(u64::MAX, |(disk, _)| disk.free_bytes);
+        let room = free.saturating_sub(self.log.bytes() + self.disks.unlogged_bytes);
+        room >= self.disks.room_needed(self.disks.admitted_bytes + bytes)
     }
 
     /// The bytes of applied entries that a compaction may keep for replicas that are behind.
@@ -246,6 +268,9 @@ impl Node {
     /// Rules 2, 4 and 5. Runs on each tick.
     pub(super) fn disk_tick(&mut self, now: Instant) {
         self.disks.peers.retain(|_, report| now < report.expires);
+        // A replica that was dropped reports nothing more.
+        self.disks.prepared.retain(|id, _| self.groups.contains_key(id));
+        self.disks.prepared_bytes = self.disks.prepared.values().sum();
         if now >= self.disks.next_report && self.is_disk_reported() {
             self.report_disk(now);
         }
@@ -327,7 +352,7 @@ impl Node {
     }
 
     /// Whether a majority of the voters is connected, and at a better level than `level`.
-    fn has_majority_below(&self, membership: &Membership, level: DiskLevel) -> bool {
+    pub(super) fn has_majority_below(&self, membership: &Membership, level: DiskLevel) -> bool {
         membership.has_quorum(|id| {
             let voter = membership.all_voters().find(|voter| voter.id == id);
             voter.and_then(|voter| self.level_of(voter.member)).is_some_and(|its| its < level)
@@ -509,6 +534,7 @@ impl Node {
                 first_dropped = first_without_room(self.disks.reserve() / 16);
             }
             entries.truncate(first_dropped.unwrap_or(usize::MAX));
+            self.disks.admitted_bytes += len_u64(entries.iter().map(|it| it.body.size()).sum());
             return first_dropped != Some(0);
         }
         let Body::Snapshot { chunk, data, last, .. } = body else { return true };
@@ -557,7 +583,8 @@ impl Node {
     pub(super) fn successor_with_room(&self, now: Instant, id: GroupId) -> Option<Replica> {
         let (group, own) = (&self.groups[&id], self.disks.level());
         let membership = group.raft.membership();
-        if membership.is_joint() || !self.has_majority_below(membership, own) {
+        let is_due = self.has_majority_below(membership, own) || self.may_overfill_disk(id);
+        if membership.is_joint() || !is_due {
             return None;
         }
         let is_near = |voter| group.raft.is_in_contact(now, voter) && group.has_caught_up(voter);
@@ -569,7 +596,10 @@ impl Node {
     }
 
     /// The voters that have a better level than this member, and would keep the leadership.
-    fn voters_with_room(&self, id: GroupId) -> impl Iterator<Item = (DiskLevel, Replica)> {
+    pub(super) fn voters_with_room(
+        &self,
+        id: GroupId,
+    ) -> impl Iterator<Item = (DiskLevel, Replica)> {
         self.groups[&id].raft.membership().voters.iter().filter_map(move |voter| {
             let level = self.level_of(voter.member).filter(|&level| level < self.disks.level())?;
             let is_able = self.takes_offers(voter.member) && !self.is_damaged_on(voter.member, id);

@@ -442,6 +442,7 @@ impl Node {
 
     pub(super) fn on_installed(&mut self, now: Instant, state: &StoreState) {
         let before = self.groups.get(&state.group).map(|it| (it.applied, it.raft.is_damaged()));
+        self.disks.set_prepared(state.group, 0); // until the next entry reports them
         self.with_group(now, state.group, |group, fx| {
             group.applied = state.index;
             group.stamp = group.stamp.max(state.stamp);

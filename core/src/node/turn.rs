@@ -229,6 +229,7 @@ impl Node {
         for record in self.records.drain(..) {
             self.log.push(record);
         }
+        self.disks.on_sealed();
         let mut batches: Vec<Output> = Vec::new();
         for _ in 0..2 {
             if let Some(batch) = self.log.seal() {

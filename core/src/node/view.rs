@@ -243,7 +243,7 @@ impl<'a> View<'a> {
         self.0.disks.notice(now)
     }
 
-    /// The bytes that the store may have to write before the WAL can shrink. Merges must leave this
+    /// The bytes that the store may have to write for the stored entries. Merges must leave this
     /// much of the disk free.
     #[must_use]
     pub fn owed_bytes(&self) -> u64 {

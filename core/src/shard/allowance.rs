@@ -41,6 +41,8 @@ pub(crate) struct SpaceNews {
     pub(crate) excess_bytes: u64,
     /// The bytes that background work has written.
     pub(crate) background_bytes: u64,
+    /// The size of the prepared transactions after the entries.
+    pub(crate) prepared_bytes: u64,
     /// Whether work was left for lack of an allowance.
     pub(crate) needs_room: bool,
 }

@@ -57,7 +57,7 @@ use super::watches::Watches;
 use crate::caps::{Cap, Caps};
 use crate::config::Limits;
 use crate::group_map::GroupMap;
-use crate::ids::{Epoch, GroupId, SnapshotId};
+use crate::ids::{Epoch, GroupId, SnapshotId, len_u64};
 use crate::outstanding::Outstanding;
 use crate::raft::message::{Entry, Membership};
 use crate::store::{Store, StoreError, StoreState, SyncNumber, WriteBatch};
@@ -443,6 +443,7 @@ impl<S: Store> Worker<S> {
         self.discard_snapshot_if(group, Receiving::is_overtaken);
         let state = state_of(&mut self.groups, group);
         let transactions = state.transactions.take_news(state.meta.stamp);
+        state.topics.space.prepared_bytes = len_u64(state.transactions.bytes());
         let topic_ahead = state.topics.ahead.take().map(Box::new);
         let at = (&state.prefix, state.meta.stamp);
         let procs = state.topics.count_procs(at, &self.store, &mut self.pending)?;

@@ -205,9 +205,34 @@ fn a_backlog_that_does_not_fit_leaves_room_for_other_shards() {
     assert_eq!(admitted_entries(20, LogIndex(20)), 2);
 }
 
+/// A member that was paused receives many appends at once.
+#[test]
+fn the_appends_of_one_turn_share_the_headroom() {
+    let mut cluster = Cluster::with_free([500, 500, 60]);
+    let admitted = [(); 3].map(|()| admit_entries(&mut cluster, LogIndex(0)));
+    assert_eq!(admitted, [20, 8, 0]);
+}
+
+#[test]
+fn a_prepared_transaction_is_owed_until_it_is_resolved() {
+    let beyond_the_wal = |cluster: &Cluster| {
+        let node = &cluster.members[0].node;
+        node.owed_bytes() - node.log.bytes()
+    };
+    let (mut cluster, _) = Cluster::in_doubt();
+    assert!(beyond_the_wal(&cluster) > 0);
+
+    cluster.net.loses = None;
+    cluster.run(Duration::from_secs(5));
+    assert_eq!(beyond_the_wal(&cluster), 0);
+}
+
 /// How many of 20 entries of 1 MiB a follower takes.
 fn admitted_entries(free_mib: u64, commit: LogIndex) -> usize {
-    let mut cluster = Cluster::with_free([500, 500, free_mib]);
+    admit_entries(&mut Cluster::with_free([500, 500, free_mib]), commit)
+}
+
+fn admit_entries(cluster: &mut Cluster, commit: LogIndex) -> usize {
     let entry = |index| Entry {
         index: LogIndex(index),
         term: Term(1),

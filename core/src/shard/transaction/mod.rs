@@ -243,6 +243,11 @@ impl Transactions {
         TransactionNews { chores, freed, counts }
     }
 
+    /// The total size of the prepared participants.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Summarizes the open transactions for an operator.
     pub(super) fn show(&self, shard: GroupId, now: u64) -> OpenTransactions {
         let oldest = self.ages.iter().take(SHOWN_MAX);
