@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use madsim::runtime::{Handle, NodeHandle, Runtime};
 use madsim::task::NodeId;
+use ring_core::caps::Cap;
 use ring_core::ids::{len_u64, len_usize};
 use ring_core::rng::Rng;
 use serde_json::{Map, Value as Json};
@@ -601,6 +602,11 @@ async fn ask_last(client: &mut Client, op: &Op) -> Result<(), Failure> {
 /// Writes to each partition through any node. In a healthy cluster, no write may have an unknown
 /// outcome.
 async fn write_everywhere(cluster: &mut Cluster, plan: &Plan) -> Result<(), Failure> {
+    // A lowered limit has room only for the sessions in use. Until those that were abandoned during
+    // the faults have expired, a shard may evict one in use, and its next write is unknown.
+    if plan.caps.contains_key(&Cap::Sessions) {
+        cluster.pass(cluster.sim.now() + nanos(plan.timers.session_ttl)).await.map_err(broken)?;
+    }
     for partition in 0..plan.workload.partitions {
         let op = Op::Put {
             key: last_key(&partition_name(partition)),
