@@ -10,8 +10,9 @@ use std::sync::MutexGuard;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ring_core::call::{Action, Consistency, Reply};
+use ring_core::call::{Action, Consistency, Reply, SemaphoreAction};
 use ring_core::ids::GroupId;
+use ring_core::shard::semaphore::command::Want;
 use sim::cluster::{Cluster, secs};
 use sim::plan::Plan;
 use sim::world::machine::MachineState;
@@ -145,6 +146,34 @@ async fn writes_do_not_pause_when_a_member_with_a_slow_store_returns() {
     slow_down(1);
     // The member may count as slow until its last long wait is ten election timeouts old.
     cluster.until(secs(20), |sim| leads(sim, old)).await;
+}
+
+/// The client may find the new leader without a hint. Its wait must not go to a follower whose
+/// store is far behind, which would report the grant late.
+#[madsim::test]
+async fn a_lagging_replica_does_not_delay_the_grant_of_a_lock() {
+    let mut cluster = start(3, add_client).await;
+    acquire(&mut cluster, "before the crash", secs(1)).await;
+    let old = cluster.leader(SHARD).expect("the cluster has settled");
+    cluster.crash(old);
+    acquire(&mut cluster, "after the crash", secs(10)).await;
+    cluster.run(secs(2)).await;
+
+    let leader = cluster.leader(SHARD);
+    for follower in (1..=3).filter(|&member| Some(member) != leader) {
+        state(&cluster, follower).slow_store = 25_000;
+    }
+    acquire(&mut cluster, "first", secs(1)).await;
+    acquire(&mut cluster, "second", secs(2)).await;
+}
+
+/// Acquires a lock for the client, with a lease of 1 s that is not renewed.
+async fn acquire(cluster: &mut Cluster, holder: &'static str, wait: Duration) {
+    let (want, lease, value) = (Want::Exclusive, secs(1), Bytes::new());
+    let action =
+        SemaphoreAction::Acquire { holder: holder.into(), want, lease, wait, keep: false, value };
+    let reply = cluster.on(CLIENT).call("lock", Action::Semaphore(action), wait + secs(1)).await;
+    assert!(matches!(reply, Reply::Held { .. }), "{holder}: {reply:?}");
 }
 
 /// The leader comes from the member that responds, and not from the routes of earlier writes.

@@ -53,7 +53,7 @@ impl<P> Client<P> {
                 self.router.on_opened(now, from, group, nonce, session);
             }
             Message::Proposed { group, session, outcomes } => {
-                self.router.on_proposed(now, group, session, outcomes, out);
+                self.router.on_proposed(now, from, group, session, outcomes, out);
             }
             Message::Answer { call, result } => {
                 self.router.on_answer(now, from, call, result, out, |_| Default::default());

@@ -180,7 +180,7 @@ impl Node {
                 self.router.on_opened(now, from, group, nonce, session);
             }
             Message::Proposed { group, session, outcomes } => {
-                self.router.on_proposed(now, group, session, outcomes, &mut self.outputs.0);
+                self.router.on_proposed(now, from, group, session, outcomes, &mut self.outputs.0);
             }
             Message::NotLeader { group, hint } => self.on_not_leader(now, from, group, hint),
             Message::Busy { group } => self.router.on_busy(now, from, group),

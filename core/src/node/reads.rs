@@ -72,7 +72,7 @@ impl Node {
                 .insert(cursor, OpenScan { caller, until: now + self.config.timers.cursor_ttl });
         }
         let waits = query.may_wait();
-        if waits && matches!(query, Query::Topic { .. }) {
+        if waits && query.prefers_leader() {
             self.name_leader(caller, call, id);
         }
         let is_poll = matches!(&query, Query::Topic { query, .. }
@@ -260,7 +260,7 @@ impl Node {
 
     /// Redirects a caller to the leader, because the caller's query waits for a future entry. A
     /// follower may learn that the entry has committed a full heartbeat interval later than the
-    /// leader.
+    /// leader, and one that is catching up much later.
     fn name_leader(&mut self, caller: MemberId, call: u64, group: GroupId) {
         if let Some(error) = self.redirection(caller, group) {
             self.send(caller, Message::Answer { call, result: Err(error) });

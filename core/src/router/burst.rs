@@ -119,7 +119,7 @@ mod tests {
                     bytes += commands.iter().map(|(_, command)| command.len()).sum::<usize>();
                     let done = || ItemOutcome::Done(Outcome::Written { revision: Revision(1) });
                     let outcomes = commands.iter().map(|(seq, _)| (*seq, done())).collect();
-                    router.on_proposed(now, group, session, outcomes, &mut replies);
+                    router.on_proposed(now, to, group, session, outcomes, &mut replies);
                 }
             }
             assert!(bytes <= most, "{bytes} bytes at once");

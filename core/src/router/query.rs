@@ -11,7 +11,6 @@ use crate::io::Output;
 use crate::shard::command::{Answer, Description, Page, Query, WATCH_WAIT};
 use crate::shard::kv::command::KeyError;
 use crate::shard::kv::query::KeyAnswer;
-use crate::shard::semaphore::command::SemaphoreQuery;
 use crate::shard::topic::command::TopicOutcome;
 use crate::shard::topic::query::TopicAnswer;
 use crate::time::Instant;
@@ -176,15 +175,10 @@ impl Router {
                     return;
                 }
                 // Try the local replica first, or else the leader, and then each replica in turn.
-                // Semaphore grants and topic queries prefer the leader, which sees changes first.
                 let leader = leader_of(routes, *group);
                 let own = reach.local_replica(*group);
-                let is_turn = matches!(
-                    query,
-                    Query::Semaphore(SemaphoreQuery::Await { .. }) | Query::Topic { .. }
-                );
-                let first =
-                    if is_turn || query.needs_leader() { leader.or(own) } else { own.or(leader) };
+                let is_for_leader = query.prefers_leader() || query.needs_leader();
+                let first = if is_for_leader { leader.or(own) } else { own.or(leader) };
                 let is_backup = matches!(query, Query::Backup { .. });
                 let first = self.copied_from.get(group).copied().filter(|_| is_backup).or(first);
                 let first = hint.or(first.filter(|_| pending.turn == 0));

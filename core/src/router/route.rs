@@ -235,6 +235,7 @@ impl Router {
     pub(crate) fn on_proposed(
         &mut self,
         now: Instant,
+        from: MemberId,
         group: GroupId,
         session: SessionId,
         outcomes: Vec<(Seq, ItemOutcome)>,
@@ -247,6 +248,10 @@ impl Router {
             return;
         };
         route.used = now;
+        // The route may have found the leader without a hint. Queries prefer it too.
+        if route.target == Some(from) {
+            route.leader = Some(from);
+        }
         route.retry_at = route.retry_at.max(now + self.timers.retry);
         let mut done = Vec::with_capacity(outcomes.len());
         let mut resend_from = None;

@@ -442,6 +442,11 @@ impl Query {
             || self.of_queue().is_some_and(JobQuery::needs_leader)
     }
 
+    /// Whether the query should go to the leader, which sees a grant or a record first.
+    pub(crate) fn prefers_leader(&self) -> bool {
+        matches!(self, Self::Semaphore(SemaphoreQuery::Await { .. }) | Self::Topic { .. })
+    }
+
     /// The query, if it is about queues.
     pub(crate) fn of_queue(&self) -> Option<&JobQuery> {
         let Self::Topic { query, .. } = self else { return None };
