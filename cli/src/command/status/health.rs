@@ -248,6 +248,9 @@ impl Report {
                 "there is no majority without {}: start each lost member on its old data directory",
                 all_of(lost)
             ),
+            ([], lost) if lost.iter().all(|name| self.has_successor(name)) => {
+                format!("wait until the replicas of {} have moved", all_of(lost))
+            }
             ([], [one]) => format!("{one} is lost: start it, or another member in its place"),
             ([], lost) => {
                 format!("{} are lost: start them, or others in their place", all_of(lost))
@@ -261,6 +264,12 @@ impl Report {
             true => format!("{cause}; {ONLY_THIS_CLIENT}"),
             false => cause,
         })
+    }
+
+    /// Whether a member that answers has taken the name of this one, which is now `NAME (lost)`.
+    fn has_successor(&self, listed: &str) -> bool {
+        let name = listed.rsplit_once(" (lost").map(|(name, _)| name);
+        self.members.iter().any(|(member, status)| status.is_ok() && Some(&*member.name) == name)
     }
 
     /// Whether some members do not answer, and this client has no connection to them although
@@ -310,6 +319,10 @@ impl Report {
         for (member, status) in self.storing() {
             let name = &member.name;
             match (status, member.standing) {
+                (Err(_), Standing::Lost) if self.has_successor(name) => {
+                    problems
+                        .push(format!("{name} was replaced: wait until its replicas have moved"));
+                }
                 (Err(why), Standing::Lost) => problems.push(format!(
                     "{name} is lost ({why}): its replicas move to other members, if there are any; \
                      start it, or another member in its place"
@@ -731,6 +744,14 @@ pub(crate) mod tests {
         }
         let healthy = "healthy: 2 of 3 members answer, 2 shards, nothing on the move";
         assert_eq!(report.summary(), healthy);
+    }
+
+    #[test]
+    fn a_member_that_was_replaced_needs_no_start() {
+        let mut report = report(&[1, 2], Standing::Lost);
+        report.members[2].0.name = String::from("m2 (lost)");
+        assert!(report.summary().ends_with("; wait until the replicas of m2 (lost) have moved"));
+        assert!(report.problems()[0].starts_with("m2 (lost) was replaced: wait"));
     }
 
     /// The verdict is a failure in both cases: when the shard still reports a leader, and when no
