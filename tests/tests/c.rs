@@ -325,10 +325,16 @@ impl Place {
             "THIRD" => ports.address(2),
             argument => argument.to_owned(),
         }));
-        // These programs compute for many seconds, on cores that they share with other tests.
+        // These programs compute for many seconds, on cores that they share with other tests. One
+        // that still reports progress is slow, and does not hang.
         let program = Program::spawn(command);
-        let exit = program.exit_within(5 * WAIT_TIMEOUT);
-        let exit = exit.unwrap_or_else(|| panic!("{} hangs:\n{}", case.name, program.output()));
+        let exit = loop {
+            let earlier = program.output();
+            if let Some(exit) = program.exit_within(5 * WAIT_TIMEOUT) {
+                break exit;
+            }
+            assert!(program.output() != earlier, "{} hangs:\n{earlier}", case.name);
+        };
         assert_eq!(exit.code, Some(0), "{}: {exit:#?}", case.name);
     }
 }
