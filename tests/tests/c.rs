@@ -325,16 +325,10 @@ impl Place {
             "THIRD" => ports.address(2),
             argument => argument.to_owned(),
         }));
-        // These programs compute for many seconds, on cores that they share with other tests. One
-        // that still reports progress is slow, and does not hang.
+        // These programs compute for many seconds, on cores that they share with other tests.
         let program = Program::spawn(command);
-        let exit = loop {
-            let earlier = program.output();
-            if let Some(exit) = program.exit_within(5 * WAIT_TIMEOUT) {
-                break exit;
-            }
-            assert!(program.output() != earlier, "{} hangs:\n{earlier}", case.name);
-        };
+        let exit = program.exit_within(10 * WAIT_TIMEOUT);
+        let exit = exit.unwrap_or_else(|| panic!("{} hangs:\n{}", case.name, program.output()));
         assert_eq!(exit.code, Some(0), "{}: {exit:#?}", case.name);
     }
 }
