@@ -62,7 +62,7 @@ pub(crate) use plan::registry_voters;
 pub use plan::{Change, ChangeRefused, Placement, Registration};
 pub(crate) use replication::Limited;
 pub use replication::Replication;
-pub use table::{Assignment, Registered, Standing, Table};
+pub use table::{Assignment, Registered, Standing, Table, former_name};
 pub(crate) use table::{Stored, is_called};
 pub use zones::Zones;
 pub(crate) use zones::is_zone;

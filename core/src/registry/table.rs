@@ -150,7 +150,8 @@ pub(crate) fn is_called(listed: &str, name: &str) -> bool {
 }
 
 /// Extracts `b` from `b (lost)` or `b (lost 2)`.
-fn former_name(listed: &str) -> Option<&str> {
+#[must_use]
+pub fn former_name(listed: &str) -> Option<&str> {
     let (name, rest) = listed.strip_suffix(')')?.rsplit_once(FORMER)?;
     let is_number = |rest: &str| rest.strip_prefix(' ')?.parse::<u32>().ok();
     (rest.is_empty() || is_number(rest).is_some()).then_some(name)

@@ -1,0 +1,267 @@
+//! Tests of the summary and the problems, and a report for the tests of other modules.
+
+use libring::{LogIndex, Registered, ReplicaId};
+
+use super::*;
+
+fn member_status(member: u64, term: u64, role: Role, commit: u64, applied: u64) -> MemberStatus {
+    MemberStatus {
+        member: MemberId(member),
+        groups: vec![GroupStatus {
+            group: GroupId(1),
+            replica: ReplicaId(member),
+            term: Term(term),
+            role,
+            leader: None,
+            last: LogIndex(commit),
+            commit: LogIndex(commit),
+            applied: LogIndex(applied),
+        }],
+        ..MemberStatus::default()
+    }
+}
+
+#[test]
+fn the_leader_is_that_of_the_highest_term() {
+    let cut_off = member_status(1, 4, Role::Leader, 7, 7);
+    let leader = member_status(2, 5, Role::Leader, 9, 8);
+    let follower = member_status(3, 5, Role::Follower, 8, 5);
+    let expected = Shard {
+        group: GroupId(1),
+        leader: Some(MemberId(2)),
+        term: Term(5),
+        commit: 9,
+        lag: [(MemberId(1), 2), (MemberId(2), 1), (MemberId(3), 4)].into(),
+    };
+    assert_eq!(shards([&cut_off, &leader, &follower].into_iter()), [expected]);
+}
+
+#[test]
+fn a_leader_of_an_older_term_does_not_count() {
+    let cut_off = member_status(1, 4, Role::Leader, 7, 7);
+    let candidate = member_status(2, 5, Role::Candidate, 7, 7);
+    for order in [[&cut_off, &candidate], [&candidate, &cut_off]] {
+        let shards = shards(order.into_iter());
+        assert_eq!(shards.first().and_then(|shard| shard.leader), None);
+    }
+}
+
+/// A cluster of three members, of which `reached` respond. The third member has the given
+/// `standing`.
+pub(crate) fn report(reached: &[u64], standing: Standing) -> Report {
+    let member = |id: u64| Member {
+        id: MemberId(id),
+        name: format!("m{id}"),
+        address: String::new(),
+        weight: 1,
+        standing: if id == 3 { standing } else { Standing::Active },
+        state: None,
+        tags: Vec::new(),
+        connected: false,
+    };
+    let listed = |member: &Member| Registered {
+        id: member.id,
+        name: member.name.clone(),
+        address: String::new(),
+        birth: member.id.0,
+        weight: 1,
+        standing: member.standing,
+    };
+    let voters = (1..=3).map(|id| Replica { id: ReplicaId(id), member: MemberId(id) });
+    let assignment = |group| Assignment {
+        group: GroupId(group),
+        order: 0,
+        voters: voters.clone().collect(),
+        learners: Vec::new(),
+        retiring: Vec::new(),
+        settled: true,
+    };
+    let members: Vec<Member> = (1..=3).map(member).collect();
+    let connected: Vec<MemberId> = reached.iter().copied().map(MemberId).collect();
+    let status = |member: &Member| match reached.contains(&member.id.0) {
+        true => Ok(MemberStatus { connected: connected.clone(), ..MemberStatus::default() }),
+        false => Err(String::from("no answer within 3 s")),
+    };
+    let shard = |group| Shard {
+        group: GroupId(group),
+        leader: connected.first().copied().filter(|_| connected.len() > 1),
+        term: Term(1),
+        commit: 5,
+        lag: connected.iter().map(|&member| (member, 0)).collect(),
+    };
+    let placed = members.iter().map(|member| (member.id, 1));
+    Report {
+        ring: Arc::new(Placement::new(placed)),
+        replication: 3,
+        shards: (1..=2).map(shard).filter(|_| !connected.is_empty()).collect(),
+        behind: BTreeMap::new(),
+        contended: None,
+        transactions: None,
+        procs: None,
+        queues: None,
+        disk: BTreeMap::new(),
+        activity: BTreeMap::new(),
+        integrity: BTreeMap::new(),
+        load: None,
+        zones: Arc::default(),
+        format: 8,
+        format_available: 8,
+        names: Names::of(&members),
+        members: members.iter().map(|member| (member.clone(), status(member))).collect(),
+        directory: Some(Arc::new(Table {
+            version: 1,
+            next_replica: ReplicaId(9),
+            groups: vec![assignment(0), assignment(1), assignment(2)],
+            members: members.iter().map(listed).collect(),
+        })),
+    }
+}
+
+#[test]
+fn a_silent_member_of_weight_0_is_a_problem_only_while_it_has_replicas() {
+    let mut report = Report { replication: 2, ..report(&[1, 2], Standing::Active) };
+    Arc::make_mut(report.directory.as_mut().unwrap()).members[2].weight = 0;
+    assert!(report.summary().contains("m3 does not answer"));
+
+    for group in &mut Arc::make_mut(report.directory.as_mut().unwrap()).groups {
+        group.voters.truncate(2);
+    }
+    let healthy = "healthy: 2 of 3 members answer, 2 shards, nothing on the move";
+    assert_eq!(report.summary(), healthy);
+}
+
+#[test]
+fn a_member_that_was_replaced_needs_no_start() {
+    let mut report = report(&[1, 2], Standing::Lost);
+    report.members[2].0.name = String::from("m2 (lost)");
+    assert!(report.summary().ends_with("; wait until the replicas of m2 (lost) have moved"));
+    assert!(report.problems()[0].starts_with("m2 (lost) was replaced: wait"));
+}
+
+/// The verdict is a failure in both cases: when the shard still reports a leader, and when no
+/// replica reports the shard at all.
+#[test]
+fn a_shard_without_a_majority_fails_the_verdict() {
+    let mut report = report(&[1, 2], Standing::Active);
+    assert!(report.verdict().is_ok());
+    if let Some(table) = &mut report.directory {
+        Arc::make_mut(table).groups[2].voters.remove(0);
+    }
+    assert!(report.verdict().is_err());
+    report.shards.pop();
+    assert!(report.verdict().is_err());
+}
+
+#[test]
+fn the_summary_names_the_option_for_a_client_that_reaches_only_one_member() {
+    let mut report = report(&[2], Standing::Active);
+    assert!(!report.summary().contains(ONLY_THIS_CLIENT));
+    for (member, status) in &mut report.members {
+        member.connected = status.is_ok();
+        status.iter_mut().for_each(|it| it.connected = vec![MemberId(1), MemberId(3)]);
+    }
+    assert!(report.summary().ends_with(ONLY_THIS_CLIENT));
+}
+
+#[test]
+fn the_summary_gives_the_state_and_the_remedy() {
+    let assert_summary = |report: &Report, expected: &str| assert_eq!(report.summary(), expected);
+    let mut whole = report(&[1, 2, 3], Standing::Active);
+    assert_summary(&whole, "healthy: 3 members, 2 shards, nothing on the move");
+    if let Some(table) = &mut whole.directory {
+        Arc::make_mut(table).groups[1].settled = false;
+    }
+    assert_summary(&whole, "healthy: 3 members, 2 shards, 1 on the move");
+
+    assert_summary(
+        &report(&[1, 2], Standing::Active),
+        "at risk: 2 of 3 members answer, all 2 shards work, nothing on the move; m3 does not \
+         answer: start it, or check its network",
+    );
+    assert_summary(
+        &report(&[1, 2], Standing::Lost),
+        "at risk: 2 of 3 members answer, all 2 shards work, nothing on the move; m3 is lost: \
+         start it, or another member in its place",
+    );
+    let mut two = report(&[1, 2], Standing::Lost);
+    if let Some(table) = &mut two.directory {
+        Arc::make_mut(table).groups[1].voters.remove(0);
+    }
+    let summary = two.summary();
+    assert!(
+        summary.contains("; there is no majority without m3: start each lost member"),
+        "{summary}"
+    );
+    assert_summary(
+        &report(&[2], Standing::Active),
+        "not working: 1 of 3 members answers, 2 of 2 shards cannot be used, nothing on the \
+         move; m1 and m3 do not answer: start them, or check their network",
+    );
+    assert_summary(
+        &report(&[], Standing::Active),
+        "not working: 0 of 3 members answer, 2 of 2 shards cannot be used, nothing on the \
+         move; m1, m2 and m3 do not answer: start them, or check their network",
+    );
+
+    let mut elects = report(&[1, 2, 3], Standing::Active);
+    elects.shards[0].leader = None;
+    assert!(elects.summary().ends_with("a leader is being elected: check again in a few seconds"));
+    assert!(elects.summary().starts_with("not working: 3 members, 1 of 2 shards"));
+
+    let mut few = report(&[1, 2, 3], Standing::Active);
+    few.replication = 5;
+    let summary = few.summary();
+    assert!(summary.ends_with("than the 5 configured: start 2 more members"), "{summary}");
+
+    let mut late = report(&[1, 2, 3], Standing::Active);
+    late.behind = BTreeMap::from([(MemberId(2), vec![GroupId(1)])]);
+    let summary = late.summary();
+    assert!(summary.starts_with("at risk: 3 members"), "{summary}");
+    assert!(summary.contains("m2 does not keep up in 1 shard (1): check"), "{summary}");
+}
+
+#[test]
+fn no_member_is_asked_for_while_replicas_are_being_made() {
+    let mut grows = report(&[1, 2, 3], Standing::Active);
+    Arc::make_mut(grows.directory.as_mut().unwrap()).groups[1].voters.truncate(1);
+    assert!(grows.summary().ends_with("than the 3 configured: more are being created"));
+}
+
+/// A shard that loses its majority after the registry has accepted a leave blocks that leave.
+#[test]
+fn shards_on_the_move_hold_up_a_leave() {
+    let mut table = Arc::unwrap_or_clone(report(&[], Standing::Leaving).directory.unwrap());
+    let shard = &mut table.groups[1];
+    (shard.retiring, shard.settled) = (shard.voters.split_off(1), false);
+    let holds_up = |here: &[u64]| {
+        let here = here.iter().copied().map(MemberId).collect();
+        holding_up(&table, &here, MemberId(3)).contains(&GroupId(1))
+    };
+    assert_eq!([&[1, 3][..], &[2, 3], &[1]].map(holds_up), [false, true, true]);
+}
+
+#[test]
+fn problems_give_the_cause_and_the_remedy() {
+    assert_eq!(report(&[1, 2, 3], Standing::Active).problems(), [""; 0]);
+    let thin = report(&[1, 2], Standing::Active).problems();
+    assert_eq!(thin.len(), 2, "{thin:?}");
+    assert!(thin[0].starts_with("m3 is unreachable: no answer"), "{thin:?}");
+    assert!(thin[1].starts_with("3 shards (registry, 1, 2): some replicas"), "{thin:?}");
+
+    let lost = report(&[1, 2], Standing::Lost).problems();
+    assert!(lost[0].starts_with("m3 is lost (no answer"), "{lost:?}");
+
+    let stuck = report(&[2], Standing::Active).problems();
+    assert!(stuck.last().is_some_and(|last| last.contains("no majority")), "{stuck:?}");
+
+    let mut few = report(&[1, 2, 3], Standing::Active);
+    few.replication = 5;
+    assert_eq!(few.problems().len(), 1);
+    assert!(few.problems()[0].starts_with("2 shards (1, 2): fewer replicas"));
+
+    let mut apart = report(&[1, 2, 3], Standing::Active);
+    if let Ok(status) = &mut apart.members[0].1 {
+        status.connected = vec![MemberId(2)];
+    }
+    assert_eq!(apart.problems(), ["m1 is not connected to m3: check the network between them"]);
+}
