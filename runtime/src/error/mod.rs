@@ -326,9 +326,9 @@ impl From<Failure> for Error {
 /// The error that ends a scan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ScanError {
-    /// The replica that held the scan's snapshot is gone, or the scan was idle for too long. To
-    /// continue, start a new scan from `resume` (or up to `resume`, for a reverse scan). The new
-    /// scan sees a newer state.
+    /// The replica that held the scan's snapshot is gone or does not answer, or the scan was idle
+    /// for too long. To continue, start a new scan from `resume` (or up to `resume`, for a reverse
+    /// scan). The new scan sees a newer state.
     Interrupted {
         /// For a forward scan, the inclusive start of the unread range. For a reverse scan, its
         /// exclusive end.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use libring::{Bytes, Error, Job, Node, QueueSettings, Range, Worker, WorkerOptions};
+use libring::{Bytes, Error, Job, Node, QueueSettings, Range, ScanError, Worker, WorkerOptions};
 use tests::WAIT_TIMEOUT;
 use tests::members::Members;
 use tokio::runtime::Runtime;
@@ -150,13 +150,23 @@ async fn work(client: Node) -> Result<Worker, Error> {
 }
 
 async fn read(client: &Node, partition: &str) -> BTreeMap<u64, Bytes> {
-    let mut scan = client.partition(partition).with_deadline(WAIT_TIMEOUT).scan(Range::all());
+    let partition = client.partition(partition).with_deadline(WAIT_TIMEOUT);
+    let mut scan = partition.scan(Range::all());
     let mut found = BTreeMap::new();
-    while let Some(item) = scan.next().await.expect("all members are up") {
-        let key = String::from_utf8_lossy(&item.key).parse().expect("keys are numbers");
-        found.insert(key, item.value);
+    loop {
+        match scan.next().await {
+            Ok(Some(item)) => {
+                let key = String::from_utf8_lossy(&item.key).parse().expect("keys are numbers");
+                found.insert(key, item.value);
+            }
+            Ok(None) => return found,
+            // A slow replica loses the scan. Acknowledged keys no longer change.
+            Err(ScanError::Interrupted { resume }) => {
+                scan = partition.scan(Range::all().from(resume));
+            }
+            Err(error) => panic!("all members are up: {error}"),
+        }
     }
-    found
 }
 
 fn value_of(key: u64) -> Bytes {
