@@ -189,8 +189,13 @@ impl Node {
     }
 
     pub(super) fn headroom(&self) -> u64 {
+        self.room_for_entries().saturating_sub(self.disks.prepared_bytes)
+    }
+
+    /// The headroom without prepared transactions, which would block the entries that resolve them.
+    fn room_for_entries(&self) -> u64 {
         let free = self.disks.own.map_or(u64::MAX, |(disk, _)| disk.free_bytes);
-        free.saturating_sub(self.owed_bytes())
+        free.saturating_sub(self.log.bytes() + self.disks.unlogged_bytes)
     }
 
     /// The headroom that can be used before the disk is tight.
@@ -225,12 +230,9 @@ impl Node {
         peers.map(|(disk, _)| disk).chain(self.own_tight_disk())
     }
 
-    /// Rule 6: whether entries of this size may be stored. Prepared transactions do not count,
-    /// because they would block the entries that resolve them.
+    /// Rule 6: whether entries of this size may be stored.
     fn has_room_for_entries(&self, bytes: u64) -> bool {
-        let free = self.disks.own.map_or(u64::MAX, |(disk, _)| disk.free_bytes);
-        let room = free.saturating_sub(self.log.bytes() + self.disks.unlogged_bytes);
-        room >= self.disks.room_needed(self.disks.admitted_bytes + bytes)
+        self.room_for_entries() >= self.disks.room_needed(self.disks.admitted_bytes + bytes)
     }
 
     /// The bytes of applied entries that a compaction may keep for replicas that are behind.
@@ -244,8 +246,16 @@ impl Node {
     /// writes of the entries that the store has not applied yet.
     pub(super) fn room_for_copies(&self) -> u64 {
         let Some((disk, _)) = self.disks.own else { return u64::MAX };
-        let unapplied: usize = self.groups.values().map(|group| group.unapplied_bytes()).sum();
-        disk.free_bytes.saturating_sub(len_u64(unapplied) + self.disks.unlogged_bytes) / 2
+        disk.free_bytes.saturating_sub(self.unapplied_bytes() + self.disks.unlogged_bytes) / 2
+    }
+
+    /// Whether a compaction may copy all the entries that the store has not applied yet.
+    pub(super) fn has_room_for_copies(&self) -> bool {
+        self.unapplied_bytes() <= self.room_for_copies()
+    }
+
+    fn unapplied_bytes(&self) -> u64 {
+        len_u64(self.groups.values().map(|group| group.unapplied_bytes()).sum())
     }
 
     /// Rule 1, and the report of a new level. Runs in each turn.
@@ -265,8 +275,9 @@ impl Node {
         }
     }
 
-    /// Rules 2, 4 and 5. Runs on each tick.
+    /// Rules 1, 2, 4 and 5. Runs on each tick.
     pub(super) fn disk_tick(&mut self, now: Instant) {
+        self.repeat_partial_compaction();
         self.disks.peers.retain(|_, report| now < report.expires);
         // A replica that was dropped reports nothing more.
         self.disks.prepared.retain(|id, _| self.groups.contains_key(id));

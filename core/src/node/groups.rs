@@ -541,7 +541,7 @@ impl Node {
                 if spools {
                     group.raft.spool_up_to(now, target, absence_max, fx);
                 }
-                if compacts || pins {
+                if compacts {
                     group.raft.cut(target, fx);
                 }
             });

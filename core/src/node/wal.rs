@@ -4,6 +4,10 @@
 //! 2. Each Raft log is compacted, as when the WAL is too long. The remaining entries move to the
 //!    new segment.
 //! 3. The old segments are discarded when those records are durable.
+//!
+//! A segment begins with a checkpoint, which takes space. While the unapplied entries are too large
+//! to copy, a compaction is *partial*, and is repeated once they fit. Further partial compactions
+//! keep the current segment, because a new one would free nothing.
 
 use super::Node;
 use crate::ids::LogSeq;
@@ -18,6 +22,8 @@ pub(super) struct WalCompaction {
     is_unconditional: bool,
     /// Whether the store sync in progress belongs to this compaction.
     is_syncing: bool,
+    /// Whether the last compaction was partial.
+    is_partial: bool,
     /// The WAL batch that completes the compaction, until it is durable.
     ends_at: Option<LogSeq>,
     /// The smallest size of the WAL since the last compaction. This is the size of the data that
@@ -58,10 +64,22 @@ impl Node {
     pub(super) fn begin_wal_compaction(&mut self) {
         let wal = &mut self.persist.compaction;
         wal.left_bytes = wal.left_bytes.min(self.log.bytes());
-        if wal.is_requested && !self.persist.under_way {
-            (wal.is_requested, wal.is_syncing) = (false, true);
+        if !wal.is_requested || self.persist.under_way {
+            return;
+        }
+        let is_partial = !self.has_room_for_copies();
+        let wal = &mut self.persist.compaction;
+        if !(is_partial && wal.is_partial) || self.log.holds_segments_until_next() {
             self.log.end_segment();
-            self.sync_store();
+        }
+        (wal.is_requested, wal.is_syncing, wal.is_partial) = (false, true, is_partial);
+        self.sync_store();
+    }
+
+    /// Repeats a partial compaction once it has room. Runs on each tick.
+    pub(super) fn repeat_partial_compaction(&mut self) {
+        if self.persist.compaction.is_partial && self.has_room_for_copies() {
+            self.persist.compaction.is_requested = true;
         }
     }
 

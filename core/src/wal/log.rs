@@ -141,6 +141,12 @@ impl Log {
         self.staged.is_empty() && (full || self.is_ended || !self.open)
     }
 
+    /// Whether obsolete segments are kept only until a new segment is opened.
+    #[must_use]
+    pub(crate) fn holds_segments_until_next(&self) -> bool {
+        !self.cutting.is_empty()
+    }
+
     /// Marks the current segment as full.
     pub fn end_segment(&mut self) {
         self.is_ended = true;

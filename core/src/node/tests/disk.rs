@@ -21,6 +21,26 @@ impl Cluster {
         cluster
     }
 
+    /// Three members, and a leader whose entry of a MiB reaches no follower.
+    fn with_uncommitted_entry() -> (Self, usize) {
+        let mut cluster = Self::with_free([500; 3]);
+        let leader = cluster.leaders(shard_of(b"p", 4))[0];
+        cluster.call(leader, put("k", "opens a session")).unwrap();
+        cluster.net.loses = Some(|message| matches!(message, Message::Raft(_)));
+        let value = Bytes::from(alloc::vec![0; 1 << 20]);
+        cluster.submit(leader, "p", Action::Put { key: Bytes::from("large"), value });
+        cluster.settle();
+        (cluster, leader)
+    }
+
+    /// Compacts a member's WAL on a disk with these free bytes, and returns the size of the WAL.
+    fn compact_with_free(&mut self, member: usize, free: u64) -> u64 {
+        self.members[member].node.set_disk_space(DiskSpace::new(free, TOTAL));
+        self.members[member].node.compact_wal(0);
+        self.settle();
+        self.members[member].node.log.bytes()
+    }
+
     fn set_free(&mut self, free: [u64; 3]) {
         for (member, free) in self.members.iter_mut().zip(free) {
             member.node.set_disk_space(DiskSpace::new(free * MIB, TOTAL));
@@ -78,14 +98,7 @@ fn a_member_without_room_learns_of_deletions_from_a_small_snapshot() {
 #[test]
 fn a_compaction_copies_an_uncommitted_entry_only_if_it_has_room() {
     for (free, is_copied) in [(500 * MIB, true), (MIB, false)] {
-        let mut cluster = Cluster::with_free([500; 3]);
-        let leader = cluster.leaders(shard_of(b"p", 4))[0];
-        cluster.call(leader, put("k", "opens a session")).unwrap();
-        cluster.net.loses = Some(|message| matches!(message, Message::Raft(_)));
-        let value = Bytes::from(alloc::vec![0; 1 << 20]);
-        cluster.submit(leader, "p", Action::Put { key: Bytes::from("large"), value });
-        cluster.settle();
-
+        let (mut cluster, leader) = Cluster::with_uncommitted_entry();
         let member = &mut cluster.members[leader];
         member.disk_stalls = true;
         member.node.set_disk_space(DiskSpace::new(free, TOTAL));
@@ -93,6 +106,26 @@ fn a_compaction_copies_an_uncommitted_entry_only_if_it_has_room() {
         cluster.settle();
         assert_eq!(cluster.members[leader].node.unstored_bytes > MIB, is_copied, "{free}");
     }
+}
+
+#[test]
+fn further_compactions_without_room_for_a_copy_take_no_space() {
+    let (mut cluster, leader) = Cluster::with_uncommitted_entry();
+    let bytes = cluster.compact_with_free(leader, MIB);
+    assert!(bytes > MIB);
+    for _ in 0..10 {
+        assert_eq!(cluster.compact_with_free(leader, MIB), bytes);
+    }
+}
+
+#[test]
+fn a_compaction_without_room_is_repeated_once_the_entry_is_applied() {
+    let (mut cluster, leader) = Cluster::with_uncommitted_entry();
+    assert!(cluster.compact_with_free(leader, 2 * MIB) > MIB);
+    cluster.net.loses = None;
+    cluster.run(Duration::from_secs(5));
+    let bytes = cluster.members[leader].node.log.bytes();
+    assert!(bytes < MIB, "{bytes}");
 }
 
 /// A measurement may precede the store's writes, and the next one may come a second later.
