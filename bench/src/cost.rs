@@ -6,6 +6,7 @@
 //! Not measured: system calls, TLS, the LSM store, thread switches and cache misses. The counts
 //! include the scheduler and the network of the simulation, and the members' idle work meanwhile.
 //! The exceptions are `get-from-table` and the rows of mirrors, which need no cluster.
+//! Whenever a simulated WAL file doubles its capacity, a row gains up to 3,000 allocated bytes.
 
 use std::fs;
 use std::path::Path;

@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -636,7 +635,7 @@ impl Place {
 
     async fn acquire(&self, want: Want, wait: Duration, value: Bytes) -> Result<Lease, Error> {
         let shared = &self.node.shared;
-        let holder = new_holder(shared);
+        let holder = shared.holders.generate();
         let (answer, answered) = oneshot::channel();
         let done = {
             let (shared, name, holder) =
@@ -679,15 +678,6 @@ impl Place {
     }
 }
 
-/// Generates a unique holder name. It includes the node's name, so that operators can identify the
-/// holder.
-pub(crate) fn new_holder(shared: &Shared) -> Bytes {
-    let number = shared.holders.fetch_add(1, Ordering::Relaxed);
-    let name = &shared.options.name;
-    let name = &name[..name.floor_char_boundary(NAME_SHOWN)];
-    Bytes::from(format!("{name}/{:08x}/{number}", shared.start))
-}
-
 /// Cancels an acquire when its future is dropped, so that it blocks no other waiter.
 struct Leaver<'a> {
     shared: &'a Shared,
@@ -722,5 +712,3 @@ fn refused<T>(reply: &Reply) -> Result<T, Error> {
 const LEASE: Duration = Duration::from_secs(10);
 /// The default wait of a candidate in an election.
 const A_YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
-/// The maximum number of bytes of the node's name in a holder name.
-const NAME_SHOWN: usize = 200;

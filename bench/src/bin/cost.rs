@@ -46,7 +46,7 @@ const KINDS: [(Kind, &str, f64); 7] = [
     (Kind::Put, "put", 26.8),
     (Kind::PutInMember, "put-in-member", 39.4),
     (Kind::Get, "get", 13.2),
-    (Kind::Lock, "lock", 74.2),
+    (Kind::Lock, "lock", 68.8),
     (Kind::Transaction, "transaction", 126.0),
     (Kind::Request, "request", 22.2),
     (Kind::Job, "job", 96.8),

@@ -16,7 +16,6 @@ use ring_core::time::Instant;
 
 use super::Node;
 use crate::error::Error;
-use crate::semaphore::new_holder;
 use crate::shared::events::Phase;
 use crate::shared::inbox::Item;
 use crate::shared::leases::LeaseId;
@@ -158,7 +157,7 @@ impl Node {
     #[doc(hidden)]
     #[must_use]
     pub fn new_holder(&self) -> Bytes {
-        new_holder(&self.inner.shared)
+        self.inner.shared.holders.generate()
     }
 
     /// The time until `until`. The node tracks its leases by itself, so the other arguments are

@@ -1,6 +1,5 @@
 //! Calls in flight. Each ends exactly once: with a result, at its deadline, or when the node stops.
 
-use std::collections::HashMap;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -19,6 +18,7 @@ use ring_core::shard::topic::id::ClaimToken;
 use ring_core::shard::topic::job::query::JobQuery;
 use ring_core::shard::topic::query::TopicQuery;
 use ring_core::time::Instant;
+use rustc_hash::FxHashMap;
 use tokio::sync::{Notify, oneshot};
 
 use super::inbox::{Inbox, Item};
@@ -66,7 +66,7 @@ pub(crate) type Completion = Box<dyn FnOnce(RequestId, Answer) + Send>;
 
 #[derive(Default)]
 struct Table {
-    waiting: HashMap<RequestId, Waiting>,
+    waiting: FxHashMap<RequestId, Waiting>,
     /// The total size of the waiting calls.
     bytes: usize,
     /// The number of waiting *quick* calls. A quick call is one of the common kinds of call that

@@ -38,7 +38,7 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -53,6 +53,7 @@ use self::client_ids::ClientIds;
 use self::events::Publisher;
 use self::health::Health;
 use self::inbox::Inbox;
+use self::leases::holders::Holders;
 use self::meters::Meters;
 use self::rejections::Rejections;
 use self::shard_sizes::ShardSizes;
@@ -100,8 +101,7 @@ pub(crate) struct Shared {
     pub(crate) call_details: Notices,
     /// A random number that identifies this run of the node.
     pub(crate) start: u32,
-    /// The number of holder names generated.
-    pub(crate) holders: AtomicU64,
+    pub(crate) holders: Holders,
     /// The node's lane, on a simulated host.
     pub(crate) lane: OnceLock<Arc<Lane>>,
     /// Set once writes to the data directory are forbidden.
@@ -138,6 +138,12 @@ impl Shared {
     pub(crate) fn new(options: Options) -> Self {
         let (clock, inbox) = (Clock::start(), Arc::new(Inbox::new()));
         let calls = Calls::new(Arc::clone(&inbox), clock.clone(), &options.limits);
+        // Without randomness, holder names could collide with those of another run of the node.
+        let start = match world::current() {
+            Some(process) => u32::try_from(process.random() >> 32).expect("32 bits remain"),
+            None => getrandom::u32().unwrap_or_else(|_| std::process::id()),
+        };
+        let holders = Holders::new(&options.name, start);
         Self {
             logger: Logger::new(options.logger.clone()),
             keys: options.keys.clone().map(Watched::new),
@@ -160,13 +166,8 @@ impl Shared {
             events: Publisher::new(),
             is_replaced: AtomicBool::new(false),
             health: Mutex::new(Health::STARTING),
-            // Without randomness, holder names could collide with the names from another run of the
-            // node.
-            start: match world::current() {
-                Some(process) => u32::try_from(process.random() >> 32).expect("32 bits remain"),
-                None => getrandom::u32().unwrap_or_else(|_| std::process::id()),
-            },
-            holders: AtomicU64::new(0),
+            start,
+            holders,
             lane: OnceLock::new(),
             sealed: AtomicBool::new(false),
             root: OnceLock::new(),

@@ -3,6 +3,7 @@
 //! A holder compares its lease's expiry time in the `table` with the clock instead of waiting for
 //! an event, so a process that was paused sees immediately that its lease has expired.
 
+pub(crate) mod holders;
 #[cfg_attr(not(feature = "__sans-io"), expect(unreachable_pub, reason = "exported by `sans_io`"))]
 pub(crate) mod table;
 
@@ -15,6 +16,7 @@ use bytes::Bytes;
 use ring_core::call::{Action, Reply};
 use ring_core::ids::{RequestId, Token};
 use ring_core::node::Renewal;
+use rustc_hash::FxHashMap;
 use tokio::sync::SetOnce;
 
 use self::table::LeaseTable;
@@ -28,11 +30,11 @@ pub(crate) struct Leases {
     /// Whether the table awaits any reply. Otherwise replies do not take its lock.
     has_calls: AtomicBool,
     /// The signals of the Rust handles.
-    signals: Mutex<BTreeMap<LeaseId, LossSignal>>,
+    signals: Mutex<FxHashMap<LeaseId, LossSignal>>,
 }
 
 /// Identifies a lease.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct LeaseId {
     pub(crate) token: Token,
     pub(crate) name: Arc<str>,
@@ -72,7 +74,8 @@ impl Leases {
     /// Marks all leases as lost, because the node no longer renews them.
     pub(crate) fn lose_all(&self) {
         self.table.lock().end_all();
-        let signals = std::mem::take(&mut *self.signals.lock());
+        // The order of a hash map differs between platforms, where a seed must replay equally.
+        let signals: BTreeMap<LeaseId, LossSignal> = self.signals.lock().drain().collect();
         signals.into_values().for_each(raise);
     }
 

@@ -1,15 +1,20 @@
 //! The validity of a node's leases, derived from its calls, replies and events. It performs no I/O,
 //! so ordinary nodes and sans-IO members share it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use hashbrown::hash_map::EntryRef;
+use hashbrown::{Equivalent, HashMap};
 use ring_core::call::{Action, Reply, SemaphoreAction, TransactionAction};
 use ring_core::ids::{RequestId, Token};
 use ring_core::shard::semaphore::command::SemaphoreOutcome;
 use ring_core::shard::transaction::command::Op;
 use ring_core::time::Instant;
+use rustc_hash::FxBuildHasher;
+use smallvec::SmallVec;
 
 use crate::error::Error;
 
@@ -19,30 +24,42 @@ use crate::error::Error;
 /// 1. A lease is invalid while a call that may release it is in flight, because the next holder may
 ///    get the permit before the reply arrives.
 /// 2. A reply does not revive a lease that has ended while its call was in flight.
-/// 3. A lease that has ended takes no memory.
+/// 3. A lease that has ended leaves no entry, and the room of many such leases is freed.
 #[derive(Debug, Default)]
 pub struct LeaseTable {
-    slots: BTreeMap<Key, Slot>,
+    slots: Map<Key, Slot>,
     /// The slots in which each call in flight is listed.
-    calls: BTreeSet<(RequestId, Key)>,
+    calls: Map<RequestId, Few<Key>>,
     /// The name of each holder's latest grant, while that slot exists.
-    latest: BTreeMap<Bytes, Bytes>,
+    latest: Map<Bytes, Arc<[u8]>>,
     /// The number of slots at which expired leases are next removed.
     sweep_at: usize,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+/// The hash is fast and has no seed. Names that collide would slow only this node's own calls.
+type Map<K, V> = HashMap<K, V, FxBuildHasher>;
+/// A list that seldom has more than one item.
+type Few<T> = SmallVec<[T; 1]>;
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Key {
     holder: Bytes,
-    name: Bytes,
+    name: Arc<[u8]>,
+}
+
+/// Finds a [`Key`] without a copy. The fields of both hash as `[u8]`, in the same order.
+#[derive(Hash)]
+struct KeyRef<'a> {
+    holder: &'a [u8],
+    name: &'a [u8],
 }
 
 /// One holder's lease on one name, and its calls in flight.
 #[derive(Debug, Default)]
 struct Slot {
     lease: Option<Lease>,
-    grants: Vec<Grant>,
-    releases: Vec<Release>,
+    grants: Few<Grant>,
+    releases: Few<Release>,
 }
 
 #[derive(Debug)]
@@ -51,7 +68,7 @@ struct Lease {
     until: Instant,
     /// The first acquires that returned the lease. It ends once all of them are cancelled. Without
     /// any, it comes from another process, and core does not report its expiry.
-    acquires: Vec<RequestId>,
+    acquires: Few<RequestId>,
 }
 
 /// An acquire or a renewal.
@@ -82,7 +99,7 @@ impl LeaseTable {
             for op in ops {
                 let Op::Release { name, holder, token } = op else { continue };
                 let release = Release { request, token: Some(*token), is_step: true };
-                self.list(request, name, holder).releases.push(release);
+                self.list(request, name, holder, |slot| slot.releases.push(release));
             }
         }
     }
@@ -90,12 +107,11 @@ impl LeaseTable {
     /// Notes a reply, before its caller sees it. If the reply grants a lease that has ended, it is
     /// changed to leave no time.
     pub fn on_reply(&mut self, now: Instant, request: RequestId, reply: &mut Result<Reply, Error>) {
-        while let Some(key) = self.first_slot_of(request) {
-            self.calls.remove(&(request, key.clone()));
+        for Key { holder, name } in &self.calls.remove(&request).unwrap_or_default() {
             if let Ok(Reply::Held { .. }) = reply {
-                self.latest.insert(key.holder.clone(), key.name.clone());
+                self.latest.insert(holder.clone(), Arc::clone(name));
             }
-            self.change(&key, |slot| {
+            self.change(name, holder, |slot| {
                 slot.on_grant_reply(request, reply);
                 slot.on_release_reply(request, reply);
             });
@@ -106,11 +122,16 @@ impl LeaseTable {
             });
             self.sweep_at = 2 * self.slots.len();
         }
+        if self.slots.capacity() > SPARE_SLOTS + 8 * self.slots.len() {
+            self.slots.shrink_to_fit();
+            self.calls.shrink_to_fit();
+            self.latest.shrink_to_fit();
+        }
     }
 
     /// Notes an automatic renewal.
     pub fn on_renewed(&mut self, name: &Bytes, holder: &Bytes, token: Token, until: Instant) {
-        let slot = self.slots.get_mut(&Key { holder: holder.clone(), name: name.clone() });
+        let slot = self.slots.get_mut(&KeyRef { holder, name });
         if let Some(lease) = slot.and_then(|it| it.lease.as_mut()).filter(|it| it.token == token) {
             lease.until = lease.until.max(until);
         }
@@ -118,7 +139,7 @@ impl LeaseTable {
 
     /// Notes that a lease has expired or was lost.
     pub fn on_lost(&mut self, name: &[u8], holder: &[u8], token: Token) {
-        self.change(&Key::new(name, holder), |slot| slot.withdraw(token));
+        self.change(name, holder, |slot| slot.withdraw(token));
     }
 
     /// Ends all leases, including those that calls in flight will return.
@@ -129,8 +150,7 @@ impl LeaseTable {
     /// The remaining validity of a holder's lease, or zero. Without a token, any lease matches.
     #[must_use]
     pub fn left(&self, now: Instant, name: &[u8], holder: &[u8], token: Option<Token>) -> Duration {
-        let key = self.latest_key(name, holder).unwrap_or_else(|| Key::new(name, holder));
-        let lease = self.slots.get(&key).and_then(|slot| slot.valid(now));
+        let lease = self.slots.get(&KeyRef { holder, name }).and_then(|slot| slot.valid(now));
         let lease = lease.filter(|lease| covers(token, lease.token));
         lease.map_or(Duration::ZERO, |lease| lease.until.since(now))
     }
@@ -139,9 +159,8 @@ impl LeaseTable {
     /// or renewal returned, while that lease is valid.
     #[must_use]
     pub fn latest_of(&self, now: Instant, holder: &[u8]) -> Option<(String, Token, Duration)> {
-        let (holder, name) = self.latest.get_key_value(holder)?;
-        let lease =
-            self.slots.get(&Key { holder: holder.clone(), name: name.clone() })?.valid(now)?;
+        let name = self.latest.get(holder)?;
+        let lease = self.slots.get(&KeyRef { holder, name })?.valid(now)?;
         Some((String::from_utf8_lossy(name).into_owned(), lease.token, lease.until.since(now)))
     }
 
@@ -153,20 +172,24 @@ impl LeaseTable {
         let grant = |renews| Grant { request, renews, ended: BTreeSet::new() };
         match action {
             SemaphoreAction::Acquire { holder, .. } => {
-                self.list(request, name, holder).grants.push(grant(None));
+                self.list(request, name, holder, |slot| slot.grants.push(grant(None)));
             }
             SemaphoreAction::Renew { holder, token, .. } => {
-                self.list(request, name, holder).grants.push(grant(Some(*token)));
+                self.list(request, name, holder, |slot| slot.grants.push(grant(Some(*token))));
             }
             &SemaphoreAction::Release { ref holder, token } => {
-                let slot = self.list(request, name, holder);
-                slot.grants.iter_mut().for_each(|grant| grant.note_end(token));
-                slot.releases.push(Release { request, token, is_step: false });
+                self.list(request, name, holder, |slot| {
+                    slot.grants.iter_mut().for_each(|grant| grant.note_end(token));
+                    slot.releases.push(Release { request, token, is_step: false });
+                });
             }
-            SemaphoreAction::Cancel(acquire) => match self.first_slot_of(*acquire) {
-                Some(key) => self.change(&key, |slot| slot.cancel(*acquire)),
-                None => self.change_all(|slot| slot.cancel(*acquire)),
-            },
+            SemaphoreAction::Cancel(acquire) => {
+                let cancel = |slot: &mut Slot| slot.cancel(*acquire);
+                match self.calls.get(acquire).and_then(|keys| keys.first()).cloned() {
+                    Some(Key { holder, name }) => self.change(&name, &holder, cancel),
+                    None => self.change_all(cancel),
+                }
+            }
             SemaphoreAction::ReleaseAll => self.end_all(),
             SemaphoreAction::Create { .. }
             | SemaphoreAction::Destroy
@@ -177,44 +200,39 @@ impl LeaseTable {
         }
     }
 
-    fn list(&mut self, request: RequestId, name: &[u8], holder: &Bytes) -> &mut Slot {
-        let new = || Key { holder: holder.clone(), name: Bytes::copy_from_slice(name) };
-        let key = self.latest_key(name, holder).unwrap_or_else(new);
-        self.calls.insert((request, key.clone()));
-        self.slots.entry(key).or_default()
+    /// Lists a slot for a call, and lets `add` list the call there. A transaction may do so twice.
+    fn list(
+        &mut self,
+        request: RequestId,
+        name: &[u8],
+        holder: &Bytes,
+        add: impl FnOnce(&mut Slot),
+    ) {
+        let keys = self.calls.entry(request).or_default();
+        if let Some((key, slot)) = self.slots.get_key_value_mut(&KeyRef { holder, name }) {
+            keys.push(key.clone());
+            add(slot);
+        } else {
+            let key = Key { holder: holder.clone(), name: name.into() };
+            keys.push(key.clone());
+            add(self.slots.entry(key).or_default());
+        }
     }
 
-    /// The key of the holder's latest grant, if it has this name. This saves allocations.
-    fn latest_key(&self, name: &[u8], holder: &[u8]) -> Option<Key> {
-        let (holder, latest) = self.latest.get_key_value(holder)?;
-        (latest == name).then(|| Key { holder: holder.clone(), name: latest.clone() })
-    }
-
-    fn first_slot_of(&self, request: RequestId) -> Option<Key> {
-        let (listed, key) = self.calls.range((request, Key::default())..).next()?;
-        (*listed == request).then(|| key.clone())
-    }
-
-    fn change(&mut self, key: &Key, change: impl FnOnce(&mut Slot)) {
-        let Some(slot) = self.slots.get_mut(key) else { return };
-        change(slot);
-        if slot.is_empty() {
-            self.remove(key);
+    fn change(&mut self, name: &[u8], holder: &[u8], change: impl FnOnce(&mut Slot)) {
+        let key = KeyRef { holder, name };
+        let EntryRef::Occupied(mut slot) = self.slots.entry_ref(&key) else { return };
+        change(slot.get_mut());
+        if slot.get().is_empty() {
+            forget_latest(&mut self.latest, slot.key());
+            slot.remove();
         }
     }
 
     fn change_all(&mut self, change: impl Fn(&mut Slot)) {
         self.slots.values_mut().for_each(change);
-        let empty = self.slots.iter().filter(|(_, slot)| slot.is_empty());
-        for key in empty.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
-            self.remove(&key);
-        }
-    }
-
-    fn remove(&mut self, key: &Key) {
-        self.slots.remove(key);
-        if self.latest.get(&key.holder) == Some(&key.name) {
-            self.latest.remove(&key.holder);
+        for (key, _) in self.slots.extract_if(|_, slot| slot.is_empty()) {
+            forget_latest(&mut self.latest, &key);
         }
     }
 }
@@ -230,9 +248,8 @@ impl Slot {
     }
 
     fn on_grant_reply(&mut self, request: RequestId, reply: &mut Result<Reply, Error>) {
-        let Some(grant) = self.grants.extract_if(.., |it| it.request == request).next() else {
-            return;
-        };
+        let Some(place) = self.grants.iter().position(|it| it.request == request) else { return };
+        let grant = self.grants.remove(place);
         match reply {
             Ok(Reply::Held { token, until }) if grant.has_ended(*token) => *until = Instant(0),
             Ok(Reply::Held { token, until }) => self.hold(&grant, *token, *until),
@@ -245,7 +262,7 @@ impl Slot {
 
     fn hold(&mut self, grant: &Grant, token: Token, until: Instant) {
         self.lease.take_if(|earlier| earlier.token < token);
-        let lease = self.lease.get_or_insert(Lease { token, until, acquires: Vec::new() });
+        let lease = self.lease.get_or_insert(Lease { token, until, acquires: Few::new() });
         if lease.token == token {
             lease.until = lease.until.max(until);
             if grant.renews.is_none() && lease.acquires.len() < LISTED_MAX {
@@ -277,7 +294,7 @@ impl Slot {
     fn cancel(&mut self, acquire: RequestId) {
         self.grants.iter_mut().filter(|it| it.request == acquire).for_each(|it| it.note_end(None));
         let Some(Lease { token, acquires, .. }) = &mut self.lease else { return };
-        if *acquires == [acquire] {
+        if acquires[..] == [acquire] {
             let token = *token;
             return self.withdraw(token);
         }
@@ -306,9 +323,18 @@ impl Grant {
     }
 }
 
-impl Key {
-    fn new(name: &[u8], holder: &[u8]) -> Self {
-        Self { holder: Bytes::copy_from_slice(holder), name: Bytes::copy_from_slice(name) }
+impl Equivalent<Key> for KeyRef<'_> {
+    fn equivalent(&self, key: &Key) -> bool {
+        *self.holder == *key.holder && *self.name == *key.name
+    }
+}
+
+/// Removes a holder's latest name, if that is the name of this slot.
+fn forget_latest(latest: &mut Map<Bytes, Arc<[u8]>>, slot: &Key) {
+    if let EntryRef::Occupied(name) = latest.entry_ref(&slot.holder)
+        && *name.get() == slot.name
+    {
+        name.remove();
     }
 }
 
@@ -319,6 +345,8 @@ fn covers(pattern: Option<Token>, token: Token) -> bool {
 /// The maximum number of a lease's acquires, and of a call's ended tokens. Beyond it, validity may
 /// be understated.
 const LISTED_MAX: usize = 64;
+/// The capacity that an empty table may keep.
+const SPARE_SLOTS: usize = 1024;
 
 #[cfg(test)]
 mod tests;

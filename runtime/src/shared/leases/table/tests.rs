@@ -115,6 +115,24 @@ fn leases_that_expire_without_an_event_are_removed() {
     }
 }
 
+#[test]
+fn the_room_of_many_ended_leases_is_freed() {
+    let mut model = Model::default();
+    let names = || (0..10_000).map(|number: u32| number.to_string());
+    for name in names() {
+        let request = model.submit(&name, acquire());
+        model.table.on_reply(NOW, request, &mut Ok(Reply::Held { token: Token(1), until: UNTIL }));
+    }
+    assert_eq!(model.table.slots.len(), 10_000);
+    for name in names() {
+        let release = SemaphoreAction::Release { holder: HOLDER, token: None };
+        let request = model.submit(&name, Action::Semaphore(release));
+        model.table.on_reply(NOW, request, &mut Ok(Reply::Semaphore(SemaphoreOutcome::NotHeld)));
+    }
+    // A slot takes about 200 bytes.
+    assert!(model.table.slots.allocation_size() < 500_000);
+}
+
 /// Checks the state after `steps`, and after each continuation. Returns the number of states.
 fn explore(steps: &mut Vec<Step>, calls_left: usize) -> usize {
     use Call::{Abort, Acquire, Cancel, Commit, Release, ReleaseAll, ReleaseByName, Renew};
