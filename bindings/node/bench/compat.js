@@ -2,6 +2,7 @@
 'use strict';
 // Compares the throughput of each drop-in module with the same work through the native API.
 //
+//     npm ci --prefix test
 //     node bench/compat.js [MODULE...]
 //
 // The two variants alternate. Each case reports the median of its per-round ratios. The exit code
