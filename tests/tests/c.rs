@@ -367,6 +367,8 @@ const VALGRIND: &[&str] = &[
     "--errors-for-leak-kinds=definite,indirect,possible",
     "--error-exitcode=9",
     "--fair-sched=try",
+    // Core is optimized in a debug build too.
+    concat!("--suppressions=", env!("CARGO_MANIFEST_DIR"), "/../bindings/c/ring.supp"),
 ];
 
 const HEADER: &str = include_str!("../../include/ring.h");

@@ -53,8 +53,7 @@ fn the_examples_work_as_c11() {
     // Cargo puts the debug library on this path, which takes precedence over a program's own.
     let search = format!("LD_LIBRARY_PATH={optimized}");
     place.libraries = optimized.into();
-    let suppressions = format!("--suppressions={}", root().join("bindings/c/ring.supp").display());
-    let wrapper = [&["env", &*search], VALGRIND, &[&*suppressions]].concat();
+    let wrapper = [&["env", &*search], VALGRIND].concat();
     run_examples(&place, &["cc"], "c11", &wrapper);
 }
 
