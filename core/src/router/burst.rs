@@ -59,28 +59,13 @@ mod tests {
 
     use super::*;
     use crate::config::{Limits, Timers};
-    use crate::ids::{GroupId, MemberId, RequestId, Revision, SessionId};
+    use crate::ids::{GroupId, RequestId, Revision, SessionId};
     use crate::rng::Rng;
-    use crate::router::{PAUSE, Reach};
+    use crate::router::PAUSE;
+    use crate::router::tests::OneMember;
     use crate::shard::command::{Command, ItemOutcome, Outcome};
     use crate::time::Instant;
     use crate::wire::message::Message;
-
-    struct OneMember;
-
-    impl Reach for OneMember {
-        fn is_connected(&self, _: MemberId) -> bool {
-            true
-        }
-
-        fn replicas(&self, _: GroupId) -> Vec<MemberId> {
-            vec![MemberId(1)]
-        }
-
-        fn local_replica(&self, _: GroupId) -> Option<MemberId> {
-            None
-        }
-    }
 
     #[test]
     fn a_burst_above_the_default_is_sent_in_parts_and_completely() {

@@ -25,6 +25,8 @@
 mod burst;
 mod query;
 mod route;
+#[cfg(test)]
+mod tests;
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};

@@ -16,6 +16,7 @@ use crate::disk::DiskFull;
 use crate::ids::{GroupId, MemberId, RequestId, Seq, SessionId};
 use crate::io::Output;
 use crate::rng::Rng;
+use crate::shard::SESSION_TTL;
 use crate::shard::command::{Command, ItemOutcome, Outcome};
 use crate::shard::topic::job::command::JobCommand;
 use crate::time::Instant;
@@ -74,6 +75,9 @@ pub(super) struct Route {
     awaited_since: Instant,
     /// When the group last answered.
     pub(super) used: Instant,
+    /// When the session's newest command, or else its `Open`, was first sent. The group cannot
+    /// have seen it earlier.
+    issued: Instant,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -129,18 +133,22 @@ impl Router {
             Session::Open(session) => {
                 // An idle session eventually expires. A route with nothing in flight opens a new
                 // session well before that can happen.
-                if route.window.is_empty() && now.since(route.used) > self.timers.session_ttl / 2 {
+                let is_unused = now.since(route.used) > self.timers.session_ttl / 2;
+                let is_old = route.is_old(now);
+                if route.window.is_empty() && (is_unused || is_old) {
                     route.session = Session::None;
                     route.open(now, group, target, &self.timers, &mut self.rng, send);
                     return;
                 }
-                while route.window.len() < window_max
+                while !is_old
+                    && route.window.len() < window_max
                     && room > 0
                     && let Some((request, command)) = route.queue.pop_front()
                 {
                     room = room.saturating_sub(command.len());
                     let seq = route.next_seq;
                     route.next_seq = seq.next();
+                    route.issued = now;
                     let write = Write {
                         request: Some(request),
                         command,
@@ -377,6 +385,7 @@ impl Route {
             retry_at: now,
             awaited_since: now,
             used: now,
+            issued: now,
         }
     }
 
@@ -389,6 +398,15 @@ impl Route {
     pub(super) fn due(&self, now: Instant) -> Option<Instant> {
         let due = if now < self.pause_until { self.pause_until } else { self.retry_at };
         (!self.is_idle()).then_some(due)
+    }
+
+    /// Whether the session gets no more commands, because it may expire soon. A late response, or
+    /// one that never came, does not make a session younger.
+    ///
+    /// A group that takes longer than this to open each session gets no commands at all, so the
+    /// bound is not the configured `session_ttl`, which may be short.
+    fn is_old(&self, now: Instant) -> bool {
+        now.since(self.issued) > Duration::from_nanos(SESSION_TTL) / 2
     }
 
     /// Whether a response is outstanding.
@@ -444,7 +462,10 @@ impl Route {
         let nonce = match self.session {
             Session::Opening { sent: true, .. } => return,
             Session::Opening { nonce, .. } => nonce,
-            Session::None | Session::Open(_) => rng.next(),
+            Session::None | Session::Open(_) => {
+                self.issued = now;
+                rng.next()
+            }
         };
         self.session = Session::Opening { nonce, sent: true };
         self.retry_at = now + timers.retry;

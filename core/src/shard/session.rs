@@ -28,9 +28,12 @@ pub(super) struct Rules {
     pub(super) replies: u32,
 }
 
+/// How long a session may be idle, in nanoseconds.
+pub(crate) const SESSION_TTL: u64 = 60_000_000_000;
+
 /// The rules of a new group.
 pub(super) const RULES: Rules =
-    Rules { sessions: 4096, session_ttl: 60_000_000_000, session_replies: 4096, replies: 262_144 };
+    Rules { sessions: 4096, session_ttl: SESSION_TTL, session_replies: 4096, replies: 262_144 };
 
 /// The highest limits accepted in a snapshot from a peer.
 const RULES_MAX: Rules =
