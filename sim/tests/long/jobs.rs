@@ -13,6 +13,7 @@ fn every_trial_passes() {
         table.add(&trial.unwrap_or_else(|it| panic!("{it}: replay with: jobs --seed {seed}")));
     }
     let required = [
+        CoveragePoint::JobPinned,
         CoveragePoint::MarkedJobCompleted,
         CoveragePoint::CallAwaitedAdd,
         CoveragePoint::ParentBlockedAgain,
@@ -31,6 +32,8 @@ fn queues_pass_in_clusters() {
     let suites = [Suite::Topics, Suite::Backups, Suite::Production];
     let plan_of = |suite, seed| Options { suite, queues: true, ..Options::default() }.plan_of(seed);
     let plans = (100..160).flat_map(|seed| suites.map(|suite| plan_of(suite, seed)));
+    // About one plan in two hundred reaches `JobPinned`. This one does.
+    let plans = [plan_of(Suite::Topics, 171)].into_iter().chain(plans);
     let required = [
         CoveragePoint::JobTimedOut,
         CoveragePoint::JobPinned,
