@@ -1,6 +1,7 @@
 //! Reads records from standard input.
 
 use std::io::{self, BufRead, BufReader, IsTerminal, Read};
+use std::ops::ControlFlow;
 use std::{mem, thread};
 
 use libring::Bytes;
@@ -12,23 +13,27 @@ use crate::flags::limits::value_bytes;
 
 /// Reads stdin on a thread, and yields the record bodies for one commit at a time. Lines that
 /// arrive together share a commit, and a complete line never waits for more input. `noun` names a
-/// record in the prompt.
+/// record in the prompt. The thread stops reading once the receiver is dropped.
 pub(crate) fn read_stdin(whole: bool, noun: &str) -> mpsc::Receiver<Result<Vec<Bytes>, Stop>> {
     let (commits, taken) = mpsc::channel(1);
     if io::stdin().is_terminal() {
         exit::aside(&format!("Type the {noun}s. Ctrl-D ends them."));
     }
-    thread::spawn(move || {
-        let give = |bodies| drop(commits.blocking_send(Ok(bodies)));
-        let result = match whole {
-            true => read_whole(io::stdin()).map(|body| give(vec![body])),
-            false => read_lines(io::stdin(), give, |warning| warn(&warning)),
-        };
-        if let Err(stop) = result {
-            drop(commits.blocking_send(Err(stop)));
-        }
+    thread::spawn(move || match whole {
+        true => drop(commits.blocking_send(read_whole(io::stdin()).map(|body| vec![body]))),
+        false => send_lines(io::stdin(), &commits),
     });
     taken
+}
+
+fn send_lines(input: impl Read, commits: &mpsc::Sender<Result<Vec<Bytes>, Stop>>) {
+    let give = |bodies| match commits.blocking_send(Ok(bodies)) {
+        Ok(()) => ControlFlow::Continue(()),
+        Err(_) => ControlFlow::Break(()),
+    };
+    if let Err(stop) = read_lines(input, give, |warning| warn(&warning)) {
+        drop(commits.blocking_send(Err(stop)));
+    }
 }
 
 fn read_whole(input: impl Read) -> Result<Bytes, Stop> {
@@ -41,10 +46,10 @@ fn read_whole(input: impl Read) -> Result<Bytes, Stop> {
 /// removed.
 ///
 /// Lines end with LF or CRLF, or with CR if the input has no LF. `warn` is called at most once, for
-/// the first line that does not look like text.
+/// the first line that does not look like text. Reading stops when `give` returns `Break`.
 fn read_lines(
     input: impl Read,
-    give: impl FnMut(Vec<Bytes>),
+    give: impl FnMut(Vec<Bytes>) -> ControlFlow<()>,
     warn: impl FnOnce(String),
 ) -> Result<(), Stop> {
     let mut input = BufReader::with_capacity(BUFFER_BYTES, input);
@@ -64,7 +69,7 @@ fn split(
     mut line: Vec<u8>,
     mut input: BufReader<impl Read>,
     end: u8,
-    mut give: impl FnMut(Vec<Bytes>),
+    mut give: impl FnMut(Vec<Bytes>) -> ControlFlow<()>,
     warn: impl FnOnce(String),
 ) -> Result<(), Stop> {
     let (mut bodies, mut warn, mut has_committed) = (Vec::new(), Some(warn), false);
@@ -98,7 +103,9 @@ fn split(
                      --whole commits all of stdin as one record"
                 ));
             }
-            give(mem::take(&mut bodies));
+            if give(mem::take(&mut bodies)).is_break() {
+                break;
+            }
             has_committed = true;
         }
         line = read_line(&mut input, end)?;
@@ -191,22 +198,29 @@ const BUFFER_BYTES: usize = 120 << 10;
 mod tests {
     use super::*;
 
+    fn push_to(commits: &mut Vec<Vec<Bytes>>) -> impl FnMut(Vec<Bytes>) -> ControlFlow<()> {
+        |bodies| {
+            commits.push(bodies);
+            ControlFlow::Continue(())
+        }
+    }
+
     #[test]
     fn lines_that_come_together_commit_together_and_none_waits() {
         let input = "\u{feff}a\r\n\nb\nbeg".as_bytes().chain(&b"un\nlast"[..]);
         let mut commits = Vec::new();
-        read_lines(input, |bodies| commits.push(bodies), |w| panic!("{w}")).expect("good lines");
+        read_lines(input, push_to(&mut commits), |w| panic!("{w}")).expect("good lines");
         assert_eq!(commits, [vec!["a", "b"], vec!["begun"], vec!["last"]]);
     }
 
     /// Reads `input`, and returns the record bodies and the warning or error message.
     fn read(input: impl Read) -> (Vec<Bytes>, String) {
-        let (mut bodies, mut message) = (Vec::new(), String::new());
-        let result = read_lines(input, |more| bodies.extend(more), |warning| message = warning);
+        let (mut commits, mut message) = (Vec::new(), String::new());
+        let result = read_lines(input, push_to(&mut commits), |warning| message = warning);
         if let Err(Stop::Error { line, .. }) = result {
             message = line;
         }
-        (bodies, message)
+        (commits.concat(), message)
     }
 
     #[test]
@@ -268,8 +282,16 @@ mod tests {
     #[test]
     fn an_endless_line_is_refused_after_those_before_it() {
         let mut commits = Vec::new();
-        let stop = read_lines(b"a\n".chain(io::repeat(b'x')), |bodies| commits.push(bodies), drop);
+        let stop = read_lines(b"a\n".chain(io::repeat(b'x')), push_to(&mut commits), drop);
         assert!(matches!(stop, Err(Stop::Error { line, .. }) if line.starts_with("line 2 ")));
         assert_eq!(commits, [["a"]]);
+    }
+
+    #[test]
+    fn reading_stops_once_the_receiver_is_dropped() {
+        let (commits, _) = mpsc::channel(1);
+        let mut input = io::Cursor::new("a line\n".repeat(BUFFER_BYTES));
+        send_lines(&mut input, &commits);
+        assert_eq!(input.position(), ring_core::ids::len_u64(BUFFER_BYTES));
     }
 }
