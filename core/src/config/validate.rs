@@ -11,6 +11,8 @@ use crate::ids::len_usize;
 
 /// Maximum length of a name or an address, in bytes.
 pub(crate) const TEXT_MAX: usize = 255;
+/// How long a shard keeps an idle session, in nanoseconds.
+pub(crate) const SESSION_TTL: u64 = 60_000_000_000;
 /// The allowed replication factors.
 pub(crate) const REPLICAS: core::ops::RangeInclusive<u32> = 1..=9;
 /// Maximum number of initial members.
@@ -183,7 +185,7 @@ fn validate_timers(timers: &Timers) -> Result<(), ConfigError> {
     if all.iter().any(|time| time.is_zero() || *time > Duration::from_secs(3600)) {
         return wrong(String::from("each must be above zero and at most an hour"));
     }
-    if timers.session_ttl > Duration::from_secs(60) {
+    if timers.session_ttl > Duration::from_nanos(SESSION_TTL) {
         return wrong(String::from("session_ttl must be at most 60 s, the shards' limit"));
     }
     if timers.election_min.is_zero() || timers.election_min > timers.election_max {

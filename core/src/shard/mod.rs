@@ -115,7 +115,6 @@ pub(crate) use growth::Growth;
 pub(crate) use hashing::HASH_VERSION;
 pub use hashing::{HashProgress, RowHashes};
 pub use partition::{KEY_BYTES_MAX, NAME_BYTES_MAX, VALUE_BYTES_MAX};
-pub(crate) use session::SESSION_TTL;
 pub use worker::Worker;
 
 // This re-export keeps a public path of releases 0.1.0 and 0.2.0 working.

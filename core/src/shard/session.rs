@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::command::Outcome;
 use super::state::COUNTER_MAX;
 use crate::caps::{Cap, Caps};
+use crate::config::SESSION_TTL;
 use crate::encoding::encode;
 use crate::ids::{Seq, SessionId, len_u64};
 
@@ -27,9 +28,6 @@ pub(super) struct Rules {
     /// replies first.
     pub(super) replies: u32,
 }
-
-/// How long a session may be idle, in nanoseconds.
-pub(crate) const SESSION_TTL: u64 = 60_000_000_000;
 
 /// The rules of a new group.
 pub(super) const RULES: Rules =
