@@ -130,6 +130,8 @@ const INDEXED_MAX: GroupId = GroupId(65_536);
 
 #[cfg(test)]
 mod tests {
+    #![expect(clippy::disallowed_types, reason = "the B-tree is the reference")]
+
     use alloc::collections::BTreeMap;
 
     use proptest::prelude::*;

@@ -29,6 +29,7 @@
     deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)
 )]
 #![deny(unsafe_op_in_unsafe_fn, clippy::undocumented_unsafe_blocks)]
+#![warn(clippy::disallowed_types)]
 #![allow(unreachable_pub, reason = "cbindgen exports only `pub` items")]
 #![allow(non_camel_case_types, reason = "types keep their C names")]
 

@@ -253,6 +253,7 @@
 //! | 7 | `simulation` | applications on simulated hosts, with the feature of this name |
 //! | 7 | [`diagnostics`], [`errors`], [`raw`], [`transport`] | re-exports only |
 //! | 7 | `bench` | internals exposed to the library's own benchmarks |
+#![warn(clippy::disallowed_types)]
 
 pub mod backup;
 #[cfg(feature = "__bench")]

@@ -15,6 +15,7 @@
 //! | 3 | [`cluster`] | a cluster that a test controls |
 //! | 4 | `chaos` | injects the faults of a plan |
 //! | 5 | [`swarm`] | runs a seed from its plan to its verdict |
+#![warn(clippy::disallowed_types)]
 
 #[cfg(not(any(madsim, doc, doctest)))]
 compile_error!(

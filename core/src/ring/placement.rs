@@ -11,6 +11,7 @@ use core::ops::Range;
 use super::ranking::{Distance, Ranking};
 use super::{SLOTS, slot_of};
 use crate::ids::MemberId;
+use crate::ordered::Order as _;
 
 /// A preference order of the members for each slot: the owner, then its successors.
 ///
@@ -334,7 +335,7 @@ pub(super) fn members(set: impl IntoIterator<Item = (MemberId, u16)>, slots: u32
 fn able(set: impl IntoIterator<Item = (MemberId, u16)>) -> Vec<(MemberId, u16)> {
     let mut set: Vec<(MemberId, u16)> =
         set.into_iter().filter(|(id, weight)| *weight > 0 && !id.is_client()).collect();
-    set.sort_unstable_by(|a, b| a.0.cmp(&b.0).then(b.1.cmp(&a.1)));
+    set.order_by(|a, b| a.0.cmp(&b.0).then(b.1.cmp(&a.1)));
     set.dedup_by_key(|(id, _)| *id);
     set.truncate(MEMBERS_PLACED_MAX);
     set

@@ -556,6 +556,8 @@ const SAMPLED_LEAVES: usize = 16;
 
 #[cfg(test)]
 mod tests {
+    #![expect(clippy::disallowed_types, reason = "the B-tree is the reference")]
+
     use alloc::collections::BTreeMap;
     use alloc::vec;
 

@@ -63,7 +63,6 @@ pub mod recovery;
 mod replay;
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::ids::{Boot, GroupId, LogIndex, LogSeq, MemberId, ReplicaId, SegmentId, Term};
@@ -82,6 +81,7 @@ pub use recovery::{
 
 /// The state recovered from a WAL directory.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
+#[expect(clippy::disallowed_types, reason = "a released signature")]
 pub struct Recovered {
     /// The data directory's random id; 0 in an empty directory.
     pub birth: u64,
@@ -95,11 +95,11 @@ pub struct Recovered {
     /// The random numbers of the boots before `boot`, oldest first.
     pub earlier: Vec<u32>,
     /// Each peer's boot when this member last admitted that peer.
-    pub peers: BTreeMap<MemberId, Boot>,
+    pub peers: alloc::collections::BTreeMap<MemberId, Boot>,
     /// The newest registry table (members and shard placement) that this member has adopted.
     pub table: Option<Box<Table>>,
     /// Every group that appears in the WAL.
-    pub groups: BTreeMap<GroupId, RecoveredGroup>,
+    pub groups: alloc::collections::BTreeMap<GroupId, RecoveredGroup>,
     /// The position at which the WAL continues.
     pub tail: Tail,
 }
@@ -140,6 +140,7 @@ pub struct RecoveredGroup {
 /// The position at which a recovered WAL continues. It is always in a new segment, so that nothing
 /// is written after a torn tail.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
+#[expect(clippy::disallowed_types, reason = "a released signature")]
 pub struct Tail {
     /// The sequence number of the next batch; 1 in an empty directory. A value of 0 is treated
     /// as 1.
@@ -154,5 +155,5 @@ pub struct Tail {
     /// Every valid segment with its length, and every ignored file with length 0.
     pub segments: Vec<(SegmentId, u64)>,
     /// For each group, the entries that the WAL holds and their segments.
-    pub extents: BTreeMap<GroupId, Extent>,
+    pub extents: alloc::collections::BTreeMap<GroupId, Extent>,
 }

@@ -11,9 +11,9 @@ use super::frame::{
     WireError,
 };
 use super::message::Message;
-use super::payloads::{LONG_BYTES, long_payloads};
+use super::payloads::long_payloads;
 use super::tunnel::Tunneled;
-use crate::encoding::extend;
+use crate::encoding::{LONG_BYTES, extend};
 use crate::ids::len_usize;
 use crate::raft::message::Body;
 

@@ -1,4 +1,5 @@
 //! Reads a backup to verify, list or restore it.
+#![expect(clippy::disallowed_types, reason = "released signatures have B-trees")]
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -70,16 +71,19 @@ pub async fn list(
     from: impl Into<Source>,
     control: Control,
 ) -> Result<(Summary, Listing), BackupError> {
-    let (source, mut listing) = (from.into(), Listing::default());
-    let list = move |job: &mut Job<'_>| {
-        let summary = Input::open(source)?.read(job, |piece, _| {
-            piece.found().for_each(|found| listing.add(found));
-            listing.scheduled.extend(piece.scheduled().map(|(name, n)| (show_name(&name), n)));
-            Ok(())
-        })?;
-        Ok((summary, listing))
-    };
-    control.run(list).await
+    let source = from.into();
+    control.run(|job| read_listing(source, job)).await
+}
+
+/// Is not generic, so that its loop is optimized even if the caller's crate is not.
+fn read_listing(source: Source, job: &mut Job<'_>) -> Result<(Summary, Listing), BackupError> {
+    let mut listing = Listing::default();
+    let summary = Input::open(source)?.read(job, |piece, _| {
+        piece.found().for_each(|found| listing.add(found));
+        listing.scheduled.extend(piece.scheduled().map(|(name, n)| (show_name(&name), n)));
+        Ok(())
+    })?;
+    Ok((summary, listing))
 }
 
 impl Listing {

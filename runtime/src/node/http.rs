@@ -20,6 +20,7 @@ use tokio::task::JoinHandle;
 use super::metrics::scrape;
 use crate::shared::Shared;
 use crate::sys::fd_limit::{Room, Shares};
+use crate::sys::task::boxed;
 use crate::sys::time::{sleep, timeout};
 
 /// A resource that answers `GET` and `HEAD`.
@@ -80,10 +81,10 @@ pub(super) async fn serve(listener: TcpListener, shared: Weak<Shared>) {
         }
         let (shared, has_request) = (Weak::clone(&shared), Arc::new(AtomicBool::new(false)));
         let flag = Arc::clone(&has_request);
-        let task = tokio::spawn(async move {
+        let task = tokio::spawn(boxed(async move {
             // A scraper that times out or disconnects gets no response.
             drop(timeout(RESPONSE_TIMEOUT, answer(socket, &flag, &shared)).await);
-        });
+        }));
         open.push_back((task, has_request));
     }
 }

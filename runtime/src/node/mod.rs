@@ -84,6 +84,7 @@ use crate::shared::events::{Events, Listener, Phase};
 use crate::shared::inbox::Item;
 use crate::sys::coop::on_any_executor;
 use crate::sys::locks::Mutex;
+use crate::sys::task::boxed;
 use crate::sys::time;
 
 /// A member of a cluster, or a client of one, in this process. Cheap to clone.
@@ -500,7 +501,7 @@ impl Inner {
         if let Some(threads) = &*self.threads.lock() {
             threads.spawn(timer);
         } else if let Some(runtime) = &*self.shared.leave_runtime.lock() {
-            runtime.spawn(timer);
+            runtime.spawn(boxed(timer));
         }
         async {
             let _: Result<(), oneshot::error::RecvError> = on_any_executor(rung).await;

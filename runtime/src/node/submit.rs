@@ -20,6 +20,7 @@ use crate::shared::events::Phase;
 use crate::shared::inbox::Item;
 use crate::shared::leases::LeaseId;
 use crate::sys::mailbox::Closed;
+use crate::sys::task::Task;
 use crate::topic::job::not_kept;
 use crate::topic::work::staging::stage_and_commit;
 
@@ -202,8 +203,12 @@ impl Node {
     /// immediately if it has already stopped.
     #[doc(hidden)]
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_boxed(Box::pin(task));
+    }
+
+    fn spawn_boxed(&self, task: Task) {
         match (self.inner.own_executor(), self.inner.shared.lane.get()) {
-            (Some(_), Some(lane)) => lane.spawn(task),
+            (Some(_), Some(lane)) => lane.spawn_boxed(task),
             (Some(executor), None) => drop(executor.spawn(task)),
             (None, _) => {}
         }

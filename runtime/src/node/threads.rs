@@ -6,7 +6,6 @@ use std::io;
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
-use std::pin::Pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak, mpsc};
 use std::thread::JoinHandle;
@@ -45,6 +44,7 @@ use crate::sys::locks::Mutex;
 use crate::sys::mailbox::Mailbox;
 use crate::sys::node_thread::{is_node_thread, mark_node_thread};
 use crate::sys::panics::panic_text;
+use crate::sys::task::{Task, boxed};
 use crate::sys::time::{self, block, disconnected};
 use crate::sys::world;
 use crate::topic::job::calendar::{Zones, zone_files_warning};
@@ -86,7 +86,7 @@ struct Prepared {
     store: Body,
 }
 
-type Body = Pin<Box<dyn Future<Output = ()> + Send>>;
+type Body = Task;
 
 /// The arguments of an open that the closed type [`Options`] lacks.
 #[derive(Default)]
@@ -186,7 +186,7 @@ fn start_logged(shared: Arc<Shared>, startup: Startup) -> Result<Started, OpenEr
     }
     threads.begin("ring-store", store)?;
     threads.begin("ring-core", Box::pin(engine.run()))?;
-    threads.listening = entrance.map(|it| executor.spawn(net.listen(it)).abort_handle());
+    threads.listening = entrance.map(|it| executor.spawn(boxed(net.listen(it))).abort_handle());
     threads.spawn(watch_core(Arc::downgrade(&shared), Arc::downgrade(&threads.requests)));
     log_start(&shared.options, address);
     Ok((shared, threads, address))
@@ -377,7 +377,7 @@ impl Threads {
     /// Runs a task on the sockets' runtime.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         if let Some(sockets) = &self.sockets {
-            sockets.spawn(task);
+            sockets.spawn(boxed(task));
         } else if let Some(lane) = self.shared.lane.get() {
             lane.spawn(task);
         }

@@ -21,6 +21,7 @@ use crate::node::{Inner, load};
 use crate::shared::Shared;
 use crate::sys::locks::Mutex;
 use crate::sys::platform::{self, Memory};
+use crate::sys::task::boxed;
 
 /// Reports the process's memory use in bytes: `{"resident":…,"virtual":…}`.
 const MEMORY: &str = "monitoring/memory";
@@ -166,11 +167,11 @@ async fn trace(mut incoming: Incoming) -> Result<Response, HandlerError> {
     };
     let keys = incoming.writer("keys").ok_or_else(missing)?;
     let requests = Arc::clone(&incoming.requests);
-    tokio::spawn(async move {
+    tokio::spawn(boxed(async move {
         requests.trace.readers.fetch_add(1, Ordering::Relaxed);
         trace_to(&requests.trace, keys).await;
         requests.trace.readers.fetch_sub(1, Ordering::Relaxed);
-    });
+    }));
     Ok(Response::default())
 }
 

@@ -221,7 +221,7 @@ impl Inbox {
             tokio::pin!(room);
             // Register before checking, so that no wake-up is lost in between.
             room.as_mut().enable();
-            if self.items.bytes() < BYTES_MAX {
+            if !self.is_full() {
                 break;
             }
             room.await;
@@ -332,6 +332,11 @@ impl Inbox {
     pub(crate) fn set_load(&self, asked: usize, handling: usize) {
         self.asked.store(asked, Ordering::Relaxed);
         self.handling.store(handling, Ordering::Relaxed);
+    }
+
+    /// Whether connection readers must wait.
+    pub(crate) fn is_full(&self) -> bool {
+        self.items.bytes() >= BYTES_MAX
     }
 
     /// Whether the inbox is empty and few requests are in flight.

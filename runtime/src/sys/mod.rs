@@ -8,6 +8,7 @@
 //! | `watched` | a value whose changes tasks can await |
 //! | `locks` | mutexes and condition variables, optionally fork-safe |
 //! | `mailbox` | a multi-producer queue that its consumer drains in batches |
+//! | `task` | one type for the tasks of a node |
 //! | `coop` | awaiting tokio's channels on any executor |
 //! | `stream` | the conversion of readers to streams |
 //! | `node_thread` | the marker of threads that belong to a node |
@@ -26,6 +27,7 @@ pub(crate) mod node_thread;
 pub(crate) mod panics;
 pub(crate) mod platform;
 pub(crate) mod stream;
+pub(crate) mod task;
 pub(crate) mod time;
 pub(crate) mod watched;
 pub(crate) mod world;

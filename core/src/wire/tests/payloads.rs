@@ -7,11 +7,12 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::{decode, frames, frames_of, trusting};
+use crate::encoding::LONG_BYTES;
 use crate::ids::{GroupId, LogIndex, ReplicaId, Seq, SessionId, Term};
 use crate::raft;
 use crate::raft::message::{Body, Entry, EntryBody};
 use crate::wire::frame::FRAME_BYTES_MAX;
-use crate::wire::payloads::{LONG_BYTES, decode_sharing, long_payloads};
+use crate::wire::payloads::{decode_sharing, long_payloads};
 use crate::wire::request::{Part, Response};
 use crate::wire::{Encoder, Message};
 

@@ -1,4 +1,5 @@
 //! The results of backup, restore and recovery jobs, as JSON.
+#![expect(clippy::disallowed_types, reason = "released signatures have B-trees")]
 
 use std::collections::BTreeMap;
 
