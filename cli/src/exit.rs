@@ -7,12 +7,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use libring::{Diagnostics, Error, Failure, OpenError, RequestFailure, SemaphoreError, TopicError};
+use ring_cli_bulk::escape::{escape, escape_lines, json_text};
 use serde_json::{Map, Value};
 use tracing::Level;
 
 use crate::date::format_date;
 use crate::outlet::Outlet;
-use crate::text::{escape, escape_lines, json_text};
 
 /// Why a command ends early.
 #[derive(Debug)]

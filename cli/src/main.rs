@@ -19,11 +19,14 @@
 //! (`ring kv scan | head`), a client command exits quietly with code 0. `ring lock` and
 //! `ring elect` exit with the status of the command that they run.
 //!
+//! A `release` build does not optimize this crate. A loop that runs for each byte, record or call
+//! belongs in [`ring_cli_bulk`].
+//!
 //! A module imports only from its own layer and from lower ones.
 //!
 //! | layer | module | contents |
 //! |---|---|---|
-//! | 0 | `text` | decoding of input files, escaping of output |
+//! | 0 | `text` | decoding of input files |
 //! | 0 | `date` | parsing and formatting of dates |
 //! | 0 | `outlet` | output that cannot block a long-running command |
 //! | 0 | `exit` | exit codes, and messages on stderr |
@@ -34,6 +37,7 @@
 //! | 3 | `connect` | finds a cluster and connects to it as a client |
 //! | 4 | `command` | one module per subcommand, with its arguments |
 //! | 5 | `args` | the whole command line, the variables and the configuration file |
+#![warn(clippy::disallowed_types)]
 
 mod args;
 mod child;

@@ -1,9 +1,4 @@
 //! Decodes configuration files, tolerating artifacts of editors, Windows and web pages.
-//!
-//! This module also escapes the characters that a terminal would interpret in output.
-
-use libring::is_hidden;
-use serde_json::Value;
 
 /// Decodes UTF-8 or UTF-16, with or without a byte order mark.
 ///
@@ -89,34 +84,6 @@ pub(crate) fn quote(read: char) -> Option<char> {
 /// Zero-width characters that Unicode does not class as whitespace. Pasted text often has them.
 pub(crate) const INVISIBLE: [char; 5] =
     ['\u{200b}', '\u{200c}', '\u{200d}', '\u{2060}', '\u{feff}'];
-
-/// Formats text on one line, with `\u{…}` for each terminal control character. Escaping the result
-/// again does not change it.
-pub(crate) fn escape(text: &str) -> String {
-    replace(text, is_hidden, |c| c.escape_unicode().to_string())
-}
-
-/// As [`escape`], but line feeds and tabs stay.
-pub(crate) fn escape_lines(text: &str) -> String {
-    replace(text, is_hidden_in_lines, |c| c.escape_unicode().to_string())
-}
-
-/// Serializes JSON with terminal control characters escaped.
-pub(crate) fn json_text(value: &Value) -> String {
-    replace(&value.to_string(), is_hidden, |c| format!("\\u{:04x}", u32::from(c)))
-}
-
-pub(crate) fn is_hidden_in_lines(c: char) -> bool {
-    is_hidden(c) && c != '\n' && c != '\t'
-}
-
-fn replace(text: &str, matches: fn(char) -> bool, with: fn(char) -> String) -> String {
-    let mut replaced = String::with_capacity(text.len());
-    for c in text.chars() {
-        if matches(c) { replaced.push_str(&with(c)) } else { replaced.push(c) }
-    }
-    replaced
-}
 
 #[cfg(test)]
 mod tests {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use clap::Args;
 use libring::{Bytes, Call, Error, MemberId, Node, Response, StreamReader, StreamWriter, Way};
+use ring_cli_bulk::escape::escape;
 use ring_core::ids::len_u64;
 use serde_json::{Map, Value};
 use tokio::io::AsyncRead;
@@ -15,7 +16,7 @@ use tokio::io::AsyncRead;
 use crate::connect::connect;
 use crate::exit::{self, Code, Stop};
 use crate::flags::{Common, limits, parse_header};
-use crate::{output, text};
+use crate::output;
 
 /// `ring request`.
 #[derive(Debug, Args)]
@@ -92,7 +93,7 @@ pub(crate) async fn run(common: &Common, args: &Request) -> Result<(), Stop> {
     let stream = args.stream.as_deref().and_then(|name| response.reader(name));
     if args.show_headers && !common.json {
         for (name, value) in &response.headers {
-            output::line(format!("{}: {}", text::escape(name), output::show(value)))?;
+            output::line(format!("{}: {}", escape(name), output::show(value)))?;
         }
     }
     show(common.json, &response)?;

@@ -1,4 +1,4 @@
-//! Output formatting: stdout, tables, escaped bytes, and numbers with units.
+//! Output formatting: stdout, tables, and numbers with units.
 
 pub(crate) mod events;
 pub(crate) mod feed;
@@ -9,11 +9,13 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use comfy_table::{ContentArrangement, Table, presets};
 use libring::{ClaimToken, Refused, is_hidden};
+use ring_cli_bulk::escape::{escape, escape_lines, json_text};
 use serde_json::Value;
 
 use crate::date::format_date;
 use crate::exit::Stop;
-use crate::text::{escape, escape_lines, is_hidden_in_lines, json_text};
+
+pub(crate) use ring_cli_bulk::escape::{hex, put_bytes, show, show_value};
 
 /// Writes bytes to stdout and flushes them.
 pub(crate) fn write(bytes: &[u8]) -> Result<(), Stop> {
@@ -67,31 +69,6 @@ pub(crate) fn table(head: &[&str], rows: Vec<Vec<String>>) -> String {
     text
 }
 
-/// Formats any bytes on one line. Text is kept, with escapes for control and ambiguous characters;
-/// other bytes become `\xNN`.
-pub(crate) fn show(bytes: &[u8]) -> String {
-    match std::str::from_utf8(bytes) {
-        Ok(text) => text
-            .chars()
-            .flat_map(|c| {
-                let plain = !is_hidden(c) && c != '\\';
-                let escaped = if plain { None } else { Some(c.escape_default()) };
-                plain.then_some(c).into_iter().chain(escaped.into_iter().flatten())
-            })
-            .collect(),
-        Err(_) => bytes.escape_ascii().to_string(),
-    }
-}
-
-/// Formats bytes as a standalone value. Text that is safe for a terminal is kept, including line
-/// breaks.
-pub(crate) fn show_value(bytes: &[u8]) -> String {
-    match std::str::from_utf8(bytes) {
-        Ok(text) if !text.chars().any(is_hidden_in_lines) => String::from(text),
-        _ => show(bytes),
-    }
-}
-
 /// Parses the token of a claim on topic records, either raw or as [`escape`] prints it.
 pub(crate) fn parse_token(text: &str) -> Result<ClaimToken, Refused> {
     let mut parts = text.split("\\u{");
@@ -104,20 +81,6 @@ pub(crate) fn parse_token(text: &str) -> Result<ClaimToken, Refused> {
         token += &escaped.unwrap_or_else(|| format!("\\u{{{part}"));
     }
     token.parse()
-}
-
-/// Puts bytes into a JSON object: as text under `name` if they are text, else in hexadecimal under
-/// `name_hex`.
-pub(crate) fn put_bytes(object: &mut serde_json::Map<String, Value>, name: &str, bytes: &[u8]) {
-    match std::str::from_utf8(bytes) {
-        Ok(text) => object.insert(String::from(name), Value::from(text)),
-        Err(_) => object.insert(format!("{name}_hex"), Value::from(hex(bytes))),
-    };
-}
-
-/// Formats bytes in hexadecimal.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Formats milliseconds since 1970 as a date in UTC.
@@ -160,16 +123,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn terminal_control_characters_are_escaped() {
-        assert_eq!(show(b"plain \xc3\xa9"), "plain \u{e9}");
-        assert_eq!(show(b"\x1b[31mred\tnext\n"), r"\u{1b}[31mred\tnext\n");
-        assert_eq!(show(b"back\\slash"), r"back\\slash");
-        assert_eq!(show(b"\xff\x00a"), r"\xff\x00a");
-        assert_eq!(show_value(b"two\nlines\\"), "two\nlines\\");
-        assert_eq!(show_value(b"\x1b[2J"), r"\u{1b}[2J");
-    }
-
-    #[test]
     fn every_form_of_output_escapes_the_same_characters() {
         for c in ['\u{1b}', '\r', '\u{7f}', '\u{9b}', '\u{2028}', '\u{202e}', '\u{2066}'] {
             let text = format!("a{c}b");
@@ -188,14 +141,6 @@ mod tests {
         for text in ["1.2.p@t", "1.2.p@{a\u{1b}\u{202e}}t", r"1.2.\u{41}\u{@t"] {
             assert_eq!(parse_token(&escape(text)).expect(text).to_string(), text);
         }
-    }
-
-    #[test]
-    fn json_distinguishes_text_from_bytes() {
-        let mut object = serde_json::Map::new();
-        put_bytes(&mut object, "key", b"k");
-        put_bytes(&mut object, "value", b"\xff\x01");
-        assert_eq!(Value::from(object).to_string(), r#"{"key":"k","value_hex":"ff01"}"#);
     }
 
     #[test]

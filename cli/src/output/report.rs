@@ -5,6 +5,7 @@ use std::fmt;
 use std::io::{self, IsTerminal, Write};
 use std::sync::atomic::Ordering;
 
+use ring_cli_bulk::escape::escape_lines;
 use serde_json::{Map, Value, json};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
@@ -15,7 +16,6 @@ use tracing_subscriber::{EnvFilter, Layer};
 
 use crate::exit::{self, Code, IS_JSON, STDERR, STDOUT, Stop, is_json, json_line};
 use crate::flags::Log;
-use crate::text;
 
 /// Prints events. A reader that stalls or closes stdout does not stop the member.
 #[derive(Debug)]
@@ -80,7 +80,7 @@ impl Report {
     fn print(&mut self, Line { level, kind, text, .. }: &Line) {
         let line = match is_json() {
             true => json_line(*level, text.trim(), Map::from_iter([("event".into(), json!(kind))])),
-            false => text::escape_lines(text),
+            false => escape_lines(text),
         };
         STDOUT.send(format!("{line}\n").as_bytes());
     }

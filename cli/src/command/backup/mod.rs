@@ -15,14 +15,15 @@ use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 use libring::Options;
 use libring::backup::{self, BackupError, Control, Listing, Size, Source, Summary, Target};
+use ring_cli_bulk::escape::json_text;
 use ring_core::ids::len_usize;
 use serde_json::{Value, json};
 
 use crate::connect::connect;
 use crate::exit::{self, Code, Stop};
 use crate::flags::Common;
+use crate::output;
 use crate::process::Signals;
-use crate::{output, text};
 
 /// `ring backup`.
 #[derive(Debug, Args)]
@@ -62,7 +63,7 @@ async fn take(common: &Common, file: &Path) -> Result<(), Stop> {
     if is_stream(file) {
         sync_stdout()?;
     }
-    let report = if common.json { text::json_text(&json!(summary)) } else { text(&summary) };
+    let report = if common.json { json_text(&json!(summary)) } else { text(&summary) };
     if is_stream(file) || !file.is_file() {
         exit::aside(&report);
         return Ok(());

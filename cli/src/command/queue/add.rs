@@ -1,13 +1,13 @@
 //! `ring queue add`.
 
 use std::ffi::OsString;
-use std::iter;
 use std::time::Duration;
 
 use clap::Args;
 use libring::{Bytes, JobOptions, Node, Refused};
+use ring_cli_bulk::append::{self, IdFormat};
+use ring_cli_bulk::lines::is_broken_json;
 use ring_core::shard::topic::job::command::JOBS_MAX;
-use serde_json::json;
 
 use super::{Name, bytes_of};
 use crate::command::topic::{input, typos};
@@ -100,7 +100,7 @@ impl Add {
         let bytes_max = limits::options().limits.batch_bytes;
         while let Some(batch) = batches.recv().await {
             let batch = batch?;
-            if self.whole && batch.iter().any(|payload| input::is_broken_json(payload)) {
+            if self.whole && batch.iter().any(|payload| is_broken_json(payload)) {
                 warn("warning: stdin is not one valid JSON value, and is added as it is");
             }
             if self.then.is_none() {
@@ -127,19 +127,13 @@ impl Add {
     async fn add(&self, node: &Node, payloads: &[Bytes], json: bool) -> Result<(), Stop> {
         let queue = self.name.handle(node);
         let jobs = self.jobs(payloads).map_err(invalid_header)?;
-        let added = queue.add_many(jobs).await.map_err(self.name.failed("add to"))?;
+        let added = append::add(&queue, jobs).await.map_err(self.name.failed("add to"))?;
         if added.is_duplicate && !json {
             exit::aside("(a duplicate: nothing was added, and the ids are the first addition's)");
         }
-        let line = |id: String| match (json, self.dedupe.as_ref().or(self.reference.as_ref())) {
-            (false, _) => id + "\n",
-            (true, None) => format!("{}\n", json!({ "id": id })),
-            (true, Some(_)) => {
-                format!("{}\n", json!({ "id": id, "duplicate": added.is_duplicate }))
-            }
-        };
-        let lines: String = added.ids.iter().map(ToString::to_string).map(line).collect();
-        match output::write(lines.as_bytes()) {
+        let is_deduplicated = self.dedupe.is_some() || self.reference.is_some();
+        let format = IdFormat { is_json: json, is_deduplicated };
+        match output::write(format.of_jobs(&added).as_bytes()) {
             // A closed stdout must not cause the rest of the input to be lost.
             Err(Stop::Unread) => Ok(()),
             result => result,
@@ -148,9 +142,9 @@ impl Add {
 
     /// The jobs of one addition: one for each payload, or their parent.
     fn jobs(&self, payloads: &[Bytes]) -> Result<Vec<(Bytes, JobOptions)>, Refused> {
-        let each = |options| payloads.iter().cloned().zip(iter::repeat(options));
+        let each = |options| append::jobs_of(payloads, &options);
         let options = self.with_order(self.record.options()?.into());
-        let Some(parent) = &self.then else { return Ok(each(self.with_name(options)).collect()) };
+        let Some(parent) = &self.then else { return Ok(each(self.with_name(options))) };
         let family = JobOptions::new().headers(self.record.headers()?).children(each(options));
         Ok(vec![(bytes_of(parent), self.with_name(self.with_order(family)))])
     }

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use libring::{Bytes, Error, JobFilter, JobState, LogId, Node, QueueStatus, WorkerOptions};
+use ring_cli_bulk::escape::json_text;
 use serde_json::{Value, json};
 
 use self::job::OneJob;
@@ -23,7 +24,7 @@ use crate::connect::connect;
 use crate::exit::{Code, Stop, warn};
 use crate::flags::time::parse_ttl;
 use crate::flags::{Common, DEADLINE};
-use crate::{output, text};
+use crate::output;
 
 /// `ring queue`.
 #[derive(Debug, Args)]
@@ -313,7 +314,7 @@ impl Jobs {
             let page = queue.job_page(&filter, from, left.try_into().unwrap_or(u32::MAX)).await;
             let page = page.map_err(name.failed("jobs of"))?;
             let lines = page.jobs.iter().map(|job| match json {
-                true => text::json_text(&show::json_of_job(job)) + "\n",
+                true => json_text(&show::json_of_job(job)) + "\n",
                 false => show::job_line(job) + "\n",
             });
             output::write(lines.collect::<String>().as_bytes())?;

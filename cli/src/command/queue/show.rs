@@ -6,11 +6,11 @@ use libring::{
     Child, ChildCounts, ChildOutcome, FailedAttempt, GroupId, JobInfo, JobState, KeyStatus,
     QueueOptions, QueueStatus, Rate, Recurrence, ScheduleStatus, status_json,
 };
+use ring_cli_bulk::record::put_headers;
 use ring_core::shard::command::show_name;
 use ring_core::shard::topic::job::command::default_proc;
 use serde_json::{Map, Value, json};
 
-use crate::command::topic::record::put_headers;
 use crate::output::{self, show};
 
 /// A table of queues. It has the column PROC only if a queue has a proc of its own choice.

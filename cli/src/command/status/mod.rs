@@ -16,6 +16,7 @@ use std::time::Duration;
 use clap::Args;
 use libring::diagnostics::Sickness;
 use libring::{Assignment, DiskUsage, GroupId, MemberId, Replica, SLOTS, Standing};
+use ring_cli_bulk::escape::escape_lines;
 use serde_json::{Value, json};
 
 use crate::command::members::await_registry;
@@ -27,7 +28,6 @@ use crate::connect::connect_as_admin;
 use crate::exit::Stop;
 use crate::flags::Common;
 use crate::output::{self, events};
-use crate::text;
 
 /// `ring status`.
 #[derive(Debug, Args)]
@@ -59,11 +59,9 @@ pub(crate) async fn run(common: &Common, args: &Status) -> Result<(), Stop> {
         if common.json {
             output::json(&report.json())?;
         } else if args.watch && io::stdout().is_terminal() {
-            output::write(
-                format!("{CLEAR}{}", text::escape_lines(&report.text(args.all))).as_bytes(),
-            )?;
+            output::write(format!("{CLEAR}{}", escape_lines(&report.text(args.all))).as_bytes())?;
         } else {
-            output::write(text::escape_lines(&report.text(args.all)).as_bytes())?;
+            output::write(escape_lines(&report.text(args.all)).as_bytes())?;
         }
         if !args.watch {
             return report.verdict();

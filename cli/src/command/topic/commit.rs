@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use libring::{Bytes, CommitOptions, Node};
-use serde_json::json;
+use ring_cli_bulk::append::{self, IdFormat};
 
 use super::{failed, input};
 use crate::exit::{self, Code, Stop, warn};
@@ -78,25 +78,13 @@ impl Commit {
     }
 
     async fn commit(&self, node: &Node, bodies: Vec<Bytes>, json: bool) -> Result<(), Stop> {
-        let done = node.topic(&self.topic).commit_all_with(bodies, self.options()?).await;
+        let done = append::commit(&node.topic(&self.topic), bodies, self.options()?).await;
         let done = done.map_err(failed("commit to", &self.topic))?;
         if done.is_duplicate && !json {
             exit::aside("(a duplicate: nothing was added, and the ids are the first commit's)");
         }
-        let appended = done.ids.iter().map(|id| ("id", id.to_string()));
-        let scheduled = done.scheduled.iter().map(|id| ("schedule_id", id.to_string()));
-        let line = |(field, id): (&str, String)| match (json, &self.dedupe) {
-            (false, _) => id + "\n",
-            (true, None) => format!("{}\n", json!({ field: id })),
-            (true, Some(_)) => {
-                let mut line = json!({ field: id, "duplicate": done.is_duplicate });
-                if done.is_cancelled {
-                    line["cancelled"] = true.into();
-                }
-                format!("{line}\n")
-            }
-        };
-        match output::write(appended.chain(scheduled).map(line).collect::<String>().as_bytes()) {
+        let format = IdFormat { is_json: json, is_deduplicated: self.dedupe.is_some() };
+        match output::write(format.of_records(&done).as_bytes()) {
             // A closed stdout must not cause the rest of the input to be lost.
             Err(Stop::Unread) => Ok(()),
             result => result,

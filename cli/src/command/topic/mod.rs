@@ -4,7 +4,6 @@ mod commit;
 pub(crate) mod input;
 pub(crate) mod options;
 mod procs;
-pub(crate) mod record;
 pub(crate) mod typos;
 pub(crate) mod work;
 
@@ -16,17 +15,17 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use libring::units::parse_size;
 use libring::{
-    Bytes, Diagnostics, Error, Logs, Node, Offset, Position, Prune, ScheduleId, TopicError,
-    TopicStatus, status_json,
+    Diagnostics, Error, Logs, Node, Offset, Position, Prune, ScheduleId, TopicError, TopicStatus,
+    status_json,
 };
+use ring_cli_bulk::record::{Format, read_page};
 use serde_json::{Value, json};
 
-use self::record::{json_of_record, show_record};
 use crate::connect::connect;
 use crate::exit::{self, Code, Stop};
 use crate::flags::time::{parse_age, parse_duration};
 use crate::flags::{Common, DEADLINE};
-use crate::{output, text};
+use crate::output;
 
 /// `ring topic`.
 #[derive(Debug, Args)]
@@ -144,14 +143,6 @@ struct Range {
     /// Print exactly the bytes of the bodies, with nothing between them
     #[arg(long, conflicts_with = "json")]
     raw: bool,
-}
-
-/// How records are printed.
-#[derive(Clone, Copy, Debug)]
-enum Format {
-    Text,
-    Json,
-    Raw,
 }
 
 #[derive(Clone, Copy, Debug, Args)]
@@ -349,23 +340,15 @@ async fn tail(topic: &libring::Topic, count: u64, follows: bool) -> Result<Logs,
 
 /// Prints records, with one write for each page.
 async fn print(topic: &str, mut logs: Logs, follows: bool, format: Format) -> Result<(), Stop> {
-    let mut page = Vec::new();
     loop {
-        match logs.next_with_headers().await {
-            Ok(Some((log, headers))) => page.extend_from_slice(&match format {
-                Format::Text => Bytes::from(show_record(&log, &headers) + "\n"),
-                Format::Json => (text::json_text(&json_of_record(&log, &headers)) + "\n").into(),
-                Format::Raw => log.body,
-            }),
+        match read_page(&mut logs, format).await {
+            Ok(Some(page)) => output::write(&page)?,
             Ok(None) => return Ok(()),
             Err(error) if follows && crate::exit::is_transient(&error) => {
                 exit::aside("ring: the topic's shard does not answer: still trying");
                 tokio::time::sleep(Diagnostics::RETRY_PAUSE).await;
             }
             Err(error) => return Err(failed("read of", topic)(error)),
-        }
-        if !logs.is_ready() {
-            output::write(&std::mem::take(&mut page))?;
         }
     }
 }

@@ -4,6 +4,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use clap::{Args, Subcommand};
 use libring::{ClaimToken, Error, Node, Offset, ProcOptions, ProcStatus, TopicError, status_json};
+use ring_cli_bulk::escape::escape;
+use ring_cli_bulk::record::{json_of_record, show_record};
 use ring_core::shard::command::show_name;
 use ring_core::shard::topic::options::UNFINISHED_MAX;
 use serde_json::{Value, json};
@@ -11,10 +13,9 @@ use tokio::task::JoinSet;
 
 use super::failed;
 use super::options::ProcFlags;
-use super::record::{json_of_record, show_record};
 use crate::exit::{Code, Stop};
 use crate::flags::time::{parse_duration, parse_wait};
-use crate::{output, text};
+use crate::output;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Verb {
@@ -171,7 +172,7 @@ async fn claim(node: &Node, args: &Claim, json: bool) -> Result<(), Stop> {
     let logs = records().map(|(log, headers)| json_of_record(log, &headers));
     output::emit(
         json,
-        || lines.fold(text::escape(&token), |text, line| text + "\n" + &line),
+        || lines.fold(escape(&token), |text, line| text + "\n" + &line),
         || json!({ "token": token, "logs": logs.collect::<Value>(), "reclaims": claim.reclaims }),
     )
 }
@@ -186,7 +187,7 @@ async fn list(node: &Node, topic: Option<&str>, json: bool) -> Result<(), Stop> 
     let errors = last_errors(node, &all).await;
     let text = || {
         let lines = all.iter().zip(&errors).filter_map(|(proc, error)| {
-            let (name, error) = (output::show(&proc.info.name), text::escape(error.as_ref()?));
+            let (name, error) = (output::show(&proc.info.name), escape(error.as_ref()?));
             Some(format!("\nlast error of {name}: {error}"))
         });
         table(&all).trim_end().to_owned() + &lines.collect::<String>()

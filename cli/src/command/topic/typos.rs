@@ -8,10 +8,10 @@ use std::ffi::OsString;
 use std::io;
 
 use clap::ArgMatches;
+use ring_cli_bulk::lines::{is_broken_json, is_json};
 use rustix::fs::{FileType, SeekFrom, fstat, seek};
 use rustix::io::ioctl_fionread;
 
-use super::input::{is_broken_json, is_json};
 use crate::flags::time::is_time_or_unit;
 
 /// Returns a warning about the first suspicious body on a command line.

@@ -1,11 +1,11 @@
 //! Keys, values and record bodies in JSON. They may be binary, and too long to show.
 
 use libring::Bytes;
+use ring_cli_bulk::escape::is_hidden_in_lines;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::output;
-use crate::text::is_hidden_in_lines;
 
 /// Bytes that the page sends in hexadecimal.
 #[derive(Debug, Deserialize)]

@@ -12,12 +12,12 @@ use std::sync::Once;
 use std::time::Duration;
 
 use libring::{Bytes, ClaimToken, JobReporter, LogId, Node};
+use ring_cli_bulk::lines::is_broken_json;
 use ring_core::ids::len_u64;
 use ring_core::shard::topic::job::attempt::{PROGRESS_BYTES_MAX, RESULT_BYTES_MAX};
 use tokio::time::sleep;
 
 use super::environment::{CLAIM, Variables};
-use crate::command::topic::input::is_broken_json;
 use crate::exit::{Code, Stop, warn};
 
 /// The private directory of one attempt, which is removed on drop.
