@@ -1,9 +1,9 @@
 //! Joining over real sockets: bad seed lists, members that change address, and duplicate members.
 
 use std::fs;
-use std::io::{Read, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpListener;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant, SystemTime};
@@ -472,23 +472,37 @@ async fn directory_leader(nodes: &[Node]) -> usize {
     .await
 }
 
+/// Copies a directory. It is read until two readings agree, because a running member replaces
+/// files, and overwrites the zeros at the end of its WAL.
 fn copy(from: &Path, to: &Path) {
-    fs::create_dir(to).unwrap();
-    for entry in fs::read_dir(from).unwrap() {
-        let entry = entry.unwrap();
-        let there = to.join(entry.file_name());
-        if entry.file_type().unwrap().is_dir() {
-            copy(&entry.path(), &there);
-        } else {
-            // Read until two reads agree, because a running member overwrites the zeros at the end
-            // of its WAL.
-            let mut bytes = fs::read(entry.path()).unwrap();
-            while let Some(later) = fs::read(entry.path()).ok().filter(|later| *later != bytes) {
-                bytes = later;
-            }
-            fs::write(there, bytes).unwrap();
+    let mut earlier = None;
+    let tree = loop {
+        match read_tree(from) {
+            Ok(tree) if earlier.as_ref() == Some(&tree) => break tree,
+            Ok(tree) => earlier = Some(tree),
+            Err(error) => assert!(error.kind() == ErrorKind::NotFound && from.exists(), "{error}"),
+        }
+    };
+    for (path, contents) in tree {
+        let there = to.join(path.strip_prefix(from).unwrap());
+        match contents {
+            Some(bytes) => fs::write(there, bytes).unwrap(),
+            None => fs::create_dir_all(there).unwrap(),
         }
     }
+}
+
+/// A directory and everything in it, with the contents of each file. A parent precedes its entries.
+fn read_tree(dir: &Path) -> io::Result<Vec<(PathBuf, Option<Vec<u8>>)>> {
+    let mut tree = vec![(dir.to_owned(), None)];
+    for entry in fs::read_dir(dir)? {
+        let path = entry?.path();
+        match path.is_dir() {
+            true => tree.extend(read_tree(&path)?),
+            false => tree.push((path.clone(), Some(fs::read(path)?))),
+        }
+    }
+    Ok(tree)
 }
 
 /// A copy of a member's data directory is started while the original member is still running. The

@@ -4,6 +4,7 @@
 //! | module | what it is |
 //! |---|---|
 //! | [`program`] | a process, its output, its end |
+//! | `inherited` | the signals and variables that it must not inherit from the test run |
 //! | [`members`] | a cluster of `ring serve` processes |
 //! | [`network`] | network namespaces for members, with links that can be cut |
 //! | [`ports`] | ports that no other test uses |
@@ -32,6 +33,7 @@ pub mod churn;
 pub mod disks;
 pub mod followers;
 pub mod handled;
+mod inherited;
 pub mod journal;
 pub mod library;
 pub mod load;

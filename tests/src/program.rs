@@ -12,21 +12,15 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::library::libraries;
-use crate::{WAIT_TIMEOUT, lock};
+use crate::{WAIT_TIMEOUT, inherited, lock};
 
 /// The command `ring`, built from this source, with log output off. It does not discover a running
 /// `ring dev` unless the test sets a home directory.
 #[must_use]
 pub fn ring() -> Command {
     let mut command = Command::new(libraries().join("ring"));
-    command
-        .env_remove("RING_CONNECT")
-        .env_remove("RING_KEYS")
-        .env_remove("RING_SECRET")
-        .env_remove("RING_ACCEPT_SECRET")
-        .env_remove("RING_SEED")
-        .env("RING_LOG", "off")
-        .env("XDG_STATE_HOME", "/nonexistent/ring-tests");
+    inherited::isolate(&mut command);
+    command.env("RING_LOG", "off").env("XDG_STATE_HOME", "/nonexistent/ring-tests");
     command
 }
 
@@ -111,6 +105,7 @@ impl Program {
     #[must_use]
     pub fn spawn_with_input(mut command: Command, stdin: Stdio) -> Self {
         let what = describe(&command);
+        inherited::isolate(&mut command);
         command.stdin(stdin).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap_or_else(|e| panic!("{what}: {e}"));
         let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw);

@@ -33,10 +33,7 @@ fn the_node_program_is_a_cluster() {
 fn the_python_program_is_a_cluster() {
     let test = "the_python_program_is_a_cluster";
     let Some(python) = packages::python(test) else { return };
-    // Tests in a shell's background inherit an ignored SIGINT, which Python would keep ignoring.
-    let run = "import runpy, signal; signal.signal(signal.SIGINT, signal.default_int_handler); \
-               runpy.run_path('counter.py', run_name='__main__')";
-    follow(test, &format!("'{}' -c \"{run}\"", python.display()), |home| {
+    follow(test, &format!("'{}' counter.py", python.display()), |home| {
         fs::write(home.join("counter.py"), code(PAGE, "python")).expect("the file can be written");
     });
 }

@@ -9,7 +9,7 @@ use ring_core::wire::message::{Hello, Identity, VERSION_MAX, VERSION_MIN, Welcom
 use ring_core::wire::request::{Part, StreamOf};
 use ring_core::wire::tunnel::Tunneled;
 use tokio::io::DuplexStream;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use super::*;
 use crate::options::Options;
@@ -27,10 +27,16 @@ impl World {
     async fn new(options: Options) -> Self {
         let shared = Arc::new(Shared::new(options));
         let (net, gone) = Net::new(Arc::clone(&shared), Handle::current(), 3);
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let socket = small_socket();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let listener = socket.listen(1024).unwrap();
         let address = listener.local_addr().unwrap();
         let listening = tokio::spawn(Arc::clone(&net).listen(Entrance::Tcp(vec![listener])));
         Self { shared, net, gone, address, listening }
+    }
+
+    async fn connect(&self) -> TcpStream {
+        small_socket().connect(self.address).await.unwrap()
     }
 
     /// Like `all_items`, but without the reports of progress.
@@ -74,6 +80,15 @@ impl World {
         let ends = |item: &Item| matches!(item, Item::Disconnected { conn: gone } if *gone == conn);
         while !self.items().await.iter().any(ends) {}
     }
+}
+
+/// A socket with fixed buffers, which the connections of a listener inherit. A kernel may otherwise
+/// grow them to tens of MiB, and hold what a test expects not to fit.
+fn small_socket() -> TcpSocket {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_recv_buffer_size(128 << 10).unwrap();
+    socket.set_send_buffer_size(128 << 10).unwrap();
+    socket
 }
 
 fn identity(member: MemberId) -> Identity {
@@ -184,7 +199,7 @@ async fn a_dial_that_fails_is_answered() {
 async fn garbage_is_counted_and_its_connection_closed() {
     let world = World::new(Options::default()).await;
     let mut events = world.shared.events.subscribe().unwrap();
-    let mut peer = TcpStream::connect(world.address).await.unwrap();
+    let mut peer = world.connect().await;
     let link = world.accepted().await;
     peer.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
     world.until_disconnected(link.conn()).await;
@@ -200,7 +215,7 @@ async fn garbage_is_counted_and_its_connection_closed() {
 #[tokio::test]
 async fn messages_before_garbage_arrive() {
     let world = World::new(Options::default()).await;
-    let mut peer = TcpStream::connect(world.address).await.unwrap();
+    let mut peer = world.connect().await;
     let link = world.accepted().await;
     let mut bytes = frames(&[hello(MemberId(2))]);
     bytes.extend([0xff; 64]);
@@ -217,7 +232,7 @@ async fn messages_before_garbage_arrive() {
 #[tokio::test]
 async fn a_stranger_may_not_send_long_frames() {
     let world = World::new(Options::default()).await;
-    let mut peer = TcpStream::connect(world.address).await.unwrap();
+    let mut peer = world.connect().await;
     let link = world.accepted().await;
     peer.write_all(&frames(&[bulk(32 << 10)])).await.unwrap();
     world.until_disconnected(link.conn()).await;
@@ -231,15 +246,15 @@ async fn strangers_are_limited_and_release_their_permits() {
     let world = World::new(options).await;
     let mut held = Vec::new();
     for _ in 0..2 {
-        let peer = TcpStream::connect(world.address).await.unwrap();
+        let peer = world.connect().await;
         held.push((peer, world.accepted().await));
     }
-    let mut third = TcpStream::connect(world.address).await.unwrap();
+    let mut third = world.connect().await;
     assert_eq!(third.read(&mut [0; 16]).await.unwrap_or(0), 0, "turned away");
     assert_eq!(world.shared.counters.turned_away.load(Ordering::Relaxed), 1);
 
     held[0].1.send(welcome()).unwrap();
-    let _fourth = TcpStream::connect(world.address).await.unwrap();
+    let _fourth = world.connect().await;
     world.accepted().await;
 }
 
@@ -248,7 +263,7 @@ async fn strangers_are_limited_and_release_their_permits() {
 #[tokio::test]
 async fn a_peer_that_never_reads_is_cut_off() {
     let world = World::new(Options::default()).await;
-    let mut peer = TcpStream::connect(world.address).await.unwrap();
+    let mut peer = world.connect().await;
     let link = world.accepted().await;
     peer.write_all(&frames(&[hello(MemberId::client(1))])).await.unwrap();
     world.item().await;
@@ -271,10 +286,10 @@ async fn a_peer_that_never_reads_is_cut_off() {
 #[tokio::test]
 async fn readers_wait_while_the_inbox_is_full() {
     let world = World::new(Options::default()).await;
-    let mut peer = TcpStream::connect(world.address).await.unwrap();
+    let mut peer = world.connect().await;
     let link = world.accepted().await;
     link.send(welcome()).unwrap();
-    let writer = tokio::spawn(async move {
+    let mut writer = tokio::spawn(async move {
         let mut encoder = Encoder::new();
         for _ in 0..100 {
             let mut frames = Vec::new();
@@ -284,16 +299,14 @@ async fn readers_wait_while_the_inbox_is_full() {
         }
         peer
     });
-    assert!(
-        timeout(Duration::from_millis(500), async {
-            while !writer.is_finished() {
-                tokio::task::yield_now().await;
-            }
-        })
-        .await
-        .is_err(),
-        "100 MiB do not fit"
-    );
+    let filled = timeout(Duration::from_secs(60), async {
+        while !world.shared.inbox.is_full() {
+            tokio::task::yield_now().await;
+        }
+    });
+    filled.await.expect("the inbox fills");
+    let written = timeout(Duration::from_millis(500), &mut writer).await;
+    assert!(written.is_err(), "100 MiB do not fit");
     let mut got = 0;
     while got < 100 {
         for item in world.items().await {
@@ -319,7 +332,7 @@ async fn when_the_node_ends_its_connections_do() {
 #[tokio::test]
 async fn a_closed_connection_that_is_not_read_is_dropped_after_a_while() {
     let world = World::new(Options::default()).await;
-    let peer = TcpStream::connect(world.address).await.unwrap();
+    let peer = world.connect().await;
     let link = world.accepted().await;
     link.send(welcome()).unwrap();
     link.note(&hello(MemberId(2)), None);
