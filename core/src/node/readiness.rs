@@ -121,7 +121,7 @@ impl Node {
         let is_admitted = self.config.client
             || (self.is_up && self.table.as_ref().is_none_or(|t| t.member(self.me).is_some()))
             || self.departure != Departure::Stays;
-        let counts = self.count_connected().filter(|_| is_admitted && self.awake_at.is_none());
+        let counts = self.count_connected().filter(|_| is_admitted && !self.wal.is_starting());
         match counts.ok_or(Unready::Starting)? {
             (connected, registered) if connected * 2 > registered => Ok(()),
             (connected, registered) => Err(Unready::NoMajority { connected, registered }),

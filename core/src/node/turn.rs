@@ -14,6 +14,7 @@ use crate::io::{Outbox, Output};
 use crate::registry::Table;
 use crate::registry::genesis::Genesis;
 use crate::router::Reach;
+use crate::shard::task::StoreTask;
 use crate::time::{Instant, Now};
 use crate::wire::message::Message;
 
@@ -62,7 +63,7 @@ impl Node {
         let now = now.instant;
         self.touched.clear();
         self.renewals.clear();
-        if !self.halted && self.awake_at.is_none() {
+        if !self.halted && !self.wal.is_starting() {
             self.on_timers(now);
             self.drive_replication_calls(now);
             self.expire_early(now);
@@ -222,31 +223,23 @@ impl Node {
         panic!("local message delivery does not terminate");
     }
 
-    /// Passes this turn's WAL records to the WAL. If that fills the segment, the next segment is
-    /// opened immediately, because the new segment's checkpoint must describe exactly the records
-    /// written so far.
+    /// Hands this turn's WAL batch to the world. If that fills the segment, the checkpoint of the
+    /// next segment follows as a second batch.
     fn seal(&mut self) {
-        for record in self.records.drain(..) {
-            self.log.push(record);
-        }
         self.disks.on_sealed();
         let mut batches: Vec<Output> = Vec::new();
         for _ in 0..2 {
-            if let Some(batch) = self.log.seal() {
-                self.unstored_batches.push_back((batch.seq, batch.len));
-                self.unstored_bytes += batch.len;
+            if let Some(batch) = self.wal.seal() {
                 self.disks.spend(batch.len);
                 batches.push(Output::Append(batch));
             }
-            if !self.log.wants_segment() {
+            if !self.wal.wants_segment() {
                 break;
             }
             let checkpoint = self.checkpoint();
-            self.log.open_segment(checkpoint);
+            self.wal.open_segment(checkpoint);
         }
-        if mem::take(&mut self.persist.settling) {
-            self.persist.log_bytes = self.log.bytes();
-        }
+        self.wal.end_turn();
         // WAL writes go first, so that the disk works while the other outputs are executed.
         self.outputs.0.splice(0..0, batches);
     }
@@ -262,18 +255,9 @@ impl Node {
 
     /// Resumes the work that waited for WAL batches up to `upto`, which are now durable.
     pub(super) fn on_stored(&mut self, now: Instant, upto: LogSeq) {
-        assert!(upto < self.log.next_seq(), "a stored batch must have been appended");
-        self.log.on_stored(upto);
+        let has_started = self.wal.on_stored(upto);
         self.health.on_stored(now, upto);
-        while let Some(&(seq, bytes)) = self.unstored_batches.front() {
-            if seq > upto {
-                break;
-            }
-            self.unstored_batches.pop_front();
-            self.unstored_bytes -= bytes;
-        }
-        if self.awake_at.is_some_and(|at| at <= upto) {
-            self.awake_at = None;
+        if has_started {
             self.wake(now);
         }
         if self.genesis_at.is_some_and(|at| at <= upto) {
@@ -283,28 +267,23 @@ impl Node {
             self.send_bootstrap_report();
         }
         self.on_discovery_stored(now, upto);
-        while let Some(first) = self.held.first_entry() {
-            if *first.key() > upto {
-                break;
-            }
-            for (to, message) in first.remove() {
-                self.send(to, message);
+        while let Some(acknowledgements) = self.wal.pop_acknowledgements() {
+            for (to, message) in acknowledgements {
+                self.send(to, Message::Raft(message));
             }
         }
-        while let Some(first) = self.unstored.first_entry() {
-            if *first.key() > upto {
-                break;
-            }
-            for id in first.remove().iter() {
+        while let Some(writers) = self.wal.pop_writers() {
+            for id in writers.iter() {
                 self.with_group(now, id, |group, fx| group.raft.on_stored(now, upto, fx));
             }
         }
-        self.drop_states(upto);
+        while let Some(group) = self.wal.pop_dropped() {
+            self.outputs.0.push(Output::Store(StoreTask::Drop { group }));
+        }
         self.open_ready_links(now);
-        if let Some(below) = self.log.discardable() {
+        if let Some(below) = self.wal.pop_discardable() {
             self.outputs.0.push(Output::Discard { below });
         }
-        self.end_wal_compaction();
     }
 
     /// Activates the member once its start counter, which numbers its process runs, is durable. It

@@ -7,7 +7,7 @@ use super::Node;
 use super::replica::Group;
 use crate::disk::{DiskLevel, DiskSpace};
 use crate::event::Peer;
-use crate::ids::{Boot, ConnId, GroupId, LogIndex, LogSeq, MemberId, len_usize};
+use crate::ids::{Boot, ConnId, GroupId, LogIndex, LogSeq, MemberId};
 use crate::membership::Membership;
 use crate::outstanding::Outstanding;
 use crate::raft::Raft;
@@ -177,7 +177,7 @@ impl<'a> View<'a> {
     /// Whether a [`Node::compact_wal`] is under way.
     #[must_use]
     pub fn compacts_wal(&self) -> bool {
-        self.0.persist.compaction.is_running()
+        self.0.wal.is_compacting()
     }
 
     /// This member's disk and its level, once [`Node::set_disk_space`] has reported it.
@@ -317,7 +317,7 @@ impl<'a> View<'a> {
     /// The last durable WAL batch.
     #[must_use]
     pub fn stored(&self) -> LogSeq {
-        self.0.log.stored()
+        self.0.wal.stored()
     }
 
     /// The number of peer messages that violated the protocol and were dropped.
@@ -353,16 +353,13 @@ impl<'a> View<'a> {
         let all = &mut outstanding;
         all.add("internal calls", node.own.asked.len());
         all.add("scans of replicas", node.cursors.len());
-        all.add("held acknowledgements", node.held.len());
-        all.add("unstored batches", node.unstored.len() + node.unstored_batches.len());
-        all.add("unstored bytes", len_usize(node.unstored_bytes));
         all.add("bytes of proposals", node.proposals_bytes);
-        all.add("replicas to drop", node.dropping.len() + node.drops.len());
+        all.add("replicas to drop", node.dropping.len());
         all.add("removals", node.removals.len());
         all.add("finalizations", node.finalizations.len());
         all.add("comparisons", node.comparisons.pending());
-        all.add("store syncs", node.persist.under_way.into());
         node.groups.values().for_each(|group| group.count_outstanding(all));
+        node.wal.count_outstanding(all);
         node.router.count_outstanding(all);
         node.reads.count_outstanding(all);
         node.responses.count_outstanding(all);

@@ -118,7 +118,7 @@ impl Node {
         let own = self.groups.get(&id).map_or(0, |group| group.counted_waiting);
         // Count the bytes that the local disk has not stored yet. A quorum of other members can
         // commit without this disk, so nothing else would apply backpressure.
-        let unstored = usize::try_from(self.unstored_bytes).unwrap_or(usize::MAX);
+        let unstored = usize::try_from(self.wal.unstored_bytes()).unwrap_or(usize::MAX);
         let held = (self.proposals_bytes - own).saturating_add(unstored.saturating_sub(own));
         self.config.limits.proposal_bytes.min(self.disks.proposal_bytes_max()).saturating_sub(held)
     }

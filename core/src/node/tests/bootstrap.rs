@@ -125,7 +125,7 @@ fn a_proposer_on_a_copy_voids_nothing() {
         // Let each member complete its first WAL write, because a member does not dial before that
         // write. Then stall all disks.
         cluster.until(|cluster| {
-            cluster.members.iter().all(|member| member.node.log.stored() > LogSeq(0))
+            cluster.members.iter().all(|member| member.node.wal.stored() > LogSeq(0))
         });
         for member in &mut cluster.members {
             member.disk_stalls = true;

@@ -38,7 +38,7 @@ impl Cluster {
         self.members[member].node.set_disk_space(DiskSpace::new(free, TOTAL));
         self.members[member].node.compact_wal(0);
         self.settle();
-        self.members[member].node.log.bytes()
+        self.members[member].node.wal.bytes()
     }
 
     fn set_free(&mut self, free: [u64; 3]) {
@@ -104,7 +104,7 @@ fn a_compaction_copies_an_uncommitted_entry_only_if_it_has_room() {
         member.node.set_disk_space(DiskSpace::new(free, TOTAL));
         member.node.compact_wal(0);
         cluster.settle();
-        assert_eq!(cluster.members[leader].node.unstored_bytes > MIB, is_copied, "{free}");
+        assert_eq!(cluster.members[leader].node.wal.unstored_bytes() > MIB, is_copied, "{free}");
     }
 }
 
@@ -124,7 +124,7 @@ fn a_compaction_without_room_is_repeated_once_the_entry_is_applied() {
     assert!(cluster.compact_with_free(leader, 2 * MIB) > MIB);
     cluster.net.loses = None;
     cluster.run(Duration::from_secs(5));
-    let bytes = cluster.members[leader].node.log.bytes();
+    let bytes = cluster.members[leader].node.wal.bytes();
     assert!(bytes < MIB, "{bytes}");
 }
 
@@ -250,7 +250,7 @@ fn the_appends_of_one_turn_share_the_headroom() {
 fn a_prepared_transaction_is_owed_until_it_is_resolved() {
     let beyond_the_wal = |cluster: &Cluster| {
         let node = &cluster.members[0].node;
-        node.owed_bytes() - node.log.bytes()
+        node.owed_bytes() - node.wal.bytes()
     };
     let (mut cluster, _) = Cluster::in_doubt();
     assert!(beyond_the_wal(&cluster) > 0);

@@ -143,7 +143,7 @@ fn a_members_version_counts_before_its_link_is_up() {
     node.handle(now, Input::Connected { conn, dial: None });
 
     for (peer, known) in [(MemberId(u64::MAX), 1), (MemberId(2), 5)] {
-        node.links.hold(conn, (peer, Boot(1), 5), node.log.next_seq(), None);
+        node.links.hold(conn, (peer, Boot(1), 5), node.wal.next_seq(), None);
         node.handle(now, Input::Message { conn, message: Message::Version(5) });
         assert_eq!(node.versions.cluster, known, "a client: {}", peer.is_client());
     }

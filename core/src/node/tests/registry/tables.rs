@@ -144,7 +144,7 @@ fn a_new_member_tracks_the_start_of_the_peer_that_admitted_it() {
     let (id, boot, config) = (founder.me, founder.boot, founder.config.clone());
     let copy = Recovered { boot: Boot(0), ..cluster.log_of(0) };
     let newcomer = cluster.join("m1");
-    while cluster.members[newcomer].node.log.stored() == LogSeq(0) {
+    while cluster.members[newcomer].node.wal.stored() == LogSeq(0) {
         cluster.turn();
     }
     cluster.members[newcomer].disk_stalls = true;
