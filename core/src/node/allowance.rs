@@ -22,6 +22,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::Node;
+use super::replicas::ApplyPace;
 use crate::disk::{DiskLevel, DiskSpace};
 use crate::ids::{GroupId, LogIndex, len_u64};
 use crate::raft::message::EntryBody;
@@ -46,14 +47,6 @@ struct Granted {
     index: LogIndex,
     /// When the next shard stops waiting for the entry.
     expires: Instant,
-}
-
-/// How a replica hands committed entries to the store (rules 4 and 6).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ApplyPace {
-    Batches,
-    OneEntry,
-    Paused,
 }
 
 impl Allowances {
@@ -82,7 +75,7 @@ impl Node {
             && self.allowances.debt_ends <= now
             && let Some(id) = self.allowances.waiting.pop_front()
         {
-            let is_leader = self.groups.get(&id).is_some_and(|group| group.raft.is_leader());
+            let is_leader = self.replicas.get(&id).is_some_and(|group| group.raft.is_leader());
             let spare = self.tight_disks(id).map(spare_bytes).min();
             let bytes = spare.map_or(u64::MAX, |spare| spare / 4);
             if is_leader && bytes >= len_u64(Allowance::ROW_BYTES) {
@@ -93,14 +86,14 @@ impl Node {
 
     /// Whether rule 5 applies to a command.
     pub(super) fn is_paced(&self, id: GroupId, command: &[u8]) -> bool {
-        self.groups[&id].allowance.is_some() && Growth::of(command) == Growth::Cancellation
+        self.replicas[&id].allowance.is_some() && Growth::of(command) == Growth::Cancellation
     }
 
     /// Rule 5.
     pub(super) fn has_room_for_cancellation(&mut self, id: GroupId) -> bool {
         let spare = self.tight_disks(id).map(spare_bytes).min().unwrap_or(u64::MAX);
         let in_flight = &mut self.allowances.cancellations;
-        in_flight.retain(|(id, _)| self.groups.get(id).is_some_and(|it| it.raft.is_leader()));
+        in_flight.retain(|(id, _)| self.replicas.get(id).is_some_and(|it| it.raft.is_leader()));
         len_u64(in_flight.len()) * FAMILY_BYTES <= spare / 4
     }
 
@@ -126,7 +119,7 @@ impl Node {
         let granted = in_flight.take_if(|granted| granted.group == id && granted.index <= index);
         // The shard asks again after its deferral.
         let was_in_vain = granted.is_some() && news.background_bytes == 0;
-        let is_leader = self.groups[&id].raft.is_leader();
+        let is_leader = self.replicas[&id].raft.is_leader();
         if news.needs_room && is_leader && !was_in_vain && !waiting.contains(&id) {
             waiting.push_back(id);
         }
@@ -134,7 +127,7 @@ impl Node {
 
     /// Rules 4 and 6.
     pub(super) fn apply_pace(&self, now: Instant, id: GroupId) -> ApplyPace {
-        let group = &self.groups[&id];
+        let group = &self.replicas[&id];
         let is_follower = !group.raft.is_leader();
         if !group.has_background_work
             || self.own_tight_disk().is_none()
@@ -154,11 +147,11 @@ impl Node {
     /// Rule 6, for the next entry of a group. `has_background_work` is true until a replica has
     /// applied an entry, also in the registry, which has no such work.
     pub(super) fn may_overfill_disk(&self, id: GroupId) -> bool {
-        let has_work = id != GroupId::DIRECTORY && self.groups[&id].has_background_work;
+        let has_work = id != GroupId::DIRECTORY && self.replicas[&id].has_background_work;
         if !(has_work && self.lacks_room_for_work()) {
             return false;
         }
-        let raft = &self.groups[&id].raft;
+        let raft = &self.replicas[&id].raft;
         let next = raft.log().entry(raft.handed().next()).map(|entry| &entry.body);
         let Some(EntryBody::Data(data)) = next else { return false };
         let Some((_, _, allowance)) = Payload::<&[u8]>::decode_with_allowance(data) else {

@@ -39,12 +39,15 @@ impl Node {
             }
             (None, _) => return None,
         };
-        let is_here = |id: &&MemberId| **id == self.me || self.links.conn_of(**id).is_some();
+        let is_here = |id: &&MemberId| **id == self.me || self.peers.is_linked(**id);
         Some((registered.iter().filter(is_here).count(), registered.len()))
     }
 
     fn count_first_dials(&self, now: Instant) -> usize {
         let table = self.table.iter().filter(|_| now < self.first_dials_until);
-        table.flat_map(|table| table.storing()).filter(|it| self.links.is_first_dial(it.id)).count()
+        table
+            .flat_map(|table| table.storing())
+            .filter(|it| self.peers.links().is_first_dial(it.id))
+            .count()
     }
 }

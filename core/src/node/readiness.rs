@@ -93,11 +93,11 @@ impl Node {
     /// The first reason why the node is not ready.
     pub fn check_readiness(&mut self, now: Now) -> Result<(), Unready> {
         if let Err(reason) = self.check_standing() {
-            self.groups.values_mut().for_each(|group| group.catch_up = CatchUp::default());
+            self.replicas.values_mut().for_each(|group| group.catch_up = CatchUp::default());
             return Err(reason);
         }
         let mut result = self.check_stall(now.instant, READY_TIME);
-        for id in self.group_ids() {
+        for id in self.replicas.ids() {
             result = result.and(self.check_replica(now.instant, id));
         }
         if !self.has_been_ready {
@@ -130,7 +130,7 @@ impl Node {
 
     fn check_replica(&mut self, now: Instant, id: GroupId) -> Result<(), Unready> {
         let timeout = self.config.timers.election_max * 2;
-        let group = self.groups.get_mut(&id).expect("the caller lists this member's groups");
+        let group = self.replicas.get_mut(&id).expect("the caller lists this member's groups");
         if group.raft.is_cast_off() {
             return Err(Unready::Quarantined { group: id });
         }
@@ -169,7 +169,7 @@ impl Node {
             }
             let mut voters = assignment.voters.iter();
             let Some(replica) = voters.find(|voter| voter.member == self.me) else { continue };
-            let raft = self.groups.get(&assignment.group).map(|group| &group.raft);
+            let raft = self.replicas.get(&assignment.group).map(|group| &group.raft);
             // A joint configuration still needs a majority of the outgoing voters.
             let has_joined = raft.filter(|raft| raft.id() == replica.id).is_some_and(|raft| {
                 let membership = raft.membership();

@@ -31,11 +31,11 @@ impl Reach for Responsible<'_> {
         if member == self.reach.me {
             return Some(Via::Local);
         }
-        self.reach.links.conn_of(member).map(Via::Conn)
+        self.reach.peers.links().conn_of(member).map(Via::Conn)
     }
 
     fn was_reached(&self, member: MemberId) -> bool {
-        self.reach.links.was_up(member)
+        self.reach.peers.links().was_up(member)
     }
 
     fn owners(&self, key: &[u8], count: usize) -> Vec<MemberId> {
@@ -52,12 +52,12 @@ impl Reach for Responsible<'_> {
     }
 
     fn leader_here(&self, partition: &[u8]) -> Option<MemberId> {
-        let group: Option<&Group> = self.reach.groups.get(&shard_of(partition, self.shards));
+        let group: Option<&Group> = self.reach.replicas.get(&shard_of(partition, self.shards));
         group.and_then(|group| group.raft.leader()).map(|leader| leader.member)
     }
 
     fn boot(&self, conn: ConnId) -> Boot {
-        self.reach.links.boot_of(conn)
+        self.reach.peers.links().boot_of(conn)
     }
 }
 
@@ -163,10 +163,10 @@ impl Node {
 
     /// Notifies all peers that their requests in flight will not be handled.
     pub(super) fn send_requests_end(&mut self) {
-        let peers: Vec<MemberId> = self.links.connected().collect();
+        let peers: Vec<MemberId> = self.peers.links().connected().collect();
         for peer in peers {
-            let upto = self.links.conn_of(peer).and_then(|conn| self.requests.end_of(conn));
-            if let Some(upto) = upto.filter(|_| self.decodes(peer, format::REQUESTS_END)) {
+            let upto = self.peers.links().conn_of(peer).and_then(|conn| self.requests.end_of(conn));
+            if let Some(upto) = upto.filter(|_| self.peers.decodes(peer, format::REQUESTS_END)) {
                 self.send(peer, Message::RequestsEnd { upto });
             }
         }
@@ -189,7 +189,7 @@ impl Node {
             self.outputs.0.extend(sends.map(|(conn, message)| Output::Send { conn, message }));
             self.outputs.0.extend(self.requests.effects().map(Output::Request));
             let Some((conn, how)) = self.requests.stuck() else { break };
-            self.peer_fault(self.links.member_of(conn), how);
+            self.peer_fault(self.peers.links().member_of(conn), how);
             self.on_disconnected(now, conn);
             self.outputs.0.push(Output::Disconnect { conn });
         }
@@ -207,10 +207,10 @@ impl Node {
             reach: Reachable {
                 me: self.me,
                 client: self.config.client,
-                links: &self.links,
+                peers: &self.peers,
                 genesis: self.genesis.as_ref(),
                 table: self.table.as_ref(),
-                groups: &self.groups,
+                replicas: &self.replicas,
             },
             ring: &self.ring,
             router: &self.router,

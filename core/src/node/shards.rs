@@ -55,8 +55,8 @@ impl Node {
 
     /// The number to offer in the `Hello` of a dial (rule 2).
     pub(super) fn shards_to_offer(&mut self, dial: Option<Dial>) -> u32 {
-        let is_second =
-            self.may_adopt_shards() && dial.is_some_and(|d| self.links.has_disagreed(d));
+        let is_second = self.may_adopt_shards()
+            && dial.is_some_and(|d| self.peers.links_mut().has_disagreed(d));
         if is_second { SHARDS_0_1 } else { self.shards() }
     }
 
@@ -81,7 +81,7 @@ impl Node {
         if let Some(discovery) = &mut self.discovery {
             discovery.set_shards(SHARDS_0_1);
         }
-        for conn in self.links.conns_except(conn) {
+        for conn in self.peers.links().conns_except(conn) {
             self.on_disconnected(now, conn);
             self.outputs.0.push(Output::Disconnect { conn });
         }

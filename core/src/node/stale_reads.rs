@@ -94,13 +94,13 @@ impl Node {
     ) {
         let id = pending.group;
         let (heartbeat, timeout) = (self.config.timers.heartbeat, self.config.timers.election_max);
-        let group = self.groups.get(&id).expect("checked by the caller");
+        let group = self.replicas.get(&id).expect("checked by the caller");
         let is_new = group.freshness.is_known_since(now - heartbeat);
         let may_do = group.freshness.is_known_since(now - timeout);
         let is_led = group.raft.leader().is_some();
         pending.stage = ReadStage::Confirming(query);
         self.reads.insert(read, pending);
-        self.groups.get_mut(&id).expect("checked above").confirming.insert(read);
+        self.replicas.get_mut(&id).expect("checked above").confirming.insert(read);
         if !is_new && is_led {
             self.confirm(now, id);
         }
@@ -114,12 +114,12 @@ impl Node {
     pub(super) fn drive_local_reads(&mut self, now: Instant) {
         if now >= self.next_confirm {
             self.next_confirm = now + CONFIRM_EVERY;
-            for id in self.group_ids() {
+            for id in self.replicas.ids() {
                 self.confirm(now, id);
             }
         }
         let timeout = self.config.timers.heartbeat * 2;
-        let waiting = self.groups.values().flat_map(|group| &group.confirming).copied();
+        let waiting = self.replicas.values().flat_map(|group| &group.confirming).copied();
         let is_late =
             |read: &ReadId| self.reads.get(*read).is_some_and(|r| now.since(r.since) >= timeout);
         let late: Vec<ReadId> = waiting.filter(is_late).collect();
@@ -132,7 +132,7 @@ impl Node {
     pub(super) fn confirm(&mut self, now: Instant, id: GroupId) {
         let timeout = self.config.timers.election_max;
         let read = self.next_read;
-        let Some(group) = self.groups.get(&id) else { return };
+        let Some(group) = self.replicas.get(&id) else { return };
         if group.freshness.asked.is_some_and(|asked| now.since(asked.at) < timeout) {
             return;
         }
@@ -151,10 +151,10 @@ impl Node {
         read: ReadId,
         index: Option<LogIndex>,
     ) -> bool {
-        let Some(group) = self.groups.get_mut(&id) else { return false };
+        let Some(group) = self.replicas.get_mut(&id) else { return false };
         let is_taken = group.freshness.on_answer(read, index);
         if is_taken {
-            self.dirty.insert(id);
+            self.replicas.mark_dirty(id);
         }
         is_taken
     }
@@ -163,7 +163,7 @@ impl Node {
     /// that waited for the new bound.
     pub(super) fn note_freshness(&mut self, now: Instant, id: GroupId) {
         let timeout = self.config.timers.election_max;
-        let group = self.groups.get_mut(&id).expect("the group was driven above");
+        let group = self.replicas.get_mut(&id).expect("the group was driven above");
         group.freshness.on_handed(group.raft.handed());
         if group.confirming.is_empty() {
             return;
@@ -186,7 +186,7 @@ impl Node {
         };
         let group = pending.group;
         pending.since = now;
-        if let Some(group) = self.groups.get_mut(&group) {
+        if let Some(group) = self.replicas.get_mut(&group) {
             group.confirming.remove(&read);
             pending.known = group.freshness.known();
         }

@@ -2,13 +2,10 @@
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
-use core::mem;
-use core::time::Duration;
 
 use super::Node;
-use super::link::Links;
-use super::replica::Group;
-use crate::group_map::GroupMap;
+use super::peers::Peers;
+use super::replicas::Replicas;
 use crate::ids::{GroupId, LogSeq, MemberId};
 use crate::io::{Outbox, Output};
 use crate::registry::Table;
@@ -25,15 +22,15 @@ const SETTLE_MAX: usize = 10_000;
 pub(super) struct Reachable<'a> {
     pub(super) me: MemberId,
     pub(super) client: bool,
-    pub(super) links: &'a Links,
+    pub(super) peers: &'a Peers,
     pub(super) genesis: Option<&'a Genesis>,
     pub(super) table: Option<&'a Table>,
-    pub(super) groups: &'a GroupMap<Group>,
+    pub(super) replicas: &'a Replicas,
 }
 
 impl Reach for Reachable<'_> {
     fn is_connected(&self, member: MemberId) -> bool {
-        (member == self.me && !self.client) || self.links.conn_of(member).is_some()
+        (member == self.me && !self.client) || self.peers.is_linked(member)
     }
 
     fn replicas(&self, group: GroupId) -> Vec<MemberId> {
@@ -47,12 +44,12 @@ impl Reach for Reachable<'_> {
     }
 
     fn local_replica(&self, group: GroupId) -> Option<MemberId> {
-        let replica = self.groups.get(&group).filter(|group| group.serves_reads());
+        let replica = self.replicas.get(&group).filter(|group| group.serves_reads());
         replica.map(|_| self.me)
     }
 
     fn local_leader(&self, group: GroupId) -> Option<MemberId> {
-        Some(self.groups.get(&group)?.raft.leader()?.member)
+        Some(self.replicas.get(&group)?.raft.leader()?.member)
     }
 }
 
@@ -61,21 +58,21 @@ impl Node {
     pub fn flush(&mut self, now: Now, out: &mut Outbox) {
         self.wall_ms = now.wall_ms;
         let now = now.instant;
-        self.touched.clear();
+        self.replicas.begin_turn();
         self.renewals.clear();
         if !self.halted && !self.wal.is_starting() {
             self.on_timers(now);
             self.drive_replication_calls(now);
             self.expire_early(now);
             self.drive_finalizations(now);
-            self.drive_rounds(now);
+            self.replicas.drive_rounds(now);
             self.drive_offers(now);
             self.drive_resignation(now);
             self.drive_removals(now);
             self.drive_allowances(now);
             self.settle(now);
             self.drive_disk(now);
-            self.load_next_chunk(now);
+            self.replicas.load_next_chunk(now, &self.config.limits, &mut self.outputs.0);
             self.drive_alive(now);
             self.drive_requests(now);
             self.emit_ring_events();
@@ -97,9 +94,9 @@ impl Node {
             self.maybe_persist();
             self.seal();
             self.sample_disk(now);
-            self.send_heartbeats();
+            self.replicas.send_heartbeats(&mut self.peers, &mut self.outputs.0);
         }
-        self.tunnels.wrap(&mut self.outputs.0);
+        self.peers.tunnels_mut().wrap(&mut self.outputs.0);
         if out.outputs.is_empty() {
             core::mem::swap(&mut out.outputs, &mut self.outputs.0);
         } else {
@@ -108,16 +105,13 @@ impl Node {
     }
 
     fn on_timers(&mut self, now: Instant) {
-        for dial in self.links.drive(now, &mut self.outputs.0) {
+        for dial in self.peers.links_mut().drive(now, &mut self.outputs.0) {
             self.open_tunnel(now, dial);
         }
-        while let Some(&(at, id)) = self.deadlines.first() {
-            if at > now {
-                break;
-            }
+        while let Some((_, id)) = self.replicas.next_timer().filter(|&(at, _)| at <= now) {
             self.with_group(now, id, |group, fx| group.raft.on_wakeup(now, fx));
         }
-        self.on_job_timers(now);
+        self.replicas.on_job_timers(now);
         if now < self.next_heartbeat {
             return;
         }
@@ -126,7 +120,7 @@ impl Node {
         self.workers.expire(now);
         if self.config.client {
             // An idle client's CPU time is spent on wake-ups. With a gateway it needs one per ping.
-            let ticks = if self.links.gateway().is_some() { 1 } else { 2 };
+            let ticks = if self.peers.links().gateway().is_some() { 1 } else { 2 };
             self.next_heartbeat = now + self.config.timers.election_max / ticks;
             self.check_gateway(now);
             if now >= self.next_hand_over {
@@ -136,8 +130,8 @@ impl Node {
             return;
         }
         self.next_heartbeat = now + self.config.timers.heartbeat;
-        for id in self.group_ids() {
-            if let Some(group) = self.groups.get(&id).filter(|group| group.raft.is_leader()) {
+        for id in self.replicas.ids() {
+            if let Some(group) = self.replicas.led(id) {
                 let clocks = Now { instant: now, wall_ms: self.wall_ms };
                 self.scheduler.on_heartbeat(clocks, (id, group.raft.term()), group.news.jobs);
                 let version = self.version_for(id);
@@ -171,16 +165,9 @@ impl Node {
         if now >= self.next_hand_over {
             self.next_hand_over = now + self.config.timers.election_max * 2;
             self.hand_over(now);
-            self.tunnels.repeat_flushes(&mut self.outputs.0);
+            self.peers.tunnels().repeat_flushes(&mut self.outputs.0);
             self.compare_tables();
         }
-    }
-
-    fn drive_rounds(&mut self, now: Instant) {
-        let leader = |id| self.groups.get(&id).filter(|group| group.raft.is_leader());
-        let is_awaited = |(id, index)| leader(id).is_some_and(|group| group.raft.commit() < index);
-        let freed = self.rounds.begin_turn(now, is_awaited);
-        freed.iter().filter(|id| self.groups.contains_key(id)).for_each(|id| self.dirty.insert(id));
     }
 
     /// Delivers the messages that the node has sent to itself, until no work is left.
@@ -189,10 +176,10 @@ impl Node {
             let reach = Reachable {
                 me: self.me,
                 client: self.config.client,
-                links: &self.links,
+                peers: &self.peers,
                 genesis: self.genesis.as_ref(),
                 table: self.table.as_ref(),
-                groups: &self.groups,
+                replicas: &self.replicas,
             };
             let mut sends = Vec::new();
             self.router.drive(now, &reach, &mut sends, &mut self.outputs.0);
@@ -210,13 +197,13 @@ impl Node {
                 self.drive_controller(now);
                 continue;
             }
-            if self.local.is_empty() && self.dirty.is_empty() {
+            if !self.peers.has_local() && !self.replicas.has_dirty() {
                 return;
             }
-            while let Some(message) = self.local.pop_front() {
+            while let Some(message) = self.peers.pop_local() {
                 self.on_peer_message(now, self.me, message);
             }
-            for id in mem::take(&mut self.dirty).iter() {
+            for id in self.replicas.take_dirty().iter() {
                 self.drive_group(now, id);
             }
         }
@@ -242,15 +229,6 @@ impl Node {
         self.wal.end_turn();
         // WAL writes go first, so that the disk works while the other outputs are executed.
         self.outputs.0.splice(0..0, batches);
-    }
-
-    fn send_heartbeats(&mut self) {
-        while let Some((to, heartbeats)) = self.heartbeats.pop_first() {
-            self.send(to, Message::Beats(heartbeats));
-        }
-        while let Some((to, answers)) = self.heartbeat_responses.pop_first() {
-            self.send(to, Message::BeatAnswers(answers));
-        }
     }
 
     /// Resumes the work that waited for WAL batches up to `upto`, which are now durable.
@@ -310,19 +288,10 @@ impl Node {
         if self.config.client {
             let listed = self.table.iter().flat_map(|table| &table.members);
             for member in listed.filter(|member| !member.address.is_empty()) {
-                self.links.add_target(now, Some(member.id), member.address.clone());
+                self.peers.links_mut().add_target(now, Some(member.id), member.address.clone());
             }
             return;
         }
-        self.dial_members(now, self.config.timers.redial_max);
-    }
-
-    /// Dials the members with higher ids at once, and those with lower ids after `delay`.
-    pub(super) fn dial_members(&mut self, now: Instant, delay: Duration) {
-        let others = self.members.iter().filter(|(id, _)| **id != self.me);
-        for (&id, (_, address)) in others.filter(|(_, (_, address))| !address.is_empty()) {
-            let at = if id > self.me { now } else { now + delay };
-            self.links.add_target(at, Some(id), address.clone());
-        }
+        self.peers.dial_members(now, self.config.timers.redial_max);
     }
 }

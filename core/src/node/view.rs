@@ -79,30 +79,30 @@ impl<'a> View<'a> {
     #[must_use]
     pub fn supporting(&self, format: u8) -> Vec<MemberId> {
         let members = self.registered().into_iter().map(|member| member.id);
-        members.filter(|&member| self.0.version_of(member) >= format).collect()
+        members.filter(|&member| self.0.peers.version_of(member) >= format).collect()
     }
 
     /// The members and clients that are connected, sorted.
     pub fn connected(&self) -> impl Iterator<Item = MemberId> + use<'a> {
-        self.0.links.connected()
+        self.0.peers.links().connected()
     }
 
     /// Whether a peer's link is a tunnel through a gateway.
     #[doc(hidden)]
     #[must_use]
     pub fn is_tunnelled(&self, peer: MemberId) -> bool {
-        self.0.links.conn_of(peer).is_some_and(ConnId::is_tunnel)
+        self.0.peers.links().conn_of(peer).is_some_and(ConnId::is_tunnel)
     }
 
     /// Members by id, with name and address.
     pub fn members(&self) -> impl Iterator<Item = (MemberId, &'a String, &'a String)> + use<'a> {
-        self.0.members.iter().map(|(&id, (name, address))| (id, name, address))
+        self.0.peers.addresses().iter().map(|(&id, (name, address))| (id, name, address))
     }
 
     /// The leader of a group, if this node knows it.
     #[must_use]
     pub fn leader(&self, group: GroupId) -> Option<MemberId> {
-        let local = self.0.groups.get(&group).and_then(|group| group.raft.leader());
+        let local = self.0.replicas.get(&group).and_then(|group| group.raft.leader());
         local.map(|leader| leader.member).or_else(|| self.0.router.leader(group))
     }
 
@@ -153,19 +153,18 @@ impl<'a> View<'a> {
 
     /// This member's replicas.
     pub fn groups(&self) -> impl Iterator<Item = (GroupId, GroupView<'a>)> + use<'a> {
-        self.0.groups.iter().map(|(&id, group)| (id, GroupView(group)))
+        self.0.replicas.iter().map(|(&id, group)| (id, GroupView(group)))
     }
 
     /// One of this member's replicas.
     #[must_use]
     pub fn group(&self, group: GroupId) -> Option<GroupView<'a>> {
-        self.0.groups.get(&group).map(GroupView)
+        self.0.replicas.get(&group).map(GroupView)
     }
 
     /// The replicas that were active in the last turn (batch of inputs).
     pub fn touched(&self) -> impl Iterator<Item = (GroupId, GroupView<'a>)> + use<'a> {
-        let node = self.0;
-        node.touched.iter().filter_map(|id| node.groups.get(&id).map(|g| (id, GroupView(g))))
+        self.0.replicas.touched().map(|(id, group)| (id, GroupView(group)))
     }
 
     /// This member's status.
@@ -221,19 +220,19 @@ impl<'a> View<'a> {
 
     /// The replicas that this member, as their leader, is bringing up to date from its store.
     pub fn transfers(&self) -> impl Iterator<Item = super::Transfer> + use<'a> {
-        self.0.groups.values().flat_map(|group| group.raft.transfers())
+        self.0.replicas.values().flat_map(|group| group.raft.transfers())
     }
 
     /// The size of the entries that this member keeps in its store for replicas that are behind.
     #[must_use]
     pub fn spooled_bytes(&self) -> u64 {
-        self.0.spooled_bytes()
+        self.0.replicas.spooled_bytes()
     }
 
     /// For each replica, the reads that it has served and the commands that it has accepted as the
     /// leader, since it started.
     pub fn calls_served(&self) -> impl Iterator<Item = (GroupId, u64)> + use<'a> {
-        self.0.groups.iter().map(|(&id, group)| (id, group.calls))
+        self.0.replicas.iter().map(|(&id, group)| (id, group.calls))
     }
 
     /// The disk that has recently kept a write of this node from ending. Such a disk has no room to
@@ -259,7 +258,8 @@ impl<'a> View<'a> {
     /// The newest format that this node and all registered members are known to support.
     #[must_use]
     pub fn format_available(&self) -> u8 {
-        let versions = self.registered().into_iter().map(|member| self.0.version_of(member.id));
+        let versions =
+            self.registered().into_iter().map(|member| self.0.peers.version_of(member.id));
         versions.min().unwrap_or_default().max(self.format())
     }
 
@@ -272,7 +272,7 @@ impl<'a> View<'a> {
     /// Counters of the transactions in this member's replicas.
     #[must_use]
     pub fn transactions(&self) -> TransactionCounts {
-        let counts = self.0.groups.values().map(|group| group.news.transactions.counts);
+        let counts = self.0.replicas.values().map(|group| group.news.transactions.counts);
         counts.fold(TransactionCounts::default(), |all, one| TransactionCounts {
             prepared: all.prepared.saturating_add(one.prepared),
             oldest: all.oldest.max(one.oldest),
@@ -284,20 +284,20 @@ impl<'a> View<'a> {
     /// Counters of the procs in the shards that this member leads.
     #[must_use]
     pub fn procs(&self) -> ProcCounts {
-        let led = self.0.groups.values().filter(|group| group.raft.is_leader());
+        let led = self.0.replicas.values().filter(|group| group.raft.is_leader());
         led.map(|group| group.news.procs).fold(ProcCounts::default(), ProcCounts::plus)
     }
 
     /// The shards that this member leads and that have queues.
     pub fn led_queue_shards(&self) -> impl Iterator<Item = GroupId> {
-        let led = self.0.groups.iter().filter(|(_, group)| group.raft.is_leader());
+        let led = self.0.replicas.iter().filter(|(_, group)| group.raft.is_leader());
         led.filter(|(_, group)| group.news.jobs.queues > 0).map(|(id, _)| *id)
     }
 
     /// The largest number of topics, and of procs, in any shard that this member leads.
     #[must_use]
     pub fn fullest_shards(&self) -> (u32, u32) {
-        let led = self.0.groups.values().filter(|group| group.raft.is_leader());
+        let led = self.0.replicas.values().filter(|group| group.raft.is_leader());
         led.fold((0, 0), |most, it| (most.0.max(it.news.topics), most.1.max(it.news.procs.procs)))
     }
 
@@ -323,20 +323,20 @@ impl<'a> View<'a> {
     /// The number of peer messages that violated the protocol and were dropped.
     #[must_use]
     pub fn peer_faults(&self) -> u64 {
-        self.0.peer_faults
+        self.0.peers.faults()
     }
 
     /// The peer that was admitted on a connection.
     #[must_use]
     pub fn member_on(&self, conn: ConnId) -> Option<MemberId> {
-        self.0.links.member_of(conn)
+        self.0.peers.links().member_of(conn)
     }
 
     /// Whether a connection's peer has passed the handshake, and waits for this node to persist the
     /// peer's start counter.
     #[must_use]
     pub fn is_pending(&self, conn: ConnId) -> bool {
-        self.0.links.is_pending(conn)
+        self.0.peers.links().is_pending(conn)
     }
 
     /// True when the node has halted.
@@ -353,17 +353,14 @@ impl<'a> View<'a> {
         let all = &mut outstanding;
         all.add("internal calls", node.own.asked.len());
         all.add("scans of replicas", node.cursors.len());
-        all.add("bytes of proposals", node.proposals_bytes);
-        all.add("replicas to drop", node.dropping.len());
         all.add("removals", node.removals.len());
         all.add("finalizations", node.finalizations.len());
         all.add("comparisons", node.comparisons.pending());
-        node.groups.values().for_each(|group| group.count_outstanding(all));
         node.wal.count_outstanding(all);
         node.router.count_outstanding(all);
         node.reads.count_outstanding(all);
         node.responses.count_outstanding(all);
-        node.transfers.count_outstanding(all);
+        node.replicas.count_outstanding(all);
         node.replicating.count_outstanding(all);
         node.requests.count_outstanding(all);
         node.leases.count_outstanding(all);

@@ -23,16 +23,16 @@ const SMALL_RESERVE: usize = 1 << 20;
 impl Node {
     pub(super) fn on_open(&mut self, from: MemberId, id: GroupId, nonce: u64) {
         let bytes_max = self.room_for(id);
-        if !self.groups.get(&id).is_some_and(|group| group.serves_writes()) {
+        if !self.replicas.get(&id).is_some_and(|group| group.serves_writes()) {
             return self.answer_not_leader(from, id);
         }
         self.send_disk_notice(from, id);
         let has_room = self.has_room_for_item(id);
-        let group = self.groups.get_mut(&id).expect("this member leads the group");
+        let group = self.replicas.get_mut(&id).expect("this member leads the group");
         if !(has_room && group.stage_open(from, nonce, bytes_max)) {
             self.send(from, Message::Busy { group: id });
         }
-        self.dirty.insert(id);
+        self.replicas.mark_dirty(id);
     }
 
     pub(super) fn on_propose(
@@ -44,7 +44,7 @@ impl Node {
         commands: Vec<(Seq, Bytes)>,
     ) {
         let bytes_max = self.room_for(id);
-        if !self.groups.get(&id).is_some_and(|group| group.serves_writes()) {
+        if !self.replicas.get(&id).is_some_and(|group| group.serves_writes()) {
             return self.answer_not_leader(from, id);
         }
         self.send_disk_notice(from, id);
@@ -75,7 +75,7 @@ impl Node {
                 }
             }
             self.note_command(from, (session, command.0), &command.1);
-            let group = self.groups.get_mut(&id).expect("this member leads the group");
+            let group = self.replicas.get_mut(&id).expect("this member leads the group");
             // Large commands leave room for small ones, such as lease renewals.
             let reserve = if command.1.len() >= SMALL_RESERVE / 4 { SMALL_RESERVE } else { 0 };
             let staged = group.staged().0;
@@ -99,13 +99,13 @@ impl Node {
         if let Some((seqs, full)) = refused.filter(|_| self.decodes_disk_full(from)) {
             self.send(from, Message::DiskFull { group: id, session, seqs, full });
         }
-        self.dirty.insert(id);
+        self.replicas.mark_dirty(id);
     }
 
     /// Runs on each heartbeat. Triggers a retry of the writes that have waited too long for a lock.
     pub(super) fn let_blocked_writes_go(&mut self, now: Instant) {
         let mut answers = Vec::new();
-        for (&id, group) in self.groups.iter_mut() {
+        for (&id, group) in self.replicas.iter_mut() {
             group.blocked.let_go(now, id, false, &mut answers);
         }
         for (member, message) in answers {
@@ -115,16 +115,17 @@ impl Node {
 
     /// The bytes of proposals that a group may hold, given the usage of the other groups.
     fn room_for(&self, id: GroupId) -> usize {
-        let own = self.groups.get(&id).map_or(0, |group| group.counted_waiting);
+        let own = self.replicas.get(&id).map_or(0, |group| group.counted_waiting);
         // Count the bytes that the local disk has not stored yet. A quorum of other members can
         // commit without this disk, so nothing else would apply backpressure.
         let unstored = usize::try_from(self.wal.unstored_bytes()).unwrap_or(usize::MAX);
-        let held = (self.proposals_bytes - own).saturating_add(unstored.saturating_sub(own));
+        let held =
+            (self.replicas.proposal_bytes() - own).saturating_add(unstored.saturating_sub(own));
         self.config.limits.proposal_bytes.min(self.disks.proposal_bytes_max()).saturating_sub(held)
     }
 
     fn answer_not_leader(&mut self, to: MemberId, group: GroupId) {
-        let leader = self.groups.get(&group).and_then(|group| group.raft.leader());
+        let leader = self.replicas.get(&group).and_then(|group| group.raft.leader());
         let hint = leader.map(|leader| leader.member).filter(|&member| member != self.me);
         self.send(to, Message::NotLeader { group, hint });
     }

@@ -40,13 +40,16 @@ impl Node {
         }
         self.zones = zones;
         if self.controller.leads() {
-            let peers: Vec<MemberId> = self.links.connected().collect();
+            let peers: Vec<MemberId> = self.peers.links().connected().collect();
             peers.into_iter().for_each(|peer| self.send_zones(peer));
         }
     }
 
     pub(super) fn send_zones(&mut self, to: MemberId) {
-        if self.zones.version() > 0 && self.may_send_table() && self.decodes(to, format::ZONES) {
+        if self.zones.version() > 0
+            && self.may_send_table()
+            && self.peers.decodes(to, format::ZONES)
+        {
             self.send(to, Message::Zones(self.zones.clone()));
         }
     }

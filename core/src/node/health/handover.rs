@@ -31,7 +31,7 @@ impl Node {
         if !self.must_hand_over(now) {
             return;
         }
-        for id in self.group_ids() {
+        for id in self.replicas.ids() {
             let successors = self.healthier_successors(now, id);
             let turn = (self.health.ticks + u64::from(id.0)).checked_rem(len_u64(successors.len()));
             if let Some(turn) = turn {
@@ -72,7 +72,7 @@ impl Node {
 
     /// Counts the leaderships that this member loses without a transfer or its own removal.
     pub(in crate::node) fn note_leader_change(&mut self, now: Instant, id: GroupId) {
-        let raft = &self.groups[&id].raft;
+        let raft = &self.replicas[&id].raft;
         if raft.is_leader() {
             self.health.led.insert(id, now);
         } else if self.health.led.remove(&id).is_some_and(|until| now > until)
@@ -93,7 +93,7 @@ impl Node {
 
     /// The voters that could take over a group from this member.
     fn healthier_successors(&self, now: Instant, id: GroupId) -> Vec<Replica> {
-        let group = &self.groups[&id];
+        let group = &self.replicas[&id];
         let is_better = |voter: &Replica| {
             voter.member != self.me
                 && group.raft.is_in_contact(now, voter.id)
@@ -114,10 +114,10 @@ impl Node {
     fn is_healthier(&self, now: Instant, peer: MemberId) -> bool {
         let report = self.health.report_of(peer).cloned().unwrap_or_default();
         if self.health.is_stalled() {
-            return self.links.conn_of(peer).is_some()
+            return self.peers.is_linked(peer)
                 && report.sickness != Some(Sickness::WalStalled)
                 && Duration::from_millis(report.wait_ms) <= self.health.outage(now) / 4;
         }
-        self.decodes(peer, format::HEALTH_REPORTS) && !report.is_strained
+        self.peers.decodes(peer, format::HEALTH_REPORTS) && !report.is_strained
     }
 }

@@ -174,13 +174,20 @@ fn an_earlier_start_of_a_disconnected_member_does_not_count() {
     let genesis = cluster.held(0).expect("checked above");
     let ids: Vec<MemberId> = cluster.members.iter().map(|member| member.node.me).collect();
     let (now, node) = (cluster.now.instant, &mut cluster.members[0].node);
-    let conn = node.links.conn_of(ids[1]).expect("the members are connected");
+    let conn = node.peers.links().conn_of(ids[1]).expect("the members are connected");
     node.on_disconnected(now, conn);
     let stray = Boot(7 << 32);
-    node.boots.extend([(ids[1], stray), (ids[2], stray)]);
+    node.peers.starts_mut().note(ids[1], stray);
+    node.peers.starts_mut().note(ids[2], stray);
     node.on_discovery_step(now, Step::Hold(genesis));
-    let seen = node.links.boot_of(node.links.conn_of(ids[2]).expect("the members are connected"));
-    assert_eq!((node.boots.get(&ids[1]), node.boots.get(&ids[2])), (None, Some(&seen)));
+    let seen = node
+        .peers
+        .links()
+        .boot_of(node.peers.links().conn_of(ids[2]).expect("the members are connected"));
+    assert_eq!(
+        (node.peers.starts().boots().get(&ids[1]), node.peers.starts().boots().get(&ids[2])),
+        (None, Some(&seen))
+    );
 }
 
 /// An initial member sends the genesis to a client only once the genesis is durable.
@@ -344,14 +351,14 @@ fn introductions_are_bounded() {
     cluster.run(SECOND * 2);
     let from = cluster.members[1].node.view().me();
     let node = &mut cluster.members[0].node;
-    let conn = node.links.conn_of(from).unwrap();
+    let conn = node.peers.links().conn_of(from).unwrap();
     let before = node.discovery_state.introduced.len();
     for address in ["x\n".to_string(), "x".repeat(256)] {
         let others = alloc::vec![(MemberId(9), address)];
         let message = Message::Gather(Box::new(Gather { others, ..Gather::default() }));
         node.handle(cluster.now, Input::Message { conn, message });
     }
-    assert_eq!((node.discovery_state.introduced.len(), node.peer_faults), (before, 2));
+    assert_eq!((node.discovery_state.introduced.len(), node.peers.faults()), (before, 2));
     let others = (0..2000).map(|k| (MemberId(k), alloc::format!("x{k}"))).collect();
     let message = Message::Gather(Box::new(Gather { others, ..Gather::default() }));
     node.handle(cluster.now, Input::Message { conn, message });

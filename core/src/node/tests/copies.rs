@@ -60,7 +60,7 @@ fn a_restart_after_a_power_failure_is_admitted() {
     let me = cluster.members[next].node.view().me();
     let boot = cluster.members[next].node.boot;
     for i in [0, 2] {
-        let links = &cluster.members[i].node.links;
+        let links = &cluster.members[i].node.peers.links();
         assert_eq!(links.conn_of(me).map(|conn| links.boot_of(conn)), Some(boot));
     }
     assert_eq!(cluster.members[next].halt, None);
@@ -76,7 +76,7 @@ fn late_messages_of_a_dead_start_do_not_block_the_next() {
     let next = cluster.start_copy(1);
     let boot = cluster.members[next].node.boot;
     let is_in = |cluster: &Cluster, i: usize| {
-        let links = &cluster.members[i].node.links;
+        let links = &cluster.members[i].node.peers.links();
         links.conn_of(me).is_some_and(|conn| links.boot_of(conn) == boot)
     };
     for _ in 0..40 {
@@ -84,7 +84,11 @@ fn late_messages_of_a_dead_start_do_not_block_the_next() {
         let now = cluster.now.instant;
         for i in [0, 2] {
             let node = &mut cluster.members[i].node;
-            if let Some(old) = node.links.conn_of(me).filter(|old| node.links.boot_of(*old) != boot)
+            if let Some(old) = node
+                .peers
+                .links()
+                .conn_of(me)
+                .filter(|old| node.peers.links().boot_of(*old) != boot)
             {
                 node.on_message(now, old, WireMessage::TableVersion(0));
             }
@@ -191,7 +195,7 @@ fn the_awaited_member_is_reported_when_no_leader_can_be_elected() {
     let reported = |cluster: &mut Cluster| {
         let now = cluster.now.instant;
         let node = &mut cluster.members[0].node;
-        let groups = node.group_ids();
+        let groups = node.replicas.ids();
         for &id in &groups {
             node.note_loss(now, id, Loss::Waits { holder });
         }
@@ -206,7 +210,7 @@ fn the_awaited_member_is_reported_when_no_leader_can_be_elected() {
     cluster.net.isolated.insert(1);
     let now = cluster.now.instant;
     let node = &mut cluster.members[2].node;
-    for id in node.group_ids() {
+    for id in node.replicas.ids() {
         node.with_group(now, id, |group, fx| {
             let (replica, first) = (group.raft.id(), LogIndex(1));
             group.raft.rest(Loss::Forgotten { replica, first, last: first }, fx);
@@ -235,7 +239,7 @@ fn a_quarantined_replica_serves_no_reads() {
     let now = cluster.now.instant;
     let node = &mut cluster.members[2].node;
     let mut forgotten = 0;
-    for id in node.group_ids() {
+    for id in node.replicas.ids() {
         node.with_group(now, id, |group, fx| {
             let raft = &mut group.raft;
             let leader = raft.leader().expect("a leader was elected");

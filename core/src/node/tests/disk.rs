@@ -50,7 +50,7 @@ impl Cluster {
 
     /// The last log index of a member's replica of the partition that the calls use.
     fn last_index(&self, member: usize) -> u64 {
-        self.members[member].node.groups[&shard_of(b"p", 4)].raft.log().last_index().0
+        self.members[member].node.replicas[&shard_of(b"p", 4)].raft.log().last_index().0
     }
 }
 

@@ -22,7 +22,7 @@ fn ends_within(cluster: &mut Cluster, member: usize, action: Action, millis: u64
 }
 
 fn terms(cluster: &Cluster) -> Vec<Term> {
-    let groups = cluster.members.iter().flat_map(|member| member.node.groups.values());
+    let groups = cluster.members.iter().flat_map(|member| member.node.replicas.values());
     groups.map(|group| group.raft.term()).collect()
 }
 
@@ -90,7 +90,7 @@ fn a_lost_link_is_dialled_at_once_unless_it_keeps_breaking() {
     for is_up_at_once in [true, false] {
         cluster.break_links(|from, to| from == 0 && to == 1);
         cluster.settle();
-        let is_up = cluster.members[0].node.links.conn_of(MemberId(2)).is_some();
+        let is_up = cluster.members[0].node.peers.is_linked(MemberId(2));
         assert_eq!(is_up, is_up_at_once);
     }
 }
@@ -109,7 +109,7 @@ fn a_member_dials_all_peers_at_once_after_a_clean_shutdown() {
         cluster.restart_from(2, Restored { log: cluster.log_of(2), closed, ..Restored::default() });
         cluster.settle();
 
-        let links = &cluster.members[2].node.links;
+        let links = &cluster.members[2].node.peers.links();
         assert_eq!([1, 2].map(|peer| links.conn_of(MemberId(peer)).is_some()), [closed; 2]);
     }
 }

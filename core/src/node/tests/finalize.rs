@@ -161,7 +161,7 @@ fn unknown_formats_and_fields_change_nothing() {
     let mut request = FinalizeRequest::new(1, PAYLOAD_VERSION, true);
     request.extensions = request.extensions.with(&Field::new(2, PAYLOAD_VERSION + 1), &true);
     node.on_finalize(now.instant, MemberId(1), &request);
-    assert_eq!(node.peer_faults, 1);
+    assert_eq!(node.peers.faults(), 1);
 
     cluster.run(SECOND * 3);
     cluster.assert_format(AUTOMATIC);

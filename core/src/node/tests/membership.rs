@@ -380,7 +380,7 @@ fn a_brief_disconnection_is_not_a_failure() {
     cluster.run(SECOND * 10);
     cluster.reported(0, MemberId(3));
     let version = cluster.members[0].node.alive.version();
-    let link = |cluster: &Cluster| cluster.members[0].node.links.conn_of(MemberId(3));
+    let link = |cluster: &Cluster| cluster.members[0].node.peers.links().conn_of(MemberId(3));
     let first = link(&cluster);
     assert!(first.is_some(), "the members are connected");
     cluster.break_links(|one, other| (one, other) == (0, 2));

@@ -80,7 +80,7 @@ fn a_member_that_returns_is_ready_only_with_the_writes_that_it_missed() {
     cluster.net.loses = None;
     assert!(cluster.becomes_ready(0));
     let shard = crate::ring::shard_of(b"p", 4);
-    let applied = |member: usize| cluster.members[member].node.groups[&shard].applied;
+    let applied = |member: usize| cluster.members[member].node.replicas[&shard].applied;
     assert_eq!(applied(0), applied(1));
 }
 
@@ -140,6 +140,6 @@ fn a_new_member_becomes_ready_while_its_moves_wait_for_a_member_that_is_down() {
     cluster.cut_off(3);
     let new = cluster.join("m4");
     assert_eq!(cluster.readiness(new, 20_000).last(), Some(&Ok(())));
-    let mut replicas = cluster.members[new].node.groups.values();
+    let mut replicas = cluster.members[new].node.replicas.values();
     assert!(replicas.any(|group| !group.raft.is_voter()), "a move is waiting");
 }

@@ -49,7 +49,7 @@ fn new_calls_wait_for_the_last_older_member_and_older_ones_stay_out_then() {
         _ => false,
     });
     assert!(reported, "{:?}", cluster.members[1].events);
-    assert!(cluster.members[0].node.links.conn_of(MemberId(2)).is_none());
+    assert!(!cluster.members[0].node.peers.is_linked(MemberId(2)));
     assert!(matches!(cluster.call(0, put("a", "2")), Ok(Reply::Written { .. })));
 }
 
@@ -143,7 +143,7 @@ fn a_members_version_counts_before_its_link_is_up() {
     node.handle(now, Input::Connected { conn, dial: None });
 
     for (peer, known) in [(MemberId(u64::MAX), 1), (MemberId(2), 5)] {
-        node.links.hold(conn, (peer, Boot(1), 5), node.wal.next_seq(), None);
+        node.peers.links_mut().hold(conn, (peer, Boot(1), 5), node.wal.next_seq(), None);
         node.handle(now, Input::Message { conn, message: Message::Version(5) });
         assert_eq!(node.versions.cluster, known, "a client: {}", peer.is_client());
     }

@@ -88,7 +88,7 @@ fn a_read_does_not_wait_for_a_broken_link() {
     cluster.run(Duration::from_secs(5));
     cluster.call(0, put("k", "v")).unwrap();
     let leads = |cluster: &Cluster, i: usize| {
-        let mut groups = cluster.members[i].node.groups.iter();
+        let mut groups = cluster.members[i].node.replicas.iter();
         groups.any(|(&id, group)| {
             let has_written = id != GroupId::DIRECTORY && group.raft.commit() > LogIndex(2);
             has_written && group.raft.is_leader()

@@ -2,6 +2,7 @@
 //! run of a member on its data directory.
 
 use super::*;
+use crate::node::peers::ConnectedPeer;
 use crate::wire::message::Refusal;
 
 /// A registry controller that was deposed and leads again must not mistake the reply to an earlier
@@ -106,7 +107,7 @@ fn the_latest_start_of_an_unregistered_member_counts() {
     cluster.run(Duration::from_secs(5));
     let (id, boot) = (cluster.id(connected_peer), cluster.members[connected_peer].node.boot);
     assert_eq!(boot.count(), 2);
-    assert_eq!(cluster.members[0].node.boots.get(&id), Some(&boot));
+    assert_eq!(cluster.members[0].node.peers.starts().boots().get(&id), Some(&boot));
 }
 
 /// A former member that returns on a copy of its data directory is refused by peers that saw a
@@ -177,12 +178,12 @@ fn starts_on_another_directory_do_not_count() {
         let (now, founder) = (cluster.now.instant, &genesis.members[0]);
         let node = &mut cluster.members[newcomer].node;
         let (name, boot) = (founder.name.clone(), Boot(7 << 32));
-        node.connected_peers.insert(
+        node.peers.note_handshake(
             founder.id,
             ConnectedPeer { name, birth: founder.birth ^ birth, boot, version: 1 },
         );
         node.join_cluster(now, founder.id, Some(genesis.clone()));
-        assert_eq!(node.boots.get(&founder.id), counts.then_some(&boot));
+        assert_eq!(node.peers.starts().boots().get(&founder.id), counts.then_some(&boot));
     }
 }
 
@@ -233,10 +234,10 @@ fn a_table_is_accepted_only_from_members() {
     assert_eq!(table.member(connected_peer), None);
     let later = |by: u64| Table { version: table.version + by, ..table.clone() };
     let mut adopts = |from: MemberId, table: &Table| {
-        let faults = node.peer_faults;
+        let faults = node.peers.faults();
         node.on_peer_message(now, from, Message::Table(table.clone()));
         let is_taken = node.table.as_ref() == Some(table);
-        assert_ne!(is_taken, node.peer_faults > faults, "either adopted or counted as a fault");
+        assert_ne!(is_taken, node.peers.faults() > faults, "either adopted or counted as a fault");
         is_taken
     };
 
@@ -288,7 +289,7 @@ fn a_follower_responds_to_a_change_with_its_table_version() {
     node.on_peer_message(now.instant, from, Message::Leave { force: false });
     let mut out = Outbox::new();
     node.flush(now, &mut out);
-    let (conn, version) = (node.links.conn_of(from).unwrap(), node.table_version());
+    let (conn, version) = (node.peers.links().conn_of(from).unwrap(), node.table_version());
     let reported = Output::Send { conn, message: Message::TableVersion(version) };
     assert!(out.outputs().contains(&reported));
     let is_table =
@@ -344,19 +345,19 @@ fn a_dropped_replica_makes_room_for_other_snapshots() {
     let mut cluster = Cluster::alone();
     let node = &mut cluster.members[0].node;
     for number in 0..8 {
-        node.transfers.want_chunk(GroupId(1), SnapshotId(number), 0);
+        node.replicas.transfers_mut().want_chunk(GroupId(1), SnapshotId(number), 0);
     }
-    node.transfers.want_chunk(GroupId(1), SnapshotId(98), 0);
-    node.transfers.want_chunk(GroupId(2), SnapshotId(99), 0);
+    node.replicas.transfers_mut().want_chunk(GroupId(1), SnapshotId(98), 0);
+    node.replicas.transfers_mut().want_chunk(GroupId(2), SnapshotId(99), 0);
     node.drop_replica(GroupId(1));
     for number in 0..8 {
         let task = StoreTask::CloseSnapshot { id: SnapshotId(number) };
         assert!(node.outputs.0.contains(&Output::Store(task)));
     }
-    node.load_next_chunk(Instant(0));
+    node.replicas.load_next_chunk(Instant(0), &node.config.limits, &mut node.outputs.0);
     let task = StoreTask::Load { group: GroupId(2), id: SnapshotId(99), chunk: 0 };
     assert_eq!(node.outputs.0.last(), Some(&Output::Store(task)));
-    assert_eq!(node.transfers.deadline(), None, "nothing else waits");
+    assert_eq!(node.replicas.transfers().deadline(), None, "nothing else waits");
 }
 
 /// A member whose `join` list contains its own address detects that it has reached itself, and
@@ -386,7 +387,7 @@ fn unregistered_members_are_bounded() {
         cluster.run(Duration::from_secs(3));
     }
     let connected = |cluster: &Cluster, place: usize| {
-        cluster.members[0].node.links.conn_of(cluster.id(place)).is_some()
+        cluster.members[0].node.peers.is_linked(cluster.id(place))
     };
     let let_in: Vec<bool> =
         (2..6).map(|connected_peer| connected(&cluster, connected_peer)).collect();
@@ -427,8 +428,8 @@ fn a_removed_replica_is_not_listened_to() {
     assert!(cluster.members[1].events.contains(&Event::Left));
 
     let (now, node) = (cluster.now.instant, &mut cluster.members[0].node);
-    let to = node.groups[&group].raft.id();
-    let term = node.groups[&group].raft.term();
+    let to = node.replicas[&group].raft.id();
+    let term = node.replicas[&group].raft.term();
     let mut stands = |from: Replica, term| {
         // Deliver the request long after the leader's last message, so that recent contact with the
         // leader cannot be the reason for a refusal.
@@ -437,7 +438,7 @@ fn a_removed_replica_is_not_listened_to() {
         let body = Body::Vote { last_index, last_term, transfer: true };
         let message = RaftMessage { group, from: from.id, to, term, body };
         node.on_peer_message(later, from.member, Message::Raft(message));
-        node.groups[&group].raft.term() == term
+        node.replicas[&group].raft.term() == term
     };
     assert!(!stands(was, term.next()));
     let next = Replica { id: ReplicaId(1 << 40), member: MemberId::joiner(7) };
@@ -470,8 +471,8 @@ fn unregistered_members_are_forgotten() {
         cluster.run(Duration::from_secs(10));
     }
     let node = &cluster.members[0].node;
-    assert!(node.connected_peers.len() <= 2, "{:?}", node.connected_peers);
-    assert!(node.boots.len() <= 3, "{:?}", node.boots);
+    assert!(node.peers.handshakes() <= 2, "{:?}", node.peers);
+    assert!(node.peers.starts().boots().len() <= 3, "{:?}", node.peers.starts().boots());
 }
 
 impl Cluster {

@@ -23,7 +23,7 @@ impl Cluster {
         cluster.net.old.remove(&1);
         cluster.break_links(|from, _| from == 1);
         let upgraded = cluster.id(1);
-        cluster.run_until(leader, |node| node.version_of(upgraded) == PAYLOAD_VERSION);
+        cluster.run_until(leader, |node| node.peers.version_of(upgraded) == PAYLOAD_VERSION);
         assert_eq!(cluster.members[leader].node.version_for(GroupId::DIRECTORY), 6);
         (cluster, leader)
     }
@@ -77,7 +77,7 @@ fn an_overwritten_upgrade_is_not_resumed_in_a_later_term() {
     let (mut cluster, first) = Cluster::before_upgrade();
     cluster.net.loses =
         Some(|message| matches!(message, Message::Register { .. } | Message::Raft(_)));
-    cluster.run_until(first, |node| node.groups[&GroupId::DIRECTORY].version() == AUTOMATIC);
+    cluster.run_until(first, |node| node.replicas[&GroupId::DIRECTORY].version() == AUTOMATIC);
 
     cluster.cut_off(first);
     cluster.net.loses = None;
@@ -86,12 +86,12 @@ fn an_overwritten_upgrade_is_not_resumed_in_a_later_term() {
     cluster.run(SECOND * 10);
     let second = cluster.leaders(GroupId::DIRECTORY)[0];
     if second != first {
-        let replica = cluster.members[first].node.groups[&GroupId::DIRECTORY].raft.id();
+        let replica = cluster.members[first].node.replicas[&GroupId::DIRECTORY].raft.id();
         let now = cluster.now.instant;
         cluster.members[second].node.transfer_leadership(now, GroupId::DIRECTORY, replica);
     }
-    cluster.run_until(first, |node| node.groups[&GroupId::DIRECTORY].raft.is_leader());
+    cluster.run_until(first, |node| node.replicas[&GroupId::DIRECTORY].raft.is_leader());
 
-    assert_eq!(cluster.members[first].node.groups[&GroupId::DIRECTORY].version(), 6);
+    assert_eq!(cluster.members[first].node.replicas[&GroupId::DIRECTORY].version(), 6);
     assert_eq!(cluster.upgrade_outcome(first), (6, true));
 }

@@ -5,8 +5,9 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::link::{Accepted, Admission, DuplicateCheck, Handshake, common_version};
-use super::{ConnectedPeer, Node};
+use super::Node;
+use super::link::{Accepted, DuplicateCheck, GatewayCheck, Handshake, common_version};
+use super::peers::{ConnectedPeer, OwnSide, TunnelEvent};
 use crate::bootstrap::discovery::Discovery;
 use crate::bootstrap::fixed::Step;
 use crate::bounded::MEMBERS_MAX;
@@ -22,6 +23,7 @@ use crate::wal::record::Record;
 use crate::wire::message::{
     Founding as BootstrapReport, Identity, MemberStatus, Message, Refusal, Welcome,
 };
+use crate::wire::tunnel::Tunneled;
 
 /// Maximum number of addresses to dial: twice the maximum number of members.
 const TARGETS_MAX: usize = 2 * MEMBERS_MAX;
@@ -34,13 +36,13 @@ impl Node {
         }
         let shards = self.shards_to_offer(dial);
         let me = self.identity(shards);
-        self.links.on_connected(now, conn, dial, &me, &mut self.outputs.0);
+        self.peers.links_mut().on_connected(now, conn, dial, &me, &mut self.outputs.0);
     }
 
     pub(super) fn on_disconnected(&mut self, now: Instant, conn: ConnId) {
         self.close_tunnels_on(now, conn);
         self.requests.on_conn_lost(now, conn);
-        if let Some(member) = self.links.drop_conn(now, conn) {
+        if let Some(member) = self.peers.links_mut().drop_conn(now, conn) {
             self.router.on_disconnected(now, member);
             self.suspect_peer_data_loss(now, member);
             self.cancel_reads_sent_to(member);
@@ -51,14 +53,64 @@ impl Node {
                 discovery.on_lost(member);
             }
             self.ready_due = true;
-            let address = self.address_of(member);
+            let address = self.peers.address_of(member);
             self.event(Event::PeerDisconnected { member, address });
         }
     }
 
-    fn address_of(&self, member: MemberId) -> Option<String> {
-        let known = self.members.get(&member).map(|(_, address)| address.clone());
-        known.filter(|address| !address.is_empty())
+    /// On a client, opens a tunnel through its gateway for a dial of `member`.
+    pub(super) fn open_tunnel(&mut self, now: Instant, (dial, member): (Dial, MemberId)) {
+        let gateway =
+            self.peers.links().gateway().expect("tunnels are dialled only through a gateway");
+        let conn = self.peers.tunnels_mut().open(gateway, member);
+        self.on_connected(now, conn, Some(dial));
+    }
+
+    /// On each tick of a client, pings its gateway, or leaves a gateway that is slow or isolated.
+    pub(super) fn check_gateway(&mut self, now: Instant) {
+        match self.peers.links_mut().check_gateway(now, self.is_ready) {
+            Some(GatewayCheck::Ping(conn)) => self.ping(now, conn),
+            Some(GatewayCheck::Leave(conn)) => {
+                let member = self.peers.links().member_of(conn).expect("the gateway's link is up");
+                self.on_disconnected(now, conn);
+                self.outputs.0.push(Output::Disconnect { conn });
+                self.peers.links_mut().avoid(now, member);
+            }
+            None => {}
+        }
+    }
+
+    /// Handles a tunnel's message that arrived on a real connection.
+    pub(super) fn on_tunnel_message(
+        &mut self,
+        now: Instant,
+        conn: ConnId,
+        channel: u64,
+        item: Tunneled,
+    ) {
+        match self.peers.on_tunnel_message((conn, channel), item, &mut self.outputs.0) {
+            None => {}
+            Some(TunnelEvent::Opened { conn, hello }) => {
+                self.on_connected(now, conn, None);
+                self.on_handshake(now, conn, &Message::Hello(hello));
+            }
+            Some(TunnelEvent::Received { conn, message }) => self.on_message(now, conn, *message),
+            Some(TunnelEvent::Sent { conn }) => self.on_sent(now, conn),
+            Some(TunnelEvent::Closed { conn, response }) => {
+                self.on_disconnected(now, conn);
+                self.outputs.0.extend(response);
+            }
+            Some(TunnelEvent::Invalid { from }) => {
+                self.peer_fault(Some(from), "opened an invalid tunnel")
+            }
+        }
+    }
+
+    /// Ends the tunnels on a real connection that has closed.
+    fn close_tunnels_on(&mut self, now: Instant, conn: ConnId) {
+        while let Some(end) = self.peers.tunnels_mut().close_next_on(conn, &mut self.outputs.0) {
+            self.on_disconnected(now, end);
+        }
     }
 
     /// Adds seed addresses to dial. They belong to members of this node's cluster, or of the
@@ -76,12 +128,12 @@ impl Node {
         if !addresses.iter().all(is_address) {
             return Err(Refused::Invalid { what: "a malformed or overlong member address" });
         }
-        if self.links.targets() + addresses.len() > TARGETS_MAX {
+        if self.peers.links().targets() + addresses.len() > TARGETS_MAX {
             let limit = crate::ids::len_u64(TARGETS_MAX);
             return Err(Refused::Full { what: "the list of addresses to dial", limit });
         }
         for address in addresses {
-            self.links.add_target(now.instant, None, address.clone());
+            self.peers.links_mut().add_target(now.instant, None, address.clone());
         }
         Ok(())
     }
@@ -89,7 +141,7 @@ impl Node {
     /// Pings idle links and closes those that stay silent. A network can lose a connection without
     /// notifying either end.
     pub(super) fn keep_alive(&mut self, now: Instant) {
-        for (conn, is_broken) in self.links.idle(now, self.config.timers.election_max) {
+        for (conn, is_broken) in self.peers.links_mut().idle(now, self.config.timers.election_max) {
             if is_broken {
                 self.on_disconnected(now, conn);
                 self.outputs.0.push(Output::Disconnect { conn });
@@ -102,29 +154,28 @@ impl Node {
     /// Limits this node to one dial per address at a time. By default, a client without a link
     /// dials a seed again while a slow dial continues.
     pub fn dial_one_at_a_time(&mut self) {
-        self.links.overlaps_dials = false;
+        self.peers.links_mut().overlaps_dials = false;
     }
 
     pub(super) fn on_progress(&mut self, now: Instant, conn: ConnId) {
-        if let Some(message) = self.links.on_progress(now, conn) {
+        if let Some(message) = self.peers.links_mut().on_progress(now, conn) {
             self.outputs.0.push(Output::Send { conn, message });
         }
     }
 
     /// Sends a ping on a connection.
     pub(super) fn ping(&mut self, now: Instant, conn: ConnId) {
-        self.links.on_pinged(now, conn);
+        self.peers.links_mut().on_pinged(now, conn);
         self.outputs.0.push(Output::Send { conn, message: Message::Ping });
     }
 
     pub(super) fn on_handshake(&mut self, now: Instant, conn: ConnId, message: &Message) {
         let me = self.identity(self.shards());
         let members = self.known_members();
-        let (boots, former) = (&self.boots, &self.former);
         let held = self.discovery.as_ref().and_then(Discovery::written);
         let version = u16::from(self.versions.cluster);
-        let admission = Admission { me: &me, members: &members, boots, former, version, held };
-        match self.links.on_handshake(conn, message, &admission) {
+        let own = OwnSide { me: &me, members: &members, version, held };
+        match self.peers.on_handshake(conn, message, own) {
             None => {}
             Some(Handshake::Refused { peer, reason }) => {
                 let by_us = !matches!(message, Message::Refuse(_));
@@ -137,7 +188,7 @@ impl Node {
                 }
                 // Disconnect a client that arrives before the cluster exists. It reconnects later.
                 if peer.member.is_client() && !self.may_send_genesis() {
-                    self.links.drop_conn(now, conn);
+                    self.peers.links_mut().drop_conn(now, conn);
                     self.outputs.0.push(Output::Disconnect { conn });
                     return;
                 }
@@ -151,7 +202,7 @@ impl Node {
                     && !is_discovering
                     && welcome.as_ref().is_none_or(|welcome| welcome.genesis.is_none())
                 {
-                    self.links.drop_conn(now, conn);
+                    self.peers.links_mut().drop_conn(now, conn);
                     self.outputs.0.push(Output::Disconnect { conn });
                     return;
                 }
@@ -163,28 +214,26 @@ impl Node {
                 let is_listed =
                     self.table.as_ref().is_some_and(|table| table.member(peer.member).is_some());
                 if !peer.member.is_client() {
-                    // Record the identity even if the member is registered, because the member may
-                    // be removed while the link is up and then register again.
                     let (name, birth, boot) = (peer.name.clone(), peer.birth, peer.boot);
                     let connected_peer = ConnectedPeer { name, birth, boot, version };
-                    self.connected_peers.insert(peer.member, connected_peer);
+                    self.peers.note_handshake(peer.member, connected_peer);
                 }
                 if peer.member.is_joiner() && !is_listed {
                     // An unregistered member has acknowledged nothing, so its start (the identity
                     // of its current process run) is not persisted yet. Keep the start in memory,
                     // because the member may be assigned replicas during that run.
-                    self.boots.insert(peer.member, peer.boot);
+                    self.peers.starts_mut().note(peer.member, peer.boot);
                 }
                 // A client persists nothing. A rollback of a peer's disk cannot break any guarantee
                 // that a client gives.
                 if let Some(boot) = new_boot.filter(|_| !self.config.client) {
-                    self.boots.insert(peer.member, boot);
-                    self.note_boot(peer.member);
+                    self.peers.starts_mut().note(peer.member, boot);
+                    self.peers.starts_mut().persist(peer.member, &mut self.wal);
                 }
                 if peer.member.is_founder() && self.me.is_founder() {
                     self.bootstrap.on_birth(peer.member, peer.birth, peer.cluster);
                     if self.genesis.is_none() {
-                        self.boots.insert(peer.member, peer.boot);
+                        self.peers.starts_mut().note(peer.member, peer.boot);
                     }
                 }
                 // The accepting side still has to send its `Welcome`.
@@ -193,7 +242,7 @@ impl Node {
                     let genesis = if wants { self.known_genesis() } else { None };
                     Some(Welcome { version, who: me.clone(), genesis })
                 } else {
-                    self.links.identify(now, conn, peer.member);
+                    self.peers.links_mut().identify(now, conn, peer.member);
                     self.note_found_at(conn, peer.member);
                     let genesis = welcome.and_then(|welcome| welcome.genesis);
                     if self.config.client {
@@ -203,11 +252,11 @@ impl Node {
                     }
                     None
                 };
-                // Wait until all recorded starts are durable, because an earlier connection may
-                // have recorded this peer's start. A client has no start counter to persist.
+                // A client has no start to persist.
                 let is_client = peer.member.is_client();
-                let seq = if is_client { self.wal.stored() } else { self.boots_at };
-                self.links.hold(conn, (peer.member, peer.boot, version), seq, answer);
+                let seq =
+                    if is_client { self.wal.stored() } else { self.peers.starts().persisted_at() };
+                self.peers.links_mut().hold(conn, (peer.member, peer.boot, version), seq, answer);
                 self.open_ready_links(now);
             }
         }
@@ -222,7 +271,7 @@ impl Node {
         peer: MemberId,
         boot: Boot,
     ) -> bool {
-        match self.links.check_duplicate(now, peer, boot) {
+        match self.peers.links_mut().check_duplicate(now, peer, boot) {
             DuplicateCheck::Free => return true,
             DuplicateCheck::Won(silent) => {
                 self.on_disconnected(now, silent);
@@ -243,8 +292,8 @@ impl Node {
 
     /// Brings up each link for which the peer's start counter is now durable.
     pub(super) fn open_ready_links(&mut self, now: Instant) {
-        for (conn, member, answer) in self.links.ready(self.wal.stored()) {
-            let surplus = self.links.set_up(self.me, conn, member);
+        for (conn, member, answer) in self.peers.links_mut().ready(self.wal.stored()) {
+            let surplus = self.peers.links_mut().set_up(self.me, conn, member);
             let is_taken = answer.is_none();
             // During peer discovery even a surplus connection gets a `Welcome`, which identifies
             // the member at the dialled address.
@@ -258,13 +307,13 @@ impl Node {
             if let Some(surplus) = surplus {
                 self.close_tunnels_on(now, surplus);
                 self.requests.on_conn_lost(now, surplus);
-                self.links.drop_conn(now, surplus);
+                self.peers.links_mut().drop_conn(now, surplus);
                 self.outputs.0.push(Output::Disconnect { conn: surplus });
             }
             if surplus == Some(conn) {
                 continue;
             }
-            self.links.adopt_gateway(now, conn);
+            self.peers.links_mut().adopt_gateway(now, conn);
             // Only a connection that this node dialled proves that the peer has admitted this node.
             if is_taken {
                 self.losses.rejected_by.remove(&member);
@@ -274,7 +323,7 @@ impl Node {
                 self.introduce_defects(member);
             }
             self.ready_due = true;
-            let address = self.address_of(member);
+            let address = self.peers.address_of(member);
             self.event(Event::PeerConnected { member, address });
             self.compare_views(now, member);
             self.requests.on_change();
@@ -292,7 +341,7 @@ impl Node {
             }
             // The accepting side considers the link up as soon as it has sent `Welcome`, so its
             // requests can arrive early.
-            for (at, part) in self.links.take_early(conn) {
+            for (at, part) in self.peers.links_mut().take_early(conn) {
                 self.on_request_message(now, member, conn, Message::Request { at, part });
             }
         }
@@ -306,8 +355,8 @@ impl Node {
         reason: Refusal,
         by_us: bool,
     ) {
-        let dialled = self.links.dialled(conn).map(String::from);
-        let address = dialled.or_else(|| self.address_of(peer?));
+        let dialled = self.peers.links().dialled(conn).map(String::from);
+        let address = dialled.or_else(|| self.peers.address_of(peer?));
         if by_us {
             let message = Message::Refuse(reason.clone());
             self.outputs.0.push(Output::Send { conn, message });
@@ -319,13 +368,13 @@ impl Node {
             // another member, so keep dialling the address until a registry table supplies other
             // addresses.
             if self.table.is_some() {
-                self.links.on_dialled_itself(conn);
+                self.peers.links_mut().on_dialled_itself(conn);
             }
         }
         let offers_again = !by_us
             && reason == Refusal::Agreement
             && self.may_adopt_shards()
-            && self.links.note_disagreement(conn);
+            && self.peers.links_mut().note_disagreement(conn);
         self.on_disconnected(now, conn);
         self.outputs.0.push(Output::Disconnect { conn });
         if offers_again {
@@ -363,7 +412,7 @@ impl Node {
                 Some(table) => table.member(peer).is_some_and(|member| {
                     member.standing != Standing::Lost && is_other(&member.name)
                 }),
-                None => self.members.get(&peer).is_some_and(|(name, _)| is_other(name)),
+                None => self.peers.name_of(peer).is_some_and(is_other),
             });
         if !met_itself || (!by_us && is_anothers) {
             self.event(Event::PeerRefused { member: peer, address, reason, by_us });
@@ -376,13 +425,7 @@ impl Node {
         if self.genesis.is_some() {
             return;
         }
-        for founder in &genesis.members {
-            if !founder.address.is_empty() {
-                self.links.add_target(now, Some(founder.id), founder.address.clone());
-            }
-            let named = (founder.name.clone(), founder.address.clone());
-            self.members.insert(founder.id, named);
-        }
+        self.peers.dial_founders(now, &genesis);
         self.genesis = Some(genesis);
         self.come_up();
     }
@@ -402,24 +445,9 @@ impl Node {
         self.route_early(now);
     }
 
-    /// Persists the genesis of the cluster that this member now belongs to, with the starts of the
-    /// connected initial members. This member may be assigned replicas, so it must be able to
-    /// reject an initial member that returns on an older copy of its data directory.
+    /// Persists the genesis of the cluster that this member now belongs to.
     pub(super) fn take_genesis(&mut self, genesis: &Genesis) {
-        for founder in &genesis.members {
-            let named = (founder.name.clone(), founder.address.clone());
-            self.members.insert(founder.id, named);
-            // Compare births (data directory ids), because a node with another data directory may
-            // have used the same id.
-            let connected_peer = self
-                .connected_peers
-                .get(&founder.id)
-                .filter(|connected_peer| connected_peer.birth == founder.birth);
-            if let Some(connected_peer) = connected_peer {
-                self.boots.insert(founder.id, connected_peer.boot);
-            }
-            self.note_boot(founder.id);
-        }
+        self.peers.adopt_founders(genesis, &mut self.wal);
         self.wal.append(Record::Genesis(genesis.clone()));
         self.discovery_state.bootstrapped_at = Some(self.wal.append(Record::Founded));
     }
@@ -433,10 +461,8 @@ impl Node {
     pub(super) fn known_genesis(&self) -> Option<Genesis> {
         let mut genesis = self.genesis.clone().filter(|_| self.may_send_genesis())?;
         for founder in &mut genesis.members {
-            if let Some((_, address)) = self.members.get(&founder.id)
-                && !address.is_empty()
-            {
-                founder.address.clone_from(address);
+            if let Some(address) = self.peers.address_of(founder.id) {
+                founder.address = address;
             }
         }
         Some(genesis)
@@ -479,7 +505,8 @@ impl Node {
         // may register again.
         let founders =
             births.into_iter().flatten().map(|f| (f.id, (f.name.clone(), Some(f.birth))));
-        let known = self.members.iter().map(|(&id, (name, _))| (id, (name.clone(), birth(&id))));
+        let known =
+            self.peers.addresses().iter().map(|(&id, (name, _))| (id, (name.clone(), birth(&id))));
         founders.chain(known).collect()
     }
 
@@ -501,7 +528,7 @@ impl Node {
         }
         let (shards, replication) = (self.shards(), self.config.replication);
         let name = self.config.cluster.clone();
-        let step = self.bootstrap.advance(&name, &self.members, shards, replication);
+        let step = self.bootstrap.advance(&name, self.peers.addresses(), shards, replication);
         self.on_bootstrap_step(now, step);
     }
 
@@ -512,10 +539,7 @@ impl Node {
                 self.learn_version(now, self.initial_version(&genesis));
                 self.genesis = Some(genesis.clone());
                 self.wal.append(Record::Genesis(genesis));
-                let seen: Vec<MemberId> = self.boots.keys().copied().collect();
-                for member in seen {
-                    self.note_boot(member);
-                }
+                self.peers.starts_mut().persist_all(&mut self.wal);
                 self.genesis_at = Some(self.wal.next_seq());
                 self.route_early(now);
             }
@@ -538,14 +562,9 @@ impl Node {
     /// bootstrap completes.
     pub(super) fn send_bootstrap_report(&mut self) {
         let report = self.bootstrap.report();
-        for member in self.connected_members() {
+        for member in self.peers.connected_members() {
             self.send(member, Message::Founding(report.clone()));
         }
-    }
-
-    pub(super) fn connected_members(&self) -> Vec<MemberId> {
-        // Clients have the highest ids.
-        self.links.connected().take_while(|member| !member.is_client()).collect()
     }
 
     pub(super) fn on_bootstrap_report(
@@ -568,20 +587,12 @@ impl Node {
         }
     }
 
-    /// Sends a message to a member or client, or drops it if there is no link. A message to this
-    /// node itself is queued locally.
     pub(super) fn send(&mut self, to: MemberId, message: Message) {
-        if to == self.me {
-            self.local.push_back(message);
-        } else if let Some(conn) = self.links.conn_of(to) {
-            self.outputs.0.push(Output::Send { conn, message });
-        }
+        self.peers.send(to, message, &mut self.outputs.0);
     }
 
     pub(super) fn peer_fault(&mut self, member: Option<MemberId>, what: &'static str) {
-        self.peer_faults += 1;
-        let address = member.and_then(|member| self.address_of(member));
-        self.event(Event::PeerFault { member, address, what });
+        self.peers.report_fault(member, what, &mut self.outputs.0);
     }
 
     pub(super) fn status(&self, now: Instant) -> MemberStatus {
@@ -590,10 +601,10 @@ impl Node {
             name: self.config.name.clone(),
             boot: self.boot,
             uptime: u64::try_from(now.since(self.started).as_nanos()).unwrap_or(u64::MAX),
-            connected: self.connected_members(),
-            clients: crate::ids::len_u64(self.links.clients()),
+            connected: self.peers.connected_members(),
+            clients: crate::ids::len_u64(self.peers.links().clients()),
             log_bytes: self.wal.bytes(),
-            groups: self.groups.iter().map(|(&id, group)| group.status(id)).collect(),
+            groups: self.replicas.iter().map(|(&id, group)| group.status(id)).collect(),
             tags: self.config.tags.clone(),
             members: self.alive.peers().map(|peer| (peer.id, peer.state)).collect(),
             stays: self.stays,

@@ -29,19 +29,17 @@ use alloc::vec::Vec;
 use core::mem;
 use core::ops::RangeInclusive;
 
-use super::Node;
-use super::link::GatewayCheck;
 use crate::format;
 use crate::ids::{ConnId, MemberId};
-use crate::io::{Dial, Output};
+use crate::io::Output;
+use crate::node::link::Links;
 use crate::ordered::OrdMap;
-use crate::time::Instant;
 use crate::wire::message::{Hello, Message};
 use crate::wire::tunnel::Tunneled;
 
 /// The tunnels that end at this node or pass through it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Tunnels {
+pub(in crate::node) struct Tunnels {
     legs: OrdMap<Leg, Exit>,
     ends: OrdMap<ConnId, End>,
     /// For each real connection, the highest channel that its peer has opened.
@@ -76,151 +74,112 @@ struct End {
     flush: Option<u64>,
 }
 
-impl Node {
-    /// On a client, opens a tunnel through its gateway for a dial of `member`.
-    pub(super) fn open_tunnel(&mut self, now: Instant, (dial, member): (Dial, MemberId)) {
-        let gateway = self.links.gateway().expect("tunnels are dialled only through a gateway");
-        let leg = self.tunnels.new_leg(gateway, false);
-        let conn = self.tunnels.add_end(leg, member);
-        self.on_connected(now, conn, Some(dial));
-    }
-
-    /// On each tick of a client, pings its gateway, or leaves a gateway that is slow or isolated.
-    pub(super) fn check_gateway(&mut self, now: Instant) {
-        match self.links.check_gateway(now, self.is_ready) {
-            Some(GatewayCheck::Ping(conn)) => self.ping(now, conn),
-            Some(GatewayCheck::Leave(conn)) => {
-                let member = self.links.member_of(conn).expect("the gateway's link is up");
-                self.on_disconnected(now, conn);
-                self.outputs.0.push(Output::Disconnect { conn });
-                self.links.avoid(now, member);
-            }
-            None => {}
-        }
-    }
-
-    /// Handles a tunnel's message that arrived on a real connection.
-    pub(super) fn on_tunnel_message(
-        &mut self,
-        now: Instant,
+/// What a tunnel's message means for this node, as an end of the tunnel.
+#[derive(Debug)]
+pub(in crate::node) enum TunnelEvent {
+    /// A client has connected, with this handshake.
+    Opened {
         conn: ConnId,
-        channel: u64,
-        item: Tunneled,
-    ) {
-        let leg = Leg { conn, channel };
-        let exit = self.tunnels.legs.get(&leg).copied();
-        match (item, exit) {
-            (Tunneled::Open { to, hello }, _) => self.on_tunnel_open(now, leg, to, hello),
-            (Tunneled::Close, _) => self.close_leg(now, leg),
-            (Tunneled::Overflow, _) => {
-                self.close_leg(now, leg);
-                self.outputs.0.push(leg.send(Tunneled::Close));
-            }
-            (Tunneled::Unsupported, _) => {
-                if let Some(Exit::Here(end)) = exit {
-                    self.links.dial_directly(end);
-                }
-                self.close_leg(now, leg);
-            }
-            (_, None) => self.outputs.0.push(leg.send(Tunneled::Close)),
-            (item, Some(Exit::Onward(next))) => self.outputs.0.push(next.send(item)),
-            (Tunneled::Data(message), Some(Exit::Here(end))) => self.on_message(now, end, *message),
-            (Tunneled::Flush(number), Some(Exit::Here(_))) => {
-                self.outputs.0.push(leg.send(Tunneled::Flushed(number)));
-            }
-            (Tunneled::Flushed(number), Some(Exit::Here(end))) => {
-                let state = self.tunnels.ends.get_mut(&end).expect("a leg's end exists");
-                if state.flush.take_if(|awaited| *awaited == number).is_some() {
-                    self.on_sent(now, end);
-                }
-            }
-        }
-    }
-
-    fn on_tunnel_open(&mut self, now: Instant, leg: Leg, to: MemberId, hello: Box<Hello>) {
-        // The peer may consider the link up while this member is still persisting the peer's start.
-        let Some(from) = self.links.member_of(leg.conn) else {
-            return self.outputs.0.push(leg.send(Tunneled::Close));
-        };
-        let client = hello.who.member;
-        let is_valid = match from.is_client() {
-            true => client == from && !to.is_client(),
-            false => client.is_client() && to == self.me,
-        };
-        let is_theirs = (leg.channel % 2 == 1) == (from < self.me);
-        if !is_valid || !is_theirs || self.config.client {
-            self.peer_fault(Some(from), "opened an invalid tunnel");
-            return;
-        }
-        let last = self.tunnels.opened.entry(leg.conn).or_default();
-        if leg.channel <= *last {
-            if !self.tunnels.legs.contains_key(&leg) {
-                self.outputs.0.push(leg.send(Tunneled::Close));
-            }
-            return;
-        }
-        *last = leg.channel;
-        if from.is_client() {
-            return self.extend_tunnel(now, leg, to, hello);
-        }
-        let conn = self.tunnels.add_end(leg, to);
-        self.on_connected(now, conn, None);
-        self.on_handshake(now, conn, &Message::Hello(hello));
-    }
-
-    /// On a gateway, continues a client's new tunnel to the member `to`.
-    fn extend_tunnel(&mut self, now: Instant, leg: Leg, to: MemberId, hello: Box<Hello>) {
-        let Some(conn) = self.links.conn_of(to) else {
-            return self.outputs.0.push(leg.send(Tunneled::Close));
-        };
-        if self.links.speaks_of(to) < Some(u16::from(format::TUNNELS)) {
-            return self.outputs.0.push(leg.send(Tunneled::Unsupported));
-        }
-        let mut others = self.tunnels.legs.range(Leg::all_on(leg.conn));
-        let is_same = |exit: &Exit| matches!(exit, Exit::Onward(next) if next.conn == conn);
-        if let Some((&earlier, _)) = others.find(|(_, exit)| is_same(exit)) {
-            self.close_leg(now, earlier);
-        }
-        let next = self.tunnels.new_leg(conn, self.me < to);
-        self.tunnels.legs.insert(leg, Exit::Onward(next));
-        self.tunnels.legs.insert(next, Exit::Onward(leg));
-        self.outputs.0.push(next.send(Tunneled::Open { to, hello }));
-    }
-
-    /// Ends the tunnels on a real connection that has closed.
-    pub(super) fn close_tunnels_on(&mut self, now: Instant, conn: ConnId) {
-        self.tunnels.opened.remove(&conn);
-        let legs = self.tunnels.legs.range(Leg::all_on(conn)).map(|(&leg, _)| leg);
-        for leg in legs.collect::<Vec<Leg>>() {
-            self.close_leg(now, leg);
-        }
-    }
-
-    /// Ends a tunnel whose leg has ended.
-    fn close_leg(&mut self, now: Instant, leg: Leg) {
-        match self.tunnels.legs.remove(&leg) {
-            Some(Exit::Here(end)) => {
-                self.tunnels.ends.remove(&end);
-                self.on_disconnected(now, end);
-            }
-            Some(Exit::Onward(next)) => {
-                self.tunnels.legs.remove(&next);
-                self.outputs.0.push(next.send(Tunneled::Close));
-            }
-            None => {}
-        }
-    }
+        hello: Box<Hello>,
+    },
+    Received {
+        conn: ConnId,
+        message: Box<Message>,
+    },
+    /// The client has received all that was sent before the last `Output::AwaitSent`.
+    Sent {
+        conn: ConnId,
+    },
+    /// The tunnel has ended. `response` goes out after the node has handled that.
+    Closed {
+        conn: ConnId,
+        response: Option<Output>,
+    },
+    /// This peer has opened a tunnel against the rules.
+    Invalid {
+        from: MemberId,
+    },
 }
 
 impl Tunnels {
+    /// On a client, opens a tunnel to `member` through its gateway.
+    pub(in crate::node) fn open(&mut self, gateway: ConnId, member: MemberId) -> ConnId {
+        let leg = self.new_leg(gateway, false);
+        self.add_end(leg, member)
+    }
+
+    pub(super) fn on_message(
+        &mut self,
+        (conn, channel): (ConnId, u64),
+        item: Tunneled,
+        (me, links): (MemberId, &mut Links),
+        out: &mut Vec<Output>,
+    ) -> Option<TunnelEvent> {
+        let leg = Leg { conn, channel };
+        let closed = |conn| TunnelEvent::Closed { conn, response: None };
+        let exit = self.legs.get(&leg).copied();
+        match (item, exit) {
+            (Tunneled::Open { to, hello }, _) => {
+                return self.on_open(leg, (to, hello), (me, links), out);
+            }
+            (Tunneled::Close, _) => return self.close_leg(leg, out).map(closed),
+            (Tunneled::Overflow, _) => {
+                let response = leg.send(Tunneled::Close);
+                match self.close_leg(leg, out) {
+                    Some(conn) => {
+                        return Some(TunnelEvent::Closed { conn, response: Some(response) });
+                    }
+                    None => out.push(response),
+                }
+            }
+            (Tunneled::Unsupported, _) => {
+                if let Some(Exit::Here(end)) = exit {
+                    links.dial_directly(end);
+                }
+                return self.close_leg(leg, out).map(closed);
+            }
+            (_, None) => out.push(leg.send(Tunneled::Close)),
+            (item, Some(Exit::Onward(next))) => out.push(next.send(item)),
+            (Tunneled::Data(message), Some(Exit::Here(conn))) => {
+                return Some(TunnelEvent::Received { conn, message });
+            }
+            (Tunneled::Flush(number), Some(Exit::Here(_))) => {
+                out.push(leg.send(Tunneled::Flushed(number)));
+            }
+            (Tunneled::Flushed(number), Some(Exit::Here(conn))) => {
+                let state = self.ends.get_mut(&conn).expect("a leg's end exists");
+                if state.flush.take_if(|awaited| *awaited == number).is_some() {
+                    return Some(TunnelEvent::Sent { conn });
+                }
+            }
+        }
+        None
+    }
+
+    /// Ends the tunnels on a real connection that has closed, up to the first that ends at this
+    /// node, and returns that one. Call it until it returns `None`.
+    pub(in crate::node) fn close_next_on(
+        &mut self,
+        conn: ConnId,
+        out: &mut Vec<Output>,
+    ) -> Option<ConnId> {
+        self.opened.remove(&conn);
+        while let Some((&leg, _)) = self.legs.range(Leg::all_on(conn)).next() {
+            if let Some(end) = self.close_leg(leg, out) {
+                return Some(end);
+            }
+        }
+        None
+    }
+
     /// The real connection that carries a tunnel which ends at this node.
-    pub(super) fn carrier(&self, tunnel: ConnId) -> Option<ConnId> {
+    pub(in crate::node) fn carrier(&self, tunnel: ConnId) -> Option<ConnId> {
         Some(self.ends.get(&tunnel)?.leg.conn)
     }
 
     /// Rewrites the outputs for tunnels into messages on real connections. The world ignores the
     /// outputs for a tunnel that has ended, as it does for any closed connection.
-    pub(super) fn wrap(&mut self, outputs: &mut [Output]) {
+    pub(in crate::node) fn wrap(&mut self, outputs: &mut [Output]) {
         if self.ends.is_empty() {
             return;
         }
@@ -254,9 +213,85 @@ impl Tunnels {
     }
 
     /// Repeats each unanswered `Flush`. If one were lost, the client would get no more responses.
-    pub(super) fn repeat_flushes(&self, out: &mut Vec<Output>) {
+    pub(in crate::node) fn repeat_flushes(&self, out: &mut Vec<Output>) {
         let repeat = |end: &End| Some(end.leg.send(Tunneled::Flush(end.flush?)));
         out.extend(self.ends.values().filter_map(repeat));
+    }
+
+    fn on_open(
+        &mut self,
+        leg: Leg,
+        (to, hello): (MemberId, Box<Hello>),
+        (me, links): (MemberId, &Links),
+        out: &mut Vec<Output>,
+    ) -> Option<TunnelEvent> {
+        // The peer may consider the link up while this member is still persisting the peer's start.
+        let Some(from) = links.member_of(leg.conn) else {
+            out.push(leg.send(Tunneled::Close));
+            return None;
+        };
+        let client = hello.who.member;
+        let is_valid = match from.is_client() {
+            true => client == from && !to.is_client(),
+            false => client.is_client() && to == me,
+        };
+        let is_theirs = (leg.channel % 2 == 1) == (from < me);
+        if !is_valid || !is_theirs || me.is_client() {
+            return Some(TunnelEvent::Invalid { from });
+        }
+        let last = self.opened.entry(leg.conn).or_default();
+        if leg.channel <= *last {
+            if !self.legs.contains_key(&leg) {
+                out.push(leg.send(Tunneled::Close));
+            }
+            return None;
+        }
+        *last = leg.channel;
+        if from.is_client() {
+            self.extend(leg, (to, hello), (me, links), out);
+            return None;
+        }
+        Some(TunnelEvent::Opened { conn: self.add_end(leg, to), hello })
+    }
+
+    /// On a gateway, continues a client's new tunnel to the member `to`.
+    fn extend(
+        &mut self,
+        leg: Leg,
+        (to, hello): (MemberId, Box<Hello>),
+        (me, links): (MemberId, &Links),
+        out: &mut Vec<Output>,
+    ) {
+        let Some(conn) = links.conn_of(to) else {
+            return out.push(leg.send(Tunneled::Close));
+        };
+        if links.speaks_of(to) < Some(u16::from(format::TUNNELS)) {
+            return out.push(leg.send(Tunneled::Unsupported));
+        }
+        let mut others = self.legs.range(Leg::all_on(leg.conn));
+        let is_same = |exit: &Exit| matches!(exit, Exit::Onward(next) if next.conn == conn);
+        if let Some((&earlier, _)) = others.find(|(_, exit)| is_same(exit)) {
+            self.close_leg(earlier, out);
+        }
+        let next = self.new_leg(conn, me < to);
+        self.legs.insert(leg, Exit::Onward(next));
+        self.legs.insert(next, Exit::Onward(leg));
+        out.push(next.send(Tunneled::Open { to, hello }));
+    }
+
+    /// Ends a tunnel whose leg has ended. Returns the tunnel if it ends at this node.
+    fn close_leg(&mut self, leg: Leg, out: &mut Vec<Output>) -> Option<ConnId> {
+        match self.legs.remove(&leg)? {
+            Exit::Here(end) => {
+                self.ends.remove(&end);
+                Some(end)
+            }
+            Exit::Onward(next) => {
+                self.legs.remove(&next);
+                out.push(next.send(Tunneled::Close));
+                None
+            }
+        }
     }
 
     /// Returns a new channel on `conn`. Both members of a link open channels on it, so the node
@@ -276,7 +311,7 @@ impl Tunnels {
 
     /// The numbers of legs and of ends.
     #[cfg(test)]
-    pub(super) fn counts(&self) -> (usize, usize) {
+    pub(in crate::node) fn counts(&self) -> (usize, usize) {
         (self.legs.len(), self.ends.len())
     }
 

@@ -16,8 +16,8 @@
 use core::mem;
 use core::time::Duration;
 
-use super::group_set::GroupSet;
 use crate::ids::{GroupId, LogIndex};
+use crate::node::group_set::GroupSet;
 use crate::time::Instant;
 
 /// The number of commands that fill a round. With fewer concurrent callers, no command waits.

@@ -32,20 +32,16 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::Node;
 use super::rate_limit::Budget;
-use super::wal::log_memory_max;
 use crate::caps::{Cap, Caps};
-use crate::ids::{GroupId, MemberId, SnapshotId, len_u64};
-use crate::io::Output;
-use crate::ordered::{OrdMap, OrdSet};
+use crate::ids::{GroupId, SnapshotId};
+use crate::ordered::OrdMap;
 use crate::outstanding::Outstanding;
-use crate::shard::task::StoreTask;
 use crate::time::Instant;
 
 /// The snapshots that this member sends. Retransmitted chunks are not charged.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Transfers {
+pub(in crate::node) struct Transfers {
     /// The snapshots that the store has open, each with its group and its position in starting
     /// order.
     open: OrdMap<SnapshotId, (GroupId, u64)>,
@@ -60,9 +56,7 @@ pub(super) struct Transfers {
     budget: Budget,
     /// When a group that this member leads last received a call.
     called: Instant,
-    /// See [`Node::enable_spools`].
-    pub(super) has_spools: bool,
-    pub(super) caps: Caps,
+    caps: Caps,
 }
 
 /// A member is idle when it has received no call for this duration.
@@ -83,13 +77,16 @@ impl Transfers {
             reading: None,
             budget: Budget::new(bytes_per_second),
             called: Instant(0),
-            has_spools: false,
             caps: Caps::default(),
         }
     }
 
+    pub(super) fn set_caps(&mut self, caps: &Caps) {
+        self.caps = caps.clone();
+    }
+
     /// Records that this member has received a call.
-    pub(super) fn on_call(&mut self, now: Instant) {
+    pub(in crate::node) fn on_call(&mut self, now: Instant) {
         self.called = now;
     }
 
@@ -100,17 +97,17 @@ impl Transfers {
     }
 
     /// The group of a snapshot that is being sent.
-    pub(super) fn group_of(&self, snapshot: SnapshotId) -> Option<GroupId> {
+    pub(in crate::node) fn group_of(&self, snapshot: SnapshotId) -> Option<GroupId> {
         self.open.get(&snapshot).map(|&(group, _)| group)
     }
 
     /// Whether a snapshot waits for another one to end.
-    pub(super) fn has_waiting(&self) -> bool {
+    pub(in crate::node) fn has_waiting(&self) -> bool {
         !self.waiting.is_empty()
     }
 
     /// Queues a chunk for sending. A snapshot's first chunk waits until there is room in `open`.
-    pub(super) fn want_chunk(&mut self, group: GroupId, snapshot: SnapshotId, chunk: u64) {
+    pub(in crate::node) fn want_chunk(&mut self, group: GroupId, snapshot: SnapshotId, chunk: u64) {
         if self.open.contains_key(&snapshot) {
             self.chunks.insert(snapshot, chunk);
         } else {
@@ -129,7 +126,7 @@ impl Transfers {
     }
 
     /// Ends all snapshots of a dropped replica, and returns those that the store has open.
-    pub(super) fn end_group(&mut self, group: GroupId) -> Vec<SnapshotId> {
+    pub(in crate::node) fn end_group(&mut self, group: GroupId) -> Vec<SnapshotId> {
         self.waiting.retain(|&(_, waiting)| waiting != group);
         let gone = self.open.extract_if(.., |_, (of, _)| *of == group);
         let gone: Vec<SnapshotId> = gone.map(|(snapshot, _)| snapshot).collect();
@@ -152,14 +149,14 @@ impl Transfers {
     }
 
     /// Charges the budget for the chunk that the store has read, unless the chunk is exempt.
-    pub(super) fn on_loaded(&mut self, now: Instant, bytes: usize) {
+    pub(in crate::node) fn on_loaded(&mut self, now: Instant, bytes: usize) {
         if self.reading.take() == Some(true) {
             self.spend(now, bytes);
         }
     }
 
     /// The next chunk to read, if one may be read now.
-    fn next_chunk(
+    pub(super) fn next_chunk(
         &mut self,
         now: Instant,
         is_pressing: impl Fn(GroupId) -> bool,
@@ -185,7 +182,7 @@ impl Transfers {
 
     /// When the budget allows the next chunk. `None` if no chunk is queued or the store is reading
     /// one.
-    pub(super) fn deadline(&self) -> Option<Instant> {
+    pub(in crate::node) fn deadline(&self) -> Option<Instant> {
         let waits = !self.chunks.is_empty() && self.reading.is_none();
         waits.then(|| self.budget.free_at())
     }
@@ -193,38 +190,6 @@ impl Transfers {
     pub(super) fn count_outstanding(&self, all: &mut Outstanding) {
         all.add("outgoing snapshots", self.open.len() + self.waiting.len());
         all.add("chunks to read", self.chunks.len() + usize::from(self.reading.is_some()));
-    }
-}
-
-impl Node {
-    /// The members that are still receiving the data for a new replica of one of this member's
-    /// groups. Leadership is not transferred to them, because their store is busy with snapshots
-    /// and would delay callers. Only members that take no offers are judged by this list, which
-    /// includes the learners that have caught up.
-    pub(super) fn members_being_filled(&self) -> OrdSet<MemberId> {
-        let mut members = OrdSet::new();
-        for assignment in self.table.iter().flat_map(|table| &table.groups) {
-            let group = self.groups.get(&assignment.group).filter(|_| !assignment.settled);
-            let learners = group.into_iter().flat_map(|group| &group.raft.membership().learners);
-            let coming = learners.filter(|learner| assignment.voters.contains(learner));
-            members.extend(coming.map(|learner| learner.member));
-        }
-        members
-    }
-
-    /// Requests the next chunk from the store, if one is due.
-    pub(super) fn load_next_chunk(&mut self, now: Instant) {
-        let kept_max = len_u64(log_memory_max(&self.config.limits) / 2);
-        let groups = &self.groups;
-        let is_pressing = |id| {
-            groups.get(&id).is_some_and(|group| {
-                let kept = len_u64(group.raft.log().bytes()) + group.raft.spooled_bytes();
-                group.raft.sends_to_voter() || kept > kept_max
-            })
-        };
-        if let Some((id, group, chunk)) = self.transfers.next_chunk(now, is_pressing) {
-            self.outputs.0.push(Output::Store(StoreTask::Load { group, id, chunk }));
-        }
     }
 }
 
