@@ -95,6 +95,29 @@ fn imports_point_down_the_layers() {
     assert!(flaws.is_empty(), "imports from a higher layer:\n{}", flaws.join("\n"));
 }
 
+/// Each part imports only lower parts, so that the parts form no cycle, and none knows `Node`.
+#[test]
+fn the_parts_of_a_node_import_only_lower_parts() {
+    let layers = table_of_modules(&read("core/src/node/mod.rs"));
+    let layer = |module: &str| layers.get(module).copied().flatten();
+    assert!(layer("wal") < layer("handover"), "the table of parts was not found");
+    let mut flaws = Vec::new();
+    for file in files().iter().filter(|file| !file.contains("/tests")) {
+        let Some(path) = file.strip_prefix("core/src/node/") else { continue };
+        let part = first_word(path);
+        let Some(own) = layer(part) else { continue };
+        let is_root = !path.contains('/') || path == format!("{part}/mod.rs");
+        let parent = if is_root { "super::" } else { "super::super::" };
+        let code = production_code(&read(file)).replace(parent, "crate::node::");
+        for target in code.split("crate::node::").skip(1).map(first_word) {
+            if target != part && layer(target).is_none_or(|its| its >= own) {
+                flaws.push(format!("{file} imports `{target}`"));
+            }
+        }
+    }
+    assert!(flaws.is_empty(), "imports of no lower part:\n{}", flaws.join("\n"));
+}
+
 #[test]
 fn no_retired_word_returns() {
     let mut flaws = Vec::new();

@@ -27,10 +27,11 @@ use core::fmt;
 use core::time::Duration;
 
 use super::health::READY_TIME;
+use super::replica::CatchUp;
 use super::replica::Group;
 use super::stale_reads::CONFIRM_EVERY;
 use super::{Departure, Node};
-use crate::ids::{GroupId, LogIndex};
+use crate::ids::GroupId;
 use crate::registry::is_called;
 use crate::time::{Instant, Now};
 
@@ -73,17 +74,6 @@ pub enum Unready {
     Stalled,
 }
 
-/// A replica's progress towards readiness.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct CatchUp {
-    /// When the replica rejoined its group, and when it last heard from a leader.
-    contact: Option<(Instant, Instant)>,
-    /// Until this moment, the replica is known to be less than [`LAG_MAX`] behind.
-    current_until: Instant,
-    /// The next value of `current_until`, and the index that the store must reach first.
-    applying: Option<(Instant, LogIndex)>,
-}
-
 impl Node {
     /// Checks whether this node is ready. To report readiness, call this once per heartbeat
     /// interval, before [`Node::flush`]. The call requests a read index for each replica that has
@@ -112,7 +102,7 @@ impl Node {
         if self.halted {
             return Err(Unready::Halted);
         }
-        if self.stopping.is_some() {
+        if self.handover.is_stopping() {
             return Err(Unready::Stopping);
         }
         if self.departure == Departure::Left {

@@ -27,62 +27,6 @@ use crate::time::Instant;
 /// The maximum interval between a replica's read index requests.
 pub(super) const CONFIRM_EVERY: Duration = Duration::from_secs(10);
 
-/// A replica's staleness bound.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Freshness {
-    /// Every write that was acknowledged before this moment has been handed to the store.
-    known: Option<Instant>,
-    asked: Option<ReadIndexRequest>,
-}
-
-/// A pending read index request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct ReadIndexRequest {
-    read: ReadId,
-    at: Instant,
-    /// The read index from the response. The request is confirmed once the entries up to that index
-    /// have been handed to the store.
-    index: Option<LogIndex>,
-}
-
-impl Freshness {
-    pub(crate) fn known(&self) -> Option<Instant> {
-        self.known
-    }
-
-    fn is_known_since(&self, since: Instant) -> bool {
-        self.known.is_some_and(|known| known >= since)
-    }
-
-    fn ask(&mut self, read: ReadId, at: Instant) {
-        self.asked = Some(ReadIndexRequest { read, at, index: None });
-    }
-
-    /// Handles the leader's read index, or `None` if the request failed. Returns false if `read` is
-    /// not the pending request.
-    fn on_answer(&mut self, read: ReadId, index: Option<LogIndex>) -> bool {
-        let Some(asked) = self.asked.as_mut().filter(|asked| asked.read == read) else {
-            return false;
-        };
-        match index {
-            // A duplicate response carries the same index.
-            Some(_) => asked.index = index,
-            None => self.asked = None,
-        }
-        true
-    }
-
-    /// Notes that all entries up to `handed` have been handed to the store.
-    pub(crate) fn on_handed(&mut self, handed: LogIndex) {
-        if let Some(ReadIndexRequest { at, index: Some(index), .. }) = self.asked
-            && index <= handed
-        {
-            self.known = self.known.max(Some(at));
-            self.asked = None;
-        }
-    }
-}
-
 impl Node {
     /// Starts a local read.
     pub(super) fn read_local(
@@ -133,7 +77,7 @@ impl Node {
         let timeout = self.config.timers.election_max;
         let read = self.next_read;
         let Some(group) = self.replicas.get(&id) else { return };
-        if group.freshness.asked.is_some_and(|asked| now.since(asked.at) < timeout) {
+        if group.freshness.asked_at().is_some_and(|at| now.since(at) < timeout) {
             return;
         }
         self.next_read = read.next();
@@ -169,7 +113,7 @@ impl Node {
             return;
         }
         let freshness = group.freshness;
-        if freshness.is_known_since(now - timeout) || freshness.asked.is_none() {
+        if freshness.is_known_since(now - timeout) || freshness.asked_at().is_none() {
             for read in group.confirming.clone() {
                 self.read_now(now, read);
             }

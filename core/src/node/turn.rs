@@ -93,7 +93,7 @@ impl Node {
         if !self.halted && !self.config.client {
             self.maybe_persist();
             self.seal();
-            self.sample_disk(now);
+            self.health.sample(now, &self.wal, &self.outputs.0);
             self.replicas.send_heartbeats(&mut self.peers, &mut self.outputs.0);
         }
         self.peers.tunnels_mut().wrap(&mut self.outputs.0);
@@ -164,7 +164,7 @@ impl Node {
         self.close_idle_cursors(now);
         if now >= self.next_hand_over {
             self.next_hand_over = now + self.config.timers.election_max * 2;
-            self.hand_over(now);
+            self.offer_to_preferred(now);
             self.peers.tunnels().repeat_flushes(&mut self.outputs.0);
             self.compare_tables();
         }
@@ -213,11 +213,11 @@ impl Node {
     /// Hands this turn's WAL batch to the world. If that fills the segment, the checkpoint of the
     /// next segment follows as a second batch.
     fn seal(&mut self) {
-        self.disks.on_sealed();
+        self.space.on_sealed();
         let mut batches: Vec<Output> = Vec::new();
         for _ in 0..2 {
             if let Some(batch) = self.wal.seal() {
-                self.disks.spend(batch.len);
+                self.space.spend(batch.len);
                 batches.push(Output::Append(batch));
             }
             if !self.wal.wants_segment() {

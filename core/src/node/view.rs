@@ -182,13 +182,13 @@ impl<'a> View<'a> {
     /// This member's disk and its level, once [`Node::set_disk_space`] has reported it.
     #[must_use]
     pub fn disk(&self) -> Option<(DiskSpace, DiskLevel)> {
-        self.0.disks.own()
+        self.0.space.own()
     }
 
     /// Why this member cannot do its work, if it is sick.
     #[must_use]
     pub fn sickness(&self) -> Option<super::Sickness> {
-        self.0.sickness_of(self.0.me)
+        self.0.peers.own_health().sickness
     }
 
     /// This member's replicas that are not sound, each with its most severe defect.
@@ -199,12 +199,12 @@ impl<'a> View<'a> {
     /// Why this member's damaged or unreadable replica of a group is not being repaired.
     #[must_use]
     pub fn repair_obstacle(&self, now: Instant, group: GroupId) -> Option<super::RepairObstacle> {
-        self.0.repair_obstacle(now, group)
+        self.0.repairs.obstacle(group, &self.0.sources(now))
     }
 
     /// The groups in which this member's replica has diverged.
     pub fn diverged(&self) -> impl Iterator<Item = GroupId> + use<'a> {
-        self.0.repairs.diverged.iter().copied()
+        self.0.repairs.diverged()
     }
 
     /// The number of comparisons that this member has queued or is running.
@@ -239,14 +239,14 @@ impl<'a> View<'a> {
     /// record even a refusal, so the call times out.
     #[must_use]
     pub fn blocking_disk(&self, now: Instant) -> Option<&crate::disk::DiskFull> {
-        self.0.disks.notice(now)
+        self.0.space.notice(now)
     }
 
     /// The bytes that the store may have to write for the stored entries. Merges must leave this
     /// much of the disk free.
     #[must_use]
     pub fn owed_bytes(&self) -> u64 {
-        self.0.owed_bytes()
+        self.0.space.owed_bytes(&self.0.wal)
     }
 
     /// The cluster's data format, as far as this node knows it.

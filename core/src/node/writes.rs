@@ -6,9 +6,10 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::Node;
-use super::disk::Admission;
+use super::space::{Verdict, proposal_bytes_max};
 use crate::disk::DiskFull;
 use crate::encoding::encode;
+use crate::format;
 use crate::ids::{GroupId, MemberId, Seq, SessionId};
 use crate::shard::PAYLOAD_VERSION;
 use crate::shard::command::{Command, version_of};
@@ -27,7 +28,7 @@ impl Node {
             return self.answer_not_leader(from, id);
         }
         self.send_disk_notice(from, id);
-        let has_room = self.has_room_for_item(id);
+        let has_room = self.space.has_room_for_item(id, &self.replicas[&id], &self.wal);
         let group = self.replicas.get_mut(&id).expect("this member leads the group");
         if !(has_room && group.stage_open(from, nonce, bytes_max)) {
             self.send(from, Message::Busy { group: id });
@@ -61,15 +62,18 @@ impl Node {
                 self.peer_fault(Some(from), "a command too large for a Raft append");
                 break;
             }
-            self.drop_failure_details(id, &mut command.1);
-            let is_paced = self.is_paced(id, &command.1);
-            match self.admit_to_disk(from, id, &command.1) {
-                Admission::Accept if !is_paced || self.has_room_for_cancellation(id) => {}
-                Admission::Refuse(full) if self.has_room_for_item(id) => {
+            let view = (self.space.members(&self.peers), &self.wal, &self.replicas);
+            let (verdict, is_paced) = self.space.admit((from, id), &mut command.1, view);
+            match verdict {
+                Verdict::Accept => {}
+                Verdict::Refuse(full) => {
                     refused.get_or_insert((Vec::new(), full)).0.push(command.0);
                     command.1 = Bytes::from(encode(&Command::<Bytes>::Skip));
                 }
-                Admission::Accept | Admission::Delay | Admission::Refuse(_) => {
+                Verdict::Delay | Verdict::Compact(_) => {
+                    if let Verdict::Compact(bytes_min) = verdict {
+                        self.wal.request_compaction(bytes_min);
+                    }
                     self.send(from, Message::Busy { group: id });
                     break;
                 }
@@ -93,10 +97,12 @@ impl Node {
             }
             // A repeated command is not staged again.
             if is_paced && group.staged().0 > staged {
-                self.allowances.on_cancellation_staged(id, group.raft.log().last_index().next());
+                self.space.on_cancellation_staged(id, group.raft.log().last_index().next());
             }
         }
-        if let Some((seqs, full)) = refused.filter(|_| self.decodes_disk_full(from)) {
+        if let Some((seqs, full)) =
+            refused.filter(|_| self.peers.decodes(from, format::DISK_MESSAGES))
+        {
             self.send(from, Message::DiskFull { group: id, session, seqs, full });
         }
         self.replicas.mark_dirty(id);
@@ -121,7 +127,11 @@ impl Node {
         let unstored = usize::try_from(self.wal.unstored_bytes()).unwrap_or(usize::MAX);
         let held =
             (self.replicas.proposal_bytes() - own).saturating_add(unstored.saturating_sub(own));
-        self.config.limits.proposal_bytes.min(self.disks.proposal_bytes_max()).saturating_sub(held)
+        self.config
+            .limits
+            .proposal_bytes
+            .min(proposal_bytes_max(self.members()))
+            .saturating_sub(held)
     }
 
     fn answer_not_leader(&mut self, to: MemberId, group: GroupId) {

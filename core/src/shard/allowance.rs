@@ -2,7 +2,7 @@
 //!
 //! An entry of a few bytes can make a shard write megabytes: it copies the payloads of jobs,
 //! appends scheduled records, and rewrites the rows of jobs whose delay has ended. A leader that is
-//! short of disk space therefore states how much such work an entry may do (`node/allowance.rs`).
+//! short of disk space therefore states how much such work an entry may do (`node/space/`).
 //! The rest waits, and the shard reports that it needs room. Work that only deletes has no limit.
 
 use serde::{Deserialize, Serialize};

@@ -111,7 +111,7 @@ pub(crate) use admission::is_large;
 pub use allowance::Allowance;
 pub(crate) use allowance::SpaceNews;
 pub use apply::PAYLOAD_VERSION;
-pub(crate) use growth::Growth;
+pub(crate) use growth::{Growth, failure_without_details};
 pub(crate) use hashing::HASH_VERSION;
 pub use hashing::{HashProgress, RowHashes};
 pub use partition::{KEY_BYTES_MAX, NAME_BYTES_MAX, VALUE_BYTES_MAX};

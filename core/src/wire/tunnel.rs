@@ -1,5 +1,6 @@
 //! The messages of tunnels. A *tunnel* is a connection between a client and a member that runs
-//! through another member, the client's *gateway*. `core/src/node/tunnel.rs` has the protocol.
+//! through another member, the client's *gateway*.
+//! `core/src/node/peers/tunnels.rs` has the protocol.
 
 use alloc::boxed::Box;
 use core::fmt;

@@ -2,9 +2,11 @@
 //!
 //! | file | what it does |
 //! |---|---|
+//! | `members.rs` | reports of disks and health, and the policies' view of the members |
 //! | `starts.rs` | tracks the start in which each peer was last admitted |
 //! | `tunnels.rs` | connections between clients and members that run through a gateway |
 
+mod members;
 mod starts;
 mod tunnels;
 
@@ -13,6 +15,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use self::members::Reports;
+pub(super) use self::members::{Members, has_majority};
 use self::starts::Starts;
 pub(super) use self::tunnels::TunnelEvent;
 use self::tunnels::Tunnels;
@@ -42,6 +46,7 @@ pub(super) struct Peers {
     /// Connected members, with the identity that each presented in its handshake.
     connected: OrdMap<MemberId, ConnectedPeer>,
     starts: Starts,
+    reports: Reports,
     links: Links,
     tunnels: Tunnels,
     /// Messages that this node has sent to itself.
@@ -63,6 +68,7 @@ impl Peers {
             members,
             connected: OrdMap::new(),
             starts: Starts::of(recovered),
+            reports: Reports::default(),
             links,
             tunnels: Tunnels::default(),
             local: VecDeque::new(),

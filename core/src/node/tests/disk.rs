@@ -141,7 +141,8 @@ fn snapshot_chunks_use_up_the_room_between_two_measurements() {
         last: false,
     };
     let admit = |_: &u32| {
-        let is_admitted = cluster.members[2].node.admit_message(&mut chunk.clone());
+        let node = &mut cluster.members[2].node;
+        let is_admitted = node.space.admit_message(&mut chunk.clone(), &node.wal);
         cluster.members[2].node.compact_wal(0);
         cluster.settle();
         is_admitted
@@ -250,7 +251,7 @@ fn the_appends_of_one_turn_share_the_headroom() {
 fn a_prepared_transaction_is_owed_until_it_is_resolved() {
     let beyond_the_wal = |cluster: &Cluster| {
         let node = &cluster.members[0].node;
-        node.owed_bytes() - node.wal.bytes()
+        node.view().owed_bytes() - node.wal.bytes()
     };
     let (mut cluster, _) = Cluster::in_doubt();
     assert!(beyond_the_wal(&cluster) > 0);
@@ -273,7 +274,8 @@ fn admit_entries(cluster: &mut Cluster, commit: LogIndex) -> usize {
     };
     let entries = (1..=20).map(entry).collect();
     let mut append = Body::Append { prev_index: LogIndex(0), prev_term: Term(0), entries, commit };
-    let is_admitted = cluster.members[2].node.admit_message(&mut append);
+    let node = &mut cluster.members[2].node;
+    let is_admitted = node.space.admit_message(&mut append, &node.wal);
     let Body::Append { entries, .. } = append else { unreachable!() };
     assert_eq!(is_admitted, !entries.is_empty());
     entries.len()

@@ -1,4 +1,4 @@
-//! Group commit: a member's leaders batch their proposals in *rounds* (see `node/rounds.rs`). While
+//! Group commit: a member's leaders batch their proposals in *rounds* (`replicas/`). While
 //! a round is full, that member's follower replicas delay applying entries. These tests check that
 //! delay.
 

@@ -100,7 +100,7 @@ impl Wal {
         }
         let is_long = log_bytes > limits.log_bytes
             && log_bytes >= log_mark.saturating_add(limits.segment_bytes);
-        // As with `log_mark`, entries that the last compaction had to keep are no reason for another.
+        // As with `log_mark`, entries that the last compaction had to keep cause no further one.
         let is_large = memory_bytes > memory_max && memory_bytes >= *memory_mark + memory_max / 4;
         *is_store_syncing = request.is_syncing || is_long || is_large;
         *is_store_syncing

@@ -5,10 +5,10 @@
 //!
 //! | what waits | why |
 //! |---|---|
-//! | all messages of a new start | the first batch numbers the start, and syncs what a killed process left |
+//! | all messages of a new start | the first batch numbers the start, and syncs the older ones |
 //! | a replica's acknowledgements | a leader counts them towards a commit |
 //! | a replica's own progress | it counts its own vote and entries only once they are durable |
-//! | the deletion of a dropped replica's state | a crash could leave a compacted Raft log without its state |
+//! | deleting a dropped replica's state | a crash could leave a Raft log without its state |
 //!
 //! | file | what it does |
 //! |---|---|

@@ -1,0 +1,99 @@
+use alloc::vec;
+
+use super::*;
+use crate::node::fixture::Is::{Absent, Defective, Free, Sick, Sound};
+use crate::node::fixture::{Fixture, Is, SHARD};
+
+const DAMAGED: Is = Defective(Defect::Damaged);
+const UNREADABLE: Is = Defective(Defect::Unreadable);
+const DIVERGED: Is = Defective(Defect::Diverged);
+
+fn sources(fixture: &Fixture) -> Sources<'_> {
+    let (members, replicas) = (fixture.members(), &fixture.replicas);
+    Sources { now: fixture.now, members, replicas, format: format::REPAIRS, headroom: 100 }
+}
+
+fn with_flaw(is_blocking: bool, bytes: u64) -> Repairs {
+    let mut repairs = Repairs::default();
+    repairs.on_flaws(vec![Flaw { groups: vec![SHARD], is_blocking, bytes }]);
+    repairs
+}
+
+#[test]
+fn a_replica_is_given_up_only_with_a_source() {
+    use RepairObstacle::{NoMajority, NoRoom, NoSoundCopy, NoSource};
+    // The other members, whether a read needs the data, and the size of the replica.
+    let table = [
+        ([Sound, Sound], false, 100, None),
+        ([Sound, Sound], false, 101, Some(NoRoom)),
+        ([Sound, Absent], false, 1, Some(NoMajority)),
+        ([Sound, Absent], true, 101, None),
+        ([DAMAGED, UNREADABLE], true, 1, Some(NoSoundCopy)),
+        ([DAMAGED, DIVERGED], true, 1, None),
+        ([DAMAGED, Absent], true, 1, Some(NoSource)),
+        ([Free(100), Sick(Sickness::StoreStalled)], true, 1, Some(NoSource)),
+        ([Absent, Sick(Sickness::StoreSlow)], true, 1, None),
+    ];
+    for ([second, third], is_blocking, bytes, expected) in table {
+        let fixture = Fixture::leader([Sound, second, third]);
+        let found = with_flaw(is_blocking, bytes).obstacle(SHARD, &sources(&fixture));
+        assert_eq!(found, expected, "{second:?} {third:?} {is_blocking} {bytes}");
+    }
+}
+
+#[test]
+fn a_repair_waits_for_the_reports_of_other_findings() {
+    let fixture = Fixture::leader([Sound; 3]);
+    let (timers, mut repairs) = (&fixture.config.timers, with_flaw(true, 1));
+    // The tick, whether this member is out of service, and whether it gives the replica up.
+    let table = [
+        (0, false, false),
+        (1, true, false),
+        (2, false, false),
+        (3, false, false),
+        (4, false, true),
+    ];
+    for (tick, is_out_of_service, is_due) in table {
+        let sources = Sources { now: fixture.now + timers.heartbeat * tick, ..sources(&fixture) };
+        let due = repairs.take_due(&sources, is_out_of_service, timers);
+        assert_eq!(due, Vec::from_iter(is_due.then(|| vec![SHARD])), "{tick}");
+    }
+}
+
+#[test]
+fn a_diverged_replica_yields_while_another_needs_a_refill() {
+    let table = [
+        ([Sound, Sound], Soundness::Diverged),
+        ([Sound, DAMAGED], Soundness::Suspect),
+        ([DIVERGED, DAMAGED], Soundness::Sound),
+    ];
+    for ([second, third], expected) in table {
+        let (fixture, mut repairs) =
+            (Fixture::leader([DIVERGED, second, third]), Repairs::default());
+        repairs.set_diverged(SHARD, true);
+        assert_eq!(repairs.assess(fixture.members(), &fixture.replicas), [(SHARD, expected)]);
+        assert_eq!(repairs.is_yielding(SHARD), expected == Soundness::Suspect);
+    }
+}
+
+#[test]
+fn new_voters_must_keep_the_best_copy() {
+    // The members 2 and 3 become the voters.
+    let table = [
+        ([Sound, Sound, UNREADABLE], true),
+        ([Sound, Sound, DAMAGED], false),
+        ([UNREADABLE, UNREADABLE, UNREADABLE], false),
+        ([Sound, DIVERGED, DIVERGED], false),
+        ([UNREADABLE, DIVERGED, DIVERGED], true),
+    ];
+    for (states, expected) in table {
+        let fixture = Fixture::leader(states);
+        let (present, voters) =
+            (fixture.group().raft.membership(), [2, 3].map(|it| fixture.voter(it)));
+        assert_eq!(
+            can_keep_data(fixture.members(), SHARD, present, &voters),
+            expected,
+            "{states:?}"
+        );
+    }
+}

@@ -1,0 +1,111 @@
+use bytes::Bytes;
+
+use super::*;
+use crate::encoding::encode;
+use crate::ids::MemberId;
+use crate::node::fixture::Is::{Absent, Defective, Free, Sound};
+use crate::node::fixture::{Fixture, Is, MIB, SHARD, disk};
+use crate::raft::Flow;
+use crate::shard::command::Command;
+use crate::wire::health::Defect;
+
+fn space_of(fixture: &Fixture) -> Space {
+    let mut space = Space::default();
+    if let Some((disk, _)) = fixture.members().disk_of(MemberId(1)) {
+        space.on_measured(disk, &fixture.wal);
+    }
+    space
+}
+
+fn refused(member: &str, free_mib: u64) -> Verdict {
+    Verdict::Refuse(Box::new(DiskFull { member: member.into(), disk: disk(free_mib) }))
+}
+
+#[test]
+fn data_needs_a_connected_majority_with_room_and_a_deletion_does_not() {
+    let (partition, key) = (Bytes::from("p"), Bytes::from("k"));
+    let delete = encode(&Command::Delete { partition: partition.clone(), key: key.clone() });
+    let put = encode(&Command::Put { partition, key, value: Bytes::from("v") });
+    let table: [([Is; 3], Verdict, Verdict); 8] = [
+        ([Sound, Sound, Sound], Verdict::Accept, Verdict::Accept),
+        ([Sound, Sound, Free(10)], Verdict::Accept, Verdict::Accept),
+        ([Sound, Free(200), Free(100)], refused("3", 100), Verdict::Accept),
+        ([Sound, Absent, Free(200)], refused("3", 200), Verdict::Accept),
+        ([Free(200), Sound, Sound], Verdict::Accept, Verdict::Accept),
+        // A transfer will make room.
+        ([Free(100), Sound, Sound], Verdict::Delay, Verdict::Accept),
+        ([Free(9), Free(20), Free(30)], refused("1", 9), Verdict::Accept),
+        // Not even a `Skip` fits.
+        ([Free(7), Free(20), Free(30)], Verdict::Delay, Verdict::Delay),
+    ];
+    for (states, of_put, of_delete) in table {
+        let fixture = Fixture::leader(states);
+        let view = (fixture.members(), &fixture.wal, &fixture.replicas);
+        for (command, expected) in [(&put, of_put), (&delete, of_delete)] {
+            let mut command = Bytes::from(command.clone());
+            let found = space_of(&fixture).admit((MemberId(2), SHARD), &mut command, view);
+            assert_eq!(found, (expected, false), "{states:?}");
+        }
+    }
+}
+
+#[test]
+fn a_follower_is_suspended_only_while_the_majority_can_spare_it() {
+    let table = [
+        ([Sound, Sound, Free(200)], Flow::Open),
+        ([Sound, Sound, Free(100)], Flow::Snapshots),
+        ([Sound, Sound, Free(50)], Flow::SmallSnapshots),
+        ([Sound, Absent, Free(100)], Flow::Open),
+        ([Sound, Free(100), Free(100)], Flow::Open),
+        ([Defective(Defect::Damaged), Sound, Free(100)], Flow::Open),
+    ];
+    for (states, expected) in table {
+        let fixture = Fixture::leader(states);
+        let all = flows(fixture.members(), SHARD, fixture.group().raft.membership());
+        assert!(all.contains(&(fixture.voter(3).id, expected)), "{states:?}: {all:?}");
+    }
+}
+
+#[test]
+fn a_leader_gives_way_if_a_majority_has_more_room() {
+    let table = [
+        ([Sound, Sound, Sound], false),
+        ([Free(200), Sound, Sound], true),
+        ([Free(200), Sound, Free(200)], false),
+        ([Free(200), Sound, Absent], false),
+        ([Free(100), Free(200), Free(200)], true),
+    ];
+    for (states, expected) in table {
+        let fixture = Fixture::leader(states);
+        let (group, members) = (fixture.group(), fixture.members());
+        let found = space_of(&fixture).must_hand_over(SHARD, group, members, &fixture.wal);
+        assert_eq!(found, expected, "{states:?}");
+    }
+}
+
+#[test]
+fn compactions_come_earlier_as_the_disk_fills() {
+    // The free space and the growth of the WAL that causes a compaction, in MiB.
+    for (free, step) in [(1000, 744), (260, 16), (20, 10), (1, 1)] {
+        let fixture = Fixture::leader([Free(free), Sound, Sound]);
+        let turn = Turn { compaction_bytes_min: step * MIB, has_new_level: free < 256 };
+        assert_eq!(space_of(&fixture).on_turn(&fixture.wal), Some(turn), "{free}");
+    }
+}
+
+#[test]
+fn entries_have_an_allowance_while_a_disk_that_they_reach_is_tight() {
+    let table = [
+        ([Free(2000), Sound, Sound], None),
+        ([Free(2000), Sound, Free(900)], Some(256 << 10)),
+        ([Free(900), Sound, Free(200)], Some(0)),
+        // The full follower is suspended.
+        ([Free(2000), Sound, Free(100)], None),
+    ];
+    for (states, expected) in table {
+        let fixture = Fixture::leader(states);
+        let view = (fixture.members(), &fixture.wal, &fixture.replicas);
+        let allowance = space_of(&fixture).ordinary_allowance(SHARD, view);
+        assert_eq!(allowance.map(|it| it.bytes), expected, "{states:?}");
+    }
+}
