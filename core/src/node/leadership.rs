@@ -147,7 +147,7 @@ impl Node {
         let (members, timers) = (self.space.members(&self.peers), &self.config.timers);
         let lead = Lead { now, id, group: &self.replicas[&id], members, timers };
         match self.handover.on_response(&lead, causes, (voter, fitness)) {
-            Some(Reason::Sick | Reason::Damaged | Reason::Full) => {
+            Some(Reason::Sick | Reason::Yielding | Reason::Full) => {
                 self.transfer_leadership(now, id, voter.id);
             }
             Some(Reason::Preferred) => self.transfer_to_preferred(now, id, voter.id),
@@ -215,7 +215,7 @@ impl Node {
         let first = self.genesis.as_ref().filter(|_| self.table.is_none()).map(Genesis::layout);
         Causes {
             condition: self.condition(now),
-            is_damaged: self.repairs.is_yielding(id),
+            is_yielding: self.repairs.is_yielding(id),
             is_full: self.space.must_hand_over(id, &self.replicas[&id], self.members(), &self.wal),
             preferred: self.preferred_leader(id, first.as_ref()),
         }

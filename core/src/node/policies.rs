@@ -224,7 +224,8 @@ impl Node {
 
     /// Whether the data of a group that this member leads is safe with these voters.
     pub(super) fn can_keep_data(&self, id: GroupId, voters: &[Replica]) -> bool {
-        repair::can_keep_data(self.members(), id, self.replicas[&id].raft.membership(), voters)
+        let present = self.replicas.get(&id).map(|group| group.raft.membership());
+        present.is_some_and(|present| repair::can_keep_data(self.members(), id, present, voters))
     }
 
     /// Sends the callers of a replica that has lost its state to the other replicas.

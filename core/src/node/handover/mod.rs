@@ -110,9 +110,9 @@ impl Handover {
                     && (is_ready || (is_able && is_overdue))
                     && lead.healthier_successors(own).contains(&voter)
             }
-            Reason::Damaged => {
+            Reason::Yielding => {
                 let is_sound = lead.members.defect_of(voter.member, lead.id).is_none();
-                causes.is_damaged && is_able && lead.is_near(voter) && is_sound
+                causes.is_yielding && is_able && lead.is_near(voter) && is_sound
             }
             Reason::Full => causes.is_full && is_able && lead.successor_with_room() == Some(voter),
             Reason::Preferred => {
@@ -259,21 +259,22 @@ impl Handover {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reason {
     Sick,
-    Damaged,
+    Yielding,
     Full,
     Preferred,
 }
 
 impl Reason {
     /// The most urgent first.
-    const RANKED: &[Self] = &[Self::Sick, Self::Damaged, Self::Full, Self::Preferred];
+    const RANKED: &[Self] = &[Self::Sick, Self::Yielding, Self::Full, Self::Preferred];
 }
 
 /// What the other policies report about a group that this member leads.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Causes {
     pub(super) condition: Condition,
-    pub(super) is_damaged: bool,
+    /// Whether the replica needs a refill, or would spread a divergence.
+    pub(super) is_yielding: bool,
     pub(super) is_full: bool,
     pub(super) preferred: Option<MemberId>,
 }
@@ -282,7 +283,7 @@ pub(super) struct Causes {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Condition {
     pub(super) sickness: Option<Sickness>,
-    /// For how long its disk has been silent.
+    /// For how long its disk has been silent, or its directory has been lost.
     pub(super) outage: Duration,
 }
 

@@ -4,11 +4,11 @@
 //! stalls the group for an election timeout, and a target with a backlog stalls it until the
 //! backlog is applied. An offer blocks nothing:
 //!
-//! 1. The leader sends `Offer` to a voter that has all committed entries.
+//! 1. The leader sends `Offer` to the voters that its reason allows.
 //! 2. The voter's member responds with a [`Fitness`]. It is `Ready` if the replica would campaign
 //!    now, and the store applies the committed entries of all groups within a heartbeat interval.
-//!    All groups count because they share the store's thread. A sick member declines (`health`).
-//! 3. The leader starts the transfer when it receives `Ready`.
+//!    All groups count because they share the store's thread. A sick member is never `Ready`.
+//! 3. The leader starts the transfer when it receives a fitness that its reason accepts.
 //! 4. A replica that does not campaign on `TimeoutNow` responds with the reason, which ends the
 //!    transfer.
 //!
@@ -19,6 +19,7 @@
 //!
 //! A member before protocol version 7 gets no offer, and counts as ready. A leader that has removed
 //! itself from its group sends `TimeoutNow` without an offer, because it must step down anyway.
+//! So does a leader that has lost its state (`raft/refill.rs`).
 
 use alloc::vec::Vec;
 use core::mem;

@@ -21,8 +21,8 @@ fn lead(fixture: &Fixture) -> Lead<'_> {
 fn the_first_reason_that_a_voter_meets_wins() {
     let preferred = Causes { preferred: Some(MemberId(2)), ..Causes::default() };
     let full = Causes { is_full: true, ..preferred };
-    let damaged = Causes { is_damaged: true, ..full };
-    let with = |condition| Causes { condition, ..damaged };
+    let yielding = Causes { is_yielding: true, ..full };
+    let with = |condition| Causes { condition, ..yielding };
     let roomy = [Free(200), Sound, Free(200)];
     let diverged = [Free(200), Defective(Defect::Diverged), Free(200)];
     let strained = [Sound, Sound, Sick(Sickness::WalSlow)];
@@ -34,11 +34,11 @@ fn the_first_reason_that_a_voter_meets_wins() {
         (roomy, full, Behind, Some(Reason::Full)),
         (roomy, full, Unable, None),
         ([Free(100), Free(200), Sound], full, Behind, None),
-        (roomy, damaged, Behind, Some(Reason::Damaged)),
-        (diverged, damaged, Behind, Some(Reason::Full)),
+        (roomy, yielding, Behind, Some(Reason::Yielding)),
+        (diverged, yielding, Behind, Some(Reason::Full)),
         (SOUND, with(SLOW), Ready, Some(Reason::Sick)),
-        (SOUND, with(SLOW), Behind, Some(Reason::Damaged)),
-        (strained, with(SLOW), Ready, Some(Reason::Damaged)),
+        (SOUND, with(SLOW), Behind, Some(Reason::Yielding)),
+        (strained, with(SLOW), Ready, Some(Reason::Yielding)),
         (SOUND, with(STALLED), Ready, Some(Reason::Sick)),
         (SOUND, with(STALLED), Behind, None),
         (SOUND, with(stalled_for(3)), Behind, Some(Reason::Sick)),

@@ -69,7 +69,7 @@ impl Freshness {
 pub(crate) struct CatchUp {
     /// When the replica rejoined its group, and when it last heard from a leader.
     pub(crate) contact: Option<(Instant, Instant)>,
-    /// Until this moment, the replica is known to be not far behind.
+    /// Until this moment, the replica is known to be less than `readiness::LAG_MAX` behind.
     pub(crate) current_until: Instant,
     /// The next value of `current_until`, and the index that the store must reach first.
     pub(crate) applying: Option<(Instant, LogIndex)>,
