@@ -73,7 +73,7 @@ fn main() -> ExitCode {
     let mut words = std::env::args_os();
     let result = match words.next().is_some_and(|name| name == guard::NAME) {
         true => guard::run(words),
-        false => args::parse(std::env::args_os()).and_then(run),
+        false => args::parse_in(std::env::args_os().collect(), std::env::vars_os()).and_then(run),
     };
     let code = result.map_or_else(Stop::report, |()| ExitCode::SUCCESS);
     exit::drain_output();

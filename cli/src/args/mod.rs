@@ -110,13 +110,15 @@ pub(crate) struct Manual {
     pub(crate) dir: PathBuf,
 }
 
-/// Parses the command line. For `ring serve`, also reads the environment variables and the
-/// configuration file. Prints help or the version if requested, which ends the command.
+/// As [`parse_in`], without the variables of the test run.
+#[cfg(test)]
 pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, Stop> {
-    parse_in(args.into_iter().collect(), std::env::vars_os())
+    parse_in(args.into_iter().collect(), [])
 }
 
-fn parse_in(
+/// Parses the command line. For `ring serve`, also reads the `environment` and the configuration
+/// file. Prints help or the version if requested, which ends the command.
+pub(crate) fn parse_in(
     mut words: Vec<OsString>,
     environment: impl IntoIterator<Item = (OsString, OsString)>,
 ) -> Result<Cli, Stop> {

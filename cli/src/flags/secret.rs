@@ -27,7 +27,7 @@ pub(crate) fn read(common: &Common) -> Result<Option<Secret>, Stop> {
 /// Reads the secret from `--secret-file`. If neither that flag nor keys are given, falls back to
 /// `RING_SECRET`.
 pub(crate) fn read_main(common: &Common) -> Result<Option<Secret>, Stop> {
-    match (&common.secret_file, env::var_os(VARIABLE)) {
+    match (&common.secret_file, read_variable(VARIABLE)) {
         (Some(path), _) => from_file("--secret-file", path).map(Some),
         (None, Some(value)) if common.keys.is_none() => {
             Secret::new(value.as_bytes()).map(Some).map_err(|error| wrong(VARIABLE, &error.problem))
@@ -75,7 +75,7 @@ pub(crate) fn warn_if_odd(secret: &Secret) {
 
 /// The value of a variable, unless it is empty or keys override it.
 fn variable(common: &Common, name: &str) -> Option<OsString> {
-    env::var_os(name).filter(|value| !value.is_empty() && common.keys.is_none())
+    read_variable(name).filter(|value| !value.is_empty() && common.keys.is_none())
 }
 
 fn from_file(setting: &str, path: &Path) -> Result<Secret, Stop> {
@@ -85,4 +85,9 @@ fn from_file(setting: &str, path: &Path) -> Result<Secret, Stop> {
 
 fn wrong(source: &str, problem: &str) -> Stop {
     Stop::new(Code::Usage, format!("{source}: {problem}"))
+}
+
+/// A variable's value. The unit tests must not see the secret of the user who runs them.
+fn read_variable(name: &str) -> Option<OsString> {
+    env::var_os(name).filter(|_| !cfg!(test))
 }
