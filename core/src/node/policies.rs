@@ -89,6 +89,10 @@ impl Node {
         }
     }
 
+    pub(super) fn may_be_suspended(&self, id: GroupId) -> bool {
+        self.replicas.get(&id).is_some_and(|group| self.space.may_be_suspended(group))
+    }
+
     /// Reports this member's disk to a peer that has just connected.
     pub(super) fn introduce_disk(&mut self, to: MemberId) {
         if self.space.is_reported() && !to.is_client() {

@@ -81,7 +81,6 @@ pub use recovery::{
 
 /// The state recovered from a WAL directory.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
-#[expect(clippy::disallowed_types, reason = "a released signature")]
 pub struct Recovered {
     /// The data directory's random id; 0 in an empty directory.
     pub birth: u64,
@@ -95,11 +94,11 @@ pub struct Recovered {
     /// The random numbers of the boots before `boot`, oldest first.
     pub earlier: Vec<u32>,
     /// Each peer's boot when this member last admitted that peer.
-    pub peers: alloc::collections::BTreeMap<MemberId, Boot>,
+    pub peers: ReleasedMap<MemberId, Boot>,
     /// The newest registry table (members and shard placement) that this member has adopted.
     pub table: Option<Box<Table>>,
     /// Every group that appears in the WAL.
-    pub groups: alloc::collections::BTreeMap<GroupId, RecoveredGroup>,
+    pub groups: ReleasedMap<GroupId, RecoveredGroup>,
     /// The position at which the WAL continues.
     pub tail: Tail,
 }
@@ -140,7 +139,6 @@ pub struct RecoveredGroup {
 /// The position at which a recovered WAL continues. It is always in a new segment, so that nothing
 /// is written after a torn tail.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
-#[expect(clippy::disallowed_types, reason = "a released signature")]
 pub struct Tail {
     /// The sequence number of the next batch; 1 in an empty directory. A value of 0 is treated
     /// as 1.
@@ -155,5 +153,8 @@ pub struct Tail {
     /// Every valid segment with its length, and every ignored file with length 0.
     pub segments: Vec<(SegmentId, u64)>,
     /// For each group, the entries that the WAL holds and their segments.
-    pub extents: alloc::collections::BTreeMap<GroupId, Extent>,
+    pub extents: ReleasedMap<GroupId, Extent>,
 }
+
+#[expect(clippy::disallowed_types, reason = "released signatures have B-trees")]
+type ReleasedMap<K, V> = alloc::collections::BTreeMap<K, V>;
