@@ -105,6 +105,11 @@ impl Sickness {
     pub fn is_slowness(self) -> bool {
         matches!(self, Self::WalSlow | Self::StoreSlow | Self::Starved)
     }
+
+    /// Whether the member's disk has stopped answering.
+    pub(crate) fn is_stall(self) -> bool {
+        matches!(self, Self::WalStalled | Self::StoreStalled)
+    }
 }
 
 impl fmt::Display for Sickness {

@@ -289,7 +289,7 @@ pub(super) struct Condition {
 
 impl Condition {
     fn is_stalled(self) -> bool {
-        matches!(self.sickness, Some(Sickness::WalStalled | Sickness::StoreStalled))
+        self.sickness.is_some_and(Sickness::is_stall)
     }
 }
 
