@@ -38,12 +38,12 @@ impl Node {
             + self.coordinator.len()
             + self.consumer.len()
             + self.replicating.len()
-            + self.versions.early.len();
+            + self.early.len();
         if needs_room && open >= self.config.limits.calls {
             let limit = crate::ids::len_u64(self.config.limits.calls);
             return Err(Refused::Full { what: "the lease and open-call table", limit });
         }
-        if self.genesis.is_none() && self.config.client {
+        if self.cluster.genesis().is_none() && self.config.client {
             return Err(Refused::Invalid { what: "a call before the cluster is known" });
         }
         if let Action::Status { member } | Action::Leave { member, .. } = call.action
@@ -58,14 +58,14 @@ impl Node {
         | Action::Semaphore(SemaphoreAction::InUse { shard, .. })
         | Action::Key(KeyAction::Partitions { shard, .. })
         | Action::Topic(TopicAction::Ask { shard: Some(shard), .. }) = call.action
-            && !(1..=self.shards()).contains(&shard.0)
+            && !(1..=self.cluster.shards()).contains(&shard.0)
         {
             return Err(Refused::Invalid { what: "a shard that the cluster does not have" });
         }
-        if call.since() > self.versions.cluster {
+        if call.since() > self.cluster.version() {
             self.wait_for_version(request, call);
-        } else if !self.knows_shards() && needs_shards(&call.action) {
-            self.versions.early.insert(request, call);
+        } else if !self.cluster.knows_shards() && needs_shards(&call.action) {
+            self.early.insert(request, call);
         } else {
             self.route(now.instant, request, call);
         }
@@ -76,7 +76,7 @@ impl Node {
     pub(super) fn route(&mut self, now: Instant, request: RequestId, call: Call) {
         let has_home = matches!(call.action, Action::Semaphore(_) | Action::Topic(_));
         let place = if has_home { home_shard } else { shard_of };
-        let group = place(call.partition.as_bytes(), self.shards());
+        let group = place(call.partition.as_bytes(), self.cluster.shards());
         let deadline = call.deadline;
         let partition = Bytes::from(call.partition.into_bytes());
         let linear = |consistency| consistency == Consistency::Linearizable;

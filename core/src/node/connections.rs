@@ -69,7 +69,7 @@ impl Node {
     /// On each tick of a client, pings its gateway, or leaves a gateway that is slow or isolated.
     pub(super) fn check_gateway(&mut self, now: Instant) {
         match self.peers.links_mut().check_gateway(now, self.is_ready) {
-            Some(GatewayCheck::Ping(conn)) => self.ping(now, conn),
+            Some(GatewayCheck::Ping(conn)) => self.peers.ping(now, conn, &mut self.outputs.0),
             Some(GatewayCheck::Leave(conn)) => {
                 let member = self.peers.links().member_of(conn).expect("the gateway's link is up");
                 self.on_disconnected(now, conn);
@@ -146,7 +146,7 @@ impl Node {
                 self.on_disconnected(now, conn);
                 self.outputs.0.push(Output::Disconnect { conn });
             } else {
-                self.ping(now, conn);
+                self.peers.ping(now, conn, &mut self.outputs.0);
             }
         }
     }
@@ -163,17 +163,11 @@ impl Node {
         }
     }
 
-    /// Sends a ping on a connection.
-    pub(super) fn ping(&mut self, now: Instant, conn: ConnId) {
-        self.peers.links_mut().on_pinged(now, conn);
-        self.outputs.0.push(Output::Send { conn, message: Message::Ping });
-    }
-
     pub(super) fn on_handshake(&mut self, now: Instant, conn: ConnId, message: &Message) {
-        let me = self.identity(self.shards());
+        let me = self.identity(self.cluster.shards());
         let members = self.known_members();
         let held = self.discovery.as_ref().and_then(Discovery::written);
-        let version = u16::from(self.versions.cluster);
+        let version = u16::from(self.cluster.version());
         let own = OwnSide { me: &me, members: &members, version, held };
         match self.peers.on_handshake(conn, message, own) {
             None => {}
@@ -194,7 +188,7 @@ impl Node {
                 }
                 // A joining member first needs the genesis. Until it has one, it closes each
                 // connection that neither provides the genesis nor serves peer discovery.
-                let is_unborn = self.me.is_joiner() && self.genesis.is_none();
+                let is_unborn = self.me.is_joiner() && self.cluster.genesis().is_none();
                 let is_discovering = self.discovery.is_some()
                     && (peer.agreement != 0 || peer.cluster.is_some())
                     && !peer.member.is_client();
@@ -211,8 +205,7 @@ impl Node {
                     (_, Some(welcome)) => welcome.version,
                     (_, None) => 1,
                 };
-                let is_listed =
-                    self.table.as_ref().is_some_and(|table| table.member(peer.member).is_some());
+                let is_listed = self.cluster.listed(peer.member).is_some();
                 if !peer.member.is_client() {
                     let (name, birth, boot) = (peer.name.clone(), peer.birth, peer.boot);
                     let connected_peer = ConnectedPeer { name, birth, boot, version };
@@ -232,7 +225,7 @@ impl Node {
                 }
                 if peer.member.is_founder() && self.me.is_founder() {
                     self.bootstrap.on_birth(peer.member, peer.birth, peer.cluster);
-                    if self.genesis.is_none() {
+                    if self.cluster.genesis().is_none() {
                         self.peers.starts_mut().note(peer.member, peer.boot);
                     }
                 }
@@ -281,7 +274,7 @@ impl Node {
             DuplicateCheck::Lost => self.on_refused(now, conn, Some(peer), Refusal::Twin, true),
             DuplicateCheck::Open(asked) => {
                 if let Some(asked) = asked {
-                    self.ping(now, asked);
+                    self.peers.ping(now, asked, &mut self.outputs.0);
                 }
                 self.on_disconnected(now, conn);
                 self.outputs.0.push(Output::Disconnect { conn });
@@ -327,10 +320,10 @@ impl Node {
             self.event(Event::PeerConnected { member, address });
             self.compare_views(now, member);
             self.requests.on_change();
-            if self.bootstrap.is_bootstrapped() || self.config.client {
-                self.send(member, Message::TableVersion(self.table_version()));
+            if self.cluster.is_bootstrapped() || self.config.client {
+                self.cluster.send_table_version(member, &mut self.peers, &mut self.outputs.0);
             }
-            self.send_version(member);
+            self.cluster.send_version(member, &mut self.peers, &mut self.outputs.0);
             self.introduce_disk(member);
             self.fail_calls_newer_than(member);
             self.on_discovery_link(member);
@@ -367,7 +360,7 @@ impl Node {
             // This node has dialled itself. The address may be a host name that later resolves to
             // another member, so keep dialling the address until a registry table supplies other
             // addresses.
-            if self.table.is_some() {
+            if self.cluster.table().is_some() {
                 self.peers.links_mut().on_dialled_itself(conn);
             }
         }
@@ -387,9 +380,7 @@ impl Node {
             match &reason {
                 Refusal::RolledBack { seen } => self.halt(Halt::RolledBack { seen: *seen }),
                 Refusal::Wiped => self.halt(Halt::Wiped),
-                Refusal::Agreement if !self.bootstrap.is_bootstrapped() => {
-                    self.halt(Halt::Agreement)
-                }
+                Refusal::Agreement if !self.cluster.is_bootstrapped() => self.halt(Halt::Agreement),
                 Refusal::Twin if self.is_rejected_for_too_long(now, peer) => self.halt(Halt::Twin),
                 Refusal::Agreement
                 | Refusal::Version { .. }
@@ -408,7 +399,7 @@ impl Node {
         // except when this node has replaced the expected member.
         let is_other = |name: &String| !is_called(name, &self.config.name);
         let is_anothers =
-            peer.filter(|peer| *peer != self.me).is_some_and(|peer| match &self.table {
+            peer.filter(|peer| *peer != self.me).is_some_and(|peer| match self.cluster.table() {
                 Some(table) => table.member(peer).is_some_and(|member| {
                     member.standing != Standing::Lost && is_other(&member.name)
                 }),
@@ -422,25 +413,26 @@ impl Node {
     /// Adopts the genesis from the first member that welcomes this client.
     fn learn_genesis(&mut self, now: Instant, genesis: Option<Genesis>) {
         let Some(genesis) = genesis else { return };
-        if self.genesis.is_some() {
+        if self.cluster.genesis().is_some() {
             return;
         }
         self.peers.dial_founders(now, &genesis);
-        self.genesis = Some(genesis);
+        self.cluster.set_genesis(genesis);
         self.come_up();
     }
 
     /// Adopts and persists the cluster's genesis. A joining member does this before it sends any
     /// request.
     pub(super) fn join_cluster(&mut self, now: Instant, from: MemberId, genesis: Option<Genesis>) {
-        let Some(genesis) = genesis.filter(|_| self.genesis.is_none()) else { return };
+        let Some(genesis) = genesis.filter(|_| self.cluster.genesis().is_none()) else { return };
         if let Some(discovery) = &mut self.discovery {
             let step = discovery.on_cluster(from, genesis);
             return self.on_discovery_step(now, step);
         }
         self.take_genesis(&genesis);
         self.bootstrap.join(genesis.clone());
-        self.genesis = Some(genesis);
+        self.cluster.on_bootstrapped();
+        self.cluster.set_genesis(genesis);
         self.keep_links(now);
         self.route_early(now);
     }
@@ -454,12 +446,12 @@ impl Node {
 
     /// Whether the cluster exists, and this member has durably recorded that it belongs to it.
     fn may_send_genesis(&self) -> bool {
-        self.bootstrap.is_bootstrapped() && self.discovery_state.bootstrapped_at.is_none()
+        self.cluster.is_bootstrapped() && self.discovery_state.bootstrapped_at.is_none()
     }
 
     /// The genesis, once the cluster exists, with the members' currently known addresses.
     pub(super) fn known_genesis(&self) -> Option<Genesis> {
-        let mut genesis = self.genesis.clone().filter(|_| self.may_send_genesis())?;
+        let mut genesis = self.cluster.genesis().cloned().filter(|_| self.may_send_genesis())?;
         for founder in &mut genesis.members {
             if let Some(address) = self.peers.address_of(founder.id) {
                 founder.address = address;
@@ -474,7 +466,7 @@ impl Node {
         let cluster = &self.config.cluster;
         Identity {
             cluster_name: cluster.clone(),
-            cluster: self.genesis.as_ref().map(|genesis| genesis.cluster),
+            cluster: self.cluster.genesis().map(|genesis| genesis.cluster),
             member: self.me,
             name: self.config.name.clone(),
             boot: if client { Boot(0) } else { self.boot },
@@ -488,16 +480,16 @@ impl Node {
                     discovery_agreement(cluster, expect.into(), shards, replication)
                 })
             } else {
-                agreement(cluster, &self.founders(), shards, self.replicas_under(None))
+                agreement(cluster, &self.founders(), shards, self.cluster.replicas_under(None))
             },
             ring: crate::ring::parameters(),
         }
     }
 
     fn known_members(&self) -> OrdMap<MemberId, (String, Option<u64>)> {
-        let births = self.genesis.as_ref().map(|genesis| &genesis.members);
+        let births = self.cluster.genesis().map(|genesis| &genesis.members);
         let birth = |id: &MemberId| {
-            let listed = self.table.as_ref().and_then(|table| table.member(*id));
+            let listed = self.cluster.listed(*id);
             let founder = births.and_then(|founders| founders.iter().find(|f| f.id == *id));
             listed.map(|listed| listed.birth).or_else(|| founder.map(|founder| founder.birth))
         };
@@ -512,7 +504,7 @@ impl Node {
 
     /// The initial members. Handshakes compare a hash of this list, so it omits later members.
     fn founders(&self) -> OrdMap<MemberId, (String, Option<u64>)> {
-        match &self.genesis {
+        match self.cluster.genesis() {
             Some(genesis) => {
                 let all = genesis.members.iter();
                 all.map(|f| (f.id, (f.name.clone(), Some(f.birth)))).collect()
@@ -526,7 +518,7 @@ impl Node {
         if self.me.is_joiner() {
             return;
         }
-        let (shards, replication) = (self.shards(), self.config.replication);
+        let (shards, replication) = (self.cluster.shards(), self.config.replication);
         let name = self.config.cluster.clone();
         let step = self.bootstrap.advance(&name, self.peers.addresses(), shards, replication);
         self.on_bootstrap_step(now, step);
@@ -536,14 +528,15 @@ impl Node {
         match step {
             Step::Wait => {}
             Step::Hold(genesis) => {
-                self.learn_version(now, self.initial_version(&genesis));
-                self.genesis = Some(genesis.clone());
+                self.learn_version(now, self.cluster.initial_version(&genesis, &self.peers));
+                self.cluster.set_genesis(genesis.clone());
                 self.wal.append(Record::Genesis(genesis));
                 self.peers.starts_mut().persist_all(&mut self.wal);
                 self.genesis_at = Some(self.wal.next_seq());
                 self.route_early(now);
             }
             Step::Founded => {
+                self.cluster.on_bootstrapped();
                 self.wal.append(Record::Founded);
                 self.bootstrap_groups(now);
                 self.come_up();
@@ -581,7 +574,7 @@ impl Node {
         self.on_bootstrap_step(now, step);
         self.advance_bootstrap(now);
         // A member that has finished bootstrap responds to a peer that is still bootstrapping.
-        if !peer_is_bootstrapped && self.bootstrap.is_bootstrapped() {
+        if !peer_is_bootstrapped && self.cluster.is_bootstrapped() {
             let report = self.bootstrap.report();
             self.send(from, Message::Founding(report));
         }

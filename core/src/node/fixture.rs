@@ -1,9 +1,10 @@
-//! The parts below the policies, for tests without a node: member 1 of three, with one shard.
+//! The lower parts, for tests without a node: member 1 of three, with one shard.
 
 use alloc::string::ToString;
 use alloc::vec;
 use alloc::vec::Vec;
 
+use super::cluster::Cluster;
 use super::link::Links;
 use super::peers::{Members, Peers};
 use super::replica::Group;
@@ -14,6 +15,7 @@ use crate::disk::{DiskLevel, DiskSpace};
 use crate::ids::{Boot, ClusterId, ConnId, GroupId, LogIndex, LogSeq, MemberId, Term};
 use crate::raft::message::{Message, Replica};
 use crate::raft::{Durable, Effects};
+use crate::registry::Table;
 use crate::registry::genesis::{Founder, Genesis};
 use crate::rng::Rng;
 use crate::shard::PAYLOAD_VERSION;
@@ -58,6 +60,14 @@ impl Fixture {
 
     pub(super) fn members(&self) -> Members<'_> {
         Members::new(&self.peers, self.own_disk)
+    }
+
+    /// The bootstrapped cluster as member 1 knows it, with the first table or without any.
+    pub(super) fn cluster(&self, has_table: bool) -> Cluster {
+        let table = has_table.then(|| Table::of_genesis(&genesis()).into());
+        let recovered =
+            Recovered { genesis: Some(genesis()), founded: true, table, ..Recovered::default() };
+        Cluster::new(MemberId(1), &self.config, (&recovered, &[]), false)
     }
 
     pub(super) fn group(&self) -> &Group {
@@ -122,13 +132,7 @@ impl Fixture {
     }
 }
 
-/// A large disk with this many MiB free.
-pub(super) fn disk(free_mib: u64) -> DiskSpace {
-    DiskSpace::new(free_mib * MIB, 100_000 * MIB)
-}
-
-/// The replicas of three members, after one of them has won an election.
-fn elect(now: Instant, leader: usize, config: &Config) -> Vec<Replicas> {
+pub(super) fn genesis() -> Genesis {
     let founder = |id: u64| Founder {
         id: MemberId(id),
         name: id.to_string(),
@@ -136,8 +140,17 @@ fn elect(now: Instant, leader: usize, config: &Config) -> Vec<Replicas> {
         birth: id,
     };
     let members = (1..=3).map(founder).collect();
-    let genesis =
-        Genesis { cluster: ClusterId(1), name: "ring".into(), members, shards: 1, replication: 3 };
+    Genesis { cluster: ClusterId(1), name: "ring".into(), members, shards: 1, replication: 3 }
+}
+
+/// A large disk with this many MiB free.
+pub(super) fn disk(free_mib: u64) -> DiskSpace {
+    DiskSpace::new(free_mib * MIB, 100_000 * MIB)
+}
+
+/// The replicas of three members, after one of them has won an election.
+fn elect(now: Instant, leader: usize, config: &Config) -> Vec<Replicas> {
+    let genesis = genesis();
     let mut all: Vec<Replicas> = (1..=3).map(|id| empty(MemberId(id), &genesis, config)).collect();
     let mut network: Vec<(usize, MemberId, Message)> = Vec::new();
     let mut batch = LogSeq(0);

@@ -82,7 +82,7 @@ impl Node {
             Ephemeral::Transaction(mut ops) => {
                 for op in &mut ops {
                     if let Op::PutWith { partition, expiry, .. } = op
-                        && shard_of(partition, self.shards()) == group
+                        && shard_of(partition, self.cluster.shards()) == group
                     {
                         expiry.bind(token);
                     }

@@ -8,7 +8,6 @@ use crate::disk::DiskLevel;
 use crate::format;
 use crate::ids::{GroupId, MemberId, ReplicaId, Term};
 use crate::ordered::OrdSet;
-use crate::registry::genesis::Genesis;
 use crate::time::{Instant, Now};
 use crate::wire::message::{Fitness, Message};
 
@@ -27,7 +26,7 @@ impl Node {
         self.announce_departure(now.instant);
         // Requests to a partition would wait for as long as this member leads it. Before format 7,
         // that is the lesser evil: the successor would stall writes by transferring the group back.
-        if self.is_draining() && self.versions.cluster >= format::RESIGNS_WHILE_DRAINING {
+        if self.is_draining() && self.cluster.version() >= format::RESIGNS_WHILE_DRAINING {
             self.resign(now);
         }
     }
@@ -110,10 +109,10 @@ impl Node {
     pub(super) fn offer_to_preferred(&mut self, now: Instant) {
         self.handover.begin_preferred();
         let filling = self.members_being_filled();
-        let first = self.genesis.as_ref().filter(|_| self.table.is_none()).map(Genesis::layout);
+        let first = self.cluster.initial_layout();
         let mut successors = Vec::new();
         for (&id, _) in self.replicas.iter().filter(|(_, group)| group.raft.is_leader()) {
-            let preferred = self.preferred_leader(id, first.as_ref());
+            let preferred = self.cluster.preferred_leader(id, first.as_ref());
             let successor = preferred.and_then(|it| self.lead(now, id).preferred_successor(it));
             successors.extend(successor.map(|successor| (id, successor)));
         }
@@ -158,7 +157,8 @@ impl Node {
     /// Starts a leadership transfer, unless one is in progress or `to` is no longer a voter.
     pub(super) fn transfer_leadership(&mut self, now: Instant, id: GroupId, to: ReplicaId) {
         self.handover.on_transfer(now, id, &self.config.timers);
-        let (clocks, version) = (Now { instant: now, wall_ms: self.wall_ms }, self.version_for(id));
+        let (clocks, version) =
+            (Now { instant: now, wall_ms: self.wall_ms }, self.cluster.version_for(id));
         self.with_group(now, id, |group, fx| {
             // The successor's shard time continues from the last entry. Without a new entry, each
             // transfer would prolong all leases and TTLs by the age of the last one.
@@ -212,12 +212,12 @@ impl Node {
     }
 
     fn causes(&self, now: Instant, id: GroupId) -> Causes {
-        let first = self.genesis.as_ref().filter(|_| self.table.is_none()).map(Genesis::layout);
+        let first = self.cluster.initial_layout();
         Causes {
             condition: self.condition(now),
             is_yielding: self.repairs.is_yielding(id),
             is_full: self.space.must_hand_over(id, &self.replicas[&id], self.members(), &self.wal),
-            preferred: self.preferred_leader(id, first.as_ref()),
+            preferred: self.cluster.preferred_leader(id, first.as_ref()),
         }
     }
 
@@ -245,7 +245,7 @@ impl Node {
     /// includes the learners that have caught up.
     fn members_being_filled(&self) -> OrdSet<MemberId> {
         let mut members = OrdSet::new();
-        for assignment in self.table.iter().flat_map(|table| &table.groups) {
+        for assignment in self.cluster.table().into_iter().flat_map(|table| &table.groups) {
             let group = self.replicas.get(&assignment.group).filter(|_| !assignment.settled);
             let learners = group.into_iter().flat_map(|group| &group.raft.membership().learners);
             let coming = learners.filter(|learner| assignment.voters.contains(learner));

@@ -1,10 +1,7 @@
 //! Reports whether this node is connected to a majority of the storing members.
 
-use alloc::vec::Vec;
-
 use super::Node;
 use crate::event::Event;
-use crate::ids::MemberId;
 use crate::time::Instant;
 
 impl Node {
@@ -32,19 +29,17 @@ impl Node {
     /// Returns the number of connected storing members (including this node, if it is one) and
     /// the total number of storing members. `None` if this node does not know the members yet.
     pub(super) fn count_connected(&self) -> Option<(usize, usize)> {
-        let registered: Vec<MemberId> = match (&self.table, &self.genesis) {
-            (Some(table), _) => table.storing().map(|member| member.id).collect(),
-            (None, Some(genesis)) if !self.expects_table => {
-                genesis.members.iter().map(|founder| founder.id).collect()
-            }
-            (None, _) => return None,
-        };
-        let is_here = |id: &&MemberId| **id == self.me || self.peers.is_linked(**id);
-        Some((registered.iter().filter(is_here).count(), registered.len()))
+        if self.cluster.table().is_none()
+            && (self.expects_table || self.cluster.genesis().is_none())
+        {
+            return None;
+        }
+        let storing = self.cluster.storing();
+        Some((storing.iter().filter(|(id, _)| self.peers.is_reached(*id)).count(), storing.len()))
     }
 
     fn count_first_dials(&self, now: Instant) -> usize {
-        let table = self.table.iter().filter(|_| now < self.first_dials_until);
+        let table = self.cluster.table().into_iter().filter(|_| now < self.first_dials_until);
         table
             .flat_map(|table| table.storing())
             .filter(|it| self.peers.links().is_first_dial(it.id))

@@ -53,7 +53,7 @@ impl Node {
             return;
         };
         let clocks = Now { instant: now, wall_ms: self.wall_ms };
-        let version = self.version_for(id);
+        let version = self.cluster.version_for(id);
         let mut index = LogIndex(0);
         self.with_group(now, id, |group, fx| {
             let ordinary = group.allowance.replace(allowance);
@@ -222,7 +222,7 @@ impl Node {
     }
 
     pub(super) fn sources(&self, now: Instant) -> Sources<'_> {
-        let (format, headroom) = (self.versions.cluster, self.space.headroom(&self.wal));
+        let (format, headroom) = (self.cluster.version(), self.space.headroom(&self.wal));
         Sources { now, members: self.members(), replicas: &self.replicas, format, headroom }
     }
 
@@ -268,7 +268,7 @@ impl Node {
             });
         }
         let (members, replicas) = (self.space.members(&self.peers), &self.replicas);
-        let (format, headroom) = (self.versions.cluster, self.space.headroom(&self.wal));
+        let (format, headroom) = (self.cluster.version(), self.space.headroom(&self.wal));
         let sources = Sources { now, members, replicas, format, headroom };
         let is_out_of_service = self.health.is_out_of_service();
         for groups in self.repairs.take_due(&sources, is_out_of_service, &self.config.timers) {

@@ -24,11 +24,11 @@
 use alloc::format;
 use alloc::string::String;
 use core::fmt;
+use core::hash::Hash;
 use core::time::Duration;
 
 use super::health::READY_TIME;
-use super::replica::CatchUp;
-use super::replica::Group;
+use super::replica::{CatchUp, Group};
 use super::stale_reads::CONFIRM_EVERY;
 use super::{Departure, Node};
 use crate::ids::GroupId;
@@ -109,7 +109,7 @@ impl Node {
             return Err(Unready::Left);
         }
         let is_admitted = self.config.client
-            || (self.is_up && self.table.as_ref().is_none_or(|t| t.member(self.me).is_some()))
+            || (self.is_up && self.cluster.table().is_none_or(|t| t.member(self.me).is_some()))
             || self.departure != Departure::Stays;
         let counts = self.count_connected().filter(|_| is_admitted && !self.wal.is_starting());
         match counts.ok_or(Unready::Starting)? {
@@ -148,7 +148,7 @@ impl Node {
     /// voter. If this member has lost an earlier data directory, also checks that the replicas in
     /// that directory have been replaced.
     fn check_assignments(&self) -> Result<(), Unready> {
-        let Some(table) = &self.table else { return Ok(()) };
+        let Some(table) = self.cluster.table() else { return Ok(()) };
         let is_predecessor = |member| {
             member != self.me
                 && table.member(member).is_some_and(|m| is_called(&m.name, &self.config.name))

@@ -174,7 +174,7 @@ impl Node {
 
     /// Redirects the requests for a group's partitions to its newly known leader.
     pub(super) fn on_leader_for_requests(&mut self, now: Instant, group: GroupId) {
-        let shards = self.shards();
+        let shards = self.cluster.shards();
         self.requests.on_leader(now, |partition| shard_of(partition, shards) == group);
     }
 
@@ -202,14 +202,13 @@ impl Node {
     }
 
     fn with_requests<T>(&mut self, act: impl FnOnce(&mut Requests, &Responsible<'_>) -> T) -> T {
-        let shards = self.shards();
+        let shards = self.cluster.shards();
         let reach = Responsible {
             reach: Reachable {
                 me: self.me,
                 client: self.config.client,
                 peers: &self.peers,
-                genesis: self.genesis.as_ref(),
-                table: self.table.as_ref(),
+                cluster: &self.cluster,
                 replicas: &self.replicas,
             },
             ring: &self.ring,

@@ -8,12 +8,12 @@
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::hash::Hash;
 use core::mem;
 
 use super::Node;
 use crate::event::Event;
 use crate::ids::MemberId;
-use crate::registry::Registered;
 use crate::ring::{Place, RingView, TrackError, TrackId};
 
 /// The ownership change that a tracked key waits for.
@@ -69,7 +69,8 @@ impl Node {
     /// Emits `Event::Up`. The ring is updated first, so that the application can look up owners
     /// immediately.
     pub(super) fn come_up(&mut self) {
-        let genesis = self.genesis.clone().expect("a node has a genesis before it is up");
+        let genesis =
+            self.cluster.genesis().cloned().expect("a node has a genesis before it is up");
         self.ring_due = true;
         self.is_up = true;
         self.ready_due = true;
@@ -104,13 +105,7 @@ impl Node {
 
     /// The members that can own keys, with their weights: registered, not leaving, and alive.
     fn alive_members(&self) -> Vec<(MemberId, u16)> {
-        let mut able: Vec<(MemberId, u16)> = match (&self.table, &self.genesis) {
-            (Some(table), _) => table.active().collect(),
-            (None, Some(genesis)) => {
-                Registered::founders(genesis).map(|founder| (founder.id, founder.weight)).collect()
-            }
-            (None, None) => Vec::new(),
-        };
+        let mut able = self.cluster.active();
         able.retain(|&(id, _)| self.is_alive(id));
         able
     }

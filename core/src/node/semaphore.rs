@@ -2,6 +2,7 @@
 //! their outcomes into replies.
 
 use alloc::string::String;
+use core::hash::Hash;
 use core::time::Duration;
 
 use bytes::Bytes;
@@ -75,13 +76,13 @@ impl Node {
                 ask(self, shard, SemaphoreQuery::InUse { from }, true);
             }
             SemaphoreAction::Acquire { holder, want, lease, wait, keep, value } => {
-                let undo = match self.versions.cluster {
+                let undo = match self.cluster.version() {
                     ..format::UNDOES_ACQUIRES => {
                         Undo::without_call_ids(&self.config.name, &holder, keep)
                     }
                     format::UNDOES_ACQUIRES.. => Undo::Withdraw(self.rng.next()),
                 };
-                let is_provisional = self.versions.cluster >= format::PROVISIONAL_GRANTS
+                let is_provisional = self.cluster.version() >= format::PROVISIONAL_GRANTS
                     && lease > PLACE
                     && !wait.is_zero();
                 let lease = nanos(lease);
@@ -103,7 +104,7 @@ impl Node {
                 self.leases.renew(now, request, deadline, group, what);
             }
             SemaphoreAction::Cancel(acquire) => {
-                if self.versions.early.remove(&acquire).is_some() {
+                if self.early.remove(&acquire).is_some() {
                     let result = Err(Failure::Interrupted);
                     self.outputs.0.push(Output::Reply { request: acquire, result });
                 }
@@ -193,7 +194,7 @@ impl Node {
                 self.outputs.0.push(Output::Reply { request, result });
             }
         }
-        for (request, _) in core::mem::take(&mut self.versions.early) {
+        for (request, _) in core::mem::take(&mut self.early) {
             let result = Err(Failure::Closed { maybe: false });
             self.outputs.0.push(Output::Reply { request, result });
         }

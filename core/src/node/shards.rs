@@ -15,49 +15,29 @@
 
 use super::Node;
 use crate::bootstrap::discovery::Discovery;
-use crate::config::{Config, SHARDS_DEFAULT};
 use crate::ids::ConnId;
 use crate::io::{Dial, Output};
 use crate::time::Instant;
-use crate::wal::Recovered;
 use crate::wire::message::Message;
 
 /// The default of release 0.1.0.
 const SHARDS_0_1: u32 = 64;
 
-/// The number of shards that this member, at startup, would use to bootstrap a cluster.
-pub(super) fn at_start(config: &Config, recovered: &Recovered) -> u32 {
-    match config.shards {
-        0 => recovered.genesis.as_ref().map_or(SHARDS_DEFAULT, |genesis| genesis.shards),
-        given => given,
-    }
-}
-
 impl Node {
-    /// The number of shards that the cluster has, or would have if this member bootstrapped it now.
-    pub(super) fn shards(&self) -> u32 {
-        self.genesis.as_ref().map_or(self.bootstrap_shards, |genesis| genesis.shards)
-    }
-
-    /// Whether [`Self::shards`] is final.
-    pub(super) fn knows_shards(&self) -> bool {
-        self.genesis.is_some() || (self.me.is_founder() && self.config.shards != 0)
-    }
-
     /// Whether this is an initial member that can still adopt the 0.1.0 default.
     pub(super) fn may_adopt_shards(&self) -> bool {
         let is_unbound = match self.discovery.as_ref().map(Discovery::written) {
             Some(held) => held.is_none(),
-            None => self.me.is_founder() && self.genesis.is_none(),
+            None => self.me.is_founder() && self.cluster.genesis().is_none(),
         };
-        is_unbound && self.config.shards == 0 && self.bootstrap_shards != SHARDS_0_1
+        is_unbound && self.config.shards == 0 && self.cluster.shards() != SHARDS_0_1
     }
 
     /// The number to offer in the `Hello` of a dial (rule 2).
     pub(super) fn shards_to_offer(&mut self, dial: Option<Dial>) -> u32 {
         let is_second = self.may_adopt_shards()
             && dial.is_some_and(|d| self.peers.links_mut().has_disagreed(d));
-        if is_second { SHARDS_0_1 } else { self.shards() }
+        if is_second { SHARDS_0_1 } else { self.cluster.shards() }
     }
 
     /// Adopts the 0.1.0 default if a peer's handshake uses it (rules 1 and 3). Runs before the
@@ -77,7 +57,7 @@ impl Node {
         {
             return;
         }
-        self.bootstrap_shards = SHARDS_0_1;
+        self.cluster.assume_shards(SHARDS_0_1);
         if let Some(discovery) = &mut self.discovery {
             discovery.set_shards(SHARDS_0_1);
         }

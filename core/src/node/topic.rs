@@ -37,7 +37,7 @@ impl Node {
         topic: Bytes,
         action: TopicAction,
     ) {
-        let version = self.versions.cluster;
+        let version = self.cluster.version();
         match action {
             TopicAction::Write(command) => {
                 self.router.write(
@@ -107,7 +107,7 @@ impl Node {
             }
             TopicAction::Cancel(claim) => {
                 self.consumer.cancel(claim);
-                let early = self.versions.early.get_mut(&claim);
+                let early = self.early.get_mut(&claim);
                 early.into_iter().for_each(|call| call.deadline = now);
                 self.outputs.0.push(Output::Reply { request, result: Ok(Reply::Committed) });
             }
@@ -143,7 +143,7 @@ impl Node {
     pub(super) fn convert_ending(&self, op: &mut Op<Bytes>) {
         let Op::Topic { op: TopicOp::Proc { op, .. }, .. } = op else { return };
         let (ProcOp::Ack(id) | ProcOp::Return { id, holder: None }) = *op else { return };
-        if id.is_shared() && self.versions.cluster >= format::SHARED_PROCS {
+        if id.is_shared() && self.cluster.version() >= format::SHARED_PROCS {
             let ending = if *op == ProcOp::Ack(id) { Ending::Ack } else { Ending::Return };
             *op = ProcOp::End { id, ending };
         }
@@ -152,7 +152,7 @@ impl Node {
     /// Builds the shard query for a topic query. In an older cluster, uses the closest older query
     /// if one exists.
     fn topic_query(&self, topic: Bytes, query: TopicQuery) -> Query {
-        let version = self.versions.cluster;
+        let version = self.cluster.version();
         let query = if version < format::EXTENDED_JOB_QUERIES { query.before_8() } else { query };
         let query = if version < format::TOPIC_DIAGNOSTICS { query.before_7() } else { query };
         let older = if version < format::EXTENDED_TOPIC_QUERIES { query.before_6() } else { None };
@@ -161,7 +161,7 @@ impl Node {
 
     /// Executes the pending steps of claims and subscriptions. Returns true if there were any.
     pub(super) fn drive_topics(&mut self, now: Instant) -> bool {
-        self.consumer.knows_failures = self.versions.cluster >= format::STORES_FAILURES;
+        self.consumer.knows_failures = self.cluster.version() >= format::STORES_FAILURES;
         self.consumer.drive(now);
         let holds = |purpose: &Purpose| {
             matches!(purpose, Purpose::Subscription | Purpose::Workers(_))
@@ -174,13 +174,13 @@ impl Node {
             match step {
                 Step::Ask { topic, query, deadline, what } => {
                     let request = self.own_call(Purpose::Claim(what));
-                    let group = crate::ring::home_shard(&topic, self.shards());
+                    let group = crate::ring::home_shard(&topic, self.cluster.shards());
                     let query = self.topic_query(topic, query);
                     self.router.query(now, request, deadline, group, query, true);
                 }
                 Step::Write { proc: (topic, name), step, deadline, what } => {
                     let request = self.own_call(Purpose::Claim(what));
-                    let group = crate::ring::home_shard(&topic, self.shards());
+                    let group = crate::ring::home_shard(&topic, self.cluster.shards());
                     let command = Command::Proc { topic, name, step };
                     self.router.write(now, request, deadline, group, &command);
                 }

@@ -47,7 +47,7 @@ impl Node {
         mut ops: Vec<Op<Bytes>>,
     ) {
         ops.iter_mut().for_each(|op| self.convert_ending(op));
-        let shards = self.shards();
+        let shards = self.cluster.shards();
         if let Some(partition) = ops.iter().find_map(Op::ephemeral_in) {
             let group = shard_of(partition, shards);
             return self.await_lease(now, (request, deadline, group), Ephemeral::Transaction(ops));
@@ -74,7 +74,7 @@ impl Node {
         // Resolver tasks go first, because they release locks that would block this node's next
         // transaction.
         for resolver::Step { group, command, what } in chores {
-            if !(1..=self.shards()).contains(&group.0) {
+            if !(1..=self.cluster.shards()).contains(&group.0) {
                 self.peer_fault(None, "a transaction that names a shard which does not exist");
                 let is_inquiry = matches!(what, resolver::CallPurpose::Inquire(..));
                 let outcome =

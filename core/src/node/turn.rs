@@ -4,12 +4,11 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use super::Node;
+use super::cluster::Cluster;
 use super::peers::Peers;
 use super::replicas::Replicas;
 use crate::ids::{GroupId, LogSeq, MemberId};
 use crate::io::{Outbox, Output};
-use crate::registry::Table;
-use crate::registry::genesis::Genesis;
 use crate::router::Reach;
 use crate::shard::task::StoreTask;
 use crate::time::{Instant, Now};
@@ -23,8 +22,7 @@ pub(super) struct Reachable<'a> {
     pub(super) me: MemberId,
     pub(super) client: bool,
     pub(super) peers: &'a Peers,
-    pub(super) genesis: Option<&'a Genesis>,
-    pub(super) table: Option<&'a Table>,
+    pub(super) cluster: &'a Cluster,
     pub(super) replicas: &'a Replicas,
 }
 
@@ -34,13 +32,7 @@ impl Reach for Reachable<'_> {
     }
 
     fn replicas(&self, group: GroupId) -> Vec<MemberId> {
-        if let Some(assignment) = self.table.and_then(|table| table.group(group)) {
-            // Include the replicas that are being removed: they may hold entries that the new
-            // replicas lack.
-            return assignment.replicas().map(|replica| replica.member).collect();
-        }
-        let Some(genesis) = self.genesis else { return Vec::new() };
-        genesis.layout().voters(group).iter().map(|replica| replica.member).collect()
+        self.cluster.holders(group)
     }
 
     fn local_replica(&self, group: GroupId) -> Option<MemberId> {
@@ -134,7 +126,7 @@ impl Node {
             if let Some(group) = self.replicas.led(id) {
                 let clocks = Now { instant: now, wall_ms: self.wall_ms };
                 self.scheduler.on_heartbeat(clocks, (id, group.raft.term()), group.news.jobs);
-                let version = self.version_for(id);
+                let version = self.cluster.version_for(id);
                 self.with_group(now, id, |group, fx| {
                     group.raft.on_beat_due(now, fx);
                     if group.wants_tick(now, version) || group.wants_expiry_tick(clocks.wall_ms) {
@@ -145,7 +137,7 @@ impl Node {
         }
         self.emit_losses(now);
         self.drive_discovery(now);
-        if !self.bootstrap.is_bootstrapped() && self.me.is_founder() {
+        if !self.cluster.is_bootstrapped() && self.me.is_founder() {
             self.advance_bootstrap(now);
             self.send_bootstrap_report();
         }
@@ -177,8 +169,7 @@ impl Node {
                 me: self.me,
                 client: self.config.client,
                 peers: &self.peers,
-                genesis: self.genesis.as_ref(),
-                table: self.table.as_ref(),
+                cluster: &self.cluster,
                 replicas: &self.replicas,
             };
             let mut sends = Vec::new();
@@ -268,10 +259,10 @@ impl Node {
     /// may now send messages.
     fn wake(&mut self, now: Instant) {
         self.next_heartbeat = now;
-        if self.bootstrap.is_bootstrapped() {
+        if self.cluster.is_bootstrapped() {
             self.come_up();
         }
-        if let Some(table) = &self.table {
+        if let Some(table) = self.cluster.table() {
             self.event(crate::event::Event::DirectoryChanged { table: Box::new(table.clone()) });
         }
         self.keep_links(now);
@@ -286,7 +277,7 @@ impl Node {
     /// A client dials every member in the registry.
     pub(super) fn keep_links(&mut self, now: Instant) {
         if self.config.client {
-            let listed = self.table.iter().flat_map(|table| &table.members);
+            let listed = self.cluster.table().into_iter().flat_map(|table| &table.members);
             for member in listed.filter(|member| !member.address.is_empty()) {
                 self.peers.links_mut().add_target(now, Some(member.id), member.address.clone());
             }

@@ -45,31 +45,27 @@ impl<'a> View<'a> {
     /// The cluster's initial configuration, once the cluster exists and this node knows it.
     #[must_use]
     pub fn genesis(&self) -> Option<&'a Genesis> {
-        self.0
-            .genesis
-            .as_ref()
-            .filter(|_| self.0.config.client || self.0.bootstrap.is_bootstrapped())
+        self.0.cluster.confirmed_genesis()
     }
 
     /// The newest registry table that this node knows.
     #[doc(alias = "registry")]
     #[must_use]
     pub fn directory(&self) -> Option<&'a Table> {
-        self.0.table.as_ref()
+        self.0.cluster.table()
     }
 
     /// The registered members known to this node, sorted by id. Before the first registry table,
     /// these are the initial members.
     #[must_use]
     pub fn registered(&self) -> Vec<Registered> {
-        let table = self.0.table.as_ref().map(|table| table.members.clone());
-        table.unwrap_or_else(|| self.genesis().into_iter().flat_map(Registered::founders).collect())
+        self.0.cluster.registered()
     }
 
     /// The registered members, except those of weight 0 without replicas.
     #[must_use]
     pub fn storing(&self) -> Vec<MemberId> {
-        match &self.0.table {
+        match self.0.cluster.table() {
             Some(table) => table.storing().map(|member| member.id).collect(),
             None => self.registered().iter().map(|member| member.id).collect(),
         }
@@ -252,7 +248,7 @@ impl<'a> View<'a> {
     /// The cluster's data format, as far as this node knows it.
     #[must_use]
     pub fn format(&self) -> u8 {
-        self.0.versions.cluster
+        self.0.cluster.version()
     }
 
     /// The newest format that this node and all registered members are known to support.
@@ -266,7 +262,7 @@ impl<'a> View<'a> {
     /// The members' zones, as far as this node knows them.
     #[must_use]
     pub fn zones(&self) -> &'a Zones {
-        &self.0.zones
+        self.0.cluster.zones()
     }
 
     /// Counters of the transactions in this member's replicas.

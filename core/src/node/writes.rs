@@ -49,7 +49,7 @@ impl Node {
             return self.answer_not_leader(from, id);
         }
         self.send_disk_notice(from, id);
-        let version = self.versions.cluster;
+        let version = self.cluster.version();
         let mut refused: Option<(Vec<Seq>, Box<DiskFull>)> = None;
         for mut command in commands {
             // The command needs a newer cluster version than this member knows. The sender retries

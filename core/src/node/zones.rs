@@ -10,17 +10,16 @@ use super::Node;
 use crate::format;
 use crate::ids::MemberId;
 use crate::registry::Zones;
-use crate::wire::message::Message;
 
 impl Node {
     /// The zone under which this member registers. Before format 7 the registry cannot store one.
     pub(super) fn own_zone(&self) -> Option<&String> {
-        self.config.zone.as_ref().filter(|_| self.versions.cluster >= format::ZONES)
+        self.config.zone.as_ref().filter(|_| self.cluster.version() >= format::ZONES)
     }
 
     /// Passes the zone in a member's registration to the registry controller.
     pub(super) fn request_zone(&mut self, member: MemberId, zone: Option<String>) {
-        if self.versions.cluster >= format::ZONES {
+        if self.cluster.version() >= format::ZONES {
             self.controller.request_zone(member, zone);
         }
     }
@@ -35,22 +34,11 @@ impl Node {
 
     /// Adopts the stored zones if they are newer. The registry's leader also broadcasts them.
     pub(super) fn take_zones(&mut self, zones: Zones) {
-        if zones.version() <= self.zones.version() {
-            return;
-        }
-        self.zones = zones;
-        if self.controller.leads() {
+        if self.cluster.adopt_zones(zones) && self.controller.leads() {
             let peers: Vec<MemberId> = self.peers.links().connected().collect();
-            peers.into_iter().for_each(|peer| self.send_zones(peer));
-        }
-    }
-
-    pub(super) fn send_zones(&mut self, to: MemberId) {
-        if self.zones.version() > 0
-            && self.may_send_table()
-            && self.peers.decodes(to, format::ZONES)
-        {
-            self.send(to, Message::Zones(self.zones.clone()));
+            peers.into_iter().for_each(|peer| {
+                self.cluster.send_zones(peer, &mut self.peers, &mut self.outputs.0)
+            });
         }
     }
 }

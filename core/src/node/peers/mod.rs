@@ -13,6 +13,7 @@ mod tunnels;
 use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::hash::Hash;
 use core::time::Duration;
 
 use self::members::Reports;
@@ -76,6 +77,10 @@ impl Peers {
         }
     }
 
+    pub(super) fn me(&self) -> MemberId {
+        self.me
+    }
+
     /// Sends a message to a member or client, or drops it if there is no link. A message to this
     /// node itself waits for [`Peers::pop_local`].
     pub(super) fn send(&mut self, to: MemberId, message: Message, out: &mut Vec<Output>) {
@@ -84,6 +89,11 @@ impl Peers {
         } else if let Some(conn) = self.links.conn_of(to) {
             out.push(Output::Send { conn, message });
         }
+    }
+
+    pub(super) fn ping(&mut self, now: Instant, conn: ConnId, out: &mut Vec<Output>) {
+        self.links.on_pinged(now, conn);
+        out.push(Output::Send { conn, message: Message::Ping });
     }
 
     pub(super) fn has_local(&self) -> bool {
@@ -159,6 +169,11 @@ impl Peers {
     /// Whether this node has a link to a peer. It has none to itself.
     pub(super) fn is_linked(&self, peer: MemberId) -> bool {
         self.links.conn_of(peer).is_some()
+    }
+
+    /// Whether a member is this node, or has a link to it.
+    pub(super) fn is_reached(&self, member: MemberId) -> bool {
+        member == self.me || self.is_linked(member)
     }
 
     pub(super) fn connected_members(&self) -> Vec<MemberId> {

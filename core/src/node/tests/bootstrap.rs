@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::bootstrap::discovery::Step;
+use crate::registry::genesis::Genesis;
 use crate::wire::message::Gather;
 
 /// Starts `count` members that each expect three initial members. Their seeds are the members at
@@ -55,7 +56,7 @@ impl Cluster {
     /// The state that a member without a cluster would recover from its WAL.
     fn unborn_log_of(&self, place: usize) -> Recovered {
         let node = &self.members[place].node;
-        assert!(node.genesis.is_none());
+        assert!(node.cluster.genesis().is_none());
         let held = self.held(place);
         let (birth, boot, earlier) = (node.birth, node.boot, node.earlier.clone());
         Recovered { birth, genesis: held, boot, earlier, ..Recovered::default() }

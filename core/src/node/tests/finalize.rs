@@ -171,7 +171,7 @@ fn unknown_formats_and_fields_change_nothing() {
 #[test]
 fn a_call_that_needs_the_finalization_fails_at_once() {
     let mut cluster = Cluster::start(3);
-    cluster.members.iter_mut().for_each(|member| member.node.versions.automatic = 5);
+    cluster.members.iter_mut().for_each(|member| member.node.cluster.set_automatic_version(5));
     cluster.net.old_version = Some(5);
     cluster.run_with_older(&[0, 1, 2]);
     cluster.run_with_older(&[]);
@@ -181,7 +181,7 @@ fn a_call_that_needs_the_finalization_fails_at_once() {
     // This client makes its call before it knows the format.
     cluster.net.loses = Some(|message| matches!(message, Message::Version(_)));
     let client = cluster.client("m0", Config::default());
-    cluster.members[client].node.versions.automatic = 5;
+    cluster.members[client].node.cluster.set_automatic_version(5);
     cluster.run(SECOND);
     let early = cluster.submit(client, "p", ttl());
     cluster.net.loses = None;

@@ -48,7 +48,7 @@ impl Cluster {
     fn assert_shards(&mut self, shards: u32) {
         self.run(WHILE);
         for Member { node, halt, .. } in &self.members {
-            assert_eq!((halt, node.is_up, node.shards()), (&None, true, shards));
+            assert_eq!((halt, node.is_up, node.cluster.shards()), (&None, true, shards));
         }
     }
 
@@ -89,7 +89,7 @@ fn any_other_number_is_refused() {
         let mut cluster = Cluster::founders(by, [8, 0, 0]);
         cluster.run(WHILE);
         assert!(cluster.members.iter().any(|m| m.halt == Some(Halt::Agreement)), "{by:?}");
-        assert!(cluster.members.iter().all(|m| m.node.genesis.is_none()), "{by:?}");
+        assert!(cluster.members.iter().all(|m| m.node.cluster.genesis().is_none()), "{by:?}");
     }
 }
 
@@ -98,7 +98,7 @@ fn a_bootstrap_that_the_first_release_began_is_finished() {
     for by in [By::List, By::Number] {
         let mut first = Cluster::founders(by, [64; 3]);
         first.assert_shards(64);
-        let proposer = first.members[0].node.genesis.as_ref().unwrap().proposer();
+        let proposer = first.members[0].node.cluster.genesis().unwrap().proposer();
         // A crash has left the genesis (the cluster's initial configuration) either on the
         // proposer's disk alone or on all disks.
         for on_all in [false, true] {
@@ -158,6 +158,6 @@ fn a_clients_hello_does_not_decide_the_number() {
         let hello = crate::wire::message::Hello { version_min: 1, version_max: 1, who: identity };
         node.handle(now, Input::Connected { conn, dial: None });
         node.handle(now, Input::Message { conn, message: Message::Hello(hello.into()) });
-        assert_eq!(node.shards(), shards);
+        assert_eq!(node.cluster.shards(), shards);
     }
 }

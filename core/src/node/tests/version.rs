@@ -28,7 +28,7 @@ fn new_calls_wait_for_the_last_older_member_and_older_ones_stay_out_then() {
     assert!(matches!(cluster.call(0, put("a", "1")), Ok(Reply::Written { .. })));
     assert_eq!(cluster.call(0, create()), Err(Failure::Older));
     let older =
-        |cluster: &Cluster| cluster.members.iter().all(|member| member.node.versions.cluster == 1);
+        |cluster: &Cluster| cluster.members.iter().all(|member| member.node.cluster.version() == 1);
     assert!(older(&cluster));
 
     // Upgrade the older member to the current release.
@@ -36,7 +36,7 @@ fn new_calls_wait_for_the_last_older_member_and_older_ones_stay_out_then() {
     cluster.break_links(|from, to| from == 2 || to == 2);
     cluster.run(SECOND * 10);
     assert!(matches!(cluster.call(0, create()), Ok(Reply::Semaphore(_))));
-    assert!(cluster.members.iter().all(|member| member.node.versions.cluster == AUTOMATIC));
+    assert!(cluster.members.iter().all(|member| member.node.cluster.version() == AUTOMATIC));
 
     // Another member is downgraded. Its peers refuse it with the reason.
     cluster.net.old.insert(1);
@@ -145,6 +145,6 @@ fn a_members_version_counts_before_its_link_is_up() {
     for (peer, known) in [(MemberId(u64::MAX), 1), (MemberId(2), 5)] {
         node.peers.links_mut().hold(conn, (peer, Boot(1), 5), node.wal.next_seq(), None);
         node.handle(now, Input::Message { conn, message: Message::Version(5) });
-        assert_eq!(node.versions.cluster, known, "a client: {}", peer.is_client());
+        assert_eq!(node.cluster.version(), known, "a client: {}", peer.is_client());
     }
 }

@@ -84,7 +84,7 @@ fn the_next_controller_and_later_members_use_the_factor() {
     cluster.assert_replicas(5);
 
     // The next registry controller can get the factor only from the store.
-    cluster.members.iter_mut().for_each(|member| member.node.replicating = Replicating::default());
+    cluster.members.iter_mut().for_each(|member| member.node.cluster.forget_replication());
     cluster.cut_off(cluster.controller());
     cluster.run(SECOND * 5);
     cluster.net.isolated.clear();

@@ -173,7 +173,7 @@ fn a_new_member_tracks_the_start_of_the_peer_that_admitted_it() {
 fn starts_on_another_directory_do_not_count() {
     for (birth, counts) in [(0, true), (1, false)] {
         let mut cluster = Cluster::alone();
-        let genesis = cluster.members[0].node.genesis.clone().unwrap();
+        let genesis = cluster.members[0].node.cluster.genesis().cloned().unwrap();
         let newcomer = cluster.join("m1");
         let (now, founder) = (cluster.now.instant, &genesis.members[0]);
         let node = &mut cluster.members[newcomer].node;
@@ -230,13 +230,13 @@ fn a_table_is_accepted_only_from_members() {
     let (now, me, connected_peer) =
         (cluster.now.instant, cluster.id(1), cluster.id(connected_peer));
     let node = &mut cluster.members[1].node;
-    let table = node.table.clone().unwrap();
+    let table = node.cluster.table().cloned().unwrap();
     assert_eq!(table.member(connected_peer), None);
     let later = |by: u64| Table { version: table.version + by, ..table.clone() };
     let mut adopts = |from: MemberId, table: &Table| {
         let faults = node.peers.faults();
         node.on_peer_message(now, from, Message::Table(table.clone()));
-        let is_taken = node.table.as_ref() == Some(table);
+        let is_taken = node.cluster.table() == Some(table);
         assert_ne!(is_taken, node.peers.faults() > faults, "either adopted or counted as a fault");
         is_taken
     };
@@ -289,7 +289,7 @@ fn a_follower_responds_to_a_change_with_its_table_version() {
     node.on_peer_message(now.instant, from, Message::Leave { force: false });
     let mut out = Outbox::new();
     node.flush(now, &mut out);
-    let (conn, version) = (node.peers.links().conn_of(from).unwrap(), node.table_version());
+    let (conn, version) = (node.peers.links().conn_of(from).unwrap(), node.cluster.table_version());
     let reported = Output::Send { conn, message: Message::TableVersion(version) };
     assert!(out.outputs().contains(&reported));
     let is_table =
@@ -305,7 +305,7 @@ fn a_batch_holds_one_table() {
     cluster.run(Duration::from_secs(10));
     let node = &mut cluster.members[0].node;
     let (me, group) = (node.me, GroupId(1));
-    let mut table = node.table.clone().unwrap();
+    let mut table = node.cluster.table().cloned().unwrap();
     // Each call of this closure returns a table that gives this member's replica a new id.
     let mut moves = |by: u64| {
         table.version += by;
@@ -453,8 +453,8 @@ fn a_removed_member_registers_again_over_its_link() {
     cluster.run(Duration::from_secs(5));
     let id = cluster.id(1);
     let node = &mut cluster.members[0].node;
-    assert!(node.table.as_ref().is_some_and(|table| table.member(id).is_some()));
-    node.table.as_mut().unwrap().members.retain(|member| member.id != id);
+    assert!(node.cluster.table().is_some_and(|table| table.member(id).is_some()));
+    node.cluster.table_mut().unwrap().members.retain(|member| member.id != id);
     let registration = node.registration(id, "m1".to_string(), 1).expect("the member is known");
     assert_eq!((registration.id, &*registration.name), (id, "m1"));
 }

@@ -24,7 +24,7 @@ impl Cluster {
         cluster.break_links(|from, _| from == 1);
         let upgraded = cluster.id(1);
         cluster.run_until(leader, |node| node.peers.version_of(upgraded) == PAYLOAD_VERSION);
-        assert_eq!(cluster.members[leader].node.version_for(GroupId::DIRECTORY), 6);
+        assert_eq!(cluster.members[leader].node.cluster.version_for(GroupId::DIRECTORY), 6);
         (cluster, leader)
     }
 
@@ -45,14 +45,14 @@ impl Cluster {
     /// The cluster's format, and whether the joiner is registered.
     fn upgrade_outcome(&self, member: usize) -> (u8, bool) {
         let is_registered = self.table(member).member(self.id(JOINER)).is_some();
-        (self.members[member].node.versions.cluster, is_registered)
+        (self.members[member].node.cluster.version(), is_registered)
     }
 }
 
 #[test]
 fn an_older_member_is_not_registered_once_the_upgrade_is_decided() {
     let (mut cluster, leader) = Cluster::before_upgrade();
-    cluster.run_until(leader, |node| node.version_for(GroupId::DIRECTORY) == AUTOMATIC);
+    cluster.run_until(leader, |node| node.cluster.version_for(GroupId::DIRECTORY) == AUTOMATIC);
 
     cluster.register_joiner_at(leader);
     cluster.run(SECOND * 3);

@@ -18,7 +18,7 @@ impl Cluster {
         cluster.run(SECOND * 3);
         cluster.client("m0", Config::default());
         cluster.run(SECOND * 2);
-        assert_eq!(cluster.members[CLIENT].node.versions.cluster, format);
+        assert_eq!(cluster.members[CLIENT].node.cluster.version(), format);
         cluster.release(CLIENT, "l", "warm-up");
         cluster.run(SECOND);
         cluster

@@ -1,0 +1,161 @@
+//! The cluster version, which is the entry format that all members understand, and its upgrade.
+//!
+//! 1. The registry's leader decides on the upgrade. It waits until every member that is registered
+//!    or holds replicas is connected and supports a greater version. It then writes an entry of
+//!    that version in the registry's group. It goes beyond [`format::AUTOMATIC`] only on request
+//!    (`caller/finalize.rs`), so that the members can return to the previous release until then.
+//! 2. A member that applies an entry of a greater version adopts it as the cluster version, and
+//!    sends the version to all its peers. From then on every leader writes entries of that version,
+//!    and members reject peers that do not support that version. Older clients are still admitted.
+//! 3. Versions never decrease along a Raft log (`Group::on_lead`), so a restarted member learns the
+//!    version from its own store.
+//! 4. A new cluster starts with the greatest version that all initial members announced in their
+//!    handshakes. It thus needs no upgrade. (A single stopped member could block an upgrade.) Peer
+//!    discovery can abort, so there a member adopts the version only once the cluster exists.
+//! 5. Once the registry's leader has decided on an upgrade, it registers no older member. That
+//!    member would be assigned replicas, and then be rejected by all its peers.
+//!
+//! The decision is made once for the whole cluster, for two reasons. If each call checked the
+//! members' versions, one dead member could make a new kind of call fail long after an upgrade. If
+//! only some members rejected older peers, a shard could lose its majority unnoticed.
+//!
+//! # Limits
+//!
+//! Only entries record the version. If all initial members stop before the first entry, the cluster
+//! cannot be distinguished from one that an earlier release created, and needs a finalization too.
+//!
+//! A bootstrap from a fixed list cannot abort, so its version applies as soon as one member has met
+//! all others. A member that is rolled back after that is refused, as in any new cluster.
+
+use alloc::vec::Vec;
+use core::hash::Hash;
+
+use super::Cluster;
+use crate::format;
+use crate::ids::{GroupId, MemberId};
+use crate::io::Output;
+use crate::node::peers::Peers;
+use crate::node::replicas::Replicas;
+use crate::registry::genesis::Genesis;
+use crate::shard::PAYLOAD_VERSION;
+use crate::store::StoreState;
+use crate::wire::message::Message;
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Versions {
+    /// The version of entries that all members understand, as far as this node knows.
+    cluster: u8,
+    /// The newest version with which this node creates a cluster.
+    initial_max: u8,
+    /// The newest version that the cluster adopts without a finalization. Only tests lower it.
+    automatic: u8,
+    /// The version that the registry's group should move to, if this node leads that group.
+    next: u8,
+}
+
+impl Versions {
+    /// Recovers the cluster version from the stored states of the groups.
+    pub(super) fn of(store: &[StoreState]) -> Self {
+        Self {
+            cluster: store.iter().map(|state| state.version).max().unwrap_or(format::BASE),
+            initial_max: PAYLOAD_VERSION,
+            automatic: format::AUTOMATIC,
+            next: format::BASE,
+        }
+    }
+}
+
+impl Cluster {
+    /// The cluster version, as far as this node knows it.
+    pub(in crate::node) fn version(&self) -> u8 {
+        self.versions.cluster
+    }
+
+    /// The version of the entries that this node writes in a group which it leads.
+    pub(in crate::node) fn version_for(&self, group: GroupId) -> u8 {
+        match group {
+            GroupId::DIRECTORY => self.versions.cluster.max(self.versions.next),
+            _ => self.versions.cluster,
+        }
+    }
+
+    /// Adopts a greater version that this node supports, and returns whether it did.
+    pub(in crate::node) fn raise_version(&mut self, version: u8, peers: &Peers) -> bool {
+        let is_new = version > self.versions.cluster && version <= peers.version_of(self.me);
+        if is_new {
+            self.versions.cluster = version;
+        }
+        is_new
+    }
+
+    /// On the registry's leader, begins or abandons an upgrade that needs no finalization (rule 1).
+    /// `supported` returns the newest version of all members.
+    pub(in crate::node) fn consider_upgrade(&mut self, supported: impl FnOnce() -> u8) {
+        let Versions { cluster, automatic, .. } = self.versions;
+        self.versions.next =
+            if cluster < automatic { supported().min(automatic) } else { format::BASE };
+    }
+
+    /// Whether only a finalization can raise the version. After a restart, the Raft logs may hold a
+    /// finalization that the store has not applied yet.
+    pub(in crate::node) fn awaits_finalization(&self, replicas: &Replicas) -> bool {
+        let Versions { cluster, automatic, .. } = self.versions;
+        cluster >= automatic && replicas.values().all(|group| group.logged_version() <= cluster)
+    }
+
+    /// See [`Node::bootstrap_with_previous_format`](crate::Node::bootstrap_with_previous_format).
+    pub(in crate::node) fn bootstrap_with_previous_format(&mut self) {
+        self.versions.initial_max = format::AUTOMATIC;
+    }
+
+    /// The version that all initial members support (rule 4). It counts only when this member is
+    /// about to store the genesis. Later, the members may have been upgraded with their data.
+    pub(in crate::node) fn initial_version(&self, genesis: &Genesis, peers: &Peers) -> u8 {
+        let others = genesis.members.iter().filter(|founder| founder.id != self.me);
+        let spoken = others.map(|other| {
+            peers.handshake_of(other.id).map_or(u16::from(format::BASE), |peer| peer.version)
+        });
+        let common = spoken.min().and_then(|version| u8::try_from(version).ok());
+        let own = peers.version_of(self.me).min(self.versions.initial_max);
+        common.unwrap_or(PAYLOAD_VERSION).min(own)
+    }
+
+    /// Sends the cluster version to a node. An older client receives the newest version that it
+    /// supports.
+    pub(in crate::node) fn send_version(
+        &self,
+        to: MemberId,
+        peers: &mut Peers,
+        out: &mut Vec<Output>,
+    ) {
+        let version = self.versions.cluster.min(peers.version_of(to));
+        if version >= format::VERSION_MESSAGES && !self.me.is_client() {
+            peers.send(to, Message::Version(version), out);
+        }
+    }
+
+    /// The registered members that lack `format`, or to which this node has no link.
+    pub(in crate::node) fn members_without(
+        &self,
+        format: u8,
+        peers: &Peers,
+    ) -> impl Iterator<Item = MemberId> {
+        let members = self.registered().into_iter().map(|member| member.id);
+        members.filter(move |member| peers.version_of(*member) < format)
+    }
+
+    /// A registered member that is known to lack `format`.
+    pub(in crate::node) fn older_member(&self, format: u8, peers: &Peers) -> Option<MemberId> {
+        self.members_without(format, peers).find(|&member| peers.is_reached(member))
+    }
+
+    #[cfg(test)]
+    pub(in crate::node) fn set_version(&mut self, version: u8) {
+        self.versions.cluster = version;
+    }
+
+    #[cfg(test)]
+    pub(in crate::node) fn set_automatic_version(&mut self, version: u8) {
+        self.versions.automatic = version;
+    }
+}
