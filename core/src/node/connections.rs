@@ -6,6 +6,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::Node;
+use super::caller::Caller;
 use super::link::{Accepted, DuplicateCheck, GatewayCheck, Handshake, common_version};
 use super::peers::{ConnectedPeer, OwnSide, TunnelEvent};
 use crate::bootstrap::discovery::Discovery;
@@ -43,7 +44,7 @@ impl Node {
         self.close_tunnels_on(now, conn);
         self.requests.on_conn_lost(now, conn);
         if let Some(member) = self.peers.links_mut().drop_conn(now, conn) {
-            self.router.on_disconnected(now, member);
+            self.caller.on_disconnected(now, member);
             self.suspect_peer_data_loss(now, member);
             self.cancel_reads_sent_to(member);
             self.close_polls_of(member);
@@ -325,7 +326,9 @@ impl Node {
             }
             self.cluster.send_version(member, &mut self.peers, &mut self.outputs.0);
             self.introduce_disk(member);
-            self.fail_calls_newer_than(member);
+            if !member.is_client() {
+                self.caller.fail_calls_above(self.peers.version_of(member), &mut self.outputs.0);
+            }
             self.on_discovery_link(member);
             if member.is_founder() && self.me.is_founder() {
                 let report = self.bootstrap.report();
@@ -374,7 +377,9 @@ impl Node {
             return;
         }
         if let (Refusal::Cluster { .. }, Some(address), false) = (&reason, &address, by_us) {
-            self.on_refused_by_other_cluster(now, address.clone());
+            self.with_caller(now, |caller, cx| {
+                caller.on_refused_by_other_cluster(cx, address.clone())
+            });
         }
         if !by_us && !self.config.client {
             match &reason {
@@ -434,7 +439,7 @@ impl Node {
         self.cluster.on_bootstrapped();
         self.cluster.set_genesis(genesis);
         self.keep_links(now);
-        self.route_early(now);
+        self.with_caller(now, Caller::route_early);
     }
 
     /// Persists the genesis of the cluster that this member now belongs to.
@@ -533,7 +538,7 @@ impl Node {
                 self.wal.append(Record::Genesis(genesis));
                 self.peers.starts_mut().persist_all(&mut self.wal);
                 self.genesis_at = Some(self.wal.next_seq());
-                self.route_early(now);
+                self.with_caller(now, Caller::route_early);
             }
             Step::Founded => {
                 self.cluster.on_bootstrapped();

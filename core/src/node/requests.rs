@@ -5,61 +5,16 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::Node;
-use super::replica::Group;
-use super::turn::Reachable;
+use super::reach::{Reachable, Responsible};
 use crate::error::Refused;
 use crate::format;
-use crate::ids::{Boot, ConnId, GroupId, MemberId, RequestId};
+use crate::ids::{ConnId, GroupId, MemberId, RequestId};
 use crate::io::Output;
-use crate::request::{Half, HandleId, Reach, Request, Requests, Response, StreamId, Target, Via};
-use crate::ring::{RingView, shard_of};
-use crate::router::{self, Router};
+use crate::request::{Half, HandleId, Request, Requests, Response, StreamId, Target};
+use crate::ring::shard_of;
 use crate::time::{Instant, Now};
 use crate::wire::message::Message;
 use crate::wire::request::{Fault, Part};
-
-/// The node's view of reachable members, key owners and partition leaders.
-struct Responsible<'a> {
-    reach: Reachable<'a>,
-    ring: &'a RingView,
-    router: &'a Router,
-    shards: u32,
-}
-
-impl Reach for Responsible<'_> {
-    fn via(&self, member: MemberId) -> Option<Via> {
-        if member == self.reach.me {
-            return Some(Via::Local);
-        }
-        self.reach.peers.links().conn_of(member).map(Via::Conn)
-    }
-
-    fn was_reached(&self, member: MemberId) -> bool {
-        self.reach.peers.links().was_up(member)
-    }
-
-    fn owners(&self, key: &[u8], count: usize) -> Vec<MemberId> {
-        self.ring.owners(key, count)
-    }
-
-    fn leaders(&self, partition: &[u8]) -> Vec<MemberId> {
-        let group = shard_of(partition, self.shards);
-        let known = self.leader_here(partition).or_else(|| self.router.leader(group));
-        let replicas = router::Reach::replicas(&self.reach, group);
-        let mut leaders: Vec<MemberId> = known.into_iter().collect();
-        leaders.extend(replicas.into_iter().filter(|&replica| known != Some(replica)));
-        leaders
-    }
-
-    fn leader_here(&self, partition: &[u8]) -> Option<MemberId> {
-        let group: Option<&Group> = self.reach.replicas.get(&shard_of(partition, self.shards));
-        group.and_then(|group| group.raft.leader()).map(|leader| leader.member)
-    }
-
-    fn boot(&self, conn: ConnId) -> Boot {
-        self.reach.peers.links().boot_of(conn)
-    }
-}
 
 impl Node {
     /// Submits an application's request. Each accepted request produces exactly one
@@ -202,19 +157,9 @@ impl Node {
     }
 
     fn with_requests<T>(&mut self, act: impl FnOnce(&mut Requests, &Responsible<'_>) -> T) -> T {
-        let shards = self.cluster.shards();
-        let reach = Responsible {
-            reach: Reachable {
-                me: self.me,
-                client: self.config.client,
-                peers: &self.peers,
-                cluster: &self.cluster,
-                replicas: &self.replicas,
-            },
-            ring: &self.ring,
-            router: &self.router,
-            shards,
-        };
+        let reach =
+            Reachable { peers: &self.peers, cluster: &self.cluster, replicas: &self.replicas };
+        let reach = Responsible { reach, ring: &self.ring, router: self.caller.router() };
         act(&mut self.requests, &reach)
     }
 }

@@ -4,12 +4,9 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use super::Node;
-use super::cluster::Cluster;
-use super::peers::Peers;
-use super::replicas::Replicas;
-use crate::ids::{GroupId, LogSeq, MemberId};
+use super::caller::{Caller, Role};
+use crate::ids::LogSeq;
 use crate::io::{Outbox, Output};
-use crate::router::Reach;
 use crate::shard::task::StoreTask;
 use crate::time::{Instant, Now};
 use crate::wire::message::Message;
@@ -17,50 +14,20 @@ use crate::wire::message::Message;
 /// Maximum iterations of local message delivery in one turn. Exceeding it is a bug.
 const SETTLE_MAX: usize = 10_000;
 
-/// The node's view of reachable members and replicas, for the router.
-pub(super) struct Reachable<'a> {
-    pub(super) me: MemberId,
-    pub(super) client: bool,
-    pub(super) peers: &'a Peers,
-    pub(super) cluster: &'a Cluster,
-    pub(super) replicas: &'a Replicas,
-}
-
-impl Reach for Reachable<'_> {
-    fn is_connected(&self, member: MemberId) -> bool {
-        (member == self.me && !self.client) || self.peers.is_linked(member)
-    }
-
-    fn replicas(&self, group: GroupId) -> Vec<MemberId> {
-        self.cluster.holders(group)
-    }
-
-    fn local_replica(&self, group: GroupId) -> Option<MemberId> {
-        let replica = self.replicas.get(&group).filter(|group| group.serves_reads());
-        replica.map(|_| self.me)
-    }
-
-    fn local_leader(&self, group: GroupId) -> Option<MemberId> {
-        Some(self.replicas.get(&group)?.raft.leader()?.member)
-    }
-}
-
 impl Node {
     /// Ends a turn, and appends all outputs that its inputs caused to `out`, in order.
     pub fn flush(&mut self, now: Now, out: &mut Outbox) {
         self.wall_ms = now.wall_ms;
         let now = now.instant;
         self.replicas.begin_turn();
-        self.renewals.clear();
+        self.caller.begin_turn();
         if !self.halted && !self.wal.is_starting() {
             self.on_timers(now);
-            self.drive_replication_calls(now);
-            self.expire_early(now);
-            self.drive_finalizations(now);
+            self.drive_waiting_calls(now);
             self.replicas.drive_rounds(now);
             self.drive_offers(now);
             self.drive_resignation(now);
-            self.drive_removals(now);
+            self.with_caller(now, Caller::drive_removals);
             self.drive_allowances(now);
             self.settle(now);
             self.drive_disk(now);
@@ -70,16 +37,12 @@ impl Node {
             self.emit_ring_events();
             self.emit_ready(now);
         } else {
-            self.router.expire(now, &mut self.outputs.0);
+            self.caller.expire(now, &mut self.outputs.0);
             if !self.halted {
-                // The node may not send yet. Pass the steps of leases, claims and transactions to
-                // the router anyway, so that they time out at their deadlines.
-                self.on_own_answers(now);
-                while self.drive_topics(now) | self.drive_transactions(now) {}
-                self.drive_leases(now);
+                self.on_own_replies(now);
+                self.with_caller(now, Caller::queue_steps);
             }
-            self.expire_early(now);
-            self.drive_finalizations(now);
+            self.drive_waiting_calls(now);
             self.expire_requests(now);
         }
         if !self.halted && !self.config.client {
@@ -108,7 +71,7 @@ impl Node {
             return;
         }
         self.keep_alive(now);
-        self.send_worker_lists(now);
+        self.with_caller(now, Caller::on_tick);
         self.workers.expire(now);
         if self.config.client {
             // An idle client's CPU time is spent on wake-ups. With a gateway it needs one per ping.
@@ -125,7 +88,7 @@ impl Node {
         for id in self.replicas.ids() {
             if let Some(group) = self.replicas.led(id) {
                 let clocks = Now { instant: now, wall_ms: self.wall_ms };
-                self.scheduler.on_heartbeat(clocks, (id, group.raft.term()), group.news.jobs);
+                self.caller.check_schedules(clocks, id, group);
                 let version = self.cluster.version_for(id);
                 self.with_group(now, id, |group, fx| {
                     group.raft.on_beat_due(now, fx);
@@ -162,26 +125,18 @@ impl Node {
         }
     }
 
+    fn drive_waiting_calls(&mut self, now: Instant) {
+        let role =
+            Role { may_send: !self.wal.is_starting(), leads_registry: self.controller.leads() };
+        self.with_caller(now, |caller, cx| caller.drive_waiting(cx, role));
+    }
+
     /// Delivers the messages that the node has sent to itself, until no work is left.
     fn settle(&mut self, now: Instant) {
         for _ in 0..SETTLE_MAX {
-            let reach = Reachable {
-                me: self.me,
-                client: self.config.client,
-                peers: &self.peers,
-                cluster: &self.cluster,
-                replicas: &self.replicas,
-            };
-            let mut sends = Vec::new();
-            self.router.drive(now, &reach, &mut sends, &mut self.outputs.0);
-            for (to, message) in sends {
-                self.send(to, message);
-            }
-            self.on_own_answers(now);
-            if self.drive_leases(now) | self.drive_topics(now) | self.drive_transactions(now) {
-                continue;
-            }
-            if self.drive_schedules(now) {
+            self.with_caller(now, Caller::send);
+            self.on_own_replies(now);
+            if self.with_caller(now, Caller::run_steps) {
                 continue;
             }
             if self.registry_due {

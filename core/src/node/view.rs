@@ -99,7 +99,7 @@ impl<'a> View<'a> {
     #[must_use]
     pub fn leader(&self, group: GroupId) -> Option<MemberId> {
         let local = self.0.replicas.get(&group).and_then(|group| group.raft.leader());
-        local.map(|leader| leader.member).or_else(|| self.0.router.leader(group))
+        local.map(|leader| leader.member).or_else(|| self.0.caller.router().leader(group))
     }
 
     /// The registered members that were alive in the last turn, sorted by id. This member is
@@ -300,7 +300,7 @@ impl<'a> View<'a> {
     /// The number of pending application calls.
     #[must_use]
     pub fn calls(&self) -> usize {
-        self.0.router.len()
+        self.0.caller.router().len()
     }
 
     /// The number of this node's requests that await a response, and the number that it is
@@ -347,23 +347,14 @@ impl<'a> View<'a> {
     pub fn outstanding(&self) -> Outstanding {
         let (node, mut outstanding) = (self.0, Outstanding::default());
         let all = &mut outstanding;
-        all.add("internal calls", node.own.asked.len());
         all.add("scans of replicas", node.cursors.len());
-        all.add("removals", node.removals.len());
-        all.add("finalizations", node.finalizations.len());
         all.add("comparisons", node.comparisons.pending());
         node.wal.count_outstanding(all);
-        node.router.count_outstanding(all);
+        node.caller.count_outstanding(all);
         node.reads.count_outstanding(all);
         node.responses.count_outstanding(all);
         node.replicas.count_outstanding(all);
-        node.replicating.count_outstanding(all);
         node.requests.count_outstanding(all);
-        node.leases.count_outstanding(all);
-        node.coordinator.count_outstanding(all);
-        node.resolver.count_outstanding(all);
-        node.consumer.count_outstanding(all);
-        node.subscriptions.count_outstanding(all);
         outstanding
     }
 }

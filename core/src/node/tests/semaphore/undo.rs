@@ -139,7 +139,7 @@ fn an_acquire_that_timed_out_is_undone_after_an_outage_of_any_length() {
             assert_eq!(cluster.rows().0.len(), 1, "the acquire was applied");
             cluster.heal();
             assert_eq!(cluster.rows(), (Vec::new(), 0), "{format} {holder} {seconds}");
-            assert_eq!(cluster.members[CLIENT].node.leases.len(), 0);
+            assert_eq!(cluster.members[CLIENT].node.caller.leases().len(), 0);
         }
     }
 }

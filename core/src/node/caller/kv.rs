@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::calls::within;
 use super::topic::YEAR_3000_MS;
-use super::{Node, semaphore};
+use super::{Caller, Context, semaphore};
 use crate::call::{KeyAction, KeyLife};
 use crate::config::Limits;
 use crate::error::Refused;
@@ -23,10 +23,10 @@ use crate::shard::ttl::Life;
 use crate::shard::{KEY_BYTES_MAX, NAME_BYTES_MAX};
 use crate::time::Instant;
 
-impl Node {
+impl Caller {
     pub(super) fn route_key(
         &mut self,
-        now: Instant,
+        cx: &mut Context<'_>,
         (request, deadline, group): (RequestId, Instant, GroupId),
         partition: Bytes,
         action: KeyAction,
@@ -34,11 +34,11 @@ impl Node {
         let (group, query) = match action {
             KeyAction::Write(command) if command.is_ephemeral() => {
                 let write = Ephemeral::Command { partition, command };
-                return self.await_lease(now, (request, deadline, group), write);
+                return self.await_lease(cx, (request, deadline, group), write);
             }
             KeyAction::Write(command) => {
                 let command = Command::Key { partition, command };
-                return self.router.write(now, request, deadline, group, &command);
+                return self.router.write(cx.now, request, deadline, group, &command);
             }
             KeyAction::Ttl { key } => (group, KeyQuery::Ttl { key }),
             KeyAction::GetMany { keys } => (group, KeyQuery::Many { keys }),
@@ -48,25 +48,25 @@ impl Node {
             }
         };
         let query = Query::Key { partition, query: Box::new(query) };
-        self.router.query(now, request, deadline, group, query, true);
+        self.router.query(cx.now, request, deadline, group, query, true);
     }
 
     /// Defers a write until this node has its lease for ephemeral keys in `group`.
     pub(super) fn await_lease(
         &mut self,
-        now: Instant,
+        cx: &mut Context<'_>,
         (request, deadline, group): (RequestId, Instant, GroupId),
         write: Ephemeral,
     ) {
-        let rng = &mut self.rng;
+        let rng = &mut *cx.rng;
         let holder = || Bytes::from(format!("{:016x}", rng.next()));
-        self.leases.put_living(now, request, deadline, group, write, holder);
+        self.leases.put_living(cx.now, request, deadline, group, write, holder);
     }
 
     /// Continues a write, now that this node holds the lease `token` in `group`.
     pub(super) fn write_with_lease(
         &mut self,
-        now: Instant,
+        cx: &mut Context<'_>,
         (request, deadline, group): (RequestId, Instant, GroupId),
         write: Ephemeral,
         token: Token,
@@ -82,15 +82,15 @@ impl Node {
             Ephemeral::Transaction(mut ops) => {
                 for op in &mut ops {
                     if let Op::PutWith { partition, expiry, .. } = op
-                        && shard_of(partition, self.cluster.shards()) == group
+                        && shard_of(partition, cx.cluster.shards()) == group
                     {
                         expiry.bind(token);
                     }
                 }
-                return self.commit(now, request, deadline, ops);
+                return self.commit(cx, request, deadline, ops);
             }
         };
-        self.router.write(now, request, deadline, group, &command);
+        self.router.write(cx.now, request, deadline, group, &command);
     }
 }
 

@@ -2,13 +2,14 @@
 //! their outcomes into replies.
 
 use alloc::string::String;
+use alloc::vec::Vec;
 use core::hash::Hash;
 use core::time::Duration;
 
 use bytes::Bytes;
 
 use super::calls::within;
-use super::{Node, Purpose};
+use super::{Caller, Context, Purpose};
 use crate::call::{Failure, KeyLife, Reply, SemaphoreAction};
 use crate::error::Refused;
 use crate::event::Event;
@@ -39,28 +40,22 @@ pub struct Renewal {
     pub until: Instant,
 }
 
-impl Node {
-    /// The automatic renewals that the last [`Node::flush`] has reported. Read them after its
-    /// outputs, which may include the grant of the same lease.
-    #[must_use]
-    pub fn renewals(&self) -> &[Renewal] {
-        &self.renewals
-    }
-
+impl Caller {
     /// Routes a call on a semaphore, a lock or an election.
     pub(super) fn route_semaphore(
         &mut self,
-        now: Instant,
+        cx: &mut Context<'_>,
         (request, deadline, group): (RequestId, Instant, GroupId),
         name: Bytes,
         action: SemaphoreAction,
     ) {
-        let ask = |node: &mut Self, group, query, linearizable| {
+        let now = cx.now;
+        let ask = |caller: &mut Self, group, query, linearizable| {
             let query = Query::Semaphore(query);
-            node.router.query(now, request, deadline, group, query, linearizable);
+            caller.router.query(now, request, deadline, group, query, linearizable);
         };
-        let write = |node: &mut Self, command| {
-            node.router.write(now, request, deadline, group, &Command::Semaphore(command));
+        let write = |caller: &mut Self, command| {
+            caller.router.write(now, request, deadline, group, &Command::Semaphore(command));
         };
         match action {
             SemaphoreAction::Create { permits } => {
@@ -76,13 +71,13 @@ impl Node {
                 ask(self, shard, SemaphoreQuery::InUse { from }, true);
             }
             SemaphoreAction::Acquire { holder, want, lease, wait, keep, value } => {
-                let undo = match self.cluster.version() {
+                let undo = match cx.cluster.version() {
                     ..format::UNDOES_ACQUIRES => {
-                        Undo::without_call_ids(&self.config.name, &holder, keep)
+                        Undo::without_call_ids(&cx.config.name, &holder, keep)
                     }
-                    format::UNDOES_ACQUIRES.. => Undo::Withdraw(self.rng.next()),
+                    format::UNDOES_ACQUIRES.. => Undo::Withdraw(cx.rng.next()),
                 };
-                let is_provisional = self.cluster.version() >= format::PROVISIONAL_GRANTS
+                let is_provisional = cx.cluster.version() >= format::PROVISIONAL_GRANTS
                     && lease > PLACE
                     && !wait.is_zero();
                 let lease = nanos(lease);
@@ -104,13 +99,13 @@ impl Node {
                 self.leases.renew(now, request, deadline, group, what);
             }
             SemaphoreAction::Cancel(acquire) => {
-                if self.early.remove(&acquire).is_some() {
+                if self.early.remove(acquire) {
                     let result = Err(Failure::Interrupted);
-                    self.outputs.0.push(Output::Reply { request: acquire, result });
+                    cx.out.push(Output::Reply { request: acquire, result });
                 }
                 self.leases.cancel(now, acquire);
                 let result = Ok(Reply::Semaphore(SemaphoreOutcome::Released));
-                self.outputs.0.push(Output::Reply { request, result });
+                cx.reply(request, result);
             }
             SemaphoreAction::ReleaseAll => self.leases.release_all(now, request, deadline),
             SemaphoreAction::Release { holder, token } => {
@@ -122,7 +117,7 @@ impl Node {
     /// Routes the put of a key with a TTL, or of an ephemeral key.
     pub(super) fn route_expiring_put(
         &mut self,
-        now: Instant,
+        cx: &mut Context<'_>,
         (request, deadline, group): (RequestId, Instant, GroupId),
         (partition, key, value): (Bytes, Bytes, Bytes),
         life: KeyLife,
@@ -131,44 +126,45 @@ impl Node {
             KeyLife::For(time) => {
                 let life = Life::For(nanos(time));
                 let command = Command::PutLiving { partition, key, value, life };
-                self.router.write(now, request, deadline, group, &command);
+                self.router.write(cx.now, request, deadline, group, &command);
             }
             KeyLife::WithNode => {
                 let write = Ephemeral::Put { partition, key, value };
-                self.await_lease(now, (request, deadline, group), write);
+                self.await_lease(cx, (request, deadline, group), write);
             }
         }
     }
 
     /// Executes the pending steps of the leases. Returns true if there were any.
-    pub(super) fn drive_leases(&mut self, now: Instant) -> bool {
+    pub(super) fn drive_leases(&mut self, cx: &mut Context<'_>) -> bool {
+        let now = cx.now;
         self.leases.drive(now);
         let steps = self.leases.take_steps();
         let is_busy = !steps.is_empty();
         for step in steps {
             match step {
                 Step::Write { group, command, deadline, what } => {
-                    let request = self.own_call(Purpose::Lease(what));
+                    let request = self.own.begin(Purpose::Lease(what));
                     self.router.write(now, request, deadline, group, &command);
                 }
                 Step::Await { group, token, deadline, what } => {
-                    let request = self.own_call(Purpose::Lease(what));
+                    let request = self.own.begin(Purpose::Lease(what));
                     let query = Query::Semaphore(SemaphoreQuery::Await { token });
                     self.router.query(now, request, deadline, group, query, false);
                 }
                 Step::Put { request, group, write, token, deadline } => {
-                    self.write_with_lease(now, (request, deadline, group), write, token);
+                    self.write_with_lease(cx, (request, deadline, group), write, token);
                 }
                 Step::Reply { request, result } => {
-                    self.outputs.0.push(Output::Reply { request, result });
+                    cx.reply(request, result);
                 }
                 Step::Renewed { name, holder, token, until } => {
                     self.renewals.push(Renewal { name, holder: holder.clone(), token, until });
-                    self.event(Event::LeaseRenewed { holder, token, until });
+                    cx.event(Event::LeaseRenewed { holder, token, until });
                 }
                 Step::Lost { name, holder, token } => {
                     let name = String::from_utf8_lossy(&name).into_owned();
-                    self.event(Event::LeaseLost { name, holder, token });
+                    cx.event(Event::LeaseLost { name, holder, token });
                 }
             }
         }
@@ -176,27 +172,23 @@ impl Node {
     }
 
     /// Fails all pending lease calls after a halt. The node's leases are left to expire.
-    pub(super) fn close_leases(&mut self) {
+    pub(super) fn close_leases(&mut self, out: &mut Vec<Output>) {
         for (request, result) in self.router.take_own() {
             if let Some(Purpose::Lease(
                 CallPurpose::Renew { request, .. } | CallPurpose::Release(request),
-            )) = self.own.asked.remove(&request)
+            )) = self.own.end(request)
             {
-                self.outputs.0.push(Output::Reply { request, result });
+                out.push(Output::Reply { request, result });
             }
         }
         self.leases.close();
         for step in self.leases.take_steps() {
             if let Step::Reply { request, result } = step {
-                self.outputs.0.push(Output::Reply { request, result });
+                out.push(Output::Reply { request, result });
             } else if let Step::Put { request, .. } = step {
                 let result = Err(Failure::Closed { maybe: false });
-                self.outputs.0.push(Output::Reply { request, result });
+                out.push(Output::Reply { request, result });
             }
-        }
-        for (request, _) in core::mem::take(&mut self.early) {
-            let result = Err(Failure::Closed { maybe: false });
-            self.outputs.0.push(Output::Reply { request, result });
         }
     }
 }

@@ -5,8 +5,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::calls::within;
-use super::workers::noted;
-use super::{Node, Purpose, jobs};
+use super::{Caller, Context, Purpose, jobs};
 use crate::call::{ClaimRequest, GivenOptions, Reply, TopicAction};
 use crate::config::Limits;
 use crate::error::Refused;
@@ -14,6 +13,7 @@ use crate::event::Event;
 use crate::format;
 use crate::ids::{GroupId, RequestId};
 use crate::io::Output;
+use crate::node::workers::noted;
 use crate::shard::command::{Command, Query, show_name};
 use crate::shard::topic::command::{
     DEDUPE_KEY_BYTES_MAX, DEDUPE_WINDOW_MAX, DELAY_MS_MAX, Dedupe, Due, Ending, Excess, LOGS_MAX,
@@ -29,15 +29,16 @@ use crate::time::{Instant, nanos};
 use crate::topic::consumer::{Failing, ProcKey, Step, ops_of};
 use crate::transaction::coordinator::STEP_TIME;
 
-impl Node {
+impl Caller {
     pub(super) fn route_topic(
         &mut self,
-        now: Instant,
+        cx: &mut Context<'_>,
         (request, deadline, group): (RequestId, Instant, GroupId),
         topic: Bytes,
         action: TopicAction,
     ) {
-        let version = self.cluster.version();
+        let now = cx.now;
+        let version = cx.cluster.version();
         match action {
             TopicAction::Write(command) => {
                 self.router.write(
@@ -52,12 +53,12 @@ impl Node {
                 if matches!(query, JobQuery::WorkerStarted | JobQuery::WorkerStopped) =>
             {
                 self.workers.on_change(group, (topic, name), query == JobQuery::WorkerStarted);
-                self.send_worker_lists(now);
+                self.send_worker_lists(cx);
                 let result = Ok(Reply::TopicAnswer(noted()));
-                self.outputs.0.push(Output::Reply { request, result });
+                cx.reply(request, result);
             }
             TopicAction::Ask { query, shard } => {
-                let query = self.topic_query(topic, query);
+                let query = topic_query(topic, query, cx.cluster.version());
                 self.router.query(now, request, deadline, shard.unwrap_or(group), query, true);
             }
             TopicAction::Proc { name, op: ProcOp::Reclaim(id) }
@@ -68,14 +69,14 @@ impl Node {
                 self.consumer.fail(request, failing);
             }
             TopicAction::Proc { name, op } => {
-                self.change_proc(now, (request, deadline), (topic, name), op);
+                self.change_proc(cx, (request, deadline), (topic, name), op);
             }
             TopicAction::Fail { name, id, delay, error } if version >= format::PROC_CONTROL => {
                 let (claim, delay) = (((topic, name), id), delay.map(nanos));
                 self.consumer.fail(request, Failing { claim, delay, error, deadline });
             }
             TopicAction::Fail { name, id, .. } => {
-                self.change_proc(now, (request, deadline), (topic, name), ProcOp::Reclaim(id));
+                self.change_proc(cx, (request, deadline), (topic, name), ProcOp::Reclaim(id));
             }
             TopicAction::Extend { name, id, time } => {
                 let step = ProcStep::Extend { id, time: nanos(time) };
@@ -88,7 +89,7 @@ impl Node {
                 );
             }
             TopicAction::Job { name, command } => {
-                self.route_job(now, (request, deadline, group), (topic, name), command);
+                self.route_job(cx, (request, deadline, group), (topic, name), command);
             }
             TopicAction::Claim(spec) => {
                 self.consumer.claim(now, request, deadline, spec, (Vec::new(), None));
@@ -99,17 +100,16 @@ impl Node {
             TopicAction::Close => {
                 self.consumer.begin_closing(request, deadline);
                 self.workers.on_close();
-                self.send_worker_lists(now);
+                self.send_worker_lists(cx);
                 for proc in self.subscriptions.take_all() {
-                    let request = self.own_call(Purpose::Subscription);
-                    self.commit(now, request, deadline, ops_of(proc, ProcOp::Destroy));
+                    let request = self.own.begin(Purpose::Subscription);
+                    self.commit(cx, request, deadline, ops_of(proc, ProcOp::Destroy));
                 }
             }
             TopicAction::Cancel(claim) => {
                 self.consumer.cancel(claim);
-                let early = self.early.get_mut(&claim);
-                early.into_iter().for_each(|call| call.deadline = now);
-                self.outputs.0.push(Output::Reply { request, result: Ok(Reply::Committed) });
+                self.early.time_out(now, claim);
+                cx.out.push(Output::Reply { request, result: Ok(Reply::Committed) });
             }
         }
     }
@@ -117,7 +117,7 @@ impl Node {
     /// Starts the transaction that changes a proc.
     fn change_proc(
         &mut self,
-        now: Instant,
+        cx: &mut Context<'_>,
         (request, deadline): (RequestId, Instant),
         proc: ProcKey,
         op: ProcOp<Bytes>,
@@ -125,99 +125,99 @@ impl Node {
         let ops = ops_of(proc.clone(), op.clone());
         if matches!(op, ProcOp::Return { .. } | ProcOp::End { ending: Ending::Return, .. }) {
             let what = self.consumer.on_returning(proc, op);
-            self.own.asked.insert(request, Purpose::Claim(what));
+            self.own.note(request, Purpose::Claim(what));
         } else if op == ProcOp::Destroy {
-            self.own.asked.insert(request, Purpose::Subscription);
+            self.own.note(request, Purpose::Subscription);
             self.subscriptions.forget(&proc);
         } else if matches!(op, ProcOp::Create { .. } | ProcOp::Configure { .. }) {
             self.consumer.on_creating(&proc);
             if is_subscription(&proc.1) && op.may_create() {
-                self.subscriptions.on_begun(now, request, proc);
+                self.subscriptions.on_begun(cx.now, request, proc);
             }
         }
-        self.commit(now, request, deadline, ops);
-    }
-
-    /// Rewrites an `Ack` or a `Return` as `ProcOp::End` if the claim belongs to a *shared* proc (a
-    /// work queue). Shared procs accept only that form.
-    pub(super) fn convert_ending(&self, op: &mut Op<Bytes>) {
-        let Op::Topic { op: TopicOp::Proc { op, .. }, .. } = op else { return };
-        let (ProcOp::Ack(id) | ProcOp::Return { id, holder: None }) = *op else { return };
-        if id.is_shared() && self.cluster.version() >= format::SHARED_PROCS {
-            let ending = if *op == ProcOp::Ack(id) { Ending::Ack } else { Ending::Return };
-            *op = ProcOp::End { id, ending };
-        }
-    }
-
-    /// Builds the shard query for a topic query. In an older cluster, uses the closest older query
-    /// if one exists.
-    fn topic_query(&self, topic: Bytes, query: TopicQuery) -> Query {
-        let version = self.cluster.version();
-        let query = if version < format::EXTENDED_JOB_QUERIES { query.before_8() } else { query };
-        let query = if version < format::TOPIC_DIAGNOSTICS { query.before_7() } else { query };
-        let older = if version < format::EXTENDED_TOPIC_QUERIES { query.before_6() } else { None };
-        Query::Topic { topic, query: older.unwrap_or(query).into() }
+        self.commit(cx, request, deadline, ops);
     }
 
     /// Executes the pending steps of claims and subscriptions. Returns true if there were any.
-    pub(super) fn drive_topics(&mut self, now: Instant) -> bool {
-        self.consumer.knows_failures = self.cluster.version() >= format::STORES_FAILURES;
+    pub(super) fn drive_topics(&mut self, cx: &mut Context<'_>) -> bool {
+        let now = cx.now;
+        self.consumer.knows_failures = cx.cluster.version() >= format::STORES_FAILURES;
         self.consumer.drive(now);
         let holds = |purpose: &Purpose| {
             matches!(purpose, Purpose::Subscription | Purpose::Workers(_))
                 || matches!(purpose, Purpose::Claim(what) if what.holds_claims())
         };
-        self.consumer.end_closing(now, || self.own.asked.values().any(holds));
+        self.consumer.end_closing(now, || self.own.any(holds));
         let (steps, renewed) = (self.consumer.take_steps(), self.subscriptions.take_due(now));
         let is_busy = !steps.is_empty() || !renewed.is_empty();
         for step in steps {
             match step {
                 Step::Ask { topic, query, deadline, what } => {
-                    let request = self.own_call(Purpose::Claim(what));
-                    let group = crate::ring::home_shard(&topic, self.cluster.shards());
-                    let query = self.topic_query(topic, query);
+                    let request = self.own.begin(Purpose::Claim(what));
+                    let group = crate::ring::home_shard(&topic, cx.cluster.shards());
+                    let query = topic_query(topic, query, cx.cluster.version());
                     self.router.query(now, request, deadline, group, query, true);
                 }
                 Step::Write { proc: (topic, name), step, deadline, what } => {
-                    let request = self.own_call(Purpose::Claim(what));
-                    let group = crate::ring::home_shard(&topic, self.cluster.shards());
+                    let request = self.own.begin(Purpose::Claim(what));
+                    let group = crate::ring::home_shard(&topic, cx.cluster.shards());
                     let command = Command::Proc { topic, name, step };
                     self.router.write(now, request, deadline, group, &command);
                 }
                 Step::Commit { ops, deadline, what } => {
-                    let request = self.own_call(Purpose::Claim(what));
-                    self.commit(now, request, deadline, ops);
+                    let request = self.own.begin(Purpose::Claim(what));
+                    self.commit(cx, request, deadline, ops);
                 }
                 Step::Reply { request, result } => {
-                    self.outputs.0.push(Output::Reply { request, result });
+                    cx.reply(request, result);
                 }
                 Step::Disabled((topic, name)) => {
                     let (topic, name) = (show_name(&topic), show_name(&name));
-                    self.event(Event::ProcDisabled { topic, name });
+                    cx.event(Event::ProcDisabled { topic, name });
                 }
                 Step::OffsetIgnored { name, offset } => {
-                    self.event(Event::OffsetIgnored { name: show_name(&name), offset });
+                    cx.event(Event::OffsetIgnored { name: show_name(&name), offset });
                 }
             }
         }
         for proc in renewed {
-            let request = self.own_call(Purpose::Subscription);
+            let request = self.own.begin(Purpose::Subscription);
             self.subscriptions.on_begun(now, request, proc.clone());
-            self.commit(now, request, now + STEP_TIME, ops_of(proc, ProcOp::Keep));
+            self.commit(cx, request, now + STEP_TIME, ops_of(proc, ProcOp::Keep));
         }
         is_busy
     }
 
     /// Fails all pending claim calls after a halt.
-    pub(super) fn close_topics(&mut self) {
+    pub(super) fn close_topics(&mut self, out: &mut Vec<Output>) {
         self.consumer.close();
         self.consumer.end_closing(Instant(u64::MAX), || false);
         for step in self.consumer.take_steps() {
             if let Step::Reply { request, result } = step {
-                self.outputs.0.push(Output::Reply { request, result });
+                out.push(Output::Reply { request, result });
             }
         }
     }
+}
+
+/// Rewrites an `Ack` or a `Return` as `ProcOp::End` if the claim belongs to a *shared* proc (a
+/// work queue). Shared procs accept only that form.
+pub(super) fn convert_ending(op: &mut Op<Bytes>, version: u8) {
+    let Op::Topic { op: TopicOp::Proc { op, .. }, .. } = op else { return };
+    let (ProcOp::Ack(id) | ProcOp::Return { id, holder: None }) = *op else { return };
+    if id.is_shared() && version >= format::SHARED_PROCS {
+        let ending = if *op == ProcOp::Ack(id) { Ending::Ack } else { Ending::Return };
+        *op = ProcOp::End { id, ending };
+    }
+}
+
+/// Builds the shard query for a topic query. In an older cluster, uses the closest older query
+/// if one exists.
+fn topic_query(topic: Bytes, query: TopicQuery, version: u8) -> Query {
+    let query = if version < format::EXTENDED_JOB_QUERIES { query.before_8() } else { query };
+    let query = if version < format::TOPIC_DIAGNOSTICS { query.before_7() } else { query };
+    let older = if version < format::EXTENDED_TOPIC_QUERIES { query.before_6() } else { None };
+    Query::Topic { topic, query: older.unwrap_or(query).into() }
 }
 
 /// Validates a topic call.

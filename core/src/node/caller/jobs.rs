@@ -1,93 +1,85 @@
-//! Validates the calls on queues, and does a leader's work for them: entries at the exact time that
-//! a queue needs one, and the steps of schedules.
+//! Validates and routes the calls on queues, and makes the calls for schedules and lists of workers.
+
+use alloc::boxed::Box;
 
 use bytes::Bytes;
 
 use super::calls::within;
-use super::reads::PendingRead;
 use super::topic::check_due;
-use super::{Node, Purpose};
+use super::{Caller, Context, Purpose};
 use crate::call::Reply;
 use crate::config::Limits;
 use crate::error::Refused;
 use crate::event::Event;
 use crate::format;
 use crate::ids::{GroupId, RequestId};
-use crate::io::Output;
-use crate::shard::command::Command;
+use crate::node::workers;
+use crate::shard::command::{Command, Query};
 use crate::shard::topic::command::TopicOutcome;
 use crate::shard::topic::headers::Headers;
 use crate::shard::topic::job::command::{JobCommand, NewJob, problem_of_jobs, problem_of_names};
-use crate::shard::topic::job::cron::Calendar;
-use crate::shard::topic::job::query::{JobAnswer, JobQuery};
+use crate::shard::topic::job::query::JobQuery;
+use crate::shard::topic::query::TopicQuery;
 use crate::time::Instant;
 use crate::topic::scheduler::Step;
 use crate::transaction::coordinator::STEP_TIME;
 
-impl Node {
-    /// Gives the node the means to evaluate cron expressions. Without one, such a schedule stalls
-    /// while this member leads its shard.
-    pub fn set_calendar(&mut self, calendar: Calendar) {
-        self.scheduler.set_calendar(calendar);
-    }
-
+impl Caller {
     /// Sends a command to a queue. An older cluster gets no progress, and no details of failures.
     pub(super) fn route_job(
         &mut self,
-        now: Instant,
+        cx: &mut Context<'_>,
         call: (RequestId, Instant, GroupId),
         names: (Bytes, Bytes),
         mut command: JobCommand<Bytes>,
     ) {
         let (request, deadline, group) = call;
         let (topic, name) = names;
-        if self.cluster.version() < format::JOB_REPORTS {
+        if cx.cluster.version() < format::JOB_REPORTS {
             if let JobCommand::Report { .. } = command {
                 let result = Ok(Reply::Topic(TopicOutcome::Done));
-                return self.outputs.0.push(Output::Reply { request, result });
+                return cx.reply(request, result);
             }
             command = command.without_details();
         }
-        self.router.write(now, request, deadline, group, &Command::Job { topic, name, command });
-    }
-
-    /// Adds to a response what the store does not know, and removes what the caller cannot decode.
-    pub(super) fn adapt_job_answer(
-        &self,
-        now: Instant,
-        read: &PendingRead,
-        answer: &mut JobAnswer,
-    ) {
-        if let JobAnswer::Measured { queues, .. } = answer {
-            for (status, usage) in queues {
-                let names = (status.name.clone(), status.proc.clone());
-                usage.workers = self.count_workers(now, read.group, &names);
-            }
-        } else if !self.peers.decodes(read.caller, format::JOB_RELATIONS) {
-            answer.take_relations();
-        }
+        self.router.write(cx.now, request, deadline, group, &Command::Job { topic, name, command });
     }
 
     /// Executes the pending steps of schedules. Returns true if there were any.
-    pub(super) fn drive_schedules(&mut self, now: Instant) -> bool {
+    pub(super) fn drive_schedules(&mut self, cx: &mut Context<'_>) -> bool {
+        let now = cx.now;
         let (steps, deadline) = (self.scheduler.take_steps(), now + STEP_TIME);
         let is_busy = !steps.is_empty();
         for step in steps {
             match step {
                 Step::Read(what, query) => {
-                    let request = self.own_call(Purpose::Schedule(what));
+                    let request = self.own.begin(Purpose::Schedule(what));
                     self.router.query(now, request, deadline, what.0, query, true);
                 }
                 Step::Write(what, command) => {
-                    let request = self.own_call(Purpose::Schedule(what));
+                    let request = self.own.begin(Purpose::Schedule(what));
                     self.router.write(now, request, deadline, what.0, &command);
                 }
                 Step::Stalled { queue, name, problem } => {
-                    self.event(Event::ScheduleStalled { queue, name, problem });
+                    cx.event(Event::ScheduleStalled { queue, name, problem });
                 }
             }
         }
         is_busy
+    }
+
+    /// Runs on each tick, and whenever a list may have become due.
+    pub(super) fn send_worker_lists(&mut self, cx: &mut Context<'_>) {
+        let now = cx.now;
+        if cx.cluster.version() < format::WORKER_LISTS {
+            return;
+        }
+        for (group, list) in self.workers.take_due(now) {
+            let query = TopicQuery::Job { name: Bytes::new(), query: JobQuery::Workers(list) };
+            let query = Query::Topic { topic: Bytes::new(), query: Box::new(query) };
+            let request = self.own.begin(Purpose::Workers(group));
+            self.router.query(now, request, now + workers::INTERVAL, group, query, true);
+        }
     }
 }
 

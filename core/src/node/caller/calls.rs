@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 
 use bytes::Bytes;
 
-use super::{Node, kv, semaphore, topic, transaction};
+use super::{Caller, Context, kv, semaphore, topic, transaction};
 use crate::call::{
     Action, BackupAction, Call, Consistency, Failure, KeyAction, SemaphoreAction, TopicAction,
     TransactionAction,
@@ -12,23 +12,20 @@ use crate::call::{
 use crate::config::{Limits, REPLICAS};
 use crate::error::Refused;
 use crate::ids::RequestId;
-use crate::io::Output;
 use crate::ring::{home_shard, shard_of};
 use crate::shard::command::{CATCH_UP_LIMIT, Command, Query, Scan, Watch};
-use crate::time::{Instant, Now};
+use crate::time::Instant;
 use crate::wire::message::Leave;
 
-impl Node {
-    /// Submits an application's call. Each accepted call produces exactly one [`Output::Reply`], at
-    /// its deadline at the latest.
-    ///
-    /// # Errors
-    /// The call was not accepted; nothing changed.
-    pub fn submit(&mut self, now: Now, request: RequestId, call: Call) -> Result<(), Refused> {
-        if self.halted {
-            return Err(Refused::Halted);
-        }
-        let limits = &self.config.limits;
+impl Caller {
+    /// See [`Node::submit`](crate::Node::submit).
+    pub(in crate::node) fn submit(
+        &mut self,
+        cx: &mut Context<'_>,
+        request: RequestId,
+        call: Call,
+    ) -> Result<(), Refused> {
+        let limits = &cx.config.limits;
         let bytes = check_call(&call, limits)?;
         let needs_room = !call.action.frees() || self.router.len() >= limits.calls * 2;
         if needs_room && let Some((what, limit)) = self.router.full(bytes) {
@@ -37,13 +34,13 @@ impl Node {
         let open = self.leases.len()
             + self.coordinator.len()
             + self.consumer.len()
-            + self.replicating.len()
+            + self.replications.len()
             + self.early.len();
-        if needs_room && open >= self.config.limits.calls {
-            let limit = crate::ids::len_u64(self.config.limits.calls);
+        if needs_room && open >= cx.config.limits.calls {
+            let limit = crate::ids::len_u64(cx.config.limits.calls);
             return Err(Refused::Full { what: "the lease and open-call table", limit });
         }
-        if self.cluster.genesis().is_none() && self.config.client {
+        if cx.cluster.genesis().is_none() && cx.config.client {
             return Err(Refused::Invalid { what: "a call before the cluster is known" });
         }
         if let Action::Status { member } | Action::Leave { member, .. } = call.action
@@ -58,25 +55,26 @@ impl Node {
         | Action::Semaphore(SemaphoreAction::InUse { shard, .. })
         | Action::Key(KeyAction::Partitions { shard, .. })
         | Action::Topic(TopicAction::Ask { shard: Some(shard), .. }) = call.action
-            && !(1..=self.cluster.shards()).contains(&shard.0)
+            && !(1..=cx.cluster.shards()).contains(&shard.0)
         {
             return Err(Refused::Invalid { what: "a shard that the cluster does not have" });
         }
-        if call.since() > self.cluster.version() {
-            self.wait_for_version(request, call);
-        } else if !self.cluster.knows_shards() && needs_shards(&call.action) {
-            self.early.insert(request, call);
+        if call.since() > cx.cluster.version() {
+            self.wait_for_version(cx, request, call);
+        } else if !cx.cluster.knows_shards() && needs_shards(&call.action) {
+            self.early.hold(request, call);
         } else {
-            self.route(now.instant, request, call);
+            self.route(cx, request, call);
         }
         Ok(())
     }
 
     /// Routes an accepted call to its shard.
-    pub(super) fn route(&mut self, now: Instant, request: RequestId, call: Call) {
+    pub(super) fn route(&mut self, cx: &mut Context<'_>, request: RequestId, call: Call) {
+        let now = cx.now;
         let has_home = matches!(call.action, Action::Semaphore(_) | Action::Topic(_));
         let place = if has_home { home_shard } else { shard_of };
-        let group = place(call.partition.as_bytes(), self.cluster.shards());
+        let group = place(call.partition.as_bytes(), cx.cluster.shards());
         let deadline = call.deadline;
         let partition = Bytes::from(call.partition.into_bytes());
         let linear = |consistency| consistency == Consistency::Linearizable;
@@ -101,9 +99,9 @@ impl Node {
                 self.router.query(now, request, deadline, group, query, linear(consistency));
             }
             Action::ScanNext { cursor, limit } => {
-                self.next_page(now, request, deadline, cursor, Some(limit));
+                self.next_page(cx, request, deadline, cursor, Some(limit));
             }
-            Action::ScanClose { cursor } => self.next_page(now, request, deadline, cursor, None),
+            Action::ScanClose { cursor } => self.next_page(cx, request, deadline, cursor, None),
             Action::Watch { from, to, after, limit } => {
                 let wait = limit != CATCH_UP_LIMIT;
                 let watch = Watch { partition, from, to, after, limit, wait };
@@ -116,13 +114,13 @@ impl Node {
             }
             Action::PutLiving { key, value, life } => {
                 let put = (partition, key, value);
-                self.route_expiring_put(now, (request, deadline, group), put, life);
+                self.route_expiring_put(cx, (request, deadline, group), put, life);
             }
-            Action::Key(key) => self.route_key(now, (request, deadline, group), partition, key),
+            Action::Key(key) => self.route_key(cx, (request, deadline, group), partition, key),
             Action::Semaphore(action) => {
-                self.route_semaphore(now, (request, deadline, group), partition, action);
+                self.route_semaphore(cx, (request, deadline, group), partition, action);
             }
-            Action::Transaction(action) => self.route_transaction(now, request, deadline, action),
+            Action::Transaction(action) => self.route_transaction(cx, request, deadline, action),
             Action::Backup { shard, id, action: BackupAction::Step(step) } => {
                 self.router.write(now, request, deadline, shard, &Command::Backup { id, step });
             }
@@ -131,32 +129,32 @@ impl Node {
                 self.router.query(now, request, deadline, shard, query, false);
             }
             Action::Topic(action) => {
-                self.route_topic(now, (request, deadline, group), partition, action);
+                self.route_topic(cx, (request, deadline, group), partition, action);
             }
-            Action::Replication => self.route_replication(now, request, deadline, None),
+            Action::Replication => self.route_replication(cx, request, deadline, None),
             Action::SetReplication { replicas } => {
-                self.route_replication(now, request, deadline, Some(replicas));
+                self.route_replication(cx, request, deadline, Some(replicas));
             }
             Action::Status { member } => {
                 self.router.status(now, request, deadline, member, Leave::No);
             }
             Action::Leave { member, force } => {
-                self.route_leave(now, (request, deadline), member, force);
+                self.removals.start(cx, &mut self.router, (request, deadline), member, force);
             }
         }
     }
 
     fn next_page(
         &mut self,
-        now: crate::time::Instant,
+        cx: &mut Context<'_>,
         request: RequestId,
-        deadline: crate::time::Instant,
+        deadline: Instant,
         cursor: crate::ids::CursorId,
         limit: Option<u32>,
     ) {
-        if !self.router.page(now, request, deadline, cursor, limit) {
+        if !self.router.page(cx.now, request, deadline, cursor, limit) {
             let result = Err(Failure::Interrupted);
-            self.outputs.0.push(Output::Reply { request, result });
+            cx.reply(request, result);
         }
     }
 }

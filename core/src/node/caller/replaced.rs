@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use core::hash::Hash;
 use core::time::Duration;
 
-use super::Node;
+use super::{Caller, Context};
 use crate::ordered::OrdMap;
 use crate::time::Instant;
 
@@ -24,32 +24,34 @@ pub(super) struct Replacement {
     until: Instant,
 }
 
-impl Node {
-    /// Whether another cluster of the same name answers at the addresses of a majority of the
-    /// members. A caller should then stop repeating its failed calls.
-    #[must_use]
-    pub fn is_replaced(&self, now: Instant) -> bool {
+impl Caller {
+    pub(in crate::node) fn is_replaced(&self, now: Instant) -> bool {
         now < self.replacement.until
     }
 
-    pub(super) fn on_refused_by_other_cluster(&mut self, now: Instant, address: String) {
-        let ttl = self.config.timers.redial_max.saturating_mul(2).max(REFUSAL_TTL_MIN);
+    pub(in crate::node) fn on_refused_by_other_cluster(
+        &mut self,
+        cx: &mut Context<'_>,
+        address: String,
+    ) {
+        let now = cx.now;
+        let ttl = cx.config.timers.redial_max.saturating_mul(2).max(REFUSAL_TTL_MIN);
         let refusals = &mut self.replacement.refusals;
         refusals.retain(|_, expires| now < *expires);
-        if refusals.is_empty() || self.peers.links().connected().next().is_some() {
+        if refusals.is_empty() || cx.peers.links().connected().next().is_some() {
             self.replacement.since = now;
         }
         refusals.insert(address.clone(), now + ttl);
 
-        let members: Vec<&String> = self.cluster.storing().into_iter().map(|it| it.1).collect();
+        let members: Vec<&String> = cx.cluster.storing().into_iter().map(|it| it.1).collect();
         let refusing = members.iter().filter(|it| refusals.contains_key(**it)).count();
         // A load balancer stands for all members, once it has had time to try them.
-        let is_balancer = self.peers.links().gateway().is_some() && !members.contains(&&address);
+        let is_balancer = cx.peers.links().gateway().is_some() && !members.contains(&&address);
         let is_lasting = now.since(self.replacement.since) >= WAIT_MAX;
         if refusing * 2 > members.len() || (is_balancer && is_lasting) {
             self.replacement.until = now + ttl;
             let limit = now + WAIT_MAX;
-            self.router.time_out_beyond(limit, &mut self.outputs.0);
+            self.router.time_out_beyond(limit, cx.out);
             self.leases.time_out_beyond(now, limit);
             self.consumer.time_out_beyond(limit);
         }

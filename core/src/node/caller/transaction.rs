@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::calls::within;
-use super::{Node, Purpose, kv, topic};
+use super::{Caller, Context, Purpose, kv, topic};
 use crate::call::TransactionAction;
 use crate::config::Limits;
 use crate::error::Refused;
@@ -22,18 +22,18 @@ use crate::time::Instant;
 use crate::transaction::coordinator::{STEP_TIME, Step};
 use crate::transaction::resolver;
 
-impl Node {
+impl Caller {
     pub(super) fn route_transaction(
         &mut self,
-        now: Instant,
+        cx: &mut Context<'_>,
         request: RequestId,
         deadline: Instant,
         action: TransactionAction,
     ) {
         match action {
-            TransactionAction::Commit { ops } => self.commit(now, request, deadline, ops),
+            TransactionAction::Commit { ops } => self.commit(cx, request, deadline, ops),
             TransactionAction::Open { shard } => {
-                self.router.query(now, request, deadline, shard, Query::Transactions, true);
+                self.router.query(cx.now, request, deadline, shard, Query::Transactions, true);
             }
         }
     }
@@ -41,16 +41,16 @@ impl Node {
     /// Starts a transaction, for the application or for the node itself.
     pub(super) fn commit(
         &mut self,
-        now: Instant,
+        cx: &mut Context<'_>,
         request: RequestId,
         deadline: Instant,
         mut ops: Vec<Op<Bytes>>,
     ) {
-        ops.iter_mut().for_each(|op| self.convert_ending(op));
-        let shards = self.cluster.shards();
+        ops.iter_mut().for_each(|op| topic::convert_ending(op, cx.cluster.version()));
+        let shards = cx.cluster.shards();
         if let Some(partition) = ops.iter().find_map(Op::ephemeral_in) {
             let group = shard_of(partition, shards);
-            return self.await_lease(now, (request, deadline, group), Ephemeral::Transaction(ops));
+            return self.await_lease(cx, (request, deadline, group), Ephemeral::Transaction(ops));
         }
         let placed = ops.into_iter().map(|op| {
             let Op::Release { name, holder, token } = &op else {
@@ -62,33 +62,34 @@ impl Node {
             self.leases.on_transaction_begun(request, group, (name, holder, *token));
             (group, op)
         });
-        self.coordinator.commit(now, request, deadline, placed);
+        self.coordinator.commit(cx.now, request, deadline, placed);
     }
 
     /// Executes the pending steps of transactions. Returns true if there were any.
-    pub(super) fn drive_transactions(&mut self, now: Instant) -> bool {
+    pub(super) fn drive_transactions(&mut self, cx: &mut Context<'_>) -> bool {
+        let now = cx.now;
         self.coordinator.drive(now);
         self.resolver.drive(now);
-        let (steps, chores) = (self.coordinator.take_steps(), self.resolver.take_steps());
-        let is_busy = !steps.is_empty() || !chores.is_empty();
+        let (steps, tasks) = (self.coordinator.take_steps(), self.resolver.take_steps());
+        let is_busy = !steps.is_empty() || !tasks.is_empty();
         // Resolver tasks go first, because they release locks that would block this node's next
         // transaction.
-        for resolver::Step { group, command, what } in chores {
-            if !(1..=self.cluster.shards()).contains(&group.0) {
-                self.peer_fault(None, "a transaction that names a shard which does not exist");
+        for resolver::Step { group, command, what } in tasks {
+            if !(1..=cx.cluster.shards()).contains(&group.0) {
+                cx.peer_fault(None, "a transaction that names a shard which does not exist");
                 let is_inquiry = matches!(what, resolver::CallPurpose::Inquire(..));
                 let outcome =
                     if is_inquiry { TransactionOutcome::Aborted } else { TransactionOutcome::Done };
                 self.resolver.on_answer(now, what, &Ok(outcome));
                 continue;
             }
-            let request = self.own_call(Purpose::Chore(what));
+            let request = self.own.begin(Purpose::Resolver(what));
             self.router.write(now, request, now + STEP_TIME, group, &Command::Transaction(command));
         }
         for step in steps {
             match step {
                 Step::Write { group, command, deadline, what } => {
-                    let request = self.own_call(Purpose::Transaction(what));
+                    let request = self.own.begin(Purpose::Transaction(what));
                     self.router.write(
                         now,
                         request,
@@ -100,11 +101,11 @@ impl Node {
                 Step::Reply { request, result } => {
                     self.leases.on_transaction_ended(request, &result);
                     self.subscriptions.on_ended(request, &result);
-                    if let Some(Purpose::Claim(asked)) = self.own.asked.remove(&request) {
+                    if let Some(Purpose::Claim(asked)) = self.own.end(request) {
                         self.consumer.on_answer(now, asked, result.clone());
                     }
                     if !request.is_internal() {
-                        self.outputs.0.push(Output::Reply { request, result });
+                        cx.reply(request, result);
                     }
                 }
             }
@@ -113,13 +114,13 @@ impl Node {
     }
 
     /// Fails all pending transactions after a halt.
-    pub(super) fn close_transactions(&mut self) {
+    pub(super) fn close_transactions(&mut self, out: &mut Vec<Output>) {
         self.coordinator.close();
         for step in self.coordinator.take_steps() {
             if let Step::Reply { request, result } = step
                 && !request.is_internal()
             {
-                self.outputs.0.push(Output::Reply { request, result });
+                out.push(Output::Reply { request, result });
             }
         }
     }

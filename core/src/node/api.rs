@@ -1,0 +1,92 @@
+//! The application's and the world's calls. Each is passed to the part that owns its state.
+
+use alloc::vec::Vec;
+
+use super::{Node, NotFinalized, Renewal};
+use crate::call::Call;
+use crate::error::Refused;
+use crate::ids::RequestId;
+use crate::shard::topic::job::cron::Calendar;
+use crate::time::{Instant, Now};
+
+impl Node {
+    /// Submits an application's call. Each accepted call produces exactly one [`Output::Reply`], at
+    /// its deadline at the latest.
+    ///
+    /// # Errors
+    /// The call was not accepted; nothing changed.
+    ///
+    /// [`Output::Reply`]: crate::io::Output::Reply
+    pub fn submit(&mut self, now: Now, request: RequestId, call: Call) -> Result<(), Refused> {
+        if self.halted {
+            return Err(Refused::Halted);
+        }
+        self.with_caller(now.instant, |caller, cx| caller.submit(cx, request, call))
+    }
+
+    /// The automatic renewals that the last [`Node::flush`] has reported. Read them after its
+    /// outputs, which may include the grant of the same lease.
+    #[must_use]
+    pub fn renewals(&self) -> &[Renewal] {
+        self.caller.renewals()
+    }
+
+    /// Gives the node the means to evaluate cron expressions. Without one, such a schedule stalls
+    /// while this member leads its shard.
+    pub fn set_calendar(&mut self, calendar: Calendar) {
+        self.caller.set_calendar(calendar);
+    }
+
+    /// Whether another cluster of the same name answers at the addresses of a majority of the
+    /// members. A caller should then stop repeating its failed calls.
+    #[must_use]
+    pub fn is_replaced(&self, now: Instant) -> bool {
+        self.caller.is_replaced(now)
+    }
+
+    /// Starts to switch the cluster to `format`, after which no member can return to a release
+    /// without it. The call succeeds at once if the cluster has that format or a later one.
+    ///
+    /// Each accepted call has exactly one result in [`Node::take_finalizations`], at its deadline
+    /// at the latest. `request` must differ from the ids of this node's earlier finalizations.
+    ///
+    /// # Errors
+    /// The call was not accepted; nothing changed.
+    pub fn finalize_upgrade(
+        &mut self,
+        now: Now,
+        request: RequestId,
+        format: u8,
+        deadline: Instant,
+    ) -> Result<(), Refused> {
+        if self.halted {
+            return Err(Refused::Halted);
+        }
+        let supported = self.peers.version_of(self.me);
+        self.caller.finalizations().start(now.instant, (request, deadline), format, supported)
+    }
+
+    /// Stops a pending call of [`Node::finalize_upgrade`], which then has no result. A request that
+    /// it has already sent may still take effect.
+    pub fn cancel_finalization(&mut self, request: RequestId) {
+        self.caller.finalizations().cancel(request);
+    }
+
+    /// Takes the results of [`Node::finalize_upgrade`]. Call it after each [`Node::flush`].
+    pub fn take_finalizations(&mut self) -> Vec<(RequestId, Result<(), NotFinalized>)> {
+        self.caller.finalizations().take_ended()
+    }
+
+    /// Makes this node count itself as a member of an earlier release, whose newest format is
+    /// `format`. This is for the simulator, which also lowers the version in the node's handshakes.
+    #[doc(hidden)]
+    pub fn limit_format(&mut self, format: u8) {
+        self.peers.limit_format(format);
+    }
+
+    /// Makes a cluster that this node creates start with the previous release's format, so that
+    /// members of that release can join it. Call it on every initial member, before the first turn.
+    pub fn bootstrap_with_previous_format(&mut self) {
+        self.cluster.bootstrap_with_previous_format();
+    }
+}
