@@ -89,4 +89,20 @@ impl Node {
     pub fn bootstrap_with_previous_format(&mut self) {
         self.cluster.bootstrap_with_previous_format();
     }
+
+    /// Answers all queries that wait for a change, using the current state. Call this before a
+    /// clean shutdown, and keep driving the node while [`Node::is_ending_waits`] is true. Each
+    /// watch then knows the shard's last revision, and can resume at a restarted replica, whose
+    /// change history begins at that revision.
+    pub fn end_waits(&mut self) {
+        if !self.halted {
+            self.reads.end_waits(&mut self.outputs.0);
+        }
+    }
+
+    /// Whether the store has yet to answer a query that [`Node::end_waits`] has ended.
+    #[must_use]
+    pub fn is_ending_waits(&self) -> bool {
+        self.reads.is_ending_waits()
+    }
 }

@@ -46,8 +46,7 @@ impl Node {
         if let Some(member) = self.peers.links_mut().drop_conn(now, conn) {
             self.caller.on_disconnected(now, member);
             self.suspect_peer_data_loss(now, member);
-            self.cancel_reads_sent_to(member);
-            self.close_polls_of(member);
+            self.with_reads(now, |reads, cx| reads.on_disconnected(cx, member));
             self.lose_leader(now, member);
             self.miss_link(now, member);
             if let Some(discovery) = &mut self.discovery {
@@ -96,7 +95,9 @@ impl Node {
                 self.on_handshake(now, conn, &Message::Hello(hello));
             }
             Some(TunnelEvent::Received { conn, message }) => self.on_message(now, conn, *message),
-            Some(TunnelEvent::Sent { conn }) => self.on_sent(now, conn),
+            Some(TunnelEvent::Sent { conn }) => {
+                self.with_reads(now, |reads, cx| reads.on_sent(cx, conn))
+            }
             Some(TunnelEvent::Closed { conn, response }) => {
                 self.on_disconnected(now, conn);
                 self.outputs.0.extend(response);

@@ -7,6 +7,7 @@ use core::time::Duration;
 use super::catch_up::{SpoolRoom, Window};
 use super::health::LIVE_TIME;
 use super::peers::Members;
+use super::reads::Reads;
 use super::repair::{self, Sources};
 use super::{Node, RepairObstacle, Unready, space};
 use crate::disk::{DiskLevel, DiskSpace};
@@ -17,10 +18,9 @@ use crate::io::Output;
 use crate::ordered::OrdMap;
 use crate::raft::message::Replica;
 use crate::raft::{Raft, Soundness, SpoolTask};
-use crate::shard::command::Answer;
 use crate::shard::task::StoreTask;
 use crate::time::{Instant, Now};
-use crate::wire::message::{AskError, Message};
+use crate::wire::message::Message;
 
 /// Space.
 impl Node {
@@ -87,10 +87,6 @@ impl Node {
                 }
             }
         }
-    }
-
-    pub(super) fn may_be_suspended(&self, id: GroupId) -> bool {
-        self.replicas.get(&id).is_some_and(|group| self.space.may_be_suspended(group))
     }
 
     /// Reports this member's disk to a peer that has just connected.
@@ -190,7 +186,7 @@ impl Node {
         }
         self.health.note_spared(now, self.space.members(&self.peers), &self.replicas, timers);
         if self.health.is_out_of_service() {
-            self.redirect_pending_reads();
+            self.with_reads(now, Reads::redirect_all);
         }
         self.offer_for_health(now);
     }
@@ -234,10 +230,7 @@ impl Node {
 
     /// Sends the callers of a replica that has lost its state to the other replicas.
     pub(super) fn on_damaged(&mut self, now: Instant, id: GroupId) {
-        let reads = self.reads.iter().filter(|(_, read)| read.group == id);
-        for read in reads.map(|(&read, _)| read).collect::<Vec<ReadId>>() {
-            self.refuse_read(read);
-        }
+        self.with_reads(now, |reads, cx| reads.on_damaged(cx, id));
         let Some(group) = self.replicas.get_mut(&id) else { return };
         group.raft.delay_campaigns(now + self.config.timers.election_max * repair::CAMPAIGN_DELAY);
         for member in group.drop_waiters() {
@@ -249,11 +242,11 @@ impl Node {
     }
 
     /// The caller of a sole voter could only time out, whereas a halt names the cause.
-    pub(super) fn on_read_failed(&mut self, read: ReadId, problem: String) {
-        let group = self.reads.get(read).and_then(|read| self.replicas.get(&read.group));
+    pub(super) fn on_read_failed(&mut self, now: Instant, read: ReadId, problem: String) {
+        let group = self.reads.group_of(read).and_then(|id| self.replicas.get(&id));
         match group.is_some_and(|group| group.raft.is_sole_voter()) {
             true => self.halt(Halt::Store { problem }),
-            false => self.refuse_read(read),
+            false => self.with_reads(now, |reads, cx| reads.on_unreadable(cx, read)),
         }
     }
 
@@ -279,13 +272,6 @@ impl Node {
                 self.offer_for_repair(id);
             }
             self.replicas.get_mut(&id).expect("it was assessed").raft.set_soundness(soundness);
-        }
-    }
-
-    fn refuse_read(&mut self, read: ReadId) {
-        if let Some(read) = self.reads.remove(read) {
-            let result = read.continues.then_some(Answer::NoCursor).ok_or(AskError::NotReplica);
-            self.send(read.caller, Message::Answer { call: read.call, result });
         }
     }
 }

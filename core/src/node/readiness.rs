@@ -8,7 +8,7 @@
 //!    that an ordinary election does not change readiness.
 //! 2. *The replica has applied all entries that were committed when it rejoined its group.* A
 //!    replica rejoins at startup, and after any loss of the majority or the leader. To prove this
-//!    condition, it requests a read index after rejoining (see `stale_reads.rs`). A new request
+//!    condition, it requests a read index after rejoining (see `reads/local.rs`). A new request
 //!    replaces the old request after one election timeout, so a replica that is far behind becomes
 //!    ready only when it is nearly up to date.
 //! 3. *The replica does not fall behind by more than [`LAG_MAX`].* The periodic read index requests
@@ -28,8 +28,8 @@ use core::hash::Hash;
 use core::time::Duration;
 
 use super::health::READY_TIME;
+use super::reads::CONFIRM_EVERY;
 use super::replica::{CatchUp, Group};
-use super::stale_reads::CONFIRM_EVERY;
 use super::{Departure, Node};
 use crate::ids::GroupId;
 use crate::registry::is_called;

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use super::Node;
 use super::caller::{Caller, Role};
+use super::reads::Reads;
 use crate::ids::LogSeq;
 use crate::io::{Outbox, Output};
 use crate::shard::task::StoreTask;
@@ -72,7 +73,6 @@ impl Node {
         }
         self.keep_alive(now);
         self.with_caller(now, Caller::on_tick);
-        self.workers.expire(now);
         if self.config.client {
             // An idle client's CPU time is spent on wake-ups. With a gateway it needs one per ping.
             let ticks = if self.peers.links().gateway().is_some() { 1 } else { 2 };
@@ -110,13 +110,12 @@ impl Node {
         self.comparison_tick(now);
         self.disk_tick(now);
         self.catch_up_tick(now);
-        self.drive_local_reads(now);
-        self.time_out_old_reads(now);
-        self.wake_held_polls();
-        self.time_out_locked_reads(now);
-        self.drive_responses(now);
+        if self.reads.take_confirmation_turn(now) {
+            self.replicas.ids().into_iter().for_each(|id| self.confirm(now, id));
+        }
+        self.with_reads(now, Reads::on_tick);
         self.let_blocked_writes_go(now);
-        self.close_idle_cursors(now);
+        self.with_reads(now, Reads::close_idle_cursors);
         if now >= self.next_hand_over {
             self.next_hand_over = now + self.config.timers.election_max * 2;
             self.offer_to_preferred(now);

@@ -347,12 +347,10 @@ impl<'a> View<'a> {
     pub fn outstanding(&self) -> Outstanding {
         let (node, mut outstanding) = (self.0, Outstanding::default());
         let all = &mut outstanding;
-        all.add("scans of replicas", node.cursors.len());
         all.add("comparisons", node.comparisons.pending());
         node.wal.count_outstanding(all);
         node.caller.count_outstanding(all);
         node.reads.count_outstanding(all);
-        node.responses.count_outstanding(all);
         node.replicas.count_outstanding(all);
         node.requests.count_outstanding(all);
         outstanding

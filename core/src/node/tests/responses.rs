@@ -69,7 +69,7 @@ fn reads_whose_caller_has_timed_out_are_not_run() {
     drain(&mut cluster);
     cluster.run(Duration::from_secs(1));
     assert_eq!(cluster.net.response_bytes - before, 8 * MIB);
-    assert!(cluster.members.iter().all(|member| member.node.reads.iter().next().is_none()));
+    assert!(cluster.members.iter().all(|member| member.node.reads.len() == 0));
 }
 
 #[test]
@@ -90,7 +90,11 @@ fn a_scan_may_take_time_for_each_key_of_its_page() {
     assert!(matches!(next, Ok(Reply::Page { cursor: Some(_), .. })), "{next:?}");
 
     cluster.run(Duration::from_secs(30));
-    assert!(cluster.members[0].node.cursors.is_empty(), "one key earns only the base timeout");
+    assert_eq!(
+        cluster.members[0].node.reads.open_scans(),
+        0,
+        "one key earns only the base timeout"
+    );
 }
 
 #[test]

@@ -349,7 +349,7 @@ fn a_dropped_replica_makes_room_for_other_snapshots() {
     }
     node.replicas.transfers_mut().want_chunk(GroupId(1), SnapshotId(98), 0);
     node.replicas.transfers_mut().want_chunk(GroupId(2), SnapshotId(99), 0);
-    node.drop_replica(GroupId(1));
+    node.drop_replica(Instant(0), GroupId(1));
     for number in 0..8 {
         let task = StoreTask::CloseSnapshot { id: SnapshotId(number) };
         assert!(node.outputs.0.contains(&Output::Store(task)));

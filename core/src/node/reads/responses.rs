@@ -17,8 +17,8 @@ use alloc::vec::Vec;
 use core::hash::Hash;
 use core::mem;
 
-use super::Node;
-use super::reads::PendingRead;
+use super::pending::PendingRead;
+use super::{Context, Reads};
 use crate::format;
 use crate::ids::{ConnId, MemberId, ReadId};
 use crate::io::Output;
@@ -49,20 +49,26 @@ struct Outgoing {
     later: OrdSet<u64>,
 }
 
-impl Node {
+impl Reads {
     /// Sends the caller the result of a read that the store has completed.
-    pub(super) fn on_read_done(&mut self, now: Instant, id: ReadId, mut answer: Answer) {
-        let Some(read) = self.reads.remove(id) else { return };
+    pub(in crate::node) fn on_done(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: ReadId,
+        mut answer: Answer,
+        version: u8,
+    ) {
+        let now = cx.now;
+        let Some(read) = self.pending.remove(id) else { return };
         let (caller, call) = (read.caller, read.call);
         if let Answer::Key(answer) = &mut answer
-            && let Some(group) =
-                self.replicas.get(&read.group).filter(|group| group.raft.is_leader())
+            && let Some(group) = cx.replicas.get(&read.group).filter(|group| group.raft.is_leader())
         {
             answer.advance(group.stamp_now(now));
         }
         if let Answer::Info(info) = &answer
-            && self.cluster.version().min(self.peers.version_of(caller)) >= format::LISTS_VOTERS
-            && let Some(raft) = self.replicas.get(&read.group).map(|group| &group.raft)
+            && version.min(cx.peers.version_of(caller)) >= format::LISTS_VOTERS
+            && let Some(raft) = cx.replicas.get(&read.group).map(|group| &group.raft)
         {
             let voters = raft.membership().all_voters().map(|voter| voter.member);
             let voters = OrdSet::from_iter(voters).into_iter().collect();
@@ -72,13 +78,13 @@ impl Node {
         if let Answer::Topic(answer) = &mut answer
             && let TopicAnswer::Job(answer) = &mut **answer
         {
-            self.adapt_job_answer(now, &read, answer);
+            self.adapt_job_answer(cx, &read, answer);
         }
-        self.on_page_done(now, &read, &answer);
-        if caller != self.me && is_large(answer.size(), self.config.limits.response_bytes) {
+        self.cursors.on_page(now, &read, &answer, &cx.config.timers);
+        if caller != cx.peers.me() && is_large(answer.size(), cx.config.limits.response_bytes) {
             self.responses.by_peer.entry(caller).or_default().later.insert(call);
             if !read.is_deferred {
-                self.send_pending(caller, call);
+                send_pending(cx, caller, call);
             }
         }
         let response = if read.is_local {
@@ -87,133 +93,120 @@ impl Node {
         } else {
             Message::Answer { call, result: Ok(answer) }
         };
-        self.send(caller, response);
+        cx.peers.send(caller, response, cx.out);
     }
 
-    pub(super) fn on_read_deferred(&mut self, now: Instant, id: ReadId) {
+    pub(in crate::node) fn on_deferred(&mut self, cx: &mut Context<'_>, id: ReadId) {
+        let now = cx.now;
         self.responses.progress = Some(now);
-        let Some(read) = self.reads.get_mut(id) else { return };
+        let Some(read) = self.pending.get_mut(id) else { return };
         (read.is_locked, read.since, read.repeated) = (false, now, now);
         if !mem::replace(&mut read.is_deferred, true) {
             let (caller, call) = (read.caller, read.call);
-            self.reads.note_running(id);
-            self.send_pending(caller, call);
-        }
-    }
-
-    pub(super) fn on_read_cancelled(&mut self, id: ReadId) {
-        if let Some(read) = self.reads.remove(id) {
-            self.send(
-                read.caller,
-                Message::Answer { call: read.call, result: Err(AskError::Busy) },
-            );
+            self.pending.note_running(id);
+            send_pending(cx, caller, call);
         }
     }
 
     /// Schedules the next step of the store's unfinished work, behind the tasks that have arrived
     /// meanwhile.
-    pub(super) fn on_store_unfinished(&mut self, now: Instant) {
-        self.responses.progress = Some(now);
-        self.outputs.0.push(Output::Store(StoreTask::Step));
+    pub(in crate::node) fn on_store_unfinished(&mut self, cx: &mut Context<'_>) {
+        self.responses.progress = Some(cx.now);
+        cx.out.push(Output::Store(StoreTask::Step));
     }
 
     /// Notifies the store once the queued responses to a peer have been sent.
-    pub(super) fn await_sent(&mut self, now: Instant, peer: MemberId) {
-        let Some(conn) = self.peers.links().conn_of(peer) else {
+    pub(in crate::node) fn await_sent(&mut self, cx: &mut Context<'_>, peer: MemberId) {
+        let Some(conn) = cx.peers.links().conn_of(peer) else {
             self.responses.by_peer.remove(&peer);
-            return self.outputs.0.push(Output::Store(StoreTask::Sent { peer }));
+            return cx.out.push(Output::Store(StoreTask::Sent { peer }));
         };
-        self.responses.progress = Some(now);
+        self.responses.progress = Some(cx.now);
         let outgoing = self.responses.by_peer.entry(peer).or_default();
         outgoing.awaited = Some((conn, mem::take(&mut outgoing.later)));
-        self.outputs.0.push(Output::AwaitSent { conn });
+        cx.out.push(Output::AwaitSent { conn });
     }
 
-    pub(super) fn on_sent(&mut self, now: Instant, conn: ConnId) {
-        let Some(peer) = self.peers.links().member_of(conn) else { return };
+    pub(in crate::node) fn on_sent(&mut self, cx: &mut Context<'_>, conn: ConnId) {
+        let Some(peer) = cx.peers.links().member_of(conn) else { return };
         let awaited = self.responses.by_peer.get(&peer).and_then(Outgoing::awaited_conn);
         if awaited == Some(conn) {
-            self.responses.progress = Some(now);
-            self.confirm_sent(peer);
+            self.responses.progress = Some(cx.now);
+            self.confirm_sent(cx, peer);
         }
     }
 
-    fn confirm_sent(&mut self, peer: MemberId) {
+    fn confirm_sent(&mut self, cx: &mut Context<'_>, peer: MemberId) {
         if let Some(Outgoing { later, .. }) = self.responses.by_peer.remove(&peer)
             && !later.is_empty()
         {
             self.responses.by_peer.insert(peer, Outgoing { awaited: None, later });
         }
-        self.outputs.0.push(Output::Store(StoreTask::Sent { peer }));
+        cx.out.push(Output::Store(StoreTask::Sent { peer }));
     }
 
     /// Whether this query is already being run or answered. If the query is making progress, the
     /// caller is sent `Pending`.
-    pub(super) fn absorb_repeat(&mut self, now: Instant, caller: MemberId, call: u64) -> bool {
+    pub(super) fn absorb_repeat(
+        &mut self,
+        cx: &mut Context<'_>,
+        caller: MemberId,
+        call: u64,
+    ) -> bool {
         let outgoing = self.responses.by_peer.get(&caller);
         let is_pending = if outgoing.is_some_and(|outgoing| outgoing.has(call)) {
             true
         } else {
-            let Some(read) = self.reads.running(caller, call) else { return false };
-            read.repeated = now;
-            let retry = self.config.timers.retry;
-            let store_works = self.responses.progress.is_some_and(|at| now.since(at) < retry);
+            let Some(read) = self.pending.running(caller, call) else { return false };
+            read.repeated = cx.now;
+            let retry = cx.config.timers.retry;
+            let store_works = self.responses.progress.is_some_and(|at| cx.now.since(at) < retry);
             read.is_deferred && (store_works || outgoing.and_then(Outgoing::awaited_conn).is_some())
         };
         if is_pending {
-            self.send_pending(caller, call);
+            send_pending(cx, caller, call);
         }
         true
     }
 
-    /// Runs on each heartbeat. Releases the flow-control budget of closed connections, and cancels
+    /// Releases the flow-control budget of closed connections, and cancels
     /// deferred reads whose caller has disconnected or has stopped repeating the query.
-    pub(super) fn drive_responses(&mut self, now: Instant) {
+    pub(super) fn drive_responses(&mut self, cx: &mut Context<'_>) {
         let is_closed = |(&peer, outgoing): (&MemberId, &Outgoing)| {
-            (self.peers.links().conn_of(peer) != Some(outgoing.awaited_conn()?)).then_some(peer)
+            (cx.peers.links().conn_of(peer) != Some(outgoing.awaited_conn()?)).then_some(peer)
         };
         for peer in self.responses.by_peer.iter().filter_map(is_closed).collect::<Vec<_>>() {
-            self.confirm_sent(peer);
+            self.confirm_sent(cx, peer);
         }
         // Forget responses for which the store has requested no confirmation, because the store
         // does not count these responses against a budget.
         self.responses.by_peer.retain(|_, outgoing| outgoing.awaited.is_some());
-        self.reads.note_all_running();
-        let retry = self.config.timers.retry;
-        for (&id, read) in self.reads.iter().filter(|(_, read)| read.is_deferred) {
-            let is_gone = read.caller != self.me && !self.peers.is_linked(read.caller);
-            // Watches and later pages of a scan are repeated less often than other reads.
+        self.pending.note_all_running();
+        let retry = cx.config.timers.retry;
+        for (&id, read) in self.pending.iter().filter(|(_, read)| read.is_deferred) {
+            let is_gone = read.caller != cx.peers.me() && !cx.peers.is_linked(read.caller);
+            // The silence spans several repeats, so that a lost one cancels nothing. Watches and
+            // later pages of a scan are repeated less often than other reads.
             let is_patient = read.is_watch || read.cursor.is_some();
             let silence = if is_patient { WATCH_WAIT + retry * 12 } else { retry * 8 };
-            if is_gone || now.since(read.repeated) >= silence {
+            if is_gone || cx.now.since(read.repeated) >= silence {
                 let task = StoreTask::CancelRead { read: id, group: read.group };
-                self.outputs.0.push(Output::Store(task));
+                cx.out.push(Output::Store(task));
             }
-        }
-    }
-
-    fn send_pending(&mut self, caller: MemberId, call: u64) {
-        if self.peers.version_of(caller) >= format::PENDING_READS {
-            self.send(caller, Message::Answer { call, result: Err(AskError::Pending) });
         }
     }
 
     /// Adds to a response what the store does not know, and removes what the caller cannot decode.
-    pub(super) fn adapt_job_answer(
-        &self,
-        now: Instant,
-        read: &PendingRead,
-        answer: &mut JobAnswer,
-    ) {
+    fn adapt_job_answer(&self, cx: &mut Context<'_>, read: &PendingRead, answer: &mut JobAnswer) {
         if let JobAnswer::Measured { queues, .. } = answer {
             for (status, usage) in queues {
                 let names = (status.name.clone(), status.proc.clone());
-                usage.workers = self
+                usage.workers = cx
                     .replicas
                     .get(&read.group)
-                    .and_then(|it| self.workers.count_in(now, it, &names));
+                    .and_then(|it| self.workers.count_in(cx.now, it, &names));
             }
-        } else if !self.peers.decodes(read.caller, format::JOB_RELATIONS) {
+        } else if !cx.peers.decodes(read.caller, format::JOB_RELATIONS) {
             answer.take_relations();
         }
     }
@@ -233,5 +226,11 @@ impl Outgoing {
     fn has(&self, call: u64) -> bool {
         self.later.contains(&call)
             || self.awaited.as_ref().is_some_and(|(_, calls)| calls.contains(&call))
+    }
+}
+
+fn send_pending(cx: &mut Context<'_>, caller: MemberId, call: u64) {
+    if cx.peers.version_of(caller) >= format::PENDING_READS {
+        cx.respond(caller, call, Err(AskError::Pending));
     }
 }
