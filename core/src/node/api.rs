@@ -1,8 +1,10 @@
 //! The application's and the world's calls. Each is passed to the part that owns its state.
 
+use alloc::string::String;
 use alloc::vec::Vec;
+use core::net::SocketAddr;
 
-use super::{Node, NotFinalized, Renewal};
+use super::{Node, NotFinalized, Renewal, formation};
 use crate::call::Call;
 use crate::error::Refused;
 use crate::ids::RequestId;
@@ -104,5 +106,41 @@ impl Node {
     #[must_use]
     pub fn is_ending_waits(&self) -> bool {
         self.reads.is_ending_waits()
+    }
+
+    /// Reports the addresses that a name in `join` resolves to, or none if the lookup failed. A
+    /// world that resolves a name must also call this method before the first turn, with no
+    /// addresses. Only members with `expect` use the addresses.
+    ///
+    /// If the name still delays the bootstrap, returns the addresses that were tried and did not
+    /// answer. Otherwise returns an empty list.
+    pub fn on_resolved(&mut self, now: Now, name: &str, found: &[SocketAddr]) -> Vec<SocketAddr> {
+        if self.halted {
+            return Vec::new();
+        }
+        // A second connection to a connected member would replace the existing link.
+        let gossip = self.alive.gossip();
+        let profiles = self.peers.links().connected().filter_map(|member| gossip?.profile(member));
+        let known = profiles.map(|profile| profile.datagram).collect();
+        self.with_formation(now.instant, |it, cx| it.on_resolved(cx, name, found, &known))
+    }
+
+    /// Adds seed addresses to dial. They belong to members of this node's cluster, or of the
+    /// cluster that it is to join.
+    ///
+    /// # Errors
+    /// [`Refused::Invalid`] for an invalid address, and [`Refused::Full`] if there are too many.
+    /// Nothing was changed.
+    pub fn join(&mut self, now: Now, addresses: &[String]) -> Result<(), Refused> {
+        if self.halted {
+            return Err(Refused::Halted);
+        }
+        formation::add_seeds(now.instant, addresses, &mut self.peers)
+    }
+
+    /// Limits this node to one dial per address at a time. By default, a client without a link
+    /// dials a seed again while a slow dial continues.
+    pub fn dial_one_at_a_time(&mut self) {
+        self.peers.links_mut().overlaps_dials = false;
     }
 }

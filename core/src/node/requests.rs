@@ -145,8 +145,7 @@ impl Node {
             self.outputs.0.extend(self.requests.effects().map(Output::Request));
             let Some((conn, how)) = self.requests.stuck() else { break };
             self.peer_fault(self.peers.links().member_of(conn), how);
-            self.on_disconnected(now, conn);
-            self.outputs.0.push(Output::Disconnect { conn });
+            self.disconnect(now, conn);
         }
     }
 

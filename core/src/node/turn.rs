@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use super::Node;
 use super::caller::{Caller, Role};
+use super::formation::Formation;
 use super::reads::Reads;
 use crate::ids::LogSeq;
 use crate::io::{Outbox, Output};
@@ -99,10 +100,9 @@ impl Node {
             }
         }
         self.emit_losses(now);
-        self.drive_discovery(now);
+        self.form(now, Formation::drive_discovery);
         if !self.cluster.is_bootstrapped() && self.me.is_founder() {
             self.advance_bootstrap(now);
-            self.send_bootstrap_report();
         }
         self.registry_tick(now);
         self.health_tick(now);
@@ -168,8 +168,8 @@ impl Node {
             if !self.wal.wants_segment() {
                 break;
             }
-            let checkpoint = self.checkpoint();
-            self.wal.open_segment(checkpoint);
+            let groups = self.replicas.checkpoints();
+            self.wal.open_segment(self.formation.checkpoint(&self.cluster, &self.peers, groups));
         }
         self.wal.end_turn();
         // WAL writes go first, so that the disk works while the other outputs are executed.
@@ -183,13 +183,10 @@ impl Node {
         if has_started {
             self.wake(now);
         }
-        if self.genesis_at.is_some_and(|at| at <= upto) {
-            self.genesis_at = None;
-            self.bootstrap.on_held();
+        if self.formation.on_genesis_stored(upto) {
             self.advance_bootstrap(now);
-            self.send_bootstrap_report();
         }
-        self.on_discovery_stored(now, upto);
+        self.form(now, |it, cx| it.on_discovery_stored(cx, upto));
         while let Some(acknowledgements) = self.wal.pop_acknowledgements() {
             for (to, message) in acknowledgements {
                 self.send(to, Message::Raft(message));
@@ -221,7 +218,7 @@ impl Node {
         }
         self.keep_links(now);
         self.do_duties(now);
-        self.advance_bootstrap(now);
+        self.form(now, Formation::advance);
     }
 
     /// Ensures that every known member is dialled. In each pair, the member with the lower id dials

@@ -144,7 +144,7 @@ impl<'a> View<'a> {
     /// Identifies the current *start* (process run) of this member.
     #[must_use]
     pub fn boot(&self) -> Boot {
-        self.0.boot
+        self.0.formation.start().boot
     }
 
     /// This member's replicas.

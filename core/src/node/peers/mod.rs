@@ -33,7 +33,7 @@ use crate::registry::genesis::Genesis;
 use crate::shard::PAYLOAD_VERSION;
 use crate::time::Instant;
 use crate::wal::Recovered;
-use crate::wire::message::{Identity, Message};
+use crate::wire::message::{Identity, Message, Welcome};
 use crate::wire::tunnel::Tunneled;
 
 /// The members and clients that this node knows, and its connections to them.
@@ -238,10 +238,58 @@ impl Peers {
         self.connected.len()
     }
 
-    /// Notes a member's handshake, even if the member is registered: it may be removed while the
-    /// link is up, and then register again.
-    pub(super) fn note_handshake(&mut self, member: MemberId, peer: ConnectedPeer) {
-        self.connected.insert(member, peer);
+    /// Notes the identity and the start of a peer whose handshake has succeeded. `new_boot` is a
+    /// start that must be persisted.
+    pub(super) fn note_admitted(
+        &mut self,
+        (peer, version): (&Identity, u16),
+        new_boot: Option<Boot>,
+        is_registered: bool,
+        wal: &mut Wal,
+    ) {
+        // Keep the identity even of a registered member: it may be removed while the link is up, and
+        // then register again.
+        if !peer.member.is_client() {
+            let (name, birth, boot) = (peer.name.clone(), peer.birth, peer.boot);
+            self.connected.insert(peer.member, ConnectedPeer { name, birth, boot, version });
+        }
+        // An unregistered member has acknowledged nothing, so its start is not persisted yet. It may
+        // be assigned replicas during that start, though.
+        if peer.member.is_joiner() && !is_registered {
+            self.starts.note(peer.member, peer.boot);
+        }
+        // A client persists nothing. A rollback of a peer's disk cannot break any guarantee that a
+        // client gives.
+        if let Some(boot) = new_boot.filter(|_| !self.me.is_client()) {
+            self.starts.note(peer.member, boot);
+            self.starts.persist(peer.member, wal);
+        }
+    }
+
+    /// Holds back an admitted peer's link until its start is durable. A client has none to persist.
+    pub(super) fn hold_link(
+        &mut self,
+        conn: ConnId,
+        (peer, version): (&Identity, u16),
+        response: Option<Welcome>,
+        wal: &Wal,
+    ) {
+        let seq = if peer.member.is_client() { wal.stored() } else { self.starts.persisted_at() };
+        self.links.hold(conn, (peer.member, peer.boot, version), seq, response);
+    }
+
+    /// Notes a member's start in memory, until [`Peers::persist_starts`].
+    pub(super) fn note_start(&mut self, member: MemberId, boot: Boot) {
+        self.starts.note(member, boot);
+    }
+
+    pub(super) fn persist_starts(&mut self, wal: &mut Wal) {
+        self.starts.persist_all(wal);
+    }
+
+    /// The start in which each member was last admitted.
+    pub(super) fn starts(&self) -> &OrdMap<MemberId, Boot> {
+        self.starts.boots()
     }
 
     /// On a client, adopts the initial members and dials them.
@@ -330,14 +378,6 @@ impl Peers {
         let is_known = |id| table.member(id).is_some() || is_founder(id);
         self.starts.retain(|id| is_known(id) || self.links.has_conn(id));
     }
-
-    pub(super) fn starts(&self) -> &Starts {
-        &self.starts
-    }
-
-    pub(super) fn starts_mut(&mut self) -> &mut Starts {
-        &mut self.starts
-    }
 }
 
 /// The fields of an [`Admission`] that depend on the cluster.
@@ -354,7 +394,7 @@ pub(super) struct ConnectedPeer {
     pub(super) name: String,
     pub(super) birth: u64,
     /// The member's current start.
-    pub(super) boot: Boot,
+    boot: Boot,
     /// The protocol version of its last handshake.
     pub(super) version: u16,
 }

@@ -2,6 +2,7 @@
 //! on an older copy of its data directory, and may have lost writes that it acknowledged.
 
 use alloc::vec::Vec;
+use core::hash::Hash;
 
 use crate::ids::{Boot, LogSeq, MemberId};
 use crate::node::wal::Wal;
@@ -11,7 +12,7 @@ use crate::wal::Recovered;
 use crate::wal::record::Record;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(in crate::node) struct Starts {
+pub(super) struct Starts {
     boots: OrdMap<MemberId, Boot>,
     /// The WAL batch that persists the latest change to `boots`.
     persisted_at: LogSeq,
@@ -32,7 +33,7 @@ impl Starts {
         }
     }
 
-    pub(in crate::node) fn boots(&self) -> &OrdMap<MemberId, Boot> {
+    pub(super) fn boots(&self) -> &OrdMap<MemberId, Boot> {
         &self.boots
     }
 
@@ -42,25 +43,25 @@ impl Starts {
 
     /// The WAL batch for which a new link to a member waits. An earlier connection may have
     /// recorded that member's start, so it is the batch of the latest record.
-    pub(in crate::node) fn persisted_at(&self) -> LogSeq {
+    pub(super) fn persisted_at(&self) -> LogSeq {
         self.persisted_at
     }
 
     /// Notes a member's start, in memory only.
-    pub(in crate::node) fn note(&mut self, member: MemberId, boot: Boot) {
+    pub(super) fn note(&mut self, member: MemberId, boot: Boot) {
         self.boots.insert(member, boot);
     }
 
     /// Persists the start in which a member was last seen, so that a later rollback of its disk is
     /// detected. This is needed as soon as that member can be assigned replicas, or bootstraps a
     /// cluster together with this node.
-    pub(in crate::node) fn persist(&mut self, member: MemberId, wal: &mut Wal) {
+    pub(super) fn persist(&mut self, member: MemberId, wal: &mut Wal) {
         if let Some(&boot) = self.boots.get(&member) {
             self.persisted_at = wal.append(Record::PeerBoot { member, boot });
         }
     }
 
-    pub(in crate::node) fn persist_all(&mut self, wal: &mut Wal) {
+    pub(super) fn persist_all(&mut self, wal: &mut Wal) {
         for member in self.boots.keys().copied().collect::<Vec<MemberId>>() {
             self.persist(member, wal);
         }

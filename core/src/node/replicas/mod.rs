@@ -48,6 +48,8 @@ use crate::rng::Rng;
 use crate::shard::task::StoreTask;
 use crate::store::StoreState;
 use crate::time::Instant;
+use crate::wal::Recovered;
+use crate::wal::record::GroupCheckpoint;
 use crate::wire::message::Message;
 
 /// The replicas, by group.
@@ -205,6 +207,25 @@ impl Replicas {
 
     pub(super) fn on_dropped(&mut self, id: GroupId) {
         self.dropping.remove(&id);
+    }
+
+    /// The durable state of each replica, without its entries.
+    pub(super) fn checkpoints(&self) -> Vec<GroupCheckpoint> {
+        let groups = self.groups.iter().map(|(&id, group)| {
+            let log = group.raft.log();
+            GroupCheckpoint {
+                group: id,
+                replica: group.raft.id(),
+                term: group.raft.term(),
+                vote: group.raft.vote(),
+                commit: group.raft.commit(),
+                cut_index: log.cut_index(),
+                cut_term: log.cut_term(),
+                membership: log.cut_membership().clone(),
+                last_index: log.last_index(),
+            }
+        });
+        groups.collect()
     }
 
     /// Whether this member has a replica, or the state of a dropped one.
@@ -532,6 +553,22 @@ impl Eq for Spare {}
 
 impl Hash for Spare {
     fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+/// As [`Replicas::checkpoints`], for the replicas in the WAL before they are restored.
+pub(super) fn recovered_checkpoints(recovered: &Recovered) -> Vec<GroupCheckpoint> {
+    let groups = recovered.groups.iter().map(|(&group, log)| GroupCheckpoint {
+        group,
+        replica: log.replica,
+        term: log.term,
+        vote: log.vote,
+        commit: log.commit,
+        cut_index: log.cut_index,
+        cut_term: log.cut_term,
+        membership: log.membership.clone(),
+        last_index: log.entries.last().map_or(log.cut_index, |entry| entry.index),
+    });
+    groups.collect()
 }
 
 fn settings_of(Config { timers, limits, .. }: &Config) -> Settings {

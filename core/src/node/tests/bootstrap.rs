@@ -49,8 +49,7 @@ impl Cluster {
 
     /// The genesis that a member holds or is writing.
     fn held(&self, place: usize) -> Option<Genesis> {
-        let discovery = self.members[place].node.discovery.as_ref();
-        discovery.and_then(Discovery::written).cloned()
+        self.members[place].node.formation.proposal().cloned()
     }
 
     /// The state that a member without a cluster would recover from its WAL.
@@ -58,7 +57,11 @@ impl Cluster {
         let node = &self.members[place].node;
         assert!(node.cluster.genesis().is_none());
         let held = self.held(place);
-        let (birth, boot, earlier) = (node.birth, node.boot, node.earlier.clone());
+        let (birth, boot, earlier) = (
+            node.formation.start().birth,
+            node.formation.start().boot,
+            node.formation.start().earlier.clone(),
+        );
         Recovered { birth, genesis: held, boot, earlier, ..Recovered::default() }
     }
 
@@ -141,7 +144,10 @@ fn a_proposer_on_a_copy_voids_nothing() {
         let genesis = cluster.held(other).expect("checked above");
         assert_eq!(genesis.proposer(), cluster.members[proposer].node.me);
         let node = &cluster.members[proposer].node;
-        let (start, copy) = (node.boot, Recovered { birth: node.birth, ..Recovered::default() });
+        let (start, copy) = (
+            node.formation.start().boot,
+            Recovered { birth: node.formation.start().birth, ..Recovered::default() },
+        );
         if restarts {
             let mut log = cluster.unborn_log_of(other);
             let records = cluster.members[other].appended.iter().flat_map(|batch| &batch.records);
@@ -178,15 +184,15 @@ fn an_earlier_start_of_a_disconnected_member_does_not_count() {
     let conn = node.peers.links().conn_of(ids[1]).expect("the members are connected");
     node.on_disconnected(now, conn);
     let stray = Boot(7 << 32);
-    node.peers.starts_mut().note(ids[1], stray);
-    node.peers.starts_mut().note(ids[2], stray);
-    node.on_discovery_step(now, Step::Hold(genesis));
+    node.peers.note_start(ids[1], stray);
+    node.peers.note_start(ids[2], stray);
+    node.form(now, |it, cx| it.on_discovery_step(cx, Step::Hold(genesis)));
     let seen = node
         .peers
         .links()
         .boot_of(node.peers.links().conn_of(ids[2]).expect("the members are connected"));
     assert_eq!(
-        (node.peers.starts().boots().get(&ids[1]), node.peers.starts().boots().get(&ids[2])),
+        (node.peers.starts().get(&ids[1]), node.peers.starts().get(&ids[2])),
         (None, Some(&seen))
     );
 }
@@ -353,15 +359,15 @@ fn introductions_are_bounded() {
     let from = cluster.members[1].node.view().me();
     let node = &mut cluster.members[0].node;
     let conn = node.peers.links().conn_of(from).unwrap();
-    let before = node.discovery_state.introduced.len();
+    let before = node.formation.introduced();
     for address in ["x\n".to_string(), "x".repeat(256)] {
         let others = alloc::vec![(MemberId(9), address)];
         let message = Message::Gather(Box::new(Gather { others, ..Gather::default() }));
         node.handle(cluster.now, Input::Message { conn, message });
     }
-    assert_eq!((node.discovery_state.introduced.len(), node.peers.faults()), (before, 2));
+    assert_eq!((node.formation.introduced(), node.peers.faults()), (before, 2));
     let others = (0..2000).map(|k| (MemberId(k), alloc::format!("x{k}"))).collect();
     let message = Message::Gather(Box::new(Gather { others, ..Gather::default() }));
     node.handle(cluster.now, Input::Message { conn, message });
-    assert_eq!(node.discovery_state.introduced.len(), crate::bounded::MEMBERS_MAX);
+    assert_eq!(node.formation.introduced(), crate::bounded::MEMBERS_MAX);
 }

@@ -58,7 +58,7 @@ fn a_restart_after_a_power_failure_is_admitted() {
     cluster.run(Duration::from_secs(3));
     assert!(cluster.has_lost(0, 1) && cluster.has_lost(2, 1));
     let me = cluster.members[next].node.view().me();
-    let boot = cluster.members[next].node.boot;
+    let boot = cluster.members[next].node.formation.start().boot;
     for i in [0, 2] {
         let links = &cluster.members[i].node.peers.links();
         assert_eq!(links.conn_of(me).map(|conn| links.boot_of(conn)), Some(boot));
@@ -74,7 +74,7 @@ fn late_messages_of_a_dead_start_do_not_block_the_next() {
     let me = cluster.members[1].node.me;
     cluster.net.isolated.insert(1);
     let next = cluster.start_copy(1);
-    let boot = cluster.members[next].node.boot;
+    let boot = cluster.members[next].node.formation.start().boot;
     let is_in = |cluster: &Cluster, i: usize| {
         let links = &cluster.members[i].node.peers.links();
         links.conn_of(me).is_some_and(|conn| links.boot_of(conn) == boot)

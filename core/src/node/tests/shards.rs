@@ -154,7 +154,8 @@ fn a_clients_hello_does_not_decide_the_number() {
     for (member, shards) in [(MemberId::client(7), 16), (MemberId(2), 64)] {
         let mut cluster = Cluster::founders(By::List, [0; 3]);
         let (now, node, conn) = (cluster.now, &mut cluster.members[0].node, ConnId(9999));
-        let identity = crate::wire::message::Identity { member, ..node.identity(64) };
+        let own = node.with_formation(now.instant, |it, cx| it.identity(cx, 64));
+        let identity = crate::wire::message::Identity { member, ..own };
         let hello = crate::wire::message::Hello { version_min: 1, version_max: 1, who: identity };
         node.handle(now, Input::Connected { conn, dial: None });
         node.handle(now, Input::Message { conn, message: Message::Hello(hello.into()) });

@@ -2,7 +2,6 @@
 //! run of a member on its data directory.
 
 use super::*;
-use crate::node::peers::ConnectedPeer;
 use crate::wire::message::Refusal;
 
 /// A registry controller that was deposed and leads again must not mistake the reply to an earlier
@@ -61,7 +60,7 @@ fn a_table_before_the_genesis_is_ignored() {
         id,
         name: "m1".to_string(),
         address: "m1".to_string(),
-        birth: cluster.members[place].node.birth,
+        birth: cluster.members[place].node.formation.start().birth,
         weight: 1,
     };
     table = table.with(&Change::Register(registration), 10, |_, _| false).unwrap().unwrap();
@@ -102,12 +101,17 @@ fn the_latest_start_of_an_unregistered_member_counts() {
     let connected_peer = cluster.join("m1");
     cluster.run(Duration::from_secs(5));
     let node = &cluster.members[connected_peer].node;
-    let log = Recovered { birth: node.birth, boot: node.boot, ..Recovered::default() };
+    let log = Recovered {
+        birth: node.formation.start().birth,
+        boot: node.formation.start().boot,
+        ..Recovered::default()
+    };
     cluster.rejoin(connected_peer, "m1", log);
     cluster.run(Duration::from_secs(5));
-    let (id, boot) = (cluster.id(connected_peer), cluster.members[connected_peer].node.boot);
+    let (id, boot) =
+        (cluster.id(connected_peer), cluster.members[connected_peer].node.formation.start().boot);
     assert_eq!(boot.count(), 2);
-    assert_eq!(cluster.members[0].node.peers.starts().boots().get(&id), Some(&boot));
+    assert_eq!(cluster.members[0].node.peers.starts().get(&id), Some(&boot));
 }
 
 /// A former member that returns on a copy of its data directory is refused by peers that saw a
@@ -142,7 +146,7 @@ fn a_former_member_does_not_come_back_on_a_copy() {
 fn a_new_member_tracks_the_start_of_the_peer_that_admitted_it() {
     let mut cluster = Cluster::alone();
     let founder = &cluster.members[0].node;
-    let (id, boot, config) = (founder.me, founder.boot, founder.config.clone());
+    let (id, boot, config) = (founder.me, founder.formation.start().boot, founder.config.clone());
     let copy = Recovered { boot: Boot(0), ..cluster.log_of(0) };
     let newcomer = cluster.join("m1");
     while cluster.members[newcomer].node.wal.stored() == LogSeq(0) {
@@ -161,7 +165,7 @@ fn a_new_member_tracks_the_start_of_the_peer_that_admitted_it() {
     let node =
         Node::new(config, Restored { log: copy, store, ..Restored::default() }, 9, cluster.now)
             .unwrap();
-    assert_eq!(node.boot.count(), boot.count(), "the start counts are equal");
+    assert_eq!(node.formation.start().boot.count(), boot.count(), "the start counts are equal");
     cluster.replace(0, Member::new(node, worker));
     cluster.run(Duration::from_secs(5));
     assert_eq!(cluster.members[0].halt, Some(Halt::RolledBack { seen: boot }));
@@ -177,13 +181,13 @@ fn starts_on_another_directory_do_not_count() {
         let newcomer = cluster.join("m1");
         let (now, founder) = (cluster.now.instant, &genesis.members[0]);
         let node = &mut cluster.members[newcomer].node;
-        let (name, boot) = (founder.name.clone(), Boot(7 << 32));
-        node.peers.note_handshake(
-            founder.id,
-            ConnectedPeer { name, birth: founder.birth ^ birth, boot, version: 1 },
-        );
-        node.join_cluster(now, founder.id, Some(genesis.clone()));
-        assert_eq!(node.peers.starts().boots().get(&founder.id), counts.then_some(&boot));
+        let (member, boot) = (founder.id, Boot(7 << 32));
+        let own = node.with_formation(now, |it, cx| it.identity(cx, 1));
+        let peer =
+            crate::wire::message::Identity { member, birth: founder.birth ^ birth, boot, ..own };
+        node.peers.note_admitted((&peer, 1), None, false, &mut node.wal);
+        node.form(now, |it, cx| it.on_genesis(cx, member, genesis.clone()));
+        assert_eq!(node.peers.starts().get(&founder.id), counts.then_some(&boot));
     }
 }
 
@@ -472,7 +476,7 @@ fn unregistered_members_are_forgotten() {
     }
     let node = &cluster.members[0].node;
     assert!(node.peers.handshakes() <= 2, "{:?}", node.peers);
-    assert!(node.peers.starts().boots().len() <= 3, "{:?}", node.peers.starts().boots());
+    assert!(node.peers.starts().len() <= 3, "{:?}", node.peers.starts());
 }
 
 impl Cluster {
