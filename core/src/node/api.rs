@@ -1,13 +1,17 @@
 //! The application's and the world's calls. Each is passed to the part that owns its state.
 
+use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use super::{Node, NotFinalized, Renewal, formation};
+use super::health::READY_TIME;
+use super::replica::{CatchUp, name_of};
+use super::{AdminCall, Awaited, Node, NotFinalized, Renewal, RepairObstacle, Unready, formation};
 use crate::call::Call;
 use crate::error::Refused;
-use crate::ids::RequestId;
+use crate::ids::{GroupId, MemberId, RequestId};
+use crate::ring::{Place, RingView, TrackError, TrackId};
 use crate::shard::topic::job::cron::Calendar;
 use crate::time::{Instant, Now};
 
@@ -119,7 +123,7 @@ impl Node {
             return Vec::new();
         }
         // A second connection to a connected member would replace the existing link.
-        let gossip = self.alive.gossip();
+        let gossip = self.liveness.gossip();
         let profiles = self.peers.links().connected().filter_map(|member| gossip?.profile(member));
         let known = profiles.map(|profile| profile.datagram).collect();
         self.with_formation(now.instant, |it, cx| it.on_resolved(cx, name, found, &known))
@@ -142,5 +146,113 @@ impl Node {
     /// dials a seed again while a slow dial continues.
     pub fn dial_one_at_a_time(&mut self) {
         self.peers.links_mut().overlaps_dials = false;
+    }
+
+    /// Takes the calls to log. Call it after each [`Node::flush`]: at most 1,024 are kept.
+    #[inline]
+    pub fn take_admin_calls(&mut self) -> Vec<AdminCall> {
+        self.admin_calls.take()
+    }
+
+    /// As [`Node::refill_replica`], and notes the caller.
+    ///
+    /// # Errors
+    /// The same as [`Node::refill_replica`].
+    pub fn refill_replica_for(
+        &mut self,
+        now: Instant,
+        caller: MemberId,
+        group: GroupId,
+    ) -> Result<(), RepairObstacle> {
+        let what = format!("refill the replica of {}", name_of(group));
+        self.admin_calls.note((self.wall_ms, &self.peers), caller, (now.0, 0), what);
+        self.refill_replica(now, group)
+    }
+
+    /// Requests that this member leave the cluster. It keeps serving while its replicas move to
+    /// other members. [`Event::Left`] then reports that the member can be closed permanently.
+    /// [`Event::ChangeRefused`] reports that the member may not leave. If the reason is that other
+    /// members are unreachable ([`ChangeRefused::NoMajority`]), `force` declares them dead.
+    pub fn leave(&mut self, force: bool) {
+        self.lifecycle.leave(force, &mut self.outputs.0);
+    }
+
+    /// Checks whether this node is ready. To report readiness, call this once per heartbeat
+    /// interval, before [`Node::flush`]. The call requests a read index for each replica that has
+    /// not caught up, so that a later call can succeed.
+    ///
+    /// # Errors
+    /// The first reason why the node is not ready.
+    pub fn check_readiness(&mut self, now: Now) -> Result<(), Unready> {
+        let now = now.instant;
+        if let Err(reason) = self.check_standing() {
+            self.replicas.values_mut().for_each(|group| group.catch_up = CatchUp::default());
+            return Err(reason);
+        }
+        let mut result = self.check_stall(now, READY_TIME);
+        for id in self.replicas.ids() {
+            let group = self.replicas.get_mut(&id).expect("the group was listed above");
+            let check = self.lifecycle.check_replica(now, (id, group), &self.config.timers);
+            if check.needs_read_index {
+                self.confirm(now, id);
+            }
+            result = result.and(check.result);
+        }
+        result?;
+        self.with_lifecycle(now, |lifecycle, cx| lifecycle.check_first_readiness(cx))
+    }
+
+    fn check_standing(&self) -> Result<(), Unready> {
+        if self.halted {
+            return Err(Unready::Halted);
+        }
+        if self.handover.is_stopping() {
+            return Err(Unready::Stopping);
+        }
+        self.lifecycle.check_standing(&self.cluster, &self.peers, &self.wal)
+    }
+
+    /// Announces a clean shutdown, temporary or permanent. The next flush notifies the other
+    /// members, so that they need not detect a failure. The node's next start overrides the
+    /// announcement.
+    pub fn stop(&mut self, now: Now) {
+        if !self.halted {
+            self.liveness.announce_departure(now.instant);
+            self.send_requests_end();
+        }
+    }
+
+    /// Announces another address for datagrams. Does nothing on a node that does not gossip, or if
+    /// no datagram can be sent to the address.
+    pub fn set_gossip_address(&mut self, now: Now, address: SocketAddr) {
+        self.liveness.set_address(now.instant, address, &self.config);
+    }
+
+    /// The ring of the members that this node considers alive.
+    pub fn ring(&mut self) -> &RingView {
+        self.refresh_ring();
+        self.liveness.ring()
+    }
+
+    /// Uses `place` to compute all further placements.
+    pub fn place_with(&mut self, place: Place) {
+        self.liveness.place_with(place);
+    }
+
+    /// Tracks a key, and emits [`Event::Ring`] when the awaited change occurs. Tracking ends
+    /// automatically, as described in [`RingView`].
+    ///
+    /// # Errors
+    /// [`TrackError`] if the key's current owner does not match `awaited`, or too many keys are
+    /// tracked.
+    pub fn track(&mut self, key: &[u8], awaited: Awaited) -> Result<TrackId, TrackError> {
+        self.refresh_ring();
+        self.liveness.track(key, awaited, &mut self.outputs.0)
+    }
+
+    /// Stops tracking a key, without emitting an event. Returns false if tracking had already
+    /// ended.
+    pub fn untrack(&mut self, track: TrackId) -> bool {
+        self.liveness.untrack(track)
     }
 }

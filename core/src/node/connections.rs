@@ -32,9 +32,9 @@ impl Node {
             self.suspect_peer_data_loss(now, member);
             self.with_reads(now, |reads, cx| reads.on_disconnected(cx, member));
             self.lose_leader(now, member);
-            self.miss_link(now, member);
+            self.liveness.on_disconnected(now, member);
             self.formation.on_disconnected(member);
-            self.ready_due = true;
+            self.lifecycle.on_members_changed();
             let address = self.peers.address_of(member);
             self.event(Event::PeerDisconnected { member, address });
         }
@@ -56,7 +56,7 @@ impl Node {
 
     /// On each tick of a client, pings its gateway, or leaves a gateway that is slow or isolated.
     pub(super) fn check_gateway(&mut self, now: Instant) {
-        match self.peers.links_mut().check_gateway(now, self.is_ready) {
+        match self.peers.links_mut().check_gateway(now, self.lifecycle.has_majority()) {
             Some(GatewayCheck::Ping(conn)) => self.peers.ping(now, conn, &mut self.outputs.0),
             Some(GatewayCheck::Leave(conn)) => {
                 let member = self.peers.links().member_of(conn).expect("the gateway's link is up");
@@ -200,10 +200,10 @@ impl Node {
                 self.with_led_groups(now, |raft| raft.on_peer_linked(member));
                 self.introduce_defects(member);
             }
-            self.ready_due = true;
+            self.lifecycle.on_members_changed();
             let address = self.peers.address_of(member);
             self.event(Event::PeerConnected { member, address });
-            self.compare_views(now, member);
+            self.liveness.on_connected(now, member);
             self.requests.on_change();
             if self.cluster.is_bootstrapped() || self.config.client {
                 self.cluster.send_table_version(member, &mut self.peers, &mut self.outputs.0);
@@ -316,8 +316,8 @@ impl Node {
             log_bytes: self.wal.bytes(),
             groups: self.replicas.iter().map(|(&id, group)| group.status(id)).collect(),
             tags: self.config.tags.clone(),
-            members: self.alive.peers().map(|peer| (peer.id, peer.state)).collect(),
-            stays: self.stays,
+            members: self.liveness.peers().map(|peer| (peer.id, peer.state)).collect(),
+            stays: self.lifecycle.refusal(),
         }
     }
 }

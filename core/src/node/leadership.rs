@@ -23,7 +23,7 @@ impl Node {
             return;
         }
         self.requests.drain();
-        self.announce_departure(now.instant);
+        self.liveness.announce_departure(now.instant);
         // Requests to a partition would wait for as long as this member leads it. Before format 7,
         // that is the lesser evil: the successor would stall writes by transferring the group back.
         if self.is_draining() && self.cluster.version() >= format::RESIGNS_WHILE_DRAINING {

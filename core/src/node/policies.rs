@@ -16,7 +16,6 @@ use crate::format;
 use crate::ids::{GroupId, LogIndex, MemberId, ReadId, SessionId, len_u64};
 use crate::io::Output;
 use crate::ordered::OrdMap;
-use crate::raft::message::Replica;
 use crate::raft::{Raft, Soundness, SpoolTask};
 use crate::shard::task::StoreTask;
 use crate::time::{Instant, Now};
@@ -220,12 +219,6 @@ impl Node {
     pub(super) fn sources(&self, now: Instant) -> Sources<'_> {
         let (format, headroom) = (self.cluster.version(), self.space.headroom(&self.wal));
         Sources { now, members: self.members(), replicas: &self.replicas, format, headroom }
-    }
-
-    /// Whether the data of a group that this member leads is safe with these voters.
-    pub(super) fn can_keep_data(&self, id: GroupId, voters: &[Replica]) -> bool {
-        let present = self.replicas.get(&id).map(|group| group.raft.membership());
-        present.is_some_and(|present| repair::can_keep_data(self.members(), id, present, voters))
     }
 
     /// Sends the callers of a replica that has lost its state to the other replicas.

@@ -158,7 +158,7 @@ impl Node {
     fn with_requests<T>(&mut self, act: impl FnOnce(&mut Requests, &Responsible<'_>) -> T) -> T {
         let reach =
             Reachable { peers: &self.peers, cluster: &self.cluster, replicas: &self.replicas };
-        let reach = Responsible { reach, ring: &self.ring, router: self.caller.router() };
+        let reach = Responsible { reach, ring: self.liveness.ring(), router: self.caller.router() };
         act(&mut self.requests, &reach)
     }
 }

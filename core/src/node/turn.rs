@@ -4,9 +4,13 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use super::Node;
-use super::caller::{Caller, Role};
+use super::caller::{Caller, RegistryReply, Role};
+use super::controller::Controller;
 use super::formation::Formation;
+use super::lifecycle::Lifecycle;
+use super::liveness::Liveness;
 use super::reads::Reads;
+use crate::format;
 use crate::ids::LogSeq;
 use crate::io::{Outbox, Output};
 use crate::shard::task::StoreTask;
@@ -34,10 +38,11 @@ impl Node {
             self.settle(now);
             self.drive_disk(now);
             self.replicas.load_next_chunk(now, &self.config.limits, &mut self.outputs.0);
-            self.drive_alive(now);
+            let (boot, rng) = (self.formation.start().boot, self.rng.clone());
+            self.with_liveness(|liveness, cx| liveness.drive(now, cx, (boot, &rng)));
             self.drive_requests(now);
             self.emit_ring_events();
-            self.emit_ready(now);
+            self.with_lifecycle(now, Lifecycle::report_majority);
         } else {
             self.caller.expire(now, &mut self.outputs.0);
             if !self.halted {
@@ -124,6 +129,32 @@ impl Node {
         }
     }
 
+    /// Repeats this member's requests to the registry until the table reflects them, and advances the
+    /// registry's orders.
+    fn registry_tick(&mut self, now: Instant) {
+        self.with_controller(now, Controller::on_tick);
+        self.with_lifecycle(now, Lifecycle::on_tick);
+        self.follow_orders(now);
+        let (controller, peers, is_up) = (&self.controller, &self.peers, self.lifecycle.is_up());
+        self.cluster.consider_upgrade(|| {
+            if is_up { controller.settled_version(peers) } else { format::BASE }
+        });
+    }
+
+    /// Emits ring changes, if the application waits for them.
+    pub(super) fn emit_ring_events(&mut self) {
+        if self.liveness.is_ring_watched(&self.config) {
+            self.refresh_ring();
+        }
+    }
+
+    /// Recomputes the ring if the set of live members has changed.
+    pub(super) fn refresh_ring(&mut self) {
+        if self.with_liveness(Liveness::refresh_ring) {
+            self.requests.on_change();
+        }
+    }
+
     fn drive_waiting_calls(&mut self, now: Instant) {
         let role =
             Role { may_send: !self.wal.is_starting(), leads_registry: self.controller.leads() };
@@ -138,8 +169,10 @@ impl Node {
             if self.with_caller(now, Caller::run_steps) {
                 continue;
             }
-            if self.registry_due {
-                self.drive_controller(now);
+            if self.controller.is_due() {
+                if let Some(ask) = self.with_controller(now, Controller::drive) {
+                    self.with_caller(now, |caller, cx| caller.call_for_controller(cx, ask));
+                }
                 continue;
             }
             if !self.peers.has_local() && !self.replicas.has_dirty() {
@@ -153,6 +186,37 @@ impl Node {
             }
         }
         panic!("local message delivery does not terminate");
+    }
+
+    /// Dispatches the replies to the node's internal calls.
+    fn on_own_replies(&mut self, now: Instant) {
+        let wall_ms = self.wall_ms;
+        for reply in self.caller.take_replies() {
+            match self.with_caller(now, |caller, cx| caller.on_reply(cx, wall_ms, reply)) {
+                None => {}
+                Some(RegistryReply::Read(result)) => {
+                    let read = self.on_registry_read(now, result).ok();
+                    self.controller.on_read(read, &self.cluster);
+                }
+                Some(RegistryReply::Written(revision)) => {
+                    if let Some(stored) = self.controller.on_written(revision) {
+                        self.adopt_stored(now, stored);
+                    }
+                }
+                Some(RegistryReply::Replication(call, result)) => {
+                    let stored = self.on_registry_read(now, result).map(|(it, _)| it.replication);
+                    self.with_caller(now, |caller, cx| {
+                        caller.on_replication_read(cx, call, stored)
+                    });
+                }
+            }
+        }
+    }
+
+    /// Detects a lost table update.
+    fn compare_tables(&mut self) {
+        self.peers.forget_strangers(self.cluster.genesis(), self.cluster.table());
+        self.cluster.compare_tables(&mut self.rng, &mut self.peers, &mut self.outputs.0);
     }
 
     /// Hands this turn's WAL batch to the world. If that fills the segment, the checkpoint of the
@@ -219,21 +283,5 @@ impl Node {
         self.keep_links(now);
         self.do_duties(now);
         self.form(now, Formation::advance);
-    }
-
-    /// Ensures that every known member is dialled. In each pair, the member with the lower id dials
-    /// first. Its peer also dials, after a delay, because that member may not know the peer's
-    /// address.
-    ///
-    /// A client dials every member in the registry.
-    pub(super) fn keep_links(&mut self, now: Instant) {
-        if self.config.client {
-            let listed = self.cluster.table().into_iter().flat_map(|table| &table.members);
-            for member in listed.filter(|member| !member.address.is_empty()) {
-                self.peers.links_mut().add_target(now, Some(member.id), member.address.clone());
-            }
-            return;
-        }
-        self.peers.dial_members(now, self.config.timers.redial_max);
     }
 }

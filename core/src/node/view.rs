@@ -106,13 +106,13 @@ impl<'a> View<'a> {
     /// included if it is registered. A member that gossips is alive while the failure detector
     /// considers it alive or suspect. Any other member is alive while it is connected.
     pub fn alive(&self) -> impl Iterator<Item = MemberId> + use<'a> {
-        self.0.alive.members().iter().copied()
+        self.0.liveness.members().iter().copied()
     }
 
     /// A counter that increases when the set of live members changes.
     #[must_use]
     pub fn alive_version(&self) -> u64 {
-        self.0.alive.version()
+        self.0.liveness.version()
     }
 
     /// The hash ring, unless it will be recomputed at its next use. Unlike [`Node::ring`], this
@@ -120,25 +120,25 @@ impl<'a> View<'a> {
     #[doc(hidden)]
     #[must_use]
     pub fn computed_ring(&self) -> Option<&'a RingView> {
-        (!self.0.ring_due).then_some(&self.0.ring)
+        (!self.0.liveness.is_ring_due()).then(|| self.0.liveness.ring())
     }
 
     /// The other registered members that this node has heard of, sorted by id, as last reported to
     /// the application.
     pub fn peers(&self) -> impl Iterator<Item = &'a Peer> + use<'a> {
-        self.0.alive.peers()
+        self.0.liveness.peers()
     }
 
     /// One of the members that `peers` lists.
     #[must_use]
     pub fn peer(&self, id: MemberId) -> Option<&'a Peer> {
-        self.0.alive.peer(id)
+        self.0.liveness.peer(id)
     }
 
     /// The failure detector, if this node gossips.
     #[must_use]
     pub fn gossip(&self) -> Option<&'a Membership> {
-        self.0.alive.gossip()
+        self.0.liveness.gossip()
     }
 
     /// Identifies the current *start* (process run) of this member.

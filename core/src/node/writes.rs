@@ -78,7 +78,12 @@ impl Node {
                     break;
                 }
             }
-            self.note_command(from, (session, command.0), &command.1);
+            self.admin_calls.note_command(
+                (self.wall_ms, &self.peers),
+                from,
+                (session, command.0),
+                &command.1,
+            );
             let group = self.replicas.get_mut(&id).expect("this member leads the group");
             // Large commands leave room for small ones, such as lease renewals.
             let reserve = if command.1.len() >= SMALL_RESERVE / 4 { SMALL_RESERVE } else { 0 };

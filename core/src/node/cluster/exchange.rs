@@ -133,6 +133,18 @@ impl Cluster {
         }
     }
 
+    /// Sends a message to every member that may lead the registry. Only the leader acts on it.
+    pub(in crate::node) fn send_to_registry(
+        &self,
+        message: &Message,
+        peers: &mut Peers,
+        out: &mut Vec<Output>,
+    ) {
+        for member in self.registry_members(peers) {
+            peers.send(member, message.clone(), out);
+        }
+    }
+
     pub(in crate::node) fn send_table_version(
         &self,
         to: MemberId,

@@ -379,7 +379,7 @@ fn a_brief_disconnection_is_not_a_failure() {
     let mut cluster = Cluster::some_gossip(&[true, true, false]);
     cluster.run(SECOND * 10);
     cluster.reported(0, MemberId(3));
-    let version = cluster.members[0].node.alive.version();
+    let version = cluster.members[0].node.liveness.version();
     let link = |cluster: &Cluster| cluster.members[0].node.peers.links().conn_of(MemberId(3));
     let first = link(&cluster);
     assert!(first.is_some(), "the members are connected");
@@ -387,7 +387,7 @@ fn a_brief_disconnection_is_not_a_failure() {
     cluster.run(SECOND * 4);
     assert!(link(&cluster).is_some() && link(&cluster) != first, "the link was re-established");
     assert_eq!((cluster.alive(0), cluster.reported(0, MemberId(3))), (ALL.to_vec(), Vec::new()));
-    assert_eq!(cluster.members[0].node.alive.version(), version, "no slot has moved");
+    assert_eq!(cluster.members[0].node.liveness.version(), version, "no slot has moved");
 
     cluster.net.isolated.insert(2);
     while link(&cluster).is_some() {

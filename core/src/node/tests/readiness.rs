@@ -118,7 +118,7 @@ fn a_new_member_waits_for_its_replicas_but_a_ready_member_does_not() {
     assert!(matches!(results.last(), Some(Err(Unready::CatchingUp { .. }))), "{results:?}");
 
     let mut was_ready = cluster.members[new].node.clone();
-    was_ready.has_been_ready = true;
+    was_ready.lifecycle.note_ready();
     assert_eq!(was_ready.check_readiness(cluster.now), Ok(()));
 
     cluster.net.loses = None;

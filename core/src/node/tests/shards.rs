@@ -48,7 +48,10 @@ impl Cluster {
     fn assert_shards(&mut self, shards: u32) {
         self.run(WHILE);
         for Member { node, halt, .. } in &self.members {
-            assert_eq!((halt, node.is_up, node.cluster.shards()), (&None, true, shards));
+            assert_eq!(
+                (halt, node.lifecycle.is_up(), node.cluster.shards()),
+                (&None, true, shards)
+            );
         }
     }
 
@@ -137,7 +140,7 @@ fn early_calls_of_a_member_that_joins_reach_their_shard() {
 fn a_majority_serves_every_call_if_a_member_stops_right_after_the_bootstrap() {
     for (by, stopped) in [By::List, By::Number].into_iter().flat_map(|by| [(by, 0), (by, 2)]) {
         let mut cluster = Cluster::founders(by, [4; 3]);
-        while !cluster.members.iter().all(|member| member.node.is_up) {
+        while !cluster.members.iter().all(|member| member.node.lifecycle.is_up()) {
             if !cluster.turn() {
                 cluster.now.instant = cluster.now.instant + Duration::from_millis(10);
             }

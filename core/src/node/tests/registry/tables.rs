@@ -19,12 +19,11 @@ fn a_stale_reply_is_not_taken_for_the_current_write() {
     let leaves = |cluster: &mut Cluster, member: usize| {
         let change = Change::Leave { member: cluster.id(member), force: false };
         let node = &mut cluster.members[leader].node;
-        node.controller.ask(change);
-        node.registry_due = true;
+        node.controller.director_mut().ask(change);
         cluster.settle();
     };
     leaves(&mut cluster, others[0]);
-    cluster.members[leader].node.controller.on_lead(None);
+    cluster.members[leader].node.controller.director_mut().on_lead(None);
     cluster.run(Duration::from_millis(150));
     leaves(&mut cluster, others[1]);
     for &other in &others {
@@ -459,7 +458,11 @@ fn a_removed_member_registers_again_over_its_link() {
     let node = &mut cluster.members[0].node;
     assert!(node.cluster.table().is_some_and(|table| table.member(id).is_some()));
     node.cluster.table_mut().unwrap().members.retain(|member| member.id != id);
-    let registration = node.registration(id, "m1".to_string(), 1).expect("the member is known");
+    let registration = node
+        .with_controller(Instant(0), |_, cx| {
+            crate::node::controller::registration(cx, id, "m1".to_string(), 1)
+        })
+        .expect("the member is known");
     assert_eq!((registration.id, &*registration.name), (id, "m1"));
 }
 

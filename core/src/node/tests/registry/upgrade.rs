@@ -39,7 +39,7 @@ impl Cluster {
     fn register_joiner_at(&mut self, leader: usize) {
         let (joiner, weight) = (self.id(JOINER), self.members[JOINER].node.config.weight);
         let message = Message::Register { address: "m3".to_string(), weight };
-        self.members[leader].node.on_registry_message(self.now.instant, joiner, message);
+        self.members[leader].node.on_peer_message(self.now.instant, joiner, message);
     }
 
     /// The cluster's format, and whether the joiner is registered.

@@ -1,5 +1,5 @@
-//! Membership in the node: runs the failure detector ([`Membership`]) and determines which
-//! *registered* members are alive.
+//! Runs the failure detector ([`Membership`]) and determines which *registered* members are alive.
+//! `ring.rs` places the keys on them.
 //!
 //! # Live members
 //!
@@ -49,6 +49,8 @@
 //! - Stale registry table: a member that is missing from the table is not alive yet. A removed
 //!   member that the table still lists is alive while it is present.
 
+mod ring;
+
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -56,10 +58,11 @@ use core::hash::Hash;
 use core::mem;
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use super::{Departure, Node};
+use super::cluster::Cluster;
+use super::peers::Peers;
 use crate::config::{Config, ConfigError};
 use crate::event::{Event, MemberChange, Peer};
-use crate::ids::MemberId;
+use crate::ids::{Boot, MemberId};
 use crate::io::Output;
 use crate::membership::{
     self, Effects, Event as MembershipEvent, Incarnation, Membership, Profile, ProfileError, State,
@@ -67,12 +70,18 @@ use crate::membership::{
 };
 use crate::ordered::{OrdMap, Order as _};
 use crate::registry::Registered;
-use crate::time::{Instant, Now};
+use crate::ring::RingView;
+use crate::rng::Rng;
+use crate::time::Instant;
 use crate::wire::message::Message;
 
+pub use self::ring::Awaited;
+
 /// This node's view of the live members.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Alive {
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Liveness {
+    /// The address for datagrams, if this node gossips.
+    address: Option<SocketAddr>,
     /// `None` if this node does not gossip, or has not started yet.
     gossip: Option<Membership>,
     /// The registered members that are alive, sorted, including this member, as of the last turn.
@@ -99,6 +108,27 @@ pub(super) struct Alive {
     /// Disconnected members that were known only by their link, each with the end of its grace
     /// period.
     unlinked: OrdMap<MemberId, Instant>,
+    ring: RingView,
+    /// The set of live members may have changed since the ring was computed.
+    is_ring_due: bool,
+}
+
+/// What liveness depends on, and where its messages and events go.
+pub(super) struct Context<'a> {
+    pub(super) config: &'a Config,
+    pub(super) cluster: &'a Cluster,
+    pub(super) own: Own,
+    pub(super) peers: &'a mut Peers,
+    pub(super) out: &'a mut Vec<Output>,
+}
+
+/// This member's own state, which the failure detector cannot observe.
+#[derive(Clone, Copy)]
+pub(super) struct Own {
+    pub(super) is_up: bool,
+    /// It has begun a clean shutdown.
+    pub(super) is_stopping: bool,
+    pub(super) has_left: bool,
 }
 
 /// The state of a member as last reported to the application.
@@ -110,7 +140,26 @@ struct Known {
     life: Option<u64>,
 }
 
-impl Alive {
+impl Liveness {
+    pub(super) fn new(me: MemberId, config: &Config) -> Self {
+        Self {
+            address: config.gossip,
+            gossip: None,
+            members: Vec::new(),
+            version: 0,
+            peers: OrdMap::new(),
+            follows: (0, false),
+            is_due: false,
+            is_leaving: false,
+            is_touched: false,
+            was_touched: false,
+            asked: None,
+            unlinked: OrdMap::new(),
+            ring: RingView::new(me, config.limits.tracks),
+            is_ring_due: false,
+        }
+    }
+
     /// The next deadline of the failure detector or of a grace period.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let gossip = self.gossip.as_ref().and_then(Membership::deadline);
@@ -153,92 +202,81 @@ impl Alive {
     }
 }
 
-impl Node {
+impl Liveness {
+    /// See [`Node::set_gossip_address`](crate::Node::set_gossip_address).
+    pub(super) fn set_address(&mut self, now: Instant, address: SocketAddr, config: &Config) {
+        let profile = profile_at(config, address);
+        if self.address.is_none() || self.is_leaving || profile.check().is_err() {
+            return;
+        }
+        self.address = Some(address);
+        if let Some(gossip) = &mut self.gossip {
+            gossip.update_profile(now, profile).expect("the profile was checked above");
+            self.is_touched = true;
+        }
+    }
+
     /// Handles a datagram. An invalid one is dropped and counted, but is not reported as a peer
     /// fault.
     pub(super) fn on_datagram(&mut self, now: Instant, from: SocketAddr, bytes: &[u8]) {
-        if let Some(gossip) = &mut self.alive.gossip {
+        if let Some(gossip) = &mut self.gossip {
             gossip.on_datagram(now, from, bytes);
-            self.alive.is_touched = true;
+            self.is_touched = true;
         }
     }
 
     /// Handles a peer's state sync.
     pub(super) fn on_sync(&mut self, now: Instant, from: MemberId, message: SyncMessage) {
-        if let Some(gossip) = &mut self.alive.gossip {
+        if let Some(gossip) = &mut self.gossip {
             gossip.on_sync(now, from, message);
-            self.alive.is_touched = true;
+            self.is_touched = true;
         }
     }
 
     /// Syncs state with a member as soon as its link is up. This is how two members learn each
     /// other's datagram addresses, and how the halves of a split cluster rediscover each other.
-    pub(super) fn compare_views(&mut self, now: Instant, with: MemberId) {
-        self.alive.is_due = true;
-        self.alive.unlinked.remove(&with);
-        if let Some(gossip) = self.alive.gossip.as_mut().filter(|_| !with.is_client()) {
+    pub(super) fn on_connected(&mut self, now: Instant, with: MemberId) {
+        self.is_due = true;
+        self.unlinked.remove(&with);
+        if let Some(gossip) = self.gossip.as_mut().filter(|_| !with.is_client()) {
             gossip.on_connected(now, with);
-            self.alive.is_touched = true;
+            self.is_touched = true;
         }
     }
 
     /// Handles the loss of the link to a member.
-    pub(super) fn miss_link(&mut self, now: Instant, to: MemberId) {
-        self.alive.is_due = true;
-        let was_here = self.alive.members.binary_search(&to).is_ok();
-        if let Some(gossip) = self.alive.gossip.as_ref().filter(|_| was_here)
-            && self.alive.opinion(to).is_none()
+    pub(super) fn on_disconnected(&mut self, now: Instant, to: MemberId) {
+        self.is_due = true;
+        let was_here = self.members.binary_search(&to).is_ok();
+        if let Some(gossip) = self.gossip.as_ref().filter(|_| was_here)
+            && self.opinion(to).is_none()
         {
             let until = now + gossip.suspicion_timeout_min();
-            self.alive.unlinked.insert(to, until);
-        }
-    }
-
-    /// Announces a clean shutdown, temporary or permanent. The next flush notifies the other
-    /// members, so that they need not detect a failure. The node's next start overrides the
-    /// announcement.
-    pub fn stop(&mut self, now: Now) {
-        if !self.halted {
-            self.announce_departure(now.instant);
-            self.send_requests_end();
-        }
-    }
-
-    /// Announces another address for datagrams. Does nothing on a node that does not gossip, or if
-    /// no datagram can be sent to the address.
-    pub fn set_gossip_address(&mut self, now: Now, address: SocketAddr) {
-        let profile = profile_at(&self.config, address);
-        if self.config.gossip.is_none() || self.alive.is_leaving || profile.check().is_err() {
-            return;
-        }
-        self.config.gossip = Some(address);
-        if let Some(gossip) = &mut self.alive.gossip {
-            gossip.update_profile(now.instant, profile).expect("the profile was checked above");
-            self.alive.is_touched = true;
+            self.unlinked.insert(to, until);
         }
     }
 
     /// Runs the failure detector at the end of a turn: handles its timers, sends its messages and
     /// emits membership events.
-    pub(super) fn drive_alive(&mut self, now: Instant) {
-        let follows = (self.cluster.table_version(), self.view().genesis().is_some());
-        if follows != mem::replace(&mut self.alive.follows, follows) {
-            self.alive.is_due = true;
-            self.add_seeds(now);
+    pub(super) fn drive(&mut self, now: Instant, cx: &mut Context<'_>, start: (Boot, &Rng)) {
+        let follows = (cx.cluster.table_version(), cx.cluster.confirmed_genesis().is_some());
+        if follows != mem::replace(&mut self.follows, follows) {
+            self.is_due = true;
+            self.add_seeds(now, cx.peers);
         }
-        self.begin_gossip(now);
-        self.follow_departure(now);
-        if let Some(gossip) = &mut self.alive.gossip {
-            if let Some((member, since)) = self.alive.asked
-                && self.peers.links().has_received(member, since)
+        self.begin_gossip(now, cx, start);
+        self.follow_departure(now, cx.own);
+        if let Some(gossip) = &mut self.gossip {
+            if let Some((member, since)) = self.asked
+                && cx.peers.links().has_received(member, since)
             {
                 gossip.vouch(member);
-                self.alive.asked = None;
-                self.alive.is_touched = true;
+                self.asked = None;
+                self.is_touched = true;
             }
             if gossip.deadline().is_some_and(|at| at <= now) {
                 gossip.on_wakeup(now);
-                self.alive.is_touched = true;
+                self.is_touched = true;
             }
             let mut effects = Effects::default();
             gossip.flush(&mut effects);
@@ -246,34 +284,34 @@ impl Node {
             // later start of this member. The node must not refute such a report; see
             // "Incarnations" above.
             effects.persist.clear();
-            self.carry_out_gossip(now, effects);
+            self.carry_out_gossip(now, cx, effects);
         }
-        self.alive.was_touched = mem::take(&mut self.alive.is_touched);
-        let before = self.alive.unlinked.len();
-        self.alive.unlinked.retain(|_, until| *until > now);
-        self.alive.is_due |= self.alive.unlinked.len() < before;
+        self.was_touched = mem::take(&mut self.is_touched);
+        let before = self.unlinked.len();
+        self.unlinked.retain(|_, until| *until > now);
+        self.is_due |= self.unlinked.len() < before;
         // The detector emits no event when it adds or forgets a member that is not present. Either
         // changes whether the link decides.
-        let is_stale = |peer: &Peer| peer.state.is_present() != self.is_alive(peer.id);
-        self.alive.is_due |= self.alive.was_touched && self.alive.peers().any(is_stale);
-        if mem::take(&mut self.alive.is_due) {
-            let registered = self.view().registered();
-            self.count_alive(&registered);
-            self.emit_member_changes(registered);
+        let is_stale = |peer: &Peer| peer.state.is_present() != self.is_alive(cx, peer.id);
+        self.is_due |= self.was_touched && self.peers().any(is_stale);
+        if mem::take(&mut self.is_due) {
+            let registered = cx.cluster.registered();
+            self.count_alive(cx, &registered);
+            self.emit_member_changes(cx, registered);
         }
     }
 
-    fn carry_out_gossip(&mut self, now: Instant, effects: Effects) {
+    fn carry_out_gossip(&mut self, now: Instant, cx: &mut Context<'_>, effects: Effects) {
         for (to, bytes) in effects.datagrams {
-            self.outputs.0.push(Output::Datagram { to, bytes });
+            cx.out.push(Output::Datagram { to, bytes });
         }
         for (to, message) in effects.syncs {
-            self.send(to, Message::Sync(message));
+            cx.peers.send(to, Message::Sync(message), cx.out);
         }
         for member in effects.asks {
-            if let Some(conn) = self.peers.links().conn_of(member) {
-                self.peers.ping(now, conn, &mut self.outputs.0);
-                self.alive.asked = Some((member, now));
+            if let Some(conn) = cx.peers.links().conn_of(member) {
+                cx.peers.ping(now, conn, cx.out);
+                self.asked = Some((member, now));
             }
         }
         for event in effects.events {
@@ -283,7 +321,7 @@ impl Node {
                 | MembershipEvent::Recovered(_)
                 | MembershipEvent::Failed(_)
                 | MembershipEvent::Left(_)
-                | MembershipEvent::Updated { .. } => self.alive.is_due = true,
+                | MembershipEvent::Updated { .. } => self.is_due = true,
                 MembershipEvent::Departed => {}
                 // These events need no action here. They appear in the detector's counters.
                 MembershipEvent::Refuted { .. }
@@ -296,130 +334,135 @@ impl Node {
 
     /// Starts the failure detector once this member belongs to the cluster: after bootstrap for an
     /// initial member, and after the first registration for a member that joins.
-    fn begin_gossip(&mut self, now: Instant) {
-        let belongs = self.cluster.is_bootstrapped() && (self.me.is_founder() || self.is_up);
-        if self.alive.gossip.is_some() || self.config.client || !belongs {
+    fn begin_gossip(&mut self, now: Instant, cx: &Context<'_>, (boot, rng): (Boot, &Rng)) {
+        let belongs = cx.cluster.is_bootstrapped() && (cx.peers.me().is_founder() || cx.own.is_up);
+        if self.gossip.is_some() || cx.config.client || !belongs {
             return;
         }
-        let Some(profile) = profile(&self.config) else { return };
-        let Some(genesis) = self.cluster.genesis() else { return };
-        let config = membership::Config::new(genesis.cluster).paced(&self.config.detector);
-        let restored = Incarnation::before_start(self.formation.start().boot.count());
-        let rng = self.rng.fork(GOSSIP);
-        let made = Membership::new(config, self.me, profile, restored, rng, now);
+        let Some(profile) = self.address.map(|at| profile_at(cx.config, at)) else { return };
+        let Some(genesis) = cx.cluster.genesis() else { return };
+        let config = membership::Config::new(genesis.cluster).paced(&cx.config.detector);
+        let restored = Incarnation::before_start(boot.count());
+        let rng = rng.fork(GOSSIP);
+        let made = Membership::new(config, cx.peers.me(), profile, restored, rng, now);
         let mut gossip = made.expect("profile and pace were checked when this node was made");
         // The start counter is already durable, because the node sends nothing until it is.
         gossip.on_persisted(now, gossip.incarnation());
         gossip.flush(&mut Effects::default());
-        for member in self.peers.links().connected().filter(|member| !member.is_client()) {
+        for member in cx.peers.links().connected().filter(|member| !member.is_client()) {
             gossip.on_connected(now, member);
         }
-        self.alive.gossip = Some(gossip);
-        self.alive.is_touched = true;
-        self.add_seeds(now);
+        self.gossip = Some(gossip);
+        self.is_touched = true;
+        self.add_seeds(now, cx.peers);
     }
 
     /// Seeds the failure detector with the members' registered addresses. Host names are skipped,
     /// because core cannot resolve them.
-    fn add_seeds(&mut self, now: Instant) {
-        let me = self.me;
-        let Some(gossip) = &mut self.alive.gossip else { return };
-        if self.alive.is_leaving {
+    fn add_seeds(&mut self, now: Instant, peers: &Peers) {
+        let Some(gossip) = &mut self.gossip else { return };
+        if self.is_leaving {
             return;
         }
-        let others = self.peers.addresses().iter().filter(|(id, _)| **id != me);
+        let others = peers.addresses().iter().filter(|(id, _)| **id != peers.me());
         let seeds: Vec<SocketAddr> =
             others.filter_map(|(_, (_, address))| address.parse().ok()).collect();
         gossip.join(now, &seeds);
-        self.alive.is_touched = true;
+        self.is_touched = true;
     }
 
     /// Announces by gossip that this member has left the cluster.
-    fn follow_departure(&mut self, now: Instant) {
-        if self.departure == Departure::Left && !self.alive.is_leaving {
+    fn follow_departure(&mut self, now: Instant, own: Own) {
+        if own.has_left && !self.is_leaving {
             self.announce_departure(now);
             // The member no longer counts itself as alive, so the ring must be recomputed.
-            self.ring_due = true;
+            self.is_ring_due = true;
         }
     }
 
     pub(super) fn announce_departure(&mut self, now: Instant) {
-        if let Some(gossip) = &mut self.alive.gossip {
+        if let Some(gossip) = &mut self.gossip {
             gossip.leave(now);
-            self.alive.is_leaving = true;
-            self.alive.is_touched = true;
+            self.is_leaving = true;
+            self.is_touched = true;
         }
     }
 
-    fn is_connected(&self, id: MemberId) -> bool {
-        self.peers.is_linked(id)
-    }
-
     /// Whether a member is connected, or within its grace period after a disconnection.
-    fn is_linked(&self, id: MemberId) -> bool {
-        self.is_connected(id) || self.alive.unlinked.contains_key(&id)
+    fn is_linked(&self, cx: &Context<'_>, id: MemberId) -> bool {
+        cx.peers.is_linked(id) || self.unlinked.contains_key(&id)
     }
 
-    fn count_alive(&mut self, registered: &[Registered]) {
+    fn count_alive(&mut self, cx: &Context<'_>, registered: &[Registered]) {
         let ids = registered.iter().map(|member| member.id);
-        let mut members: Vec<MemberId> = ids.filter(|&id| self.is_alive(id)).collect();
+        let mut members: Vec<MemberId> = ids.filter(|&id| self.is_alive(cx, id)).collect();
         members.order();
-        if members != self.alive.members {
-            self.alive.members = members;
-            self.alive.version += 1;
-            self.ring_due = true;
+        if members != self.members {
+            self.members = members;
+            self.version += 1;
+            self.is_ring_due = true;
         }
     }
 
     /// Whether a registered member is alive, as far as this node knows now.
-    pub(super) fn is_alive(&self, id: MemberId) -> bool {
-        match self.alive.opinion(id) {
+    fn is_alive(&self, cx: &Context<'_>, id: MemberId) -> bool {
+        match self.opinion(id) {
             // A closing member keeps its keys in its own ring, for the handlers that still run.
-            Some(_) if id == self.me && self.requests.is_stopping() => {
-                self.departure != Departure::Left
-            }
+            Some(_) if id == cx.peers.me() && cx.own.is_stopping => !cx.own.has_left,
             Some((state, _)) => state.is_present(),
-            None => id == self.me || self.is_linked(id),
+            None => id == cx.peers.me() || self.is_linked(cx, id),
         }
     }
 
     /// Emits an event for each member whose state differs from its last reported state.
-    fn emit_member_changes(&mut self, registered: Vec<Registered>) {
-        let registered = registered.into_iter().filter(|m| m.id != self.me);
+    fn emit_member_changes(&mut self, cx: &mut Context<'_>, registered: Vec<Registered>) {
+        let registered = registered.into_iter().filter(|m| m.id != cx.peers.me());
         let registered: OrdMap<MemberId, String> =
             registered.map(|member| (member.id, member.name)).collect();
         let gone: Vec<MemberId> =
-            self.alive.peers.keys().filter(|id| !registered.contains_key(id)).copied().collect();
+            self.peers.keys().filter(|id| !registered.contains_key(id)).copied().collect();
         for id in gone {
-            let Some(Known { mut peer, .. }) = self.alive.peers.remove(&id) else { continue };
+            let Some(Known { mut peer, .. }) = self.peers.remove(&id) else { continue };
             if mem::replace(&mut peer.state, State::Left) != State::Left {
-                self.event(Event::Member { peer: Box::new(peer), change: MemberChange::Left });
+                cx.event(Event::Member { peer: Box::new(peer), change: MemberChange::Left });
             }
         }
         for (id, name) in registered {
-            let before = self.alive.peers.get(&id);
-            let Some(now) = self.known(id, name, before) else { continue };
+            let before = self.peers.get(&id);
+            let Some(now) = self.known(cx, id, name, before) else { continue };
             for change in changes(before, &now) {
-                self.event(Event::Member { peer: Box::new(now.peer.clone()), change });
+                cx.event(Event::Member { peer: Box::new(now.peer.clone()), change });
             }
-            self.alive.peers.insert(id, now);
+            self.peers.insert(id, now);
         }
     }
 
     /// The current state of a member. Returns `None` if the member has neither gossip state nor a
     /// link, unless it was last reported as present.
-    fn known(&self, id: MemberId, name: String, before: Option<&Known>) -> Option<Known> {
-        let (state, life) = match self.alive.opinion(id) {
+    fn known(
+        &self,
+        cx: &Context<'_>,
+        id: MemberId,
+        name: String,
+        before: Option<&Known>,
+    ) -> Option<Known> {
+        let (state, life) = match self.opinion(id) {
             Some((state, life)) => (state, Some(life)),
-            None if self.is_linked(id) => (State::Alive, None),
+            None if self.is_linked(cx, id) => (State::Alive, None),
             None if before.is_some_and(|known| known.peer.state.is_present()) => {
                 (State::Dead, None)
             }
             None => return None,
         };
-        let profile = self.alive.gossip().and_then(|gossip| gossip.profile(id));
+        let profile = self.gossip().and_then(|gossip| gossip.profile(id));
         let tags = profile.map_or_else(Vec::new, |profile| profile.tags);
         Some(Known { peer: Peer { id, name, state, tags }, life })
+    }
+}
+
+impl Context<'_> {
+    fn event(&mut self, event: Event) {
+        self.out.push(Output::Event(event));
     }
 }
 
@@ -452,12 +495,6 @@ fn changes(before: Option<&Known>, now: &Known) -> Vec<MemberChange> {
         State::Alive | State::Suspect | State::Dead | State::Left => {}
     }
     changes
-}
-
-/// The profile that this member gossips, or `None` if it does not gossip.
-fn profile(config: &Config) -> Option<Profile> {
-    let address = config.gossip?;
-    Some(profile_at(config, address))
 }
 
 fn profile_at(config: &Config, address: SocketAddr) -> Profile {

@@ -21,19 +21,20 @@
 //! when one member fails, all the members that take over its replicas would become unready at the
 //! same time.
 
-use alloc::format;
-use alloc::string::String;
 use core::fmt;
 use core::hash::Hash;
 use core::time::Duration;
 
-use super::health::READY_TIME;
-use super::reads::CONFIRM_EVERY;
-use super::replica::{CatchUp, Group};
-use super::{Departure, Node};
+use super::{Context, Departure, Lifecycle};
+use crate::config::Timers;
 use crate::ids::GroupId;
+use crate::node::cluster::Cluster;
+use crate::node::peers::Peers;
+use crate::node::reads::CONFIRM_EVERY;
+use crate::node::replica::{CatchUp, Group, name_of};
+use crate::node::wal::Wal;
 use crate::registry::is_called;
-use crate::time::{Instant, Now};
+use crate::time::Instant;
 
 /// The reason why a node is not ready. It displays as a sentence for an operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -74,103 +75,110 @@ pub enum Unready {
     Stalled,
 }
 
-impl Node {
-    /// Checks whether this node is ready. To report readiness, call this once per heartbeat
-    /// interval, before [`Node::flush`]. The call requests a read index for each replica that has
-    /// not caught up, so that a later call can succeed.
-    ///
-    /// # Errors
-    /// The first reason why the node is not ready.
-    pub fn check_readiness(&mut self, now: Now) -> Result<(), Unready> {
-        if let Err(reason) = self.check_standing() {
-            self.replicas.values_mut().for_each(|group| group.catch_up = CatchUp::default());
-            return Err(reason);
-        }
-        let mut result = self.check_stall(now.instant, READY_TIME);
-        for id in self.replicas.ids() {
-            result = result.and(self.check_replica(now.instant, id));
-        }
-        if !self.has_been_ready {
-            result = result.and_then(|()| self.check_assignments());
-            self.has_been_ready = result.is_ok();
-        }
-        result
-    }
+/// The readiness of one replica.
+pub(in crate::node) struct ReplicaCheck {
+    pub(in crate::node) result: Result<(), Unready>,
+    /// Whether only a new read index can show that it has caught up.
+    pub(in crate::node) needs_read_index: bool,
+}
 
-    /// Checks the readiness conditions that apply to the node as a whole.
-    fn check_standing(&self) -> Result<(), Unready> {
-        if self.halted {
-            return Err(Unready::Halted);
-        }
-        if self.handover.is_stopping() {
-            return Err(Unready::Stopping);
-        }
-        if self.departure == Departure::Left {
+impl Lifecycle {
+    /// Checks the conditions that apply to the node as a whole.
+    pub(in crate::node) fn check_standing(
+        &self,
+        cluster: &Cluster,
+        peers: &Peers,
+        wal: &Wal,
+    ) -> Result<(), Unready> {
+        if self.has_left() {
             return Err(Unready::Left);
         }
-        let is_admitted = self.config.client
-            || (self.is_up && self.cluster.table().is_none_or(|t| t.member(self.me).is_some()))
+        let is_registered = cluster.table().is_none_or(|it| it.member(peers.me()).is_some());
+        // A leaving member serves until its replicas have moved, although it is removed earlier.
+        let is_admitted = peers.me().is_client()
+            || (self.is_up && is_registered)
             || self.departure != Departure::Stays;
-        let counts = self.count_connected().filter(|_| is_admitted && !self.wal.is_starting());
-        match counts.ok_or(Unready::Starting)? {
+        let counts = self.count_connected(cluster, peers);
+        match counts.filter(|_| is_admitted && !wal.is_starting()).ok_or(Unready::Starting)? {
             (connected, registered) if connected * 2 > registered => Ok(()),
             (connected, registered) => Err(Unready::NoMajority { connected, registered }),
         }
     }
 
-    fn check_replica(&mut self, now: Instant, id: GroupId) -> Result<(), Unready> {
-        let timeout = self.config.timers.election_max * 2;
-        let group = self.replicas.get_mut(&id).expect("the caller lists this member's groups");
+    pub(in crate::node) fn check_replica(
+        &self,
+        now: Instant,
+        (id, group): (GroupId, &mut Group),
+        timers: &Timers,
+    ) -> ReplicaCheck {
+        let verdict = |result| ReplicaCheck { result, needs_read_index: false };
         if group.raft.is_cast_off() {
-            return Err(Unready::Quarantined { group: id });
+            return verdict(Err(Unready::Quarantined { group: id }));
         }
         if self.has_been_ready && !group.raft.is_voter() {
             // The leader promotes only a learner that has caught up.
             let contact = Some((now, now));
             group.catch_up = CatchUp { contact, current_until: now + LAG_MAX, applying: None };
-            return Ok(());
+            return verdict(Ok(()));
         }
         if group.raft.is_damaged() {
-            return Err(Unready::CatchingUp { group: id });
+            return verdict(Err(Unready::CatchingUp { group: id }));
         }
-        let rejoined = group.note_contact(now, timeout).ok_or(Unready::NoLeader { group: id })?;
+        let Some(rejoined) = group.note_contact(now, timers.election_max * 2) else {
+            return verdict(Err(Unready::NoLeader { group: id }));
+        };
         let is_current = now < group.note_applied(rejoined);
         if is_current && now >= group.raft.quiet_until() {
-            return Ok(());
+            return verdict(Ok(()));
         }
-        if !is_current && group.catch_up.applying.is_none() {
-            self.confirm(now, id);
-        }
-        Err(Unready::CatchingUp { group: id })
+        let needs_read_index = !is_current && group.catch_up.applying.is_none();
+        ReplicaCheck { result: Err(Unready::CatchingUp { group: id }), needs_read_index }
     }
 
-    /// Checks that this member has a replica in each group in which the registry has made it a
-    /// voter. If this member has lost an earlier data directory, also checks that the replicas in
-    /// that directory have been replaced.
-    fn check_assignments(&self) -> Result<(), Unready> {
-        let Some(table) = self.cluster.table() else { return Ok(()) };
-        let is_predecessor = |member| {
-            member != self.me
-                && table.member(member).is_some_and(|m| is_called(&m.name, &self.config.name))
-        };
-        for assignment in &table.groups {
-            if assignment.replicas().any(|replica| is_predecessor(replica.member)) {
-                return Err(Unready::CatchingUp { group: assignment.group });
-            }
-            let mut voters = assignment.voters.iter();
-            let Some(replica) = voters.find(|voter| voter.member == self.me) else { continue };
-            let raft = self.replicas.get(&assignment.group).map(|group| &group.raft);
-            // A joint configuration still needs a majority of the outgoing voters.
-            let has_joined = raft.filter(|raft| raft.id() == replica.id).is_some_and(|raft| {
-                let membership = raft.membership();
-                !membership.is_joint() && membership.on_member(self.me) == Some(*replica)
-            });
-            if !has_joined {
-                return Err(Unready::CatchingUp { group: assignment.group });
-            }
+    /// Checks what a member needs only to become ready for the first time. Call it when all other
+    /// checks have passed.
+    pub(in crate::node) fn check_first_readiness(
+        &mut self,
+        cx: &Context<'_>,
+    ) -> Result<(), Unready> {
+        if !self.has_been_ready {
+            check_assignments(cx)?;
+            self.note_ready();
         }
         Ok(())
     }
+
+    pub(in crate::node) fn note_ready(&mut self) {
+        self.has_been_ready = true;
+    }
+}
+
+/// Checks that this member has a replica in each group in which the registry has made it a
+/// voter. If this member has lost an earlier data directory, also checks that the replicas in
+/// that directory have been replaced.
+fn check_assignments(cx: &Context<'_>) -> Result<(), Unready> {
+    let Some(table) = cx.cluster.table() else { return Ok(()) };
+    let is_predecessor = |member| {
+        member != cx.peers.me()
+            && table.member(member).is_some_and(|m| is_called(&m.name, &cx.config.name))
+    };
+    for assignment in &table.groups {
+        if assignment.replicas().any(|replica| is_predecessor(replica.member)) {
+            return Err(Unready::CatchingUp { group: assignment.group });
+        }
+        let mut voters = assignment.voters.iter();
+        let Some(replica) = voters.find(|voter| voter.member == cx.peers.me()) else { continue };
+        let raft = cx.replicas.get(&assignment.group).map(|group| &group.raft);
+        // A joint configuration still needs a majority of the outgoing voters.
+        let has_joined = raft.filter(|raft| raft.id() == replica.id).is_some_and(|raft| {
+            let membership = raft.membership();
+            !membership.is_joint() && membership.on_member(cx.peers.me()) == Some(*replica)
+        });
+        if !has_joined {
+            return Err(Unready::CatchingUp { group: assignment.group });
+        }
+    }
+    Ok(())
 }
 
 impl Group {
@@ -262,13 +270,6 @@ impl fmt::Display for Unready {
 }
 
 impl core::error::Error for Unready {}
-
-pub(super) fn name_of(group: GroupId) -> String {
-    match group {
-        GroupId::DIRECTORY => String::from("the registry"),
-        GroupId(shard) => format!("shard {shard}"),
-    }
-}
 
 /// How far a ready replica may fall behind. This is long enough to tolerate the failure of two
 /// consecutive periodic read index requests.
