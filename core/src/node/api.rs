@@ -5,16 +5,30 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use super::health::READY_TIME;
+use bytes::Bytes;
+
+use super::health::{LIVE_TIME, READY_TIME};
 use super::replica::{CatchUp, name_of};
-use super::{AdminCall, Awaited, Node, NotFinalized, Renewal, RepairObstacle, Unready, formation};
+use super::{
+    AdminCall, Awaited, Node, NotFinalized, Renewal, RepairObstacle, Unready, View, formation,
+};
 use crate::call::Call;
+use crate::caps::Caps;
+use crate::disk::DiskSpace;
 use crate::error::Refused;
+use crate::format;
 use crate::ids::{GroupId, MemberId, RequestId};
+use crate::io::Output;
+use crate::raft::ProposeRefused;
+use crate::request::{Half, HandleId, Request, Response, StreamId};
 use crate::ring::{Place, RingView, TrackError, TrackId};
+use crate::shard::task::StoreTask;
 use crate::shard::topic::job::cron::Calendar;
 use crate::time::{Instant, Now};
+use crate::wire::message::Message;
+use crate::wire::request::Fault;
 
+/// Calls.
 impl Node {
     /// Submits an application's call. Each accepted call produces exactly one [`Output::Reply`], at
     /// its deadline at the latest.
@@ -37,17 +51,33 @@ impl Node {
         self.caller.renewals()
     }
 
+    /// Whether another cluster of the same name answers at the addresses of a majority of the
+    /// members. A caller should then stop repeating its failed calls.
+    #[must_use]
+    pub fn is_replaced(&self, now: Instant) -> bool {
+        self.caller.is_replaced(now)
+    }
+
     /// Gives the node the means to evaluate cron expressions. Without one, such a schedule stalls
     /// while this member leads its shard.
     pub fn set_calendar(&mut self, calendar: Calendar) {
         self.caller.set_calendar(calendar);
     }
 
-    /// Whether another cluster of the same name answers at the addresses of a majority of the
-    /// members. A caller should then stop repeating its failed calls.
+    /// Answers all queries that wait for a change, using the current state. Call this before a
+    /// clean shutdown, and keep driving the node while [`Node::is_ending_waits`] is true. Each
+    /// watch then knows the shard's last revision, and can resume at a restarted replica, whose
+    /// change history begins at that revision.
+    pub fn end_waits(&mut self) {
+        if !self.halted {
+            self.reads.end_waits(&mut self.outputs.0);
+        }
+    }
+
+    /// Whether the store has yet to answer a query that [`Node::end_waits`] has ended.
     #[must_use]
-    pub fn is_replaced(&self, now: Instant) -> bool {
-        self.caller.is_replaced(now)
+    pub fn is_ending_waits(&self) -> bool {
+        self.reads.is_ending_waits()
     }
 
     /// Starts to switch the cluster to `format`, after which no member can return to a release
@@ -68,7 +98,7 @@ impl Node {
         if self.halted {
             return Err(Refused::Halted);
         }
-        let supported = self.peers.version_of(self.me);
+        let supported = self.peers.version_of(self.me());
         self.caller.finalizations().start(now.instant, (request, deadline), format, supported)
     }
 
@@ -83,33 +113,120 @@ impl Node {
         self.caller.finalizations().take_ended()
     }
 
-    /// Makes this node count itself as a member of an earlier release, whose newest format is
-    /// `format`. This is for the simulator, which also lowers the version in the node's handshakes.
-    #[doc(hidden)]
-    pub fn limit_format(&mut self, format: u8) {
-        self.peers.limit_format(format);
+    /// Takes the calls to log. Call it after each [`Node::flush`]: at most 1,024 are kept.
+    #[inline]
+    pub fn take_admin_calls(&mut self) -> Vec<AdminCall> {
+        self.admin_calls.take()
     }
+}
 
-    /// Makes a cluster that this node creates start with the previous release's format, so that
-    /// members of that release can join it. Call it on every initial member, before the first turn.
-    pub fn bootstrap_with_previous_format(&mut self) {
-        self.cluster.bootstrap_with_previous_format();
-    }
-
-    /// Answers all queries that wait for a change, using the current state. Call this before a
-    /// clean shutdown, and keep driving the node while [`Node::is_ending_waits`] is true. Each
-    /// watch then knows the shard's last revision, and can resume at a restarted replica, whose
-    /// change history begins at that revision.
-    pub fn end_waits(&mut self) {
-        if !self.halted {
-            self.reads.end_waits(&mut self.outputs.0);
+/// Requests and the hash ring.
+impl Node {
+    /// Submits an application's request. Each accepted request produces exactly one
+    /// [`Effect::Answered`], at its deadline at the latest.
+    ///
+    /// # Errors
+    /// The request was not accepted. Nothing changed.
+    ///
+    /// [`Effect::Answered`]: crate::request::Effect::Answered
+    pub fn request(&mut self, now: Now, request: RequestId, what: Request) -> Result<(), Refused> {
+        if self.halted {
+            return Err(Refused::Halted);
         }
+        self.requests.request(now.instant, request, what)
     }
 
-    /// Whether the store has yet to answer a query that [`Node::end_waits`] has ended.
-    #[must_use]
-    pub fn is_ending_waits(&self) -> bool {
-        self.reads.is_ending_waits()
+    /// Cancels a request and its open streams. A request without a response ends with
+    /// [`Failure::Cancelled`](crate::request::Failure::Cancelled).
+    pub fn cancel_request(&mut self, request: RequestId) {
+        self.requests.cancel(request);
+    }
+
+    /// Starts passing the requests that this node is responsible for to the application. Before
+    /// this call, these requests fail with [`Fault::NoRoute`].
+    pub fn serve_requests(&mut self) {
+        self.requests.serve();
+    }
+
+    /// Responds to an incoming request. Returns true if the response and its streams are being
+    /// sent. Returns false if `result` is an error, if the response was rejected and replaced by an
+    /// error, or if the caller no longer waits.
+    pub fn respond(&mut self, handle: HandleId, result: Result<Response, Fault>) -> bool {
+        self.requests.respond(handle, result)
+    }
+
+    /// Ends an incoming request without a response, because the node is about to stop. The caller
+    /// continues as after a crash of this node.
+    pub fn abandon_request(&mut self, handle: HandleId) {
+        self.requests.abandon(handle);
+    }
+
+    /// Writes to a stream, and ends it if `last` is set. Does nothing if the stream has ended.
+    ///
+    /// # Errors
+    /// `data` is longer than [`STREAM_CHUNK_MAX`](crate::request::STREAM_CHUNK_MAX), or longer than
+    /// the last [`Effect::Credit`](crate::request::Effect::Credit) allows. Nothing changed.
+    pub fn stream_write(
+        &mut self,
+        stream: StreamId,
+        data: Bytes,
+        last: bool,
+    ) -> Result<(), Refused> {
+        self.requests.stream_write(stream, data, last)
+    }
+
+    /// Reports that a stream's reader has consumed another `bytes` bytes.
+    pub fn stream_taken(&mut self, stream: StreamId, bytes: u64) {
+        self.requests.stream_taken(stream, bytes);
+    }
+
+    /// Aborts one direction of a stream.
+    pub fn stream_give_up(&mut self, stream: StreamId, half: Half) {
+        self.requests.stream_give_up(stream, half);
+    }
+
+    /// The ring of the members that this node considers alive.
+    pub fn ring(&mut self) -> &RingView {
+        self.refresh_ring();
+        self.liveness.ring()
+    }
+
+    /// Uses `place` to compute all further placements.
+    pub fn place_with(&mut self, place: Place) {
+        self.liveness.place_with(place);
+    }
+
+    /// Tracks a key, and emits [`Event::Ring`] when the awaited change occurs. Tracking ends
+    /// automatically, as described in [`RingView`].
+    ///
+    /// # Errors
+    /// [`TrackError`] if the key's current owner does not match `awaited`, or too many keys are
+    /// tracked.
+    pub fn track(&mut self, key: &[u8], awaited: Awaited) -> Result<TrackId, TrackError> {
+        self.refresh_ring();
+        self.liveness.track(key, awaited, &mut self.outputs.0)
+    }
+
+    /// Stops tracking a key, without emitting an event. Returns false if tracking had already
+    /// ended.
+    pub fn untrack(&mut self, track: TrackId) -> bool {
+        self.liveness.untrack(track)
+    }
+}
+
+/// Joining and leaving.
+impl Node {
+    /// Adds seed addresses to dial. They belong to members of this node's cluster, or of the
+    /// cluster that it is to join.
+    ///
+    /// # Errors
+    /// [`Refused::Invalid`] for an invalid address, and [`Refused::Full`] if there are too many.
+    /// Nothing was changed.
+    pub fn join(&mut self, now: Now, addresses: &[String]) -> Result<(), Refused> {
+        if self.halted {
+            return Err(Refused::Halted);
+        }
+        formation::add_seeds(now.instant, addresses, &mut self.peers)
     }
 
     /// Reports the addresses that a name in `join` resolves to, or none if the lookup failed. A
@@ -129,44 +246,22 @@ impl Node {
         self.with_formation(now.instant, |it, cx| it.on_resolved(cx, name, found, &known))
     }
 
-    /// Adds seed addresses to dial. They belong to members of this node's cluster, or of the
-    /// cluster that it is to join.
-    ///
-    /// # Errors
-    /// [`Refused::Invalid`] for an invalid address, and [`Refused::Full`] if there are too many.
-    /// Nothing was changed.
-    pub fn join(&mut self, now: Now, addresses: &[String]) -> Result<(), Refused> {
-        if self.halted {
-            return Err(Refused::Halted);
-        }
-        formation::add_seeds(now.instant, addresses, &mut self.peers)
-    }
-
     /// Limits this node to one dial per address at a time. By default, a client without a link
     /// dials a seed again while a slow dial continues.
     pub fn dial_one_at_a_time(&mut self) {
         self.peers.links_mut().overlaps_dials = false;
     }
 
-    /// Takes the calls to log. Call it after each [`Node::flush`]: at most 1,024 are kept.
-    #[inline]
-    pub fn take_admin_calls(&mut self) -> Vec<AdminCall> {
-        self.admin_calls.take()
+    /// Announces another address for datagrams. Does nothing on a node that does not gossip, or if
+    /// no datagram can be sent to the address.
+    pub fn set_gossip_address(&mut self, now: Now, address: SocketAddr) {
+        self.liveness.set_address(now.instant, address, &self.config);
     }
 
-    /// As [`Node::refill_replica`], and notes the caller.
-    ///
-    /// # Errors
-    /// The same as [`Node::refill_replica`].
-    pub fn refill_replica_for(
-        &mut self,
-        now: Instant,
-        caller: MemberId,
-        group: GroupId,
-    ) -> Result<(), RepairObstacle> {
-        let what = format!("refill the replica of {}", name_of(group));
-        self.admin_calls.note((self.wall_ms, &self.peers), caller, (now.0, 0), what);
-        self.refill_replica(now, group)
+    /// Makes a cluster that this node creates start with the previous release's format, so that
+    /// members of that release can join it. Call it on every initial member, before the first turn.
+    pub fn bootstrap_with_previous_format(&mut self) {
+        self.cluster.bootstrap_with_previous_format();
     }
 
     /// Requests that this member leave the cluster. It keeps serving while its replicas move to
@@ -175,6 +270,74 @@ impl Node {
     /// members are unreachable ([`ChangeRefused::NoMajority`]), `force` declares them dead.
     pub fn leave(&mut self, force: bool) {
         self.lifecycle.leave(force, &mut self.outputs.0);
+    }
+
+    /// Leaves the hash ring, and sends new requests on to other members. Call this first in a clean
+    /// shutdown, and keep driving the node while [`Node::is_draining`] is true, for as long as
+    /// running handlers may take. From now on, a response of [`Fault::NoRoute`] also sends its
+    /// request on, so use it for the requests that no handler has begun.
+    ///
+    /// [`Fault::NoRoute`]: crate::wire::request::Fault::NoRoute
+    pub fn drain_requests(&mut self, now: Now) {
+        if self.halted || self.config.client {
+            return;
+        }
+        self.requests.drain();
+        self.liveness.announce_departure(now.instant);
+        // Requests to a partition would wait for as long as this member leads it. Before format 7,
+        // that is the lesser evil: the successor would stall writes by transferring the group back.
+        if self.is_draining() && self.cluster.version() >= format::RESIGNS_WHILE_DRAINING {
+            self.resign(now);
+        }
+    }
+
+    /// Whether a handler that began before [`Node::drain_requests`] has yet to respond.
+    #[must_use]
+    pub fn is_draining(&self) -> bool {
+        !self.halted && self.requests.is_draining()
+    }
+
+    /// Starts transferring this member's leaderships. Call this before [`Node::stop`], and keep
+    /// driving the node while [`Node::is_resigning`] is true. The node never campaigns again.
+    pub fn resign(&mut self, now: Now) {
+        self.handover.resign(now.instant, &self.config.timers);
+        self.replicas.values_mut().for_each(|group| group.raft.stop_campaigning());
+    }
+
+    /// Whether the node is still waiting for the transfers that [`Node::resign`] has started.
+    #[must_use]
+    pub fn is_resigning(&self) -> bool {
+        !self.halted && !self.wal.is_starting() && self.handover.is_resigning()
+    }
+
+    /// Announces a clean shutdown, temporary or permanent. The next flush notifies the other
+    /// members, so that they need not detect a failure. The node's next start overrides the
+    /// announcement.
+    pub fn stop(&mut self, now: Now) {
+        if !self.halted {
+            self.liveness.announce_departure(now.instant);
+            self.send_requests_end();
+        }
+    }
+
+    /// Notifies all peers that their requests in flight will not be handled.
+    fn send_requests_end(&mut self) {
+        let peers: Vec<MemberId> = self.peers.links().connected().collect();
+        for peer in peers {
+            let upto = self.peers.links().conn_of(peer).and_then(|conn| self.requests.end_of(conn));
+            if let Some(upto) = upto.filter(|_| self.peers.decodes(peer, format::REQUESTS_END)) {
+                self.send(peer, Message::RequestsEnd { upto });
+            }
+        }
+    }
+}
+
+/// State and health.
+impl Node {
+    /// Returns a read-only view of this node.
+    #[must_use]
+    pub fn view(&self) -> View<'_> {
+        View::of(self)
     }
 
     /// Checks whether this node is ready. To report readiness, call this once per heartbeat
@@ -212,47 +375,150 @@ impl Node {
         self.lifecycle.check_standing(&self.cluster, &self.peers, &self.wal)
     }
 
-    /// Announces a clean shutdown, temporary or permanent. The next flush notifies the other
-    /// members, so that they need not detect a failure. The node's next start overrides the
-    /// announcement.
-    pub fn stop(&mut self, now: Now) {
-        if !self.halted {
-            self.liveness.announce_departure(now.instant);
-            self.send_requests_end();
+    /// Checks whether this member should keep running.
+    ///
+    /// # Errors
+    /// [`Unready::Stalled`] if its disk has stalled for a minute, and no shard needs it.
+    pub fn check_liveness(&self, now: Instant) -> Result<(), Unready> {
+        self.check_stall(now, LIVE_TIME)
+    }
+
+    /// Whether every replica on this member is safe even if the disk lost writes that an earlier
+    /// start acknowledged. See rule 4 of [`crate::raft`].
+    #[must_use]
+    pub fn is_sure_of_its_log(&self, now: Instant) -> bool {
+        self.replicas.values().all(|group| group.raft.is_cast_off() || group.raft.is_sure(now))
+    }
+}
+
+/// The disk and the store.
+impl Node {
+    /// Reports the size of this member's disk. Measure it after the WAL batches of the last
+    /// [`Input::Stored`](crate::io::Input::Stored) were written: whenever the WAL is synced, and
+    /// about once a second otherwise. A member without a report assumes that it has room.
+    pub fn set_disk_space(&mut self, disk: DiskSpace) {
+        self.space.on_measured(disk, &self.wal);
+    }
+
+    /// Reports that files of the data directory were removed or replaced. Until it stops, the
+    /// member then counts as full, and compacts nothing.
+    pub fn note_lost_directory(&mut self, now: Instant) {
+        self.health.on_directory_lost(now);
+        self.space.refuse_data();
+    }
+
+    /// Removes all applied entries from the WAL, if the WAL has grown by at least `bytes_min` since
+    /// the last compaction. With a `bytes_min` of 0, no spool is kept for an absent member,
+    /// which then needs a snapshot.
+    pub fn compact_wal(&mut self, bytes_min: u64) {
+        if !self.config.client {
+            self.wal.request_compaction(bytes_min);
         }
     }
 
-    /// Announces another address for datagrams. Does nothing on a node that does not gossip, or if
-    /// no datagram can be sent to the address.
-    pub fn set_gossip_address(&mut self, now: Now, address: SocketAddr) {
-        self.liveness.set_address(now.instant, address, &self.config);
+    /// Lets this member keep entries in its store for replicas that are behind, so that they catch
+    /// up whatever the size of their shard. Call it only if the store is on disk, and implements
+    /// [`Store::approximate_bytes`](crate::store::Store::approximate_bytes).
+    pub fn enable_spools(&mut self) {
+        self.replicas.enable_spools();
     }
 
-    /// The ring of the members that this node considers alive.
-    pub fn ring(&mut self) -> &RingView {
-        self.refresh_ring();
-        self.liveness.ring()
-    }
-
-    /// Uses `place` to compute all further placements.
-    pub fn place_with(&mut self, place: Place) {
-        self.liveness.place_with(place);
-    }
-
-    /// Tracks a key, and emits [`Event::Ring`] when the awaited change occurs. Tracking ends
-    /// automatically, as described in [`RingView`].
+    /// Gives up this member's replica of a group, so that it is refilled from another. The store
+    /// must implement [`Store::set_holes`](crate::store::Store::set_holes).
     ///
     /// # Errors
-    /// [`TrackError`] if the key's current owner does not match `awaited`, or too many keys are
-    /// tracked.
-    pub fn track(&mut self, key: &[u8], awaited: Awaited) -> Result<TrackId, TrackError> {
-        self.refresh_ring();
-        self.liveness.track(key, awaited, &mut self.outputs.0)
+    /// No other replica could refill it now. Nothing changed.
+    pub fn refill_replica(&mut self, now: Instant, group: GroupId) -> Result<(), RepairObstacle> {
+        self.sources(now).check(group, false)?;
+        if self.repairs.note_damaged(group) {
+            self.outputs.0.push(Output::Store(StoreTask::MarkDamaged { group }));
+        }
+        Ok(())
     }
 
-    /// Stops tracking a key, without emitting an event. Returns false if tracking had already
-    /// ended.
-    pub fn untrack(&mut self, track: TrackId) -> bool {
-        self.liveness.untrack(track)
+    /// As [`Node::refill_replica`], and notes the caller.
+    ///
+    /// # Errors
+    /// The same as [`Node::refill_replica`].
+    pub fn refill_replica_for(
+        &mut self,
+        now: Instant,
+        caller: MemberId,
+        group: GroupId,
+    ) -> Result<(), RepairObstacle> {
+        let what = format!("refill the replica of {}", name_of(group));
+        self.admin_calls.note((self.clock.wall_ms, &self.peers), caller, (now.0, 0), what);
+        self.refill_replica(now, group)
+    }
+
+    /// The groups whose replicas were refilled since the last call.
+    pub fn take_refills(&mut self) -> Vec<GroupId> {
+        self.repairs.take_refills()
+    }
+
+    /// Restores an item of [`View::diverged`](super::View::diverged) after a restart.
+    pub fn note_diverged(&mut self, group: GroupId) {
+        self.repairs.set_diverged(group, self.replicas.contains_key(&group));
+    }
+
+    /// Queues a comparison of a group's replicas, whose result replaces the last one in
+    /// [`View::comparisons`](super::View::comparisons). Returns false if this member does not lead
+    /// the group, or the cluster's format has no comparisons.
+    pub fn compare_replicas(&mut self, group: GroupId, is_urgent: bool) -> bool {
+        let can_compare =
+            self.replicas.led(group).is_some() && self.cluster.version() >= format::COMPARISONS;
+        self.comparisons.request(group, is_urgent, can_compare);
+        can_compare
+    }
+}
+
+/// For tests and simulations.
+impl Node {
+    /// Lowers constants, before the first turn. Only for a simulation: see [`crate::caps`].
+    #[doc(hidden)]
+    pub fn set_caps(&mut self, caps: &Caps) {
+        self.wal.set_caps(caps);
+        self.caller.set_caps(caps);
+        self.replicas.set_caps(caps);
+        self.handover.set_caps(caps);
+    }
+
+    /// Makes this node count itself as a member of an earlier release, whose newest format is
+    /// `format`. This is for the simulator, which also lowers the version in the node's handshakes.
+    #[doc(hidden)]
+    pub fn limit_format(&mut self, format: u8) {
+        self.peers.limit_format(format);
+    }
+
+    /// Starts a membership change in a group that this member leads. Only the replicas in the
+    /// genesis can be named, and they keep their original ids. Only tests call this method.
+    ///
+    /// # Errors
+    /// See [`ProposeRefused`]. Naming a member without a replica of the group gives
+    /// [`ProposeRefused::BadMembership`]. Nothing changed.
+    pub fn change_membership(
+        &mut self,
+        now: Now,
+        id: GroupId,
+        voters: &[MemberId],
+        learners: &[MemberId],
+    ) -> Result<(), ProposeRefused> {
+        let Some(genesis) = self.cluster.genesis() else { return Err(ProposeRefused::NotLeader) };
+        if self.halted || self.wal.is_starting() || !self.replicas.contains_key(&id) {
+            return Err(ProposeRefused::NotLeader);
+        }
+        let first = genesis.membership(id);
+        let replicas = |members: &[MemberId]| {
+            let found = members.iter().map(|&member| first.on_member(member));
+            found.collect::<Option<Vec<_>>>().ok_or(ProposeRefused::BadMembership)
+        };
+        let (voters, learners) = (replicas(voters)?, replicas(learners)?);
+        let mut result = Ok(());
+        self.with_group(now.instant, id, |group, fx| {
+            let order = group.raft.membership().order;
+            let changed = group.raft.change_membership(now.instant, voters, learners, order, fx);
+            result = changed.map(|_| ());
+        });
+        result
     }
 }

@@ -11,7 +11,7 @@ use crate::call::{Failure, Reply};
 use crate::event::Event;
 use crate::ids::{GroupId, MemberId, Revision};
 use crate::registry::{Replication, Stored, Table, Zones};
-use crate::time::{Instant, Now};
+use crate::time::Instant;
 use crate::wire::finalize::FinalizeRequest;
 use crate::wire::message::{Founding as BootstrapReport, Message, Refusal};
 
@@ -69,7 +69,7 @@ impl Node {
         from: MemberId,
         report: &BootstrapReport,
     ) {
-        if self.me.is_joiner() {
+        if self.me().is_joiner() {
             return;
         }
         self.form(now, |it, cx| it.on_report(cx, from, report));
@@ -163,7 +163,9 @@ impl Node {
         self.keep_links(now);
         // A joining member is up when it is first registered. An initial member is up from
         // bootstrap, and a restarted member is up once its first WAL batch is durable.
-        if self.me.is_joiner() && !self.lifecycle.is_up() && self.cluster.listed(self.me).is_some()
+        if self.me().is_joiner()
+            && !self.lifecycle.is_up()
+            && self.cluster.listed(self.me()).is_some()
         {
             self.come_up();
         }
@@ -239,7 +241,7 @@ impl Node {
     /// Writes the first entry of `format`. During a transfer of leadership, the caller's next
     /// request does that: a deferred write could follow the rollback of a member.
     fn write_format(&mut self, now: Instant, format: u8) {
-        let clocks = Now { instant: now, wall_ms: self.wall_ms };
+        let clocks = self.clock.at(now);
         self.with_group(now, GroupId::DIRECTORY, |group, fx| {
             if group.version() < format && group.raft.may_propose().is_ok() {
                 group.tick(clocks, format, fx);

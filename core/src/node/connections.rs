@@ -170,8 +170,9 @@ impl Node {
 
     /// Brings up each link for which the peer's start counter is now durable.
     pub(super) fn open_ready_links(&mut self, now: Instant) {
+        let me = self.me();
         for (conn, member, answer) in self.peers.links_mut().ready(self.wal.stored()) {
-            let surplus = self.peers.links_mut().set_up(self.me, conn, member);
+            let surplus = self.peers.links_mut().set_up(me, conn, member);
             let is_taken = answer.is_none();
             // During peer discovery even a surplus connection gets a `Welcome`, which identifies
             // the member at the dialled address.
@@ -194,7 +195,7 @@ impl Node {
             self.peers.links_mut().adopt_gateway(now, conn);
             // Only a connection that this node dialled proves that the peer has admitted this node.
             if is_taken {
-                self.losses.rejected_by.remove(&member);
+                self.losses.on_admitted_by(member);
             }
             if !member.is_client() {
                 self.with_led_groups(now, |raft| raft.on_peer_linked(member));
@@ -214,7 +215,7 @@ impl Node {
                 self.caller.fail_calls_above(self.peers.version_of(member), &mut self.outputs.0);
             }
             self.with_formation(now, |it, cx| it.on_discovery_link(cx, member));
-            if member.is_founder() && self.me.is_founder() {
+            if member.is_founder() && self.me().is_founder() {
                 self.send(member, self.formation.report());
                 self.form(now, Formation::advance);
             }
@@ -286,7 +287,7 @@ impl Node {
         // except when this node has replaced the expected member.
         let is_other = |name: &String| !is_called(name, &self.config.name);
         let is_anothers =
-            peer.filter(|peer| *peer != self.me).is_some_and(|peer| match self.cluster.table() {
+            peer.filter(|peer| *peer != self.me()).is_some_and(|peer| match self.cluster.table() {
                 Some(table) => table.member(peer).is_some_and(|member| {
                     member.standing != Standing::Lost && is_other(&member.name)
                 }),
@@ -297,17 +298,14 @@ impl Node {
         }
     }
 
-    pub(super) fn send(&mut self, to: MemberId, message: Message) {
-        self.peers.send(to, message, &mut self.outputs.0);
-    }
-
-    pub(super) fn peer_fault(&mut self, member: Option<MemberId>, what: &'static str) {
-        self.peers.report_fault(member, what, &mut self.outputs.0);
+    pub(super) fn is_rejected_for_too_long(&mut self, now: Instant, by: Option<MemberId>) -> bool {
+        let others = (&self.cluster, &self.liveness, &self.peers);
+        self.losses.is_rejected_for_too_long(now, by, others, &self.config.timers)
     }
 
     pub(super) fn status(&self, now: Instant) -> MemberStatus {
         MemberStatus {
-            member: self.me,
+            member: self.me(),
             name: self.config.name.clone(),
             boot: self.formation.start().boot,
             uptime: nanos(self.formation.uptime(now)),

@@ -1,35 +1,30 @@
-//! Runs the policies `space`, `health`, `repair` and `catch_up`, and carries out their decisions.
+//! Runs the policies, and carries out their decisions.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::catch_up::{SpoolRoom, Window};
-use super::health::LIVE_TIME;
+use super::comparison::{Comparisons, Outcome};
+use super::handover::{Causes, Condition, Lead, Offer, Reason};
 use super::peers::Members;
 use super::reads::Reads;
 use super::repair::{self, Sources};
-use super::{Node, RepairObstacle, Unready, space};
-use crate::disk::{DiskLevel, DiskSpace};
+use super::{Node, Unready, space};
+use crate::disk::DiskLevel;
 use crate::event::Halt;
 use crate::format;
-use crate::ids::{GroupId, LogIndex, MemberId, ReadId, SessionId, len_u64};
+use crate::ids::{GroupId, LogIndex, MemberId, ReadId, ReplicaId, SessionId, Term, len_u64};
 use crate::io::Output;
-use crate::ordered::OrdMap;
+use crate::ordered::{OrdMap, OrdSet};
 use crate::raft::{Raft, Soundness, SpoolTask};
 use crate::shard::task::StoreTask;
-use crate::time::{Instant, Now};
-use crate::wire::message::Message;
+use crate::time::Instant;
+use crate::wire::comparison::ComparisonMessage;
+use crate::wire::message::{Fitness, Message};
 
 /// Space.
 impl Node {
-    /// Reports the size of this member's disk. Measure it after the WAL batches of the last
-    /// [`Input::Stored`](crate::io::Input::Stored) were written: whenever the WAL is synced, and
-    /// about once a second otherwise. A member without a report assumes that it has room.
-    pub fn set_disk_space(&mut self, disk: DiskSpace) {
-        self.space.on_measured(disk, &self.wal);
-    }
-
     pub(super) fn members(&self) -> Members<'_> {
         self.space.members(&self.peers)
     }
@@ -51,7 +46,7 @@ impl Node {
         else {
             return;
         };
-        let clocks = Now { instant: now, wall_ms: self.wall_ms };
+        let clocks = self.clock.at(now);
         let version = self.cluster.version_for(id);
         let mut index = LogIndex(0);
         self.with_group(now, id, |group, fx| {
@@ -135,21 +130,6 @@ impl Node {
 
 /// Health.
 impl Node {
-    /// Reports that files of the data directory were removed or replaced. Until it stops, the
-    /// member then counts as full, and compacts nothing.
-    pub fn note_lost_directory(&mut self, now: Instant) {
-        self.health.on_directory_lost(now);
-        self.space.refuse_data();
-    }
-
-    /// Checks whether this member should keep running.
-    ///
-    /// # Errors
-    /// [`Unready::Stalled`] if its disk has stalled for a minute, and no shard needs it.
-    pub fn check_liveness(&self, now: Instant) -> Result<(), Unready> {
-        self.check_stall(now, LIVE_TIME)
-    }
-
     pub(super) fn check_stall(&self, now: Instant, limit: Duration) -> Result<(), Unready> {
         match self.health.fails_check(now, limit, &self.config.timers) {
             true => Err(Unready::Stalled),
@@ -193,29 +173,6 @@ impl Node {
 
 /// Repairs.
 impl Node {
-    /// Gives up this member's replica of a group, so that it is refilled from another. The store
-    /// must implement [`Store::set_holes`](crate::store::Store::set_holes).
-    ///
-    /// # Errors
-    /// No other replica could refill it now. Nothing changed.
-    pub fn refill_replica(&mut self, now: Instant, group: GroupId) -> Result<(), RepairObstacle> {
-        self.sources(now).check(group, false)?;
-        if self.repairs.note_damaged(group) {
-            self.outputs.0.push(Output::Store(StoreTask::MarkDamaged { group }));
-        }
-        Ok(())
-    }
-
-    /// The groups whose replicas were refilled since the last call.
-    pub fn take_refills(&mut self) -> Vec<GroupId> {
-        self.repairs.take_refills()
-    }
-
-    /// Restores an item of [`View::diverged`](super::View::diverged) after a restart.
-    pub fn note_diverged(&mut self, group: GroupId) {
-        self.repairs.set_diverged(group, self.replicas.contains_key(&group));
-    }
-
     pub(super) fn sources(&self, now: Instant) -> Sources<'_> {
         let (format, headroom) = (self.cluster.version(), self.space.headroom(&self.wal));
         Sources { now, members: self.members(), replicas: &self.replicas, format, headroom }
@@ -271,16 +228,9 @@ impl Node {
 
 /// Catch-ups.
 impl Node {
-    /// Lets this member keep entries in its store for replicas that are behind, so that they catch
-    /// up whatever the size of their shard. Call it only if the store is on disk, and implements
-    /// [`Store::approximate_bytes`](crate::store::Store::approximate_bytes).
-    pub fn enable_spools(&mut self) {
-        self.has_spools = true;
-    }
-
     pub(super) fn spool_room(&self) -> SpoolRoom {
         SpoolRoom {
-            is_enabled: self.has_spools && !self.health.has_lost_directory(),
+            is_enabled: self.replicas.has_spools() && !self.health.has_lost_directory(),
             headroom: self.space.headroom(&self.wal),
             spare: self.space.spare_bytes(&self.wal),
             spooled: self.replicas.spooled_bytes(),
@@ -336,5 +286,253 @@ impl Node {
         for (id, pace) in window.share(now, catch_ups, &self.config) {
             self.with_group(now, id, |group, fx| group.raft.set_pace(peer, pace, fx));
         }
+    }
+}
+
+/// Comparisons.
+impl Node {
+    pub(super) fn on_comparison(
+        &mut self,
+        now: Instant,
+        from: MemberId,
+        message: ComparisonMessage,
+    ) {
+        let group = message.group;
+        let can_hash =
+            self.members().is_readable_on(self.me(), group) && !self.health.is_out_of_service();
+        match self.with_comparisons(now, |it, cx| it.on_message(cx, from, message, can_hash)) {
+            None => {}
+            Some(Outcome::Advance) => self.advance_comparisons(now),
+            Some(Outcome::Verdict { is_diverged }) => self.repairs.set_diverged(group, is_diverged),
+        }
+    }
+
+    pub(super) fn comparison_tick(&mut self, now: Instant) {
+        self.comparisons.expire_pins(now, &mut self.outputs.0);
+        self.advance_comparisons(now);
+    }
+
+    fn advance_comparisons(&mut self, now: Instant) {
+        self.with_comparisons(now, Comparisons::advance);
+        while let Some(next @ (id, _)) = self.comparisons.take_next() {
+            let (clocks, version) = (self.clock.at(now), self.cluster.version_for(id));
+            let mut proposed = None;
+            if self
+                .replicas
+                .get(&id)
+                .is_some_and(|it| self.space.has_room_for_item(id, it, &self.wal))
+            {
+                self.with_group(now, id, |it, fx| {
+                    proposed = it.propose_verify(clocks, version, fx)
+                });
+            }
+            self.with_comparisons(now, |it, cx| it.begin(cx, next, proposed));
+        }
+    }
+}
+
+/// Leaderships: collects the policies' reasons, and carries out what `handover` decides.
+impl Node {
+    /// On a stopping member, starts the transfers that have become possible.
+    pub(super) fn drive_resignation(&mut self, now: Instant) {
+        if !self.handover.is_stopping() {
+            return;
+        }
+        let mut is_awaited = false;
+        for id in self.replicas.ids() {
+            let group = self.replicas.get_mut(&id).expect("the group was listed above");
+            // The replica may have been created after `resign`.
+            group.raft.stop_campaigning();
+            let (members, timers) = (self.space.members(&self.peers), &self.config.timers);
+            let step = self.handover.resign_step(&Lead { now, id, group, members, timers });
+            is_awaited |= step.is_awaited;
+            for voter in step.offers {
+                self.send_offer(id, voter);
+            }
+            if let Some(successor) = step.successor {
+                self.transfer_leadership(now, id, successor);
+            }
+        }
+        self.handover.end_resign_steps(now, is_awaited);
+    }
+
+    /// On a sick member, offers each group to one successor.
+    pub(super) fn offer_for_health(&mut self, now: Instant) {
+        let own = self.condition(now);
+        if !self.handover.is_sick(now, own, &self.config.timers) {
+            return;
+        }
+        for id in self.replicas.ids() {
+            if let Some(successor) = self.handover.healthier_successor(&self.lead(now, id), own) {
+                self.send_offer(id, successor);
+            }
+        }
+    }
+
+    /// Offers a group whose replica yields to all voters without a defect.
+    pub(super) fn offer_for_repair(&mut self, id: GroupId) {
+        let Some(group) = self.replicas.led(id) else { return };
+        let sound = self.members().sound_voters(id, group.raft.membership());
+        for voter in sound.collect::<Vec<MemberId>>() {
+            self.send_offer(id, voter);
+        }
+    }
+
+    /// Offers a group to a voter with more room, if this member's disk requires it.
+    pub(super) fn offer_for_space(&mut self, now: Instant, id: GroupId) {
+        let lead = self.lead(now, id);
+        if self.space.must_hand_over(id, lead.group, lead.members, &self.wal)
+            && let Some(successor) = lead.successor_with_room()
+        {
+            self.send_offer(id, successor.member);
+        }
+    }
+
+    /// Offers each group to the member that the placement prefers.
+    pub(super) fn offer_to_preferred(&mut self, now: Instant) {
+        self.handover.begin_preferred();
+        let filling = self.members_being_filled();
+        let first = self.cluster.initial_layout();
+        let mut successors = Vec::new();
+        for (&id, _) in self.replicas.iter().filter(|(_, group)| group.raft.is_leader()) {
+            let preferred = self.cluster.preferred_leader(id, first.as_ref());
+            let successor = preferred.and_then(|it| self.lead(now, id).preferred_successor(it));
+            successors.extend(successor.map(|successor| (id, successor)));
+        }
+        for (id, successor) in successors {
+            if self.members().takes_offers(successor.member) {
+                self.send_offer(id, successor.member);
+            } else if !filling.contains(&successor.member) {
+                self.transfer_to_preferred(now, id, successor.id);
+            }
+        }
+    }
+
+    pub(super) fn on_offer_response(
+        &mut self,
+        now: Instant,
+        from: MemberId,
+        (id, term): (GroupId, Term),
+        fitness: Fitness,
+    ) {
+        let group = self.replicas.get_mut(&id);
+        let Some(group) = group.filter(|it| it.raft.is_leader() && it.raft.term() == term) else {
+            return;
+        };
+        let Some(voter) = group.raft.membership().on_member(from) else { return };
+        // A stopping leader may have chosen a voter that is behind.
+        if matches!(fitness, Fitness::Unable | Fitness::Stopping) {
+            group.raft.cancel_transfer(voter.id);
+            self.replicas.mark_dirty(id);
+        }
+        let causes = self.causes(now, id);
+        let (members, timers) = (self.space.members(&self.peers), &self.config.timers);
+        let lead = Lead { now, id, group: &self.replicas[&id], members, timers };
+        match self.handover.on_response(&lead, causes, (voter, fitness)) {
+            Some(Reason::Sick | Reason::Yielding | Reason::Full) => {
+                self.transfer_leadership(now, id, voter.id);
+            }
+            Some(Reason::Preferred) => self.transfer_to_preferred(now, id, voter.id),
+            None => {}
+        }
+    }
+
+    /// Starts a leadership transfer, unless one is in progress or `to` is no longer a voter.
+    pub(super) fn transfer_leadership(&mut self, now: Instant, id: GroupId, to: ReplicaId) {
+        self.handover.on_transfer(now, id, &self.config.timers);
+        let (clocks, version) = (self.clock.at(now), self.cluster.version_for(id));
+        self.with_group(now, id, |group, fx| {
+            // The successor's shard time continues from the last entry. Without a new entry, each
+            // transfer would prolong all leases and TTLs by the age of the last one.
+            if group.news.due.is_some() {
+                group.tick(clocks, version, fx);
+            }
+            let _: Result<(), _> = group.raft.transfer(now, to, fx);
+        });
+    }
+
+    /// Responds to the offers that have waited for the store.
+    pub(super) fn drive_offers(&mut self, now: Instant) {
+        let Some((offers, has_backlog)) = self.handover.take_offers(now, &self.replicas) else {
+            return;
+        };
+        let is_behind =
+            self.is_being_filled(now) || has_backlog || self.space.level() != DiskLevel::Normal;
+        for offer @ Offer { group, leader, term } in offers {
+            let own = (self.condition(now), is_behind || self.repairs.is_yielding(group));
+            let fitness = self.handover.fitness(now, offer, own, (self.members(), &self.replicas));
+            self.send(leader, Message::OfferResponse { group, term, fitness });
+        }
+    }
+
+    /// Runs after a replica has handled a `TimeoutNow` of this term. If it has not campaigned, the
+    /// leader learns why, and ends the transfer.
+    pub(super) fn on_timeout_now(&mut self, from: MemberId, id: GroupId, term: Term) {
+        if !self.members().takes_offers(from) {
+            return self.handover.on_transfer_without_offer(id);
+        }
+        if self.replicas.get(&id).is_some_and(|group| group.raft.term() <= term) {
+            let fitness =
+                if self.handover.is_stopping() { Fitness::Stopping } else { Fitness::Unable };
+            self.send(from, Message::OfferResponse { group: id, term, fitness });
+        }
+    }
+
+    fn send_offer(&mut self, id: GroupId, to: MemberId) {
+        self.send(to, Message::Offer { group: id, term: self.replicas[&id].raft.term() });
+    }
+
+    fn transfer_to_preferred(&mut self, now: Instant, id: GroupId, to: ReplicaId) {
+        if self.handover.admit_preferred(now, &self.replicas[&id].raft, self.replicas.len()) {
+            self.transfer_leadership(now, id, to);
+        }
+    }
+
+    fn lead(&self, now: Instant, id: GroupId) -> Lead<'_> {
+        let (group, timers) = (&self.replicas[&id], &self.config.timers);
+        Lead { now, id, group, members: self.members(), timers }
+    }
+
+    fn causes(&self, now: Instant, id: GroupId) -> Causes {
+        let first = self.cluster.initial_layout();
+        Causes {
+            condition: self.condition(now),
+            is_yielding: self.repairs.is_yielding(id),
+            is_full: self.space.must_hand_over(id, &self.replicas[&id], self.members(), &self.wal),
+            preferred: self.cluster.preferred_leader(id, first.as_ref()),
+        }
+    }
+
+    fn condition(&self, now: Instant) -> Condition {
+        Condition { sickness: self.peers.own_health().sickness, outage: self.health.outage(now) }
+    }
+
+    /// Whether a new replica of this member is still receiving its data. Requests a read index for
+    /// each such replica, whose response shows when it has caught up.
+    fn is_being_filled(&mut self, now: Instant) -> bool {
+        let new = self.replicas.iter().filter(|(_, group)| {
+            !group.raft.is_voter()
+                && !group.raft.is_damaged()
+                && group.raft.has_leader_contact(now)
+                && group.freshness.known().is_none()
+        });
+        let new: Vec<GroupId> = new.map(|(&id, _)| id).collect();
+        new.iter().for_each(|&id| self.confirm(now, id));
+        !new.is_empty()
+    }
+
+    /// The members that are still receiving the data for a new replica of one of this member's
+    /// groups. Leadership is not transferred to them, because their store is busy with snapshots
+    /// and would delay callers. Only members that take no offers are judged by this list, which
+    /// includes the learners that have caught up.
+    fn members_being_filled(&self) -> OrdSet<MemberId> {
+        let mut members = OrdSet::new();
+        for assignment in self.cluster.table().into_iter().flat_map(|table| &table.groups) {
+            let group = self.replicas.get(&assignment.group).filter(|_| !assignment.settled);
+            let learners = group.into_iter().flat_map(|group| &group.raft.membership().learners);
+            let coming = learners.filter(|learner| assignment.voters.contains(learner));
+            members.extend(coming.map(|learner| learner.member));
+        }
+        members
     }
 }

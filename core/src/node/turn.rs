@@ -1,7 +1,12 @@
-//! The end of a turn: runs timers, calls and groups, seals the WAL batch, and emits the outputs.
+//! The end of a turn, in five phases: timers, new work, settling, reports, and the WAL batch.
+//!
+//! Only the third phase drives the replicas. Whatever proposes an entry or sends a message to this
+//! node itself must therefore come before its end, or it would wait for the next wake-up. Within a
+//! phase, the order matters only where a comment says so.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
+use core::hash::Hash;
 
 use super::Node;
 use super::caller::{Caller, RegistryReply, Role};
@@ -10,9 +15,11 @@ use super::formation::Formation;
 use super::lifecycle::Lifecycle;
 use super::liveness::Liveness;
 use super::reads::Reads;
+use crate::config::Timers;
+use crate::event::Event;
 use crate::format;
 use crate::ids::LogSeq;
-use crate::io::{Outbox, Output};
+use crate::io::{Outbox, Output, Timer, Wakeup};
 use crate::shard::task::StoreTask;
 use crate::time::{Instant, Now};
 use crate::wire::message::Message;
@@ -20,44 +27,87 @@ use crate::wire::message::Message;
 /// Maximum iterations of local message delivery in one turn. Exceeding it is a bug.
 const SETTLE_MAX: usize = 10_000;
 
+/// The time of the current turn, and of the next periodic work.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Clock {
+    /// The wall-clock time of the current or the last turn. It stamps Raft entries and reads.
+    pub(super) wall_ms: u64,
+    next_tick: Instant,
+    next_slow_tick: Instant,
+}
+
+impl Clock {
+    pub(super) fn new(now: Now, timers: &Timers) -> Self {
+        let next_slow_tick = now.instant + timers.election_max;
+        Self { wall_ms: now.wall_ms, next_tick: now.instant, next_slow_tick }
+    }
+
+    #[cfg(test)]
+    pub(super) fn next_tick(&self) -> Instant {
+        self.next_tick
+    }
+
+    pub(super) fn at(&self, instant: Instant) -> Now {
+        Now { instant, wall_ms: self.wall_ms }
+    }
+
+    /// Whether the work is due that may start a leadership transfer, and so must leave the last one
+    /// time to end.
+    fn take_slow_tick(&mut self, now: Instant, timers: &Timers) -> bool {
+        let is_due = now >= self.next_slow_tick;
+        if is_due {
+            self.next_slow_tick = now + timers.election_max * 2;
+        }
+        is_due
+    }
+}
+
 impl Node {
+    /// The next deadline and its timer. This is cheap to call.
+    #[must_use]
+    pub fn wakeup(&self) -> Option<Wakeup> {
+        if self.halted {
+            return None;
+        }
+        if self.wal.is_starting() {
+            let call = self.caller.expiry().map(|at| (at, Timer::Call));
+            let request = self.requests.expires().map(|at| (at, Timer::Request));
+            let (at, timer) = [call, request].into_iter().flatten().min()?;
+            return Some(Wakeup { at, timer });
+        }
+        let raft = self.replicas.next_timer().map(|(at, group)| (at, Timer::Raft(group)));
+        let beat = Some((self.clock.next_tick, Timer::Beat));
+        let link = self.peers.links().deadline().map(|at| (at, Timer::Link));
+        let calls = [self.caller.deadline(), self.replicas.proposal_deadline()];
+        let call = calls.into_iter().flatten().min();
+        let call = call.map(|at| (at, Timer::Call));
+        let lease = self.caller.lease_deadline().map(|at| (at, Timer::Lease));
+        let request = self.requests.deadline().map(|at| (at, Timer::Request));
+        let alive = self.liveness.deadline().map(|at| (at, Timer::Membership));
+        let transfer = self.replicas.transfers().deadline().map(|at| (at, Timer::Transfer));
+        let all = [raft, beat, link, call, request, alive, transfer, lease];
+        let (at, timer) = all.into_iter().flatten().min()?;
+        Some(Wakeup { at, timer })
+    }
+
     /// Ends a turn, and appends all outputs that its inputs caused to `out`, in order.
     pub fn flush(&mut self, now: Now, out: &mut Outbox) {
-        self.wall_ms = now.wall_ms;
+        self.clock.wall_ms = now.wall_ms;
         let now = now.instant;
         self.replicas.begin_turn();
         self.caller.begin_turn();
-        if !self.halted && !self.wal.is_starting() {
-            self.on_timers(now);
-            self.drive_waiting_calls(now);
-            self.replicas.drive_rounds(now);
-            self.drive_offers(now);
-            self.drive_resignation(now);
-            self.with_caller(now, Caller::drive_removals);
-            self.drive_allowances(now);
-            self.settle(now);
-            self.drive_disk(now);
-            self.replicas.load_next_chunk(now, &self.config.limits, &mut self.outputs.0);
-            let (boot, rng) = (self.formation.start().boot, self.rng.clone());
-            self.with_liveness(|liveness, cx| liveness.drive(now, cx, (boot, &rng)));
-            self.drive_requests(now);
-            self.emit_ring_events();
-            self.with_lifecycle(now, Lifecycle::report_majority);
+        if self.halted || self.wal.is_starting() {
+            self.time_out_calls(now);
         } else {
-            self.caller.expire(now, &mut self.outputs.0);
-            if !self.halted {
-                self.on_own_replies(now);
-                self.with_caller(now, Caller::queue_steps);
-            }
-            self.drive_waiting_calls(now);
-            self.expire_requests(now);
+            self.run_timers(now);
+            self.start_work(now);
+            self.settle(now);
+            self.report(now);
         }
         if !self.halted && !self.config.client {
-            self.maybe_persist();
-            self.seal();
-            self.health.sample(now, &self.wal, &self.outputs.0);
-            self.replicas.send_heartbeats(&mut self.peers, &mut self.outputs.0);
+            self.write(now);
         }
+        // Last, because any earlier step may send on a tunnel.
         self.peers.tunnels_mut().wrap(&mut self.outputs.0);
         if out.outputs.is_empty() {
             core::mem::swap(&mut out.outputs, &mut self.outputs.0);
@@ -66,7 +116,20 @@ impl Node {
         }
     }
 
-    fn on_timers(&mut self, now: Instant) {
+    /// The only phase of a node that may not send: its calls must still end at their deadlines.
+    fn time_out_calls(&mut self, now: Instant) {
+        self.caller.expire(now, &mut self.outputs.0);
+        if !self.halted {
+            self.on_own_replies(now);
+            self.with_caller(now, Caller::queue_steps);
+        }
+        self.drive_waiting_calls(now);
+        self.requests.expire(now);
+        self.outputs.0.extend(self.requests.effects().map(Output::Request));
+    }
+
+    /// Phase 1. The timers of links go first, so that the others see which peers are connected.
+    fn run_timers(&mut self, now: Instant) {
         for dial in self.peers.links_mut().drive(now, &mut self.outputs.0) {
             self.open_tunnel(now, dial);
         }
@@ -74,71 +137,76 @@ impl Node {
             self.with_group(now, id, |group, fx| group.raft.on_wakeup(now, fx));
         }
         self.replicas.on_job_timers(now);
-        if now < self.next_heartbeat {
+        if now < self.clock.next_tick {
             return;
         }
         self.keep_alive(now);
         self.with_caller(now, Caller::on_tick);
-        if self.config.client {
-            // An idle client's CPU time is spent on wake-ups. With a gateway it needs one per ping.
-            let ticks = if self.peers.links().gateway().is_some() { 1 } else { 2 };
-            self.next_heartbeat = now + self.config.timers.election_max / ticks;
-            self.check_gateway(now);
-            if now >= self.next_hand_over {
-                self.next_hand_over = now + self.config.timers.election_max * 2;
-                self.compare_tables();
-            }
-            return;
-        }
-        self.next_heartbeat = now + self.config.timers.heartbeat;
-        for id in self.replicas.ids() {
-            if let Some(group) = self.replicas.led(id) {
-                let clocks = Now { instant: now, wall_ms: self.wall_ms };
-                self.caller.check_schedules(clocks, id, group);
-                let version = self.cluster.version_for(id);
-                self.with_group(now, id, |group, fx| {
-                    group.raft.on_beat_due(now, fx);
-                    if group.wants_tick(now, version) || group.wants_expiry_tick(clocks.wall_ms) {
-                        group.tick(clocks, version, fx);
-                    }
-                });
-            }
-        }
-        self.emit_losses(now);
-        self.form(now, Formation::drive_discovery);
-        if !self.cluster.is_bootstrapped() && self.me.is_founder() {
-            self.advance_bootstrap(now);
-        }
-        self.registry_tick(now);
-        self.health_tick(now);
-        self.repair_tick(now);
-        self.comparison_tick(now);
-        self.disk_tick(now);
-        self.catch_up_tick(now);
-        if self.reads.take_confirmation_turn(now) {
-            self.replicas.ids().into_iter().for_each(|id| self.confirm(now, id));
-        }
-        self.with_reads(now, Reads::on_tick);
-        self.let_blocked_writes_go(now);
-        self.with_reads(now, Reads::close_idle_cursors);
-        if now >= self.next_hand_over {
-            self.next_hand_over = now + self.config.timers.election_max * 2;
-            self.offer_to_preferred(now);
-            self.peers.tunnels().repeat_flushes(&mut self.outputs.0);
-            self.compare_tables();
+        match self.config.client {
+            true => self.client_tick(now),
+            false => self.member_tick(now),
         }
     }
 
-    /// Repeats this member's requests to the registry until the table reflects them, and advances the
-    /// registry's orders.
-    fn registry_tick(&mut self, now: Instant) {
-        self.with_controller(now, Controller::on_tick);
-        self.with_lifecycle(now, Lifecycle::on_tick);
-        self.follow_orders(now);
-        let (controller, peers, is_up) = (&self.controller, &self.peers, self.lifecycle.is_up());
-        self.cluster.consider_upgrade(|| {
-            if is_up { controller.settled_version(peers) } else { format::BASE }
-        });
+    /// Phase 2: the decisions that wait for the end of a turn, because they depend on all its inputs.
+    fn start_work(&mut self, now: Instant) {
+        self.drive_waiting_calls(now);
+        self.replicas.drive_rounds(now);
+        self.drive_offers(now);
+        self.drive_resignation(now);
+        self.with_caller(now, Caller::drive_removals);
+        self.drive_allowances(now);
+    }
+
+    /// Phase 3. Routes calls, delivers the messages that the node has sent to itself, and drives the
+    /// replicas, until no work is left. The replicas come last in each pass, so that one entry holds
+    /// all commands of the turn.
+    fn settle(&mut self, now: Instant) {
+        for _ in 0..SETTLE_MAX {
+            self.with_caller(now, Caller::send);
+            self.on_own_replies(now);
+            if self.with_caller(now, Caller::run_steps) {
+                continue;
+            }
+            if self.controller.is_due() {
+                if let Some(ask) = self.with_controller(now, Controller::drive) {
+                    self.with_caller(now, |caller, cx| caller.call_for_controller(cx, ask));
+                }
+                continue;
+            }
+            if !self.peers.has_local() && !self.replicas.has_dirty() {
+                return;
+            }
+            while let Some(message) = self.peers.pop_local() {
+                self.on_peer_message(now, self.me(), message);
+            }
+            for id in self.replicas.take_dirty().iter() {
+                self.drive_group(now, id);
+            }
+        }
+        panic!("local message delivery does not terminate");
+    }
+
+    /// Phase 4: the work that depends on what has settled. Liveness precedes the requests and the
+    /// ring, which use its members, and the ring precedes `Event::Ready`, on which an application
+    /// may look up owners.
+    fn report(&mut self, now: Instant) {
+        self.drive_disk(now);
+        self.replicas.load_next_chunk(now, &self.config.limits, &mut self.outputs.0);
+        let (boot, rng) = (self.formation.start().boot, self.rng.clone());
+        self.with_liveness(|liveness, cx| liveness.drive(now, cx, (boot, &rng)));
+        self.drive_requests(now);
+        self.emit_ring_events();
+        self.with_lifecycle(now, Lifecycle::report_majority);
+    }
+
+    /// Phase 5. No record may follow the seal. The sample of health follows it, because it starts
+    /// the clock for the sealed batch.
+    fn write(&mut self, now: Instant) {
+        self.maybe_persist();
+        self.seal();
+        self.health.sample(now, &self.wal, &self.outputs.0);
+        self.replicas.send_heartbeats(&mut self.peers, &mut self.outputs.0);
     }
 
     /// Emits ring changes, if the application waits for them.
@@ -161,36 +229,25 @@ impl Node {
         self.with_caller(now, |caller, cx| caller.drive_waiting(cx, role));
     }
 
-    /// Delivers the messages that the node has sent to itself, until no work is left.
-    fn settle(&mut self, now: Instant) {
-        for _ in 0..SETTLE_MAX {
-            self.with_caller(now, Caller::send);
-            self.on_own_replies(now);
-            if self.with_caller(now, Caller::run_steps) {
-                continue;
-            }
-            if self.controller.is_due() {
-                if let Some(ask) = self.with_controller(now, Controller::drive) {
-                    self.with_caller(now, |caller, cx| caller.call_for_controller(cx, ask));
-                }
-                continue;
-            }
-            if !self.peers.has_local() && !self.replicas.has_dirty() {
-                return;
-            }
-            while let Some(message) = self.peers.pop_local() {
-                self.on_peer_message(now, self.me, message);
-            }
-            for id in self.replicas.take_dirty().iter() {
-                self.drive_group(now, id);
-            }
+    /// Runs the work that is due for all requests, and emits the outputs.
+    fn drive_requests(&mut self, now: Instant) {
+        if self.requests.wants_ring(now) {
+            self.refresh_ring();
         }
-        panic!("local message delivery does not terminate");
+        loop {
+            self.with_requests(|requests, reach| requests.drive(now, reach));
+            let sends = self.requests.sends();
+            self.outputs.0.extend(sends.map(|(conn, message)| Output::Send { conn, message }));
+            self.outputs.0.extend(self.requests.effects().map(Output::Request));
+            let Some((conn, how)) = self.requests.stuck() else { break };
+            self.peer_fault(self.peers.links().member_of(conn), how);
+            self.disconnect(now, conn);
+        }
     }
 
     /// Dispatches the replies to the node's internal calls.
     fn on_own_replies(&mut self, now: Instant) {
-        let wall_ms = self.wall_ms;
+        let wall_ms = self.clock.wall_ms;
         for reply in self.caller.take_replies() {
             match self.with_caller(now, |caller, cx| caller.on_reply(cx, wall_ms, reply)) {
                 None => {}
@@ -212,13 +269,98 @@ impl Node {
             }
         }
     }
+}
+
+/// Ticks.
+impl Node {
+    fn client_tick(&mut self, now: Instant) {
+        // An idle client's CPU time is spent on wake-ups. With a gateway it needs one per ping.
+        let ticks = if self.peers.links().gateway().is_some() { 1 } else { 2 };
+        self.clock.next_tick = now + self.config.timers.election_max / ticks;
+        self.check_gateway(now);
+        if self.clock.take_slow_tick(now, &self.config.timers) {
+            self.compare_tables();
+        }
+    }
+
+    fn member_tick(&mut self, now: Instant) {
+        self.clock.next_tick = now + self.config.timers.heartbeat;
+        self.leader_tick(now);
+        let known = (&self.peers, &self.replicas);
+        self.losses.report(now, known, &self.config.timers, &mut self.outputs.0);
+        self.form(now, Formation::drive_discovery);
+        if !self.cluster.is_bootstrapped() && self.me().is_founder() {
+            self.advance_bootstrap(now);
+        }
+        self.registry_tick(now);
+        // Health goes first, because it publishes the sickness and the defects that the others read.
+        self.health_tick(now);
+        self.repair_tick(now);
+        self.comparison_tick(now);
+        self.disk_tick(now);
+        self.catch_up_tick(now);
+        if self.reads.take_confirmation_turn(now) {
+            self.replicas.ids().into_iter().for_each(|id| self.confirm(now, id));
+        }
+        self.with_reads(now, Reads::on_tick);
+        self.let_blocked_writes_go(now);
+        self.with_reads(now, Reads::close_idle_cursors);
+        if self.clock.take_slow_tick(now, &self.config.timers) {
+            self.offer_to_preferred(now);
+            self.peers.tunnels().repeat_flushes(&mut self.outputs.0);
+            self.compare_tables();
+        }
+    }
+
+    /// Sends the heartbeats of the groups that this member leads, and advances their shard time.
+    fn leader_tick(&mut self, now: Instant) {
+        for id in self.replicas.ids() {
+            if let Some(group) = self.replicas.led(id) {
+                let clocks = self.clock.at(now);
+                self.caller.check_schedules(clocks, id, group);
+                let version = self.cluster.version_for(id);
+                self.with_group(now, id, |group, fx| {
+                    group.raft.on_beat_due(now, fx);
+                    if group.wants_tick(now, version) || group.wants_expiry_tick(clocks.wall_ms) {
+                        group.tick(clocks, version, fx);
+                    }
+                });
+            }
+        }
+    }
+
+    /// Repeats this member's requests to the registry until the table reflects them, and advances the
+    /// registry's orders.
+    fn registry_tick(&mut self, now: Instant) {
+        self.with_controller(now, Controller::on_tick);
+        self.with_lifecycle(now, Lifecycle::on_tick);
+        self.follow_orders(now);
+        let (controller, peers, is_up) = (&self.controller, &self.peers, self.lifecycle.is_up());
+        self.cluster.consider_upgrade(|| {
+            if is_up { controller.settled_version(peers) } else { format::BASE }
+        });
+    }
+
+    /// Triggers a retry of the writes that have waited too long for a lock.
+    fn let_blocked_writes_go(&mut self, now: Instant) {
+        let mut answers = Vec::new();
+        for (&id, group) in self.replicas.iter_mut() {
+            group.blocked.let_go(now, id, false, &mut answers);
+        }
+        for (member, message) in answers {
+            self.send(member, message);
+        }
+    }
 
     /// Detects a lost table update.
     fn compare_tables(&mut self) {
         self.peers.forget_strangers(self.cluster.genesis(), self.cluster.table());
         self.cluster.compare_tables(&mut self.rng, &mut self.peers, &mut self.outputs.0);
     }
+}
 
+/// The WAL.
+impl Node {
     /// Hands this turn's WAL batch to the world. If that fills the segment, the checkpoint of the
     /// next segment follows as a second batch.
     fn seal(&mut self) {
@@ -273,12 +415,12 @@ impl Node {
     /// Activates the member once its start counter, which numbers its process runs, is durable. It
     /// may now send messages.
     fn wake(&mut self, now: Instant) {
-        self.next_heartbeat = now;
+        self.clock.next_tick = now;
         if self.cluster.is_bootstrapped() {
             self.come_up();
         }
         if let Some(table) = self.cluster.table() {
-            self.event(crate::event::Event::DirectoryChanged { table: Box::new(table.clone()) });
+            self.event(Event::DirectoryChanged { table: Box::new(table.clone()) });
         }
         self.keep_links(now);
         self.do_duties(now);

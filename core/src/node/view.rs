@@ -27,19 +27,15 @@ pub struct View<'a>(&'a Node);
 #[derive(Clone, Copy, Debug)]
 pub struct GroupView<'a>(&'a Group);
 
-impl Node {
-    /// Returns a read-only view of this node.
-    #[must_use]
-    pub fn view(&self) -> View<'_> {
-        View(self)
-    }
-}
-
 impl<'a> View<'a> {
+    pub(super) fn of(node: &'a Node) -> Self {
+        Self(node)
+    }
+
     /// This node's id.
     #[must_use]
     pub fn me(&self) -> MemberId {
-        self.0.me
+        self.0.me()
     }
 
     /// The cluster's initial configuration, once the cluster exists and this node knows it.
@@ -211,7 +207,7 @@ impl<'a> View<'a> {
 
     /// The last result of [`Node::compare_replicas`] for each group.
     pub fn comparisons(&self) -> impl Iterator<Item = &'a super::Comparison> + use<'a> {
-        self.0.comparisons.results.values()
+        self.0.comparisons.results()
     }
 
     /// The replicas that this member, as their leader, is bringing up to date from its store.

@@ -33,9 +33,8 @@ impl DueOrders {
             match group.raft.committed_membership() {
                 // Settling lets the retiring replicas be deleted, and one may be the last sound copy.
                 Some(committed) if assignment.is_settled_by(committed) => {
-                    if is_safe(&committed.voters) {
-                        due.settled.push(Message::Settled { group: id, order });
-                    }
+                    let is_safe = is_safe(&committed.voters);
+                    due.settled.extend(is_safe.then_some(Message::Settled { group: id, order }));
                 }
                 Some(_) => due.open.push((assignment.clone(), is_safe(&assignment.voters))),
                 None => {}

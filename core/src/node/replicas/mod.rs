@@ -78,6 +78,8 @@ pub(super) struct Replicas {
     heartbeats: Heartbeats,
     rounds: Rounds,
     transfers: Transfers,
+    /// Whether the store can keep entries for replicas that are behind.
+    has_spools: bool,
     spare: Spare,
     caps: Caps,
 }
@@ -106,6 +108,7 @@ impl Replicas {
             heartbeats: Heartbeats::default(),
             rounds: Rounds::default(),
             transfers: Transfers::new(limits.transfer_bytes),
+            has_spools: false,
             spare: Spare::default(),
             caps: Caps::default(),
         }
@@ -114,6 +117,14 @@ impl Replicas {
     pub(super) fn set_caps(&mut self, caps: &Caps) {
         self.transfers.set_caps(caps);
         self.caps = caps.clone();
+    }
+
+    pub(super) fn enable_spools(&mut self) {
+        self.has_spools = true;
+    }
+
+    pub(super) fn has_spools(&self) -> bool {
+        self.has_spools
     }
 
     /// Whether the store found the state of a group damaged at startup.

@@ -34,7 +34,7 @@ fn a_removal_is_noted_whether_the_member_is_up_or_down() {
     for index in [4, 3] {
         let node = &cluster.members[index].node;
         let expected = alloc::format!("client: remove the member {:?}", node.config.name);
-        let leave = Action::Leave { member: node.me, force: false };
+        let leave = Action::Leave { member: node.me(), force: false };
         cluster.call(client, leave).unwrap();
         assert_eq!(noted(&mut cluster), [expected]);
     }
@@ -46,7 +46,7 @@ fn a_finalization_and_a_refill_are_noted() {
     cluster.members.iter_mut().for_each(|member| member.node.bootstrap_with_previous_format());
     let client = cluster.client("m0", Config::default());
     cluster.run(Duration::from_secs(10));
-    let (now, caller) = (cluster.now, cluster.members[client].node.me);
+    let (now, caller) = (cluster.now, cluster.members[client].node.me());
 
     cluster.members[0].node.refill_replica_for(now.instant, caller, GroupId(1)).unwrap_err();
     assert_eq!(noted(&mut cluster), ["client: refill the replica of shard 1"]);
@@ -63,5 +63,5 @@ fn an_older_member_is_not_among_those_to_notify_of_a_backup() {
     (cluster.net.old, cluster.net.old_version) = ([1].into(), Some(8));
     cluster.run(Duration::from_secs(5));
     let notified = cluster.members[0].node.view().supporting(crate::format::BACKUP_NOTICES);
-    assert_eq!(notified, [0, 2].map(|index: usize| cluster.members[index].node.me));
+    assert_eq!(notified, [0, 2].map(|index: usize| cluster.members[index].node.me()));
 }

@@ -142,7 +142,7 @@ fn a_proposer_on_a_copy_voids_nothing() {
         cluster.until(|cluster| cluster.held(other).is_some());
         cluster.step(Duration::ZERO);
         let genesis = cluster.held(other).expect("checked above");
-        assert_eq!(genesis.proposer(), cluster.members[proposer].node.me);
+        assert_eq!(genesis.proposer(), cluster.members[proposer].node.me());
         let node = &cluster.members[proposer].node;
         let (start, copy) = (
             node.formation.start().boot,
@@ -179,7 +179,7 @@ fn an_earlier_start_of_a_disconnected_member_does_not_count() {
     let mut cluster = expecting(3, &[0, 1, 2]);
     cluster.until(|cluster| cluster.held(0).is_some());
     let genesis = cluster.held(0).expect("checked above");
-    let ids: Vec<MemberId> = cluster.members.iter().map(|member| member.node.me).collect();
+    let ids: Vec<MemberId> = cluster.members.iter().map(|member| member.node.me()).collect();
     let (now, node) = (cluster.now.instant, &mut cluster.members[0].node);
     let conn = node.peers.links().conn_of(ids[1]).expect("the members are connected");
     node.on_disconnected(now, conn);

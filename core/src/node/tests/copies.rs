@@ -71,7 +71,7 @@ fn a_restart_after_a_power_failure_is_admitted() {
 fn late_messages_of_a_dead_start_do_not_block_the_next() {
     let mut cluster = Cluster::start(3);
     cluster.run(Duration::from_secs(3));
-    let me = cluster.members[1].node.me;
+    let me = cluster.members[1].node.me();
     cluster.net.isolated.insert(1);
     let next = cluster.start_copy(1);
     let boot = cluster.members[next].node.formation.start().boot;
@@ -103,7 +103,7 @@ fn late_messages_of_a_dead_start_do_not_block_the_next() {
 fn only_persistent_rejection_halts_a_member() {
     let mut cluster = Cluster::start(3);
     cluster.run(Duration::from_secs(3));
-    let (other, me) = (cluster.members[1].node.me, cluster.members[0].node.me);
+    let (other, me) = (cluster.members[1].node.me(), cluster.members[0].node.me());
     let node = &mut cluster.members[0].node;
     let at = |seconds: u64| Instant(seconds * 1_000_000_000);
     assert!(!node.is_rejected_for_too_long(at(10), Some(other)));
@@ -125,13 +125,13 @@ fn a_copy_at_a_dead_members_address_does_not_halt_the_original() {
         let at = |seconds: u64| Instant((1_000 + seconds) * 1_000_000_000);
         (0..20).any(|second| node.is_rejected_for_too_long(at(second), Some(by)))
     };
-    let dead = cluster.members[1].node.me;
+    let dead = cluster.members[1].node.me();
     assert!(!refused_for_long(&mut cluster, dead), "there is no cluster yet");
     cluster.run(Duration::from_secs(5));
     cluster.net.isolated.insert(1);
     cluster.run(Duration::from_secs(60));
     assert!(!refused_for_long(&mut cluster, dead));
-    let lives = cluster.members[2].node.me;
+    let lives = cluster.members[2].node.me();
     assert!(refused_for_long(&mut cluster, lives));
     // A node without any connection may itself be the copy, so the refusals now count.
     cluster.net.cut = true;
@@ -159,7 +159,7 @@ fn the_refusal_of_its_own_copy_halts_no_original() {
 fn a_lost_log_tail_is_reported_once() {
     let mut cluster = Cluster::start(3);
     cluster.run(Duration::from_secs(3));
-    let member = cluster.members[1].node.me;
+    let member = cluster.members[1].node.me();
     let loss = Loss::End { member, had: LogIndex(9), has: LogIndex(7) };
     let reported = |cluster: &mut Cluster| {
         cluster.run(Duration::from_secs(2));
@@ -174,14 +174,14 @@ fn a_lost_log_tail_is_reported_once() {
         let now = cluster.now.instant;
         let node = &mut cluster.members[0].node;
         for group in [2, 1, 2] {
-            node.note_loss(now, GroupId(group), loss);
+            node.losses.note(now, GroupId(group), loss);
         }
         let expected = alloc::vec![(loss, alloc::vec![GroupId(2), GroupId(1)])];
         assert_eq!(reported(&mut cluster), if round == 0 { expected } else { Vec::new() });
     }
     let now = cluster.now.instant;
     cluster.members[0].node.suspect_peer_data_loss(now, member);
-    cluster.members[0].node.note_loss(now, GroupId(1), loss);
+    cluster.members[0].node.losses.note(now, GroupId(1), loss);
     assert_eq!(reported(&mut cluster).len(), 1, "its next start has lost something, too");
 }
 
@@ -191,13 +191,13 @@ fn a_lost_log_tail_is_reported_once() {
 fn the_awaited_member_is_reported_when_no_leader_can_be_elected() {
     let mut cluster = Cluster::start(3);
     cluster.run(Duration::from_secs(5));
-    let holder = cluster.members[1].node.me;
+    let holder = cluster.members[1].node.me();
     let reported = |cluster: &mut Cluster| {
         let now = cluster.now.instant;
         let node = &mut cluster.members[0].node;
         let groups = node.replicas.ids();
         for &id in &groups {
-            node.note_loss(now, id, Loss::Waits { holder });
+            node.losses.note(now, id, Loss::Waits { holder });
         }
         cluster.run(Duration::from_secs(15));
         let events = core::mem::take(&mut cluster.members[0].events);

@@ -108,7 +108,7 @@ fn a_bootstrap_that_the_first_release_began_is_finished() {
             let mut cluster = Cluster::start(0);
             for place in 0..3 {
                 let log = first.log_of(place);
-                let holds = on_all || first.members[place].node.me == proposer;
+                let holds = on_all || first.members[place].node.me() == proposer;
                 let genesis = log.genesis.filter(|_| holds);
                 cluster.start_at(place, by, 0, Recovered { genesis, founded: false, ..log });
             }

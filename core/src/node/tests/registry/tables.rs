@@ -145,7 +145,7 @@ fn a_former_member_does_not_come_back_on_a_copy() {
 fn a_new_member_tracks_the_start_of_the_peer_that_admitted_it() {
     let mut cluster = Cluster::alone();
     let founder = &cluster.members[0].node;
-    let (id, boot, config) = (founder.me, founder.formation.start().boot, founder.config.clone());
+    let (id, boot, config) = (founder.me(), founder.formation.start().boot, founder.config.clone());
     let copy = Recovered { boot: Boot(0), ..cluster.log_of(0) };
     let newcomer = cluster.join("m1");
     while cluster.members[newcomer].node.wal.stored() == LogSeq(0) {
@@ -307,7 +307,7 @@ fn a_batch_holds_one_table() {
     let mut cluster = Cluster::start(3);
     cluster.run(Duration::from_secs(10));
     let node = &mut cluster.members[0].node;
-    let (me, group) = (node.me, GroupId(1));
+    let (me, group) = (node.me(), GroupId(1));
     let mut table = node.cluster.table().cloned().unwrap();
     // Each call of this closure returns a table that gives this member's replica a new id.
     let mut moves = |by: u64| {

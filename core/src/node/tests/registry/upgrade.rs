@@ -65,7 +65,7 @@ fn a_queued_registration_prevents_the_upgrade() {
     let (mut cluster, leader) = Cluster::before_upgrade();
 
     // The request arrives in the turn in which the leader would decide on the upgrade.
-    cluster.now.instant = cluster.members[leader].node.next_heartbeat;
+    cluster.now.instant = cluster.members[leader].node.clock.next_tick();
     cluster.register_joiner_at(leader);
     cluster.run(SECOND * 3);
 
