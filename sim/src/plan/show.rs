@@ -43,7 +43,7 @@ impl fmt::Display for Plan {
             w.clients,
             w.readers,
             w.watchers,
-            w.peekers,
+            w.stale_readers,
             w.transactors,
             w.topic_users,
             w.operators,

@@ -107,7 +107,7 @@ fn fit_workload(plan: &mut Plan, theme: Theme, root: &Rng) {
         plan.workload.watchers = 0;
     }
     if calls.min(reads) < WATCHED_CALLS {
-        plan.workload.peekers = 0;
+        plan.workload.stale_readers = 0;
     }
     if matches!(theme, Theme::Leases) {
         plan.workload.rate = plan.workload.rate.min(20);
@@ -329,7 +329,7 @@ fn workload(rng: &mut Rng) -> Workload {
         readers: *pick(rng, &[0, 0, 2, 4]),
         // Separate RNG streams keep the other parts of a plan unchanged.
         watchers: *pick(&mut rng.fork(51), &[0, 2, 3, 5]),
-        peekers: *pick(&mut rng.fork(55), &[0, 1, 2]),
+        stale_readers: *pick(&mut rng.fork(55), &[0, 1, 2]),
         holders: *pick(&mut rng.fork(61), &[0, 0, 0, 4, 8]),
         keepers: *pick(&mut rng.fork(62), &[0, 0, 0, 2, 4]),
         repeaters: 0,

@@ -20,7 +20,7 @@ use crate::world::call::Ask;
 use crate::world::clock::Nanos;
 
 pub(super) struct Operators {
-    crowd: NodeHandle,
+    workload_node: NodeHandle,
     restore_sources: Arc<Mutex<Vec<RestoreSource>>>,
     tasks: Vec<JoinHandle<()>>,
 }
@@ -28,15 +28,18 @@ pub(super) struct Operators {
 impl Operators {
     /// Starts the operators, which take backups until `end`. One additional operator recovers data
     /// from copies of the members' disks.
-    pub(super) fn start(cluster: &Cluster, crowd: &NodeHandle, end: Nanos) -> Self {
-        let mut all =
-            Self { crowd: crowd.clone(), restore_sources: Arc::default(), tasks: Vec::new() };
+    pub(super) fn start(cluster: &Cluster, workload_node: &NodeHandle, end: Nanos) -> Self {
+        let mut all = Self {
+            workload_node: workload_node.clone(),
+            restore_sources: Arc::default(),
+            tasks: Vec::new(),
+        };
         let count = cluster.plan().workload.operators;
         for number in 0..count {
-            all.tasks.push(crowd.spawn(all.operator(cluster, number).back_up(end)));
+            all.tasks.push(workload_node.spawn(all.operator(cluster, number).back_up(end)));
         }
         if count > 0 {
-            all.tasks.push(crowd.spawn(all.operator(cluster, count).recover(end)));
+            all.tasks.push(workload_node.spawn(all.operator(cluster, count).recover(end)));
         }
         all
     }
@@ -55,7 +58,7 @@ impl Operators {
     /// Begins one more backup in the healthy cluster.
     pub(super) fn work_quietly(&mut self, cluster: &Cluster) {
         if !self.tasks.is_empty() {
-            self.tasks.push(self.crowd.spawn(self.operator(cluster, 0).back_up_quietly()));
+            self.tasks.push(self.workload_node.spawn(self.operator(cluster, 0).back_up_quietly()));
         }
     }
 

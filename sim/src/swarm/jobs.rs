@@ -17,23 +17,23 @@ use crate::world::net::nanos;
 
 /// The users of job queues in a run.
 pub(super) struct JobUsers {
-    crowd: NodeHandle,
+    workload_node: NodeHandle,
     scene: Arc<Scene>,
     tasks: Vec<JoinHandle<()>>,
 }
 
 impl JobUsers {
     /// Starts the users, which work until `end`.
-    pub(super) fn start(cluster: &Cluster, crowd: &NodeHandle, end: Nanos) -> Self {
+    pub(super) fn start(cluster: &Cluster, workload_node: &NodeHandle, end: Nanos) -> Self {
         let scene = Arc::new(Scene::new(cluster.plan()));
-        let mut all = Self { crowd: crowd.clone(), scene, tasks: Vec::new() };
+        let mut all = Self { workload_node: workload_node.clone(), scene, tasks: Vec::new() };
         for machine in &cluster.sim.machines {
             lock(&machine.state).may_be_too_small = cluster.plan().may_outgrow_disks();
         }
         all.work(cluster, end);
         if cluster.plan().workload.job_load.is_heavy() && !all.tasks.is_empty() {
             let user = all.user(cluster, cluster.plan().workload.job_users);
-            all.tasks.push(crowd.spawn(user.fill_disks(end)));
+            all.tasks.push(workload_node.spawn(user.fill_disks(end)));
         }
         all
     }
@@ -47,7 +47,7 @@ impl JobUsers {
             enlarge_disks(cluster);
         }
         all_ended(cluster, &self.tasks, "SPACE: calls on full disks", ENDED_MAX).await?;
-        self.tasks.push(self.crowd.spawn(self.user(cluster, 0).clear_heavy_queues()));
+        self.tasks.push(self.workload_node.spawn(self.user(cluster, 0).clear_heavy_queues()));
         all_ended(cluster, &self.tasks, "SPACE: deletions", ENDED_MAX).await?;
         // A full member that has missed the deletions may have no room for a snapshot.
         enlarge_disks(cluster);
@@ -72,14 +72,15 @@ impl JobUsers {
         self.ended(cluster).await?;
         // A schedule adds jobs to every queue of its topic, so the first queue is drained again.
         for queue in self.scene.queues.iter().chain(self.scene.queues.first()) {
-            self.tasks.push(self.crowd.spawn(self.user(cluster, 0).drain(queue.clone())));
+            self.tasks.push(self.workload_node.spawn(self.user(cluster, 0).drain(queue.clone())));
             all_ended(cluster, &self.tasks, "jobs", ENDED_MAX).await?;
         }
-        self.tasks.push(self.crowd.spawn(self.user(cluster, 0).run_paced_jobs()));
+        self.tasks.push(self.workload_node.spawn(self.user(cluster, 0).run_paced_jobs()));
         self.ended(cluster).await?;
         let heartbeat = cluster.plan().timers.heartbeat;
-        self.tasks
-            .push(self.crowd.spawn(self.user(cluster, 0).run_jobs_among_idle_workers(heartbeat)));
+        self.tasks.push(
+            self.workload_node.spawn(self.user(cluster, 0).run_jobs_among_idle_workers(heartbeat)),
+        );
         self.ended(cluster).await
     }
 
@@ -87,10 +88,10 @@ impl JobUsers {
         for number in 0..cluster.plan().workload.job_users {
             let user = self.user(cluster, number);
             self.tasks.push(match number {
-                2 => self.crowd.spawn(user.manage(end)),
-                5 => self.crowd.spawn(user.track(end)),
-                _ if number % 3 == 0 => self.crowd.spawn(user.produce(end)),
-                _ => self.crowd.spawn(user.work(end)),
+                2 => self.workload_node.spawn(user.manage(end)),
+                5 => self.workload_node.spawn(user.track(end)),
+                _ if number % 3 == 0 => self.workload_node.spawn(user.produce(end)),
+                _ => self.workload_node.spawn(user.work(end)),
             });
         }
     }

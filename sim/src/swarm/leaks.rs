@@ -9,11 +9,11 @@ use super::{Failure, broken, stuck};
 use crate::cluster::{Cluster, Stuck};
 use crate::world::net::nanos;
 
-/// Stops the clients that run on `crowd`, and waits for a moment at which no node has unfinished
-/// work. Periodic work, such as the renewal of a lease, leaves many such moments.
-pub(super) async fn check(cluster: &Cluster, crowd: &NodeHandle) -> Result<(), Failure> {
+/// Stops the clients that run on `workload_node`, and waits for a moment at which no node has
+/// unfinished work. Periodic work, such as the renewal of a lease, leaves many such moments.
+pub(super) async fn check(cluster: &Cluster, workload_node: &NodeHandle) -> Result<(), Failure> {
     let sim = &cluster.sim;
-    Handle::current().kill(crowd.id());
+    Handle::current().kill(workload_node.id());
     sim.leaks.begin_drain();
     let end = sim.now() + nanos(DRAIN_MAX);
     loop {

@@ -21,16 +21,21 @@ use crate::world::call::{Ask, Ended};
 use crate::world::clock::Nanos;
 
 /// Starts the clients whose limits the plan lowers. They work until `end`.
-pub(super) fn start(cluster: &Cluster, crowd: &NodeHandle, end: Nanos) {
+pub(super) fn start(cluster: &Cluster, workload_node: &NodeHandle, end: Nanos) {
     let plan = cluster.plan();
     if plan.limits.key_bytes < Limits::default().key_bytes {
         let (limits, rng) = (plan.limits.clone(), Rng::new(plan.seed).fork(372));
-        crowd.spawn(write_at_limits(Arc::clone(&cluster.sim), limits, rng, end));
+        workload_node.spawn(write_at_limits(Arc::clone(&cluster.sim), limits, rng, end));
     }
     // A count is a long read if it takes several steps.
     if [Cap::LongReads, Cap::CountBytes].iter().all(|cap| plan.caps.contains_key(cap)) {
         let rng = Rng::new(plan.seed).fork(373);
-        crowd.spawn(count_keys(Arc::clone(&cluster.sim), plan.workload.partitions, rng, end));
+        workload_node.spawn(count_keys(
+            Arc::clone(&cluster.sim),
+            plan.workload.partitions,
+            rng,
+            end,
+        ));
     }
 }
 

@@ -155,10 +155,10 @@ pub enum Class {
 
 /// The part of a run's state that survives a panic.
 #[derive(Default)]
-struct Remains {
+struct RunState {
     sim: Option<Arc<Sim>>,
     /// The madsim node on which the clients run.
-    crowd: Option<NodeId>,
+    workload_node: Option<NodeId>,
     recorder: Recorder,
     notes: Arc<Mutex<Notes>>,
     faults: (u64, u64),
@@ -257,26 +257,28 @@ fn run_world(
     options: &Options,
     restore_source: &mut Option<RestoreSource>,
 ) -> (Report, Weak<Sim>) {
-    let remains =
-        Arc::new(Mutex::new(Remains { recorder: Recorder::new(meta(plan)), ..Remains::default() }));
-    lock(&remains).restore_source = restore_source.take();
+    let state = Arc::new(Mutex::new(RunState {
+        recorder: Recorder::new(meta(plan)),
+        ..RunState::default()
+    }));
+    lock(&state).restore_source = restore_source.take();
     let runtime = Runtime::with_seed_and_config(plan.seed, madsim::Config::default());
     let result = panics::catch(AssertUnwindSafe(|| {
-        runtime.block_on(live(plan.clone(), options.clone(), Arc::clone(&remains)))
+        runtime.block_on(live(plan.clone(), options.clone(), Arc::clone(&state)))
     }));
     // Copy the timeline before ending the tasks, because ending a task also ends its calls.
-    let timeline = lock(&remains).sim.as_ref().map(|sim| sim.timeline(TimelineRecorder::timeline));
+    let timeline = lock(&state).sim.as_ref().map(|sim| sim.timeline(TimelineRecorder::timeline));
     let mut timeline = timeline.flatten();
     // After a panic, the tasks that were ready run once more before they are killed. Each may fail
     // the same assertion, which ends that task.
-    while let Err(panic) = panics::catch(AssertUnwindSafe(|| bury(&runtime, &remains))) {
+    while let Err(panic) = panics::catch(AssertUnwindSafe(|| kill_tasks(&runtime, &state))) {
         assert!(result.is_err(), "a task failed after the run had ended: {panic}");
     }
-    *restore_source = lock(&remains).restore_source.take();
-    let remains = lock(&remains);
+    *restore_source = lock(&state).restore_source.take();
+    let state = lock(&state);
     // If the oracle found a violation just before the panic, that violation is more informative
     // than the failed assertion.
-    let noticed = || remains.sim.as_ref().and_then(|sim| sim.violation(None));
+    let noticed = || state.sim.as_ref().and_then(|sim| sim.violation(None));
     let mut failure = match result {
         Ok(Ok(())) => None,
         Ok(Err(failure)) => Some(failure),
@@ -285,11 +287,11 @@ fn run_world(
             None => Some(Failure { class: Class::Crash, problem: panic }),
         },
     };
-    let history = remains.recorder.history();
-    let counts = remains.recorder.counts();
-    let (sim, mut unchecked) = (remains.sim.as_ref(), Vec::new());
+    let history = state.recorder.history();
+    let counts = state.recorder.counts();
+    let (sim, mut unchecked) = (state.sim.as_ref(), Vec::new());
     if failure.is_none() {
-        let lists = &lock(&remains.notes).lists;
+        let lists = &lock(&state.notes).lists;
         let committed =
             |key: &Key, value: &Value| sim?.oracle(|oracle| oracle.committed_at(key, value));
         let found = (&mut unchecked, timeline.as_mut());
@@ -305,7 +307,7 @@ fn run_world(
         simulated: sim.map_or(Duration::ZERO, |sim| Duration::from_nanos(sim.now())),
         calls: sim.map_or(0, |sim| sim.oracle(|oracle| oracle.calls())),
         counts,
-        faults: remains.faults,
+        faults: state.faults,
         applied,
         reached: sim.map_or_else(Reached::default, |sim| {
             let mut reached = sim.tracker(|tracker| tracker.reached.clone());
@@ -331,7 +333,7 @@ fn run_world(
         timeline,
     };
     if let Some((sim, restore_source)) = sim.zip(restore_source.as_mut()) {
-        sim.oracle(|oracle| oracle.bequeath(&mut restore_source.legacy));
+        sim.oracle(|oracle| oracle.move_final_shards(&mut restore_source.legacy));
     }
     (report, sim.map_or_else(Weak::new, Arc::downgrade))
 }
@@ -339,13 +341,13 @@ fn run_world(
 /// Ends every task of a run. A waiting task lives as long as its waker, and the task often holds
 /// its own waker (through its inbox, connections or timers). Without this function, no run would
 /// ever be freed.
-fn bury(runtime: &Runtime, remains: &Mutex<Remains>) {
+fn kill_tasks(runtime: &Runtime, state: &Mutex<RunState>) {
     let mut nodes: Vec<NodeId> = Vec::new();
     {
-        let remains = lock(remains);
-        let machines = remains.sim.iter().flat_map(|sim| &sim.machines);
+        let state = lock(state);
+        let machines = state.sim.iter().flat_map(|sim| &sim.machines);
         nodes.extend(machines.filter_map(|machine| machine.node.get()));
-        nodes.extend(remains.crowd);
+        nodes.extend(state.workload_node);
     }
     runtime.block_on(async move {
         let handle = Handle::current();
@@ -368,35 +370,35 @@ fn meta(plan: &Plan) -> Map<String, Json> {
 }
 
 /// The whole run, inside the simulation.
-async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Result<(), Failure> {
-    let (recorder, Options { aloud, timeline, .. }) = (lock(&remains).recorder.clone(), options);
+async fn live(plan: Plan, options: Options, state: Arc<Mutex<RunState>>) -> Result<(), Failure> {
+    let (recorder, Options { aloud, timeline, .. }) = (lock(&state).recorder.clone(), options);
     let mut cluster = Cluster::new(plan.clone(), recorder, aloud).with_timeline(timeline);
-    lock(&remains).sim = Some(Arc::clone(&cluster.sim));
-    let restore_source = lock(&remains).restore_source.take();
+    lock(&state).sim = Some(Arc::clone(&cluster.sim));
+    let restore_source = lock(&state).restore_source.take();
     restored::boot(&mut cluster, restore_source).await?;
 
     let end = cluster.sim.now() + nanos(plan.chaos);
     let keys = Arc::new(Mutex::new(Keys::new(&plan.workload)));
-    let crowd = Handle::current().create_node().name("clients").build();
-    lock(&remains).crowd = Some(crowd.id());
+    let workload_node = Handle::current().create_node().name("clients").build();
+    lock(&state).workload_node = Some(workload_node.id());
     let clients: Vec<_> = clients(&cluster, &plan)
         .enumerate()
         .map(|(n, client)| {
             let work = client.work(Arc::clone(&keys), plan.workload.of(n), end);
-            crowd.spawn(work)
+            workload_node.spawn(work)
         })
         .collect();
-    observe(&cluster, &plan, &crowd, end);
-    let mut held = hold(&cluster, &plan, &crowd, end);
-    held.extend(availability::start(&cluster, &crowd, end));
-    let notes = Arc::clone(&lock(&remains).notes);
-    let transactors = Transactors::start(&cluster, &crowd, notes, end);
-    let topic_users = TopicUsers::start(&cluster, &crowd, end);
-    let mut job_users = JobUsers::start(&cluster, &crowd, end);
-    let mut operators = Operators::start(&cluster, &crowd, end);
+    observe(&cluster, &plan, &workload_node, end);
+    let mut held = hold(&cluster, &plan, &workload_node, end);
+    held.extend(availability::start(&cluster, &workload_node, end));
+    let notes = Arc::clone(&lock(&state).notes);
+    let transactors = Transactors::start(&cluster, &workload_node, notes, end);
+    let topic_users = TopicUsers::start(&cluster, &workload_node, end);
+    let mut job_users = JobUsers::start(&cluster, &workload_node, end);
+    let mut operators = Operators::start(&cluster, &workload_node, end);
     let mut chaos = Chaos::new(&cluster);
     let passed = chaos.run(&mut cluster, end).await;
-    lock(&remains).faults = (chaos.done, chaos.skipped);
+    lock(&state).faults = (chaos.done, chaos.skipped);
     passed.map_err(broken)?;
 
     chaos.end(&mut cluster);
@@ -416,7 +418,7 @@ async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Res
         oracle.be_quiet(cluster.sim.now());
         oracle.on_living(living);
     });
-    let held = hold(&cluster, &plan, &crowd, cluster.sim.now() + nanos(HELD));
+    let held = hold(&cluster, &plan, &workload_node, cluster.sim.now() + nanos(HELD));
     write_everywhere(&mut cluster, &plan).await?;
     read_everything(&mut cluster, &plan, &keys).await?;
     for holder in held {
@@ -429,7 +431,7 @@ async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Res
     topic_users.finish(&cluster).await?;
     job_users.finish(&cluster).await?;
     let restore_source = operators.finish(&cluster).await?;
-    lock(&remains).restore_source = restore_source;
+    lock(&state).restore_source = restore_source;
     restored::audit(&cluster).await?;
     cluster.pass(quiet_until).await.map_err(broken)?;
     let now = cluster.sim.now();
@@ -441,18 +443,18 @@ async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Res
     if cluster.sim.oracle(|oracle| oracle.strays()) > 0 {
         cluster.sim.tracker(|tracker| tracker.reach(CoveragePoint::CallStrayed));
     }
-    ends_clean(&mut cluster, &crowd).await
+    ends_clean(&mut cluster, &workload_node).await
 }
 
 /// Stops the clients, and compares the replicas. Neither may leave unfinished work.
-async fn ends_clean(cluster: &mut Cluster, crowd: &NodeHandle) -> Result<(), Failure> {
+async fn ends_clean(cluster: &mut Cluster, workload_node: &NodeHandle) -> Result<(), Failure> {
     cluster.settled(SETTLE_MAX).await.map_err(stuck)?;
-    leaks::check(cluster, crowd).await?;
+    leaks::check(cluster, workload_node).await?;
     if cluster.sim.oracle(|oracle| oracle.cluster_format()) == CURRENT_FORMAT {
         cluster.watch_repairs();
         let verified = cluster.verified().await;
         verified.map_err(|why| cluster.sim.violation(None).map_or_else(|| stuck(why), broken))?;
-        leaks::check(cluster, crowd).await?;
+        leaks::check(cluster, workload_node).await?;
     }
     cluster.sim.violation(None).map_or(Ok(()), |violation| Err(broken(violation)))
 }
@@ -473,20 +475,21 @@ async fn recovered(cluster: &mut Cluster) -> Result<(), Failure> {
 }
 
 /// Starts the watchers, the local readers, and the checks of time limits.
-fn observe(cluster: &Cluster, plan: &Plan, crowd: &NodeHandle, end: Nanos) {
-    limits::start(cluster, crowd, end);
+fn observe(cluster: &Cluster, plan: &Plan, workload_node: &NodeHandle, end: Nanos) {
+    limits::start(cluster, workload_node, end);
     for watcher in watchers(cluster, plan) {
-        crowd.spawn(watcher.work());
+        workload_node.spawn(watcher.work());
     }
     let rng = Rng::new(plan.seed).fork(56);
-    for n in 0..plan.workload.peekers {
+    for n in 0..plan.workload.stale_readers {
         let sim = Arc::clone(&cluster.sim);
-        crowd.spawn(StaleReader::new(sim, rng.fork(len_u64(n)), &plan.workload).work(end));
+        workload_node.spawn(StaleReader::new(sim, rng.fork(len_u64(n)), &plan.workload).work(end));
     }
     if plan.workload.has_time_limits() {
         let sim = Arc::clone(&cluster.sim);
         sim.oracle(|oracle| oracle.expect_news());
-        crowd.spawn(crate::workload::semaphore::watch(sim, nanos(plan.timers.election_max)));
+        workload_node
+            .spawn(crate::workload::semaphore::watch(sim, nanos(plan.timers.election_max)));
     }
 }
 

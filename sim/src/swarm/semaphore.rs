@@ -20,7 +20,7 @@ use crate::world::clock::Nanos;
 pub(super) fn hold(
     cluster: &Cluster,
     plan: &Plan,
-    crowd: &NodeHandle,
+    workload_node: &NodeHandle,
     end: Nanos,
 ) -> Vec<JoinHandle<()>> {
     let mut rng = Rng::new(plan.seed).fork(59).fork(end);
@@ -30,12 +30,12 @@ pub(super) fn hold(
         let (rng, mark) = (rng.fork(len_u64(n)), format!("h{end}.{n}"));
         let names = names(plan, &HELD);
         let holder = Holder::new(Arc::clone(sim), rng, names, (home, plan.shards), mark);
-        all.push(crowd.spawn(holder.work(end)));
+        all.push(workload_node.spawn(holder.work(end)));
     }
     let rng = Rng::new(plan.seed).fork(60).fork(end);
     for n in 0..len_u64(plan.workload.keepers) {
         let keeper = TtlClient::new(Arc::clone(sim), rng.fork(n), n, &plan.workload);
-        all.push(crowd.spawn(keeper.work(end)));
+        all.push(workload_node.spawn(keeper.work(end)));
     }
     let rng = Rng::new(plan.seed).fork(151).fork(end);
     for n in 0..plan.workload.repeaters {
@@ -44,14 +44,14 @@ pub(super) fn hold(
         let home = if n % 2 == 0 { sim.machines.len() - 1 } else { n % sim.machines.len() };
         let (rng, mark) = (rng.fork(len_u64(n)), format!("r{end}.{n}"));
         let repeater = NamedHolder::new(Arc::clone(sim), rng, names(plan, &REPEATED), home, mark);
-        all.push(crowd.spawn(repeater.work(end)));
+        all.push(workload_node.spawn(repeater.work(end)));
     }
     let rng = Rng::new(plan.seed).fork(171).fork(end);
     for n in 0..len_u64(plan.workload.sharers) {
-        all.push(crowd.spawn(Inspector::new(sim, plan, rng.fork(2 * n)).work(end)));
+        all.push(workload_node.spawn(Inspector::new(sim, plan, rng.fork(2 * n)).work(end)));
         if plan.workload.holders > 0 {
             let holders = SharedHolders::new(sim, plan, rng.fork(2 * n + 1));
-            all.push(crowd.spawn(holders.work(format!("{end}.{n}"), end)));
+            all.push(workload_node.spawn(holders.work(format!("{end}.{n}"), end)));
         }
     }
     all

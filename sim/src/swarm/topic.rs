@@ -18,21 +18,21 @@ use crate::world::net::nanos;
 
 /// The users of topics in a run.
 pub(super) struct TopicUsers {
-    crowd: NodeHandle,
+    workload_node: NodeHandle,
     scene: Arc<Scene>,
     tasks: Vec<JoinHandle<()>>,
 }
 
 impl TopicUsers {
     /// Starts the users, which work until `end`.
-    pub(super) fn start(cluster: &Cluster, crowd: &NodeHandle, end: Nanos) -> Self {
+    pub(super) fn start(cluster: &Cluster, workload_node: &NodeHandle, end: Nanos) -> Self {
         let scene = Arc::new(Scene::new(cluster.plan()));
-        let mut all = Self { crowd: crowd.clone(), scene, tasks: Vec::new() };
+        let mut all = Self { workload_node: workload_node.clone(), scene, tasks: Vec::new() };
         all.work(cluster, end);
         let workload = &cluster.plan().workload;
         if workload.topic_users > 0 && workload.timeout > SESSION_MEMORY {
             let producer = all.user(cluster, workload.topic_users + workload.queue_users);
-            all.tasks.push(crowd.spawn(producer.produce(end.min(nanos(PRODUCED)))));
+            all.tasks.push(workload_node.spawn(producer.produce(end.min(nanos(PRODUCED)))));
         }
         all
     }
@@ -55,7 +55,7 @@ impl TopicUsers {
         self.work(cluster, cluster.sim.now() + nanos(QUIET_WORK));
         self.ended(cluster).await?;
         if cluster.plan().seed % LEASES_EVERY == 1 {
-            self.tasks.push(self.crowd.spawn(self.user(cluster, 0).outlast_leases()));
+            self.tasks.push(self.workload_node.spawn(self.user(cluster, 0).outlast_leases()));
             all_ended(cluster, &self.tasks, "subscriptions of dead nodes", LEASES_MAX).await?;
         }
         let Workload { topic_users, queue_users, .. } = cluster.plan().workload;
@@ -64,10 +64,12 @@ impl TopicUsers {
             let lost = || cluster.sim.oracle(|oracle| oracle.unreceived_claim(held.as_ref()?));
             none_left(cluster, "claims that no caller received", ENDED_MAX, lost).await?;
             let waiter = self.user(cluster, topic_users);
-            self.tasks.push(self.crowd.spawn(async { waiter.await_events().await.unwrap_or(()) }));
+            self.tasks.push(
+                self.workload_node.spawn(async { waiter.await_events().await.unwrap_or(()) }),
+            );
             self.ended(cluster).await?;
         }
-        self.tasks.push(self.crowd.spawn(self.user(cluster, topic_users).drain()));
+        self.tasks.push(self.workload_node.spawn(self.user(cluster, topic_users).drain()));
         all_ended(cluster, &self.tasks, "the stages of the pipeline", ENDED_MAX).await?;
         let Scene { stages, dead_letters, .. } = &*self.scene;
         let releases = &cluster.plan().releases;
@@ -83,24 +85,24 @@ impl TopicUsers {
         for number in 0..queue_users {
             let user = self.user(cluster, topic_users + number);
             self.tasks.push(match number {
-                2 => self.crowd.spawn(user.hold_and_return(end)),
-                _ if number % 3 == 1 => self.crowd.spawn(user.run_jobs(end)),
-                _ => self.crowd.spawn(user.use_queues(end)),
+                2 => self.workload_node.spawn(user.hold_and_return(end)),
+                _ if number % 3 == 1 => self.workload_node.spawn(user.run_jobs(end)),
+                _ => self.workload_node.spawn(user.use_queues(end)),
             });
         }
         for number in (0..cluster.plan().workload.sharers).filter(|_| topic_users > 0) {
             let user = self.user(cluster, topic_users + queue_users + 1 + number);
-            self.tasks.push(self.crowd.spawn(user.share(end)));
+            self.tasks.push(self.workload_node.spawn(user.share(end)));
         }
         for number in 0..key_users {
             let user = KeyUser::new(&cluster.sim, cluster.plan(), number);
-            self.tasks.push(self.crowd.spawn(user.work(end)));
+            self.tasks.push(self.workload_node.spawn(user.work(end)));
         }
         for number in 0..topic_users {
             let user = self.user(cluster, number);
             self.tasks.push(match number % 2 {
-                0 => self.crowd.spawn(user.work(end)),
-                _ => self.crowd.spawn(user.process(end)),
+                0 => self.workload_node.spawn(user.work(end)),
+                _ => self.workload_node.spawn(user.process(end)),
             });
         }
     }

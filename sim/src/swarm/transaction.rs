@@ -19,7 +19,7 @@ use crate::world::clock::Nanos;
 use crate::world::net::nanos;
 
 pub(super) struct Transactors {
-    crowd: NodeHandle,
+    workload_node: NodeHandle,
     notes: Arc<Mutex<Notes>>,
     tasks: Vec<JoinHandle<()>>,
 }
@@ -29,7 +29,7 @@ impl Transactors {
     /// watcher on a partition that the transactors use.
     pub(super) fn start(
         cluster: &Cluster,
-        crowd: &NodeHandle,
+        workload_node: &NodeHandle,
         notes: Arc<Mutex<Notes>>,
         end: Nanos,
     ) -> Self {
@@ -37,9 +37,9 @@ impl Transactors {
         if plan.workload.transactors.min(plan.workload.watchers) > 0 {
             let (sim, rng) = (Arc::clone(&cluster.sim), Rng::new(plan.seed).fork(73));
             let partition = plan.partition(0);
-            crowd.spawn(Watcher::of(sim, rng, 0, &plan.workload, &partition).work());
+            workload_node.spawn(Watcher::of(sim, rng, 0, &plan.workload, &partition).work());
         }
-        let mut all = Self { crowd: crowd.clone(), notes, tasks: Vec::new() };
+        let mut all = Self { workload_node: workload_node.clone(), notes, tasks: Vec::new() };
         all.work(cluster, end);
         if plan.workload.is_mixed && plan.workload.transactors > 0 {
             all.contend(cluster, end);
@@ -59,7 +59,7 @@ impl Transactors {
             let (rng, home) = (rng.fork(len_u64(number)), number % sim.machines.len());
             let client = Client::new(sim, Recorder::default(), rng, home, &workload);
             let work = client.work(Arc::clone(&keys), workload.clone(), end);
-            self.tasks.push(self.crowd.spawn(work));
+            self.tasks.push(self.workload_node.spawn(work));
         }
     }
 
@@ -77,7 +77,7 @@ impl Transactors {
         self.work(cluster, cluster.sim.now() + nanos(QUIET_WORK));
         self.ended(cluster).await?;
         let last = Transactor::new(&cluster.sim, &self.notes, cluster.plan(), 0);
-        self.tasks.push(self.crowd.spawn(last.read_everything()));
+        self.tasks.push(self.workload_node.spawn(last.read_everything()));
         self.ended(cluster).await?;
         watched(cluster).await
     }
@@ -85,7 +85,7 @@ impl Transactors {
     fn work(&mut self, cluster: &Cluster, end: Nanos) {
         for number in 0..cluster.plan().workload.transactors {
             let transactor = Transactor::new(&cluster.sim, &self.notes, cluster.plan(), number);
-            self.tasks.push(self.crowd.spawn(transactor.work(end)));
+            self.tasks.push(self.workload_node.spawn(transactor.work(end)));
         }
     }
 }

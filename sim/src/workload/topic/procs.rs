@@ -279,14 +279,14 @@ impl TopicUser {
     }
 
     pub(super) fn rules(&mut self) -> ProcRules<Bytes> {
-        let bury = OnMaxReclaims::DeadLetter(self.scene.dead_letters.clone());
+        let dead_letter = OnMaxReclaims::DeadLetter(self.scene.dead_letters.clone());
         let timeout = pick(&mut self.rng, &[Some(100), Some(400), Some(1_200), None]);
         ProcRules {
             max_reclaims: pick(&mut self.rng, &[1, 1, 2]),
             reclaim_timeout: timeout.map(|ms: u64| ms * 1_000_000),
             on_max_reclaims: pick(
                 &mut self.rng,
-                &[OnMaxReclaims::Disable, OnMaxReclaims::Continue, bury],
+                &[OnMaxReclaims::Disable, OnMaxReclaims::Continue, dead_letter],
             ),
         }
     }
