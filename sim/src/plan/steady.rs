@@ -7,7 +7,7 @@ use ring_core::ids::{len_u64, len_usize};
 use ring_core::rng::Rng;
 
 use super::faults::{Theme, faults};
-use super::{JobLoad, MS, Plan, Workload, pick, targeted};
+use super::{JobLoad, MS, Plan, WorkloadSpec, pick, targeted};
 use crate::world::Pace;
 use crate::world::release::Releases;
 
@@ -307,14 +307,14 @@ pub(super) fn clock(rng: &mut Rng) -> (i64, i64) {
     (drift, signed(rng, 3_600_000))
 }
 
-fn workload(rng: &mut Rng) -> Workload {
+fn workload(rng: &mut Rng) -> WorkloadSpec {
     let mixes = [
         [4, 6, 1, 2, 2, 2, 2],
         [8, 3, 1, 1, 1, 1, 1],
         [2, 2, 2, 6, 6, 1, 1],
         [2, 4, 1, 1, 1, 6, 6],
     ];
-    Workload {
+    WorkloadSpec {
         clients: 8,
         rate: 100,
         partitions: 1 + rng.below(6),

@@ -29,7 +29,7 @@ use crate::lock;
 use crate::oracle::{LeaseCounts, RequestCounts, Violation};
 use crate::panics;
 use crate::plan::shrink::{Shrunk, shrink};
-use crate::plan::{Plan, Workload};
+use crate::plan::{Plan, WorkloadSpec};
 use crate::workload::backup::RestoreSource;
 use crate::workload::kv::{Client, Keys, partition_name};
 use crate::workload::stale_read::StaleReader;
@@ -505,7 +505,7 @@ fn clients<'a>(cluster: &'a Cluster, plan: &'a Plan) -> impl Iterator<Item = Cli
 
 fn watchers<'a>(cluster: &'a Cluster, plan: &'a Plan) -> impl Iterator<Item = Watcher> + 'a {
     let mut rng = Rng::new(plan.seed).fork(52);
-    let Workload { watchers, keepers, .. } = plan.workload;
+    let WorkloadSpec { watchers, keepers, .. } = plan.workload;
     // A plan with watchers also watches the partitions of expiring keys.
     let more = if watchers.min(keepers) > 0 { len_usize(ttl::PARTITIONS) } else { 0 };
     (0..watchers + more).map(move |n| {
@@ -591,7 +591,7 @@ fn last_client(cluster: &mut Cluster, plan: &Plan, anywhere: bool) -> Client {
     };
     let homes: Vec<usize> = (0..cluster.sim.machines.len()).filter(runs).collect();
     let place = if anywhere { len_usize(cluster.rng.below(len_u64(homes.len()))) } else { 0 };
-    let workload = Workload { timeout: Duration::from_secs(30), ..plan.workload.clone() };
+    let workload = WorkloadSpec { timeout: Duration::from_secs(30), ..plan.workload.clone() };
     let (sim, recorder) = (Arc::clone(&cluster.sim), cluster.recorder.clone());
     Client::new(sim, recorder, cluster.rng.fork(9), homes[place], &workload)
 }

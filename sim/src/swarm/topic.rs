@@ -10,7 +10,7 @@ use madsim::task::JoinHandle;
 use super::transaction::{all_ended, none_left};
 use super::{Failure, broken, stuck};
 use crate::cluster::{Cluster, Stuck};
-use crate::plan::Workload;
+use crate::plan::WorkloadSpec;
 use crate::workload::keys::KeyUser;
 use crate::workload::topic::{Scene, TopicUser};
 use crate::world::clock::Nanos;
@@ -58,7 +58,7 @@ impl TopicUsers {
             self.tasks.push(self.workload_node.spawn(self.user(cluster, 0).outlast_leases()));
             all_ended(cluster, &self.tasks, "subscriptions of dead nodes", LEASES_MAX).await?;
         }
-        let Workload { topic_users, queue_users, .. } = cluster.plan().workload;
+        let WorkloadSpec { topic_users, queue_users, .. } = cluster.plan().workload;
         if queue_users > 0 {
             let held = self.scene.held_source(&cluster.sim);
             let lost = || cluster.sim.oracle(|oracle| oracle.unreceived_claim(held.as_ref()?));
@@ -81,7 +81,7 @@ impl TopicUsers {
     /// Starts the users. Every second topic user is a worker of the pipeline (see
     /// `workload/topic.rs`).
     fn work(&mut self, cluster: &Cluster, end: Nanos) {
-        let Workload { topic_users, queue_users, key_users, .. } = cluster.plan().workload;
+        let WorkloadSpec { topic_users, queue_users, key_users, .. } = cluster.plan().workload;
         for number in 0..queue_users {
             let user = self.user(cluster, topic_users + number);
             self.tasks.push(match number {

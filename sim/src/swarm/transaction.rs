@@ -11,7 +11,7 @@ use ring_core::rng::Rng;
 use super::{Failure, broken, stuck, watched};
 use crate::check::history::Recorder;
 use crate::cluster::{Cluster, Stuck};
-use crate::plan::Workload;
+use crate::plan::WorkloadSpec;
 use crate::workload::kv::{Client, Keys};
 use crate::workload::transaction::{Notes, PARTITIONS, Transactor};
 use crate::workload::watch::Watcher;
@@ -51,7 +51,7 @@ impl Transactors {
     /// transactions' writes, so only the reference model checks their responses.
     fn contend(&mut self, cluster: &Cluster, end: Nanos) {
         let plan = cluster.plan();
-        let workload = Workload { clients: CONTENDERS, rate: 30, ..plan.workload.clone() };
+        let workload = WorkloadSpec { clients: CONTENDERS, rate: 30, ..plan.workload.clone() };
         let partitions = (0..PARTITIONS).map(|n| plan.partition(n)).collect();
         let keys = Arc::new(Mutex::new(Keys::shared(partitions, workload.first_value)));
         for number in 0..CONTENDERS {

@@ -13,7 +13,7 @@ use serde_json::Value as Json;
 use crate::check::history::{Done, Key, Op, ProcessId, Recorder, Value, name_of, parse};
 use crate::coverage::CoveragePoint;
 use crate::lock;
-use crate::plan::Workload;
+use crate::plan::WorkloadSpec;
 use crate::world::Sim;
 use crate::world::call::{Ask, Ended};
 use crate::world::clock::Nanos;
@@ -57,7 +57,7 @@ const SESSION_MEMORY: Nanos = 60_000_000_000;
 impl Keys {
     /// The partitions and keys of a workload.
     #[must_use]
-    pub fn new(&Workload { partitions, keys, first_value, .. }: &Workload) -> Self {
+    pub fn new(&WorkloadSpec { partitions, keys, first_value, .. }: &WorkloadSpec) -> Self {
         Self {
             partitions: (0..partitions).map(partition_name).collect(),
             is_shared: false,
@@ -118,7 +118,7 @@ impl Keys {
     }
 
     /// Generates an operation.
-    fn draw(&mut self, workload: &Workload, rng: &mut Rng) -> Op {
+    fn draw(&mut self, workload: &WorkloadSpec, rng: &mut Rng) -> Op {
         let place = len_usize(rng.below(len_u64(self.slots.len())));
         let local = rng.chance(workload.local, 100);
         let mut roll = rng.below(workload.mix.iter().sum());
@@ -215,7 +215,7 @@ impl Client {
         recorder: Recorder,
         rng: Rng,
         home: usize,
-        workload: &Workload,
+        workload: &WorkloadSpec,
     ) -> Self {
         Self {
             process: recorder.process(),
@@ -229,7 +229,7 @@ impl Client {
     }
 
     /// Performs one operation at a time until `until`.
-    pub async fn work(mut self, keys: Arc<Mutex<Keys>>, workload: Workload, until: Nanos) {
+    pub async fn work(mut self, keys: Arc<Mutex<Keys>>, workload: WorkloadSpec, until: Nanos) {
         let pause = 2_000_000_000 * len_u64(workload.clients) / workload.rate.max(1);
         while self.sim.now() < until {
             let wait = self.rng.below(pause);
@@ -590,7 +590,7 @@ mod tests {
 
     #[test]
     fn keys_are_retired_and_remembered() {
-        let mut keys = Keys::new(&Workload {
+        let mut keys = Keys::new(&WorkloadSpec {
             partitions: 2,
             keys: 1,
             ..crate::plan::Plan::steady(1).workload

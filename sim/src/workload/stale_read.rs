@@ -11,7 +11,7 @@ use ring_core::rng::Rng;
 use serde_json::Map;
 
 use crate::check::history::{Key, Op, Recorder};
-use crate::plan::Workload;
+use crate::plan::WorkloadSpec;
 use crate::workload::kv::{Client, partition_name};
 use crate::world::Sim;
 use crate::world::call::{Ask, Ended};
@@ -22,7 +22,7 @@ pub(crate) struct StaleReader {
     sim: Arc<Sim>,
     rng: Rng,
     client: Client,
-    workload: Workload,
+    workload: WorkloadSpec,
 }
 
 /// The longest pauses between two rounds, and between two reads of a round.
@@ -31,7 +31,7 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(2_500), Duration::fr
 const ROUND_MAX: u64 = 8;
 
 impl StaleReader {
-    pub(crate) fn new(sim: Arc<Sim>, rng: Rng, workload: &Workload) -> Self {
+    pub(crate) fn new(sim: Arc<Sim>, rng: Rng, workload: &WorkloadSpec) -> Self {
         let recorder = Recorder::new(Map::new());
         let client = Client::new(Arc::clone(&sim), recorder, rng.clone(), 0, workload);
         Self { sim, rng, client, workload: workload.clone() }

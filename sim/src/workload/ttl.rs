@@ -10,7 +10,7 @@ use ring_core::rng::Rng;
 use serde_json::Map;
 
 use crate::check::history::{Done, Key, Op, Recorder, Value};
-use crate::plan::Workload;
+use crate::plan::WorkloadSpec;
 use crate::workload::kv::Client;
 use crate::world::Sim;
 use crate::world::clock::Nanos;
@@ -41,7 +41,7 @@ pub(crate) fn partition_of(number: u64) -> String {
 }
 
 impl TtlClient {
-    pub(crate) fn new(sim: Arc<Sim>, rng: Rng, number: u64, workload: &Workload) -> Self {
+    pub(crate) fn new(sim: Arc<Sim>, rng: Rng, number: u64, workload: &WorkloadSpec) -> Self {
         // Use the current time as the generation, so that the key name is unique.
         let generation = sim.now();
         let recorder = Recorder::new(Map::new());

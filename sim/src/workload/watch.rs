@@ -11,7 +11,7 @@ use ring_core::rng::Rng;
 
 use crate::check::history::{Key, name_of, parse};
 use crate::oracle::WatchId;
-use crate::plan::{BUSY, IS_BUSY, Workload};
+use crate::plan::{BUSY, IS_BUSY, WorkloadSpec};
 use crate::workload::kv::partition_name;
 use crate::world::Sim;
 use crate::world::call::{Ask, Ended};
@@ -31,7 +31,7 @@ pub(crate) struct Watcher {
 const PAUSE: Duration = Duration::from_millis(300);
 
 impl Watcher {
-    pub(crate) fn new(sim: Arc<Sim>, mut rng: Rng, home: usize, workload: &Workload) -> Self {
+    pub(crate) fn new(sim: Arc<Sim>, mut rng: Rng, home: usize, workload: &WorkloadSpec) -> Self {
         let partition = partition_name(rng.below(workload.partitions));
         Self::of(sim, rng, home, workload, &partition)
     }
@@ -41,7 +41,7 @@ impl Watcher {
         sim: Arc<Sim>,
         mut rng: Rng,
         home: usize,
-        workload: &Workload,
+        workload: &WorkloadSpec,
         partition: &str,
     ) -> Self {
         let bound = |rng: &mut Rng| Key::new(partition, &format!("k{}", rng.below(4)));
