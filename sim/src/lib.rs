@@ -3,6 +3,7 @@
 //! | layer | module | contents |
 //! |---|---|---|
 //! | 0 | `panics` | captures the panics of a run |
+//! | 0 | `rng` | the numbers of the RNG streams |
 //! | 0 | [`check`] | histories of client operations, and their checkers |
 //! | 0 | [`explore`] | exhaustive search of the states of a few Raft replicas, within bounds |
 //! | 0 | [`gossip`] | many SWIM failure detectors on a simulated network of their own |
@@ -33,6 +34,7 @@ pub mod jobs;
 pub mod oracle;
 mod panics;
 pub mod plan;
+mod rng;
 pub mod swarm;
 pub mod workload;
 pub mod world;

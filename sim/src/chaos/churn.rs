@@ -13,6 +13,7 @@ use crate::cluster::Cluster;
 use crate::coverage::CoveragePoint;
 use crate::lock;
 use crate::plan::{Change, Name, Target};
+use crate::rng::substream;
 use crate::world::call::Ask;
 use crate::world::clock::Nanos;
 use crate::world::disk::DiskFaults;
@@ -193,7 +194,7 @@ impl Chaos {
         let is_void = |other: usize| {
             let machine = &cluster.sim.machines[other];
             let mut disk = lock(&machine.disk).clone();
-            disk.power_cut(&mut cluster.rng.fork(0));
+            disk.power_cut(&mut cluster.rng.fork(substream::POWER_CUT));
             *disk.faults() = DiskFaults::default();
             let table = recover_disk(&disk).ok().and_then(|log| log.table);
             let names = |(group, found): (&GroupId, &RecoveredGroup)| {

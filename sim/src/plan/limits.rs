@@ -11,11 +11,12 @@ use ring_core::config::Limits;
 use ring_core::rng::Rng;
 
 use super::{Plan, pick};
+use crate::rng::RngStream;
 
 impl Plan {
     /// Lowers about half of the limits, in one plan of eight or if `is_forced`.
     pub(crate) fn with_small_limits(mut self, is_forced: bool) -> Self {
-        let rng = &mut Rng::new(self.seed).fork(371);
+        let rng = &mut RngStream::SmallLimits.of(self.seed);
         if !rng.chance(1, 8) && !is_forced {
             return self;
         }

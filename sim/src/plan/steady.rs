@@ -8,6 +8,7 @@ use ring_core::rng::Rng;
 
 use super::faults::{Theme, faults};
 use super::{JobLoad, MS, Plan, WorkloadSpec, pick, targeted};
+use crate::rng::{RngStream, substream};
 use crate::world::Pace;
 use crate::world::release::Releases;
 
@@ -19,13 +20,12 @@ const CHAOS: [u64; 12] = [20, 20, 60, 60, 60, 60, 60, 60, 60, 60, 60, 180];
 const OUTLASTING: Duration = Duration::from_secs(180);
 
 pub(super) fn plan(seed: u64) -> Plan {
-    plan_about(Theme::draw(&mut Rng::new(seed).fork(9)), seed)
+    plan_about(Theme::draw(&mut RngStream::Theme.of(seed)), seed)
 }
 
 /// The plan of a seed, with the given theme (the kind of situation on which the run concentrates).
 pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
-    let root = Rng::new(seed);
-    let mut rng = root.fork(1);
+    let mut rng = RngStream::Topology.of(seed);
     let mut members = if rng.chance(1, 2) { 3 } else { 5 };
     let clients = len_usize(rng.below(3));
     let mut replication = if members == 5 && rng.chance(1, 2) { 5 } else { 3 };
@@ -35,16 +35,16 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
         // With more members than replicas, some members must forward their queries.
         (members, replication) = (5, 3);
     }
-    let mut limits = limits(theme, &mut root.fork(2));
-    remember(&mut limits, &mut root.fork(53));
-    pace_transfers(&mut limits, &mut root.fork(54));
-    budget_responses(&mut limits, &mut root.fork(155));
+    let mut limits = limits(theme, &mut RngStream::Limits.of(seed));
+    remember(&mut limits, &mut RngStream::HistoryLimits.of(seed));
+    pace_transfers(&mut limits, &mut RngStream::TransferLimits.of(seed));
+    budget_responses(&mut limits, &mut RngStream::ResponseLimits.of(seed));
     let machines = members + clients;
     let clocks = (0..machines).map(|_| clock(&mut rng)).collect();
     let latency =
         *pick(&mut rng, &[(50, 300), (100, 1_000), (500, 5_000), (1_000, 10_000), (5_000, 30_000)]);
-    let mut pace = pace(&mut root.fork(3));
-    pace.spools = Rng::new(seed).fork(190).chance(3, 4);
+    let mut pace = pace(&mut RngStream::Pace.of(seed));
+    pace.spools = RngStream::Spools.of(seed).chance(3, 4);
     if matches!(theme, Theme::Restarts) {
         // With these latencies, a restarted member is admitted long before the queries of its
         // previous process are answered.
@@ -77,13 +77,13 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
         latency: (Duration::from_micros(latency.0), Duration::from_micros(latency.1)),
         unreliable: rng.chance(1, 3),
         clocks,
-        workload: workload(&mut root.fork(4)),
-        chaos: Duration::from_secs(*pick(&mut root.fork(6), &CHAOS)),
+        workload: workload(&mut RngStream::WorkloadSpec.of(seed)),
+        chaos: Duration::from_secs(*pick(&mut RngStream::ChaosTime.of(seed), &CHAOS)),
         faults: Vec::new(),
     };
-    fit_workload(&mut plan, theme, &root);
+    fit_workload(&mut plan, theme);
     let mut targeted_faults = Vec::new();
-    let mut rng = root.fork(57);
+    let mut rng = RngStream::TargetedFaults.of(seed);
     if plan.chaos >= OUTLASTING {
         plan.clients = plan.clients.max(1);
         plan.clocks.resize(plan.members + plan.clients, (0, 0));
@@ -93,12 +93,12 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
     } else if rng.chance(1, 12) {
         targeted_faults = targeted::swaps(&plan, &mut rng);
     }
-    plan.faults = faults(&plan, theme, targeted_faults, &mut root.fork(5));
+    plan.faults = faults(&plan, theme, targeted_faults, &mut RngStream::Faults.of(seed));
     plan
 }
 
 /// Adapts the workload to the theme, and to what the limits of the plan can carry.
-fn fit_workload(plan: &mut Plan, theme: Theme, root: &Rng) {
+fn fit_workload(plan: &mut Plan, theme: Theme) {
     plan.workload.rate = plan.workload.rate.min(keeps_up(plan));
     let Limits { calls, reads, .. } = plan.limits;
     if calls.min(reads) < WATCHED_CALLS || changes_per_second(plan) < 4 * plan.workload.rate {
@@ -111,7 +111,7 @@ fn fit_workload(plan: &mut Plan, theme: Theme, root: &Rng) {
     }
     if matches!(theme, Theme::Leases) {
         plan.workload.rate = plan.workload.rate.min(20);
-        plan.workload.holders = 8 + len_usize(root.fork(58).below(9));
+        plan.workload.holders = 8 + len_usize(RngStream::LeasesPlan.of(plan.seed).below(9));
         plan.workload.keepers = 4;
     }
     // Under tighter limits, the calls of lease holders and TTL clients could use up a node's
@@ -287,8 +287,8 @@ fn pace(rng: &mut Rng) -> Pace {
         window_bytes: *pick(rng, &[4 << 10, 64 << 10, 1 << 20]),
         promise_sample: 300,
         // Separate RNG streams keep the other parts of a plan unchanged.
-        requests: *pick(&mut rng.fork(41), &[0, 30 * MS, 300 * MS]),
-        compactions: *pick(&mut rng.fork(156), &[0, 0, 300 * MS, 3000 * MS]),
+        requests: *pick(&mut rng.fork(substream::REQUEST_PACE), &[0, 30 * MS, 300 * MS]),
+        compactions: *pick(&mut rng.fork(substream::COMPACTION_PACE), &[0, 0, 300 * MS, 3000 * MS]),
         polls_readiness: false,
         spools: true,
     }
@@ -328,10 +328,10 @@ fn workload(rng: &mut Rng) -> WorkloadSpec {
         local: *pick(rng, &[0, 10, 30]),
         readers: *pick(rng, &[0, 0, 2, 4]),
         // Separate RNG streams keep the other parts of a plan unchanged.
-        watchers: *pick(&mut rng.fork(51), &[0, 2, 3, 5]),
-        stale_readers: *pick(&mut rng.fork(55), &[0, 1, 2]),
-        holders: *pick(&mut rng.fork(61), &[0, 0, 0, 4, 8]),
-        keepers: *pick(&mut rng.fork(62), &[0, 0, 0, 2, 4]),
+        watchers: *pick(&mut rng.fork(substream::WATCHER_COUNT), &[0, 2, 3, 5]),
+        stale_readers: *pick(&mut rng.fork(substream::STALE_READER_COUNT), &[0, 1, 2]),
+        holders: *pick(&mut rng.fork(substream::HOLDER_COUNT), &[0, 0, 0, 4, 8]),
+        keepers: *pick(&mut rng.fork(substream::TTL_CLIENT_COUNT), &[0, 0, 0, 2, 4]),
         repeaters: 0,
         sharers: 0,
         transactors: 0,

@@ -7,7 +7,6 @@ use madsim::runtime::NodeHandle;
 use madsim::task::JoinHandle;
 use ring_core::call::{Action, BackupAction};
 use ring_core::ids::{len_u64, len_usize};
-use ring_core::rng::Rng;
 use ring_core::shard::backup::command::BackupStep;
 
 use super::transaction::{all_ended, none_left};
@@ -15,6 +14,7 @@ use super::{Failure, topic};
 use crate::cluster::Cluster;
 use crate::lock;
 use crate::plan::Origin;
+use crate::rng::RngStream;
 use crate::workload::backup::{Operator, RestoreSource};
 use crate::world::call::Ask;
 use crate::world::clock::Nanos;
@@ -81,7 +81,8 @@ impl Operators {
         };
         none_left(cluster, "snapshots", EXPIRY_MAX, pinned).await?;
 
-        let (mut restore_sources, mut rng) = (lock(&self.restore_sources), Rng::new(seed).fork(92));
+        let (mut restore_sources, mut rng) =
+            (lock(&self.restore_sources), RngStream::RestoreSource.of(seed));
         let origin = ORIGINS[len_usize(seed) % ORIGINS.len()];
         restore_sources.retain(|restore_source| restore_source.origin == origin);
         let is_rare =

@@ -15,6 +15,7 @@ use ring_core::rng::Rng;
 use ring_core::shard::command::Change;
 
 use crate::cluster::Cluster;
+use crate::rng::RngStream;
 use crate::workload::kv::partition_name;
 use crate::world::Sim;
 use crate::world::call::{Ask, Ended};
@@ -24,12 +25,12 @@ use crate::world::clock::Nanos;
 pub(super) fn start(cluster: &Cluster, workload_node: &NodeHandle, end: Nanos) {
     let plan = cluster.plan();
     if plan.limits.key_bytes < Limits::default().key_bytes {
-        let (limits, rng) = (plan.limits.clone(), Rng::new(plan.seed).fork(372));
+        let (limits, rng) = (plan.limits.clone(), RngStream::LimitWriter.of(plan.seed));
         workload_node.spawn(write_at_limits(Arc::clone(&cluster.sim), limits, rng, end));
     }
     // A count is a long read if it takes several steps.
     if [Cap::LongReads, Cap::CountBytes].iter().all(|cap| plan.caps.contains_key(cap)) {
-        let rng = Rng::new(plan.seed).fork(373);
+        let rng = RngStream::KeyCounter.of(plan.seed);
         workload_node.spawn(count_keys(
             Arc::clone(&cluster.sim),
             plan.workload.partitions,

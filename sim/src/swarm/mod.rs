@@ -14,7 +14,6 @@ use madsim::runtime::{Handle, NodeHandle, Runtime};
 use madsim::task::NodeId;
 use ring_core::caps::Cap;
 use ring_core::ids::{len_u64, len_usize};
-use ring_core::rng::Rng;
 use serde_json::{Map, Value as Json};
 
 use crate::chaos::Chaos;
@@ -30,6 +29,7 @@ use crate::oracle::{LeaseCounts, RequestCounts, Violation};
 use crate::panics;
 use crate::plan::shrink::{Shrunk, shrink};
 use crate::plan::{Plan, WorkloadSpec};
+use crate::rng::{RngStream, substream};
 use crate::workload::backup::RestoreSource;
 use crate::workload::kv::{Client, Keys, partition_name};
 use crate::workload::stale_read::StaleReader;
@@ -480,7 +480,7 @@ fn observe(cluster: &Cluster, plan: &Plan, workload_node: &NodeHandle, end: Nano
     for watcher in watchers(cluster, plan) {
         workload_node.spawn(watcher.work());
     }
-    let rng = Rng::new(plan.seed).fork(56);
+    let rng = RngStream::StaleReaders.of(plan.seed);
     for n in 0..plan.workload.stale_readers {
         let sim = Arc::clone(&cluster.sim);
         workload_node.spawn(StaleReader::new(sim, rng.fork(len_u64(n)), &plan.workload).work(end));
@@ -494,7 +494,7 @@ fn observe(cluster: &Cluster, plan: &Plan, workload_node: &NodeHandle, end: Nano
 }
 
 fn clients<'a>(cluster: &'a Cluster, plan: &'a Plan) -> impl Iterator<Item = Client> + 'a {
-    let mut rng = Rng::new(plan.seed).fork(8);
+    let mut rng = RngStream::KeyValueClients.of(plan.seed);
     (0..plan.workload.clients).map(move |n| {
         let machines = len_u64(cluster.sim.machines.len());
         let home = len_usize(rng.below(machines));
@@ -504,7 +504,7 @@ fn clients<'a>(cluster: &'a Cluster, plan: &'a Plan) -> impl Iterator<Item = Cli
 }
 
 fn watchers<'a>(cluster: &'a Cluster, plan: &'a Plan) -> impl Iterator<Item = Watcher> + 'a {
-    let mut rng = Rng::new(plan.seed).fork(52);
+    let mut rng = RngStream::Watchers.of(plan.seed);
     let WorkloadSpec { watchers, keepers, .. } = plan.workload;
     // A plan with watchers also watches the partitions of expiring keys.
     let more = if watchers.min(keepers) > 0 { len_usize(ttl::PARTITIONS) } else { 0 };
@@ -593,7 +593,7 @@ fn last_client(cluster: &mut Cluster, plan: &Plan, anywhere: bool) -> Client {
     let place = if anywhere { len_usize(cluster.rng.below(len_u64(homes.len()))) } else { 0 };
     let workload = WorkloadSpec { timeout: Duration::from_secs(30), ..plan.workload.clone() };
     let (sim, recorder) = (Arc::clone(&cluster.sim), cluster.recorder.clone());
-    Client::new(sim, recorder, cluster.rng.fork(9), homes[place], &workload)
+    Client::new(sim, recorder, cluster.rng.fork(substream::LAST_CLIENT), homes[place], &workload)
 }
 
 async fn ask_last(client: &mut Client, op: &Op) -> Result<(), Failure> {

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use madsim::runtime::NodeHandle;
 use madsim::task::JoinHandle;
 use ring_core::ids::{len_u64, len_usize};
-use ring_core::rng::Rng;
 
 use crate::cluster::Cluster;
 use crate::plan::Plan;
+use crate::rng::RngStream;
 use crate::workload::inspector::Inspector;
 use crate::workload::named_holder::NamedHolder;
 use crate::workload::semaphore::Holder;
@@ -23,7 +23,7 @@ pub(super) fn hold(
     workload_node: &NodeHandle,
     end: Nanos,
 ) -> Vec<JoinHandle<()>> {
-    let mut rng = Rng::new(plan.seed).fork(59).fork(end);
+    let mut rng = RngStream::Holders.of(plan.seed).fork(end);
     let (sim, mut all) = (&cluster.sim, Vec::new());
     for n in 0..plan.workload.holders {
         let home = len_usize(rng.below(len_u64(sim.machines.len())));
@@ -32,12 +32,12 @@ pub(super) fn hold(
         let holder = Holder::new(Arc::clone(sim), rng, names, (home, plan.shards), mark);
         all.push(workload_node.spawn(holder.work(end)));
     }
-    let rng = Rng::new(plan.seed).fork(60).fork(end);
+    let rng = RngStream::TtlClients.of(plan.seed).fork(end);
     for n in 0..len_u64(plan.workload.keepers) {
         let keeper = TtlClient::new(Arc::clone(sim), rng.fork(n), n, &plan.workload);
         all.push(workload_node.spawn(keeper.work(end)));
     }
-    let rng = Rng::new(plan.seed).fork(151).fork(end);
+    let rng = RngStream::NamedHolders.of(plan.seed).fork(end);
     for n in 0..plan.workload.repeaters {
         // Every second holder uses the last machine. The faults from `lost_answers` drop the
         // responses to that machine.
@@ -46,7 +46,7 @@ pub(super) fn hold(
         let repeater = NamedHolder::new(Arc::clone(sim), rng, names(plan, &REPEATED), home, mark);
         all.push(workload_node.spawn(repeater.work(end)));
     }
-    let rng = Rng::new(plan.seed).fork(171).fork(end);
+    let rng = RngStream::Sharers.of(plan.seed).fork(end);
     for n in 0..len_u64(plan.workload.sharers) {
         all.push(workload_node.spawn(Inspector::new(sim, plan, rng.fork(2 * n)).work(end)));
         if plan.workload.holders > 0 {

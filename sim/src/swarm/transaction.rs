@@ -6,12 +6,12 @@ use std::time::Duration;
 use madsim::runtime::NodeHandle;
 use madsim::task::JoinHandle;
 use ring_core::ids::len_u64;
-use ring_core::rng::Rng;
 
 use super::{Failure, broken, stuck, watched};
 use crate::check::history::Recorder;
 use crate::cluster::{Cluster, Stuck};
 use crate::plan::WorkloadSpec;
+use crate::rng::RngStream;
 use crate::workload::kv::{Client, Keys};
 use crate::workload::transaction::{Notes, PARTITIONS, Transactor};
 use crate::workload::watch::Watcher;
@@ -35,7 +35,8 @@ impl Transactors {
     ) -> Self {
         let plan = cluster.plan();
         if plan.workload.transactors.min(plan.workload.watchers) > 0 {
-            let (sim, rng) = (Arc::clone(&cluster.sim), Rng::new(plan.seed).fork(73));
+            let (sim, rng) =
+                (Arc::clone(&cluster.sim), RngStream::TransactionWatcher.of(plan.seed));
             let partition = plan.partition(0);
             workload_node.spawn(Watcher::of(sim, rng, 0, &plan.workload, &partition).work());
         }
@@ -55,7 +56,7 @@ impl Transactors {
         let partitions = (0..PARTITIONS).map(|n| plan.partition(n)).collect();
         let keys = Arc::new(Mutex::new(Keys::shared(partitions, workload.first_value)));
         for number in 0..CONTENDERS {
-            let (sim, rng) = (Arc::clone(&cluster.sim), Rng::new(plan.seed).fork(153));
+            let (sim, rng) = (Arc::clone(&cluster.sim), RngStream::Contenders.of(plan.seed));
             let (rng, home) = (rng.fork(len_u64(number)), number % sim.machines.len());
             let client = Client::new(sim, Recorder::default(), rng, home, &workload);
             let work = client.work(Arc::clone(&keys), workload.clone(), end);

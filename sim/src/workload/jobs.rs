@@ -26,6 +26,7 @@ use crate::check::history::{self, Key};
 use crate::jobs::{REVISED, SECOND_PROC};
 use crate::lock;
 use crate::plan::{JobLoad, Plan};
+use crate::rng::RngStream;
 use crate::world::Sim;
 use crate::world::call::{Ask, Ended};
 use crate::world::clock::Nanos;
@@ -69,7 +70,7 @@ pub(crate) struct Scene {
 
 impl Scene {
     pub(crate) fn new(plan: &Plan) -> Self {
-        let mut rng = Rng::new(plan.seed).fork(741);
+        let mut rng = RngStream::JobScene.of(plan.seed);
         let partitions: Vec<String> = (0..4).map(|n| plan.partition(n)).collect();
         let mut queue = |name: &str| {
             let topic = Bytes::from(format!("{{{}}}queue.{name}", pick(&mut rng, &partitions)));
@@ -99,7 +100,7 @@ impl Scene {
 
 impl JobUser {
     pub(crate) fn new(sim: &Arc<Sim>, scene: &Arc<Scene>, plan: &Plan, number: usize) -> Self {
-        let rng = Rng::new(plan.seed).fork(742).fork(sim.now()).fork(len_u64(number));
+        let rng = RngStream::JobUsers.of(plan.seed).fork(sim.now()).fork(len_u64(number));
         let is_quiet = sim.oracle(|oracle| oracle.is_quiet());
         let timeout = if is_quiet { QUIET_TIMEOUT } else { plan.workload.timeout };
         Self { sim: Arc::clone(sim), scene: Arc::clone(scene), rng, home: 0, timeout }

@@ -18,6 +18,7 @@ use super::pick;
 use crate::lock;
 use crate::oracle::COUNTER;
 use crate::plan::Plan;
+use crate::rng::RngStream;
 use crate::world::Sim;
 use crate::world::call::{Ask, Ended, Pending};
 use crate::world::clock::Nanos;
@@ -45,7 +46,7 @@ impl KeyUser {
         let first = if plan.workload.is_mixed { 1 } else { 5 };
         Self {
             sim: Arc::clone(sim),
-            rng: Rng::new(plan.seed).fork(83).fork(user),
+            rng: RngStream::KeyUsers.of(plan.seed).fork(user),
             home: 0,
             timeout: if is_quiet { QUIET_TIMEOUT } else { plan.workload.timeout },
             round_trip: 2 * plan.latency.1 + Duration::from_nanos(plan.pace.sync),

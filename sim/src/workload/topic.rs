@@ -30,6 +30,7 @@ use ring_core::shard::transaction::command::Op;
 use crate::check::history::{self, Key};
 use crate::lock;
 use crate::plan::Plan;
+use crate::rng::{RngStream, substream};
 use crate::workload::pick;
 use crate::workload::transaction::burst_every;
 use crate::world::Sim;
@@ -91,7 +92,7 @@ pub(crate) struct Scene {
 
 impl Scene {
     pub(crate) fn new(plan: &Plan) -> Self {
-        let mut rng = Rng::new(plan.seed).fork(81);
+        let mut rng = RngStream::TopicScene.of(plan.seed);
         let partitions: Vec<String> = (0..4).map(|n| plan.partition(n)).collect();
         let name = |n: usize| {
             let place = n + usize::from(rng.chance(1, 4));
@@ -114,7 +115,7 @@ impl Scene {
             stage(0, OnMaxReclaims::DeadLetter(dead_letters.clone())),
             stage(1, OnMaxReclaims::Continue),
         ];
-        let queues = &mut Rng::new(plan.seed).fork(84);
+        let queues = &mut RngStream::SharedProcScene.of(plan.seed);
         let [jobs, done, first, second, held, idle] =
             ["jobs", "done.v1", "q:1", "q2", "held", "idle"]
                 .map(|name| Bytes::from(format!("{{{}}}{name}", pick(queues, &partitions))));
@@ -135,7 +136,7 @@ impl Scene {
             dead_letters,
             topics,
             partitions,
-            bursts: rng.fork(1),
+            bursts: rng.fork(substream::TOPIC_BURSTS),
             burst_every: burst_every(plan, BURSTS),
             round_trip,
             has_large_records: plan.limits.log_bytes > 1 << 20 && rng.chance(1, 3),
@@ -150,7 +151,7 @@ impl Scene {
 impl TopicUser {
     /// Creates a client. Topic users are numbered first, then queue users.
     pub(crate) fn new(sim: &Arc<Sim>, scene: &Arc<Scene>, plan: &Plan, number: usize) -> Self {
-        let rng = Rng::new(plan.seed).fork(82).fork(sim.now()).fork(len_u64(number));
+        let rng = RngStream::TopicUsers.of(plan.seed).fork(sim.now()).fork(len_u64(number));
         let is_quiet = sim.oracle(|oracle| oracle.is_quiet());
         let timeout = if is_quiet { QUIET_TIMEOUT } else { plan.workload.timeout };
         let (sim, scene) = (Arc::clone(sim), Arc::clone(scene));

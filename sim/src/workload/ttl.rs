@@ -11,6 +11,7 @@ use serde_json::Map;
 
 use crate::check::history::{Done, Key, Op, Recorder, Value};
 use crate::plan::WorkloadSpec;
+use crate::rng::substream;
 use crate::workload::kv::Client;
 use crate::world::Sim;
 use crate::world::clock::Nanos;
@@ -45,7 +46,8 @@ impl TtlClient {
         // Use the current time as the generation, so that the key name is unique.
         let generation = sim.now();
         let recorder = Recorder::new(Map::new());
-        let client = Client::new(Arc::clone(&sim), recorder, rng.fork(1), 0, workload);
+        let client =
+            Client::new(Arc::clone(&sim), recorder, rng.fork(substream::INNER_CLIENT), 0, workload);
         let (partition, name) = (partition_of(number), format!("k{}", number / PARTITIONS));
         Self { sim, rng, client, partition, name, generation, values: workload.first_value }
     }

@@ -31,6 +31,7 @@ use crate::jobs::CALENDARS;
 use crate::lock;
 use crate::oracle::GoesBy;
 use crate::oracle::model::ring::Ring;
+use crate::rng::substream;
 use crate::world::call::Ended;
 use crate::world::clock::Nanos;
 use crate::world::due::{Due, Timed};
@@ -233,7 +234,7 @@ impl Process {
             });
             sim.tracker(|tracker| tracker.on_started(me, id));
         }
-        let mut traffic = Traffic::new(rng.fork(41), sim.pace.is_wide());
+        let mut traffic = Traffic::new(rng.fork(substream::TRAFFIC), sim.pace.is_wide());
         let mut world = SimWorld::new(Arc::clone(sim), me, endpoint, rng);
         if sim.pace.requests > 0 {
             node.serve_requests();
