@@ -68,53 +68,8 @@ struct Args {
     /// --backups, --production or --damage
     #[arg(long, conflicts_with_all = ["plan_file", "small_limits"], requires = "with_queues")]
     queues: bool,
-    /// Make members join and leave in every plan (by default, in one plan of three)
-    #[arg(long, conflicts_with = "steady")]
-    churn: bool,
-    /// Like --churn, and also change the number of replicas
-    #[arg(long, conflicts_with_all = ["steady", "torn", "leases", "transactions", "topics"])]
-    replicas: bool,
-    /// Keep the membership fixed in every plan
-    #[arg(long)]
-    steady: bool,
-    /// Make disks lose acknowledged writes in every plan
-    #[arg(long, conflicts_with_all = ["steady", "churn"])]
-    torn: bool,
-    /// Run plans with semaphores, locks, elections and expiring keys
-    #[arg(long, conflicts_with_all = ["steady", "churn", "torn"])]
-    leases: bool,
-    /// Run plans with transactions
-    #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases"])]
-    transactions: bool,
-    /// Run plans with topics and procs
-    #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases", "transactions"])]
-    topics: bool,
-    /// Run plans with backups and recoveries, each followed by a run of a restored cluster
-    #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases", "transactions", "topics"])]
-    #[arg(conflicts_with = "replicas")]
-    backups: bool,
-    /// Run plans in which all workloads share a few keys, names and shards
-    #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases", "transactions"])]
-    #[arg(conflicts_with_all = ["topics", "replicas", "backups"])]
-    mixed: bool,
-    /// Run plans with zones that fail, removals of members that are down, and disks that fill up
-    #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases", "transactions"])]
-    #[arg(conflicts_with_all = ["topics", "replicas", "backups", "mixed"])]
-    production: bool,
-    /// Run plans in which members are upgraded and rolled back, and callers finalize the upgrade
-    #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases", "transactions"])]
-    #[arg(conflicts_with_all = ["topics", "replicas", "backups", "mixed", "production"])]
-    rollbacks: bool,
-    /// Run plans in which disks hang or crawl, and processes starve
-    #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases", "transactions"])]
-    #[arg(conflicts_with_all = ["topics", "replicas", "backups", "mixed", "production"])]
-    #[arg(conflicts_with_all = ["rollbacks", "small_limits"])]
-    sick: bool,
-    /// Run plans in which parts of stores become unreadable, and are repaired
-    #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases", "transactions"])]
-    #[arg(conflicts_with_all = ["topics", "replicas", "backups", "mixed", "production"])]
-    #[arg(conflicts_with_all = ["rollbacks", "sick"])]
-    damage: bool,
+    #[command(flatten)]
+    suite_flags: SuiteFlags,
     /// Override the duration of the fault phase, in seconds
     #[arg(long)]
     chaos: Option<u64>,
@@ -127,6 +82,73 @@ struct Args {
     timeline: Option<PathBuf>,
 }
 
+// The group admits one flag. `--churn` and `--replicas` conflict with it instead of belonging to
+// it, because they may be given together.
+#[derive(clap::Args)]
+struct SuiteFlags {
+    /// Make members join and leave in every plan (by default, in one plan of three)
+    #[arg(long, conflicts_with = "suite")]
+    churn: bool,
+    /// Like --churn, and also change the number of replicas
+    #[arg(long, conflicts_with = "suite")]
+    replicas: bool,
+    /// Keep the membership fixed in every plan
+    #[arg(long, group = "suite")]
+    steady: bool,
+    /// Make disks lose acknowledged writes in every plan
+    #[arg(long, group = "suite")]
+    torn: bool,
+    /// Run plans with semaphores, locks, elections and expiring keys
+    #[arg(long, group = "suite")]
+    leases: bool,
+    /// Run plans with transactions
+    #[arg(long, group = "suite")]
+    transactions: bool,
+    /// Run plans with topics and procs
+    #[arg(long, group = "suite")]
+    topics: bool,
+    /// Run plans with backups and recoveries, each followed by a run of a restored cluster
+    #[arg(long, group = "suite")]
+    backups: bool,
+    /// Run plans in which all workloads share a few keys, names and shards
+    #[arg(long, group = "suite")]
+    mixed: bool,
+    /// Run plans with zones that fail, removals of members that are down, and disks that fill up
+    #[arg(long, group = "suite")]
+    production: bool,
+    /// Run plans in which members are upgraded and rolled back, and callers finalize the upgrade
+    #[arg(long, group = "suite")]
+    rollbacks: bool,
+    /// Run plans in which disks hang or crawl, and processes starve
+    #[arg(long, group = "suite", conflicts_with = "small_limits")]
+    sick: bool,
+    /// Run plans in which parts of stores become unreadable, and are repaired
+    #[arg(long, group = "suite")]
+    damage: bool,
+}
+
+impl SuiteFlags {
+    fn suite(&self) -> Suite {
+        let flags = [
+            // Before `churn`, which it implies.
+            (self.replicas, Suite::Replicas),
+            (self.churn, Suite::Churn),
+            (self.steady, Suite::Steady),
+            (self.torn, Suite::Torn),
+            (self.leases, Suite::Leases),
+            (self.transactions, Suite::Transactions),
+            (self.topics, Suite::Topics),
+            (self.backups, Suite::Backups),
+            (self.mixed, Suite::Mixed),
+            (self.production, Suite::Production),
+            (self.rollbacks, Suite::Rollbacks),
+            (self.sick, Suite::Sick),
+            (self.damage, Suite::Damage),
+        ];
+        flags.into_iter().find_map(|(is_set, suite)| is_set.then_some(suite)).unwrap_or(Suite::Any)
+    }
+}
+
 const SUITES_WITH_QUEUES: [&str; 5] = ["topics", "mixed", "backups", "production", "damage"];
 
 fn main() -> io::Result<ExitCode> {
@@ -137,22 +159,7 @@ fn main() -> io::Result<ExitCode> {
         small_limits: args.small_limits,
         queues: args.queues,
         single_connection: args.single_connection,
-        suite: match (args.churn, args.steady, args.torn, args.leases) {
-            _ if args.replicas => Suite::Replicas,
-            _ if args.transactions => Suite::Transactions,
-            _ if args.topics => Suite::Topics,
-            _ if args.backups => Suite::Backups,
-            _ if args.mixed => Suite::Mixed,
-            _ if args.production => Suite::Production,
-            _ if args.rollbacks => Suite::Rollbacks,
-            _ if args.sick => Suite::Sick,
-            _ if args.damage => Suite::Damage,
-            (true, ..) => Suite::Churn,
-            (_, true, ..) => Suite::Steady,
-            (_, _, true, _) => Suite::Torn,
-            (.., true) => Suite::Leases,
-            (false, false, false, false) => Suite::Any,
-        },
+        suite: args.suite_flags.suite(),
         chaos: args.chaos.map(Duration::from_secs),
         timeline: args.timeline.is_some(),
     };
