@@ -255,9 +255,16 @@ struct Total {
     ops: [u64; 3],
     faults: u64,
     entries: u64,
-    /// Counters, in this order: requests sent and answered; stream directions opened and ended
-    /// cleanly; watches, their changes and their compactions; leases held, waited for and lost.
-    asked: [u64; 10],
+    requests: u64,
+    requests_answered: u64,
+    streams: u64,
+    streams_ended: u64,
+    watches: u64,
+    watched_changes: u64,
+    watch_compactions: u64,
+    leases_held: u64,
+    leases_waited: u64,
+    leases_lost: u64,
     doubt_max: Duration,
     unchecked: Unchecked,
     coverage: Table,
@@ -308,14 +315,18 @@ impl Total {
         }
         self.faults += report.faults.0;
         self.entries += report.applied;
-        let (requests, streams, watches) = (report.requests, report.streams, report.watches);
-        let leases = report.leases;
-        let counts = [requests.asked, requests.answered, streams.0, streams.1];
-        let counts = counts.into_iter().chain([watches.0, watches.1, watches.2]);
-        let counts = counts.chain([leases.held, leases.waited, leases.lost]);
-        for (sum, count) in self.asked.iter_mut().zip(counts) {
-            *sum += count;
-        }
+        let (streams, streams_ended) = report.streams;
+        let (watches, watched_changes, watch_compactions) = report.watches;
+        self.requests += report.requests.asked;
+        self.requests_answered += report.requests.answered;
+        self.streams += streams;
+        self.streams_ended += streams_ended;
+        self.watches += watches;
+        self.watched_changes += watched_changes;
+        self.watch_compactions += watch_compactions;
+        self.leases_held += report.leases.held;
+        self.leases_waited += report.leases.waited;
+        self.leases_lost += report.leases.lost;
         self.doubt_max = self.doubt_max.max(report.doubt_max);
         self.coverage.add(&report.reached);
         self.unchecked.add(&report);
@@ -328,18 +339,20 @@ impl Total {
 impl std::fmt::Display for Total {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let [ok, fail, info] = self.ops;
-        let [asked, answered, begun, ended, watches, delivered, forgotten, held, waited, lost] =
-            self.asked;
+        write!(f, "{} seeds, {} failed;", self.runs, self.failed.len())?;
+        write!(f, " operations: {ok} ok, {fail} failed, {info} unknown;")?;
+        write!(f, " {} faults, {} entries;", self.faults, self.entries)?;
+        write!(f, " requests: {} of {} answered;", self.requests_answered, self.requests)?;
+        write!(f, " streams: {} of {} read to their end;", self.streams_ended, self.streams)?;
         write!(
             f,
-            "{} seeds, {} failed; operations: {ok} ok, {fail} failed, {info} unknown; {} faults, \
-             {} entries; requests: {answered} of {asked} answered; streams: {ended} of {begun} \
-             read to their end; watches: {watches} opened, {delivered} changes delivered, {forgotten} \
-             compacted; leases: {held} acquired, {waited} after a wait, {lost} lost;",
-            self.runs,
-            self.failed.len(),
-            self.faults,
-            self.entries
+            " watches: {} opened, {} changes delivered, {} compacted;",
+            self.watches, self.watched_changes, self.watch_compactions
+        )?;
+        write!(
+            f,
+            " leases: {} acquired, {} after a wait, {} lost;",
+            self.leases_held, self.leases_waited, self.leases_lost
         )?;
         if !self.doubt_max.is_zero() {
             write!(f, " longest time in doubt without faults: {:.1?};", self.doubt_max)?;
