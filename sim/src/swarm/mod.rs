@@ -42,30 +42,25 @@ use crate::world::net::nanos;
 use crate::world::release::CURRENT_FORMAT;
 use crate::world::timeline::{Timeline, TimelineRecorder};
 
-mod availability;
-mod backup;
-mod jobs;
 mod leaks;
-mod limits;
 mod restored;
-mod semaphore;
 mod show;
 mod suite;
 mod threads;
 mod timeline;
-mod topic;
-mod transaction;
 pub mod unchecked;
+mod workloads;
 
-use backup::Operators;
-use jobs::JobUsers;
-use semaphore::hold;
 pub use show::commands;
 pub use suite::Suite;
 use threads::run_bounded;
 pub use threads::{run_many, run_plans};
-use topic::TopicUsers;
-use transaction::Transactors;
+use workloads::backup::Operators;
+use workloads::jobs::JobUsers;
+use workloads::semaphore::hold;
+use workloads::topic::TopicUsers;
+use workloads::transaction::Transactors;
+use workloads::{availability, limits};
 
 /// How to run a seed.
 #[derive(Clone, Debug, Default)]

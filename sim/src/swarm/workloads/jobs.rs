@@ -16,7 +16,7 @@ use crate::world::clock::Nanos;
 use crate::world::net::nanos;
 
 /// The users of job queues in a run.
-pub(super) struct JobUsers {
+pub(crate) struct JobUsers {
     workload_node: NodeHandle,
     scene: Arc<Scene>,
     tasks: Vec<JoinHandle<()>>,
@@ -24,7 +24,7 @@ pub(super) struct JobUsers {
 
 impl JobUsers {
     /// Starts the users, which work until `end`.
-    pub(super) fn start(cluster: &Cluster, workload_node: &NodeHandle, end: Nanos) -> Self {
+    pub(crate) fn start(cluster: &Cluster, workload_node: &NodeHandle, end: Nanos) -> Self {
         let scene = Arc::new(Scene::new(cluster.plan()));
         let mut all = Self { workload_node: workload_node.clone(), scene, tasks: Vec::new() };
         for machine in &cluster.sim.machines {
@@ -39,7 +39,7 @@ impl JobUsers {
     }
 
     /// Clears the queues of a heavy load, which must succeed however full the disks are.
-    pub(super) async fn make_room(&mut self, cluster: &Cluster) -> Result<(), Failure> {
+    pub(crate) async fn make_room(&mut self, cluster: &Cluster) -> Result<(), Failure> {
         if self.tasks.is_empty() || !cluster.plan().workload.job_load.is_heavy() {
             return Ok(());
         }
@@ -55,7 +55,7 @@ impl JobUsers {
     }
 
     /// Waits until all nodes are connected, the users have stopped, and no transaction is open.
-    pub(super) async fn ended(&self, cluster: &Cluster) -> Result<(), Failure> {
+    pub(crate) async fn ended(&self, cluster: &Cluster) -> Result<(), Failure> {
         if self.tasks.is_empty() {
             return Ok(());
         }
@@ -64,7 +64,7 @@ impl JobUsers {
     }
 
     /// Runs the users once more in the healthy cluster, and then completes every job.
-    pub(super) async fn finish(mut self, cluster: &Cluster) -> Result<(), Failure> {
+    pub(crate) async fn finish(mut self, cluster: &Cluster) -> Result<(), Failure> {
         if self.tasks.is_empty() {
             return Ok(());
         }

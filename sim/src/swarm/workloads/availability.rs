@@ -35,7 +35,7 @@ struct Canary {
 }
 
 /// Starts the callers, if the check applies. They work until `end`.
-pub(super) fn start(
+pub(crate) fn start(
     cluster: &Cluster,
     workload_node: &NodeHandle,
     end: Nanos,

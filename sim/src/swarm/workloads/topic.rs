@@ -17,7 +17,7 @@ use crate::world::clock::Nanos;
 use crate::world::net::nanos;
 
 /// The users of topics in a run.
-pub(super) struct TopicUsers {
+pub(crate) struct TopicUsers {
     workload_node: NodeHandle,
     scene: Arc<Scene>,
     tasks: Vec<JoinHandle<()>>,
@@ -25,7 +25,7 @@ pub(super) struct TopicUsers {
 
 impl TopicUsers {
     /// Starts the users, which work until `end`.
-    pub(super) fn start(cluster: &Cluster, workload_node: &NodeHandle, end: Nanos) -> Self {
+    pub(crate) fn start(cluster: &Cluster, workload_node: &NodeHandle, end: Nanos) -> Self {
         let scene = Arc::new(Scene::new(cluster.plan()));
         let mut all = Self { workload_node: workload_node.clone(), scene, tasks: Vec::new() };
         all.work(cluster, end);
@@ -39,7 +39,7 @@ impl TopicUsers {
 
     /// Waits until all nodes are connected, the users have stopped, and no transaction participant
     /// or decision is left.
-    pub(super) async fn ended(&self, cluster: &Cluster) -> Result<(), Failure> {
+    pub(crate) async fn ended(&self, cluster: &Cluster) -> Result<(), Failure> {
         if !self.tasks.is_empty() {
             clients_linked(cluster).await?;
         }
@@ -48,7 +48,7 @@ impl TopicUsers {
 
     /// Runs the users once more in the healthy cluster. Then drains the pipeline (a chain of
     /// consumers that pass records on), and checks all records.
-    pub(super) async fn finish(mut self, cluster: &Cluster) -> Result<(), Failure> {
+    pub(crate) async fn finish(mut self, cluster: &Cluster) -> Result<(), Failure> {
         if self.tasks.is_empty() {
             return Ok(());
         }
@@ -114,7 +114,7 @@ impl TopicUsers {
 
 /// Waits until every client node is connected to every member. The members may have settled while a
 /// client node still waits for a lost handshake.
-pub(super) async fn clients_linked(cluster: &Cluster) -> Result<(), Failure> {
+pub(crate) async fn clients_linked(cluster: &Cluster) -> Result<(), Failure> {
     let sim = &cluster.sim;
     let end = sim.now() + nanos(ENDED_MAX);
     let (members, clients): (Vec<usize>, Vec<usize>) =

@@ -17,7 +17,7 @@ use crate::workload::ttl::TtlClient;
 use crate::world::clock::Nanos;
 
 /// Starts the clients that hold leases and those that put expiring keys. They work until `end`.
-pub(super) fn hold(
+pub(crate) fn hold(
     cluster: &Cluster,
     plan: &Plan,
     workload_node: &NodeHandle,

@@ -19,7 +19,7 @@ use crate::workload::backup::{Operator, RestoreSource};
 use crate::world::call::Ask;
 use crate::world::clock::Nanos;
 
-pub(super) struct Operators {
+pub(crate) struct Operators {
     workload_node: NodeHandle,
     restore_sources: Arc<Mutex<Vec<RestoreSource>>>,
     tasks: Vec<JoinHandle<()>>,
@@ -28,7 +28,7 @@ pub(super) struct Operators {
 impl Operators {
     /// Starts the operators, which take backups until `end`. One additional operator recovers data
     /// from copies of the members' disks.
-    pub(super) fn start(cluster: &Cluster, workload_node: &NodeHandle, end: Nanos) -> Self {
+    pub(crate) fn start(cluster: &Cluster, workload_node: &NodeHandle, end: Nanos) -> Self {
         let mut all = Self {
             workload_node: workload_node.clone(),
             restore_sources: Arc::default(),
@@ -45,7 +45,7 @@ impl Operators {
     }
 
     /// Waits until the operators have stopped, and no backup blocks a shard's transactions.
-    pub(super) async fn ended(&self, cluster: &Cluster) -> Result<(), Failure> {
+    pub(crate) async fn ended(&self, cluster: &Cluster) -> Result<(), Failure> {
         if self.tasks.is_empty() {
             return Ok(());
         }
@@ -56,14 +56,14 @@ impl Operators {
     }
 
     /// Begins one more backup in the healthy cluster.
-    pub(super) fn work_quietly(&mut self, cluster: &Cluster) {
+    pub(crate) fn work_quietly(&mut self, cluster: &Cluster) {
         if !self.tasks.is_empty() {
             self.tasks.push(self.workload_node.spawn(self.operator(cluster, 0).back_up_quietly()));
         }
     }
 
     /// Waits until no store keeps a snapshot. Returns the data from which to restore a new cluster.
-    pub(super) async fn finish(self, cluster: &Cluster) -> Result<Option<RestoreSource>, Failure> {
+    pub(crate) async fn finish(self, cluster: &Cluster) -> Result<Option<RestoreSource>, Failure> {
         if self.tasks.is_empty() {
             return Ok(None);
         }

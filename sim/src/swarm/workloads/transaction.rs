@@ -18,7 +18,7 @@ use crate::workload::watch::Watcher;
 use crate::world::clock::Nanos;
 use crate::world::net::nanos;
 
-pub(super) struct Transactors {
+pub(crate) struct Transactors {
     workload_node: NodeHandle,
     notes: Arc<Mutex<Notes>>,
     tasks: Vec<JoinHandle<()>>,
@@ -27,7 +27,7 @@ pub(super) struct Transactors {
 impl Transactors {
     /// Starts the transactors, which work until `end`. If the plan has watchers, also starts a
     /// watcher on a partition that the transactors use.
-    pub(super) fn start(
+    pub(crate) fn start(
         cluster: &Cluster,
         workload_node: &NodeHandle,
         notes: Arc<Mutex<Notes>>,
@@ -66,12 +66,12 @@ impl Transactors {
 
     /// Waits until the transactors have stopped, and no shard has a prepared participant or a
     /// stored commit decision.
-    pub(super) async fn ended(&self, cluster: &Cluster) -> Result<(), Failure> {
+    pub(crate) async fn ended(&self, cluster: &Cluster) -> Result<(), Failure> {
         all_ended(cluster, &self.tasks, "transactions", ENDED_MAX).await
     }
 
     /// Runs the transactors once more in the healthy cluster, then reads everything.
-    pub(super) async fn finish(mut self, cluster: &Cluster) -> Result<(), Failure> {
+    pub(crate) async fn finish(mut self, cluster: &Cluster) -> Result<(), Failure> {
         if self.tasks.is_empty() {
             return Ok(());
         }
@@ -92,7 +92,7 @@ impl Transactors {
 }
 
 /// Waits until the tasks have ended, and no participant or decision is left.
-pub(super) async fn all_ended(
+pub(crate) async fn all_ended(
     cluster: &Cluster,
     tasks: &[JoinHandle<()>],
     what: &str,
@@ -107,7 +107,7 @@ pub(super) async fn all_ended(
 }
 
 /// Waits until `left` returns `None`. Fails if that takes longer than `within`.
-pub(super) async fn none_left(
+pub(crate) async fn none_left(
     cluster: &Cluster,
     what: &str,
     within: Duration,

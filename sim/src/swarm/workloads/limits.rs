@@ -22,7 +22,7 @@ use crate::world::call::{Ask, Ended};
 use crate::world::clock::Nanos;
 
 /// Starts the clients whose limits the plan lowers. They work until `end`.
-pub(super) fn start(cluster: &Cluster, workload_node: &NodeHandle, end: Nanos) {
+pub(crate) fn start(cluster: &Cluster, workload_node: &NodeHandle, end: Nanos) {
     let plan = cluster.plan();
     if plan.limits.key_bytes < Limits::default().key_bytes {
         let (limits, rng) = (plan.limits.clone(), RngStream::LimitWriter.of(plan.seed));
