@@ -12,12 +12,10 @@ use std::time::Duration;
 
 use madsim::runtime::{Handle, NodeHandle, Runtime};
 use madsim::task::NodeId;
-use ring_core::caps::Cap;
-use ring_core::ids::{len_u64, len_usize};
 use serde_json::{Map, Value as Json};
 
 use crate::chaos::Chaos;
-use crate::check::history::{Counts, History, Key, Op, Recorder, Value};
+use crate::check::history::{Counts, History, Key, Recorder, Value};
 use crate::check::{
     Answers, Checker, Committed, Durable, Linearizable, Lists, LocalReads, Outcomes, Sessions,
     Verdict,
@@ -27,17 +25,11 @@ use crate::coverage::{CoveragePoint, Reached};
 use crate::lock;
 use crate::oracle::{LeaseCounts, RequestCounts, Violation};
 use crate::panics;
+use crate::plan::Plan;
 use crate::plan::shrink::{Shrunk, shrink};
-use crate::plan::{Plan, WorkloadSpec};
-use crate::rng::{RngStream, substream};
 use crate::workload::backup::RestoreSource;
-use crate::workload::kv::{Client, Keys, partition_name};
-use crate::workload::stale_read::StaleReader;
 use crate::workload::transaction::Notes;
-use crate::workload::ttl;
-use crate::workload::watch::Watcher;
 use crate::world::Sim;
-use crate::world::clock::Nanos;
 use crate::world::net::nanos;
 use crate::world::release::CURRENT_FORMAT;
 use crate::world::timeline::{Timeline, TimelineRecorder};
@@ -55,12 +47,8 @@ pub use show::commands;
 pub use suite::Suite;
 use threads::run_bounded;
 pub use threads::{run_many, run_plans};
-use workloads::backup::Operators;
-use workloads::jobs::JobUsers;
-use workloads::semaphore::hold;
-use workloads::topic::TopicUsers;
-use workloads::transaction::Transactors;
-use workloads::{availability, limits};
+use workloads::wait::watched;
+use workloads::{Phase, Round, Run, Workloads};
 
 /// How to run a seed.
 #[derive(Clone, Debug, Default)]
@@ -170,11 +158,6 @@ const SETTLE_MAX: Duration = Duration::from_secs(60);
 /// fault, a member's failure detector uses its longest timeouts: nine protocol periods per probe,
 /// and 30 s for an unconfirmed suspicion.
 const AGREE_MAX: Duration = Duration::from_secs(150);
-/// The time within which every watcher must have caught up. A watcher pauses occasionally, and may
-/// first have to try members that are gone.
-const WATCHED_MAX: Duration = Duration::from_secs(30);
-/// How long the lease holders work in the healthy cluster.
-const HELD: Duration = Duration::from_secs(15);
 /// The minimum duration of the last part of a run, in which no live member may be declared dead.
 const QUIET: Duration = Duration::from_secs(5);
 
@@ -372,60 +355,37 @@ async fn live(plan: Plan, options: Options, state: Arc<Mutex<RunState>>) -> Resu
     let restore_source = lock(&state).restore_source.take();
     restored::boot(&mut cluster, restore_source).await?;
 
-    let end = cluster.sim.now() + nanos(plan.chaos);
-    let keys = Arc::new(Mutex::new(Keys::new(&plan.workload)));
+    let faults_end = cluster.sim.now() + nanos(plan.chaos);
     let workload_node = Handle::current().create_node().name("clients").build();
     lock(&state).workload_node = Some(workload_node.id());
-    let clients: Vec<_> = clients(&cluster, &plan)
-        .enumerate()
-        .map(|(n, client)| {
-            let work = client.work(Arc::clone(&keys), plan.workload.of(n), end);
-            workload_node.spawn(work)
-        })
-        .collect();
-    observe(&cluster, &plan, &workload_node, end);
-    let mut held = hold(&cluster, &plan, &workload_node, end);
-    held.extend(availability::start(&cluster, &workload_node, end));
     let notes = Arc::clone(&lock(&state).notes);
-    let transactors = Transactors::start(&cluster, &workload_node, notes, end);
-    let topic_users = TopicUsers::start(&cluster, &workload_node, end);
-    let mut job_users = JobUsers::start(&cluster, &workload_node, end);
-    let mut operators = Operators::start(&cluster, &workload_node, end);
-    let mut chaos = Chaos::new(&cluster);
-    let passed = chaos.run(&mut cluster, end).await;
+    let mut run = Run { cluster, workload_node, faults_end, notes, restore_source: None };
+    let mut workloads = Workloads::start(&run);
+    let mut chaos = Chaos::new(&run.cluster);
+    let passed = chaos.run(&mut run.cluster, faults_end).await;
     lock(&state).faults = (chaos.done, chaos.skipped);
     passed.map_err(broken)?;
 
-    chaos.end(&mut cluster);
-    cluster.founded(SETTLE_MAX).await.map_err(stuck)?;
-    ended(&cluster, plan.workload.timeout + CALLS_MAX).await?;
-    for client in clients.into_iter().chain(held) {
-        client.await.expect("a client that panics ends the run");
-    }
-    job_users.make_room(&cluster).await?;
-    recovered(&mut cluster).await?;
-    operators.ended(&cluster).await?;
-    transactors.ended(&cluster).await?;
-    topic_users.ended(&cluster).await?;
-    job_users.ended(&cluster).await?;
-    let living = cluster.living();
-    cluster.sim.oracle(|oracle| {
-        oracle.be_quiet(cluster.sim.now());
+    chaos.end(&mut run.cluster);
+    run.cluster.founded(SETTLE_MAX).await.map_err(stuck)?;
+    workloads.enter(Phase::BeforeRecovery, &mut run).await?;
+    recovered(&mut run.cluster).await?;
+    workloads.enter(Phase::Unblock, &mut run).await?;
+    workloads.enter(Phase::Ended, &mut run).await?;
+
+    let living = run.cluster.living();
+    run.cluster.sim.oracle(|oracle| {
+        oracle.be_quiet(run.cluster.sim.now());
         oracle.on_living(living);
     });
-    let held = hold(&cluster, &plan, &workload_node, cluster.sim.now() + nanos(HELD));
-    write_everywhere(&mut cluster, &plan).await?;
-    read_everything(&mut cluster, &plan, &keys).await?;
-    for holder in held {
-        holder.await.expect("a client that panics ends the run");
-    }
-    watched(&cluster).await?;
-    let quiet_until = cluster.sim.now() + nanos(QUIET);
-    operators.work_quietly(&cluster);
-    transactors.finish(&cluster).await?;
-    topic_users.finish(&cluster).await?;
-    job_users.finish(&cluster).await?;
-    let restore_source = operators.finish(&cluster).await?;
+    workloads.enter(Phase::Resume(Round::First), &mut run).await?;
+    workloads.enter(Phase::Finish(Round::First), &mut run).await?;
+    watched(&run.cluster).await?;
+    let quiet_until = run.cluster.sim.now() + nanos(QUIET);
+    workloads.enter(Phase::Resume(Round::Second), &mut run).await?;
+    workloads.enter(Phase::Finish(Round::Second), &mut run).await?;
+
+    let Run { mut cluster, workload_node, restore_source, .. } = run;
     lock(&state).restore_source = restore_source;
     restored::audit(&cluster).await?;
     cluster.pass(quiet_until).await.map_err(broken)?;
@@ -469,53 +429,6 @@ async fn recovered(cluster: &mut Cluster) -> Result<(), Failure> {
     has_room(cluster).await
 }
 
-/// Starts the watchers, the local readers, and the checks of time limits.
-fn observe(cluster: &Cluster, plan: &Plan, workload_node: &NodeHandle, end: Nanos) {
-    limits::start(cluster, workload_node, end);
-    for watcher in watchers(cluster, plan) {
-        workload_node.spawn(watcher.work());
-    }
-    let rng = RngStream::StaleReaders.of(plan.seed);
-    for n in 0..plan.workload.stale_readers {
-        let sim = Arc::clone(&cluster.sim);
-        workload_node.spawn(StaleReader::new(sim, rng.fork(len_u64(n)), &plan.workload).work(end));
-    }
-    if plan.workload.has_time_limits() {
-        let sim = Arc::clone(&cluster.sim);
-        sim.oracle(|oracle| oracle.expect_news());
-        workload_node
-            .spawn(crate::workload::semaphore::watch(sim, nanos(plan.timers.election_max)));
-    }
-}
-
-fn clients<'a>(cluster: &'a Cluster, plan: &'a Plan) -> impl Iterator<Item = Client> + 'a {
-    let mut rng = RngStream::KeyValueClients.of(plan.seed);
-    (0..plan.workload.clients).map(move |n| {
-        let machines = len_u64(cluster.sim.machines.len());
-        let home = len_usize(rng.below(machines));
-        let (sim, recorder) = (Arc::clone(&cluster.sim), cluster.recorder.clone());
-        Client::new(sim, recorder, rng.fork(len_u64(n)), home, &plan.workload)
-    })
-}
-
-fn watchers<'a>(cluster: &'a Cluster, plan: &'a Plan) -> impl Iterator<Item = Watcher> + 'a {
-    let mut rng = RngStream::Watchers.of(plan.seed);
-    let WorkloadSpec { watchers, keepers, .. } = plan.workload;
-    // A plan with watchers also watches the partitions of expiring keys.
-    let more = if watchers.min(keepers) > 0 { len_usize(ttl::PARTITIONS) } else { 0 };
-    (0..watchers + more).map(move |n| {
-        let home = len_usize(rng.below(len_u64(cluster.sim.machines.len())));
-        let (sim, rng) = (Arc::clone(&cluster.sim), rng.fork(len_u64(n)));
-        match n.checked_sub(watchers) {
-            None => Watcher::new(sim, rng, home, &plan.workload),
-            Some(n) => {
-                let partition = ttl::partition_of(len_u64(n));
-                Watcher::of(sim, rng, home, &plan.workload, &partition)
-            }
-        }
-    })
-}
-
 /// Waits for pending departures. This wait is needed because a cluster appears settled while a
 /// request to leave has not yet reached the registry.
 async fn departed(cluster: &mut Cluster) -> Result<(), Failure> {
@@ -542,105 +455,6 @@ async fn has_room(cluster: &Cluster) -> Result<(), Failure> {
             return Err(stuck(Stuck(format!("a disk with room still counts as full: {disks:?}"))));
         }
         cluster.pass(sim.now() + 100_000_000).await.map_err(broken)?;
-    }
-    Ok(())
-}
-
-/// Waits until every watcher has received all changes.
-async fn watched(cluster: &Cluster) -> Result<(), Failure> {
-    let end = cluster.sim.now() + nanos(WATCHED_MAX);
-    while let Some(problem) = cluster.sim.oracle(|oracle| oracle.watch_behind()) {
-        if cluster.sim.now() > end {
-            return Err(stuck(Stuck(format!(
-                "a watch did not catch up within {WATCHED_MAX:?}: {problem}"
-            ))));
-        }
-        cluster.pass(cluster.sim.now() + 100_000_000).await.map_err(broken)?;
-    }
-    Ok(())
-}
-
-/// Waits until no operation is open any more.
-async fn ended(cluster: &Cluster, long: Duration) -> Result<(), Failure> {
-    let end = cluster.sim.now() + nanos(long);
-    loop {
-        let open = cluster.recorder.counts().open();
-        if open == 0 {
-            return Ok(());
-        }
-        if cluster.sim.now() > end {
-            let problem = format!("{open} calls have not ended {long:?} after the faults");
-            return Err(stuck(Stuck(problem)));
-        }
-        let next = cluster.sim.now() + 100_000_000;
-        cluster.pass(next).await.map_err(broken)?;
-    }
-}
-
-/// A client for the final calls in the healthy cluster. It uses a random running node if `anywhere`
-/// is set, and otherwise the first running node.
-fn last_client(cluster: &mut Cluster, plan: &Plan, anywhere: bool) -> Client {
-    let runs = |m: &usize| {
-        let state = cluster.sim.machines[*m].state();
-        !state.lost && !state.idle
-    };
-    let homes: Vec<usize> = (0..cluster.sim.machines.len()).filter(runs).collect();
-    let place = if anywhere { len_usize(cluster.rng.below(len_u64(homes.len()))) } else { 0 };
-    let workload = WorkloadSpec { timeout: Duration::from_secs(30), ..plan.workload.clone() };
-    let (sim, recorder) = (Arc::clone(&cluster.sim), cluster.recorder.clone());
-    Client::new(sim, recorder, cluster.rng.fork(substream::LAST_CLIENT), homes[place], &workload)
-}
-
-async fn ask_last(client: &mut Client, op: &Op) -> Result<(), Failure> {
-    let answered = client.perform(op).await;
-    let unanswered = || stuck(Stuck(format!("the last {op} was not answered")));
-    answered.map(drop).ok_or_else(unanswered)
-}
-
-/// Writes to each partition through any node. In a healthy cluster, no write may have an unknown
-/// outcome.
-async fn write_everywhere(cluster: &mut Cluster, plan: &Plan) -> Result<(), Failure> {
-    // A lowered limit has room only for the sessions in use. Until those that were abandoned during
-    // the faults have expired, a shard may evict one in use, and its next write is unknown.
-    if plan.caps.contains_key(&Cap::Sessions) {
-        cluster.pass(cluster.sim.now() + nanos(plan.timers.session_ttl)).await.map_err(broken)?;
-    }
-    for partition in 0..plan.workload.partitions {
-        let op = Op::Put {
-            key: last_key(&partition_name(partition)),
-            // Use a text value, which is not padded: some limits leave no room for padding.
-            value: Value::from(&*format!("last of {}", plan.workload.first_value + partition)),
-        };
-        ask_last(&mut last_client(cluster, plan, true), &op).await?;
-    }
-    Ok(())
-}
-
-/// The key that is written to a partition in the healthy phase.
-fn last_key(partition: &str) -> Key {
-    Key::new(partition, "last")
-}
-
-/// Reads every key that was ever written, and every partition as a whole.
-async fn read_everything(
-    cluster: &mut Cluster,
-    plan: &Plan,
-    keys: &Mutex<Keys>,
-) -> Result<(), Failure> {
-    let (keys, partitions) = lock(keys).all();
-    let last = partitions.iter().map(|partition| last_key(partition));
-    let all = keys.into_iter().chain(last);
-    let mut ops: Vec<Op> = all.map(|key| Op::Get { key, local: false }).collect();
-    ops.extend(partitions.iter().map(|partition| Op::Scan {
-        from: Key::new(partition, ""),
-        to: None,
-        limit: 1_000,
-        reverse: false,
-        local: false,
-    }));
-    let mut client = last_client(cluster, plan, false);
-    for op in ops {
-        ask_last(&mut client, &op).await?;
     }
     Ok(())
 }

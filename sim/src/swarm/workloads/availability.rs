@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use madsim::runtime::NodeHandle;
 use madsim::task::JoinHandle;
 use ring_core::call::{Action, Consistency, Reply, SemaphoreAction};
 use ring_core::config::{Limits, Timers};
@@ -18,12 +17,30 @@ use ring_core::ordered::OrdSet;
 use ring_core::ring::shard_of;
 use ring_core::shard::semaphore::command::Want;
 
-use crate::cluster::{Cluster, secs};
+use super::wait::join;
+use super::{Run, Workload};
+use crate::cluster::secs;
 use crate::plan::{Fault, Plan, Scheduled, Target};
+use crate::swarm::Failure;
 use crate::world::call::{Ask, Ended, Pending};
 use crate::world::clock::Nanos;
 use crate::world::net::nanos;
 use crate::world::{Sim, member_id};
+
+pub(super) struct Canaries {
+    tasks: Vec<JoinHandle<()>>,
+}
+
+impl Workload for Canaries {
+    fn start(run: &Run) -> Self {
+        Self { tasks: spawn_canaries(run) }
+    }
+
+    async fn before_recovery(&mut self, _run: &Run) -> Result<(), Failure> {
+        join(&mut self.tasks).await;
+        Ok(())
+    }
+}
 
 /// One node's caller in one shard.
 struct Canary {
@@ -34,13 +51,9 @@ struct Canary {
     timeout: Duration,
 }
 
-/// Starts the callers, if the check applies. They work until `end`.
-pub(crate) fn start(
-    cluster: &Cluster,
-    workload_node: &NodeHandle,
-    end: Nanos,
-) -> Vec<JoinHandle<()>> {
-    let plan = cluster.plan();
+/// Starts the callers, if the check applies.
+fn spawn_canaries(run: &Run) -> Vec<JoinHandle<()>> {
+    let (plan, end) = (run.plan(), run.faults_end);
     let Some(begin) = first_sickness(plan) else { return Vec::new() };
     let faults = || plan.faults.iter().map(|one| &one.fault);
     let is_paused =
@@ -48,13 +61,13 @@ pub(crate) fn start(
     let has_slowness = faults().any(|it| matches!(it, Fault::Slow(..) | Fault::Pause(..)));
     let timeout = if has_slowness { DEFAULT_TIME } else { HANG_TIME };
     let mut all = Vec::new();
-    for machine in (0..cluster.sim.machines.len()).filter(|m| !is_paused(*m)) {
+    for machine in (0..run.sim().machines.len()).filter(|m| !is_paused(*m)) {
         for shard in (1..=plan.shards).map(GroupId) {
             let mut names = (0..).map(|number| format!("canary-{machine}-{number}"));
             let name = names.find(|name| shard_of(name.as_bytes(), plan.shards) == shard);
             let name = name.expect("the names do not end");
-            let canary = Canary { sim: Arc::clone(&cluster.sim), machine, name, timeout };
-            all.push(workload_node.spawn(canary.run(begin.saturating_sub(nanos(secs(2))), end)));
+            let canary = Canary { sim: Arc::clone(run.sim()), machine, name, timeout };
+            all.push(run.spawn(canary.run(begin.saturating_sub(nanos(secs(2))), end)));
         }
     }
     all

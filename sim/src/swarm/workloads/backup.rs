@@ -3,72 +3,66 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use madsim::runtime::NodeHandle;
 use madsim::task::JoinHandle;
 use ring_core::call::{Action, BackupAction};
 use ring_core::ids::{len_u64, len_usize};
 use ring_core::shard::backup::command::BackupStep;
 
-use super::transaction::{all_ended, none_left};
-use super::{Failure, topic};
-use crate::cluster::Cluster;
+use super::wait::{all_ended, clients_linked, none_left};
+use super::{Run, Workload};
 use crate::lock;
 use crate::plan::Origin;
 use crate::rng::RngStream;
+use crate::swarm::Failure;
 use crate::workload::backup::{Operator, RestoreSource};
 use crate::world::call::Ask;
-use crate::world::clock::Nanos;
 
-pub(crate) struct Operators {
-    workload_node: NodeHandle,
+pub(super) struct Operators {
     restore_sources: Arc<Mutex<Vec<RestoreSource>>>,
     tasks: Vec<JoinHandle<()>>,
 }
 
-impl Operators {
-    /// Starts the operators, which take backups until `end`. One additional operator recovers data
-    /// from copies of the members' disks.
-    pub(crate) fn start(cluster: &Cluster, workload_node: &NodeHandle, end: Nanos) -> Self {
-        let mut all = Self {
-            workload_node: workload_node.clone(),
-            restore_sources: Arc::default(),
-            tasks: Vec::new(),
-        };
-        let count = cluster.plan().workload.operators;
+impl Workload for Operators {
+    /// Starts the operators, which take backups until the faults end. One additional operator
+    /// recovers data from copies of the members' disks.
+    fn start(run: &Run) -> Self {
+        let end = run.faults_end;
+        let mut all = Self { restore_sources: Arc::default(), tasks: Vec::new() };
+        let count = run.plan().workload.operators;
         for number in 0..count {
-            all.tasks.push(workload_node.spawn(all.operator(cluster, number).back_up(end)));
+            all.tasks.push(run.spawn(all.operator(run, number).back_up(end)));
         }
         if count > 0 {
-            all.tasks.push(workload_node.spawn(all.operator(cluster, count).recover(end)));
+            all.tasks.push(run.spawn(all.operator(run, count).recover(end)));
         }
         all
     }
 
     /// Waits until the operators have stopped, and no backup blocks a shard's transactions.
-    pub(crate) async fn ended(&self, cluster: &Cluster) -> Result<(), Failure> {
+    async fn unblock(&self, run: &Run) -> Result<(), Failure> {
         if self.tasks.is_empty() {
             return Ok(());
         }
-        topic::clients_linked(cluster).await?;
-        all_ended(cluster, &self.tasks, "backups", ENDED_MAX).await?;
-        let held = || cluster.sim.oracle(|oracle| oracle.held_shard()).map(|g| g.to_string());
-        none_left(cluster, "holds", ENDED_MAX, held).await
+        clients_linked(&run.cluster).await?;
+        all_ended(&run.cluster, &self.tasks, "backups", ENDED_MAX).await?;
+        let held = || run.sim().oracle(|oracle| oracle.held_shard()).map(|g| g.to_string());
+        none_left(&run.cluster, "holds", ENDED_MAX, held).await
     }
 
     /// Begins one more backup in the healthy cluster.
-    pub(crate) fn work_quietly(&mut self, cluster: &Cluster) {
+    fn resume(&mut self, run: &Run) {
         if !self.tasks.is_empty() {
-            self.tasks.push(self.workload_node.spawn(self.operator(cluster, 0).back_up_quietly()));
+            self.tasks.push(run.spawn(self.operator(run, 0).back_up_quietly()));
         }
     }
 
-    /// Waits until no store keeps a snapshot. Returns the data from which to restore a new cluster.
-    pub(crate) async fn finish(self, cluster: &Cluster) -> Result<Option<RestoreSource>, Failure> {
+    /// Waits until no store keeps a snapshot. Chooses the data from which to restore a new cluster.
+    async fn finish(&mut self, run: &mut Run) -> Result<(), Failure> {
         if self.tasks.is_empty() {
-            return Ok(None);
+            return Ok(());
         }
-        self.ended(cluster).await?;
-        let (sim, seed) = (&cluster.sim, cluster.plan().seed);
+        self.unblock(run).await?;
+        let (sim, seed) = (run.sim(), run.plan().seed);
         let open = || sim.oracle(|oracle| oracle.open_backups());
         for (shard, id) in open().into_iter().filter(|_| seed % EXPIRY_EVERY != EXPIRY_EVERY - 1) {
             let action = Action::Backup { shard, id, action: BackupAction::Step(BackupStep::End) };
@@ -79,7 +73,7 @@ impl Operators {
             let keeps = sim.serving().into_iter().find(|m| sim.machines[*m].store.snapshots() > 0);
             keeps.map(|m| format!("n{}", m + 1)).or(open().first().map(|open| format!("{open:?}")))
         };
-        none_left(cluster, "snapshots", EXPIRY_MAX, pinned).await?;
+        none_left(&run.cluster, "snapshots", EXPIRY_MAX, pinned).await?;
 
         let (mut restore_sources, mut rng) =
             (lock(&self.restore_sources), RngStream::RestoreSource.of(seed));
@@ -91,11 +85,15 @@ impl Operators {
             restore_sources.retain(is_rare);
         }
         let count = len_u64(restore_sources.len());
-        Ok((count > 0).then(|| restore_sources.swap_remove(len_usize(rng.below(count)))))
+        run.restore_source =
+            (count > 0).then(|| restore_sources.swap_remove(len_usize(rng.below(count))));
+        Ok(())
     }
+}
 
-    fn operator(&self, cluster: &Cluster, number: usize) -> Operator {
-        Operator::new(&cluster.sim, &self.restore_sources, cluster.plan(), number)
+impl Operators {
+    fn operator(&self, run: &Run, number: usize) -> Operator {
+        Operator::new(run.sim(), &self.restore_sources, run.plan(), number)
     }
 }
 

@@ -3,101 +3,100 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use madsim::runtime::NodeHandle;
 use madsim::task::JoinHandle;
 
-use super::Failure;
-use super::topic::clients_linked;
-use super::transaction::all_ended;
+use super::wait::{all_ended, clients_linked};
+use super::{Run, Workload};
 use crate::cluster::Cluster;
 use crate::lock;
+use crate::swarm::Failure;
 use crate::workload::jobs::{JobUser, Scene};
 use crate::world::clock::Nanos;
 use crate::world::net::nanos;
 
 /// The users of job queues in a run.
-pub(crate) struct JobUsers {
-    workload_node: NodeHandle,
+pub(super) struct JobUsers {
     scene: Arc<Scene>,
     tasks: Vec<JoinHandle<()>>,
 }
 
-impl JobUsers {
-    /// Starts the users, which work until `end`.
-    pub(crate) fn start(cluster: &Cluster, workload_node: &NodeHandle, end: Nanos) -> Self {
-        let scene = Arc::new(Scene::new(cluster.plan()));
-        let mut all = Self { workload_node: workload_node.clone(), scene, tasks: Vec::new() };
-        for machine in &cluster.sim.machines {
-            lock(&machine.state).may_be_too_small = cluster.plan().may_outgrow_disks();
+impl Workload for JobUsers {
+    /// Starts the users, which work until the faults end.
+    fn start(run: &Run) -> Self {
+        let end = run.faults_end;
+        let scene = Arc::new(Scene::new(run.plan()));
+        let mut all = Self { scene, tasks: Vec::new() };
+        for machine in &run.sim().machines {
+            lock(&machine.state).may_be_too_small = run.plan().may_outgrow_disks();
         }
-        all.work(cluster, end);
-        if cluster.plan().workload.job_load.is_heavy() && !all.tasks.is_empty() {
-            let user = all.user(cluster, cluster.plan().workload.job_users);
-            all.tasks.push(workload_node.spawn(user.fill_disks(end)));
+        all.work(run, end);
+        if run.plan().workload.job_load.is_heavy() && !all.tasks.is_empty() {
+            let user = all.user(run, run.plan().workload.job_users);
+            all.tasks.push(run.spawn(user.fill_disks(end)));
         }
         all
     }
 
     /// Clears the queues of a heavy load, which must succeed however full the disks are.
-    pub(crate) async fn make_room(&mut self, cluster: &Cluster) -> Result<(), Failure> {
-        if self.tasks.is_empty() || !cluster.plan().workload.job_load.is_heavy() {
+    async fn before_recovery(&mut self, run: &Run) -> Result<(), Failure> {
+        if self.tasks.is_empty() || !run.plan().workload.job_load.is_heavy() {
             return Ok(());
         }
-        if cluster.plan().may_outgrow_disks() {
-            enlarge_disks(cluster);
+        if run.plan().may_outgrow_disks() {
+            enlarge_disks(&run.cluster);
         }
-        all_ended(cluster, &self.tasks, "SPACE: calls on full disks", ENDED_MAX).await?;
-        self.tasks.push(self.workload_node.spawn(self.user(cluster, 0).clear_heavy_queues()));
-        all_ended(cluster, &self.tasks, "SPACE: deletions", ENDED_MAX).await?;
+        all_ended(&run.cluster, &self.tasks, "SPACE: calls on full disks", ENDED_MAX).await?;
+        self.tasks.push(run.spawn(self.user(run, 0).clear_heavy_queues()));
+        all_ended(&run.cluster, &self.tasks, "SPACE: deletions", ENDED_MAX).await?;
         // A full member that has missed the deletions may have no room for a snapshot.
-        enlarge_disks(cluster);
+        enlarge_disks(&run.cluster);
         Ok(())
     }
 
     /// Waits until all nodes are connected, the users have stopped, and no transaction is open.
-    pub(crate) async fn ended(&self, cluster: &Cluster) -> Result<(), Failure> {
+    async fn ended(&self, run: &Run) -> Result<(), Failure> {
         if self.tasks.is_empty() {
             return Ok(());
         }
-        clients_linked(cluster).await?;
-        all_ended(cluster, &self.tasks, "calls on queues", ENDED_MAX).await
+        clients_linked(&run.cluster).await?;
+        all_ended(&run.cluster, &self.tasks, "calls on queues", ENDED_MAX).await
     }
 
     /// Runs the users once more in the healthy cluster, and then completes every job.
-    pub(crate) async fn finish(mut self, cluster: &Cluster) -> Result<(), Failure> {
+    async fn finish(&mut self, run: &mut Run) -> Result<(), Failure> {
         if self.tasks.is_empty() {
             return Ok(());
         }
-        self.work(cluster, cluster.sim.now() + nanos(QUIET_WORK));
-        self.ended(cluster).await?;
+        self.work(run, run.sim().now() + nanos(QUIET_WORK));
+        self.ended(run).await?;
         // A schedule adds jobs to every queue of its topic, so the first queue is drained again.
         for queue in self.scene.queues.iter().chain(self.scene.queues.first()) {
-            self.tasks.push(self.workload_node.spawn(self.user(cluster, 0).drain(queue.clone())));
-            all_ended(cluster, &self.tasks, "jobs", ENDED_MAX).await?;
+            self.tasks.push(run.spawn(self.user(run, 0).drain(queue.clone())));
+            all_ended(&run.cluster, &self.tasks, "jobs", ENDED_MAX).await?;
         }
-        self.tasks.push(self.workload_node.spawn(self.user(cluster, 0).run_paced_jobs()));
-        self.ended(cluster).await?;
-        let heartbeat = cluster.plan().timers.heartbeat;
-        self.tasks.push(
-            self.workload_node.spawn(self.user(cluster, 0).run_jobs_among_idle_workers(heartbeat)),
-        );
-        self.ended(cluster).await
+        self.tasks.push(run.spawn(self.user(run, 0).run_paced_jobs()));
+        self.ended(run).await?;
+        let heartbeat = run.plan().timers.heartbeat;
+        self.tasks.push(run.spawn(self.user(run, 0).run_jobs_among_idle_workers(heartbeat)));
+        self.ended(run).await
     }
+}
 
-    fn work(&mut self, cluster: &Cluster, end: Nanos) {
-        for number in 0..cluster.plan().workload.job_users {
-            let user = self.user(cluster, number);
+impl JobUsers {
+    fn work(&mut self, run: &Run, end: Nanos) {
+        for number in 0..run.plan().workload.job_users {
+            let user = self.user(run, number);
             self.tasks.push(match number {
-                2 => self.workload_node.spawn(user.manage(end)),
-                5 => self.workload_node.spawn(user.track(end)),
-                _ if number % 3 == 0 => self.workload_node.spawn(user.produce(end)),
-                _ => self.workload_node.spawn(user.work(end)),
+                2 => run.spawn(user.manage(end)),
+                5 => run.spawn(user.track(end)),
+                _ if number % 3 == 0 => run.spawn(user.produce(end)),
+                _ => run.spawn(user.work(end)),
             });
         }
     }
 
-    fn user(&self, cluster: &Cluster, number: usize) -> JobUser {
-        JobUser::new(&cluster.sim, &self.scene, cluster.plan(), number)
+    fn user(&self, run: &Run, number: usize) -> JobUser {
+        JobUser::new(run.sim(), &self.scene, run.plan(), number)
     }
 }
 

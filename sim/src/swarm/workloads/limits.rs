@@ -1,55 +1,32 @@
-//! Clients for the lowered limits that no other workload reaches. One writes at the limits on
-//! sizes, and one unit beyond them (check LIMIT). Another one overlaps long reads.
+//! A client that writes at the lowered limits on sizes, and one unit beyond them (check LIMIT).
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use madsim::runtime::NodeHandle;
 use ring_core::call::Action;
-use ring_core::caps::Cap;
 use ring_core::config::Limits;
 use ring_core::error::Refused;
 use ring_core::ids::{len_u64, len_usize};
 use ring_core::rng::Rng;
 use ring_core::shard::command::Change;
 
-use crate::cluster::Cluster;
+use super::{Run, Workload};
 use crate::rng::RngStream;
-use crate::workload::kv::partition_name;
 use crate::world::Sim;
 use crate::world::call::{Ask, Ended};
 use crate::world::clock::Nanos;
 
-/// Starts the clients whose limits the plan lowers. They work until `end`.
-pub(crate) fn start(cluster: &Cluster, workload_node: &NodeHandle, end: Nanos) {
-    let plan = cluster.plan();
-    if plan.limits.key_bytes < Limits::default().key_bytes {
-        let (limits, rng) = (plan.limits.clone(), RngStream::LimitWriter.of(plan.seed));
-        workload_node.spawn(write_at_limits(Arc::clone(&cluster.sim), limits, rng, end));
-    }
-    // A count is a long read if it takes several steps.
-    if [Cap::LongReads, Cap::CountBytes].iter().all(|cap| plan.caps.contains_key(cap)) {
-        let rng = RngStream::KeyCounter.of(plan.seed);
-        workload_node.spawn(count_keys(
-            Arc::clone(&cluster.sim),
-            plan.workload.partitions,
-            rng,
-            end,
-        ));
-    }
-}
+pub(super) struct LimitWriter;
 
-/// Counts the keys of a partition in two calls at once. `oracle/replies` checks the replies.
-async fn count_keys(sim: Arc<Sim>, partitions: u64, mut rng: Rng, end: Nanos) {
-    while sim.now() < end {
-        let partition = partition_name(rng.below(partitions));
-        let machine = &sim.machines[len_usize(rng.below(len_u64(sim.machines.len())))];
-        let ask = || Ask { timeout: PAUSE, partition: partition.clone(), action: Action::Info };
-        for call in [machine.inbox.call(ask()), machine.inbox.call(ask())] {
-            call.await;
+impl Workload for LimitWriter {
+    fn start(run: &Run) -> Self {
+        let plan = run.plan();
+        if plan.limits.key_bytes < Limits::default().key_bytes {
+            let (sim, rng) = (Arc::clone(run.sim()), RngStream::LimitWriter.of(plan.seed));
+            run.spawn(write_at_limits(sim, plan.limits.clone(), rng, run.faults_end));
         }
-        sim.time.sleep(PAUSE).await;
+        Self
     }
 }
 

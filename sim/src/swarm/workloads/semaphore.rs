@@ -1,41 +1,64 @@
 //! The part of a run that tests semaphores, locks, elections and keys that expire.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use madsim::runtime::NodeHandle;
 use madsim::task::JoinHandle;
 use ring_core::ids::{len_u64, len_usize};
 
-use crate::cluster::Cluster;
+use super::wait::join;
+use super::{Run, Workload};
 use crate::plan::Plan;
 use crate::rng::RngStream;
+use crate::swarm::Failure;
 use crate::workload::inspector::Inspector;
 use crate::workload::named_holder::NamedHolder;
 use crate::workload::semaphore::Holder;
 use crate::workload::shared_holder::SharedHolders;
 use crate::workload::ttl::TtlClient;
 use crate::world::clock::Nanos;
+use crate::world::net::nanos;
+
+pub(super) struct LeaseHolders {
+    tasks: Vec<JoinHandle<()>>,
+}
+
+impl Workload for LeaseHolders {
+    fn start(run: &Run) -> Self {
+        Self { tasks: hold(run, run.faults_end) }
+    }
+
+    async fn before_recovery(&mut self, _run: &Run) -> Result<(), Failure> {
+        join(&mut self.tasks).await;
+        Ok(())
+    }
+
+    fn resume(&mut self, run: &Run) {
+        self.tasks = hold(run, run.sim().now() + nanos(QUIET_WORK));
+    }
+
+    async fn finish(&mut self, _run: &mut Run) -> Result<(), Failure> {
+        join(&mut self.tasks).await;
+        Ok(())
+    }
+}
 
 /// Starts the clients that hold leases and those that put expiring keys. They work until `end`.
-pub(crate) fn hold(
-    cluster: &Cluster,
-    plan: &Plan,
-    workload_node: &NodeHandle,
-    end: Nanos,
-) -> Vec<JoinHandle<()>> {
+fn hold(run: &Run, end: Nanos) -> Vec<JoinHandle<()>> {
+    let plan = run.plan();
     let mut rng = RngStream::Holders.of(plan.seed).fork(end);
-    let (sim, mut all) = (&cluster.sim, Vec::new());
+    let (sim, mut all) = (run.sim(), Vec::new());
     for n in 0..plan.workload.holders {
         let home = len_usize(rng.below(len_u64(sim.machines.len())));
         let (rng, mark) = (rng.fork(len_u64(n)), format!("h{end}.{n}"));
         let names = names(plan, &HELD);
         let holder = Holder::new(Arc::clone(sim), rng, names, (home, plan.shards), mark);
-        all.push(workload_node.spawn(holder.work(end)));
+        all.push(run.spawn(holder.work(end)));
     }
     let rng = RngStream::TtlClients.of(plan.seed).fork(end);
     for n in 0..len_u64(plan.workload.keepers) {
         let keeper = TtlClient::new(Arc::clone(sim), rng.fork(n), n, &plan.workload);
-        all.push(workload_node.spawn(keeper.work(end)));
+        all.push(run.spawn(keeper.work(end)));
     }
     let rng = RngStream::NamedHolders.of(plan.seed).fork(end);
     for n in 0..plan.workload.repeaters {
@@ -44,14 +67,14 @@ pub(crate) fn hold(
         let home = if n % 2 == 0 { sim.machines.len() - 1 } else { n % sim.machines.len() };
         let (rng, mark) = (rng.fork(len_u64(n)), format!("r{end}.{n}"));
         let repeater = NamedHolder::new(Arc::clone(sim), rng, names(plan, &REPEATED), home, mark);
-        all.push(workload_node.spawn(repeater.work(end)));
+        all.push(run.spawn(repeater.work(end)));
     }
     let rng = RngStream::Sharers.of(plan.seed).fork(end);
     for n in 0..len_u64(plan.workload.sharers) {
-        all.push(workload_node.spawn(Inspector::new(sim, plan, rng.fork(2 * n)).work(end)));
+        all.push(run.spawn(Inspector::new(sim, plan, rng.fork(2 * n)).work(end)));
         if plan.workload.holders > 0 {
             let holders = SharedHolders::new(sim, plan, rng.fork(2 * n + 1));
-            all.push(workload_node.spawn(holders.work(format!("{end}.{n}"), end)));
+            all.push(run.spawn(holders.work(format!("{end}.{n}"), end)));
         }
     }
     all
@@ -74,3 +97,5 @@ const HELD: [&str; 8] = ["s1.0", "s2.0", "s3.0", "l0", "e0", "{p0}l1", "s2.1", "
 /// The names that `NamedHolder` clients acquire. These names differ from the names in `HELD`,
 /// because a dead node's long lease blocks a name until the run ends.
 const REPEATED: [&str; 4] = ["s1.2", "s3.2", "l2", "e2"];
+/// How long the lease holders work in the healthy cluster.
+const QUIET_WORK: Duration = Duration::from_secs(15);

@@ -4,130 +4,111 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use madsim::runtime::NodeHandle;
 use madsim::task::JoinHandle;
 
-use super::transaction::{all_ended, none_left};
-use super::{Failure, broken, stuck};
-use crate::cluster::{Cluster, Stuck};
+use super::wait::{all_ended, clients_linked, none_left};
+use super::{Run, Workload};
 use crate::plan::WorkloadSpec;
+use crate::swarm::Failure;
 use crate::workload::keys::KeyUser;
 use crate::workload::topic::{Scene, TopicUser};
 use crate::world::clock::Nanos;
 use crate::world::net::nanos;
 
 /// The users of topics in a run.
-pub(crate) struct TopicUsers {
-    workload_node: NodeHandle,
+pub(super) struct TopicUsers {
     scene: Arc<Scene>,
     tasks: Vec<JoinHandle<()>>,
 }
 
-impl TopicUsers {
-    /// Starts the users, which work until `end`.
-    pub(crate) fn start(cluster: &Cluster, workload_node: &NodeHandle, end: Nanos) -> Self {
-        let scene = Arc::new(Scene::new(cluster.plan()));
-        let mut all = Self { workload_node: workload_node.clone(), scene, tasks: Vec::new() };
-        all.work(cluster, end);
-        let workload = &cluster.plan().workload;
+impl Workload for TopicUsers {
+    /// Starts the users, which work until the faults end.
+    fn start(run: &Run) -> Self {
+        let end = run.faults_end;
+        let scene = Arc::new(Scene::new(run.plan()));
+        let mut all = Self { scene, tasks: Vec::new() };
+        all.work(run, end);
+        let workload = &run.plan().workload;
         if workload.topic_users > 0 && workload.timeout > SESSION_MEMORY {
-            let producer = all.user(cluster, workload.topic_users + workload.queue_users);
-            all.tasks.push(workload_node.spawn(producer.produce(end.min(nanos(PRODUCED)))));
+            let producer = all.user(run, workload.topic_users + workload.queue_users);
+            all.tasks.push(run.spawn(producer.produce(end.min(nanos(PRODUCED)))));
         }
         all
     }
 
     /// Waits until all nodes are connected, the users have stopped, and no transaction participant
     /// or decision is left.
-    pub(crate) async fn ended(&self, cluster: &Cluster) -> Result<(), Failure> {
+    async fn ended(&self, run: &Run) -> Result<(), Failure> {
         if !self.tasks.is_empty() {
-            clients_linked(cluster).await?;
+            clients_linked(&run.cluster).await?;
         }
-        all_ended(cluster, &self.tasks, "topic calls", ENDED_MAX).await
+        all_ended(&run.cluster, &self.tasks, "topic calls", ENDED_MAX).await
     }
 
     /// Runs the users once more in the healthy cluster. Then drains the pipeline (a chain of
     /// consumers that pass records on), and checks all records.
-    pub(crate) async fn finish(mut self, cluster: &Cluster) -> Result<(), Failure> {
+    async fn finish(&mut self, run: &mut Run) -> Result<(), Failure> {
         if self.tasks.is_empty() {
             return Ok(());
         }
-        self.work(cluster, cluster.sim.now() + nanos(QUIET_WORK));
-        self.ended(cluster).await?;
-        if cluster.plan().seed % LEASES_EVERY == 1 {
-            self.tasks.push(self.workload_node.spawn(self.user(cluster, 0).outlast_leases()));
-            all_ended(cluster, &self.tasks, "subscriptions of dead nodes", LEASES_MAX).await?;
+        self.work(run, run.sim().now() + nanos(QUIET_WORK));
+        self.ended(run).await?;
+        if run.plan().seed % LEASES_EVERY == 1 {
+            self.tasks.push(run.spawn(self.user(run, 0).outlast_leases()));
+            all_ended(&run.cluster, &self.tasks, "subscriptions of dead nodes", LEASES_MAX).await?;
         }
-        let WorkloadSpec { topic_users, queue_users, .. } = cluster.plan().workload;
+        let WorkloadSpec { topic_users, queue_users, .. } = run.plan().workload;
         if queue_users > 0 {
-            let held = self.scene.held_source(&cluster.sim);
-            let lost = || cluster.sim.oracle(|oracle| oracle.unreceived_claim(held.as_ref()?));
-            none_left(cluster, "claims that no caller received", ENDED_MAX, lost).await?;
-            let waiter = self.user(cluster, topic_users);
-            self.tasks.push(
-                self.workload_node.spawn(async { waiter.await_events().await.unwrap_or(()) }),
-            );
-            self.ended(cluster).await?;
+            let held = self.scene.held_source(run.sim());
+            let lost = || run.sim().oracle(|oracle| oracle.unreceived_claim(held.as_ref()?));
+            none_left(&run.cluster, "claims that no caller received", ENDED_MAX, lost).await?;
+            let waiter = self.user(run, topic_users);
+            self.tasks.push(run.spawn(async { waiter.await_events().await.unwrap_or(()) }));
+            self.ended(run).await?;
         }
-        self.tasks.push(self.workload_node.spawn(self.user(cluster, topic_users).drain()));
-        all_ended(cluster, &self.tasks, "the stages of the pipeline", ENDED_MAX).await?;
+        self.tasks.push(run.spawn(self.user(run, topic_users).drain()));
+        all_ended(&run.cluster, &self.tasks, "the stages of the pipeline", ENDED_MAX).await?;
         let Scene { stages, dead_letters, .. } = &*self.scene;
-        let releases = &cluster.plan().releases;
+        let releases = &run.plan().releases;
         let has_older = releases.members_lack_calls() || releases.clients_lack_calls();
-        cluster.sim.oracle(|oracle| oracle.on_topics_over(stages, dead_letters, has_older));
+        run.sim().oracle(|oracle| oracle.on_topics_over(stages, dead_letters, has_older));
         Ok(())
-    }
-
-    /// Starts the users. Every second topic user is a worker of the pipeline (see
-    /// `workload/topic.rs`).
-    fn work(&mut self, cluster: &Cluster, end: Nanos) {
-        let WorkloadSpec { topic_users, queue_users, key_users, .. } = cluster.plan().workload;
-        for number in 0..queue_users {
-            let user = self.user(cluster, topic_users + number);
-            self.tasks.push(match number {
-                2 => self.workload_node.spawn(user.hold_and_return(end)),
-                _ if number % 3 == 1 => self.workload_node.spawn(user.run_jobs(end)),
-                _ => self.workload_node.spawn(user.use_queues(end)),
-            });
-        }
-        for number in (0..cluster.plan().workload.sharers).filter(|_| topic_users > 0) {
-            let user = self.user(cluster, topic_users + queue_users + 1 + number);
-            self.tasks.push(self.workload_node.spawn(user.share(end)));
-        }
-        for number in 0..key_users {
-            let user = KeyUser::new(&cluster.sim, cluster.plan(), number);
-            self.tasks.push(self.workload_node.spawn(user.work(end)));
-        }
-        for number in 0..topic_users {
-            let user = self.user(cluster, number);
-            self.tasks.push(match number % 2 {
-                0 => self.workload_node.spawn(user.work(end)),
-                _ => self.workload_node.spawn(user.process(end)),
-            });
-        }
-    }
-
-    fn user(&self, cluster: &Cluster, number: usize) -> TopicUser {
-        TopicUser::new(&cluster.sim, &self.scene, cluster.plan(), number)
     }
 }
 
-/// Waits until every client node is connected to every member. The members may have settled while a
-/// client node still waits for a lost handshake.
-pub(crate) async fn clients_linked(cluster: &Cluster) -> Result<(), Failure> {
-    let sim = &cluster.sim;
-    let end = sim.now() + nanos(ENDED_MAX);
-    let (members, clients): (Vec<usize>, Vec<usize>) =
-        sim.serving().into_iter().partition(|machine| *machine < sim.members);
-    for client in clients {
-        while !sim.oracle(|oracle| members.iter().all(|member| oracle.has_link(client, *member))) {
-            if sim.now() > end {
-                return Err(stuck(Stuck(format!("a client lacks a link: n{}", client + 1))));
-            }
-            cluster.pass(sim.now() + 100_000_000).await.map_err(broken)?;
+impl TopicUsers {
+    /// Starts the users. Every second topic user is a worker of the pipeline (see
+    /// `workload/topic.rs`).
+    fn work(&mut self, run: &Run, end: Nanos) {
+        let WorkloadSpec { topic_users, queue_users, key_users, .. } = run.plan().workload;
+        for number in 0..queue_users {
+            let user = self.user(run, topic_users + number);
+            self.tasks.push(match number {
+                2 => run.spawn(user.hold_and_return(end)),
+                _ if number % 3 == 1 => run.spawn(user.run_jobs(end)),
+                _ => run.spawn(user.use_queues(end)),
+            });
+        }
+        for number in (0..run.plan().workload.sharers).filter(|_| topic_users > 0) {
+            let user = self.user(run, topic_users + queue_users + 1 + number);
+            self.tasks.push(run.spawn(user.share(end)));
+        }
+        for number in 0..key_users {
+            let user = KeyUser::new(run.sim(), run.plan(), number);
+            self.tasks.push(run.spawn(user.work(end)));
+        }
+        for number in 0..topic_users {
+            let user = self.user(run, number);
+            self.tasks.push(match number % 2 {
+                0 => run.spawn(user.work(end)),
+                _ => run.spawn(user.process(end)),
+            });
         }
     }
-    Ok(())
+
+    fn user(&self, run: &Run, number: usize) -> TopicUser {
+        TopicUser::new(run.sim(), &self.scene, run.plan(), number)
+    }
 }
 
 /// How long the users may take to finish in a cluster that has settled.
