@@ -300,7 +300,9 @@ fn run_world(
         streams: sim.map_or_else(Default::default, |sim| sim.oracle(|oracle| oracle.streams())),
         watches: sim.map_or_else(Default::default, |sim| sim.oracle(|oracle| oracle.watches())),
         leases: sim.map_or_else(Default::default, |sim| sim.oracle(|oracle| oracle.leases())),
-        doubt_max: Duration::from_nanos(sim.map_or(0, |sim| sim.oracle(|o| o.doubt_max()))),
+        doubt_max: Duration::from_nanos(
+            sim.map_or(0, |sim| sim.oracle(|o| o.transactions.doubt_max())),
+        ),
         last_events: match (&failure, sim) {
             (Some(_), Some(sim)) => sim.trace(|trace| trace.last()),
             _ => String::new(),

@@ -166,7 +166,9 @@ impl KeyUser {
         if releases {
             // Wait until a participant of the transaction is prepared, or the call has ended.
             self.sim.time.sleep(self.round_trip).await;
-            while pending.request().is_some() && !self.sim.oracle(|it| it.is_prepared(number)) {
+            while pending.request().is_some()
+                && !self.sim.oracle(|it| it.transactions.is_prepared(number))
+            {
                 self.sim.time.sleep(self.round_trip / 4).await;
             }
             release = Some(self.begin("", Action::Semaphore(SemaphoreAction::ReleaseAll)));

@@ -50,7 +50,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::coverage::{CoveragePoint, CoverageTracker};
 use crate::lock;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{Checked, Oracle, Violation};
 use crate::world::clock::Nanos;
 use crate::world::machine::Machine;
 use crate::world::net::Net;
@@ -183,6 +183,14 @@ impl Sim {
             }
         }
         answer
+    }
+
+    /// Runs one of the oracle's checkers, and records the violation that it returns.
+    pub fn check(&self, check: impl FnOnce(&mut Oracle) -> Checked) {
+        self.oracle(|oracle| {
+            let checked = check(oracle);
+            oracle.record(checked);
+        });
     }
 
     /// The first violation, if any. Otherwise registers `waker` to be woken when a violation

@@ -3,6 +3,7 @@ use ring_core::ids::SessionId;
 
 use self::Act::{Decide, Forget, Get, Pass, Prepare, Receive, Resolve};
 use super::*;
+use crate::oracle::{Health, Oracle};
 use crate::plan::partition_of;
 
 const PARTICIPANT: GroupId = GroupId(1);
@@ -79,9 +80,9 @@ fn broken(acts: impl IntoIterator<Item = Act>) -> Option<&'static str> {
 #[test]
 fn a_second_try_may_commit_and_leaves_nothing() {
     let acts = || [Prepare(1), Resolve(1, false), Prepare(2), Decide(2), Get, Resolve(2, true)];
-    assert!(play(acts()).open_transaction().is_some());
+    assert!(play(acts()).transactions.open_attempt().is_some());
     let oracle = play(acts().into_iter().chain([Receive(Ok(Reply::Committed)), Forget(2)]));
-    assert_eq!((oracle.violation(), oracle.open_transaction()), (None, None));
+    assert_eq!((oracle.violation(), oracle.transactions.open_attempt()), (None, None));
 }
 
 #[test]
@@ -119,8 +120,8 @@ fn a_long_wait_is_noticed() {
 
 #[test]
 fn lost_money_and_a_double_booking_are_noticed() {
-    let (mut bank, mut room) = (Oracle::new(1), Oracle::new(1));
-    bank.on_balances(&[5, -4]);
-    room.on_bookings(&[Key::new("p", "a"), Key::new("q", "b")]);
-    assert_eq!([bank, room].map(|oracle| oracle.violation().unwrap().check), ["BANK", "SKEW"]);
+    let mut transactions = Transactions::default();
+    let bank = transactions.on_balances(&[5, -4]);
+    let room = transactions.on_bookings(&[Key::new("p", "a"), Key::new("q", "b")]);
+    assert_eq!([bank, room].map(|checked| checked.unwrap_err().check), ["BANK", "SKEW"]);
 }

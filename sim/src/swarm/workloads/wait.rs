@@ -24,7 +24,7 @@ pub(super) async fn all_ended(
 ) -> Result<(), Failure> {
     let left = || {
         let works = tasks.iter().any(|task| !task.is_finished());
-        let open = cluster.sim.oracle(|oracle| oracle.open_transaction());
+        let open = cluster.sim.oracle(|oracle| oracle.transactions.open_attempt());
         open.or_else(|| works.then(|| String::from("a call")))
     };
     none_left(cluster, what, within, left).await

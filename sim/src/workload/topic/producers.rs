@@ -226,7 +226,7 @@ impl TopicUser {
     /// Waits until a transaction has prepared a change to the proc, for at most five round trips.
     async fn await_prepare(&self, proc: &Source) {
         for _ in 0..40 {
-            if self.sim.oracle(|oracle| oracle.is_changing(&proc.name)) {
+            if self.sim.oracle(|oracle| oracle.transactions.is_changing(&proc.name)) {
                 return;
             }
             self.sim.time.sleep(self.scene.round_trip / 8).await;

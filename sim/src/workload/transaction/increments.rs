@@ -41,7 +41,7 @@ impl Transactor {
             counters.push(text.map_or(0, |text| text.parse().expect("only increments write it")));
         }
         self.commit(draft).await?;
-        self.sim.oracle(|oracle| oracle.on_counters(&counters, LIMIT));
+        self.sim.check(|oracle| oracle.transactions.on_counters(&counters, LIMIT));
         Some(())
     }
 
