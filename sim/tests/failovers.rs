@@ -68,13 +68,13 @@ async fn requests_pass_a_closing_member() {
     let mut cluster = start(3, |plan| plan.pace.requests = 50_000_000).await;
 
     let sim = cluster.sim().clone();
-    sim.oracle(|oracle| oracle.expect_responses(0, nanos(Duration::from_millis(500))));
+    sim.oracle(|oracle| oracle.requests.expect_responses(0, nanos(Duration::from_millis(500))));
     cluster.shut_down(1).await;
     cluster.run(secs(1)).await;
 
-    sim.oracle(|oracle| oracle.on_requests_over(sim.now()));
+    sim.check(|oracle| oracle.requests.on_run_ended(sim.now()));
     cluster.run(Duration::ZERO).await;
-    assert!(sim.oracle(|oracle| oracle.requests().due) > 0);
+    assert!(sim.oracle(|oracle| oracle.requests.counts().due) > 0);
 }
 
 /// New replicas stay learners until the absent member has its own, which delays no restart.

@@ -296,8 +296,10 @@ fn run_world(
             reached
         }),
         messages: sim.map_or(0, |sim| sim.oracle(|oracle| oracle.messages())),
-        requests: sim.map_or_else(Default::default, |sim| sim.oracle(|oracle| oracle.requests())),
-        streams: sim.map_or_else(Default::default, |sim| sim.oracle(|oracle| oracle.streams())),
+        requests: sim
+            .map_or_else(Default::default, |sim| sim.oracle(|oracle| oracle.requests.counts())),
+        streams: sim
+            .map_or_else(Default::default, |sim| sim.oracle(|oracle| oracle.streams.counts())),
         watches: sim.map_or_else(Default::default, |sim| sim.oracle(|oracle| oracle.watches())),
         leases: sim.map_or_else(Default::default, |sim| sim.oracle(|oracle| oracle.leases())),
         doubt_max: Duration::from_nanos(
@@ -378,7 +380,7 @@ async fn live(plan: Plan, options: Options, state: Arc<Mutex<RunState>>) -> Resu
     let living = run.cluster.living();
     run.cluster.sim.oracle(|oracle| {
         oracle.be_quiet(run.cluster.sim.now());
-        oracle.on_living(living);
+        oracle.requests.on_living(living);
     });
     workloads.enter(Phase::Resume(Round::First), &mut run).await?;
     workloads.enter(Phase::Finish(Round::First), &mut run).await?;
@@ -392,11 +394,9 @@ async fn live(plan: Plan, options: Options, state: Arc<Mutex<RunState>>) -> Resu
     restored::audit(&cluster).await?;
     cluster.pass(quiet_until).await.map_err(broken)?;
     let now = cluster.sim.now();
-    cluster.sim.oracle(|oracle| {
-        oracle.on_requests_over(now);
-        oracle.on_streams_over(now);
-        oracle.on_answers_over();
-    });
+    cluster.sim.check(|oracle| oracle.requests.on_run_ended(now));
+    cluster.sim.check(|oracle| oracle.streams.on_run_ended(now, &oracle.requests));
+    cluster.sim.oracle(|oracle| oracle.on_answers_over());
     if cluster.sim.oracle(|oracle| oracle.strays()) > 0 {
         cluster.sim.tracker(|tracker| tracker.reach(CoveragePoint::CallStrayed));
     }

@@ -264,7 +264,7 @@ impl Sim {
         self.machines[me].inbox.close();
         lock(&self.machines[me].state).readiness = None;
         self.oracle(|oracle| {
-            oracle.on_streams_lost(me, self.now());
+            oracle.streams.on_process_lost(me, self.now());
             oracle.on_links_lost(me);
             oracle.on_holders_lost(me);
         });

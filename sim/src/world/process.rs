@@ -516,7 +516,9 @@ impl Process {
         if self.ring_checked == Some(version) || me >= self.world.sim.members {
             return;
         }
-        let Some(living) = self.world.sim.oracle(|oracle| oracle.living().cloned()) else { return };
+        let Some(living) = self.world.sim.oracle(|oracle| oracle.requests.living().cloned()) else {
+            return;
+        };
         self.ring_checked = Some(version);
         let ring = Ring::of(&living);
         let asked = Arc::clone(self.node.ring().placement());
