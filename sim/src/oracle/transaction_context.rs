@@ -37,7 +37,7 @@ impl Oracle {
         // No caller announces the sum of an increment, yet a watch may report it.
         for op in &step.sums {
             let (Some(key), Op::PutWith { value, .. }) = (key_of(op), op) else { continue };
-            self.on_writing(&history::Op::Put { key, value: history::parse(value) });
+            self.watches.on_writing(&history::Op::Put { key, value: history::parse(value) });
         }
         let checked = self.transactions.on_step(group, step);
         self.record(checked);

@@ -300,7 +300,8 @@ fn run_world(
             .map_or_else(Default::default, |sim| sim.oracle(|oracle| oracle.requests.counts())),
         streams: sim
             .map_or_else(Default::default, |sim| sim.oracle(|oracle| oracle.streams.counts())),
-        watches: sim.map_or_else(Default::default, |sim| sim.oracle(|oracle| oracle.watches())),
+        watches: sim
+            .map_or_else(Default::default, |sim| sim.oracle(|oracle| oracle.watches.counts())),
         leases: sim.map_or_else(Default::default, |sim| sim.oracle(|oracle| oracle.leases())),
         doubt_max: Duration::from_nanos(
             sim.map_or(0, |sim| sim.oracle(|o| o.transactions.doubt_max())),

@@ -188,7 +188,7 @@ impl JobUser {
         let value = self.unique(0);
         let put =
             history::Op::Put { key: Key::new(&partition, key), value: history::parse(&value) };
-        self.sim.oracle(|oracle| oracle.on_writing(&put));
+        self.sim.oracle(|oracle| oracle.watches.on_writing(&put));
         Op::Put { partition: partition.into(), key: key.into(), value }
     }
 

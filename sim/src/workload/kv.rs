@@ -271,7 +271,7 @@ impl Client {
         let begun = self.sim.now();
         self.recorder.invoke(begun, self.process, node, op.clone());
         let question = self.sim.oracle(|oracle| {
-            oracle.on_writing(op);
+            oracle.watches.on_writing(op);
             oracle.on_question(&partition, begun)
         });
         let ended = self.ask(machine, partition, action).await;
@@ -296,10 +296,10 @@ impl Client {
         let now = self.sim.now();
         match done {
             Ok(done) => {
-                self.sim.oracle(|oracle| {
+                self.sim.check(|oracle| {
                     oracle.on_answer(op, question, &done, age);
                     oracle.on_acknowledged(question, &done, answered);
-                    oracle.on_done_for_watches(op, &done);
+                    oracle.watches.on_done(op, &done)
                 });
                 self.recorder.ok(now, self.process, done.clone());
                 Some(done)

@@ -319,7 +319,7 @@ impl TopicUser {
             key: Key::new(partition, key),
             value: history::Value::from(&*value),
         };
-        self.sim.oracle(|oracle| oracle.on_writing(&put));
+        self.sim.oracle(|oracle| oracle.watches.on_writing(&put));
         let (partition, key) = (partition.to_owned().into(), key.to_owned().into());
         Op::Put { partition, key, value: value.into() }
     }

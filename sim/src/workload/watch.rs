@@ -50,7 +50,7 @@ impl Watcher {
             false => bound(&mut rng),
         };
         let to = rng.chance(1, 3).then(|| bound(&mut rng)).filter(|to| *to > from);
-        let watch = sim.oracle(|oracle| oracle.on_watch_begun(from.clone(), to.clone()));
+        let watch = sim.oracle(|oracle| oracle.watches.on_begun(from.clone(), to.clone()));
         Self { sim, rng, home, timeout: workload.timeout, watch, from, to }
     }
 
@@ -90,7 +90,7 @@ impl Watcher {
                 consistency: Consistency::Linearizable,
             },
         };
-        let known = self.sim.oracle(|oracle| oracle.known_to_watch(self.watch));
+        let known = self.sim.oracle(|oracle| oracle.watches.last_known(self.watch));
         let reply = self.ask(action).await?;
         let revision = if let Reply::Page { page, .. } = reply {
             page.revision
@@ -105,7 +105,7 @@ impl Watcher {
             self.is_wrong(&reply);
             return None;
         };
-        self.sim.oracle(|oracle| oracle.on_watch_set(self.watch, revision.0, known));
+        self.sim.check(|oracle| oracle.watches.on_set(self.watch, revision.0, known));
         Some(Some(revision.0))
     }
 
@@ -117,7 +117,9 @@ impl Watcher {
         let action = self.action(Some(Revision(after)), limit);
         let (reply, watch) = (self.ask(action).await?, self.watch);
         if let Reply::Compacted { first } = reply {
-            self.sim.oracle(|oracle| oracle.on_watch_compacted(watch, after, first.0));
+            self.sim.check(|oracle| {
+                oracle.watches.on_compacted(watch, after, first.0, oracle.is_quiet())
+            });
             return Some(None);
         }
         let Reply::Changes { changes, upto } = reply else {
@@ -132,7 +134,9 @@ impl Watcher {
         });
         let changes: Vec<_> = changes.collect();
         self.sim.trace(|trace| trace.mix(upto.0 ^ len_u64(changes.len()) << 40));
-        self.sim.oracle(|oracle| oracle.on_watched(watch, after, &changes, upto.0));
+        self.sim.check(|oracle| {
+            oracle.watches.on_watched(watch, after, &changes, upto.0, oracle.is_quiet())
+        });
         Some(Some(upto.0))
     }
 

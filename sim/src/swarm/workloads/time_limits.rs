@@ -12,7 +12,7 @@ pub(super) struct TimeLimits;
 impl Workload for TimeLimits {
     fn start(run: &Run) -> Self {
         if run.plan().workload.has_time_limits() {
-            run.sim().oracle(|oracle| oracle.expect_news());
+            run.sim().oracle(|oracle| oracle.watches.expect_news());
             run.spawn(watch(Arc::clone(run.sim()), nanos(run.plan().timers.election_max)));
         }
         Self

@@ -68,7 +68,7 @@ pub(super) async fn clients_linked(cluster: &Cluster) -> Result<(), Failure> {
 /// Waits until every watcher has received all changes.
 pub(in crate::swarm) async fn watched(cluster: &Cluster) -> Result<(), Failure> {
     let end = cluster.sim.now() + nanos(WATCHED_MAX);
-    while let Some(problem) = cluster.sim.oracle(|oracle| oracle.watch_behind()) {
+    while let Some(problem) = cluster.sim.oracle(|oracle| oracle.watches.behind()) {
         if cluster.sim.now() > end {
             return Err(stuck(Stuck(format!(
                 "a watch did not catch up within {WATCHED_MAX:?}: {problem}"
