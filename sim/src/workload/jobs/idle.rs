@@ -27,17 +27,17 @@ impl JobUser {
             let workers: Vec<_> = homes.iter().map(start).collect();
             self.sim.time.sleep(pause).await;
 
-            self.sim.oracle(|oracle| oracle.begin_job_cost(&queue.topic));
+            self.sim.oracle(|oracle| oracle.job_costs.begin(&queue.topic));
             let jobs = vec![plain(self.unique(0))];
             self.write(&queue, JobCommand::Add { jobs, dedupe: None }).await;
             for worker in workers {
                 worker.await.expect("a client that panics ends the run");
             }
-            self.sim.oracle(|oracle| oracle.end_job_cost());
+            self.sim.oracle(|oracle| oracle.job_costs.end());
         }
         // The wake-up and the `Take` may each pass a gateway, before the write begins.
         let heartbeats = nanos(3 * self.scene.round_trip) / nanos(heartbeat);
-        self.sim.oracle(|oracle| oracle.check_job_costs(len_u64(homes.len()), heartbeats));
+        self.sim.check(|oracle| oracle.job_costs.check(len_u64(homes.len()), heartbeats));
     }
 
     async fn idle(self, wait: Duration) {
