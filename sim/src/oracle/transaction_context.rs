@@ -7,7 +7,7 @@ use ring_core::shard::transaction::command::Op;
 
 use super::model::transaction::Step;
 use super::transaction::key_of;
-use super::{Health, Oracle};
+use super::{Health, Oracle, last_terms};
 use crate::check::history;
 use crate::coverage::{CoveragePoint, Reached};
 use crate::plan::{Party, Phase};
@@ -45,7 +45,8 @@ impl Oracle {
 
     /// Checks the time limits of transactions. Must be called every 100 ms.
     pub(crate) fn watch_transactions(&mut self, now: Nanos, health: &Health) {
-        let is_healthy = health.well && self.groups.keys().all(|group| self.is_led(*group, health));
+        let is_led = |(group, term)| self.leases.is_led(group, term, health);
+        let is_healthy = health.well && last_terms(&self.groups).all(is_led);
         let checked = self.transactions.check_time_limits(now, &health.runs, is_healthy);
         self.record(checked);
     }

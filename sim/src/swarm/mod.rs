@@ -302,7 +302,8 @@ fn run_world(
             .map_or_else(Default::default, |sim| sim.oracle(|oracle| oracle.streams.counts())),
         watches: sim
             .map_or_else(Default::default, |sim| sim.oracle(|oracle| oracle.watches.counts())),
-        leases: sim.map_or_else(Default::default, |sim| sim.oracle(|oracle| oracle.leases())),
+        leases: sim
+            .map_or_else(Default::default, |sim| sim.oracle(|oracle| oracle.leases.counts())),
         doubt_max: Duration::from_nanos(
             sim.map_or(0, |sim| sim.oracle(|o| o.transactions.doubt_max())),
         ),

@@ -40,7 +40,7 @@ struct Round {
     round_trip: Duration,
     lease: Duration,
     is_quiet: bool,
-    /// The machine of each caller, and its `Oracle::life_of` when the round began.
+    /// The machine of each caller, and its `Leases::life_of` when the round began.
     machines: Vec<(usize, u64)>,
     progress: Mutex<Progress>,
 }
@@ -80,7 +80,7 @@ impl SharedHolders {
             serving = vec![pick(&mut self.rng, &serving)];
         }
         let machines = (0..2 + self.rng.below(2)).map(|_| pick(&mut self.rng, &serving));
-        let machines = machines.map(|it| (it, self.sim.oracle(|oracle| oracle.life_of(it))));
+        let machines = machines.map(|it| (it, self.sim.oracle(|oracle| oracle.leases.life_of(it))));
         Some(Round {
             sim: Arc::clone(&self.sim),
             name,
@@ -163,7 +163,10 @@ impl Round {
         let end = until + if is_kept { nanos(self.lease) / 2 } else { 0 };
         while self.sim.now() < end && !self.may_be_released() {
             let (current, is_lost) = self.sim.oracle(|oracle| {
-                (oracle.token_of(&self.name, HOLDER), oracle.has_lost(machine, &self.name, token))
+                (
+                    oracle.token_of(&self.name, HOLDER),
+                    oracle.leases.has_lost(machine, &self.name, token),
+                )
             });
             if current != Some(token) || (is_kept && is_lost) {
                 let (node, now) = (machine + 1, self.sim.now());
@@ -234,7 +237,9 @@ impl Round {
     fn may_be_released(&self) -> bool {
         let mut machines = self.machines.iter();
         lock(&self.progress).is_released
-            || self.sim.oracle(|oracle| machines.any(|(it, life)| oracle.life_of(*it) != *life))
+            || self
+                .sim
+                .oracle(|oracle| machines.any(|(it, life)| oracle.leases.life_of(*it) != *life))
     }
 
     fn call(&self, machine: usize, action: SemaphoreAction, timeout: Duration) -> Pending {

@@ -67,7 +67,7 @@ impl TtlClient {
             self.values += 1;
             let value = Value::Number(self.values);
             let begun = self.sim.now();
-            let bound = self.sim.oracle(|oracle| oracle.life_of(machine));
+            let bound = self.sim.oracle(|oracle| oracle.leases.life_of(machine));
             let put = self.client.put_living(machine, &key, value, life).await;
             if put.is_none() {
                 self.generation += 1;
@@ -87,7 +87,8 @@ impl TtlClient {
                     // The shard's clock may run 1% fast.
                     KeyLife::For(time) => now < begun + nanos(time) / 100 * 99,
                     KeyLife::WithNode => {
-                        let is_bound = self.sim.oracle(|oracle| oracle.life_of(machine)) == bound;
+                        let is_bound =
+                            self.sim.oracle(|oracle| oracle.leases.life_of(machine)) == bound;
                         is_bound && self.sim.machines[machine].inbox.runs()
                     }
                 };

@@ -266,7 +266,7 @@ impl Sim {
         self.oracle(|oracle| {
             oracle.streams.on_process_lost(me, self.now());
             oracle.on_links_lost(me);
-            oracle.on_holders_lost(me);
+            oracle.leases.on_process_lost(me);
         });
     }
 

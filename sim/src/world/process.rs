@@ -362,7 +362,7 @@ impl Process {
         self.world.sim.leaks.on_turn(self.world.me, &self.node, self.worker.as_ref());
         if self.machine().inbox.on_turn() {
             let (now, runs) = (self.world.now, self.world.sim.running());
-            self.world.sim.oracle(|oracle| oracle.on_went_on(self.world.me, now, &runs));
+            self.world.sim.check(|oracle| oracle.leases.on_went_on(self.world.me, now, &runs));
         }
         self.wake_at = self.node.wakeup().map_or(Nanos::MAX, |wakeup| {
             if wakeup.timer == ring_core::io::Timer::Transfer {
@@ -481,7 +481,7 @@ impl Process {
                 let committed = raft.committed_membership().map(|_| log.membership_index());
                 let leads = raft.is_leader().then(|| raft.term());
                 let present = log.membership();
-                oracle.on_role(me, group, leads);
+                oracle.leases.on_role(me, group, leads);
                 oracle.on_replica(me, GoesBy { group, leads, present, committed });
             }
         });

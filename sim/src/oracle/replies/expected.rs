@@ -121,7 +121,7 @@ impl Oracle {
             Action::SetReplication { replicas } => (None, replication(Some(replicas))),
         };
         let home = match matches!(action, Action::Semaphore(_) | Action::Topic(_)) {
-            true => self.home_of_name(name),
+            true => self.answers.home_of_name(name),
             false => self.home_of(name),
         };
         (shard.unwrap_or(home), expected)

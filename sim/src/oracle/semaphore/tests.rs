@@ -6,6 +6,7 @@ use ring_core::shard::command::{Command, Item, Payload};
 use ring_core::shard::semaphore::command::{Acquire, SemaphoreCommand, SemaphoreOutcome};
 
 use super::*;
+use crate::oracle::Oracle;
 
 const G: GroupId = GroupId(1);
 const ALL: [bool; 3] = [true; 3];
@@ -23,7 +24,7 @@ impl World {
         world.oracle.expect_shards(1);
         world.apply(0, vec![Item::Open { member: MemberId(1), nonce: 1 }]);
         world.oracle.groups.entry(G).or_default().leaders.insert(Term(1), MemberId(1));
-        world.oracle.on_role(0, G, Some(Term(1)));
+        world.oracle.leases.on_role(0, G, Some(Term(1)));
         world
     }
 
@@ -136,7 +137,7 @@ fn honest_holders_pass() {
     world.held(1, second, 2 * SECOND, 2);
     world.look(2, 12);
     assert_eq!(world.oracle.violation(), None);
-    assert_eq!(world.oracle.leases().held, 2);
+    assert_eq!(world.oracle.leases.counts().held, 2);
 }
 
 #[test]
@@ -180,13 +181,13 @@ fn each_lie_is_noticed() {
         // In a healthy cluster: a released place is not removed, and a waiter is not notified of
         // its grant.
         |world, _| {
-            world.oracle.be_quiet_about_leases(SECOND);
+            world.oracle.leases.be_quiet(SECOND);
             let release = world.release(0, 2 * SECOND, "l", "a");
             world.reply(0, release, 2 * SECOND, Reply::Semaphore(SemaphoreOutcome::Released));
             world.look(2, 5);
         },
         |world, _| {
-            world.oracle.be_quiet_about_leases(SECOND);
+            world.oracle.leases.be_quiet(SECOND);
             world.acquire((1, SECOND), ("e", "b"), (Want::Lead, false));
             world.place(1, ("e", "b"), Want::Lead);
             world.look(1, 5);
@@ -222,9 +223,10 @@ fn a_stopped_process_holds_nothing_until_it_resumes() {
 
         if knows {
             let seeker = (String::from("l"), Bytes::from("a"));
-            world.oracle.on_lease_lost(0, seeker, Token(1));
+            world.oracle.leases.on_lost(0, seeker, Token(1));
         }
-        world.oracle.on_went_on(0, 12 * SECOND, &ALL);
+        let checked = world.oracle.leases.on_went_on(0, 12 * SECOND, &ALL);
+        world.oracle.record(checked);
         assert_eq!(world.found().is_none(), knows);
     }
 }
@@ -234,7 +236,7 @@ fn a_stopped_process_holds_nothing_until_it_resumes() {
 fn a_failed_repeat_must_not_end_the_lease() {
     for ends in [false, true] {
         let mut world = World::new();
-        world.oracle.be_quiet_about_leases(0);
+        world.oracle.leases.be_quiet(0);
         let first = world.acquire((0, 0), ("l", "a"), (Want::Exclusive, false));
         world.place(0, ("l", "a"), Want::Exclusive);
         world.held(0, first, SECOND / 2, 1);
@@ -258,9 +260,9 @@ fn a_failed_acquire_must_leave_nothing() {
         world.place(0, ("l", "a"), Want::Exclusive);
         world.reply(0, call, SECOND / 2, Reply::Semaphore(SemaphoreOutcome::Taken));
         if !lives {
-            world.oracle.on_holders_lost(0);
+            world.oracle.leases.on_process_lost(0);
         }
-        world.oracle.be_quiet_about_leases(SECOND);
+        world.oracle.leases.be_quiet(SECOND);
         world.look(1, 4);
         assert_eq!(world.found(), None);
         world.look(4, 8);

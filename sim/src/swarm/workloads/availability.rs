@@ -132,7 +132,7 @@ impl Canary {
             succeeded("a watch", watch).await?;
             let consistency = Consistency::Linearizable;
             succeeded("a get", self.call(Action::Get { key: KEY, consistency })).await?;
-            if self.sim.oracle(|oracle| oracle.has_lost(self.machine, &self.name, token)) {
+            if self.sim.oracle(|oracle| oracle.leases.has_lost(self.machine, &self.name, token)) {
                 return Err(String::from("the lease is lost"));
             }
         }
