@@ -10,6 +10,7 @@ mod explore;
 mod failovers;
 mod gossip;
 mod jobs;
+mod manual;
 mod plans;
 mod planted;
 mod replay;
