@@ -68,53 +68,8 @@ struct Args {
     /// --backups, --production or --damage
     #[arg(long, conflicts_with_all = ["plan_file", "small_limits"], requires = "with_queues")]
     queues: bool,
-    /// Make members join and leave in every plan (by default, in one plan of three)
-    #[arg(long, conflicts_with = "steady")]
-    churn: bool,
-    /// Like --churn, and also change the number of replicas
-    #[arg(long, conflicts_with_all = ["steady", "torn", "leases", "transactions", "topics"])]
-    replicas: bool,
-    /// Keep the membership fixed in every plan
-    #[arg(long)]
-    steady: bool,
-    /// Make disks lose acknowledged writes in every plan
-    #[arg(long, conflicts_with_all = ["steady", "churn"])]
-    torn: bool,
-    /// Run plans with semaphores, locks, elections and expiring keys
-    #[arg(long, conflicts_with_all = ["steady", "churn", "torn"])]
-    leases: bool,
-    /// Run plans with transactions
-    #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases"])]
-    transactions: bool,
-    /// Run plans with topics and procs
-    #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases", "transactions"])]
-    topics: bool,
-    /// Run plans with backups and recoveries, each followed by a run of a restored cluster
-    #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases", "transactions", "topics"])]
-    #[arg(conflicts_with = "replicas")]
-    backups: bool,
-    /// Run plans in which all workloads share a few keys, names and shards
-    #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases", "transactions"])]
-    #[arg(conflicts_with_all = ["topics", "replicas", "backups"])]
-    mixed: bool,
-    /// Run plans with zones that fail, removals of members that are down, and disks that fill up
-    #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases", "transactions"])]
-    #[arg(conflicts_with_all = ["topics", "replicas", "backups", "mixed"])]
-    production: bool,
-    /// Run plans in which members are upgraded and rolled back, and callers finalize the upgrade
-    #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases", "transactions"])]
-    #[arg(conflicts_with_all = ["topics", "replicas", "backups", "mixed", "production"])]
-    rollbacks: bool,
-    /// Run plans in which disks hang or crawl, and processes starve
-    #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases", "transactions"])]
-    #[arg(conflicts_with_all = ["topics", "replicas", "backups", "mixed", "production"])]
-    #[arg(conflicts_with_all = ["rollbacks", "small_limits"])]
-    sick: bool,
-    /// Run plans in which parts of stores become unreadable, and are repaired
-    #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases", "transactions"])]
-    #[arg(conflicts_with_all = ["topics", "replicas", "backups", "mixed", "production"])]
-    #[arg(conflicts_with_all = ["rollbacks", "sick"])]
-    damage: bool,
+    #[command(flatten)]
+    suite_flags: SuiteFlags,
     /// Override the duration of the fault phase, in seconds
     #[arg(long)]
     chaos: Option<u64>,
@@ -127,6 +82,73 @@ struct Args {
     timeline: Option<PathBuf>,
 }
 
+// The group admits one flag. `--churn` and `--replicas` conflict with it instead of belonging to
+// it, because they may be given together.
+#[derive(clap::Args)]
+struct SuiteFlags {
+    /// Make members join and leave in every plan (by default, in one plan of three)
+    #[arg(long, conflicts_with = "suite")]
+    churn: bool,
+    /// Like --churn, and also change the number of replicas
+    #[arg(long, conflicts_with = "suite")]
+    replicas: bool,
+    /// Keep the membership fixed in every plan
+    #[arg(long, group = "suite")]
+    steady: bool,
+    /// Make disks lose acknowledged writes in every plan
+    #[arg(long, group = "suite")]
+    torn: bool,
+    /// Run plans with semaphores, locks, elections and expiring keys
+    #[arg(long, group = "suite")]
+    leases: bool,
+    /// Run plans with transactions
+    #[arg(long, group = "suite")]
+    transactions: bool,
+    /// Run plans with topics and procs
+    #[arg(long, group = "suite")]
+    topics: bool,
+    /// Run plans with backups and recoveries, each followed by a run of a restored cluster
+    #[arg(long, group = "suite")]
+    backups: bool,
+    /// Run plans in which all workloads share a few keys, names and shards
+    #[arg(long, group = "suite")]
+    mixed: bool,
+    /// Run plans with zones that fail, removals of members that are down, and disks that fill up
+    #[arg(long, group = "suite")]
+    production: bool,
+    /// Run plans in which members are upgraded and rolled back, and callers finalize the upgrade
+    #[arg(long, group = "suite")]
+    rollbacks: bool,
+    /// Run plans in which disks hang or crawl, and processes starve
+    #[arg(long, group = "suite", conflicts_with = "small_limits")]
+    sick: bool,
+    /// Run plans in which parts of stores become unreadable, and are repaired
+    #[arg(long, group = "suite")]
+    damage: bool,
+}
+
+impl SuiteFlags {
+    fn suite(&self) -> Suite {
+        let flags = [
+            // Before `churn`, which it implies.
+            (self.replicas, Suite::Replicas),
+            (self.churn, Suite::Churn),
+            (self.steady, Suite::Steady),
+            (self.torn, Suite::Torn),
+            (self.leases, Suite::Leases),
+            (self.transactions, Suite::Transactions),
+            (self.topics, Suite::Topics),
+            (self.backups, Suite::Backups),
+            (self.mixed, Suite::Mixed),
+            (self.production, Suite::Production),
+            (self.rollbacks, Suite::Rollbacks),
+            (self.sick, Suite::Sick),
+            (self.damage, Suite::Damage),
+        ];
+        flags.into_iter().find_map(|(is_set, suite)| is_set.then_some(suite)).unwrap_or(Suite::Any)
+    }
+}
+
 const SUITES_WITH_QUEUES: [&str; 5] = ["topics", "mixed", "backups", "production", "damage"];
 
 fn main() -> io::Result<ExitCode> {
@@ -137,22 +159,7 @@ fn main() -> io::Result<ExitCode> {
         small_limits: args.small_limits,
         queues: args.queues,
         single_connection: args.single_connection,
-        suite: match (args.churn, args.steady, args.torn, args.leases) {
-            _ if args.replicas => Suite::Replicas,
-            _ if args.transactions => Suite::Transactions,
-            _ if args.topics => Suite::Topics,
-            _ if args.backups => Suite::Backups,
-            _ if args.mixed => Suite::Mixed,
-            _ if args.production => Suite::Production,
-            _ if args.rollbacks => Suite::Rollbacks,
-            _ if args.sick => Suite::Sick,
-            _ if args.damage => Suite::Damage,
-            (true, ..) => Suite::Churn,
-            (_, true, ..) => Suite::Steady,
-            (_, _, true, _) => Suite::Torn,
-            (.., true) => Suite::Leases,
-            (false, false, false, false) => Suite::Any,
-        },
+        suite: args.suite_flags.suite(),
         chaos: args.chaos.map(Duration::from_secs),
         timeline: args.timeline.is_some(),
     };
@@ -248,9 +255,16 @@ struct Total {
     ops: [u64; 3],
     faults: u64,
     entries: u64,
-    /// Counters, in this order: requests sent and answered; stream directions opened and ended
-    /// cleanly; watches, their changes and their compactions; leases held, waited for and lost.
-    asked: [u64; 10],
+    requests: u64,
+    requests_answered: u64,
+    streams: u64,
+    streams_ended: u64,
+    watches: u64,
+    watched_changes: u64,
+    watch_compactions: u64,
+    leases_held: u64,
+    leases_waited: u64,
+    leases_lost: u64,
     doubt_max: Duration,
     unchecked: Unchecked,
     coverage: Table,
@@ -301,14 +315,18 @@ impl Total {
         }
         self.faults += report.faults.0;
         self.entries += report.applied;
-        let (requests, streams, watches) = (report.requests, report.streams, report.watches);
-        let leases = report.leases;
-        let counts = [requests.asked, requests.answered, streams.0, streams.1];
-        let counts = counts.into_iter().chain([watches.0, watches.1, watches.2]);
-        let counts = counts.chain([leases.held, leases.waited, leases.lost]);
-        for (sum, count) in self.asked.iter_mut().zip(counts) {
-            *sum += count;
-        }
+        let (streams, streams_ended) = report.streams;
+        let (watches, watched_changes, watch_compactions) = report.watches;
+        self.requests += report.requests.asked;
+        self.requests_answered += report.requests.answered;
+        self.streams += streams;
+        self.streams_ended += streams_ended;
+        self.watches += watches;
+        self.watched_changes += watched_changes;
+        self.watch_compactions += watch_compactions;
+        self.leases_held += report.leases.held;
+        self.leases_waited += report.leases.waited;
+        self.leases_lost += report.leases.lost;
         self.doubt_max = self.doubt_max.max(report.doubt_max);
         self.coverage.add(&report.reached);
         self.unchecked.add(&report);
@@ -321,18 +339,20 @@ impl Total {
 impl std::fmt::Display for Total {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let [ok, fail, info] = self.ops;
-        let [asked, answered, begun, ended, watches, delivered, forgotten, held, waited, lost] =
-            self.asked;
+        write!(f, "{} seeds, {} failed;", self.runs, self.failed.len())?;
+        write!(f, " operations: {ok} ok, {fail} failed, {info} unknown;")?;
+        write!(f, " {} faults, {} entries;", self.faults, self.entries)?;
+        write!(f, " requests: {} of {} answered;", self.requests_answered, self.requests)?;
+        write!(f, " streams: {} of {} read to their end;", self.streams_ended, self.streams)?;
         write!(
             f,
-            "{} seeds, {} failed; operations: {ok} ok, {fail} failed, {info} unknown; {} faults, \
-             {} entries; requests: {answered} of {asked} answered; streams: {ended} of {begun} \
-             read to their end; watches: {watches} opened, {delivered} changes delivered, {forgotten} \
-             compacted; leases: {held} acquired, {waited} after a wait, {lost} lost;",
-            self.runs,
-            self.failed.len(),
-            self.faults,
-            self.entries
+            " watches: {} opened, {} changes delivered, {} compacted;",
+            self.watches, self.watched_changes, self.watch_compactions
+        )?;
+        write!(
+            f,
+            " leases: {} acquired, {} after a wait, {} lost;",
+            self.leases_held, self.leases_waited, self.leases_lost
         )?;
         if !self.doubt_max.is_zero() {
             write!(f, " longest time in doubt without faults: {:.1?};", self.doubt_max)?;

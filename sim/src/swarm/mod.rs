@@ -12,13 +12,10 @@ use std::time::Duration;
 
 use madsim::runtime::{Handle, NodeHandle, Runtime};
 use madsim::task::NodeId;
-use ring_core::caps::Cap;
-use ring_core::ids::{len_u64, len_usize};
-use ring_core::rng::Rng;
 use serde_json::{Map, Value as Json};
 
 use crate::chaos::Chaos;
-use crate::check::history::{Counts, History, Key, Op, Recorder, Value};
+use crate::check::history::{Counts, History, Key, Recorder, Value};
 use crate::check::{
     Answers, Checker, Committed, Durable, Linearizable, Lists, LocalReads, Outcomes, Sessions,
     Verdict,
@@ -28,44 +25,30 @@ use crate::coverage::{CoveragePoint, Reached};
 use crate::lock;
 use crate::oracle::{LeaseCounts, RequestCounts, Violation};
 use crate::panics;
+use crate::plan::Plan;
 use crate::plan::shrink::{Shrunk, shrink};
-use crate::plan::{Plan, Workload};
 use crate::workload::backup::RestoreSource;
-use crate::workload::kv::{Client, Keys, partition_name};
-use crate::workload::stale_read::StaleReader;
 use crate::workload::transaction::Notes;
-use crate::workload::ttl;
-use crate::workload::watch::Watcher;
 use crate::world::Sim;
-use crate::world::clock::Nanos;
 use crate::world::net::nanos;
 use crate::world::release::CURRENT_FORMAT;
 use crate::world::timeline::{Timeline, TimelineRecorder};
 
-mod availability;
-mod backup;
-mod jobs;
 mod leaks;
-mod limits;
 mod restored;
-mod semaphore;
 mod show;
 mod suite;
 mod threads;
 mod timeline;
-mod topic;
-mod transaction;
 pub mod unchecked;
+mod workloads;
 
-use backup::Operators;
-use jobs::JobUsers;
-use semaphore::hold;
 pub use show::commands;
 pub use suite::Suite;
 use threads::run_bounded;
 pub use threads::{run_many, run_plans};
-use topic::TopicUsers;
-use transaction::Transactors;
+use workloads::wait::watched;
+use workloads::{Phase, Round, Run, Workloads};
 
 /// How to run a seed.
 #[derive(Clone, Debug, Default)]
@@ -155,10 +138,10 @@ pub enum Class {
 
 /// The part of a run's state that survives a panic.
 #[derive(Default)]
-struct Remains {
+struct RunState {
     sim: Option<Arc<Sim>>,
     /// The madsim node on which the clients run.
-    crowd: Option<NodeId>,
+    workload_node: Option<NodeId>,
     recorder: Recorder,
     notes: Arc<Mutex<Notes>>,
     faults: (u64, u64),
@@ -175,11 +158,6 @@ const SETTLE_MAX: Duration = Duration::from_secs(60);
 /// fault, a member's failure detector uses its longest timeouts: nine protocol periods per probe,
 /// and 30 s for an unconfirmed suspicion.
 const AGREE_MAX: Duration = Duration::from_secs(150);
-/// The time within which every watcher must have caught up. A watcher pauses occasionally, and may
-/// first have to try members that are gone.
-const WATCHED_MAX: Duration = Duration::from_secs(30);
-/// How long the lease holders work in the healthy cluster.
-const HELD: Duration = Duration::from_secs(15);
 /// The minimum duration of the last part of a run, in which no live member may be declared dead.
 const QUIET: Duration = Duration::from_secs(5);
 
@@ -257,26 +235,28 @@ fn run_world(
     options: &Options,
     restore_source: &mut Option<RestoreSource>,
 ) -> (Report, Weak<Sim>) {
-    let remains =
-        Arc::new(Mutex::new(Remains { recorder: Recorder::new(meta(plan)), ..Remains::default() }));
-    lock(&remains).restore_source = restore_source.take();
+    let state = Arc::new(Mutex::new(RunState {
+        recorder: Recorder::new(meta(plan)),
+        ..RunState::default()
+    }));
+    lock(&state).restore_source = restore_source.take();
     let runtime = Runtime::with_seed_and_config(plan.seed, madsim::Config::default());
     let result = panics::catch(AssertUnwindSafe(|| {
-        runtime.block_on(live(plan.clone(), options.clone(), Arc::clone(&remains)))
+        runtime.block_on(live(plan.clone(), options.clone(), Arc::clone(&state)))
     }));
     // Copy the timeline before ending the tasks, because ending a task also ends its calls.
-    let timeline = lock(&remains).sim.as_ref().map(|sim| sim.timeline(TimelineRecorder::timeline));
+    let timeline = lock(&state).sim.as_ref().map(|sim| sim.timeline(TimelineRecorder::timeline));
     let mut timeline = timeline.flatten();
     // After a panic, the tasks that were ready run once more before they are killed. Each may fail
     // the same assertion, which ends that task.
-    while let Err(panic) = panics::catch(AssertUnwindSafe(|| bury(&runtime, &remains))) {
+    while let Err(panic) = panics::catch(AssertUnwindSafe(|| kill_tasks(&runtime, &state))) {
         assert!(result.is_err(), "a task failed after the run had ended: {panic}");
     }
-    *restore_source = lock(&remains).restore_source.take();
-    let remains = lock(&remains);
+    *restore_source = lock(&state).restore_source.take();
+    let state = lock(&state);
     // If the oracle found a violation just before the panic, that violation is more informative
     // than the failed assertion.
-    let noticed = || remains.sim.as_ref().and_then(|sim| sim.violation(None));
+    let noticed = || state.sim.as_ref().and_then(|sim| sim.violation(None));
     let mut failure = match result {
         Ok(Ok(())) => None,
         Ok(Err(failure)) => Some(failure),
@@ -285,11 +265,11 @@ fn run_world(
             None => Some(Failure { class: Class::Crash, problem: panic }),
         },
     };
-    let history = remains.recorder.history();
-    let counts = remains.recorder.counts();
-    let (sim, mut unchecked) = (remains.sim.as_ref(), Vec::new());
+    let history = state.recorder.history();
+    let counts = state.recorder.counts();
+    let (sim, mut unchecked) = (state.sim.as_ref(), Vec::new());
     if failure.is_none() {
-        let lists = &lock(&remains.notes).lists;
+        let lists = &lock(&state.notes).lists;
         let committed =
             |key: &Key, value: &Value| sim?.oracle(|oracle| oracle.committed_at(key, value));
         let found = (&mut unchecked, timeline.as_mut());
@@ -305,7 +285,7 @@ fn run_world(
         simulated: sim.map_or(Duration::ZERO, |sim| Duration::from_nanos(sim.now())),
         calls: sim.map_or(0, |sim| sim.oracle(|oracle| oracle.calls())),
         counts,
-        faults: remains.faults,
+        faults: state.faults,
         applied,
         reached: sim.map_or_else(Reached::default, |sim| {
             let mut reached = sim.tracker(|tracker| tracker.reached.clone());
@@ -316,11 +296,17 @@ fn run_world(
             reached
         }),
         messages: sim.map_or(0, |sim| sim.oracle(|oracle| oracle.messages())),
-        requests: sim.map_or_else(Default::default, |sim| sim.oracle(|oracle| oracle.requests())),
-        streams: sim.map_or_else(Default::default, |sim| sim.oracle(|oracle| oracle.streams())),
-        watches: sim.map_or_else(Default::default, |sim| sim.oracle(|oracle| oracle.watches())),
-        leases: sim.map_or_else(Default::default, |sim| sim.oracle(|oracle| oracle.leases())),
-        doubt_max: Duration::from_nanos(sim.map_or(0, |sim| sim.oracle(|o| o.doubt_max()))),
+        requests: sim
+            .map_or_else(Default::default, |sim| sim.oracle(|oracle| oracle.requests.counts())),
+        streams: sim
+            .map_or_else(Default::default, |sim| sim.oracle(|oracle| oracle.streams.counts())),
+        watches: sim
+            .map_or_else(Default::default, |sim| sim.oracle(|oracle| oracle.watches.counts())),
+        leases: sim
+            .map_or_else(Default::default, |sim| sim.oracle(|oracle| oracle.leases.counts())),
+        doubt_max: Duration::from_nanos(
+            sim.map_or(0, |sim| sim.oracle(|o| o.transactions.doubt_max())),
+        ),
         last_events: match (&failure, sim) {
             (Some(_), Some(sim)) => sim.trace(|trace| trace.last()),
             _ => String::new(),
@@ -331,7 +317,7 @@ fn run_world(
         timeline,
     };
     if let Some((sim, restore_source)) = sim.zip(restore_source.as_mut()) {
-        sim.oracle(|oracle| oracle.bequeath(&mut restore_source.legacy));
+        sim.oracle(|oracle| oracle.move_final_shards(&mut restore_source.legacy));
     }
     (report, sim.map_or_else(Weak::new, Arc::downgrade))
 }
@@ -339,13 +325,13 @@ fn run_world(
 /// Ends every task of a run. A waiting task lives as long as its waker, and the task often holds
 /// its own waker (through its inbox, connections or timers). Without this function, no run would
 /// ever be freed.
-fn bury(runtime: &Runtime, remains: &Mutex<Remains>) {
+fn kill_tasks(runtime: &Runtime, state: &Mutex<RunState>) {
     let mut nodes: Vec<NodeId> = Vec::new();
     {
-        let remains = lock(remains);
-        let machines = remains.sim.iter().flat_map(|sim| &sim.machines);
+        let state = lock(state);
+        let machines = state.sim.iter().flat_map(|sim| &sim.machines);
         nodes.extend(machines.filter_map(|machine| machine.node.get()));
-        nodes.extend(remains.crowd);
+        nodes.extend(state.workload_node);
     }
     runtime.block_on(async move {
         let handle = Handle::current();
@@ -368,91 +354,66 @@ fn meta(plan: &Plan) -> Map<String, Json> {
 }
 
 /// The whole run, inside the simulation.
-async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Result<(), Failure> {
-    let (recorder, Options { aloud, timeline, .. }) = (lock(&remains).recorder.clone(), options);
+async fn live(plan: Plan, options: Options, state: Arc<Mutex<RunState>>) -> Result<(), Failure> {
+    let (recorder, Options { aloud, timeline, .. }) = (lock(&state).recorder.clone(), options);
     let mut cluster = Cluster::new(plan.clone(), recorder, aloud).with_timeline(timeline);
-    lock(&remains).sim = Some(Arc::clone(&cluster.sim));
-    let restore_source = lock(&remains).restore_source.take();
+    lock(&state).sim = Some(Arc::clone(&cluster.sim));
+    let restore_source = lock(&state).restore_source.take();
     restored::boot(&mut cluster, restore_source).await?;
 
-    let end = cluster.sim.now() + nanos(plan.chaos);
-    let keys = Arc::new(Mutex::new(Keys::new(&plan.workload)));
-    let crowd = Handle::current().create_node().name("clients").build();
-    lock(&remains).crowd = Some(crowd.id());
-    let clients: Vec<_> = clients(&cluster, &plan)
-        .enumerate()
-        .map(|(n, client)| {
-            let work = client.work(Arc::clone(&keys), plan.workload.of(n), end);
-            crowd.spawn(work)
-        })
-        .collect();
-    observe(&cluster, &plan, &crowd, end);
-    let mut held = hold(&cluster, &plan, &crowd, end);
-    held.extend(availability::start(&cluster, &crowd, end));
-    let notes = Arc::clone(&lock(&remains).notes);
-    let transactors = Transactors::start(&cluster, &crowd, notes, end);
-    let topic_users = TopicUsers::start(&cluster, &crowd, end);
-    let mut job_users = JobUsers::start(&cluster, &crowd, end);
-    let mut operators = Operators::start(&cluster, &crowd, end);
-    let mut chaos = Chaos::new(&cluster);
-    let passed = chaos.run(&mut cluster, end).await;
-    lock(&remains).faults = (chaos.done, chaos.skipped);
+    let faults_end = cluster.sim.now() + nanos(plan.chaos);
+    let workload_node = Handle::current().create_node().name("clients").build();
+    lock(&state).workload_node = Some(workload_node.id());
+    let notes = Arc::clone(&lock(&state).notes);
+    let mut run = Run { cluster, workload_node, faults_end, notes, restore_source: None };
+    let mut workloads = Workloads::start(&run);
+    let mut chaos = Chaos::new(&run.cluster);
+    let passed = chaos.run(&mut run.cluster, faults_end).await;
+    lock(&state).faults = (chaos.done, chaos.skipped);
     passed.map_err(broken)?;
 
-    chaos.end(&mut cluster);
-    cluster.founded(SETTLE_MAX).await.map_err(stuck)?;
-    ended(&cluster, plan.workload.timeout + CALLS_MAX).await?;
-    for client in clients.into_iter().chain(held) {
-        client.await.expect("a client that panics ends the run");
-    }
-    job_users.make_room(&cluster).await?;
-    recovered(&mut cluster).await?;
-    operators.ended(&cluster).await?;
-    transactors.ended(&cluster).await?;
-    topic_users.ended(&cluster).await?;
-    job_users.ended(&cluster).await?;
-    let living = cluster.living();
-    cluster.sim.oracle(|oracle| {
-        oracle.be_quiet(cluster.sim.now());
-        oracle.on_living(living);
+    chaos.end(&mut run.cluster);
+    run.cluster.founded(SETTLE_MAX).await.map_err(stuck)?;
+    workloads.enter(Phase::BeforeRecovery, &mut run).await?;
+    recovered(&mut run.cluster).await?;
+    workloads.enter(Phase::Unblock, &mut run).await?;
+    workloads.enter(Phase::Ended, &mut run).await?;
+
+    let living = run.cluster.living();
+    run.cluster.sim.oracle(|oracle| {
+        oracle.be_quiet(run.cluster.sim.now());
+        oracle.requests.on_living(living);
     });
-    let held = hold(&cluster, &plan, &crowd, cluster.sim.now() + nanos(HELD));
-    write_everywhere(&mut cluster, &plan).await?;
-    read_everything(&mut cluster, &plan, &keys).await?;
-    for holder in held {
-        holder.await.expect("a client that panics ends the run");
-    }
-    watched(&cluster).await?;
-    let quiet_until = cluster.sim.now() + nanos(QUIET);
-    operators.work_quietly(&cluster);
-    transactors.finish(&cluster).await?;
-    topic_users.finish(&cluster).await?;
-    job_users.finish(&cluster).await?;
-    let restore_source = operators.finish(&cluster).await?;
-    lock(&remains).restore_source = restore_source;
+    workloads.enter(Phase::Resume(Round::First), &mut run).await?;
+    workloads.enter(Phase::Finish(Round::First), &mut run).await?;
+    watched(&run.cluster).await?;
+    let quiet_until = run.cluster.sim.now() + nanos(QUIET);
+    workloads.enter(Phase::Resume(Round::Second), &mut run).await?;
+    workloads.enter(Phase::Finish(Round::Second), &mut run).await?;
+
+    let Run { mut cluster, workload_node, restore_source, .. } = run;
+    lock(&state).restore_source = restore_source;
     restored::audit(&cluster).await?;
     cluster.pass(quiet_until).await.map_err(broken)?;
     let now = cluster.sim.now();
-    cluster.sim.oracle(|oracle| {
-        oracle.on_requests_over(now);
-        oracle.on_streams_over(now);
-        oracle.on_answers_over();
-    });
+    cluster.sim.check(|oracle| oracle.requests.on_run_ended(now));
+    cluster.sim.check(|oracle| oracle.streams.on_run_ended(now, &oracle.requests));
+    cluster.sim.oracle(|oracle| oracle.on_answers_over());
     if cluster.sim.oracle(|oracle| oracle.strays()) > 0 {
         cluster.sim.tracker(|tracker| tracker.reach(CoveragePoint::CallStrayed));
     }
-    ends_clean(&mut cluster, &crowd).await
+    ends_clean(&mut cluster, &workload_node).await
 }
 
 /// Stops the clients, and compares the replicas. Neither may leave unfinished work.
-async fn ends_clean(cluster: &mut Cluster, crowd: &NodeHandle) -> Result<(), Failure> {
+async fn ends_clean(cluster: &mut Cluster, workload_node: &NodeHandle) -> Result<(), Failure> {
     cluster.settled(SETTLE_MAX).await.map_err(stuck)?;
-    leaks::check(cluster, crowd).await?;
+    leaks::check(cluster, workload_node).await?;
     if cluster.sim.oracle(|oracle| oracle.cluster_format()) == CURRENT_FORMAT {
         cluster.watch_repairs();
         let verified = cluster.verified().await;
         verified.map_err(|why| cluster.sim.violation(None).map_or_else(|| stuck(why), broken))?;
-        leaks::check(cluster, crowd).await?;
+        leaks::check(cluster, workload_node).await?;
     }
     cluster.sim.violation(None).map_or(Ok(()), |violation| Err(broken(violation)))
 }
@@ -470,52 +431,6 @@ async fn recovered(cluster: &mut Cluster) -> Result<(), Failure> {
     }
     departed(cluster).await?;
     has_room(cluster).await
-}
-
-/// Starts the watchers, the local readers, and the checks of time limits.
-fn observe(cluster: &Cluster, plan: &Plan, crowd: &NodeHandle, end: Nanos) {
-    limits::start(cluster, crowd, end);
-    for watcher in watchers(cluster, plan) {
-        crowd.spawn(watcher.work());
-    }
-    let rng = Rng::new(plan.seed).fork(56);
-    for n in 0..plan.workload.peekers {
-        let sim = Arc::clone(&cluster.sim);
-        crowd.spawn(StaleReader::new(sim, rng.fork(len_u64(n)), &plan.workload).work(end));
-    }
-    if plan.workload.has_time_limits() {
-        let sim = Arc::clone(&cluster.sim);
-        sim.oracle(|oracle| oracle.expect_news());
-        crowd.spawn(crate::workload::semaphore::watch(sim, nanos(plan.timers.election_max)));
-    }
-}
-
-fn clients<'a>(cluster: &'a Cluster, plan: &'a Plan) -> impl Iterator<Item = Client> + 'a {
-    let mut rng = Rng::new(plan.seed).fork(8);
-    (0..plan.workload.clients).map(move |n| {
-        let machines = len_u64(cluster.sim.machines.len());
-        let home = len_usize(rng.below(machines));
-        let (sim, recorder) = (Arc::clone(&cluster.sim), cluster.recorder.clone());
-        Client::new(sim, recorder, rng.fork(len_u64(n)), home, &plan.workload)
-    })
-}
-
-fn watchers<'a>(cluster: &'a Cluster, plan: &'a Plan) -> impl Iterator<Item = Watcher> + 'a {
-    let mut rng = Rng::new(plan.seed).fork(52);
-    let Workload { watchers, keepers, .. } = plan.workload;
-    // A plan with watchers also watches the partitions of expiring keys.
-    let more = if watchers.min(keepers) > 0 { len_usize(ttl::PARTITIONS) } else { 0 };
-    (0..watchers + more).map(move |n| {
-        let home = len_usize(rng.below(len_u64(cluster.sim.machines.len())));
-        let (sim, rng) = (Arc::clone(&cluster.sim), rng.fork(len_u64(n)));
-        match n.checked_sub(watchers) {
-            None => Watcher::new(sim, rng, home, &plan.workload),
-            Some(n) => {
-                let partition = ttl::partition_of(len_u64(n));
-                Watcher::of(sim, rng, home, &plan.workload, &partition)
-            }
-        }
-    })
 }
 
 /// Waits for pending departures. This wait is needed because a cluster appears settled while a
@@ -544,105 +459,6 @@ async fn has_room(cluster: &Cluster) -> Result<(), Failure> {
             return Err(stuck(Stuck(format!("a disk with room still counts as full: {disks:?}"))));
         }
         cluster.pass(sim.now() + 100_000_000).await.map_err(broken)?;
-    }
-    Ok(())
-}
-
-/// Waits until every watcher has received all changes.
-async fn watched(cluster: &Cluster) -> Result<(), Failure> {
-    let end = cluster.sim.now() + nanos(WATCHED_MAX);
-    while let Some(problem) = cluster.sim.oracle(|oracle| oracle.watch_behind()) {
-        if cluster.sim.now() > end {
-            return Err(stuck(Stuck(format!(
-                "a watch did not catch up within {WATCHED_MAX:?}: {problem}"
-            ))));
-        }
-        cluster.pass(cluster.sim.now() + 100_000_000).await.map_err(broken)?;
-    }
-    Ok(())
-}
-
-/// Waits until no operation is open any more.
-async fn ended(cluster: &Cluster, long: Duration) -> Result<(), Failure> {
-    let end = cluster.sim.now() + nanos(long);
-    loop {
-        let open = cluster.recorder.counts().open();
-        if open == 0 {
-            return Ok(());
-        }
-        if cluster.sim.now() > end {
-            let problem = format!("{open} calls have not ended {long:?} after the faults");
-            return Err(stuck(Stuck(problem)));
-        }
-        let next = cluster.sim.now() + 100_000_000;
-        cluster.pass(next).await.map_err(broken)?;
-    }
-}
-
-/// A client for the final calls in the healthy cluster. It uses a random running node if `anywhere`
-/// is set, and otherwise the first running node.
-fn last_client(cluster: &mut Cluster, plan: &Plan, anywhere: bool) -> Client {
-    let runs = |m: &usize| {
-        let state = cluster.sim.machines[*m].state();
-        !state.lost && !state.idle
-    };
-    let homes: Vec<usize> = (0..cluster.sim.machines.len()).filter(runs).collect();
-    let place = if anywhere { len_usize(cluster.rng.below(len_u64(homes.len()))) } else { 0 };
-    let workload = Workload { timeout: Duration::from_secs(30), ..plan.workload.clone() };
-    let (sim, recorder) = (Arc::clone(&cluster.sim), cluster.recorder.clone());
-    Client::new(sim, recorder, cluster.rng.fork(9), homes[place], &workload)
-}
-
-async fn ask_last(client: &mut Client, op: &Op) -> Result<(), Failure> {
-    let answered = client.perform(op).await;
-    let unanswered = || stuck(Stuck(format!("the last {op} was not answered")));
-    answered.map(drop).ok_or_else(unanswered)
-}
-
-/// Writes to each partition through any node. In a healthy cluster, no write may have an unknown
-/// outcome.
-async fn write_everywhere(cluster: &mut Cluster, plan: &Plan) -> Result<(), Failure> {
-    // A lowered limit has room only for the sessions in use. Until those that were abandoned during
-    // the faults have expired, a shard may evict one in use, and its next write is unknown.
-    if plan.caps.contains_key(&Cap::Sessions) {
-        cluster.pass(cluster.sim.now() + nanos(plan.timers.session_ttl)).await.map_err(broken)?;
-    }
-    for partition in 0..plan.workload.partitions {
-        let op = Op::Put {
-            key: last_key(&partition_name(partition)),
-            // Use a text value, which is not padded: some limits leave no room for padding.
-            value: Value::from(&*format!("last of {}", plan.workload.first_value + partition)),
-        };
-        ask_last(&mut last_client(cluster, plan, true), &op).await?;
-    }
-    Ok(())
-}
-
-/// The key that is written to a partition in the healthy phase.
-fn last_key(partition: &str) -> Key {
-    Key::new(partition, "last")
-}
-
-/// Reads every key that was ever written, and every partition as a whole.
-async fn read_everything(
-    cluster: &mut Cluster,
-    plan: &Plan,
-    keys: &Mutex<Keys>,
-) -> Result<(), Failure> {
-    let (keys, partitions) = lock(keys).all();
-    let last = partitions.iter().map(|partition| last_key(partition));
-    let all = keys.into_iter().chain(last);
-    let mut ops: Vec<Op> = all.map(|key| Op::Get { key, local: false }).collect();
-    ops.extend(partitions.iter().map(|partition| Op::Scan {
-        from: Key::new(partition, ""),
-        to: None,
-        limit: 1_000,
-        reverse: false,
-        local: false,
-    }));
-    let mut client = last_client(cluster, plan, false);
-    for op in ops {
-        ask_last(&mut client, &op).await?;
     }
     Ok(())
 }

@@ -10,7 +10,8 @@ use ring_core::rng::Rng;
 use serde_json::Map;
 
 use crate::check::history::{Done, Key, Op, Recorder, Value};
-use crate::plan::Workload;
+use crate::plan::WorkloadSpec;
+use crate::rng::substream;
 use crate::workload::kv::Client;
 use crate::world::Sim;
 use crate::world::clock::Nanos;
@@ -41,11 +42,12 @@ pub(crate) fn partition_of(number: u64) -> String {
 }
 
 impl TtlClient {
-    pub(crate) fn new(sim: Arc<Sim>, rng: Rng, number: u64, workload: &Workload) -> Self {
+    pub(crate) fn new(sim: Arc<Sim>, rng: Rng, number: u64, workload: &WorkloadSpec) -> Self {
         // Use the current time as the generation, so that the key name is unique.
         let generation = sim.now();
         let recorder = Recorder::new(Map::new());
-        let client = Client::new(Arc::clone(&sim), recorder, rng.fork(1), 0, workload);
+        let client =
+            Client::new(Arc::clone(&sim), recorder, rng.fork(substream::INNER_CLIENT), 0, workload);
         let (partition, name) = (partition_of(number), format!("k{}", number / PARTITIONS));
         Self { sim, rng, client, partition, name, generation, values: workload.first_value }
     }
@@ -65,7 +67,7 @@ impl TtlClient {
             self.values += 1;
             let value = Value::Number(self.values);
             let begun = self.sim.now();
-            let bound = self.sim.oracle(|oracle| oracle.life_of(machine));
+            let bound = self.sim.oracle(|oracle| oracle.leases.life_of(machine));
             let put = self.client.put_living(machine, &key, value, life).await;
             if put.is_none() {
                 self.generation += 1;
@@ -85,7 +87,8 @@ impl TtlClient {
                     // The shard's clock may run 1% fast.
                     KeyLife::For(time) => now < begun + nanos(time) / 100 * 99,
                     KeyLife::WithNode => {
-                        let is_bound = self.sim.oracle(|oracle| oracle.life_of(machine)) == bound;
+                        let is_bound =
+                            self.sim.oracle(|oracle| oracle.leases.life_of(machine)) == bound;
                         is_bound && self.sim.machines[machine].inbox.runs()
                     }
                 };

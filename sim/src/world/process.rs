@@ -31,6 +31,7 @@ use crate::jobs::CALENDARS;
 use crate::lock;
 use crate::oracle::GoesBy;
 use crate::oracle::model::ring::Ring;
+use crate::rng::substream;
 use crate::world::call::Ended;
 use crate::world::clock::Nanos;
 use crate::world::due::{Due, Timed};
@@ -233,7 +234,7 @@ impl Process {
             });
             sim.tracker(|tracker| tracker.on_started(me, id));
         }
-        let mut traffic = Traffic::new(rng.fork(41), sim.pace.is_wide());
+        let mut traffic = Traffic::new(rng.fork(substream::TRAFFIC), sim.pace.is_wide());
         let mut world = SimWorld::new(Arc::clone(sim), me, endpoint, rng);
         if sim.pace.requests > 0 {
             node.serve_requests();
@@ -361,7 +362,7 @@ impl Process {
         self.world.sim.leaks.on_turn(self.world.me, &self.node, self.worker.as_ref());
         if self.machine().inbox.on_turn() {
             let (now, runs) = (self.world.now, self.world.sim.running());
-            self.world.sim.oracle(|oracle| oracle.on_went_on(self.world.me, now, &runs));
+            self.world.sim.check(|oracle| oracle.leases.on_went_on(self.world.me, now, &runs));
         }
         self.wake_at = self.node.wakeup().map_or(Nanos::MAX, |wakeup| {
             if wakeup.timer == ring_core::io::Timer::Transfer {
@@ -480,7 +481,7 @@ impl Process {
                 let committed = raft.committed_membership().map(|_| log.membership_index());
                 let leads = raft.is_leader().then(|| raft.term());
                 let present = log.membership();
-                oracle.on_role(me, group, leads);
+                oracle.leases.on_role(me, group, leads);
                 oracle.on_replica(me, GoesBy { group, leads, present, committed });
             }
         });
@@ -515,7 +516,9 @@ impl Process {
         if self.ring_checked == Some(version) || me >= self.world.sim.members {
             return;
         }
-        let Some(living) = self.world.sim.oracle(|oracle| oracle.living().cloned()) else { return };
+        let Some(living) = self.world.sim.oracle(|oracle| oracle.requests.living().cloned()) else {
+            return;
+        };
         self.ring_checked = Some(version);
         let ring = Ring::of(&living);
         let asked = Arc::clone(self.node.ring().placement());
