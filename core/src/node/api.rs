@@ -387,7 +387,7 @@ impl Node {
     /// start acknowledged. See rule 4 of [`crate::raft`].
     #[must_use]
     pub fn is_sure_of_its_log(&self, now: Instant) -> bool {
-        self.replicas.values().all(|group| group.raft.is_cast_off() || group.raft.is_sure(now))
+        self.replicas.values().all(|group| group.raft.is_quarantined() || group.raft.is_sure(now))
     }
 }
 

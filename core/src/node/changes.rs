@@ -170,7 +170,7 @@ impl Node {
             self.come_up();
         }
         if !self.config.client {
-            self.do_duties(now);
+            self.apply_assignments(now);
             self.follow_orders(now);
         }
         self.with_lifecycle(now, Lifecycle::note_departure);

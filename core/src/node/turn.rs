@@ -303,7 +303,7 @@ impl Node {
             self.replicas.ids().into_iter().for_each(|id| self.confirm(now, id));
         }
         self.with_reads(now, Reads::on_tick);
-        self.let_blocked_writes_go(now);
+        self.retry_blocked_writes(now);
         self.with_reads(now, Reads::close_idle_cursors);
         if self.clock.take_slow_tick(now, &self.config.timers) {
             self.offer_to_preferred(now);
@@ -342,10 +342,10 @@ impl Node {
     }
 
     /// Triggers a retry of the writes that have waited too long for a lock.
-    fn let_blocked_writes_go(&mut self, now: Instant) {
+    fn retry_blocked_writes(&mut self, now: Instant) {
         let mut answers = Vec::new();
         for (&id, group) in self.replicas.iter_mut() {
-            group.blocked.let_go(now, id, false, &mut answers);
+            group.blocked.release(now, id, false, &mut answers);
         }
         for (member, message) in answers {
             self.send(member, message);
@@ -423,7 +423,7 @@ impl Node {
             self.event(Event::DirectoryChanged { table: Box::new(table.clone()) });
         }
         self.keep_links(now);
-        self.do_duties(now);
+        self.apply_assignments(now);
         self.form(now, Formation::advance);
     }
 }

@@ -83,13 +83,13 @@ pub(super) struct DataLossState {
     /// Rule 4: the replica neither votes nor campaigns before this time.
     quiet_until: Instant,
     /// Rule 4: before this time, a candidate whose log is behind `shown` gets no vote.
-    choosy_until: Instant,
+    restricts_votes_until: Instant,
     /// Rule 4: the last entry of the most up-to-date candidate log seen since startup.
     shown: (Term, LogIndex),
     /// Rule 4: the lowest term in which this replica may campaign.
     first_term: Term,
     /// Rule 5: whether this replica is quarantined.
-    is_cast_off: bool,
+    is_quarantined: bool,
 }
 
 /// The number of terms that rule 4 skips. The rule assumes that the votes in a lost WAL tail span
@@ -103,10 +103,10 @@ impl DataLossState {
             claimed: LogIndex(0),
             silent_until: now,
             quiet_until: now,
-            choosy_until: now,
+            restricts_votes_until: now,
             shown: (Term(0), LogIndex(0)),
             first_term: Term(0),
-            is_cast_off: false,
+            is_quarantined: false,
         }
     }
 
@@ -128,7 +128,7 @@ impl Raft {
         }
         let timeout = self.settings.election_max;
         self.data_loss.quiet_until = now + timeout;
-        self.data_loss.choosy_until = now + timeout * 4;
+        self.data_loss.restricts_votes_until = now + timeout * 4;
         self.data_loss.first_term = Term(self.term.0 + TERMS_LOST_MAX);
         self.deadline =
             self.data_loss.quiet_until + self.rng.duration(timeout / 4, timeout * 3 / 4);
@@ -174,8 +174,19 @@ impl Raft {
     /// Whether this replica is quarantined because the group has lost entries committed here (rule
     /// 5).
     #[must_use]
+    pub fn is_quarantined(&self) -> bool {
+        self.data_loss.is_quarantined
+    }
+
+    #[doc(hidden)]
+    #[must_use]
     pub fn is_cast_off(&self) -> bool {
-        self.data_loss.is_cast_off
+        self.is_quarantined()
+    }
+
+    #[doc(hidden)]
+    pub fn rest(&mut self, why: Loss, fx: &mut Effects) {
+        self.quarantine(why, fx);
     }
 
     /// Notes a commit index reported by a leader.
@@ -199,7 +210,7 @@ impl Raft {
 
     /// Whether rules 3 and 4 allow granting a vote or pre-vote.
     pub(super) fn may_elect(&mut self, now: Instant, last: (Term, LogIndex)) -> bool {
-        self.data_loss.shown = match now < self.data_loss.choosy_until {
+        self.data_loss.shown = match now < self.data_loss.restricts_votes_until {
             true => self.data_loss.shown.max(last),
             false => (Term(0), LogIndex(0)),
         };
@@ -209,7 +220,7 @@ impl Raft {
     }
 
     /// Whether rules 3 and 4 allow this replica to campaign.
-    pub(super) fn may_stand(&self, now: Instant, fx: &mut Effects) -> bool {
+    pub(super) fn may_campaign(&self, now: Instant, fx: &mut Effects) -> bool {
         if self.lacks_committed(self.log.last_index())
             && let Some((_, leader)) = self.data_loss.ahead
         {
@@ -225,7 +236,7 @@ impl Raft {
     }
 
     /// Rule 4: the term in which this replica would campaign.
-    pub(super) fn term_to_stand(&self) -> Term {
+    pub(super) fn campaign_term(&self) -> Term {
         self.term.next().max(self.data_loss.first_term)
     }
 
@@ -285,14 +296,13 @@ impl Raft {
             return false;
         }
         let (replica, last) = (self.id, self.commit);
-        self.rest(Loss::Forgotten { replica, first: index, last }, fx);
+        self.quarantine(Loss::Forgotten { replica, first: index, last }, fx);
         true
     }
 
     /// Rule 5: quarantines this replica, and reports `why` as the reason.
-    #[doc(alias = "quarantine")]
-    pub fn rest(&mut self, why: Loss, fx: &mut Effects) {
-        self.data_loss.is_cast_off = true;
+    pub fn quarantine(&mut self, why: Loss, fx: &mut Effects) {
+        self.data_loss.is_quarantined = true;
         self.state = State::Follower;
         self.leader = None;
         self.last_contact = None;
@@ -307,7 +317,7 @@ impl Raft {
     #[must_use]
     pub fn is_sure(&self, now: Instant) -> bool {
         let is_led = self.leader.is_some() || self.is_leader();
-        self.data_loss.first_term == Term(0) || (is_led && now >= self.data_loss.choosy_until)
+        self.data_loss.first_term == Term(0) || (is_led && now >= self.data_loss.restricts_votes_until)
     }
 }
 

@@ -112,7 +112,7 @@ impl Lifecycle {
         timers: &Timers,
     ) -> ReplicaCheck {
         let verdict = |result| ReplicaCheck { result, needs_read_index: false };
-        if group.raft.is_cast_off() {
+        if group.raft.is_quarantined() {
             return verdict(Err(Unready::Quarantined { group: id }));
         }
         if self.has_been_ready && !group.raft.is_voter() {

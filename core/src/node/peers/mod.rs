@@ -21,7 +21,7 @@ pub(super) use self::members::{Members, has_majority};
 use self::starts::Starts;
 pub(super) use self::tunnels::TunnelEvent;
 use self::tunnels::Tunnels;
-use super::link::{Admission, Handshake, Links};
+use super::link::{HandshakeState, Handshake, Links};
 use super::wal::Wal;
 use crate::event::Event;
 use crate::format;
@@ -162,7 +162,7 @@ impl Peers {
         OwnSide { me, members, version, held }: OwnSide<'_>,
     ) -> Option<Handshake> {
         let (boots, former) = (self.starts.boots(), self.starts.former());
-        let admission = Admission { me, members, boots, former, version, held };
+        let admission = HandshakeState { me, members, boots, former, version, held };
         self.links.on_handshake(conn, message, &admission)
     }
 
@@ -380,7 +380,7 @@ impl Peers {
     }
 }
 
-/// The fields of an [`Admission`] that depend on the cluster.
+/// The fields of an [`HandshakeState`] that depend on the cluster.
 pub(super) struct OwnSide<'a> {
     pub(super) me: &'a Identity,
     pub(super) members: &'a OrdMap<MemberId, (String, Option<u64>)>,

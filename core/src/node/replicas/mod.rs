@@ -169,7 +169,7 @@ impl Replicas {
         let settings = settings_of(config);
         let mut raft = Raft::new((id, replica), settings, durable, &store, rng, now, &mut fx);
         if is_preferred {
-            raft.stand_early(now);
+            raft.campaign_early(now);
         }
         let group = Group::new(raft, LogSeq(0), &store);
         self.deadlines.insert((group.raft.deadline(), id));

@@ -213,7 +213,7 @@ fn the_awaited_member_is_reported_when_no_leader_can_be_elected() {
     for id in node.replicas.ids() {
         node.with_group(now, id, |group, fx| {
             let (replica, first) = (group.raft.id(), LogIndex(1));
-            group.raft.rest(Loss::Forgotten { replica, first, last: first }, fx);
+            group.raft.quarantine(Loss::Forgotten { replica, first, last: first }, fx);
         });
     }
     cluster.run(Duration::from_secs(5));
@@ -251,7 +251,7 @@ fn a_quarantined_replica_serves_no_reads() {
             let body = Body::Append { prev_index: commit, prev_term: term, commit, entries };
             let message = Message { group: id, from: leader.id, to: raft.id(), term, body };
             raft.on_message(now, leader.member, message, fx);
-            assert!(raft.is_cast_off());
+            assert!(raft.is_quarantined());
             forgotten += 1;
         });
     }

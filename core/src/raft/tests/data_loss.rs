@@ -183,7 +183,7 @@ fn a_replica_whose_commits_the_group_lost_is_quarantined() {
         let (replica, first) = (raft.id(), LogIndex(2));
         let loss = Loss::Forgotten { replica, first, last: first };
         assert_eq!(fx.losses, [loss]);
-        assert_eq!((fx.sends, fx.promises, raft.is_cast_off()), (vec![], vec![], true));
+        assert_eq!((fx.sends, fx.promises, raft.is_quarantined()), (vec![], vec![], true));
         assert_eq!(raft.log().last_index(), LogIndex(2), "the replica keeps its log");
 
         assert_eq!(step(&mut raft, at(10), from(2, 9, asked_for_vote(99, 8))), Effects::default());
@@ -196,7 +196,7 @@ fn a_replica_whose_commits_the_group_lost_is_quarantined() {
     let mut raft = three(1, &[1, 1]);
     let loss = Loss::Forgotten { replica: raft.id(), first: LogIndex(2), last: LogIndex(2) };
     let mut fx = Effects::default();
-    raft.rest(loss, &mut fx);
+    raft.quarantine(loss, &mut fx);
     assert_eq!(fx.losses, [loss]);
     let snapshot = Body::Snapshot {
         id: SnapshotId(1),
@@ -211,7 +211,7 @@ fn a_replica_whose_commits_the_group_lost_is_quarantined() {
     // Matching entries do not count as a conflict.
     let mut raft = forgotten();
     step(&mut raft, at(10), from(3, 2, append((1, 1), 2, vec![entry(2, 1), other(3)])));
-    assert!(!raft.is_cast_off());
+    assert!(!raft.is_quarantined());
 }
 
 /// A replica that lacks committed entries ignores `TimeoutNow`. A leader that runs release 0.1.0

@@ -121,7 +121,7 @@ impl<S: Store> Worker<S> {
     ) -> Result<(), Stop> {
         let Closing { group, receiving, before, .. } = closing;
         let (id, hash) = (receiving.id, receiving.hash());
-        self.repairs.reviewed = None;
+        self.containment.reviewed = None;
         match State::load_with(&self.store, (group, receiving.epoch), Some(receiving.endings)) {
             Ok(mut state) => {
                 state.set_caps(&self.caps);
@@ -130,7 +130,7 @@ impl<S: Store> Worker<S> {
                 let slot = self.groups.get_or_default(group);
                 self.discarded.extend(slot.state.replace(state).map(|state| state.endings));
                 slot.installed = Some((id, hash));
-                self.repairs.damaged.remove(&group);
+                self.containment.damaged.remove(&group);
                 let woken = self.wake_reads(group, true, done);
                 woken.or_else(|stop| self.abandon_state(group, stop, done))?;
             }
