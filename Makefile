@@ -18,7 +18,7 @@ SEARCHES = model_check:: _any_turn a_loss_at_each_step ranges_are_merged every_f
 quick:
 	cargo test --workspace --exclude sim --exclude ring-ffi-test-ops --lib -- \
 		--quiet $(SEARCHES:%=--skip %)
-	cargo test --workspace --test api -- --quiet alone:: kv:: queues:: topic:: transaction::
+	cargo test --workspace --test api -- --quiet alone:: kv:: shared_procs:: topic:: transaction::
 	cargo test --workspace --test processes -- --quiet tidy::
 
 fix:

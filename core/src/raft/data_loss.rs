@@ -317,7 +317,8 @@ impl Raft {
     #[must_use]
     pub fn is_sure(&self, now: Instant) -> bool {
         let is_led = self.leader.is_some() || self.is_leader();
-        self.data_loss.first_term == Term(0) || (is_led && now >= self.data_loss.restricts_votes_until)
+        self.data_loss.first_term == Term(0)
+            || (is_led && now >= self.data_loss.restricts_votes_until)
     }
 }
 

@@ -1,4 +1,4 @@
-//! The messages that finalize an upgrade. `node/finalize.rs` describes the protocol.
+//! The messages that finalize an upgrade. `node/caller/finalize.rs` describes the protocol.
 
 use serde::{Deserialize, Serialize};
 

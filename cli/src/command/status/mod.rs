@@ -4,9 +4,9 @@ pub(super) mod health;
 pub(super) mod in_doubt;
 mod info;
 pub(super) mod integrity;
+mod jobs;
 pub(super) mod load;
 mod procs;
-mod queues;
 mod transfers;
 mod zones;
 

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::queues::{self, Target};
+use super::jobs::{self, Target};
 use super::shown::{Content, Hex};
 use super::{ACTIONS_MAX, Console, keys, locks, overview, topics};
 use crate::command::status::load::Load;
@@ -96,18 +96,18 @@ async fn read(console: &Console, call: Read) -> Result<Value, Stop> {
         Read::Key { partition, key } => keys::get(node, &partition, key).await,
         Read::Queues { prefix, from } => {
             let sample = console.sampler.sample(node, console.deadline).await;
-            queues::list(&sample.report, &prefix, from.unwrap_or(0))
+            jobs::list(&sample.report, &prefix, from.unwrap_or(0))
         }
-        Read::Queue { target } => queues::status(node, target.into()).await,
+        Read::Queue { target } => jobs::status(node, target.into()).await,
         Read::Jobs { target, state, newest_first, from } => {
-            queues::jobs(node, target.into(), &state, newest_first.unwrap_or(false), from).await
+            jobs::jobs(node, target.into(), &state, newest_first.unwrap_or(false), from).await
         }
-        Read::Job { target, id } => queues::job(node, target.into(), &id).await,
+        Read::Job { target, id } => jobs::job(node, target.into(), &id).await,
         Read::Children { target, id, from } => {
-            queues::children(node, target.into(), &id, from.unwrap_or(0)).await
+            jobs::children(node, target.into(), &id, from.unwrap_or(0)).await
         }
-        Read::QueueKeys { target, from } => queues::keys(node, target.into(), from).await,
-        Read::Schedules { target, from } => queues::schedules(node, target.into(), from).await,
+        Read::QueueKeys { target, from } => jobs::keys(node, target.into(), from).await,
+        Read::Schedules { target, from } => jobs::schedules(node, target.into(), from).await,
         Read::Topics { prefix, after } => topics::list(node, &prefix, after).await,
         Read::Records { topic, before } => topics::records(node, &topic, before).await,
         Read::Procs { topic, after } => topics::procs(node, topic, after).await,
@@ -142,11 +142,11 @@ async fn write(console: &Console, call: Write) -> Result<Value, Stop> {
         Write::Key { partition, key, revision, value } => {
             keys::replace(node, &partition, key, revision, value).await
         }
-        Write::PauseQueue { target, paused } => queues::pause(node, target.into(), paused).await,
-        Write::RetryJob { target, id } => queues::retry(node, target.into(), &id).await,
-        Write::RetryDead { target } => queues::retry_dead(node, target.into()).await,
-        Write::CancelJob { target, id } => queues::cancel(node, target.into(), &id).await,
-        Write::RemoveJob { target, id } => queues::remove(node, target.into(), &id).await,
+        Write::PauseQueue { target, paused } => jobs::pause(node, target.into(), paused).await,
+        Write::RetryJob { target, id } => jobs::retry(node, target.into(), &id).await,
+        Write::RetryDead { target } => jobs::retry_dead(node, target.into()).await,
+        Write::CancelJob { target, id } => jobs::cancel(node, target.into(), &id).await,
+        Write::RemoveJob { target, id } => jobs::remove(node, target.into(), &id).await,
         Write::Resume { topic, proc } => topics::resume(node, &topic, &proc).await,
         Write::Replay { topic, proc } => topics::replay(node, &topic, proc.as_deref()).await,
         Write::Remove { name } => {

@@ -7,7 +7,7 @@
 //! | `guard` | the checks of `Host`, `Origin` and the token |
 //! | `api` | the calls of the page, and their errors |
 //! | `overview` | health, members, shards and the hash ring |
-//! | `keys`, `queues`, `topics`, `locks` | the views of data, and their actions |
+//! | `keys`, `jobs`, `topics`, `locks` | the views of data, and their actions |
 //! | `listing` | one sorted page from all shards |
 //! | `shown` | bytes in JSON |
 //!
@@ -15,11 +15,11 @@
 
 mod api;
 mod guard;
+mod jobs;
 mod keys;
 mod listing;
 mod locks;
 mod overview;
-mod queues;
 mod server;
 mod shown;
 mod topics;

@@ -14,7 +14,7 @@
 //! | `semaphore.rs` | calls on semaphores, locks, elections and ephemeral keys |
 //! | `transaction.rs` | runs the steps of transactions |
 //! | `topic.rs` | calls on topics and procs |
-//! | `jobs.rs` | calls on queues; a leader's schedules for them |
+//! | `job.rs` | calls on queues; a leader's schedules for them |
 //! | `registry.rs` | reads and writes the registry's record |
 //! | `replication.rs` | calls that read and set the number of replicas |
 //! | `removal.rs` | removes a member that is down |
@@ -24,7 +24,7 @@
 mod calls;
 mod early;
 mod finalize;
-mod jobs;
+mod job;
 mod kv;
 mod own;
 mod registry;

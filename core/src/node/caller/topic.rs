@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::calls::within;
-use super::{Caller, Context, Purpose, jobs};
+use super::{Caller, Context, Purpose, job};
 use crate::call::{ClaimRequest, GivenOptions, Reply, TopicAction};
 use crate::config::Limits;
 use crate::error::Refused;
@@ -234,15 +234,15 @@ pub(super) fn check(topic: &[u8], action: &TopicAction, limits: &Limits) -> Resu
         TopicAction::Ask { query: TopicQuery::Job { name, query }, shard: Some(_) }
             if query.problem().is_some() =>
         {
-            return jobs::check_query((topic, name), query);
+            return job::check_query((topic, name), query);
         }
         TopicAction::Ask { query, shard: Some(_) } => {
             return within("proc's name", query.proc().len(), limits.name_bytes).map(|_| ());
         }
         TopicAction::Cancel(_) | TopicAction::Close => return Ok(()),
-        TopicAction::Job { name, command } => return jobs::check((topic, name), command, limits),
+        TopicAction::Job { name, command } => return job::check((topic, name), command, limits),
         TopicAction::Ask { query: TopicQuery::Job { name, query }, .. } => {
-            return jobs::check_query((topic, name), query);
+            return job::check_query((topic, name), query);
         }
         TopicAction::Write(TopicCommand::Commit { bodies }) => check_bodies(bodies, limits)?,
         TopicAction::Write(TopicCommand::Publish { records, dedupe }) => {
@@ -294,7 +294,7 @@ pub(super) fn check(topic: &[u8], action: &TopicAction, limits: &Limits) -> Resu
 /// Checks an operation of an application's transaction.
 pub(super) fn check_op(topic: &[u8], op: &TopicOp<Bytes>, limits: &Limits) -> Result<(), Refused> {
     if let TopicOp::Add { ms: None, name, jobs } = op {
-        return jobs::check_added((topic, name), jobs, limits);
+        return job::check_added((topic, name), jobs, limits);
     }
     check_topic(topic)?;
     if let TopicOp::Append { ms: None, bodies } = op {

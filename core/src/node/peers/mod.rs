@@ -21,7 +21,7 @@ pub(super) use self::members::{Members, has_majority};
 use self::starts::Starts;
 pub(super) use self::tunnels::TunnelEvent;
 use self::tunnels::Tunnels;
-use super::link::{HandshakeState, Handshake, Links};
+use super::link::{Handshake, HandshakeState, Links};
 use super::wal::Wal;
 use crate::event::Event;
 use crate::format;

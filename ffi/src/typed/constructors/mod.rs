@@ -8,7 +8,7 @@
 //! | `leases` | semaphores, locks and elections |
 //! | `cluster` | membership, the ring and requests |
 //! | `topics` | topics and procs |
-//! | `queues` | job queues and workers |
+//! | `jobs` | job queues and workers |
 
 #![expect(unsafe_code, reason = "exported functions that read C pointers")]
 
@@ -55,10 +55,10 @@ macro_rules! constructors {
 }
 
 pub(super) mod cluster;
+pub(super) mod jobs;
 pub(super) mod keys;
 pub(super) mod leases;
 pub(super) mod mirrors;
-pub(super) mod queues;
 pub(super) mod topics;
 
 /// One constructor.

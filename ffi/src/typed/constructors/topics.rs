@@ -1,6 +1,6 @@
 //! The constructors for topics and procs.
 
-use super::queues::WORKER;
+use super::jobs::WORKER;
 use super::{Constructor, START, call, lasting, untimed};
 use crate::header::args::*;
 use crate::header::topic::*;

@@ -20,7 +20,7 @@ const GROUPS: [(&str, &[&Constructor]); 6] = [
     ("Leases", leases::ROWS),
     ("The cluster and requests", cluster::ROWS),
     ("Topics and procs", topics::ROWS),
-    ("Job queues", queues::ROWS),
+    ("Job queues", jobs::ROWS),
 ];
 
 fn constructors() -> impl Iterator<Item = &'static Constructor> {

@@ -1,4 +1,4 @@
-//! Job queues from the command line: the options of `ring topic`, and `ring topic work`.
+//! Shared procs from the command line: the options of `ring topic`, and `ring topic work`.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};

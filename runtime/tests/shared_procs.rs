@@ -1,4 +1,4 @@
-//! Job queues through the whole runtime: shared procs, retries, schedules, dead letters, deletion.
+//! Shared procs through the whole runtime: retries, schedules, dead letters, deletion.
 
 use std::fmt::Debug;
 use std::future::pending;
