@@ -24,6 +24,7 @@ mod successors;
 mod tests;
 
 use alloc::vec::Vec;
+use core::hash::Hash;
 use core::time::Duration;
 
 use self::hold::Hold;
@@ -31,7 +32,7 @@ pub(super) use self::offers::Offer;
 use self::offers::Offers;
 use self::resignation::{Resignation, Step};
 pub(super) use self::successors::Lead;
-use super::peers::Members;
+use super::peers::{Members, has_majority};
 use super::replicas::Replicas;
 use crate::caps::{Cap, Caps};
 use crate::config::Timers;
@@ -235,11 +236,11 @@ impl Handover {
         (members, replicas): (Members<'_>, &Replicas),
     ) -> Fitness {
         let could_win = replicas.get(&offer.group).map(|group| &group.raft).is_some_and(|raft| {
-            let mut reached = raft.membership().replicas();
-            reached.retain(|it| it.member == members.me() || members.is_linked(it.member));
+            let is_reached =
+                |it: &Replica| it.member == members.me() || members.is_linked(it.member);
             raft.term() == offer.term
                 && raft.would_take_over(now, offer.leader)
-                && raft.membership().has_quorum(|id| reached.iter().any(|it| it.id == id))
+                && has_majority(raft.membership(), is_reached)
         });
         let is_leader_slow = members.sickness_of(offer.leader).is_some_and(Sickness::is_slowness);
         let is_held = self.hold.age(now).is_some() && !is_leader_slow;

@@ -12,11 +12,13 @@
 //! 5. It waits for at most `election_min`. The remaining groups elect a leader as after a crash.
 
 use alloc::vec::Vec;
+use core::hash::Hash;
 use core::time::Duration;
 
 use super::Lead;
 use crate::config::Timers;
 use crate::ids::{GroupId, MemberId, ReplicaId};
+use crate::node::peers::has_majority;
 use crate::ordered::{OrdMap, OrdSet};
 use crate::raft::message::Replica;
 use crate::time::Instant;
@@ -102,10 +104,8 @@ impl Resignation {
 
     /// Whether the group's reachable voters on other members form a majority (rule 3).
     fn has_majority_without_me(&self, lead: &Lead<'_>) -> bool {
-        let membership = lead.group.raft.membership();
-        let mut others = membership.replicas();
-        others.retain(|&it| is_reachable(lead, it) && !self.peers.contains(&it.member));
-        membership.has_quorum(|id| others.iter().any(|replica| replica.id == id))
+        let stays = |it: &Replica| is_reachable(lead, *it) && !self.peers.contains(&it.member);
+        has_majority(lead.group.raft.membership(), stays)
     }
 
     /// A voter that can take over now (rule 2). The order of preference depends on the group, to

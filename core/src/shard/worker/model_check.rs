@@ -41,7 +41,7 @@ impl Clone for Worker<MemoryStore> {
             awaits_step: self.awaits_step,
             sender: Sender::new(limits.chunk_bytes),
             spools: self.spools.clone(),
-            repairs: self.containment.clone(),
+            containment: self.containment.clone(),
             pins: Default::default(),
             garbage: self.garbage.clone(),
             searches: self.searches.clone(),
