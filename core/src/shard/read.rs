@@ -339,6 +339,7 @@ impl<S: Store> Reader<S> {
         mut range: Range,
         limit: u32,
     ) -> Result<(Vec<Item>, Option<Range>), StoreError> {
+        // With a limit of 0 every page would be empty, and its job would never end.
         let limit = len_usize(limit.clamp(1, self.page_keys.max(1)).into());
         let mut items: Vec<Item> = Vec::new();
         let mut bytes = 0;
@@ -352,6 +353,7 @@ impl<S: Store> Reader<S> {
             };
             let key = &full[range.strip..];
             bytes += key.len() + value.len();
+            // The first item may exceed `page_bytes`, or the scan could never pass a large value.
             if items.len() == limit || (bytes > self.page_bytes && !items.is_empty()) {
                 stopped_at = Some(full.to_vec());
                 return false;

@@ -224,6 +224,7 @@ impl Applier<'_> {
             return Ok(None);
         }
         let is_needed = |mark: &Mark| needed.is_some_and(|needed| mark.id.seq >= needed);
+        // Age is in shard time, or a leader whose clock is ahead would remove recent records.
         let is_excess = |mark: &Mark| {
             excess.age.is_some_and(|age| now.saturating_sub(mark.stamp) >= age)
                 || excess.bytes.is_some_and(|bytes| head.bytes.saturating_sub(mark.before) > bytes)
@@ -276,6 +277,7 @@ impl Topics {
         if !head.exists() && !has_rows && head.retention.is_none() {
             return TopicOutcome::Refused(TopicError::NoTopic);
         }
+        // The counters outlast the deletion, so that a topic of the same name reuses no id.
         let extras = Extras {
             generation: head.extras.generation + 1,
             born: head.next,
@@ -322,7 +324,7 @@ impl Topics {
 }
 
 /// The maximum number of retention policies that one entry applies. Each policy needs a search in
-/// the store.
+/// the store. The value is frozen, because it determines which entry removes a record.
 const COLLECTIONS_MAX: usize = 64;
 /// An event is emitted if a topic's timestamps are at least this number of milliseconds ahead of
 /// the leader's wall clock.

@@ -173,6 +173,8 @@ fn split_by_end(rest: &[u8]) -> Option<(u64, &[u8])> {
     Some((u64::from_be_bytes(*ends), name))
 }
 
+// The two tags are part of stored keys, and the two limits determine the writes of an entry. All
+// four are frozen.
 const BY_KEY: u8 = 0;
 const BY_END: u8 = 1;
 /// The maximum number of keys that one entry removes.

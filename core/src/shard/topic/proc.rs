@@ -1,4 +1,4 @@
-//! The state of one proc and its transitions. The claims of a shared proc are in `queue.rs`.
+//! The state of one proc and its transitions. The claims of a shared proc are in `deliveries.rs`.
 //!
 //! A *claim* is a batch of records that a proc has handed out for processing. A *serial* proc has
 //! one open claim at a time, and a *shared* proc can have many. A *subscription* is a proc that

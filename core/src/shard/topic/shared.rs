@@ -1,5 +1,5 @@
 //! Applies changes to the claims of shared procs: grants, extensions, acks, failures and timeouts.
-//! `queue.rs` stores the claims.
+//! `deliveries.rs` stores the claims.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -426,6 +426,8 @@ pub(super) fn is_dead(proc: &Proc, attempts: u32) -> bool {
     matches!(proc.rules.on_max_reclaims, OnMaxReclaims::DeadLetter(_))
         && attempts >= proc.rules.max_reclaims.max(1)
 }
+
+// These limits are frozen: replicas with different values would grant different claims.
 
 /// The maximum size in bytes of a shared proc's claim, unless the claim has only one record.
 const CLAIM_BYTES_MAX: u64 = 1 << 20;

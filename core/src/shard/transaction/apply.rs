@@ -102,6 +102,7 @@ impl Applier<'_> {
         | TransactionCommand::Prepare { ops, .. }
         | TransactionCommand::Decide { ops, .. } = &mut command
         {
+            // `place` takes ids from the heads in memory, which lack those of dormant topics.
             for op in ops.iter() {
                 if let Op::Topic { topic, op } = op {
                     self.load_head_for(topic, op)?;
@@ -132,6 +133,8 @@ impl Applier<'_> {
         match command {
             TransactionCommand::Transact { ops } => return self.transact(&ops),
             TransactionCommand::Probe => return Ok(TransactionOutcome::Here { session }),
+            // A backup's hold also refuses decisions. One between the snapshots of two shards would
+            // put only a part of its transaction into the backup.
             TransactionCommand::Prepare { .. } | TransactionCommand::Decide { .. }
                 if self.state.backups.hold() =>
             {
@@ -191,6 +194,7 @@ impl Applier<'_> {
         if let Some(refusal) = self.expiry_refusal(ops) {
             return Ok(refusal);
         }
+        // Nothing is rolled back, so every refusal must precede this point.
         self.expire_kept(expiries(ops));
         self.change(ops)?;
         Ok(TransactionOutcome::Committed)
@@ -246,6 +250,7 @@ impl Applier<'_> {
                 self.expire_key(name);
             }
         }
+        // Store each sum as a put, so that `Resolve` computes nothing and cannot fail.
         let evaluated = sums.as_puts(ops).map(|ops| {
             let prepare = TransactionCommand::Prepare { txn, patience: timeout, ops };
             Bytes::from(encode(&Command::Transaction(prepare)))
@@ -290,6 +295,7 @@ impl Applier<'_> {
         if transactions.decisions.contains_key(&txn) {
             return TransactionOutcome::Committed;
         }
+        // The response must be final: without this record, a late `Decide` could still commit.
         let upto = transactions.aborted.get(&txn.session).copied();
         if self.state.sessions.has(txn.session) && upto < Some(txn.number) {
             transactions.aborted.insert(txn.session, txn.number);
@@ -301,6 +307,7 @@ impl Applier<'_> {
         let Some(part) = self.state.transactions.parts.remove(&txn) else { return Ok(()) };
         let (_, ops) = part.open();
         self.state.transactions.unlock(txn, &part, Claim::all(&ops));
+        // Before the changes: a write clears a key's old expiry in `order`, but not in `postponed`.
         self.state.endings.resume();
         if commits {
             self.change(&ops)?;
@@ -383,6 +390,7 @@ impl Applier<'_> {
             found += 1;
             is_old && found <= keys
         })?;
+        // A delete leaves no revision behind, so only the count reveals it.
         problem.map_or(Ok(is_old && found == keys), |problem| Err(problem.into()))
     }
 
@@ -436,6 +444,7 @@ impl Transactions {
         let names = written_by(command);
         let mut lock_check = LockCheck::Free;
         for name in &names {
+            // If any holder is stuck, the oldest is.
             let oldest = self.locks.holders(name).min_by_key(|txn| self.parts[txn].since);
             let Some(txn) = oldest else { continue };
             self.turn_away(txn, name.clone());
@@ -561,6 +570,8 @@ fn expiries<'a>(ops: &[Op<&'a [u8]>]) -> impl Iterator<Item = (&'a [u8], &'a [u8
 fn cut(name: &[u8]) -> &[u8] {
     name.get(..RESERVED_BYTES).unwrap_or(name)
 }
+
+// These limits are frozen: replicas with different values would accept different steps.
 
 /// The time in nanoseconds for which new read locks on a key in `contended_keys` are rejected. It
 /// is longer than a caller's backoff.

@@ -78,6 +78,7 @@ impl<S: Store> Worker<S> {
                 return Ok(Some(StoreDone::InstallRefused { group, id, problem }));
             }
         };
+        // Startup deletes only epochs below `next`, so `next` advances with the first keys.
         if chunk == 0 {
             slot.pointer.next = receiving.epoch.next();
             push_pointer(&mut self.pending, group, slot.pointer);
@@ -140,6 +141,7 @@ impl<S: Store> Worker<S> {
                 self.answers.push(StoreDone::InstallRefused { group, id, problem });
             }
         }
+        // Not before the sync: until then reads use the old epoch, and a crash may return to it.
         if before != Epoch(0) {
             self.garbage.push_back(epoch_range(group, before));
         }

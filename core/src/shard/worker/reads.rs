@@ -96,6 +96,8 @@ impl<S: Store> Worker<S> {
     }
 
     fn try_admit(&mut self, read: Read, turn: Turn, done: &mut Vec<StoreDone>) -> Result<(), Stop> {
+        // A resumed read has had its turn; `admits_any` would defer it again while its peer has
+        // other deferred reads. `is_small` comes last, because it may read the store.
         if turn == Turn::Resumed
             || self.admission.admits_any(read.peer)
             || (self.admission.admits_small(read.peer) && self.is_small(&read)?)
@@ -339,6 +341,7 @@ impl<S: Store> Worker<S> {
         self.locked.remove_group(group);
         self.pins.remove(&group);
         self.reader.pinned.follow(group, None);
+        // Otherwise `close_wait` would postpone the polls of a wave, and never answer them.
         self.waits.entry(group).and_modify(|waits| waits.end_waves());
         let watching = self.watches.get(&group).map(Watches::waiting).unwrap_or_default();
         let waiting = self.waits.get(&group).map(|waits| waits.reads()).unwrap_or_default();

@@ -207,6 +207,7 @@ impl Applier<'_> {
             }
         }
         let Some(&(last, _)) = attributed.last() else { return Ok(first) };
+        // Before the edits, which compare each proc with this end to see whether it is behind.
         let mut head = self.state.topics.head(topic);
         head.extras.jobs.attributed_end = last + 1;
         self.state.topics.set_head(topic, head);
@@ -222,6 +223,7 @@ impl Applier<'_> {
         let others = self.state.topics.jobs.queues_of(topic);
         let others = others.filter(|(other, queue)| *other != proc_key && !queue.round.is_behind);
         for other in others.map(|(other, _)| other.clone()).collect::<Vec<ProcKey>>() {
+            // An empty edit sets `is_behind`, or the queue would grant these jobs as plain ones.
             self.edit_queue(&other, |_| Ok(()))?;
         }
         Ok(first)
@@ -256,6 +258,7 @@ impl Applier<'_> {
                 self.retain(topic, Some(RETENTION), true);
             }
         }
+        // Always a new space: the rows of a destroyed queue may still await deletion.
         let queue = Queue::new(self.next_serial(topic), self.state.meta.stamp);
         let queue = Box::new(Queue { limits_attempts: is_new, ..queue });
         self.state.topics.jobs.put_queue(proc_key.clone(), queue);
@@ -346,6 +349,7 @@ impl Editor<'_, '_> {
         queue.keep_completed = settings.keep_completed.map_or(queue.keep_completed, nanos);
         queue.rate = settings.rate.unwrap_or(queue.rate);
         let per_key = settings.per_key.over(queue.per_key);
+        // A raised limit can make keys ready that no other change would settle.
         if mem::replace(&mut queue.per_key, per_key) != per_key {
             queue.round.pass = Some(Bytes::new());
         }

@@ -110,6 +110,7 @@ impl Applier<'_> {
 
 impl Editor<'_, '_> {
     fn take(&mut self, holder: u64, claims: u32, count: u32) -> Result<Grant, Stop> {
+        // Completed rows and rates count single jobs, so such a claim holds only one.
         let is_single = self.queue.keep_completed > 0 || self.queue.rate.is_some();
         let count = if is_single { 1 } else { count };
         if self.queue.grants_from_log() {
@@ -166,6 +167,7 @@ impl Editor<'_, '_> {
 
     /// Returns a claim that has reached no handler, and refunds its start to the rates.
     fn withdraw(&mut self, number: u64) -> Result<(), StoreError> {
+        // Refund first: `end` settles the key, and must see the refunded rate.
         let row = self.claim(number).filter(|claim| claim.trailer.has_row);
         let job = row.map(|claim| self.existing_job(claim.first)).transpose()?;
         if let Some(name) = job.and_then(|job| job.details.key) {
@@ -188,6 +190,7 @@ impl Editor<'_, '_> {
             return self.settle(name, key).map(|()| false);
         };
         key.set_meter(meter.after_start(limits.rate, self.now, self.metered_claim()));
+        // Keys take turns: `start` settles this one, which puts it at the back of the list.
         self.leave_ready(name, &mut key)?;
         self.put_key(name, Some(key));
         self.start(seq, holder).map(|()| true)
@@ -371,5 +374,6 @@ impl Editor<'_, '_> {
     }
 }
 
-/// The maximum number of keys that one `Take` removes from the ready list without a start.
+/// The maximum number of keys that one `Take` removes from the ready list without a start. The
+/// value is frozen, because it can end a grant early.
 const SKIPPED_KEYS_MAX: usize = 256;

@@ -58,4 +58,5 @@ fn next<'de, T: Deserialize<'de>, A: SeqAccess<'de>>(parts: &mut A) -> Result<T,
     parts.next_element()?.ok_or_else(|| A::Error::custom("a truncated job"))
 }
 
+/// The first value that an `Option` tag does not use. It is frozen.
 const EXTENDED: u8 = 2;

@@ -483,7 +483,8 @@ pub(super) fn problem_of_schedule(name: &[u8]) -> Option<&'static str> {
 /// How a queue that does not keep its ended jobs refuses a ref or a wait. No addition or wait has
 /// this error for another reason, and `TopicError` is closed.
 pub const NOT_KEPT: TopicError = TopicError::Collected;
-/// The maximum number of children of a job.
+/// The maximum number of children of a job. With their parent they must fit in one `Add`
+/// ([`JOBS_MAX`]).
 pub const CHILDREN_MAX: u32 = 999;
 /// What precedes the topic's name in the default name of a queue's proc.
 pub const DEFAULT_PREFIX: &str = "queue:";

@@ -71,4 +71,5 @@ fn is_in_order(a: Moment, b: Moment) -> bool {
     a.ms <= b.ms || local(a).zip(local(b)).is_some_and(|(a, b)| a <= b)
 }
 
+/// Frozen: spans are stored, and `is_sound` rejects a schedule with more.
 const SPANS_MAX: usize = 8;

@@ -50,6 +50,7 @@ impl Editor<'_, '_> {
             self.begin_round();
             return Ok(());
         }
+        // Read first: `begin_round` resets the summary and makes the old rows unreachable.
         let meter = self.queue.round.meter();
         let key_meters = self.key_meters()?;
         let copies = self.active_copies(offset)?;
@@ -129,6 +130,8 @@ fn includes(offset: Offset, id: LogId) -> bool {
         Offset::After(Position::Id(other)) => id > other,
     }
 }
+
+// A seek is applied in one entry, so its work is bounded. These limits are frozen.
 
 /// The most copies that one seek rewrites, and their size.
 const CARRIED_JOBS_MAX: u64 = 1000;
