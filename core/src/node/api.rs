@@ -196,8 +196,8 @@ impl Node {
         self.liveness.place_with(place);
     }
 
-    /// Tracks a key, and emits [`Event::Ring`] when the awaited change occurs. Tracking ends
-    /// automatically, as described in [`RingView`].
+    /// Tracks a key, and emits [`Event::Ring`](crate::event::Event::Ring) when the awaited change
+    /// occurs. Tracking ends automatically, as described in [`RingView`].
     ///
     /// # Errors
     /// [`TrackError`] if the key's current owner does not match `awaited`, or too many keys are
@@ -268,6 +268,10 @@ impl Node {
     /// other members. [`Event::Left`] then reports that the member can be closed permanently.
     /// [`Event::ChangeRefused`] reports that the member may not leave. If the reason is that other
     /// members are unreachable ([`ChangeRefused::NoMajority`]), `force` declares them dead.
+    ///
+    /// [`Event::Left`]: crate::event::Event::Left
+    /// [`Event::ChangeRefused`]: crate::event::Event::ChangeRefused
+    /// [`ChangeRefused::NoMajority`]: crate::registry::ChangeRefused::NoMajority
     pub fn leave(&mut self, force: bool) {
         self.lifecycle.leave(force, &mut self.outputs.0);
     }

@@ -2,7 +2,6 @@
 //! Also notes when peers take this member for a duplicate, whose writes would be lost likewise.
 
 use alloc::vec::Vec;
-use core::hash::Hash;
 
 use super::cluster::Cluster;
 use super::liveness::Liveness;

@@ -1,12 +1,10 @@
 //! The end of a turn, in five phases: timers, new work, settling, reports, and the WAL batch.
 //!
-//! Only the third phase drives the replicas. Whatever proposes an entry or sends a message to this
-//! node itself must therefore come before its end, or it would wait for the next wake-up. Within a
-//! phase, the order matters only where a comment says so.
+//! Only phase 3 delivers local messages, and turns staged commands into entries. Whatever causes
+//! either must come before its end, or it would wait for the next wake-up.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
-use core::hash::Hash;
 
 use super::Node;
 use super::caller::{Caller, RegistryReply, Role};
@@ -51,8 +49,7 @@ impl Clock {
         Now { instant, wall_ms: self.wall_ms }
     }
 
-    /// Whether the work is due that may start a leadership transfer, and so must leave the last one
-    /// time to end.
+    /// Whether the slow tick is due, which runs every two election timeouts.
     fn take_slow_tick(&mut self, now: Instant, timers: &Timers) -> bool {
         let is_due = now >= self.next_slow_tick;
         if is_due {
@@ -116,7 +113,7 @@ impl Node {
         }
     }
 
-    /// The only phase of a node that may not send: its calls must still end at their deadlines.
+    /// Replaces phases 1 to 4 while the node may not send. Its calls must still end on time.
     fn time_out_calls(&mut self, now: Instant) {
         self.caller.expire(now, &mut self.outputs.0);
         if !self.halted {
@@ -128,7 +125,7 @@ impl Node {
         self.outputs.0.extend(self.requests.effects().map(Output::Request));
     }
 
-    /// Phase 1. The timers of links go first, so that the others see which peers are connected.
+    /// Phase 1: dials, elections, and the tick.
     fn run_timers(&mut self, now: Instant) {
         for dial in self.peers.links_mut().drive(now, &mut self.outputs.0) {
             self.open_tunnel(now, dial);
@@ -148,7 +145,8 @@ impl Node {
         }
     }
 
-    /// Phase 2: the decisions that wait for the end of a turn, because they depend on all its inputs.
+    /// Phase 2: the decisions that wait for the end of a turn, because they depend on all its
+    /// inputs.
     fn start_work(&mut self, now: Instant) {
         self.drive_waiting_calls(now);
         self.replicas.drive_rounds(now);
@@ -158,9 +156,9 @@ impl Node {
         self.drive_allowances(now);
     }
 
-    /// Phase 3. Routes calls, delivers the messages that the node has sent to itself, and drives the
-    /// replicas, until no work is left. The replicas come last in each pass, so that one entry holds
-    /// all commands of the turn.
+    /// Phase 3. Routes calls, delivers the messages that the node has sent to itself, and drives
+    /// the replicas, until no work is left. The replicas come last in each pass, so that the
+    /// commands of a pass share entries.
     fn settle(&mut self, now: Instant) {
         for _ in 0..SETTLE_MAX {
             self.with_caller(now, Caller::send);
@@ -193,15 +191,14 @@ impl Node {
     fn report(&mut self, now: Instant) {
         self.drive_disk(now);
         self.replicas.load_next_chunk(now, &self.config.limits, &mut self.outputs.0);
-        let (boot, rng) = (self.formation.start().boot, self.rng.clone());
-        self.with_liveness(|liveness, cx| liveness.drive(now, cx, (boot, &rng)));
+        self.with_liveness(|liveness, cx| liveness.drive(now, cx));
         self.drive_requests(now);
         self.emit_ring_events();
         self.with_lifecycle(now, Lifecycle::report_majority);
     }
 
-    /// Phase 5. No record may follow the seal. The sample of health follows it, because it starts
-    /// the clock for the sealed batch.
+    /// Phase 5. No record may follow the seal. The sample of health follows it and the store's
+    /// sync, because it starts the clocks for both.
     fn write(&mut self, now: Instant) {
         self.maybe_persist();
         self.seal();
@@ -293,7 +290,8 @@ impl Node {
             self.advance_bootstrap(now);
         }
         self.registry_tick(now);
-        // Health goes first, because it publishes the sickness and the defects that the others read.
+        // Health goes first, because it publishes the sickness and the defects that the others
+        // read.
         self.health_tick(now);
         self.repair_tick(now);
         self.comparison_tick(now);
@@ -329,9 +327,10 @@ impl Node {
         }
     }
 
-    /// Repeats this member's requests to the registry until the table reflects them, and advances the
-    /// registry's orders.
+    /// Repeats this member's requests to the registry until the table reflects them, and advances
+    /// the registry's orders.
     fn registry_tick(&mut self, now: Instant) {
+        // First, because an upgrade must not rest on the table of a term that has ended.
         self.with_controller(now, Controller::on_tick);
         self.with_lifecycle(now, Lifecycle::on_tick);
         self.follow_orders(now);

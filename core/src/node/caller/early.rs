@@ -5,7 +5,6 @@
 //! if only a finalization could raise the version.
 
 use alloc::vec::Vec;
-use core::hash::Hash;
 
 use super::{Caller, Context};
 use crate::call::{Call, Failure};

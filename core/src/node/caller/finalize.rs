@@ -19,7 +19,6 @@
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
-use core::hash::Hash;
 use core::mem;
 
 use super::Context;

@@ -1,4 +1,4 @@
-//! Validates and routes the calls on queues, and makes the calls for schedules and lists of workers.
+//! Validates and routes the calls on queues, and makes those for schedules and lists of workers.
 
 use alloc::boxed::Box;
 

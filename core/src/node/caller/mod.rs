@@ -39,7 +39,6 @@ mod topic;
 mod transaction;
 
 use alloc::vec::Vec;
-use core::hash::Hash;
 
 use self::early::EarlyCalls;
 use self::finalize::Finalizations;
@@ -249,8 +248,7 @@ impl Caller {
 
     /// Runs the pending steps of the protocols, and returns whether there were any.
     pub(super) fn run_steps(&mut self, cx: &mut Context<'_>) -> bool {
-        // Leases and claims begin transactions, so transactions come after them. Schedules wait for
-        // a pass without other steps, because no application waits for them.
+        // Leases and claims begin transactions, so transactions come after them.
         (self.drive_leases(cx) | self.drive_topics(cx) | self.drive_transactions(cx))
             || self.drive_schedules(cx)
     }
@@ -296,8 +294,8 @@ impl Caller {
         all.into_iter().flatten().min()
     }
 
-    /// Fails all pending calls after a halt. The router goes first, because only it knows whether a
-    /// protocol's command may have been sent.
+    /// Fails all pending calls after a halt. The router goes first, because `close_leases` forwards
+    /// its results.
     pub(super) fn close(&mut self, cluster: &Cluster, peers: &Peers, out: &mut Vec<Output>) {
         self.router.close(out);
         self.replications.close(out);

@@ -1,7 +1,5 @@
 //! The calls that a node makes for itself, and what each is for.
 
-use core::hash::Hash;
-
 use crate::ids::{GroupId, RequestId};
 use crate::ordered::OrdMap;
 use crate::semaphore::CallPurpose;

@@ -8,7 +8,6 @@
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::hash::Hash;
 
 use super::Context;
 use crate::format;

@@ -6,7 +6,6 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::hash::Hash;
 use core::time::Duration;
 
 use super::{Caller, Context};

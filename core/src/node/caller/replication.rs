@@ -10,7 +10,6 @@
 //!    call sends no new request, because a new request could apply the call twice.
 
 use alloc::vec::Vec;
-use core::hash::Hash;
 use core::mem;
 
 use super::Context;
@@ -129,6 +128,6 @@ impl ReplicationCalls {
 
     fn end(&mut self, cx: &mut Context<'_>, request: RequestId, result: Result<u32, Failure>) {
         self.calls.remove(&request);
-        cx.out.push(Output::Reply { request, result: result.map(Reply::Replication) });
+        cx.reply(request, result.map(Reply::Replication));
     }
 }

@@ -3,7 +3,6 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::hash::Hash;
 use core::time::Duration;
 
 use bytes::Bytes;
@@ -101,7 +100,7 @@ impl Caller {
             SemaphoreAction::Cancel(acquire) => {
                 if self.early.remove(acquire) {
                     let result = Err(Failure::Interrupted);
-                    cx.out.push(Output::Reply { request: acquire, result });
+                    cx.reply(acquire, result);
                 }
                 self.leases.cancel(now, acquire);
                 let result = Ok(Reply::Semaphore(SemaphoreOutcome::Released));

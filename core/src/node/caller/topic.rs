@@ -109,7 +109,7 @@ impl Caller {
             TopicAction::Cancel(claim) => {
                 self.consumer.cancel(claim);
                 self.early.time_out(now, claim);
-                cx.out.push(Output::Reply { request, result: Ok(Reply::Committed) });
+                cx.reply(request, Ok(Reply::Committed));
             }
         }
     }

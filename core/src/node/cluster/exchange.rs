@@ -1,13 +1,13 @@
 //! Passes the registry's table, zones and replication factor from node to node.
 //!
-//! The registry's leader broadcasts each change. Two nodes also compare the versions of their tables
-//! when they connect, and from time to time, which makes up for a lost broadcast.
+//! The registry's leader broadcasts each change. Two nodes also compare the versions of their
+//! tables when they connect, and from time to time, which makes up for a lost broadcast.
 //!
 //! # Limits
 //!
 //! Only the registry's group stores the zones and the factor. After startup, a node knows no zones,
-//! and uses the factor in the genesis, until a peer or a read supplies newer values. Placement never
-//! uses a value that was only received from a peer.
+//! and uses the factor in the genesis, until a peer or a read supplies newer values. Placement
+//! never uses a value that was only received from a peer.
 
 use alloc::vec::Vec;
 
@@ -56,7 +56,8 @@ impl Cluster {
         table.version > self.table_version() && table.is_sound()
     }
 
-    /// Adopts a newer table, and the names and addresses in it. Returns whether it has a new member.
+    /// Adopts a newer table, and the names and addresses in it. Returns whether it has a new
+    /// member.
     pub(in crate::node) fn adopt_table(
         &mut self,
         now: Instant,

@@ -16,7 +16,6 @@ mod version;
 
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::hash::Hash;
 
 use self::version::Versions;
 use super::peers::Peers;

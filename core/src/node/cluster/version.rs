@@ -28,7 +28,6 @@
 //! all others. A member that is rolled back after that is refused, as in any new cluster.
 
 use alloc::vec::Vec;
-use core::hash::Hash;
 
 use super::Cluster;
 use crate::format;

@@ -9,14 +9,10 @@
 mod orders;
 mod requests;
 
-use crate::registry::Limited;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::hash::Hash;
 
 pub(super) use self::orders::{DueOrders, follow_order};
-#[cfg(test)]
-pub(super) use self::requests::registration;
 use super::admin_calls::AdminCalls;
 use super::cluster::Cluster;
 use super::link::flap;
@@ -27,10 +23,13 @@ use crate::format;
 use crate::ids::{GroupId, MemberId, Revision};
 use crate::io::Output;
 use crate::registry::genesis::Genesis;
-use crate::registry::{Ask, Director, DirectorSettings, Placement, Stored, Table, Zones};
+use crate::registry::{Ask, Director, DirectorSettings, Limited, Placement, Stored, Table, Zones};
 use crate::ring::ShardPlacement;
 use crate::time::Instant;
 use crate::wire::message::Message;
+
+#[cfg(test)]
+pub(super) use self::requests::registration;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Controller {

@@ -31,7 +31,8 @@ impl DueOrders {
             let Some(group) = replicas.get(&id).filter(|it| it.serves_writes()) else { continue };
             let is_safe = |voters| can_keep_data(members, id, group.raft.membership(), voters);
             match group.raft.committed_membership() {
-                // Settling lets the retiring replicas be deleted, and one may be the last sound copy.
+                // Settling lets the retiring replicas be deleted, and one may be the last sound
+                // copy.
                 Some(committed) if assignment.is_settled_by(committed) => {
                     let is_safe = is_safe(&committed.voters);
                     due.settled.extend(is_safe.then_some(Message::Settled { group: id, order }));

@@ -1,4 +1,4 @@
-//! Validates the requests to the registry's leader, and passes them to its controller.
+//! Passes the requests to the registry's leader on to its controller.
 //!
 //! A sender repeats its request until it sees the result. A request may therefore be dropped, and
 //! each handler also sends what its sender may have missed.

@@ -31,8 +31,8 @@ impl Formation {
         self.on_step(cx, step)
     }
 
-    /// Whether the WAL batches up to `upto` have made the genesis durable. Only then may this member
-    /// report that it holds one.
+    /// Whether the WAL batches up to `upto` have made the genesis durable. Only then may this
+    /// member report that it holds one.
     pub(in crate::node) fn on_genesis_stored(&mut self, upto: LogSeq) -> bool {
         let is_stored = self.genesis_at.take_if(|at| *at <= upto).is_some();
         if is_stored {

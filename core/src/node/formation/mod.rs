@@ -21,7 +21,6 @@ mod shards;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::hash::Hash;
 use core::time::Duration;
 
 pub(super) use self::identity::Origin;
@@ -68,7 +67,8 @@ pub(super) struct Formation {
     reported: Option<Progress>,
 }
 
-/// Identifies this run of a member, so that its peers can detect a wiped or an older data directory.
+/// Identifies this run of a member, so that its peers can detect a wiped or an older data
+/// directory.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Start {
     pub(super) birth: u64,
@@ -96,9 +96,9 @@ pub(super) enum Milestone {
     Confirmed,
     /// Members of a fixed list hold different geneses.
     Split(Halt),
-    /// Any other member has learned that its cluster exists.
+    /// A member that joins or discovers its peers has learned that its cluster exists.
     Joined { is_initial: bool },
-    /// Such an initial member has durably recorded that.
+    /// An initial member of peer discovery has durably recorded that its cluster exists.
     Durable { version: u8 },
     /// A client has received the genesis.
     Welcomed,
@@ -172,6 +172,10 @@ impl Formation {
                 self.introduce(cx, founder.address);
             }
         }
+    }
+
+    pub(super) fn check(&self, cluster: &Cluster) {
+        assert_eq!(self.fixed.is_bootstrapped(), cluster.is_bootstrapped());
     }
 
     pub(super) fn on_disconnected(&mut self, member: MemberId) {

@@ -17,7 +17,6 @@
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use core::hash::Hash;
 use core::net::SocketAddr;
 
 use super::{Context, Formation};
@@ -157,7 +156,7 @@ impl Formation {
             return;
         }
         let mut found = core::mem::take(&mut self.names.found);
-        found.retain(|_, peer| self.is_reached(cx, *peer));
+        found.retain(|_, peer| has_connection(cx, *peer));
 
         for address in addresses.difference(known).filter(|address| !found.contains_key(address)) {
             self.add_seed(cx, *address);
@@ -180,10 +179,11 @@ impl Formation {
     }
 
     fn is_reached_at(&self, cx: &Context<'_>, address: SocketAddr) -> bool {
-        self.names.found.get(&address).is_some_and(|peer| self.is_reached(cx, *peer))
+        self.names.found.get(&address).is_some_and(|peer| has_connection(cx, *peer))
     }
+}
 
-    fn is_reached(&self, cx: &Context<'_>, member: MemberId) -> bool {
-        member == cx.peers.me() || cx.peers.links().has_conn(member)
-    }
+/// Whether a member is this one, or has a connection to it that may still await its link.
+fn has_connection(cx: &Context<'_>, member: MemberId) -> bool {
+    member == cx.peers.me() || cx.peers.links().has_conn(member)
 }

@@ -24,7 +24,6 @@ mod successors;
 mod tests;
 
 use alloc::vec::Vec;
-use core::hash::Hash;
 use core::time::Duration;
 
 use self::hold::Hold;

@@ -12,7 +12,6 @@
 //! 5. It waits for at most `election_min`. The remaining groups elect a leader as after a crash.
 
 use alloc::vec::Vec;
-use core::hash::Hash;
 use core::time::Duration;
 
 use super::Lead;

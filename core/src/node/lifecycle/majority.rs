@@ -1,6 +1,5 @@
 //! Reports whether this node is connected to a majority of the storing members.
 
-use core::hash::Hash;
 use core::mem;
 
 use super::{Context, Lifecycle};

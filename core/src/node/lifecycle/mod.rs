@@ -19,7 +19,6 @@ mod tests;
 
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::hash::Hash;
 
 use self::majority::Majority;
 use super::cluster::Cluster;
@@ -28,7 +27,7 @@ use super::replicas::Replicas;
 use crate::config::Config;
 use crate::event::Event;
 use crate::format;
-use crate::ids::{GroupId, MemberId};
+use crate::ids::GroupId;
 use crate::io::Output;
 use crate::registry::{ChangeRefused, Registered, Standing};
 use crate::time::Instant;
@@ -212,8 +211,7 @@ impl Lifecycle {
     /// would leave unexpectedly, much later, when the voters return.
     fn is_isolated(&mut self, cx: &mut Context<'_>) -> bool {
         let voters = cx.cluster.voters(GroupId::DIRECTORY);
-        let is_here = |id: MemberId| cx.peers.is_reached(id);
-        let here = voters.iter().filter(|voter| is_here(voter.member)).count();
+        let here = voters.iter().filter(|voter| cx.peers.is_reached(voter.member)).count();
         let has_majority = here * 2 > voters.len();
         let Departure::Leaves { isolated_since, .. } = &mut self.departure else { return false };
         *isolated_since = if has_majority { None } else { isolated_since.or(Some(cx.now)) };

@@ -22,7 +22,6 @@
 //! same time.
 
 use core::fmt;
-use core::hash::Hash;
 use core::time::Duration;
 
 use super::{Context, Departure, Lifecycle};

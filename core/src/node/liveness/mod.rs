@@ -54,7 +54,6 @@ mod ring;
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use core::hash::Hash;
 use core::mem;
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -118,6 +117,7 @@ pub(super) struct Context<'a> {
     pub(super) config: &'a Config,
     pub(super) cluster: &'a Cluster,
     pub(super) own: Own,
+    pub(super) rng: &'a Rng,
     pub(super) peers: &'a mut Peers,
     pub(super) out: &'a mut Vec<Output>,
 }
@@ -125,6 +125,7 @@ pub(super) struct Context<'a> {
 /// This member's own state, which the failure detector cannot observe.
 #[derive(Clone, Copy)]
 pub(super) struct Own {
+    pub(super) boot: Boot,
     pub(super) is_up: bool,
     /// It has begun a clean shutdown.
     pub(super) is_stopping: bool,
@@ -202,6 +203,7 @@ impl Liveness {
     }
 }
 
+/// The failure detector, and the events of members.
 impl Liveness {
     /// See [`Node::set_gossip_address`](crate::Node::set_gossip_address).
     pub(super) fn set_address(&mut self, now: Instant, address: SocketAddr, config: &Config) {
@@ -258,13 +260,13 @@ impl Liveness {
 
     /// Runs the failure detector at the end of a turn: handles its timers, sends its messages and
     /// emits membership events.
-    pub(super) fn drive(&mut self, now: Instant, cx: &mut Context<'_>, start: (Boot, &Rng)) {
+    pub(super) fn drive(&mut self, now: Instant, cx: &mut Context<'_>) {
         let follows = (cx.cluster.table_version(), cx.cluster.confirmed_genesis().is_some());
         if follows != mem::replace(&mut self.follows, follows) {
             self.is_due = true;
             self.add_seeds(now, cx.peers);
         }
-        self.begin_gossip(now, cx, start);
+        self.begin_gossip(now, cx);
         self.follow_departure(now, cx.own);
         if let Some(gossip) = &mut self.gossip {
             if let Some((member, since)) = self.asked
@@ -334,7 +336,7 @@ impl Liveness {
 
     /// Starts the failure detector once this member belongs to the cluster: after bootstrap for an
     /// initial member, and after the first registration for a member that joins.
-    fn begin_gossip(&mut self, now: Instant, cx: &Context<'_>, (boot, rng): (Boot, &Rng)) {
+    fn begin_gossip(&mut self, now: Instant, cx: &Context<'_>) {
         let belongs = cx.cluster.is_bootstrapped() && (cx.peers.me().is_founder() || cx.own.is_up);
         if self.gossip.is_some() || cx.config.client || !belongs {
             return;
@@ -342,8 +344,8 @@ impl Liveness {
         let Some(profile) = self.address.map(|at| profile_at(cx.config, at)) else { return };
         let Some(genesis) = cx.cluster.genesis() else { return };
         let config = membership::Config::new(genesis.cluster).paced(&cx.config.detector);
-        let restored = Incarnation::before_start(boot.count());
-        let rng = rng.fork(GOSSIP);
+        let restored = Incarnation::before_start(cx.own.boot.count());
+        let rng = cx.rng.fork(GOSSIP);
         let made = Membership::new(config, cx.peers.me(), profile, restored, rng, now);
         let mut gossip = made.expect("profile and pace were checked when this node was made");
         // The start counter is already durable, because the node sends nothing until it is.

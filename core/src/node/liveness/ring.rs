@@ -8,7 +8,6 @@
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::hash::Hash;
 use core::mem;
 
 use super::{Context, Liveness};

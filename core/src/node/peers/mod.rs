@@ -13,7 +13,6 @@ mod tunnels;
 use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::hash::Hash;
 use core::time::Duration;
 
 use self::members::Reports;
@@ -247,14 +246,14 @@ impl Peers {
         is_registered: bool,
         wal: &mut Wal,
     ) {
-        // Keep the identity even of a registered member: it may be removed while the link is up, and
-        // then register again.
+        // Keep the identity even of a registered member: it may be removed while the link is up,
+        // and then register again.
         if !peer.member.is_client() {
             let (name, birth, boot) = (peer.name.clone(), peer.birth, peer.boot);
             self.connected.insert(peer.member, ConnectedPeer { name, birth, boot, version });
         }
-        // An unregistered member has acknowledged nothing, so its start is not persisted yet. It may
-        // be assigned replicas during that start, though.
+        // An unregistered member has acknowledged nothing, so its start is not persisted yet. It
+        // may be assigned replicas during that start, though.
         if peer.member.is_joiner() && !is_registered {
             self.starts.note(peer.member, peer.boot);
         }
@@ -380,7 +379,7 @@ impl Peers {
     }
 }
 
-/// The fields of an [`HandshakeState`] that depend on the cluster.
+/// The fields of a [`HandshakeState`] that depend on the cluster.
 pub(super) struct OwnSide<'a> {
     pub(super) me: &'a Identity,
     pub(super) members: &'a OrdMap<MemberId, (String, Option<u64>)>,

@@ -2,7 +2,6 @@
 //! on an older copy of its data directory, and may have lost writes that it acknowledged.
 
 use alloc::vec::Vec;
-use core::hash::Hash;
 
 use crate::ids::{Boot, LogSeq, MemberId};
 use crate::node::wal::Wal;

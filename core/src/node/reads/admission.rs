@@ -42,7 +42,8 @@ pub(super) fn refusal(
 }
 
 /// Whether a sick follower leaves a query to the other replicas. It keeps those that they cannot
-/// serve as well: later pages, backups while its store works, and its own application's local reads.
+/// serve as well: later pages, backups while its store works, and its own application's local
+/// reads.
 pub(super) fn is_too_sick(cx: &Context<'_>, request: &ReadRequest, health: &Health) -> bool {
     if !health.is_out_of_service() || !is_follower_in(cx, request.group) {
         return false;

@@ -1,8 +1,6 @@
 //! The scans for which the store may be keeping a snapshot. A snapshot keeps old versions of the
 //! store's data alive, so an idle scan is closed.
 
-use core::hash::Hash;
-
 use super::Context;
 use super::pending::PendingRead;
 use crate::config::Timers;

@@ -74,7 +74,8 @@ impl Reads {
         Some(read)
     }
 
-    /// Runs the local reads that have waited too long for their leader. They report their old bound.
+    /// Runs the local reads that have waited too long for their leader. They report their old
+    /// bound.
     pub(super) fn run_late_local_reads(&mut self, cx: &mut Context<'_>) {
         let timeout = cx.config.timers.heartbeat * 2;
         let waiting = cx.replicas.values().flat_map(|group| &group.confirming).copied();

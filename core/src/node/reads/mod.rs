@@ -3,6 +3,7 @@
 //! ```text
 //! linearizable:  admitted ─▶ AwaitingIndex ─▶ Waiting ─▶ Stored ─▶ response
 //! local:         admitted ─▶ Confirming ───────────────▶ Stored ─▶ response
+//! any other:     admitted ─────────────────────────────▶ Stored ─▶ response
 //! ```
 //!
 //! A read index is a step of a replica, whose effects concern other parts too. The node therefore
@@ -25,7 +26,6 @@ mod responses;
 mod tests;
 
 use alloc::vec::Vec;
-use core::hash::Hash;
 use core::mem;
 
 use self::cursors::Cursors;
@@ -272,8 +272,8 @@ impl Reads {
         }
     }
 
-    /// Ends the reads that await a read index from a peer, and its own long polls, so that it is not
-    /// the one that a job wakes.
+    /// Ends the reads that await a read index from a peer, and that peer's long polls, so that a
+    /// new job wakes a connected worker.
     pub(super) fn on_disconnected(&mut self, cx: &mut Context<'_>, peer: MemberId) {
         let leader_of = |id| Some(cx.replicas.get(&id)?.raft.leader()?.member);
         let is_lost = |read: &PendingRead| {
@@ -388,9 +388,9 @@ impl Context<'_> {
     }
 }
 
-/// Redirects a caller to the leader, because the caller's query waits for a future entry. A follower
-/// may learn that the entry has committed a full heartbeat interval later than the leader, and one
-/// that is catching up much later.
+/// Redirects a caller to the leader, because the caller's query waits for a future entry. A
+/// follower may learn that the entry has committed a full heartbeat interval later than the leader,
+/// and one that is catching up much later.
 fn name_leader(cx: &mut Context<'_>, read: &PendingRead) {
     if let Some(error) = admission::redirection(cx, read.caller, read.group) {
         cx.respond(read.caller, read.call, Err(error));

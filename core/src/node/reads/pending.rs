@@ -1,7 +1,6 @@
 //! The reads that have been admitted, and their stages.
 
 use alloc::vec::Vec;
-use core::hash::Hash;
 
 use super::cursors::cursor_of;
 use crate::ids::{CursorId, GroupId, LogIndex, MemberId, ReadId};

@@ -14,7 +14,6 @@
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
-use core::hash::Hash;
 use core::mem;
 
 use super::pending::PendingRead;
@@ -184,7 +183,7 @@ impl Reads {
         self.pending.note_all_running();
         let retry = cx.config.timers.retry;
         for (&id, read) in self.pending.iter().filter(|(_, read)| read.is_deferred) {
-            let is_gone = read.caller != cx.peers.me() && !cx.peers.is_linked(read.caller);
+            let is_gone = !cx.peers.is_reached(read.caller);
             // The silence spans several repeats, so that a lost one cancels nothing. Watches and
             // later pages of a scan are repeated less often than other reads.
             let is_patient = read.is_watch || read.cursor.is_some();
