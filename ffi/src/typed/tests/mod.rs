@@ -11,7 +11,7 @@ mod completeness;
 mod generate;
 mod header;
 
-use super::constructors::{Constructor, cluster, keys, leases, mirrors, queues, topics};
+use super::constructors::{Constructor, cluster, jobs, keys, leases, mirrors, topics};
 
 /// The constructors, by the headings of the manual.
 const GROUPS: [(&str, &[&Constructor]); 6] = [
