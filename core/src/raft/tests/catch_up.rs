@@ -89,6 +89,38 @@ fn a_follower_without_probes_gets_a_snapshot_before_any_spooled_entry() {
     }
 }
 
+#[test]
+fn a_suspended_follower_holds_back_compaction_only_after_a_snapshot() {
+    let mut raft = with_three_applied();
+    step(&mut raft, at(0), from(3, 2, accepted(1)));
+    assert_eq!(raft.needed_index(at(0), true), Some(LogIndex(1)));
+    raft.set_flow(ReplicaId(3), Flow::Snapshots, &mut Effects::default());
+    assert_eq!(raft.needed_index(at(0), true), Some(LogIndex(3)));
+
+    let (mut raft, _) = with_chunks_in_flight();
+    raft.set_flow(ReplicaId(3), Flow::Snapshots, &mut Effects::default());
+    step(&mut raft, at(0), from(3, 2, accepted(3)));
+    assert_eq!(raft.needed_index(at(0), false), Some(LogIndex(3)));
+}
+
+#[test]
+fn a_compaction_restarts_a_snapshot_only_if_it_deletes_the_entries_after_it() {
+    for is_spooled in [true, false] {
+        let ((mut raft, id), mut fx) = (with_chunks_in_flight(), Effects::default());
+        raft.propose(Bytes::new(), &mut Effects::default()).unwrap();
+        store(&mut raft, at(0));
+        step(&mut raft, at(0), from(2, 2, accepted(4)));
+        raft.take_committed(usize::MAX);
+        if is_spooled {
+            raft.spool_up_to(at(0), LogIndex(4), Duration::MAX, &mut fx);
+        }
+        raft.cut(LogIndex(4), &mut fx);
+        assert_eq!(fx.unloads, Vec::from_iter((!is_spooled).then_some(id)));
+        let restarts: Vec<u32> = raft.transfers().map(|transfer| transfer.restarts).collect();
+        assert_eq!(restarts, [u32::from(!is_spooled)]);
+    }
+}
+
 fn set_pace(raft: &mut Raft, has_backpressure: bool) -> Effects {
     let (heartbeat, mut fx) = (Duration::from_millis(100), Effects::default());
     let pace = Pace { window_bytes_max: 100, heartbeat, has_backpressure, may_read: true };
