@@ -5,6 +5,8 @@ use alloc::format;
 use alloc::string::String;
 
 use super::*;
+use crate::shard::partition::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use crate::shard::transfer::encode_pair;
 
 /// Installs all chunks.
 pub(super) fn install_all<S: Store>(
@@ -314,4 +316,22 @@ fn the_contents_of_a_hostile_snapshot_are_validated() {
     let task = StoreTask::Install { group: other, id, chunk, data: good[0].clone(), last };
     let done = run(&mut shard.worker, [task]);
     assert!(matches!(&done[..], [StoreDone::InstallRefused { group: GroupId(2), .. }]), "{done:?}");
+}
+
+#[test]
+fn a_snapshot_with_an_oversized_key_or_value_is_refused() {
+    let (mut big, _) = Worker::new(sender().worker.store().clone(), &Limits::default()).unwrap();
+    let whole = &chunks(&mut big, 1)[0];
+    // The row has revision 0, which is refused only after its sizes have been accepted.
+    for (key_bytes, value_bytes, problem) in [
+        (KEY_BYTES_MAX, VALUE_BYTES_MAX, "revision out of range"),
+        (KEY_BYTES_MAX + 1, 0, "oversized key or value"),
+        (1, VALUE_BYTES_MAX + 1, "oversized key or value"),
+    ] {
+        let suffix = [&b"\x02\x01z"[..], &vec![b'k'; key_bytes]].concat();
+        let mut data = whole.to_vec();
+        encode_pair(&mut data, &suffix, &vec![0; size_of::<Revision>() + value_bytes]);
+        let reason = refused(&mut Shard::new().worker, install(1, 0, &Bytes::from(data), true));
+        assert!(reason.contains(problem), "{key_bytes} {value_bytes}: {reason:.80}");
+    }
 }
