@@ -1,9 +1,10 @@
 use bytes::Bytes;
 
 use super::*;
-use crate::ids::ConnId;
+use crate::ids::{ConnId, CursorId, Revision};
 use crate::node::fixture::Is::{Absent, Sound};
 use crate::node::fixture::{Fixture, SHARD};
+use crate::shard::command::Watch;
 
 const CALLER: MemberId = MemberId(3);
 
@@ -63,5 +64,34 @@ fn a_read_without_its_index_ends_with_its_leader_its_replica_or_its_time() {
         fixture.now = fixture.now + fixture.config.timers.election_max * (READ_TIMEOUTS + 1);
         assert_eq!(run(&mut fixture, |cx| end(&mut reads, cx)).1, failed(error));
         assert_eq!(reads.len(), 0);
+    }
+}
+
+#[test]
+fn a_deferred_watch_or_later_page_outlasts_a_longer_silence_of_its_caller() {
+    let retry = Config::default().timers.retry;
+    let (partition, from) = (Bytes::from("p"), Bytes::new());
+    let watch = Watch { partition, from, to: None, after: None, limit: 1, wait: false };
+    let page = Query::ScanNext { cursor: CursorId(1), page: 1, revision: Revision(1), limit: 1 };
+    let table = [
+        (Query::Transactions, retry * 8),
+        (Query::Watch(watch.into()), WATCH_WAIT + retry * 12),
+        (page, WATCH_WAIT + retry * 12),
+    ];
+    for (query, silence) in table {
+        let mut reads = Reads::new(Instant(0), &mut Rng::new(1));
+        let mut fixture = Fixture::leader([Sound; 3]);
+        let parts = (&Health::new(&fixture.config.timers), &Space::default());
+        let (group, linearizable) = (SHARD, false);
+        let request = ReadRequest { caller: CALLER, call: 1, group, query, linearizable };
+        let (_, out) = run(&mut fixture, |cx| reads.on_request(cx, request, parts));
+        let [Output::Store(StoreTask::Read { read, .. })] = out[..] else { panic!("{out:?}") };
+        run(&mut fixture, |cx| reads.on_deferred(cx, read));
+
+        fixture.now = fixture.now + (silence - retry);
+        assert_eq!(run(&mut fixture, |cx| reads.on_tick(cx)).1, [], "{out:?}");
+        fixture.now = fixture.now + retry;
+        let cancel = Output::Store(StoreTask::CancelRead { read, group });
+        assert_eq!(run(&mut fixture, |cx| reads.on_tick(cx)).1, [cancel], "{out:?}");
     }
 }
