@@ -1,6 +1,7 @@
 use super::*;
 use crate::node::fixture::Is::{Absent, Sound};
 use crate::node::fixture::{Fixture, Is};
+use crate::wal::record::Checkpoint;
 
 /// The events of one step of a member that is up.
 fn events(fixture: &mut Fixture, act: impl FnOnce(&mut Context<'_>)) -> Vec<Event> {
@@ -27,6 +28,22 @@ fn a_member_is_ready_with_a_connected_majority() {
         assert_eq!(result, expected);
         let reported = events(&mut fixture, |cx| lifecycle.report_majority(cx));
         assert_eq!(reported, Vec::from_iter(expected.ok().map(|()| Event::Ready)));
+    }
+}
+
+#[test]
+fn a_connected_member_is_starting_until_it_is_up_and_its_first_batch_is_durable() {
+    for (is_up, is_durable) in [(false, true), (true, false), (true, true)] {
+        let mut fixture = Fixture::leader([Sound; 3]);
+        fixture.wal.start(Checkpoint::default());
+        let first = fixture.wal.seal().unwrap().seq;
+        if is_durable {
+            fixture.wal.on_stored(first);
+        }
+        let lifecycle = Lifecycle::new(false, is_up);
+        let result = lifecycle.check_standing(&fixture.cluster(true), &fixture.peers, &fixture.wal);
+        let expected = if is_up && is_durable { Ok(()) } else { Err(Unready::Starting) };
+        assert_eq!(result, expected, "{is_up} {is_durable}");
     }
 }
 
