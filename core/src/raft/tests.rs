@@ -4,6 +4,7 @@
 mod catch_up;
 mod data_loss;
 mod failover;
+mod guards;
 mod lost;
 mod refill;
 mod snapshots;

@@ -3,3 +3,4 @@
 mod controller;
 mod follow;
 mod model;
+mod table;

@@ -111,3 +111,31 @@ fn a_write_after_an_outage_is_not_sent_in_the_expired_session() {
     assert_eq!(router.len(), 1, "the second write is still pending");
     assert!(matches!(drive(&mut router, 90), (_, Message::Open { .. })));
 }
+
+/// The shard may have applied the command, so a retry under another number could apply it twice.
+#[test]
+fn a_command_whose_reply_the_shard_has_forgotten_has_an_unknown_outcome() {
+    let mut router = Router::new(Timers::default(), &Limits::default(), Rng::new(1));
+    let (now, mut sent, mut replies) = (Instant(1), Vec::new(), Vec::new());
+    router.write(now, RequestId(1), now + Duration::from_secs(10), GroupId(1), &put());
+    router.drive(now, &OneMember, &mut sent, &mut replies);
+    let Some((to, Message::Open { group, nonce })) = sent.pop() else { panic!() };
+    router.on_opened(now, to, group, nonce, SessionId(1));
+    router.drive(now, &OneMember, &mut sent, &mut replies);
+    let Some((_, Message::Propose { session, first, .. })) = sent.pop() else { panic!() };
+
+    router.on_proposed(
+        now,
+        to,
+        group,
+        session,
+        vec![(first, ItemOutcome::Forgotten)],
+        &mut replies,
+    );
+    router.drive(now, &OneMember, &mut sent, &mut replies);
+    assert!(
+        matches!(replies[..], [Output::Reply { result: Err(Failure::OutcomeUnknown), .. }]),
+        "{replies:?}"
+    );
+    assert_eq!(sent, []);
+}

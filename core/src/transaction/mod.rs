@@ -8,3 +8,5 @@
 
 pub(crate) mod coordinator;
 pub(crate) mod resolver;
+#[cfg(test)]
+mod tests;

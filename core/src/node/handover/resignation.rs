@@ -145,3 +145,19 @@ fn is_reachable(lead: &Lead<'_>, replica: Replica) -> bool {
 
 /// The longest wait for successors, whatever the election timeout.
 const WAIT_MAX: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Rule 4.
+    #[test]
+    fn a_transfer_without_an_offer_ends_the_wait_unless_the_group_returns() {
+        let mut resignation = Resignation::begin(Instant(0), &Timers::default());
+        resignation.led.insert(GroupId(1), (Instant(0), Instant(0)));
+        resignation.on_transfer_without_offer(GroupId(1));
+        assert!(resignation.is_waiting());
+        resignation.on_transfer_without_offer(GroupId(2));
+        assert!(!resignation.is_waiting());
+    }
+}

@@ -1,6 +1,8 @@
 use super::*;
-use crate::node::fixture::Fixture;
+use crate::ids::{LogIndex, Term};
 use crate::node::fixture::Is::{Absent, Defective, Sick, Sound};
+use crate::node::fixture::{Fixture, SHARD};
+use crate::raft::message::Entry;
 
 /// Runs `ticks` ticks, during which the store completes nothing. Returns the last instant.
 fn stall(health: &mut Health, fixture: &Fixture, ticks: u32) -> Instant {
@@ -36,6 +38,16 @@ fn a_stall_fails_the_checks_only_if_the_others_are_a_healthy_majority() {
 }
 
 #[test]
+fn a_dispensable_member_passes_its_checks_unless_it_is_stalled() {
+    let timers = Timers::default();
+    let now = Instant(0) + timers.election_max * WINDOW;
+    for (sickness, fails) in [(None, false), (Some(Sickness::WalStalled), true)] {
+        let health = Health { spared_since: Some(Instant(0)), sickness, ..Health::new(&timers) };
+        assert_eq!(health.fails_check(now, Duration::ZERO, &timers), fails, "{sickness:?}");
+    }
+}
+
+#[test]
 fn a_stalled_member_campaigns_late_but_in_the_end() {
     let (now, timers) = (Instant(7), Timers::default());
     let late = Some(now + timers.election_max * CAMPAIGN_DELAY);
@@ -52,6 +64,26 @@ fn a_stalled_member_campaigns_late_but_in_the_end() {
         let health = Health { was_stalled, sickness, ..Health::new(&timers) };
         assert_eq!(health.campaign_delay(now, has_leader, &timers), expected);
     }
+}
+
+#[test]
+fn a_stalled_member_takes_heartbeats_but_no_entries_beyond_its_limit() {
+    let mut fixture = Fixture::leader([Sound; 3]);
+    fixture.replicas.count_bytes(SHARD);
+    let mut health = Health::new(&fixture.config.timers);
+    let used = len_u64(fixture.replicas.memory_bytes());
+    let admits = |health: &Health, log_bytes, entries: &[Entry]| {
+        let (prev_index, prev_term, entries) = (LogIndex(0), Term(0), entries.to_vec());
+        let append = Body::Append { prev_index, prev_term, commit: prev_index, entries };
+        health.admits(&append, &fixture.replicas, &Limits { log_bytes, ..Limits::default() })
+    };
+    let entry = [fixture.group().raft.log().entry(LogIndex(1)).unwrap().clone()];
+    assert!(admits(&health, used, &entry));
+
+    stall(&mut health, &fixture, 50);
+    assert!(admits(&health, used + 1, &entry));
+    assert!(!admits(&health, used, &entry));
+    assert!(admits(&health, used, &[]));
 }
 
 #[test]

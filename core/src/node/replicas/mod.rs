@@ -15,6 +15,8 @@ mod compaction;
 mod heartbeats;
 mod rate_limit;
 mod rounds;
+#[cfg(test)]
+mod tests;
 mod transfer;
 
 use alloc::boxed::Box;

@@ -1,12 +1,17 @@
+use core::time::Duration;
+
 use bytes::Bytes;
 
 use super::*;
 use crate::encoding::encode;
-use crate::ids::MemberId;
+use crate::ids::{LogIndex, MemberId};
 use crate::node::fixture::Is::{Absent, Defective, Free, Sound};
 use crate::node::fixture::{Fixture, Is, MIB, SHARD, disk};
+use crate::node::replicas::ApplyPace;
 use crate::raft::Flow;
 use crate::shard::command::Command;
+use crate::shard::topic::job::command::{JobCommand, JobTarget};
+use crate::shard::{Allowance, SpaceNews};
 use crate::wire::health::Defect;
 
 fn space_of(fixture: &Fixture) -> Space {
@@ -108,4 +113,44 @@ fn entries_have_an_allowance_while_a_disk_that_they_reach_is_tight() {
         let allowance = space_of(&fixture).ordinary_allowance(SHARD, view);
         assert_eq!(allowance.map(|it| it.bytes), expected, "{states:?}");
     }
+}
+
+#[test]
+fn cancellations_in_flight_fit_into_a_quarter_of_the_spare_bytes() {
+    // The disk has 12 MiB above half of its reserve, and a cancellation may write 1 MiB.
+    let mut fixture = Fixture::leader([Sound, Sound, Free(140)]);
+    fixture.replicas.get_mut(&SHARD).unwrap().allowance = Some(Allowance::new(0, false));
+    let mut space = space_of(&fixture);
+    let view = (fixture.members(), &fixture.wal, &fixture.replicas);
+    let command = JobCommand::Cancel(JobTarget::Ref("r".into()));
+    let cancel = Command::<Bytes>::Job { topic: "t".into(), name: "q".into(), command };
+    let mut cancel = Bytes::from(encode(&cancel));
+    let mut verdict = |space: &mut Space| space.admit((MemberId(2), SHARD), &mut cancel, view).0;
+    for index in 1..=4 {
+        assert_eq!(verdict(&mut space), Verdict::Accept, "cancellation {index}");
+        space.on_cancellation_staged(SHARD, LogIndex(index));
+    }
+    assert_eq!(verdict(&mut space), Verdict::Delay);
+
+    space.on_applied(fixture.now, (SHARD, LogIndex(1)), SpaceNews::default(), view);
+    assert_eq!(verdict(&mut space), Verdict::Accept);
+}
+
+#[test]
+fn a_follower_with_a_tight_disk_pauses_while_it_is_deep_in_debt() {
+    let fixture = Fixture::follower([Free(900), Sound, Sound]);
+    let (mut space, view) =
+        (space_of(&fixture), (fixture.members(), &fixture.wal, &fixture.replicas));
+    let pace = |space: &Space, seconds| {
+        let now = fixture.now + Duration::from_secs(seconds);
+        space.apply_pace(now, (SHARD, fixture.group()), fixture.members(), &fixture.wal)
+    };
+    assert_eq!(pace(&space, 0), ApplyPace::OneEntry);
+
+    let news = SpaceNews { background_bytes: 400 * MIB, ..SpaceNews::default() };
+    space.on_applied(fixture.now, (SHARD, LogIndex(1)), news, view);
+    assert_eq!(
+        [1, 2].map(|seconds| pace(&space, seconds)),
+        [ApplyPace::Paused, ApplyPace::OneEntry]
+    );
 }

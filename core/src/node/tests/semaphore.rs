@@ -194,6 +194,30 @@ fn a_waiter_that_was_away_for_long_waits_on() {
     cluster.until_held(1, second, SECOND);
 }
 
+#[test]
+fn a_waiter_queues_again_when_a_renewal_finds_its_place_expired() {
+    let mut cluster = Cluster::start(3);
+    let first = cluster.acquire(0, "l", "a", 600);
+    cluster.until_held(0, first, SECOND * 5);
+    let client = cluster.client("m0", Config::default());
+    cluster.run(SECOND);
+    let second = cluster.acquire(client, "l", "b", 600);
+    cluster.run(SECOND);
+    cluster.cut_off(client);
+    cluster.run(SECOND * 12);
+
+    // The response to its query would report the expiry too.
+    cluster.net.loses = Some(|message| matches!(message, Message::Answer { .. }));
+    cluster.net.isolated.clear();
+    cluster.run(SECOND * 8);
+    cluster.acquire(0, "l", "c", 600);
+    cluster.run(SECOND);
+    cluster.net.loses = None;
+    cluster.release(0, "l", "a");
+
+    cluster.until_held(client, second, SECOND * 10);
+}
+
 fn renew(holder: &'static str, token: Token, lease: Duration) -> Action {
     Action::Semaphore(SemaphoreAction::Renew { holder: Bytes::from(holder), token, lease })
 }

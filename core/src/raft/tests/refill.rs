@@ -85,6 +85,48 @@ fn a_damaged_leader_transfers_to_an_undamaged_voter_that_has_its_log() {
     }
 }
 
+#[test]
+fn a_damaged_leader_changes_no_membership() {
+    let ((mut raft, _), mut fx) = (refilling(), Effects::default());
+    raft.on_damaged(&mut fx);
+    let result = raft.change_membership(at(0), vec![replica(1), replica(2)], vec![], 1, &mut fx);
+    assert_eq!(result, Err(ProposeRefused::Transferring));
+}
+
+#[test]
+fn a_damaged_leader_does_not_transfer_to_a_silent_voter() {
+    let ((mut raft, _), mut fx) = (refilling(), Effects::default());
+    raft.on_damaged(&mut fx);
+    raft.on_beat_due(at(5000), &mut fx);
+    assert!(!fx.sends.contains(&to(2, 2, Body::TimeoutNow)));
+}
+
+#[test]
+fn only_a_sound_leader_sends_a_refill() {
+    for soundness in [Soundness::Diverged, Soundness::Suspect, Soundness::Damaged] {
+        let mut raft = leader(membership(&[1, 2, 3], &[]), &[1, 1]);
+        step(&mut raft, at(0), from(2, 2, accepted(3)));
+        raft.take_committed(usize::MAX);
+        raft.set_soundness(soundness);
+        let fx = step(&mut raft, at(0), from(3, 2, need_snapshot(2, 1)));
+        assert_eq!(fx.loads, [], "{soundness:?}");
+    }
+}
+
+#[test]
+fn a_suspended_follower_with_all_entries_is_offered_a_snapshot_only_if_it_is_damaged() {
+    let (mut raft, mut fx) = (leader(membership(&[1, 2, 3], &[]), &[1, 1]), Effects::default());
+    step(&mut raft, at(0), from(3, 2, accepted(3)));
+    raft.take_committed(usize::MAX);
+    raft.set_flow(ReplicaId(3), Flow::Snapshots, &mut fx);
+    raft.offer_snapshot(ReplicaId(3), &mut fx);
+    assert_eq!(fx.loads, []);
+
+    assert_eq!(step(&mut raft, at(0), from(3, 2, need_snapshot(2, 1))).loads, []);
+    raft.offer_snapshot(ReplicaId(3), &mut fx);
+    assert_eq!(fx.loads.len(), 1);
+}
+
 /// It has compacted two entries, applied three, and committed five.
 fn damaged_follower() -> Raft {
     let (mut raft, mut fx) = (three(2, &[2; 5]), Effects::default());

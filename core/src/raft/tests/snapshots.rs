@@ -17,7 +17,7 @@ pub(super) fn state(index: u64, term: u64) -> StoreState {
     }
 }
 
-fn snapshot(chunk: u64, last: bool) -> Body {
+pub(super) fn snapshot(chunk: u64, last: bool) -> Body {
     Body::Snapshot {
         id: SnapshotId(9),
         index: LogIndex(5),

@@ -111,3 +111,19 @@ impl Backups {
         self.all.values().map(|backup| backup.until).min()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Rule 1: the snapshot would lack this shard's part of a transaction that may have committed.
+    #[test]
+    fn no_snapshot_is_taken_while_a_participant_is_prepared() {
+        let mut backups = Backups::default();
+        assert_eq!(backups.apply((7, BackupStep::Hold), 0, true), TransactionOutcome::Locked);
+        assert_eq!(backups.apply((7, BackupStep::Pin), 0, true), TransactionOutcome::Aborted);
+        assert!(backups.pinning.is_empty());
+        assert_eq!(backups.apply((7, BackupStep::Pin), 0, false), TransactionOutcome::Done);
+        assert_eq!(backups.pinning, [7]);
+    }
+}

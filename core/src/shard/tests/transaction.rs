@@ -3,6 +3,7 @@
 
 use super::*;
 use crate::ids::Token;
+use crate::shard::semaphore::command::{Acquire, SemaphoreCommand, Want};
 use crate::shard::transaction::Chore;
 use crate::shard::transaction::command::TransactionCommand::{self as Step, *};
 use crate::shard::transaction::command::TransactionOutcome::{self, *};
@@ -276,6 +277,38 @@ fn a_session_that_has_ended_decides_nothing() {
     }
     assert_eq!(bench.plain(put("k", "v")), ItemOutcome::Expired);
     assert_eq!(bench.step(decide(txn)), Aborted);
+}
+
+/// Rule 3: a transaction has one deciding shard, which is where its participants inquire.
+#[test]
+fn a_shard_decides_only_its_own_transactions_and_prepares_only_the_others() {
+    let mut bench = Bench::new();
+    assert_eq!(bench.step(decide(TxnId { group: GroupId(2), ..own(1) })), Aborted);
+    let ops = vec![set("k", "prepared")];
+    assert_eq!(bench.step(Prepare { txn: own(2), patience: SECOND, ops }), Aborted);
+    assert_eq!(bench.value("k"), None);
+}
+
+#[test]
+fn a_token_fences_only_with_its_name_and_holder_and_only_once_granted() {
+    let mut bench = Bench::new();
+    for holder in ["a", "b"] {
+        let (name, holder, value) = (bytes("l"), bytes(holder), Bytes::new());
+        let acquire =
+            Acquire { name, holder, want: Want::Exclusive, lease: SECOND, waits: true, value };
+        bench.plain(Command::Semaphore(SemaphoreCommand::Acquire(acquire)));
+    }
+    let refused = Conflict { op: 0 };
+    let table = [
+        ("l", "b", 2, refused),
+        ("m", "a", 1, refused),
+        ("l", "b", 1, refused),
+        ("l", "a", 1, Committed),
+    ];
+    for (name, holder, token, expected) in table {
+        let op = Op::Release { name: bytes(name), holder: bytes(holder), token: Token(token) };
+        assert_eq!(bench.step(Transact { ops: vec![op] }), expected, "{name} {holder} {token}");
+    }
 }
 
 #[test]

@@ -559,6 +559,46 @@ fn intact_batches_that_contradict_one_another_are_reported() {
     );
 }
 
+/// Rules 1 and 5.
+#[test]
+fn an_opening_that_contradicts_the_earlier_segments_is_reported() {
+    let reported = |change: fn(&mut Opening, &mut GroupCheckpoint)| {
+        let mut writer = small();
+        let mut last = writer.batches.iter().rfind(|batch| batch.opens.is_some()).unwrap().clone();
+        let Record::Checkpoint(checkpoint) = &mut last.records[0] else { unreachable!() };
+        change(last.opens.as_mut().unwrap(), &mut checkpoint.groups[0]);
+        let file = writer.files.get_mut(&last.segment).unwrap();
+        file.clear();
+        encode_batch(&last, file);
+        match writer.recover() {
+            Ok(_) => "",
+            Err(RecoveryError::Contradiction { what, .. }) => what.split(':').next().unwrap(),
+            Err(other) => panic!("{other:?}"),
+        }
+    };
+    assert_eq!(reported(|_, _| ()), "");
+    assert_eq!(
+        reported(|opening, _| opening.previous = Some(SegmentId(1))),
+        "an opened segment is not part of the WAL"
+    );
+    assert_eq!(
+        reported(|opening, _| opening.previous = Some(SegmentId(3))),
+        "a segment names itself or a later one as its predecessor"
+    );
+    assert_eq!(
+        reported(|opening, _| opening.previous_len -= 8),
+        "the next segment was opened before this one ended"
+    );
+    assert_eq!(
+        reported(|_, group| group.cut_index = LogIndex(1)),
+        "a checkpoint moves the compaction point backwards"
+    );
+    assert_eq!(
+        reported(|_, group| group.last_index = LogIndex(6)),
+        "a checkpoint counts entries that were never written"
+    );
+}
+
 #[test]
 fn ids_at_their_end_are_an_error_and_no_panic() {
     for id in [u64::MAX, u64::MAX - 1] {
