@@ -9,6 +9,7 @@ mod cluster;
 mod explore;
 mod failovers;
 mod gossip;
+mod guards;
 mod jobs;
 mod manual;
 mod plans;
