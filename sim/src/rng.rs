@@ -70,6 +70,8 @@ pub(crate) enum RngStream {
     SmallLimits = 371,
     LimitWriter = 372,
     KeyCounter = 373,
+    ReadersPlan = 410,
+    ReaderDrivers = 411,
     SteadyRestarts = 461,
     ChurnRestarts = 462,
     ProductionPlan = 490,

@@ -72,6 +72,7 @@ impl fmt::Display for Plan {
         if self.releases.has_older() {
             writeln!(f, "  {}", self.releases)?;
         }
+        self.show_readers(f)?;
         if w.sharers > 0 {
             writeln!(f, "  {} groups of callers share names and tokens", w.sharers)?;
         }

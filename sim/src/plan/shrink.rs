@@ -151,6 +151,7 @@ impl<F: FnMut(&Plan) -> bool> Search<F> {
         self.attempt(|plan| plan.workload.readers = 0);
         self.attempt(|plan| plan.workload.watchers = 0);
         self.attempt(|plan| plan.workload.stale_readers = 0);
+        while self.attempt(|plan| plan.workload.reader_drivers /= 2) {}
         self.attempt(|plan| plan.workload.keepers = 0);
         while self.attempt(|plan| plan.workload.repeaters /= 2) {}
         while self.attempt(|plan| plan.workload.sharers /= 2) {}

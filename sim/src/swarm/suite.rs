@@ -95,9 +95,13 @@ impl Suite {
         };
         let plan = plan.with_drops();
         let has_queues = options.queues || (seed % 2 == 1 && !options.small_limits);
-        match self.has_queues() && has_queues {
+        let plan = match self.has_queues() && has_queues {
             true => plan.with_jobs(),
             false => plan.with_small_limits(options.small_limits),
-        }
+        };
+        // Pairs of seeds, so that plans with and without queues have readers.
+        let has_readers = (matches!(self, Self::Any | Self::Mixed) && seed % 4 < 2)
+            || (self == Self::Topics && seed % 8 / 2 == 1);
+        if has_readers { plan.with_readers() } else { plan }
     }
 }

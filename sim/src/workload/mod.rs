@@ -6,6 +6,7 @@
 //! | `keys` | writes with an expiry, increments, TTL queries and listings |
 //! | `stale_read` | local reads from replicas, in bursts |
 //! | `watch` | watches of key ranges |
+//! | `reader` | drivers of core's readers: scans, watches, mirrors, records and leaders |
 //! | `ttl` | keys with a TTL, and ephemeral keys |
 //! | `semaphore` | holders of semaphores, locks and leaderships |
 //! | `named_holder` | named holders that repeat calls, use old tokens and take long leases |
@@ -25,6 +26,7 @@ pub(crate) mod jobs;
 pub(crate) mod keys;
 pub mod kv;
 pub(crate) mod named_holder;
+pub(crate) mod reader;
 pub(crate) mod semaphore;
 pub(crate) mod shared_holder;
 pub(crate) mod stale_read;

@@ -13,6 +13,7 @@
 //! | `semaphore` | holders of leases, and clients of expiring keys |
 //! | `availability` | callers that must succeed beside a sick minority |
 //! | `transaction`, `topic`, `jobs`, `backup` | the clients of these features |
+//! | `readers` | drivers of core's readers |
 //! | `wait` | the waits that workloads share |
 
 use std::pin::Pin;
@@ -35,6 +36,7 @@ mod jobs;
 mod key_count;
 mod kv;
 mod limits;
+mod readers;
 mod semaphore;
 mod stale_read;
 mod time_limits;
@@ -61,6 +63,7 @@ const WORKLOADS: &[(Round, Start)] = &[
     (Round::Second, start::<topic::TopicUsers>),
     (Round::Second, start::<jobs::JobUsers>),
     (Round::Second, start::<backup::Operators>),
+    (Round::Second, start::<readers::ReaderDrivers>),
 ];
 
 /// The clients of one feature. A run calls the methods in the order of their declaration, each for

@@ -90,6 +90,12 @@ fn names(plan: &Plan, own: &[&str]) -> Vec<String> {
     vec![beside(0, "l"), beside(1, "l"), beside(0, "s3.0"), beside(1, "s2.0"), String::from("e0")]
 }
 
+/// The elections in which the holders of a plan campaign.
+pub(super) fn elections(plan: &Plan) -> Vec<String> {
+    let names = names(plan, &HELD).into_iter();
+    names.filter(|name| plan.workload.holders > 0 && name.starts_with('e')).collect()
+}
+
 /// The names that ordinary holders use. The first letter is the kind (semaphore, lock or election),
 /// and a semaphore's first digit is its number of permits. A prefix such as `{p0}` puts the name in
 /// that partition's shard.

@@ -1,0 +1,79 @@
+//! Writes the readers' own data. Other clients change theirs too seldom to race with a read.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use ring_core::call::{Action, Reply, TopicAction};
+use ring_core::shard::command::Change;
+use ring_core::shard::topic::command::{Excess, TopicCommand};
+
+use super::ReaderDriver;
+use super::connection::{Connection, Outcome};
+use crate::check::history::Done;
+use crate::lock;
+
+/// The partition that only the drivers write.
+pub(super) const PARTITION: &str = "readers";
+
+impl ReaderDriver {
+    /// Makes a few batches, each of which sets one key, and sets or removes another.
+    pub(super) async fn write_keys(&mut self) -> Option<()> {
+        let mut connection = self.connect(PARTITION)?;
+        for _ in 0..8 {
+            let first = self.rng.below(KEYS);
+            let second = (first + 1 + self.rng.below(KEYS - 1)) % KEYS;
+            let values = [Some(self.unique()), self.rng.chance(2, 3).then(|| self.unique())];
+            let change = |(key, value)| Change { key: Bytes::from(format!("k{key}")), value };
+            let changes = [first, second].into_iter().zip(values).map(change).collect();
+            let question = self.sim.oracle(|oracle| oracle.on_question(PARTITION, self.sim.now()));
+            let ended = connection.submit(Action::Batch { changes }, Duration::ZERO)?.await;
+            let Outcome::Reply(Reply::Written { revision }) = connection.on_ended(ended) else {
+                return None;
+            };
+            let done = Done::Written { revision: Some(revision.0) };
+            self.sim.oracle(|oracle| oracle.on_acknowledged(question, &done, self.sim.now()));
+            self.pause(Duration::from_millis(100)).await;
+        }
+        Some(())
+    }
+
+    /// The topic that only this driver writes.
+    pub(super) fn own_topic(&self) -> Bytes {
+        format!("read{}", self.number).into()
+    }
+
+    /// Appends to the driver's own topic. Then sometimes prunes it, or deletes it.
+    pub(super) async fn change_topic(&mut self, connection: &mut Connection) -> Option<()> {
+        let bodies = (0..=self.rng.below(16)).map(|_| self.unique()).collect();
+        self.write_topic(connection, TopicCommand::Commit { bodies }).await?;
+        let excess = Excess { count: Some(self.rng.below(12)), ..Excess::default() };
+        match self.rng.below(16) {
+            0 => self.write_topic(connection, TopicCommand::Delete).await,
+            1..=6 => self.write_topic(connection, TopicCommand::Collect(excess)).await,
+            _ => Some(()),
+        }
+    }
+
+    async fn write_topic(
+        &self,
+        connection: &mut Connection,
+        command: TopicCommand<Bytes>,
+    ) -> Option<()> {
+        let (sim, machine) = (&self.sim, connection.machine);
+        let (action, topic) = (Action::Topic(TopicAction::Write(command)), self.own_topic());
+        let call = connection.submit(action.clone(), Duration::ZERO)?;
+        let may_be_older = sim.may_be_older(machine);
+        let number = sim.oracle(|oracle| oracle.on_topic_call(&topic, &action, may_be_older));
+        let ended = call.await;
+        let clock = lock(&sim.machines[machine].clock).clone();
+        sim.oracle(|oracle| oracle.on_topic_ended(number, &ended, &clock, sim.now()));
+        Some(())
+    }
+
+    fn unique(&mut self) -> Bytes {
+        self.values += 1;
+        format!("read{}.{}", self.number, self.values).into()
+    }
+}
+
+const KEYS: u64 = 8;
