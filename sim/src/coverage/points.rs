@@ -287,6 +287,7 @@ coverage_points! {
     TailDelivered: "readers: a tail delivered records",
     GapReported: "readers: records were pruned before they were read",
     LeaderObserved: "readers: an observer reported a change of the leader",
+    RequestAbandoned: "requests: a handler was dropped during a shutdown",
     GatewayChanged: "gateway: a client lost its gateway and opened tunnels through a new one",
     RingSwapped: "ring: one member was added and another removed at the same moment",
     RingChangedTwice: "ring: two members were added or removed in one turn",
