@@ -72,6 +72,7 @@ pub(crate) enum RngStream {
     KeyCounter = 373,
     ReadersPlan = 410,
     ReaderDrivers = 411,
+    Tuning = 412,
     SteadyRestarts = 461,
     ChurnRestarts = 462,
     ProductionPlan = 490,

@@ -291,6 +291,7 @@ coverage_points! {
     GatewayChanged: "gateway: a client lost its gateway and opened tunnels through a new one",
     RingSwapped: "ring: one member was added and another removed at the same moment",
     RingChangedTwice: "ring: two members were added or removed in one turn",
+    TrackFired: "ring: a tracked key changed its owner",
     VotersChangedTwice: "membership: two changes of a group reached a replica in one turn",
     RemovedStands: "membership: removed replica stood for election",
     GenesisReleased: "bootstrap: a genesis was abandoned",

@@ -76,6 +76,7 @@ impl fmt::Display for Plan {
         if w.sharers > 0 {
             writeln!(f, "  {} groups of callers share names and tokens", w.sharers)?;
         }
+        self.show_tuning(f)?;
         self.show_limits(f)?;
         self.show_small_limits(f)?;
         if let Some(birth) = &self.birth {

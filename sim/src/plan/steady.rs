@@ -72,6 +72,7 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
         replication,
         timers,
         limits,
+        tuning: None,
         caps: Default::default(),
         pace,
         latency: (Duration::from_micros(latency.0), Duration::from_micros(latency.1)),

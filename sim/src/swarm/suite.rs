@@ -99,6 +99,7 @@ impl Suite {
             true => plan.with_jobs(),
             false => plan.with_small_limits(options.small_limits),
         };
+        let plan = if self == Self::Any { plan.with_tuning() } else { plan };
         // Pairs of seeds, so that plans with and without queues have readers.
         let has_readers = (matches!(self, Self::Any | Self::Mixed) && seed % 4 < 2)
             || (self == Self::Topics && seed % 8 / 2 == 1);

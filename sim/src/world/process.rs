@@ -14,7 +14,9 @@ use std::time::Duration;
 use madsim::net::Endpoint;
 use madsim::runtime::Handle;
 use ring_core::call::{Action, Call};
+use ring_core::config::Timers;
 use ring_core::event::Halt;
+use ring_core::event::Peer;
 use ring_core::ids::{ConnId, GroupId, LogIndex, RequestId};
 use ring_core::io::ProgressMeter;
 use ring_core::membership::Incarnation;
@@ -30,7 +32,7 @@ use crate::coverage::CoveragePoint;
 use crate::jobs::CALENDARS;
 use crate::lock;
 use crate::oracle::GoesBy;
-use crate::oracle::model::ring::Ring;
+use crate::oracle::model::ring::{Ring, Set};
 use crate::rng::substream;
 use crate::world::call::Ended;
 use crate::world::clock::Nanos;
@@ -51,6 +53,7 @@ mod finalize;
 mod lifecycle;
 mod repair;
 mod space;
+mod tracks;
 
 /// A node, together with its simulated world and its checkers.
 struct Process {
@@ -77,6 +80,7 @@ struct Process {
     lifecycle: lifecycle::Lifecycle,
     formats: finalize::FormatWatch,
     frozen: repair::Frozen,
+    tracks: tracks::Tracks,
     scratch: Scratch,
 }
 
@@ -222,6 +226,10 @@ impl Process {
         if sim.pace.spools && format == CURRENT_FORMAT {
             node.enable_spools();
         }
+        // A plan with slow redials also does without overlapping dials.
+        if machine.config.timers.redial_max > Timers::default().redial_max {
+            node.dial_one_at_a_time();
+        }
         node.set_calendar(CALENDARS[me % CALENDARS.len()]);
         let votes_from = now.instant + machine.config.timers.election_max;
         sim.oracle(|oracle| oracle.on_process_started(me, node.view(), is_clean, votes_from));
@@ -264,6 +272,7 @@ impl Process {
             lifecycle: lifecycle::Lifecycle::default(),
             formats: finalize::FormatWatch::default(),
             frozen: repair::Frozen::new(),
+            tracks: tracks::Tracks::default(),
             scratch: Scratch::default(),
         })
     }
@@ -357,6 +366,7 @@ impl Process {
         let reported = self.machine().config.watch_ring.then_some(self.world.placement.as_deref());
         let (me, node) = (self.world.me, (&self.node, self.lifecycle.is_shutting_down()));
         self.world.sim.oracle(|oracle| oracle.check_derived(me, node, reported));
+        self.watch_tracks();
         self.watch_ring();
         self.check_heartbeats();
         self.world.sim.leaks.on_turn(self.world.me, &self.node, self.worker.as_ref());
@@ -535,6 +545,21 @@ impl Process {
                  emitted as {emitted:?}"
             );
             self.world.sim.oracle(|oracle| oracle.fail("RING", problem));
+        }
+        self.check_tags(&living);
+    }
+
+    /// Checks that, in a healthy cluster, the member knows the tags of the members that gossip.
+    fn check_tags(&self, living: &Set) {
+        let (sim, view) = (&self.world.sim, self.node.view());
+        let Some(gossip) = view.gossip() else { return };
+        let known = |peer: &&Peer| gossip.profile(peer.id).is_some();
+        for peer in living.iter().filter_map(|(id, _)| view.peer(*id)).filter(known) {
+            let machine = sim.oracle(|oracle| oracle.machine_of(peer.id));
+            if machine.is_some_and(|machine| sim.machines[machine].config.tags != peer.tags) {
+                let problem = format!("{}: wrong tags: {peer:?}", view.me());
+                sim.oracle(|oracle| oracle.fail("MEMBER", problem));
+            }
         }
     }
 
