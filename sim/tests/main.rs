@@ -13,5 +13,6 @@ mod jobs;
 mod manual;
 mod plans;
 mod planted;
+mod reach;
 mod replay;
 mod suites;
