@@ -72,9 +72,11 @@ impl fmt::Display for Plan {
         if self.releases.has_older() {
             writeln!(f, "  {}", self.releases)?;
         }
+        self.show_readers(f)?;
         if w.sharers > 0 {
             writeln!(f, "  {} groups of callers share names and tokens", w.sharers)?;
         }
+        self.show_tuning(f)?;
         self.show_limits(f)?;
         self.show_small_limits(f)?;
         if let Some(birth) = &self.birth {

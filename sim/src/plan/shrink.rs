@@ -151,6 +151,7 @@ impl<F: FnMut(&Plan) -> bool> Search<F> {
         self.attempt(|plan| plan.workload.readers = 0);
         self.attempt(|plan| plan.workload.watchers = 0);
         self.attempt(|plan| plan.workload.stale_readers = 0);
+        while self.attempt(|plan| plan.workload.reader_drivers /= 2) {}
         self.attempt(|plan| plan.workload.keepers = 0);
         while self.attempt(|plan| plan.workload.repeaters /= 2) {}
         while self.attempt(|plan| plan.workload.sharers /= 2) {}
@@ -180,6 +181,7 @@ impl<F: FnMut(&Plan) -> bool> Search<F> {
 
     fn usual_knobs(&mut self) {
         self.usual(&Limits::default(), |plan| &mut plan.limits);
+        self.attempt(|plan| plan.tuning = None);
         self.attempt(|plan| plan.caps.clear());
         for cap in self.plan.caps.clone().into_keys() {
             self.attempt(|plan| plan.caps.retain(|other, _| *other != cap));
