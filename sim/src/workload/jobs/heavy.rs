@@ -30,7 +30,7 @@ impl JobUser {
                 self.change(&queue, ProcOp::Seek(Offset::Live)).await,
                 Ended::Answered(Ok(Reply::Committed | Reply::Topic(TopicOutcome::Refused(_))))
             ) {
-                self.quarantine().await;
+                self.rest().await;
             }
         }
     }
@@ -49,7 +49,7 @@ impl JobUser {
                 return;
             }
             if outcome_of(&ended).is_none() {
-                self.quarantine().await;
+                self.rest().await;
             }
         }
     }
@@ -66,7 +66,7 @@ impl JobUser {
             while self.sim.now() < until
                 && self.write(&queue, command.clone()).await.certainly_not()
             {
-                self.quarantine().await;
+                self.rest().await;
             }
         }
         self.hoard(None, until).await;
@@ -98,7 +98,7 @@ impl JobUser {
     async fn fail_jobs(mut self, queue: Source, until: Nanos) {
         while self.sim.now() < until {
             let Some(job) = self.take(&queue, 0, Duration::from_secs(1)).await else {
-                self.quarantine().await;
+                self.rest().await;
                 continue;
             };
             let token = &job.claimed.token;
