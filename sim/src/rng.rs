@@ -79,6 +79,7 @@ pub(crate) enum RngStream {
     RollbacksPlan = 920,
     SickPlan = 940,
     DamagePlan = 960,
+    Weights = 13886,
 }
 
 impl RngStream {

@@ -94,6 +94,9 @@ impl Plan {
         if !self.zones.is_empty() {
             writeln!(f, "  zones, starting with n1: {:?}", self.zones)?;
         }
+        if !self.weights.is_empty() {
+            writeln!(f, "  weights, starting with n1: {:?}", self.weights)?;
+        }
         if let Some(bytes) = self.disk_bytes {
             writeln!(f, "  each disk has {bytes} B")?;
         }

@@ -180,6 +180,7 @@ impl<F: FnMut(&Plan) -> bool> Search<F> {
 
     fn usual_knobs(&mut self) {
         self.usual(&Limits::default(), |plan| &mut plan.limits);
+        self.attempt(|plan| plan.weights.clear());
         self.attempt(|plan| plan.caps.clear());
         for cap in self.plan.caps.clone().into_keys() {
             self.attempt(|plan| plan.caps.retain(|other, _| *other != cap));

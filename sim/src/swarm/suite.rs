@@ -79,15 +79,15 @@ impl Suite {
         let plan = match self {
             Self::Any => Plan::of(seed),
             Self::Steady => Plan::steady(seed),
-            Self::Churn => Plan::churning(seed),
-            Self::Replicas => Plan::replicas(seed),
+            Self::Churn => Plan::churning(seed).with_weights(),
+            Self::Replicas => Plan::replicas(seed).with_weights(),
             Self::Torn => Plan::torn(seed),
             Self::Leases => Plan::leases(seed),
             Self::Transactions => Plan::transactions(seed),
             Self::Topics => Plan::topics(seed),
             Self::Backups => Plan::backups(seed),
             Self::Mixed => Plan::mixed(seed),
-            Self::Production => Plan::production(seed),
+            Self::Production => Plan::production(seed).with_weights(),
             Self::Rollbacks => Plan::rollbacks(seed),
             Self::Damage => Plan::damage(seed),
             // Drops and small limits would exempt these plans from their main check.
