@@ -78,6 +78,7 @@ pub(crate) enum RngStream {
     JobUsers = 742,
     RollbacksPlan = 920,
     SickPlan = 940,
+    Crawls = 941,
     DamagePlan = 960,
     Weights = 13886,
 }

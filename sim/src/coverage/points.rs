@@ -46,6 +46,7 @@ coverage_points! {
     RefillRequested: "damage: a replica asked for a refill",
     ReplicaRefilled: "damage: a replica was refilled",
     HashedUnderLoad: "comparison: a replica applied further entries while it hashed its rows",
+    SlowDiskStalled: "health: a member reported slowness, and then a stall",
     InstallInterrupted: "snapshot: receiver died during the transfer",
     SenderInterrupted: "snapshot: sender died during the transfer",
     PreVoteRefused: "election: pre-vote refused",

@@ -51,6 +51,7 @@ mod finalize;
 mod lifecycle;
 mod repair;
 mod space;
+mod stalls;
 
 /// A node, together with its simulated world and its checkers.
 struct Process {
@@ -77,6 +78,7 @@ struct Process {
     lifecycle: lifecycle::Lifecycle,
     formats: finalize::FormatWatch,
     frozen: repair::Frozen,
+    stalls: stalls::StallWatch,
     scratch: Scratch,
 }
 
@@ -264,6 +266,7 @@ impl Process {
             lifecycle: lifecycle::Lifecycle::default(),
             formats: finalize::FormatWatch::default(),
             frozen: repair::Frozen::new(),
+            stalls: stalls::StallWatch::default(),
             scratch: Scratch::default(),
         })
     }
@@ -319,6 +322,11 @@ impl Process {
             inputs.push(Input::Wakeup);
         }
         self.trace_inputs(&inputs);
+        self.stalls.begin_turn(
+            now.instant,
+            &self.world.sim.machines[self.world.me].config.timers,
+            &inputs,
+        );
         self.measure_disk(inputs.iter().any(|input| matches!(input, Input::Stored { .. })));
         for input in inputs.drain(..) {
             if let Input::Store(done) = &input {
@@ -349,6 +357,7 @@ impl Process {
         self.record_repairs();
         self.excise();
         self.world.end_turn();
+        self.check_stalls();
         self.check_decision();
         self.end_finalizations();
         self.on_effects(now);
