@@ -80,6 +80,8 @@ pub(crate) enum RngStream {
     SickPlan = 940,
     Crawls = 941,
     DamagePlan = 960,
+    Drills = 961,
+    MajorityDamage = 962,
     Weights = 13886,
 }
 

@@ -1,10 +1,12 @@
-//! Damages stores, but only while each group keeps a majority of sound voters.
+//! Damages stores, but only so far that each group must recover: it keeps a majority of sound
+//! voters, or one sound voter whose WAL has every applied entry.
 
 use ring_core::ids::GroupId;
 use ring_core::rng::Rng;
 use ring_core::store::{Store, StoreError};
 
 use crate::cluster::Cluster;
+use crate::coverage::CoveragePoint;
 use crate::plan::Integrity;
 use crate::world::store::Extent;
 
@@ -16,12 +18,32 @@ pub(super) fn begin(cluster: &mut Cluster, m: usize, step: Integrity) -> bool {
                 && (extent != Extent::Boundary || may_damage(cluster, m, GroupId(group.0 + 1)))
                 && cluster.damage(m + 1, group, extent);
         }
+        Integrity::DamageOthers(group, extent) => {
+            let Some(others) = other_voters(cluster, m, group) else { return false };
+            let hit = others.iter().filter(|other| cluster.damage(**other + 1, group, extent));
+            if hit.count() < others.len() {
+                return true;
+            }
+            cluster.sim.tracker(|tracker| tracker.reach(CoveragePoint::OneSoundCopy));
+        }
         Integrity::Refill(group) if may_damage(cluster, m, group) => cluster.refill(m + 1, group),
         Integrity::Refill(_) => return false,
         Integrity::Scrub => cluster.sim.machines[m].store.scrub(),
         Integrity::Compare(group) => cluster.request_comparison(m + 1, group, m.is_multiple_of(2)),
     }
     true
+}
+
+/// The machines of a group's other voters, if the group could recover from machine `m` alone.
+pub(super) fn other_voters(cluster: &Cluster, m: usize, group: GroupId) -> Option<Vec<usize>> {
+    let sim = &cluster.sim;
+    if !sim.oracle(|oracle| oracle.has_applied_entries(m, group)) || is_flawed(cluster, m, group) {
+        return None;
+    }
+    let mut voters = cluster.voters(group);
+    let allow_holes = voters.iter().all(|voter| sim.machines[*voter].store.allows_holes());
+    voters.remove(voters.iter().position(|voter| *voter == m)?);
+    allow_holes.then_some(voters)
 }
 
 /// Whether machine `m` has a spool or an incoming snapshot of the group.
@@ -43,13 +65,15 @@ fn may_damage(cluster: &Cluster, m: usize, group: GroupId) -> bool {
     if group.0 > cluster.plan().shards || !sim.machines[m].store.allows_holes() {
         return false;
     }
-    let is_affected = |other: &usize| {
-        let machine = &sim.machines[*other];
-        let (state, has_flaw) = (machine.state(), machine.store.is_unreadable(group));
-        *other == m || (!state.idle && (has_flaw || state.repairs.awaits_refill(group)))
-    };
+    let is_affected = |other: &usize| *other == m || is_flawed(cluster, *other, group);
     let voters = sim.oracle(|oracle| oracle.membership(group)).map_or(0, |it| it.voters.len());
     // The registry's voters may drop from five to three.
     let voters = if cluster.plan().churns() { voters.min(3) } else { voters };
     2 * (0..sim.members).filter(is_affected).count() < voters
+}
+
+fn is_flawed(cluster: &Cluster, m: usize, group: GroupId) -> bool {
+    let machine = &cluster.sim.machines[m];
+    let (state, has_flaw) = (machine.state(), machine.store.is_unreadable(group));
+    !state.idle && (has_flaw || state.repairs.awaits_refill(group))
 }

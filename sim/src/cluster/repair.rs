@@ -44,7 +44,9 @@ impl Cluster {
     /// Silently removes one key from a member that has a replica of its shard.
     pub fn lose_key(&self, member: usize, partition: &str, key: &str) {
         self.sim.oracle(|oracle| oracle.expect_divergence());
-        self.sim.machines[member - 1].store.lose_row(&self.row_of(member, partition, key).from);
+        self.sim.machines[member - 1]
+            .store
+            .set_row(&self.row_of(member, partition, key).from, None);
     }
 
     /// Asks a member to give up its replica, as `ring verify --refill` does.
@@ -94,21 +96,33 @@ impl Cluster {
         }
     }
 
-    /// A change of the leader or of the voters leaves replicas unchecked, so this may repeat.
     pub(crate) async fn verified(&self) -> Result<(), Stuck> {
+        for group in (0..=self.plan.shards).map(GroupId) {
+            let result = self.compared_fully(group).await?;
+            if !result.differing.is_empty() {
+                return Err(Stuck(format!("replicas differ: {result:?}")));
+            }
+        }
+        Ok(())
+    }
+
+    /// The machines of a group's committed voters.
+    pub(crate) fn voters(&self, group: GroupId) -> Vec<usize> {
+        self.sim.oracle(|oracle| {
+            let voters = oracle.membership(group).into_iter().flat_map(|it| it.voters);
+            voters.filter_map(|voter| oracle.machine_of(voter.member)).collect()
+        })
+    }
+
+    /// A change of the leader or of the voters leaves replicas unchecked, so this may repeat.
+    pub(super) async fn compared_fully(&self, group: GroupId) -> Result<Comparison, Stuck> {
         let is_complete = |result: &Comparison| {
             let living = self.sim.serving().into_iter().filter(|m| *m < self.sim.members);
             let mut living = living.map(|m| self.sim.oracle(|oracle| oracle.id_of(m)));
             result.matching.len() + result.differing.len() > 0
                 && living.all(|id| !result.unchecked.contains(&id))
         };
-        for group in (0..=self.plan.shards).map(GroupId) {
-            let result = self.compared(group, is_complete).await?;
-            if !result.differing.is_empty() {
-                return Err(Stuck(format!("replicas differ: {result:?}")));
-            }
-        }
-        Ok(())
+        self.compared(group, is_complete).await
     }
 
     async fn compared(
@@ -146,7 +160,7 @@ impl Cluster {
         self.sim.machines[member - 1].store.spoil(range, Rng::new(self.rng.next()));
     }
 
-    fn row_of(&self, member: usize, partition: &str, key: &str) -> KeyRange {
+    pub(super) fn row_of(&self, member: usize, partition: &str, key: &str) -> KeyRange {
         let group = shard_of(partition.as_bytes(), self.plan.shards);
         let row = self.sim.machines[member - 1].store.row_of(group, partition, key);
         row.expect("the member has a replica")

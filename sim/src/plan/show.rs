@@ -94,6 +94,9 @@ impl Plan {
         if !self.zones.is_empty() {
             writeln!(f, "  zones, starting with n1: {:?}", self.zones)?;
         }
+        if !self.drills.is_empty() {
+            writeln!(f, "  drills: {:?}", self.drills)?;
+        }
         if !self.weights.is_empty() {
             writeln!(f, "  weights, starting with n1: {:?}", self.weights)?;
         }

@@ -180,6 +180,9 @@ impl<F: FnMut(&Plan) -> bool> Search<F> {
 
     fn usual_knobs(&mut self) {
         self.usual(&Limits::default(), |plan| &mut plan.limits);
+        for n in (0..self.plan.drills.len()).rev() {
+            self.attempt(|plan| _ = plan.drills.remove(n));
+        }
         self.attempt(|plan| plan.weights.clear());
         self.attempt(|plan| plan.caps.clear());
         for cap in self.plan.caps.clone().into_keys() {
@@ -279,6 +282,7 @@ fn set_machines(plan: &mut Plan, change: impl FnOnce(&mut Plan)) {
 /// Reduces the number of shards. Faults of removed shards are retargeted or dropped.
 fn set_shards(plan: &mut Plan, shards: u32) {
     plan.shards = shards;
+    plan.drills.retain(|drill| drill.shard().0 <= shards);
     let is_gone = |fault: &Fault| matches!(fault, Fault::Reshape(group, ..) if group.0 > shards);
     plan.faults.retain(|scheduled| !is_gone(&scheduled.fault));
     for scheduled in &mut plan.faults {

@@ -80,6 +80,7 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
         workload: workload(&mut RngStream::WorkloadSpec.of(seed)),
         chaos: Duration::from_secs(*pick(&mut RngStream::ChaosTime.of(seed), &CHAOS)),
         faults: Vec::new(),
+        drills: Vec::new(),
     };
     fit_workload(&mut plan, theme);
     let mut targeted_faults = Vec::new();

@@ -4,7 +4,7 @@
 //! hold too: within bounded time every operation ends, every group has a leader, and all replicas
 //! have applied the same entries. All data is then read once more, and the checkers check the
 //! client history. Finally the clients stop, and no node may be left with unfinished work. The
-//! replicas of each group must then compare as equal.
+//! replicas of each group must then compare as equal, also after the plan's drills.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, Weak};
@@ -411,7 +411,11 @@ async fn ends_clean(cluster: &mut Cluster, workload_node: &NodeHandle) -> Result
     leaks::check(cluster, workload_node).await?;
     if cluster.sim.oracle(|oracle| oracle.cluster_format()) == CURRENT_FORMAT {
         cluster.watch_repairs();
-        let verified = cluster.verified().await;
+        let verified = async {
+            cluster.verified().await?;
+            cluster.drill().await
+        };
+        let verified = verified.await;
         verified.map_err(|why| cluster.sim.violation(None).map_or_else(|| stuck(why), broken))?;
         leaks::check(cluster, workload_node).await?;
     }

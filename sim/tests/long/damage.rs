@@ -16,6 +16,9 @@ fn every_seed_passes_and_each_kind_of_repair_occurs() {
         CoveragePoint::RegistryDamaged,
         CoveragePoint::StartedDamaged,
         CoveragePoint::HashedUnderLoad,
+        CoveragePoint::OneSoundCopy,
+        CoveragePoint::NoSoundCopy,
+        CoveragePoint::DivergenceFound,
     ];
     let plans = seeds(48).map(|seed| options.plan_of(seed));
     pass_until_reached(plans, seeds(12).count(), &required);
