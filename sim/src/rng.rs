@@ -81,7 +81,11 @@ pub(crate) enum RngStream {
     JobUsers = 742,
     RollbacksPlan = 920,
     SickPlan = 940,
+    Crawls = 941,
     DamagePlan = 960,
+    Drills = 961,
+    MajorityDamage = 962,
+    Weights = 13886,
 }
 
 impl RngStream {

@@ -53,6 +53,7 @@ mod finalize;
 mod lifecycle;
 mod repair;
 mod space;
+mod stalls;
 mod tracks;
 
 /// A node, together with its simulated world and its checkers.
@@ -81,6 +82,7 @@ struct Process {
     formats: finalize::FormatWatch,
     frozen: repair::Frozen,
     tracks: tracks::Tracks,
+    stalls: stalls::StallWatch,
     scratch: Scratch,
 }
 
@@ -273,6 +275,7 @@ impl Process {
             formats: finalize::FormatWatch::default(),
             frozen: repair::Frozen::new(),
             tracks: tracks::Tracks::default(),
+            stalls: stalls::StallWatch::default(),
             scratch: Scratch::default(),
         })
     }
@@ -328,6 +331,11 @@ impl Process {
             inputs.push(Input::Wakeup);
         }
         self.trace_inputs(&inputs);
+        self.stalls.begin_turn(
+            now.instant,
+            &self.world.sim.machines[self.world.me].config.timers,
+            &inputs,
+        );
         self.measure_disk(inputs.iter().any(|input| matches!(input, Input::Stored { .. })));
         for input in inputs.drain(..) {
             if let Input::Store(done) = &input {
@@ -358,6 +366,7 @@ impl Process {
         self.record_repairs();
         self.excise();
         self.world.end_turn();
+        self.check_stalls();
         self.check_decision();
         self.end_finalizations();
         self.on_effects(now);
