@@ -147,8 +147,8 @@ impl Controller {
     }
 }
 
-/// Whether an upgrade that this node has begun as the registry's leader excludes a member; see
-/// `cluster/version.rs`. The member repeats its request until the upgrade is committed or abandoned.
+/// Whether an upgrade that this node has begun as the registry's leader excludes a member (rule 5
+/// of `cluster/version.rs`). The member repeats its request until the upgrade has ended.
 fn is_too_old_to_register(cx: &Context<'_>, member: MemberId) -> bool {
     let written =
         cx.replicas.get(&GroupId::DIRECTORY).map_or(format::BASE, |group| group.version());
