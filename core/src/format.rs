@@ -197,3 +197,9 @@ pub const COMPARISONS: u8 = 9;
 pub const WEIGHTED_VOTERS: u8 = 9;
 /// A member that supports this format serves the route `monitoring/backup`.
 pub const BACKUP_NOTICES: u8 = 9;
+
+// Protocol version 10, of release 0.7.0. It is no format: it adds no command, query, message or
+// row.
+
+/// As the registry's leader, a member of this version plans from the current table.
+pub const PLANS_FROM_TABLE: u8 = 10;

@@ -32,6 +32,8 @@
 //!    By invariant 1, no group needs an unlisted replica. Its messages could do harm: a removed
 //!    member may return on an old copy of its data directory, which lacks the writes that the
 //!    member acknowledged after the copy was made.
+//! 6. **No order adds a replica on an absent member.** If a new voter's member fails, the order
+//!    holds up no other, and gets another member if one could take the replica or keep it.
 //!
 //! Any request may be lost, delayed or duplicated. The requester retries until the table reflects
 //! it.
@@ -42,6 +44,10 @@
 //! | `table.rs` | the registry's table and its stored form |
 //! | `replication.rs` | the number of replicas, which is stored with the table |
 //! | `zones.rs` | the zones of the members, which are stored with the table |
+//! | `majority.rs` | what the table shows about majorities |
+//! | `progress.rs` | finds the orders that cannot settle |
+//! | `policy.rs` | chooses the members and the preferred leader of each shard |
+//! | `recipients.rs` | finds substitutes for absent members |
 //! | `plan.rs` | computes the next table |
 //! | `follow.rs` | the steps that a table requires of group leaders and members |
 //! | `controller.rs` | the registry controller, which runs on the registry's leader |
@@ -49,7 +55,11 @@
 mod controller;
 mod follow;
 pub mod genesis;
+mod majority;
 mod plan;
+mod policy;
+mod progress;
+mod recipients;
 mod replication;
 mod table;
 #[cfg(test)]
@@ -58,9 +68,10 @@ mod zones;
 
 pub use controller::{Ask, Director, Settings as DirectorSettings};
 pub use follow::{Duty, Step};
+pub use majority::{Majority, StuckLeave};
 pub(crate) use plan::registry_voters;
 pub use plan::{Change, ChangeRefused, Placement, Registration};
-pub(crate) use replication::Limited;
+pub(crate) use policy::Policy;
 pub use replication::Replication;
 pub use table::{Assignment, Registered, Standing, Table, former_name};
 pub(crate) use table::{Stored, is_called};

@@ -5,7 +5,6 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::plan::Placement;
-use super::table::{Assignment, Table};
 use super::zones::Zones;
 use crate::config::REPLICAS;
 use crate::ids::{GroupId, MemberId, len_usize};
@@ -38,11 +37,11 @@ impl Replication {
 }
 
 /// A placement with the replication factor and the zones that it was computed for.
-pub(crate) struct Limited<P> {
-    pub(crate) placement: P,
-    pub(crate) replicas: u32,
-    pub(crate) zones: Zones,
-    pub(crate) is_mixed: bool,
+pub(super) struct Limited<P> {
+    pub(super) placement: P,
+    pub(super) replicas: u32,
+    pub(super) zones: Zones,
+    pub(super) is_mixed: bool,
 }
 
 impl<P: Placement> Placement for Limited<P> {
@@ -60,42 +59,5 @@ impl<P: Placement> Placement for Limited<P> {
 
     fn is_mixed(&self) -> bool {
         self.is_mixed
-    }
-}
-
-/// A placement that reduces a shard's replica count only if all the remaining replicas are on
-/// reachable members.
-///
-/// Consider a shard with five voters, two of which have just failed. Without this rule, the shard
-/// could shrink to the two failed voters and one live voter, and would lose its majority. The
-/// shard's leader cannot prevent that, because it counts a failed voter as reachable for one
-/// election timeout.
-pub(super) struct Cautious<'a, P, H> {
-    pub(super) placement: P,
-    pub(super) table: &'a Table,
-    pub(super) is_here: H,
-}
-
-impl<P: Placement, H: Fn(&MemberId) -> bool> Placement for Cautious<'_, P, H> {
-    fn members_of(&self, group: GroupId) -> Vec<MemberId> {
-        let members = self.placement.members_of(group);
-        let sheds = |shard: &Assignment| shard.voters.len() > self.replicas_max();
-        match self.table.group(group).is_some_and(sheds) && !members.iter().all(&self.is_here) {
-            // An empty placement leaves the group unchanged.
-            true => Vec::new(),
-            false => members,
-        }
-    }
-
-    fn replicas_max(&self) -> usize {
-        self.placement.replicas_max()
-    }
-
-    fn zone_of(&self, member: MemberId) -> Option<&str> {
-        self.placement.zone_of(member)
-    }
-
-    fn is_mixed(&self) -> bool {
-        self.placement.is_mixed()
     }
 }

@@ -3,4 +3,5 @@
 mod controller;
 mod follow;
 mod model;
+mod moves;
 mod table;

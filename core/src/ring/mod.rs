@@ -53,6 +53,7 @@ use crate::ids::GroupId;
 
 mod placement;
 mod ranking;
+mod rebalance;
 mod shards;
 #[cfg(test)]
 mod tests;
@@ -60,6 +61,7 @@ mod view;
 mod zones;
 
 pub use placement::{MEMBERS_PLACED_MAX, Placement};
+pub(crate) use rebalance::{Holding, choose_leaders, rebalance};
 pub use shards::ShardPlacement;
 pub use view::{Place, RingEvent, RingView, TrackError, TrackId};
 

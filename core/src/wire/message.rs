@@ -571,4 +571,4 @@ pub struct GroupStatus {
 /// The lowest protocol version that this library supports.
 pub const VERSION_MIN: u16 = 1;
 /// The highest protocol version that this library supports.
-pub const VERSION_MAX: u16 = 9;
+pub const VERSION_MAX: u16 = 10;

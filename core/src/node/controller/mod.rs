@@ -11,6 +11,7 @@ mod requests;
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 pub(super) use self::orders::{DueOrders, follow_order};
 use super::admin_calls::AdminCalls;
@@ -22,9 +23,7 @@ use crate::config::Config;
 use crate::format;
 use crate::ids::{GroupId, MemberId, Revision};
 use crate::io::Output;
-use crate::registry::genesis::Genesis;
-use crate::registry::{Ask, Director, DirectorSettings, Limited, Placement, Stored, Table, Zones};
-use crate::ring::ShardPlacement;
+use crate::registry::{Ask, Director, DirectorSettings, Policy, Stored};
 use crate::time::Instant;
 use crate::wire::message::Message;
 
@@ -36,6 +35,7 @@ pub(super) struct Controller {
     director: Director,
     /// Whether it has received input since its last step.
     is_due: bool,
+    recipient_timeout: Duration,
 }
 
 /// What the controller reads, and where its responses go.
@@ -57,7 +57,9 @@ impl Controller {
             moving_max: config.limits.moves,
             members_max: config.limits.members,
         });
-        Self { director, is_due: false }
+        // Long enough for a broken link to return, and short compared with the limit of a leave.
+        let recipient_timeout = config.timers.election_max * 2;
+        Self { director, is_due: false, recipient_timeout }
     }
 
     /// Whether this member led the registry's group at the last tick or step.
@@ -86,12 +88,14 @@ impl Controller {
         // Update presence before any decision depends on it.
         self.note_presence(cx);
         let genesis = cx.cluster.genesis().filter(|_| self.leads())?;
-        let replicas = cx.cluster.replicas_under(self.director.replication());
-        let is_mixed = may_older_member_lead(cx);
-        self.director.on_releases(is_mixed);
-        let place =
-            |table: &Table, zones: &Zones| placed(table, zones, genesis, replicas, is_mixed);
-        self.director.drive_in_zones(cx.now, place);
+        let policy = Policy {
+            shards: genesis.shards,
+            replicas: cx.cluster.replicas_under(self.director.replication()),
+            is_mixed: may_older_member_lead(cx),
+            keeps_replicas: !is_fixed_placement_in_use(cx),
+            recipient_timeout: self.recipient_timeout,
+        };
+        self.director.drive_with(cx.now, policy);
         for (member, reason) in self.director.take_refused() {
             cx.send(member, Message::ChangeRefused(reason));
         }
@@ -169,20 +173,12 @@ fn may_older_member_lead(cx: &Context<'_>) -> bool {
         && active.any(|(id, weight)| weight > 0 && is_older(id))
 }
 
-/// The target placement of the shards on the active members.
-fn placed(
-    table: &Table,
-    zones: &Zones,
-    genesis: &Genesis,
-    replicas: u32,
-    is_mixed: bool,
-) -> impl Placement + use<> {
-    let placement =
-        ShardPlacement::in_zones(table.active(), |id| zones.of(id), genesis.shards, replicas);
-    Limited {
-        placement: move |group| placement.replicas(group).to_vec(),
-        replicas,
-        zones: zones.clone(),
-        is_mixed,
-    }
+/// Whether a connected member would place the shards by their ids alone, if it came to lead the
+/// registry. An absent member does not count: the placement would then change with every failure.
+fn is_fixed_placement_in_use(cx: &Context<'_>) -> bool {
+    let Some(table) = cx.cluster.table() else { return false };
+    let registry = table.group(GroupId::DIRECTORY).into_iter().flat_map(|it| it.replicas());
+    let weighted = table.members.iter().filter(|it| it.weight > 0).map(|it| it.id);
+    let mut candidates = weighted.chain(registry.map(|replica| replica.member));
+    candidates.any(|member| cx.peers.is_older_than(member, format::PLANS_FROM_TABLE))
 }

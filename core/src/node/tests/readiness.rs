@@ -33,6 +33,11 @@ fn is_append(message: &Message) -> bool {
     matches!(message, Message::Raft(raft) if matches!(raft.body, Body::Append { .. }))
 }
 
+/// The replicas that were created at bootstrap have the lower ids.
+fn is_append_to_new_replica(message: &Message) -> bool {
+    is_append(message) && matches!(message, Message::Raft(raft) if raft.to.0 > 15)
+}
+
 #[test]
 fn elections_do_not_change_readiness_but_the_loss_of_the_majority_does() {
     let mut cluster = ready_cluster();
@@ -109,10 +114,7 @@ fn a_replica_that_cannot_confirm_its_progress_makes_its_member_unready() {
 fn a_new_member_waits_for_its_replicas_but_a_ready_member_does_not() {
     let mut cluster = ready_cluster();
     let new = cluster.join("m3");
-    cluster.net.loses = Some(|message| {
-        // The replicas that were created at bootstrap have the lower ids.
-        is_append(message) && matches!(message, Message::Raft(raft) if raft.to.0 > 15)
-    });
+    cluster.net.loses = Some(is_append_to_new_replica);
     cluster.run(Duration::from_secs(3));
     let results = cluster.readiness(new, 3000);
     assert!(matches!(results.last(), Some(Err(Unready::CatchingUp { .. }))), "{results:?}");
@@ -135,11 +137,14 @@ fn a_member_that_stops_is_not_ready() {
 
 #[test]
 fn a_new_member_becomes_ready_while_its_moves_wait_for_a_member_that_is_down() {
-    let mut cluster = Cluster::start(4);
-    cluster.run(Duration::from_secs(5));
-    cluster.cut_off(3);
-    let new = cluster.join("m4");
-    assert_eq!(cluster.readiness(new, 20_000).last(), Some(&Ok(())));
+    let mut cluster = ready_cluster();
+    let [new, failing] = ["m3", "m4"].map(|name| cluster.join(name));
+    // One order gives both members a replica of the registry.
+    cluster.net.loses = Some(is_append_to_new_replica);
+    cluster.run(Duration::from_secs(1));
+    cluster.net.loses = None;
+    cluster.cut_off(failing);
+    assert_eq!(cluster.readiness(new, 1500).last(), Some(&Ok(())));
     let mut replicas = cluster.members[new].node.replicas.values();
     assert!(replicas.any(|group| !group.raft.is_voter()), "a move is waiting");
 }

@@ -142,21 +142,20 @@ fn a_call_that_has_missed_its_outcome_is_not_applied_twice() {
 }
 
 /// The factor is lowered from five to three. Three members are to keep a shard's replicas, and two
-/// of them have just failed. The change waits until those two members return or are declared lost.
+/// of them have just failed. Their replicas are the ones that go.
 #[test]
-fn lowering_waits_for_members_that_are_away_until_they_are_back_or_lost() {
+fn lowering_drops_the_replicas_of_members_that_are_away() {
     for comes_back in [true, false] {
         let mut cluster = Cluster::of_five();
         let (controller, keepers) = (cluster.controller(), cluster.voters(GroupId(1)));
         cluster.set_replicas(controller, 5);
         let away = (0..5).filter(|&m| m != controller && keepers.contains(&cluster.id(m)));
-        for member in away.take(2).collect::<Vec<_>>() {
-            cluster.cut_off(member);
-        }
+        let away: Vec<usize> = away.take(2).collect();
+        away.iter().for_each(|&member| cluster.cut_off(member));
 
         cluster.set_replicas(controller, 3);
-        assert!(cluster.is_idle());
-        assert_eq!(cluster.voters(GroupId(1)).len(), 5);
+        let voters = cluster.voters(GroupId(1));
+        assert!(voters.len() == 3 && away.iter().all(|&it| !voters.contains(&cluster.id(it))));
         assert!(GROUPS.iter().all(|&group| cluster.leaders(group).len() == 1));
 
         cluster.net.isolated.retain(|_| !comes_back);
