@@ -77,15 +77,25 @@ fn a_stopped_member_leaves() {
     assert_eq!(members.run(&["kv", "get", "k"]).ok().trim_end(), "v");
 }
 
-/// The replicas of a leaving member cannot arrive at a member that is down.
 #[test]
-fn a_leave_names_the_absent_member_that_it_waits_for() {
-    let mut members = Members::new(5, 16);
+fn a_leave_passes_over_an_absent_member() {
+    let mut members = Members::new(5, 16).replaced_after("5m");
     members.start_all();
     members.wait_led();
     members.kill(3);
     let leave = Program::spawn(members.calling(&[0], &["leave", "member-5"]));
-    drop(leave.wait_line("replicas may be waiting for member-4"));
+    assert!(leave.wait_exit().ok().ends_with(" has left\n"));
+}
+
+/// The shards that are on all three running members can move only to the one that is down.
+#[test]
+fn a_leave_names_the_absent_member_that_it_waits_for() {
+    let mut members = Members::new(4, 16).replaced_after("5m");
+    members.start_all();
+    members.wait_led();
+    members.kill(2);
+    let leave = Program::spawn(members.calling(&[0], &["leave", "member-4"]));
+    drop(leave.wait_line("the leave of member-4 waits for member-3"));
     members.start_all();
     assert!(leave.wait_exit().ok().ends_with(" has left\n"));
 }
@@ -139,17 +149,17 @@ fn replicas_that_cannot_move_are_reported_in_time() {
     let mut members = Members::new(3, 4);
     members.start_all();
     members.wait_led();
-    members.run(&["replicas", "3"]).ok();
+    members.run(&["replicas", "2"]).ok();
     members.kill(2);
     members.run(&["replicas"]).ok();
     // On a busy machine the 2 s may elapse before the number of replicas is set.
-    let mut tries = (0..5).map(|_| members.run(&["--timeout", "2s", "replicas", "1"]));
-    let stuck = tries.find(|exit| exit.code == Some(0) || exit.stderr.contains("is now 1"));
+    let mut tries = (0..5).map(|_| members.run(&["--timeout", "2s", "replicas", "3"]));
+    let stuck = tries.find(|exit| exit.code == Some(0) || exit.stderr.contains("is now 3"));
     let stuck = stuck.expect("the number is set");
     assert!(stuck.code == Some(4) && stuck.stderr.contains("start member-3"), "{stuck:?}");
     members.start(2);
     members.wait_up(2);
-    assert!(members.run(&["replicas", "1"]).ok().ends_with("1 replica of each shard\n"));
+    assert!(members.run(&["replicas", "3"]).ok().ends_with("3 replicas of each shard\n"));
 }
 
 /// A member that lost its disk returns under its name. Its old identity stays registered under a

@@ -7,7 +7,7 @@ use libring::{Assignment, GroupId, MemberStatus, Node, Standing};
 use ring_core::ids::len_usize;
 use serde_json::json;
 
-use crate::command::majority::await_majority;
+use crate::command::majority::{Majorities, await_majority};
 use crate::command::members::{LOOK, await_registry, away, here, names};
 use crate::command::status::health;
 use crate::connect::connect_as_admin;
@@ -92,7 +92,7 @@ async fn await_moves(
         if is_news && !common.json {
             output::line(format!("{done} of {shards} shards done"))?;
         }
-        match awaited(node).filter(|_| !is_news) {
+        match awaited(node).await.filter(|_| !is_news) {
             None => since = Instant::now(),
             Some(_) if since.elapsed() < time_limit => {}
             Some(_) if done == shards => return Ok(progress),
@@ -116,10 +116,10 @@ async fn await_moves(
 }
 
 /// The names of the members that are down, if they may block moves.
-fn awaited(node: &Node) -> Option<String> {
+async fn awaited(node: &Node) -> Option<String> {
     let here = here(node, &MemberStatus::default());
     let away = away(node, &here);
-    let is_stuck = node.directory()?.groups.iter().any(|group| health::cannot_move(group, &here));
+    let is_stuck = !Majorities::of(node, |_| true).await.lacking.is_empty();
     (is_stuck || away.iter().any(|member| member.standing != Standing::Lost)).then(|| names(&away))
 }
 

@@ -105,11 +105,31 @@ fn warn_of_replicas(shared: &Shared, me: MemberId, cause: &str) {
             replicas = groups.len(),
             groups = groups[..groups.len().min(LISTED_MAX)].join(", "),
             "closing before the leave has ended: member {:?} still holds replicas, because \
-             {cause}. If the cluster keeps running, remove this member with `ring leave` before \
+             {cause}. {}If the cluster keeps running, remove this member with `ring leave` before \
              you stop another",
-            shared.options.name
+            shared.options.name,
+            describe_obstacle(shared, &table, me).unwrap_or_default()
         );
     }
+}
+
+/// Names the missing members for which the leave has waited, and what is at risk without them.
+fn describe_obstacle(shared: &Shared, table: &Table, me: MemberId) -> Option<String> {
+    let connected = shared.events.connected();
+    let stuck = table.stuck_leave(me, |member| connected.contains(&member))?;
+    let names = stuck.awaited.iter().filter_map(|&member| table.member(member));
+    let names = names.map(|member| format!("{:?}", member.name)).collect::<Vec<_>>().join(", ");
+    let risk = match stuck.at_risk.len() {
+        0 => String::from("these groups will lack a replica"),
+        groups => format!("{groups} of these groups may have no majority without this member"),
+    };
+    let otherwise = match stuck.is_majority_lost {
+        true => "see `ring recover`",
+        false => "remove it with `ring leave`",
+    };
+    Some(format!(
+        "The leave has waited for {names}, and {risk}. Start each missing member, or {otherwise}. "
+    ))
 }
 
 /// The other members that may receive replicas.
