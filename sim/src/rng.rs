@@ -76,6 +76,7 @@ pub(crate) enum RngStream {
     SteadyRestarts = 461,
     ChurnRestarts = 462,
     ProductionPlan = 490,
+    DeploymentPlan = 495,
     JobsPlan = 740,
     JobScene = 741,
     JobUsers = 742,

@@ -23,6 +23,7 @@ suites! {
     backups: Backups,
     churn: Churn,
     damage: Damage,
+    deployments: Deployments,
     leases: Leases,
     mixed: Mixed,
     production: Production,

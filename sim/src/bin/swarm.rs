@@ -125,6 +125,9 @@ struct SuiteFlags {
     /// Run plans in which parts of stores become unreadable, and are repaired
     #[arg(long, group = "suite")]
     damage: bool,
+    /// Run plans in which members in memory are replaced one by one, while one crashes or pauses
+    #[arg(long, group = "suite", conflicts_with = "small_limits")]
+    deployments: bool,
 }
 
 impl SuiteFlags {
@@ -144,6 +147,7 @@ impl SuiteFlags {
             (self.rollbacks, Suite::Rollbacks),
             (self.sick, Suite::Sick),
             (self.damage, Suite::Damage),
+            (self.deployments, Suite::Deployments),
         ];
         flags.into_iter().find_map(|(is_set, suite)| is_set.then_some(suite)).unwrap_or(Suite::Any)
     }

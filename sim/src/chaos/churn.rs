@@ -86,6 +86,7 @@ impl Chaos {
             Change::Remove(target, caller, long) => {
                 return self.remove(cluster, now + long, *target, *caller);
             }
+            Change::Deploy(plan) => return self.begin_deployment(cluster, *plan),
             Change::Copy(m) => return self.copy(cluster, *m),
             Change::Restore(m) => return self.restore(cluster, *m),
             Change::Forget(m, long) => return self.forget(cluster, now + long, *m),

@@ -35,11 +35,13 @@ pub enum Suite {
     Sick,
     /// [`Plan::damage`].
     Damage,
+    /// [`Plan::deployment`].
+    Deployments,
 }
 
 impl Suite {
     /// The `swarm` flag of each suite.
-    pub(super) const FLAGS: [(Self, &str); 14] = [
+    pub(super) const FLAGS: [(Self, &str); 15] = [
         (Self::Any, ""),
         (Self::Churn, " --churn"),
         (Self::Replicas, " --replicas"),
@@ -54,6 +56,7 @@ impl Suite {
         (Self::Rollbacks, " --rollbacks"),
         (Self::Sick, " --sick"),
         (Self::Damage, " --damage"),
+        (Self::Deployments, " --deployments"),
     ];
 
     /// Every suite.
@@ -92,6 +95,7 @@ impl Suite {
             Self::Damage => Plan::damage(seed),
             // Drops and small limits would exempt these plans from their main check.
             Self::Sick => return Plan::sick(seed),
+            Self::Deployments => return Plan::deployment(seed),
         };
         let plan = plan.with_drops();
         let has_queues = options.queues || (seed % 2 == 1 && !options.small_limits);

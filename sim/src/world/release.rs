@@ -72,6 +72,9 @@ pub(super) fn limit_handshake(
     format: u8,
     is_end: impl Fn(MemberId) -> bool,
 ) {
+    if format == CURRENT_FORMAT {
+        return;
+    }
     let limit = |hello: &mut Hello| hello.version_max = hello.version_max.min(u16::from(format));
     if let Message::Hello(hello) = message {
         limit(hello);
