@@ -34,8 +34,22 @@ impl Policy {
         zones: &Zones,
         obstacles: &Obstacles,
     ) -> impl Placement + use<> {
+        let members = self.members(table, zones, obstacles);
+        let placement = move |shard: GroupId| {
+            members.get(len_usize(shard.prev().0.into())).cloned().unwrap_or_default()
+        };
+        Limited {
+            placement,
+            replicas: self.replicas,
+            zones: zones.clone(),
+            is_mixed: self.is_mixed,
+        }
+    }
+
+    /// The members that should hold each shard.
+    fn members(&self, table: &Table, zones: &Zones, obstacles: &Obstacles) -> Vec<Vec<MemberId>> {
         let zone_of = |id| zones.of(id);
-        let members = if self.keeps_replicas {
+        if self.keeps_replicas {
             let by_name = table.members.iter().map(|it| (it.name.as_str(), it.id)).collect();
             let holding = |shard| holding(shard, table, &by_name, obstacles);
             let holdings: Vec<Holding> = shards(table).iter().map(holding).collect();
@@ -52,15 +66,6 @@ impl Policy {
             let fixed =
                 ShardPlacement::in_zones(table.active(), zone_of, self.shards, self.replicas);
             fixed.iter().map(|(_, members)| members.to_vec()).collect()
-        };
-        let placement = move |shard: GroupId| {
-            members.get(len_usize(shard.prev().0.into())).cloned().unwrap_or_default()
-        };
-        Limited {
-            placement,
-            replicas: self.replicas,
-            zones: zones.clone(),
-            is_mixed: self.is_mixed,
         }
     }
 
