@@ -81,8 +81,11 @@ async fn requests_pass_a_closing_member() {
 #[madsim::test]
 async fn a_member_is_ready_while_its_promotion_waits_for_another() {
     let mut cluster = start(5, |plan| (plan.replication, plan.shards) = (3, 2)).await;
-    cluster.crash(5);
+    // A paused member is still connected, so the orders include it.
+    cluster.pause(5);
     cluster.on(1).call("", Action::SetReplication { replicas: 5 }, secs(10)).await;
+    cluster.run(secs(1)).await;
+    cluster.crash(5);
     cluster.run(secs(3)).await;
 
     for member in 1..=4 {
