@@ -45,6 +45,7 @@ fn topics() {
 /// - 137: a follower that was paused accepts more entries in one turn than it has room for.
 /// - 141, 435: a replica with a full disk applies an old entry with a large allowance.
 /// - 239: the commit of a prepared transaction fills a disk.
+/// - 71019: a job's progress is refused for lack of headroom, although no disk is full.
 #[test]
 fn queues() {
     every_plan_passes("queues");

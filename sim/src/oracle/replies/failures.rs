@@ -50,10 +50,8 @@ impl Oracle {
                     .reached
                     .add_if(CoveragePoint::ResultRefused, has_result(&open.call.action));
                 let mut groups = self.groups_of(open).into_iter();
-                (
-                    needs_room && groups.any(|it| self.has_shortage_since(it, open.submitted_at)),
-                    true,
-                )
+                let is_short = groups.any(|it| self.has_shortage_since(it, open.submitted_at));
+                ((needs_room && is_short) || self.may_drop_progress(open), true)
             }
             // The caller is too old to learn why its command was skipped, or the reason was lost.
             Failure::Locked if self.was_skipped_for_space(open) => (true, true),
@@ -82,6 +80,18 @@ impl Oracle {
         self.replies.last_shortages.extend(groups.map(|group| (group, now)));
     }
 
+    /// Records that a member with replicas of these groups has less than half of its reserve left,
+    /// once its store has written the entries in its WAL.
+    pub(crate) fn on_low_headroom(&mut self, groups: impl Iterator<Item = GroupId>, now: Nanos) {
+        self.replies.last_low_headroom.extend(groups.map(|group| (group, now)));
+    }
+
+    /// Progress is refused where other commands wait for a compaction, even if no disk is full.
+    fn may_drop_progress(&self, open: &OpenCall) -> bool {
+        let last = self.replies.last_low_headroom.get(&open.group);
+        is_progress(&open.call.action) && last.is_some_and(|last| *last >= open.submitted_at)
+    }
+
     /// Whether any leader may have known of a full disk at true time `at`, or later.
     pub(crate) fn has_any_shortage_since(&self, at: Nanos) -> bool {
         self.replies.last_shortages.keys().any(|group| self.has_shortage_since(*group, at))
@@ -95,7 +105,8 @@ impl Oracle {
 
     fn was_skipped_for_space(&self, open: &OpenCall) -> bool {
         let mut groups = self.groups_of(open);
-        groups.retain(|group| self.has_shortage_since(*group, open.submitted_at));
+        let may_drop = self.may_drop_progress(open);
+        groups.retain(|group| may_drop || self.has_shortage_since(*group, open.submitted_at));
         let mut skips = self.replies.during(open).iter().filter(|it| it.command == Command::Skip);
         let action = &open.call.action;
         let adds_row = fails_job(action)
@@ -140,12 +151,17 @@ fn has_result(action: &Action) -> bool {
     matches!(command, JobCommand::Complete { .. } | JobCommand::Report { result: Some(_), .. })
 }
 
+fn is_progress(action: &Action) -> bool {
+    let Action::Topic(TopicAction::Job { command, .. }) = action else { return false };
+    matches!(command, JobCommand::Report { result: None, .. })
+}
+
 fn may_add_data(action: &Action) -> bool {
     if let Action::Semaphore(action) = action {
         return matches!(action, SemaphoreAction::Create { .. });
     }
     if let Action::Topic(TopicAction::Job { command, .. }) = action {
-        return command.creates() || matches!(command, JobCommand::Report { result: None, .. });
+        return command.creates() || is_progress(action);
     }
     if let Action::CompareAndSet { value, .. } = action {
         return value.is_some();

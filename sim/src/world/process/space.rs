@@ -39,12 +39,17 @@ impl Process {
         Some(disk)
     }
 
-    /// Informs the oracle if the node regards its disk as full.
+    /// Informs the oracle if the node regards its disk as full, or if the entries that it has stored
+    /// would leave less than half of the reserve.
     pub(super) fn record_shortage(&self) {
         let view = self.node.view();
-        if view.disk().is_some_and(|(_, level)| level != DiskLevel::Normal) {
-            let groups = view.groups().map(|(group, _)| group);
-            self.world.sim.oracle(|oracle| oracle.on_shortage(groups, self.world.now));
+        let Some((disk, level)) = view.disk() else { return };
+        let groups = || view.groups().map(|(group, _)| group);
+        if level != DiskLevel::Normal {
+            self.world.sim.oracle(|oracle| oracle.on_shortage(groups(), self.world.now));
+        }
+        if disk.free_bytes.saturating_sub(view.owed_bytes()) < disk.reserve_bytes() / 2 {
+            self.world.sim.oracle(|oracle| oracle.on_low_headroom(groups(), self.world.now));
         }
     }
 
