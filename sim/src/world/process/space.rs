@@ -39,8 +39,8 @@ impl Process {
         Some(disk)
     }
 
-    /// Informs the oracle if the node regards its disk as full, or if the entries that it has stored
-    /// would leave less than half of the reserve.
+    /// Informs the oracle if the node regards its disk as full, or if the entries that it has
+    /// stored would leave less than half of the reserve.
     pub(super) fn record_shortage(&self) {
         let view = self.node.view();
         let Some((disk, level)) = view.disk() else { return };
