@@ -145,7 +145,7 @@ class Instance extends EventEmitter {
   /** @param {Key} key */
   allocatedToMe(key) {
     if (!this.isReady) return null;
-    return !this.#isClient && this.#ring.isMine(this.#ring.slot(checkKey(key)));
+    return !this.#isClient && this.#ring.isAllocated(this.#ring.slot(checkKey(key)));
   }
 
   /**

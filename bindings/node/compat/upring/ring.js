@@ -46,6 +46,8 @@ class Ring {
    * @type {Uint8Array | undefined}
    */
   #former;
+  /** The answers of `isAllocated` since the program last yielded. @type {Map<number, boolean>} */
+  #answers = new Map();
   /** The members that own keys. @type {Map<bigint, Peer>} */
   #live = new Map();
   /**
@@ -195,6 +197,18 @@ class Ring {
   }
 
   /**
+   * Like `isMine`, but repeats its answer until the program yields or gets an event. The node
+   * changes its ring on another thread, even between `allocatedToMe` and `track`.
+   * @param {number} slot
+   */
+  isAllocated(slot) {
+    if (this.#answers.size === 0) queueMicrotask(() => this.#answers.clear());
+    const answer = this.#answers.get(slot) ?? this.isMine(slot);
+    this.#answers.set(slot, answer);
+    return answer;
+  }
+
+  /**
    * Like `isMine`, but much cheaper if another member owns the slot. A newly gained slot counts as
    * local only after its event is emitted.
    * @param {number} slot
@@ -284,6 +298,7 @@ class Ring {
    * @param {() => void} [emitRanges]
    */
   #update(node, emitRanges) {
+    this.#answers.clear();
     if (node !== this.#member.node || this.#former) return;
     this.#read();
     // Poll, because a client has no slots and so gets no event when the new placement is ready.

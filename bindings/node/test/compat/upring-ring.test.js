@@ -7,6 +7,7 @@ const { once } = require('node:events');
 const { describe, test } = require('node:test');
 const { setImmediate: nextTurn, setTimeout: delay } = require('node:timers/promises');
 const { promisify } = require('node:util');
+const { Ring } = require('../../compat/upring/ring.js');
 const { boot, bootTwo, close, create, keyOf, outcome } = require('./upring-nodes.js');
 
 /** @typedef {import('../../compat/upring/types.js').Instance} Node */
@@ -270,6 +271,16 @@ describe('the ring of upring', { concurrency: 4 }, () => {
     await closed;
     const [error] = await outcome((done) => node.peerConn(peer.mymeta()).request({}, done));
     assert.deepEqual([error.code, fired], ['RING_CLOSED', []]);
+  });
+
+  test('an answer about a key holds until the program yields', async () => {
+    const owners = [0n, 1n];
+    /** @type {any} */
+    const member = { on() {}, node: { slotOwners: () => [owners.shift()] } };
+    const ring = new Ring(member, member, () => {});
+    assert.deepEqual([ring.isAllocated(7), ring.isAllocated(7)], [true, true]);
+    await Promise.resolve();
+    assert.equal(ring.isAllocated(7), false);
   });
 
   test('a tracker names the replica, and the previous one when it changes', async (t) => {
