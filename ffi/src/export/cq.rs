@@ -65,38 +65,32 @@ pub unsafe extern "C" fn ring_cq_open(
     out: *mut *mut ring_cq_t,
     err: *mut ring_error_t,
 ) -> ring_status_t {
-    guard::run(
-        err,
-        |_| {},
-        || {
-            guard::outside_callbacks()?;
-            guard::begin();
-            raw::check_pointer(out, "out")?;
-            let mut wake: Option<Wake> = None;
-            if !o.is_null() {
-                // SAFETY: the caller's struct is readable for its `size`.
-                let options = unsafe { raw::read(o, "ring_cq_options_t")? };
-                if options.flags != 0 {
-                    return Err(Fault::invalid("ring_cq_options_t: unknown flags"));
-                }
-                if let Some(function) = options.wake {
-                    let host = HostWake { wake: function, arg: options.wake_arg };
-                    wake = Some(Box::new(move || host.call()));
-                }
-            }
-            let queue = Arc::new(Queue::new(wake).map_err(system)?);
-            let handle = Box::into_raw(Box::new(ring_cq_t { queue }));
-            // SAFETY: `out` is not NULL, and the caller guarantees that it is writable.
-            unsafe { raw::write(out, handle, "out") }
-        },
-    )
+    // SAFETY: the caller passes valid pointers or NULL.
+    unsafe { open(o, out, err, |wake| Queue::new(wake).map_err(system)) }
+}
+
+/// Like ring_cq_open(), but the queue has no file descriptor. Wait for its events with `wake`,
+/// ring_cq_wait() or ring_cq_notify().
+/// Ownership: the caller owns *out and frees it with ring_cq_free().
+/// Threads: any; does not block.
+/// Returns: RING_OK, RING_INVALID, RING_MISUSE.
+// SAFETY: the prefix `ring_` keeps the symbol unique.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ring_cq_open_without_fd(
+    o: *const ring_cq_options_t,
+    out: *mut *mut ring_cq_t,
+    err: *mut ring_error_t,
+) -> ring_status_t {
+    // SAFETY: the caller passes valid pointers or NULL.
+    unsafe { open(o, out, err, |wake| Ok(Queue::without_fd(wake))) }
 }
 
 /// Returns a file descriptor for poll() that is readable while events are queued. Never read from
 /// it.
 /// Ownership: the queue owns the descriptor and closes it when freed.
 /// Threads: any; never blocks.
-/// Returns: the descriptor, or a negative code: RING_INVALID, RING_FORKED, RING_MISUSE.
+/// Returns: the descriptor, or a negative code: RING_INVALID (also if the queue has none),
+/// RING_FORKED, RING_MISUSE.
 // SAFETY: the prefix `ring_` keeps the symbol unique.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_cq_fd(cq: *const ring_cq_t) -> i32 {
@@ -124,7 +118,34 @@ pub unsafe extern "C" fn ring_cq_wait(cq: *mut ring_cq_t, timeout_ns: i64) -> ri
     )
 }
 
-/// Ends the current or the next ring_cq_wait(), and makes the descriptor readable.
+/// Waits for the events of `cq` without blocking: adds one RING_EV_DONE with `tag` and the id 0 to
+/// the queue `to`. Its status is RING_OK once `cq` may have events, which can be at once;
+/// RING_AGAIN after ring_cq_wakeup(cq); or RING_CLOSED after ring_cq_free(cq).
+/// Ownership: none. Either queue may be freed first.
+/// Threads: any, but not in callbacks; does not block.
+/// Returns: RING_OK, or a code after which no event follows: RING_AGAIN (65,536 such waits for `cq`
+/// are pending), RING_INVALID, RING_FORKED, RING_MISUSE.
+// SAFETY: the prefix `ring_` keeps the symbol unique.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ring_cq_notify(
+    cq: *mut ring_cq_t,
+    to: *mut ring_cq_t,
+    tag: u64,
+) -> ring_status_t {
+    guard::run(
+        std::ptr::null_mut(),
+        |_| {},
+        || {
+            // SAFETY: each handle is valid or NULL. The queues are cloned, because the thread that
+            // receives the event may free the handles.
+            let (cq, to) = unsafe { (Arc::clone(queue(cq)?), Arc::clone(queue(to)?)) };
+            cq.notify(&to, tag)
+        },
+    )
+}
+
+/// Ends the current or the next ring_cq_wait() and each pending ring_cq_notify(), and makes the
+/// descriptor readable.
 /// Ownership: none.
 /// Threads: any, also in callbacks; does not block.
 /// Returns: nothing. NULL is ignored, as is a queue inherited through fork().
@@ -273,6 +294,40 @@ pub unsafe extern "C" fn ring_cq_free(cq: *mut ring_cq_t) {
         handle.queue.free();
         Ok(())
     });
+}
+
+/// # Safety
+/// The pointers meet the requirements of ring_cq_open().
+unsafe fn open(
+    o: *const ring_cq_options_t,
+    out: *mut *mut ring_cq_t,
+    err: *mut ring_error_t,
+    new: fn(Option<Wake>) -> Result<Queue, Fault>,
+) -> ring_status_t {
+    guard::run(
+        err,
+        |_| {},
+        || {
+            guard::outside_callbacks()?;
+            guard::begin();
+            raw::check_pointer(out, "out")?;
+            let mut wake: Option<Wake> = None;
+            if !o.is_null() {
+                // SAFETY: the caller's struct is readable for its `size`.
+                let options = unsafe { raw::read(o, "ring_cq_options_t")? };
+                if options.flags != 0 {
+                    return Err(Fault::invalid("ring_cq_options_t: unknown flags"));
+                }
+                if let Some(function) = options.wake {
+                    let host = HostWake { wake: function, arg: options.wake_arg };
+                    wake = Some(Box::new(move || host.call()));
+                }
+            }
+            let handle = Box::into_raw(Box::new(ring_cq_t { queue: Arc::new(new(wake)?) }));
+            // SAFETY: `out` is not NULL, and the caller guarantees that it is writable.
+            unsafe { raw::write(out, handle, "out") }
+        },
+    )
 }
 
 /// Converts an event to its C form without copying its data.

@@ -8,6 +8,7 @@
 //!    descriptor are only cleared together, under the lock. An unreadable descriptor therefore
 //!    means an empty queue; at worst there is a spurious wakeup.
 //! 2. After `free`, no call of the host program's `wake` callback is running, and none follows.
+//! 3. A notice is pending only while `signalled` is clear, or until `announce` runs.
 //!
 //! No lock is held while the host's `wake` runs.
 //!
@@ -15,10 +16,12 @@
 //! |---|---|
 //! | `ageing` | relative times that stay current while their event is queued |
 //! | `line` | incoming requests that wait for room in a queue |
+//! | `notices` | waits for a queue that end with an event in another queue |
 //! | `sink` | the destination of an operation's result |
 
 pub(crate) mod ageing;
 pub(crate) mod line;
+mod notices;
 pub(crate) mod sink;
 
 use std::collections::VecDeque;
@@ -31,6 +34,7 @@ use bytes::Bytes;
 use libring::simulation::embedding::{self, Watched};
 
 use self::line::Line;
+use self::notices::Notices;
 use crate::error::Fault;
 use crate::header::status::{self, ring_status_t};
 use crate::header::types::ring_id_t;
@@ -85,7 +89,7 @@ pub(crate) type Wake = Box<dyn Fn() + Send + Sync>;
 
 pub(crate) struct Queue {
     forks: u32,
-    fd: WakeFd,
+    fd: Option<WakeFd>,
     wake: Option<Wake>,
     incoming: Mutex<Incoming>,
     /// Notifies waiting threads.
@@ -108,6 +112,7 @@ struct Incoming {
     /// `wakeup` was called.
     woken: bool,
     waiting: usize,
+    notices: Notices,
     /// The number of running calls of `wake`.
     waking: usize,
     freed: bool,
@@ -123,7 +128,7 @@ pub(crate) enum Added {
     Quietly,
     /// The queue was empty.
     First {
-        /// Whether a thread is waiting for events.
+        /// Whether a thread or a notice is waiting for events.
         waiting: bool,
     },
 }
@@ -139,9 +144,13 @@ pub(crate) enum Take {
 
 impl Queue {
     pub(crate) fn new(wake: Option<Wake>) -> io::Result<Self> {
-        Ok(Self {
+        Ok(Self { fd: Some(WakeFd::new()?), ..Self::without_fd(wake) })
+    }
+
+    pub(crate) fn without_fd(wake: Option<Wake>) -> Self {
+        Self {
             forks: guard::forks(),
-            fd: WakeFd::new()?,
+            fd: None,
             wake,
             incoming: Mutex::default(),
             changed: Condvar::new(),
@@ -150,7 +159,7 @@ impl Queue {
             line: Line::default(),
             jobs: Jobs::default(),
             cancels_opens: Watched::new(false),
-        })
+        }
     }
 
     /// Registers `user` to be notified when the queue is freed. Registering again has no effect.
@@ -168,8 +177,9 @@ impl Queue {
         guard::same_process(self.forks)
     }
 
+    /// Returns the descriptor, or RING_INVALID if the queue has none.
     pub(crate) fn fd(&self) -> RawFd {
-        self.fd.raw()
+        self.fd.as_ref().map_or(status::RING_INVALID, WakeFd::raw)
     }
 
     /// Adds an event, or drops it if the queue is freed.
@@ -195,7 +205,7 @@ impl Queue {
         }
         incoming.signalled = true;
         incoming.waking += usize::from(self.wake.is_some());
-        Added::First { waiting: incoming.waiting > 0 }
+        Added::First { waiting: incoming.waiting > 0 || !incoming.notices.is_empty() }
     }
 
     /// Wakes the waiting threads and the host. No lock may be held, because this calls the host.
@@ -204,10 +214,11 @@ impl Queue {
             Added::Dropped | Added::Quietly => return,
             Added::First { waiting } => waiting,
         };
-        self.fd.set();
+        self.fd.iter().for_each(WakeFd::set);
         embedding::interrupt();
         if waiting {
             self.changed.notify_all();
+            self.send_notices(status::RING_OK);
         }
         if let Some(wake) = &self.wake {
             guard::callback(wake);
@@ -249,11 +260,25 @@ impl Queue {
         result
     }
 
-    /// Ends the current or the next `wait`, and makes the descriptor readable until the next drain.
+    /// Adds one DONE with `tag` to `to` when this queue has events, which may be at once.
+    pub(crate) fn notify(&self, to: &Arc<Self>, tag: u64) -> Result<(), Fault> {
+        let mut incoming = self.lock();
+        incoming.notices.add(to, tag)?;
+        let has_events = incoming.signalled;
+        drop(incoming);
+        if has_events {
+            self.send_notices(status::RING_OK);
+        }
+        Ok(())
+    }
+
+    /// Ends the current or the next `wait` and the pending notices, and makes the descriptor
+    /// readable until the next drain.
     pub(crate) fn wakeup(&self) {
         self.lock().woken = true;
-        self.fd.set();
+        self.fd.iter().for_each(WakeFd::set);
         self.changed.notify_one();
+        self.send_notices(status::RING_AGAIN);
     }
 
     /// Passes events to `take`, in order, until `take` returns `Take::Full` or no event is left.
@@ -291,7 +316,7 @@ impl Queue {
             let mut incoming = self.lock();
             if incoming.events.is_empty() {
                 incoming.signalled = false;
-                self.fd.clear();
+                self.fd.iter().for_each(WakeFd::clear);
                 break;
             }
             std::mem::swap(&mut incoming.events, &mut *ready);
@@ -329,6 +354,7 @@ impl Queue {
             incoming = wait(&self.changed, incoming);
         }
         drop(incoming);
+        self.send_notices(status::RING_CLOSED);
         let ready = self.ready.try_lock().map(|mut ready| std::mem::take(&mut *ready));
         // Without holding a lock, notify the waiters that these events will never be taken.
         for event in dropped.into_iter().chain(ready.unwrap_or_default()) {
@@ -341,6 +367,11 @@ impl Queue {
             user.on_queue_freed(self);
         }
         self.jobs.stop();
+    }
+
+    fn send_notices(&self, status: ring_status_t) {
+        let notices = std::mem::take(&mut self.lock().notices);
+        notices.send(status);
     }
 
     fn lock(&self) -> MutexGuard<'_, Incoming> {

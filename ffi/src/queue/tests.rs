@@ -134,3 +134,55 @@ fn users_are_notified_once_that_a_queue_is_freed() {
     queue.free();
     assert_eq!(stays.0.load(Ordering::Relaxed), 1);
 }
+
+/// Drains the ends of notices, as tags and statuses.
+fn notices(queue: &Queue) -> Vec<(u64, ring_status_t)> {
+    let ends = std::iter::from_fn(|| queue.take_one().expect("no other thread drains"));
+    ends.map(|event| (event.tag, event.status)).collect()
+}
+
+#[test]
+fn a_notice_is_sent_once_when_its_queue_has_events() {
+    let shared = Arc::new(Queue::without_fd(None));
+    let [idle, busy] = [(); 2].map(|()| Queue::without_fd(None));
+    assert_eq!(idle.fd(), status::RING_INVALID);
+    assert_eq!([idle.notify(&shared, 1), busy.notify(&shared, 2)], [Ok(()), Ok(())]);
+    assert_eq!(notices(&shared), []);
+
+    busy.push(event(7));
+    busy.push(event(8));
+    assert_eq!(notices(&shared), [(2, status::RING_OK)]);
+
+    assert_eq!(tags(&busy, 1), [7]);
+    assert_eq!(busy.notify(&shared, 3), Ok(()));
+    assert_eq!(notices(&shared), [(3, status::RING_OK)], "an event is left");
+
+    assert_eq!(tags(&busy, 9), [8]);
+    busy.push(event(9));
+    assert_eq!(notices(&shared), []);
+}
+
+#[test]
+fn a_notice_ends_with_a_wakeup_or_with_its_queue() {
+    let (shared, queue) = (Arc::new(Queue::without_fd(None)), Queue::without_fd(None));
+    assert_eq!([queue.notify(&shared, 1), queue.notify(&shared, 2)], [Ok(()), Ok(())]);
+    queue.wakeup();
+    assert_eq!(notices(&shared), [(1, status::RING_AGAIN), (2, status::RING_AGAIN)]);
+
+    assert_eq!(queue.notify(&shared, 3), Ok(()));
+    queue.free();
+    assert_eq!(notices(&shared), [(3, status::RING_CLOSED)]);
+}
+
+#[test]
+fn pending_notices_are_bounded_and_do_not_keep_their_target() {
+    let (shared, queue) = (Arc::new(Queue::without_fd(None)), Queue::without_fd(None));
+    for _ in 0..notices::NOTICES_MAX {
+        assert_eq!(queue.notify(&shared, 1), Ok(()));
+    }
+    assert_eq!(queue.notify(&shared, 1).map_err(|fault| fault.code), Err(status::RING_AGAIN));
+
+    assert!(Arc::into_inner(shared).is_some());
+    queue.push(event(2));
+    assert_eq!(tags(&queue, 9), [2]);
+}
