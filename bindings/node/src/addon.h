@@ -44,6 +44,7 @@ typedef struct {
 
 typedef struct node node_t;
 typedef struct host host_t;
+typedef struct iteration iteration_t;
 
 /* A completion queue. `number` identifies the JavaScript object that reads the queue. */
 typedef struct queue {
@@ -53,7 +54,7 @@ typedef struct queue {
   uint32_t number;
   uint32_t pending; /* operations that have not ended */
   bool is_simulated;
-  struct queue *next;
+  struct queue *next, **link; /* in `host->queues`; `link` is the pointer to this queue */
 } queue_t;
 
 struct node {
@@ -84,7 +85,7 @@ typedef struct {
 enum { RECORD_SIZE = sizeof(record_t) + INLINE_MAX, RECORDS_SIZE = EVENTS * RECORD_SIZE };
 
 struct host {
-  atomic_int references; /* one for the environment, and one for each node */
+  atomic_int references; /* one for the environment, and one for each node and iteration */
   pthread_mutex_t lock;
   napi_threadsafe_function wakes; /* under the lock; NULL: the environment has ended */
   uint32_t lines;                 /* under the lock: log lines in transit */
@@ -93,6 +94,8 @@ struct host {
   uint32_t pending; /* the keep-alive count */
   queue_t *queues;
   node_t *nodes;
+  iteration_t *iterations;
+  size_t n_iterations, n_iterations_swept; /* now, and after the last sweep */
   ring_sim_t *sim;
   bool is_simulated; /* whether new queues belong to `sim` */
   void **kept;       /* the messages about such queues, until the simulation fetches them */

@@ -131,7 +131,7 @@ void host_remove_node(node_t *node) {
 
 /*
  * Drops one reference to the host, and frees the host if no reference remains. The environment and
- * each node hold a reference.
+ * each node and iteration hold a reference.
  */
 void host_forget(host_t *host) {
   if (atomic_fetch_sub(&host->references, 1) != 1) return;

@@ -1,5 +1,5 @@
-/* The synchronous calls of mirrors. JavaScript holds a mirror or an iteration as an external value,
- * whose finalizer frees it. A failure is the array [status, text, cause]. */
+/* The synchronous calls of mirrors. JavaScript holds a mirror as an external value, whose finalizer
+ * frees it. A failure is the array [status, text, cause]. */
 #include "addon.h"
 
 #include <stdlib.h>
@@ -8,10 +8,18 @@
 /* The most items that one call of `mirrorNext` returns. */
 enum { PAGE_ITEMS = 64 };
 
-/* An iteration can be freed before its external value is collected. */
-typedef struct {
-  ring_mirror_iter_t *iter; /* NULL: freed */
-} iteration_t;
+/* A sweep is due when the number of iterations exceeds twice that after the last one by this. */
+enum { SWEEP_MARGIN = 1024 };
+
+/* An iteration that has not ended. Finalizers run only from the event loop, which a synchronous
+ * loop never reaches. So an iteration that ends removes its finalizer, and `sweep` frees those that
+ * were abandoned and collected. */
+struct iteration {
+  ring_mirror_iter_t *iter;
+  host_t *host;
+  napi_ref handle; /* weak: the object that wraps this iteration */
+  iteration_t *next, **link; /* in `host->iterations`; `link` is the pointer to this iteration */
+};
 
 /* The head of an item in a page. The key and the value follow it, without padding. */
 typedef struct {
@@ -34,12 +42,16 @@ static void *to_external(napi_env env, napi_value value) {
   return napi_get_value_external(env, value, &pointer) == napi_ok ? pointer : NULL;
 }
 
-/* Returns the external value that is the call's only argument. */
-static void *read_external(napi_env env, napi_callback_info info) {
+static napi_value read_argument(napi_env env, napi_callback_info info) {
   size_t argc = 1;
   napi_value arg;
   napi_get_cb_info(env, info, &argc, &arg, NULL, NULL);
-  return to_external(env, arg);
+  return arg;
+}
+
+/* Returns the external value that is the call's only argument. */
+static void *read_external(napi_env env, napi_callback_info info) {
+  return to_external(env, read_argument(env, info));
 }
 
 static void on_mirror_collected(napi_env env, void *mirror, void *hint) {
@@ -131,19 +143,62 @@ napi_value mirror_staleness(napi_env env, napi_callback_info info) {
   return read_number(env, info, ring_mirror_staleness);
 }
 
-static void on_iteration_collected(napi_env env, void *arg, void *hint) {
+/* Deleting the reference also cancels the finalizer. */
+static void free_iteration(napi_env env, void *arg, void *hint) {
   iteration_t *iteration = arg;
-  (void)env;
   (void)hint;
-  if (iteration->iter) ring_mirror_iter_free(iteration->iter);
+  *iteration->link = iteration->next;
+  if (iteration->next) iteration->next->link = iteration->link;
+  iteration->host->n_iterations--;
+  host_forget(iteration->host);
+  napi_delete_reference(env, iteration->handle);
+  ring_mirror_iter_free(iteration->iter);
   free(iteration);
+}
+
+static void end_iteration(napi_env env, napi_value handle) {
+  void *iteration;
+  if (napi_remove_wrap(env, handle, &iteration) == napi_ok) free_iteration(env, iteration, NULL);
+}
+
+/* Frees the iterations whose handles were collected. */
+static void sweep(napi_env env, host_t *host) {
+  for (iteration_t *iteration = host->iterations, *next; iteration; iteration = next) {
+    napi_value handle;
+    next = iteration->next;
+    if (napi_get_reference_value(env, iteration->handle, &handle) == napi_ok && !handle)
+      free_iteration(env, iteration, NULL);
+  }
+  host->n_iterations_swept = host->n_iterations;
+}
+
+/* Returns the handle of a new iteration, which takes ownership of `iter`. */
+static napi_value make_iteration(napi_env env, host_t *host, ring_mirror_iter_t *iter) {
+  if (host->n_iterations >= 2 * host->n_iterations_swept + SWEEP_MARGIN) sweep(env, host);
+  napi_value handle;
+  iteration_t *iteration = malloc(sizeof *iteration);
+  if (!iteration || napi_create_object(env, &handle) != napi_ok ||
+      napi_wrap(env, handle, iteration, free_iteration, NULL, &iteration->handle) != napi_ok) {
+    ring_mirror_iter_free(iter);
+    free(iteration);
+    return make_out_of_memory(env);
+  }
+  iteration->iter = iter;
+  iteration->host = host;
+  iteration->next = host->iterations;
+  if (iteration->next) iteration->next->link = &iteration->next;
+  iteration->link = &host->iterations;
+  *iteration->link = iteration;
+  host->n_iterations++;
+  atomic_fetch_add(&host->references, 1);
+  return handle;
 }
 
 /* (mirror, from, to, flags, limit) => an iteration, or a failure. The revision of its state is
  * stored in the slate's `id`. */
 napi_value mirror_scan(napi_env env, napi_callback_info info) {
   size_t argc = 5;
-  napi_value args[5], result;
+  napi_value args[5];
   host_t *host = NULL;
   ring_bytes_t from, to;
   uint32_t flags = 0;
@@ -153,19 +208,15 @@ napi_value mirror_scan(napi_env env, napi_callback_info info) {
   napi_get_instance_data(env, (void **)&host);
   napi_get_value_uint32(env, args[3], &flags);
   napi_get_value_int64(env, args[4], &limit);
-  iteration_t *iteration = calloc(1, sizeof *iteration);
-  bool is_open = iteration && read_bytes(env, &host->scratch, args[1], &from) &&
+  ring_mirror_iter_t *iter;
+  bool is_open = read_bytes(env, &host->scratch, args[1], &from) &&
                  read_bytes(env, &host->scratch, args[2], &to) &&
                  ring_mirror_scan(to_external(env, args[0]), from, to, flags, (uint64_t)limit,
-                                  &iteration->iter, &error) == RING_OK;
+                                  &iter, &error) == RING_OK;
   arena_clear(&host->scratch);
-  if (!is_open) {
-    free(iteration);
-    return make_caused_failure(env, &error);
-  }
-  host->slate->id = ring_mirror_iter_revision(iteration->iter);
-  napi_create_external(env, iteration, on_iteration_collected, NULL, &result);
-  return result;
+  if (!is_open) return make_caused_failure(env, &error);
+  host->slate->id = ring_mirror_iter_revision(iter);
+  return make_iteration(env, host, iter);
 }
 
 static unsigned char *append(unsigned char *to, const void *bytes, size_t length) {
@@ -177,8 +228,9 @@ static unsigned char *append(unsigned char *to, const void *bytes, size_t length
 napi_value mirror_next(napi_env env, napi_callback_info info) {
   ring_mirror_item_t items[PAGE_ITEMS];
   ring_error_t error = {.size = sizeof error};
-  iteration_t *iteration = read_external(env, info);
-  if (!iteration || !iteration->iter) return NULL;
+  napi_value handle = read_argument(env, info);
+  iteration_t *iteration;
+  if (napi_unwrap(env, handle, (void **)&iteration) != napi_ok) return NULL;
   int64_t count = ring_mirror_iter_next(iteration->iter, items, PAGE_ITEMS, &error);
   if (count < 0) return make_caused_failure(env, &error);
   if (count == 0) return NULL;
@@ -196,14 +248,12 @@ napi_value mirror_next(napi_env env, napi_callback_info info) {
     to = append(to, items[i].key.ptr, items[i].key.len);
     to = append(to, items[i].value.ptr, items[i].value.len);
   }
+  if (count < PAGE_ITEMS) end_iteration(env, handle);
   return page;
 }
 
 /* (iteration): releases the iteration's state. */
 napi_value mirror_end_scan(napi_env env, napi_callback_info info) {
-  iteration_t *iteration = read_external(env, info);
-  if (!iteration || !iteration->iter) return NULL;
-  ring_mirror_iter_free(iteration->iter);
-  iteration->iter = NULL;
+  end_iteration(env, read_argument(env, info));
   return NULL;
 }

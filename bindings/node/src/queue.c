@@ -11,19 +11,20 @@ static void on_wake(void *arg) {
 ring_status_t queue_begin(queue_t *queue, ring_error_t *error) {
   ring_cq_options_t options = {.size = sizeof options, .wake = on_wake, .wake_arg = queue};
   queue->is_simulated = queue->host->is_simulated;
-  return ring_cq_open(&options, &queue->cq, error);
+  return ring_cq_open_without_fd(&options, &queue->cq, error);
 }
 
 /* Frees the completion queue. Its operations in flight end without an event. */
 void queue_end(queue_t *queue) {
   host_t *host = queue->host;
-  queue_t **place = &host->queues;
   ring_cq_free(queue->cq);
   queue->cq = NULL;
   host_hold(host, -(int32_t)queue->pending);
   queue->pending = 0;
-  while (*place && *place != queue) place = &(*place)->next;
-  if (*place) *place = queue->next;
+  if (!queue->link) return;
+  *queue->link = queue->next;
+  if (queue->next) queue->next->link = queue->link;
+  queue->link = NULL;
 }
 
 /*
@@ -67,15 +68,22 @@ napi_value queue_open(napi_env env, napi_callback_info info) {
   }
   if (first) atomic_fetch_add(&queue->node->references, 1);
   queue->next = queue->host->queues;
-  queue->host->queues = queue;
-  napi_create_external(env, queue, on_collected, NULL, &result);
+  if (queue->next) queue->next->link = &queue->next;
+  queue->link = &queue->host->queues;
+  *queue->link = queue;
+  /* Unlike that of an external value, this finalizer can be removed. */
+  napi_create_object(env, &result);
+  napi_wrap(env, result, queue, on_collected, NULL, NULL);
   return result;
 }
 
 /* (queue): frees the queue. Its operations in flight are cancelled without an event. */
 napi_value queue_free(napi_env env, napi_callback_info info) {
-  queue_t *queue = read_queue(env, info);
-  if (queue && queue->cq) queue_end(queue);
+  size_t argc = 1;
+  napi_value arg;
+  void *queue;
+  napi_get_cb_info(env, info, &argc, &arg, NULL, NULL);
+  if (napi_remove_wrap(env, arg, &queue) == napi_ok) on_collected(env, queue, NULL);
   return NULL;
 }
 

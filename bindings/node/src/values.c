@@ -133,10 +133,11 @@ napi_value make_failure(napi_env env, const ring_error_t *error) {
   return both;
 }
 
-/* Returns NULL if the value is not a queue. */
+/* Returns NULL if the value is not a queue, or was passed to `freeQueue`. */
 queue_t *to_queue(napi_env env, napi_value value) {
   void *queue = NULL;
-  return napi_get_value_external(env, value, &queue) == napi_ok ? queue : NULL;
+  if (napi_get_value_external(env, value, &queue) == napi_ok) return queue; /* a main queue */
+  return napi_unwrap(env, value, &queue) == napi_ok ? queue : NULL;
 }
 
 /* Returns the queue that is the call's only argument, or NULL. */
