@@ -96,6 +96,14 @@ def fail(text: str) -> NoReturn:
     raise SystemExit(f"\nlibring: {text}\n")
 
 
+def check_interpreter() -> None:
+    """Refuses the interpreters that cannot load a module for CPython's stable ABI."""
+    if sys.implementation.name != "cpython":
+        fail(f"{platform.python_implementation()} is not supported: use CPython 3.11 or later")
+    if sysconfig.get_config_var("Py_GIL_DISABLED"):
+        fail("free-threaded builds of Python are not supported: use a build with the GIL")
+
+
 def find_library() -> Library:
     include = os.environ.get("RING_INCLUDE_DIR")
     folder = os.environ.get("RING_LIB_DIR")
@@ -228,6 +236,7 @@ class BdistWheel(bdist_wheel):
         return python, abi, SYSTEM.tag(tag, Path(self.bdist_dir or "", "libring"))
 
 
+check_interpreter()
 module = Extension(
     "libring._ring",
     sources=[],

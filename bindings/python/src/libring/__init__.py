@@ -8,7 +8,9 @@
 """
 
 import sys as _sys
+import warnings as _warnings
 
+from libring._native.lookup import IS_SUBINTERPRETER as _IS_SUBINTERPRETER
 from libring._ring import ffi as _ffi
 from libring._ring import lib as _lib
 
@@ -16,6 +18,13 @@ if _lib.ring_abi() != _lib.RING_ABI:
     raise ImportError(
         f"libring.so has ABI {_lib.ring_abi()}, and this package is made for {_lib.RING_ABI}:"
         " install them together"
+    )
+if _IS_SUBINTERPRETER:
+    _warnings.warn(
+        "libring does not support subinterpreters, and may abort the process when this one ends:"
+        " use the main interpreter; with mod_wsgi, set `WSGIApplicationGroup %{GLOBAL}`",
+        RuntimeWarning,
+        stacklevel=2,
     )
 
 from libring._backups import (

@@ -6,7 +6,8 @@ from collections.abc import Generator, Iterator
 from itertools import starmap
 from typing import Any, Self
 
-from libring._native.mirrors import Cursor, MirrorHandle, mirror_error, mirror_get
+from libring._native.lookup import mirror_get
+from libring._native.mirrors import Cursor, MirrorHandle, mirror_error
 from libring._native.values import Data, Duration, Op, to_bytes, to_count, to_nanos, to_range
 from libring._partition import Item, Partition, Value
 from libring._ring import lib

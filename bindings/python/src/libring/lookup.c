@@ -1,4 +1,5 @@
-/* `mirror_get`, the one function that uses Python's API instead of cffi.
+/* The module `libring._lookup`, which shares its file with `libring._ring`. It has `mirror_get`,
+ * the one function that uses Python's API instead of cffi.
  *
  * cffi would convert each argument, and release the GIL. That costs more than the lookup, and
  * beside a busy thread each get would wait 5 ms for the GIL. Keeping the GIL is safe, because a
@@ -65,17 +66,21 @@ static PyObject *mirror_get(PyObject *module, PyObject *const *args, Py_ssize_t 
   return new_value(args[2], value, revision);
 }
 
-/* Adds `mirror_get` to the module that cffi has generated. Returns 0 on success. */
-static int py_add_mirror_get(void) {
+static PyObject *is_subinterpreter(PyObject *module, PyObject *unused) {
+  (void)module;
+  (void)unused;
+  return PyBool_FromLong(PyInterpreterState_GetID(PyInterpreterState_Get()) != 0);
+}
+
+/* The import system calls this with the importing interpreter's thread state. A function that cffi
+ * calls would need the `PyGILState` functions, which can enter another interpreter. */
+PyMODINIT_FUNC PyInit__lookup(void) {
   static PyMethodDef functions[] = {
       {"mirror_get", (PyCFunction)(void (*)(void))mirror_get, METH_FASTCALL, NULL},
+      {"is_subinterpreter", is_subinterpreter, METH_NOARGS, NULL},
       {NULL, NULL, 0, NULL},
   };
-  PyGILState_STATE gil = PyGILState_Ensure();
-  PyObject *module = PyImport_ImportModule("libring._ring");
-  int status = module ? PyModule_AddFunctions(module, functions) : -1;
-  Py_XDECREF(module);
-  PyErr_Clear();
-  PyGILState_Release(gil);
-  return status;
+  static PyModuleDef module = {
+      .m_base = PyModuleDef_HEAD_INIT, .m_name = "libring._lookup", .m_methods = functions};
+  return PyModuleDef_Init(&module);
 }

@@ -1,4 +1,4 @@
-/* The declarations of native.c and lookup.c, as cffi reads them. */
+/* The declarations of native.c, as cffi reads them. */
 typedef struct { ...; } py_node_t;
 void py_node_init(py_node_t *n);
 void py_node_forked(py_node_t *n);
@@ -34,4 +34,3 @@ uint64_t py_request(py_node_t *n, ring_cq_t *cq, uint64_t tag, uint16_t flags,
 uint64_t py_respond(py_node_t *n, ring_cq_t *cq, uint64_t tag, uint64_t request,
                     uint16_t flags, uint32_t code, const char *body, size_t body_len);
 void py_log_to(ring_options_t *o, int fd, int32_t level);
-int py_add_mirror_get(void);

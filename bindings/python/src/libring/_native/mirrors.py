@@ -11,11 +11,6 @@ from libring._native.simulated import SimulatedLoop
 from libring._native.values import KeyRange
 from libring._ring import ffi, lib
 
-if lib.py_add_mirror_get():
-    raise ImportError("libring: the compiled module could not be initialized")
-
-from libring._ring import mirror_get as mirror_get  # noqa: E402  # defined by the call above
-
 
 class MirrorHandle:
     """A `ring_mirror_t`. Only the finalizer frees it, so `close` may race with any other call."""
