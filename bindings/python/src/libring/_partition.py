@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import json
 import struct
+from asyncio import CancelledError
 from collections import deque
-from collections.abc import Awaitable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from functools import wraps
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
 from libring._backups import partition_job
@@ -536,6 +538,27 @@ class Partition:
         return await ask(core, core, lib.RING_TO_LEADER, 0, to, route, body, headers, once, timeout)
 
 
+def hidden_from_cancellations(
+    method: Callable[[Pages], Awaitable[object]],
+) -> Callable[[Pages], Awaitable[object]]:
+    """Keeps an iterator out of the traceback of a `CancelledError`.
+
+    A cancelled task keeps that traceback, which would keep the operation and its page. The iterator
+    cannot be closed instead, because a caller may continue it after a timeout.
+    """
+
+    @wraps(method)
+    async def call(self: Pages) -> object:
+        try:
+            return await method(self)
+        except CancelledError as error:
+            del self
+            error.__traceback__ = None
+            raise
+
+    return call
+
+
 class Pages:
     """The base class of scans, watches and observers, whose events arrive in pages."""
 
@@ -546,6 +569,10 @@ class Pages:
         self._feed: Feed | None = None
         self._buffered: deque[RawEvent] = deque()
         self._is_over = False
+
+    def __init_subclass__(cls) -> None:
+        for name in vars(cls).keys() & {"__aenter__", "__anext__", "ready", "to_list"}:
+            setattr(cls, name, hidden_from_cancellations(vars(cls)[name]))
 
     def _begin(self) -> Feed:
         if self._feed is None:

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import os
 import select
-from asyncio import CancelledError, get_running_loop
+from asyncio import CancelledError, Future, get_running_loop
 from collections.abc import Callable, Sequence
 from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
 
 from libring._errors import error_of
-from libring._native.core import DONE, Core, Inbox, RawEvent, in_thread, new_error
+from libring._native.core import DONE, Core, Inbox, RawEvent, in_thread, new_error, open_queue
+from libring._native.streams import wake
 from libring._native.values import to_text
 from libring._ring import ffi, lib
 
@@ -63,11 +64,11 @@ class Job(Generic[T]):
 
     async def run(self, progress: OnProgress) -> T:
         """Runs the job without blocking the event loop."""
-        inbox = Inbox()
+        inbox = Inbox(open_queue())
         try:
             self._start(inbox, progress)
             while (end := drain(inbox, progress)) is None:
-                await inbox.wait()
+                await until_readable(lib.ring_cq_fd(inbox.queue))
         except (Exception, CancelledError):
             await in_thread(get_running_loop(), inbox.close, lambda _: None)
             raise
@@ -79,9 +80,9 @@ class Job(Generic[T]):
 
     def wait(self, progress: OnProgress) -> T:
         """Runs the job and blocks this thread."""
-        inbox, poll = Inbox(), select.poll()
+        inbox, poll = Inbox(open_queue()), select.poll()
         try:
-            poll.register(inbox.fd, select.POLLIN)
+            poll.register(lib.ring_cq_fd(inbox.queue), select.POLLIN)
             self._start(inbox, progress)
             while (end := drain(inbox, progress)) is None:
                 poll.poll()
@@ -107,6 +108,16 @@ class Job(Generic[T]):
         if end.status:
             raise error_of(end.status, end.data)
         return self._read(end)
+
+
+async def until_readable(fd: int) -> None:
+    loop = get_running_loop()
+    readable: Future[None] = loop.create_future()
+    loop.add_reader(fd, wake, readable)
+    try:
+        await readable
+    finally:
+        loop.remove_reader(fd)
 
 
 def drain(inbox: Inbox, progress: OnProgress) -> RawEvent | None:

@@ -85,15 +85,13 @@ class Inbox:
 
     queue = ffi.NULL  # `__del__` reads this even if opening the queue failed
 
-    def __init__(self) -> None:
-        self.queue = open_queue()
-        self.fd = lib.ring_cq_fd(self.queue)
+    def __init__(self, queue: Any) -> None:
+        self.queue = queue
         self.is_drained = True
-        self._events = Events(BATCH)
 
     def drain(self) -> list[RawEvent]:
         """Returns up to one batch of events. Sets `is_drained` if none remain."""
-        events = self._events
+        events = Events(BATCH)  # not kept, because thousands of queues may be idle
         count = lib.ring_cq_drain(self.queue, events.array, events.most)
         if count == lib.RING_FORKED:
             raise error_of(count, FORKED)
@@ -108,16 +106,6 @@ class Inbox:
         finally:
             lib.ring_events_release(events.array, count)
 
-    async def wait(self) -> None:
-        """Waits until the queue has events."""
-        loop = get_running_loop()
-        readable: Future[None] = loop.create_future()
-        loop.add_reader(self.fd, settle, readable)
-        try:
-            await readable
-        finally:
-            loop.remove_reader(self.fd)
-
     def close(self) -> None:
         """Frees the queue, which ends the operation."""
         queue, self.queue = self.queue, ffi.NULL
@@ -131,23 +119,31 @@ class Feed(Inbox):
 
     The library fetches the next page of a scan or a watch once the previous page is drained. The
     queue is drained only as fast as its events are consumed, so memory stays bounded.
+
+    The queue has no descriptor. A wait for its events is an ordinary operation of `calls`.
     """
 
-    def __init__(self, node: Any, op: Op) -> None:
-        super().__init__()
-        self._node = node
-        self._id = lib.py_submit(node, self.queue, op.c)
+    def __init__(self, calls: Calls, op: Op) -> None:
+        super().__init__(open_queue(has_descriptor=False))
+        self._calls = calls
+        self._id = lib.py_submit(calls.node, self.queue, op.c)
         if self._id >= REFUSED:
             raise refusal(self._id, op)
 
+    async def wait(self) -> None:
+        """Waits until the queue may have events."""
+        tag, queue, pending = self._calls.begin()
+        if status := lib.ring_cq_notify(self.queue, queue, tag):
+            raise self._calls.refused(tag, 2**64 + (status if queue else lib.RING_CLOSED))
+        try:
+            await self._calls.end(tag, pending, NO_ID)
+        except BaseException:
+            lib.ring_cq_wakeup(self.queue)  # otherwise abandoned waits would accumulate
+            raise
+
     def cancel(self) -> None:
         """Cancels the operation. Its completion event wakes any waiter."""
-        lib.py_cancel(self._node, self._id)
-
-
-def settle(future: Future[None]) -> None:
-    if not future.done():
-        future.set_result(None)
+        lib.py_cancel(self._calls.node, self._id)
 
 
 def cut(at: int, size: int, head: int) -> tuple[bytes, bytes]:
@@ -158,10 +154,11 @@ def cut(at: int, size: int, head: int) -> tuple[bytes, bytes]:
     return view[head:], view[:head]
 
 
-def open_queue() -> Any:
+def open_queue(has_descriptor: bool = True) -> Any:
     out = ffi.new("ring_cq_t **")
     error = new_error()
-    status = lib.ring_cq_open(ffi.NULL, out, error)
+    open = lib.ring_cq_open if has_descriptor else lib.ring_cq_open_without_fd
+    status = open(ffi.NULL, out, error)
     if status:
         raise error_of(status, ffi.string(error.text))
     return out[0]
@@ -263,7 +260,7 @@ class Core:
         """Begins a scan or a watch."""
         if self.loop is not None and get_running_loop() is not self.loop:
             raise self.misplaced()
-        return Feed(self.node, op)
+        return Feed(self, op)
 
     def listen(self, op: Op, listener: Callable[[RawEvent], None]) -> int:
         """Submits an operation that emits several events, its completion last. Returns its id."""
@@ -467,6 +464,7 @@ BATCH: Final = 256
 SPLIT: Final = 1
 IGNORED_TAG: Final = 2  # the tag of operations whose completion is ignored
 FIRST_TAG: Final = 4
+NO_ID: Final = 0
 # A status cast to uint64_t is at least this value, and every id is below it.
 REFUSED: Final = 2**64 - 4096
 DONE: Final = lib.RING_EV_DONE

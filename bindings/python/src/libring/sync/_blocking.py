@@ -65,15 +65,6 @@ class Turn:
         lib.ring_cq_free(self.queue)
 
 
-class PolledFeed(Feed):
-    """A scan or a watch that blocks its thread."""
-
-    async def wait(self) -> None:
-        poll = select.poll()
-        poll.register(self.fd, select.POLLIN)
-        wait_for_input(poll)
-
-
 class Blocking:
     """Operations whose coroutines never suspend: they wait on the thread that runs them."""
 
@@ -112,7 +103,7 @@ class Blocking:
         return await self.end(tag, turn, id)
 
     def feed(self, op: Op) -> Feed:
-        return PolledFeed(self.node, op)
+        return Feed(self, op)
 
 
 class Relayed:
@@ -150,7 +141,7 @@ class Relayed:
         return await self.end(op.c.tag, future, id)
 
     def feed(self, op: Op) -> Feed:
-        return PolledFeed(self.node, op)
+        return Blocking(self._core).feed(op)
 
 
 def now(work: Coroutine[Any, Any, T]) -> T:
