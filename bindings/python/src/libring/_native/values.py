@@ -32,6 +32,10 @@ YEAR_3000: Final = 32_503_680_000
 # An earlier time is probably a duration, or a reading of the monotonic clock.
 YEAR_1973: Final = 94_694_400
 
+# The longest duration that the library accepts, in nanoseconds and in seconds: 292 years.
+FOREVER: Final = 2**63 - 1
+SECONDS_MAX: Final = FOREVER / 1e9
+
 _BYTES: Final = ffi.typeof("uint8_t[]")
 
 
@@ -65,7 +69,10 @@ def to_text(value: str, name: str, most: int = 255) -> bytes:
 
 
 def to_nanos(seconds: Duration | None, name: str = "timeout") -> int:
-    """Converts a duration to nanoseconds. None becomes 0, which selects the node's default."""
+    """Converts a duration to nanoseconds. None becomes 0, which selects the node's default.
+
+    Infinity becomes `FOREVER`.
+    """
     if seconds is None:
         return 0
     if isinstance(seconds, timedelta):
@@ -73,9 +80,16 @@ def to_nanos(seconds: Duration | None, name: str = "timeout") -> int:
     if isinstance(seconds, bool) or not isinstance(seconds, (int, float)):
         problem = "expected a number of seconds or a timedelta"
         raise TypeError(f"{name}: {problem}, not {type(seconds).__name__}")
-    if not 0 < seconds < 2**63 / 1e9:
-        raise ValueError(f"{name}: {seconds} is not a positive number of seconds")
-    return max(1, int(seconds * 1e9))
+    if 0 < seconds < SECONDS_MAX:
+        return max(1, int(seconds * 1e9))
+    if seconds in (SECONDS_MAX, math.inf):
+        return FOREVER
+    if seconds > SECONDS_MAX:
+        raise ValueError(
+            f"{name}: {seconds} seconds is too large; give at most 292 years, or math.inf for no"
+            " limit"
+        )
+    raise ValueError(f"{name}: {seconds} is not a positive number of seconds")
 
 
 def to_nanos_or_zero(seconds: Duration, name: str) -> int:
