@@ -410,6 +410,7 @@ struct libring_op_t *libring_op_members(void);
 struct libring_op_t *libring_op_events(void);
 struct libring_op_t *libring_op_status(uint64_t member_id);
 struct libring_op_t *libring_op_metrics(void);
+struct libring_op_t *libring_op_wait_until_ready(void);
 struct libring_op_t *libring_op_cluster_id(void);
 struct libring_op_t *libring_op_join(const char *address);
 struct libring_op_t *libring_op_leave(uint64_t member_id);

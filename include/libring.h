@@ -1689,6 +1689,12 @@ RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_status(uint64_t member
 RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_metrics(void);
 
 /**
+ * Waits until this node is connected to a majority, and has caught up.
+ * Options: LIBRING_TIMEOUT_MS.
+ */
+RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_wait_until_ready(void);
+
+/**
  * Reads the id of the cluster.
  * Result: cluster_id.
  */

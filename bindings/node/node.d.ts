@@ -27,6 +27,11 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
    * a health endpoint: it neither blocks nor throws.
    */
   readiness(): Health;
+  /**
+   * Waits until `readiness` succeeds. Without `timeout` the wait has no limit. A `RING_TIMEOUT`
+   * gives the reason why the node is not ready. Closing the node ends the wait.
+   */
+  waitUntilReady(options?: CallOptions): Promise<void>;
   /** Checks that this node is open, has not halted, and makes progress. */
   liveness(): Health;
   /** Lists the registered members that this node knows, with their states. It performs no I/O. */
@@ -292,8 +297,12 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
  * Opens a node, and resolves once it is up. The defaults give a one-member cluster with its data in
  * the directory `ring-data`.
  *
- * A member waits for its cluster indefinitely, unless `openTimeout` is set. An invalid option
- * causes a `TypeError`. An aborted call frees its port and directory before it rejects.
+ * A new member waits for its cluster indefinitely, unless `openTimeout` is set. One that restarts
+ * on its data is up at once: the start of a worker or processor then waits for a majority in the
+ * same way, and `waitUntilReady` does so for other calls.
+ *
+ * An invalid option causes a `TypeError`. An aborted call frees its port and directory before it
+ * rejects.
  */
 export function open(options?: OpenOptions): Promise<RingNode>;
 /** The version of the C library. */

@@ -7,6 +7,7 @@ mod mirrors;
 mod reports;
 mod rotation;
 mod timeline;
+mod waiting;
 
 use std::cell::RefCell;
 use std::error::Error;

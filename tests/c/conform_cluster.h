@@ -96,6 +96,12 @@ static void call_finalize_upgrade(node_t *on) {
   run(on, libring_op_finalize_upgrade((uint32_t)number("format")));
 }
 
+static void call_wait_until_ready(node_t *on) {
+  libring_op_t *op = libring_op_wait_until_ready();
+  int_option(op, LIBRING_TIMEOUT_MS, "wait_ms");
+  run(on, op);
+}
+
 /* ---- The ring. ---- */
 
 static const libring_result_t *owners_of(node_t *on, ring_bytes_t key, uint64_t count) {
@@ -192,6 +198,7 @@ static const call_t CLUSTER_CALLS[] = {
     {"replication", "libring_op_replication", call_replication},
     {"set_replication", "libring_op_set_replication", call_set_replication},
     {"finalize_upgrade", "libring_op_finalize_upgrade", call_finalize_upgrade},
+    {"wait_until_ready", "libring_op_wait_until_ready", call_wait_until_ready},
     {"slot", "ring_slot", call_slot},
     {"owner", "libring_op_owners", call_owner},
     {"owners", "libring_op_owners", call_owners},

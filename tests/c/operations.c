@@ -690,6 +690,7 @@ int main(void) {
   must(ring_cq_open(NULL, &queue, &err) == RING_OK, err.text);
   must(ring_node_open(&options, NULL, &node, &err) == RING_OK, err.text);
 
+  succeed(ring_op(RING_OP_WAIT_UNTIL_READY));
   put();
   get();
   compare_and_set();

@@ -33,6 +33,7 @@ const {
   RING_OP_REPLICATION,
   RING_OP_SET_REPLICATION,
   RING_OP_FINALIZE_UPGRADE,
+  RING_OP_WAIT_UNTIL_READY,
 } = addon.constants;
 const {
   RING_OP_METRICS,
@@ -90,6 +91,7 @@ const REPLICA = { op: RING_OP_REPLICA, flags: 0, read: nothing };
 const REPLICATION = { op: RING_OP_REPLICATION, flags: 0, read: (record) => record.a };
 const SET_REPLICATION = { op: RING_OP_SET_REPLICATION, flags: 0, read: nothing };
 const FINALIZE_UPGRADE = { op: RING_OP_FINALIZE_UPGRADE, flags: 0, read: nothing };
+const WAIT_UNTIL_READY = { op: RING_OP_WAIT_UNTIL_READY, flags: 0, read: nothing };
 
 /** @param {Record} record */
 function readMembers(record) {
@@ -240,6 +242,14 @@ class RingNode extends Topics {
   /** Checks whether this node is connected to a majority and has caught up. */
   readiness() {
     return toHealth(addon.health(this.#calls.queue, true));
+  }
+
+  /**
+   * Waits until this node is ready.
+   * @param {CallOptions} [options]
+   */
+  async waitUntilReady(options) {
+    await this.#calls.run(WAIT_UNTIL_READY, options);
   }
 
   /** Checks whether this node is open, has not halted, and makes progress. */

@@ -44,6 +44,10 @@ const BACKUP_CALLS = {
     'node.finalizeUpgrade',
     ({ node }, args) => node.finalizeUpgrade(Number(args.text('format'))),
   ],
+  wait_until_ready: [
+    'node.waitUntilReady',
+    ({ node }, args) => node.waitUntilReady({ timeout: args.number('wait_ms') }),
+  ],
 };
 
 exports.BACKUP_CALLS = BACKUP_CALLS;

@@ -41,6 +41,7 @@ test('calls reject non-object options, `EX`, `PX`, and a misplaced `ttl` or `del
     each(node, 'findProc waitForProcs', ['work']),
     each(node, 'commit', [log]),
     each(node, 'status', [undefined]),
+    each(node, 'waitUntilReady'),
     each(node, 'setReplication finalizeUpgrade', [1]),
     each(transaction, 'put', ['p', key, 'v']),
     each(transaction, 'append', ['t', 'x']),

@@ -20,6 +20,7 @@ BACKUP_CALLS: Final = {
     "replication": "node.replication",
     "set_replication": "node.set_replication",
     "finalize_upgrade": "node.finalize_upgrade",
+    "wait_until_ready": "node.wait_until_ready",
 }
 
 
@@ -44,6 +45,9 @@ async def backup_call(call: str, node: libring.Node, args: Args) -> Pairs:
             return [("replicas", await node.replication())]
         case "finalize_upgrade":
             await node.finalize_upgrade(int(args.text("format")))
+            return []
+        case "wait_until_ready":
+            await node.wait_until_ready(timeout=args.seconds("wait_ms"))
             return []
         case _:
             await node.set_replication(int(args.text("replicas")))

@@ -290,6 +290,7 @@ pub struct ring_options_t {
     /// The timeout of operations that set none; 0: 10 s.
     pub timeout_ns: i64,
     /// The timeout of ring_node_open(); 0 or less: none for a member, `timeout_ns` for a client.
+    /// It also limits each wait of a worker loop for a member's first majority.
     pub open_timeout_ns: i64,
     /// The directory with this node's keys, as `ring keys` creates it. Every connection is then
     /// encrypted and mutually authenticated. Empty: no keys.
@@ -749,6 +750,10 @@ pub const RING_OP_SET_REPLICATION: u16 = 48;
 /// return to a release without it. RING_OLD_CLUSTER: a member's release lacks the format.
 /// RING_TIMEOUT: a member is unreachable, or replicas are moving. Both change nothing.
 pub const RING_OP_FINALIZE_UPGRADE: u16 = 96;
+/// Waits until the node is ready, as ring_node_readiness() reports it. Without `timeout_ns`, the
+/// wait has no limit. RING_TIMEOUT: `data` gives the reason why the node is not ready. The wait
+/// also ends if the node closes, halts or has left, or if its cluster is replaced.
+pub const RING_OP_WAIT_UNTIL_READY: u16 = 100;
 /// Returns the cluster's id, which is generated at bootstrap and never changes. DONE: `a` is the
 /// id, or 0 for a sans-IO member that is not up. Completes immediately, like RING_OP_OWNERS.
 pub const RING_OP_CLUSTER_ID: u16 = 49;

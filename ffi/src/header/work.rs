@@ -6,6 +6,9 @@
 /// topics, each has a proc named "NAME__TOPIC". Arguments: RING_ARG_FROM, RING_ARG_TO,
 /// RING_ARG_CONCURRENCY, RING_ARG_MAX_RUN_TIME, RING_ARG_WAIT_FOR_CANCELLED.
 ///
+/// On a member that has had no majority since it was opened, the start first waits for one, for at
+/// most `open_timeout_ns`. So does that of RING_OP_QUEUE_WORK.
+///
 /// The first event is RING_EV_WORKING; then each claim arrives as RING_EV_RUN. The node's threads
 /// extend the claims, so a blocked host loses none. ring_cancel() and ring_node_close() cancel all
 /// runs and release their claims. DONE is RING_OK after RING_OP_WORK_STOP. Errors: RING_NAME_TAKEN,

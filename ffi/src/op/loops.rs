@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use libring::{Operation, Range};
+use libring::{Error, Failure, Operation, Range, Refused, Unready};
 use ring_core::ids::len_u64;
 use serde_json::Value;
 
 use crate::error::Fault;
+use crate::header::status::{RING_CLOSED, RING_TIMEOUT};
 use crate::node::Handle;
 use crate::queue::sink::Sink;
 
@@ -31,6 +32,8 @@ pub(crate) enum Loop {
         /// The proc whose letters are moved; `None` for all letters.
         of: Option<String>,
     },
+    /// Checks the node's readiness until it is ready. The timeout applies to the whole wait.
+    UntilReady,
 }
 
 impl Loop {
@@ -41,6 +44,7 @@ impl Loop {
             Self::Partitions { .. } => Operation::new("list of partitions"),
             Self::DeleteTopic => Operation::on("delete of topic", subject),
             Self::Replay { .. } => Operation::on("replay of topic", subject),
+            Self::UntilReady => Operation::new("wait until the node is ready"),
         }
     }
 }
@@ -96,6 +100,32 @@ impl Handle {
                 };
                 Ok((moved?, Bytes::new()))
             }),
+            Loop::UntilReady => {
+                self.begin_lasting_with(tag, sink, false, Self::fault_of_wait, |_| async move {
+                    let waited = match timeout {
+                        Some(timeout) => node.wait_until_ready_within(timeout).await,
+                        None => node.wait_until_ready().await,
+                    };
+                    waited.map(|()| (0, Bytes::new()))
+                })
+            }
+        }
+    }
+
+    /// The failure of a wait for readiness that has ended with this reason.
+    fn fault_of_wait(&self, reason: Unready) -> Fault {
+        let deadline = Error::from(Failure::Deadline);
+        match reason {
+            Unready::Halted => self.fault(Refused::Halted.into()),
+            Unready::Stopping | Unready::Left => Fault::new(RING_CLOSED, reason.to_string()),
+            // The text of this error names the cluster that has replaced the node's.
+            _ if !self.node.diagnostics().is_transient(&deadline) => self.fault(deadline),
+            Unready::Starting
+            | Unready::NoMajority { .. }
+            | Unready::NoLeader { .. }
+            | Unready::CatchingUp { .. }
+            | Unready::Quarantined { .. }
+            | Unready::Stalled => Fault::new(RING_TIMEOUT, format!("timed out: {reason}")),
         }
     }
 }

@@ -83,9 +83,9 @@ use crate::header::types::{
     RING_OP_MEMBERS, RING_OP_METRICS, RING_OP_OBSERVE, RING_OP_OWNERS, RING_OP_PUT,
     RING_OP_RELEASE, RING_OP_RENEW, RING_OP_REPLICA, RING_OP_REPLICATION, RING_OP_REQUEST,
     RING_OP_RESPOND, RING_OP_SCAN, RING_OP_SERVE, RING_OP_SET_REPLICATION, RING_OP_SLOT_OWNERS,
-    RING_OP_STATUS, RING_OP_TRACK, RING_OP_TRANSACT, RING_OP_WATCH, RING_PREFIX, RING_REST,
-    RING_REVERSE, RING_STREAMS, RING_TO_LEADER, RING_TO_MEMBER, RING_UP, RING_WITH_CLIENTS,
-    ring_bytes_t, ring_op_t, ring_pair_t, ring_stream_t,
+    RING_OP_STATUS, RING_OP_TRACK, RING_OP_TRANSACT, RING_OP_WAIT_UNTIL_READY, RING_OP_WATCH,
+    RING_PREFIX, RING_REST, RING_REVERSE, RING_STREAMS, RING_TO_LEADER, RING_TO_MEMBER, RING_UP,
+    RING_WITH_CLIENTS, ring_bytes_t, ring_op_t, ring_pair_t, ring_stream_t,
 };
 use crate::header::work::{RING_OP_RUN_FINISH, RING_OP_WORK, RING_OP_WORK_STOP};
 use crate::queue::Event;
@@ -155,7 +155,8 @@ impl Command {
             Self::Pages(_) | Self::Request(_) | Self::Respond(_) => true,
             Self::Handle(_) | Self::Track(..) | Self::Hold(_) | Self::TopicTask(_) => true,
             Self::Mirror(_) => true,
-            Self::Loop(_) | Self::Finalize(_) => false,
+            Self::Loop(work) => matches!(work, Loop::UntilReady),
+            Self::Finalize(_) => false,
             Self::Queue(op) => op.is_wait(),
             Self::Work(op) => matches!(op, WorkOp::Start(_)),
             Self::Topic(call) => call.wait().is_some(),
@@ -412,6 +413,7 @@ unsafe fn read_command(op: &ring_op_t, args: Args<'_>) -> Result<Command, Fault>
         RING_OP_FINALIZE_UPGRADE => {
             return Ok(Command::Finalize(u8::try_from(op.limit).unwrap_or(u8::MAX)));
         }
+        RING_OP_WAIT_UNTIL_READY => return Ok(Command::Loop(Loop::UntilReady)),
         RING_OP_INFO => Action::Info,
         RING_OP_REPLICATION => Action::Replication,
         RING_OP_SET_REPLICATION => {

@@ -360,6 +360,7 @@ const ROWS: &[Row] = &[
     row!(RING_OP_MIRROR_REFRESH, "refresh of a mirror", "", RING_RESULT_NUMBERS),
     row!(RING_OP_MIRROR_CHANGED, "wait for a change of a mirror", "", RING_RESULT_NUMBERS)
         .flags(RING_AFTER),
+    row!(RING_OP_WAIT_UNTIL_READY, "wait until the node is ready", "", RING_RESULT_NUMBERS),
 ];
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `starting`, `threads`, `stopped` | starting and stopping a node's threads |
 //! | `opening` | the wait until a node is up, and its cancellation |
+//! | `waiting` | the waits for readiness, and of a worker for the first majority |
 //! | `leaving` | leaving the cluster on close |
 //! | `engine` | feeds inputs to core and carries out its outputs |
 //! | `connection`, `access` | accepting, dialling and serving connections; permission checks |
@@ -52,6 +53,7 @@ pub(crate) mod threads;
 pub(crate) mod transfers;
 mod upgrade;
 pub(crate) mod view;
+mod waiting;
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -105,6 +107,7 @@ use crate::sys::time;
 /// | call other members | [`Node::handle`], [`Node::request`], [`Node::owner`] |
 /// | follow the cluster | [`Node::members`], [`Node::events`] |
 /// | check health | [`Node::readiness`], [`Node::halted`], [`Node::metrics`] |
+/// | wait for the cluster | [`Node::wait_until_ready`] |
 ///
 /// # Examples
 /// ```
@@ -146,6 +149,9 @@ impl Node {
     /// client is up once a member has admitted it, and fails if its deadline passes first. It then
     /// waits up to 0.5 s for the registry and its connections to a majority. Dropping the future
     /// stops the node and waits up to 5 s for its port and data directory to be released.
+    ///
+    /// A member that restarts on its data directory is up at once, even without a majority. Use
+    /// [`Node::wait_until_ready`] before calls that must not time out meanwhile.
     ///
     /// # Errors
     /// See [`OpenError`]. Each error names the cause, its location and the remedy.

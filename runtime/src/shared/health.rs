@@ -63,11 +63,14 @@ impl Shared {
         if health.readiness != Err(Unready::Stopping) {
             health.readiness = readiness;
         }
+        drop(health); // A waker may run arbitrary code.
+        self.events.on_health_changed();
     }
 
     /// Makes the node unready at the start of its shutdown.
     pub(crate) fn set_stopping(&self) {
         self.health.lock().readiness = Err(Unready::Stopping);
+        self.events.on_health_changed();
     }
 }
 

@@ -87,6 +87,7 @@ const UNSUPPORTED: &[&str] = &[
     "delete_range",
     "clear",
     "replay",
+    "wait_until_ready",
     "topic_delete on=d topic=jobs force=true",
     // Calls across shards.
     "partitions",

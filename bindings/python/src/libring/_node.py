@@ -157,8 +157,10 @@ def open(**options: Unpack[Options]) -> Opening:
     """Opens a node: `async with libring.open(...) as node:` or `node = await libring.open(...)`.
 
     The defaults give a one-member cluster with its data in the directory "ring-data". The keywords
-    are those of `libring.Options`. The node is returned once it is up. A member waits for its
-    cluster indefinitely, unless `open_timeout` is set.
+    are those of `libring.Options`. The node is returned once it is up. A new member waits for its
+    cluster indefinitely, unless `open_timeout` is set. One that restarts on its data is up at once:
+    the start of a worker or processor then waits for a majority in the same way, and
+    `wait_until_ready` does so for other calls.
 
     A cancelled call releases the node's port and directory before it raises. A joining member in
     memory first tries for up to 10 s to leave its cluster.
@@ -313,6 +315,13 @@ class Node(Topics, Queues):
         health = check_health(self.core, is_readiness=True)
         # `close` waits for incoming requests before it stops the node.
         return STOPPING if health and self._closing is not None else health
+
+    async def wait_until_ready(self, *, timeout: Duration | None = None) -> None:
+        """Waits until `readiness` succeeds. Without `timeout` the wait has no limit.
+
+        A `RingTimeout` gives the reason why the node is not ready. Closing the node ends the wait.
+        """
+        await self._perform(Op(lib.RING_OP_WAIT_UNTIL_READY, timeout=to_nanos(timeout)))
 
     def liveness(self) -> Health:
         """Whether this node is open, has not halted, and makes progress. This does not block."""

@@ -1,6 +1,6 @@
 //! The constructors for membership, the ring and requests.
 
-use super::{Constructor, NO_CODE, call, untimed};
+use super::{Constructor, NO_CODE, call, lasting, untimed};
 use crate::header::types::*;
 use crate::typed::decode::Shape;
 use crate::typed::draft::Place::*;
@@ -20,6 +20,9 @@ constructors! {
 
     /// Reads this node's metrics, in the text format of Prometheus.
     libring_op_metrics() => call(RING_OP_METRICS, Shape::Text);
+
+    /// Waits until this node is connected to a majority, and has caught up.
+    libring_op_wait_until_ready() => lasting(RING_OP_WAIT_UNTIL_READY, Shape::Nothing);
 
     /// Reads the id of the cluster.
     libring_op_cluster_id() => untimed(RING_OP_CLUSTER_ID, Shape::ClusterId);

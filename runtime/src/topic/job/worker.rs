@@ -18,6 +18,7 @@ use super::{Payload, Queue};
 use crate::error::Error;
 use crate::error::causes::{is_disk_full, list_causes, with_causes};
 use crate::error::input::InvalidInput;
+use crate::error::operation::Operation;
 use crate::topic::processor::run_handler;
 use crate::topic::work::{Cancellation, JobReporter, Outcome, Prepared, Report, Run};
 use crate::topic::{Processor, ProcessorSettings};
@@ -121,6 +122,9 @@ impl<T: Payload> Queue<T> {
     /// attempt. The handler's future is dropped if its job is cancelled or lost to another worker,
     /// or after `max_run_time`.
     ///
+    /// On a member that has had no majority since it was opened, the call first waits for one,
+    /// until the node is closed or the future is dropped.
+    ///
     /// # Errors
     /// [`Refused::Invalid`](crate::Refused::Invalid) for an option that is out of range. See also
     /// [`Queue`].
@@ -153,6 +157,7 @@ impl<T: Payload> Queue<T> {
         let mut settings = ProcessorSettings::new(&[self.name()]).shared();
         (settings.concurrency, settings.max_run_time) = (options.concurrency, options.max_run_time);
         settings.check_runs()?;
+        self.topic.node.wait_to_start(Operation::on("worker of queue", self.name())).await?;
         self.create_with(QueueSettings::new(), None).await?;
         Ok(Prepared::of_queue(self.proc(), &settings))
     }

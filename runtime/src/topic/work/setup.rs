@@ -8,6 +8,7 @@ use ring_core::shard::topic::command::TopicError;
 
 use super::state::Plan;
 use crate::error::Error;
+use crate::error::operation::Operation;
 use crate::error::proc_warnings::explain_ignored_offset;
 use crate::node::Node;
 use crate::topic::lists::source_proc_name;
@@ -49,6 +50,7 @@ impl Node {
         settings: ProcessorSettings,
     ) -> Result<Prepared, SetupError> {
         settings.check().map_err(Error::from)?;
+        self.wait_to_start(Operation::on("processor", name)).await?;
         let (is_shared, mut procs) = (settings.is_shared(), Vec::new());
         for topic in &settings.from {
             let name = self.proc_name(name, topic, settings.from.len() > 1).await?;

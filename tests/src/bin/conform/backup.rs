@@ -1,7 +1,9 @@
-//! Backups, and the number of replicas.
+//! Backups, and calls on the cluster as a whole.
 
-use libring::Node;
+use std::time::Duration;
+
 use libring::backup::{self, BackupError, Control, Missing, NewMember, PartitionRestore, Summary};
+use libring::{Error, Failure, Node, Unready};
 
 use crate::{Answer, Call, Failed};
 
@@ -16,6 +18,7 @@ pub(crate) const CALLS: &[(&str, &str)] = &[
     ("replication", "Node::read_replication"),
     ("set_replication", "Node::set_replication"),
     ("finalize_upgrade", "Node::finalize_upgrade"),
+    ("wait_until_ready", "Node::wait_until_ready"),
 ];
 
 pub(crate) async fn call(node: &Node, call: &Call) -> Result<Answer, Failed> {
@@ -41,6 +44,17 @@ pub(crate) async fn call(node: &Node, call: &Call) -> Result<Answer, Failed> {
             })
         }
         "replication" => done.with("replicas", node.read_replication().await?),
+        "wait_until_ready" => {
+            let waited = match call.number("wait_ms") {
+                Some(ms) => node.wait_until_ready_within(Duration::from_millis(ms)).await,
+                None => node.wait_until_ready().await,
+            };
+            waited.map_err(|reason| match reason == Unready::Stopping {
+                true => Error::from(Failure::Closed { maybe: false }),
+                false => Error::from(Failure::Deadline),
+            })?;
+            done
+        }
         "finalize_upgrade" => {
             let format = call.text("format").parse().expect("a number");
             node.finalize_upgrade(format).await.map_err(|error| error.error().clone())?;

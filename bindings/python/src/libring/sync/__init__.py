@@ -165,6 +165,10 @@ class Node(Topics, Queues):
         """Checks, without blocking, that this node is connected to a majority and has caught up."""
         return self._node.readiness()
 
+    def wait_until_ready(self, *, timeout: Duration | None = None) -> None:
+        """Waits until `readiness` succeeds. See `libring.Node.wait_until_ready`."""
+        self._run(self._node.wait_until_ready(timeout=timeout))
+
     def liveness(self) -> libring.Health:
         """Whether this node is open, has not halted, and makes progress. This does not block."""
         return self._node.liveness()
