@@ -17,6 +17,7 @@ mod compact;
 mod datagrams;
 mod errors;
 mod faults;
+mod gaps;
 mod grown;
 mod jobs;
 mod join;

@@ -11,9 +11,10 @@
 //! | `lists.rs` | operations on all topics or all procs |
 //! | `processor.rs`, `work/` | handlers that process records automatically; their loop |
 //! | `job/` | queues of jobs, with keys, priorities and schedules |
-//! | `writes.rs` | warnings about writes |
+//! | `writes.rs`, `gaps.rs` | warnings about writes, and about skipped records |
 
 mod commit;
+mod gaps;
 pub(crate) mod job;
 mod lists;
 mod proc;

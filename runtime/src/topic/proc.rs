@@ -24,6 +24,7 @@ use ring_core::shard::topic::query::{
 use ring_core::time::Instant;
 use tokio::sync::{Mutex, oneshot};
 
+use super::gaps::Start;
 use super::{
     CommitOptions, ProcOptions, ProcSettings, Topic, accepted, nanos, unless_gone, wrong_answer,
 };
@@ -188,7 +189,8 @@ impl Topic {
     }
 
     /// Subscribes to the topic from `offset`, in claims of up to `count` records. Records that are
-    /// not acked within 10 s are redelivered, any number of times.
+    /// not acked within 10 s are redelivered, any number of times. If records after an id or a
+    /// `seq` have been removed, the subscription skips them, and the node logs a warning.
     ///
     /// # Errors
     /// See [`Topic`].
@@ -367,7 +369,7 @@ impl Node {
                 shared.calls.on_undelivered(&undelivered);
             }
         };
-        let request = self.submit("", action, Some(deadline), done)?;
+        let request = self.submit_to_proc("", action, Some(deadline), done)?;
         Ok(Claiming { node: self.clone(), request, answer })
     }
 }
@@ -432,7 +434,8 @@ impl Proc {
     }
 
     /// Moves the proc to a position among the retained records. All open claims end, and all
-    /// retries and failure counts are dropped.
+    /// retries and failure counts are dropped. If records after an id or a `seq` have been removed,
+    /// the proc moves to the first retained one, and the node logs a warning.
     ///
     /// # Errors
     /// The same as [`Proc::status`].
@@ -567,7 +570,12 @@ impl Proc {
     }
 
     pub(super) async fn change(&self, op: ProcOp<Bytes>) -> Result<(), Error> {
-        self.topic.call(TopicAction::Proc { name: self.source.name.clone(), op }).await.map(|_| ())
+        let start = Start::of_proc(self.topic.name(), &self.source.name, &op);
+        self.topic.call(TopicAction::Proc { name: self.source.name.clone(), op }).await?;
+        if let Some(start) = start {
+            self.topic.node.warn_of_gap(start).await;
+        }
+        Ok(())
     }
 }
 

@@ -185,6 +185,11 @@ impl Handle {
             }
             this.emit_end(&sink, event);
         };
+        if let Action::Topic(TopicAction::Proc { .. }) = action {
+            let done = move |id, answer| end(id, answer, false);
+            let begun = self.node.submit_to_proc(&topic, action, timeout, done);
+            return begun.map(|request| request.0).map_err(|error| self.fault(error));
+        }
         let Action::Topic(TopicAction::Write(command)) = action else {
             return self
                 .submit_action(&topic, action, timeout, move |id, answer| end(id, answer, false));
