@@ -86,10 +86,14 @@ fn follow(test: &str, launcher: &str, install: impl FnOnce(&Path)) {
         counts.insert(count);
     }
 
-    for copy in reader.copies.values() {
-        copy.program.interrupt();
-        copy.program.wait_exit().ok();
+    // After a stop of all copies, any two of them continue.
+    for (name, copy) in reader.stop_all().into_iter().rev().take(2) {
+        reader.start(&name, copy.command, copy.ready_line);
     }
+    reader.wait_ready();
+    let count = visit(&reader.urls()[2]).expect("a majority is running");
+    assert!(Some(&count) > counts.last(), "an increment was lost: {count} after {counts:?}");
+    reader.stop_all();
 }
 
 /// The terminals of a reader, with a private directory and ports.
@@ -201,6 +205,15 @@ impl Reader {
         self.start(name, copy.command, copy.ready_line);
         self.wait_ready();
         counts
+    }
+
+    /// Stops the copies with Ctrl-C, and returns them.
+    fn stop_all(&mut self) -> BTreeMap<String, ProgramCopy> {
+        for copy in self.copies.values() {
+            copy.program.interrupt();
+            copy.program.wait_exit().ok();
+        }
+        std::mem::take(&mut self.copies)
     }
 
     fn urls(&self) -> [String; 3] {

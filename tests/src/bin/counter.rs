@@ -35,6 +35,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         greetings.add(count.to_string()).await.map_err(unavailable)?;
         Ok::<_, (StatusCode, String)>(format!("{count}\n"))
     };
+    node.wait_until_ready().await?;
     let listener = tokio::net::TcpListener::bind(format!("127.0.0.1:{port}")).await?;
     println!("{name} is ready");
     axum::serve(listener, Router::new().route("/", post(visit)))
