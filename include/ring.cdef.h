@@ -150,6 +150,7 @@
 #define RING_OP_REPLICATION 47
 #define RING_OP_SET_REPLICATION 48
 #define RING_OP_FINALIZE_UPGRADE 96
+#define RING_OP_WAIT_UNTIL_READY 100
 #define RING_OP_CLUSTER_ID 49
 #define RING_OP_SLOT_OWNERS 50
 #define RING_EXCLUSIVE 1
@@ -714,8 +715,12 @@ ring_status_t ring_op_info(uint32_t op, ring_op_info_t *out);
 uint32_t ring_slot(ring_bytes_t key);
 ring_status_t ring_limit_info(uint32_t index, ring_limit_info_t *out);
 ring_status_t ring_cq_open(const ring_cq_options_t *o, ring_cq_t **out, ring_error_t *err);
+ring_status_t ring_cq_open_without_fd(const ring_cq_options_t *o,
+                                      ring_cq_t **out,
+                                      ring_error_t *err);
 int32_t ring_cq_fd(const ring_cq_t *cq);
 ring_status_t ring_cq_wait(ring_cq_t *cq, int64_t timeout_ns);
+ring_status_t ring_cq_notify(ring_cq_t *cq, ring_cq_t *to, uint64_t tag);
 void ring_cq_wakeup(ring_cq_t *cq);
 int32_t ring_cq_drain(ring_cq_t *cq, ring_event_t *out, uint32_t max);
 void ring_events_release(ring_event_t *ev, uint32_t n);
