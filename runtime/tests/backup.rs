@@ -5,12 +5,12 @@ use std::fs;
 use std::io::{self, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::mpsc;
+use std::sync::{Mutex, mpsc};
 use std::time::{Duration, Instant};
 
 use libring::backup::{
-    self, BackupError, Control, FileError, Missing, NewMember, PartitionRestore, Size, TakeError,
-    Target,
+    self, BackupError, Control, FileError, Missing, NewMember, PartitionRestore, Size, Summary,
+    TakeError, Target,
 };
 use libring::{
     Bytes, Data, Error, Event, Limits, MemberStatus, Node, Offset, OpenError, Options, ProcOptions,
@@ -18,7 +18,8 @@ use libring::{
 };
 use tokio::sync::oneshot;
 
-use crate::common::{alone, client, free_addresses, members, open_all, quick};
+use crate::common::log_capture::LogCapture;
+use crate::common::{alone, behind_proxies, client, free_addresses, members, open_all, quick};
 
 const HOUR: Duration = Duration::from_secs(3600);
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -315,7 +316,7 @@ impl Write for Stalling {
 
 /// Replicas disappear while a backup is reading them. If the cluster has two members and one of
 /// them hands its shards to a new member, the backup succeeds. If the only member stops, the backup
-/// fails.
+/// fails, but cannot know that the snapshot is lost.
 #[tokio::test]
 async fn a_backup_outlives_a_move_or_names_the_shard_whose_replicas_are_gone() {
     for count in [2, 1] {
@@ -354,12 +355,144 @@ async fn a_backup_outlives_a_move_or_names_the_shard_whose_replicas_are_gone() {
                     all_of(&restored(&file, &dir.path().join("new")).await, "p").await == before
                 );
             }
-            (Err(BackupError::Take(TakeError::Lost(_))), _) if count == 1 => {
+            (Err(BackupError::Take(TakeError::Silent(_))), _) if count == 1 => {
                 assert!(backup::check(&file, Control::default()).await.is_err());
             }
             (other, _) => panic!("{count} members: {other:?}"),
         }
     }
+}
+
+/// A member with one shard on disk, and a client that takes its backups.
+struct Restartable {
+    member: Node,
+    options: Options,
+    caller: Node,
+    log: LogCapture,
+}
+
+impl Restartable {
+    async fn new(options: Options) -> Self {
+        let (options, log) =
+            (Options { shards: 1, limits: in_memory().limits, ..options }, LogCapture::default());
+        let member = Node::open(options.clone()).await.unwrap();
+        fill(&member, &KEYS, 1).await;
+        // Only its timeout reveals that a read fails, so keep it short.
+        let (deadline, logger) = (Duration::from_secs(4), Some(log.dispatch()));
+        let caller = Options { shards: 0, deadline, logger, ..client(&[options.clone()]) };
+        Self { member, options, caller: Node::open(caller).await.unwrap(), log }
+    }
+
+    async fn restart(&mut self) {
+        self.member.clone().close().await.unwrap();
+        self.member = Node::open(self.options.clone()).await.unwrap();
+    }
+
+    /// Backs up to `file`. In each of the first `restarts` attempts, once some keys are copied, the
+    /// member restarts and all values change.
+    async fn back_up(&mut self, file: &Path, restarts: u8) -> Result<Summary, BackupError> {
+        let (stalls, mut stalled) = tokio::sync::mpsc::unbounded_channel();
+        let (go_on, goes_on) = mpsc::channel::<()>();
+        let state = Mutex::new((goes_on, true));
+        let control = Control::on_progress(move |progress| {
+            let (goes_on, is_armed) = &mut *state.lock().unwrap();
+            *is_armed |= progress.bytes < 1000;
+            if *is_armed && progress.bytes >= 1000 && stalls.send(()).is_ok() {
+                *is_armed = false;
+                goes_on.recv().unwrap();
+            }
+            // This makes the next report due, so that no read passes unreported.
+            std::thread::sleep(Duration::from_millis(100));
+        });
+        let caller = self.caller.clone();
+        let meanwhile = async move {
+            for round in 0..restarts {
+                stalled.recv().await.expect("the backup begins again");
+                self.restart().await;
+                fill(&self.member, &KEYS, 2 + round).await;
+                if round + 1 == restarts {
+                    stalled.close();
+                }
+                go_on.send(()).unwrap();
+            }
+        };
+        tokio::join!(caller.backup(file, control), meanwhile).0
+    }
+}
+
+const KEYS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
+
+#[tokio::test]
+async fn a_backup_to_a_file_begins_again_and_keeps_nothing_of_its_first_attempt() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = Restartable::new(members(1, Some(dir.path())).remove(0)).await;
+    let file = dir.path().join("file");
+
+    let taken = cluster.back_up(&file, 1).await.unwrap();
+
+    assert_eq!(cluster.log.lines("the backup begins again (attempt 2 of 3)").len(), 1);
+    assert_eq!(backup::check(&file, Control::default()).await.unwrap(), taken);
+    let new = restored(&file, &dir.path().join("new")).await;
+    assert!(all_of(&new, "p").await == all_of(&cluster.member, "p").await);
+}
+
+#[tokio::test]
+async fn a_backup_fails_at_its_third_loss_and_keeps_the_earlier_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = Restartable::new(members(1, Some(dir.path())).remove(0)).await;
+    let file = dir.path().join("file");
+    let earlier = cluster.caller.backup(&file, Control::default()).await.unwrap();
+
+    let outcome = cluster.back_up(&file, 3).await;
+
+    assert!(matches!(outcome, Err(BackupError::Take(TakeError::Lost(_)))), "{outcome:?}");
+    assert_eq!(cluster.log.lines("the backup begins again").len(), 2);
+    assert_eq!(backup::check(&file, Control::default()).await.unwrap(), earlier);
+    assert!(!dir.path().join("file.part").exists());
+}
+
+#[tokio::test]
+async fn a_backup_to_a_stream_does_not_begin_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = Restartable::new(members(1, Some(dir.path())).remove(0)).await;
+    let (file, caller) = (dir.path().join("file"), cluster.caller.clone());
+    let ((stalls, stalled), (go_on, goes_on)) = (oneshot::channel(), mpsc::channel());
+    let to = Box::new(Stalling(fs::File::create(&file).unwrap(), Some((stalls, goes_on))));
+    let meanwhile = async {
+        stalled.await.unwrap();
+        cluster.restart().await;
+        go_on.send(()).unwrap();
+    };
+
+    let (outcome, ()) =
+        tokio::join!(caller.backup(Target::Stream(to), Control::default()), meanwhile);
+
+    assert!(matches!(outcome, Err(BackupError::Take(TakeError::Lost(_)))), "{outcome:?}");
+    let checked = backup::check(&file, Control::default()).await;
+    assert!(matches!(checked, Err(BackupError::File(FileError::CutOff { .. }))), "{checked:?}");
+}
+
+/// The target is a stream, so only the first snapshot can complete the backup.
+#[tokio::test]
+async fn a_read_that_times_out_is_repeated_on_the_same_snapshot() {
+    let (dir, mut options) = (tempfile::tempdir().unwrap(), members(1, None));
+    let proxy = behind_proxies(&mut options).await.remove(0);
+    let Restartable { member, caller, log, .. } = Restartable::new(options.remove(0)).await;
+    let (file, before) = (dir.path().join("file"), all_of(&member, "p").await);
+    let ((stalls, stalled), (go_on, goes_on)) = (oneshot::channel(), mpsc::channel());
+    let to = Box::new(Stalling(fs::File::create(&file).unwrap(), Some((stalls, goes_on))));
+    let meanwhile = async {
+        stalled.await.unwrap();
+        fill(&member, &KEYS, 2).await;
+        proxy.carry(false);
+        go_on.send(()).unwrap();
+        log.until("a read of the backup has timed out").await;
+        proxy.carry(true);
+    };
+
+    tokio::join!(caller.backup(Target::Stream(to), Control::default()), meanwhile).0.unwrap();
+
+    assert!(all_of(&restored(&file, &dir.path().join("new")).await, "p").await == before);
 }
 
 #[tokio::test]

@@ -116,8 +116,13 @@ impl<S: Subscriber> Layer<S> for JsonLines {
 
 /// Prints the library's warnings about topics and procs, and no other log output.
 pub(crate) fn show_topic_warnings() {
+    show_warnings("libring::procs");
+}
+
+/// Prints the library's warnings of one target, and no other log output.
+pub(crate) fn show_warnings(target: &'static str) {
     STDERR.detach();
-    let filter = filter_fn(|metadata| metadata.target() == "libring::procs");
+    let filter = filter_fn(move |metadata| metadata.target() == target);
     let filter = filter.with_max_level_hint(LevelFilter::WARN);
     tracing_subscriber::registry().with(Warnings.with_filter(filter)).init();
 }

@@ -22,7 +22,7 @@ pub struct Control {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Progress {
-    /// The number of bytes copied or read so far.
+    /// The number of bytes copied or read so far. It returns to 0 if a backup begins again.
     pub bytes: u64,
     /// The completed percentage of the file or of the shards. `None` when reading a stream.
     pub percent: Option<u64>,

@@ -94,6 +94,12 @@ impl Part {
         Ok(part)
     }
 
+    /// Discards all that was written. The file stays locked, and its next write is at the start,
+    /// because it is open for appending.
+    pub(super) fn clear(&mut self) -> Result<(), BackupError> {
+        self.file.set_len(0).map_err(BackupError::io(&self.path, "write"))
+    }
+
     fn directory(&self) -> &Path {
         self.path.parent().expect("the path of a file is absolute")
     }

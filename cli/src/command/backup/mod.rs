@@ -56,6 +56,7 @@ pub(crate) async fn run(common: &Common, args: &Backup) -> Result<(), Stop> {
 
 async fn take(common: &Common, file: &Path) -> Result<(), Stop> {
     let target = if is_stream(file) { Target::Stream(stream(&io::stdout())?) } else { file.into() };
+    output::report::show_warnings("libring::backup");
     let node = connect(common, common.timeout_or(Options::default().deadline)).await?;
     let summary = watched("backup", |control| node.backup(target, control)).await?;
     // A node that is merely dropped discards its notice of the backup to the members.
