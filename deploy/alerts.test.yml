@@ -259,6 +259,21 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'ring_accepted_secret{job="ring", instance="a"}'
+        values: 1x1500
+      - series: 'ring_accepted_secret{job="ring", instance="b"}'
+        values: 1x60 0x1440
+    alert_rule_test:
+      - {eval_time: 23h, alertname: RingSecretRotationUnfinished, exp_alerts: []}
+      - eval_time: 25h
+        alertname: RingSecretRotationUnfinished
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ring, instance: a}
+            exp_annotations:
+              summary: This node has accepted a second secret for a day. Finish the rotation.
+
+  - interval: 1m
+    input_series:
       - series: 'ring_certificate_expiry_timestamp_seconds{job="ring", instance="a"}'
         values: 864000x60
       - series: 'ring_certificate_expiry_timestamp_seconds{job="ring", instance="b"}'

@@ -252,3 +252,10 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: This node's certificate expires within two weeks. Renew it with `ring keys`.
+
+      - alert: RingSecretRotationUnfinished
+        expr: ring_accepted_secret == 1
+        for: 24h
+        labels: {severity: warning}
+        annotations:
+          summary: This node has accepted a second secret for a day. Finish the rotation.

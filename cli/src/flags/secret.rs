@@ -66,10 +66,10 @@ pub(crate) fn with_accepted(
     Ok(Some(main.accepting(accepted.map_err(|error| wrong(source, &error.problem))?)))
 }
 
-/// Prints the warning about a client's secret, because the command hides a client's log output.
+/// Prints the warnings about a client's secret, because the command hides a client's log output.
 pub(crate) fn warn_if_odd(secret: &Secret) {
-    if let Some(warning) = secret.warning() {
-        warn(&format!("warning: {warning}"));
+    for problem in secret.problems() {
+        warn(&format!("warning: {problem}"));
     }
 }
 

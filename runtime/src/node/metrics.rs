@@ -157,6 +157,8 @@ pub(super) async fn scrape(shared: &Shared) -> Result<String, Error> {
     }
     let is_ready = u64::from(shared.readiness().is_ok());
     text.gauge("ring_readyz", "1 while the node has a majority and has caught up", is_ready);
+    let accepts = shared.options.secret.as_ref().is_some_and(crate::Secret::has_accepted);
+    text.gauge("ring_accepted_secret", "1 while the node accepts a second secret", accepts.into());
     let count = shared.counters.with_accepted_secret.load(std::sync::atomic::Ordering::Relaxed);
     let help = "Open connections whose peer uses the accepted secret";
     text.gauge("ring_accepted_secret_connections", help, len_u64(count));

@@ -112,19 +112,45 @@ impl Secret {
         Self { bytes: self.bytes, accepted: differs.then(|| Arc::new(other)) }
     }
 
-    /// A warning if an editor or a shell seems to have changed the secret. It shows nothing of the
-    /// secret. Repairing the secret instead would change the keys of an existing cluster.
+    /// Whether a node with this secret also accepts another.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_accepted(&self) -> bool {
+        self.accepted.is_some()
+    }
+
+    /// The warning of a node that starts. It reports every accepted secret: nothing fails if that
+    /// is wrong or forgotten, so nothing else would reveal it.
     #[doc(hidden)]
     #[must_use]
     pub fn warning(&self) -> Option<String> {
-        let (which, (problem, remedy)) = match oddity(&self.bytes) {
-            Some(found) => ("secret", found),
-            None => ("accepted secret", oddity(&self.accepted.as_ref()?.bytes)?),
+        let mut all = self.problems();
+        all.extend(self.has_accepted().then(|| ACCEPTS_ANOTHER.to_owned()));
+        (!all.is_empty()).then(|| all.join("; "))
+    }
+
+    /// A warning for each secret that an editor or a shell seems to have changed, and for an
+    /// accepted secret that seems to be a placeholder. They show nothing of the secrets. Repairing
+    /// a secret instead would change the keys of an existing cluster.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn problems(&self) -> Vec<String> {
+        let odd = |which: &str, secret: &Self| {
+            let (problem, remedy) = oddity(&secret.bytes)?;
+            Some(format!(
+                "the {which} {problem}, and is used as it is: unless all nodes have it in this \
+                 form, {remedy}"
+            ))
         };
-        Some(format!(
-            "the {which} {problem}, and is used as it is: unless all nodes have it in this form, \
-             {remedy}"
-        ))
+        let accepted = self.accepted.as_deref();
+        let weak = accepted.and_then(|accepted| weakness(&accepted.bytes)).map(|problem| {
+            format!(
+                "the accepted secret {problem}, and is used as it is: to accept no second secret, \
+                 leave the setting out"
+            )
+        });
+        let all = [odd("secret", self), accepted.and_then(|it| odd("accepted secret", it)), weak];
+        all.into_iter().flatten().collect()
     }
 
     /// Issues the keys of one node. Blocks during key derivation, unless the result is cached.
@@ -234,6 +260,42 @@ fn oddity(bytes: &[u8]) -> Option<(&'static str, &'static str)> {
     }
 }
 
+/// Why a secret seems to be a placeholder, or is easy to guess.
+fn weakness(bytes: &[u8]) -> Option<&'static str> {
+    let text = str::from_utf8(bytes).unwrap_or_default().trim().trim_matches(QUOTES);
+    let letters = text.replace(|c: char| !c.is_ascii_alphabetic(), "").to_ascii_lowercase();
+    if is_unexpanded(text) {
+        Some("looks like a variable that was not expanded")
+    } else if is_path(text) {
+        Some("looks like the path of a file instead of its contents")
+    } else if bytes.len() < ADVISED_BYTES_MIN {
+        Some("is short enough to be guessed")
+    } else if PLACEHOLDERS.iter().any(|word| letters.contains(word))
+        || bytes.iter().all(|byte| *byte == bytes[0])
+    {
+        Some("looks like a placeholder")
+    } else {
+        None
+    }
+}
+
+/// Whether a text is a reference in the syntax of a shell, of Kubernetes or of a template.
+fn is_unexpanded(text: &str) -> bool {
+    let is_name = |name: &str| name.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'_');
+    let pairs = [("${", "}"), ("$(", ")"), ("{{", "}}"), ("<", ">"), ("%", "%")];
+    text.strip_prefix('$').is_some_and(is_name)
+        || pairs.iter().any(|(open, close)| text.starts_with(open) && text.ends_with(close))
+}
+
+/// Base64 may begin with a slash too, but has upper case, and no dot, hyphen or underscore.
+fn is_path(text: &str) -> bool {
+    let is_base64 =
+        text.contains(|c: char| c.is_ascii_uppercase()) && !text.contains(['.', '-', '_']);
+    (text.starts_with('/') && !is_base64)
+        || ["./", "../", "~/"].iter().any(|start| text.starts_with(start))
+        || [".secret", ".key", ".txt"].iter().any(|end| text.ends_with(end))
+}
+
 /// Whether most 16-bit units are printable ASCII, in either byte order.
 fn is_utf16(bytes: &[u8]) -> bool {
     let (units, _) = bytes.as_chunks::<2>();
@@ -288,6 +350,12 @@ const CACHED_MAX: usize = 16;
 const LOCK_ATTEMPTS: u32 = 1000;
 const LOCK_PAUSE: Duration = Duration::from_millis(5);
 const QUOTES: [char; 7] = ['"', '\'', '`', '“', '”', '‘', '’'];
+const ADVISED_BYTES_MIN: usize = 16;
+/// Parts of placeholders that are not short. None is likely to occur in random text.
+const PLACEHOLDERS: [&str; 6] =
+    ["secret", "password", "changeme", "replace", "placeholder", "example"];
+const ACCEPTS_ANOTHER: &str = "this node also accepts a second secret, which grants all \
+                               permissions: remove it when the rotation has ended";
 const GENERATE: &str = "generate one with `openssl rand -hex 32`";
 
 #[cfg(test)]

@@ -46,6 +46,7 @@ async fn assert_gauges(members: &[Node], count: usize) {
     for node in members {
         let text = node.metrics_text().await.unwrap();
         assert!(text.contains(&format!("\nring_accepted_secret_connections {count}\n")), "{text}");
+        assert!(count == 0 || text.contains("\nring_accepted_secret 1\n"), "{text}");
     }
 }
 

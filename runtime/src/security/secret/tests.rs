@@ -111,6 +111,50 @@ fn an_accepted_secret_is_checked_and_never_shown() {
     assert!(secret().accepting(both).accepted.is_none(), "it is the same secret");
 }
 
+fn accepting(other: impl AsRef<[u8]>) -> Secret {
+    secret().accepting(Secret::new(other).unwrap())
+}
+
+#[test]
+fn an_accepted_placeholder_is_named_and_never_shown() {
+    for (cause, texts) in [
+        ("short", ["none", "false", "undefined", "0"]),
+        ("not expanded", ["${OLD_SECRET}", "$PREVIOUS_RING_TOKEN", "$(OLD)", "{{ .Values.old }}"]),
+        ("not expanded", ["'${OLD}'", "<the previous value>", "%OLD%", "${OLD:-}\n"]),
+        ("path", ["/run/credentials/old", "./old", "old.secret", "/Users/Ada/ring-old"]),
+        (
+            "placeholder",
+            [
+                "CHANGE_ME_BEFORE_USE",
+                "your-old-secret-here",
+                "xxxxxxxxxxxxxxxx",
+                "an example value",
+            ],
+        ),
+    ] {
+        for text in texts {
+            let warning = accepting(text).warning().unwrap();
+            assert!(warning.contains(cause) && !warning.contains(text), "{text}: {warning}");
+        }
+    }
+}
+
+#[test]
+fn a_generated_accepted_secret_is_reported_without_a_problem() {
+    let texts =
+        ["3f9c0b7e5a1d48c2b6e0f7a9d3c15e84", "/k3Jd+9aQ/0xLm2Zr7VbTg==", "$k3J!d9aQ#0xLm2Zr7"];
+    let binary: Vec<u8> = (200..232).collect();
+    for bytes in texts.map(str::as_bytes).into_iter().chain([&binary[..]]) {
+        assert_eq!(accepting(bytes).warning().as_deref(), Some(ACCEPTS_ANOTHER), "{bytes:?}");
+    }
+}
+
+#[test]
+fn an_odd_secret_does_not_hide_an_accepted_placeholder() {
+    let both = Secret::new("'c0ffee'").unwrap().accepting(Secret::new("none").unwrap());
+    assert_eq!(both.problems().len(), 2);
+}
+
 #[test]
 fn generated_secrets_cause_no_warning() {
     let texts = ["\u{feff}c0ffee\r\n", "correct horse", "QUJDRA==", "x7$=k'", "'tis"];
