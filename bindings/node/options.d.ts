@@ -53,7 +53,7 @@ export interface Options {
   keys?: string | undefined;
   /** A secret that all members and clients share, in place of `keys`: 1 to 4,096 bytes. */
   secret?: string | Uint8Array | undefined;
-  /** A second secret that peers may use while the secret is rotated. Needs `secret`. */
+  /** A second secret that peers may use while the secret is rotated, or empty. Needs `secret`. */
   acceptSecret?: string | Uint8Array | undefined;
   /** Allows listening on a non-local address without keys or a secret. */
   insecure?: boolean | undefined;

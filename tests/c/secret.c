@@ -44,9 +44,12 @@ int main(int argc, char **argv) {
   ring_node_free(client);
   ring_node_free(member);
 
+  /* An empty accepted secret is none. */
   accepted = ring_text("");
-  CHECK_STATUS(open_with(secret, address, RING_MEMORY, &member), RING_INVALID);
-  CHECK(strstr(err.text, "accept_secret: empty"));
+  CHECK_STATUS(open_with(secret, address, RING_MEMORY, &member), RING_OK);
+  ring_node_free(member);
+  CHECK_STATUS(open_with(none(), address, RING_MEMORY, &member), RING_OK);
+  ring_node_free(member);
   accepted = prefix;
   CHECK_STATUS(open_with(none(), address, RING_MEMORY, &member), RING_INVALID);
   CHECK(strstr(err.text, "accept_secret: also set `secret`"));

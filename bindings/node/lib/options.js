@@ -40,12 +40,17 @@ function addresses(field, value) {
  * @param {string} field
  * @param {unknown} value
  */
-function secret(field, value) {
+function secretOrEmpty(field, value) {
   if (typeof value !== 'string' && typeof value !== 'object')
     throw check.invalid(`${field}: expected a string or bytes, got ${typeof value}`);
   const given = check.bytes(field, value);
   // Avoid a `Buffer`: small ones share a memory pool, which `postMessage` would copy whole.
-  const bytes = typeof given === 'string' ? new TextEncoder().encode(given) : new Uint8Array(given);
+  return typeof given === 'string' ? new TextEncoder().encode(given) : new Uint8Array(given);
+}
+
+/** @param {string} field @param {unknown} value */
+function secret(field, value) {
+  const bytes = secretOrEmpty(field, value);
   if (bytes.length > 0) return bytes;
   throw check.invalid(`${field}: empty; generate one with \`openssl rand -hex 32\``);
 }
@@ -86,7 +91,7 @@ const TEXTS = {
   metrics: check.filled,
   zone: check.name,
   secret,
-  acceptSecret: secret,
+  acceptSecret: secretOrEmpty,
 };
 
 /**
@@ -110,9 +115,12 @@ const KNOWN = [...Object.keys(FLAGS), ...Object.keys(TEXTS), ...Object.keys(NUMB
 /** @typedef {import('./transport.js').Transport} Transport */
 /** @typedef {(level: string, line: string) => void} Log */
 
-/** Without `log`, only warnings about procs, health and secrets are shown. @type {Log} */
+/**
+ * Without `log`, only warnings about procs, health, secrets and backups are shown.
+ * @type {Log}
+ */
 function warnByDefault(level, line) {
-  const [, text] = /^(.*) \[libring::(?:procs|health|secret)\]$/.exec(line) ?? [];
+  const [, text] = /^(.*) \[libring::(?:procs|health|secret|backup)\]$/.exec(line) ?? [];
   if (text && ['warn', 'error'].includes(level)) process.emitWarning(text, 'RingWarning');
 }
 

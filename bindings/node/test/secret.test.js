@@ -93,11 +93,27 @@ test('nodes at adjacent steps of a rotation connect', async (t) => {
   await node.partition('p').put('k', 'v');
 });
 
+test('an empty accepted secret is none', async (t) => {
+  for (const acceptSecret of ['', Buffer.alloc(0)]) {
+    await openOne(t, { acceptSecret });
+    const { member } = await secured(t, { acceptSecret });
+    assert.match(await member.metrics(), /^ring_accepted_secret 0$/m);
+  }
+});
+
+test('an accepted placeholder is a warning by default', { timeout: 60_000 }, async (t) => {
+  const warnings = on(process, 'warning');
+  const timer = setInterval(() => {}, 1000); // Log output does not keep the process alive.
+  t.after(() => clearInterval(timer));
+  await secured(t, { acceptSecret: `${undefined}`, log: undefined });
+  const expected = /the accepted secret is short.*also accepts a second secret/;
+  for await (const [{ message }] of warnings) if (expected.test(message)) break;
+});
+
 test('an invalid accepted secret is named without being shown', async () => {
   /** @type {[object, RegExp][]} */
   const cases = [
     [{ acceptSecret: '1234' }, /acceptSecret: also set `secret`/],
-    [{ secret: SECRET, acceptSecret: '' }, /acceptSecret: empty/],
     [{ secret: SECRET, acceptSecret: '1234'.repeat(1025) }, /acceptSecret: longer/],
     [{ secret: SECRET, acceptSecret: 1234 }, /acceptSecret: expected a string or bytes/],
   ];

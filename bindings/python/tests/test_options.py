@@ -43,7 +43,6 @@ from libring._native.log import LogReader
         ({"keys": 7}, TypeError, "keys: .*int"),
         ({"leave_on_close": True}, TypeError, "leave_on_close: .*bool"),
         ({"accept_secret": 7}, TypeError, "accept_secret: .*int$"),
-        ({"accept_secret": ""}, InvalidArgument, "accept_secret: empty"),
         ({"secret": 7}, TypeError, "secret: .*int$"),
         ({"secret": None}, TypeError, "secret: .*NoneType"),
         ({"secret": ""}, InvalidArgument, "secret: empty"),

@@ -6,7 +6,7 @@ import subprocess
 import sys
 
 import pytest
-from helpers import find_ports, one
+from helpers import find_ports, one, run_python
 
 import libring
 
@@ -69,3 +69,21 @@ async def test_an_accepted_secret_needs_a_main_secret() -> None:
         await one(accept_secret=SECRET)
     assert "horse" not in repr(raised.value)
     await (await one(accept_secret=None)).close()
+
+
+@pytest.mark.parametrize("empty", ["", b""])
+async def test_an_empty_accepted_secret_is_none(
+    empty: str | bytes, caplog: pytest.LogCaptureFixture
+) -> None:
+    await (await one(accept_secret=empty)).close()
+    await (await one(secret=SECRET, accept_secret=empty)).close()
+    assert "second secret" not in caplog.text
+
+
+def test_an_accepted_placeholder_is_a_warning_by_default() -> None:
+    ended = run_python(
+        "import libring.sync\n"
+        "libring.sync.open(memory=True, shards=1, secret='main', accept_secret='None').close()"
+    )
+    assert "the accepted secret is short" in ended.stderr
+    assert "also accepts a second secret" in ended.stderr

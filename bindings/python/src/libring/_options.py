@@ -69,7 +69,7 @@ class Options(TypedDict, total=False):
     secret: Data
     """A secret that all members and clients share, in place of `keys`: 1 to 4,096 bytes."""
     accept_secret: Data | None
-    """A second secret that peers may use while the secret is rotated. Needs `secret`."""
+    """A second secret that peers may use while the secret is rotated, or empty. Needs `secret`."""
     insecure: bool
     """Allows listening on a non-local address without keys or a secret."""
     hold_requests: bool
@@ -130,7 +130,10 @@ class NodeOptions:
         self._set_flags()
         self._set_data()
         if "secret" in given:
-            self._view(self.c.secret, to_secret(given["secret"], "secret"))
+            if not (secret := to_secret(given["secret"], "secret")):
+                text = "secret: empty; generate one with `openssl rand -hex 32`"
+                raise InvalidArgument(text, code=lib.RING_INVALID)
+            self._view(self.c.secret, secret)
         if options.get("accept_secret") is not None:
             self._view(self.c.accept_secret, to_secret(options["accept_secret"], "accept_secret"))
         for name, most in COUNTS.items():
@@ -262,13 +265,9 @@ def process_name() -> str:
 def to_secret(value: Data, name: str) -> bytes:
     """Returns a secret's bytes. The value never appears in an exception or its cause."""
     try:
-        secret = to_bytes(value, name)
+        return to_bytes(value, name)
     except ValueError:
         raise ValueError(f"{name}: this text cannot be written as UTF-8") from None
-    if not secret:
-        text = f"{name}: empty; generate one with `openssl rand -hex 32`"
-        raise InvalidArgument(text, code=lib.RING_INVALID)
-    return secret
 
 
 FLAGS: Final = {
