@@ -1,4 +1,4 @@
-//! Parses and formats dates in the form of RFC 3339.
+//! Formats dates in the form of RFC 3339, and parses those of ISO 8601.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -13,18 +13,25 @@ pub(crate) fn format_date(time: SystemTime, digits: usize) -> String {
     format!("{date:.digits$}Z")
 }
 
-/// Parses a date of 1970 or later with seconds and a time zone, in upper case.
-pub(crate) fn parse_rfc_3339(text: &str) -> Option<SystemTime> {
-    let text = normalize(text)?;
-    let pieces = Pieces::parse(&text).ok()?;
+/// Parses a date of 1970 or later with a time and an offset from UTC, in upper case.
+pub(crate) fn parse_iso_8601(text: &str) -> Option<SystemTime> {
+    // Git, Ruby and BigQuery print a blank before the zone.
+    let text = match text.rsplit_once(' ') {
+        Some((local, "UTC" | "GMT")) => format!("{local}Z"),
+        Some((local, zone)) if zone.starts_with(['+', '-', 'Z']) => format!("{local}{zone}"),
+        _ => text.to_owned(),
+    };
+    let text = normalize(&text).unwrap_or(text);
+    // A named zone could contradict the offset.
+    let pieces = Pieces::parse(&text).ok().filter(|it| it.time_zone_annotation().is_none())?;
     let local = pieces.date().to_datetime(pieces.time()?).duration_since(EPOCH);
     let offset = pieces.to_numeric_offset()?.duration_since(Offset::UTC);
     let date = UNIX_EPOCH + Duration::try_from(local - offset).unwrap_or_default();
     (!local.is_negative() && offset.as_hours().abs() < 24).then_some(date)
 }
 
-/// Rejects the other forms of ISO 8601, which `jiff` would parse. Rewrites the released spellings
-/// that it would not: a fraction of any length, and a second time zone, which is ignored.
+/// Rewrites the released spellings, some of which `jiff` would not parse: a fraction of any length,
+/// and a second time zone, which is ignored. Returns `None` for any other text.
 fn normalize(text: &str) -> Option<String> {
     let (local, zone) = match text.strip_suffix('Z') {
         Some(local) => (local, "+0000"),
@@ -83,26 +90,42 @@ mod tests {
             ("1970-01-01T00:00:00+01:00", at(0, 0)),
             ("9999-12-31T23:59:59Z", at(END_OF_9999, 0)),
         ] {
-            assert_eq!(parse_rfc_3339(text), Some(expected), "{text}");
+            assert_eq!(parse_iso_8601(text), Some(expected), "{text}");
         }
     }
 
     #[test]
-    fn other_forms_and_impossible_dates_are_rejected() {
+    fn the_spellings_of_other_programs_are_parsed() {
+        for (text, expected) in [
+            ("2030-01-31T08:00Z", at(EIGHT, 0)),
+            ("2030-01-31T09:00+01:00", at(EIGHT, 0)),
+            ("2030-01-31T09:00:00+01", at(EIGHT, 0)),
+            ("2030-01-31T03:00:00.25-05", at(EIGHT, 250_000_000)),
+            ("2030-01-31T09:00:00+01:00:00", at(EIGHT, 0)),
+            ("2030-01-31T09:00:00 +0100", at(EIGHT, 0)),
+            ("2030-01-31T08:00:00 UTC", at(EIGHT, 0)),
+            ("2030-01-31T08:00:00,5Z", at(EIGHT, 500_000_000)),
+            ("20300131T080000.000Z", at(EIGHT, 0)),
+        ] {
+            assert_eq!(parse_iso_8601(text), Some(expected), "{text}");
+        }
+    }
+
+    #[test]
+    fn ambiguous_and_impossible_dates_are_rejected() {
         for text in [
-            "2030-01-31T08:00Z",
-            "20300131T080000.000Z",
-            "2030-01-31T08:00:00,5Z",
+            "2030-01-31T08:00",
+            "2030-01-31T08:00:00 CST",
+            "2030-01-31T08:00:00 UTC+1",
+            "2030-01-31T08:00:00+01 UTC",
             "2030-01-31T08:00:00.123456789XZ",
-            "2030-01-31T08:00:00+01",
-            "2030-01-31T08:00:00+01:00:00",
             "2030-01-31T08:00:00+24:00",
             "2030-01-31T08:00:00+01:00[CET]",
             "2030-01-31T24:00:00Z",
             "2030-02-29T08:00:00Z",
             "1969-12-31T23:59:59-01:00",
         ] {
-            assert_eq!(parse_rfc_3339(text), None, "{text}");
+            assert_eq!(parse_iso_8601(text), None, "{text}");
         }
     }
 

@@ -31,7 +31,8 @@ pub(crate) struct Serve {
     /// member
     #[arg(long = "member", value_name = "NAME=ADDR", value_parser = parse_member)]
     pub(crate) members: Vec<(String, String)>,
-    /// Join the cluster of the member at this address; may be given several times
+    /// Join the cluster of the member at this address; may be given several times, or as a list
+    /// with commas
     #[arg(long, value_name = "ADDR", conflicts_with = "members")]
     pub(crate) join: Vec<String>,
     /// Bootstrap the cluster once this number of members have discovered each other through
@@ -304,8 +305,8 @@ pub(crate) fn options(common: &Common, args: &Serve) -> Result<Options, Stop> {
         detector: detector(&args.detector),
         name: args.name.clone().unwrap_or(default.name),
         cluster: common.cluster.clone().unwrap_or(default.cluster),
-        members: args.members.clone(),
-        join: args.join.clone(),
+        members: args.members.iter().flat_map(split_members).collect(),
+        join: args.join.iter().flat_map(|list| split_addresses(list)).collect(),
         expect: args.expect,
         metrics: args.metrics.clone(),
         tags: args.tags.clone(),
@@ -323,6 +324,24 @@ pub(crate) fn options(common: &Common, args: &Serve) -> Result<Options, Stop> {
         replication: args.replication.unwrap_or(default.replication),
         ..Options::default()
     })
+}
+
+/// Splits a list at its commas, if each part is an address. A socket's path may contain a comma.
+fn split_addresses(list: &str) -> Vec<String> {
+    let parts: Result<_, _> = list.split(',').map(libring::parse_address).collect();
+    parts.unwrap_or_else(|_| vec![list.to_owned()])
+}
+
+/// Like [`split_addresses`], for `a=ADDR,b=ADDR`, which was parsed as one name and its address.
+fn split_members(whole: &(String, String)) -> Vec<(String, String)> {
+    let (name, list) = whole;
+    let Some((address, others)) = list.split_once(',') else { return vec![whole.clone()] };
+    let first = Ok((name.clone(), address.to_owned()));
+    let parts = [first].into_iter().chain(others.split(',').map(str::trim).map(parse_member));
+    let checked = |part: Result<(String, String), String>| {
+        part.ok().filter(|(_, address)| libring::parse_address(address).is_ok())
+    };
+    parts.map(checked).collect::<Option<_>>().unwrap_or_else(|| vec![whole.clone()])
 }
 
 fn detector(args: &DetectorArgs) -> Detector {
@@ -498,6 +517,19 @@ mod tests {
         let line = |flags: &str| announcement(&options_of(flags).expect(flags), None);
         let (usual, long) = ("ring serve --memory", "ring serve --memory --election-timeout 3s");
         assert_eq!(line(long), line(usual) + ", election timeout 3s");
+    }
+
+    #[test]
+    fn a_list_with_commas_equals_repeated_flags() {
+        let of = |flags: &str| options_of(&format!("ring serve --memory {flags}")).expect(flags);
+        assert_eq!(
+            of("--join h:1,\th:2 --join unix:/a,unix:/b").join,
+            ["h:1", "h:2", "unix:/a", "unix:/b"]
+        );
+        assert_eq!(of("--member a=h:1,b=h:2").members, of("--member a=h:1 --member b=h:2").members);
+
+        assert_eq!(of("--join unix:/a,b").join, ["unix:/a,b"]);
+        assert_eq!(of("--member a,b=unix:/c,d=e").members, [("a,b".into(), "unix:/c,d=e".into())]);
     }
 
     #[test]

@@ -10,7 +10,7 @@ pub(crate) use libring::units::{parse_duration, parse_wait};
 use ring_core::shard::semaphore::command::LEASE_MAX;
 use ring_core::shard::ttl::LIFE_MAX;
 
-use crate::date::parse_rfc_3339;
+use crate::date::parse_iso_8601;
 
 pub(crate) fn parse_lease(text: &str) -> Result<Duration, String> {
     above_zero(at_most(parse_time(text)?, LEASE_MAX)?)
@@ -29,11 +29,11 @@ pub(crate) fn parse_age(text: &str) -> Result<Duration, String> {
     parse_time(text)
 }
 
-/// Parses a date and time in RFC 3339 format. The time zone is required, so that a local time is
+/// Parses a date and time in ISO 8601 format. The time zone is required, so that a local time is
 /// not mistaken for UTC.
 pub(crate) fn parse_date(text: &str) -> Result<SystemTime, &'static str> {
-    let date = parse_rfc_3339(&text.trim().to_ascii_uppercase().replacen(' ', "T", 1)).ok_or(
-        "not a date with a time zone and seconds, like 2030-01-31T08:00:00Z in UTC or \
+    let date = parse_iso_8601(&text.trim().to_ascii_uppercase().replacen(' ', "T", 1)).ok_or(
+        "not a date with a time and a time zone, like 2030-01-31T08:00:00Z in UTC or \
          2030-01-31T09:00:00+01:00, which `date -Iseconds` prints",
     )?;
     if date < UNIX_EPOCH + YEAR_3000 { Ok(date) } else { Err("must be before the year 3000") }
@@ -98,6 +98,9 @@ mod tests {
             "2030-01-31t08:00:00z ",
             "2030-01-31T09:00:00+01:00",
             "2030-01-31 13:45:00+05:45",
+            "2030-01-31 09:00:00+01",
+            "2030-01-31 09:00:00 +0100",
+            "2030-01-31T08:00Z",
             "2030-01-30T22:00:00.000-1000",
         ] {
             assert_eq!(parse_date(text), Ok(expected), "{text}");
