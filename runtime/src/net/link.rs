@@ -272,6 +272,17 @@ impl Link {
         .await
     }
 
+    /// Whether the sending side holds large buffers.
+    pub(crate) fn is_large(&self) -> bool {
+        self.outlet.lock().as_ref().is_some_and(Outlet::is_large)
+    }
+
+    /// Frees the unused buffers of the sending side. Called by the writer.
+    pub(crate) fn shrink(&self) {
+        self.outlet.lock().iter_mut().for_each(Outlet::shrink);
+        self.queue.lock().messages.shrink_to_fit();
+    }
+
     /// Shuts down the sending direction. Called by the writer.
     pub(crate) async fn shut(&self) -> io::Result<()> {
         poll_fn(|cx| match &mut *self.outlet.lock() {

@@ -7,6 +7,7 @@
 //! | `stream` | a plain or TLS byte stream, and the identity of its peer |
 //! | `link` | the state of a connection, shared by its tasks and the protocol code |
 //! | `outlet`, `backlog`, `size` | the sending side: encoding, priorities, memory accounting |
+//! | `surplus` | when a connection frees its large buffers |
 //! | `udp` | the datagrams of the failure detector |
 //! | `counters` | connection statistics |
 
@@ -20,6 +21,7 @@ mod reach;
 mod size;
 pub(crate) mod socket;
 pub(crate) mod stream;
+pub(crate) mod surplus;
 pub(crate) mod udp;
 
 pub use self::counters::Connections;

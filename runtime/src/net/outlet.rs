@@ -5,12 +5,14 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use ring_core::wire::tunnel::Tunneled;
 use ring_core::wire::{Encoder, FRAME_BYTES_MAX, Message};
 use tokio::io::AsyncWrite;
 
 use super::backlog::Backlog;
 use super::link::{End, Link};
 use super::size::size;
+use super::surplus::IDLE_BYTES;
 use crate::security::Fault;
 
 /// The messages taken from a connection's queue but not yet written. One thread at a time holds the
@@ -26,6 +28,8 @@ pub(super) struct Outlet {
     /// Frames, of which the first `sent` bytes have been written.
     buffer: Vec<u8>,
     sent: usize,
+    /// Whether a large write has grown the buffers since they were last freed.
+    is_large: bool,
     /// An error that another thread encountered, kept for the connection's writer task.
     end: Option<End>,
     to: Box<dyn AsyncWrite + Send + Unpin>,
@@ -51,6 +55,7 @@ impl Outlet {
             awaited: None,
             buffer: Vec::new(),
             sent: 0,
+            is_large: false,
             end: None,
             to: Box::new(to),
         }
@@ -69,6 +74,28 @@ impl Outlet {
     /// The bytes taken from the queue but not yet written.
     fn backlog(&self) -> usize {
         self.encoder.queued_bytes() + self.buffer.len() + self.waiting.bytes()
+    }
+
+    pub(super) fn is_large(&self) -> bool {
+        self.is_large
+    }
+
+    /// Frees the buffers, unless they are in use.
+    pub(super) fn shrink(&mut self) {
+        if self.is_busy() {
+            return;
+        }
+        // The encoder numbers its chunked messages, so a new one cannot replace it. A clone has no
+        // spare capacity, once a push has cleared each lane. These two messages are never sent.
+        for message in [Message::Ping, Message::Tunnel { channel: 0, item: Tunneled::Close }] {
+            self.encoder.push(&message).expect("the message is short");
+            self.encoder.frame(&mut self.buffer);
+        }
+        self.encoder = self.encoder.clone();
+        self.waiting.shrink();
+        self.messages = Vec::new();
+        self.buffer = Vec::new();
+        self.is_large = false;
     }
 
     /// Stores an error for the writer to report.
@@ -91,6 +118,7 @@ impl Outlet {
         ready!(self.poll_write(cx))
             .map_err(|error| Fault::of_io(&error).map_or(End::Io(error), End::Unsecured))?;
         self.sent = 0;
+        self.is_large |= self.buffer.len() > IDLE_BYTES;
         self.buffer.clear();
         if self.buffer.capacity() > 2 * WRITE_BYTES {
             self.buffer = Vec::new();

@@ -180,6 +180,44 @@ async fn two_nets_shake_hands_and_exchange_large_messages() {
 }
 
 #[tokio::test]
+async fn an_idle_connection_frees_its_send_buffers_and_then_sends_large_messages_again() {
+    let (a, b) = (World::new(Options::default()).await, World::new(Options::default()).await);
+    a.net.dial(Dial(5), b.address.to_string());
+    let Item::Connected { link: to_b, .. } = a.item().await else { panic!("dialled") };
+    let to_a = b.accepted().await;
+    to_b.send(hello(MemberId(1))).unwrap();
+    b.item().await;
+    to_a.send(welcome()).unwrap();
+    a.item().await;
+
+    for call in 0..2 {
+        to_a.send(response(call, 1 << 20)).unwrap();
+        let Item::Messages { messages, .. } = a.item().await else { panic!("response") };
+        assert_eq!(messages, [response(call, 1 << 20)]);
+        let freed = async {
+            while to_a.is_large() {
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+        timeout(Duration::from_secs(60), freed).await.expect("the buffers are freed");
+    }
+}
+
+#[tokio::test]
+async fn an_idle_connection_frees_its_receive_buffer_and_keeps_an_incomplete_frame() {
+    let (mut from, _to) = tokio::io::duplex(64);
+    let mut buffer = Vec::with_capacity(128 << 10);
+    buffer.extend_from_slice(b"part");
+    let mut surplus = Surplus::default();
+
+    // Timers fire in order, so the connection's own has fired by the end of this one.
+    let idle = timeout(Duration::from_secs(2), fill(&mut from, &mut buffer, &mut surplus)).await;
+
+    assert!(idle.is_err() && buffer.capacity() <= IDLE_BYTES, "{}", buffer.capacity());
+    assert_eq!(buffer, b"part");
+}
+
+#[tokio::test]
 async fn a_dial_that_fails_is_answered() {
     let world = World::new(Options::default()).await;
     let free = TcpListener::bind("127.0.0.1:0").await.unwrap();
