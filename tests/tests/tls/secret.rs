@@ -114,6 +114,54 @@ fn an_accepted_secret_comes_from_a_file_or_a_variable_and_is_never_shown() {
 }
 
 #[test]
+fn a_member_reports_an_accepted_secret_from_every_source() {
+    let user = User::with_secret();
+    user.write("word", "none");
+    user.write("a.toml", "accept-secret-file = 'word'");
+    let serve = "serve --memory --shards 1 --secret-file shop.secret";
+    for (flags, name, value) in [
+        ("", "RING_ACCEPT_SECRET", "none"),
+        ("", "RING_ACCEPT_SECRET_FILE", "word"),
+        ("--accept-secret-file word", "RING_ACCEPT_SECRET", ""),
+        ("--config a.toml", "RING_ACCEPT_SECRET", ""),
+    ] {
+        let mut command = user.command(&format!("{serve} {flags}"));
+        command.env(name, value).env_remove("RING_LOG");
+        let member = Program::spawn(command);
+        drop(member.wait_line(" is up: "));
+        member.terminate();
+        let Exit { stderr, .. } = member.wait_exit();
+        for needle in ["the accepted secret is short", "also accepts a second secret"] {
+            assert!(stderr.contains(needle), "{flags} {name}: {stderr}");
+        }
+    }
+}
+
+/// During a rotation, a client with only one of the secrets reaches only some members.
+#[test]
+fn the_status_names_the_secret_of_a_member_that_runs() {
+    let user = User::with_secret();
+    user.write("new.secret", "battery-horse");
+    let (a, b) = (user.ports.address(0), user.ports.address(1));
+    let serve = |name: &str, main: &str, accepted: &str| {
+        user.start(&format!(
+            "serve --memory --shards 1 --name {name} --member a={a},b={b} \
+             --secret-file {main}.secret --accept-secret-file {accepted}.secret"
+        ))
+    };
+    let members = [serve("a", "shop", "new"), serve("b", "new", "shop")];
+    members.iter().for_each(|member| drop(member.wait_line(" is up: ")));
+
+    let status = user.run(&format!("--connect {a} --secret-file shop.secret status"));
+    let cause = "this client cannot connect to b: it has another secret";
+    assert!(status.stdout.lines().next().is_some_and(|it| it.contains(cause)), "{status:?}");
+    assert!(status.stderr.contains(cause), "{status:?}");
+    for wrong in ["b is unreachable", "start it", "--single-connection", "ring recover"] {
+        assert!(!format!("{}{}", status.stdout, status.stderr).contains(wrong), "{status:?}");
+    }
+}
+
+#[test]
 fn keys_win_over_the_variable() {
     let user = User::new();
     user.run("keys new k --member one --client ops").ok();
