@@ -28,6 +28,7 @@
 //! |---|---|---|
 //! | 0 | `text` | decoding of input files |
 //! | 0 | `date` | parsing and formatting of dates |
+//! | 0 | `memory` | the allocator, and the return of free memory |
 //! | 0 | `outlet` | output that cannot block a long-running command |
 //! | 0 | `exit` | exit codes, and messages on stderr |
 //! | 1 | `flags` | flags that subcommands share, and the parsers of their values |
@@ -46,6 +47,8 @@ mod connect;
 mod date;
 mod exit;
 mod flags;
+#[cfg(target_os = "linux")]
+mod memory;
 mod outlet;
 mod output;
 mod process;
@@ -64,11 +67,6 @@ use crate::command::{
 use crate::exit::{Code, Stop};
 use crate::flags::limits;
 
-/// musl's allocator takes one lock for all threads. The library keeps its host's allocator.
-#[cfg(target_env = "musl")]
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 fn main() -> ExitCode {
     let mut words = std::env::args_os();
     let result = match words.next().is_some_and(|name| name == guard::NAME) {
@@ -82,7 +80,12 @@ fn main() -> ExitCode {
 
 fn run(cli: Cli) -> Result<(), Stop> {
     let Cli { common, command } = cli;
-    limits::install(&common.limits, matches!(command, Command::Serve(_) | Command::Dev(_)));
+    let runs_members = matches!(command, Command::Serve(_) | Command::Dev(_));
+    limits::install(&common.limits, runs_members);
+    #[cfg(target_os = "linux")]
+    if runs_members {
+        memory::release_periodically();
+    }
     match command {
         Command::Dev(args) => on_tokio(dev::run(&common, &args)),
         Command::Serve(args) => on_tokio(serve::run(&common, &args)),

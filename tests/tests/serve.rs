@@ -1,6 +1,7 @@
 //! A member and the system that it runs on: file descriptors, signals, names of machines.
 
 mod deploy;
+mod memory;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
