@@ -379,7 +379,8 @@ impl Restartable {
         fill(&member, &KEYS, 1).await;
         // Only its timeout reveals that a read fails, so keep it short.
         let (deadline, logger) = (Duration::from_secs(4), Some(log.dispatch()));
-        let caller = Options { shards: 0, deadline, logger, ..client(&[options.clone()]) };
+        let caller =
+            Options { shards: 0, deadline, logger, ..client(std::slice::from_ref(&options)) };
         Self { member, options, caller: Node::open(caller).await.unwrap(), log }
     }
 

@@ -658,7 +658,7 @@ pub(super) unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option
 unsafe fn read_secrets(o: &ring_options_t) -> Result<Option<Secret>, Fault> {
     // SAFETY: the caller guarantees that the view is readable.
     let secret = unsafe { read_secret(o.secret, "secret")? };
-    // An empty variable ends a rotation. Unlike an empty main secret, it admits no other peer.
+    // An empty variable ends a rotation. Ignoring it is safe, unlike ignoring an empty main secret.
     if o.accept_secret.len == 0 {
         return Ok(secret);
     }
