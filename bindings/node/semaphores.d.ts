@@ -35,7 +35,16 @@ export interface Holders {
    * The first 256 holders; empty in results of `contended`. `value` is the holder's published
    * value.
    */
-  holders: { holder: string; token: number; left: number; value: string }[];
+  holders: {
+    holder: string;
+    token: number;
+    left: number;
+    value: string;
+    /** The exact name, only if it is not UTF-8. `holder` then has replacement characters. */
+    holderBytes?: Buffer;
+    /** The exact value, only if it is not UTF-8. `value` then has replacement characters. */
+    valueBytes?: Buffer;
+  }[];
 }
 
 /** The leader of an election, as an observer yields it. */

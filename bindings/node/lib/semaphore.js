@@ -26,13 +26,13 @@ const nothing = () => undefined;
 
 /** @param {any} info in the library's JSON format */
 function toInfo({ holders, ...info }) {
-  return {
-    ...info,
-    holders: holders.map((/** @type {any} */ { left_ms: left, ...holder }) => ({
-      ...holder,
-      left,
-    })),
-  };
+  return { ...info, holders: holders.map(toHolder) };
+}
+/** @param {any} holder in the library's JSON format */
+function toHolder({ left_ms: left, holder_hex: name, value_hex: value, ...holder }) {
+  if (name) holder.holderBytes = Buffer.from(name, 'hex');
+  if (value) holder.valueBytes = Buffer.from(value, 'hex');
+  return { ...holder, left };
 }
 /** @type {Operation} */
 const READ = {

@@ -279,3 +279,14 @@ test('closing a node releases its leases and expires its ephemeral keys', async 
   assert.equal((await watch.next()).value?.type, 'delete');
   await watch.return();
 });
+
+test("`read` has the bytes of a leader's value that is not UTF-8", async (t) => {
+  const node = await openOne(t);
+  const bytes = Buffer.from([0xff, 0, 0x0a]);
+  const leases = [await node.election('a').elect(bytes), await node.election('b').elect('text')];
+  const [binary] = /** @type {Holders} */ (await node.election('a').read()).holders;
+  assert.deepEqual([binary.value, binary.valueBytes], ['\ufffd\0\n', bytes]);
+  const [text] = /** @type {Holders} */ (await node.election('b').read()).holders;
+  assert.deepEqual(Object.keys(text).sort(), ['holder', 'left', 'token', 'value']);
+  for (const lease of leases) await lease.release();
+});

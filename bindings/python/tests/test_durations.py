@@ -57,3 +57,10 @@ async def test_other_numbers_are_not_positive(wait: float) -> None:
     async with one() as node:
         with pytest.raises(ValueError, match="^wait: .* is not a positive number"):
             node.lock("report", wait=wait)
+
+
+async def test_an_infinite_reclaim_timeout_is_none() -> None:
+    async with one() as node:
+        proc = node.topic("mails").proc("send", reclaim_timeout=math.inf)
+        assert await proc.claim() is None
+        assert (await proc.inspect()).reclaim_timeout is None

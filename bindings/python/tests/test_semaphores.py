@@ -375,3 +375,14 @@ async def test_keys_expire_after_their_ttl_or_with_their_node() -> None:
             await services.put("a", "1", ttl=0)
         with pytest.raises(InvalidArgument, match="years"):
             await services.put("a", "1", ttl=1e9)
+
+
+@pytest.mark.parametrize("data", [b"\xff\x00\n", "é".encode()])
+async def test_a_holder_has_the_exact_bytes_of_its_name_and_value(data: bytes) -> None:
+    async with one() as node, node.election("leader").elect(data):
+        await node.lock("door").acquire_as(data)
+        election, lock = await node.election("leader").read(), await node.lock("door").read()
+        assert election is not None and lock is not None
+        [leader], [holder] = election.holders, lock.holders
+        assert (leader.value_bytes, holder.name_bytes, holder.value_bytes) == (data, data, b"")
+        assert leader.value == holder.name == data.decode(errors="replace")

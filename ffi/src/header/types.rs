@@ -730,6 +730,7 @@ pub const RING_OP_DESTROY: u16 = 25;
 /// Returns the holders of a semaphore, lock or election. DONE: `a` is the number of holders, `b`
 /// the number of waiters, `data` a JSON object: name, kind, permits, active, waiting, holders. With
 /// an empty name, `data` is a JSON array of such objects for the semaphores with the most waiters.
+/// If a holder's name or value is not UTF-8, `holder_hex` or `value_hex` has its exact bytes.
 pub const RING_OP_HOLDERS: u16 = 26;
 /// Reports the current leader of election `partition`, and every change, as RING_EV_ELECTED until
 /// the operation is cancelled.

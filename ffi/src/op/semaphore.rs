@@ -248,12 +248,18 @@ fn json_of(info: &SemaphoreInfo) -> Value {
     };
     let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
     let holder = |holder: &Holder| {
-        json!({
+        let mut object = json!({
             "holder": text(&holder.holder),
             "token": holder.token.0,
             "left_ms": holder.left / 1_000_000,
             "value": text(&holder.value),
-        })
+        });
+        for (key, bytes) in [("holder_hex", &holder.holder), ("value_hex", &holder.value)] {
+            if str::from_utf8(bytes).is_err() {
+                object[key] = format!("{bytes:x}").into();
+            }
+        }
+        object
     };
     json!({
         "name": info.name,

@@ -14,7 +14,7 @@ use crate::header::topic::RING_OP_TAIL;
 use crate::header::typed_status::LIBRING_END;
 use crate::header::types::{RING_EV_DONE, RING_OP_WATCH};
 use crate::header::work::RING_OP_WORK;
-use crate::node::{Handle, system, would_block};
+use crate::node::{Handle, would_block};
 use crate::queue::sink::Target;
 use crate::queue::{Event, Queue};
 use crate::sys::sync::lock;
@@ -42,7 +42,7 @@ impl libring_iter_t {
         if handle.is_simulated {
             return Err(would_block("libring_iter_open()", "libring_loop_start()"));
         }
-        let queue = Arc::new(Queue::new(None).map_err(system)?);
+        let queue = Arc::new(Queue::without_fd(None));
         let running = Running::start(handle, op, 0, Target::Queue(Arc::clone(&queue)))?;
         let this = Self { queue, state: Mutex::new(State { running, first: None, end: None }) };
         let code = op.constructor.code;

@@ -38,6 +38,26 @@ class Holder(NamedTuple):
     value: str
     """The value that a leader published, as text."""
 
+    @property
+    def name_bytes(self) -> bytes:
+        """The exact name. If it is not UTF-8, `name` has replacement characters."""
+        return getattr(self, "_name", None) or self.name.encode()
+
+    @property
+    def value_bytes(self) -> bytes:
+        """The exact value. If it is not UTF-8, `value` has replacement characters."""
+        return getattr(self, "_value", None) or self.value.encode()
+
+
+class BinaryHolder(Holder):
+    """Keeps bytes that are not UTF-8 in attributes, so that the tuple has its released length."""
+
+    _name: bytes
+    _value: bytes
+
+    def __repr__(self) -> str:
+        return repr(Holder(*self))
+
 
 class SemaphoreInfo(NamedTuple):
     """The holders and the number of waiters of a semaphore, a lock or an election."""
@@ -329,11 +349,18 @@ class Observer(Pages):
 
 
 def to_info(found: dict[str, Any]) -> SemaphoreInfo:
-    holders = [
-        Holder(holder["holder"], holder["token"], holder["left_ms"] / 1e3, holder["value"])
-        for holder in found["holders"]
-    ]
+    holders = [to_holder(holder) for holder in found["holders"]]
     return SemaphoreInfo._make([*(found[name] for name in SemaphoreInfo._fields[:-1]), holders])
+
+
+def to_holder(found: dict[str, Any]) -> Holder:
+    fields = found["holder"], found["token"], found["left_ms"] / 1e3, found["value"]
+    if "holder_hex" not in found and "value_hex" not in found:
+        return Holder(*fields)
+    holder = BinaryHolder(*fields)
+    holder._name = bytes.fromhex(found.get("holder_hex", ""))
+    holder._value = bytes.fromhex(found.get("value_hex", ""))
+    return holder
 
 
 ELECTED: Final = lib.RING_EV_ELECTED

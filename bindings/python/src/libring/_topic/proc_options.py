@@ -5,7 +5,15 @@ from __future__ import annotations
 import warnings
 from typing import TYPE_CHECKING, Literal, NamedTuple, TypedDict
 
-from libring._native.values import Duration, ProcFields, to_count, to_flag, to_nanos, to_text
+from libring._native.values import (
+    FOREVER,
+    Duration,
+    ProcFields,
+    to_count,
+    to_flag,
+    to_nanos,
+    to_text,
+)
 from libring._ring import lib
 from libring._topic.records import Position, to_position
 
@@ -53,7 +61,8 @@ def to_fields(topic: bytes, name: bytes, options: ProcOptions | None) -> ProcFie
     if then and dead_letter is not None:
         raise TypeError("dead_letter: cannot be combined with `on_max_reclaims`")
     tries = to_count(options.get("max_reclaims", 10), "max_reclaims", 1, 2**32 - 1)
-    timeout = to_nanos(options.get("reclaim_timeout", 10), "reclaim_timeout") or -1
+    timeout = to_nanos(options.get("reclaim_timeout", 10), "reclaim_timeout")
+    timeout = -1 if timeout in (0, FOREVER) else timeout
     flags = {None: 0, "disable": lib.RING_PROC_DISABLE, "continue": lib.RING_PROC_CONTINUE}[then]
     if "shared" in options:
         is_shared = to_flag(options["shared"], "shared")
