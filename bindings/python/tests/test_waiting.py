@@ -62,6 +62,18 @@ def test_workers_and_the_wait_for_readiness_outlast_the_timeout_of_calls() -> No
     simulate(scenario, seeds=1)
 
 
+def test_the_open_timeout_limits_the_start_of_workers() -> None:
+    async def scenario(sim: Sim) -> None:
+        async with await restart_alone(sim, open_timeout=30) as node:
+            starts = start_workers(node)
+            assert not (await asyncio.wait(starts, timeout=29))[0]
+            for start in starts:
+                with pytest.raises(libring.RingTimeout, match="no majority is connected"):
+                    await asyncio.wait_for(start, 2)
+
+    simulate(scenario, seeds=1)
+
+
 def test_closing_ends_the_waits() -> None:
     async def scenario(sim: Sim) -> None:
         node = await restart_alone(sim)

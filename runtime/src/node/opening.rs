@@ -74,6 +74,7 @@ impl Opening {
         keeps_admitted: bool,
     ) -> Result<Node, OpenFailure> {
         let Self { node, begun } = self;
+        node.set_open_timeout(timeout);
         let timeout = timeout.map(|timeout| timeout.saturating_sub(time::now() - begun));
         node.warn_while_waiting(timeout);
         let late = async {
