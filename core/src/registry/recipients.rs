@@ -15,9 +15,9 @@ pub(super) fn with_substitutes(
     mut planned: Vec<MemberId>,
     obstacles: &Obstacles,
 ) -> Vec<MemberId> {
-    let votes = |id| shard.voters.iter().any(|voter| voter.member == id);
     let holds = |id| shard.replicas().any(|replica| replica.member == id);
-    let is_usable = |id| obstacles.is_here(id) || (votes(id) && !obstacles.is_overdue(shard, id));
+    let is_usable =
+        |id| obstacles.is_here(id) || (shard.has_voter(id) && !obstacles.is_overdue(shard, id));
     let required = planned.len();
     planned.retain(|&id| is_usable(id));
     if planned.len() == required {
@@ -36,7 +36,7 @@ pub(super) fn with_substitutes(
     candidates.order_by_key(|member| {
         let id = member.id;
         // An order that must wait keeps its absent voter, or two would replace each other forever.
-        (!is_usable(id), is_usable(id) && !stays(member), !votes(id), !holds(id))
+        (!is_usable(id), is_usable(id) && !stays(member), !shard.has_voter(id), !holds(id))
     });
     planned.extend(candidates.iter().map(|member| member.id).take(required - planned.len()));
     planned
