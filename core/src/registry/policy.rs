@@ -6,7 +6,6 @@ use core::time::Duration;
 use super::majority::Majority;
 use super::plan::Placement;
 use super::progress::Obstacles;
-use super::replication::Limited;
 use super::table::{Assignment, Table, former_name};
 use super::zones::Zones;
 use crate::ids::{GroupId, MemberId, len_usize};
@@ -80,6 +79,32 @@ impl Policy {
         for (shard, leader) in table.groups.iter_mut().skip(1).zip(leaders) {
             shard.voters.order_by_key(|voter| Some(voter.member) != leader);
         }
+    }
+}
+
+/// A placement with the replication factor and the zones that it was computed for.
+pub(super) struct Limited<P> {
+    pub(super) placement: P,
+    pub(super) replicas: u32,
+    pub(super) zones: Zones,
+    pub(super) is_mixed: bool,
+}
+
+impl<P: Placement> Placement for Limited<P> {
+    fn members_of(&self, group: GroupId) -> Vec<MemberId> {
+        self.placement.members_of(group)
+    }
+
+    fn replicas_max(&self) -> usize {
+        len_usize(self.replicas.into())
+    }
+
+    fn zone_of(&self, member: MemberId) -> Option<&str> {
+        self.zones.of(member)
+    }
+
+    fn is_mixed(&self) -> bool {
+        self.is_mixed
     }
 }
 

@@ -1,13 +1,8 @@
-//! The replication factor as set in a running cluster, and its effect on shard placement.
-
-use alloc::vec::Vec;
+//! The replication factor as set in a running cluster.
 
 use serde::{Deserialize, Serialize};
 
-use super::plan::Placement;
-use super::zones::Zones;
 use crate::config::REPLICAS;
-use crate::ids::{GroupId, MemberId, len_usize};
 
 /// A current or requested replication factor that overrides the factor in the genesis.
 ///
@@ -33,31 +28,5 @@ impl Replication {
     /// Whether a registry controller could have written this setting.
     pub(crate) fn is_sound(self) -> bool {
         self.serial > 0 && REPLICAS.contains(&self.replicas)
-    }
-}
-
-/// A placement with the replication factor and the zones that it was computed for.
-pub(super) struct Limited<P> {
-    pub(super) placement: P,
-    pub(super) replicas: u32,
-    pub(super) zones: Zones,
-    pub(super) is_mixed: bool,
-}
-
-impl<P: Placement> Placement for Limited<P> {
-    fn members_of(&self, group: GroupId) -> Vec<MemberId> {
-        self.placement.members_of(group)
-    }
-
-    fn replicas_max(&self) -> usize {
-        len_usize(self.replicas.into())
-    }
-
-    fn zone_of(&self, member: MemberId) -> Option<&str> {
-        self.zones.of(member)
-    }
-
-    fn is_mixed(&self) -> bool {
-        self.is_mixed
     }
 }
