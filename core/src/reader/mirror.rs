@@ -5,8 +5,11 @@
 //!
 //! A watch proves no freshness. It does not wait for a prepared transaction, which may have been
 //! acknowledged already, and it is silent for seconds while nothing changes. A confirmation
-//! therefore reads the range linearizably, which does wait for such transactions, and then fetches
-//! the changes up to the revision of that read.
+//! therefore has three steps, none of which transfers an unchanged value or takes a cursor:
+//! 1. It lists the first key of the range, which does wait for such transactions.
+//! 2. It scans an empty range, because a listing has no revision. That scan alone would wait for
+//!    no transaction.
+//! 3. It fetches the changes up to that revision, unless the copy has them.
 //!
 //! Invariants:
 //! 1. The copy is the range as of `State::upto`. Pages of changes hold whole revisions, and a load
@@ -31,7 +34,7 @@ use bytes::Bytes;
 pub use self::copy::MirrorCopy;
 use self::copy::{Keys, size};
 use super::{Reader, ScanReader, WatchReader, close_abandoned};
-use crate::call::{Action, Consistency, Failure, Reply};
+use crate::call::{Action, Consistency, Failure, KeyAction, Reply};
 use crate::ids::Revision;
 use crate::shard::command::{CATCH_UP_LIMIT, Changed};
 use crate::time::Instant;
@@ -107,8 +110,10 @@ struct Start {
 enum Task {
     Load(Load),
     Idle,
-    /// Reads the first key of the range, to learn the revision that the copy must reach.
-    Confirm(Start),
+    /// Waits for the prepared transactions that write to the range.
+    Barrier(Start),
+    /// Reads the revision that the copy must reach.
+    ReadRevision(Start),
     CatchUp(Start, Revision),
 }
 
@@ -234,7 +239,7 @@ impl MirrorReader {
             match self.task {
                 // The page may have been read, so the snapshot cannot be continued.
                 Task::Load(_) => return self.reload(now),
-                Task::Confirm(_) => self.task = Task::Idle,
+                Task::Barrier(_) | Task::ReadRevision(_) => self.task = Task::Idle,
                 Task::Idle | Task::CatchUp(..) => {}
             }
             self.reading.pause = Some(now + RETRY_PAUSE);
@@ -267,15 +272,21 @@ impl MirrorReader {
                 }
                 self.watch.is_open().then(|| load.scan.action())
             }
-            Task::Idle | Task::Confirm(_) => {
+            Task::Idle | Task::Barrier(_) => {
                 let last = self.copy.as_ref()?.confirmed;
                 if last.refreshes == self.refreshes && now < last.at + self.interval {
                     return None;
                 }
-                self.task = Task::Confirm(start);
-                let consistency = Consistency::Linearizable;
-                Some(Action::Scan { from, to, reverse: false, limit: 1, consistency })
+                self.task = Task::Barrier(start);
+                Some(Action::Key(KeyAction::Keys { from, to, limit: 1 }))
             }
+            Task::ReadRevision(_) => Some(Action::Scan {
+                from: Bytes::new(),
+                to: Some(Bytes::new()),
+                reverse: false,
+                limit: 1,
+                consistency: Consistency::Linearizable,
+            }),
             Task::CatchUp(..) => {
                 Some(Action::Watch { from, to, after: Some(self.upto()), limit: CATCH_UP_LIMIT })
             }
@@ -313,8 +324,11 @@ impl MirrorReader {
                 }
                 self.end_load()
             }
-            (&mut Task::Confirm(start), Reply::Page { page, cursor, age: _ }) => {
-                self.closes.extend(cursor.map(|cursor| Action::ScanClose { cursor }));
+            (&mut Task::Barrier(start), Reply::Names { .. }) => {
+                self.task = Task::ReadRevision(start);
+                Ok(())
+            }
+            (&mut Task::ReadRevision(start), Reply::Page { page, .. }) => {
                 self.task = Task::CatchUp(start, page.revision);
                 Ok(())
             }
@@ -326,7 +340,9 @@ impl MirrorReader {
                 Ok(())
             }
             (Task::CatchUp(..), Reply::Compacted { .. }) => self.reload(now),
-            (Task::Idle | Task::Confirm(_) | Task::CatchUp(..), _) => Err(MALFORMED),
+            (Task::Idle | Task::Barrier(_) | Task::ReadRevision(_) | Task::CatchUp(..), _) => {
+                Err(MALFORMED)
+            }
         }
     }
 

@@ -42,7 +42,12 @@ impl Fixture {
                     (&mut self.watching, format!("watch {}", after.0))
                 }
                 Action::Watch { after: None, .. } => (&mut self.watching, "open".into()),
-                Action::Scan { limit: 1, .. } => (&mut self.reading, "confirm".into()),
+                Action::Key(KeyAction::Keys { limit: 1, .. }) => {
+                    (&mut self.reading, "confirm".into())
+                }
+                Action::Scan { from, to: Some(to), .. } if from == to => {
+                    (&mut self.reading, "revision".into())
+                }
                 Action::Scan { .. } => (&mut self.reading, "scan".into()),
                 Action::ScanNext { .. } => (&mut self.reading, "next".into()),
                 Action::ScanClose { cursor } => (&mut 0, format!("close {}", cursor.0)),
@@ -60,6 +65,13 @@ impl Fixture {
 
     fn read(&mut self, reply: Reply) -> Result<(), MirrorEnd> {
         self.reader.on_reply(self.now, self.reading, reply)
+    }
+
+    /// Answers both reads of a confirmation that has begun.
+    fn confirm_at(&mut self, revision: u64) {
+        self.read(NAMES).unwrap();
+        assert_eq!(self.calls(), ["revision"]);
+        self.read(page(&[], revision, None)).unwrap();
     }
 
     fn copy(&self) -> MirrorCopy {
@@ -127,8 +139,8 @@ fn staleness_counts_from_the_start_of_a_read_that_the_copy_has_reached() {
     assert_eq!(mirror.calls(), ["confirm"]);
 
     mirror.now = Instant(0) + SECOND * 2;
-    mirror.read(page(&[("a", 1)], 4, Some(7))).unwrap();
-    assert_eq!(mirror.calls(), ["close 7", "catch up 1"]);
+    mirror.confirm_at(4);
+    assert_eq!(mirror.calls(), ["catch up 1"]);
     mirror.read(changes(&[("b", 2)], 2)).unwrap();
     assert_eq!((mirror.calls(), mirror.copy().confirmed), (vec!["catch up 2".into()], Instant(0)));
 
@@ -143,9 +155,9 @@ fn a_refresh_needs_a_read_that_begins_after_it() {
     mirror.reader.request_refreshes(1);
     assert_eq!(mirror.calls(), ["confirm"]);
     mirror.reader.request_refreshes(3);
-    mirror.read(page(&[], 1, None)).unwrap();
+    mirror.confirm_at(1);
     assert_eq!((mirror.copy().refreshes, mirror.calls()), (1, vec!["confirm".into()]));
-    mirror.read(page(&[], 1, None)).unwrap();
+    mirror.confirm_at(1);
     assert_eq!((mirror.copy().refreshes, mirror.calls()), (3, vec![]));
 }
 
@@ -171,7 +183,7 @@ fn a_call_that_was_overtaken_causes_no_reload() {
     let mut mirror = Fixture::loaded();
     mirror.reader.request_refreshes(1);
     mirror.calls();
-    mirror.read(page(&[], 6, None)).unwrap();
+    mirror.confirm_at(6);
     mirror.calls();
     mirror.watched(changes(&[("b", 2)], 2)).unwrap();
     mirror.read(COMPACTED).unwrap();
@@ -194,6 +206,12 @@ fn failed_calls_are_repeated_after_a_pause() {
     mirror.now = mirror.now + RETRY_PAUSE;
     assert_eq!(mirror.calls(), ["watch 1", "confirm"]);
     assert_eq!(mirror.reader.due(), None);
+
+    mirror.read(NAMES).unwrap();
+    assert_eq!(mirror.calls(), ["revision"]);
+    mirror.reader.on_failure(mirror.now, mirror.reading).unwrap();
+    mirror.now = mirror.now + RETRY_PAUSE;
+    assert_eq!(mirror.calls(), ["confirm"]);
 }
 
 #[test]
@@ -234,3 +252,4 @@ fn a_load_that_is_too_large_releases_its_snapshot() {
 
 const SECOND: Duration = Duration::from_secs(1);
 const COMPACTED: Reply = Reply::Compacted { first: Revision(8) };
+const NAMES: Reply = Reply::Names { names: Vec::new(), next: None };
