@@ -276,7 +276,13 @@ impl<S: Store> Reader<S> {
         let more = cursor.is_some();
         match cursor {
             Some(cursor) if items.is_empty() => return Continue(Job::Page { id, cursor, limit }),
-            Some(cursor) => self.cursors.insert(id, Cursor { page: cursor.page + 1, ..cursor }),
+            Some(cursor) => {
+                // A query does not say whether its scan will be continued. A caller asks for less
+                // than a full page when that completes its limit, and then only closes the cursor.
+                let is_complete =
+                    limit < FULL_PAGE_KEYS && len_u64(items.len()) == u64::from(limit);
+                self.cursors.insert_as(id, Cursor { page: cursor.page + 1, ..cursor }, is_complete);
+            }
             // An earlier copy of a scan's first query may have left a cursor. The node forgets the
             // scan after its last page, and would never close that cursor.
             None => self.close(id),
@@ -468,3 +474,5 @@ type Step<V> = Result<ControlFlow<Answer, Job<V>>, StoreError>;
 const STEP_BYTES: usize = 4 << 20;
 /// The maximum number of long reads in progress. Each holds a snapshot.
 const JOBS_MAX: usize = 256;
+/// The fewest keys per page that a scan without a limit requests by default, in any language.
+const FULL_PAGE_KEYS: u32 = 1024;

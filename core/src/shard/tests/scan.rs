@@ -128,6 +128,22 @@ fn cursors_are_bounded_belong_to_a_group_and_can_be_closed() {
 }
 
 #[test]
+fn scans_that_have_reached_their_limit_do_not_evict_an_open_scan() {
+    for reverse in [false, true] {
+        let mut shard = Shard::with_limits(&Limits { scan_keys: 2, cursors: 2, ..small_limits() });
+        let puts = (1..=3).map(|n| item(1, n, n, &put(&format!("k{n}"), "value")));
+        shard.apply(0, puts.collect());
+        let worker = &mut shard.worker;
+        assert!(page(worker, scan_of("", None, reverse, 1024, 1)).unwrap().more);
+        for cursor in 2..10 {
+            assert!(page(worker, scan_of("", None, reverse, 1, cursor)).unwrap().more);
+        }
+        assert!(page(worker, next(1, 1, 3, 1024)).is_some());
+        assert!(page(worker, next(9, 1, 3, 1)).is_some(), "small pages can be continued");
+    }
+}
+
+#[test]
 fn info_counts_one_partition() {
     let mut shard = shard_with(3);
     let Answer::Info(info) = ask(&mut shard.worker, Query::Info { partition: bytes("p") }) else {
