@@ -52,7 +52,8 @@ impl Node {
     }
 
     /// Whether another cluster of the same name answers at the addresses of a majority of the
-    /// members. A caller should then stop repeating its failed calls.
+    /// members, or has answered at a configured address for 20 s while no member was reachable. A
+    /// caller should then stop repeating its failed calls.
     #[must_use]
     pub fn is_replaced(&self, now: Instant) -> bool {
         self.caller.is_replaced(now)

@@ -5,7 +5,7 @@ use std::time::Duration;
 use libring::simulation::Sim;
 use libring::{
     Bytes, Change, Data, Error, Failure, Limits, Mirror, MirrorError, MirrorOptions, Node, Options,
-    Partition, Range, Refused,
+    Partition, Range, Refused, WatchError,
 };
 use tokio::time::{sleep, timeout};
 
@@ -135,6 +135,69 @@ fn a_mirror_ends_with_its_node_and_with_its_cluster() {
         let _other = sim.on("m", Node::open(member_options())).await.unwrap();
         assert_eq!(remote.changed().await, Err(MirrorError::Replaced));
         assert_eq!(remote.get("k"), Err(MirrorError::Replaced));
+    });
+}
+
+/// The address `m:7000` stands for a host name or a load balancer. The member's own address leads
+/// nowhere, as that of a deleted pod.
+#[test]
+fn long_waits_end_when_only_the_join_address_leads_to_another_cluster() {
+    let join = ["m:7000".to_owned()];
+    let weightless = Options { listen: Some("c:7000".into()), weight: 0, ..member_options() };
+    let nodes = [
+        client_options(&join),
+        client_options(&["gone:7000".into(), "m:7000".into()]),
+        Options { single_connection: true, ..client_options(&join) },
+        Options { deadline: seconds(3600), ..client_options(&join) },
+        Options { name: "c".into(), join: join.to_vec(), gossip: false, ..weightless },
+    ];
+    for options in nodes {
+        quick().run(async |sim| {
+            for host in ["c", "pod"] {
+                sim.on(host, async {}).await;
+            }
+            sim.partition(&["c"], &["pod"]);
+            let advertise = Some("pod:7000".to_owned());
+            let old = Options { advertise, gossip: false, ..member_options() };
+            let old = sim.on("m", Node::open(old)).await.unwrap();
+            let node = sim.on("c", open(options.clone())).await;
+            let mirror = node.partition("p").mirror(Range::all()).await.unwrap();
+            let mut watch = node.partition("p").watch(Range::all()).await.unwrap();
+            let pool = node.semaphore("pool", 1).with_lease(seconds(3600));
+            let pool = pool.with_wait(seconds(3600));
+            pool.acquire_as("other").await.unwrap();
+
+            old.close().await.unwrap();
+            let _new = sim.on("m", Node::open(member_options())).await.unwrap();
+            let waits =
+                async { tokio::join!(biased; mirror.changed(), watch.next(), pool.acquire()) };
+            let (changed, watched, acquired) = timeout(seconds(60), waits).await.unwrap();
+            assert_eq!(changed, Err(MirrorError::Replaced));
+            assert_eq!(watched, Err(WatchError::Call(Failure::Deadline.into())));
+            assert_eq!(acquired.map(drop), Err(Failure::Deadline.into()));
+        });
+    }
+}
+
+#[test]
+fn a_join_address_of_another_cluster_ends_no_mirror_whose_own_is_only_briefly_away() {
+    quick().run(async |sim| {
+        let member = sim.on("m", Node::open(member_options())).await.unwrap();
+        let options = client_options(&["m:7000".into(), "x:7000".into()]);
+        let options = Options { deadline: seconds(1), ..options };
+        let client = sim.on("c", open(options)).await;
+        let mirror = client.partition("p").mirror(Range::all()).await.unwrap();
+        let other = Options { listen: Some("x:7000".into()), ..member_options() };
+        let _other = sim.on("x", Node::open(other)).await.unwrap();
+
+        for _ in 0..3 {
+            sleep(seconds(30)).await;
+            sim.partition(&["c"], &["m"]);
+            sleep(seconds(15)).await;
+            sim.heal();
+        }
+        let revision = member.partition("p").put("k", "v").await.unwrap();
+        assert_eq!(mirror.changed().await, Ok(revision));
     });
 }
 

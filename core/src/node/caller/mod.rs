@@ -183,6 +183,7 @@ impl Caller {
 
     pub(super) fn on_tick(&mut self, cx: &mut Context<'_>) {
         self.send_worker_lists(cx);
+        self.replacement.check_members(cx);
     }
 
     /// Ends or repeats the calls that the router does not hold, and so does not time out.
