@@ -13,7 +13,9 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 pub use limits::{LIMITS, Limit, Scope, Unit};
-pub(crate) use validate::{EXPECT_MAX, REPLICAS, SESSION_TTL, TEXT_MAX, validate};
+pub(crate) use validate::{
+    EXPECT_MAX, REPLICAS, SESSION_TTL, TEXT_MAX, validate, validate_bootstrap,
+};
 
 /// The number of shards of a new cluster if the initial members configure none.
 pub const SHARDS_DEFAULT: u32 = 16;

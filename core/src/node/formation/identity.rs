@@ -4,7 +4,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::config::{Config, ConfigError};
+use crate::config::{Config, ConfigError, validate_bootstrap};
 use crate::ids::MemberId;
 use crate::node::cluster::shards_at_start;
 use crate::ordered::{OrdMap, Order as _};
@@ -22,12 +22,16 @@ pub(in crate::node) struct Origin {
 
 impl Origin {
     /// # Errors
-    /// The data directory belongs to another member or cluster.
+    /// The data directory belongs to another member or cluster, or it has no cluster and the
+    /// configuration could bootstrap none.
     pub(in crate::node) fn of(
         config: &Config,
         recovered: &Recovered,
         rng: &mut Rng,
     ) -> Result<Self, ConfigError> {
+        if !recovered.founded {
+            validate_bootstrap(config)?;
+        }
         let birth = if recovered.birth == 0 { rng.next().max(1) } else { recovered.birth };
         let (me, mut members) = initial_identity(config, recovered, birth, rng);
         members.extend(listed(recovered, me));
@@ -119,15 +123,15 @@ fn check_identity(config: &Config, recovered: &Recovered, me: MemberId) -> Resul
         return wrong("members", String::from(problem));
     }
     let names: Vec<&str> = genesis.members.iter().map(|founder| founder.name.as_str()).collect();
-    if !config.members.is_empty() {
-        let mut configured: Vec<&str> = config.members.iter().map(|m| m.0.as_str()).collect();
-        configured.order();
-        if configured != names {
-            let problem = format!("the cluster was created with the members {names:?}");
-            return wrong("members", problem);
-        }
-    } else if names.len() > 1 {
-        return wrong("members", format!("the cluster was created with the members {names:?}"));
+    let mut configured: Vec<&str> = config.members.iter().map(|m| m.0.as_str()).collect();
+    configured.order();
+    // The list numbers the initial members, so it identifies them after the bootstrap too.
+    if configured != names && (!configured.is_empty() || names.len() > 1) {
+        let problem = format!(
+            "the cluster was created with the members {names:?}: list exactly those, and start \
+             further members with join"
+        );
+        return wrong("members", problem);
     }
     if genesis.shards != shards_at_start(config, recovered) {
         let problem = format!("the cluster was created with {} shards", genesis.shards);

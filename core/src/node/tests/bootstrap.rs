@@ -333,14 +333,14 @@ fn all_must_expect_the_same() {
 #[test]
 fn expectations_that_cannot_be_met_are_refused() {
     let good = Config { expect: Some(2), address: "m0".into(), ..Config::default() };
-    let far: Vec<String> = ["m0", "m1", "m2"].map(String::from).into();
+    let limits = crate::config::Limits { members: 1, ..good.limits.clone() };
     let named = alloc::vec![("one".to_string(), "m0".to_string())];
     let wrong = [
         ("expect", Config { expect: Some(0), ..good.clone() }),
         ("expect", Config { expect: Some(256), ..good.clone() }),
         ("expect", Config { members: named, ..good.clone() }),
         ("address", Config { address: String::new(), ..good.clone() }),
-        ("join", Config { join: far, ..good.clone() }),
+        ("expect", Config { limits, ..good.clone() }),
     ];
     let now = Now { instant: Instant(1), wall_ms: 0 };
     assert!(Node::new(good, Restored::default(), 1, now).is_ok());
@@ -348,6 +348,52 @@ fn expectations_that_cannot_be_met_are_refused() {
         let error = Node::new(config, Restored::default(), 1, now).unwrap_err();
         assert!(matches!(&error, StartError::Config(e) if e.field == field), "{field}: {error}");
     }
+}
+
+#[test]
+fn a_member_that_finds_a_cluster_accepts_any_number_of_addresses() {
+    let mut cluster = expecting(3, &[0, 1, 2]);
+    cluster.run(SECOND * 5);
+    let fourth = cluster.expects(3, &[0, 1, 2, 3, 4], Recovered::default());
+    cluster.members.push(fourth);
+    cluster.run(SECOND * 10);
+    cluster.assert_one_cluster(4);
+}
+
+#[test]
+fn the_conditions_of_a_bootstrap_do_not_apply_to_a_member_that_has_a_cluster() {
+    let mut cluster = expecting(3, &[0, 1, 2]);
+    cluster.run(SECOND * 5);
+    let before = cluster.members[0].node.config.clone();
+    let join = ["m0", "m1", "m2", "m3"].map(String::from).into();
+    let changed = [
+        Config { join, ..before.clone() },
+        Config { expect: Some(1), ..before.clone() },
+        Config {
+            expect: Some(5),
+            limits: crate::config::Limits { members: 3, ..before.limits.clone() },
+            ..before.clone()
+        },
+        Config { shards: 7, replication: 1, ..before },
+    ];
+    for config in changed {
+        let restored = Restored { log: cluster.log_of(0), ..Restored::default() };
+        Node::new(config, restored, 1, cluster.now).unwrap();
+    }
+}
+
+/// The address that has not answered may belong to a cluster that exists.
+#[test]
+fn a_bootstrap_waits_for_every_address_and_includes_its_member() {
+    let mut cluster = expecting(3, &[0, 1, 2, 3]);
+    cluster.run(SECOND * 10);
+    assert!((0..3).all(|place| cluster.cluster_of(place).is_none()));
+
+    let fourth = cluster.expects(3, &[0, 1, 2, 3], Recovered::default());
+    cluster.members.push(fourth);
+    cluster.run(SECOND * 10);
+    let (id, _) = cluster.cluster_of(0).unwrap();
+    assert!((0..4).all(|place| cluster.cluster_of(place) == Some((id, 4))));
 }
 
 /// Discovery messages with invalid addresses are dropped, and the number of addresses learned from
