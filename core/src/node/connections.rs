@@ -206,6 +206,10 @@ impl Node {
             self.event(Event::PeerConnected { member, address });
             self.liveness.on_connected(now, member);
             self.requests.on_change();
+            // The registry's leader may broadcast a table before the client has requested one.
+            if member.is_client() {
+                self.cluster.send_settings(member, &mut self.peers, &mut self.outputs.0);
+            }
             if self.cluster.is_bootstrapped() || self.config.client {
                 self.cluster.send_table_version(member, &mut self.peers, &mut self.outputs.0);
             }

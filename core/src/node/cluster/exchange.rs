@@ -122,9 +122,7 @@ impl Cluster {
         peers: &mut Peers,
         out: &mut Vec<Output>,
     ) {
-        // Send the settings first, so that the peer evaluates the table with the matching ones.
-        self.send_replication(from, peers, out);
-        self.send_zones(from, peers, out);
+        self.send_settings(from, peers, out);
         match self.table() {
             Some(table) if table.version > version && self.may_send_table() => {
                 peers.send(from, Message::Table(table.clone()), out);
@@ -153,6 +151,18 @@ impl Cluster {
         out: &mut Vec<Output>,
     ) {
         peers.send(to, Message::TableVersion(self.table_version()), out);
+    }
+
+    /// Sends the replication factor and the zones. They must precede a peer's first table, so that
+    /// the peer evaluates the table with the matching ones.
+    pub(in crate::node) fn send_settings(
+        &self,
+        to: MemberId,
+        peers: &mut Peers,
+        out: &mut Vec<Output>,
+    ) {
+        self.send_replication(to, peers, out);
+        self.send_zones(to, peers, out);
     }
 
     pub(in crate::node) fn send_zones(

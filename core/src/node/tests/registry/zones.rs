@@ -51,3 +51,22 @@ fn a_client_learns_the_zones() {
     let zones = cluster.members[client].node.view().zones();
     assert!((0..6).all(|member| zones.of(cluster.id(member)) == Some(ZONES[member])));
 }
+
+/// The table changes often after a join, so a broadcast may precede the client's request for it.
+#[test]
+fn a_client_has_the_settings_when_its_first_table_is_a_broadcast() {
+    let mut cluster = Cluster::in_zones();
+    cluster.call(0, Action::SetReplication { replicas: 2 }).unwrap();
+    let leader = cluster.leaders(GroupId::DIRECTORY)[0];
+    cluster.net.loses = Some(|message| matches!(message, Message::TableVersion(_)));
+    let client = cluster.client(&alloc::format!("m{leader}"), Config::default());
+    cluster.run(Duration::from_secs(1));
+    assert!(cluster.members[client].node.cluster.table().is_none());
+
+    cluster.members[1].node.config.weight = 2;
+    cluster.run(Duration::from_secs(1));
+    let known = &cluster.members[client].node.cluster;
+    assert!(known.table().is_some());
+    assert!((0..6).all(|member| known.zones().of(cluster.id(member)) == Some(ZONES[member])));
+    assert_eq!(known.replicas_under(known.replication()), 2);
+}
