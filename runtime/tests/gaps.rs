@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use libring::{
     Data, LogId, Node, Offset, Options, Position, ProcSettings, ProcessorSettings, Prune, Topic,
+    TopicError,
 };
 
 use crate::common::log_capture::LogCapture;
@@ -164,4 +165,24 @@ async fn a_range_warns_only_of_the_records_that_it_would_have_read() {
         topic.range((at(2), at(4))).collect().await.unwrap();
     }
     assert_eq!(fixture.gaps(&topic), [":2 to :4"]);
+}
+
+#[tokio::test]
+async fn a_tail_that_opens_on_a_deleted_topic_reports_exactly_the_gaps() {
+    let fixture = Fixture::new().await;
+    for (case, kept) in (0..6).flat_map(|case| [(case, 1), (case, 2)]) {
+        let (topic, ids) = fixture.topic(&format!("t {case} {kept}"), 10).await;
+        topic.delete().await.unwrap();
+        let after = [Position::Ms(1), Position::Seq(9), ids[9].into(), ids[2].into()];
+        let mut offsets = [Offset::All, Offset::Live].into_iter().chain(after.map(Offset::After));
+        let offset = offsets.nth(case).unwrap();
+        let mut tail = topic.tail(offset).await.unwrap();
+        topic.commit_all(["record"; 2]).await.unwrap();
+        prune(&topic, kept).await;
+
+        if kept == 1 || offset == Offset::After(ids[2].into()) {
+            assert_eq!(tail.next().await, Err(TopicError::Collected.into()), "{offset}");
+        }
+        assert_eq!(tail.next().await.unwrap().unwrap().id.seq, 12 - kept, "{offset}");
+    }
 }

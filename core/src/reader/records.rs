@@ -22,8 +22,8 @@ pub struct RecordReader {
     retries: bool,
     /// The number of records that may still be read.
     left: u64,
-    /// The number of times that the topic was deleted before this tail began, if known.
-    generation: Option<u64>,
+    /// The number of times that the topic was deleted before this tail began.
+    generation: u64,
 }
 
 /// The records of one reply.
@@ -53,8 +53,11 @@ enum Rest {
 /// The queries that open a tail, in order. `kept` has the sequence numbers of the retained records.
 #[derive(Clone, Debug)]
 enum Lookup {
-    Generation,
-    Kept,
+    /// The topic's generation and its end. Only this query shows where a deleted topic ended.
+    End,
+    Kept {
+        end: u64,
+    },
     /// The oldest record, whose time shows whether `after` can be the id of a pruned record.
     Oldest {
         after: LogId,
@@ -77,7 +80,7 @@ impl RecordReader {
     /// Follows a topic from `offset`. The topic need not exist yet.
     #[must_use]
     pub fn tail(offset: Offset) -> Self {
-        Self::new(Rest::Opening(Lookup::Generation, offset))
+        Self::new(Rest::Opening(Lookup::End, offset))
     }
 
     /// Limits the number of further records.
@@ -121,21 +124,11 @@ impl RecordReader {
             self.rest = self.on_lookup(lookup, offset, answer)?;
             return Ok(RecordBatch::default());
         }
-        let page = Page::of(answer)?;
-        if let Rest::Tail(0, offset @ (Offset::All | Offset::Live)) = self.rest
-            && self.generation.is_none()
-            && page.generation > 0
-        {
-            // The tail began after the topic had been deleted. Sequence numbers continue after a
-            // deletion, so the next record's `seq` is not 0.
-            self.rest = Rest::Tail(page.first().map_or(page.rest.start, |id| id.seq), offset);
-        }
-        self.generation = Some(page.generation);
-        Ok(self.on_page(page))
+        Ok(self.on_page(Page::of(answer)?))
     }
 
     fn new(rest: Rest) -> Self {
-        Self { rest, reverse: false, retries: true, left: u64::MAX, generation: None }
+        Self { rest, reverse: false, retries: true, left: u64::MAX, generation: 0 }
     }
 
     fn on_lookup(
@@ -146,20 +139,22 @@ impl RecordReader {
     ) -> Result<Rest, Box<Reply>> {
         let is_absent = answer == TopicAnswer::Refused(TopicError::NoTopic);
         Ok(match lookup {
-            Lookup::Generation => {
-                if !is_absent {
-                    self.generation = Some(Page::of(answer)?.generation);
-                }
-                Rest::Opening(Lookup::Kept, offset)
+            // Only a cluster before version 6 refuses the query, and it deletes no topics.
+            Lookup::End if is_absent => Rest::Opening(Lookup::Kept { end: 0 }, offset),
+            Lookup::End => {
+                let page = Page::of(answer)?;
+                self.generation = page.generation;
+                Rest::Opening(Lookup::Kept { end: page.rest.end }, offset)
             }
-            Lookup::Kept if is_absent => Rest::of_tail(offset, 0..0),
-            Lookup::Kept => {
+            Lookup::Kept { end } if is_absent => Rest::of_tail(offset, end..end),
+            Lookup::Kept { .. } => {
                 let TopicAnswer::Topic(info) = answer else { return Err(reply_of(answer)) };
                 let end = info.last.seq + 1;
                 Rest::of_tail(offset, end.saturating_sub(info.length)..end)
             }
             Lookup::Oldest { after, kept } => {
-                if Page::of(answer)?.first().is_none_or(|oldest| after.ms <= oldest.ms) {
+                let oldest = if is_absent { None } else { Page::of(answer)?.first() };
+                if oldest.is_none_or(|oldest| after.ms <= oldest.ms) {
                     Rest::Tail(after.seq + 1, offset)
                 } else {
                     Rest::after(Position::Id(after), kept)
@@ -182,7 +177,7 @@ impl RecordReader {
                 seqs.end.checked_sub(1)
             }
             Rest::Seqs(ref seqs) => Some(seqs.start),
-            // A query that carries no `generation` returns at once, even if there is no new record.
+            // A page without a new record does not move the tail.
             Rest::Tail(from, _) if first.is_none() && rest.start <= from => {
                 return RecordBatch::default();
             }
@@ -206,15 +201,17 @@ impl RecordReader {
         match self.rest {
             Rest::Between(from, to) => page(from, to, limit),
             Rest::Seqs(ref seqs) => page(at(seqs.start), at(seqs.end.saturating_sub(1)), limit),
-            Rest::Opening(Lookup::Generation, _) => {
-                page(Bound::Unbounded, Bound::Excluded(Position::Seq(0)), 1)
+            Rest::Opening(Lookup::End, _) => {
+                TopicQuery::Follow { from: u64::MAX, limit: 1, generation: None }
             }
-            Rest::Opening(Lookup::Kept, _) => TopicQuery::Info,
+            Rest::Opening(Lookup::Kept { .. }, _) => TopicQuery::Info,
             Rest::Opening(Lookup::Oldest { .. }, _) => page(Bound::Unbounded, Bound::Unbounded, 1),
             Rest::Opening(Lookup::Successor { after, .. }, _) => {
                 page(Bound::Excluded(after), Bound::Unbounded, 1)
             }
-            Rest::Tail(from, _) => TopicQuery::Follow { from, limit, generation: self.generation },
+            Rest::Tail(from, _) => {
+                TopicQuery::Follow { from, limit, generation: Some(self.generation) }
+            }
         }
     }
 }
@@ -225,7 +222,7 @@ impl Reader for RecordReader {
     }
 
     fn wait(&self) -> Duration {
-        WATCH_WAIT * u32::from(self.query().may_wait())
+        WATCH_WAIT * u32::from(matches!(self.rest, Rest::Tail(..)))
     }
 
     fn resumes(&self) -> bool {

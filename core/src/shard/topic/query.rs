@@ -518,6 +518,11 @@ impl TopicQuery {
     pub fn before_6(&self) -> Option<Self> {
         Some(match self.clone() {
             Self::Page { from, to, reverse, limit } => Self::Range { from, to, reverse, limit },
+            // This query only reads the topic's end, for which `Tail` would wait.
+            Self::Follow { from: u64::MAX, limit, generation: None } => {
+                let to = Bound::Excluded(Position::Seq(0));
+                Self::Range { from: Bound::Unbounded, to, reverse: false, limit }
+            }
             Self::Follow { from, limit, .. } => Self::Tail { from, limit },
             Self::Poll { name, count, known } => Self::Next { name, count, known },
             Self::Inspect { name } => Self::Proc { name, waits: false },

@@ -94,8 +94,7 @@ impl ReaderDriver {
         let is_again = matches!(&reply, Reply::TopicAnswer(it) if **it == TopicAnswer::Again);
         let result = reader.on_reply(reply);
         let batch = if is_refusal { result.ok() } else { self.accepted(result) }?;
-        // A refusal does not show where a deleted topic ended, so the next page fixes the start.
-        if !reader.is_opening() && !is_again && !is_refusal {
+        if !reader.is_opening() && !is_again {
             self.sim.check(|oracle| oracle.on_records(read, &batch, may_be_older));
         }
         self.reach_if(CoveragePoint::GapReported, batch.follows_gap);
