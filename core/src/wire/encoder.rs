@@ -78,6 +78,13 @@ impl Encoder {
         self.urgent.push(message)
     }
 
+    /// Frees the buffers of an encoder that has no queued message.
+    pub fn shrink(&mut self) {
+        if self.is_empty() {
+            *self = Self { next_stream: self.next_stream, ..Self::default() };
+        }
+    }
+
     /// Returns the number of bulk messages that have not been completely framed.
     #[must_use]
     pub fn bulk_messages(&self) -> usize {

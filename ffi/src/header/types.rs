@@ -373,7 +373,7 @@ pub struct ring_options_t {
     /// spread over the zones. Empty: the member is a zone of its own.
     pub zone: ring_bytes_t,
     /// A second secret that peers may use while the secret is rotated. It needs `secret`, and has
-    /// the same form.
+    /// the same form. Empty: none.
     pub accept_secret: ring_bytes_t,
     /// A closing member first tries for this long to leave its cluster, so that its replicas move
     /// to other members. Set it on members in memory. 0 or less: the member does not leave.

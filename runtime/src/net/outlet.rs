@@ -5,7 +5,6 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use ring_core::wire::tunnel::Tunneled;
 use ring_core::wire::{Encoder, FRAME_BYTES_MAX, Message};
 use tokio::io::AsyncWrite;
 
@@ -85,13 +84,7 @@ impl Outlet {
         if self.is_busy() {
             return;
         }
-        // The encoder numbers its chunked messages, so a new one cannot replace it. A clone has no
-        // spare capacity, once a push has cleared each lane. These two messages are never sent.
-        for message in [Message::Ping, Message::Tunnel { channel: 0, item: Tunneled::Close }] {
-            self.encoder.push(&message).expect("the message is short");
-            self.encoder.frame(&mut self.buffer);
-        }
-        self.encoder = self.encoder.clone();
+        self.encoder.shrink();
         self.waiting.shrink();
         self.messages = Vec::new();
         self.buffer = Vec::new();
