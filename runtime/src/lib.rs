@@ -20,7 +20,8 @@
 //!
 //! For a cluster of three, set `members` to the same three names and addresses on every member, and
 //! give each its own name and data directory. A program that only makes calls is a client: set
-//! `client: true` and `join`.
+//! `client: true` and `join`. Several processes of one machine can [share](NodeBuilder::shared) a
+//! member.
 //!
 //! If your program uses rustls, read [Adding the crate](#adding-the-crate) first.
 //!
@@ -298,6 +299,7 @@ pub use error::{Error, OpenError, ScanError};
 #[cfg(feature = "json")]
 pub use json::Json;
 pub use node::Node;
+pub use node::builder::NodeBuilder;
 pub use node::view::Member;
 pub use options::file::NodeConfig;
 #[doc(hidden)]
@@ -335,6 +337,7 @@ pub use security::{Keys, Right as Permission, Secret};
 pub use semaphore::{Election, Holding, Leader, Lease, Lock, Observer, Semaphore};
 pub use shared::events::Events;
 pub use sys::fd_limit::raise_descriptor_limit;
+pub use sys::fork::close_inherited;
 pub use topic::job::{
     Added, FailedAttempt, Job, JobError, JobFilter, JobInfo, JobOptions, JobPage, Jobs, KeyPage,
     Payload, Queue, QueueKey, Schedule, Worker, WorkerOptions,

@@ -33,5 +33,9 @@ pub use ring_core::shard::transaction::command::Op;
 pub use crate::error::operation::Operation;
 pub use crate::error::proc_warnings::{explain_disabled, explain_ignored_offset};
 #[doc(hidden)]
+pub use crate::error::{HANDLES_WHILE_SHARED, LEAVES_WHILE_SHARED};
+#[doc(hidden)]
+pub use crate::node::hosting::locate::Located;
+#[doc(hidden)]
 pub use crate::node::opening::{OpenCause, OpenFailure, Opening};
 pub use crate::topic::{Appends, Written, work};

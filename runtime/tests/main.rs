@@ -33,6 +33,7 @@ mod reshard;
 mod ring;
 mod secret;
 mod semaphore;
+mod shared_members;
 mod shared_procs;
 mod simulation;
 mod tls;

@@ -6,6 +6,7 @@ mod lost_responses;
 mod mirrors;
 mod reports;
 mod rotation;
+mod shared_members;
 mod timeline;
 
 use std::cell::RefCell;

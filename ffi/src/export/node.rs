@@ -17,9 +17,9 @@ use crate::error::Fault;
 use crate::header::status::{self, ring_status_t};
 use crate::header::types::{
     RING_CLIENT, RING_DOWN, RING_HOLD, RING_INSECURE, RING_KEEP_ADMITTED, RING_MEMORY,
-    RING_NO_GOSSIP, RING_PREVIOUS_FORMAT, RING_REFUSAL_CAUSES, RING_SINGLE_CONNECTION, RING_UP,
-    RING_ZERO_WEIGHT, ring_bytes_t, ring_error_t, ring_event_t, ring_id_t, ring_op_t,
-    ring_options_t, ring_pair_t,
+    RING_NO_GOSSIP, RING_PREVIOUS_FORMAT, RING_REFUSAL_CAUSES, RING_SHARED_MEMBER,
+    RING_SINGLE_CONNECTION, RING_UP, RING_ZERO_WEIGHT, ring_bytes_t, ring_error_t, ring_event_t,
+    ring_id_t, ring_op_t, ring_options_t, ring_pair_t,
 };
 use crate::node::Handle;
 use crate::node::logger::{Free, Log, LogFn};
@@ -235,6 +235,7 @@ unsafe fn read_request(
         keeps_admitted,
         has_causes,
         has_previous_format,
+        is_shared: o.flags & RING_SHARED_MEMBER != 0,
         events,
     };
     Ok((request, attached, log))
@@ -462,6 +463,25 @@ pub unsafe extern "C" fn ring_node_liveness(
     unsafe { on_node(n, err, |handle| Ok(handle.node.liveness()?)) }
 }
 
+/// Checks whether this process currently runs the member of a node with RING_SHARED_MEMBER. That
+/// can change at any time, so use an election for work that must run in one process.
+/// Ownership: none.
+/// Threads: any, but not in callbacks; does not block.
+/// Returns: 1, 0, or a negative code: RING_CLOSED (the node is not up), RING_INVALID, RING_FORKED,
+/// RING_MISUSE.
+// SAFETY: the prefix `ring_` keeps the symbol unique.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ring_node_is_host(n: *mut ring_node_t) -> i32 {
+    let mut is_host = false;
+    let look = |handle: &Arc<Handle>| {
+        is_host = handle.node.is_host();
+        Ok(())
+    };
+    // SAFETY: the caller passes a valid handle or NULL.
+    let status = unsafe { on_node(n, std::ptr::null_mut(), look) };
+    if status == status::RING_OK { is_host.into() } else { status }
+}
+
 /// Runs an operation synchronously, and stores its RING_EV_DONE in *out. Operations that emit other
 /// events need a queue, and are RING_INVALID here: RING_OP_SCAN, RING_OP_WATCH, RING_OP_HANDLE,
 /// RING_OP_TRACK, RING_OP_REPLICA, RING_OP_RANGE, RING_OP_TAIL, and requests and responses with
@@ -578,7 +598,8 @@ pub unsafe extern "C" fn ring_stream_reset(
 pub(super) unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option<String>), Fault> {
     let known = RING_CLIENT | RING_MEMORY | RING_INSECURE | RING_NO_GOSSIP | RING_HOLD;
     let known = known | RING_SINGLE_CONNECTION | RING_ZERO_WEIGHT | RING_PREVIOUS_FORMAT;
-    let unknown = o.flags & !(known | RING_KEEP_ADMITTED | RING_REFUSAL_CAUSES);
+    let unknown =
+        o.flags & !(known | RING_KEEP_ADMITTED | RING_REFUSAL_CAUSES | RING_SHARED_MEMBER);
     if unknown != 0 {
         return Err(Fault::invalid(format!("ring_options_t: unknown flags {unknown:#x}")));
     }

@@ -256,7 +256,8 @@ pub struct ring_options_t {
     /// sizeof(ring_options_t), set by ring_options_init().
     pub size: u32,
     /// RING_CLIENT, RING_MEMORY, RING_INSECURE, RING_NO_GOSSIP, RING_HOLD, RING_SINGLE_CONNECTION,
-    /// RING_ZERO_WEIGHT, RING_KEEP_ADMITTED, RING_REFUSAL_CAUSES, RING_PREVIOUS_FORMAT.
+    /// RING_ZERO_WEIGHT, RING_KEEP_ADMITTED, RING_REFUSAL_CAUSES, RING_PREVIOUS_FORMAT,
+    /// RING_SHARED_MEMBER.
     pub flags: u32,
     /// This member's own name, one of `members`; empty: "one". A client may have any name; empty:
     /// its host name and process id.
@@ -417,6 +418,11 @@ pub const RING_REFUSAL_CAUSES: u32 = 1024;
 /// A cluster that this node creates starts with the data format of the previous release, so that
 /// members of that release can join it. Set it on every initial member.
 pub const RING_PREVIOUS_FORMAT: u32 = 2048;
+/// All processes that open `data_dir` with this flag share one member, and each gets a client. The
+/// one that holds the directory's lock runs the member; when it ends, another takes over. Without
+/// `listen`, only the directory's owner can connect. It conflicts with RING_CLIENT, RING_MEMORY,
+/// `transport`, `leave_on_close_ns` and RING_OP_HANDLE.
+pub const RING_SHARED_MEMBER: u32 = 4096;
 
 /// One change of a batch.
 #[repr(C)]

@@ -460,6 +460,9 @@ impl Handle {
                 return self.begin_request((tag, partition, timeout), *outgoing, sink);
             }
             Command::Respond(reply) => return self.begin_respond(tag, *reply, sink),
+            Command::Handle(_) if self.node.is_shared() => {
+                return Err(Fault::invalid(libring::raw::HANDLES_WHILE_SHARED));
+            }
             Command::Handle(spec) => return Route::begin(self, tag, spec, sink),
             Command::Track(key, awaited) => return self.begin_track(tag, key, awaited, sink),
             Command::Join(address) => return self.begin_join((tag, timeout), address, sink),

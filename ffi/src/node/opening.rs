@@ -5,9 +5,9 @@ use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use libring::raw::Opening;
+use libring::raw::{LEAVES_WHILE_SHARED, Opening};
 use libring::simulation::embedding::{self, Task, Watched};
-use libring::{Event as NodeEvent, Keys, Options};
+use libring::{Keys, Node, Options};
 use ring_core::config::{LIMITS, Scope};
 use tracing::dispatcher::with_default;
 
@@ -32,6 +32,8 @@ pub(crate) struct Request {
     pub(crate) has_causes: bool,
     /// Whether RING_PREVIOUS_FORMAT is set.
     pub(crate) has_previous_format: bool,
+    /// Whether RING_SHARED_MEMBER is set.
+    pub(crate) is_shared: bool,
     /// The queue for the node's own events.
     pub(crate) events: Option<Arc<Queue>>,
 }
@@ -120,6 +122,9 @@ impl Request {
     }
 
     fn prepare(&mut self) -> Result<(), Fault> {
+        if self.is_shared && self.leave_on_close.is_some() {
+            return Err(Fault::invalid(format!("leave_on_close: {LEAVES_WHILE_SHARED}")));
+        }
         warn_of_unused(&self.options);
         read_keys(&mut self.options, self.keys_dir.take())
     }
@@ -130,11 +135,12 @@ impl Request {
         }
         let audience =
             self.events.clone().map(|queue| Arc::new(Audience::new(queue, self.has_causes)));
-        let listener = audience.clone().map(|audience| -> Box<dyn FnMut(NodeEvent) + Send> {
-            Box::new(move |event| audience.emit(&event))
-        });
-        let opening = Opening::start_with(self.options.clone(), listener, self.has_previous_format);
-        Ok(Started { opening: opening.await?, audience })
+        let builder = Node::builder(self.options.clone()).shared(self.is_shared);
+        let mut builder = builder.previous_format(self.has_previous_format);
+        if let Some(audience) = audience.clone() {
+            builder = builder.listener(move |event| audience.emit(&event));
+        }
+        Ok(Started { opening: builder.start().await?, audience })
     }
 
     /// If a queue receives the node's events, the host can cancel the wait through that queue.

@@ -84,8 +84,8 @@ pub(crate) fn forks() -> u32 {
 pub(crate) fn begin() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
-        // SAFETY: the handlers use only atomics. Registration fails only when out of memory; forks
-        // then go undetected, as they do when made by a raw system call.
+        // SAFETY: the handlers use only atomics, `stat` and `close`. Registration fails only when
+        // out of memory; forks then go undetected, as they do when made by a raw system call.
         unsafe { libc::pthread_atfork(Some(block_forks), Some(allow_forks), Some(on_fork)) };
         // The hook logs the panic to the thread's `tracing` subscriber, if there is one; threads
         // outside a node have none. A node that halts because of the panic also reports the panic
@@ -119,6 +119,8 @@ extern "C" fn allow_forks() {
 
 extern "C" fn on_fork() {
     FORKS.fetch_add(1, Ordering::Relaxed);
+    // SAFETY: these descriptors belong to the parent's nodes, which a child never uses or drops.
+    libring::close_inherited(|descriptor| _ = unsafe { libc::close(descriptor) });
     allow_forks();
 }
 

@@ -71,7 +71,7 @@ fn a_read_only_ancestor_is_accepted_and_a_failing_disk_is_not() {
 fn the_lock_is_released_despite_a_copied_descriptor() {
     let dir = tempfile::tempdir().unwrap();
     let held = Directory::open(dir.path()).unwrap();
-    let copy = held.lock.try_clone().unwrap();
+    let copy = held.lock.file.try_clone().unwrap();
     assert!(matches!(Directory::open(dir.path()), Err(OpenError::InUse { .. })));
     drop(held);
     Directory::open(dir.path()).unwrap();

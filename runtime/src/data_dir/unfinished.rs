@@ -7,8 +7,7 @@ use std::ops::Deref;
 use std::path::Path;
 
 use super::{
-    Directory, MARKER, create_private, foreign_entry, mark_finalized, sync_above, sync_directory,
-    take_lock,
+    Directory, MARKER, create, foreign_entry, mark_finalized, sync_above, sync_directory, take_lock,
 };
 use crate::error::OpenError;
 
@@ -20,9 +19,7 @@ pub(crate) struct Unfinished(Directory);
 impl Unfinished {
     /// Opens a directory that is new, empty or unfinished. Returns `None` if it has other contents.
     pub(crate) fn open(path: &Path) -> Result<Option<Self>, OpenError> {
-        super::stray::warn(path);
-        create_private(path).map_err(OpenError::directory(path, "create"))?;
-        let path = path.canonicalize().map_err(OpenError::directory(path, "find"))?;
+        let path = create(path)?;
         let is_ours = path.join(MARKER).exists() || path.join(UNFINISHED).is_file();
         if !is_ours && foreign_entry(&path)?.is_some() {
             return Ok(None);

@@ -480,8 +480,8 @@ impl fmt::Display for OpenError {
             Self::InUse { dir } => write!(
                 f,
                 "the data directory {} is in use by another member; if this is one of several \
-                 workers of a server, run one member and open each worker with `client` and \
-                 `join`; otherwise give each member its own directory",
+                 workers of a server, open each of them with `shared`; otherwise give each member \
+                 its own directory",
                 dir.display()
             ),
             Self::Foreign { dir, found } => write!(
@@ -512,7 +512,11 @@ impl fmt::Display for OpenError {
                 write!(f, "cannot open the store in {}: {problem}", path.display())
             }
             Self::System(source) => write!(f, "the system refused a resource: {source}"),
-            Self::Unreachable { refused: Some(why), .. } if why == NOT_LEFT => f.write_str(why),
+            Self::Unreachable { refused: Some(why), .. }
+                if why == NOT_LEFT || why.starts_with(HOST) =>
+            {
+                f.write_str(why)
+            }
             Self::Unreachable { join, refused } => {
                 write!(f, "no member answers at {}", join.join(", "))?;
                 match refused {
@@ -600,6 +604,20 @@ pub fn explain(refusal: &Refusal) -> String {
 pub(crate) const NOT_LEFT: &str = "the open was interrupted, and this member could not leave the \
                                    cluster that had admitted it: its replicas are lost. Check with \
                                    `ring status` that every shard still has a majority";
+
+/// The start of the text of an [`OpenError::Unreachable`] that concerns a shared member's host.
+pub(crate) const HOST: &str = "the host of the shared member";
+
+/// Why a shared node does not leave on close.
+#[doc(hidden)]
+pub const LEAVES_WHILE_SHARED: &str = "a shared node cannot leave on close, because other \
+                                       processes still use its member: use `ring leave`";
+
+/// Why a shared node has no request handlers.
+#[doc(hidden)]
+pub const HANDLES_WHILE_SHARED: &str = "a shared node cannot handle requests, because its member \
+                                        moves between processes: use a job queue, or a member \
+                                        that is not shared";
 
 /// The remedy when part of the data directory is missing.
 pub(crate) const COMPLETE: &str =

@@ -3,6 +3,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `socket`, `reach` | TCP, Unix and custom sockets; dialling a name with several addresses |
+//! | `unix` | the files and connections of Unix domain sockets |
 //! | `listen`, `port` | the addresses on which a member listens; release of its ports |
 //! | `stream` | a plain or TLS byte stream, and the identity of its peer |
 //! | `link` | the state of a connection, shared by its tasks and the protocol code |
@@ -21,6 +22,7 @@ mod size;
 pub(crate) mod socket;
 pub(crate) mod stream;
 pub(crate) mod udp;
+mod unix;
 
 pub use self::counters::Connections;
 pub(crate) use self::link::Link;

@@ -14,6 +14,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use tokio::net::{TcpListener, UdpSocket};
 
 use super::socket::DatagramSocket;
+use crate::sys::fork::Exclusive;
 use crate::sys::platform;
 
 /// Stops a listener in every process that has a copy of its descriptor.
@@ -38,6 +39,12 @@ impl Port {
     /// it.
     pub(crate) fn of_listener(listener: &TcpListener) -> Option<Self> {
         listener.as_fd().try_clone_to_owned().ok().map(Self::Connections)
+    }
+
+    /// Keeps the guard's own descriptor from forked children.
+    pub(crate) fn make_exclusive(&self) -> Exclusive {
+        let (Self::Connections(socket) | Self::Datagrams(socket)) = self;
+        Exclusive::new(socket)
     }
 
     /// Like `of_listener`, for a UDP socket.

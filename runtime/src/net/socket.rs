@@ -4,19 +4,19 @@ use std::any::Any;
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::net::{IpAddr, SocketAddr};
-use std::os::fd::{AsFd, AsRawFd};
-use std::path::{Path, PathBuf};
+use std::os::fd::{AsRawFd, RawFd};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
-use tokio::net::{TcpListener, TcpStream, UdpSocket, UnixListener, UnixStream};
+use tokio::net::{TcpListener, TcpStream, UdpSocket};
 
 use super::port::stop_listening;
-use super::reach;
+use super::{reach, unix};
 use crate::options::Options;
 use crate::options::address::{UNIX, unix_path};
 use crate::options::transport::{Acceptor, Connection, Pending};
+use crate::sys::fork::Exclusive;
 use crate::sys::panics::{catch, panic_text};
 use crate::sys::platform;
 use crate::sys::world::{
@@ -27,7 +27,7 @@ use crate::sys::world::{
 /// One end of a connection.
 pub(crate) enum Socket {
     Tcp(TcpStream),
-    Unix(UnixStream),
+    Unix(unix::Connection),
     Custom(Box<dyn Connection>),
 }
 
@@ -35,9 +35,7 @@ pub(crate) enum Socket {
 pub(crate) enum Entrance {
     /// One listener per address of a name, and at least one.
     Tcp(Vec<TcpListener>),
-    /// A Unix domain socket. On drop, the file is removed before the listener is closed, because
-    /// another process may reuse the path after the close.
-    Unix(SocketFile, UnixListener),
+    Unix(unix::Listener),
     Custom(Box<dyn Acceptor>),
     Simulated(Listener),
 }
@@ -47,10 +45,6 @@ pub(crate) enum DatagramSocket {
     Udp(UdpSocket),
     Simulated(Endpoint),
 }
-
-/// The file of a listening Unix domain socket. Dropping it removes the file.
-#[derive(Debug)]
-pub(crate) struct SocketFile(PathBuf);
 
 impl Socket {
     /// Connects to an address. `earlier` is the number of previous dials of this address.
@@ -67,7 +61,7 @@ impl Socket {
             return Ok(Self::Custom(Box::new(stream)));
         }
         match unix_path(address) {
-            Some(path) => UnixStream::connect(path).await.map(Self::Unix),
+            Some(path) => unix::Connection::open(path).await.map(Self::Unix),
             None => reach::connect(address, earlier).await.map(Self::Tcp),
         }
     }
@@ -82,12 +76,20 @@ impl Socket {
 
     /// The socket's file descriptor number, if it has a descriptor.
     pub(crate) fn descriptor(&self) -> Option<u64> {
-        let descriptor = match self {
-            Self::Tcp(socket) => socket.as_raw_fd(),
-            Self::Unix(socket) => socket.as_raw_fd(),
-            Self::Custom(_) => return None,
-        };
-        u64::try_from(descriptor).ok()
+        u64::try_from(self.raw_descriptor()?).ok()
+    }
+
+    /// Keeps the socket from forked children.
+    pub(crate) fn make_exclusive(&self) -> Option<Exclusive> {
+        self.raw_descriptor().as_ref().map(Exclusive::new)
+    }
+
+    fn raw_descriptor(&self) -> Option<RawFd> {
+        match self {
+            Self::Tcp(socket) => Some(socket.as_raw_fd()),
+            Self::Unix(socket) => Some(socket.as_raw_fd()),
+            Self::Custom(_) => None,
+        }
     }
 
     /// The peer's IP address. `None` except for TCP.
@@ -100,17 +102,13 @@ impl Socket {
 }
 
 impl Entrance {
-    /// Listens on a Unix domain socket, replacing any stale socket file that a killed process left
-    /// behind.
-    pub(crate) async fn at(path: &Path) -> io::Result<Self> {
-        let listener = match UnixListener::bind(path) {
-            Err(error) if error.kind() == io::ErrorKind::AddrInUse && is_left(path).await => {
-                std::fs::remove_file(path)?;
-                UnixListener::bind(path)?
-            }
-            bound => bound?,
-        };
-        Ok(Self::Unix(SocketFile(path.to_owned()), listener))
+    /// Keeps the listeners from forked children.
+    pub(crate) fn make_exclusive(&self) -> Vec<Exclusive> {
+        match self {
+            Self::Tcp(listeners) => listeners.iter().map(Exclusive::new).collect(),
+            Self::Unix(listener) => vec![Exclusive::new(listener)],
+            Self::Custom(_) | Self::Simulated(_) => Vec::new(),
+        }
     }
 
     /// Accepts the next connection, and returns it with the peer's address.
@@ -120,9 +118,9 @@ impl Entrance {
                 let (socket, peer) = accept_any(listeners).await?;
                 Ok((Socket::Tcp(socket), peer.to_string()))
             }
-            Self::Unix(SocketFile(path), listener) => {
-                let (socket, _) = listener.accept().await?;
-                Ok((Socket::Unix(socket), format!("{UNIX}{}", path.display())))
+            Self::Unix(listener) => {
+                let socket = listener.accept().await?;
+                Ok((Socket::Unix(socket), format!("{UNIX}{}", listener.path().display())))
             }
             Self::Custom(acceptor) => {
                 let (connection, from) = guarded(|| acceptor.accept()).await?;
@@ -182,11 +180,6 @@ fn is_early(sent: &io::Result<usize>) -> bool {
     sent.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
 }
 
-/// Sends as much of `slices` as one system call accepts, without raising `SIGPIPE`.
-fn send_all(socket: impl AsFd, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-    platform::send_slices(socket, &slices[..slices.len().min(SLICES_MAX)])
-}
-
 /// Accepts the next connection on any of the listeners.
 async fn accept_any(listeners: &[TcpListener]) -> io::Result<(TcpStream, SocketAddr)> {
     poll_fn(|cx| {
@@ -206,28 +199,11 @@ pub(crate) async fn guarded<'a, T>(begin: impl FnOnce() -> Pending<'a, T> + Send
     begun.unwrap_or_else(|panic| Err(panicked(panic)))
 }
 
-/// Whether a file is a socket without a listener.
-async fn is_left(path: &Path) -> bool {
-    use std::os::unix::fs::FileTypeExt;
-    std::fs::symlink_metadata(path).is_ok_and(|file| file.file_type().is_socket())
-        && UnixStream::connect(path)
-            .await
-            .is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
-}
-
 impl Drop for Entrance {
     fn drop(&mut self) {
         match self {
             Self::Tcp(listeners) => listeners.iter().for_each(stop_listening),
             Self::Unix(..) | Self::Custom(_) | Self::Simulated(_) => {}
-        }
-    }
-}
-
-impl Drop for SocketFile {
-    fn drop(&mut self) {
-        if let Err(error) = std::fs::remove_file(&self.0) {
-            tracing::debug!(path = %self.0.display(), %error, "cannot remove a socket");
         }
     }
 }
@@ -267,18 +243,13 @@ impl AsyncWrite for Socket {
         match self.get_mut() {
             Self::Tcp(socket) => loop {
                 ready!(socket.poll_write_ready(cx))?;
-                let sent = socket.try_io(Interest::WRITABLE, || send_all(&*socket, slices));
+                let sent =
+                    socket.try_io(Interest::WRITABLE, || platform::send_slices(&*socket, slices));
                 if !is_early(&sent) {
                     return Poll::Ready(sent);
                 }
             },
-            Self::Unix(socket) => loop {
-                ready!(socket.poll_write_ready(cx))?;
-                let sent = socket.try_io(Interest::WRITABLE, || send_all(&*socket, slices));
-                if !is_early(&sent) {
-                    return Poll::Ready(sent);
-                }
-            },
+            Self::Unix(socket) => Pin::new(socket).poll_write_vectored(cx, slices),
             Self::Custom(connection) => Pin::new(connection).poll_write_vectored(cx, slices),
         }
     }
@@ -311,5 +282,3 @@ impl AsyncWrite for Socket {
 /// The limit on a socket's unsent bytes, excluding those in flight. The default allows 4 MiB, which
 /// delays a lease renewal by seconds on a slow link.
 const UNSENT_BYTES: u32 = 256 << 10;
-/// The kernel's limit on slices per write (`IOV_MAX`).
-const SLICES_MAX: usize = 1024;

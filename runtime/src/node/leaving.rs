@@ -12,6 +12,7 @@ use ring_core::registry::{Assignment, ChangeRefused, Table};
 
 use super::Node;
 use super::metrics::with_core;
+use crate::error::LEAVES_WHILE_SHARED;
 use crate::options::Data;
 use crate::shared::Shared;
 use crate::shared::events::{Events, Phase};
@@ -20,11 +21,14 @@ use crate::sys::time;
 impl Node {
     /// Makes [`Node::close`] first [leave](Node::leave) the cluster, which may take up to `limit`.
     /// Use it for a member that will not return, such as a deployed member in memory. A limit of
-    /// zero turns it off. It has no effect on a client, or on a node that is dropped.
+    /// zero turns it off. It has no effect on a client, a shared node, or one that is dropped.
     ///
     /// The leave is never forced. The member closes without it at the limit, or as soon as no
     /// connected member could take its replicas. It then logs those that other members still need.
     pub fn leave_on_close(&self, limit: Duration) {
+        if self.is_shared() && !limit.is_zero() {
+            self.inner.shared.logger.run(|| tracing::error!("{}", LEAVES_WHILE_SHARED));
+        }
         *self.inner.shared.leave_limit.lock() = limit;
     }
 }

@@ -3,6 +3,8 @@
 //! | module | contents |
 //! |---|---|
 //! | `starting`, `threads`, `stopped` | starting and stopping a node's threads |
+//! | `builder` | the settings of an open |
+//! | `hosting` | shared members: which process runs the member, and its takeover |
 //! | `opening` | the wait until a node is up, and its cancellation |
 //! | `leaving` | leaving the cluster on close |
 //! | `engine` | feeds inputs to core and carries out its outputs |
@@ -25,6 +27,7 @@
 mod access;
 pub(crate) mod activity;
 mod admin_calls;
+pub(crate) mod builder;
 mod commit_timer;
 pub(crate) mod compaction;
 mod condition;
@@ -33,6 +36,7 @@ mod datagrams;
 pub(crate) mod diagnostics;
 mod engine;
 pub(crate) mod fetch;
+pub(crate) mod hosting;
 mod http;
 pub(crate) mod integrity;
 mod leaving;
@@ -69,9 +73,8 @@ use tokio::runtime::{self, RuntimeFlavor};
 use tokio::sync::oneshot;
 
 use self::metrics::{Metrics, measure};
-use self::opening::{OpenCause, Opening};
 use self::stopped::Stopped;
-use self::threads::{DRAIN_TIME, Startup, Threads};
+use self::threads::{DRAIN_TIME, Role, Startup, Threads};
 use crate::error::{Error, OpenError};
 use crate::net::{Connections, DatagramCounts};
 use crate::options::Options;
@@ -80,7 +83,7 @@ use crate::partition::Partition;
 use crate::request::{self, Requests};
 use crate::shared::Shared;
 use crate::shared::calls::wrong;
-use crate::shared::events::{Events, Listener, Phase};
+use crate::shared::events::{Events, Phase};
 use crate::shared::inbox::Item;
 use crate::sys::coop::on_any_executor;
 use crate::sys::locks::Mutex;
@@ -98,7 +101,7 @@ use crate::sys::time;
 ///
 /// | to | start with |
 /// |---|---|
-/// | start and stop | [`Node::open`], [`Node::close`], [`Node::leave`] |
+/// | start and stop | [`Node::open`], [`Node::builder`], [`Node::close`], [`Node::leave`] |
 /// | store data | [`Node::partition`], [`Node::transact`], [`Node::backup`] |
 /// | coordinate | [`Node::lock`], [`Node::semaphore`], [`Node::election`] |
 /// | pass on work | [`Node::queue`], [`Node::topic`], [`Node::processor_with`] |
@@ -150,7 +153,7 @@ impl Node {
     /// # Errors
     /// See [`OpenError`]. Each error names the cause, its location and the remedy.
     pub async fn open(options: Options) -> Result<Self, OpenError> {
-        Self::open_with(options, None).await
+        Self::builder(options).open().await
     }
 
     /// Like [`Node::open`], but passes every event to `listener` from startup until the node stops.
@@ -164,7 +167,7 @@ impl Node {
         options: Options,
         listener: impl FnMut(Event) + Send + 'static,
     ) -> Result<Self, OpenError> {
-        Self::open_with(options, Some(Box::new(listener))).await
+        Self::builder(options).listener(listener).open().await
     }
 
     /// Like [`Node::open_listening`], but stops the node and returns `None` if `cancelled` resolves
@@ -181,17 +184,7 @@ impl Node {
         listener: impl FnMut(Event) + Send + 'static,
         cancelled: impl Future<Output = ()>,
     ) -> Result<Option<Self>, OpenError> {
-        let opening = Opening::start(options, Some(Box::new(listener))).await?;
-        match opening.finish(cancelled, None, false).await {
-            Ok(node) => Ok(Some(node)),
-            Err(failure) if failure.cause == Some(OpenCause::Cancelled) => Ok(None),
-            Err(failure) => Err(failure.error),
-        }
-    }
-
-    async fn open_with(options: Options, listener: Option<Listener>) -> Result<Self, OpenError> {
-        let opening = Opening::start(options, listener).await?;
-        opening.finish(std::future::pending(), None, false).await.map_err(|failure| failure.error)
+        Self::builder(options).listener(listener).open_until(cancelled).await
     }
 
     /// Returns a handle for an operation of several calls that may take `timeout`, so that the
@@ -450,6 +443,9 @@ impl Node {
     }
 
     pub(crate) fn start(options: Options, startup: Startup) -> Result<Self, OpenError> {
+        if matches!(startup.role, Role::Shared) {
+            return hosting::start(options, startup);
+        }
         let (shared, threads, address) = threads::start(with_derived_keys(options)?, startup)?;
         let requests = Arc::clone(&threads.requests);
         let stopped = threads.stopped();

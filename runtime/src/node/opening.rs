@@ -16,6 +16,7 @@ use crate::error::{Error, NOT_LEFT, OpenError};
 use crate::options::{Data, Options};
 use crate::shared::Shared;
 use crate::shared::events::{Listener, Phase};
+use crate::shared::host_status::HostStatus;
 use crate::sys::coop::on_any_executor;
 use crate::sys::time;
 
@@ -33,7 +34,7 @@ impl Opening {
     /// # Errors
     /// The same as [`Node::open`].
     pub async fn start(options: Options, listener: Option<Listener>) -> Result<Self, OpenError> {
-        Self::start_with(options, listener, false).await
+        Self::begin(options, Startup { listener, ..Startup::default() }).await
     }
 
     /// Like [`Opening::start`]. With `has_previous_format`, a cluster that the node creates starts
@@ -46,9 +47,12 @@ impl Opening {
         listener: Option<Listener>,
         has_previous_format: bool,
     ) -> Result<Self, OpenError> {
+        Self::begin(options, Startup { listener, has_previous_format, ..Startup::default() }).await
+    }
+
+    pub(super) async fn begin(options: Options, startup: Startup) -> Result<Self, OpenError> {
         let begun = time::now();
-        let node =
-            Starting::begin(options, Startup { listener, has_previous_format })?.node().await?;
+        let node = Starting::begin(options, startup)?.node().await?;
         Ok(Self { node, begun })
     }
 
@@ -74,11 +78,13 @@ impl Opening {
         keeps_admitted: bool,
     ) -> Result<Node, OpenFailure> {
         let Self { node, begun } = self;
+        // The client of a shared member may be up before its options are checked.
+        let keeps_admitted = keeps_admitted && !node.is_shared();
         let timeout = timeout.map(|timeout| timeout.saturating_sub(time::now() - begun));
         node.warn_while_waiting(timeout);
         let late = async {
             match timeout {
-                Some(timeout) if !node.inner.shared.options.client => {
+                Some(timeout) if !node.inner.shared.options.client || node.is_shared() => {
                     node.inner.alarm(timeout).await;
                 }
                 Some(_) | None => pending().await,
@@ -169,7 +175,11 @@ impl Node {
     }
 
     /// Starts the warnings of a long wait, unless a timeout will soon report the reason.
-    fn warn_while_waiting(&self, timeout: Option<Duration>) {
+    pub(super) fn warn_while_waiting(&self, timeout: Option<Duration>) {
+        // The host warns once for all processes that share its member.
+        if self.is_shared() {
+            return;
+        }
         let shared = &self.inner.shared;
         let timeout = timeout.or(shared.options.client.then_some(shared.options.deadline));
         if has_peers(&shared.options) && timeout.is_none_or(|timeout| timeout > QUIET_TIMEOUT_MAX) {
@@ -185,15 +195,19 @@ impl Node {
             return Ok(up.await?);
         }
         let begun = time::now();
-        let has_secret = shared.options.secret.is_some();
-        tokio::select! {
-            biased;
-            done = up => done?,
-            () = self.inner.alarm(timeout.unwrap_or(shared.options.deadline)) => {
-                return Err(OpenFailure::unreachable(shared));
-            }
-            () = secret_mismatch(shared), if has_secret => {
-                return Err(OpenFailure::unreachable(shared));
+        if let Some(host) = shared.host.get() {
+            tokio::try_join!(biased; host.decision(), up)?;
+        } else {
+            let has_secret = shared.options.secret.is_some();
+            tokio::select! {
+                biased;
+                done = up => done?,
+                () = self.inner.alarm(timeout.unwrap_or(shared.options.deadline)) => {
+                    return Err(OpenFailure::unreachable(shared));
+                }
+                () = secret_mismatch(shared), if has_secret => {
+                    return Err(OpenFailure::unreachable(shared));
+                }
             }
         }
         let left = timeout.unwrap_or(Duration::MAX).saturating_sub(time::now() - begun);
@@ -237,7 +251,10 @@ async fn warn_of_reasons(shared: Arc<Shared>) {
 }
 
 /// The last known reason why a node is not up, with its remedy.
-fn reason_of_wait(shared: &Shared) -> String {
+pub(super) fn reason_of_wait(shared: &Shared) -> String {
+    if let Some(obstacle) = shared.host.get().and_then(HostStatus::obstacle) {
+        return obstacle;
+    }
     let rejection = shared.rejections.recent(time::now()).pop_first();
     let rejection = rejection.map(|(address, last)| format!("{address}: {}", last.why));
     let known = shared.events.obstacles().reason(rejection);
@@ -253,7 +270,7 @@ fn reason_of_wait(shared: &Shared) -> String {
     })
 }
 
-fn has_peers(options: &Options) -> bool {
+pub(super) fn has_peers(options: &Options) -> bool {
     options.client
         || !options.join.is_empty()
         || options.expect > Some(1)

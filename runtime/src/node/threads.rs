@@ -15,6 +15,7 @@ use ring_core::Config;
 use ring_core::node::{Node, Restored};
 use ring_core::shard::Worker;
 use ring_core::shard::task::StoreTask;
+use ring_core::wal::Recovered;
 use tokio::runtime::{Handle, Runtime};
 use tokio::task::AbortHandle;
 use tracing::field::display;
@@ -22,6 +23,7 @@ use tracing::field::display;
 use super::connection::Net;
 use super::datagrams::{receive, scope_of, transmit};
 use super::engine::{Engine, Log};
+use super::hosting::{Conditions, Hosting};
 use super::stopped::{StopGuard, Stopped};
 use super::{http, leaving, placements};
 use crate::data_dir::clean_shutdown;
@@ -37,9 +39,12 @@ use crate::request::{RequestHost, Requests};
 use crate::security::{Keys, follow};
 use crate::shared::Shared;
 use crate::shared::events::{Events, Listener};
+use crate::shared::host_status::HostStatus;
 use crate::shared::inbox::Item;
 use crate::store::{self, DiskStore, ScrubbedWal, Upkept, VolumeStore, store_error};
+use crate::sys::clock::Clock;
 use crate::sys::fd_retry::FdRetry;
+use crate::sys::fork::Exclusive;
 use crate::sys::locks::Mutex;
 use crate::sys::mailbox::Mailbox;
 use crate::sys::node_thread::{is_node_thread, mark_node_thread};
@@ -73,8 +78,14 @@ pub(crate) struct Threads {
     drain_time: Duration,
     /// The node's ports, released after the sockets are closed.
     ports: Vec<Port>,
-    /// The locked data directory, released last.
-    directory: Option<Directory>,
+    /// Keeps the listening sockets from forked children.
+    exclusive: Vec<Exclusive>,
+    /// The locked data directory, released last. A shared member's host has it too.
+    directory: Option<Arc<Directory>>,
+    /// Set on a shared member.
+    conditions: Option<Conditions>,
+    /// Set on the client of a shared member.
+    pub(super) hosting: Option<Hosting>,
     /// The last field, so that it is dropped after all resources.
     guard: StopGuard,
 }
@@ -94,6 +105,23 @@ pub(crate) struct Startup {
     pub(crate) listener: Option<Listener>,
     /// See [`Node::bootstrap_with_previous_format`].
     pub(crate) has_previous_format: bool,
+    pub(crate) role: Role,
+}
+
+/// The part that a node has in [sharing a member](super::hosting).
+#[derive(Default)]
+pub(crate) enum Role {
+    /// The program has the node for itself.
+    #[default]
+    Own,
+    /// The program requests a shared member. That starts the two roles below.
+    Shared,
+    SharedClient(Box<HostStatus>),
+    /// The host has locked `directory`, unless it is simulated.
+    SharedMember {
+        directory: Option<Arc<Directory>>,
+        conditions: Conditions,
+    },
 }
 
 /// A started node's shared state, threads and listening address.
@@ -106,48 +134,31 @@ pub(crate) fn start(options: Options, startup: Startup) -> Result<Started, OpenE
     logger.run(|| start_logged(shared, startup))
 }
 
+/// Checks the options without touching any resource.
+pub(super) fn validate(options: &Options) -> Result<(), OpenError> {
+    check_options(options)?;
+    Node::new(options.config(None), Restored::default(), 0, Clock::start().now())?;
+    Ok(())
+}
+
 fn start_logged(shared: Arc<Shared>, startup: Startup) -> Result<Started, OpenError> {
     let options = &shared.options;
-    check_options(options)?;
+    validate(options)?;
     warn_of_surroundings(options);
     if !options.client
         && let Some(warning) = zone_files_warning()
     {
         tracing::warn!("{warning}");
     }
-    // Validate the configuration before touching any resource.
-    let _probe = Node::new(options.config(None), Restored::default(), 0, shared.clock.now())?;
-    let (sockets, executor, Listeners { entrance, datagrams, scraped }) = bind(&shared)?;
-    let address = entrance.as_ref().and_then(Entrance::address);
+    let (sockets, executor, listeners) = bind(&shared)?;
+    let address = listeners.entrance.as_ref().and_then(Entrance::address);
     let mut config = options.config(address.map(|address| address.port()));
     shared.advertised.get_or_init(|| config.address.clone());
-    config.gossip = datagrams.as_ref().map(|(_, address)| *address);
-    let directory = match &options.data {
-        Data::Dir(path) if !options.client && sockets.is_some() => Some(Directory::open(path)?),
-        Data::Dir(_) | Data::Memory => None,
-    };
+    config.gossip = listeners.datagrams.as_ref().map(|(_, address)| *address);
     let (net, connections) = Net::new(Arc::clone(&shared), executor.clone(), config.members.len());
-
-    let (running, gone) = mpsc::channel();
-    let mut threads = Threads {
-        shared: Arc::clone(&shared),
-        requests: Arc::new(Requests::new(Arc::clone(&shared))),
-        appends: Arc::new(Mailbox::new()),
-        tasks: Arc::new(Mailbox::new()),
-        running: Some(running),
-        gone,
-        handles: Mutex::default(),
-        sockets,
-        handlers: OnceLock::new(),
-        listening: None,
-        connections,
-        drain_time: DRAIN_TIME,
-        ports: (datagrams.as_ref().and_then(|(socket, _)| Port::of_datagrams(socket)).into_iter())
-            .chain(scraped.iter().filter_map(Port::of_listener))
-            .collect(),
-        directory,
-        guard: StopGuard::default(),
-    };
+    let mut threads = Threads::new(&shared, sockets, &listeners, connections);
+    let Listeners { entrance, datagrams, scraped } = listeners;
+    threads.assume(startup.role)?;
     if let Some(listener) = startup.listener {
         threads.listen(Events::of(&shared.events), listener);
     }
@@ -164,7 +175,12 @@ fn start_logged(shared: Arc<Shared>, startup: Startup) -> Result<Started, OpenEr
         (None, Some(lane)) => threads.prepare_simulated(lane)?,
         (None, None) => threads.prepare_memory(VolumeStore::new(None))?,
     };
+    let stays_out = threads.conditions.is_some_and(|it| it.stays_out(&restored.log));
     let mut node = new_core(config, restored, &shared)?;
+    if stays_out {
+        tracing::warn!(target: "libring::health", "{STAYS_OUT}");
+        node.leave(false);
+    }
     if startup.has_previous_format {
         node.bootstrap_with_previous_format();
     }
@@ -234,10 +250,66 @@ fn log_start(Options { name, data, .. }: &Options, address: Option<SocketAddr>) 
 }
 
 impl Threads {
+    fn new(
+        shared: &Arc<Shared>,
+        sockets: Option<Runtime>,
+        listeners: &Listeners,
+        connections: tokio::sync::mpsc::Receiver<()>,
+    ) -> Self {
+        let datagrams = listeners.datagrams.iter().filter_map(|it| Port::of_datagrams(&it.0));
+        let ports: Vec<Port> =
+            datagrams.chain(listeners.scraped.iter().filter_map(Port::of_listener)).collect();
+        let mut exclusive = listeners.make_exclusive();
+        exclusive.extend(ports.iter().map(Port::make_exclusive));
+        let (running, gone) = mpsc::channel();
+        Self {
+            shared: Arc::clone(shared),
+            requests: Arc::new(Requests::new(Arc::clone(shared))),
+            appends: Arc::new(Mailbox::new()),
+            tasks: Arc::new(Mailbox::new()),
+            running: Some(running),
+            gone,
+            handles: Mutex::default(),
+            sockets,
+            handlers: OnceLock::new(),
+            listening: None,
+            connections,
+            drain_time: DRAIN_TIME,
+            ports,
+            exclusive,
+            directory: None,
+            conditions: None,
+            hosting: None,
+            guard: StopGuard::default(),
+        }
+    }
+
+    /// Takes on a role, and locks the data directory unless a host has done that.
+    fn assume(&mut self, role: Role) -> Result<(), OpenError> {
+        let options = &self.shared.options;
+        match (role, &options.data) {
+            (Role::SharedClient(status), _) => _ = self.shared.host.get_or_init(|| *status),
+            (Role::SharedMember { directory, conditions }, _) => {
+                (self.directory, self.conditions) = (directory, Some(conditions));
+            }
+            (Role::Own, Data::Dir(path)) if !options.client && self.sockets.is_some() => {
+                self.directory = Some(Arc::new(Directory::open(path)?));
+            }
+            (Role::Own | Role::Shared, _) => {}
+        }
+        Ok(())
+    }
+
+    /// Checks a shared member's WAL before anything is written.
+    fn check_conditions(&self, wal: &Recovered) -> Result<(), OpenError> {
+        self.conditions.map_or(Ok(()), |conditions| conditions.check(wal))
+    }
+
     /// Recovers the WAL and the store.
     fn prepare_disk(&self, directory: &Directory) -> Result<Prepared, OpenError> {
         let (dir, path) = (directory.log(), directory.store());
         let log = Segments::of(&dir)?.recover()?;
+        self.check_conditions(&log)?;
         newest::check(directory.path(), &log.tail)?;
         let appends = Arc::clone(&self.appends);
         let files = Files::of(&dir, FdRetry::until(move || appends.is_closed()));
@@ -507,8 +579,12 @@ impl Threads {
             }
         }
         self.ports.clear();
+        self.exclusive.clear();
         self.directory = None;
-        ended
+        if let Some(hosting) = self.hosting.take() {
+            self.guard.is_stuck |= !hosting.stop(in_order).await;
+        }
+        !self.guard.is_stuck
     }
 }
 
@@ -567,6 +643,8 @@ async fn watch_core(shared: Weak<Shared>, requests: Weak<Requests>) {
     }
 }
 
+const STAYS_OUT: &str = "this shared member was removed from its cluster, and stays out: to add it \
+                         again, stop its processes and empty its data directory";
 /// The maximum time for which dropping a node blocks.
 pub(crate) const STOP_TIME: Duration = Duration::from_secs(5);
 /// How long a closing member waits for its running handlers, unless the caller gives a time.

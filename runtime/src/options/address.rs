@@ -66,11 +66,14 @@ pub(crate) fn is_host_name(address: &str) -> bool {
 }
 
 fn check_path(path: &Path) -> Result<(), String> {
-    match UnixAddr::from_pathname(path) {
-        Ok(_) if path.is_absolute() => Ok(()),
-        Ok(_) => Err("unix: needs an absolute path".into()),
-        Err(error) => Err(error.to_string()),
+    if !path.is_absolute() {
+        return Err("unix: needs an absolute path".into());
     }
+    // A long path is reached through a short alias of its directory.
+    let name = path.file_name().filter(|name| name.len() <= FILE_NAME_BYTES_MAX);
+    let has_nul = path.as_os_str().as_encoded_bytes().contains(&0);
+    let dialled = name.filter(|_| !has_nul).map_or(path, Path::new);
+    UnixAddr::from_pathname(dialled).map(drop).map_err(|error| error.to_string())
 }
 
 fn check_host_and_port(address: &str) -> Result<(), String> {
@@ -152,6 +155,8 @@ fn is_ipv4(host: &str) -> bool {
 /// The prefix of a Unix domain socket address.
 pub(crate) const UNIX: &str = "unix:";
 const EXPECTED: &str = "expected host:port or unix:/path";
+/// The longest name of a socket that fits behind such an alias.
+const FILE_NAME_BYTES_MAX: usize = 64;
 /// The maximum length of a host name without its trailing dot (RFC 1035, section 2.3.4).
 const NAME_BYTES_MAX: usize = 253;
 

@@ -27,8 +27,8 @@ pub(crate) use self::monitoring::{BACKUP, COMPACT, INFO, add as add_monitoring, 
 use self::pending::PendingRequests;
 use self::stream::Open;
 pub use self::stream::{StreamReader, StreamWriter};
-use crate::error::Error;
 use crate::error::operation::Operation;
+use crate::error::{Error, HANDLES_WHILE_SHARED};
 use crate::node::{Inner, Node};
 use crate::partition::Partition;
 use crate::shared::Shared;
@@ -358,7 +358,7 @@ impl Node {
     /// capturing a clone of the node, which would keep the node open forever.
     ///
     /// # Errors
-    /// [`HandleError`] if the route is invalid or already has a handler.
+    /// [`HandleError`] if the route is invalid or already has a handler, or if the node is shared.
     pub fn handle<F, A, R>(&self, route: &str, handler: F) -> Result<(), HandleError>
     where
         F: Fn(Incoming) -> A + Send + Sync + 'static,
@@ -419,6 +419,10 @@ impl Node {
     }
 
     fn add_handler(&self, route: Option<&str>, handler: Handler) -> Result<(), HandleError> {
+        if self.is_shared() {
+            self.inner.shared.logger.run(|| tracing::error!("{HANDLES_WHILE_SHARED}"));
+            return Err(HandleError::Taken);
+        }
         self.inner.requests.routes.add(route, handler)
     }
 }

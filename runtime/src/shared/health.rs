@@ -1,6 +1,7 @@
 //! Readiness and liveness. Core publishes the results of its periodic checks here, so that
 //! a probe never waits for the core thread.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ring_core::node::Unready;
@@ -33,6 +34,9 @@ impl Shared {
     /// See [`crate::Node::readiness`].
     pub(crate) fn readiness(&self) -> Result<(), Unready> {
         self.liveness()?;
+        if self.host.get().is_some_and(|host| host.has_lost_lock.load(Ordering::Relaxed)) {
+            return Err(Unready::Stalled);
+        }
         self.health.lock().readiness
     }
 

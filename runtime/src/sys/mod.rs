@@ -14,6 +14,7 @@
 //! | `node_thread` | the marker of threads that belong to a node |
 //! | `panics` | containment of panics |
 //! | `platform` | everything that differs between operating systems |
+//! | `fork` | the descriptors that a forked child must close |
 //! | `fd_limit` | the file descriptor limit, divided between clients, members and files |
 //! | `fd_retry` | retries of operations that fail for lack of file descriptors |
 
@@ -21,6 +22,7 @@ pub(crate) mod clock;
 pub(crate) mod coop;
 pub(crate) mod fd_limit;
 pub(crate) mod fd_retry;
+pub(crate) mod fork;
 pub(crate) mod locks;
 pub(crate) mod mailbox;
 pub(crate) mod node_thread;

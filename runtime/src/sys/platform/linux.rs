@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
 use rustix::net::sockopt::set_socket_reuseaddr;
@@ -13,10 +13,24 @@ use rustix::net::{
 };
 use rustix::time::ClockId;
 
-use super::Memory;
+use super::{Memory, SLICES_MAX};
 
 /// A monotonic clock that keeps running while the machine sleeps.
 pub(crate) const CLOCK: ClockId = ClockId::Boottime;
+
+/// A short path to a directory, valid until it is dropped.
+pub(crate) struct DirectoryAlias(OwnedFd);
+
+impl DirectoryAlias {
+    pub(crate) fn of(dir: &Path) -> io::Result<Self> {
+        let flags = rustix::fs::OFlags::PATH | rustix::fs::OFlags::CLOEXEC;
+        Ok(Self(rustix::fs::open(dir, flags, rustix::fs::Mode::empty())?))
+    }
+
+    pub(crate) fn path(&self) -> PathBuf {
+        format!("/proc/self/fd/{}", self.0.as_raw_fd()).into()
+    }
+}
 
 /// Switches direct I/O on or off.
 pub(crate) fn set_direct(file: &File, is_direct: bool) -> io::Result<()> {
@@ -59,6 +73,7 @@ pub(crate) fn memory() -> Option<Memory> {
 /// Sends several slices in one call. The standard library's vectored write omits `MSG_NOSIGNAL`, so
 /// a closed connection would raise `SIGPIPE` and could kill a C program that embeds the node.
 pub(crate) fn send_slices(socket: impl AsFd, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+    let slices = &slices[..slices.len().min(SLICES_MAX)];
     Ok(sendmsg(socket, slices, &mut SendAncillaryBuffer::default(), SendFlags::NOSIGNAL)?)
 }
 

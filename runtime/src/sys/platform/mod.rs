@@ -17,6 +17,9 @@ pub(crate) use linux::*;
 #[cfg(not(target_os = "linux"))]
 pub(crate) use portable::*;
 
+/// The kernel's limit on slices per write (`IOV_MAX`).
+const SLICES_MAX: usize = 1024;
+
 /// The memory use of this process, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Memory {

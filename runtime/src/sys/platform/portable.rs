@@ -6,6 +6,7 @@ use std::fs::File;
 use std::io::{self, ErrorKind, IoSlice};
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, OwnedFd};
+use std::path::{Path, PathBuf};
 
 use rustix::time::ClockId;
 
@@ -14,6 +15,27 @@ pub(crate) use apple::{file_system, memory};
 
 /// Unlike the standard library's clock, this one keeps running while a Mac sleeps.
 pub(crate) const CLOCK: ClockId = ClockId::Monotonic;
+
+/// A symbolic link in `/tmp`. `TMPDIR` itself is long on macOS.
+pub(crate) struct DirectoryAlias(PathBuf);
+
+impl DirectoryAlias {
+    pub(crate) fn of(dir: &Path) -> io::Result<Self> {
+        let number = getrandom::u64().map_err(io::Error::other)?;
+        let link = PathBuf::from(format!("/tmp/ring-{number:016x}"));
+        std::os::unix::fs::symlink(dir, &link).map(|()| Self(link))
+    }
+
+    pub(crate) fn path(&self) -> PathBuf {
+        self.0.clone()
+    }
+}
+
+impl Drop for DirectoryAlias {
+    fn drop(&mut self) {
+        let _: io::Result<()> = std::fs::remove_file(&self.0);
+    }
+}
 
 pub(crate) fn set_direct(_: &File, _: bool) -> io::Result<()> {
     Err(ErrorKind::Unsupported.into())
@@ -24,7 +46,7 @@ pub(crate) fn start_writeback(_: &File) {}
 /// Sends several slices in one call. This cannot raise `SIGPIPE` on macOS, because tokio sets
 /// `SO_NOSIGPIPE` on every socket.
 pub(crate) fn send_slices(socket: impl AsFd, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-    Ok(rustix::io::writev(socket, slices)?)
+    Ok(rustix::io::writev(socket, &slices[..slices.len().min(super::SLICES_MAX)])?)
 }
 
 pub(crate) fn limit_unsent(_: &impl AsFd, _: u32) -> io::Result<()> {
@@ -66,6 +88,16 @@ mod tests {
     use std::os::unix::net::UnixStream;
 
     use super::*;
+
+    #[test]
+    fn an_alias_leads_to_its_directory_and_leaves_nothing() {
+        let dir = tempfile::tempdir().unwrap();
+        let alias = DirectoryAlias::of(dir.path()).unwrap();
+        let path = alias.path();
+        File::create(path.join("file")).unwrap();
+        drop(alias);
+        assert!(dir.path().join("file").exists() && path.symlink_metadata().is_err());
+    }
 
     #[test]
     fn slices_arrive_in_order_and_a_full_socket_does_not_block() {

@@ -1,0 +1,187 @@
+//! The file `HOST`, in which the host of a shared member informs the other processes.
+//!
+//! It is only a hint: the lock decides who hosts, and the WAL what the member is. Only the holder
+//! of the lock writes it. It is overwritten in place, which works on a full disk too, and a
+//! checksum reveals a read that overlaps a write. Each line has a key and a value. Unknown keys are
+//! ignored, because processes of two releases may share a directory.
+
+use std::fmt::Write as _;
+use std::fs::{File, OpenOptions};
+use std::io::{self, Read};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use ring_core::ids::len_u64;
+
+/// What the last host has published.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct HostFile {
+    /// The host's machine and process id.
+    pub(crate) process: String,
+    pub(crate) state: HostState,
+    /// The member that has last started in this directory.
+    pub(crate) member: Option<HostedMember>,
+    /// Why the member waits, or has failed.
+    pub(crate) problem: String,
+    /// A hash of the host's release and options.
+    pub(crate) settings: u32,
+    /// The number of consecutive failures with these settings.
+    pub(crate) failures: u32,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum HostState {
+    /// The member is recovering its files.
+    Starting,
+    /// It runs, but its cluster has not formed, or has not admitted it.
+    Waiting,
+    Up,
+    /// It has halted, or could not start.
+    Failed,
+    #[default]
+    Stopped,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct HostedMember {
+    pub(crate) name: String,
+    pub(crate) cluster: String,
+    /// Where this machine reaches it. `None` for the socket in the directory, whose path may differ
+    /// between containers.
+    pub(crate) address: Option<String>,
+    /// Whether its options name other members.
+    pub(crate) has_peers: bool,
+}
+
+impl HostFile {
+    /// Returns `None` if the file is missing, unreadable or damaged.
+    pub(crate) fn read(dir: &Path) -> Option<Self> {
+        for _ in 0..READS_MAX {
+            let mut bytes = Vec::new();
+            File::open(dir.join(FILE)).ok()?.take(BYTES_MAX).read_to_end(&mut bytes).ok()?;
+            if let Some(file) = Self::decode(&String::from_utf8_lossy(&bytes)) {
+                return Some(file);
+            }
+        }
+        None
+    }
+
+    pub(crate) fn write(&self, dir: &Path, is_synced: bool) -> io::Result<()> {
+        let file =
+            OpenOptions::new().create(true).truncate(false).write(true).open(dir.join(FILE))?;
+        let text = self.encode();
+        file.write_all_at(text.as_bytes(), 0)?;
+        file.set_len(len_u64(text.len()))?;
+        if is_synced {
+            file.sync_all()?;
+            super::sync_directory(dir)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn encode(&self) -> String {
+        let mut text = String::new();
+        let mut line = |key: &str, value: &str| {
+            let value = value[..value.floor_char_boundary(VALUE_BYTES_MAX)].replace('\n', " ");
+            let _: std::fmt::Result = writeln!(text, "{key} {value}");
+        };
+        line("process", &self.process);
+        line("state", STATES.iter().find(|it| it.0 == self.state).map_or("", |it| it.1));
+        if let Some(HostedMember { name, cluster, address, has_peers }) = &self.member {
+            line("name", name);
+            line("cluster", cluster);
+            address.iter().for_each(|address| line("address", address));
+            line("peers", &has_peers.to_string());
+        }
+        line("problem", &self.problem);
+        line("settings", &self.settings.to_string());
+        line("failures", &self.failures.to_string());
+        format!("{text}checksum {:08x}\n", crc32fast::hash(text.as_bytes()))
+    }
+
+    pub(crate) fn decode(text: &str) -> Option<Self> {
+        let (body, end) = text.split_at(text.find("\nchecksum ")? + 1);
+        if !end.starts_with(&format!("checksum {:08x}\n", crc32fast::hash(body.as_bytes()))) {
+            return None;
+        }
+        let value = |key: &str| body.lines().find_map(|it| it.strip_prefix(key)?.strip_prefix(' '));
+        let number = |key: &str| value(key).and_then(|it| it.parse().ok()).unwrap_or(0);
+        let member = value("name").zip(value("cluster")).map(|(name, cluster)| HostedMember {
+            name: name.into(),
+            cluster: cluster.into(),
+            address: value("address").map(String::from),
+            has_peers: value("peers") == Some("true"),
+        });
+        let state = STATES.iter().find(|it| Some(it.1) == value("state"));
+        Some(Self {
+            process: value("process")?.into(),
+            state: state.map_or(HostState::Starting, |it| it.0),
+            member,
+            problem: value("problem").unwrap_or_default().into(),
+            settings: number("settings"),
+            failures: number("failures"),
+        })
+    }
+}
+
+const FILE: &str = "HOST";
+const STATES: [(HostState, &str); 5] = [
+    (HostState::Starting, "starting"),
+    (HostState::Waiting, "waiting"),
+    (HostState::Up, "up"),
+    (HostState::Failed, "failed"),
+    (HostState::Stopped, "stopped"),
+];
+/// A read that overlaps a write is repeated.
+const READS_MAX: usize = 3;
+const VALUE_BYTES_MAX: usize = 1024;
+const BYTES_MAX: u64 = 64 << 10;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sample() -> HostFile {
+        let member = HostedMember {
+            name: "checksum a".into(),
+            cluster: "shop".into(),
+            address: Some("127.0.0.1:4701".into()),
+            has_peers: true,
+        };
+        HostFile {
+            process: "web-3:4711".into(),
+            state: HostState::Failed,
+            member: Some(member),
+            problem: "the disk is full".into(),
+            settings: 7,
+            failures: 2,
+        }
+    }
+
+    #[test]
+    fn a_shorter_file_replaces_a_longer_one() {
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(HostFile::read(dir.path()), None);
+        for file in [sample(), HostFile::default()] {
+            file.write(dir.path(), true).unwrap();
+            assert_eq!(HostFile::read(dir.path()), Some(file));
+        }
+    }
+
+    #[test]
+    fn a_mixture_of_two_versions_is_never_read_as_a_third() {
+        let (old, new) = (sample(), HostFile { state: HostState::Up, ..HostFile::default() });
+        let (old_text, new_text) = (old.encode(), new.encode());
+        for written in 0..=new_text.len() {
+            let read = HostFile::decode(&[&new_text[..written], &old_text[written..]].concat());
+            assert!(read.is_none_or(|read| read == old || read == new), "after {written} bytes");
+        }
+    }
+
+    #[test]
+    fn a_problem_cannot_add_a_line() {
+        let file = HostFile { problem: "a\nname b\ncluster c".into(), ..HostFile::default() };
+        let read = HostFile::decode(&file.encode()).unwrap();
+        assert_eq!((read.member, &*read.problem), (None, "a name b cluster c"));
+    }
+}

@@ -1,0 +1,257 @@
+//! Unix domain sockets: their files, paths of any length, and connections.
+//!
+//! The kernel reports a Unix socket as writable each time that its peer reads. tokio's streams
+//! always subscribe to that event, which wakes an idle thread for every message sent. A connection
+//! here subscribes to it only while a write is blocked.
+
+use std::fs::{self, Metadata, Permissions};
+use std::io::{self, ErrorKind, IoSlice};
+use std::net::Shutdown;
+use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
+use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
+use std::os::unix::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use socket2::{Domain, SockAddr, SockRef, Type};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::unix::pipe;
+use tokio::net::{UnixListener, UnixStream};
+use tokio::runtime::Handle;
+
+use crate::data_dir::SOCKET;
+use crate::sys::fork::Exclusive;
+use crate::sys::platform::{self, DirectoryAlias};
+
+/// A listening socket. Dropping it removes its file.
+pub(crate) struct Listener {
+    path: PathBuf,
+    /// The device and the inode of the file. Another socket may have replaced it since.
+    file: (u64, u64),
+    socket: UnixListener,
+}
+
+/// A connection. tokio's ends of a pipe serve it, because each subscribes to one kind of event.
+pub(crate) struct Connection {
+    socket: pipe::Receiver,
+    /// A second descriptor, which waits for room while a write is blocked.
+    blocked: Option<(pipe::Sender, Exclusive)>,
+    /// A write may come from any thread.
+    runtime: Handle,
+}
+
+/// A path that fits into a socket's address, and leads to the same file as a longer one.
+struct ShortPath {
+    path: PathBuf,
+    _alias: Option<DirectoryAlias>,
+}
+
+impl Listener {
+    /// Listens at `path`, and replaces a file that a killed process has left there. Only its owner
+    /// can connect to the socket of a shared member.
+    pub(crate) async fn bind(path: &Path) -> io::Result<Self> {
+        let short = ShortPath::of(path)?;
+        let address = SockAddr::unix(&short.path)?;
+        let socket = socket2::Socket::new(Domain::UNIX, Type::STREAM, None)?;
+        match socket.bind(&address) {
+            Err(error) if error.kind() == ErrorKind::AddrInUse && is_abandoned(path).await => {
+                fs::remove_file(path)?;
+                socket.bind(&address)?;
+            }
+            bound => bound?,
+        }
+        // No connection is possible before `listen`.
+        if path.ends_with(SOCKET) {
+            fs::set_permissions(path, Permissions::from_mode(0o600))?;
+        }
+        socket.listen(BACKLOG)?;
+        socket.set_nonblocking(true)?;
+        let socket = UnixListener::from_std(OwnedFd::from(socket).into())?;
+        Ok(Self { path: path.to_owned(), file: identify(&fs::symlink_metadata(path)?), socket })
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub(crate) async fn accept(&self) -> io::Result<Connection> {
+        Connection::new(self.socket.accept().await?.0)
+    }
+}
+
+impl AsRawFd for Listener {
+    fn as_raw_fd(&self) -> RawFd {
+        self.socket.as_raw_fd()
+    }
+}
+
+/// The file is removed before the socket closes, because another process may then reuse the path.
+impl Drop for Listener {
+    fn drop(&mut self) {
+        if fs::symlink_metadata(&self.path).is_ok_and(|file| identify(&file) == self.file)
+            && let Err(error) = fs::remove_file(&self.path)
+        {
+            tracing::debug!(path = %self.path.display(), %error, "cannot remove a socket");
+        }
+    }
+}
+
+impl Connection {
+    pub(crate) async fn open(path: &Path) -> io::Result<Self> {
+        let short = ShortPath::of(path)?;
+        Self::new(UnixStream::connect(&short.path).await?)
+    }
+
+    fn new(socket: UnixStream) -> io::Result<Self> {
+        let socket = pipe::Receiver::from_owned_fd_unchecked(socket.into_std()?.into())?;
+        Ok(Self { socket, blocked: None, runtime: Handle::current() })
+    }
+
+    fn wait_for_room(&mut self) -> io::Result<()> {
+        let copy = self.socket.as_fd().try_clone_to_owned()?;
+        let exclusive = Exclusive::new(&copy);
+        let _entered = self.runtime.enter();
+        self.blocked = Some((pipe::Sender::from_owned_fd_unchecked(copy)?, exclusive));
+        Ok(())
+    }
+}
+
+impl AsRawFd for Connection {
+    fn as_raw_fd(&self) -> RawFd {
+        self.socket.as_raw_fd()
+    }
+}
+
+impl AsyncRead for Connection {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.get_mut().socket).poll_read(cx, buffer)
+    }
+}
+
+impl AsyncWrite for Connection {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let this = self.get_mut();
+        loop {
+            let send = || platform::send_slices(&this.socket, slices);
+            let sent = match &this.blocked {
+                Some((waiting, _)) => {
+                    ready!(waiting.poll_write_ready(cx))?;
+                    waiting.try_io(send)
+                }
+                None => send(),
+            };
+            match sent {
+                Err(error) if error.kind() != ErrorKind::WouldBlock => {
+                    return Poll::Ready(Err(error));
+                }
+                Err(_) if this.blocked.is_none() => this.wait_for_room()?,
+                Err(_) => {}
+                Ok(sent) => {
+                    this.blocked
+                        .take_if(|_| sent == slices.iter().map(|it| it.len()).sum::<usize>());
+                    return Poll::Ready(Ok(sent));
+                }
+            }
+        }
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(SockRef::from(&self.socket).shutdown(Shutdown::Write))
+    }
+}
+
+impl ShortPath {
+    fn of(path: &Path) -> io::Result<Self> {
+        let is_long = SocketAddr::from_pathname(path).is_err();
+        let Some((dir, name)) = path.parent().zip(path.file_name()).filter(|_| is_long) else {
+            return Ok(Self { path: path.to_owned(), _alias: None });
+        };
+        let alias = DirectoryAlias::of(dir)?;
+        Ok(Self { path: alias.path().join(name), _alias: Some(alias) })
+    }
+}
+
+/// Whether a file is a socket without a listener.
+async fn is_abandoned(path: &Path) -> bool {
+    let is_refused = |error: io::Error| error.kind() == ErrorKind::ConnectionRefused;
+    fs::symlink_metadata(path).is_ok_and(|file| file.file_type().is_socket())
+        && Connection::open(path).await.is_err_and(is_refused)
+}
+
+fn identify(file: &Metadata) -> (u64, u64) {
+    (file.dev(), file.ino())
+}
+
+/// The kernel lowers this to its own limit.
+const BACKLOG: i32 = 4096;
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn more_than_a_buffer_arrives_whole_on_a_path_of_any_length() {
+        let root = tempfile::tempdir().unwrap();
+        let dir = root.path().join("d".repeat(200)).join("e".repeat(200));
+        fs::create_dir_all(&dir).unwrap();
+        let listener = Listener::bind(&dir.join(SOCKET)).await.unwrap();
+        assert_eq!(fs::metadata(listener.path()).unwrap().mode() & 0o777, 0o600);
+        let mut writer = Connection::open(listener.path()).await.unwrap();
+        let mut accepted = listener.accept().await.unwrap();
+
+        let sent: Vec<u8> = (0..=250).cycle().take(4 << 20).collect();
+        let mut received = Vec::new();
+        let write = async {
+            writer.write_all(&sent).await.unwrap();
+            assert!(writer.blocked.is_none(), "an idle connection must not wait for room");
+            drop(writer);
+        };
+        let ((), read) = tokio::join!(write, accepted.read_to_end(&mut received));
+        read.unwrap();
+        assert!(received == sent);
+    }
+
+    #[tokio::test]
+    async fn a_listener_removes_only_its_own_file_and_replaces_only_an_abandoned_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("a.sock");
+        drop(std::os::unix::net::UnixListener::bind(&path).unwrap());
+        let first = Listener::bind(&path).await.unwrap();
+        let refused = Listener::bind(&path).await.map(drop).unwrap_err();
+        assert_eq!(refused.kind(), ErrorKind::AddrInUse);
+
+        fs::remove_file(&path).unwrap();
+        let second = Listener::bind(&path).await.unwrap();
+        drop(first);
+        assert!(path.exists());
+        drop(second);
+        assert!(!path.exists());
+    }
+}

@@ -1,0 +1,339 @@
+//! The thread `ring-host`. It tries the lock, runs the member while it has the lock, and decides
+//! the client's open. It has a thread of its own, so that a disk that hangs cannot stall the client.
+
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+use ring_core::ConfigError;
+use ring_core::event::Halt;
+use tokio::sync::oneshot;
+
+use super::Stop;
+use super::place::{Lock, Place};
+use super::roles::{Conditions, Roles, has_peers_error};
+use super::takeover::{AfterFailure, Cause, Held, LINKED_INTERVAL, Settings, Takeover};
+use super::tenure::Tenure;
+use crate::data_dir::host_file::{HostFile, HostState, HostedMember};
+use crate::error::{HOST, OpenError};
+use crate::node::opening::has_peers;
+use crate::node::threads::Startup;
+use crate::options::process_name;
+use crate::shared::Shared;
+use crate::shared::events::Phase;
+use crate::shared::host_status::HostStatus;
+use crate::shared::inbox::Item;
+use crate::sys::mailbox::{Closed, Mailbox};
+use crate::sys::time;
+
+pub(super) struct Candidate {
+    client: Arc<Shared>,
+    place: Place,
+    roles: Roles,
+    takeover: Takeover,
+    mailbox: Arc<Mailbox<Stop>>,
+    has_previous_format: bool,
+    /// The last content of the file `HOST` that this process has read or written.
+    file: HostFile,
+    /// Whether a start has found peers in the WAL, although the options have no `listen`.
+    has_found_peers: bool,
+    /// The member is dropped before the lock.
+    hosted: Option<(Tenure, Lock)>,
+}
+
+impl Candidate {
+    pub(super) fn new(
+        client: Arc<Shared>,
+        place: Place,
+        roles: Roles,
+        mailbox: Arc<Mailbox<Stop>>,
+    ) -> Self {
+        let (options, file) = (roles.options(), place.host_file());
+        let settings = Settings {
+            hash: roles.hash(),
+            has_peers: has_peers(options),
+            timeout: options.deadline,
+        };
+        Self {
+            takeover: Takeover::new(time::now(), settings, file.as_ref()),
+            file: file.unwrap_or_default(),
+            client,
+            place,
+            roles,
+            mailbox,
+            has_previous_format: false,
+            has_found_peers: false,
+            hosted: None,
+        }
+    }
+
+    pub(super) fn with_previous_format(mut self, has_previous_format: bool) -> Self {
+        self.has_previous_format = has_previous_format;
+        self
+    }
+
+    pub(super) async fn run(mut self) {
+        let mut stops = Vec::new();
+        while stops.is_empty() {
+            match self.step().await {
+                Ok(until) => _ = self.mailbox.next(&mut stops, Some(until)).await,
+                Err(error) => return self.status().decide(Err(error)),
+            }
+        }
+        if let Some(lock) = self.stop_member(stops[0]).await {
+            self.publish(&lock, HostState::Stopped, String::new());
+        }
+    }
+
+    /// Does all that is due, and returns the time of the next step.
+    ///
+    /// # Errors
+    /// The open fails. The member is not running then.
+    async fn step(&mut self) -> Result<Instant, OpenError> {
+        let is_linked = self.is_linked();
+        self.takeover.set_linked(time::now(), is_linked);
+        if self.hosted.is_none() && self.takeover.next_check() <= time::now() {
+            self.try_hosting()?;
+        }
+        if let Err(error) = self.check_member() {
+            let lock = self.stop_member(Stop::AtOnce).await;
+            self.on_failed(lock.as_ref(), error)?;
+        }
+        self.status().set_obstacle((!is_linked).then(|| self.describe_obstacle()));
+        let is_client_up = *self.client.events.phase().borrow() == Phase::Up;
+        if self.takeover.ends_open(time::now(), is_client_up) {
+            self.status().decide(Ok(()));
+        }
+        Ok(match self.hosted {
+            Some(_) => time::now() + LINKED_INTERVAL,
+            None => self.takeover.next_check(),
+        })
+    }
+
+    fn try_hosting(&mut self) -> Result<(), OpenError> {
+        let tried = self.try_lock();
+        if let Some(file) = self.place.host_file() {
+            self.file = file;
+        }
+        match tried {
+            Ok(Attempt::Held) => self.on_held(),
+            Ok(Attempt::Unhosted(reason)) => match self.takeover.on_unhosted(time::now()) {
+                true => Err(OpenError::Config(reason)),
+                false => Ok(()),
+            },
+            Ok(Attempt::Locked(lock)) => {
+                match self.takeover.on_locked(time::now(), Some(&self.file)) {
+                    true => self.start_member(lock),
+                    false => Ok(()),
+                }
+            }
+            Err(error) => self.on_failed(None, error),
+        }
+    }
+
+    /// Takes the lock if it is free, and invariants 6 and 7 allow it.
+    fn try_lock(&self) -> Result<Attempt, OpenError> {
+        let has_peers = self.has_found_peers || self.client.registered().len() > 1;
+        let by_peers = (self.roles.is_local() && has_peers).then(has_peers_error);
+        let attempt = match self.place.check_owner()?.or(by_peers) {
+            Some(reason) => (!self.place.is_locked()?).then_some(Attempt::Unhosted(reason)),
+            None => self.place.lock(self.takeover.is_opening())?.map(Attempt::Locked),
+        };
+        Ok(attempt.unwrap_or(Attempt::Held))
+    }
+
+    fn on_held(&mut self) -> Result<(), OpenError> {
+        let is_running = matches!(self.file.state, HostState::Waiting | HostState::Up);
+        if let Some(hosted) = self.file.member.as_ref().filter(|_| is_running) {
+            if self.takeover.is_opening() {
+                self.roles.compare(hosted).map_err(OpenError::Config)?;
+            }
+            self.follow(hosted);
+        }
+        let address = self.status().address();
+        let rejection = self.client.rejections.recent(time::now()).remove(&address);
+        let join = vec![address];
+        if let Some(rejection) =
+            rejection.filter(|it| it.is_lasting() && self.takeover.is_opening())
+        {
+            return Err(OpenError::Unreachable { join, refused: Some(rejection.why) });
+        }
+        match self.takeover.on_held(time::now(), self.file.state) {
+            Held::Wait => {}
+            Held::Warn => tracing::warn!(target: "libring::health", "{}", self.describe_obstacle()),
+            Held::FailOpen => {
+                return Err(OpenError::Unreachable {
+                    join,
+                    refused: Some(self.describe_obstacle()),
+                });
+            }
+        }
+        Ok(())
+    }
+
+    fn start_member(&mut self, lock: Lock) -> Result<(), OpenError> {
+        let last = self.file.member.as_ref();
+        let member = self.roles.describe(last);
+        let conditions = Conditions {
+            is_local: self.roles.is_local(),
+            awaits_peers: last.is_some_and(|last| last.has_peers),
+            has_left: self.place.has_left(),
+        };
+        self.publish(&lock, HostState::Starting, String::new());
+        let startup =
+            Startup { has_previous_format: self.has_previous_format, ..Startup::default() };
+        let options = self.roles.member(&member.name);
+        let tenure = match Tenure::start(options, (&lock, conditions), startup, &self.mailbox) {
+            Ok(tenure) => tenure,
+            Err(OpenError::Config(error)) if error == has_peers_error() => {
+                self.has_found_peers = true;
+                self.publish(&lock, HostState::Stopped, String::new());
+                return Ok(());
+            }
+            Err(error) => return self.on_failed(Some(&lock), error),
+        };
+        tracing::info!(dir = %self.place.path().display(), "this process hosts the shared member");
+        self.follow(&member);
+        if self.file.member.as_ref() != Some(&member) {
+            // After a power cut, only this says that a new member awaits its peers.
+            self.file.member = Some(member);
+            self.place.publish(&lock, &self.file, true);
+        }
+        self.takeover.on_started();
+        self.status().is_host.store(true, Ordering::Relaxed);
+        self.hosted = Some((tenure, lock));
+        Ok(())
+    }
+
+    /// Publishes the changes of a member that runs here.
+    ///
+    /// # Errors
+    /// It has halted.
+    fn check_member(&mut self) -> Result<(), OpenError> {
+        let Some((tenure, lock)) = &mut self.hosted else { return Ok(()) };
+        let before = self.file.clone();
+        tenure.describe(&mut self.file)?;
+        if self.file != before {
+            self.place.publish(lock, &self.file, false);
+        }
+        let has_lost_lock = tenure.check_lock(lock, &self.place);
+        tenure.record_leave(&self.place);
+        self.status().has_lost_lock.store(has_lost_lock, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Returns the lock, if the member ran here.
+    async fn stop_member(&mut self, stop: Stop) -> Option<Lock> {
+        let (mut tenure, lock) = self.hosted.take()?;
+        tenure.record_leave(&self.place);
+        tenure.stop(stop).await;
+        self.status().is_host.store(false, Ordering::Relaxed);
+        self.status().has_lost_lock.store(false, Ordering::Relaxed);
+        Some(lock)
+    }
+
+    fn on_failed(&mut self, lock: Option<&Lock>, error: OpenError) -> Result<(), OpenError> {
+        let after = self.takeover.on_failed(time::now(), &process_name(), cause_of(&error));
+        let AfterFailure::Report { failures, pause } = after else {
+            lock.inspect(|lock| self.publish(lock, HostState::Stopped, String::new()));
+            return if after == AfterFailure::FailOpen { Err(error) } else { Ok(()) };
+        };
+        tracing::error!(
+            target: "libring::health",
+            "the shared member cannot run, and is started again in {pause:?}: {error}"
+        );
+        (self.file.state, self.file.problem) = (HostState::Failed, error.to_string());
+        self.file.failures = failures;
+        lock.inspect(|lock| self.publish(lock, HostState::Failed, error.to_string()));
+        Ok(())
+    }
+
+    fn publish(&mut self, lock: &Lock, state: HostState, problem: String) {
+        let (process, settings) = (process_name(), self.roles.hash());
+        self.file = HostFile { process, state, problem, settings, ..self.file.clone() };
+        self.place.publish(lock, &self.file, false);
+    }
+
+    /// Makes the client dial the member's address, which a host with other options may change.
+    fn follow(&self, member: &HostedMember) {
+        let address = self.roles.address_of(member);
+        if self.status().set_address(&address) {
+            let item = Item::Join { addresses: vec![address], answer: oneshot::channel().0 };
+            let _: Result<(), Closed> = self.client.inbox.put(item, 0); // It may be closing.
+        }
+    }
+
+    /// Whether the client is connected to this machine's member.
+    fn is_linked(&self) -> bool {
+        let name = self.roles.describe(self.file.member.as_ref()).name;
+        let connected = self.client.events.connected();
+        self.client.registered().iter().any(|it| it.name == name && connected.contains(&it.id))
+    }
+
+    /// Why the client may not reach the member.
+    fn describe_obstacle(&self) -> String {
+        let HostFile { process, problem, .. } = &self.file;
+        let (address, dir) = (self.status().address(), self.place.path().display());
+        match self.file.state {
+            HostState::Starting => format!("{HOST}, process {process}, is starting the member"),
+            HostState::Waiting => format!("{HOST}, process {process}, is waiting: {problem}"),
+            HostState::Up => format!(
+                "{HOST}, process {process}, does not answer at {address}: check that it runs and \
+                 is not stopped"
+            ),
+            HostState::Failed => format!("{HOST} cannot run the member: {problem}"),
+            HostState::Stopped => format!(
+                "{HOST} is missing: if another member uses {dir}, stop it or give it the address \
+                 {address}"
+            ),
+        }
+    }
+
+    fn status(&self) -> &HostStatus {
+        self.client.host.get().expect("the client of a shared member has a status")
+    }
+}
+
+/// A panic must not leave the open waiting.
+impl Drop for Candidate {
+    fn drop(&mut self) {
+        self.status().is_host.store(false, Ordering::Relaxed);
+        self.status().decide(Err(OpenError::Closed));
+    }
+}
+
+/// The result of a look at the lock.
+enum Attempt {
+    Locked(Lock),
+    /// Another process has it.
+    Held,
+    /// It is free, but this process may not host.
+    Unhosted(ConfigError),
+}
+
+fn cause_of(error: &OpenError) -> Cause {
+    let wrong_paths = [ErrorKind::PermissionDenied, ErrorKind::NotADirectory];
+    match error {
+        OpenError::Listen { source, .. } if source.kind() == ErrorKind::AddrInUse => Cause::Port,
+        OpenError::Directory { source, .. } if wrong_paths.contains(&source.kind()) => {
+            Cause::Configuration
+        }
+        OpenError::Config(_)
+        | OpenError::Listen { .. }
+        | OpenError::NotLoopback { .. }
+        | OpenError::Foreign { .. }
+        | OpenError::Format { .. }
+        | OpenError::Unfinished { .. }
+        | OpenError::Halted(Halt::Agreement) => Cause::Configuration,
+        OpenError::InUse { .. }
+        | OpenError::Directory { .. }
+        | OpenError::Log { .. }
+        | OpenError::Torn { .. }
+        | OpenError::Store { .. }
+        | OpenError::System(_)
+        | OpenError::Unreachable { .. }
+        | OpenError::Halted(_)
+        | OpenError::Closed => Cause::Storage,
+    }
+}

@@ -1,0 +1,170 @@
+//! Shared members: the processes of a machine open one data directory, and each gets a client. The
+//! one that holds the directory's lock, the *host*, also runs the member.
+//!
+//! Invariants:
+//! 1. The directory's lock alone decides who hosts, so any other member on it excludes a host.
+//! 2. A takeover is an ordinary restart of the member.
+//! 3. The program's node is the client, whoever hosts. Its leases, workers and mirrors outlast a
+//!    takeover as they outlast any restart of a member.
+//! 4. While a process has the node open, it hosts or keeps trying to.
+//! 5. Without `listen`, only the directory's owner can connect, through a socket inside it.
+//! 6. Only a process whose effective user owns the directory hosts.
+//! 7. A process without `listen` never hosts a member that has peers.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `takeover` | the decisions, without I/O |
+//! | `candidate` | the thread `ring-host`, which carries them out |
+//! | `tenure` | the member, while this process runs it |
+//! | `roles` | the options of the client and of the member |
+//! | `place` | the directory's lock and files, real or simulated |
+//! | `locate` | finds a member by its directory, for the command |
+
+mod candidate;
+pub(crate) mod locate;
+mod place;
+mod roles;
+mod takeover;
+mod tenure;
+
+use std::sync::{Arc, mpsc};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use ring_core::event::Event;
+
+use self::candidate::Candidate;
+use self::place::Place;
+pub(crate) use self::roles::Conditions;
+use self::roles::Roles;
+use super::Node;
+use super::threads::{Role, Startup, Threads, validate};
+use crate::error::OpenError;
+use crate::logger::Logger;
+use crate::options::{Data, Options};
+use crate::shared::Shared;
+use crate::shared::events::Events;
+use crate::shared::host_status::HostStatus;
+use crate::sys::mailbox::{Closed, Mailbox};
+use crate::sys::time::{block, disconnected};
+
+/// A client's handle to its thread `ring-host`.
+pub(crate) struct Hosting {
+    mailbox: Arc<Mailbox<Stop>>,
+    /// Disconnects when the thread has stopped the member and released the lock.
+    gone: mpsc::Receiver<()>,
+    /// `None` on a simulated host.
+    thread: Option<JoinHandle<()>>,
+}
+
+/// The end of the hosting. Otherwise the mailbox is only nudged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stop {
+    Cleanly,
+    AtOnce,
+}
+
+impl Node {
+    /// Whether this process currently runs the member of a
+    /// [shared](crate::NodeBuilder::shared) node. That can change at any time, so use an
+    /// [election](Node::election) for work that must run in one process.
+    #[must_use]
+    pub fn is_host(&self) -> bool {
+        self.inner.shared.host.get().is_some_and(HostStatus::is_host)
+    }
+
+    /// Whether this node was opened as [shared](crate::NodeBuilder::shared).
+    #[must_use]
+    pub fn is_shared(&self) -> bool {
+        self.inner.shared.host.get().is_some()
+    }
+}
+
+/// Starts the client of a shared member, and its attempts to host.
+pub(super) fn start(options: Options, startup: Startup) -> Result<Node, OpenError> {
+    let mut options = options.without_blanks();
+    Roles::check(&options).map_err(OpenError::Config)?;
+    // A process must fail for a wrong option now, and not at its first takeover.
+    validate(&Options { single_connection: false, ..options.clone() })?;
+    let Data::Dir(path) = &mut options.data else { unreachable!("`Roles::check` refuses memory") };
+    let place = Logger::new(options.logger.clone()).run(|| Place::find(path))?;
+    place.path().clone_into(path);
+    let file = place.host_file();
+    let last = file.as_ref().and_then(|file| file.member.as_ref());
+    let roles = Roles::new(options, place.socket(), last);
+    let own = roles.describe(last);
+    let expected = last.filter(|_| roles.is_local()).unwrap_or(&own);
+    if roles.is_local() {
+        place.check_socket()?;
+    }
+    let address = roles.address_of(expected);
+    let advertised = roles.options().reached_at().map(String::from);
+    let options = roles.client(&address);
+    let role = Role::SharedClient(Box::new(HostStatus::new(address, advertised, place.socket())));
+    let has_previous_format = startup.has_previous_format;
+    let client = Node::start(options, Startup { role, ..startup })?;
+
+    let (shared, mailbox) = (&client.inner.shared, Arc::new(Mailbox::new()));
+    let candidate = Candidate::new(Arc::clone(shared), place, roles, Arc::clone(&mailbox));
+    let candidate = candidate.with_previous_format(has_previous_format);
+    if let Some(threads) = &mut *client.inner.threads.lock() {
+        threads.hosting = Some(Hosting::begin(threads, shared, mailbox, candidate)?);
+    }
+    Ok(client)
+}
+
+impl Hosting {
+    fn begin(
+        threads: &Threads,
+        client: &Shared,
+        mailbox: Arc<Mailbox<Stop>>,
+        candidate: Candidate,
+    ) -> Result<Self, OpenError> {
+        threads.listen(Events::of(&client.events), Box::new(nudge_on_changes(&mailbox)));
+        let (running, gone) = mpsc::channel();
+        let body = async move {
+            candidate.run().await;
+            drop(running);
+        };
+        if client.lane.get().is_some() {
+            threads.spawn(body);
+            return Ok(Self { mailbox, gone, thread: None });
+        }
+        // It is not marked as a node's thread, because it waits for the member's threads.
+        let logger = client.logger.clone();
+        let thread = std::thread::Builder::new().name("ring-host".into());
+        let thread = thread.spawn(move || logger.run(|| block(body))).map_err(OpenError::System)?;
+        Ok(Self { mailbox, gone, thread: Some(thread) })
+    }
+
+    /// Stops the member if it runs here, and then releases the lock. Returns false if a disk that
+    /// does not respond prevents that.
+    pub(super) async fn stop(mut self, in_order: bool) -> bool {
+        let stop = if in_order { Stop::Cleanly } else { Stop::AtOnce };
+        let _: Result<(), Closed> = self.mailbox.push(stop, 0);
+        let has_ended = disconnected(&mut self.gone, STOP_TIME).await;
+        if let Some(thread) = self.thread.take().filter(|_| has_ended) {
+            let _: Result<(), _> = thread.join(); // It is about to exit, or has panicked.
+        }
+        has_ended
+    }
+}
+
+/// A listener that wakes the thread when a node's standing or connections may have changed.
+fn nudge_on_changes(mailbox: &Arc<Mailbox<Stop>>) -> impl FnMut(Event) + Send + use<> {
+    let mailbox = Arc::clone(mailbox);
+    move |event| {
+        let is_link = matches!(
+            &event,
+            Event::PeerConnected { member, .. } | Event::PeerDisconnected { member, .. }
+                if !member.is_client()
+        );
+        let is_phase = matches!(event, Event::Up { .. } | Event::Halted { .. } | Event::Left);
+        if is_link || is_phase || matches!(event, Event::DirectoryChanged { .. }) {
+            mailbox.nudge();
+        }
+    }
+}
+
+/// Allows for the rest of a recovery, and then for the member's own limits.
+const STOP_TIME: Duration = Duration::from_secs(120);

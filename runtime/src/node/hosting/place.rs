@@ -1,0 +1,153 @@
+//! The data directory of a shared member, on a disk or on a simulated host.
+
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use ring_core::ConfigError;
+
+use crate::data_dir::host_file::HostFile;
+use crate::data_dir::{self, Directory, SOCKET};
+use crate::error::OpenError;
+use crate::options::address::UNIX;
+use crate::sys::world::{self, Process};
+
+pub(super) struct Place {
+    /// Absolute on a disk, because the program may change its working directory.
+    path: PathBuf,
+    simulated: Option<Process>,
+}
+
+/// The right to run the member. On a simulated host the member itself mounts the volume, in the
+/// same turn.
+pub(super) struct Lock(pub(super) Option<Arc<Directory>>);
+
+impl Place {
+    /// Creates the directory if it is missing.
+    pub(super) fn find(path: &Path) -> Result<Self, OpenError> {
+        let simulated = world::current();
+        let path = if simulated.is_some() { path.into() } else { data_dir::create(path)? };
+        Ok(Self { path, simulated })
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// The address of the socket in the directory.
+    pub(super) fn socket(&self) -> String {
+        let socket = self.path.join(SOCKET);
+        match &self.simulated {
+            // Other hosts may use the same path.
+            Some(process) => format!("{UNIX}/{}/{}", process.host, socket.display()),
+            None => format!("{UNIX}{}", socket.display()),
+        }
+    }
+
+    /// Checks that the socket is usable, and that no other user can put another in its place.
+    pub(super) fn check_socket(&self) -> Result<(), OpenError> {
+        let Some(dir) = self.metadata()? else { return Ok(()) };
+        let (path, mode) = (self.path.display(), dir.mode() & 0o7777);
+        let problem = if self.path.to_str().is_none_or(|path| path.contains(char::is_control)) {
+            format!("{:?} cannot be part of a socket's address: choose a plain path", self.path)
+        } else if mode & 0o002 != 0 {
+            format!("every user may write to {path} (mode {mode:o}): run `chmod 700` on it")
+        } else if ![0, dir.uid()].contains(&effective_user()) {
+            let denied = io::Error::from(ErrorKind::PermissionDenied);
+            return Err(OpenError::directory(&self.path.join(SOCKET), "connect to")(denied));
+        } else {
+            return Ok(());
+        };
+        Err(OpenError::Config(ConfigError { field: "data", problem }))
+    }
+
+    /// Why this process may not host, if it does not own the directory. Its files would stop the
+    /// owner's next start.
+    pub(super) fn check_owner(&self) -> Result<Option<ConfigError>, OpenError> {
+        let (user, owner) = (effective_user(), self.metadata()?.map(|dir| dir.uid()));
+        Ok(owner.filter(|owner| *owner != user).map(|owner| ConfigError {
+            field: "data",
+            problem: format!(
+                "{} belongs to user {owner}, so this process of user {user} cannot host its \
+                 member, and no other process does. Start the service, or run this program as \
+                 the owner, or use a new directory inside that one",
+                self.path.display()
+            ),
+        }))
+    }
+
+    /// Takes the lock, or returns `None` if another process has it.
+    pub(super) fn lock(&self, may_create: bool) -> Result<Option<Lock>, OpenError> {
+        if self.simulated.is_some() {
+            return Ok((!self.is_locked()?).then_some(Lock(None)));
+        }
+        let opened = if may_create { Directory::open } else { Directory::reopen }(&self.path);
+        match opened {
+            Err(OpenError::InUse { .. }) => Ok(None),
+            opened => Ok(Some(Lock(Some(Arc::new(opened?))))),
+        }
+    }
+
+    pub(super) fn is_locked(&self) -> Result<bool, OpenError> {
+        match &self.simulated {
+            Some(process) => Ok(process.with_volume(&self.path, |volume| volume.is_mounted())),
+            None => data_dir::is_locked(&self.path),
+        }
+    }
+
+    pub(super) fn host_file(&self) -> Option<HostFile> {
+        match &self.simulated {
+            Some(process) => process.with_volume(&self.path, |it| HostFile::decode(&it.host_file)),
+            None => HostFile::read(&self.path),
+        }
+    }
+
+    /// Writes the file `HOST`. It is only a hint, so the member runs even if this fails.
+    pub(super) fn publish(&self, lock: &Lock, file: &HostFile, is_synced: bool) {
+        if let Some(process) = &self.simulated {
+            process.with_volume(&self.path, |volume| volume.host_file = file.encode());
+        } else if !lock.is_lost()
+            && let Err(error) = file.write(&self.path, is_synced)
+        {
+            tracing::debug!(dir = %self.path.display(), %error, "cannot write the file HOST");
+        }
+    }
+
+    /// Whether the member has begun to leave its cluster.
+    pub(super) fn has_left(&self) -> bool {
+        match &self.simulated {
+            Some(process) => process.with_volume(&self.path, |volume| volume.has_left),
+            None => self.path.join(LEFT).exists(),
+        }
+    }
+
+    pub(super) fn set_left(&self, has_left: bool) -> io::Result<()> {
+        match &self.simulated {
+            Some(process) => process.with_volume(&self.path, |volume| volume.has_left = has_left),
+            None if has_left => drop(fs::File::create(self.path.join(LEFT))?),
+            None => fs::remove_file(self.path.join(LEFT))?,
+        }
+        if self.simulated.is_some() { Ok(()) } else { data_dir::sync_directory(&self.path) }
+    }
+
+    /// `None` on a simulated host, which has no users.
+    fn metadata(&self) -> Result<Option<fs::Metadata>, OpenError> {
+        let read = self.simulated.is_none().then(|| fs::metadata(&self.path));
+        read.transpose().map_err(OpenError::directory(&self.path, "find"))
+    }
+}
+
+impl Lock {
+    /// Whether the file `LOCK` was removed or replaced, so that it excludes no other process.
+    pub(super) fn is_lost(&self) -> bool {
+        self.0.as_ref().is_some_and(|directory| directory.has_lost_lock())
+    }
+}
+
+fn effective_user() -> u32 {
+    rustix::process::geteuid().as_raw()
+}
+
+const LEFT: &str = "LEFT";

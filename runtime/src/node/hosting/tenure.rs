@@ -1,0 +1,112 @@
+//! A shared member, while this process runs it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use ring_core::event::Event;
+use ring_core::registry::Standing;
+
+use super::place::{Lock, Place};
+use super::roles::Conditions;
+use super::{Stop, nudge_on_changes};
+use crate::data_dir::host_file::{HostFile, HostState};
+use crate::error::{Error, OpenError};
+use crate::node::Node;
+use crate::node::opening::reason_of_wait;
+use crate::node::threads::{Role, Startup};
+use crate::options::Options;
+use crate::shared::events::Phase;
+use crate::shared::inbox::Item;
+use crate::sys::mailbox::{Closed, Mailbox};
+use crate::sys::world;
+
+pub(super) struct Tenure {
+    member: Node,
+    /// Whether the member has emitted [`Event::Left`].
+    has_left: Arc<AtomicBool>,
+    /// Whether the directory has the file `LEFT`.
+    is_leave_recorded: bool,
+    has_lost_lock: bool,
+}
+
+impl Tenure {
+    /// Starts the member, which includes the recovery of its files.
+    pub(super) fn start(
+        options: Options,
+        (lock, conditions): (&Lock, Conditions),
+        startup: Startup,
+        mailbox: &Arc<Mailbox<Stop>>,
+    ) -> Result<Self, OpenError> {
+        let has_left = Arc::new(AtomicBool::new(false));
+        let (left, mut nudge) = (Arc::clone(&has_left), nudge_on_changes(mailbox));
+        let listener = move |event: Event| {
+            left.fetch_or(event == Event::Left, Ordering::Relaxed);
+            nudge(event);
+        };
+        let role = Role::SharedMember { directory: lock.0.clone(), conditions };
+        let member =
+            Node::start(options, Startup { listener: Some(Box::new(listener)), role, ..startup })?;
+        member.warn_while_waiting(None);
+        Ok(Self { member, has_left, is_leave_recorded: conditions.has_left, has_lost_lock: false })
+    }
+
+    /// Updates the state and the problem in `file`.
+    ///
+    /// # Errors
+    /// The member has halted.
+    pub(super) fn describe(&self, file: &mut HostFile) -> Result<(), OpenError> {
+        let shared = &self.member.inner.shared;
+        let phase = shared.events.phase().borrow().clone();
+        (file.state, file.problem) = match phase {
+            Phase::Opening { .. } => (HostState::Waiting, reason_of_wait(shared)),
+            Phase::Up => (HostState::Up, String::new()),
+            Phase::Halted(halt) => return Err(OpenError::Halted(halt)),
+            Phase::Closed => return Err(OpenError::Closed),
+        };
+        Ok(())
+    }
+
+    /// Records that the member leaves. Otherwise the next host would register it again.
+    pub(super) fn record_leave(&mut self, place: &Place) {
+        let table = self.member.registry();
+        let listed = table.as_ref().and_then(|table| table.member(self.member.whoami()));
+        let leaves = match listed.map(|listed| listed.standing) {
+            _ if self.has_left.load(Ordering::Relaxed) => true,
+            Some(Standing::Leaving) => true,
+            Some(Standing::Active) => false,
+            Some(Standing::Lost) | None => self.is_leave_recorded,
+        };
+        if leaves == self.is_leave_recorded || self.has_lost_lock {
+            return;
+        }
+        match place.set_left(leaves) {
+            Ok(()) => self.is_leave_recorded = leaves,
+            Err(error) => self.member.inner.shared.cannot("cannot record a leave", &error),
+        }
+    }
+
+    /// Returns whether the lock is lost. The member then stops taking writes, as it does when its
+    /// other files are removed, because a second one may start in the directory.
+    pub(super) fn check_lock(&mut self, lock: &Lock, place: &Place) -> bool {
+        if !self.has_lost_lock && lock.is_lost() {
+            self.has_lost_lock = true;
+            tracing::error!(
+                "the file LOCK in {} was removed or replaced, so another process may start a \
+                 second member there: restart all processes that use this directory",
+                place.path().display()
+            );
+            let inbox = &self.member.inner.shared.inbox;
+            let _: Result<(), Closed> = inbox.put(Item::DirectoryLost, 0); // It may have halted.
+        }
+        self.has_lost_lock
+    }
+
+    /// Stops the member. If its threads do not end, it logs that and keeps the directory locked.
+    pub(super) async fn stop(self, stop: Stop) {
+        if world::is_active() && stop == Stop::Cleanly {
+            let _: Result<(), Error> = self.member.close().await;
+        } else {
+            self.member.shut_down(stop == Stop::Cleanly);
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! What the client of a shared member knows about that member and its host.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use crate::data_dir::SOCKET;
+use crate::error::OpenError;
+use crate::options::address::unix_path;
+use crate::sys::locks::Mutex;
+use crate::sys::watched::Watched;
+
+/// The thread `ring-host` writes this, and the client reads it.
+pub(crate) struct HostStatus {
+    /// Whether this process runs the member.
+    pub(crate) is_host: AtomicBool,
+    /// Whether the lock that this process holds was removed or replaced.
+    pub(crate) has_lost_lock: AtomicBool,
+    /// Where this process reaches the member.
+    address: Mutex<String>,
+    /// Where other machines reach it, which may not work from here.
+    advertised: Option<String>,
+    /// The address of the socket in the directory.
+    socket: String,
+    /// Why the member is not reachable, if it is not.
+    obstacle: Mutex<Option<String>>,
+    is_decided: Watched<bool>,
+    failure: Mutex<Option<OpenError>>,
+}
+
+impl HostStatus {
+    pub(crate) fn new(address: String, advertised: Option<String>, socket: String) -> Self {
+        Self {
+            is_host: AtomicBool::new(false),
+            has_lost_lock: AtomicBool::new(false),
+            address: Mutex::new(address),
+            advertised,
+            socket,
+            obstacle: Mutex::new(None),
+            is_decided: Watched::new(false),
+            failure: Mutex::new(None),
+        }
+    }
+
+    pub(crate) fn is_host(&self) -> bool {
+        self.is_host.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn address(&self) -> String {
+        self.address.lock().clone()
+    }
+
+    /// Returns whether the address has changed.
+    pub(crate) fn set_address(&self, address: &str) -> bool {
+        std::mem::replace(&mut *self.address.lock(), address.into()) != address
+    }
+
+    /// The address to dial instead of `address`. The registered path of the socket may be
+    /// shortened, or that of a directory that has since moved.
+    pub(crate) fn route(&self, address: &str) -> String {
+        if unix_path(address).is_some_and(|path| path.ends_with(SOCKET)) {
+            self.socket.clone()
+        } else if self.advertised.as_deref() == Some(address) {
+            self.address()
+        } else {
+            address.into()
+        }
+    }
+
+    pub(crate) fn obstacle(&self) -> Option<String> {
+        self.obstacle.lock().clone()
+    }
+
+    pub(crate) fn set_obstacle(&self, obstacle: Option<String>) {
+        *self.obstacle.lock() = obstacle;
+    }
+
+    /// Ends the open. Only the first decision counts.
+    pub(crate) fn decide(&self, result: Result<(), OpenError>) {
+        if !*self.is_decided.borrow() {
+            *self.failure.lock() = result.err();
+            self.is_decided.set(true);
+        }
+    }
+
+    /// Waits for the result of the open.
+    pub(crate) async fn decision(&self) -> Result<(), OpenError> {
+        self.is_decided.until(|is_decided| is_decided.then_some(())).await;
+        self.failure.lock().take().map_or(Ok(()), Err)
+    }
+}

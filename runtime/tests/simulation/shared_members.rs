@@ -1,0 +1,223 @@
+//! Shared members in virtual time. Several nodes on one simulated host stand for its processes.
+
+use std::time::Duration;
+
+use libring::simulation::Sim;
+use libring::{Data, Node, OpenError, Options, Range};
+use tokio::time::{sleep, timeout};
+
+use super::quick;
+use crate::common::hosts::seconds;
+use crate::common::log_capture::LogCapture;
+use crate::common::until;
+
+fn alone() -> Options {
+    Options { data: Data::Dir("ring-data".into()), shards: 2, ..Options::default() }
+}
+
+/// The options of a machine of a new cluster of three.
+fn of_three(machine: &str) -> Options {
+    Options {
+        name: machine.into(),
+        listen: Some(format!("{machine}:7000")),
+        join: MACHINES.map(|machine| format!("{machine}:7000")).into(),
+        expect: Some(3),
+        ..alone()
+    }
+}
+
+async fn try_open(sim: &Sim, machine: &str, options: Options) -> Result<Node, OpenError> {
+    sim.on(machine, Node::builder(options).shared(true).open()).await
+}
+
+async fn open(sim: &Sim, machine: &str, options: Options) -> Node {
+    try_open(sim, machine, options).await.unwrap()
+}
+
+async fn open_three(sim: &Sim) -> [Node; 3] {
+    let [a, b, c] = MACHINES.map(|machine| open(sim, machine, of_three(machine)));
+    tokio::join!(biased; a, b, c).into()
+}
+
+/// Ends the host among `workers`, cleanly or as a crash does, and opens a new worker in its place.
+async fn replace_host(sim: &Sim, workers: &mut Vec<Node>, options: Options, is_clean: bool) {
+    until("a worker hosts", seconds(5), async || workers.iter().any(Node::is_host)).await;
+    let host = workers.remove(workers.iter().position(Node::is_host).unwrap());
+    if is_clean {
+        sim.on("a", host.close()).await.unwrap();
+    } else {
+        sim.on("a", async { drop(host) }).await;
+    }
+    workers.push(open(sim, "a", options).await);
+}
+
+/// Takeovers cost a surviving process no call, no lease and no change of its mirror.
+#[test]
+fn a_surviving_process_does_not_notice_takeovers() {
+    quick().seeds(6).run(async |sim| {
+        let is_alone = sim.seed() % 2 == 1;
+        let options = if is_alone { alone() } else { of_three("a") };
+        let (mut workers, _others) = match is_alone {
+            true => (vec![open(&sim, "a", alone()).await], Vec::new()),
+            false => {
+                let [a, b, c] = open_three(&sim).await;
+                (vec![a], vec![b, c])
+            }
+        };
+        workers.push(open(&sim, "a", options.clone()).await);
+        // An ordinary client never hosts, so it survives all takeovers.
+        let address = workers[0].members().into_iter().find(|it| it.name == options.name);
+        let join = vec![address.unwrap().address];
+        let client = Options { client: true, join, ..Options::default() };
+        let survivor = sim.on("a", Node::open(client)).await.unwrap();
+        let lease = survivor.lock("turn").exclusive().await.unwrap();
+        let counts = survivor.partition("counts");
+        let mirror = counts.mirror(Range::all()).await.unwrap();
+
+        for round in 1..=12 {
+            let began = sim.now();
+            let replace = replace_host(&sim, &mut workers, options.clone(), round % 3 == 0);
+            let (count, ()) = tokio::join!(biased; counts.increment("n", 1), replace);
+            assert_eq!(count.unwrap(), 2 * round - 1);
+            assert_eq!(workers[0].partition("counts").increment("n", 1).await.unwrap(), 2 * round);
+            assert!(sim.now() - began < seconds(4), "round {round}: {:?}", sim.now() - began);
+            assert!(workers.iter().filter(|worker| worker.is_host()).count() <= 1);
+        }
+
+        assert!(!lease.left().is_zero());
+        mirror.refresh().await.unwrap();
+        assert_eq!(mirror.get("n").unwrap().unwrap().value, "24");
+    });
+}
+
+/// The process that takes over keeps its own lease, and applies its write in flight once.
+#[test]
+fn the_next_host_keeps_its_lease_and_its_writes() {
+    quick().seeds(8).run(async |sim| {
+        let (host, next) = (open(&sim, "a", alone()).await, open(&sim, "a", alone()).await);
+        assert!(host.is_host() && !next.is_host());
+        let lease = next.lock("turn").exclusive().await.unwrap();
+
+        let counts = next.partition("counts");
+        let crash = async {
+            sleep(Duration::from_millis(sim.random() % 30)).await;
+            sim.on("a", async { drop(host) }).await;
+        };
+        let count = async {
+            for expected in 1..=20 {
+                assert_eq!(counts.increment("n", 1).await.unwrap(), expected);
+            }
+        };
+        tokio::join!(biased; count, crash);
+
+        sleep(seconds(30)).await;
+        assert!(next.is_host() && !lease.left().is_zero());
+    });
+}
+
+#[test]
+fn an_open_waits_for_machines_that_start_later_and_only_the_host_warns() {
+    quick().seeds(2).run(async |sim| {
+        let logs = [LogCapture::default(), LogCapture::default()];
+        let logged = |log: &LogCapture| Options { logger: Some(log.dispatch()), ..of_three("a") };
+        let later = async |machine, delay| {
+            sleep(seconds(delay)).await;
+            open(&sim, machine, of_three(machine)).await
+        };
+        let second = async {
+            sleep(seconds(1)).await;
+            open(&sim, "a", logged(&logs[1])).await
+        };
+        let (host, worker, _b, _c) = tokio::join!(
+            biased;
+            open(&sim, "a", logged(&logs[0])), second, later("b", 30), later("c", 60)
+        );
+
+        assert!(host.is_host());
+        worker.partition("fruit").put("apple", "red").await.unwrap();
+        assert!(logs[0].lines("node \"a\" is not up yet").concat().contains("1 of 3"));
+        assert_eq!(logs[1].lines("node ").len() + logs[1].lines("the host").len(), 0);
+    });
+}
+
+/// Invariant 7, before and after the bootstrap.
+#[test]
+fn a_process_without_listen_never_hosts_a_member_with_peers() {
+    quick().seeds(2).run(async |sim| {
+        let refusal = async || try_open(&sim, "a", alone()).await.unwrap_err().to_string();
+        assert!(timeout(seconds(3), open(&sim, "a", of_three("a"))).await.is_err());
+        assert!(refusal().await.contains("has peers"));
+
+        let [a, b, _c] = open_three(&sim).await;
+        let script = open(&sim, "a", alone()).await;
+        script.partition("fruit").put("apple", "red").await.unwrap();
+        sim.on("a", a.close()).await.unwrap();
+        sleep(seconds(5)).await;
+        assert!(!script.is_host());
+        assert!(script.partition("fruit").get("apple").await.unwrap().is_some());
+        assert!(refusal().await.contains("has peers"));
+
+        assert!(b.members().iter().all(|it| it.address == format!("{}:7000", it.name)));
+        assert!(open(&sim, "a", of_three("a")).await.is_host());
+    });
+}
+
+#[test]
+fn one_machine_grows_to_three_and_keeps_its_data() {
+    quick().seeds(2).run(async |sim| {
+        let first = open(&sim, "a", alone()).await;
+        first.partition("fruit").put("apple", "red").await.unwrap();
+        sim.on("a", first.close()).await.unwrap();
+
+        let grown = |machine: &str| Options { expect: None, ..of_three(machine) };
+        let a = open(&sim, "a", Options { name: "one".into(), ..grown("a") }).await;
+        let (b, _c) = (open(&sim, "b", grown("b")).await, open(&sim, "c", grown("c")).await);
+        until("the replicas have moved", seconds(60), async || {
+            a.registry().is_some_and(|table| table.members.len() == 3 && table.moving() == 0)
+        })
+        .await;
+
+        sim.on("a", a.close()).await.unwrap();
+        assert_eq!(b.partition("fruit").get("apple").await.unwrap().unwrap().value, "red");
+    });
+}
+
+/// A takeover at any moment of a leave, and after it, does not register the member again.
+#[test]
+fn a_member_that_was_told_to_leave_stays_out() {
+    quick().seeds(6).run(async |sim| {
+        let [a, b, _c] = open_three(&sim).await;
+        let mut workers = vec![a, open(&sim, "a", of_three("a")).await];
+        sleep(seconds(3)).await;
+        let find = || b.members().into_iter().find(|member| member.name == "a");
+        b.tell_to_leave(find().unwrap().id, false).await.unwrap();
+        let seen = || workers[0].members().into_iter().find(|member| member.name == "a");
+        until("the leave has begun", seconds(5), async || {
+            seen().is_none_or(|member| member.standing == libring::Standing::Leaving)
+        })
+        .await;
+
+        sleep(Duration::from_millis(20 + sim.random() % 200)).await;
+        for _ in 0..3 {
+            replace_host(&sim, &mut workers, of_three("a"), sim.random().is_multiple_of(2)).await;
+            sleep(seconds(10)).await;
+            assert_eq!(find(), None);
+        }
+        workers[1].partition("fruit").put("apple", "red").await.unwrap();
+    });
+}
+
+#[test]
+fn another_name_fails_the_open_whether_or_not_a_process_hosts() {
+    quick().run(async |sim| {
+        let [a, _b, _c] = open_three(&sim).await;
+        let wrong = Options { name: "b".into(), ..of_three("a") };
+        let refusal = async || try_open(&sim, "a", wrong.clone()).await.unwrap_err().to_string();
+        assert!(refusal().await.contains("belongs to member \"a\""));
+        sim.on("a", a.close()).await.unwrap();
+        assert!(refusal().await.contains("belongs to member \"a\""));
+        assert!(open(&sim, "a", of_three("a")).await.is_host());
+    });
+}
+
+const MACHINES: [&str; 3] = ["a", "b", "c"];
