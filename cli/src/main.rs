@@ -81,7 +81,10 @@ fn main() -> ExitCode {
 }
 
 fn run(cli: Cli) -> Result<(), Stop> {
-    let Cli { common, command } = cli;
+    let Cli { mut common, command } = cli;
+    if command.is_client() {
+        connect::locate(&mut common)?;
+    }
     limits::install(&common.limits, matches!(command, Command::Serve(_) | Command::Dev(_)));
     match command {
         Command::Dev(args) => on_tokio(dev::run(&common, &args)),

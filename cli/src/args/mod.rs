@@ -96,6 +96,16 @@ pub(crate) enum Command {
     Manual(Manual),
 }
 
+impl Command {
+    /// Whether `--data` names a running member. Otherwise the subcommand has its own use for it.
+    pub(crate) fn is_client(&self) -> bool {
+        if let Self::Restore(restore) = self {
+            return restore.partition.is_some();
+        }
+        !matches!(self, Self::Dev(_) | Self::Serve(_) | Self::Recover(_))
+    }
+}
+
 /// `ring completions`.
 #[derive(Debug, Args)]
 pub(crate) struct Completions {

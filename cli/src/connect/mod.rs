@@ -2,9 +2,11 @@
 
 pub(crate) mod dev_state;
 
+use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use libring::raw::Located;
 use libring::{Node, OpenError, Options, Secret, parse_address};
 use ring_core::config::ADMIN_CLIENT;
 use tokio::net::{TcpStream, UnixStream};
@@ -37,6 +39,23 @@ pub(crate) async fn connect(common: &Common, deadline: Duration) -> Result<Node,
 /// clients beyond their limit.
 pub(crate) async fn connect_as_admin(common: &Common, deadline: Duration) -> Result<Node, Stop> {
     Target::of(common)?.connect_as(ADMIN_CLIENT.into(), deadline).await
+}
+
+/// Replaces `--data` by the address and the cluster name that the directory's host has published.
+pub(crate) fn locate(common: &mut Common) -> Result<(), Stop> {
+    let Some(dir) = &common.data else { return Ok(()) };
+    // The flag wins over the variable.
+    if !common.connect.is_empty() && std::env::var_os("RING_CONNECT").is_none() {
+        return Err(Stop::new(Code::Usage, "--data conflicts with --connect: give only one"));
+    }
+    let found = Located::find(dir).map_err(|error| Stop::new(Code::Usage, error.to_string()))?;
+    let Located { address, cluster, .. } = found.ok_or_else(|| {
+        let dir = dir.display();
+        Stop::new(Code::Unreachable, format!("no process has {dir} open: start the service"))
+    })?;
+    common.connect = vec![address];
+    common.cluster.get_or_insert(cluster);
+    Ok(())
 }
 
 /// The name of this process as a client and as a lease holder: its host name and process id.
@@ -146,6 +165,10 @@ async fn unreachable(addresses: &[String]) -> String {
         };
         match reached {
             Ok(()) => return std::future::pending().await,
+            // Only the library can dial a socket with a long path.
+            Err(e) if e.kind() == ErrorKind::InvalidInput && address.starts_with("unix:") => {
+                return std::future::pending().await;
+            }
             Err(e) => problems.push(format!("{address}: {e}")),
         }
     }

@@ -37,6 +37,9 @@ pub(crate) struct Common {
         value_delimiter = ','
     )]
     pub(crate) connect: Vec<String>,
+    /// Data directory of a shared member, instead of --connect
+    #[arg(long, global = true, value_name = "DIR")]
+    pub(crate) data: Option<PathBuf>,
     /// Reach all members through one connection, as behind a load balancer or a port forward
     #[arg(long, global = true, env = "RING_SINGLE_CONNECTION", value_parser = parse_switch)]
     pub(crate) single_connection: bool,

@@ -19,7 +19,8 @@ use crate::process::raise_descriptor_limit;
 pub(crate) struct Restore {
     /// The backup; `-` reads it from stdin
     file: PathBuf,
-    /// A new or empty directory for the first member of the new cluster
+    /// A new or empty directory for the first member of the new cluster; with --partition, the
+    /// directory of a shared member, instead of --connect
     #[arg(long, value_name = "DIR", required_unless_present = "partition")]
     data: Option<PathBuf>,
     #[command(flatten)]
@@ -28,13 +29,13 @@ pub(crate) struct Restore {
     #[arg(long, value_name = "S", conflicts_with = "partition")]
     shards: Option<u32>,
     /// Restore only this partition, into a running cluster
-    #[arg(long, value_name = "NAME", conflicts_with_all = ["data", "name", "replication"])]
-    partition: Option<String>,
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["name", "replication"])]
+    pub(crate) partition: Option<String>,
     /// Restore the partition under this name
-    #[arg(long, value_name = "NAME", conflicts_with = "data")]
+    #[arg(long, value_name = "NAME", requires = "partition")]
     into: Option<String>,
     /// Replace the keys that the partition holds
-    #[arg(long, conflicts_with = "data")]
+    #[arg(long, requires = "partition")]
     replace: bool,
 }
 
@@ -70,7 +71,9 @@ impl First {
 }
 
 pub(crate) async fn restore(common: &Common, args: &Restore) -> Result<(), Stop> {
-    let Some(data) = &args.data else { return restore_partition(common, args).await };
+    let (Some(data), None) = (&args.data, &args.partition) else {
+        return restore_partition(common, args).await;
+    };
     raise_descriptor_limit();
     let (source, member) = (source(&args.file)?, args.first.member(common, data));
     let what = format!("restore {}", args.file.display());
