@@ -14,8 +14,8 @@ use crate::journal::{CONCURRENCY, Call, Entry, Event};
 
 type Found = Result<(), String>;
 
-/// Returns the first violation.
-pub(crate) fn check(entries: &[Entry]) -> Found {
+/// Returns the first violation. Shared members have no handlers, so their runs have no requests.
+pub(crate) fn check(entries: &[Entry], has_requests: bool) -> Found {
     let calls = Calls::of(entries);
     check_histories(entries, &calls)?;
     check_watches(entries, &calls)?;
@@ -25,7 +25,7 @@ pub(crate) fn check(entries: &[Entry]) -> Found {
     check_runs(entries, &calls)?;
     check_output(entries, &calls)?;
     queue::check(entries, &calls)?;
-    check_progress(entries, &calls)
+    check_progress(entries, &calls, has_requests)
 }
 
 /// The calls by their ids.
@@ -274,7 +274,7 @@ fn check_output(entries: &[Entry], Calls(calls): &Calls<'_>) -> Found {
 }
 
 /// A run in which everything fails would pass the other checks.
-fn check_progress(entries: &[Entry], Calls(calls): &Calls<'_>) -> Found {
+fn check_progress(entries: &[Entry], Calls(calls): &Calls<'_>, has_requests: bool) -> Found {
     let mut seen = BTreeSet::new();
     for entry in entries.iter().skip_while(|entry| !matches!(entry.event, Event::Calm)) {
         seen.insert(match &entry.event {
@@ -292,9 +292,11 @@ fn check_progress(entries: &[Entry], Calls(calls): &Calls<'_>) -> Found {
             _ => continue,
         });
     }
-    let all = ["put", "get", "append", "request", "commit", "change", "lock", "permit", "election"];
+    let all = ["put", "get", "append", "commit", "change", "lock", "permit", "election"];
     let has_queue = entries.iter().any(|entry| matches!(entry.event, Event::Outcomes { .. }));
     let of_queue = ["add", "occurrence"].into_iter().filter(|_| has_queue);
-    let missing = all.into_iter().chain(of_queue).find(|kind| !seen.contains(kind));
+    let of_requests = has_requests.then_some("request");
+    let missing =
+        all.into_iter().chain(of_queue).chain(of_requests).find(|kind| !seen.contains(kind));
     missing.map_or(Ok(()), |kind| Err(format!("no {kind} has succeeded after the chaos")))
 }

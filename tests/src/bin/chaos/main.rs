@@ -2,6 +2,7 @@
 //! suite.
 //!
 //! - `chaos SEEDS` runs the Rust API.
+//! - `chaos shared SEEDS` runs it with two workers that share each member.
 //! - `chaos mirrors SEEDS` runs its mirrors.
 //! - `chaos judge` checks the journal of one run, which it reads as JSON from standard input. The
 //!   suites of the Python and Node.js packages call this.
@@ -35,10 +36,12 @@ fn main() -> ExitCode {
     let result = match (first.as_str(), seeds) {
         ("judge", _) => serde_json::from_reader(std::io::stdin().lock())
             .map_err(|error| error.to_string())
-            .and_then(|entries: Vec<journal::Entry>| checker::check(&entries)),
+            .and_then(|entries: Vec<journal::Entry>| checker::check(&entries, true)),
         ("mirrors", Ok(seeds)) => simulation(seeds).try_run(mirrors::run).map_err(|it| it.report),
-        (_, Ok(seeds)) => simulation(seeds).try_run(scenario::run).map_err(|it| it.report),
-        _ => Err(String::from("usage: chaos [mirrors] SEEDS | chaos judge < JOURNAL")),
+        (_, Ok(seeds)) => simulation(seeds)
+            .try_run(async |sim| scenario::run(sim, first == "shared").await)
+            .map_err(|it| it.report),
+        _ => Err(String::from("usage: chaos [mirrors|shared] SEEDS | chaos judge < JOURNAL")),
     };
     result
         .inspect_err(|problem| eprintln!("{problem}"))

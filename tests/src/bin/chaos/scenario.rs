@@ -1,5 +1,6 @@
 //! The phases of a run: chaos, a rolling restart, stalled workers, and the checks of what is left.
-//! Three programs embed the members, and two are clients.
+//! Three programs embed the members, and two are clients. With shared members, each of the three
+//! machines runs two such programs.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -18,20 +19,24 @@ use crate::{checker, steady};
 /// What the scenario and the hosts share.
 #[derive(Default)]
 pub(crate) struct Control {
+    pub(crate) is_shared: bool,
     /// Whether the programs no longer close their nodes at random.
     pub(crate) is_calm: Cell<bool>,
     pub(crate) is_ending: Cell<bool>,
-    /// The member that is to close and reopen. It resets this when it is ready again.
+    /// The program that is to close and reopen. It resets this when it is ready again.
     restart: Cell<Option<&'static str>>,
     /// The nodes whose programs have ended all calls and dropped all other handles.
     idle: RefCell<BTreeMap<&'static str, Node>>,
 }
 
-pub(crate) async fn run(sim: Sim) -> Result<(), String> {
-    let (journal, control) = (Journal::new(sim.clone()), Rc::new(Control::default()));
-    for host in MEMBERS.into_iter().chain(CLIENTS) {
+pub(crate) async fn run(sim: Sim, is_shared: bool) -> Result<(), String> {
+    let journal = Journal::new(sim.clone());
+    let control = Rc::new(Control { is_shared, ..Control::default() });
+    let second_workers = if is_shared { &SECOND_WORKERS[..] } else { &[] };
+    for (index, host) in MEMBERS.into_iter().chain(CLIENTS).enumerate() {
         let (journal, control) = (journal.clone(), Rc::clone(&control));
-        sim.host(host, move || program(host, journal.clone(), Rc::clone(&control)));
+        let second = second_workers.get(index).copied();
+        sim.host(host, move || machine(host, second, journal.clone(), Rc::clone(&control)));
     }
     sleep(seconds(2)).await;
     sim.chaos(seconds(60)).await;
@@ -44,7 +49,7 @@ pub(crate) async fn run(sim: Sim) -> Result<(), String> {
     sleep(seconds(15)).await;
     let observer = tokio::spawn(observe(Node::open(options("a")).await.unwrap(), journal.clone()));
     journal.record(Event::Calm);
-    for member in MEMBERS {
+    for &member in MEMBERS.iter().chain(second_workers) {
         control.restart.set(Some(member));
         until("a member has not restarted", async || control.restart.get().is_none()).await;
         sleep(seconds(2)).await;
@@ -52,32 +57,47 @@ pub(crate) async fn run(sim: Sim) -> Result<(), String> {
     CLIENTS.into_iter().for_each(|client| sim.stall(client, seconds(8)));
     sleep(seconds(12)).await;
     control.is_ending.set(true);
-    until("a call has not ended", async || control.idle.borrow().len() == 5).await;
+    let programs = MEMBERS.len() + CLIENTS.len() + second_workers.len();
+    until("a call has not ended", async || control.idle.borrow().len() == programs).await;
     let nodes: Vec<Node> = control.idle.borrow().values().cloned().collect();
     observer.abort();
     check_stop(&nodes[0]).await;
     check_remains(&nodes, &journal).await;
     let client = control.idle.borrow()[CLIENTS[0]].clone();
     steady::check(&sim, CLIENTS[0], &client).await;
-    checker::check(&journal.entries())
+    checker::check(&journal.entries(), !is_shared)
 }
 
-async fn program(host: &'static str, journal: Journal, control: Rc<Control>) {
+async fn machine(
+    host: &'static str,
+    second: Option<&'static str>,
+    journal: Journal,
+    control: Rc<Control>,
+) {
+    let first = program(host, host, &journal, &control);
+    match second {
+        Some(name) => _ = tokio::join!(biased; first, program(host, name, &journal, &control)),
+        None => first.await,
+    }
+}
+
+async fn program(host: &str, name: &'static str, journal: &Journal, control: &Rc<Control>) {
+    let is_shared = control.is_shared && MEMBERS.contains(&host);
     loop {
-        let node = match Node::open(options(host)).await {
+        let node = match Node::builder(options(host)).shared(is_shared).open().await {
             Err(OpenError::Unreachable { .. }) => continue,
             opened => opened.unwrap(),
         };
-        let life = Life::new(&node, &journal, &control, CLIENTS.contains(&host));
+        let life = Life::new(&node, journal, control, CLIENTS.contains(&host));
         let lifetime = life.up_to(Duration::from_secs(120));
         let close = async {
-            if control.restart.get() == Some(host) {
+            if control.restart.get() == Some(name) {
                 until("a member is not ready", async || node.readiness().is_ok()).await;
                 control.restart.set(None);
             }
             let end = journal.sim.now() + lifetime;
             let is_due = || !control.is_calm.get() && journal.sim.now() > end;
-            while !is_due() && control.restart.get() != Some(host) {
+            while !is_due() && control.restart.get() != Some(name) {
                 if control.is_ending.get() {
                     return false;
                 }
@@ -87,7 +107,7 @@ async fn program(host: &'static str, journal: Journal, control: Rc<Control>) {
             true
         };
         if let ((), false) = tokio::join!(biased; life.work(), close) {
-            control.idle.borrow_mut().insert(host, node);
+            control.idle.borrow_mut().insert(name, node);
             return pending().await;
         }
     }
@@ -175,4 +195,6 @@ pub(crate) const fn seconds(count: u64) -> Duration {
 }
 
 pub(crate) const MEMBERS: [&str; 3] = ["m1", "m2", "m3"];
+/// The names of the programs that share the members with the first ones.
+const SECOND_WORKERS: [&str; 3] = ["m1-second", "m2-second", "m3-second"];
 pub(crate) const CLIENTS: [&str; 2] = ["a", "b"];

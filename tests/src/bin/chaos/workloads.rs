@@ -37,7 +37,7 @@ impl Life {
 
     /// Runs all workloads until the node closes or the run ends.
     pub(crate) async fn work(&self) {
-        if !self.is_client {
+        if !self.is_client && !self.control.is_shared {
             self.handle_requests();
         }
         tokio::join!(
@@ -218,7 +218,7 @@ impl Life {
             let request = if is_once { request.once() } else { request };
             self.node.request(id.to_string(), request).await.map(|_| Vec::new())
         };
-        if self.is_client {
+        if self.is_client && !self.control.is_shared {
             self.journal.call(Call::Request(is_once), send).await;
         }
     }
