@@ -111,6 +111,7 @@
 #define RING_KEEP_ADMITTED 512
 #define RING_REFUSAL_CAUSES 1024
 #define RING_PREVIOUS_FORMAT 2048
+#define RING_SHARED_MEMBER 4096
 #define RING_STEP_EXPECT 1
 #define RING_STEP_EXPECT_RANGE 2
 #define RING_STEP_PUT 3
@@ -745,6 +746,7 @@ ring_status_t ring_cancel(ring_node_t *n, ring_id_t id);
 int64_t ring_lease_left(ring_node_t *n, ring_bytes_t holder);
 ring_status_t ring_node_readiness(ring_node_t *n, ring_error_t *err);
 ring_status_t ring_node_liveness(ring_node_t *n, ring_error_t *err);
+int32_t ring_node_is_host(ring_node_t *n);
 ring_status_t ring_call(ring_node_t *n, const ring_op_t *op, ring_event_t *out, ring_error_t *err);
 ring_status_t ring_stream_write(ring_node_t *n,
                                 ring_id_t s,
