@@ -48,6 +48,12 @@ def test_the_quick_start_of_a_member() -> None:
     assert (ended.stdout, ended.stderr) == ("ada: countess, revision 1\nhello, Ada\n", "")
 
 
+def test_the_process_node_of_the_manual(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    ended = run_python(blocks("One node for each process")[0])
+    assert (ended.stdout, ended.stderr) == ("1 True\n", "")
+
+
 def test_the_example_of_the_readme() -> None:
     [program] = programs_of((CHECKOUT / "bindings/python/README.md").read_text())
     ended = run_python(program)
@@ -132,12 +138,14 @@ def test_the_quick_start_of_a_client(port: int) -> None:
 
 
 def test_the_wsgi_application_works_on_both_sides_of_a_fork(
-    port: int, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     program = WEB_SERVERS["wsgi"]
-    monkeypatch.setenv("RING_CONNECT", f"127.0.0.1:{port}")
+    monkeypatch.chdir(tmp_path)
     server = """
-        get_node().partition("pages").put("/", "hello")
+        import os
+
+        ring.partition("pages").put("/", "hello")
         if os.fork():
             os.wait()
         print(*application({"PATH_INFO": "/"}, lambda status, _: print(status)))
@@ -146,7 +154,7 @@ def test_the_wsgi_application_works_on_both_sides_of_a_fork(
     assert (ended.stdout, ended.stderr) == ("200 OK\nb'hello'\n" * 2, "")
 
 
-def test_the_asgi_application_serves_pages(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_asgi_application_serves_pages(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     browser = """
         import time
         from fastapi.testclient import TestClient
@@ -158,17 +166,19 @@ def test_the_asgi_application_serves_pages(monkeypatch: pytest.MonkeyPatch) -> N
                 response = client.get(path)
                 print(response.status_code, response.text)
     """
-    with libring.sync.open(memory=True, listen="127.0.0.1:0") as member:
-        member.partition("pages").put("/", "hello")
-        monkeypatch.setenv("RING_CONNECT", member.members()[0].address)
+    monkeypatch.chdir(tmp_path)
+    with libring.sync.open(data="ring-data", shared=True) as script:
+        script.partition("pages").put("/", "hello")
         ended = run_python(WEB_SERVERS["asgi"] + textwrap.dedent(browser))
     assert (ended.stdout, ended.stderr) == ("200 hello\n404 \n200 ready\n", "")
 
 
-def test_the_worker_runs_a_job_and_exits_on_sigterm(monkeypatch: pytest.MonkeyPatch) -> None:
-    with libring.sync.open(memory=True, listen="127.0.0.1:0") as member:
-        member.queue("mails").add("ada")
-        monkeypatch.setenv("RING_CONNECT", member.members()[0].address)
+def test_the_worker_runs_a_job_and_exits_on_sigterm(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    with libring.sync.open(data="ring-data", shared=True) as script:
+        script.queue("mails").add("ada")
         command = [sys.executable, "-c", WEB_SERVERS["worker"]]
         with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as worker:
             assert worker.stdout is not None

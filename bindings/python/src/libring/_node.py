@@ -304,6 +304,16 @@ class Node(Topics, Queues):
         """This node's own id."""
         return self._id
 
+    @property
+    def is_host(self) -> bool:
+        """Whether this process currently runs the member of a `shared` node.
+
+        That can change at any time, so use an election for work that must run in one process.
+        """
+        if self.core.loop is None:
+            raise self.core.misplaced()
+        return lib.py_is_host(self.core.node) == 1
+
     def cluster_id(self) -> int:
         """The cluster's id, which distinguishes clusters with the same name."""
         return self._ask(Op(lib.RING_OP_CLUSTER_ID))[0]

@@ -35,6 +35,9 @@ class Options(TypedDict, total=False):
     """The cluster's name. Nodes with different cluster names never connect. Default: "ring"."""
     client: bool
     """Opens a client, which makes calls but stores no data and owns no keys."""
+    shared: bool
+    """Shares one member among all processes that open `data`. Each of them gets a client, and one
+    at a time, the host, also runs the member. A shared node has no request handlers."""
     members: Mapping[str, str]
     """Each initial member's name and address ("host:port" or "unix:/path"). Same on all members."""
     join: str | Iterable[str]
@@ -122,7 +125,8 @@ class NodeOptions:
         self._kept: list[Any] = []
         if given.get("client") and "name" not in given:
             given = self._given = {**given, "name": process_name()}
-        self.name = given.get("name", "one")
+        # With `shared`, the option names the member, and this node is its client.
+        self.name = process_name() if given.get("shared") else given.get("name", "one")
         options: Mapping[str, Any] = given
         for name in ("name", "cluster", "listen", "advertise", "metrics", "zone"):
             if options.get(name) is not None or name not in ("metrics", "zone"):
@@ -170,7 +174,7 @@ class NodeOptions:
             raise InvalidArgument(
                 "data: a member in memory has no directory", code=lib.RING_INVALID
             )
-        if self._given.get("client") and "data" in self._given:
+        if self._given.get("client") and "data" in self._given and not self._given.get("shared"):
             text = "data: it has no effect, because a client stores nothing"
             warnings.warn(text, RuntimeWarning, stacklevel=5)
         if not self._given.get("memory") and not self._given.get("client"):
@@ -273,6 +277,7 @@ def to_secret(value: Data, name: str) -> bytes:
 
 FLAGS: Final = {
     "client": lib.RING_CLIENT,
+    "shared": lib.RING_SHARED_MEMBER,
     "memory": lib.RING_MEMORY,
     "insecure": lib.RING_INSECURE,
     "gossip": lib.RING_NO_GOSSIP,

@@ -136,6 +136,12 @@ static ring_status_t py_health(py_node_t *n, int is_readiness, ring_error_t *err
   return status;
 }
 
+/* 1, 0 or a status. */
+static int32_t py_is_host(py_node_t *n) {
+  CALL(n, ring_node_is_host(n->node));
+  return status;
+}
+
 /* Nanoseconds; 0 if the lease or the node has ended. */
 static int64_t py_lease_left(py_node_t *n, const char *holder, size_t len) {
   int64_t left = 0;

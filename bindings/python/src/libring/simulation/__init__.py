@@ -242,6 +242,7 @@ OWN_OPTIONS = frozenset(
         "name",
         "members",
         "join",
+        "shared",
         "listen",
         "advertise",
         "data",

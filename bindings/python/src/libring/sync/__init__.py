@@ -60,6 +60,7 @@ __all__ = [
     "Partition",
     "PendingRequest",
     "Proc",
+    "ProcessNode",
     "Processor",
     "Queue",
     "QueueKey",
@@ -156,6 +157,11 @@ class Node(Topics, Queues):
     def whoami(self) -> int:
         """This node's own id."""
         return self._node.whoami()
+
+    @property
+    def is_host(self) -> bool:
+        """Whether this process currently runs a shared member. See `libring.Node.is_host`."""
+        return self._node.is_host
 
     def cluster_id(self) -> int:
         """The cluster's id, which distinguishes clusters with the same name."""
@@ -619,3 +625,6 @@ async def soon(work: Callable[..., T], *arguments: Any) -> T:
 
 async def next_or_none(items: AsyncIterator[T]) -> T | None:
     return await anext(items, None)
+
+
+from libring.sync._process_node import ProcessNode  # noqa: E402  # a subclass of `Node`

@@ -1,0 +1,197 @@
+"""One node for each process, behind a handle that a module can create at its import."""
+
+from __future__ import annotations
+
+import asyncio
+import atexit
+import multiprocessing.util
+import os
+import threading
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Final, Self, Unpack
+
+import libring
+from libring._errors import error_of
+from libring._native.reports import guarded
+from libring._native.simulated import simulated_process
+from libring._native.values import Duration, to_nanos
+from libring._options import NodeOptions, Options
+from libring._ring import lib
+from libring.sync import Node
+from libring.sync._blocking import background
+
+
+class ProcessNode(Node):
+    """Stands for one node in each process: `ring = ProcessNode(data="ring-data", shared=True)`.
+
+    It takes the options of `libring.open`, and has the calls of `Node`. The node opens at the first
+    call in a process, including a child of `fork()`. It serves all threads, and closes at exit.
+
+    An object that a call returns, such as a partition, belongs to the calling process's node. So
+    keep only the `ProcessNode` in a global variable, and call `ring.partition(name)` at each use.
+    """
+
+    def __init__(self, **options: Unpack[Options]) -> None:
+        if isinstance(join := options.get("join"), Iterator):
+            options["join"] = list(join)  # each open reads it
+        NodeOptions(options)  # reports a wrong name or type now
+        self._options = options
+
+    def __repr__(self) -> str:
+        node = this_process().slot(self).node
+        return f"<libring.sync.ProcessNode {'(not open)' if node is None else repr(node.name)}>"
+
+    def __enter__(self) -> Self:
+        self.open()
+        return self
+
+    def open(self) -> Node:
+        """Returns this process's node, and first opens it if necessary.
+
+        Concurrent calls share one attempt, with its timeout and its error. After a failure, the
+        next call tries again. An interrupted call leaves the attempt running; `close` cancels it.
+        """
+        slot = this_process().slot(self)
+        if (node := slot.node) is not None:
+            return node
+        if process := simulated_process():
+            process.require_thread("libring.sync needs real threads")
+        return background.run(slot.open(libring.open(**self._options)))
+
+    def close(self, *, timeout: Duration | None = None) -> None:
+        """Closes this process's node, or cancels its open. The next call opens a new one."""
+        to_nanos(timeout)  # a wrong argument must leave the node in place
+        this_process().slot(self).close(timeout)
+
+    def readiness(self) -> libring.Health:
+        """As `Node.readiness`. It reports "starting" while another thread opens the node."""
+        return STARTING if this_process().slot(self).is_opening else super().readiness()
+
+    def liveness(self) -> libring.Health:
+        """As `Node.liveness`. It passes while another thread opens the node."""
+        return libring.Health() if this_process().slot(self).is_opening else super().liveness()
+
+    if not TYPE_CHECKING:  # a type checker would accept every name
+
+        def __getattr__(self, name: str) -> object:
+            """Gives the inherited methods the state of this process's node."""
+            if name in ("name", "_node", "_calls", "_inner"):
+                return getattr(self.open(), name)
+            raise AttributeError(f"{type(self).__name__!r} object has no attribute {name!r}")
+
+
+class Slot:
+    """The node of one handle in one process. Only the background loop changes it."""
+
+    def __init__(self, process: Process) -> None:
+        self.node: Node | None = None
+        self._process = process
+        self._opening: asyncio.Task[Node] | None = None
+        self._closing: asyncio.Task[None] | None = None
+
+    @property
+    def is_opening(self) -> bool:
+        return self.node is None and is_running(self._opening)
+
+    async def open(self, opening: libring.Opening) -> Node:
+        while self._closing is not None and is_running(self._closing):
+            await asyncio.wait([self._closing])  # the old node still has the port and the directory
+        if self.node is not None:
+            return self.node
+        if self._process.is_exiting:
+            raise error_of(lib.RING_CLOSED, "the process is exiting; the call had no effect")
+        if self._opening is None or self._opening.done():
+            self._opening = asyncio.create_task(self._open(opening))
+        attempt = self._opening
+        await asyncio.wait([attempt])
+        if attempt.cancelled():
+            raise error_of(lib.RING_CLOSED, "open: the node was closed before it was up")
+        return attempt.result()
+
+    async def _open(self, opening: libring.Opening) -> Node:
+        self.node = Node(await opening)
+        return self.node
+
+    def close(self, timeout: Duration | None) -> None:
+        if self._opening is not None:  # otherwise the background loop may not exist
+            background.finish(self._join_close(timeout))
+
+    async def _join_close(self, timeout: Duration | None) -> None:
+        if self._closing is None or self._closing.done():
+            self._closing = asyncio.create_task(self._close(timeout))
+        await asyncio.shield(self._closing)
+
+    async def _close(self, timeout: Duration | None) -> None:
+        if self._opening is not None and self._opening.cancel():
+            await asyncio.wait([self._opening])
+        try:
+            if self.node is not None:
+                # Running handlers may still use the handle, so it keeps the node until the end.
+                await self.node._node.close(timeout=timeout)
+        finally:
+            self.node = self._opening = None
+
+
+class Process:
+    """The slots of a real or a simulated process. They stay open even if a handle is dropped."""
+
+    def __init__(self) -> None:
+        self.reset()
+
+    def reset(self) -> None:
+        """Forgets the parent's nodes, after a fork."""
+        self.is_exiting = False
+        self._slots: dict[ProcessNode, Slot] = {}
+
+    def slot(self, handle: ProcessNode) -> Slot:
+        return self._slots.get(handle) or self._slots.setdefault(handle, Slot(self))
+
+    def exit(self) -> None:
+        """Closes the nodes, and keeps daemon threads from opening them again."""
+        self.is_exiting = True
+        for slot in reversed(self._slots.copy().values()):
+            with guarded("closing a node"):
+                slot.close(EXIT_TIMEOUT)
+
+    def exit_with_multiprocessing(self) -> None:
+        """A child of `multiprocessing` skips `atexit`, but runs that module's finalizers."""
+        multiprocessing.util.Finalize(None, self._exit_after_threads, exitpriority=-100)
+
+    def _exit_after_threads(self) -> None:
+        def wait_and_exit() -> None:
+            while threads := awaited_threads():
+                threads[0].join()
+            self.exit()
+
+        # Older versions of Python run the finalizers before they end the pools of threads.
+        if awaited_threads():
+            threading.Thread(target=wait_and_exit, name="libring-exit", daemon=False).start()
+        else:
+            self.exit()
+
+
+def this_process() -> Process:
+    process = simulated_process()
+    return real_process if process is None else process.own(real_process, Process)
+
+
+def is_running(task: asyncio.Task[object] | None) -> bool:
+    return task is not None and not task.done()
+
+
+def awaited_threads() -> list[threading.Thread]:
+    """The other threads for which the process's exit waits."""
+    own = threading.main_thread(), threading.current_thread()
+    return [it for it in threading.enumerate() if not it.daemon and it not in own and it.is_alive()]
+
+
+STARTING: Final = libring.Health("starting", "this process's node is still opening")
+# In seconds. Only daemon threads can still have calls in flight.
+EXIT_TIMEOUT: Final = 5
+
+real_process: Final = Process()
+os.register_at_fork(after_in_child=real_process.reset)
+atexit.register(real_process.exit)
+multiprocessing.util.register_after_fork(real_process, Process.exit_with_multiprocessing)
+if multiprocessing.parent_process() is not None:  # the child's own code imports this module
+    real_process.exit_with_multiprocessing()
