@@ -32,6 +32,7 @@ from helpers import CHECKOUT, find_ports
 
 import libring.sync
 from libring.django import RingBackend
+from libring.django._clients import close_clients
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -344,6 +345,21 @@ def test_threads_share_one_client_which_opens_after_an_outage() -> None:
         assert len(set(pool.map(lambda _: RingBackend("late", params).node, range(8)))) == 1
 
 
+def test_workers_and_the_backend_share_a_member(tasks: Any) -> None:
+    backend = task_backends["shared"]
+    assert isinstance(backend, RingBackend) and backend.check() == []
+    echo = tasks.echo.using(backend="shared")
+    for number in (signal.SIGTERM, signal.SIGKILL):
+        with worker("--backend=shared", stdout=subprocess.PIPE) as host:
+            assert host.stdout and f":{host.pid} runs the tasks" in host.stdout.readline()
+            result = reach(echo.enqueue(), "SUCCESSFUL")
+            assert result.worker_ids[0].endswith(f":{host.pid}") and not backend.node.is_host
+            host.send_signal(number)
+            assert host.wait(TIMEOUT) == (0 if number == signal.SIGTERM else -number)
+        assert echo.get_result(result.id).status == "SUCCESSFUL" and backend.node.is_host
+        close_clients()
+
+
 def test_an_error_report_omits_the_secret() -> None:
     backend = RingBackend("secret", {"OPTIONS": {"secret": "s3" * 8, "unknown": 1}})
     with pytest.raises(TypeError) as raised:
@@ -377,16 +393,22 @@ def test_a_server_that_forks_after_its_first_task(tasks: Any) -> None:
     assert reach(result, "SUCCESSFUL").args != [server.pid]
 
 
-def test_the_settings_of_the_manual(tasks: Any, member: libring.sync.Node, tmp_path: Path) -> None:
+def test_the_settings_of_the_manual(tmp_path: Path) -> None:
     page = (CHECKOUT / "docs/guide/web-servers.md").read_text()
     *_, block = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
-    assert "127.0.0.1:4701" in block
-    block = block.replace("127.0.0.1:4701", os.environ["MAILER_JOIN"])
+    assert '"ring-data"' in block
+    block = block.replace("ring-data", str(tmp_path / "data"))
     head = "from mailer.settings import FOLDER\nINSTALLED_APPS = []\n"
     (tmp_path / "manual.py").write_text(head + block)
-    with worker("mails", "--settings=manual", f"--pythonpath={tmp_path}"):
-        reach(tasks.echo.using(queue_name="mails").enqueue(), "SUCCESSFUL")
-    status = member.queue("mails").status()
+    with (
+        worker("mails", "--settings=manual", f"--pythonpath={tmp_path}"),
+        libring.sync.open(data=tmp_path / "data", shared=True) as script,
+    ):
+        mails = script.queue("mails")
+        until(lambda: mails.status() is not None)
+        info = mails.wait(mails.add({"task": "mailer.tasks.echo"}), timeout=TIMEOUT)
+        assert info and info.state == "completed"
+        status = mails.status()
     assert status and status.options.keep_completed == 86_400
 
 

@@ -17,7 +17,7 @@ from django.utils import timezone
 from django.views.decorators.debug import sensitive_variables
 
 import libring.sync
-from libring.django._clients import shared_client
+from libring.django._clients import process_node
 from libring.django._results import from_payload, new_result, to_payload, with_state
 
 P = ParamSpec("P")
@@ -27,8 +27,8 @@ R = TypeVar("R")
 class RingBackend(BaseTaskBackend):
     """Stores each task as a job in the queue of its `queue_name`.
 
-    `OPTIONS` holds those of `libring.open` for a client, and those of `Queue.configure`, which
-    `ring_worker` applies when it starts.
+    `OPTIONS` holds those of `libring.open` for a client or a shared node, and those of
+    `Queue.configure`, which `ring_worker` applies when it starts.
     """
 
     supports_async_task = True
@@ -39,9 +39,9 @@ class RingBackend(BaseTaskBackend):
     @property
     @sensitive_variables()  # keeps the secret out of Django's error reports
     def node(self) -> libring.sync.Node:
-        """This process's client, which opens at its first use. Do not close it."""
+        """This process's node, which opens at its first use. Do not close it."""
         options = {name: it for name, it in self.options.items() if name not in QUEUE_OPTIONS}
-        return shared_client({**options, "client": True})
+        return process_node(options if options.get("shared") else {**options, "client": True})
 
     @property
     def queue_settings(self) -> dict[str, Any]:
@@ -90,8 +90,9 @@ class RingBackend(BaseTaskBackend):
             ("E001", f"OPTIONS: {name!r} is not an option of libring.open or Queue.configure")
             for name in sorted(unknown)
         ]
-        if not self.options.get("join") and not self.options.get("members"):
-            problems.append(("E002", "OPTIONS: set 'join' to the addresses of the members"))
+        if not any(self.options.get(name) for name in ("join", "members", "shared")):
+            remedy = "set 'join' to the addresses of the members, or set 'shared' and 'data'"
+            problems.append(("E002", f"OPTIONS: {remedy}"))
         for name in sorted(self.queues):
             if not re.fullmatch(QUEUE_NAME, name):
                 problems.append(("E003", f"QUEUES: {name!r} {QUEUE_NAME_RULE}"))

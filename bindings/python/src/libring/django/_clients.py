@@ -1,35 +1,21 @@
-"""The clients of this process. Django creates a backend for each thread, so they share these."""
+"""The nodes of this process. Django creates a backend for each thread, so they share these."""
 
 from __future__ import annotations
 
-import atexit
-import os
-from concurrent.futures import Future
 from typing import Any, Final
 
-import libring.sync
+from libring.sync import Node, ProcessNode
 
 
-def shared_client(options: dict[str, Any]) -> libring.sync.Node:
-    """Opens a client at the first call. Concurrent calls share that attempt, and its timeout."""
-    key = os.getpid(), repr(sorted(options.items()))
-    attempt: Future[libring.sync.Node] = Future()
-    client = clients.setdefault(key, attempt)
-    if client is attempt:
-        try:
-            attempt.set_result(libring.sync.open(**options))
-        except BaseException as error:
-            del clients[key]
-            attempt.set_exception(error)
-    return client.result()
+def process_node(options: dict[str, Any]) -> Node:
+    """Returns this process's node with these options, and opens it if necessary."""
+    key = repr(sorted(options.items()))
+    return (handles.get(key) or handles.setdefault(key, ProcessNode(**options))).open()
 
 
-@atexit.register
 def close_clients() -> None:
-    for (pid, _), client in clients.copy().items():
-        if pid == os.getpid() and client.done():
-            client.result().close()
+    for handle in handles.copy().values():
+        handle.close()
 
 
-# By process id and options, because a forked process cannot use its parent's clients.
-clients: Final[dict[tuple[int, str], Future[libring.sync.Node]]] = {}
+handles: Final[dict[str, ProcessNode]] = {}  # by their options

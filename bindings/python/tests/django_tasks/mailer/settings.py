@@ -5,6 +5,7 @@ from pathlib import Path
 
 FOLDER = Path(os.environ["MAILER_FOLDER"])
 OPTIONS = {"join": os.environ["MAILER_JOIN"], "stall_timeout": 3, "backoff": (0.01, 0.01)}
+SHARED = {"data": FOLDER / "ring-data", "shared": True, "shards": 2}
 
 ALLOWED_HOSTS = ["127.0.0.1"]
 DATABASES = {
@@ -16,6 +17,7 @@ SECRET_KEY = "for tests"
 TASKS = {
     "default": {"BACKEND": "libring.django.RingBackend", "QUEUES": [], "OPTIONS": OPTIONS},
     "listed": {"BACKEND": "libring.django.RingBackend", "QUEUES": ["a", "b"], "OPTIONS": OPTIONS},
+    "shared": {"BACKEND": "libring.django.RingBackend", "OPTIONS": SHARED},
     "immediate": {"BACKEND": "django.tasks.backends.immediate.ImmediateBackend"},
 }
 TIME_ZONE = "Asia/Tokyo"
