@@ -8,6 +8,7 @@ const { RingNode, open } = require('./lib/node.js');
 const { Lease } = require('./lib/lease.js');
 const { Log } = require('./lib/log.js');
 const { Mirror } = require('./lib/mirror.js');
+const { openOnce } = require('./lib/once.js');
 const { Partition } = require('./lib/partition.js');
 const { Proc } = require('./lib/proc.js');
 const { Queue, QueueKey } = require('./lib/queue/queue.js');
@@ -46,6 +47,7 @@ module.exports = {
   checkBackup,
   listBackup,
   open,
+  openOnce,
   recover,
   restore,
   version: addon.version,

@@ -18,6 +18,11 @@ import type { Bytes, CallOptions, Headers, MemberId } from './values.js';
  */
 export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
   private constructor();
+  /**
+   * Whether this node was opened as `shared`, and currently runs the member. That can change at any
+   * time, so use an election for work that must run in one process.
+   */
+  readonly isHost: boolean;
   /** Returns this node's own id. */
   whoami(): MemberId;
   /** Returns the cluster's id as a decimal number. It distinguishes clusters with the same name. */
@@ -296,5 +301,11 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
  * causes a `TypeError`. An aborted call frees its port and directory before it rejects.
  */
 export function open(options?: OpenOptions): Promise<RingNode>;
+/**
+ * Like {@link open}, but returns the same promise for the same options in this thread, even from a
+ * reloaded copy of the package. It opens another node once `close` has been called, or the open has
+ * failed. `signal`, `onGathering` and a `log` function are those of the call that opens the node.
+ */
+export function openOnce(options?: OpenOptions): Promise<RingNode>;
 /** The version of the C library. */
 export const version: string;

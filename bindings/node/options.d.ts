@@ -114,6 +114,12 @@ export interface Options {
 export interface OpenOptions extends Omit<Options, 'join'> {
   /** Seed addresses, for a client or for a member that joins a cluster. */
   join?: string | readonly string[] | undefined;
+  /**
+   * All processes and threads that open `data` with this option share one member. Each gets a
+   * client, and one of them also runs the member; when that one ends, another takes over. It
+   * conflicts with `client`, `memory`, `transport`, `leaveOnClose` and request handlers.
+   */
+  shared?: boolean | undefined;
   /** `signal` and `openTimeout` have no effect once the cluster has admitted the node. */
   keepAdmitted?: boolean | undefined;
   /**

@@ -196,6 +196,12 @@ function open(given) {
   });
 }
 
+/**
+ * Returns the promise of a node's `close`, once that has begun.
+ * @type {(node: RingNode) => Promise<void> | undefined}
+ */
+let closingOf;
+
 /** A member of a cluster, or a client of one. */
 class RingNode extends Topics {
   #calls;
@@ -214,6 +220,10 @@ class RingNode extends Topics {
   #onClosed = () => {};
   #isHeld = false;
 
+  static {
+    closingOf = (node) => node.#closed;
+  }
+
   /**
    * @param {Calls} calls
    * @param {((event: object) => void) | undefined} onGathering
@@ -230,6 +240,11 @@ class RingNode extends Topics {
   /** This node's own id. */
   whoami() {
     return this.#calls.ask(WHOAMI);
+  }
+
+  /** Whether this shared node currently runs the member. */
+  get isHost() {
+    return addon.isHost(this.#calls.queue);
   }
 
   /** The cluster's id, which distinguishes clusters with the same name. */
@@ -708,4 +723,5 @@ class RingNode extends Topics {
 }
 
 exports.RingNode = RingNode;
+exports.closingOf = closingOf;
 exports.open = open;

@@ -11,7 +11,7 @@ const simulated = require('./simulated.js');
 
 const { RING_CLIENT, RING_MEMORY, RING_INSECURE, RING_NO_GOSSIP, RING_HOLD } = addon.constants;
 const { RING_KEEP_ADMITTED, RING_PREVIOUS_FORMAT, RING_REFUSAL_CAUSES } = addon.constants;
-const { RING_SINGLE_CONNECTION, RING_ZERO_WEIGHT } = addon.constants;
+const { RING_SHARED_MEMBER, RING_SINGLE_CONNECTION, RING_ZERO_WEIGHT } = addon.constants;
 
 /** Log levels. A level's number is its index plus 1. */
 const LEVELS = ['error', 'warn', 'info', 'debug', 'trace'];
@@ -96,6 +96,7 @@ const TEXTS = {
 const FLAGS = {
   client: [true, RING_CLIENT],
   memory: [true, RING_MEMORY],
+  shared: [true, RING_SHARED_MEMBER],
   insecure: [true, RING_INSECURE],
   gossip: [false, RING_NO_GOSSIP],
   holdRequests: [true, RING_HOLD],
@@ -182,7 +183,8 @@ function read(given) {
  * @param {string} text the library's message, which names options as C does
  */
 function invalidOptions(text) {
-  return check.invalid(text.replace(/\baccept_secret:/, 'acceptSecret:'));
+  const renamed = text.replace(/\baccept_secret:/, 'acceptSecret:');
+  return check.invalid(renamed.replace(/\bleave_on_close:/, 'leaveOnClose:'));
 }
 
 exports.LEVELS = LEVELS;

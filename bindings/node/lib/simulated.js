@@ -10,6 +10,7 @@ const promises = require('node:timers/promises');
  * A process on a simulated host.
  * @typedef {object} Simulated
  * @property {string} label the host's name, and a number that stands for the process id
+ * @property {object} process the same object for all its code, until it crashes
  * @property {() => number} nextNumber a number that is unique in the run
  * @property {(problem: string) => Error} refuse fails the run
  */

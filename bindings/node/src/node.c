@@ -202,6 +202,17 @@ napi_value node_free(napi_env env, napi_callback_info info) {
   return NULL;
 }
 
+/* (queue) => whether this process runs the member of a shared node. */
+napi_value node_is_host(napi_env env, napi_callback_info info) {
+  size_t argc = 1;
+  napi_value args[1], result;
+  napi_get_cb_info(env, info, &argc, args, NULL, NULL);
+  queue_t *queue = to_queue(env, args[0]);
+  ring_node_t *node = queue ? queue->node->handle : NULL;
+  napi_get_boolean(env, node && ring_node_is_host(node) == 1, &result);
+  return result;
+}
+
 /* (queue, isReadiness) => undefined if the check passes, else [RING_UNREADY_*, text]. */
 napi_value node_health(napi_env env, napi_callback_info info) {
   size_t argc = 2;

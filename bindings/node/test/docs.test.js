@@ -35,6 +35,18 @@ function blocksOf(page, count) {
   return blocks;
 }
 
+/**
+ * Opens a shared node, and returns it with a program of the web server guide for its directory.
+ * @param {import('node:test').TestContext} t @param {number} index
+ */
+async function besideSharedNode(t, index) {
+  const data = fs.mkdtempSync(path.join(os.tmpdir(), 'libring-'));
+  const member = await open({ data, shared: true });
+  t.after(() => member.close().finally(() => fs.rmSync(data, { recursive: true })));
+  const block = blocksOf('docs/guide/web-servers.md', 2)[index];
+  return { member, program: block.replace("'ring-data'", JSON.stringify(data)) };
+}
+
 test('the quick start prints the documented output', async (t) => {
   assert.equal(PROGRAMS.length, 3);
   assert.equal(await run(t, PROGRAMS[0]), 'ada: countess\nhello, Ada\n');
@@ -59,13 +71,11 @@ test('the Fastify test of the testing guide passes, and fails without `dedupe`',
 });
 
 test('the web server of the guide responds, and exits on SIGTERM', async (t) => {
-  const member = await open({ memory: true, listen: '127.0.0.1:0' });
-  t.after(() => member.close());
+  const { member, program } = await besideSharedNode(t, 0);
   await member.partition('pages').put('/', 'hello');
-  const [program] = blocksOf('docs/guide/web-servers.md', 2);
   const server = spawn(process.execPath, ['--input-type=module', '--eval', program], {
     cwd: path.resolve(__dirname, '..'),
-    env: { ...process.env, RING_CONNECT: member.members()[0].address, PORT: '0' },
+    env: { ...process.env, PORT: '0' },
     stdio: ['ignore', 'pipe', 'inherit'],
   });
   t.after(() => server.kill('SIGKILL'));
@@ -78,13 +88,10 @@ test('the web server of the guide responds, and exits on SIGTERM', async (t) => 
 });
 
 test('the worker of the web server guide runs a job, and exits on SIGTERM', async (t) => {
-  const member = await open({ memory: true, listen: '127.0.0.1:0' });
-  t.after(() => member.close());
+  const { member, program } = await besideSharedNode(t, 1);
   await member.queue('mails').add('ada');
-  const [, program] = blocksOf('docs/guide/web-servers.md', 2);
   const worker = spawn(process.execPath, ['--input-type=module', '--eval', program], {
     cwd: path.resolve(__dirname, '..'),
-    env: { ...process.env, RING_CONNECT: member.members()[0].address },
     stdio: ['ignore', 'pipe', 'inherit'],
   });
   t.after(() => worker.kill('SIGKILL'));

@@ -21,6 +21,7 @@ simulated.current = () => {
   const { run, life } = context.process;
   return {
     label: `${context.host}:${life + 1}`,
+    process: context.process,
     nextNumber: () => run.nextNumber(),
     refuse: (problem) => run.refuse(problem),
   };

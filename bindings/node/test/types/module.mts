@@ -1,7 +1,8 @@
 // Uses the package from an ES module.
-import { open, RingError } from '../../index.mjs';
+import { open, openOnce, RingError } from '../../index.mjs';
 
 const node = await open({ memory: true });
+(await openOnce({ shared: true })).isHost satisfies boolean;
 try {
   await node.partition('users').get('ada');
 } catch (error) {
