@@ -6,7 +6,8 @@
  * - RING_FAULT_DIR: the directory, absolute and without symbolic links.
  * - RING_FAULT_LOG: a file elsewhere. Before each call, its number, name and path are appended.
  * - RING_FAULT: the fault. KIND@N injects it at call N, counted from 1 over all threads.
- *   `nonames` and `nosync` take no number.
+ *   `nonames`, `nosync` and `broken` take no number.
+ * - RING_FAULT_SWITCH: for `broken`, a file elsewhere.
  *
  * Kinds:
  * - kill: the process is killed before the call.
@@ -23,6 +24,7 @@
  *   Any other call is carried out.
  * - nonames: no directory can be synced (EINVAL), as in VirtualBox's shared folders.
  * - nosync: every sync succeeds and does nothing.
+ * - broken: every write and sync fails with EIO while the file RING_FAULT_SWITCH exists.
  *
  * The WAL overwrites existing bytes (`pwrite`). A torn overwrite applies only the first or the
  * second half of its changes. `lost` and `lie` restore the old bytes.
@@ -48,12 +50,15 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-enum kind { NONE, KILL, TORN, EIO_, ENOSPC_, SHORT, LOST, LIE, EMFILE_, TORNLOG, NONAMES, NOSYNC };
+enum kind {
+    NONE, KILL, TORN, EIO_, ENOSPC_, SHORT, LOST, LIE, EMFILE_, TORNLOG, NONAMES, NOSYNC, BROKEN
+};
 /* The classes of calls that faults distinguish. */
 enum call { READ, WRITE, SYNC, ROOM, OTHER };
 
 static const char *dir;
 static size_t dir_len;
+static const char *switch_file;
 static int log_fd = -1;
 static enum kind kind;
 static long at;
@@ -69,9 +74,10 @@ static struct {
 } old[FDS];
 
 __attribute__((constructor)) static void begin(void) {
-    static const char *const names[] = {"", "kill", "torn", "eio", "enospc", "short", "lost", "lie", "emfile", "tornlog", "nonames", "nosync"};
+    static const char *const names[] = {"", "kill", "torn", "eio", "enospc", "short", "lost", "lie", "emfile", "tornlog", "nonames", "nosync", "broken"};
     dir = getenv("RING_FAULT_DIR");
     dir_len = dir ? strlen(dir) : 0;
+    switch_file = getenv("RING_FAULT_SWITCH");
     const char *log = getenv("RING_FAULT_LOG");
     if (log) {
         log_fd = (int)syscall(SYS_openat, AT_FDCWD, log, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0644);
@@ -81,7 +87,7 @@ __attribute__((constructor)) static void begin(void) {
         return;
     }
     size_t len = strcspn(fault, "@");
-    for (int k = KILL; k <= NOSYNC; k++) {
+    for (int k = KILL; k <= BROKEN; k++) {
         if (strlen(names[k]) == len && strncmp(names[k], fault, len) == 0) {
             kind = (enum kind)k;
         }
@@ -134,6 +140,12 @@ static enum kind meet(enum call call, const char *name, const char *path) {
     }
     if (kind == NOSYNC) {
         return call == SYNC ? NOSYNC : NONE;
+    }
+    if (kind == BROKEN) {
+        int fails = (call == WRITE || call == SYNC) &&
+                    syscall(SYS_faccessat, AT_FDCWD, switch_file, F_OK) == 0;
+        errno = EIO;
+        return fails ? EIO_ : NONE;
     }
     if (kind == NONAMES) {
         struct stat is;

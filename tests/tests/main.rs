@@ -31,6 +31,7 @@ mod semaphore;
 mod serve;
 mod shard_load;
 mod shared_builds;
+mod shared_members;
 mod shared_procs;
 mod sick;
 mod tidy;
