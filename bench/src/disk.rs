@@ -12,7 +12,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
-use libring::raw::Opening;
 use libring::{Change, Data, Node, Options, Partition};
 use ring_core::ids::{len_u64, len_usize};
 use ring_core::rng::Rng;
@@ -72,7 +71,7 @@ pub(crate) fn run(
 async fn bootstrap_with_previous_format(dir: &Path) -> Outcome<()> {
     let data = Data::Dir(dir.join("data"));
     let options = Options { name: String::from("first"), data, ..Options::default() };
-    let opening = Opening::start_with(options, None, true).await?;
+    let opening = Node::builder(options).previous_format(true).start().await?;
     let node = opening.finish(pending(), None, false).await.map_err(|e| format!("{e:?}"))?;
     Ok(node.close().await?)
 }

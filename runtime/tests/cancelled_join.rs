@@ -28,7 +28,7 @@ async fn voters(client: &Node) -> usize {
 }
 
 async fn start(sim: &Sim, options: Options) -> Opening {
-    sim.on("joiner", Opening::start(options, None)).await.unwrap()
+    sim.on("joiner", Node::builder(options).start()).await.unwrap()
 }
 
 fn has_second_voter(client: &Node) -> bool {
@@ -40,10 +40,11 @@ fn has_second_voter(client: &Node) -> bool {
 async fn join_partly(sim: &Sim, client: &Node, options: Options, steps: usize) -> Opening {
     let events = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&events);
-    let listener = Box::new(move |_| {
+    let listener = move |_| {
         counted.fetch_add(1, Ordering::Relaxed);
-    });
-    let opening = sim.on("joiner", Opening::start(options, Some(listener))).await.unwrap();
+    };
+    let opening =
+        sim.on("joiner", Node::builder(options).listener(listener).start()).await.unwrap();
     for _ in 0..steps {
         while events.swap(0, Ordering::Relaxed) == 0 && !has_second_voter(client) {
             sleep(Duration::from_millis(1)).await;

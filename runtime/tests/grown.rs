@@ -4,7 +4,6 @@ use std::future::pending;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use libring::raw::Opening;
 use libring::simulation::{Sim, Simulation};
 use libring::{Data, Event, Node, Options};
 use tokio::time::sleep;
@@ -95,7 +94,7 @@ fn unreachable_new_members_are_a_loss_but_prevent_no_open() {
         assert_eq!(node.members().len(), 3);
 
         let begun = sim.now();
-        let opening = sim.on("app", Opening::start(client_options(&join), None)).await.unwrap();
+        let opening = sim.on("app", Node::builder(client_options(&join)).start()).await.unwrap();
         sim.on("app", opening.finish(pending(), Some(short), false)).await.unwrap();
         assert!(sim.now() - begun < short);
     });

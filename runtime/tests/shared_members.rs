@@ -218,11 +218,27 @@ async fn a_deleted_directory_makes_its_host_unready_and_is_not_created_again() {
     let (root, log) = (tempfile::tempdir().unwrap(), LogCapture::default());
     let dir = root.path().join("data");
     let host = open(&alone(&dir)).await;
-    let other = open(&Options { logger: Some(log.dispatch()), ..alone(&dir) }).await;
+    let (logger, deadline) = (Some(log.dispatch()), Duration::from_secs(2));
+    let other = open(&Options { logger, deadline, ..alone(&dir) }).await;
     fs::rename(&dir, root.path().join("deleted")).unwrap();
     until("the host is unready", LIMIT, async || host.readiness() == Err(Unready::Stalled)).await;
 
+    log.until(&format!("{} was removed or replaced", dir.display())).await;
+    assert!(!dir.exists());
+
+    // Neither does it host the cluster that a new process starts there.
+    open(&alone(&dir)).await.close().await.unwrap();
     drop(host);
-    log.until("the shared member cannot run").await;
-    assert!(!dir.exists() && !other.is_host());
+    assert!(other.partition("counts").get("n").await.is_err());
+    assert!(!other.is_host());
+}
+
+#[tokio::test]
+async fn an_ordinary_member_removes_the_address_of_an_earlier_host() {
+    let dir = tempfile::tempdir().unwrap();
+    drop(open(&alone(dir.path())).await);
+    let member = Node::open(alone(dir.path())).await.unwrap();
+    let error = Located::find(dir.path()).unwrap_err();
+    assert!(error.to_string().contains("not the directory of a shared member"), "{error}");
+    member.close().await.unwrap();
 }

@@ -7,6 +7,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use clap::error::{ContextKind, ErrorKind};
+use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use self::variables::Variables;
@@ -97,12 +98,15 @@ pub(crate) enum Command {
 }
 
 impl Command {
-    /// Whether `--data` names a running member. Otherwise the subcommand has its own use for it.
+    /// Whether `--data` names a running member. Other subcommands have their own use for it, or none.
     pub(crate) fn is_client(&self) -> bool {
         if let Self::Restore(restore) = self {
             return restore.partition.is_some();
         }
-        !matches!(self, Self::Dev(_) | Self::Serve(_) | Self::Recover(_))
+        let runs_members = matches!(self, Self::Dev(_) | Self::Serve(_) | Self::Recover(_));
+        let is_local =
+            matches!(self, Self::Fsck(_) | Self::Keys(_) | Self::Completions(_) | Self::Manual(_));
+        !runs_members && !is_local
     }
 }
 
@@ -137,7 +141,15 @@ pub(crate) fn parse_in(
     if let Some(warning) = topic::typos::warning(&typed) {
         exit::warn(&warning);
     }
-    let Some(typed_serve) = typed.subcommand_matches("serve") else { return cli_of(&typed) };
+    let Some(typed_serve) = typed.subcommand_matches("serve") else {
+        let cli = cli_of(&typed)?;
+        // `--data` wins over RING_CONNECT.
+        let has_addresses = typed.value_source("connect") == Some(ValueSource::CommandLine);
+        if has_addresses && cli.common.data.is_some() && cli.command.is_client() {
+            return Err(Stop::new(Code::Usage, "--data conflicts with --connect: give only one"));
+        }
+        return Ok(cli);
+    };
     let variables = Variables::read(environment, &serve_command(), typed_serve)?;
     variables.warnings.iter().for_each(|line| exit::warn(line));
     words.extend(variables.words);

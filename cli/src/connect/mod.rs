@@ -44,10 +44,6 @@ pub(crate) async fn connect_as_admin(common: &Common, deadline: Duration) -> Res
 /// Replaces `--data` by the address and the cluster name that the directory's host has published.
 pub(crate) fn locate(common: &mut Common) -> Result<(), Stop> {
     let Some(dir) = &common.data else { return Ok(()) };
-    // The flag wins over the variable.
-    if !common.connect.is_empty() && std::env::var_os("RING_CONNECT").is_none() {
-        return Err(Stop::new(Code::Usage, "--data conflicts with --connect: give only one"));
-    }
     let found = Located::find(dir).map_err(|error| Stop::new(Code::Usage, error.to_string()))?;
     let Located { address, cluster, .. } = found.ok_or_else(|| {
         let dir = dir.display();

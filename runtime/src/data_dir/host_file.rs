@@ -79,6 +79,11 @@ impl HostFile {
         Ok(())
     }
 
+    /// A member that is not shared removes the file, which would name a wrong address.
+    pub(crate) fn remove(dir: &Path) {
+        let _: io::Result<()> = std::fs::remove_file(dir.join(FILE)); // Usually there is none.
+    }
+
     pub(crate) fn encode(&self) -> String {
         let mut text = String::new();
         let mut line = |key: &str, value: &str| {

@@ -13,16 +13,19 @@ use std::os::unix::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use socket2::{Domain, SockAddr, SockRef, Type};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::unix::pipe;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::runtime::Handle;
+use tokio::time::Sleep;
 
 use crate::data_dir::SOCKET;
 use crate::sys::fork::Exclusive;
 use crate::sys::platform::{self, DirectoryAlias};
+use crate::sys::time::sleep;
 
 /// A listening socket. Dropping it removes its file.
 pub(crate) struct Listener {
@@ -35,10 +38,17 @@ pub(crate) struct Listener {
 /// A connection. tokio's ends of a pipe serve it, because each subscribes to one kind of event.
 pub(crate) struct Connection {
     socket: pipe::Receiver,
-    /// A second descriptor, which waits for room while a write is blocked.
-    blocked: Option<(pipe::Sender, Exclusive)>,
+    blocked: Option<Blocked>,
     /// A write may come from any thread.
     runtime: Handle,
+}
+
+/// What wakes a write that has found no room.
+enum Blocked {
+    /// A second descriptor of the socket.
+    Copy { end: pipe::Sender, _exclusive: Exclusive },
+    /// A timer, if the process has no descriptor left.
+    Timer(Pin<Box<Sleep>>),
 }
 
 /// A path that fits into a socket's address, and leads to the same file as a longer one.
@@ -109,10 +119,14 @@ impl Connection {
     }
 
     fn wait_for_room(&mut self) -> io::Result<()> {
-        let copy = self.socket.as_fd().try_clone_to_owned()?;
-        let exclusive = Exclusive::new(&copy);
         let _entered = self.runtime.enter();
-        self.blocked = Some((pipe::Sender::from_owned_fd_unchecked(copy)?, exclusive));
+        self.blocked = Some(match self.socket.as_fd().try_clone_to_owned() {
+            Ok(copy) => Blocked::Copy {
+                _exclusive: Exclusive::new(&copy),
+                end: pipe::Sender::from_owned_fd_unchecked(copy)?,
+            },
+            Err(_) => Blocked::Timer(Box::pin(sleep(WRITE_RETRY))),
+        });
         Ok(())
     }
 }
@@ -150,10 +164,15 @@ impl AsyncWrite for Connection {
         let this = self.get_mut();
         loop {
             let send = || platform::send_slices(&this.socket, slices);
-            let sent = match &this.blocked {
-                Some((waiting, _)) => {
-                    ready!(waiting.poll_write_ready(cx))?;
-                    waiting.try_io(send)
+            let sent = match &mut this.blocked {
+                Some(Blocked::Copy { end, .. }) => {
+                    ready!(end.poll_write_ready(cx))?;
+                    end.try_io(send)
+                }
+                Some(Blocked::Timer(timer)) => {
+                    ready!(timer.as_mut().poll(cx));
+                    this.blocked = None;
+                    continue;
                 }
                 None => send(),
             };
@@ -209,6 +228,7 @@ fn identify(file: &Metadata) -> (u64, u64) {
 
 /// The kernel lowers this to its own limit.
 const BACKLOG: i32 = 4096;
+const WRITE_RETRY: Duration = Duration::from_millis(5);
 
 #[cfg(test)]
 mod tests {

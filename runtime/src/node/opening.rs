@@ -15,7 +15,7 @@ use super::threads::Startup;
 use crate::error::{Error, NOT_LEFT, OpenError};
 use crate::options::{Data, Options};
 use crate::shared::Shared;
-use crate::shared::events::{Listener, Phase};
+use crate::shared::events::Phase;
 use crate::shared::host_status::HostStatus;
 use crate::sys::coop::on_any_executor;
 use crate::sys::time;
@@ -30,26 +30,6 @@ pub struct Opening {
 
 impl Opening {
     /// Starts a node, which includes the recovery of its data directory.
-    ///
-    /// # Errors
-    /// The same as [`Node::open`].
-    pub async fn start(options: Options, listener: Option<Listener>) -> Result<Self, OpenError> {
-        Self::begin(options, Startup { listener, ..Startup::default() }).await
-    }
-
-    /// Like [`Opening::start`]. With `has_previous_format`, a cluster that the node creates starts
-    /// with the format of the previous release.
-    ///
-    /// # Errors
-    /// The same as [`Node::open`].
-    pub async fn start_with(
-        options: Options,
-        listener: Option<Listener>,
-        has_previous_format: bool,
-    ) -> Result<Self, OpenError> {
-        Self::begin(options, Startup { listener, has_previous_format, ..Startup::default() }).await
-    }
-
     pub(super) async fn begin(options: Options, startup: Startup) -> Result<Self, OpenError> {
         let begun = time::now();
         let node = Starting::begin(options, startup)?.node().await?;

@@ -27,6 +27,7 @@ use super::hosting::{Conditions, Hosting};
 use super::stopped::{StopGuard, Stopped};
 use super::{http, leaving, placements};
 use crate::data_dir::clean_shutdown;
+use crate::data_dir::host_file::HostFile;
 use crate::data_dir::quarantine;
 use crate::data_dir::{Directory, Segments, newest};
 use crate::error::OpenError;
@@ -204,6 +205,9 @@ fn start_logged(shared: Arc<Shared>, startup: Startup) -> Result<Started, OpenEr
     threads.begin("ring-core", Box::pin(engine.run()))?;
     threads.listening = entrance.map(|it| executor.spawn(boxed(net.listen(it))).abort_handle());
     threads.spawn(watch_core(Arc::downgrade(&shared), Arc::downgrade(&threads.requests)));
+    if let (Some(directory), None) = (&threads.directory, threads.conditions) {
+        HostFile::remove(directory.path());
+    }
     log_start(&shared.options, address);
     Ok((shared, threads, address))
 }
@@ -582,7 +586,7 @@ impl Threads {
         self.exclusive.clear();
         self.directory = None;
         if let Some(hosting) = self.hosting.take() {
-            self.guard.is_stuck |= !hosting.stop(in_order).await;
+            self.guard.is_stuck |= !hosting.stop(&self.shared, in_order).await;
         }
         !self.guard.is_stuck
     }

@@ -14,10 +14,13 @@ pub(crate) struct HostStatus {
     pub(crate) is_host: AtomicBool,
     /// Whether the lock that this process holds was removed or replaced.
     pub(crate) has_lost_lock: AtomicBool,
+    /// Whether a member's threads have failed to end, so that this process keeps the lock.
+    pub(crate) is_stuck: AtomicBool,
     /// Where this process reaches the member.
     address: Mutex<String>,
-    /// Where other machines reach it, which may not work from here.
-    advertised: Option<String>,
+    /// Where other machines reach it, which may not work from here, and the local address of
+    /// that port.
+    advertised: Option<(String, String)>,
     /// The address of the socket in the directory.
     socket: String,
     /// Why the member is not reachable, if it is not.
@@ -27,10 +30,15 @@ pub(crate) struct HostStatus {
 }
 
 impl HostStatus {
-    pub(crate) fn new(address: String, advertised: Option<String>, socket: String) -> Self {
+    pub(crate) fn new(
+        address: String,
+        advertised: Option<(String, String)>,
+        socket: String,
+    ) -> Self {
         Self {
             is_host: AtomicBool::new(false),
             has_lost_lock: AtomicBool::new(false),
+            is_stuck: AtomicBool::new(false),
             address: Mutex::new(address),
             advertised,
             socket,
@@ -58,8 +66,8 @@ impl HostStatus {
     pub(crate) fn route(&self, address: &str) -> String {
         if unix_path(address).is_some_and(|path| path.ends_with(SOCKET)) {
             self.socket.clone()
-        } else if self.advertised.as_deref() == Some(address) {
-            self.address()
+        } else if let Some((_, local)) = self.advertised.as_ref().filter(|it| it.0 == address) {
+            local.clone()
         } else {
             address.into()
         }

@@ -170,7 +170,11 @@ fn one_machine_grows_to_three_and_keeps_its_data() {
         sim.on("a", first.close()).await.unwrap();
 
         let grown = |machine: &str| Options { expect: None, ..of_three(machine) };
-        let a = open(&sim, "a", Options { name: "one".into(), ..grown("a") }).await;
+        let first = Options { name: "one".into(), ..grown("a") };
+        sim.on("a", open(&sim, "a", first.clone()).await.close()).await.unwrap();
+        let script = try_open(&sim, "a", alone()).await;
+        assert!(script.unwrap_err().to_string().contains("has peers"), "they could not join it");
+        let a = open(&sim, "a", first).await;
         let (b, _c) = (open(&sim, "b", grown("b")).await, open(&sim, "c", grown("c")).await);
         until("the replicas have moved", seconds(60), async || {
             a.registry().is_some_and(|table| table.members.len() == 3 && table.moving() == 0)

@@ -38,6 +38,7 @@ pub(super) struct Candidate {
     file: HostFile,
     /// Whether a start has found peers in the WAL, although the options have no `listen`.
     has_found_peers: bool,
+    is_removal_logged: bool,
     /// The member is dropped before the lock.
     hosted: Option<(Tenure, Lock)>,
 }
@@ -48,6 +49,7 @@ impl Candidate {
         place: Place,
         roles: Roles,
         mailbox: Arc<Mailbox<Stop>>,
+        has_previous_format: bool,
     ) -> Self {
         let (options, file) = (roles.options(), place.host_file());
         let settings = Settings {
@@ -62,15 +64,11 @@ impl Candidate {
             place,
             roles,
             mailbox,
-            has_previous_format: false,
+            has_previous_format,
             has_found_peers: false,
+            is_removal_logged: false,
             hosted: None,
         }
-    }
-
-    pub(super) fn with_previous_format(mut self, has_previous_format: bool) -> Self {
-        self.has_previous_format = has_previous_format;
-        self
     }
 
     pub(super) async fn run(mut self) {
@@ -112,11 +110,7 @@ impl Candidate {
     }
 
     fn try_hosting(&mut self) -> Result<(), OpenError> {
-        let tried = self.try_lock();
-        if let Some(file) = self.place.host_file() {
-            self.file = file;
-        }
-        match tried {
+        match self.try_lock() {
             Ok(Attempt::Held) => self.on_held(),
             Ok(Attempt::Unhosted(reason)) => match self.takeover.on_unhosted(time::now()) {
                 true => Err(OpenError::Config(reason)),
@@ -132,15 +126,38 @@ impl Candidate {
         }
     }
 
-    /// Takes the lock if it is free, and invariants 6 and 7 allow it.
-    fn try_lock(&self) -> Result<Attempt, OpenError> {
-        let has_peers = self.has_found_peers || self.client.registered().len() > 1;
+    /// Takes the lock if it is free, and this process may host.
+    fn try_lock(&mut self) -> Result<Attempt, OpenError> {
+        self.read_host_file();
+        if let Some(reason) = self.reason_not_to_host()? {
+            let is_held = self.place.is_locked()?;
+            return Ok(if is_held { Attempt::Held } else { Attempt::Unhosted(reason) });
+        }
+        let Some(lock) = self.place.lock()? else { return Ok(Attempt::Held) };
+        // Another host may have come and gone since the first read.
+        self.read_host_file();
+        Ok(self.reason_not_to_host()?.map_or(Attempt::Locked(lock), Attempt::Unhosted))
+    }
+
+    fn read_host_file(&mut self) {
+        match self.place.host_file() {
+            Some(file) => self.file = file,
+            None => self.file.state = HostState::Stopped,
+        }
+    }
+
+    fn reason_not_to_host(&mut self) -> Result<Option<ConfigError>, OpenError> {
+        if let Some(removal) = self.place.check_presence(self.takeover.may_start_empty()) {
+            if !std::mem::replace(&mut self.is_removal_logged, true) {
+                tracing::error!(target: "libring::health", "{}", removal.problem);
+            }
+            return Ok(Some(removal));
+        }
+        // A member that waits for its peers has none in its WAL.
+        let awaits_peers = self.file.member.as_ref().is_some_and(|member| member.has_peers);
+        let has_peers = awaits_peers || self.has_found_peers || self.client.registered().len() > 1;
         let by_peers = (self.roles.is_local() && has_peers).then(has_peers_error);
-        let attempt = match self.place.check_owner()?.or(by_peers) {
-            Some(reason) => (!self.place.is_locked()?).then_some(Attempt::Unhosted(reason)),
-            None => self.place.lock(self.takeover.is_opening())?.map(Attempt::Locked),
-        };
-        Ok(attempt.unwrap_or(Attempt::Held))
+        Ok(self.place.check_owner()?.or(by_peers))
     }
 
     fn on_held(&mut self) -> Result<(), OpenError> {
@@ -175,11 +192,8 @@ impl Candidate {
     fn start_member(&mut self, lock: Lock) -> Result<(), OpenError> {
         let last = self.file.member.as_ref();
         let member = self.roles.describe(last);
-        let conditions = Conditions {
-            is_local: self.roles.is_local(),
-            awaits_peers: last.is_some_and(|last| last.has_peers),
-            has_left: self.place.has_left(),
-        };
+        let conditions =
+            Conditions { is_local: self.roles.is_local(), has_left: self.place.has_left() };
         self.publish(&lock, HostState::Starting, String::new());
         let startup =
             Startup { has_previous_format: self.has_previous_format, ..Startup::default() };
@@ -223,14 +237,19 @@ impl Candidate {
         Ok(())
     }
 
-    /// Returns the lock, if the member ran here.
+    /// Returns the lock, if the member ran here and its threads have ended.
     async fn stop_member(&mut self, stop: Stop) -> Option<Lock> {
         let (mut tenure, lock) = self.hosted.take()?;
         tenure.record_leave(&self.place);
-        tenure.stop(stop).await;
+        let has_ended = tenure.stop(stop).await;
         self.status().is_host.store(false, Ordering::Relaxed);
         self.status().has_lost_lock.store(false, Ordering::Relaxed);
-        Some(lock)
+        if !has_ended {
+            self.status().is_stuck.store(true, Ordering::Relaxed);
+            let problem = format!("its disk hangs, and process {} keeps the lock", process_name());
+            self.publish(&lock, HostState::Failed, problem);
+        }
+        has_ended.then_some(lock)
     }
 
     fn on_failed(&mut self, lock: Option<&Lock>, error: OpenError) -> Result<(), OpenError> {
@@ -276,8 +295,14 @@ impl Candidate {
         let HostFile { process, problem, .. } = &self.file;
         let (address, dir) = (self.status().address(), self.place.path().display());
         match self.file.state {
-            HostState::Starting => format!("{HOST}, process {process}, is starting the member"),
-            HostState::Waiting => format!("{HOST}, process {process}, is waiting: {problem}"),
+            HostState::Starting => format!(
+                "{HOST}, process {process}, is still starting it at {address}: allow time for its \
+                 recovery, and check that the process is not stopped"
+            ),
+            HostState::Waiting => {
+                format!("{HOST}, process {process} at {address}, is waiting: {problem}")
+            }
+            HostState::Up if self.hosted.is_some() => format!("{HOST} has just started it"),
             HostState::Up => format!(
                 "{HOST}, process {process}, does not answer at {address}: check that it runs and \
                  is not stopped"

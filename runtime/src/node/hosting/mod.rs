@@ -27,6 +27,7 @@ mod roles;
 mod takeover;
 mod tenure;
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -98,15 +99,15 @@ pub(super) fn start(options: Options, startup: Startup) -> Result<Node, OpenErro
         place.check_socket()?;
     }
     let address = roles.address_of(expected);
-    let advertised = roles.options().reached_at().map(String::from);
+    let advertised = roles.options().reached_at().map(|it| (it.into(), roles.address_of(&own)));
     let options = roles.client(&address);
     let role = Role::SharedClient(Box::new(HostStatus::new(address, advertised, place.socket())));
     let has_previous_format = startup.has_previous_format;
     let client = Node::start(options, Startup { role, ..startup })?;
 
     let (shared, mailbox) = (&client.inner.shared, Arc::new(Mailbox::new()));
-    let candidate = Candidate::new(Arc::clone(shared), place, roles, Arc::clone(&mailbox));
-    let candidate = candidate.with_previous_format(has_previous_format);
+    let candidate =
+        Candidate::new(Arc::clone(shared), place, roles, Arc::clone(&mailbox), has_previous_format);
     if let Some(threads) = &mut *client.inner.threads.lock() {
         threads.hosting = Some(Hosting::begin(threads, shared, mailbox, candidate)?);
     }
@@ -139,14 +140,14 @@ impl Hosting {
 
     /// Stops the member if it runs here, and then releases the lock. Returns false if a disk that
     /// does not respond prevents that.
-    pub(super) async fn stop(mut self, in_order: bool) -> bool {
+    pub(super) async fn stop(mut self, client: &Shared, in_order: bool) -> bool {
         let stop = if in_order { Stop::Cleanly } else { Stop::AtOnce };
         let _: Result<(), Closed> = self.mailbox.push(stop, 0);
         let has_ended = disconnected(&mut self.gone, STOP_TIME).await;
         if let Some(thread) = self.thread.take().filter(|_| has_ended) {
             let _: Result<(), _> = thread.join(); // It is about to exit, or has panicked.
         }
-        has_ended
+        has_ended && !client.host.get().is_some_and(|host| host.is_stuck.load(Ordering::Relaxed))
     }
 }
 

@@ -1,6 +1,6 @@
 //! The data directory of a shared member, on a disk or on a simulated host.
 
-use std::fs;
+use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use ring_core::ConfigError;
 
 use crate::data_dir::host_file::HostFile;
-use crate::data_dir::{self, Directory, SOCKET};
+use crate::data_dir::{self, Directory, LOCK, MARKER, SOCKET, is_displaced, is_gone};
 use crate::error::OpenError;
 use crate::options::address::UNIX;
 use crate::sys::world::{self, Process};
@@ -18,6 +18,9 @@ pub(super) struct Place {
     /// Absolute on a disk, because the program may change its working directory.
     path: PathBuf,
     simulated: Option<Process>,
+    /// The directory and its file `LOCK`, as this process first found them. They stay open, so that
+    /// no other file gets their inodes.
+    originals: Vec<(File, PathBuf)>,
 }
 
 /// The right to run the member. On a simulated host the member itself mounts the volume, in the
@@ -27,9 +30,12 @@ pub(super) struct Lock(pub(super) Option<Arc<Directory>>);
 impl Place {
     /// Creates the directory if it is missing.
     pub(super) fn find(path: &Path) -> Result<Self, OpenError> {
-        let simulated = world::current();
-        let path = if simulated.is_some() { path.into() } else { data_dir::create(path)? };
-        Ok(Self { path, simulated })
+        if let simulated @ Some(_) = world::current() {
+            return Ok(Self { path: path.into(), simulated, originals: Vec::new() });
+        }
+        let path = data_dir::create(path)?;
+        let dir = File::open(&path).map_err(OpenError::directory(&path, "read"))?;
+        Ok(Self { originals: vec![(dir, path.clone())], path, simulated: None })
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -46,7 +52,8 @@ impl Place {
         }
     }
 
-    /// Checks that the socket is usable, and that no other user can put another in its place.
+    /// Checks that the socket is usable, and that not every user can put another in its place. The
+    /// directory's group may write, as with a umask of 002 or Kubernetes' `fsGroup`.
     pub(super) fn check_socket(&self) -> Result<(), OpenError> {
         let Some(dir) = self.metadata()? else { return Ok(()) };
         let (path, mode) = (self.path.display(), dir.mode() & 0o7777);
@@ -78,12 +85,31 @@ impl Place {
         }))
     }
 
+    /// Why this process may not host, if the directory was removed or emptied. A member in the new
+    /// one could start a second cluster.
+    pub(super) fn check_presence(&self, may_be_empty: bool) -> Option<ConfigError> {
+        let is_replaced = self.originals.iter().any(|(file, path)| is_displaced(file, path));
+        let is_empty = || self.simulated.is_none() && is_gone(&self.path.join(MARKER));
+        (is_replaced || (!may_be_empty && is_empty())).then(|| ConfigError {
+            field: "data",
+            problem: format!(
+                "{} was removed or replaced, so this process cannot host its member: restart all \
+                 processes that use it",
+                self.path.display()
+            ),
+        })
+    }
+
     /// Takes the lock, or returns `None` if another process has it.
-    pub(super) fn lock(&self, may_create: bool) -> Result<Option<Lock>, OpenError> {
+    pub(super) fn lock(&mut self) -> Result<Option<Lock>, OpenError> {
         if self.simulated.is_some() {
             return Ok((!self.is_locked()?).then_some(Lock(None)));
         }
-        let opened = if may_create { Directory::open } else { Directory::reopen }(&self.path);
+        let opened = Directory::open(&self.path);
+        if self.originals.len() == 1 {
+            let path = self.path.join(LOCK);
+            self.originals.extend(File::open(&path).map(|file| (file, path)));
+        }
         match opened {
             Err(OpenError::InUse { .. }) => Ok(None),
             opened => Ok(Some(Lock(Some(Arc::new(opened?))))),

@@ -25,8 +25,6 @@ pub(super) struct Roles {
 pub(crate) struct Conditions {
     /// Whether the options lack an address at which other members could reach it.
     pub(super) is_local: bool,
-    /// Whether the last host's options named other members.
-    pub(super) awaits_peers: bool,
     /// Whether the member has begun to leave its cluster.
     pub(super) has_left: bool,
 }
@@ -155,12 +153,12 @@ impl Roles {
 
 impl Conditions {
     /// Refuses a member with peers to a process without `listen`. The member would register its
-    /// socket as its address, or form a cluster of its own while the others wait for it.
+    /// socket as its address.
     pub(crate) fn check(&self, wal: &Recovered) -> Result<(), OpenError> {
         let has_peers = match (&wal.table, &wal.genesis) {
-            (Some(table), _) => table.members.iter().any(|member| member.birth != wal.birth),
-            (None, Some(genesis)) => genesis.members.iter().any(|member| member.birth != wal.birth),
-            (None, None) => self.awaits_peers,
+            (Some(table), _) => table.members.iter().any(|it| it.birth != wal.birth),
+            (None, Some(genesis)) => genesis.members.iter().any(|it| it.birth != wal.birth),
+            (None, None) => false,
         };
         if self.is_local && has_peers { Err(OpenError::Config(has_peers_error())) } else { Ok(()) }
     }

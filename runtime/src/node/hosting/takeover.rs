@@ -27,8 +27,14 @@ pub(super) struct Takeover {
     failures: Option<(u32, Instant)>,
     /// The process and the count of the last published failure whose pause has begun here.
     known_failure: Option<(String, u32)>,
-    /// Since when a running host has not been reachable, and whether that was reported.
-    silence: Option<(Instant, bool)>,
+    silence: Option<Silence>,
+}
+
+/// A time during which another host has stayed in one state, and has not been reachable.
+struct Silence {
+    state: HostState,
+    since: Instant,
+    is_reported: bool,
 }
 
 /// What does not change while the node is open.
@@ -100,10 +106,14 @@ impl Takeover {
         }
     }
 
-    /// Only a process that is opening may create the directory. A takeover of a deleted one would
-    /// start a second cluster.
     pub(super) fn is_opening(&self) -> bool {
         self.open.is_some()
+    }
+
+    /// Whether a member may start in a directory without data. After the open, a sole one would
+    /// start a second cluster. One with peers may have failed before its first write.
+    pub(super) fn may_start_empty(&self) -> bool {
+        self.is_opening() || self.settings.has_peers
     }
 
     pub(super) fn next_check(&self) -> Instant {
@@ -139,13 +149,18 @@ impl Takeover {
             open.unhosted_since = None;
             open.has_compared |= is_running;
         }
-        if self.is_linked || !is_running || state == HostState::Waiting {
+        // A host that waits for its peers reports that itself.
+        if self.is_linked || state == HostState::Waiting {
             self.silence = None;
             return Held::Wait;
         }
-        let (since, is_reported) = self.silence.get_or_insert((now, false));
+        self.silence.take_if(|silence| silence.state != state);
+        let Silence { since, is_reported, .. } =
+            self.silence.get_or_insert(Silence { state, since: now, is_reported: false });
         let silence = now - *since;
-        if self.open.is_some() && !self.settings.has_peers && silence >= self.settings.timeout {
+        // A recovery may take any time.
+        let may_fail = is_running && self.open.is_some() && !self.settings.has_peers;
+        if may_fail && silence >= self.settings.timeout {
             Held::FailOpen
         } else if silence >= SILENCE_REPORTED && !std::mem::replace(is_reported, true) {
             Held::Warn

@@ -10,7 +10,7 @@ use super::place::{Lock, Place};
 use super::roles::Conditions;
 use super::{Stop, nudge_on_changes};
 use crate::data_dir::host_file::{HostFile, HostState};
-use crate::error::{Error, OpenError};
+use crate::error::OpenError;
 use crate::node::Node;
 use crate::node::opening::reason_of_wait;
 use crate::node::threads::{Role, Startup};
@@ -101,12 +101,12 @@ impl Tenure {
         self.has_lost_lock
     }
 
-    /// Stops the member. If its threads do not end, it logs that and keeps the directory locked.
-    pub(super) async fn stop(self, stop: Stop) {
+    /// Stops the member. Returns false if its threads do not end, which keeps the directory locked.
+    pub(super) async fn stop(self, stop: Stop) -> bool {
         if world::is_active() && stop == Stop::Cleanly {
-            let _: Result<(), Error> = self.member.close().await;
+            self.member.close().await.is_ok()
         } else {
-            self.member.shut_down(stop == Stop::Cleanly);
+            self.member.shut_down(stop == Stop::Cleanly)
         }
     }
 }

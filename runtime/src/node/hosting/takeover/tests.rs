@@ -147,8 +147,12 @@ fn a_silent_host_is_reported_once_and_fails_an_open_without_peers() {
     let (wait, warn) = (Held::Wait, Held::Warn);
     assert_eq!(results(false, HostState::Up), [wait, wait, warn, wait, Held::FailOpen]);
     assert_eq!(results(true, HostState::Up), [wait, wait, warn, wait, wait]);
-    assert_eq!(results(false, HostState::Starting), [wait; 5], "a recovery may take long");
-    assert_eq!(results(true, HostState::Waiting), [wait; 5], "the host reports its own wait");
+    assert_eq!(results(false, HostState::Starting), [wait, wait, warn, wait, wait]);
+    assert_eq!(results(true, HostState::Waiting), [wait; 5]);
+
+    let mut takeover = opening(start, false);
+    takeover.on_held(start, HostState::Starting);
+    assert_eq!(takeover.on_held(start + 60_000 * MS, HostState::Up), wait, "a long recovery");
 }
 
 #[test]
