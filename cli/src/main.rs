@@ -79,7 +79,10 @@ fn main() -> ExitCode {
 }
 
 fn run(cli: Cli) -> Result<(), Stop> {
-    let Cli { common, command } = cli;
+    let Cli { mut common, command } = cli;
+    if command.is_client() {
+        connect::locate(&mut common)?;
+    }
     let runs_members = matches!(command, Command::Serve(_) | Command::Dev(_));
     limits::install(&common.limits, runs_members);
     #[cfg(target_os = "linux")]

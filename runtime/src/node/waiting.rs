@@ -137,7 +137,8 @@ impl Node {
 
 /// Whether the start of a worker or a processor has to wait on this node.
 fn delays_workers(shared: &Shared) -> bool {
-    !shared.options.client && !shared.events.has_had_majority()
+    let has_member = !shared.options.client || shared.host.get().is_some();
+    has_member && !shared.events.has_had_majority()
 }
 
 /// Whether a node that is unready for this reason can never become ready.
