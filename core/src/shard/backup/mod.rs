@@ -13,21 +13,27 @@
 //! | `pinned` | the snapshots that a replica keeps for backups |
 //! | `piece` | validates and interprets a shard's keys outside a cluster |
 //! | `restore` | turns those keys into the state of a new cluster |
+//! | `remnant`, `loss` | what a recovery keeps of a damaged replica; what it reports as lost |
 //! | `reshard` | redistributes them over another number of shards |
 
 pub mod command;
 mod restore;
 
+mod loss;
 mod piece;
 mod pinned;
+mod remnant;
 mod reshard;
 
+pub use loss::{Loss, LossKind};
 pub use piece::{Contents, Found, Piece};
+pub use remnant::DamagedView;
 pub use reshard::Resharder;
 pub use restore::Settled;
 
 pub(crate) use piece::{Intake, read_pairs, stored_state};
 pub(super) use pinned::Pinned;
+pub(crate) use remnant::Remnant;
 pub(super) use restore::first_number;
 pub(crate) use restore::restore_shards;
 
