@@ -287,7 +287,7 @@ impl Progress {
     }
 
     /// A follower without disk space is never outrun: it gets only snapshots anyway.
-    fn is_outrun(&self, start: LogIndex) -> bool {
+    pub(super) fn is_outrun(&self, start: LogIndex) -> bool {
         self.is_fed_from_store()
             && self.flow == Flow::Open
             && !matches!(self.mode, Mode::Probe { .. })

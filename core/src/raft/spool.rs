@@ -111,6 +111,16 @@ impl Raft {
         }
     }
 
+    /// The writes have not outrun the replicas that need it, so their snapshots are no restarts.
+    fn drop_damaged_spool(&mut self, fx: &mut Effects) {
+        let cut = self.log.cut_index();
+        let affected = self.followers().filter(|progress| progress.is_outrun(cut));
+        for replica in affected.map(|progress| progress.replica.id).collect::<Vec<ReplicaId>>() {
+            self.begin_snapshot(replica, fx);
+        }
+        self.drop_spool(fx);
+    }
+
     /// Notes the shard's size, which the store reports whenever the spool grows.
     pub(crate) fn on_spooled(&mut self, shard_bytes: u64) {
         if let State::Leader(leader) = &mut self.state
@@ -132,7 +142,7 @@ impl Raft {
         let Some(catch_up) = &mut progress.catch_up else { return };
         catch_up.is_reading = false;
         if blocks.is_empty() {
-            return self.drop_spool(fx); // It is damaged.
+            return self.drop_damaged_spool(fx);
         }
         if progress.flow != Flow::Open || !matches!(progress.mode, Mode::Replicate { .. }) {
             return;

@@ -90,6 +90,21 @@ fn a_follower_without_probes_gets_a_snapshot_before_any_spooled_entry() {
 }
 
 #[test]
+fn a_damaged_spool_is_replaced_by_a_snapshot_that_is_no_restart() {
+    let (mut raft, mut fx) = (with_three_applied(), Effects::default());
+    step(&mut raft, at(0), from(3, 2, accepted(1)));
+    raft.spool_up_to(at(0), LogIndex(3), Duration::MAX, &mut Effects::default());
+    raft.cut(LogIndex(3), &mut Effects::default());
+    flush(&mut raft);
+    set_pace(&mut raft, true);
+    flush(&mut raft);
+
+    raft.on_spool_read(ReplicaId(3), Vec::new(), &mut fx);
+    assert_eq!((fx.spools, fx.loads.len()), (vec![SpoolTask::Drop], 1));
+    assert_eq!(Vec::from_iter(raft.transfers().map(|transfer| transfer.restarts)), [0]);
+}
+
+#[test]
 fn a_suspended_follower_holds_back_compaction_only_after_a_snapshot() {
     let mut raft = with_three_applied();
     step(&mut raft, at(0), from(3, 2, accepted(1)));
