@@ -1,6 +1,5 @@
 //! Runs the policies, and carries out their decisions.
 
-use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -12,9 +11,8 @@ use super::reads::Reads;
 use super::repair::{self, Sources};
 use super::{Node, Unready, space};
 use crate::disk::DiskLevel;
-use crate::event::Halt;
 use crate::format;
-use crate::ids::{GroupId, LogIndex, MemberId, ReadId, ReplicaId, SessionId, Term, len_u64};
+use crate::ids::{GroupId, LogIndex, MemberId, ReplicaId, SessionId, Term, len_u64};
 use crate::io::Output;
 use crate::ordered::{OrdMap, OrdSet};
 use crate::raft::{Raft, Soundness, SpoolTask};
@@ -191,22 +189,16 @@ impl Node {
         self.replicas.set_job_timer(id);
     }
 
-    /// The caller of a sole voter could only time out, whereas a halt names the cause.
-    pub(super) fn on_read_failed(&mut self, now: Instant, read: ReadId, problem: String) {
-        let group = self.reads.group_of(read).and_then(|id| self.replicas.get(&id));
-        match group.is_some_and(|group| group.raft.is_sole_voter()) {
-            true => self.halt(Halt::Store { problem }),
-            false => self.with_reads(now, |reads, cx| reads.on_unreadable(cx, read)),
-        }
-    }
-
     pub(super) fn repair_tick(&mut self, now: Instant) {
         let delayed = now + self.config.timers.election_max * repair::CAMPAIGN_DELAY;
         for id in self.repairs.damaged().collect::<Vec<GroupId>>() {
+            let may_request = self.repairs.may_request_refill(id, &self.sources(now));
             self.with_group(now, id, |group, fx| {
                 if group.raft.leader().is_some() && !group.raft.is_leader() {
                     group.raft.delay_campaigns(delayed);
-                    group.raft.on_beat_due(now, fx);
+                    if may_request {
+                        group.raft.on_beat_due(now, fx);
+                    }
                 }
             });
         }

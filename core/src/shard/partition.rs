@@ -29,7 +29,15 @@ impl Applier<'_> {
     }
 
     pub(super) fn delete(&mut self, partition: &[u8], key: &[u8]) -> Result<Outcome, Stop> {
-        let existed = self.read(partition, key)?.is_some();
+        let existed = match self.read(partition, key) {
+            Ok(found) => found.is_some(),
+            // The length of a large value is stored with its key. It includes the revision.
+            Err(stop) if stop.is_damage() => {
+                let full = self.key(partition, key);
+                self.pending.value_len(self.view, &full)? > 0
+            }
+            Err(stop) => return Err(stop),
+        };
         if existed {
             let revision = self.next_revision();
             self.write(partition, key, None, revision);

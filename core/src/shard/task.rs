@@ -346,8 +346,10 @@ pub enum StoreDone {
 pub struct Flaw {
     /// The groups that would lose their states to the hole.
     pub groups: Vec<GroupId>,
-    /// Whether a read or a merge has needed the data.
+    /// Whether a read, a merge or an incoming snapshot waits for the repair.
     pub is_blocking: bool,
+    /// The groups whose snapshots are refused until this flaw has a hole.
+    pub holds_up: Vec<GroupId>,
     /// The approximate size of those states.
     pub bytes: u64,
 }

@@ -162,6 +162,16 @@ pub trait Store: View {
         Err(StoreError(String::from("this store cannot be repaired: replace its member")))
     }
 
+    /// Undoes the latest writes in `from..to`, as a crash would: the range returns to its state
+    /// after a whole batch that is not before the start of the last sync. Other keys and existing
+    /// snapshots do not change. Another batch follows before the next sync.
+    ///
+    /// Returns false, and changes nothing, if the store cannot do this.
+    fn roll_back_range(&mut self, from: &[u8], to: &[u8]) -> bool {
+        let _ = (from, to);
+        false
+    }
+
     /// Returns a snapshot of the current state.
     fn snapshot(&self) -> Self::Snapshot;
 

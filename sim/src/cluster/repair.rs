@@ -41,6 +41,12 @@ impl Cluster {
         self.spoil(member, self.row_of(member, partition, key));
     }
 
+    /// Makes the last row of a replica unreadable, with all later epochs of its group.
+    pub fn damage_end(&mut self, member: usize, group: GroupId) {
+        let range = self.sim.machines[member - 1].store.end_of(group);
+        self.spoil(member, range.expect("the member has a replica"));
+    }
+
     /// Silently removes one key from a member that has a replica of its shard.
     pub fn lose_key(&self, member: usize, partition: &str, key: &str) {
         self.sim.oracle(|oracle| oracle.expect_divergence());

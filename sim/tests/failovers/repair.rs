@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use ring_core::call::{Action, Consistency, Reply};
-use ring_core::event::Halt;
 use ring_core::ids::GroupId;
 use ring_core::ring::shard_of;
 use ring_core::shard::command::Change;
@@ -269,26 +268,117 @@ fn nothing_is_discarded_if_every_copy_is_unreadable() {
     });
 }
 
+/// The second shard's finding alone would wait for the third member.
 #[test]
-fn a_single_member_halts_and_discards_nothing() {
+fn a_refill_does_not_wait_for_a_latent_finding_in_its_table() {
+    async fn run(is_shared: bool) {
+        let (mut cluster, [leader, victim, third]) = start_filled(3, |plan| plan.shards = 2).await;
+        let [first, second] = [SHARD, GroupId(2)].map(|group| partition_in(group, 2));
+        fill(&mut cluster, &second).await;
+        cluster.crash(third);
+        cluster.run(secs(3)).await;
+
+        cluster.damage_end(victim, SHARD);
+        cluster.damage_key(victim, &second, "1");
+        let store = cluster.sim().machines[victim - 1].store.clone();
+        store.set_shared_table(is_shared);
+        store.scrub();
+        cluster.run(secs(1)).await;
+        cluster.refill(victim, SHARD);
+        cluster.run(secs(8)).await;
+        assert_eq!(cluster.repairs(victim).refills, 1 + usize::from(is_shared));
+        cluster.on(leader).call(&first, put(), PAUSE_MAX).await;
+
+        end_sound(&mut cluster).await;
+    }
+    with_fewer_seeds(|| run(true));
+    with_fewer_seeds(|| run(false));
+}
+
+#[test]
+fn the_refills_of_a_failing_disk_pause() {
     with_fewer_seeds(|| async {
-        let (mut cluster, _) = start_filled(1, |_| ()).await;
-        restart_cleanly(&mut cluster, 1).await;
-        halts_without_a_hole(&mut cluster, 1).await;
+        let (mut cluster, [leader, victim, _]) = start_filled(3, |_| ()).await;
+        for _ in 0..60 {
+            if cluster.repairs(victim).damaged.is_empty() {
+                cluster.damage_key(victim, "p", "1");
+                submit(&cluster, leader, Action::Delete { key: "1".into() });
+            }
+            cluster.run(secs(1)).await;
+        }
+        let refills = cluster.repairs(victim).refills;
+        assert!((5..=9).contains(&refills), "{refills}");
+
+        cluster.crash(leader);
+        cluster.on(victim).call("p", put(), secs(15)).await;
+        end_sound(&mut cluster).await;
+    });
+}
+
+/// The entry fails between two puts, after earlier entries whose rows are in the store.
+#[test]
+fn a_single_member_stops_one_shard_and_discards_nothing() {
+    with_fewer_seeds(|| async {
+        let (mut cluster, _) = start_filled(1, |plan| {
+            plan.shards = 2;
+            shorten_logs(plan);
+        })
+        .await;
+        let other = partition_in(GroupId(3 - shard_of(b"p", 2).0), 2);
+        stop_shard(&mut cluster, 1).await;
+
+        for _ in 0..2 {
+            for _ in 0..60 {
+                cluster.on(1).call(&other, put_at("k"), secs(5)).await;
+            }
+            assert!(is_ready(cluster.sim(), 1) && is_stopped(&cluster, 1));
+            cluster.power_cut(1);
+            cluster.restart(1);
+            cluster.run(secs(6)).await;
+        }
+        end_transient_damage(&mut cluster, 1).await;
     });
 }
 
 #[test]
-fn damage_halts_a_member_until_the_upgrade_is_finalized() {
-    with_fewer_seeds(|| async {
+fn a_single_member_starts_without_a_state_that_cannot_be_loaded() {
+    async fn run(group: GroupId) {
+        let (mut cluster, _) = start_filled(1, |plan| plan.shards = 2).await;
+        cluster.shut_down(1).await;
+        assert!(cluster.damage(1, group, Extent::Metadata));
+        cluster.restart(1);
+        cluster.until(secs(10), |sim| is_ready(sim, 1)).await;
+        cluster.on(1).call(&partition_in(GroupId(2), 2), put(), secs(5)).await;
+        assert!(is_stopped(&cluster, 1));
+
+        end_transient_damage(&mut cluster, 1).await;
+    }
+    with_fewer_seeds(|| run(SHARD));
+    with_fewer_seeds(|| run(GroupId::DIRECTORY));
+}
+
+#[test]
+fn a_replica_stays_stopped_until_the_upgrade_is_finalized() {
+    async fn run(can_load: bool) {
         let (mut cluster, _) =
             start_filled(3, |plan| plan.releases.members = vec![PREVIOUS_FORMAT; 3]).await;
         for member in 1..=3 {
             *cluster.sim().machines[member - 1].format.lock().unwrap() = CURRENT_FORMAT;
             restart_cleanly(&mut cluster, member).await;
         }
-        halts_without_a_hole(&mut cluster, 1).await;
-    });
+        stop_shard(&mut cluster, 1).await;
+        cluster.shut_down(1).await;
+        assert!(can_load || cluster.damage(1, SHARD, Extent::Metadata));
+        cluster.restart(1);
+        cluster.run(secs(5)).await;
+        cluster.on(1).call("p", put(), secs(5)).await;
+        assert!(is_stopped(&cluster, 1) && cluster.repairs(1).refills == 0);
+
+        cluster.finalize(1, 5_000_000_000);
+        end_sound(&mut cluster).await;
+    }
+    with_fewer_seeds(|| run(true));
+    with_fewer_seeds(|| run(false));
 }
 
 #[madsim::test]
@@ -306,23 +396,40 @@ async fn a_running_member_rewrites_its_pointers() {
     cluster.until(secs(1), |sim| sim.machines[victim - 1].state().unrecoverable.is_some()).await;
 }
 
-async fn halts_without_a_hole(cluster: &mut Cluster, member: usize) {
+/// Lets a read, and then an entry, meet damage in partition `p` where no refill is possible.
+async fn stop_shard(cluster: &mut Cluster, member: usize) {
     cluster.damage_key(member, "p", "1");
     cluster.sim().machines[member - 1].store.scrub();
-    cluster.run(secs(3)).await;
+    submit(cluster, member, get("1"));
+    cluster.run(secs(6)).await;
     assert!(!cluster.repairs(member).defects.is_empty());
     cluster.on(member).call("p", get("3"), secs(5)).await;
 
-    submit(cluster, member, Action::Delete { key: "1".into() });
-    cluster.run(secs(2)).await;
-    assert!(matches!(state(cluster, member).halted, Some(Halt::Store { .. })));
-    assert!(!has_hole(cluster, member));
+    // Applied twice, these deletes would have other results.
+    for key in ["5", "7", "9"] {
+        cluster.on(member).call("p", Action::Delete { key: key.into() }, secs(5)).await;
+    }
+    let delete = |key: &'static str| Action::Delete { key: key.into() };
+    for action in [delete("11"), delete("1"), put_at("after")] {
+        submit(cluster, member, action);
+    }
+    cluster.run(secs(6)).await;
+    assert!(is_stopped(cluster, member));
+}
 
-    cluster.crash(member);
-    assert!(cluster.damage(member, SHARD, Extent::Metadata));
+fn is_stopped(cluster: &Cluster, member: usize) -> bool {
+    let is_running = state(cluster, member).halted.is_none();
+    is_running && cluster.repairs(member).damaged.len() == 1 && !has_hole(cluster, member)
+}
+
+/// The checkers then compare the replayed entries with their first results.
+async fn end_transient_damage(cluster: &mut Cluster, member: usize) {
+    cluster.shut_down(member).await;
+    cluster.sim().machines[member - 1].store.clear_bad_ranges();
     cluster.restart(member);
     cluster.run(secs(3)).await;
-    assert!(!cluster.sim().machines[member - 1].inbox.is_up() && !has_hole(cluster, member));
+    cluster.on(member).call("p", get("3"), secs(15)).await;
+    end_sound(cluster).await;
 }
 
 /// Returns a cluster whose partition `p` is filled, the first shard's leader, and two followers.

@@ -121,7 +121,9 @@ impl Lifecycle {
             return verdict(Ok(()));
         }
         if group.raft.is_damaged() {
-            return verdict(Err(Unready::CatchingUp { group: id }));
+            // A sole voter never catches up, and an unready member would get no calls at all.
+            let is_final = group.raft.is_sole_voter();
+            return verdict(is_final.then_some(()).ok_or(Unready::CatchingUp { group: id }));
         }
         let Some(rejoined) = group.note_contact(now, timers.election_max * 2) else {
             return verdict(Err(Unready::NoLeader { group: id }));

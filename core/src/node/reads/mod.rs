@@ -230,10 +230,6 @@ impl Reads {
         self.pending.iter().count()
     }
 
-    pub(super) fn group_of(&self, read: ReadId) -> Option<GroupId> {
-        self.pending.get(read).map(|read| read.group)
-    }
-
     pub(super) fn count_outstanding(&self, all: &mut Outstanding) {
         all.add("scans of replicas", self.cursors.len());
         self.pending.count_outstanding(all);

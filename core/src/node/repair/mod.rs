@@ -12,18 +12,22 @@
 //!    holds.
 //! 6. A replica that cannot be read *yields* to a voter without a defect: it sends no snapshot, and
 //!    hands over its leadership. So does a diverged replica while another needs a refill.
+//! 7. After its fourth refill, a replica waits 2 T before it requests the next, and then twice as
+//!    long each time, up to 1,024 T. It does not wait while the majority needs it.
 //!
 //! # Limits
 //!
 //! A follower does not know how far the other followers are, and takes them to have caught up.
 //! Late reports can still stop every replica of a shard, but no readable data is deleted then.
 
+mod backoff;
 #[cfg(test)]
 mod tests;
 
 use alloc::vec::Vec;
 use core::{fmt, mem};
 
+use self::backoff::Backoff;
 use super::peers::{Members, has_majority};
 use super::replicas::Replicas;
 use crate::config::Timers;
@@ -55,6 +59,10 @@ pub enum RepairObstacle {
     NoRoom,
     /// This member has no replica of the group.
     NoReplica,
+    /// The refill needs the rewrite of a table, which waits for the repair of another group.
+    OtherShard,
+    /// The replica was refilled several times, so its next refill waits.
+    TooFrequent,
 }
 
 /// The defects of this member's replicas.
@@ -70,6 +78,7 @@ pub(super) struct Repairs {
     /// The replicas that yield to a voter without a defect (rule 6).
     yielding: OrdSet<GroupId>,
     refilled: OrdSet<GroupId>,
+    backoff: Backoff,
 }
 
 impl Repairs {
@@ -91,9 +100,20 @@ impl Repairs {
         }
     }
 
-    pub(super) fn on_refilled(&mut self, id: GroupId) {
+    pub(super) fn on_refilled(&mut self, now: Instant, id: GroupId, timers: &Timers) {
         self.forget(id);
         self.refilled.insert(id);
+        self.backoff.on_refilled(now, id, timers.election_max);
+    }
+
+    /// Ends the pause of rule 7, at an operator's request.
+    pub(super) fn end_pause(&mut self, id: GroupId) {
+        self.backoff.reset(id);
+    }
+
+    /// Whether a damaged replica may ask for its refill. Earlier formats lack that request.
+    pub(super) fn may_request_refill(&self, id: GroupId, sources: &Sources<'_>) -> bool {
+        sources.format >= format::REPAIRS && !self.is_paused(id, sources)
     }
 
     pub(super) fn forget(&mut self, id: GroupId) {
@@ -153,7 +173,11 @@ impl Repairs {
 
     pub(super) fn obstacle(&self, id: GroupId, sources: &Sources<'_>) -> Option<RepairObstacle> {
         if self.damaged.contains(&id) {
-            return sources.check(id, false).err();
+            let mut holding = self.flaws.iter().filter(|(flaw, _)| flaw.holds_up.contains(&id));
+            let is_held_up = holding.any(|(flaw, _)| sources.check_flaw(flaw).is_err());
+            return (sources.check(id, false).err())
+                .or(is_held_up.then_some(RepairObstacle::OtherShard))
+                .or(self.is_paused(id, sources).then_some(RepairObstacle::TooFrequent));
         }
         self.flaws_of(id).find_map(|flaw| sources.check_flaw(flaw).err())
     }
@@ -189,6 +213,11 @@ impl Repairs {
             assessed.push((id, soundness));
         }
         assessed
+    }
+
+    /// Rule 7.
+    fn is_paused(&self, id: GroupId, sources: &Sources<'_>) -> bool {
+        self.backoff.holds(sources.now, id) && sources.check(id, true).is_ok()
     }
 
     fn flaws_of(&self, id: GroupId) -> impl Iterator<Item = &Flaw> {
@@ -274,6 +303,8 @@ impl RepairObstacle {
         Self::NoMajority,
         Self::NoRoom,
         Self::NoReplica,
+        Self::OtherShard,
+        Self::TooFrequent,
     ];
 
     /// A stable name for the obstacle, such as `only_copy`.
@@ -287,6 +318,8 @@ impl RepairObstacle {
             Self::NoMajority => "no_majority",
             Self::NoRoom => "no_room",
             Self::NoReplica => "no_replica",
+            Self::OtherShard => "other_shard",
+            Self::TooFrequent => "too_frequent",
         }
     }
 }
@@ -298,7 +331,8 @@ impl fmt::Display for RepairObstacle {
                 "repairs need a finalized upgrade: finalize it, or replace the member"
             }
             Self::OnlyCopy => {
-                "there is no other copy: keep the data directory, and restore a backup"
+                "there is no other copy: stop the member, and save its readable data with \
+                 `ring recover DIR --data NEW`, or restore a backup"
             }
             Self::NoSoundCopy => {
                 "all copies are damaged: keep the data directories, and restore a backup"
@@ -315,6 +349,14 @@ impl fmt::Display for RepairObstacle {
                 "the disk has no room for a second copy: enlarge it, or replace the member"
             }
             Self::NoReplica => "the member has no replica of this shard: see `ring status`",
+            Self::OtherShard => {
+                "its file also has damage in another shard, which must be repaired first: follow \
+                 the advice for that shard in `ring status`"
+            }
+            Self::TooFrequent => {
+                "it is damaged again and again, so its refills pause: replace the member's disk, \
+                 or end the pause with `ring verify --refill`"
+            }
         })
     }
 }

@@ -15,7 +15,7 @@ fn sources(fixture: &Fixture) -> Sources<'_> {
 
 fn with_flaw(is_blocking: bool, bytes: u64) -> Repairs {
     let mut repairs = Repairs::default();
-    repairs.on_flaws(vec![Flaw { groups: vec![SHARD], is_blocking, bytes }]);
+    repairs.on_flaws(vec![Flaw { groups: vec![SHARD], is_blocking, holds_up: vec![], bytes }]);
     repairs
 }
 
@@ -58,6 +58,47 @@ fn a_repair_waits_for_the_reports_of_other_findings() {
         let due = repairs.take_due(&sources, is_out_of_service, timers);
         assert_eq!(due, Vec::from_iter(is_due.then(|| vec![SHARD])), "{tick}");
     }
+}
+
+#[test]
+fn a_refill_names_the_other_shard_that_holds_it_up() {
+    let fixture = Fixture::leader([Sound; 3]);
+    for (holds_up, expected) in [(vec![SHARD], Some(RepairObstacle::OtherShard)), (vec![], None)] {
+        let mut repairs = Repairs::default();
+        repairs.note_damaged(SHARD);
+        repairs.on_flaws(vec![Flaw {
+            groups: vec![GroupId(9)],
+            is_blocking: true,
+            holds_up,
+            bytes: 1,
+        }]);
+        assert_eq!(repairs.obstacle(SHARD, &sources(&fixture)), expected);
+    }
+}
+
+#[test]
+fn frequent_refills_pause_unless_the_majority_needs_the_replica() {
+    let (spared, needed) = (Fixture::leader([Sound; 3]), Fixture::leader([Sound, Sound, Absent]));
+    let (timers, mut repairs) = (&spared.config.timers, Repairs::default());
+    for timeouts in [0, 0, 0, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 1024] {
+        repairs.on_refilled(spared.now, SHARD, timers);
+        repairs.note_damaged(SHARD);
+        let expected = (timeouts > 0).then_some(RepairObstacle::TooFrequent);
+        assert_eq!(repairs.obstacle(SHARD, &sources(&spared)), expected);
+        assert_eq!(repairs.may_request_refill(SHARD, &sources(&spared)), timeouts == 0);
+        assert!(repairs.may_request_refill(SHARD, &sources(&needed)));
+
+        let end = spared.now + timers.election_max * timeouts;
+        assert!(!repairs.backoff.holds(end, SHARD));
+        assert!(timeouts == 0 || repairs.backoff.holds(Instant(end.0 - 1), SHARD));
+    }
+
+    let mut forgiven = repairs.clone();
+    forgiven.end_pause(SHARD);
+    assert!(forgiven.may_request_refill(SHARD, &sources(&spared)));
+    let later = spared.now + core::time::Duration::from_secs(48 * 3600);
+    repairs.on_refilled(later, SHARD, timers);
+    assert!(!repairs.backoff.holds(later, SHARD));
 }
 
 #[test]

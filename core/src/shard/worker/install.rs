@@ -3,7 +3,7 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use super::{Stop, Worker, epoch_range, push_pointer};
+use super::{Stop, Worker, epoch_range, push_pointer, tolerate};
 use crate::ids::{Epoch, GroupId, LogIndex, SnapshotId};
 use crate::shard::state::State;
 use crate::shard::task::StoreDone;
@@ -131,12 +131,12 @@ impl<S: Store> Worker<S> {
                 let slot = self.groups.get_or_default(group);
                 self.discarded.extend(slot.state.replace(state).map(|state| state.endings));
                 slot.installed = Some((id, hash));
-                self.containment.damaged.remove(&group);
+                self.containment.forget(group);
                 let woken = self.wake_reads(group, true, done);
                 woken.or_else(|stop| self.abandon_state(group, stop, done))?;
             }
             Err(error) => {
-                let problem = self.tolerate(error)?;
+                let problem = tolerate(error)?;
                 self.discard_state(group);
                 self.answers.push(StoreDone::InstallRefused { group, id, problem });
             }

@@ -13,7 +13,7 @@
 
 use alloc::vec::Vec;
 
-use super::{Stop, Worker, state_of};
+use super::{Stop, Worker, state_of, tolerate};
 use crate::caps::Cap;
 use crate::ids::{CursorId, GroupId, ReadId};
 use crate::shard::admission::{Peer, Read};
@@ -222,7 +222,7 @@ impl<S: Store> Worker<S> {
 
     /// A read changes no state, so damage fails only the read.
     fn fail_read(&mut self, read: ReadId, stop: Stop) -> Result<(), Stop> {
-        let problem = self.tolerate(stop)?;
+        let problem = tolerate(stop)?;
         self.answers.push(StoreDone::ReadFailed { read, problem });
         Ok(())
     }

@@ -58,6 +58,13 @@ impl SimStore {
         Some(only([&prefix[..], &kind, partition.as_bytes(), key.as_bytes()].concat()))
     }
 
+    /// The last row of the current epoch, and all later epochs.
+    pub(crate) fn end_of(&self, group: GroupId) -> Option<KeyRange> {
+        let current = self.current_epoch(group)?;
+        let last = rows_in(&lock(&self.content).map, &current).last()?.0.to_vec();
+        Some(KeyRange::new(last, keys_of(group).to))
+    }
+
     fn current_epoch(&self, group: GroupId) -> Option<KeyRange> {
         let key = [&[POINTER][..], &group.0.to_be_bytes()].concat();
         let epoch = u32::from_be_bytes(*lock(&self.content).map.get(&key[..])?.first_chunk()?);
