@@ -55,6 +55,7 @@ fn listed(
 /// Returns this node's id and the members that it knows at startup. A member of a fixed `members`
 /// list is numbered by the position of its name in the sorted list. A member that joins, or that
 /// bootstraps by peer discovery, derives its id from `birth`, the random id of its data directory.
+/// For a member that has joined, a `members` list only provides addresses, as `join` does.
 fn initial_identity(
     config: &Config,
     recovered: &Recovered,
@@ -67,7 +68,7 @@ fn initial_identity(
     let founders = recovered.genesis.as_ref().map(|genesis| &genesis.members);
     let founder = founders.and_then(|all| all.iter().find(|founder| founder.birth == birth));
     let joins = match &recovered.genesis {
-        Some(_) => founder.is_none_or(|f| f.id.is_joiner()) && config.members.is_empty(),
+        Some(_) => founder.is_none_or(|f| f.id.is_joiner() && config.members.is_empty()),
         None => !config.join.is_empty() || config.expect.is_some(),
     };
     if joins {
@@ -109,14 +110,7 @@ fn check_identity(config: &Config, recovered: &Recovered, me: MemberId) -> Resul
             format!("the data directory belongs to member {owner:?}, not {:?}", config.name);
         return wrong("name", problem);
     }
-    if me.is_joiner() {
-        return Ok(());
-    }
-    let Some(mine) = mine else {
-        let problem = "this member joined the cluster later: remove the member list, and set the \
-                       address of another member to join";
-        return wrong("members", String::from(problem));
-    };
+    let Some(mine) = mine.filter(|_| !me.is_joiner()) else { return Ok(()) };
     if mine.id.is_joiner() {
         let problem = "this cluster was bootstrapped with expect, or by a restore: remove the \
                        member list, and set only the listen address";

@@ -14,7 +14,7 @@ fn refusal(cluster: &Cluster, config: Config, log: Recovered) -> Option<(&'stati
 }
 
 /// The data directory of a member that joined a cluster cannot be used under another name until the
-/// member has left. It can never be used with a `members` list.
+/// member has left. A `members` list may take the place of `join`.
 #[test]
 fn a_joined_members_directory_has_one_name() {
     let mut cluster = Cluster::alone();
@@ -30,12 +30,7 @@ fn a_joined_members_directory_has_one_name() {
 
     let members = ["m0", "m1"].map(|name| (name.to_string(), name.to_string())).into();
     let listed = |name: &str| Config { name: name.to_string(), members, ..settings() };
-    let (field, problem) = refusal(&cluster, listed("m1"), log).unwrap();
-    assert_eq!(
-        (field, problem.contains("joined the cluster later")),
-        ("members", true),
-        "{problem}"
-    );
+    assert_eq!(refusal(&cluster, listed("m1"), log), None);
 
     cluster.members[second].node.leave(false);
     cluster.run(Duration::from_secs(20));
