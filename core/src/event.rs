@@ -306,18 +306,21 @@ impl fmt::Display for Halt {
                 "this data directory is older than what a peer has seen of it (start {}): a backup \
                  was restored or a disk rolled back, and writes acknowledged since then are lost; \
                  bring back the newer directory, or replace this member by a new one on an empty \
-                 directory",
+                 directory, with `join` in place of any `members`",
                 seen.count()
             ),
             Self::Wiped => write!(
                 f,
                 "this data directory is new, but the cluster knows this member from another \
-                 directory: bring the old directory back, or replace this member by a new one"
+                 directory: to replace this member, empty this directory again, and start it with \
+                 `join` (the address of another member) in place of `members`; or bring the old \
+                 directory back"
             ),
             Self::Twin => write!(
                 f,
                 "the member of this data directory runs elsewhere, and this directory is a copy: \
-                 never start a copy; start this member under another name on an empty directory"
+                 never start a copy; start this member under another name on an empty directory, \
+                 with `join` in place of any `members`"
             ),
             Self::OtherCluster { theirs } => write!(
                 f,

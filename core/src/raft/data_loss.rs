@@ -344,7 +344,7 @@ impl Loss {
                 "{shards}: the other members have lost committed entries {} to {}; only this \
                  member has them, and it no longer serves that shard: keep a copy of its data \
                  directory if you need the entries, and replace the member with a new one on an \
-                 empty directory",
+                 empty directory, with `join` in place of any `members`",
                 first.0, last.0
             ),
         }

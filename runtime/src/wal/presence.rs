@@ -41,7 +41,8 @@ impl Presence {
         self.is_lost = true;
         tracing::error!(
             "{} was removed or replaced, so this member's data will not survive a restart: take a \
-             backup before you stop it, and then replace it by a new member on an empty directory",
+             backup before you stop it, and then replace it by a new member on an empty directory, \
+             with `join` in place of any `members`",
             path.display()
         );
         // The node may have stopped in the meantime.

@@ -251,7 +251,7 @@ fn a_damage_error_gives_the_position_and_the_remedy() {
         "WAL file 0000000000000001.log is damaged at byte 96, before its durable end: the \
          checksum is wrong; this member cannot trust its WAL any more: restore the file from a \
          backup of exactly this state, or replace this member with a new one on an empty \
-         directory"
+         directory, with `join` in place of any `members`"
     );
     assert_eq!(batch.offset, 96);
 }
