@@ -203,7 +203,8 @@ async fn other_machines_serve_one_whose_member_cannot_start_until_it_can() {
     fs::rename(&store, &aside).unwrap();
 
     options[0].logger = Some(log.dispatch());
-    let node = open(&options[0]).await;
+    let builder = Node::builder(options[0].clone()).shared(true).replace_if_damaged(false);
+    let node = builder.open().await.unwrap();
     assert_eq!((count(&node).await, node.is_host()), (2, false));
     assert!(log.lines("the shared member cannot run")[0].contains("is gone"));
 

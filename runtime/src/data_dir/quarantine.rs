@@ -13,7 +13,7 @@ use std::path::Path;
 use ring_core::ids::{GroupId, LogIndex, ReplicaId};
 use ring_core::raft::Loss;
 
-use super::sync_directory;
+use super::{is_gone, sync_directory};
 
 const FILE: &str = "FORGOTTEN";
 /// The temporary file, which is renamed so that updates are atomic.
@@ -35,6 +35,11 @@ pub(crate) fn add(dir: &Path, group: GroupId, loss: Loss) -> io::Result<()> {
     file.sync_all()?;
     fs::rename(dir.join(ASIDE), dir.join(FILE))?;
     sync_directory(dir)
+}
+
+/// Whether the list exists, or cannot be looked up.
+pub(crate) fn may_exist(dir: &Path) -> bool {
+    !is_gone(&dir.join(FILE))
 }
 
 /// Reads the list.

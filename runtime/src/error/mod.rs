@@ -416,7 +416,8 @@ pub enum OpenError {
         /// A description of the missing part.
         problem: String,
     },
-    /// The store cannot be opened.
+    /// The store cannot be opened, or a damaged member could not
+    /// [replace itself](crate::NodeBuilder::replace_if_damaged).
     Store {
         /// The store's directory.
         path: PathBuf,
@@ -487,13 +488,14 @@ impl fmt::Display for OpenError {
             Self::Foreign { dir, found } => write!(
                 f,
                 "{} is not empty and not a data directory of libring (it holds \"{found}\"): \
-                 choose an empty or a new directory",
+                 choose an empty or a new directory; if a member has lost its file LIBRING, copy \
+                 that file from another member",
                 dir.display()
             ),
             Self::Format { path, found } => write!(
                 f,
                 "{} says \"{found}\", which this version of libring does not know: use the version \
-                 that wrote it",
+                 that wrote it; if the file is damaged, copy it from another member",
                 path.display()
             ),
             Self::Directory { path, attempt, source } => write!(
@@ -508,6 +510,7 @@ impl fmt::Display for OpenError {
                 "the data directory {} is incomplete: {problem}; {COMPLETE}",
                 dir.display()
             ),
+            Self::Store { problem, .. } if problem.contains(NOT_REPLACED) => f.write_str(problem),
             Self::Store { path, problem } => {
                 write!(f, "cannot open the store in {}: {problem}", path.display())
             }
@@ -563,8 +566,8 @@ pub fn explain(refusal: &Refusal) -> String {
             seen.count()
         ),
         Refusal::Wiped => {
-            "it knows this member from another data directory: bring the old directory back, or \
-             replace this member with a new one"
+            "it knows this member from another data directory: to replace this member, start it on \
+             an empty directory with `join` in place of `members`; or bring the old directory back"
                 .into()
         }
         Refusal::Stranger => {
@@ -620,8 +623,15 @@ pub const HANDLES_WHILE_SHARED: &str = "a shared node cannot handle requests, be
                                         that is not shared";
 
 /// The remedy when part of the data directory is missing.
-pub(crate) const COMPLETE: &str =
-    "bring the missing part back, or replace this member by a new one on an empty directory";
+pub(crate) const COMPLETE: &str = "bring the missing part back, or replace this member by a new \
+                                   one on an empty directory, with `join` in place of any \
+                                   `members`";
+
+/// A part of every remedy for a damaged store.
+pub(crate) const REPLACE: &str = "replace this member";
+
+/// Precedes the failed check in the text of an [`OpenError::Store`].
+pub(crate) const NOT_REPLACED: &str = ". It has not replaced itself, because ";
 
 impl std::error::Error for OpenError {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {

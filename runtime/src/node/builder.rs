@@ -61,6 +61,20 @@ impl NodeBuilder {
         self
     }
 
+    /// Lets a member that cannot start on its damaged files replace itself. Default: true for a
+    /// [shared](Self::shared) node, and otherwise false.
+    ///
+    /// The member first checks, for up to [`Options::deadline`], that every shard commits without
+    /// it. It then moves its files into the folder `replaced` of its data directory, joins through
+    /// [`Options::join`] or [`Options::members`] as a new member of the same name, and deletes the
+    /// folder once every shard has all its replicas. It does so at most once a day. If a check
+    /// fails, no file is moved, and the open fails with an [`OpenError::Store`] that names both
+    /// the damage and the check.
+    pub fn replace_if_damaged(mut self, replaces: bool) -> Self {
+        self.startup.replaces_if_damaged = Some(replaces);
+        self
+    }
+
     /// Passes every event to `listener`, as [`Node::open_listening`] does.
     pub fn listener(mut self, listener: impl FnMut(Event) + Send + 'static) -> Self {
         self.startup.listener = Some(Box::new(listener));
@@ -113,6 +127,7 @@ impl fmt::Debug for NodeBuilder {
         f.debug_struct("NodeBuilder")
             .field("options", &self.options)
             .field("is_shared", &matches!(self.startup.role, Role::Shared))
+            .field("replace_if_damaged", &self.startup.replaces_if_damaged)
             .finish_non_exhaustive()
     }
 }

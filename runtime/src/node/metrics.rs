@@ -29,6 +29,7 @@ use crate::shared::Shared;
 use crate::shared::calls::CallCounts;
 use crate::shared::inbox::Item;
 use crate::shared::meters::Histogram;
+use crate::shared::replaced::{OldFiles, Replaced};
 use crate::sys::clock::Clock;
 use crate::sys::coop::on_any_executor;
 
@@ -138,6 +139,7 @@ pub(super) async fn scrape(shared: &Shared) -> Result<String, Error> {
             let age = integrity.scrub_age_ms.map_or(metrics.status.uptime / NANOS, |ms| ms / 1000);
             let help = "Time since the last scrub ended; the uptime before the first";
             text.gauge("ring_scrub_age_seconds", help, age);
+            text.replacement(shared.replaced.lock().as_ref());
         }
         text.activity(&Activity::of(shared).await?);
         text.0.push_str(&look(shared, |view, _| transfer_metrics(view)).await?);
@@ -445,6 +447,15 @@ impl Text {
         let sum = format!("{:.9}", histogram.sum().as_secs_f64());
         self.sample(name, &format!("_sum{only}"), sum);
         self.sample(name, &format!("_count{only}"), below);
+    }
+
+    fn replacement(&mut self, last: Option<&Replaced>) {
+        let at = last.map_or(0, |last| last.record.at_ms / 1000);
+        let help = "When this member last replaced itself, in seconds since 1970; 0 if never";
+        self.gauge("ring_last_replacement_timestamp_seconds", help, at);
+        let keeps = last.is_some_and(|last| last.old_files != OldFiles::Deleted);
+        let help = "1 while the data directory holds the old files of a replacement";
+        self.gauge("ring_replaced_files", help, keeps.into());
     }
 
     fn gauge(&mut self, name: &str, help: &str, value: u64) {

@@ -5,6 +5,7 @@
 //! | `starting`, `threads`, `stopped` | starting and stopping a node's threads |
 //! | `builder` | the settings of an open |
 //! | `hosting` | shared members: which process runs the member, and its takeover |
+//! | `replacement` | a damaged member that replaces itself |
 //! | `opening` | the wait until a node is up, and its cancellation |
 //! | `waiting` | the waits for readiness, and of a worker for the first majority |
 //! | `leaving` | leaving the cluster on close |
@@ -46,6 +47,7 @@ pub(crate) mod metrics;
 pub(crate) mod opening;
 mod placements;
 mod repairs;
+pub(crate) mod replacement;
 mod replication;
 mod resolve;
 #[cfg_attr(not(feature = "__sans-io"), expect(unreachable_pub, reason = "exported by `sans_io`"))]

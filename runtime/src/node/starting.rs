@@ -1,6 +1,8 @@
 //! Node startup. It reads files and may be slow, so it runs on its own thread.
 
-use std::sync::mpsc;
+use std::ops::ControlFlow;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
 
 use tokio::sync::oneshot;
 
@@ -20,10 +22,18 @@ pub(crate) struct Starting {
     /// Disconnects once the startup thread has released its resources. The mutex is needed only to
     /// make the future `Sync`.
     thread: Mutex<mpsc::Receiver<()>>,
+    /// Ends the checks of a replacement.
+    is_dropped: Arc<AtomicBool>,
 }
 
 impl Starting {
-    pub(crate) fn begin(options: Options, startup: Startup) -> Result<Self, OpenError> {
+    pub(crate) fn begin(options: Options, mut startup: Startup) -> Result<Self, OpenError> {
+        let is_dropped = Arc::new(AtomicBool::new(false));
+        let flag = Arc::clone(&is_dropped);
+        startup.on_check = Some(Box::new(move || match flag.load(Ordering::Relaxed) {
+            true => ControlFlow::Break(()),
+            false => ControlFlow::Continue(()),
+        }));
         let (done, result) = oneshot::channel();
         let (running, thread) = mpsc::channel();
         let start = move || {
@@ -37,7 +47,7 @@ impl Starting {
             let builder = std::thread::Builder::new().name("ring-open".into());
             builder.spawn(start).map_err(OpenError::System)?;
         }
-        Ok(Self { result, thread: Mutex::new(thread) })
+        Ok(Self { result, thread: Mutex::new(thread), is_dropped })
     }
 
     /// Waits for the startup thread and returns the node, which may not be up yet.
@@ -52,6 +62,7 @@ impl Drop for Starting {
         if self.result.is_terminated() {
             return;
         }
+        self.is_dropped.store(true, Ordering::Relaxed);
         self.result.close();
         drop(self.result.try_recv());
         if !is_node_thread() {

@@ -24,12 +24,14 @@ use super::connection::Net;
 use super::datagrams::{receive, scope_of, transmit};
 use super::engine::{Engine, Log};
 use super::hosting::{Conditions, Hosting};
+use super::opening::has_peers;
+use super::replacement::{self, Attempt, OnCheck};
 use super::stopped::{StopGuard, Stopped};
 use super::{http, leaving, placements};
 use crate::data_dir::clean_shutdown;
 use crate::data_dir::host_file::HostFile;
 use crate::data_dir::quarantine;
-use crate::data_dir::{Directory, Segments, newest};
+use crate::data_dir::{self, Directory, Segments, newest};
 use crate::error::OpenError;
 use crate::logger::{self, Logger};
 use crate::net::listen::{Listeners, listen};
@@ -107,6 +109,9 @@ pub(crate) struct Startup {
     /// See [`Node::bootstrap_with_previous_format`].
     pub(crate) has_previous_format: bool,
     pub(crate) role: Role,
+    /// See [`NodeBuilder::replace_if_damaged`](crate::NodeBuilder::replace_if_damaged).
+    pub(crate) replaces_if_damaged: Option<bool>,
+    pub(crate) on_check: Option<OnCheck>,
 }
 
 /// The part that a node has in [sharing a member](super::hosting).
@@ -172,7 +177,9 @@ fn start_logged(shared: Arc<Shared>, startup: Startup) -> Result<Started, OpenEr
         threads.spawn(http::serve(scraped, Arc::downgrade(&shared)));
     }
     let Prepared { restored, log, store } = match (&threads.directory, shared.lane.get()) {
-        (Some(directory), _) => threads.prepare_disk(directory)?,
+        (Some(directory), _) => {
+            threads.prepare_or_replace(directory, startup.replaces_if_damaged, startup.on_check)?
+        }
         (None, Some(lane)) => threads.prepare_simulated(lane)?,
         (None, None) => threads.prepare_memory(VolumeStore::new(None))?,
     };
@@ -205,8 +212,11 @@ fn start_logged(shared: Arc<Shared>, startup: Startup) -> Result<Started, OpenEr
     threads.begin("ring-core", Box::pin(engine.run()))?;
     threads.listening = entrance.map(|it| executor.spawn(boxed(net.listen(it))).abort_handle());
     threads.spawn(watch_core(Arc::downgrade(&shared), Arc::downgrade(&threads.requests)));
-    if let (Some(directory), None) = (&threads.directory, threads.conditions) {
-        HostFile::remove(directory.path());
+    if let Some(directory) = &threads.directory {
+        replacement::follow(&threads, &shared, directory);
+        if threads.conditions.is_none() {
+            HostFile::remove(directory.path());
+        }
     }
     log_start(&shared.options, address);
     Ok((shared, threads, address))
@@ -309,7 +319,29 @@ impl Threads {
         self.conditions.map_or(Ok(()), |conditions| conditions.check(wal))
     }
 
-    /// Recovers the WAL and the store.
+    /// Recovers the member, or else a new one that replaces it.
+    fn prepare_or_replace(
+        &self,
+        directory: &Directory,
+        replaces: Option<bool>,
+        on_check: Option<OnCheck>,
+    ) -> Result<Prepared, OpenError> {
+        // A replacement that has begun is finished even without the option.
+        data_dir::replacement::resume(directory, DiskStore::make)?;
+        let replaces =
+            replaces.unwrap_or(self.conditions.is_some() && has_peers(&self.shared.options));
+        let (error, sockets) = match (self.prepare_disk(directory), &self.sockets) {
+            (Err(error), Some(sockets)) if replaces => (error, sockets),
+            (prepared, _) => return prepared,
+        };
+        let (shared, executor) = (&*self.shared, sockets.handle());
+        let has_left = self.conditions.is_some_and(|it| it.has_left);
+        Attempt { shared, directory, executor, has_left, on_check }.begin(error)?;
+        data_dir::replacement::resume(directory, DiskStore::make)?;
+        self.prepare_disk(directory)
+    }
+
+    /// Recovers the WAL and the store. A failure leaves no trace in the shared state.
     fn prepare_disk(&self, directory: &Directory) -> Result<Prepared, OpenError> {
         let (dir, path) = (directory.log(), directory.store());
         let log = Segments::of(&dir)?.recover()?;
@@ -333,7 +365,7 @@ impl Threads {
             Box::new(move || inbox.put(Item::CompactWal { bytes_min: 0 }, 0).unwrap_or(()));
         let wal = ScrubbedWal { dir: dir.clone(), durable: Arc::clone(&files.durable), compact };
         let store = DiskStore::open_member(&path, wal, wake, fd_retry, &self.shared.logger)?;
-        self.shared.store.get_or_init(|| store.control());
+        let control = store.control();
         let (worker, states) =
             Worker::new(store, &self.shared.options.limits).map_err(store_error(&path))?;
         fits(&log, &states).map_err(torn)?;
@@ -343,6 +375,7 @@ impl Threads {
         let closed =
             clean_shutdown::take(&root, &log.tail).map_err(OpenError::directory(&root, "write"))?;
         let forgotten = quarantine::read(&root).map_err(OpenError::directory(&root, "read"))?;
+        self.shared.store.get_or_init(|| control);
         self.shared.root.get_or_init(|| root.clone());
         let (appends, shared) = (Arc::clone(&self.appends), Arc::clone(&self.shared));
         Ok(Prepared {

@@ -329,7 +329,7 @@ impl Node {
     /// # Errors
     /// [`Error::Refused`] if the request was not accepted. It then has no effect.
     pub fn call_member(&self, member: MemberId, request: Request) -> Result<Call, Error> {
-        self.inner.requests.call_handler(Target::Member(member), request)
+        self.inner.requests.call_member(member, request)
     }
 
     /// Sends a one-way request to the owner of a key, and resolves when the request is handed to
@@ -494,6 +494,11 @@ impl Requests {
     /// Fails the requests that were overdue at the time `checked`. See [`PendingRequests`].
     pub(crate) fn fail_overdue(&self, checked: ring_core::time::Instant) {
         self.pending.fail_overdue(checked);
+    }
+
+    /// See [`Node::call_member`].
+    pub(crate) fn call_member(&self, member: MemberId, request: Request) -> Result<Call, Error> {
+        self.call_handler(Target::Member(member), request)
     }
 
     fn call_handler(&self, target: Target, request: Request) -> Result<Call, Error> {

@@ -17,7 +17,7 @@ use crate::node::activity::Activity;
 use crate::node::compaction::DiskState;
 use crate::node::integrity::{self, Integrity};
 use crate::node::metrics::look;
-use crate::node::{Inner, load};
+use crate::node::{Inner, load, replacement};
 use crate::shared::Shared;
 use crate::sys::locks::Mutex;
 use crate::sys::platform::{self, Memory};
@@ -26,7 +26,8 @@ use crate::sys::task::boxed;
 /// Reports the process's memory use in bytes: `{"resident":…,"virtual":…}`.
 const MEMORY: &str = "monitoring/memory";
 /// Reports the member's id, name, cluster, library version, address, number of routes, disk usage,
-/// [`Activity`] and [`Integrity`]. The body `shards` adds each shard's size and call counter.
+/// [`Activity`], [`Integrity`] and last replacement. The body `shards` adds each shard's size and
+/// call counter.
 pub(crate) const INFO: &str = "monitoring/info";
 /// Starts a full compaction or reports its progress.
 pub(crate) const COMPACT: &str = "monitoring/compact";
@@ -139,6 +140,7 @@ async fn info(incoming: Incoming) -> Result<Response, HandlerError> {
     let disk = DiskState::of(&shared).await?.json();
     let activity = Activity::of(&shared).await?.json();
     let integrity = Integrity::of(&shared).await?.json();
+    let replacement = replacement::json(&shared);
     let loads = if incoming.body()[..] == *load::SHARDS.as_bytes() {
         let loads = load::measure(&shared).await?;
         format!(",{}", load::json(&loads))
@@ -149,7 +151,7 @@ async fn info(incoming: Incoming) -> Result<Response, HandlerError> {
     let address = node.address().map_or_else(|| "null".to_owned(), |a| quoted(&a.to_string()));
     Ok(Response::new(format!(
         "{{\"id\":{},\"name\":{},\"cluster\":{},\"version\":{},\"address\":{address},\
-         \"routes\":{},{disk},{activity}{loads},{integrity}}}",
+         \"routes\":{},{disk},{activity}{loads},{integrity},{replacement}}}",
         quoted(&node.whoami().to_string()),
         quoted(&shared.options.name),
         quoted(&shared.options.cluster),

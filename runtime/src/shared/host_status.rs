@@ -89,6 +89,10 @@ impl HostStatus {
         }
     }
 
+    pub(crate) fn is_decided(&self) -> bool {
+        *self.is_decided.borrow()
+    }
+
     /// Waits for the result of the open.
     pub(crate) async fn decision(&self) -> Result<(), OpenError> {
         self.is_decided.until(|is_decided| is_decided.then_some(())).await;

@@ -48,7 +48,7 @@ pub(super) fn is_short(disk: DiskSpace) -> bool {
 }
 
 /// The size of the file system that holds `dir`, if the system reports one.
-pub(super) fn measure(dir: &Path) -> Option<DiskSpace> {
+pub(crate) fn measure(dir: &Path) -> Option<DiskSpace> {
     let disk = rustix::fs::statvfs(dir).ok().filter(|disk| disk.f_blocks > 0)?;
     let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
     Some(DiskSpace::new(bytes(disk.f_bavail), bytes(disk.f_blocks)))

@@ -2,6 +2,7 @@
 //! the client's open. It has a thread of its own, so that a disk that hangs cannot stall the client.
 
 use std::io::ErrorKind;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -18,6 +19,7 @@ use super::tenure::Tenure;
 use crate::data_dir::host_file::{HostFile, HostState, HostedMember};
 use crate::error::{HOST, OpenError};
 use crate::node::opening::has_peers;
+use crate::node::replacement::OnCheck;
 use crate::node::threads::Startup;
 use crate::options::process_name;
 use crate::shared::Shared;
@@ -33,7 +35,7 @@ pub(super) struct Candidate {
     roles: Roles,
     takeover: Takeover,
     mailbox: Arc<Mailbox<Stop>>,
-    has_previous_format: bool,
+    member_settings: MemberSettings,
     /// The last content of the file `HOST` that this process has read or written.
     file: HostFile,
     /// Whether a start has found peers in the WAL, although the options have no `listen`.
@@ -43,13 +45,20 @@ pub(super) struct Candidate {
     hosted: Option<(Tenure, Lock)>,
 }
 
+/// The parts of the program's [`Startup`] that each start of the member gets.
+#[derive(Clone, Copy)]
+pub(super) struct MemberSettings {
+    pub(super) has_previous_format: bool,
+    pub(super) replaces_if_damaged: Option<bool>,
+}
+
 impl Candidate {
     pub(super) fn new(
         client: Arc<Shared>,
         place: Place,
         roles: Roles,
         mailbox: Arc<Mailbox<Stop>>,
-        has_previous_format: bool,
+        member_settings: MemberSettings,
     ) -> Self {
         let (options, file) = (roles.options(), place.host_file());
         let settings = Settings {
@@ -64,7 +73,7 @@ impl Candidate {
             place,
             roles,
             mailbox,
-            has_previous_format,
+            member_settings,
             has_found_peers: false,
             is_removal_logged: false,
             hosted: None,
@@ -195,13 +204,23 @@ impl Candidate {
         let conditions =
             Conditions { is_local: self.roles.is_local(), has_left: self.place.has_left() };
         self.publish(&lock, HostState::Starting, String::new());
+        let MemberSettings { has_previous_format, replaces_if_damaged } = self.member_settings;
+        let on_check = Some(self.on_check());
         let startup =
-            Startup { has_previous_format: self.has_previous_format, ..Startup::default() };
+            Startup { has_previous_format, replaces_if_damaged, on_check, ..Startup::default() };
         let options = self.roles.member(&member.name);
-        let tenure = match Tenure::start(options, (&lock, conditions), startup, &self.mailbox) {
+        let started = Tenure::start(options, (&lock, conditions), startup, &self.mailbox);
+        if self.status().is_decided() {
+            self.takeover.on_opened();
+        }
+        let tenure = match started {
             Ok(tenure) => tenure,
             Err(OpenError::Config(error)) if error == has_peers_error() => {
                 self.has_found_peers = true;
+                self.publish(&lock, HostState::Stopped, String::new());
+                return Ok(());
+            }
+            Err(OpenError::Closed) => {
                 self.publish(&lock, HostState::Stopped, String::new());
                 return Ok(());
             }
@@ -218,6 +237,18 @@ impl Candidate {
         self.status().is_host.store(true, Ordering::Relaxed);
         self.hosted = Some((tenure, lock));
         Ok(())
+    }
+
+    /// Keeps the checks of a damaged member from delaying the client's open or close. Such a
+    /// member has peers, so the open would succeed whatever the checks find.
+    fn on_check(&self) -> OnCheck {
+        let (client, mailbox) = (Arc::clone(&self.client), Arc::clone(&self.mailbox));
+        Box::new(move || {
+            if *client.events.phase().borrow() == Phase::Up {
+                client.host.get().iter().for_each(|status| status.decide(Ok(())));
+            }
+            if mailbox.is_empty() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })
     }
 
     /// Publishes the changes of a member that runs here.

@@ -34,7 +34,7 @@ use std::time::Duration;
 
 use ring_core::event::Event;
 
-use self::candidate::Candidate;
+use self::candidate::{Candidate, MemberSettings};
 use self::place::Place;
 pub(crate) use self::roles::Conditions;
 use self::roles::Roles;
@@ -102,12 +102,13 @@ pub(super) fn start(options: Options, startup: Startup) -> Result<Node, OpenErro
     let advertised = roles.options().reached_at().map(|it| (it.into(), roles.address_of(&own)));
     let options = roles.client(&address);
     let role = Role::SharedClient(Box::new(HostStatus::new(address, advertised, place.socket())));
-    let has_previous_format = startup.has_previous_format;
+    let Startup { has_previous_format, replaces_if_damaged, .. } = startup;
+    let settings = MemberSettings { has_previous_format, replaces_if_damaged };
     let client = Node::start(options, Startup { role, ..startup })?;
 
     let (shared, mailbox) = (&client.inner.shared, Arc::new(Mailbox::new()));
     let candidate =
-        Candidate::new(Arc::clone(shared), place, roles, Arc::clone(&mailbox), has_previous_format);
+        Candidate::new(Arc::clone(shared), place, roles, Arc::clone(&mailbox), settings);
     if let Some(threads) = &mut *client.inner.threads.lock() {
         threads.hosting = Some(Hosting::begin(threads, shared, mailbox, candidate)?);
     }

@@ -26,7 +26,7 @@ pub(crate) struct Conditions {
     /// Whether the options lack an address at which other members could reach it.
     pub(super) is_local: bool,
     /// Whether the member has begun to leave its cluster.
-    pub(super) has_left: bool,
+    pub(crate) has_left: bool,
 }
 
 impl Roles {

@@ -199,6 +199,11 @@ impl Takeover {
         false
     }
 
+    /// The open has succeeded during a start of the member, so no later failure can end it.
+    pub(super) fn on_opened(&mut self) {
+        self.open = None;
+    }
+
     pub(super) fn on_started(&mut self) {
         self.open.iter_mut().for_each(|open| open.has_tried = true);
     }

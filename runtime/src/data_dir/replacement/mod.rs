@@ -1,0 +1,210 @@
+//! The files of a member that replaces itself. `docs/internals/replacement.md` explains the order.
+//!
+//! Invariants:
+//! 1. The marker is moved first, and returns last. In between, every other release refuses the
+//!    directory as foreign.
+//! 2. Whenever the marker exists, the WAL is the old one or names the old cluster, so no start
+//!    bootstraps a cluster.
+//! 3. `LOCK` stays, and so do a shared member's `HOST` and socket.
+
+mod record;
+mod steps;
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use ring_core::registry::genesis::Genesis;
+use ring_core::wal::record::Checkpoint;
+use ring_core::wal::{self, Log, Tail};
+
+pub(crate) use self::record::Record;
+use self::steps::{Layout, Step};
+use super::{
+    Directory, MARKER, MARKER_TEXT, STORE, Segments, WAL_DIR, create_private, newest,
+    sync_directory, write_marker,
+};
+use crate::error::OpenError;
+
+/// Begins a replacement, which [`resume`] then finishes. The new member has the id of `birth`.
+pub(crate) fn begin(
+    directory: &Directory,
+    record: &Record,
+    genesis: Genesis,
+    birth: u64,
+) -> Result<(), OpenError> {
+    let dir = directory.path();
+    let mut log = Log::new(&Tail::default(), u64::MAX);
+    let genesis = Some(genesis);
+    log.open_segment(Checkpoint { birth, genesis, founded: true, ..Checkpoint::default() });
+    let (batch, mut bytes) = (log.seal().expect("the batch holds a checkpoint"), Vec::new());
+    wal::encode_batch(&batch, &mut bytes);
+    let write = || -> io::Result<()> {
+        let staged = dir.join(STAGED_WAL);
+        create_private(&staged)?;
+        write_synced(&staged.join(wal::segment_name(batch.segment)), &bytes)?;
+        sync_directory(&staged)?;
+        create_private(&folder(dir))?;
+        write_synced(&dir.join(INTENT), record.encode().as_bytes())?;
+        sync_directory(dir)?;
+        move_aside(dir, MARKER)
+    };
+    write().map_err(OpenError::directory(dir, "write to"))
+}
+
+/// Finishes a replacement that has moved the marker, and abandons one that has not.
+pub(crate) fn resume(
+    directory: &Directory,
+    make_store: fn(&Path) -> Result<(), OpenError>,
+) -> Result<(), OpenError> {
+    let dir = directory.path();
+    let failed = || OpenError::directory(dir, "finish the replacement in");
+    while let Some(step) = layout(dir).map_err(failed())?.next_step() {
+        // A killed process may not have synced the previous step.
+        if step != Step::Abandon {
+            sync_directory(&folder(dir)).and_then(|()| sync_directory(dir)).map_err(failed())?;
+        }
+        match step {
+            Step::Abandon => abandon(dir).map_err(failed())?,
+            Step::Move(name) => move_aside(dir, name).map_err(failed())?,
+            Step::InstallWal => {
+                fs::rename(dir.join(STAGED_WAL), directory.log()).map_err(failed())?;
+            }
+            Step::MakeStore => directory.make_store(make_store)?,
+            Step::WriteMarker => mark(directory)?,
+            Step::Conclude => {
+                let renamed = fs::rename(dir.join(INTENT), dir.join(RECORD));
+                renamed.and_then(|()| sync_directory(dir)).map_err(failed())?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Whether a replacement has moved the marker, and has not concluded.
+pub(super) fn is_unfinished(dir: &Path) -> bool {
+    dir.join(INTENT).exists() && folder(dir).join(MARKER).exists()
+}
+
+/// The last replacement in this directory, if any.
+pub(crate) fn last(dir: &Path) -> Option<Record> {
+    Record::read(&dir.join(RECORD))
+}
+
+/// The folder of the old files.
+pub(crate) fn folder(dir: &Path) -> PathBuf {
+    dir.join(FOLDER)
+}
+
+/// Returns a data file that a rename would not move: a symbolic link or a mount point.
+pub(crate) fn find_immovable(dir: &Path) -> Option<PathBuf> {
+    let device = dir.metadata().ok()?.dev();
+    let is_immovable = |path: &PathBuf| {
+        path.symlink_metadata().is_ok_and(|it| it.is_symlink() || it.dev() != device)
+    };
+    DATA_FILES.iter().map(|name| dir.join(name)).find(is_immovable)
+}
+
+/// The total size of the data files, as far as they can be listed.
+pub(crate) fn data_bytes(dir: &Path) -> u64 {
+    DATA_FILES.iter().map(|name| size_of_tree(&dir.join(name))).sum()
+}
+
+/// Makes the old files unusable in one step, so that no recovery reads a part of them.
+pub(crate) fn discard(dir: &Path) -> io::Result<()> {
+    remove_discarded(dir)?;
+    fs::rename(folder(dir), dir.join(DISCARDED))?;
+    sync_directory(dir)
+}
+
+/// Frees the space of the files that [`discard`] has left.
+pub(crate) fn remove_discarded(dir: &Path) -> io::Result<()> {
+    unless_gone(fs::remove_dir_all(dir.join(DISCARDED)))
+}
+
+fn layout(dir: &Path) -> io::Result<Layout> {
+    let has = |name: &str| dir.join(name).try_exists();
+    let (has_intent, has_staged_wal) = (has(INTENT)?, has(STAGED_WAL)?);
+    if !has_intent && !has_staged_wal {
+        return Ok(Layout::default());
+    }
+    let mut data_file = None;
+    for name in DATA_FILES {
+        data_file = has(name)?.then_some(name).or(data_file);
+    }
+    Ok(Layout {
+        has_intent,
+        has_marker: has(MARKER)?,
+        has_moved_marker: folder(dir).join(MARKER).try_exists()?,
+        has_staged_wal,
+        data_file,
+        has_store: has(STORE)?,
+    })
+}
+
+/// The staged WAL goes last, so that a crash leaves a reason to repeat this.
+fn abandon(dir: &Path) -> io::Result<()> {
+    unless_gone(fs::remove_file(dir.join(INTENT)))?;
+    match fs::remove_dir(folder(dir)) {
+        Err(error) if error.kind() == ErrorKind::DirectoryNotEmpty => {}
+        removed => unless_gone(removed)?,
+    }
+    sync_directory(dir)?;
+    unless_gone(fs::remove_dir_all(dir.join(STAGED_WAL)))
+}
+
+/// Never overwrites an old file.
+fn move_aside(dir: &Path, name: &str) -> io::Result<()> {
+    let place = folder(dir).join(name);
+    if place.try_exists()? {
+        let problem = format!("{name} exists both there and in its folder {FOLDER}");
+        return Err(io::Error::new(ErrorKind::AlreadyExists, problem));
+    }
+    fs::rename(dir.join(name), place)
+}
+
+/// Writes the marker, if the new WAL is intact. `NEWEST` keeps a later loss of that WAL from making
+/// the directory look new.
+fn mark(directory: &Directory) -> Result<(), OpenError> {
+    let dir = directory.path();
+    let log = Segments::of(&directory.log())?.recover()?;
+    let Some(segment) = log.tail.last.filter(|_| log.founded) else {
+        let problem = format!(
+            "the new WAL of a replacement is gone, and the old files are in {}",
+            folder(dir).display()
+        );
+        return Err(OpenError::Torn { dir: dir.into(), problem });
+    };
+    newest::record(dir, segment).map_err(OpenError::directory(dir, "write to"))?;
+    write_marker(dir, MARKER_TEXT)
+}
+
+fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut file = File::create(path)?;
+    file.write_all(bytes)?;
+    file.sync_all()
+}
+
+fn size_of_tree(path: &Path) -> u64 {
+    match path.symlink_metadata() {
+        Ok(found) if found.is_dir() => {
+            let entries = fs::read_dir(path).into_iter().flatten().flatten();
+            entries.map(|entry| size_of_tree(&entry.path())).sum()
+        }
+        found => found.map_or(0, |file| file.len()),
+    }
+}
+
+fn unless_gone(removed: io::Result<()>) -> io::Result<()> {
+    removed.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
+/// The file whose removal resets the daily limit.
+pub(crate) const RECORD: &str = "REPLACED";
+const INTENT: &str = "REPLACING";
+const STAGED_WAL: &str = "log.new";
+const FOLDER: &str = "replaced";
+const DISCARDED: &str = "replaced.old";
+/// The entries that belong to the old member, apart from the marker.
+const DATA_FILES: [&str; 5] = [WAL_DIR, STORE, "NEWEST", "CLOSED", "HEALTH"];

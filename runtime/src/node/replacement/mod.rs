@@ -1,0 +1,192 @@
+//! A damaged member that replaces itself; see `docs/internals/replacement.md`.
+//!
+//! Invariants:
+//! 1. Nothing is moved unless every group commits without this member.
+//! 2. Nothing is deleted until every group has all its voters again.
+//! 3. A replacement never bootstraps a cluster, and joins only the one that it has checked.
+//! 4. A directory has at most one replacement a day.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `damage` | which failed starts count as damage, and whose files are damaged |
+//! | `checks` | the decisions, without I/O |
+//! | `survey` | the queries to the other members |
+//! | `cleanup` | the task that deletes the old files |
+//! | [`crate::data_dir::replacement`] | the steps on the disk |
+
+mod checks;
+mod cleanup;
+mod damage;
+mod survey;
+
+use std::io;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ring_core::ids::MemberId;
+use ring_core::registry::genesis::Genesis;
+use tokio::runtime::Handle;
+
+use self::checks::{Damaged, Local, Marks, Obstacle};
+use super::Node;
+use super::opening::reason_of_wait;
+use super::threads::{Startup, Threads};
+use crate::data_dir::replacement::{self, Record};
+use crate::data_dir::{Directory, is_gone, quarantine};
+use crate::error::{NOT_REPLACED, OpenError};
+use crate::options::{Data, Options};
+use crate::request::quoted;
+use crate::shared::Shared;
+use crate::shared::replaced::{OldFiles, Replaced};
+use crate::sys::time;
+use crate::wal::space;
+
+/// Called repeatedly while a start checks the cluster. A break ends the start.
+pub(crate) type OnCheck = Box<dyn Fn() -> ControlFlow<()> + Send>;
+
+/// A start that has failed, and may replace its member.
+pub(super) struct Attempt<'a> {
+    pub(super) shared: &'a Shared,
+    pub(super) directory: &'a Directory,
+    pub(super) executor: &'a Handle,
+    pub(super) has_left: bool,
+    pub(super) on_check: Option<OnCheck>,
+}
+
+impl Attempt<'_> {
+    /// Begins a replacement if `error` is damage and all checks pass. Otherwise returns the error
+    /// with the failed check, or [`OpenError::Closed`] if the start was cancelled.
+    pub(super) fn begin(&self, error: OpenError) -> Result<(), OpenError> {
+        let Some(cause) = damage::describe(&error, self.directory) else { return Err(error) };
+        let dir = self.directory.path();
+        let refuse = |obstacle: Obstacle| {
+            let problem = format!("{error}{NOT_REPLACED}{obstacle}");
+            OpenError::Store { path: dir.into(), problem }
+        };
+        self.local().check().map_err(refuse)?;
+        tracing::warn!("{cause}: checking whether this member can replace itself");
+        let damaged = damage::identify(&self.directory.log(), &self.shared.options);
+        let client = Node::start(client_options(&self.shared.options), Startup::default())?;
+        let verdict = self.executor.block_on(async {
+            tokio::select! {
+                biased;
+                () = self.cancelled() => None,
+                verdict = check_cluster(&client, &damaged) => Some(verdict),
+            }
+        });
+        drop(client);
+        let (member, genesis) = verdict.ok_or(OpenError::Closed)?.map_err(refuse)?;
+        let record = Record {
+            at_ms: self.shared.clock.wall_ms(),
+            cluster: genesis.cluster.to_string(),
+            member,
+            is_identified: damaged.birth.is_some(),
+            cause,
+        };
+        let birth = getrandom::u64().map_err(|e| OpenError::System(io::Error::other(e)))?;
+        replacement::begin(self.directory, &record, genesis, birth.max(1))?;
+        tracing::warn!(
+            target: "libring::health",
+            "member {:?} replaces itself, and keeps its old files in {} until it has copied its \
+             replicas; check its disk: {}",
+            damaged.name,
+            replacement::folder(dir).display(),
+            record.cause
+        );
+        Ok(())
+    }
+
+    fn local(&self) -> Local {
+        let (dir, options) = (self.directory.path(), &self.shared.options);
+        let now_ms = self.shared.clock.wall_ms();
+        Local {
+            has_seeds: !seeds(options).is_empty(),
+            has_transport: options.transport.is_some(),
+            has_left: self.has_left,
+            has_forgotten: quarantine::may_exist(dir),
+            last_age_ms: replacement::last(dir).map(|last| last.at_ms.abs_diff(now_ms)),
+            folder: Some(replacement::folder(dir)).filter(|folder| !is_gone(folder)),
+            immovable: replacement::find_immovable(dir),
+            data_bytes: replacement::data_bytes(dir),
+            space: space::measure(dir),
+        }
+    }
+
+    async fn cancelled(&self) {
+        while self.on_check.as_ref().is_none_or(|on_check| on_check().is_continue()) {
+            time::sleep(PAUSE).await;
+        }
+    }
+}
+
+/// Publishes the directory's last replacement, if any, and deletes its old files in time.
+pub(super) fn follow(threads: &Threads, shared: &Arc<Shared>, directory: &Directory) {
+    let dir = directory.path();
+    let Some(record) = replacement::last(dir) else { return };
+    let has_files = !is_gone(&replacement::folder(dir));
+    let old_files = if has_files { OldFiles::Needed } else { OldFiles::Deleted };
+    *shared.replaced.lock() = Some(Replaced { record: record.clone(), old_files });
+    let requests = Arc::clone(&threads.requests);
+    threads.spawn(cleanup::run(Arc::clone(shared), requests, dir.into(), record));
+}
+
+/// Formats the last replacement as a field of the response to `monitoring/info`.
+pub(crate) fn json(shared: &Shared) -> String {
+    let (Some(Replaced { record, old_files }), Some(dir)) =
+        (shared.replaced.lock().clone(), shared.root.get())
+    else {
+        return String::from("\"replacement\":null");
+    };
+    format!(
+        "\"replacement\":{{\"age_ms\":{},\"cause\":{},\"old_files\":{},\"folder\":{}}}",
+        shared.clock.wall_ms().saturating_sub(record.at_ms),
+        quoted(&record.cause),
+        quoted(old_files.code()),
+        quoted(&replacement::folder(dir).to_string_lossy())
+    )
+}
+
+/// Repeats the checks until they pass, or the deadline of calls is over.
+async fn check_cluster(client: &Node, damaged: &Damaged) -> Result<(MemberId, Genesis), Obstacle> {
+    let (shared, began) = (&client.inner.shared, time::now());
+    let (mut marks, mut last) = (Marks::default(), None);
+    while time::now() - began < shared.options.deadline {
+        let survey = survey::take(shared, &client.inner.requests).await;
+        match (survey.map(|it| it.check(damaged, &mut marks)), shared.events.genesis()) {
+            (Some(Ok(member)), Some(genesis)) => return Ok((member, genesis.clone())),
+            (Some(Err(obstacle)), _) => last = Some(obstacle),
+            (Some(Ok(_)) | None, _) => {}
+        }
+        time::sleep(PAUSE).await;
+    }
+    Err(last.unwrap_or_else(|| Obstacle::Unreachable(reason_of_wait(shared))))
+}
+
+fn client_options(member: &Options) -> Options {
+    Options {
+        name: Options::default().name,
+        client: true,
+        data: Data::Memory,
+        join: seeds(member),
+        members: Vec::new(),
+        expect: None,
+        listen: None,
+        advertise: None,
+        metrics: None,
+        // The keys of a secret are issued again, for a client.
+        keys: member.keys.clone().filter(|_| member.secret.is_none()),
+        ..member.clone()
+    }
+}
+
+/// The configured addresses of the other members.
+fn seeds(options: &Options) -> Vec<String> {
+    let own = [options.reached_at(), options.listen.as_deref()];
+    let listed = options.members.iter().filter(|(name, _)| *name != options.name);
+    let all = listed.map(|(_, address)| address).chain(&options.join);
+    all.filter(|address| !own.contains(&Some(address))).cloned().collect()
+}
+
+/// The time between two rounds of checks.
+const PAUSE: Duration = Duration::from_millis(100);

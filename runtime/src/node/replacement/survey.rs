@@ -1,0 +1,54 @@
+//! Queries a cluster's members for the checks of a replacement.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ring_core::call::{Action, Reply};
+use ring_core::ids::MemberId;
+use ring_core::node::Sickness;
+use tokio::task::JoinSet;
+
+use super::checks::{Report, Survey};
+use crate::request::{INFO, Request, Requests};
+use crate::shared::Shared;
+
+/// Queries all connected members, and the node itself. Returns `None` before it has the registry.
+pub(super) async fn take(shared: &Arc<Shared>, requests: &Arc<Requests>) -> Option<Survey> {
+    let (table, connected) = (shared.events.table()?, shared.events.connected());
+    let is_reached = |id: &MemberId| connected.contains(id) || shared.me.get() == Some(id);
+    let mut queries = JoinSet::new();
+    for member in table.members.iter().map(|member| member.id).filter(is_reached) {
+        let (shared, requests) = (Arc::clone(shared), Arc::clone(requests));
+        queries.spawn(async move { Some((member, query(&shared, &requests, member).await?)) });
+    }
+    let mut survey = Survey {
+        cluster: shared.events.genesis()?.cluster,
+        table,
+        replication: shared.events.replication()?,
+        reports: Default::default(),
+    };
+    while let Some(joined) = queries.join_next().await {
+        survey.reports.extend(joined.ok().flatten());
+    }
+    // The registry may have changed while the members answered.
+    (shared.events.table()?.version == survey.table.version).then_some(survey)
+}
+
+async fn query(shared: &Shared, requests: &Requests, member: MemberId) -> Option<Report> {
+    let reply = shared.calls.ask("", Action::Status { member }, DEADLINE).await;
+    let Ok(Reply::Status(status)) = reply else { return None };
+    let call = requests.call_member(member, Request::new(INFO).deadline(DEADLINE)).ok()?;
+    let info = call.response().await.ok()?.body;
+    Some(Report { status: *status, is_sound: is_sound(&String::from_utf8_lossy(&info)) })
+}
+
+/// Interprets a response to `monitoring/info`. Quotes inside its strings are escaped.
+fn is_sound(info: &str) -> bool {
+    let faults = [Sickness::WalStalled, Sickness::StoreStalled, Sickness::DirectoryLost];
+    let is_sick = |fault: &Sickness| info.contains(&format!("\"sickness\":\"{}\"", fault.code()));
+    !info.contains("\"findings\":[\"")
+        && !info.contains("\"defects\":[{")
+        && !faults.iter().any(is_sick)
+}
+
+const DEADLINE: Duration = Duration::from_secs(3);
