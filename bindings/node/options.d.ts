@@ -120,6 +120,11 @@ export interface OpenOptions extends Omit<Options, 'join'> {
    * conflicts with `client`, `memory`, `transport`, `leaveOnClose` and request handlers.
    */
   shared?: boolean | undefined;
+  /**
+   * A member that cannot start on its damaged files replaces itself, at most once a day, if every
+   * shard commits without it. Default: the value of `shared`.
+   */
+  replaceIfDamaged?: boolean | undefined;
   /** `signal` and `openTimeout` have no effect once the cluster has admitted the node. */
   keepAdmitted?: boolean | undefined;
   /**

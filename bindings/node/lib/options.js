@@ -12,6 +12,7 @@ const simulated = require('./simulated.js');
 const { RING_CLIENT, RING_MEMORY, RING_INSECURE, RING_NO_GOSSIP, RING_HOLD } = addon.constants;
 const { RING_KEEP_ADMITTED, RING_PREVIOUS_FORMAT, RING_REFUSAL_CAUSES } = addon.constants;
 const { RING_SHARED_MEMBER, RING_SINGLE_CONNECTION, RING_ZERO_WEIGHT } = addon.constants;
+const { RING_NO_REPLACE_IF_DAMAGED, RING_REPLACE_IF_DAMAGED } = addon.constants;
 
 /** Log levels. A level's number is its index plus 1. */
 const LEVELS = ['error', 'warn', 'info', 'debug', 'trace'];
@@ -102,6 +103,7 @@ const FLAGS = {
   client: [true, RING_CLIENT],
   memory: [true, RING_MEMORY],
   shared: [true, RING_SHARED_MEMBER],
+  replaceIfDamaged: [true, RING_REPLACE_IF_DAMAGED],
   insecure: [true, RING_INSECURE],
   gossip: [false, RING_NO_GOSSIP],
   holdRequests: [true, RING_HOLD],
@@ -155,6 +157,7 @@ function read(given) {
   let flags = RING_REFUSAL_CAUSES;
   for (const [field, [when, flag]] of Object.entries(FLAGS))
     if (of(field, check.flag) === when) flags |= flag;
+  if (options.replaceIfDamaged === false) flags |= RING_NO_REPLACE_IF_DAMAGED;
   if (options.weight === 0) flags |= RING_ZERO_WEIGHT;
   if (options.client && options.name === undefined)
     options.name = simulated.current()?.label ?? `${hostname()}:${process.pid}`;

@@ -83,6 +83,10 @@ pub(crate) struct Serve {
     /// not return, as with `--memory` [default: stay a member]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) leave_on_close: Option<Duration>,
+    /// If damaged files prevent the start, and every shard commits without this member, move them
+    /// aside and join as a new member of the same name; at most once a day
+    #[arg(long)]
+    pub(crate) replace_if_damaged: bool,
     /// Allow listening on a non-local address without keys or a secret; connections are then
     /// neither encrypted nor authenticated
     #[arg(long)]
@@ -141,7 +145,7 @@ pub(crate) async fn run(common: &Common, args: &Serve) -> Result<(), Stop> {
     report.line("starting", announcement(&options, listening.as_ref()));
 
     let what = format!("member \"{node_name}\"");
-    let Some(node) = open(options, &mut signals, &mut report).await else {
+    let Some(node) = open(options, args, &mut signals, &mut report).await else {
         report.line("stopped", format!("{node_name} stopped before its cluster came up"));
         return Ok(());
     };
@@ -210,6 +214,7 @@ const NAME_RETRY: Duration = Duration::from_millis(250);
 /// and its further events, or `None` if a signal interrupted the open.
 async fn open(
     options: Options,
+    args: &Serve,
     signals: &mut Signals,
     report: &mut Report,
 ) -> Option<Result<(Node, Feed), OpenError>> {
@@ -224,9 +229,10 @@ async fn open(
             report.event(&line);
         }
     };
+    let builder = Node::builder(options).replace_if_damaged(args.replace_if_damaged);
     tokio::select! {
         biased;
-        opened = Feed::open(options, on_event) => Some(opened),
+        opened = Feed::open(builder, on_event) => Some(opened),
         () = signals.stop() => None,
     }
 }

@@ -5,7 +5,7 @@
 
 use std::pin::pin;
 
-use libring::{Event, Node, OpenError, Options};
+use libring::{Event, Node, NodeBuilder, OpenError};
 use tokio::sync::broadcast::{self, error::RecvError};
 
 /// The events that follow [`Event::Up`]. The oldest are dropped if they are not read in time.
@@ -15,13 +15,12 @@ pub(crate) struct Feed(broadcast::Receiver<Event>);
 impl Feed {
     /// Opens a member, and passes the events before [`Event::Up`] to `on_event`.
     pub(crate) async fn open(
-        options: Options,
+        builder: NodeBuilder,
         mut on_event: impl FnMut(Event),
     ) -> Result<(Node, Self), OpenError> {
         let (sender, receiver) = broadcast::channel(EVENTS_MAX);
         let mut feed = Self(receiver);
-        let mut opening =
-            pin!(Node::open_listening(options, move |event| drop(sender.send(event))));
+        let mut opening = pin!(builder.listener(move |event| drop(sender.send(event))).open());
         let mut node = None;
         loop {
             tokio::select! {

@@ -17,9 +17,9 @@ use crate::error::Fault;
 use crate::header::status::{self, ring_status_t};
 use crate::header::types::{
     RING_CLIENT, RING_DOWN, RING_HOLD, RING_INSECURE, RING_KEEP_ADMITTED, RING_MEMORY,
-    RING_NO_GOSSIP, RING_PREVIOUS_FORMAT, RING_REFUSAL_CAUSES, RING_SHARED_MEMBER,
-    RING_SINGLE_CONNECTION, RING_UP, RING_ZERO_WEIGHT, ring_bytes_t, ring_error_t, ring_event_t,
-    ring_id_t, ring_op_t, ring_options_t, ring_pair_t,
+    RING_NO_GOSSIP, RING_NO_REPLACE_IF_DAMAGED, RING_PREVIOUS_FORMAT, RING_REFUSAL_CAUSES,
+    RING_REPLACE_IF_DAMAGED, RING_SHARED_MEMBER, RING_SINGLE_CONNECTION, RING_UP, RING_ZERO_WEIGHT,
+    ring_bytes_t, ring_error_t, ring_event_t, ring_id_t, ring_op_t, ring_options_t, ring_pair_t,
 };
 use crate::node::Handle;
 use crate::node::logger::{Free, Log, LogFn};
@@ -236,6 +236,8 @@ unsafe fn read_request(
         has_causes,
         has_previous_format,
         is_shared: o.flags & RING_SHARED_MEMBER != 0,
+        replaces_if_damaged: (o.flags & REPLACE_FLAGS != 0)
+            .then_some(o.flags & RING_REPLACE_IF_DAMAGED != 0),
         events,
     };
     Ok((request, attached, log))
@@ -591,6 +593,8 @@ pub unsafe extern "C" fn ring_stream_reset(
     unsafe { on_node(n, std::ptr::null_mut(), reset) }
 }
 
+const REPLACE_FLAGS: u32 = RING_REPLACE_IF_DAMAGED | RING_NO_REPLACE_IF_DAMAGED;
+
 /// Returns the options and the key directory.
 ///
 /// # Safety
@@ -598,10 +602,14 @@ pub unsafe extern "C" fn ring_stream_reset(
 pub(super) unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option<String>), Fault> {
     let known = RING_CLIENT | RING_MEMORY | RING_INSECURE | RING_NO_GOSSIP | RING_HOLD;
     let known = known | RING_SINGLE_CONNECTION | RING_ZERO_WEIGHT | RING_PREVIOUS_FORMAT;
-    let unknown =
-        o.flags & !(known | RING_KEEP_ADMITTED | RING_REFUSAL_CAUSES | RING_SHARED_MEMBER);
+    let known = known | RING_KEEP_ADMITTED | RING_REFUSAL_CAUSES | RING_SHARED_MEMBER;
+    let unknown = o.flags & !(known | REPLACE_FLAGS);
     if unknown != 0 {
         return Err(Fault::invalid(format!("ring_options_t: unknown flags {unknown:#x}")));
+    }
+    if o.flags & REPLACE_FLAGS == REPLACE_FLAGS {
+        let text = "set at most one of RING_REPLACE_IF_DAMAGED and RING_NO_REPLACE_IF_DAMAGED";
+        return Err(Fault::invalid(text));
     }
     if [o.reserved, o.reserved2, o.reserved3, o.reserved4] != [0; 4] {
         return Err(Fault::invalid("ring_options_t: reserved: 0"));

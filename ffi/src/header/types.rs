@@ -257,7 +257,7 @@ pub struct ring_options_t {
     pub size: u32,
     /// RING_CLIENT, RING_MEMORY, RING_INSECURE, RING_NO_GOSSIP, RING_HOLD, RING_SINGLE_CONNECTION,
     /// RING_ZERO_WEIGHT, RING_KEEP_ADMITTED, RING_REFUSAL_CAUSES, RING_PREVIOUS_FORMAT,
-    /// RING_SHARED_MEMBER.
+    /// RING_SHARED_MEMBER, RING_REPLACE_IF_DAMAGED, RING_NO_REPLACE_IF_DAMAGED.
     pub flags: u32,
     /// This member's own name, one of `members`; empty: "one". A client may have any name; empty:
     /// its host name and process id.
@@ -424,6 +424,12 @@ pub const RING_PREVIOUS_FORMAT: u32 = 2048;
 /// `listen`, only the directory's owner can connect. It conflicts with RING_CLIENT, RING_MEMORY,
 /// `transport`, `leave_on_close_ns` and RING_OP_HANDLE.
 pub const RING_SHARED_MEMBER: u32 = 4096;
+/// A member that cannot start on its damaged files replaces itself, at most once a day: if every
+/// shard commits without it, it moves them aside, and joins through `join` or `members` as a new
+/// member of the same name. RING_SHARED_MEMBER implies this flag.
+pub const RING_REPLACE_IF_DAMAGED: u32 = 8192;
+/// Turns RING_REPLACE_IF_DAMAGED off for a shared member. The two flags conflict.
+pub const RING_NO_REPLACE_IF_DAMAGED: u32 = 16384;
 
 /// One change of a batch.
 #[repr(C)]

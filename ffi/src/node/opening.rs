@@ -34,6 +34,8 @@ pub(crate) struct Request {
     pub(crate) has_previous_format: bool,
     /// Whether RING_SHARED_MEMBER is set.
     pub(crate) is_shared: bool,
+    /// `None` unless RING_REPLACE_IF_DAMAGED or its opposite is set.
+    pub(crate) replaces_if_damaged: Option<bool>,
     /// The queue for the node's own events.
     pub(crate) events: Option<Arc<Queue>>,
 }
@@ -137,6 +139,9 @@ impl Request {
             self.events.clone().map(|queue| Arc::new(Audience::new(queue, self.has_causes)));
         let builder = Node::builder(self.options.clone()).shared(self.is_shared);
         let mut builder = builder.previous_format(self.has_previous_format);
+        if let Some(replaces) = self.replaces_if_damaged {
+            builder = builder.replace_if_damaged(replaces);
+        }
         if let Some(audience) = audience.clone() {
             builder = builder.listener(move |event| audience.emit(&event));
         }

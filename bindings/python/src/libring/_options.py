@@ -38,6 +38,9 @@ class Options(TypedDict, total=False):
     shared: bool
     """Shares one member among all processes that open `data`. Each of them gets a client, and one
     at a time, the host, also runs the member. A shared node has no request handlers."""
+    replace_if_damaged: bool
+    """Lets a member that cannot start on its damaged files replace itself, at most once a day, if
+    every shard commits without it. Default: the value of `shared`."""
     members: Mapping[str, str]
     """Each initial member's name and address ("host:port" or "unix:/path"). Same on all members."""
     join: str | Iterable[str]
@@ -170,6 +173,8 @@ class NodeOptions:
                 raise TypeError(f"{name}: expected bool, not {type(value).__name__}")
             if value != (name == "gossip"):
                 flags |= flag
+        if self._given.get("replace_if_damaged") is False:
+            flags |= lib.RING_NO_REPLACE_IF_DAMAGED
         self.c.flags = flags | (lib.RING_ZERO_WEIGHT if "weight" in self._given else 0)
 
     def _set_data(self) -> None:
@@ -277,6 +282,7 @@ def to_secret(value: Data, name: str) -> bytes:
 FLAGS: Final = {
     "client": lib.RING_CLIENT,
     "shared": lib.RING_SHARED_MEMBER,
+    "replace_if_damaged": lib.RING_REPLACE_IF_DAMAGED,
     "memory": lib.RING_MEMORY,
     "insecure": lib.RING_INSECURE,
     "gossip": lib.RING_NO_GOSSIP,

@@ -1,4 +1,5 @@
-//! The part of a report that comes from `monitoring/info`: disk usage, activity and integrity.
+//! The part of a report that comes from `monitoring/info`: disk usage, activity, integrity and
+//! replacements.
 
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use tokio::time::timeout;
 use crate::command::compact;
 use crate::command::status::health::Report;
 use crate::command::status::integrity::Integrity;
+use crate::command::status::replacement::Replacement;
 
 impl Report {
     /// Adds what the members report within `time_limit`.
@@ -29,8 +31,16 @@ impl Report {
                 Some((id, timeout(time_limit, Integrity::of(&node, id)).await.ok()?.ok()?))
             });
         }
+        let mut replacements = JoinSet::new();
+        for &id in &up {
+            let node = node.clone();
+            replacements.spawn(async move {
+                Some((id, timeout(time_limit, Replacement::of(&node, id)).await.ok()??))
+            });
+        }
         self.disk = compact::usage(node, up.into_iter(), time_limit).await;
         self.integrity = checks.join_all().await.into_iter().flatten().collect();
+        self.replacements = replacements.join_all().await.into_iter().flatten().collect();
         self.activity = queries.join_all().await.into_iter().flatten().collect();
     }
 

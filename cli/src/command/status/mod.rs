@@ -7,6 +7,7 @@ pub(super) mod integrity;
 mod jobs;
 pub(super) mod load;
 mod procs;
+mod replacement;
 mod transfers;
 mod zones;
 
@@ -113,6 +114,7 @@ impl Report {
             ));
         }
         text.extend(self.scrub_summary());
+        text.extend(self.replacement_lines());
         text.push_str(&self.member_table());
         text.push_str(&self.moves(all));
         text.push_str(&self.transfer_table(all));
@@ -263,6 +265,7 @@ impl Report {
                 "up": true,
                 "sickness": self.sickness(registered.id).map(Sickness::code),
                 "integrity": self.integrity.get(&registered.id),
+                "replacement": self.replacements.get(&registered.id),
                 "boot": status.boot.count(),
                 "uptime_ms": status.uptime / 1_000_000,
                 "connected": status.connected.iter().map(|m| m.0).collect::<Vec<_>>(),

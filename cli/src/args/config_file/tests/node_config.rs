@@ -50,9 +50,11 @@ fn every_key_has_the_same_effect() {
 
 #[test]
 fn the_keys_that_options_do_not_show_are_read() {
-    let text = "memory = true\nleave-on-close = '20s'\naccept-secret-file = 'new'";
+    let text = "memory = true\nleave-on-close = '20s'\naccept-secret-file = 'new'\n\
+                replace-if-damaged = true";
     let config: NodeConfig = toml::from_str(text).expect(text);
     assert_eq!(config.leave_on_close().map(|limit| limit.as_secs()), Some(20));
+    assert_eq!(config.replace_if_damaged(), Some(true));
     assert_eq!(config.into_options().expect_err("no main secret").field, "accept_secret_file");
 }
 
