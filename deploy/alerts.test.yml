@@ -527,6 +527,10 @@ tests:
         values: 4x60
       - series: 'ring_shard_refills_max{job="ring", instance="b"}'
         values: 3x60
+      - series: 'ring_last_replacement_timestamp_seconds{job="ring", instance="a"}'
+        values: 1x60
+      - series: 'ring_last_replacement_timestamp_seconds{job="ring", instance="b"}'
+        values: 0x60
       - series: 'ring_scrub_age_seconds{job="ring", instance="a"}'
         values: 1400000x60
       - series: 'ring_scrub_age_seconds{job="ring", instance="b"}'
@@ -560,6 +564,13 @@ tests:
           - exp_labels: {severity: warning, job: ring, instance: a}
             exp_annotations:
               summary: A replica was refilled four times in 24 hours. Replace this member's disk.
+      - {eval_time: 0m, alertname: RingMemberReplaced, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingMemberReplaced
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ring, instance: a}
+            exp_annotations:
+              summary: This member has replaced itself after damage. Check its disk.
       - {eval_time: 0m, alertname: RingScrubOverdue, exp_alerts: []}
       - eval_time: 30m
         alertname: RingScrubOverdue

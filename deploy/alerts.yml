@@ -117,6 +117,13 @@ groups:
         annotations:
           summary: A replica was refilled four times in 24 hours. Replace this member's disk.
 
+      - alert: RingMemberReplaced
+        expr: ring_last_replacement_timestamp_seconds > 0 and time() - ring_last_replacement_timestamp_seconds < 86400
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: This member has replaced itself after damage. Check its disk.
+
       - alert: RingScrubOverdue
         expr: ring_scrub_age_seconds > 15 * 86400
         for: 15m
