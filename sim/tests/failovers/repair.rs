@@ -325,7 +325,7 @@ fn a_single_member_stops_one_shard_and_discards_nothing() {
         })
         .await;
         let other = partition_in(GroupId(3 - shard_of(b"p", 2).0), 2);
-        stop_shard(&mut cluster, 1).await;
+        let before = stop_shard(&mut cluster, 1).await;
 
         for _ in 0..2 {
             for _ in 0..60 {
@@ -337,6 +337,11 @@ fn a_single_member_stops_one_shard_and_discards_nothing() {
             cluster.run(secs(6)).await;
         }
         end_transient_damage(&mut cluster, 1).await;
+
+        // A delete that is applied twice finds no key, and takes no revision.
+        let after = cluster.on(1).call("p", get("after"), secs(5)).await;
+        let changes = 2 + u64::from(after != Reply::Value(None));
+        assert_eq!(delete(&mut cluster, 1, "3").await, before + changes + 1);
     });
 }
 
@@ -397,7 +402,8 @@ async fn a_running_member_rewrites_its_pointers() {
 }
 
 /// Lets a read, and then an entry, meet damage in partition `p` where no refill is possible.
-async fn stop_shard(cluster: &mut Cluster, member: usize) {
+/// Returns the revision before that entry.
+async fn stop_shard(cluster: &mut Cluster, member: usize) -> u64 {
     cluster.damage_key(member, "p", "1");
     cluster.sim().machines[member - 1].store.scrub();
     submit(cluster, member, get("1"));
@@ -405,9 +411,9 @@ async fn stop_shard(cluster: &mut Cluster, member: usize) {
     assert!(!cluster.repairs(member).defects.is_empty());
     cluster.on(member).call("p", get("3"), secs(5)).await;
 
-    // Applied twice, these deletes would have other results.
+    let mut revision = 0;
     for key in ["5", "7", "9"] {
-        cluster.on(member).call("p", Action::Delete { key: key.into() }, secs(5)).await;
+        revision = delete(cluster, member, key).await;
     }
     let delete = |key: &'static str| Action::Delete { key: key.into() };
     for action in [delete("11"), delete("1"), put_at("after")] {
@@ -415,6 +421,14 @@ async fn stop_shard(cluster: &mut Cluster, member: usize) {
     }
     cluster.run(secs(6)).await;
     assert!(is_stopped(cluster, member));
+    revision
+}
+
+/// Returns the shard's revision afterwards.
+async fn delete(cluster: &mut Cluster, member: usize, key: &'static str) -> u64 {
+    let reply = cluster.on(member).call("p", Action::Delete { key: key.into() }, secs(5)).await;
+    let Reply::Deleted { revision, .. } = reply else { panic!("{reply:?}") };
+    revision.0
 }
 
 fn is_stopped(cluster: &Cluster, member: usize) -> bool {
@@ -422,7 +436,7 @@ fn is_stopped(cluster: &Cluster, member: usize) -> bool {
     is_running && cluster.repairs(member).damaged.len() == 1 && !has_hole(cluster, member)
 }
 
-/// The checkers then compare the replayed entries with their first results.
+/// Restarts a member without its damage, so that it applies the rest of its Raft log.
 async fn end_transient_damage(cluster: &mut Cluster, member: usize) {
     cluster.shut_down(member).await;
     cluster.sim().machines[member - 1].store.clear_bad_ranges();
