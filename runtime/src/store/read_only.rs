@@ -79,6 +79,7 @@ pub(crate) struct ReadOnlyStore {
 
 impl ReadOnlyStore {
     pub(crate) fn open(store: &Path) -> Result<Self, OpenError> {
+        super::page_cache::evict_store(store);
         let list = manifest::check_marker(store).and_then(|_| manifest::read(store));
         let list = list.and_then(|list| manifest::check_frames(store, &list).map(|()| list));
         let list = list.map_err(|problem| problem.into_error(store))?;

@@ -11,10 +11,13 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::logger::Logger;
+use crate::store::disk::open_tables;
 use crate::store::flusher::RUNS_MAX;
 use crate::store::manifest::{self, Marker};
 use crate::store::merge::L0_RUNS;
 use crate::store::output::LARGE_BYTES;
+use crate::store::page_cache::BAD_PAGE;
+use crate::store::survey::{Goal, Survey};
 use crate::store::tables::{Recent, Tables};
 use crate::store::tests::noise;
 use crate::store::uncached::UNREADABLE;
@@ -132,7 +135,7 @@ fn a_failed_read_reports_its_block_until_the_file_is_sound_again() {
     assert_eq!(store.damage(), None);
     let error = store.snapshot().get(&bad).unwrap_err();
     assert!(error.is_damage() && error.0.contains("tables/1 is damaged at byte"), "{error}");
-    let expected = [Finding::new(range, true)];
+    let expected = [Finding::new(range, true).in_table(1)];
     assert_eq!(store.damage().unwrap().findings, expected);
     for reverse in [false, true] {
         assert_eq!(store.scan(b"a", b"z", reverse, &mut |_, _| true), Err(error.clone()));
@@ -363,15 +366,84 @@ fn a_flush_replaces_an_unreadable_bundle_only_inside_a_hole() {
 }
 
 #[test]
-fn under_format_8_a_merge_fails_and_its_finding_is_remembered() {
+fn under_format_8_a_merge_waits_and_its_finding_is_remembered() {
     let site = Site::new();
     let (range, _) = site.add_damaged();
     let tables = site.open();
     (0..L0_RUNS).for_each(|_| drop(add_run(&tables, 0..1, None)));
-    let error = tables.merge().unwrap_err();
-    assert!(!error.is_damage() && error.0.ends_with(REMEDY), "{error}");
+    assert_eq!(tables.merge(), Ok(false));
     drop(tables);
-    assert_eq!(site.open().findings.list(), [Finding::new(range, true)]);
+    assert_eq!(site.open().findings.list(), [Finding::new(range, true).in_table(1)]);
+}
+
+#[test]
+fn under_format_8_a_survey_skips_a_damaged_table_and_selects_the_others() {
+    let site = Site::new();
+    let tables = site.open();
+    let damaged = add_run(&tables, 0..1000, Some(100));
+    (0..damaged.blocks().unwrap().len()).for_each(|block| flip_block(&damaged, block));
+    let dead = add_run(&tables, 2000..3000, Some(100));
+    add_run(&tables, 2000..3000, Some(1));
+    let goal = Goal { is_quiet: true, streaks: true };
+    let found = Survey::default().run(&tables, &Recent::new(), goal).unwrap();
+    assert_eq!(found.sweeps, [(dead.id(), 0)]);
+    assert_eq!(ranges(&tables).len(), 1);
+}
+
+#[test]
+fn a_merge_that_waits_for_a_table_needs_all_its_findings() {
+    let site = Site::new();
+    let (_, bad) = site.add_damaged();
+    let tables = site.open();
+    flip_block(tables.present().table(1).unwrap(), 3);
+    tables.present().get(&bad).unwrap_err();
+    let blocking = || Vec::from_iter(tables.findings.list().iter().map(|it| it.is_blocking));
+    assert_eq!(blocking(), [true, false]);
+
+    (0..L0_RUNS).for_each(|_| drop(add_run(&tables, 0..1, None)));
+    assert_eq!((tables.merge(), blocking()), (Ok(false), vec![true, true]));
+}
+
+#[test]
+fn a_bad_page_in_the_cache_fails_no_read_no_merge_and_no_start() {
+    let reads: [fn(&Site, Tables); 5] = [
+        |_, tables| assert_eq!(tables.present().get(&key(0)), Ok(Some(noise(0, 100)))),
+        |_, tables| assert_eq!(tables.present().pairs().unwrap().len(), 201),
+        |_, tables| assert_eq!(tables.merge(), Ok(true)),
+        |_, tables| assert_eq!(tables.present().get(&key(200)), Ok(Some(noise(200, LARGE_BYTES)))),
+        |site, _| drop(open_tables(&site.store(), &Arc::new(FdRetry::until(|| true))).unwrap()),
+    ];
+    for (number, read) in reads.into_iter().enumerate() {
+        let site = Site::new();
+        let tables = site.open();
+        let keys = add_run(&tables, 0..200, Some(100));
+        add_run(&tables, 200..201, Some(LARGE_BYTES));
+        (0..L0_RUNS).for_each(|_| drop(add_run(&tables, 300..301, None)));
+        let table = if number == 3 { value_table(&tables) } else { keys };
+        let offset = if number == 4 { *table.regions.metadata.offset() + 50 } else { 50 };
+        flip(&table.path, offset);
+        BAD_PAGE.set(Some((table.path.to_path_buf(), offset)));
+
+        let findings = Arc::clone(&tables.findings);
+        read(&site, tables);
+        assert!(findings.is_empty() && BAD_PAGE.take().is_none(), "{number}");
+    }
+}
+
+#[test]
+fn a_range_rolls_back_to_the_last_sync_and_other_keys_stay() {
+    let site = Site::new();
+    let mut store = site.start();
+    flush(&mut store, vec![(key(1), Some(key(1))), (key(2), Some(key(2)))]);
+    let writes = vec![(key(1), None), (key(2), Some(key(0))), (key(3), Some(key(3)))];
+    store.write(WriteBatch { writes, whole: false }).unwrap();
+    let older = store.snapshot();
+    assert!(store.roll_back_range(&key(1), &key(3)));
+    assert_eq!(older.get(&key(1)), Ok(None));
+    flush(&mut store, vec![(key(4), Some(key(4)))]);
+    drop(store);
+
+    assert_eq!(site.open().present().pairs().unwrap(), [1, 2, 3, 4].map(|it| (key(it), key(it))));
 }
 
 #[test]
@@ -383,7 +455,7 @@ fn a_blocked_merge_stops_neither_writes_nor_a_compaction_and_resumes_after_the_r
         flush(&mut store, vec![(key(1000 + round), Some(key(round)))]);
     }
     compact(&store);
-    assert_eq!(store.damage().unwrap().findings, [Finding::new(range.clone(), true)]);
+    assert_eq!(store.damage().unwrap().findings, [Finding::new(range.clone(), true).in_table(1)]);
 
     repair(&mut store, range);
     until(|| store.flusher().tables.present().unmerged() < L0_RUNS);

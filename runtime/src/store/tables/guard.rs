@@ -18,6 +18,7 @@ use super::{Tables, text};
 use crate::data_dir::{is_displaced, is_gone};
 use crate::store::manifest::{self, CURRENT, Identity, MARKER, Problem, ProblemKind, TABLES};
 use crate::store::output::identity_on_disk;
+use crate::store::page_cache::{evict, warn_of_bad_page};
 use crate::store::table::{Table, identity};
 use crate::store::version::Version;
 use crate::sys::fd_retry::IsFdExhausted;
@@ -109,7 +110,11 @@ pub(super) fn check_identities(dir: &Path, version: &Version) -> Result<(), Prob
 }
 
 fn verify_checksum(dir: &Path, table: &Table) -> Result<(), Problem> {
-    manifest::verify_checksum(dir, table.id(), table.checksum().into_u128()).map(drop)
+    let verify = || manifest::verify_checksum(dir, table.id(), table.checksum().into_u128());
+    verify().map(drop).or_else(|_| {
+        evict(&table.path);
+        verify().map(|_| warn_of_bad_page(&table.path))
+    })
 }
 
 impl IsFdExhausted for Problem {

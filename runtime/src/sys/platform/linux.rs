@@ -45,6 +45,11 @@ pub(crate) fn start_writeback(file: &File) {
         rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
 }
 
+/// Advises the kernel to drop a file's cached pages, so that the next read comes from the disk.
+pub(crate) fn drop_cached(file: &File) {
+    start_writeback(file); // The same advice drops the clean pages.
+}
+
 /// The type of the file system under a path.
 pub(crate) fn file_system(path: &Path) -> Option<String> {
     let path = path.canonicalize().ok()?;

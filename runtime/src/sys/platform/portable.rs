@@ -43,6 +43,8 @@ pub(crate) fn set_direct(_: &File, _: bool) -> io::Result<()> {
 
 pub(crate) fn start_writeback(_: &File) {}
 
+pub(crate) fn drop_cached(_: &File) {}
+
 /// Sends several slices in one call. This cannot raise `SIGPIPE` on macOS, because tokio sets
 /// `SO_NOSIGPIPE` on every socket.
 pub(crate) fn send_slices(socket: impl AsFd, slices: &[IoSlice<'_>]) -> io::Result<usize> {
