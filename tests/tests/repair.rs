@@ -6,9 +6,9 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use libring::{Change, Node, Range};
+use libring::{Change, Node, Options, Range};
 use ring_core::node::RepairObstacle;
 use ring_core::store::{Store, View, WriteBatch};
 use serde_json::{Value, json};
@@ -110,6 +110,79 @@ fn a_single_member_discards_nothing_and_names_the_remedy() {
     cluster.members.start_all();
     cluster.members.run(&["verify"]).ok();
     cluster.check_data();
+}
+
+#[test]
+fn a_single_member_fails_a_read_of_a_damaged_value_and_can_delete_it() {
+    let cluster = Cluster::start(1, LARGE);
+    cluster.flip(0, 2);
+    let (partition, bad) = (cluster.client.partition(&cluster.partitions[&2]), key(LARGE.keys / 2));
+    cluster.runtime.block_on(async {
+        partition.with_deadline(REFUSAL).get(bad.clone()).await.expect_err("it is unreadable");
+        assert!(partition.delete(bad.clone()).await.expect("the key is readable"));
+        assert!(partition.get(bad).await.expect("the value is dead").is_none());
+    });
+    cluster.members.run(&["compact"]).ok();
+    cluster.members.run(&["verify"]).ok();
+}
+
+/// The increments are in the memtable when the entry fails, and must be applied exactly once.
+#[test]
+fn an_entry_that_meets_damage_stops_only_its_shard_on_a_single_member() {
+    let mut cluster = Cluster::start(1, SMALL);
+    let bit = cluster.flip(0, 2);
+    let kv = |cluster: &Cluster, shard: u32, words: &[&str]| {
+        cluster.members.run(&[&["kv", "--partition", &cluster.partitions[&shard]], words].concat())
+    };
+    let counter = cluster.client.partition(&cluster.partitions[&2]);
+    let increment = |cluster: &Cluster| cluster.runtime.block_on(counter.increment("k00001", 1));
+    assert_eq!([1, 2, 3].map(|_| increment(&cluster).expect("it is readable")), [1, 2, 3]);
+    let hasty = counter.with_deadline(REFUSAL);
+    cluster.runtime.block_on(hasty.delete(key(SMALL.keys / 2))).expect_err("it is unreadable");
+
+    let remedy = RepairObstacle::OnlyCopy.to_string();
+    for _ in 0..2 {
+        drop(cluster.members.program(0).wait_line(&format!("is damaged: {remedy}")));
+        kv(&cluster, 1, &["put", "new", "v"]).ok();
+        cluster.members.run(&["compact"]).ok();
+        let status = cluster.members.run(&["status"]);
+        assert!(status.stdout.contains("1 of 3 shards cannot be used"), "{status:?}");
+        assert!(status.stdout.contains(&remedy) && status.code == Some(1), "{status:?}");
+        cluster.members.stop(0);
+        cluster.members.start_all();
+    }
+
+    cluster.members.stop(0);
+    bit.flip();
+    cluster.members.start_all();
+    cluster.settle();
+    assert_eq!(increment(&cluster).expect("the shard works"), 4);
+    assert_eq!(kv(&cluster, 1, &["get", "new"]).ok(), "v\n");
+}
+
+#[test]
+fn a_timeout_on_a_single_member_names_its_damage() {
+    let mut cluster = Cluster::start(1, LARGE);
+    cluster.members.stop(0);
+    cluster.flip(0, 2);
+    let (data, listen) = (cluster.members.data(0), cluster.members.addresses());
+    let options = Options { name: NAMES[0].into(), ..tests::one::options(&data) };
+    let options = Options { members: vec![(NAMES[0].into(), listen)], shards: SHARDS, ..options };
+    cluster.runtime.block_on(async {
+        let node = Node::open(options).await.expect("the member starts");
+        node.wait_until_ready().await.expect("the member runs");
+        let partition = node.partition(&cluster.partitions[&2]).with_deadline(REFUSAL);
+        let deadline = Instant::now() + WAIT_TIMEOUT;
+        loop {
+            let error = partition.get(key(LARGE.keys / 2)).await.expect_err("it is unreadable");
+            let text = node.diagnostics().explain(&error);
+            if text.contains("shard 2") && text.contains(&RepairObstacle::OnlyCopy.to_string()) {
+                break;
+            }
+            assert!(Instant::now() < deadline, "{text}");
+        }
+        node.close().await.expect("the member has not halted");
+    });
 }
 
 #[test]
@@ -335,6 +408,8 @@ fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     all
 }
 
+/// The deadline of a call that is expected to fail.
+const REFUSAL: Duration = Duration::from_secs(2);
 const SHARDS: u32 = 3;
 const NAMES: [&str; 3] = ["member-1", "member-2", "member-3"];
 const SMALL: Size = Size { keys: 800, bytes: 256 };

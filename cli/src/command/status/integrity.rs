@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
-use libring::{Error, Failure, GroupId, MemberId, Node, Request};
+use libring::diagnostics::TransferPhase;
+use libring::{Assignment, Error, Failure, GroupId, MemberId, Node, Request};
 use ring_core::node::Defect;
+use ring_core::ordered::OrdSet;
+use ring_core::registry::Majority;
 use serde::{Deserialize, Serialize};
 
 use crate::command::status::health::Report;
@@ -80,14 +83,38 @@ impl Report {
 
     /// The shards that serve nothing, because each of their reachable replicas is damaged.
     pub(super) fn wholly_damaged(&self) -> Vec<GroupId> {
-        let is_damaged = |member: &MemberId, group: GroupId| {
-            let mut defects = self.integrity.get(member).into_iter().flat_map(|it| &it.defects);
-            defects.any(|it| it.defect == Defect::Damaged.code() && it.shard_ids.contains(&group))
-        };
+        let is_damaged = |member: &MemberId, group| self.damage_of(*member, group).is_some();
         let shards = self.shards.iter().filter(|shard| {
             !shard.lag.is_empty() && shard.lag.keys().all(|member| is_damaged(member, shard.group))
         });
         shards.map(|shard| shard.group).collect()
+    }
+
+    /// The groups whose majority needs a replica that takes no entries: it receives a snapshot, or
+    /// is damaged and cannot be refilled.
+    pub(super) fn awaiting_replicas(&self) -> Vec<GroupId> {
+        let here: OrdSet<MemberId> = self.answering().collect();
+        let transfers = self.transfers().into_iter().map(|(_, transfer)| transfer);
+        let snapshots = transfers.filter(|it| it.phase != TransferPhase::Entries);
+        let receivers: OrdSet<_> = snapshots.map(|it| (it.group, it.member)).collect();
+        let waits = |assignment: &&Assignment| {
+            let takes_entries = |member| {
+                here.contains(&member)
+                    && !receivers.contains(&(assignment.group, member))
+                    && self
+                        .damage_of(member, assignment.group)
+                        .is_none_or(|it| it.obstacle.is_none())
+            };
+            assignment.majority(|member| here.contains(&member)) == Majority::Present
+                && assignment.majority(takes_entries) == Majority::Lost
+        };
+        let groups = self.directory.iter().flat_map(|table| &table.groups);
+        groups.filter(waits).map(|assignment| assignment.group).collect()
+    }
+
+    fn damage_of(&self, member: MemberId, group: GroupId) -> Option<&Defects> {
+        let mut defects = self.integrity.get(&member)?.defects.iter();
+        defects.find(|it| it.defect == Defect::Damaged.code() && it.shard_ids.contains(&group))
     }
 
     /// A line about the member whose last scrub is the oldest. `None` before the first scrub.
@@ -109,6 +136,7 @@ const FREQUENT_REFILLS: u32 = 4;
 #[cfg(test)]
 mod tests {
     use libring::Standing;
+    use libring::diagnostics::Transfer;
 
     use super::*;
     use crate::command::status::health::State;
@@ -126,6 +154,28 @@ mod tests {
             });
             assert_eq!((report.state(), report.verdict().is_ok()), (state, member < 3));
             assert!(report.summary().ends_with("the data of m1 is damaged in 1 shard (2): wait"));
+        }
+    }
+
+    #[test]
+    fn a_shard_whose_majority_needs_a_replica_that_takes_no_entries_does_not_work() {
+        let stopped = Defects {
+            shard_ids: vec![GroupId(2)],
+            defect: Defect::Damaged.code().into(),
+            obstacle: Some("not_finalized".into()),
+            advice: "finalize".into(),
+        };
+        let snapshot = Transfer::new(GroupId(2), MemberId(2));
+        for (reached, is_stopped) in [(2, false), (2, true), (3, false), (3, true)] {
+            let mut report = report(&[1, 2, 3][..reached], Standing::Active);
+            if is_stopped {
+                report.integrity.entry(MemberId(2)).or_default().defects.push(stopped.clone());
+            } else {
+                report.activity.entry(MemberId(1)).or_default().transfers.push(snapshot);
+            }
+            let is_named = report.problems().iter().any(|it| it.contains("(2): writes wait"));
+            assert_eq!(report.summary().contains("1 of 2 shards cannot be used"), reached == 2);
+            assert_eq!((report.verdict().is_err(), is_named), (reached == 2, reached == 2));
         }
     }
 
