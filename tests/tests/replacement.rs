@@ -44,10 +44,10 @@ fn a_replacement_is_reported_and_happens_once_a_day() {
 
     // A crash during the deletion leaves this folder.
     cluster.members.stop(0);
-    fs::create_dir_all(dir.join("replaced.old/store")).unwrap();
+    fs::create_dir_all(dir.join("REPLACED.deleting/store")).unwrap();
     run_ring(&["fsck", &dir.to_string_lossy()]).ok();
     cluster.members.start_all();
-    until("the rest is deleted", || !dir.join("replaced.old").exists());
+    until("the rest is deleted", || !dir.join("REPLACED.deleting").exists());
 
     cluster.members.set_env("RING_LOG", "off");
     cluster.stop_and_damage(0);

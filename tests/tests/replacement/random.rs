@@ -92,7 +92,7 @@ fn await_cleanup(cluster: &Cluster, dir: &Path) -> &'static str {
     // The fourth word tells whether the old files showed their identity.
     if fs::read_to_string(dir.join("REPLACED")).unwrap().split(' ').nth(3) == Some("true") {
         until("the old files are deleted", || {
-            !folder.exists() && !dir.join("replaced.old").exists()
+            !folder.exists() && !dir.join("REPLACED.deleting").exists()
         });
         return "replaced";
     }

@@ -26,6 +26,7 @@ use super::{
     sync_directory, write_marker,
 };
 use crate::error::OpenError;
+use crate::sys::platform;
 
 /// Begins a replacement, which [`resume`] then finishes. The new member has the id of `birth`.
 pub(crate) fn begin(
@@ -102,8 +103,14 @@ pub(crate) fn find_immovable(dir: &Path) -> Option<PathBuf> {
     let device = dir.metadata().ok()?.dev();
     let is_immovable = |path: &PathBuf| {
         path.symlink_metadata().is_ok_and(|it| it.is_symlink() || it.dev() != device)
+            || platform::is_mount_point(path)
     };
     DATA_FILES.iter().map(|name| dir.join(name)).find(is_immovable)
+}
+
+/// Whether the store's directory exists and is empty, as one is whose volume is not mounted.
+pub(crate) fn has_empty_store(dir: &Path) -> bool {
+    fs::read_dir(dir.join(STORE)).is_ok_and(|mut entries| entries.next().is_none())
 }
 
 /// The total size of the data files, as far as they can be listed.
@@ -203,8 +210,9 @@ fn unless_gone(removed: io::Result<()>) -> io::Result<()> {
 /// The file whose removal resets the daily limit.
 pub(crate) const RECORD: &str = "REPLACED";
 const INTENT: &str = "REPLACING";
-const STAGED_WAL: &str = "log.new";
+/// This name and the last are removed without a check, so they are none that a person would choose.
+const STAGED_WAL: &str = "REPLACING.log";
 const FOLDER: &str = "replaced";
-const DISCARDED: &str = "replaced.old";
+const DISCARDED: &str = "REPLACED.deleting";
 /// The entries that belong to the old member, apart from the marker.
 const DATA_FILES: [&str; 5] = [WAL_DIR, STORE, "NEWEST", "CLOSED", "HEALTH"];

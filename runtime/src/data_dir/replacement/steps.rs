@@ -40,8 +40,9 @@ impl Layout {
             Self { has_staged_wal: true, .. } => {
                 self.data_file.map_or(Step::InstallWal, Step::Move)
             }
-            Self { has_marker: true, .. } => Step::Conclude,
+            // A person may have put a marker back.
             Self { has_store: false, .. } => Step::MakeStore,
+            Self { has_marker: true, .. } => Step::Conclude,
             Self { .. } => Step::WriteMarker,
         })
     }
@@ -77,6 +78,12 @@ mod tests {
         }
         let new = [Step::InstallWal, Step::MakeStore, Step::WriteMarker, Step::Conclude];
         assert_eq!(steps, [&[Step::Move("log"), Step::Move("store")][..], &new].concat());
+    }
+
+    #[test]
+    fn a_marker_that_returns_early_skips_no_store() {
+        let marked = Layout { has_marker: true, has_moved_marker: true, ..Layout::default() };
+        assert_eq!(Layout { has_intent: true, ..marked }.next_step(), Some(Step::MakeStore));
     }
 
     #[test]

@@ -26,6 +26,7 @@ pub(super) struct Local {
     /// The folder of an earlier replacement, if it exists.
     pub(super) folder: Option<PathBuf>,
     pub(super) immovable: Option<PathBuf>,
+    pub(super) has_empty_store: bool,
     pub(super) data_bytes: u64,
     pub(super) space: Option<DiskSpace>,
 }
@@ -72,6 +73,7 @@ pub(super) enum Obstacle {
     Recent { age_ms: u64 },
     Folder(PathBuf),
     Immovable(PathBuf),
+    EmptyStore,
     NoRoom { missing_bytes: u64 },
     Unreachable(String),
     OtherCluster,
@@ -95,9 +97,11 @@ impl Local {
             (!self.has_seeds).then_some(Obstacle::NoSeeds),
             self.has_transport.then_some(Obstacle::Transport),
             self.has_left.then_some(Obstacle::Left),
-            self.last_age_ms.filter(|age| *age < DAY_MS).map(|age_ms| Obstacle::Recent { age_ms }),
+            // Without the record, which `Recent` advises to delete, the folder would be forgotten.
             self.folder.map(Obstacle::Folder),
+            self.last_age_ms.filter(|age| *age < DAY_MS).map(|age_ms| Obstacle::Recent { age_ms }),
             self.immovable.map(Obstacle::Immovable),
+            self.has_empty_store.then_some(Obstacle::EmptyStore),
             missing.filter(|it| *it > 0).map(|missing_bytes| Obstacle::NoRoom { missing_bytes }),
         ];
         obstacles.into_iter().flatten().next().map_or(Ok(()), Err)
@@ -211,10 +215,13 @@ impl fmt::Display for Obstacle {
                 age_ms / 60_000
             ),
             Self::Folder(path) => format!(
-                "{} holds the files of an earlier replacement: move or delete that folder",
+                "{} holds the files of an earlier replacement, which may be the last copy of some \
+                 data: move that folder out of the data directory, and keep it until all shards \
+                 work",
                 path.display()
             ),
             Self::Immovable(path) => format!("{} is a link or a mount point", path.display()),
+            Self::EmptyStore => "its folder `store` is empty: is a volume not mounted?".into(),
             Self::NoRoom { missing_bytes } => format!(
                 "its disk has no room for a second copy of its data: free {} MiB",
                 missing_bytes.div_ceil(1 << 20)

@@ -77,6 +77,8 @@ impl Attempt<'_> {
         });
         drop(client);
         let (member, genesis) = verdict.ok_or(OpenError::Closed)?.map_err(refuse)?;
+        // A volume may have been mounted meanwhile.
+        self.local().check().map_err(refuse)?;
         let record = Record {
             at_ms: self.shared.clock.wall_ms(),
             cluster: genesis.cluster.to_string(),
@@ -108,6 +110,7 @@ impl Attempt<'_> {
             last_age_ms: replacement::last(dir).map(|last| last.at_ms.abs_diff(now_ms)),
             folder: Some(replacement::folder(dir)).filter(|folder| !is_gone(folder)),
             immovable: replacement::find_immovable(dir),
+            has_empty_store: replacement::has_empty_store(dir),
             data_bytes: replacement::data_bytes(dir),
             space: space::measure(dir),
         }

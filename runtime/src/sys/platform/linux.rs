@@ -65,6 +65,13 @@ pub(crate) fn file_system(path: &Path) -> Option<String> {
     mount.max_by_key(|(place, _)| place.components().count()).map(|(_, kind)| kind.to_owned())
 }
 
+/// Whether something is mounted at a path, also from the same file system.
+pub(crate) fn is_mount_point(path: &Path) -> bool {
+    use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
+    let found = statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty());
+    found.is_ok_and(|file| file.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
+}
+
 /// The memory use of this process, if the system reports it.
 pub(crate) fn memory() -> Option<Memory> {
     let status = fs::read_to_string("/proc/self/status").ok()?;

@@ -41,6 +41,11 @@ pub(crate) fn set_direct(_: &File, _: bool) -> io::Result<()> {
     Err(ErrorKind::Unsupported.into())
 }
 
+/// Without bind mounts, a mount point always shows as another device.
+pub(crate) fn is_mount_point(_: &Path) -> bool {
+    false
+}
+
 pub(crate) fn start_writeback(_: &File) {}
 
 pub(crate) fn drop_cached(_: &File) {}

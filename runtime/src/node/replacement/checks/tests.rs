@@ -159,3 +159,11 @@ fn a_replacement_needs_a_day_since_the_last_and_room_for_two_copies() {
     let with = |free| Local { space: Some(DiskSpace::new(free, 600)), ..local() }.check();
     assert_eq!((with(149), with(150)), (Err(Obstacle::NoRoom { missing_bytes: 1 }), Ok(())));
 }
+
+#[test]
+fn old_files_are_named_before_the_daily_limit_and_an_empty_store_is_no_damage() {
+    let local = || Local { has_seeds: true, ..Local::default() };
+    let both = Local { last_age_ms: Some(5), folder: Some("replaced".into()), ..local() };
+    assert_eq!(both.check(), Err(Obstacle::Folder("replaced".into())));
+    assert_eq!(Local { has_empty_store: true, ..local() }.check(), Err(Obstacle::EmptyStore));
+}
