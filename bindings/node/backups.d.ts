@@ -99,6 +99,27 @@ export interface RecoveredShard {
   missing: 'nothing' | 'last_writes' | 'all';
   /** Undecided transactions whose prepared changes were dropped. */
   dropped: string[];
+  /** What damage has cost, if no replica was sound. `missing` is then `last_writes`. */
+  lost?: RecoveryLoss[];
+  /** Whether the state includes the last acknowledged write. */
+  isCurrent?: boolean;
+}
+
+/** Data of one shard that damage has made unreadable or uncertain. */
+export interface RecoveryLoss {
+  /**
+   * One of `keys`, `expiries`, `topic`, `queue`, `last_changes`, `proc_name`, `semaphore` and
+   * `transaction`. Later releases may add kinds.
+   */
+  kind: string;
+  /** The partition, or the other thing's name. Absent for any whose name was lost with it. */
+  name?: string;
+  /** The first key of a range of `keys`, in hexadecimal. */
+  startHex: string;
+  /** The exclusive end of that range. Absent at the end of the partition. */
+  endHex?: string;
+  /** A description for a person. */
+  text: string;
 }
 
 /**

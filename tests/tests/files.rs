@@ -92,8 +92,9 @@ fn a_recovery_combines_what_is_sound_in_each_directory() {
     // The only copy of one shard is damaged.
     flip(&members.data(0).join("store/tables"), b"<p0>");
     let (found, keys) = recover(&members, &[0]);
-    assert_eq!(found.shards.iter().filter(|it| it.missing == Missing::All).count(), 1, "{found:?}");
-    assert!((1..PARTITIONS).contains(&keys), "{keys}");
+    let lost = Vec::from_iter(found.shards.iter().flat_map(|it| &it.lost).map(ToString::to_string));
+    assert_eq!(lost, [r#"partition "p0" may lack the key "early""#], "{found:?}");
+    assert_eq!(keys, PARTITIONS - 1);
     let problem = &found.damage[0];
     assert!(problem.starts_with(members.data(0).to_str().unwrap()), "{problem}");
 

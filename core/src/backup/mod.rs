@@ -21,4 +21,6 @@ pub use restore::{Founded, NewCluster, found};
 pub use salvage::{Remains, Salvage};
 pub use take::{Asked, TakeError, Taker};
 
-pub use crate::shard::backup::{Contents, DamagedView, Found, Loss, LossKind, Piece, Resharder, Settled};
+pub use crate::shard::backup::{
+    Contents, DamagedView, Found, Loss, LossKind, Piece, Resharder, Settled,
+};

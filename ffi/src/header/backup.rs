@@ -63,7 +63,8 @@ pub const RING_BACKUP_RESTORE_PARTITION: u32 = 5;
 /// Creates a new cluster like RING_BACKUP_RESTORE, but from the newest state of each shard in
 /// `dirs`. These directories are not modified, and the number of shards stays the same. DONE:
 /// `data` is a JSON object: cluster, and the array shards (shard, source, index, last_ms, missing,
-/// dropped). `missing` is "nothing", "last_writes" or "all".
+/// dropped, lost, is_current). `missing` is "nothing", "last_writes" or "all". `lost` lists what
+/// damage has cost (kind, name, start_hex, end_hex, text).
 pub const RING_BACKUP_RECOVER: u32 = 6;
 
 /// RING_BACKUP_RESTORE_PARTITION: allows a non-empty partition. Keys that the backup lacks are

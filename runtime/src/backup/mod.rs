@@ -48,5 +48,5 @@ pub use partition::PartitionRestore;
 pub use read::{Listing, Size, Source, check, list};
 pub use recover::{Missing, Recovered, RecoveredShard, recover};
 pub use restore::{NewMember, restore, restore_with_shards};
-pub use ring_core::backup::{Contents, FileError, Header, Summary, TakeError};
+pub use ring_core::backup::{Contents, FileError, Header, Loss, LossKind, Summary, TakeError};
 pub use target::Target;

@@ -16,8 +16,10 @@ use crate::logger::Logger;
 use crate::sys::fd_limit::Shares;
 use crate::sys::fd_retry::FdRetry;
 
+use super::damaged::rebuild_tables;
 use super::flusher::{Flusher, Wake};
 use super::memtable::Memtable;
+use super::page_cache::{evict_store, warn_of_bad_page};
 use super::pinned::{DiskSnapshot, Ranged};
 use super::scrub::ScrubbedWal;
 use super::tables::{Recent, Tables};
@@ -74,7 +76,10 @@ impl DiskStore {
         fd_retry: FdRetry,
         logger: &Logger,
     ) -> Result<Self, OpenError> {
-        let tables = Tables::open(path, Arc::new(fd_retry))?;
+        let fd_retry = Arc::new(fd_retry);
+        let open = || open_tables(path, &fd_retry);
+        let tables =
+            open().or_else(|error| if rebuild_tables(path) { open() } else { Err(error) })?;
         tables.open_health();
         let mut store = Self::of(tables, wake, logger)?;
         store.flusher.scrub.wal.get_or_init(|| wal);
@@ -308,6 +313,13 @@ impl Store for DiskStore {
         Ok(())
     }
 
+    /// By invariant 1, all else is the state after a whole batch.
+    fn roll_back_range(&mut self, from: &[u8], to: &[u8]) -> bool {
+        self.recent.get_mut().remove_range(from, to);
+        self.whole = false;
+        true
+    }
+
     fn snapshot(&self) -> DiskSnapshot {
         DiskSnapshot::new(self.flusher.levels().with_map(self.sorted()))
     }
@@ -330,6 +342,18 @@ impl Drop for DiskStore {
             // The thread catches its own panics.
             let _: std::thread::Result<()> = thread.join();
         }
+    }
+}
+
+/// Opens the tables. If they seem damaged, tries again without the cached pages.
+pub(super) fn open_tables(path: &Path, fd_retry: &Arc<FdRetry>) -> Result<Tables, OpenError> {
+    let open = || Tables::open(path, Arc::clone(fd_retry));
+    match open() {
+        Err(OpenError::Store { .. }) => {
+            evict_store(path);
+            open().inspect(|_| warn_of_bad_page(path))
+        }
+        opened => opened,
     }
 }
 

@@ -7,9 +7,11 @@ use ring_core::shard::Worker;
 use ring_core::store::StoreError;
 use ring_core::wal::Recovered;
 
+use super::damaged::can_rebuild;
 use super::manifest::{self, List, Problem, ProblemKind, TABLES, WAY_OUT};
 use super::read_only::Aside;
 use super::store_error;
+use super::uncached::is_eio;
 use crate::data_dir::{Segments, check_marker, newest};
 use crate::error::hint::hint;
 use crate::error::{COMPLETE, OpenError};
@@ -71,6 +73,14 @@ pub fn inspect_directory(dir: &Path) -> DirectoryReport {
     let list = if store.is_dir() { report.look(&store) } else { None };
     let log = report.read_wal(dir);
     let has_holes = list.as_ref().is_some_and(|list| !list.layout.holes.is_empty());
+    if report.problems.iter().any(|problem| problem.remedy == REPAIR)
+        && list.as_ref().is_some_and(|list| fails_to_load(&store, list))
+    {
+        for problem in report.problems.iter_mut().filter(|problem| problem.remedy == REPAIR) {
+            problem.remedy =
+                format!("if no other member has its shards, {RECOVER}; else {WAY_OUT}");
+        }
+    }
     if report.problems.is_empty() {
         match list.map(|list| Aside::of(&store, &list)).transpose() {
             Ok(aside) => {
@@ -90,13 +100,19 @@ pub fn inspect_directory(dir: &Path) -> DirectoryReport {
 impl DirectoryReport {
     /// Checks a store's files.
     pub(super) fn look(&mut self, store: &Path) -> Option<List> {
+        super::page_cache::evict_store(store); // The verdict is about the disk.
         self.note(manifest::check_marker(store));
         for problem in self.note(manifest::foreign(store)).unwrap_or_default() {
             self.note::<()>(Err(problem));
         }
         let list = self.note(manifest::read(store))?;
         for (id, sum) in &list.tables {
-            let bytes = self.note(manifest::verify_checksum(store, *id, *sum));
+            let checked = manifest::verify_checksum(store, *id, *sum);
+            let remedy = checked.as_ref().err().and_then(|it| repair_of(it, store, &list, *id));
+            let bytes = self.note(checked);
+            if let (Some(remedy), Some(problem)) = (remedy, self.problems.last_mut()) {
+                problem.remedy = remedy.into();
+            }
             self.tables.push(TableReport { path: store.join(TABLES).join(id.to_string()), bytes });
         }
         Some(list)
@@ -170,5 +186,25 @@ impl DirectoryReport {
     }
 }
 
+/// The remedy for a damaged table, if it does not prevent a start.
+fn repair_of(problem: &Problem, store: &Path, list: &List, id: u64) -> Option<&'static str> {
+    let is_damage = matches!(&problem.what, ProblemKind::Damaged(_))
+        || matches!(&problem.what, ProblemKind::Io(error) if is_eio(error));
+    if is_damage && manifest::check_table(store, id, false).is_ok() {
+        return Some(REPAIR);
+    }
+    (is_damage && can_rebuild(store, list, id)).then_some(REBUILD)
+}
+
+/// Whether a bad block prevents a start, as one with the pointers to the shards does.
+fn fails_to_load(store: &Path, list: &List) -> bool {
+    let opened = Aside::of(store, list).and_then(Aside::open);
+    opened.is_ok_and(|opened| Worker::new(opened, &Limits::default()).is_err())
+}
+
+const RECOVER: &str = "run `ring recover`, which keeps what is readable";
+const REBUILD: &str = "start this member, which rebuilds the table without loss";
+const REPAIR: &str = "start this member and run `ring verify`, so that the other members repair \
+                      it; if none has a sound replica, run `ring recover`";
 const REFILL: &str = "start this member, so that the other members repair it; if none has a sound \
-                      replica, restore a backup";
+                      replica, run `ring recover`, or restore a backup";

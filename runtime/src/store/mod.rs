@@ -31,10 +31,12 @@
 //! | `manifest` | the list of tables on disk, and the check of the store's directory |
 //! | `examine`, `findings` | locating the damage in one table; the known damage of all tables |
 //! | `scrub`, `uncached` | the thread that checks all files; reads that bypass the page cache |
+//! | `page_cache` | recovery from a bad page in the cache |
 //! | `health` | the file `HEALTH` |
 //! | `inspect` | the report of `ring fsck` on a data directory |
 //! | `memory` | the store of a member without files |
 //! | `read_only` | a store opened without modifying it |
+//! | `damaged` | reading a store around its damage, for a recovery; rebuilding an index |
 //! | `loader` | building a new store from a backup |
 //! | `archive` | validation of `lsm-tree` files before that crate reads them |
 //! | `long` | keys that are too long for a table |
@@ -49,6 +51,7 @@
 
 mod archive;
 mod compactor;
+mod damaged;
 mod disk;
 mod examine;
 mod findings;
@@ -64,6 +67,7 @@ mod memory;
 mod memtable;
 mod merge;
 mod output;
+mod page_cache;
 mod pinned;
 mod read_only;
 mod scrub;
@@ -91,6 +95,7 @@ use crate::sys::mailbox::{Closed, Mailbox, Taken};
 use crate::sys::panics::{catch, panic_text};
 use crate::sys::time;
 
+pub(crate) use damaged::DamagedStore;
 pub(crate) use disk::DiskStore;
 pub use inspect::{DirectoryProblem, DirectoryReport, TableReport, inspect_directory};
 pub(crate) use loader::Loader;

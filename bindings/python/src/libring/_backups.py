@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Literal, Required, TypedDict, Unpack
 
 from libring._native.backups import Job, OnProgress, Path, to_path
@@ -79,6 +79,23 @@ class BackupListing:
 
 
 @dataclass(frozen=True, slots=True)
+class RecoveryLoss:
+    """Data of one shard that damage has made unreadable or uncertain."""
+
+    kind: str
+    """One of `keys`, `expiries`, `topic`, `queue`, `last_changes`, `proc_name`, `semaphore` and
+    `transaction`. Later releases may add kinds."""
+    name: str | None
+    """The partition, or the other thing's name. `None` for any whose name was lost with it."""
+    start_hex: str
+    """The first key of a range of `keys`, in hexadecimal."""
+    end_hex: str | None
+    """The exclusive end of that range. `None` at the end of the partition."""
+    text: str
+    """A description for a person."""
+
+
+@dataclass(frozen=True, slots=True)
 class RecoveredShard:
     """The result of a recovery for one shard."""
 
@@ -93,6 +110,10 @@ class RecoveredShard:
     """The data that the shard may have lost."""
     dropped: list[str]
     """Undecided transactions whose prepared changes were dropped."""
+    lost: list[RecoveryLoss] = field(default_factory=list)
+    """What damage has cost, if no replica was sound. `missing` is then `last_writes`."""
+    is_current: bool = False
+    """Whether the state includes the last acknowledged write."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -208,5 +229,10 @@ def read_listing(end: RawEvent) -> BackupListing:
 
 def read_recovered(end: RawEvent) -> Recovered:
     found = json.loads(end.data)
-    shards = [RecoveredShard(**to_known(RecoveredShard, one)) for one in found["shards"]]
-    return Recovered(found["cluster"], shards)
+    return Recovered(found["cluster"], [read_shard(one) for one in found["shards"]])
+
+
+def read_shard(found: dict[str, Any]) -> RecoveredShard:
+    fields = to_known(RecoveredShard, found)
+    fields["lost"] = [RecoveryLoss(**to_known(RecoveryLoss, one)) for one in found.get("lost", [])]
+    return RecoveredShard(**fields)

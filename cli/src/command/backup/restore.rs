@@ -143,26 +143,48 @@ pub(crate) async fn recover(common: &Common, args: &Recover) -> Result<(), Stop>
     }
     let head = ["SHARD", "FROM", "ENTRY", "MAY BE MISSING"];
     let table = output::table(&head, found.shards.iter().map(shard_row).collect());
-    let with = |missing| found.shards.iter().filter(|shard| shard.missing == missing).count();
-    let (whole, late, empty) =
-        (with(Missing::Nothing), with(Missing::LastWrites), with(Missing::All));
-    let all = output::count(found.shards.len(), "shard");
-    output::line(format!(
-        "{table}recovered {all}: {whole} whole, {late} may lack their last writes, {empty} empty"
-    ))?;
-    if late + empty > 0 {
-        output::line("a transaction over several shards may be partly applied")?;
+    output::write(table.as_bytes())?;
+    for shard in &found.shards {
+        for loss in &shard.lost {
+            output::line(format!("shard {}: {loss}", shard.shard.0))?;
+        }
     }
+    output::line(summary(&found.shards))?;
     output::line(how_to_start(&found.cluster, &member))
+}
+
+fn summary(shards: &[RecoveredShard]) -> String {
+    let with = |test: fn(&RecoveredShard) -> bool| shards.iter().filter(|it| test(it)).count();
+    let whole = with(|it| it.missing == Missing::Nothing);
+    let late = with(|it| it.missing == Missing::LastWrites && !it.is_current);
+    let (empty, damaged) = (with(|it| it.missing == Missing::All), with(|it| !it.lost.is_empty()));
+    let all = output::count(shards.len(), "shard");
+    let mut text =
+        format!("recovered {all}: {whole} whole, {late} may lack their last writes, {empty} empty");
+    if damaged > 0 {
+        text += &format!(", {damaged} with the losses above; restore that data from a backup");
+    }
+    if late > 0 {
+        text += "\na shard without its last writes has an older state, in which deleted and \
+                 overwritten values are back";
+    }
+    if whole < shards.len() {
+        text += "\na transaction over several shards may be partly applied";
+    }
+    text
 }
 
 fn shard_row(shard: &RecoveredShard) -> Vec<String> {
     let mut missing = match (shard.missing, shard.last_ms) {
         (Missing::Nothing, _) => String::from("nothing"),
+        (Missing::LastWrites, _) if shard.is_current => String::from("the damaged data below"),
         (Missing::LastWrites, Some(ms)) => format!("writes from about {} on", output::date(ms)),
         (Missing::LastWrites, None) => String::from("writes after this entry"),
-        (Missing::All, _) => String::from("everything: no directory has a sound copy"),
+        (Missing::All, _) => String::from("everything: no directory has a usable copy"),
     };
+    if !shard.is_current && !shard.lost.is_empty() {
+        missing += "; the damaged data below";
+    }
     if !shard.dropped.is_empty() {
         missing +=
             &format!("; dropped {}", output::count(shard.dropped.len(), "undecided transaction"));

@@ -60,7 +60,10 @@ impl Remnant {
     }
 
     fn prepared_in_dropped_topic(&self) -> Option<TxnId> {
-        let is_dropped = |op: &Op<&[u8]>| matches!(op, Op::Topic { topic, .. } if self.dropped_topics.contains(*topic));
+        let is_dropped = |op: &Op<&[u8]>| {
+            let Op::Topic { topic, .. } = op else { return false };
+            self.dropped_topics.contains(*topic)
+        };
         let mut all = self.prepared.iter();
         all.find(|(_, command)| prepared_ops(command).iter().any(is_dropped)).map(|(txn, _)| *txn)
     }
