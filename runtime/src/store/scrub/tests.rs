@@ -97,6 +97,26 @@ fn a_damaged_manifest_is_rewritten() {
 }
 
 #[test]
+fn a_damaged_marker_of_the_directory_is_rewritten_with_its_format() {
+    for is_finalized in [false, true] {
+        let site = Site::new();
+        let (root, (tables, scrub)) = (site.0.path(), start(&site, 1000));
+        tables.files.compresses.store(is_finalized, Ordering::Relaxed);
+        let (durable, compact) = (Arc::default(), Box::new(|| ()));
+        assert!(scrub.wal.set(ScrubbedWal { dir: root.join("log"), durable, compact }).is_ok());
+        crate::data_dir::rewrite_marker(root, is_finalized).unwrap();
+        let (path, sound) = (root.join("LIBRING"), fs::read(root.join("LIBRING")).unwrap());
+        flip(&path, 3);
+        for _ in 0..2 {
+            scrub.request();
+            scrub.step(&tables);
+        }
+        assert_eq!((scrub.integrity().found_total, scrub.integrity().problems), (1, vec![]));
+        assert_eq!(fs::read(path).unwrap(), sound);
+    }
+}
+
+#[test]
 fn a_foreign_table_is_reported_but_not_rewritten() {
     let (site, peer) = (Site::new(), Site::new());
     let (tables, scrub) = start(&site, 1000);
