@@ -15,6 +15,13 @@ pub fn faults() -> Option<PathBuf> {
     BUILT.get_or_init(|| compile("faults", "libfaults.so", &["-shared", "-fPIC"])).clone()
 }
 
+/// The library that makes one byte unreadable. `None` without Linux and a C compiler.
+#[must_use]
+pub fn bad_sector() -> Option<PathBuf> {
+    static BUILT: OnceLock<Option<PathBuf>> = OnceLock::new();
+    BUILT.get_or_init(|| compile("bad_sector", "libbad_sector.so", &["-shared", "-fPIC"])).clone()
+}
+
 /// The library that makes reads and syncs hang. `None` without Linux and a C compiler.
 #[must_use]
 pub fn hang() -> Option<PathBuf> {
