@@ -112,7 +112,7 @@ impl Report {
         groups.filter(waits).map(|assignment| assignment.group).collect()
     }
 
-    fn damage_of(&self, member: MemberId, group: GroupId) -> Option<&Defects> {
+    pub(super) fn damage_of(&self, member: MemberId, group: GroupId) -> Option<&Defects> {
         let mut defects = self.integrity.get(&member)?.defects.iter();
         defects.find(|it| it.defect == Defect::Damaged.code() && it.shard_ids.contains(&group))
     }
@@ -152,6 +152,8 @@ mod tests {
                 obstacle: None,
                 advice: "wait".into(),
             });
+            report.behind.insert(MemberId(member), vec![GroupId(2)]);
+            assert!(!report.problems().concat().contains("does not keep up"));
             assert_eq!((report.state(), report.verdict().is_ok()), (state, member < 3));
             assert!(report.summary().ends_with("the data of m1 is damaged in 1 shard (2): wait"));
         }
