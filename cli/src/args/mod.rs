@@ -98,7 +98,7 @@ pub(crate) enum Command {
 }
 
 impl Command {
-    /// Whether `--data` names a running member. Other subcommands have their own use for it, or none.
+    /// Whether `--data` names a running member. Other subcommands may have their own use for it.
     pub(crate) fn is_client(&self) -> bool {
         if let Self::Restore(restore) = self {
             return restore.partition.is_some();

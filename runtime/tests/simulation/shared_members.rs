@@ -204,7 +204,7 @@ fn one_machine_grows_to_three_and_keeps_its_data() {
 
 /// A takeover at any moment of a leave, and after it, does not register the member again.
 #[test]
-fn a_member_that_was_told_to_leave_stays_out() {
+fn a_removed_member_stays_out() {
     quick().seeds(6).run(async |sim| {
         let [a, b, _c] = open_three(&sim).await;
         let mut workers = vec![a, open(&sim, "a", of_three("a")).await];

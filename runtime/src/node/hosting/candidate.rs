@@ -1,5 +1,5 @@
 //! The thread `ring-host`. It tries the lock, runs the member while it has the lock, and decides
-//! the client's open. It has a thread of its own, so that a disk that hangs cannot stall the client.
+//! the client's open. It is a thread of its own, so a disk that hangs cannot stall the client.
 
 use std::io::ErrorKind;
 use std::sync::Arc;

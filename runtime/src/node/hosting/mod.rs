@@ -4,7 +4,7 @@
 //! Invariants:
 //! 1. The directory's lock alone decides who hosts, so any other member on it excludes a host.
 //! 2. A takeover is an ordinary restart of the member.
-//! 3. The program's node is the client, whoever hosts. Its leases, workers and mirrors outlast a
+//! 3. The program's node is always the client. Its leases, workers and mirrors outlast a
 //!    takeover as they outlast any restart of a member.
 //! 4. While a process has the node open, it hosts or keeps trying to.
 //! 5. Without `listen`, only the directory's owner can connect, through a socket inside it.

@@ -6,8 +6,8 @@
 //! 2. Processes with the same settings share one pause after a failure, so they make one attempt
 //!    for each pause. A process with other settings does not wait for them.
 //! 3. An open succeeds only after the process has started the member, or has compared its options
-//!    with the host's, or has tried for [`GRACE`]. A wrong option therefore fails the open, although
-//!    other machines could serve the client.
+//!    with the host's, or has tried for [`GRACE`]. A wrong option therefore fails the open,
+//!    although other machines could serve the client.
 
 use std::time::{Duration, Instant};
 
