@@ -20,8 +20,9 @@ GUNICORN: Final = (
     " --bind 127.0.0.1:{port} --workers {workers} --max-requests {max_requests}"
     " shared_servers.wsgi:application"
 )
+# If a worker exits during a health check, uvicorn replaces no worker until that check times out.
 UVICORN: Final = (
-    "{python} -m uvicorn --lifespan on --no-access-log --timeout-worker-healthcheck 120"
+    "{python} -m uvicorn --lifespan on --no-access-log --timeout-worker-healthcheck 10"
     " --host 127.0.0.1 --port {port} --workers {workers} --limit-max-requests {max_requests}"
     " shared_servers.asgi:application"
 )
