@@ -4,11 +4,12 @@ Reads RING_CLUSTER and RING_SECRET_FILE, as the command `ring` does.
 """
 
 import asyncio
+import fcntl
 import logging
 import os
 import sys
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -19,6 +20,8 @@ class Backups:
     """Keeps the newest `keep` backups of this cluster in a directory of its own under `root`."""
 
     def __init__(self, node: libring.Node, root: Path, keep: int = 7) -> None:
+        if keep < 1:
+            raise ValueError(f"keep: {keep}; at least one backup must stay")
         self.node, self.keep = node, keep
         self.queue: libring.Queue[None] = node.queue("backups")
         # A restored cluster contains this job too, and runs it at once. It has a new id, so it
@@ -33,14 +36,15 @@ class Backups:
             yield
 
     async def _take(self, job: libring.Job[None]) -> None:
-        # The parent must exist, so that a volume that is not mounted is an error.
+        # `root` must exist. If it lies inside a volume, a missing mount is therefore an error.
         await asyncio.to_thread(self.directory.mkdir, mode=0o700, exist_ok=True)
         # With one name for all attempts, each replaces what a killed worker has left.
         unchecked = self.directory / "unchecked"
-        await self.node.backup(unchecked)
-        summary = await libring.check_backup(unchecked)
-        begun = datetime.fromtimestamp(summary.begun_ms / 1000, UTC)
-        await asyncio.to_thread(self._rotate, unchecked, f"{begun:%Y%m%dT%H%M%S.%fZ}.ring")
+        with locked(self.directory):
+            await self.node.backup(unchecked)
+            summary = await libring.check_backup(unchecked)
+            begun = datetime.fromtimestamp(summary.begun_ms / 1000, UTC)
+            await asyncio.to_thread(self._rotate, unchecked, f"{begun:%Y%m%dT%H%M%S.%fZ}.ring")
 
     def _rotate(self, checked: Path, name: str) -> None:
         newest = checked.rename(self.directory / name)
@@ -55,6 +59,17 @@ class Backups:
         others = sorted(set(self.directory.glob("[0-9]*Z.ring")) - {newest}, reverse=True)
         for file in others[self.keep - 1 :]:
             file.unlink(missing_ok=True)
+
+
+@contextmanager
+def locked(directory: Path) -> Iterator[None]:
+    """Fails while a worker that has lost its claim still writes there. The queue then retries."""
+    descriptor = os.open(directory, os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        yield
+    finally:
+        os.close(descriptor)
 
 
 async def main(root: Path, addresses: list[str]) -> None:
