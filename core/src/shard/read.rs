@@ -279,8 +279,9 @@ impl<S: Store> Reader<S> {
             Some(cursor) => {
                 // A query does not say whether its scan will be continued. A caller asks for less
                 // than a full page when that completes its limit, and then only closes the cursor.
-                let is_complete =
-                    limit < FULL_PAGE_KEYS && len_u64(items.len()) == u64::from(limit);
+                // A later page is more likely one of a caller that always asks for small ones.
+                let is_filled = len_u64(items.len()) == u64::from(limit);
+                let is_complete = cursor.page == 0 && limit < FULL_PAGE_KEYS && is_filled;
                 self.cursors.insert_as(id, Cursor { page: cursor.page + 1, ..cursor }, is_complete);
             }
             // An earlier copy of a scan's first query may have left a cursor. The node forgets the

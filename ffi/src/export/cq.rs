@@ -154,8 +154,9 @@ pub unsafe extern "C" fn ring_cq_notify(
 pub unsafe extern "C" fn ring_cq_wakeup(cq: *mut ring_cq_t) {
     guard::run_or(drop, || {
         raw::check_pointer(cq, "ring_cq_t")?;
-        // SAFETY: the handle is not NULL, and the caller guarantees that it is valid.
-        let queue = unsafe { &(*cq).queue };
+        // SAFETY: the handle is not NULL, and the caller guarantees that it is valid. The queue is
+        // cloned, because the thread that wakes may free the handle at once.
+        let queue = Arc::clone(unsafe { &(*cq).queue });
         queue.same_process()?;
         queue.wakeup();
         Ok(())

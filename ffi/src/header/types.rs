@@ -73,8 +73,8 @@ pub struct ring_cq_options_t {
     /// Must be 0.
     pub flags: u32,
     /// Called when the queue becomes non-empty, from any thread: a library thread, or a host thread
-    /// that submits an operation. It must return quickly and not block. Only ring_cq_wakeup() works
-    /// inside it. May be NULL.
+    /// that submits an operation, or that acts on a queue which notifies this one. It must return
+    /// quickly and not block. Only ring_cq_wakeup() works inside it. May be NULL.
     pub wake: Option<unsafe extern "C" fn(arg: *mut c_void)>,
     /// The argument of `wake`. It must stay valid until ring_cq_free() has returned.
     pub wake_arg: *mut c_void,
