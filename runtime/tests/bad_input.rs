@@ -174,7 +174,7 @@ async fn invalid_options_are_rejected() {
         ("join", Options { join: vec!["nowhere".into()], ..listening() }),
         ("join", Options { join: vec![String::new()], ..listening() }),
         ("join", Options { join: vec!["unix:relative/socket".into()], ..listening() }),
-        ("listen", Options { listen: Some(format!("unix:/{}", "long/".repeat(40))), ..memory() }),
+        ("listen", Options { listen: Some(format!("unix:/{}", "long".repeat(40))), ..memory() }),
         ("members", Options { members: vec![("one".into(), "localhost:http".into())], ..memory() }),
         ("advertise", Options { advertise: Some(":4701".into()), ..listening() }),
         ("join", Options { join: vec!["http://127.0.0.1:1".into()], ..listening() }),

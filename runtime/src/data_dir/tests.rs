@@ -17,7 +17,7 @@ fn one_member_at_a_time() {
     assert!(matches!(error, OpenError::InUse { .. }), "{error}");
     let name = dir.path().canonicalize().unwrap().display().to_string();
     assert!(error.to_string().contains(&name), "{error}");
-    assert!(error.to_string().contains("each worker with `client`"), "{error}");
+    assert!(error.to_string().contains("each of them with `shared`"), "{error}");
     drop(held);
     Directory::open(dir.path()).unwrap();
 }

@@ -143,7 +143,9 @@ fn an_open_waits_for_machines_that_start_later_and_only_the_host_warns() {
 #[test]
 fn after_a_restart_a_worker_waits_for_the_other_machines() {
     quick().run(async |sim| {
-        drop(open_three(&sim).await);
+        let machines = open_three(&sim).await;
+        machines[0].queue::<String>("mails").add("Ada".into()).await.unwrap();
+        drop(machines);
         let a = open(&sim, "a", of_three("a")).await;
         let later = async {
             sleep(seconds(30)).await;
