@@ -1,6 +1,6 @@
 """Nightly backups without an operator: python backups.py DIRECTORY ADDRESS...
 
-Reads RING_CLUSTER and RING_SECRET_FILE, as the command `ring` does.
+Reads RING_CLUSTER, and RING_SECRET or RING_SECRET_FILE, as the command `ring` does.
 """
 
 import asyncio
@@ -30,6 +30,7 @@ class Backups:
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
+        await self.node.wait_until_ready()
         await self.queue.configure(attempts=5, backoff=(60, 1800))
         await self.queue.schedule("nightly", None, cron="0 3 * * *")
         async with self.queue.work(self._take, concurrency=1):
@@ -74,7 +75,9 @@ def locked(directory: Path) -> Iterator[None]:
 
 async def main(root: Path, addresses: list[str]) -> None:
     options: libring.Options = {"cluster": os.environ.get("RING_CLUSTER") or "ring"}
-    if file := os.environ.get("RING_SECRET_FILE"):
+    if secret := os.environ.get("RING_SECRET"):
+        options["secret"] = secret
+    elif file := os.environ.get("RING_SECRET_FILE"):
         options["secret"] = await asyncio.to_thread(Path(file).read_bytes)
     options["client"], options["join"] = True, addresses
     async with libring.open(**options) as node, Backups(node, root).running():
@@ -82,5 +85,7 @@ async def main(root: Path, addresses: list[str]) -> None:
 
 
 if __name__ == "__main__":
+    if len(sys.argv) < 3 or not Path(sys.argv[1]).is_dir():
+        sys.exit("usage: python backups.py DIRECTORY ADDRESS...; the directory must exist")
     logging.basicConfig()
     asyncio.run(main(Path(sys.argv[1]), sys.argv[2:]))

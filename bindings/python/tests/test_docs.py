@@ -40,7 +40,7 @@ def programs_of_guide(page: str, *names: str) -> dict[str, str]:
 
 # django_shop/under_pytest_django.py runs "django", and django_tasks/ runs "settings".
 TESTING = programs_of_guide("testing.md", "first", "crash", "fastapi", "django", "unit")
-WEB_SERVERS = programs_of_guide("web-servers.md", "asgi", "wsgi", "worker", "settings")
+WEB_SERVERS = programs_of_guide("web-servers.md", "asgi", "wsgi", "hooks", "worker", "settings")
 
 
 def test_the_quick_start_of_a_member() -> None:
@@ -152,6 +152,27 @@ def test_the_wsgi_application_works_on_both_sides_of_a_fork(
     """
     ended = run_python(program + textwrap.dedent(server), warnings="ignore::DeprecationWarning")
     assert (ended.stdout, ended.stderr) == ("200 OK\nb'hello'\n" * 2, "")
+
+
+def test_the_hooks_of_gunicorn_run_jobs_without_a_request(tmp_path: Path) -> None:
+    (tmp_path / "app.py").write_text(WEB_SERVERS["wsgi"])
+    (tmp_path / "gunicorn.conf.py").write_text(WEB_SERVERS["hooks"])
+    with libring.sync.open(data=tmp_path / "ring-data", shared=True) as script:
+        script.queue("mails").add("ada")
+    command = [sys.executable, "-m", "gunicorn", "--workers=2", "--bind=127.0.0.1:0"]
+    with subprocess.Popen(
+        [*command, "--log-level=warning", "app:application"],
+        cwd=tmp_path,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
+    ) as server:
+        assert server.stdout is not None
+        line = server.stdout.readline()
+        server.terminate()
+        _, errors = server.communicate()
+    assert (line, server.returncode) == ("ada\n", 0)
+    assert "Traceback" not in errors
 
 
 def test_the_asgi_application_serves_pages(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

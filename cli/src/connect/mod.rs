@@ -103,7 +103,8 @@ impl Target {
                 dev: None,
             });
         }
-        let way_out = "start one with `ring dev`, or name one with --connect ADDR or RING_CONNECT";
+        let way_out = "start one with `ring dev`, or name one with --connect ADDR or RING_CONNECT, \
+                       or a shared member with --data DIR";
         let none = |why: String| Stop::new(Code::Unreachable, format!("{why}: {way_out}"));
         let path = dev_state::path().ok_or_else(|| none(String::from("no cluster is named")))?;
         let has_file = common.secret_file.is_some() || common.accept_secret_file.is_some();

@@ -254,10 +254,10 @@ fn json_of(info: &SemaphoreInfo) -> Value {
             "left_ms": holder.left / 1_000_000,
             "value": text(&holder.value),
         });
-        for (key, bytes) in [("holder_hex", &holder.holder), ("value_hex", &holder.value)] {
-            if str::from_utf8(bytes).is_err() {
-                object[key] = format!("{bytes:x}").into();
-            }
+        let exact = [("holder_hex", &holder.holder), ("value_hex", &holder.value)].into_iter();
+        let exact = exact.filter(|(_, bytes)| str::from_utf8(bytes).is_err());
+        if let Some(fields) = object.as_object_mut() {
+            fields.extend(exact.map(|(key, bytes)| (key.into(), format!("{bytes:x}").into())));
         }
         object
     };

@@ -27,6 +27,8 @@ pub(crate) fn hint(attempt: &str, path: &Path, error: &io::Error) -> String {
     let cannot_sync = [ErrorKind::InvalidInput, ErrorKind::Unsupported].contains(&kind);
     if kind == ErrorKind::PermissionDenied {
         whose(path)
+    } else if attempt == "find" && kind == ErrorKind::NotFound {
+        String::from("check the path")
     } else if kind == ErrorKind::ReadOnlyFilesystem {
         String::from("mount its file system read-write")
     } else if [ErrorKind::StorageFull, ErrorKind::QuotaExceeded].contains(&kind) {
