@@ -143,7 +143,9 @@ fn an_open_waits_for_machines_that_start_later_and_only_the_host_warns() {
 #[test]
 fn after_a_restart_a_worker_waits_for_the_other_machines() {
     quick().run(async |sim| {
-        drop(open_three(&sim).await);
+        let machines = open_three(&sim).await;
+        machines[0].queue::<String>("mails").add("Ada".into()).await.unwrap();
+        drop(machines);
         let a = open(&sim, "a", of_three("a")).await;
         let later = async {
             sleep(seconds(30)).await;
@@ -204,7 +206,7 @@ fn one_machine_grows_to_three_and_keeps_its_data() {
 
 /// A takeover at any moment of a leave, and after it, does not register the member again.
 #[test]
-fn a_member_that_was_told_to_leave_stays_out() {
+fn a_removed_member_stays_out() {
     quick().seeds(6).run(async |sim| {
         let [a, b, _c] = open_three(&sim).await;
         let mut workers = vec![a, open(&sim, "a", of_three("a")).await];
