@@ -55,7 +55,8 @@ fn a_sound_shard_drops_the_keys_of_a_transaction_whose_decision_is_unknown() {
         r#"partition "p" may lack the key "a""#,
         r#"transaction "1.2.1" may be only partly applied"#,
     ];
-    assert_eq!(lost[1..], of_second);
+    assert_eq!(lost[1], of_second[1], "the deciding shard reports the transaction too");
+    assert_eq!(lost[2..], of_second);
 }
 
 /// Recovers two shards whose logs have these commands. The key "bad" of the first is unreadable.

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use libring::backup::{Loss, LossKind, Recovered};
-use libring::{Bytes, Change, Data, JobOptions, LogId, Node, Options, Range};
+use libring::{Bytes, Change, Data, JobOptions, LogId, Node, OpenError, Options, Range};
 use ring_core::ring::shard_of;
 use ring_core::rng::Rng;
 
@@ -118,7 +118,12 @@ impl Model {
     /// is deleted, so that an entry needs the damaged block.
     pub(super) async fn check_served(&mut self, dir: &Path) {
         let options = Options { deadline: Duration::from_millis(250), ..options(dir) };
-        let Ok(node) = Node::open(options).await else { return };
+        let node = match Node::open(options).await {
+            Ok(node) => node,
+            // The block that locates the replicas is needed for a start.
+            Err(OpenError::Store { .. }) => return,
+            Err(error) => panic!("a damaged table prevents the start: {error}"),
+        };
         for name in self.topics.keys() {
             let records = records(&node, name).await;
             assert!(records.is_none_or(|it| it == self.topics[name]), "{name} is served wrongly");

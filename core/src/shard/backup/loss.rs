@@ -42,7 +42,8 @@ pub enum LossKind {
     ProcName,
     /// A semaphore was dropped.
     Semaphore,
-    /// A transaction over several shards may be only partly applied.
+    /// A transaction over several shards may be only partly applied. Its keys may then have their
+    /// earlier values.
     Transaction,
 }
 

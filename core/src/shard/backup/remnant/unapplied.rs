@@ -102,8 +102,15 @@ impl Remnant {
             TransactionCommand::Decide { txn, ops, .. } => {
                 self.undecided.insert(txn);
                 self.forgo_ops(&ops);
+                self.note_transaction(txn);
             }
-            TransactionCommand::Resolve { txn, .. } => self.drop_participant(txn),
+            TransactionCommand::Resolve { txn, commits } => {
+                self.drop_participant(txn);
+                // The participant's row and its `Prepare` may both be lost.
+                if commits {
+                    self.note_transaction(txn);
+                }
+            }
             TransactionCommand::Probe
             | TransactionCommand::Inquire { .. }
             | TransactionCommand::Forget { .. }
