@@ -5,8 +5,8 @@
 // abstract-level is not a dependency: few users need it, and a database must use the same copy of
 // that package as the modules that wrap it. The application's copy is therefore loaded.
 
-const path = require('node:path');
 const { RingError } = require('./error.js');
+const { requirePeer } = require('./peer.js');
 
 /** @typedef {import('./partition.js').Partition} Partition */
 /** @typedef {import('./pages.js').Item} Item */
@@ -21,24 +21,6 @@ const KEPT = 1000;
 const FIRST = Buffer.alloc(1);
 /** The number of keys that `clear` deletes per batch. */
 const CLEARED = 1000;
-
-/**
- * The application's copy of abstract-level.
- * @returns {any}
- */
-function load() {
-  const paths = [__dirname, path.dirname(process.argv[1] ?? '.'), process.cwd()];
-  try {
-    return require(require.resolve('abstract-level', { paths }));
-  } catch (error) {
-    throw new Error(
-      'partition.level() needs the package abstract-level: run `npm install abstract-level`',
-      {
-        cause: error,
-      },
-    );
-  }
-}
 
 /** Maps libring's error codes to those of abstract-level. @type {{ [code: string]: string }} */
 const CODES = {
@@ -116,7 +98,7 @@ function toFormat(bytes, format) {
 
 /** Defines the classes, which extend the application's copy of abstract-level. */
 function define() {
-  const { AbstractLevel, AbstractIterator } = load();
+  const { AbstractLevel, AbstractIterator } = requirePeer('abstract-level', 'partition.level()');
 
   /** Reads a snapshot of the partition as of the iterator's creation. */
   class Iterator extends AbstractIterator {

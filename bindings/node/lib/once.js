@@ -17,6 +17,8 @@ const simulated = require('./simulated.js');
  * @property {unknown} transport
  * @property {Promise<RingNode>} opened
  * @property {() => Promise<void> | undefined} closing
+ * @property {number} users the callers that have not released the node. `openOnce` never does
+ * @property {AbortController} [opening] cancels an open that `borrow` has begun
  */
 
 /** The global with the entries of each thread or simulated process. Each release has its own. */
@@ -28,25 +30,59 @@ const ENTRIES = Symbol.for(`libring.openOnce.${addon.version}`);
  * @returns {Promise<RingNode>}
  */
 function openOnce(given) {
-  let key;
   try {
-    key = keyOf(given);
+    return use(given).opened;
   } catch (error) {
     return Promise.reject(error);
   }
+}
+
+/**
+ * As `openOnce`, for an adapter. The last `release` closes the node or cancels its open, unless
+ * `openOnce` has also returned it.
+ * @param {Options} given
+ * @returns {{ opened: Promise<RingNode>, release: () => Promise<void> }}
+ */
+function borrow(given) {
+  const entry = use(given, new AbortController());
+  async function release() {
+    if (--entry.users > 0) return;
+    entry.opening?.abort();
+    const closed = entry.opened.then(
+      (node) => node.close(),
+      () => {},
+    );
+    entry.closing = () => closed;
+    await closed;
+  }
+  return { opened: entry.opened, release };
+}
+
+/**
+ * Adds a user to the entry for these options, which it creates if necessary.
+ * @param {Options} [given]
+ * @param {AbortController} [opening]
+ * @returns {Entry}
+ */
+function use(given, opening) {
+  const key = keyOf(given);
   const entries = currentEntries();
   const transport = given?.transport;
   const last = [...entries].findLast((it) => it.key === key && it.transport === transport);
   const closing = last?.closing();
-  if (last && !closing) return last.opened;
+  if (last && !closing) {
+    last.users++;
+    return last;
+  }
 
+  const signal = opening && AbortSignal.any([opening.signal, given?.signal ?? opening.signal]);
   // A closing node still holds its directory and its port.
-  const reopen = () => open(given);
-  const opened = closing ? closing.then(reopen, reopen) : reopen();
+  const reopen = () => open(signal ? { ...given, signal } : given);
+  const opened = (closing ? closing.then(reopen, reopen) : reopen()).then(keep, forget);
   /** @type {Entry} */
-  const entry = { key, transport, closing: () => undefined, opened: opened.then(keep, forget) };
+  const entry = { key, transport, closing: () => undefined, opened, users: 1, opening };
   entries.add(entry);
-  return entry.opened;
+  return entry;
 
   /** @param {RingNode} node */
   function keep(node) {
@@ -84,4 +120,6 @@ function currentEntries() {
   return entries;
 }
 
+exports.borrow = borrow;
+exports.keyOf = keyOf;
 exports.openOnce = openOnce;

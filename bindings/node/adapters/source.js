@@ -1,0 +1,134 @@
+// @ts-check
+'use strict';
+// The node of an adapter, from a node, a promise of one, or the options of `open`.
+
+const addon = require('../lib/addon.js');
+const check = require('../lib/check.js');
+const { RingError } = require('../lib/error.js');
+const { borrow, keyOf } = require('../lib/once.js');
+
+const { RING_CLOSED, RING_TIMEOUT } = addon.constants;
+
+/** @typedef {import('../index.js').RingNode} RingNode */
+/** @typedef {import('../index.js').Options} Options */
+
+/** The default `timeout` of a node. */
+const TIMEOUT = 10_000;
+
+/**
+ * Options are opened at the first call of `node`, and again after a failed open. All sources with
+ * the same options share one node, which is also that of `openOnce`.
+ */
+class Source {
+  /** @type {Options | undefined} */
+  #options;
+  /** @type {RingNode | undefined} */
+  #node;
+  /** The rejection of a given promise, or the result of `close`. @type {unknown} */
+  #failure;
+  /** Set while the options are opening or open. @type {(() => Promise<void>) | undefined} */
+  #release;
+  /** @type {Promise<void> | undefined} */
+  #closed;
+  /** The calls of `node` that wait, each for at most the timeout. @type {Set<Waiter>} */
+  #waiters = new Set();
+
+  /**
+   * Throws a `TypeError` for an invalid source or option.
+   * @param {import('./types.js').NodeSource} source
+   */
+  constructor(source) {
+    const given = /** @type {any} */ (source);
+    if (isNode(given)) {
+      this.#node = given;
+    } else if (typeof given?.then === 'function') {
+      Promise.resolve(given)
+        .then((node) => {
+          if (!isNode(node)) throw check.wrong('source', 'a promise of a node', node);
+          this.#resolve(node);
+        })
+        .catch((error) => this.#reject((this.#failure ??= error ?? new Error('the open failed'))));
+    } else if (typeof given === 'object' && given !== null && !Array.isArray(given)) {
+      keyOf(given); // validates the options
+      this.#options = { ...given };
+    } else {
+      throw check.wrong('source', 'a node, a promise of one, or the options of `open`', given);
+    }
+  }
+
+  /**
+   * Returns the node. Rejects if its open fails, if it is not open within the timeout, or after
+   * `close`. An open continues after a timeout.
+   * @returns {Promise<RingNode>}
+   */
+  async node() {
+    if (this.#failure) throw this.#failure;
+    if (this.#node) return this.#node;
+    if (this.#options && !this.#release) this.#open(this.#options);
+
+    const timeout = this.#options?.timeout ?? TIMEOUT;
+    return new Promise((resolve, reject) => {
+      const expire = () => {
+        this.#waiters.delete(waiter);
+        reject(new RingError(RING_TIMEOUT, `the node is still opening after ${timeout} ms`));
+      };
+      const waiter = { resolve, reject, timer: setTimeout(expire, Math.min(timeout, 2 ** 31 - 1)) };
+      this.#waiters.add(waiter);
+    });
+  }
+
+  /**
+   * Ends this source. Closes the node only if it came from options and has no other user.
+   * @returns {Promise<void>}
+   */
+  close() {
+    this.#failure = new RingError(RING_CLOSED, 'the adapter is closed; nothing happened');
+    this.#reject(this.#failure);
+    return (this.#closed ??= this.#release?.() ?? Promise.resolve());
+  }
+
+  /** @param {Options} options */
+  #open(options) {
+    const { opened, release } = borrow(options);
+    this.#release = release;
+    opened.then(
+      (node) => this.#resolve(/** @type {any} */ (node)),
+      (error) => {
+        this.#release = undefined;
+        this.#reject(error);
+      },
+    );
+  }
+
+  /** @param {RingNode} node */
+  #resolve(node) {
+    this.#node = node;
+    for (const { resolve } of this.#takeWaiters()) resolve(node);
+  }
+
+  /** @param {unknown} error */
+  #reject(error) {
+    for (const { reject } of this.#takeWaiters()) reject(error);
+  }
+
+  #takeWaiters() {
+    const waiters = [...this.#waiters];
+    this.#waiters.clear();
+    for (const { timer } of waiters) clearTimeout(timer);
+    return waiters;
+  }
+}
+
+/**
+ * @typedef {object} Waiter
+ * @property {(node: RingNode) => void} resolve
+ * @property {(error: unknown) => void} reject
+ * @property {NodeJS.Timeout} timer
+ */
+
+/** `instanceof` would refuse a node from before a reload of this package. @param {any} value */
+function isNode(value) {
+  return typeof value?.partition === 'function' && typeof value.topic === 'function';
+}
+
+exports.Source = Source;

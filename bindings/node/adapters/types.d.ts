@@ -1,0 +1,7 @@
+import type { Options, RingNode } from '../index.js';
+
+/**
+ * The node of an adapter: a node, a promise of one, or the options of `open`. Options are opened at
+ * the first call. Adapters with the same options share one node, which is also that of `openOnce`.
+ */
+export type NodeSource = RingNode | PromiseLike<RingNode> | Options;
