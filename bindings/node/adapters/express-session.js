@@ -1,0 +1,186 @@
+// @ts-check
+'use strict';
+// A store for express-session, with the options of connect-redis. A session is a key that expires.
+
+const check = require('../lib/check.js');
+const { requirePeer } = require('../lib/peer.js');
+const { Source } = require('./source.js');
+
+/** @type {typeof import('express-session')} */
+const { Store } = requirePeer('express-session', 'libring/express-session');
+
+/** @typedef {import('express-session').SessionData} SessionData */
+/** @typedef {import('./express-session.js').RingStoreOptions} Options */
+/** @typedef {(error: any, result?: any) => void} Callback */
+
+const OPTIONS = ['prefix', 'ttl', 'disableTouch', 'disableTTL', 'serializer'];
+const DEFAULT_TTL_SECONDS = 86_400;
+/** A partition is stored in one shard, so the sessions are spread over one for each character. */
+const SUFFIXES = [...'0123456789abcdef'];
+/** An extension rewrites the session, so a touch waits for this share of the lifetime. */
+const TOUCH_SHARE = 0.1;
+
+class RingStore extends Store {
+  #source;
+  #prefix;
+  #ttl;
+  #disableTTL;
+  #disableTouch;
+  #serializer;
+
+  /**
+   * @param {import('./types.js').NodeSource} source
+   * @param {Options} [options]
+   */
+  constructor(source, options) {
+    super();
+    this.#source = new Source(source);
+    const given = check.options(options, OPTIONS);
+    const { prefix = 'sess:', ttl = DEFAULT_TTL_SECONDS, serializer = JSON } = given;
+    this.#prefix = check.name('prefix', prefix, 254);
+    this.#ttl = ttl;
+    if (typeof ttl !== 'function' && !(Number.isFinite(ttl) && ttl > 0))
+      throw check.wrong('ttl', 'a number of seconds above 0, or a function', ttl);
+    this.#disableTTL = check.flag('disableTTL', given.disableTTL ?? false);
+    this.#disableTouch = check.flag('disableTouch', given.disableTouch ?? false);
+    check.callable('serializer.parse', serializer?.parse);
+    check.callable('serializer.stringify', serializer?.stringify);
+    this.#serializer = /** @type {NonNullable<Options['serializer']>} */ (serializer);
+  }
+
+  /** @param {string} id @param {Callback} [callback] */
+  get(id, callback) {
+    return respond(callback, async () => {
+      const found = await (await this.#partitionOf(id)).get(id);
+      return found ? this.#serializer.parse(found.text()) : null;
+    });
+  }
+
+  /** @param {string} id @param {SessionData} session @param {Callback} [callback] */
+  set(id, session, callback) {
+    return respond(callback, async () => {
+      const value = this.#serializer.stringify(session);
+      const expiresAt = this.#disableTTL ? undefined : this.#expiryOf(session);
+      const partition = await this.#partitionOf(id);
+      if (expiresAt !== undefined && expiresAt <= Date.now()) await partition.delete(id);
+      else await partition.put(id, value, { expiresAt });
+    });
+  }
+
+  /** @param {string} id @param {SessionData} session @param {Callback} [callback] */
+  touch(id, session, callback) {
+    return respond(callback, async () => {
+      if (this.#disableTouch || this.#disableTTL) return;
+      const partition = await this.#partitionOf(id);
+      const expiresAt = Math.max(this.#expiryOf(session), Date.now());
+      const lifetime = expiresAt - Date.now();
+      const stored = await partition.ttl(id);
+      if (!stored || Math.abs(lifetime - stored.left) < lifetime * TOUCH_SHARE) return;
+
+      const found = await partition.get(id);
+      if (!found) return;
+      const current = await this.#serializer.parse(found.text());
+      const value = this.#serializer.stringify({ ...current, cookie: session.cookie });
+      // A put would undo a logout, or another change, that has happened since the get.
+      await partition.compareAndSet(id, { revision: found.revision }, value, { expiresAt });
+    });
+  }
+
+  /** @param {string} id @param {Callback} [callback] */
+  destroy(id, callback) {
+    const done = respond(callback, async () => {
+      await (await this.#partitionOf(id)).delete(id);
+    });
+    // `request.session.destroy()` drops the promise, and a failed logout must be visible.
+    if (!callback) done.catch((error) => warnOfFailedDestroy(error));
+    return done;
+  }
+
+  /** @param {Callback} [callback] */
+  clear(callback) {
+    return respond(callback, async () => {
+      await Promise.all((await this.#partitions()).map((partition) => partition.clear()));
+    });
+  }
+
+  /** @param {Callback} [callback] */
+  length(callback) {
+    return respond(callback, async () => {
+      const infos = await Promise.all((await this.#partitions()).map((it) => it.info()));
+      return infos.reduce((sum, { keys }) => sum + keys, 0);
+    });
+  }
+
+  /** @param {Callback} [callback] */
+  ids(callback) {
+    return respond(callback, () => this.#collect((id) => id));
+  }
+
+  /** @param {Callback} [callback] */
+  all(callback) {
+    return respond(callback, () =>
+      this.#collect(async (id, text) => ({ ...(await this.#serializer.parse(text)), id })),
+    );
+  }
+
+  close() {
+    return this.#source.close();
+  }
+
+  /** @param {(id: string, text: string) => unknown} convert */
+  async #collect(convert) {
+    const results = [];
+    for (const partition of await this.#partitions())
+      for await (const item of partition.scan())
+        results.push(await convert(String(item.key), item.text()));
+    return results;
+  }
+
+  /** @param {SessionData} session @returns {number} */
+  #expiryOf(session) {
+    const expires = session.cookie?.expires;
+    if (typeof this.#ttl !== 'function')
+      return expires ? new Date(expires).getTime() : Date.now() + this.#ttl * 1000;
+    const seconds = this.#ttl(session);
+    if (Number.isFinite(seconds)) return Date.now() + seconds * 1000;
+    throw check.wrong('ttl', 'a function that returns a number of seconds', seconds);
+  }
+
+  /** @param {string} id */
+  async #partitionOf(id) {
+    const node = await this.#source.node();
+    return node.partition(this.#prefix + SUFFIXES[node.slot(id) % SUFFIXES.length]);
+  }
+
+  async #partitions() {
+    const node = await this.#source.node();
+    return SUFFIXES.map((suffix) => node.partition(this.#prefix + suffix));
+  }
+}
+
+/**
+ * Runs a call, and passes its result to the callback, if there is one. The returned promise never
+ * causes an unhandled rejection.
+ * @template T
+ * @param {Callback | undefined} callback
+ * @param {() => Promise<T>} call
+ * @returns {Promise<T>}
+ */
+function respond(callback, call) {
+  const result = call().catch((cause) => {
+    // To express-session this code means that the session does not exist, which is a logout.
+    throw cause?.code === 'ENOENT' ? new Error(cause.message, { cause }) : cause;
+  });
+  result.then(
+    (value) => callback && process.nextTick(callback, null, value),
+    (error) => callback && process.nextTick(callback, error),
+  );
+  return result;
+}
+
+/** @param {Error} error */
+function warnOfFailedDestroy({ message }) {
+  process.emitWarning(`a session may remain after \`destroy\`: ${message}`, 'RingWarning');
+}
+
+exports.RingStore = RingStore;

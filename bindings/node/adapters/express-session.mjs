@@ -1,0 +1,3 @@
+import adapter from './express-session.js';
+
+export const { RingStore } = adapter;

@@ -1,0 +1,196 @@
+// @ts-check
+'use strict';
+// A store for Keyv. A namespace is a partition.
+//
+// The store has the interface of Keyv 5, with relative TTLs, which Keyv 6 also accepts.
+
+const { EventEmitter } = require('node:events');
+const check = require('../lib/check.js');
+const { Source } = require('./source.js');
+
+/** @typedef {import('../index.js').Partition} Partition */
+/** @typedef {{ key: string, value: unknown, ttl?: number }} Entry */
+
+/** The size of the parts of a call with many keys, well within the limits of a node. */
+const PART_KEYS_MAX = 1024;
+const PART_BYTES_MAX = 4 << 20;
+
+class RingStore extends EventEmitter {
+  /** Set by Keyv. @type {string | undefined} */
+  namespace = undefined;
+  /** Keyv 5 offers `iterator` only for a fixed list of dialects. */
+  opts = { dialect: 'redis' };
+  #source;
+  #prefix;
+  #isKeyv6 = false;
+
+  /**
+   * @param {import('./types.js').NodeSource} source
+   * @param {import('./keyv.js').RingStoreOptions} [options]
+   */
+  constructor(source, options) {
+    super();
+    this.#source = new Source(source);
+    const { prefix = 'keyv:' } = check.options(options, ['prefix']);
+    this.#prefix = check.name('prefix', prefix);
+  }
+
+  /** Only Keyv 6 reads this, when it takes a store. It expects other results than Keyv 5. */
+  get capabilities() {
+    this.#isKeyv6 = true;
+    return undefined;
+  }
+
+  /** @param {string} key */
+  async get(key) {
+    try {
+      return (await (await this.#partition()).get(key))?.text();
+    } catch (error) {
+      // Keyv 5 turns this error into a miss, and does not emit it as it does for other calls.
+      if (!this.#isKeyv6) this.emit('error', error);
+      throw error;
+    }
+  }
+
+  /** @param {string[]} keys */
+  async getMany(keys) {
+    const partition = await this.#partition();
+    return inParts(split(keys), (part) => read(partition, part));
+  }
+
+  /** @param {string} key @param {unknown} value @param {number} [ttl] */
+  async set(key, value, ttl) {
+    const put = toPut({ key, value, ttl });
+    await (await this.#partition()).put(key, put.value, { expiresAt: put.expiresAt });
+    return true;
+  }
+
+  /** @param {Entry[]} entries */
+  async setMany(entries) {
+    const sizeOf = (/** @type {{ key: string, value: string }} */ { key, value }) =>
+      Buffer.byteLength(key) + Buffer.byteLength(value);
+    const parts = split(entries.map(toPut), sizeOf);
+    const partition = await this.#partition();
+    return inParts(parts, (part) => partition.batch(part).then(() => part.map(() => true)));
+  }
+
+  /** @param {string} key */
+  async has(key) {
+    return exists(await this.#partition(), key);
+  }
+
+  /** @param {string[]} keys */
+  async hasMany(keys) {
+    const partition = await this.#partition();
+    return inParts(split(keys), (part) => Promise.all(part.map((key) => exists(partition, key))));
+  }
+
+  /** @param {string} key */
+  async delete(key) {
+    return (await this.#partition()).delete(key);
+  }
+
+  /** @param {string[]} keys */
+  async deleteMany(keys) {
+    const partition = await this.#partition();
+    const remove = (/** @type {string} */ key) => partition.delete(key);
+    const existed = await inParts(split(keys), (part) => Promise.all(part.map(remove)));
+    return this.#isKeyv6 ? existed : existed.includes(true);
+  }
+
+  async clear() {
+    await (await this.#partition()).clear();
+  }
+
+  /** A scan would lose its snapshot while a slow caller works, so each page is a new scan. */
+  async *iterator() {
+    const partition = await this.#partition();
+    for (let from = Buffer.alloc(0); ; ) {
+      const page = [];
+      let bytes = 0;
+      for await (const item of partition.scan({ from, limit: PART_KEYS_MAX })) {
+        page.push(item);
+        if ((bytes += item.value.length) >= PART_BYTES_MAX) break;
+      }
+      if (page.length === 0) return;
+      for (const item of page) yield [String(item.key), item.text()];
+      from = Buffer.concat([page[page.length - 1].key, Buffer.alloc(1)]);
+    }
+  }
+
+  async disconnect() {
+    await this.#source.close();
+  }
+
+  async #partition() {
+    const name = check.name('prefix and namespace', this.#prefix + (this.namespace ?? ''));
+    return (await this.#source.node()).partition(name);
+  }
+}
+
+/** @param {Entry} entry */
+function toPut({ key, value, ttl }) {
+  if (typeof value !== 'string')
+    throw check.wrong('value', "a string, which Keyv's default serialization produces", value);
+  if (ttl !== undefined && ttl !== null && (typeof ttl !== 'number' || Number.isNaN(ttl)))
+    throw check.wrong('ttl', 'a number of milliseconds', ttl);
+  const expiresAt = ttl && ttl !== Infinity ? Date.now() + Math.max(ttl, -1000) : undefined;
+  return { type: /** @type {const} */ ('put'), key, value, expiresAt };
+}
+
+/** @param {Partition} partition @param {string} key */
+async function exists(partition, key) {
+  return (await partition.ttl(key)) !== undefined;
+}
+
+/**
+ * Reads keys, in halves if their values are too large for one response.
+ * @param {Partition} partition
+ * @param {string[]} keys
+ * @returns {Promise<(string | undefined)[]>}
+ */
+async function read(partition, keys) {
+  try {
+    return (await partition.getMany(keys)).map((found) => found?.text());
+  } catch (error) {
+    if (Object(error).code !== 'RING_TOO_LARGE' || keys.length === 1) throw error;
+    const half = keys.length >> 1;
+    return inParts([keys.slice(0, half), keys.slice(half)], (part) => read(partition, part));
+  }
+}
+
+/**
+ * @template T
+ * @param {T[]} items
+ * @param {(item: T) => number} [sizeOf]
+ * @returns {T[][]}
+ */
+function split(items, sizeOf = () => 0) {
+  /** @type {T[][]} */
+  const parts = [];
+  let bytes = Infinity;
+  for (const item of items) {
+    const size = sizeOf(item);
+    if (bytes + size > PART_BYTES_MAX || parts[parts.length - 1].length === PART_KEYS_MAX) {
+      parts.push([]);
+      bytes = 0;
+    }
+    parts[parts.length - 1].push(item);
+    bytes += size;
+  }
+  return parts;
+}
+
+/**
+ * Makes a call for one part after the other, and joins the results.
+ * @template T, R
+ * @param {T[][]} parts
+ * @param {(part: T[]) => Promise<R[]>} call
+ */
+async function inParts(parts, call) {
+  const results = [];
+  for (const part of parts) results.push(...(await call(part)));
+  return results;
+}
+
+exports.RingStore = RingStore;

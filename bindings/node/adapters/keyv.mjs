@@ -1,0 +1,3 @@
+import adapter from './keyv.js';
+
+export const { RingStore } = adapter;

@@ -1,0 +1,164 @@
+// @ts-check
+'use strict';
+// The store for express-session.
+
+const assert = require('node:assert/strict');
+const { test } = require('node:test');
+const session = require('express-session');
+const { RingStore } = require('../../adapters/express-session.js');
+const { Partition } = require('../../index.js');
+const { openOne, warnings } = require('../nodes.js');
+const { openFragile, serve } = require('./web.js');
+
+/** @typedef {import('node:test').TestContext} TestContext */
+/** @typedef {import('../../index.js').RingNode} RingNode */
+
+const MINUTE = 60_000;
+
+/** @param {number} minutes the time until it expires @returns {any} */
+function lasting(minutes, user = 'ada') {
+  return { cookie: { expires: new Date(Date.now() + minutes * MINUTE) }, user };
+}
+
+/** The stored form of a session. @param {RingNode} node @param {string} id */
+async function stored(node, id) {
+  const partition = node.partition(`sess:${(node.slot(id) % 16).toString(16)}`);
+  const [found, lifetime] = await Promise.all([partition.get(id), partition.ttl(id)]);
+  return { revision: found?.revision, minutes: lifetime && Math.round(lifetime.left / MINUTE) };
+}
+
+/** @param {TestContext} t @param {RingStore} store */
+function serveSessions(t, store) {
+  const options = { secret: 's', resave: false, saveUninitialized: false, rolling: true };
+  return serve(t, session({ store, ...options, cookie: { maxAge: 60 * MINUTE } }), (req, res) => {
+    if (req.path === '/login') Object(req.session).user = 'ada';
+    if (req.path === '/logout') req.session.destroy(() => res.end());
+    else res.send(Object(req.session).user ?? 'guest');
+  });
+}
+
+/** @param {Response} response */
+async function cookieOf(response) {
+  await response.text(); // the session is stored before the response ends
+  return String(response.headers.get('set-cookie')).split(';')[0];
+}
+
+test('two servers share a session, and a page view writes nothing', async (t) => {
+  const node = await openOne(t);
+  const store = new RingStore(node);
+  const [a, b] = [await serveSessions(t, store), await serveSessions(t, new RingStore(node))];
+  const cookie = await cookieOf(await a('/login'));
+  const [id] = await store.ids();
+  const before = await stored(node, id);
+  assert.equal(before.minutes, 60);
+  assert.equal(await (await b('/', cookie)).text(), 'ada');
+  assert.deepEqual(await stored(node, id), before);
+  await b('/logout', cookie);
+  assert.equal(await (await a('/', cookie)).text(), 'guest');
+});
+
+test('a touch writes once a tenth of the lifetime has passed, and keeps the data', async (t) => {
+  const node = await openOne(t);
+  const store = new RingStore(node);
+  for (const [left, expected] of [[92, 92], [89, 100], [200, 100]]) {
+    await store.set('id', lasting(left));
+    await store.touch('id', lasting(100, 'stale'));
+    assert.equal((await stored(node, 'id')).minutes, expected);
+    assert.equal(Object(await store.get('id')).user, 'ada');
+  }
+});
+
+test('a late touch undoes neither a logout nor a change', async (t) => {
+  const store = new RingStore(await openOne(t));
+  const { get } = Partition.prototype;
+  const rivals = [() => store.set('id', lasting(10, 'alan')), () => store.destroy('id')];
+  const users = [];
+  for (const rival of rivals) {
+    await store.set('id', lasting(10));
+    /** @this {Partition} @param {string} key */
+    async function getBeforeRival(key) {
+      const found = await get.call(this, key);
+      await rival();
+      return found;
+    }
+    t.mock.method(Partition.prototype, 'get', getBeforeRival, { times: 1 });
+    await store.touch('id', lasting(100));
+    users.push(Object(await store.get('id')).user);
+  }
+  assert.deepEqual(users, ['alan', undefined]);
+  await store.touch('id', lasting(100));
+  assert.equal(await store.get('id'), null);
+});
+
+test('the lifetime comes from the cookie or from the options', async (t) => {
+  const node = await openOne(t);
+  const plain = /** @type {any} */ ({ cookie: { expires: null } });
+  for (const [options, value, minutes] of [
+    [{}, plain, 1440],
+    [{ ttl: 600 }, plain, 10],
+    [{ ttl: 600 }, lasting(30), 30],
+    [{ ttl: () => 600 }, lasting(30), 10],
+    [{ disableTTL: true }, lasting(30), Infinity],
+    [{}, { cookie: { expires: new Date(0) } }, undefined],
+  ]) {
+    await new RingStore(node, options).set('id', value);
+    assert.equal((await stored(node, 'id')).minutes, minutes);
+  }
+  await new RingStore(node).set('id', lasting(10));
+  await new RingStore(node, { disableTouch: true }).touch('id', plain);
+  assert.equal((await stored(node, 'id')).minutes, 10);
+  await new RingStore(node).touch('id', plain);
+  assert.equal((await stored(node, 'id')).minutes, 1440);
+});
+
+test('all, ids, length and clear cover one prefix', async (t) => {
+  const node = await openOne(t);
+  const serializer = {
+    stringify: (/** @type {unknown} */ value) => btoa(JSON.stringify(value)),
+    parse: async (/** @type {string} */ text) => JSON.parse(atob(text)),
+  };
+  const store = new RingStore(node, { serializer });
+  const other = new RingStore(node, { prefix: 'sess:1' });
+  const ids = Array.from({ length: 40 }, (_, index) => `id${index}`).sort();
+  await other.set('x', lasting(9));
+  await Promise.all(ids.map((id) => store.set(id, lasting(9, id))));
+  assert.equal(await store.length(), 40);
+  assert.deepEqual((await store.ids()).sort(), ids);
+  const pairs = (await store.all()).map((it) => [it.id, Object(it).user]);
+  assert.deepEqual(pairs.sort(), ids.map((id) => [id, id]).sort());
+  await store.clear();
+  assert.deepEqual([await store.length(), await other.length()], [0, 1]);
+});
+
+test('an outage is an error, and neither a logout nor an unhandled rejection', async (t) => {
+  const { node, stop } = await openFragile(t);
+  const store = new RingStore(node);
+  const send = await serveSessions(t, store);
+  const cookie = await cookieOf(await send('/login'));
+  await stop();
+  const taken = warnings(t);
+  const destroyed = store.destroy('id');
+  store.set('id', lasting(1));
+  const response = await send('/login', cookie);
+  assert.deepEqual([response.status, response.headers.get('set-cookie')], [503, null]);
+  assert.match(await response.text(), /^RING_/);
+  await assert.rejects(destroyed);
+  assert.match(taken().join(), /a session may remain/);
+});
+
+test('a source that fails with ENOENT is not a missing session', async (t) => {
+  const working = await serveSessions(t, new RingStore(await openOne(t)));
+  const cookie = await cookieOf(await working('/login'));
+  const missing = Object.assign(new Error('no file with the secret'), { code: 'ENOENT' });
+  const send = await serveSessions(t, new RingStore(Promise.reject(missing)));
+  assert.equal((await send('/', cookie)).status, 503);
+});
+
+test('invalid options are refused', () => {
+  /** @type {any[]} */
+  const invalid = [{ client: {} }, { ttl: 0 }, { ttl: '60' }, { prefix: '' }, { serializer: {} }];
+  for (const options of invalid) {
+    const expected = { code: 'RING_INVALID', message: RegExp(Object.keys(options)[0]) };
+    assert.throws(() => new RingStore({ memory: true }, options), expected);
+  }
+});

@@ -1,0 +1,97 @@
+// @ts-check
+'use strict';
+// The store for Keyv. RING_KEYV names the folder of another release than Keyv 5.
+
+const assert = require('node:assert/strict');
+const { test } = require('node:test');
+const { RingStore } = require('../../adapters/keyv.js');
+const { openOne } = require('../nodes.js');
+const { openFragile } = require('./web.js');
+
+const { RING_KEYV } = process.env;
+/** @type {typeof import('keyv')} */
+const { Keyv } = require(require.resolve('keyv', { paths: [RING_KEYV ?? __dirname] }));
+const IS_5 = 'useKeyPrefix' in Keyv.prototype;
+
+/** @param {import('../../index.js').RingNode} node */
+const cacheOn = (node, namespace = 'cache') => new Keyv({ store: new RingStore(node), namespace });
+
+/** @param {import('keyv').Keyv} cache */
+async function entriesOf(cache) {
+  const entries = [];
+  for await (const entry of Object(cache).iterator()) entries.push(entry);
+  return entries;
+}
+
+test('the expected release of Keyv is tested', () => assert.equal(IS_5, !RING_KEYV));
+
+test('values are shared, and namespaces are separate', async (t) => {
+  const node = await openOne(t);
+  const [cache, twin, other] = [cacheOn(node), cacheOn(node), cacheOn(node, 'cache:other')];
+  const value = { text: 'é\ud800', bytes: Buffer.from([0, 255]) };
+  assert.equal(await cache.set('a', value), true);
+  await other.set('a', 1);
+  assert.deepEqual(await twin.getMany(['b', 'a']), [undefined, value]);
+  assert.deepEqual(await twin.hasMany(['b', 'a']), [false, true]);
+  assert.deepEqual(await entriesOf(twin), [['a', value]]);
+  await cache.clear();
+  assert.deepEqual([await twin.has('a'), await other.get('a')], [false, 1]);
+  assert.deepEqual([await other.delete('a'), await other.delete('a')], [true, false]);
+  await other.set('a', 1);
+  assert.deepEqual(await other.deleteMany(['a', 'b']), IS_5 ? true : [true, false]);
+});
+
+test('the cluster removes an entry when its TTL ends', async (t) => {
+  const node = await openOne(t);
+  const cache = cacheOn(node);
+  const partition = node.partition('keyv:cache');
+  await cache.set('a', 1, 600_000.5);
+  await cache.setMany([{ key: 'b', value: 1, ttl: 1_200_000 }, { key: 'c', value: 1 }]);
+  const minutes = [];
+  for await (const { key } of partition.scan())
+    minutes.push(Math.round(Number((await partition.ttl(key))?.left) / 60_000));
+  assert.deepEqual(minutes, [10, 20, Infinity]);
+});
+
+test('calls with more than 4,096 keys are split', async (t) => {
+  const cache = cacheOn(await openOne(t));
+  const keys = Array.from({ length: 4100 }, (_, index) => `k${index}`);
+  const all = keys.map(() => true);
+  assert.deepEqual(await cache.setMany(keys.map((key) => ({ key, value: key }))), all);
+  assert.deepEqual(await cache.getMany(keys), keys);
+  assert.deepEqual(await cache.hasMany(keys), all);
+  assert.deepEqual((await entriesOf(cache)).map(([key]) => key), keys.toSorted());
+  await cache.deleteMany(keys);
+  assert.deepEqual(await entriesOf(cache), []);
+});
+
+test('calls with more than 12 MiB are split', async (t) => {
+  const store = new RingStore(await openOne(t));
+  const keys = ['a', 'b', 'c'];
+  await store.setMany(keys.map((key) => ({ key, value: key.repeat(4_300_000) })));
+  const found = (await store.getMany(keys)).map((value) => [value[0], value.length]);
+  assert.deepEqual(found, keys.map((key) => [key, 4_300_000]));
+});
+
+test('an outage is one `error` event for each call, and a miss', async (t) => {
+  const { node, stop } = await openFragile(t);
+  const cache = cacheOn(node);
+  /** @type {string[]} */
+  const errors = [];
+  cache.on('error', (error) => errors.push(error.name));
+  const strict = new Keyv({ store: new RingStore(node), throwOnErrors: true });
+  await stop();
+  const failed = assert.rejects(strict.get('a'), { name: 'RingError' });
+  assert.deepEqual(await Promise.all([cache.get('a'), cache.set('a', 1)]), [undefined, false]);
+  assert.deepEqual(errors, ['RingError', 'RingError']);
+  await failed;
+});
+
+test('invalid values are refused, and `disconnect` ends the store', async () => {
+  const store = new RingStore({ memory: true, shards: 1 });
+  await assert.rejects(store.set('a', {}), /value: expected a string/);
+  await assert.rejects(store.set('a', '', NaN), /ttl: expected a number/);
+  await store.set('a', '', 50 * 365 * 86_400_000);
+  await new Keyv({ store }).disconnect();
+  await assert.rejects(store.has('a'), { code: 'RING_CLOSED' });
+});
