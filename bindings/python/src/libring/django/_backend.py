@@ -17,7 +17,7 @@ from django.utils import timezone
 from django.views.decorators.debug import sensitive_variables
 
 import libring.sync
-from libring.django._clients import process_node
+from libring._adapters import process_node
 from libring.django._results import from_payload, new_result, to_payload, with_state
 
 P = ParamSpec("P")
@@ -41,7 +41,9 @@ class RingBackend(BaseTaskBackend):
     def node(self) -> libring.sync.Node:
         """This process's node, which opens at its first use. Do not close it."""
         options = {name: it for name, it in self.options.items() if name not in QUEUE_OPTIONS}
-        return process_node(options if options.get("shared") else {**options, "client": True})
+        if not options.get("shared"):
+            options["client"] = True
+        return process_node(options).open()
 
     @property
     def queue_settings(self) -> dict[str, Any]:

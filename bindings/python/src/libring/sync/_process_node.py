@@ -12,9 +12,10 @@ from typing import TYPE_CHECKING, Final, Self, Unpack
 
 import libring
 from libring._errors import error_of
-from libring._native.reports import guarded
+from libring._native.reports import guarded, logger
 from libring._native.simulated import simulated_process
 from libring._native.values import Duration, to_nanos
+from libring._node import TIMEOUT
 from libring._options import NodeOptions, Options
 from libring._ring import lib
 from libring.sync import Node
@@ -51,12 +52,7 @@ class ProcessNode(Node):
         Concurrent calls share one attempt, with its timeout and its error. After a failure, the
         next call tries again. An interrupted call leaves the attempt running; `close` cancels it.
         """
-        slot = this_process().slot(self)
-        if (node := slot.node) is not None:
-            return node
-        if process := simulated_process():
-            process.require_thread("libring.sync needs real threads")
-        return background.run(slot.open(libring.open(**self._options)))
+        return self._open(None)
 
     def close(self, *, timeout: Duration | None = None) -> None:
         """Closes this process's node, or cancels its open. The next call opens a new one."""
@@ -70,6 +66,20 @@ class ProcessNode(Node):
     def liveness(self) -> libring.Health:
         """As `Node.liveness`. It passes while another thread opens the node."""
         return libring.Health() if this_process().slot(self).is_opening else super().liveness()
+
+    def _open_within_timeout(self) -> Node:
+        """As `open`, but raises `RingTimeout` after `timeout`. The attempt then keeps running."""
+        if self._options.get("client") or "open_timeout" in self._options:
+            return self._open(None)  # the attempt has a timeout, whose error names the cause
+        return self._open(to_nanos(self._options.get("timeout")) / 1e9 or TIMEOUT)
+
+    def _open(self, wait: float | None) -> Node:
+        slot = this_process().slot(self)
+        if (node := slot.node) is not None:
+            return node
+        if process := simulated_process():
+            process.require_thread("libring.sync needs real threads")
+        return background.run(slot.open(libring.open(**self._options), wait))
 
     if not TYPE_CHECKING:  # a type checker would accept every name
 
@@ -93,7 +103,7 @@ class Slot:
     def is_opening(self) -> bool:
         return self.node is None and is_running(self._opening)
 
-    async def open(self, opening: libring.Opening) -> Node:
+    async def open(self, opening: libring.Opening, wait: float | None) -> Node:
         while self._closing is not None and is_running(self._closing):
             await asyncio.wait([self._closing])  # the old node still has the port and the directory
         if self.node is not None:
@@ -103,7 +113,12 @@ class Slot:
         if self._opening is None or self._opening.done():
             self._opening = asyncio.create_task(self._open(opening))
         attempt = self._opening
-        await asyncio.wait([attempt])
+        await asyncio.wait([attempt], timeout=wait)
+        if not attempt.done():
+            attempt.remove_done_callback(log_failure)  # that of an earlier call
+            attempt.add_done_callback(log_failure)
+            cause = "the node is still opening; its log output names what it waits for"
+            raise error_of(lib.RING_TIMEOUT, f"open: {cause}; the call had no effect")
         if attempt.cancelled():
             raise error_of(lib.RING_CLOSED, "open: the node was closed before it was up")
         return attempt.result()
@@ -177,6 +192,11 @@ def this_process() -> Process:
 
 def is_running(task: asyncio.Task[object] | None) -> bool:
     return task is not None and not task.done()
+
+
+def log_failure(attempt: asyncio.Task[Node]) -> None:
+    if not attempt.cancelled() and (error := attempt.exception()):
+        logger.warning("the node did not open; the next call tries again: %s", error)
 
 
 def awaited_threads() -> list[threading.Thread]:

@@ -18,10 +18,10 @@ from django.tasks import DEFAULT_TASK_BACKEND_ALIAS, task_backends
 
 import libring.sync
 from libring import RingError
+from libring._adapters import close_clients
 from libring._native.signals import STOP_SIGNALS, handle_stop_signals
 from libring._native.simulated import simulated_process
 from libring.django._backend import RingBackend
-from libring.django._clients import close_clients
 from libring.django._log import LogThread
 from libring.django._runner import TaskRunner
 

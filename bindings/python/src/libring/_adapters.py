@@ -1,0 +1,68 @@
+"""What the adapters for frameworks share: the nodes of this process, and a bounded retry loop."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from libring._errors import error_of
+from libring._native.simulated import randomness
+from libring._ring import lib
+from libring._transactions import PAUSE_FIRST, PAUSE_MAX
+from libring.sync import Node, ProcessNode
+
+
+def select_node(options: Mapping[str, Any]) -> Node:
+    """Returns the option `node`, or the handle for these options of `open`. It opens nothing."""
+    if "node" in options:
+        if not isinstance(node := options["node"], Node):
+            kind = f"{type(node).__module__}.{type(node).__name__}"
+            raise TypeError(f"node: expected a libring.sync.Node or ProcessNode, not {kind}")
+        if others := options.keys() - {"node"}:
+            raise TypeError(f"{min(others)}: give either `node` or the options of `open`")
+        return node
+    if options.get("shared") or options.get("memory"):
+        return process_node(options)
+    if "data" in options or not (options.get("join") or options.get("members")):
+        raise ValueError(
+            "set `shared` and `data` for a member that the processes share, only `join` for a"
+            " cluster that runs elsewhere, or `node`"
+        )
+    return process_node({**options, "client": True})
+
+
+def process_node(options: Mapping[str, Any]) -> ProcessNode:
+    """Returns one handle for equal options. Django creates its backends once for each thread."""
+    plain = {
+        name: os.fspath(it) if isinstance(it, os.PathLike) else it for name, it in options.items()
+    }
+    key = repr(sorted(plain.items()))
+    return handles.get(key) or handles.setdefault(key, ProcessNode(**options))
+
+
+def opened(node: Node) -> Node:
+    """Opens a `ProcessNode` if necessary, but does not keep a request waiting for its peers."""
+    return node._open_within_timeout() if isinstance(node, ProcessNode) else node
+
+
+def close_clients() -> None:
+    for handle in handles.copy().values():
+        handle.close()
+
+
+def attempts(node: Node, call: str) -> Iterator[None]:
+    """Yields for each attempt of a conditional write. Raises `Conflict` at the node's timeout."""
+    deadline, longest = time.monotonic() + node._node.timeout, PAUSE_FIRST
+    while True:
+        yield
+        pause = randomness().uniform(0, longest)
+        if time.monotonic() + pause >= deadline:
+            cause = "the key kept changing or expiring until the timeout; try again later"
+            raise error_of(lib.RING_CONFLICT, f"{call}: {cause}")
+        time.sleep(pause)
+        longest = min(PAUSE_MAX, longest * 2)
+
+
+handles: Final[dict[str, ProcessNode]] = {}  # by their options
