@@ -5,6 +5,7 @@ from __future__ import annotations
 from importlib.util import find_spec
 from pathlib import Path
 
+import pytest
 from helpers import CHECKOUT, run_python
 
 import libring
@@ -18,17 +19,28 @@ def test_every_module_is_installed() -> None:
     assert [module for module in modules if not (installed / module).exists()] == []
 
 
-def test_importing_the_package_does_not_import_django() -> None:
-    assert find_spec("django")
+def test_importing_the_package_imports_no_framework() -> None:
+    assert find_spec("django") and find_spec("limits")
     ended = run_python(
         "import sys, libring.simulation, libring.sync\n"
         "from libring import *\n"
-        "print({'django', 'asgiref'} & set(sys.modules))"
+        "print({'django', 'asgiref', 'limits'} & set(sys.modules))"
     )
     assert (ended.stdout, ended.stderr) == ("set()\n", "")
 
 
-def test_the_backend_names_the_django_that_it_needs() -> None:
-    for missing in ("django", "django.tasks"):
-        ended = run_python(f"import sys; sys.modules[{missing!r}] = None; import libring.django")
-        assert "ImportError: libring.django needs Django 6 or later" in ended.stderr
+@pytest.mark.parametrize(
+    ("missing", "program", "message"),
+    [
+        ("django", "import libring.django", "libring.django needs Django 5.2 or later"),
+        ("limits", "import libring.limits", "libring.limits needs limits 5 or later"),
+        (
+            "django.tasks",
+            "import libring.django.sessions; from libring.django import RingBackend",
+            "RingBackend needs Django 6 or later",
+        ),
+    ],
+)
+def test_an_adapter_names_what_it_needs(missing: str, program: str, message: str) -> None:
+    ended = run_python(f"import sys; sys.modules[{missing!r}] = None; {program}")
+    assert f"ImportError: {message}" in ended.stderr

@@ -31,8 +31,9 @@ from django.views.debug import ExceptionReporter
 from helpers import CHECKOUT, find_ports
 
 import libring.sync
+from libring._adapters import close_clients
 from libring.django import RingBackend
-from libring.django._clients import close_clients
+from libring.django.cache import RingCache
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -358,6 +359,13 @@ def test_workers_and_the_backend_share_a_member(tasks: Any) -> None:
             assert host.wait(TIMEOUT) == (0 if number == signal.SIGTERM else -number)
         assert echo.get_result(result.id).status == "SUCCESSFUL" and backend.node.is_host
         close_clients()
+
+
+def test_a_cache_with_equal_options_shares_the_node() -> None:
+    address = f"127.0.0.1:{find_ports(1)}"
+    tasks = RingBackend("equal", {"OPTIONS": {"join": address, "keep_completed": 60}})
+    with libring.sync.open(memory=True, shards=1, listen=address):
+        assert RingCache("", {"OPTIONS": {"join": address}}).node is tasks.node
 
 
 def test_an_error_report_omits_the_secret() -> None:
