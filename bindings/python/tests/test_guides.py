@@ -14,8 +14,8 @@ import pytest
 from helpers import CHECKOUT, run_python
 
 GUIDES = CHECKOUT / "docs/guide"
-# The programs of these pages need more than that, and test_docs.py runs them.
-OTHERS = ["testing.md", "web-servers.md"]
+# The programs of these pages need more than that, so other tests run them.
+OTHERS = ["replacing-redis.md", "testing.md", "web-servers.md"]
 
 AROUND_A_FRAGMENT = """
 import asyncio
