@@ -1,9 +1,9 @@
 'use strict';
-// A chat over Socket.IO, for users who are logged in. A message reaches the users of all processes.
+// A chat over Socket.IO, for users who are logged in. A message reaches the users of all workers.
 
+const { createAdapter } = require('libring/socket.io');
 const { Server } = require('socket.io');
 const { sessionOf } = require('./app.js');
-const { openAdapter } = require('./socket-adapter.js');
 
 /**
  * @param {import('libring').RingNode} node
@@ -11,10 +11,9 @@ const { openAdapter } = require('./socket-adapter.js');
  * @param {import('express').RequestHandler} sessions
  * @param {import('./flags.js').Flags} flags
  */
-async function startChat(node, server, sessions, flags) {
-  const stop = new AbortController();
+function startChat(node, server, sessions, flags) {
   const io = new Server(server, {
-    adapter: await openAdapter(node.topic('socket.io'), stop.signal),
+    adapter: createAdapter(node),
     transports: ['websocket'], // long polling would need sticky sessions
   });
 
@@ -31,12 +30,7 @@ async function startChat(node, server, sessions, flags) {
     });
   });
 
-  return {
-    async close() {
-      await io.close();
-      stop.abort();
-    },
-  };
+  return io;
 }
 
 module.exports = { startChat };

@@ -1,7 +1,7 @@
 'use strict';
 // Feature flags. A flag is a key of the partition `flags`, and is enabled if its value is `on`.
 //
-// Each process has a mirror of that partition, so a check is a synchronous read of memory. A change
+// Each worker has a mirror of that partition, so a check is a synchronous read of memory. A change
 // arrives within a round trip. During an outage, the flags keep their last values.
 
 /**

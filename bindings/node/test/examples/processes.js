@@ -27,11 +27,10 @@ class Processes {
   /**
    * @param {import('node:test').TestContext} t
    * @param {string[]} args those of `node`
-   * @param {{ [name: string]: string }} [env]
    */
-  constructor(t, args, env) {
+  constructor(t, args) {
     this.#args = args;
-    this.#env = { ...process.env, ...env, PEERS: this.#addresses.join() };
+    this.#env = { ...process.env, PEERS: this.#addresses.join() };
     t.after(async () => {
       await this.#client?.close();
       await Promise.all(NAMES.map((name) => this.end(name, 'SIGKILL')));
@@ -52,14 +51,6 @@ class Processes {
     this.#children.set(name, child);
     for await (const line of readline.createInterface({ input: child.stdout })) return line;
     return assert.fail(`${name} has exited`);
-  }
-
-  /**
-   * @param {string} name
-   * @param {NodeJS.Signals} signal
-   */
-  signal(name, signal) {
-    return this.#children.get(name)?.kill(signal);
   }
 
   /**

@@ -1,160 +1,180 @@
 // @ts-check
 'use strict';
-// The example `service` on three real processes.
+// The example `service`, with its four workers, through `kill -9` of the host.
 
 const assert = require('node:assert/strict');
+const { spawn } = require('node:child_process');
+const { once } = require('node:events');
+const fs = require('node:fs');
+const http = require('node:http');
+const os = require('node:os');
+const path = require('node:path');
+const readline = require('node:readline');
 const { test } = require('node:test');
+const { text } = require('node:stream/consumers');
 const { setTimeout: sleep } = require('node:timers/promises');
-const v8 = require('node:v8');
 const { io } = require('socket.io-client');
-const { persist } = require('../nodes.js');
-const { NAMES, Processes } = require('./processes.js');
+const { open } = require('../../index.js');
 
 /** @typedef {import('node:test').TestContext} TestContext */
 /** @typedef {import('socket.io-client').Socket} Socket */
 
 const SERVER = require.resolve('../../examples/service/server.js');
+const WORKERS = 4;
+const LIMIT = 100;
+/** The primary hands connections to the workers in turn, so each gets some of both kinds. */
+const LANES = 3 * WORKERS;
+const SOCKETS = 2 * WORKERS;
+const LOGINS = 200;
 
 /** @param {TestContext} t */
 async function startService(t) {
-  const processes = new Processes(t, [SERVER], { PORT: '0', SESSION_SECRET: 'for tests' });
-  const urls = await Promise.all(NAMES.map((name) => processes.start(name)));
-  return { processes, urls, node: await processes.connect() };
+  const data = fs.mkdtempSync(path.join(os.tmpdir(), 'libring-'));
+  const primary = spawn(process.execPath, [SERVER], {
+    env: { ...process.env, DATA: data, PORT: '0', SESSION_SECRET: 'for tests' },
+    stdio: ['ignore', 'pipe', 'inherit'],
+    detached: true,
+  });
+  const closed = once(primary, 'close');
+  t.after(async () => {
+    if (primary.exitCode === null) process.kill(-Number(primary.pid), 'SIGKILL');
+    await closed;
+    fs.rmSync(data, { recursive: true });
+  });
+
+  const lines = readline.createInterface({ input: primary.stdout })[Symbol.asyncIterator]();
+  async function nextWorker() {
+    const [, pid, url] = /^worker (\d+) serves (.*)/.exec((await lines.next()).value) ?? [];
+    assert.ok(url, 'the service has exited');
+    return { pid, url };
+  }
+  const workers = [];
+  while (workers.length < WORKERS) workers.push(await nextWorker());
+  const [, hostPid] = /^process .*:(\d+)$/m.exec(fs.readFileSync(`${data}/HOST`, 'utf8')) ?? [];
+  const host = workers.find(({ pid }) => pid === hostPid);
+  assert.ok(host, 'a worker hosts the member');
+  return { data, url: host.url, host: Number(host.pid), primary, closed, nextWorker };
 }
 
 /**
  * @param {'GET' | 'POST'} method
  * @param {string} url
+ * @param {{ cookie?: string, agent?: http.Agent }} [options] by default on a new connection
  */
-async function send(method, url, cookie = '') {
-  const response = await fetch(url, { method, headers: { cookie } });
-  const [newCookie] = response.headers.get('set-cookie')?.split(';') ?? [];
-  return { status: response.status, text: await response.text(), cookie: newCookie };
+async function send(method, url, { cookie = '', agent } = {}) {
+  const request = http.request(url, { method, headers: { cookie }, agent: agent ?? false });
+  /** @type {http.IncomingMessage} */
+  const response = (await once(request.end(), 'response'))[0];
+  const [newCookie] = response.headers['set-cookie']?.[0].split(';') ?? [];
+  return { status: response.statusCode, text: await text(response), cookie: newCookie };
 }
 
 /**
- * @param {string} url
- * @param {string} user
- */
-async function logIn(url, user) {
-  const { status, cookie } = await send('POST', `${url}/login/${user}`);
-  assert.equal(status, 204);
-  return cookie;
-}
-
-/**
- * Waits until a page has a text. HTTP has no event for that.
- * @param {string} url
- * @param {string} expected
- * @param {string} [cookie]
- */
-async function untilPage(url, expected, cookie) {
-  const deadline = performance.now() + 60_000;
-  for (;;) {
-    const { text } = await send('GET', url, cookie);
-    if (text === expected || performance.now() > deadline) return assert.equal(text, expected);
-    await sleep(50);
-  }
-}
-
-/**
- * @param {Socket} socket
- * @param {string} event
- */
-function next(socket, event) {
-  return new Promise((resolve) => socket.once(event, resolve));
-}
-
-/**
+ * Connects a socket that never reconnects, and collects its messages.
  * @param {TestContext} t
  * @param {string} url
  * @param {string} cookie
  */
 async function connect(t, url, cookie) {
-  const socket = io(url, { transports: ['websocket'], extraHeaders: { cookie }, forceNew: true });
+  const options = { extraHeaders: { cookie }, forceNew: true, reconnection: false };
+  const socket = io(url, { transports: ['websocket'], ...options });
   t.after(() => socket.close());
-  const refused = next(socket, 'connect_error').then((error) => Promise.reject(error));
-  await Promise.race([next(socket, 'connect'), refused]);
-  return socket;
+  /** @type {string[]} */
+  const received = [];
+  socket.on('said', (message) => received.push(message.replace('ada: ', '')));
+  await new Promise((resolve, reject) => {
+    socket.once('connect', () => resolve(undefined)).once('connect_error', reject);
+  });
+  return { socket, received, sent: /** @type {string[]} */ ([]), id: String(socket.id) };
 }
 
 /**
- * @param {Socket} speaker
- * @param {string} text
- * @param {Socket[]} listeners
- * @returns {Promise<unknown[]>} the next message of each listener
+ * Waits for a condition that has no single event.
+ * @param {() => boolean | Promise<boolean>} isMet
  */
-function broadcast(speaker, text, listeners) {
-  const received = Promise.all(listeners.map((socket) => next(socket, 'said')));
-  speaker.emit('chat', text);
-  return received;
+async function until(isMet) {
+  const deadline = performance.now() + 60_000;
+  while (!(await isMet()) && performance.now() < deadline) await sleep(20);
 }
 
-test('sessions, the rate limit, the chat and the flags survive `kill -9`', async (t) => {
-  const { processes, urls, node } = await startService(t);
-  const [a, b, c] = urls;
-  const ada = await logIn(a, 'ada');
-  const alan = await logIn(b, 'alan');
-  assert.equal((await send('GET', c, ada)).text, 'hello, ada');
-  await assert.rejects(connect(t, a, ''), /log in first/);
-  const atA = await connect(t, a, ada);
-  const atB = await connect(t, b, alan);
-  const atC = await connect(t, c, ada);
-  assert.deepEqual(await broadcast(atA, 'one', [atA, atB, atC]), Array(3).fill('ada: one'));
+test('sessions, the rate limit and the chat survive `kill -9` of the host', async (t) => {
+  const { url, host, nextWorker } = await startService(t);
+  const { cookie: ada } = await send('POST', `${url}/login/ada`);
+  /** @type {Awaited<ReturnType<typeof connect>>[]} */
+  const chatters = [];
+  while (chatters.length < SOCKETS) chatters.push(await connect(t, url, ada));
+  const lanes = Array.from({ length: LANES }, () => new http.Agent({ keepAlive: true }));
+  for (const agent of lanes) await send('GET', `${url}/flags`, { agent });
 
-  await processes.end('a', 'SIGKILL');
-  await persist(() => node.partition('flags').put('new-greeting', 'on'));
-  await untilPage(b, 'welcome back, ada', ada);
-  await untilPage(c, 'welcome back, alan', alan);
-  await persist(() => node.topic('socket.io').info());
-  assert.deepEqual(await broadcast(atB, 'two', [atB, atC]), Array(2).fill('alan: two'));
+  /** @param {(typeof chatters)[number]} chatter @param {string | number} message */
+  function chat({ socket, sent, id }, message) {
+    sent.push(`${id} ${message}`);
+    socket.emit('chat', `${id} ${message}`);
+  }
 
-  // Two of the five logins are used. Only the first refusal of each process is counted.
-  const rates = node.partition('login-rates');
-  await persist(() => rates.info());
-  const statuses = [];
-  for (const url of [b, c, b, c, b, c, b, c])
-    statuses.push((await send('POST', `${url}/login/eve`)).status);
-  assert.deepEqual(statuses, [204, 204, 204, 429, 429, 429, 429, 429]);
-  assert.equal((await rates.get('127.0.0.1'))?.text(), '7');
+  const sessions = new Map([['ada', ada]]);
+  let [begun, refused, lost] = [0, 0, 0];
+  /** Logs in until the lane's worker dies. @param {http.Agent} agent */
+  async function drive(agent) {
+    while (begun < LOGINS) {
+      const user = `user${++begun}`;
+      chat(chatters[begun % SOCKETS], user);
+      if (begun === LIMIT / 2) {
+        process.kill(host, 'SIGKILL');
+        for (const chatter of chatters) chat(chatter, 'during the takeover');
+      }
+      const response = await send('POST', `${url}/login/${user}`, { agent }).catch(() => null);
+      if (!response) return void lost++;
+      if (response.status === 204) sessions.set(user, response.cookie);
+      else if (response.status === 429) refused++;
+      else assert.fail(`status ${response.status}: ${response.text}`);
+    }
+  }
+  await Promise.all(lanes.map(drive));
+  for (const agent of lanes) agent.destroy();
+  t.diagnostic(`${sessions.size} admitted, ${refused} refused, ${lost} lost with the host`);
+  assert.ok(lost > 0 && lost < LANES / 2, 'only the lanes of one worker fail');
+  assert.ok(sessions.size <= LIMIT && sessions.size >= LIMIT - lost);
 
-  assert.equal((await send('POST', `${b}/logout`, ada)).status, 204);
-  const restarted = await processes.start('a');
-  assert.equal((await send('GET', restarted, ada)).status, 401);
-  assert.equal((await send('GET', restarted, alan)).text, 'welcome back, alan');
-  assert.equal((await send('POST', `${restarted}/login/eve`)).status, 429);
-  assert.equal(await processes.end('a', 'SIGTERM'), 0);
+  await nextWorker();
+  for (const [user, cookie] of sessions)
+    assert.equal((await send('GET', url, { cookie })).text, `hello, ${user}`);
+  assert.equal((await send('POST', `${url}/login/eve`)).status, 429);
+
+  const survivors = chatters.filter(({ socket }) => socket.connected);
+  assert.ok(survivors.length > SOCKETS / 2 && survivors.length < SOCKETS);
+  for (const chatter of survivors) chat(chatter, 'last');
+  for (const { received } of survivors) {
+    for (const { id, sent } of survivors) {
+      await until(() => received.includes(`${id} last`));
+      assert.deepEqual(received.filter((message) => message.startsWith(id)), sent);
+    }
+  }
 });
 
-test('without a majority, a process serves its flags and its own sockets', async (t) => {
-  const { processes, urls, node } = await startService(t);
-  const socket = await connect(t, urls[0], await logIn(urls[0], 'ada'));
-  await node.partition('flags').put('new-greeting', 'on');
-  await untilPage(`${urls[0]}/flags`, '["new-greeting"]');
+test('the workers share the cache, the flags and a logout, and exit on SIGTERM', async (t) => {
+  const { data, url, primary, closed } = await startService(t);
+  /** @param {string} route @param {string} [cookie] */
+  async function fromAll(route, cookie) {
+    const texts = new Set();
+    for (let turn = 0; turn < WORKERS; turn++)
+      texts.add((await send('GET', url + route, { cookie })).text);
+    return [...texts];
+  }
+  const [report, ...others] = await fromAll('/report');
+  assert.deepEqual([Object.keys(JSON.parse(report)), others], [['createdAt', 'worker'], []]);
 
-  await processes.end('b', 'SIGKILL');
-  await processes.end('c', 'SIGKILL');
-  assert.equal((await send('GET', `${urls[0]}/flags`)).text, '["new-greeting"]');
-  // An awaited commit would take the node's timeout of 10 s.
-  const late = sleep(8000, 'late', { ref: false });
-  assert.deepEqual(await Promise.race([broadcast(socket, 'alone', [socket]), late]), ['ada: alone']);
-});
+  const { cookie } = await send('POST', `${url}/login/ada`);
+  const script = await open({ data, shared: true });
+  await script.partition('flags').put('new-greeting', 'on');
+  await script.close();
+  await until(async () => !(await fromAll('/flags')).includes('[]'));
+  assert.deepEqual(await fromAll('/', cookie), ['welcome back, ada']);
 
-test('a process that falls behind the retention makes its clients reconnect', async (t) => {
-  const { processes, urls, node } = await startService(t);
-  const cookie = await logIn(urls[0], 'ada');
-  const atA = await connect(t, urls[0], cookie);
-  const atB = await connect(t, urls[1], cookie);
-  const topic = node.topic('socket.io');
-  assert.equal((await topic.info()).retention?.age, 60_000);
-
-  // The first record may complete a read that the process had begun.
-  processes.signal('a', 'SIGSTOP');
-  const empty = v8.serialize({});
-  for (let record = 0; record < 3; record++) await persist(() => topic.commit(empty));
-  await persist(() => topic.gc({ count: 1 }));
-  const reconnected = next(atA, 'connect');
-  processes.signal('a', 'SIGCONT');
-  await reconnected;
-  assert.deepEqual(await broadcast(atB, 'again', [atA]), ['ada: again']);
+  await connect(t, url, cookie);
+  assert.equal((await send('POST', `${url}/logout`, { cookie })).status, 204);
+  assert.deepEqual(await fromAll('/', cookie), ['Unauthorized']);
+  await assert.rejects(connect(t, url, cookie), /log in first/);
+  primary.kill('SIGTERM');
+  assert.deepEqual(await closed, [0, null]);
 });
