@@ -19,7 +19,7 @@ export interface RingStoreOptions {
  *
  * Keyv 5 and 6 declare different results for some methods, which therefore have the type `any`.
  */
-export class RingStore extends EventEmitter {
+export class RingStore extends EventEmitter<{ [event: string | symbol]: any[] }> {
   constructor(source: NodeSource, options?: RingStoreOptions);
   /** Set by Keyv. */
   namespace?: string | undefined;

@@ -1,7 +1,13 @@
-import type { Options, RingNode } from '../index.js';
+/**
+ * What the adapters for frameworks have in common.
+ *
+ * @module adapters
+ */
+
+import type { OpenOptions, RingNode } from '../index.js';
 
 /**
  * The node of an adapter: a node, a promise of one, or the options of `open`. Options are opened at
  * the first call. Adapters with the same options share one node, which is also that of `openOnce`.
  */
-export type NodeSource = RingNode | PromiseLike<RingNode> | Options;
+export type NodeSource = RingNode | PromiseLike<RingNode> | OpenOptions;

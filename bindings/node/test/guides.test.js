@@ -24,6 +24,7 @@ for (const page of fs.readdirSync(guides, { recursive: true, encoding: 'utf8' })
   if (!page.endsWith('.md') || OTHERS.includes(page)) continue;
   const text = fs.readFileSync(path.join(guides, page), 'utf8');
   for (const { 1: block, index } of text.matchAll(/^```js\n(.*?)^```/gms)) {
+    if (block.startsWith('// server.mjs\n')) continue; // adapters/guide.test.js runs it
     const line = text.slice(0, index).split('\n').length;
     test(`the example at ${page}:${line} prints what its comments state`, async (t) => {
       const comments = [...block.matchAll(/console\.log\(.*?; \/\/ (.*)$/gm)];

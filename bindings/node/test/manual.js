@@ -12,18 +12,39 @@ const { makeFolder } = require('./nodes.js');
 
 const ROOT = path.resolve(__dirname, '../../..');
 
+/** The packages that programs of the manual import. */
+const PACKAGES = [
+  'express',
+  'express-rate-limit',
+  'express-session',
+  'fastify',
+  'keyv',
+  'socket.io',
+  'socket.io-client',
+];
+
 /**
- * Runs a program in a directory that has the package, and returns its output.
+ * Writes a program as quick.mjs to a new directory that has the packages.
+ * @param {import('node:test').TestContext} t
+ * @param {string} program
+ */
+function install(t, program) {
+  const folder = makeFolder(t);
+  fs.mkdirSync(path.join(folder, 'node_modules'));
+  fs.symlinkSync(path.resolve(__dirname, '..'), path.join(folder, 'node_modules/libring'));
+  for (const name of PACKAGES.map((name) => `node_modules/${name}`))
+    fs.symlinkSync(path.join(__dirname, name), path.join(folder, name));
+  fs.writeFileSync(path.join(folder, 'quick.mjs'), program);
+  return folder;
+}
+
+/**
+ * Runs a program in a directory that has the packages, and returns its output.
  * @param {import('node:test').TestContext} t
  * @param {string} program
  */
 async function run(t, program) {
-  const folder = makeFolder(t);
-  fs.mkdirSync(path.join(folder, 'node_modules'));
-  fs.symlinkSync(path.resolve(__dirname, '..'), path.join(folder, 'node_modules/libring'));
-  const fastify = 'node_modules/fastify';
-  fs.symlinkSync(path.join(__dirname, fastify), path.join(folder, fastify));
-  fs.writeFileSync(path.join(folder, 'quick.mjs'), program);
+  const folder = install(t, program);
   const env = { ...process.env, NODE_TEST_CONTEXT: undefined };
   const child = spawn(process.execPath, ['quick.mjs'], { cwd: folder, env, timeout: 60_000 });
   const exited = once(child, 'exit');
@@ -33,4 +54,4 @@ async function run(t, program) {
   return out;
 }
 
-module.exports = { ROOT, run };
+module.exports = { ROOT, install, run };

@@ -30,6 +30,8 @@ test('a package file installs and runs without a compiler, cargo or any other pa
   );
   const program = `
     const { open } = require('libring');
+    for (const name of ['express-rate-limit', 'keyv', 'socket.io']) require('libring/' + name);
+    assert.throws(() => require('libring/express-session'), /npm install express-session/);
     open({ memory: true }).then(async (node) => {
       await node.partition('users').put('ada', 'countess');
       console.log(String((await node.partition('users').get('ada')).value));
