@@ -22,7 +22,10 @@ const BROADCAST = 3;
 /** @typedef {Omit<Session, 'missedPackets'>} SavedSession */
 /** @typedef {{ rooms: string[], except: string[], flags?: { volatile?: boolean } }} Target */
 /** @typedef {{ packet: any, opts: Target, requestId?: string }} Broadcast */
-/** @typedef {{ rooms: string[], packets: unknown[][], bytes: number }} Backlog */
+/**
+ * `sent` is the offset of the client's last message before the backlog.
+ * @typedef {{ rooms: string[], packets: unknown[][], bytes: number, sent?: unknown }} Backlog
+ */
 
 class Recovery {
   #namespace;
@@ -90,8 +93,12 @@ class Recovery {
       if (!saved) return null;
       // A client that has all that was sent to it needs no older record, however long it was idle.
       const from = offset === saved.sent ? Math.max(saved.position, Number(seq)) : Number(seq);
-      const to = await this.#openBacklog(saved.session);
-      return { ...saved.session, missedPackets: await this.#missed(saved.session.rooms, from, to) };
+      const { sid, rooms } = saved.session;
+      /** @type {Backlog} */
+      const backlog = { rooms, packets: [], bytes: 0 };
+      const missedPackets = await this.#missed(rooms, from, await this.#openBacklog(sid, backlog));
+      backlog.sent = missedPackets.at(-1)?.at(-1) ?? offset;
+      return { ...saved.session, missedPackets };
     } catch (error) {
       if (saved) this.#backlogs.delete(saved.session.sid);
       if (!(error instanceof GapError))
@@ -114,6 +121,7 @@ class Recovery {
       setImmediate(() => socket.conn.close());
       return;
     }
+    this.#sent.set(socket, (backlog.packets.at(-1) ?? [backlog.sent]).at(-1));
     for (const data of backlog.packets) send({ type: EVENT, data });
   }
 
@@ -131,15 +139,16 @@ class Recovery {
   /**
    * Commits a marker, and opens the backlog when the tail reaches it. By then this server has
    * passed all that the client has received, and all that it has delivered without an offset.
-   * @param {SavedSession} session
+   * @param {string} sid
+   * @param {Backlog} backlog
    * @returns {Promise<number>} the marker's `seq`
    */
-  async #openBacklog({ sid, rooms }) {
+  async #openBacklog(sid, backlog) {
     for (let attempt = 0; attempt < MARKER_ATTEMPTS; attempt++) {
       /** @type {string | null} */
       const marker = await new Promise((resolve) => {
         this.#channel.sendAndDeliver(undefined, (_, offset) => {
-          if (offset !== null) this.#backlogs.set(sid, { rooms, packets: [], bytes: 0 });
+          if (offset !== null) this.#backlogs.set(sid, backlog);
           resolve(offset);
         });
       });
