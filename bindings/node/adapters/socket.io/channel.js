@@ -162,13 +162,7 @@ class Channel {
       try {
         const topic = await this.#topic();
         if (offset === undefined) {
-          const { maxLen: count, maxBytes: bytes } = this.#settings;
-          const id = await topic.commit(encode({ server: this.#id }), { signal });
-          // Clients connect while the node opens. So the tail starts at the time at which the
-          // channel was created, converted to the clock of the topic.
-          const start = Number.parseInt(id) - Math.ceil(performance.now() - created) - 1;
-          await topic.retain({ count, bytes, signal });
-          offset = hasGap ? id : String(start);
+          offset = await this.#prepare(topic, hasGap ? performance.now() : created);
           if (hasGap) this.#onGap();
         }
         for await (const record of topic.tail({ offset, signal })) {
@@ -191,6 +185,25 @@ class Channel {
         await sleep(RETRY_DELAY, undefined, { ref: false, signal }).catch(() => {});
       }
     }
+  }
+
+  /**
+   * Creates the topic, sets its retention, and returns the offset for a past time. Clients connect
+   * while the node opens, so the tail must start in the past. It may start late by the time that a
+   * commit takes to reach the leader, but never early: an older `disconnectSockets` would
+   * disconnect the new clients.
+   * @param {import('../../index.js').Topic} topic
+   * @param {number} since a value of `performance.now`
+   */
+  async #prepare(topic, since) {
+    const { signal } = this.#stopped;
+    const marker = encode({ server: this.#id });
+    const first = await topic.commit(marker, { signal });
+    await topic.retain({ count: this.#settings.maxLen, bytes: this.#settings.maxBytes, signal });
+    // The first commit may have waited for a leader, so a second one reads the topic's clock.
+    const elapsed = Math.floor(performance.now() - since);
+    const start = Number.parseInt(await topic.commit(marker, { signal })) - elapsed;
+    return start < Number.parseInt(first) ? String(start) : first;
   }
 
   /** @param {import('../../index.js').Log} record */

@@ -133,6 +133,8 @@ function faulty(node) {
   const faults = {
     commits: new Gate(),
     tail: new Gate(),
+    /** Holds the replies to the commits with which an adapter starts. */
+    replies: new Gate(),
     /** The errors of the next commits. */
     errors: /** @type {Error[]} */ ([]),
     node: /** @type {any} */ ({ partition: node.partition.bind(node), topic }),
@@ -141,6 +143,11 @@ function faulty(node) {
   function topic(name) {
     const real = node.topic(name);
     return Object.assign(node.topic(name), {
+      async commit(/** @type {Buffer} */ body) {
+        const id = await real.commit(body);
+        await faults.replies.passed;
+        return id;
+      },
       async commitAll(/** @type {Buffer[]} */ bodies, /** @type {any} */ options) {
         await faults.commits.passed;
         if (faults.errors.length > 0) throw faults.errors.shift();

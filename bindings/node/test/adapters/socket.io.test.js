@@ -64,6 +64,7 @@ for (const [mode, options] of MODES) {
     const a = await serve(t, await openNode(t, shared), options);
     const b = await serve(t, shared, options);
     const [near, far] = [await join(t, a), await join(t, b)];
+    await settle(b, a);
 
     // Each message that reaches the other server causes the next, so ten are always in flight.
     const numbers = Array.from({ length: 200 }, (_, number) => number);
@@ -164,9 +165,26 @@ test("without recovery, a server's own clients do not wait for the node", async 
   // What either server sends while the node opens is not lost.
   b.emit('message', 'from b');
   await settle(b, await serve(t, node));
+  const now = performance.now.bind(performance);
+  t.mock.method(performance, 'now', () => now() + 60_000); // the open has taken a minute
   resolve(node);
   assert.deepEqual(await near.until('from b'), ['from a', 'from b']);
   assert.deepEqual(await far.until('from a'), ['from b', 'from a']);
+});
+
+test('a server receives nothing from before its creation', async (t) => {
+  const node = await openNode(t);
+  const a = await serve(t, node);
+  a.disconnectSockets();
+  await settle(a, await serve(t, node));
+
+  // The replies to the new server's commits arrive after its client has connected.
+  const faults = faulty(node);
+  faults.replies.close();
+  const client = await join(t, await serve(t, faults.node));
+  a.emit('message', 'new');
+  faults.replies.open();
+  assert.deepEqual(await Promise.race([client.until('new'), client.next('disconnect')]), ['new']);
 });
 
 test('a failed commit is repeated, unless its outcome is unknown', async (t) => {
