@@ -20,7 +20,15 @@ from repository import ROOT, relative
 Entry: TypeAlias = "str | Mapping[str, str | Sequence[Entry]]"
 """An entry of MkDocs's navigation."""
 
-MODULES = ["libring", "libring.sync", "libring.simulation", "libring.django"]
+MODULES = [
+    "libring",
+    "libring.sync",
+    "libring.simulation",
+    "libring.django",
+    "libring.django.cache",
+    "libring.django.sessions",
+    "libring.limits",
+]
 # The name of each language, its page in the manual, and the first page of its generated reference.
 LANGUAGES = [
     ("Node.js", "reference/node.md", "api/node/index.html"),
