@@ -11,7 +11,7 @@
 const check = require('../lib/check.js');
 const { adapterClassOf } = require('./socket.io/adapter.js');
 const { Channel } = require('./socket.io/channel.js');
-const { Source } = require('./source.js');
+const { Source, isNode } = require('./source.js');
 
 /** @typedef {import('./socket.io.js').RingAdapterOptions} Options */
 /** @typedef {import('./socket.io/channel.js').Settings} Settings */
@@ -53,6 +53,7 @@ function createAdapter(source, options) {
 
 /** @param {Options | undefined} options @returns {Settings} */
 function settingsOf(options) {
+  if (isNode(options)) throw check.invalid('options: pass only one node, which also subscribes');
   const given = Object.entries(check.options(options, Object.keys(DEFAULTS)));
   const defined = given.filter(([, value]) => value !== undefined);
   const settings = { ...DEFAULTS, ...Object.fromEntries(defined) };

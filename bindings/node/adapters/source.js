@@ -49,6 +49,8 @@ class Source {
         })
         .catch((error) => this.#reject((this.#failure ??= error ?? new Error('the open failed'))));
     } else if (typeof given === 'object' && given !== null && !Array.isArray(given)) {
+      if (isNode(given.client))
+        throw check.invalid('source: pass the node as the first argument, not as `client`');
       keyOf(given); // validates the options
       this.#options = { ...given };
     } else {
@@ -132,3 +134,4 @@ function isNode(value) {
 }
 
 exports.Source = Source;
+exports.isNode = isNode;

@@ -8,6 +8,7 @@ const path = require('node:path');
 const { test } = require('node:test');
 const { setImmediate: nextTurn } = require('node:timers/promises');
 const { Source } = require('../../adapters/source.js');
+const { createAdapter } = require('../../adapters/socket.io.js');
 const { open, openOnce } = require('../../index.js');
 const { lonely, makeFolder, openOne } = require('../nodes.js');
 
@@ -77,4 +78,11 @@ test('an invalid source is refused', async () => {
     assert.throws(() => create(given), /source: expected a node, a promise of one, or the options/);
   assert.throws(() => create({ url: 'x' }), /options.url: unknown option/);
   await assert.rejects(create(Promise.resolve({})).node(), /expected a promise of a node/);
+});
+
+test('a node in the place of a Redis client is refused with advice', async (t) => {
+  const node = /** @type {any} */ (await openOne(t));
+  const options = /** @type {any} */ ({ client: node, prefix: 'a' });
+  assert.throws(() => new Source(options), /pass the node as the first argument/);
+  assert.throws(() => createAdapter(node, node), /pass only one node/);
 });
