@@ -302,7 +302,7 @@ fn assert_refusal(member: &Program, reason: &str) {
 fn with_fault(members: &Members, faults: &Path, fault: &str) -> Command {
     let mut command = members.command(0);
     command.env("LD_PRELOAD", faults).env("RING_FAULT", fault);
-    command.env("RING_FAULT_DIR", members.data(0).canonicalize().unwrap());
+    command.env("RING_FAULT_DIR", members.data(0).canonicalize().expect("the directory exists"));
     command
 }
 
@@ -312,8 +312,9 @@ fn calls_without_the_option(members: &Members, faults: &Path) -> Vec<String> {
     let mut command = with_fault(members, faults, "kill@1000000");
     command.env("RING_FAULT_LOG", &log).env("RING_REPLACE_IF_DAMAGED", "false");
     Program::spawn(command).wait_exit().refused(6, &[]);
-    let calls = fs::read_to_string(&log).unwrap().lines().map(String::from).collect();
-    fs::remove_file(log).unwrap();
+    let calls =
+        fs::read_to_string(&log).expect("calls were logged").lines().map(String::from).collect();
+    fs::remove_file(log).expect("the log exists");
     calls
 }
 
@@ -344,7 +345,9 @@ fn try_previous_release(cluster: &Cluster) -> &'static str {
 
 /// The sorted names in a directory, without those that come and go.
 fn names_in(dir: &Path) -> Vec<String> {
-    let names = fs::read_dir(dir).unwrap().map(|it| it.unwrap().file_name().into_string().unwrap());
+    let names = fs::read_dir(dir)
+        .expect("the directory exists")
+        .map(|it| it.expect("it is readable").file_name().into_string().expect("a name is text"));
     let names = names.filter(|name| !["HEALTH", "CLOSED"].contains(&name.as_str()));
     names.collect::<BTreeSet<_>>().into_iter().collect()
 }

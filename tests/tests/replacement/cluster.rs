@@ -54,13 +54,13 @@ impl Cluster {
         let mut options = members.client_options(&[0, 1, 2]);
         if setup == Setup::Secret {
             let path = members.dir().join("secret");
-            fs::write(&path, "5f0c3b6e9a1d4c7f8e2b5a6d9c0f3e1b").unwrap();
-            options.secret = Some(Secret::read(&path).unwrap());
+            fs::write(&path, "5f0c3b6e9a1d4c7f8e2b5a6d9c0f3e1b").expect("the folder is writable");
+            options.secret = Some(Secret::read(&path).expect("the secret is valid"));
             members = members.with_args(&["--secret-file", &path.to_string_lossy()]);
         }
         members.start_all();
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
-        let runtime = runtime.worker_threads(1).enable_all().build().unwrap();
+        let runtime = runtime.worker_threads(1).enable_all().build().expect("a runtime starts");
         let client = runtime.block_on(members.client_with(options));
         let acknowledged = Arc::new(AtomicU64::new(0));
         let writer = runtime.spawn(write(client.clone(), Arc::clone(&acknowledged)));
@@ -68,7 +68,7 @@ impl Cluster {
             Self { setup, shared: None, client, writer, acknowledged, runtime, members };
         if setup == Setup::Shared {
             cluster.members.stop(0);
-            cluster.start_member(0).unwrap();
+            cluster.start_member(0).expect("the member starts");
         }
         cluster.check_sound();
         cluster
@@ -78,7 +78,10 @@ impl Cluster {
         let members = (0..3).map(|k| (self.members.name(k), self.members.address(k))).collect();
         let (name, data) = (self.members.name(0), Data::Dir(self.members.data(0)));
         let mut options = Options { name, members, data, ..Options::default() };
-        options.timers.set_election_timeout(Duration::from_millis(250)).unwrap();
+        options
+            .timers
+            .set_election_timeout(Duration::from_millis(250))
+            .expect("the timeout is valid");
         options
     }
 
@@ -103,7 +106,7 @@ impl Cluster {
 
     pub(super) fn stop_member(&mut self, k: usize) {
         match self.shared.take_if(|_| k == 0) {
-            Some(node) => self.runtime.block_on(node.close()).unwrap(),
+            Some(node) => self.runtime.block_on(node.close()).expect("the member closes"),
             None => self.members.stop(k),
         }
     }
@@ -111,7 +114,7 @@ impl Cluster {
     /// Stops a member, removes a file without which it cannot start, and returns its directory.
     pub(super) fn stop_and_damage(&mut self, k: usize) -> PathBuf {
         self.stop_member(k);
-        fs::remove_file(self.members.data(k).join("store/current")).unwrap();
+        fs::remove_file(self.members.data(k).join("store/current")).expect("the file exists");
         self.members.data(k)
     }
 
@@ -153,8 +156,11 @@ pub(super) async fn check_writes(node: &Node, acknowledged: u64) {
     let mut found = BTreeSet::new();
     for partition in 0..PARTITIONS {
         let mut scan = node.partition(&format!("p{partition}")).scan(Range::all());
-        while let Some(item) = scan.next().await.unwrap() {
-            let n: u64 = str::from_utf8(&item.key).unwrap().parse().unwrap();
+        while let Some(item) = scan.next().await.expect("the scan works") {
+            let n: u64 = str::from_utf8(&item.key)
+                .expect("a key is text")
+                .parse()
+                .expect("a key is a number");
             assert_eq!(item.value, value(n));
             found.insert(n);
         }
@@ -170,11 +176,12 @@ fn value(n: u64) -> String {
 pub(super) fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut all = BTreeMap::new();
     for entry in fs::read_dir(dir).into_iter().flatten() {
-        let (entry, name) = entry.map(|it| (it.path(), PathBuf::from(it.file_name()))).unwrap();
+        let (entry, name) =
+            entry.map(|it| (it.path(), PathBuf::from(it.file_name()))).expect("it is readable");
         if entry.is_dir() {
             all.extend(files(&entry).into_iter().map(|(path, bytes)| (name.join(path), bytes)));
         } else {
-            all.insert(name, fs::read(entry).unwrap());
+            all.insert(name, fs::read(entry).expect("the file is readable"));
         }
     }
     all

@@ -66,8 +66,8 @@ fn try_one(cluster: &mut Cluster, fault: Fault) -> String {
             let is_marker = name == Path::new("LIBRING")
                 || (name == Path::new("store/FORMAT") && fault != Fault::Missing);
             assert!(is_marker, "{fault:?} {name:?}: {error}");
-            fs::write(dir.join(&name), original).unwrap();
-            cluster.start_member(k).unwrap();
+            fs::write(dir.join(&name), original).expect("the file is writable");
+            cluster.start_member(k).expect("the sound member starts");
             "refused"
         }
     };
@@ -78,7 +78,7 @@ fn try_one(cluster: &mut Cluster, fault: Fault) -> String {
 
     cluster.stop_member(k);
     drop(fs::remove_file(dir.join("REPLACED"))); // This resets the daily limit.
-    cluster.start_member(k).unwrap();
+    cluster.start_member(k).expect("the member starts again");
     cluster.check_sound();
     assert!(!dir.join("REPLACED").exists(), "a second replacement");
     let kind = name.to_string_lossy().replace(|it: char| it.is_ascii_digit(), "");
@@ -90,14 +90,16 @@ fn await_cleanup(cluster: &Cluster, dir: &Path) -> &'static str {
     let folder = dir.join("replaced");
     cluster.check_sound();
     // The fourth word tells whether the old files showed their identity.
-    if fs::read_to_string(dir.join("REPLACED")).unwrap().split(' ').nth(3) == Some("true") {
+    if fs::read_to_string(dir.join("REPLACED")).expect("the record exists").split(' ').nth(3)
+        == Some("true")
+    {
         until("the old files are deleted", || {
             !folder.exists() && !dir.join("REPLACED.deleting").exists()
         });
         return "replaced";
     }
     until("the status names the folder", || cluster.run(&["status"]).stdout.contains("may delete"));
-    fs::remove_dir_all(folder).unwrap();
+    fs::remove_dir_all(folder).expect("the folder exists");
     "replaced, old files kept"
 }
 
@@ -110,7 +112,8 @@ fn damage(dir: &Path, fault: Fault) -> (PathBuf, Vec<u8>) {
     let by_bytes = all
         .iter()
         .position(|(_, bytes)| place.checked_sub(bytes.len()).map(|rest| place = rest).is_none());
-    let chosen = if draw(2) == 0 { by_bytes.unwrap() } else { draw(all.len()) };
+    let chosen =
+        if draw(2) == 0 { by_bytes.expect("a file has that byte") } else { draw(all.len()) };
     let (name, original) = all.swap_remove(chosen);
     let (mut bytes, at) = (original.clone(), draw(original.len()));
     eprintln!("{fault:?} {} at byte {at} of {}", dir.join(&name).display(), bytes.len());
@@ -121,9 +124,9 @@ fn damage(dir: &Path, fault: Fault) -> (PathBuf, Vec<u8>) {
         Fault::Missing => {}
     }
     match fault {
-        Fault::Missing => fs::remove_file(dir.join(&name)).unwrap(),
+        Fault::Missing => fs::remove_file(dir.join(&name)).expect("the file exists"),
         Fault::Flipped | Fault::Zeroed | Fault::Truncated => {
-            fs::write(dir.join(&name), bytes).unwrap();
+            fs::write(dir.join(&name), bytes).expect("the file is writable");
         }
     }
     (name, original)
@@ -131,7 +134,8 @@ fn damage(dir: &Path, fault: Fault) -> (PathBuf, Vec<u8>) {
 
 fn draw(below: usize) -> usize {
     let random = RandomState::new().hash_one(());
-    usize::try_from(random % u64::try_from(below).unwrap()).unwrap()
+    usize::try_from(random % u64::try_from(below).expect("a count fits"))
+        .expect("it is below a count")
 }
 
 /// The number of flips in all setups together.
