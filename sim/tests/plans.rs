@@ -51,9 +51,15 @@ fn queues() {
     every_plan_passes("queues");
 }
 
+/// - 1140287: a compaction copies a damaged replica's log into the room that its sync has used.
+#[test]
+fn damage() {
+    every_plan_passes("damage");
+}
+
 #[test]
 fn every_plan_has_a_test() {
-    let tested = ["steady", "churn", "topics", "queues"].map(files).concat();
+    let tested = ["steady", "churn", "topics", "queues", "damage"].map(files).concat();
     let missing: Vec<PathBuf> = files("").into_iter().filter(|it| !tested.contains(it)).collect();
     assert!(missing.is_empty(), "no test replays {missing:?}");
 }

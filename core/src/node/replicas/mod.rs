@@ -483,6 +483,12 @@ impl Replicas {
         len_u64(self.groups.values().map(|group| group.unapplied_bytes()).sum())
     }
 
+    /// Bytes of entries in the Raft logs of damaged replicas, which no compaction shortens.
+    pub(super) fn damaged_log_bytes(&self) -> u64 {
+        let damaged = self.groups.values().filter(|group| group.raft.is_damaged());
+        len_u64(damaged.map(|group| group.bytes_after(group.raft.log().cut_index())).sum())
+    }
+
     /// Bytes of entries that the store keeps for replicas that are behind.
     pub(super) fn spooled_bytes(&self) -> u64 {
         self.groups.values().map(|group| group.raft.spooled_bytes()).sum()

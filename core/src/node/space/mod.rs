@@ -67,6 +67,10 @@ pub(super) struct Space {
     /// of them that the store sync in progress covers.
     unlogged_bytes: u64,
     syncing_unlogged_bytes: u64,
+    /// The bytes that store syncs may have written for entries since the last measurement.
+    unmeasured_bytes: u64,
+    /// Whether a compaction is repeated after the next measurement, for a damaged replica's log.
+    has_deferred_copies: bool,
     /// The size of each shard's prepared transactions, and their sum. A small entry commits them.
     prepared: OrdMap<GroupId, u64>,
     prepared_bytes: u64,
@@ -86,6 +90,7 @@ impl Space {
     /// Takes a measurement, which does not include the batches that are not yet durable.
     pub(super) fn on_measured(&mut self, disk: DiskSpace, wal: &Wal) {
         self.own = Some((disk, self.level()));
+        self.unmeasured_bytes = 0;
         self.spend(wal.unstored_bytes());
     }
 
@@ -136,7 +141,10 @@ impl Space {
         self.syncing_unlogged_bytes = self.unlogged_bytes;
     }
 
-    pub(super) fn on_synced(&mut self) {
+    pub(super) fn on_synced(&mut self, wal: &Wal) {
+        if self.own.is_some() {
+            self.unmeasured_bytes += wal.grown_bytes();
+        }
         let bytes = mem::take(&mut self.syncing_unlogged_bytes);
         self.unlogged_bytes -= bytes;
         self.spend(bytes);
@@ -198,7 +206,9 @@ impl Space {
         // An earlier compaction may have kept entries for which there is no room now.
         let has_worsened = level > before && wal.bytes() > step;
         let has_unlogged = self.unlogged_bytes >= step && !wal.is_compacting();
-        let compaction_bytes_min = if has_worsened || has_unlogged { 0 } else { step };
+        let may_repeat = self.unmeasured_bytes == 0 && !wal.is_compacting();
+        let repeats = may_repeat && mem::take(&mut self.has_deferred_copies);
+        let compaction_bytes_min = if has_worsened || has_unlogged || repeats { 0 } else { step };
         Some(Turn { compaction_bytes_min, has_new_level: level != before })
     }
 
@@ -214,6 +224,18 @@ impl Space {
     pub(super) fn room_for_copies(&self, replicas: &Replicas) -> u64 {
         let Some((disk, _)) = self.own else { return u64::MAX };
         disk.free_bytes.saturating_sub(replicas.unapplied_bytes() + self.unlogged_bytes) / 2
+    }
+
+    /// The bytes that the compaction after a store sync may copy.
+    ///
+    /// An unapplied entry's copy takes the room that is kept for its rows. A damaged replica also
+    /// keeps applied entries, whose rows the sync has just written into that room. Their copy waits
+    /// for a measurement, unless it fits whatever the sync has written.
+    pub(super) fn plan_copies(&mut self, replicas: &Replicas) -> u64 {
+        let (room, damaged) = (self.room_for_copies(replicas), replicas.damaged_log_bytes());
+        let certain = room.saturating_sub(self.unmeasured_bytes / 2);
+        self.has_deferred_copies = certain < damaged && damaged <= room;
+        if damaged == 0 { room } else { certain }
     }
 
     /// Whether a compaction may copy all the entries that the store has not applied yet.

@@ -4,6 +4,7 @@ use super::*;
 use crate::call::SemaphoreAction;
 use crate::disk::DiskSpace;
 use crate::ids::{LogIndex, SnapshotId, Term};
+use crate::raft::Effects;
 use crate::raft::message::{Body, Entry, EntryBody};
 use crate::ring::shard_of;
 use crate::shard::semaphore::command::Want;
@@ -126,6 +127,32 @@ fn a_compaction_without_room_is_repeated_once_the_entry_is_applied() {
     cluster.run(Duration::from_secs(5));
     let bytes = cluster.members[leader].node.wal.bytes();
     assert!(bytes < MIB, "{bytes}");
+}
+
+/// The compaction's own sync may take a MiB of the free space, for the rows of the same entry.
+#[test]
+fn the_log_of_a_damaged_replica_is_copied_only_once_the_sync_is_measured() {
+    let (shard, free) = (shard_of(b"p", 4), 5 * MIB / 2);
+    for is_measured in [false, true] {
+        let mut cluster = Cluster::with_free([500; 3]);
+        let leader = cluster.leaders(shard)[0];
+        let value = Bytes::from(alloc::vec![0; 1 << 20]);
+        cluster.call(leader, Action::Put { key: Bytes::from("large"), value }).unwrap();
+        cluster.run(Duration::from_secs(1));
+        cluster.net.loses = Some(|message| matches!(message, Message::Raft(_)));
+        let damaged = (leader + 1) % 3;
+        let group = cluster.members[damaged].node.replicas.get_mut(&shard).unwrap();
+        group.raft.on_damaged(&mut Effects::default());
+
+        cluster.members[damaged].disk_stalls = !is_measured;
+        cluster.compact_with_free(damaged, free);
+        if is_measured {
+            cluster.members[damaged].disk_stalls = true;
+            cluster.members[damaged].node.set_disk_space(DiskSpace::new(free, TOTAL));
+            cluster.run(Duration::from_millis(200));
+        }
+        assert_eq!(cluster.members[damaged].node.wal.unstored_bytes() > MIB, is_measured);
+    }
 }
 
 /// A measurement may precede the store's writes, and the next one may come a second later.

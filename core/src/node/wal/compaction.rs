@@ -60,10 +60,14 @@ impl Wal {
     /// Requests a compaction if the WAL has grown by `bytes_min` since the last one. With 0, the
     /// compaction also follows one that is running, and keeps nothing for absent replicas.
     pub(in crate::node) fn request_compaction(&mut self, bytes_min: u64) {
-        let grown = self.log.bytes().saturating_sub(self.compaction.request.left_bytes);
-        let is_due = bytes_min == 0 || (grown >= bytes_min && !self.is_compacting());
+        let is_due = bytes_min == 0 || (self.grown_bytes() >= bytes_min && !self.is_compacting());
         self.compaction.request.is_waiting |= is_due;
         self.compaction.request.is_unconditional |= bytes_min == 0;
+    }
+
+    /// The growth of the WAL since the last requested compaction.
+    pub(in crate::node) fn grown_bytes(&self) -> u64 {
+        self.log.bytes().saturating_sub(self.compaction.request.left_bytes)
     }
 
     /// Requests the rest of a partial compaction, once there is room to copy its entries.
