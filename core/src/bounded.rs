@@ -27,6 +27,9 @@ pub const COMMANDS_MAX: usize = 65_536;
 pub const CHANGES_MAX: usize = 65_536;
 /// The maximum number of keys on one page of a scan.
 pub const PAGE_KEYS_MAX: usize = 65_536;
+/// The fewest keys per page that a scan without a limit requests by default, in any language. A
+/// member takes a smaller first page for a scan's last, and evicts its cursor first.
+pub const FULL_PAGE_KEYS: u32 = 1024;
 
 /// The maximum number of leases, each named by its token, that one command renews.
 pub const TOKENS_MAX: usize = 65_536;

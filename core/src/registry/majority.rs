@@ -103,5 +103,14 @@ impl Table {
 
 /// Whether more than half of the `voters` are on members for which `counts` holds.
 pub(super) fn is_majority(voters: &[Replica], counts: impl Fn(MemberId) -> bool) -> bool {
-    voters.iter().filter(|voter| counts(voter.member)).count() * 2 > voters.len()
+    is_majority_of(voters.iter().map(|voter| voter.member), counts)
+}
+
+/// Whether `counts` holds for more than half of the `members`.
+pub(super) fn is_majority_of(
+    members: impl ExactSizeIterator<Item = MemberId>,
+    counts: impl Fn(MemberId) -> bool,
+) -> bool {
+    let total = members.len();
+    members.filter(|&member| counts(member)).count() * 2 > total
 }

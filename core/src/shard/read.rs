@@ -14,13 +14,14 @@ use super::admission::{Peer, Read};
 use super::backup::Pinned;
 use super::command::{Answer, Page, PartitionInfo, Query, Scan};
 use super::key;
-use super::lru::Lru;
+use super::lru::{Lru, Priority};
 use super::partition::damaged;
 use super::pending::Pending;
 use super::semaphore::command::{SemaphoreAnswer, SemaphoreQuery};
 use super::state::State;
 use super::transfer::Filling;
 use super::{kv, semaphore, topic};
+use crate::bounded::FULL_PAGE_KEYS;
 use crate::caps::{Cap, Caps};
 use crate::config::Limits;
 use crate::ids::{CursorId, GroupId, ReadId, Revision, len_u64, len_usize};
@@ -282,7 +283,8 @@ impl<S: Store> Reader<S> {
                 // A later page is more likely one of a caller that always asks for small ones.
                 let is_filled = len_u64(items.len()) == u64::from(limit);
                 let is_complete = cursor.page == 0 && limit < FULL_PAGE_KEYS && is_filled;
-                self.cursors.insert_as(id, Cursor { page: cursor.page + 1, ..cursor }, is_complete);
+                let priority = if is_complete { Priority::Expendable } else { Priority::Normal };
+                self.cursors.insert_as(id, Cursor { page: cursor.page + 1, ..cursor }, priority);
             }
             // An earlier copy of a scan's first query may have left a cursor. The node forgets the
             // scan after its last page, and would never close that cursor.
@@ -475,5 +477,3 @@ type Step<V> = Result<ControlFlow<Answer, Job<V>>, StoreError>;
 const STEP_BYTES: usize = 4 << 20;
 /// The maximum number of long reads in progress. Each holds a snapshot.
 const JOBS_MAX: usize = 256;
-/// The fewest keys per page that a scan without a limit requests by default, in any language.
-const FULL_PAGE_KEYS: u32 = 1024;

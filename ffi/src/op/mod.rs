@@ -51,6 +51,7 @@ use libring::{
     Action, ClusterId, Consistency, HandlerError, MemberId, MemberState, Operation, Placement,
     Range, Revision, Standing, Way, slot_of,
 };
+use ring_core::bounded::FULL_PAGE_KEYS;
 use ring_core::ids::len_u64;
 use ring_core::node::Awaited;
 use ring_core::reader::{ScanReader, WatchReader};
@@ -63,7 +64,7 @@ use self::loops::Loop;
 use self::mirror::MirrorOp;
 use self::request::handler::{HandlerSpec, Reply};
 use self::request::{OutgoingRequest, Parts, To};
-use self::scan::{PAGE_KEYS, Paging};
+use self::scan::Paging;
 use self::semaphore::Hold;
 use self::table::Row;
 use self::topic::work::WorkOp;
@@ -520,7 +521,7 @@ fn scan(
     let reverse = op.flags & RING_REVERSE != 0;
     let limit = Some(op.limit).filter(|limit| *limit != 0);
     let (from, to) = range(op.flags, key, value)?;
-    let pages = ScanReader::new(from, to, reverse, limit, consistency, PAGE_KEYS);
+    let pages = ScanReader::new(from, to, reverse, limit, consistency, FULL_PAGE_KEYS.into());
     Ok(Command::Pages(Paging::Scan(pages)))
 }
 

@@ -221,9 +221,5 @@ fn joined(key: &[u8], value: &[u8]) -> Bytes {
     data.freeze()
 }
 
-/// The maximum number of keys in a page. A page is also limited to 1 MiB. A member takes a smaller
-/// first page for a scan's last, and evicts its cursor first.
-pub(super) const PAGE_KEYS: u64 = 1024;
-
 #[cfg(test)]
 mod tests;

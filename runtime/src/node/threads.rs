@@ -96,11 +96,9 @@ pub(crate) struct Threads {
 /// The recovered state, and the bodies of the WAL and store threads.
 struct Prepared {
     restored: Restored,
-    log: Option<Body>,
-    store: Body,
+    log: Option<Task>,
+    store: Task,
 }
-
-type Body = Task;
 
 /// The arguments of an open that the closed type [`Options`] lacks.
 #[derive(Default)]
@@ -407,7 +405,7 @@ impl Threads {
         })
     }
 
-    fn store_thread<S: Upkept + Send + 'static>(&self, worker: Worker<S>, place: PathBuf) -> Body
+    fn store_thread<S: Upkept + Send + 'static>(&self, worker: Worker<S>, place: PathBuf) -> Task
     where
         S::Snapshot: Send,
     {
@@ -436,7 +434,7 @@ impl Threads {
         }
     }
 
-    fn begin(&self, name: &str, body: Body) -> Result<(), OpenError> {
+    fn begin(&self, name: &str, body: Task) -> Result<(), OpenError> {
         let (running, logger) = (self.running.clone(), self.shared.logger.clone());
         if let Some(lane) = self.shared.lane.get() {
             lane.spawn(async move {

@@ -47,13 +47,19 @@ impl<T> Watched<T> {
 
     /// Waits until `check` returns a result for the value.
     pub async fn until<R>(&self, mut check: impl FnMut(&T) -> Option<R>) -> R {
-        loop {
-            // Register before the check, so that a change in between is not missed.
-            let changed = self.changed.notified();
-            if let Some(result) = check(&self.value.lock()) {
-                return result;
-            }
-            changed.await;
+        until(&self.changed, || check(&self.value.lock())).await
+    }
+}
+
+/// Waits until `check` returns a result. Each change of what it reads must be followed by
+/// `changed.notify_waiters()`.
+pub(crate) async fn until<R>(changed: &Notify, mut check: impl FnMut() -> Option<R>) -> R {
+    loop {
+        // Register before the check, so that a change in between is not missed.
+        let notified = changed.notified();
+        if let Some(result) = check() {
+            return result;
         }
+        notified.await;
     }
 }

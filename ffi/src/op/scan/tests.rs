@@ -12,7 +12,7 @@ fn page(keys: &[&'static str], cursor: Option<u64>) -> Result<Reply, Error> {
 
 fn all(limit: Option<u64>, reverse: bool) -> Paging {
     let consistency = Consistency::Linearizable;
-    Paging::Scan(ScanReader::new(Bytes::new(), None, reverse, limit, consistency, PAGE_KEYS))
+    Paging::Scan(ScanReader::new(Bytes::new(), None, reverse, limit, consistency, 1024))
 }
 
 #[test]

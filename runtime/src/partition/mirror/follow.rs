@@ -19,7 +19,7 @@ use crate::shared::Shared;
 use crate::shared::calls::{Answer, Origin};
 use crate::shared::events::Phase;
 use crate::sys::locks::RwLock;
-use crate::sys::time;
+use crate::sys::{time, watched};
 
 /// What a mirror's task shares with its handles.
 pub(super) struct Published {
@@ -54,14 +54,7 @@ impl Published {
         &self,
         check: impl Fn(&MirrorCopy) -> Option<T>,
     ) -> Result<T, MirrorError> {
-        loop {
-            // Register before the check, so that a change in between is not missed.
-            let changed = self.changed.notified();
-            if let Some(result) = self.inspect(&check)? {
-                return Ok(result);
-            }
-            changed.await;
-        }
+        watched::until(&self.changed, || self.inspect(&check).transpose()).await
     }
 
     /// Returns the number of the new refresh.

@@ -116,14 +116,7 @@ fn a_close_after_each_turn_releases_all_claims_that_reached_no_caller() {
     for turns in (0..24).step_by(2) {
         let mut cluster = Cluster::with_queue(&["a", "b", "c"]);
         let request = cluster.work(CALLER, ZERO, 2);
-        for _ in 0..turns {
-            cluster.turn();
-        }
-        let close = cluster.submit(CALLER, "", Action::Topic(TopicAction::Close));
-        while !cluster.members[CALLER].replies.contains_key(&close) {
-            assert!(cluster.turn(), "the close needs no timer");
-        }
-        cluster.cut_off(CALLER);
+        cluster.close_caller_after(turns);
 
         let is_held = cluster.after(ZERO, CALLER, request).unwrap().is_ok();
         assert_eq!(cluster.load().0, u64::from(is_held), "{turns}");
