@@ -17,7 +17,7 @@ import {
 /** @type {JobState[]} */
 const STATES = ['delayed', 'waiting', 'running', 'retrying', 'dead', 'completed'];
 const NO_WORKERS = 'Jobs are waiting, and this queue has no workers. Start one, for example with '
-  + '`ring queue work`. Workers of release 0.4.0 are not counted.';
+  + '`ring queue work`.';
 
 /** @param {string} word */
 const capital = (word) => word[0].toUpperCase() + word.slice(1);
