@@ -1,4 +1,4 @@
-"""Runs one job with the installed package."""
+"""Runs one job on a shared member, with the installed package."""
 
 import asyncio
 
@@ -10,7 +10,7 @@ async def send(job: libring.Job[dict[str, str]]) -> None:
 
 
 async def main() -> None:
-    async with libring.open(memory=True) as node:
+    async with libring.open(data="ring-data", shared=True) as node:
         mails = node.queue("mails")
         await mails.add({"to": "ada"})
         async with mails.work(send):
