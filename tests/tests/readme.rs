@@ -5,6 +5,8 @@
 //! the text before it. Rust blocks are doctests of this crate, `c/manual.rs` runs the C programs,
 //! and `tls.rs` runs the commands for several machines. `# Destroyed: NAME` kills a member.
 
+mod quick_start;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -89,6 +91,7 @@ fn every_block_is_under_test() {
                 "text" => true,
                 // `tutorial_cluster.rs` runs these.
                 "js" | "python" | "rust" | "sh" if page == "docs/tutorial-cluster.md" => true,
+                // `quick_start.rs` runs this.
                 "js" if page == "README.md" => true,
                 "rust" => include_str!("../src/lib.rs").contains(&included),
                 "c" | "cpp" => is_compiled,
@@ -177,7 +180,10 @@ fn every_option_is_in_the_table() {
 fn type_page(page: &str) {
     let text = read(page);
     let user = User::new(&text);
-    let typed: usize = text.split("\n## ").map(|section| user.type_section(section)).sum();
+    let has_own_test =
+        |section: &&str| page == "README.md" && section.starts_with(quick_start::HEADING);
+    let sections = text.split("\n## ").filter(|section| !has_own_test(section));
+    let typed: usize = sections.map(|section| user.type_section(section)).sum();
     assert!(typed > 0, "{page} has no commands");
 }
 

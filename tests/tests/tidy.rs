@@ -289,11 +289,12 @@ fn no_reference_leads_nowhere() {
 }
 
 #[test]
-fn the_readme_is_short_and_names_every_page() {
-    let readme = read("README.md");
-    assert!(readme.lines().count() <= 150, "the README exceeds 150 lines");
-    for page in pages() {
-        assert!(readme.contains(&format!("]({page})")), "{page} is not in the README's table");
+fn the_contents_list_every_page() {
+    let contents = read("docs/README.md");
+    let items: Vec<&str> = contents.lines().filter(|line| line.starts_with("- [")).collect();
+    for page in pages().iter().filter(|page| *page != "docs/README.md") {
+        let link = format!("]({})", page.trim_start_matches("docs/"));
+        assert!(items.iter().any(|item| item.contains(&link)), "list {page} in docs/README.md");
     }
 }
 

@@ -50,12 +50,6 @@ fn the_rust_program_is_a_cluster() {
     );
 }
 
-#[test]
-fn the_readme_quotes_the_node_program() {
-    let excerpt = code(include_str!("../../README.md"), "js");
-    assert!(excerpt.contains("await open(") && code(PAGE, "js").contains(&excerpt), "{excerpt}");
-}
-
 /// Types the page's commands, with `launcher` in place of [`LAUNCHER`], in a directory that
 /// `install` has prepared. Then kills each copy under load.
 fn follow(test: &str, launcher: &str, install: impl FnOnce(&Path)) {

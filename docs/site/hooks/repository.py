@@ -3,6 +3,7 @@
 The paths of the repository map to those of the site like this:
 
     README.md           index.html
+    docs/README.md      contents.html
     docs/guide/kv.md    guide/kv.html
     deploy              repository/deploy/index.html, a list of its files
     include/ring.h      repository/include/ring.h.html, highlighted
@@ -19,6 +20,7 @@ from mkdocs.structure.files import File, Files, InclusionLevel
 from pygments.lexers import find_lexer_class_for_filename
 
 ROOT = Path(__file__).resolve().parents[3]
+CONTENTS = "docs/README.md"
 IMAGES = (".png", ".svg")
 TABLE_ROW = re.compile(r"^\|.*\|$", re.MULTILINE)
 # Code is matched too, so that text in it is never taken for a link.
@@ -73,6 +75,8 @@ def uri_of(path: str) -> str:
     """The name under which MkDocs knows a path of the repository."""
     if path == "README.md":
         return "index.md"
+    if path == CONTENTS:  # MkDocs would take a README.md for the home page
+        return "contents.md"
     if is_in_manual(path):
         return path.removeprefix("docs/")
     # Web hosts omit names that begin with a dot.
@@ -127,6 +131,8 @@ def front_matter(path: str) -> str:
     """Ranks guides first in a search, and omits source files from it."""
     if path == "README.md":
         settings = "hide: [navigation]"
+    elif path == CONTENTS:
+        settings = "search: {exclude: true}\nhide: [navigation]"
     elif path.startswith("docs/guide/"):
         settings = "search: {boost: 2}"
     elif path.startswith("docs/internals/") or path in ("CHANGELOG.md", "CONTRIBUTING.md"):
