@@ -133,6 +133,17 @@ test('the methods that libring.sync derives have signatures and docstrings', asy
   assert.match((await result.getAttribute('href')) ?? '', /^libring\.sync\.QueueKey\.html/);
 });
 
+test('the table of options shows each name whole, without scrolling', async (t) => {
+  const page = await open(t, 'reference/configuration.html');
+  const table = page.locator('.md-typeset__scrollwrap').first();
+  const names = table.locator('code');
+  const broken = await names.evaluateAll((all) =>
+    all.filter((it) => it.getClientRects().length > 1).map((it) => it.textContent),
+  );
+  assert.deepEqual(broken, []);
+  assert.equal(await table.evaluate((it) => it.scrollWidth - it.clientWidth), 0);
+});
+
 test('no page is wider than a phone', async (t) => {
   // All of the manual, and one page of each generated kind.
   const manual = readdirSync(SITE, { recursive: true, encoding: 'utf8' }).filter(
