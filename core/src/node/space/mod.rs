@@ -230,12 +230,14 @@ impl Space {
     ///
     /// An unapplied entry's copy takes the room that is kept for its rows. A damaged replica also
     /// keeps applied entries, whose rows the sync has just written into that room. Their copy waits
-    /// for a measurement, unless it fits whatever the sync has written.
+    /// for a measurement, unless it fits whatever the sync has written. Until then their segments
+    /// stay, so other copies would only take room.
     pub(super) fn plan_copies(&mut self, replicas: &Replicas) -> u64 {
         let (room, damaged) = (self.room_for_copies(replicas), replicas.damaged_log_bytes());
-        let certain = room.saturating_sub(self.unmeasured_bytes / 2);
+        let unmeasured = if damaged == 0 { 0 } else { self.unmeasured_bytes };
+        let certain = room.saturating_sub(unmeasured / 2);
         self.has_deferred_copies = certain < damaged && damaged <= room;
-        if damaged == 0 { room } else { certain }
+        if certain < damaged { 0 } else { certain }
     }
 
     /// Whether a compaction may copy all the entries that the store has not applied yet.
