@@ -8,8 +8,8 @@
 //!
 //! Formats and protocol versions share their numbers. The value of a released gate never changes.
 
-/// The newest format that an existing cluster adopts without a finalization. It is the newest
-/// format of the previous minor release, so that the members can return to that release.
+/// The newest format that an existing cluster adopts without a finalization. It is the format
+/// before the newest, so that the members can return to the release that brought it.
 pub const AUTOMATIC: u8 = 8;
 /// The newest format that added or changed a stored row, including the outcomes in sessions. Backup
 /// files hold only rows, so they have this format, and the release that introduced it reads them.
