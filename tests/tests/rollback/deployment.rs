@@ -1,4 +1,4 @@
-//! Member processes, each of which can run either release.
+//! Member processes, each of which can run any release.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -6,6 +6,7 @@ use std::process::Command;
 use std::time::Instant;
 use std::{env, fs};
 
+use libring::{Node, Options};
 use serde_json::Value;
 use tests::WAIT_TIMEOUT;
 use tests::library::{compile, libraries};
@@ -28,22 +29,30 @@ pub(crate) enum Kind {
     Embedded,
     /// The example `sans_io_host.c`.
     SansIo,
+    /// `embedded.c` as a shared member. Earlier releases have none, and run `ring serve`.
+    Shared,
+    /// As `Shared`, but without `listen`, so that the shared member uses its directory's socket.
+    SharedOnSocket,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Release {
-    Previous,
+    V0_5,
+    V0_6,
     Current,
 }
 
 impl Deployment {
     pub(crate) fn new(kind: Kind, count: u16) -> Self {
-        let members = Members::new(count, 4);
+        let new = if kind == Kind::SharedOnSocket { Members::joining } else { Members::new };
+        let members = new(count, 4);
         let binary = members.dir().join(BINARY);
         let source = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/rollback/embedded.c"));
         match kind {
             Kind::Serve => {}
-            Kind::Embedded => compile(&["cc"], source, "c11", &binary, (&libraries(), "ring")),
+            Kind::Embedded | Kind::Shared | Kind::SharedOnSocket => {
+                compile(&["cc"], source, "c11", &binary, (&libraries(), "ring"));
+            }
             Kind::SansIo => compile_host(&binary),
         }
         Self { running: BTreeMap::new(), kind, members }
@@ -54,14 +63,23 @@ impl Deployment {
     }
 
     pub(crate) fn spawn(&self, k: usize, release: Release) -> Program {
-        if self.kind == Kind::Serve {
+        if self.kind.is_serve(release) {
             let mut serve = release.command();
             serve.args(self.members.command(k).get_args()).env("RING_LOG", "info");
             return Program::spawn(serve);
         }
         fs::create_dir_all(self.members.disk(k)).expect("the temporary directory can be written");
         let mut command = Command::new(self.members.dir().join(BINARY));
-        command.args([self.members.name(k), self.members.address(k)]).arg(self.members.data(k));
+        let is_on_socket = self.kind == Kind::SharedOnSocket;
+        let listen = if is_on_socket { String::new() } else { self.members.address(k) };
+        command.args([self.members.name(k), listen]).arg(self.members.data(k));
+        if self.kind.is_shared() {
+            command.arg("shared");
+        }
+        if self.kind == Kind::Shared {
+            let member = |k| format!("{}={}", self.members.name(k), self.members.address(k));
+            command.args(self.all().into_iter().map(member));
+        }
         command.env("LD_LIBRARY_PATH", release.folder());
         Program::spawn(command)
     }
@@ -71,12 +89,16 @@ impl Deployment {
         for &k in members {
             self.running.insert(k, self.spawn(k, release));
         }
-        let line = match self.kind {
-            Kind::Serve => " is up: ",
-            Kind::Embedded => "open",
-            Kind::SansIo => "a majority is connected",
-        };
-        members.iter().for_each(|&k| drop(self.program(k).wait_line(line)));
+        for &k in members {
+            let program = self.program(k);
+            if self.kind.is_serve(release) {
+                drop(program.wait_line(" is up: "));
+            } else if self.kind == Kind::SansIo {
+                drop(program.wait_line("a majority is connected"));
+            } else {
+                assert_eq!(program.wait_line("open"), format!("open with {}", release.version()));
+            }
+        }
     }
 
     pub(crate) fn program(&self, k: usize) -> &Program {
@@ -100,9 +122,15 @@ impl Deployment {
     /// Runs a release's command as a client.
     pub(crate) fn run(&self, release: Release, words: &[&str]) -> Exit {
         let mut command = release.command();
-        command.args(["--connect", &self.members.addresses()]).args(words);
+        command.args(["--connect", &self.addresses().join(",")]).args(words);
         command.current_dir(self.members.dir());
         Program::spawn(command).wait_exit()
+    }
+
+    /// A client in this process.
+    pub(crate) async fn client(&self) -> Node {
+        let options = Options { join: self.addresses(), ..self.members.client_options(&[]) };
+        self.members.client_with(options).await
     }
 
     /// Waits until the cluster has recovered, with these formats in force and available.
@@ -119,9 +147,36 @@ impl Deployment {
             assert!(Instant::now() < deadline, "expected formats {format}, {available}: {exit:?}");
         }
     }
+
+    /// The addresses that the members have under any release.
+    fn addresses(&self) -> Vec<String> {
+        let mut all: Vec<_> = self.all().into_iter().map(|k| self.members.address(k)).collect();
+        if self.kind == Kind::SharedOnSocket {
+            all.push(format!("unix:{}/LIBRING.sock", self.members.data(0).display()));
+        }
+        all
+    }
+}
+
+impl Kind {
+    pub(crate) fn is_shared(self) -> bool {
+        matches!(self, Self::Shared | Self::SharedOnSocket)
+    }
+
+    fn is_serve(self, release: Release) -> bool {
+        self == Self::Serve || (self.is_shared() && release != Release::Current)
+    }
 }
 
 impl Release {
+    pub(crate) fn version(self) -> &'static str {
+        match self {
+            Self::V0_5 => "0.5.0",
+            Self::V0_6 => "0.6.0",
+            Self::Current => env!("CARGO_PKG_VERSION"),
+        }
+    }
+
     pub(crate) fn command(self) -> Command {
         let mut command = Command::new(self.folder().join("ring"));
         command.env("RING_LOG", "off");
@@ -130,10 +185,11 @@ impl Release {
 
     /// The folder with `ring` and `libring.so`.
     fn folder(self) -> PathBuf {
-        match self {
-            Self::Previous => env::var_os("RING_PREVIOUS").expect("run `.ci/run rollback`").into(),
-            Self::Current => libraries(),
+        if self == Self::Current {
+            return libraries();
         }
+        let releases = env::var_os("RING_PREVIOUS").expect("run `.ci/run rollback`");
+        Path::new(&releases).join(self.version())
     }
 }
 

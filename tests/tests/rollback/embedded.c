@@ -1,11 +1,13 @@
-/* An application that is a cluster of one. It runs with the library of either release, and
- * finalizes the upgrade when it receives SIGINT.
+/* An application that is a member. It runs with the library of any release, and finalizes the
+ * upgrade when it receives SIGINT. Only a shared member may have an empty address.
  *
- *   embedded NAME IP:PORT DIRECTORY
+ *   embedded NAME IP:PORT DIRECTORY [shared [NAME=IP:PORT]...]
  */
 #include <libring.h>
 #include <signal.h>
 #include <stdio.h>
+
+enum { MEMBERS_MAX = 3 };
 
 static int fail(const ring_error_t *err) {
   fprintf(stderr, "%s\n", err->text);
@@ -13,7 +15,7 @@ static int fail(const ring_error_t *err) {
 }
 
 int main(int argc, char **argv) {
-  if (argc != 4) return 2;
+  if (argc < 4 || argc > 5 + MEMBERS_MAX) return 2;
   sigset_t signals;
   sigemptyset(&signals);
   sigaddset(&signals, SIGINT);
@@ -24,10 +26,15 @@ int main(int argc, char **argv) {
   options.name = ring_text(argv[1]);
   options.listen = ring_text(argv[2]);
   options.data_dir = ring_text(argv[3]);
+  /* A replacement would hide that the member cannot open its files. */
+  if (argc > 4) options.flags = RING_SHARED_MEMBER | RING_NO_REPLACE_IF_DAMAGED;
+  ring_bytes_t members[MEMBERS_MAX];
+  options.members = members;
+  for (int i = 5; i < argc; i++) members[options.n_members++] = ring_text(argv[i]);
   ring_node_t *node;
   ring_error_t err = {.size = sizeof err};
   if (libring_open(&options, &node, &err)) return fail(&err);
-  fputs("open\n", stderr);
+  fprintf(stderr, "open with %s\n", ring_version());
 
   int received;
   while (sigwait(&signals, &received) == 0 && received == SIGINT) {

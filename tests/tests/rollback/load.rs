@@ -5,16 +5,20 @@ use std::time::Duration;
 
 use libring::{Bytes, Error, Job, Node, QueueSettings, Range, ScanError, Worker, WorkerOptions};
 use tests::WAIT_TIMEOUT;
-use tests::members::Members;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
+use crate::deployment::Deployment;
+use crate::samples;
+
 pub(crate) struct Load {
     client: Node,
     acknowledged: watch::Sender<Acknowledged>,
     callers: JoinSet<()>,
+    /// The names of the sets of samples that were written.
+    samples: Vec<String>,
     _worker: Worker,
     runtime: Runtime,
 }
@@ -31,16 +35,16 @@ enum Call {
 }
 
 impl Load {
-    pub(crate) fn start(members: &Members) -> Self {
+    pub(crate) fn start(cluster: &Deployment) -> Self {
         let runtime = Runtime::new().expect("threads can be started");
-        let client = runtime.block_on(members.client());
+        let client = runtime.block_on(cluster.client());
         let worker = runtime.block_on(work(client.clone())).expect("the cluster is up");
         let acknowledged = watch::Sender::new(CALLS.map(|call| (call, Vec::new())).into());
         let mut callers = JoinSet::new();
         for call in CALLS {
             callers.spawn_on(call.repeat(client.clone(), acknowledged.clone()), runtime.handle());
         }
-        Self { client, acknowledged, callers, _worker: worker, runtime }
+        Self { client, acknowledged, callers, samples: Vec::new(), _worker: worker, runtime }
     }
 
     /// Waits until further calls of each kind are acknowledged.
@@ -63,7 +67,14 @@ impl Load {
         }
     }
 
-    /// Checks the keys, transactions and locks so far, while the load continues.
+    /// Writes another set of [`samples`].
+    pub(crate) fn write_samples(&mut self) {
+        let name = format!("samples-{}", self.samples.len());
+        self.runtime.block_on(samples::write(&self.client, &name)).expect("all members are up");
+        self.samples.push(name);
+    }
+
+    /// Checks the keys, transactions, locks and samples so far, while the load continues.
     pub(crate) fn check(&self) {
         self.advance();
         self.runtime.block_on(self.check_writes(&self.client));
@@ -78,8 +89,8 @@ impl Load {
     }
 
     /// Checks a cluster that was restored from a backup of the finished load.
-    pub(crate) fn check_on(&self, members: &Members) {
-        self.runtime.block_on(async { self.check_all(&members.client().await).await });
+    pub(crate) fn check_on(&self, cluster: &Deployment) {
+        self.runtime.block_on(async { self.check_all(&cluster.client().await).await });
     }
 
     async fn check_all(&self, client: &Node) {
@@ -103,6 +114,9 @@ impl Load {
         assert!(tokens.is_sorted_by(|a, b| a < b), "a fencing token went back: {tokens:?}");
         let bulk = read(client, "bulk").await;
         assert!((0..BULK_KEYS).all(|key| bulk[&key.into()] == vec![key; BULK_VALUE_BYTES]));
+        for name in &self.samples {
+            samples::check(client, name).await.expect("the samples can be read");
+        }
     }
 }
 

@@ -1,10 +1,13 @@
-//! Real members go from the previous release to this code, back, and forward again, under load.
-//! Then the upgrade is finalized.
+//! Real members go from an earlier release to this code, back, and forward again, under load.
 //!
-//! `.ci/run rollback` builds the previous release, and names its folder in `RING_PREVIOUS`.
+//! The tests in this file return to 0.5.0, until the upgrade to format 9 is finalized. Those in
+//! `same_format` return to 0.6.0. `.ci/run rollback` builds both releases, and names the folder
+//! that contains them in `RING_PREVIOUS`.
 
 mod deployment;
 mod load;
+mod same_format;
+mod samples;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,9 +19,20 @@ use tests::program::Program;
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 
-use deployment::Release::{Current, Previous};
+use deployment::Release::{Current, V0_5, V0_6};
 use deployment::{Deployment, Kind, Release};
 use load::Load;
+
+/// The releases are built in one target directory, where a stale build could pass for another.
+#[test]
+fn each_command_is_of_its_release() {
+    for release in [V0_5, V0_6, Current] {
+        let mut command = release.command();
+        command.arg("--version");
+        let exit = Program::spawn(command).wait_exit();
+        assert_eq!(exit.ok().split_whitespace().nth(1), Some(release.version()), "{exit:?}");
+    }
+}
 
 #[test]
 fn three_members_roll_back() {
@@ -27,7 +41,7 @@ fn three_members_roll_back() {
 
     cluster.stop(1);
     cluster.run(Current, &finalize).refused(3, &["no effect", "\"member-2\" is unreachable"]);
-    cluster.start(&[1], Previous);
+    cluster.start(&[1], V0_5);
     cluster.wait_formats(8, 8);
     cluster.run(Current, &["verify"]).refused(3, &["member-2 is unchecked", "0.5.0"]);
     cluster.run(Current, &finalize).refused(5, &["nothing changed", "\"member-2\" runs a release"]);
@@ -61,18 +75,10 @@ fn a_sans_io_member_rolls_back() {
 /// Returns upgraded members that have been rolled back after a kill, and again one by one.
 fn go_back_and_forth(kind: Kind, members: u16) -> (Deployment, Load) {
     let mut cluster = Deployment::new(kind, members);
-    cluster.start(&cluster.all(), Previous);
-    let load = Load::start(&cluster.members);
-    let roll = |cluster: &mut Deployment, release| {
-        for k in cluster.all() {
-            load.advance();
-            cluster.stop(k);
-            cluster.start(&[k], release);
-        }
-        load.advance();
-    };
+    cluster.start(&cluster.all(), V0_5);
+    let load = Load::start(&cluster);
 
-    roll(&mut cluster, Current);
+    roll(&mut cluster, &load, Current);
     cluster.wait_formats(8, 9);
     compact(&cluster, &load);
     if kind != Kind::SansIo {
@@ -83,14 +89,24 @@ fn go_back_and_forth(kind: Kind, members: u16) -> (Deployment, Load) {
     load.advance();
 
     cluster.kill_all();
-    cluster.start(&cluster.all(), Previous);
+    cluster.start(&cluster.all(), V0_5);
     load.check();
 
-    for release in [Current, Previous, Current] {
-        roll(&mut cluster, release);
+    for release in [Current, V0_5, Current] {
+        roll(&mut cluster, &load, release);
     }
     cluster.wait_formats(8, 9);
     (cluster, load)
+}
+
+/// Restarts the members one by one with a release.
+fn roll(cluster: &mut Deployment, load: &Load, release: Release) {
+    for k in cluster.all() {
+        load.advance();
+        cluster.stop(k);
+        cluster.start(&[k], release);
+    }
+    load.advance();
 }
 
 /// Makes the members write their state to the store's files.
@@ -112,7 +128,7 @@ fn compact(cluster: &Deployment, load: &Load) {
     panic!("the sans-IO member has not compacted its WAL");
 }
 
-/// The previous release refuses the data, but its clients work, and it restores new backups.
+/// 0.5.0 refuses the data, but its clients work, and it restores new backups.
 fn check_finalized(mut cluster: Deployment, mut load: Load) {
     cluster.wait_formats(9, 9);
     load.advance();
@@ -124,9 +140,10 @@ fn check_finalized(mut cluster: Deployment, mut load: Load) {
         compact(&cluster, &load);
     }
     cluster.kill_all();
-    let message = match cluster.kind {
-        Kind::Serve | Kind::Embedded => "for libring 0.6.0 or later",
-        Kind::SansIo => "unknown format 9; start this member with the version that wrote it",
+    let message = if cluster.kind == Kind::SansIo {
+        "unknown format 9; start this member with the version that wrote it"
+    } else {
+        "for libring 0.6.0 or later"
     };
     for k in cluster.all() {
         let before = files(&cluster.members.data(k));
@@ -138,22 +155,22 @@ fn check_finalized(mut cluster: Deployment, mut load: Load) {
     load.finish();
 
     for line in ["status", "kv put old yes", "lock old -- true", "queue add old job"] {
-        cluster.run(Previous, &line.split(' ').collect::<Vec<_>>()).ok();
+        cluster.run(V0_5, &line.split(' ').collect::<Vec<_>>()).ok();
     }
     let work = ["queue", "work", "old", "--until-done", "--", "cat"];
-    assert!(cluster.run(Previous, &work).ok().contains("job"));
+    assert!(cluster.run(V0_5, &work).ok().contains("job"));
 
-    for release in [Previous, Current] {
+    for release in [V0_5, Current] {
         let file = format!("{release:?}.backup");
         back_up_during_verification(&cluster, release, &file);
         let mut restored = Deployment::new(Kind::Embedded, 1);
-        let mut restore = Previous.command();
+        let mut restore = V0_5.command();
         restore.arg("restore").arg(cluster.members.dir().join(file));
         restore.args(["--name", &restored.members.name(0), "--shards", "4", "--data"]);
         restore.arg(restored.members.data(0));
         Program::spawn(restore).wait_exit().ok();
-        restored.start(&[0], Previous);
-        load.check_on(&restored.members);
+        restored.start(&[0], V0_5);
+        load.check_on(&restored);
     }
 }
 
@@ -187,7 +204,7 @@ fn back_up_during_verification(cluster: &Deployment, release: Release, file: &st
 }
 
 fn assert_refuses(cluster: &Deployment, member: usize, message: &str) {
-    let exit = cluster.spawn(member, Previous).wait_exit();
+    let exit = cluster.spawn(member, V0_5).wait_exit();
     assert!(exit.code != Some(0) && exit.stderr.contains(message), "{exit:?}");
 }
 
