@@ -43,6 +43,7 @@ planted:
 # Runs five members under load and faults, without an operator: make soak SEED=42 MINUTES=60
 soak:
 	cargo build --release
+	cargo build --release -p ring-ffi
 	cargo build --workspace --bin soak --test public_paths
 	$(or $(CARGO_TARGET_DIR),target)/debug/soak --seed $(SEED) --minutes $(MINUTES) \
 		--ring $(or $(CARGO_TARGET_DIR),target)/release/ring $(SOAK_FLAGS)

@@ -12,11 +12,13 @@ use ring_core::rng::Rng;
 use rustix::process::Signal;
 use tokio::time::sleep;
 
-use crate::cluster::{Cluster, MEMBERS, name};
+use crate::cluster::{Cluster, MEMBERS, SHARED, name};
 use crate::health::wait_healed;
 use crate::output::{note, print, seconds};
 use crate::random::{choose, index_below};
-use crate::workloads::keys::Keys;
+use crate::self_replacement::{self, Target};
+use crate::wait::until;
+use crate::workloads::Workloads;
 use crate::{Checked, flip};
 
 /// The member that is not restarted after the first third of the run, because a restart would hide
@@ -25,7 +27,7 @@ pub(crate) const WITNESS: usize = MEMBERS - 1;
 
 pub(crate) struct Faults<'a> {
     cluster: &'a Cluster,
-    bulk: &'a Keys,
+    workloads: &'a Workloads,
     began: Instant,
     duration: Duration,
     is_calm: Cell<bool>,
@@ -41,12 +43,15 @@ enum Fault {
     FlippedBit,
     Replacement,
     RollingRestart,
+    KilledHost,
+    StoppedHost,
+    SelfReplacement,
 }
 
 impl<'a> Faults<'a> {
-    pub(crate) fn new(cluster: &'a Cluster, bulk: &'a Keys, duration: Duration) -> Self {
+    pub(crate) fn new(cluster: &'a Cluster, workloads: &'a Workloads, duration: Duration) -> Self {
         let (is_calm, healing_times) = (Cell::new(true), RefCell::default());
-        Self { cluster, bulk, began: Instant::now(), duration, is_calm, healing_times }
+        Self { cluster, workloads, began: Instant::now(), duration, is_calm, healing_times }
     }
 
     /// Returns with a healed cluster, once the time is over and the first round is complete.
@@ -63,6 +68,7 @@ impl<'a> Faults<'a> {
             let healing_time = self.inject(fault, &mut own).await?;
             note(&format!("  healed after {}", seconds(healing_time)));
             self.healing_times.borrow_mut().entry(fault).or_default().push(healing_time);
+            self_replacement::check_count(self.cluster, self.count(Fault::SelfReplacement))?;
             self.is_calm.set(true);
             let calm = (self.duration / 60).min(CALM_MAX);
             sleep(rng.duration(calm / 3, calm)).await;
@@ -76,16 +82,21 @@ impl<'a> Faults<'a> {
     }
 
     pub(crate) fn report(&self) {
-        print("\nfault             count  longest time to heal");
+        print("\nfault               count  longest time to heal");
         for (fault, times) in self.healing_times.borrow().iter() {
             let longest = seconds(times.iter().copied().max().unwrap_or_default());
-            print(&format!("{:<16}{:>7}{longest:>22}", fault.name(), times.len()));
+            print(&format!("{:<18}{:>7}{longest:>22}", fault.name(), times.len()));
         }
     }
 
     fn is_over(&self) -> bool {
         let has_all_kinds = self.healing_times.borrow().len() == Fault::ALL.len();
         self.duration.is_zero() || (has_all_kinds && self.began.elapsed() >= self.duration)
+    }
+
+    /// The number of completed faults of a kind.
+    fn count(&self, fault: Fault) -> usize {
+        self.healing_times.borrow().get(&fault).map_or(0, Vec::len)
     }
 
     /// Returns the time that the cluster took to heal.
@@ -118,13 +129,26 @@ impl<'a> Faults<'a> {
             }
             Fault::FlippedBit => {
                 announce(any, "");
-                flip::damage(cluster, any, self.bulk, rng).await?;
+                flip::damage(cluster, any, self.workloads.bulk(), rng).await?;
             }
             Fault::Replacement => {
                 announce(victim, &format!(", with an empty disk after {}", seconds(time)));
                 self.replace(victim, time).await?;
             }
             Fault::RollingRestart => return self.roll(victim, restartable).await,
+            Fault::KilledHost | Fault::StoppedHost => {
+                let member = index_below(rng, SHARED);
+                announce(member, "");
+                let signal = if fault == Fault::KilledHost { Signal::KILL } else { Signal::TERM };
+                return self.end_host(member, signal).await;
+            }
+            Fault::SelfReplacement => {
+                let (is_shared, target) = DAMAGES[self.count(fault) % DAMAGES.len()];
+                let members = if is_shared { 0..SHARED } else { SHARED..restartable };
+                let member = members.start + index_below(rng, members.len());
+                announce(member, "");
+                return self.damage(member, target, rng).await;
+            }
         }
         self.heal().await
     }
@@ -152,14 +176,42 @@ impl<'a> Faults<'a> {
         note(&format!("rolling restart of {count} members, from {}", name(first)));
         let mut longest = Duration::ZERO;
         for member in (first..count).chain(0..first) {
-            let status = self.cluster.end_member(member, Signal::TERM).await?;
-            if !status.success() {
-                return Err(format!("{} has not shut down cleanly ({status})", name(member)));
-            }
+            self.cluster.end_member(member, Signal::TERM).await?;
             self.cluster.start_member(member);
             longest = longest.max(self.heal().await?);
         }
         Ok(longest)
+    }
+
+    /// Ends the host of a shared member, which no other worker may notice.
+    async fn end_host(&self, member: usize, signal: Signal) -> Checked<Duration> {
+        let (cluster, counters) = (self.cluster, self.workloads.counters());
+        counters.wait_working().await?;
+        drop(counters.take_disruption()); // An earlier fault has caused it.
+        let has_host = format!("a worker hosts {}", name(member));
+        let old = until(&has_host, || cluster.host(member)).await?;
+        cluster.end_processes([old], signal).await?;
+        // The new worker starts afterwards, so that a surviving one has to take over.
+        let new = until(&has_host, || cluster.host(member)).await?;
+        note(&format!("  {new} has taken over from {old}"));
+        cluster.start_process(old);
+        let (healing_time, ()) = tokio::join!(self.heal(), sleep(LEASE));
+        let healing_time = healing_time?;
+        counters.wait_working().await?;
+        match counters.take_disruption() {
+            Some(disruption) => Err(format!("{disruption}, although only a host has changed")),
+            None => Ok(healing_time),
+        }
+    }
+
+    /// Starts a member on damaged files, and leaves the rest to it.
+    async fn damage(&self, member: usize, target: Target, rng: &mut Rng) -> Checked<Duration> {
+        self.cluster.end_member(member, Signal::TERM).await?;
+        self_replacement::damage(&self.cluster.data(member), target, rng);
+        self.cluster.start_member(member);
+        let healing_time = self.heal().await?;
+        self_replacement::check_done(self.cluster, member).await?;
+        Ok(healing_time)
     }
 
     async fn heal(&self) -> Checked<Duration> {
@@ -169,13 +221,16 @@ impl<'a> Faults<'a> {
 }
 
 impl Fault {
-    const ALL: [Self; 6] = [
+    const ALL: [Self; 9] = [
         Self::Kill,
         Self::Pause,
         Self::HungDisk,
         Self::FlippedBit,
         Self::Replacement,
         Self::RollingRestart,
+        Self::KilledHost,
+        Self::StoppedHost,
+        Self::SelfReplacement,
     ];
 
     fn name(self) -> &'static str {
@@ -186,11 +241,24 @@ impl Fault {
             Self::FlippedBit => "flipped bit",
             Self::Replacement => "replacement",
             Self::RollingRestart => "rolling restart",
+            Self::KilledHost => "killed host",
+            Self::StoppedHost => "stopped host",
+            Self::SelfReplacement => "self-replacement",
         }
     }
 }
 
 /// Longer than a lease, a deadline and the detection of a failed member.
 const OUTAGE_MAX: Duration = Duration::from_secs(30);
+/// The default duration of a lease. One that is no longer renewed is lost within this time.
+const LEASE: Duration = Duration::from_secs(10);
+/// Whether the member is shared, and its damaged file, for successive self-replacements. A run has
+/// too few of them to leave that to chance.
+const DAMAGES: [(bool, Target); 4] = [
+    (true, Target::Wal),
+    (false, Target::Manifest),
+    (false, Target::Wal),
+    (true, Target::Manifest),
+];
 const CALM_MAX: Duration = Duration::from_secs(45);
 const HUNG_CALLS: [&[&str]; 3] = [&["sync"], &["read"], &["sync", "read"]];

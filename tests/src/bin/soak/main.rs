@@ -7,12 +7,14 @@
 //! |---|---|
 //! | `settings` | the command line |
 //! | `cluster` | the members' processes and files, and their supervisor |
+//! | `workers` | the program whose processes share a member, and the channels to them |
 //! | `health` | `ring status` and `ring verify` |
 //! | `workloads` | the callers, and the checks of their results |
 //! | `calls` | the counts and times of their calls |
 //! | `faults`, `flip` | the schedule of faults; the choice of a bit to flip |
+//! | `self_replacement` | the damage that prevents a start, and the checks of the replacement |
 //! | `usage` | samples of memory, descriptors and disk, and whether they are level |
-//! | `output`, `random` | the lines that a run prints; random choices |
+//! | `output`, `random`, `wait` | the lines that a run prints; random choices; polling |
 //!
 //! All of it runs on the main thread. A member is killed when the thread that started it ends.
 
@@ -23,8 +25,11 @@ mod flip;
 mod health;
 mod output;
 mod random;
+mod self_replacement;
 mod settings;
 mod usage;
+mod wait;
+mod workers;
 mod workloads;
 
 use std::convert::Infallible;
@@ -85,7 +90,7 @@ async fn run(settings: &Settings, cluster: &Cluster) -> Checked {
     health::wait_healed(cluster).await?;
     note(&format!("loaded {} MB; the load and the faults begin", settings.megabytes));
 
-    let faults = Faults::new(cluster, workloads.bulk(), settings.duration);
+    let faults = Faults::new(cluster, &workloads, settings.duration);
     let mut usage = Usage::new();
     let mut callers = workloads.start(&rng.fork(1));
     let mut result = tokio::select! {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::Checked;
 
 pub(crate) struct Settings {
-    /// The command that runs the members.
+    /// The command that runs the members. The C library for the shared members lies beside it.
     pub(crate) ring: PathBuf,
     pub(crate) seed: u64,
     /// The time after which no new fault begins, once every kind has occurred. With zero, there are
@@ -35,6 +35,9 @@ impl Settings {
         }
         if !ring.is_file() {
             return Err(format!("--ring must be the path of the command `ring`\n{USAGE}"));
+        }
+        if !ring.with_file_name("libring.so").is_file() {
+            return Err(format!("the library libring.so must be beside {}", ring.display()));
         }
         // With less data, the members may have no table in which to flip a bit.
         if !(100..=1_000_000).contains(&megabytes) {

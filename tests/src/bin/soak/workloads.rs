@@ -8,8 +8,10 @@
 //! | `locks` | a lock has one holder, and fencing tokens increase |
 //! | `jobs` | every acknowledged job is completed exactly once |
 //! | `mirrors` | a mirror shows a committed state, never goes back, and converges |
+//! | `counters` | no increment by a worker of a shared member is lost or repeated |
 
 mod bank;
+pub(crate) mod counters;
 mod jobs;
 pub(crate) mod keys;
 mod locks;
@@ -26,12 +28,13 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use self::bank::Bank;
+use self::counters::Counters;
 use self::jobs::Jobs;
 use self::keys::Keys;
 use self::locks::Locks;
 use self::mirrors::Mirrors;
 use crate::calls::Calls;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Unit};
 use crate::output::note;
 use crate::{Checked, WAIT_LIMIT};
 
@@ -42,6 +45,7 @@ pub(crate) struct Workloads {
     locks: Rc<Locks>,
     jobs: Rc<Jobs>,
     mirrors: Rc<Mirrors>,
+    counters: Rc<Counters>,
 }
 
 impl Workloads {
@@ -58,11 +62,16 @@ impl Workloads {
             locks: Rc::new(Locks::new(&nodes, calls)),
             jobs: Rc::new(Jobs::start(first, second, calls).await?),
             mirrors: Rc::new(Mirrors::open(first, second, calls).await?),
+            counters: Rc::new(Counters::new(first, calls, cluster.channels())),
         })
     }
 
     pub(crate) fn bulk(&self) -> &Keys {
         &self.bulk
+    }
+
+    pub(crate) fn counters(&self) -> &Counters {
+        &self.counters
     }
 
     pub(crate) fn start(&self, rng: &Rng) -> Callers {
@@ -88,6 +97,9 @@ impl Workloads {
         callers.spawn(&self.mirrors, 250, async |mirrors, rng| mirrors.write(rng).await);
         callers.spawn(&self.mirrors, 100, async |mirrors, _| mirrors.read());
         callers.spawn(&self.mirrors, 20_000, async |mirrors, _| mirrors.open_another().await);
+        for unit in Unit::of_workers() {
+            callers.spawn(&self.counters, 200, async move |it, rng| it.increment(unit, rng).await);
+        }
         callers
     }
 
@@ -97,6 +109,8 @@ impl Workloads {
         self.bank.check_end().await?;
         let jobs = self.jobs.check_end().await?;
         note(&format!("the mirror has converged, the total is conserved, {jobs} jobs completed"));
+        let increments = self.counters.check_end().await?;
+        note(&format!("the workers' counters have all {increments} increments"));
         let keys = self.small.check_end().await? + self.bulk.check_end().await?;
         note(&format!("all {keys} keys were read back"));
         Ok(())
