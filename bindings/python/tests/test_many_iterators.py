@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 import gc
 import textwrap
+import threading
 import weakref
 from collections.abc import AsyncIterator, Callable
 from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 
 import pytest
 from helpers import one, run_python
@@ -226,3 +228,34 @@ def test_a_blocked_thread_holds_up_no_other_watch() -> None:
             keys.put("key", "")
             assert next(busy).key == b"key"
         assert blocked.result() == []
+
+
+@pytest.mark.parametrize("kind", ["watch", "tail", "observer"])
+def test_a_thread_that_wakes_during_a_close_sees_the_end(
+    kind: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    is_waiting = threading.Event()
+    wait, cancel = Feed.wait, Feed.cancel
+
+    async def announce_and_wait(feed: Feed) -> None:
+        is_waiting.set()
+        await wait(feed)
+
+    def cancel_and_let_the_reader_finish(feed: Feed) -> None:
+        cancel(feed)
+        blocked.exception()
+
+    with libring.sync.open(memory=True, shards=1) as node, ThreadPoolExecutor() as pool:
+        node.topic("idle").commit("record")
+        iterators: dict[str, Callable[[], Any]] = {
+            "watch": lambda: node.partition("idle").watch().__enter__(),
+            "tail": node.topic("idle").tail,
+            "observer": node.election("idle").observe,
+        }
+        iterator = iterators[kind]()
+        monkeypatch.setattr(Feed, "wait", announce_and_wait)
+        monkeypatch.setattr(Feed, "cancel", cancel_and_let_the_reader_finish)
+        blocked = pool.submit(list, iterator)
+        is_waiting.wait()
+        iterator.close()
+        assert blocked.exception() is None

@@ -581,14 +581,15 @@ class Pages:
 
     async def _next(self) -> RawEvent | None:
         """The next event; None when the operation has ended."""
-        while not self._buffered:
-            if self._is_over:
-                return None
+        while not self._is_over:
+            if self._buffered:
+                return self._buffered.popleft()
             feed = self._begin()
             self._buffered.extend(feed.drain())
-            if not self._buffered:
+            # Another thread may have closed the iterator, and discarded its last event.
+            if not (self._buffered or self._is_over):
                 await feed.wait()
-        return self._buffered.popleft()
+        return None
 
     def _end(self) -> None:
         self._is_over = True
@@ -597,8 +598,9 @@ class Pages:
 
     def close(self) -> None:
         """Ends the iteration. Dropping the object does the same."""
-        if self._feed is not None:
-            self._feed.cancel()
+        self._is_over = True  # before the cancellation wakes a thread, which would report it
+        if (feed := self._feed) is not None:
+            feed.cancel()
         self._end()
 
 
