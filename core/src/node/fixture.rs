@@ -50,12 +50,17 @@ pub(super) enum Is {
 impl Fixture {
     /// Member 1 leads, and all replicas have caught up. `states` describes the members 1 to 3.
     pub(super) fn leader(states: [Is; 3]) -> Self {
-        Self::led_by(1, states)
+        Self::led_by(&[1], states)
+    }
+
+    /// Member 1 leads after member 2, whose entry it has not applied.
+    pub(super) fn successor(states: [Is; 3]) -> Self {
+        Self::led_by(&[2, 1], states)
     }
 
     /// Member 2 leads.
     pub(super) fn follower(states: [Is; 3]) -> Self {
-        Self::led_by(2, states)
+        Self::led_by(&[2], states)
     }
 
     pub(super) fn members(&self) -> Members<'_> {
@@ -78,10 +83,10 @@ impl Fixture {
         self.group().raft.membership().on_member(MemberId(member)).unwrap()
     }
 
-    fn led_by(leader: usize, states: [Is; 3]) -> Self {
+    fn led_by(leaders: &[usize], states: [Is; 3]) -> Self {
         let config = Config::default();
-        let now = Instant(0) + config.timers.election_max * 2;
-        let replicas = elect(now, leader, &config).swap_remove(0);
+        let (now, mut all) = elect(leaders, &config);
+        let replicas = all.swap_remove(0);
         let names = (1..=3).map(|id| (MemberId(id), (id.to_string(), id.to_string()))).collect();
         let links = Links::new(config.timers.clone(), 8, 8);
         let peers = Peers::new(MemberId(1), names, links, &Recovered::default());
@@ -148,13 +153,13 @@ pub(super) fn disk(free_mib: u64) -> DiskSpace {
     DiskSpace::new(free_mib * MIB, 100_000 * MIB)
 }
 
-/// The replicas of three members, after one of them has won an election.
-fn elect(now: Instant, leader: usize, config: &Config) -> Vec<Replicas> {
+/// The replicas of three members, after each of `leaders` has won an election, and the time then.
+fn elect(leaders: &[usize], config: &Config) -> (Instant, Vec<Replicas>) {
     let genesis = genesis();
     let mut all: Vec<Replicas> = (1..=3).map(|id| empty(MemberId(id), &genesis, config)).collect();
     let mut network: Vec<(usize, MemberId, Message)> = Vec::new();
     let mut batch = LogSeq(0);
-    let mut step = |member: usize, input: Option<(MemberId, Message)>| {
+    let mut step = |now: Instant, member: usize, input: Option<(MemberId, Message)>| {
         let raft = &mut all[member - 1].get_mut(&SHARD).unwrap().raft;
         let mut fx = Effects::default();
         match input {
@@ -172,13 +177,18 @@ fn elect(now: Instant, leader: usize, config: &Config) -> Vec<Replicas> {
         let sent = fx.sends.into_iter().chain(fx.promises);
         Vec::from_iter(sent.map(|(to, it)| (to.0 as usize, MemberId(member as u64), it)))
     };
-    network.extend(step(leader, None));
-    while !network.is_empty() {
-        let (to, from, message) = network.remove(0);
-        network.extend(step(to, Some((from, message))));
+    let mut now = Instant(0);
+    for &leader in leaders {
+        now = now + config.timers.election_max * 2;
+        network.extend(step(now, leader, None));
+        while !network.is_empty() {
+            let (to, from, message) = network.remove(0);
+            network.extend(step(now, to, Some((from, message))));
+        }
     }
+    let leader = leaders.last().unwrap();
     assert!(all[leader - 1].led(SHARD).is_some_and(|group| group.raft.commit() > LogIndex(0)));
-    all
+    (now, all)
 }
 
 fn empty(member: MemberId, genesis: &Genesis, config: &Config) -> Replicas {

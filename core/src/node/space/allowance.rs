@@ -10,7 +10,8 @@
 //! 3. Background work puts the member into *debt*, which it repays at an eighth of the spare bytes
 //!    per second. Rule 2 waits for that, so that reports and merges keep up.
 //! 4. A follower with a tight disk applies one entry at a time, and pauses while it is deep in
-//!    debt. The allowances of old entries may not have considered its disk.
+//!    debt. The allowances of old entries may not have considered its disk. A new leader does the
+//!    same with the entries of earlier terms.
 //! 5. A `Cancel` of a few bytes may rewrite a whole family. While a disk is tight, a member has
 //!    only as many in flight as a quarter of the spare bytes covers, and at least one.
 //! 6. A replica with a critical disk does not apply an entry whose background work may exceed its
@@ -154,14 +155,16 @@ impl Space {
         members: Members<'_>,
         wal: &Wal,
     ) -> ApplyPace {
-        let is_follower = !group.raft.is_leader();
-        if !group.has_background_work
-            || self.own_tight_disk(wal).is_none()
-            || !(is_follower || self.lacks_room_for_work(wal))
-        {
+        if !group.has_background_work || self.own_tight_disk(wal).is_none() {
+            return ApplyPace::Batches;
+        }
+        let raft = &group.raft;
+        let next = raft.log().entry(raft.handed().next());
+        let is_inherited = !raft.is_leader() || next.is_some_and(|entry| entry.term < raft.term());
+        if !(is_inherited || self.lacks_room_for_work(wal)) {
             ApplyPace::Batches
         } else if group.applying > 0
-            || (is_follower && self.allowances.debt_ends > now + DEBT_MAX / 2)
+            || (is_inherited && self.allowances.debt_ends > now + DEBT_MAX / 2)
             || self.may_overfill_disk(id, group, members, wal)
         {
             ApplyPace::Paused

@@ -154,3 +154,24 @@ fn a_follower_with_a_tight_disk_pauses_while_it_is_deep_in_debt() {
         [ApplyPace::Paused, ApplyPace::OneEntry]
     );
 }
+
+#[test]
+fn a_leader_with_a_tight_disk_paces_only_the_entries_of_earlier_terms() {
+    let table = [
+        (Fixture::leader([Free(900), Sound, Sound]), [ApplyPace::Batches; 2]),
+        (Fixture::successor([Free(9000), Sound, Sound]), [ApplyPace::Batches; 2]),
+        (Fixture::successor([Free(900), Sound, Sound]), [ApplyPace::OneEntry, ApplyPace::Paused]),
+    ];
+    for (fixture, expected) in table {
+        let (mut space, members) = (space_of(&fixture), fixture.members());
+        let pace = |space: &Space| {
+            space.apply_pace(fixture.now, (SHARD, fixture.group()), members, &fixture.wal)
+        };
+        let without_debt = pace(&space);
+
+        let news = SpaceNews { background_bytes: 400 * MIB, ..SpaceNews::default() };
+        let view = (members, &fixture.wal, &fixture.replicas);
+        space.on_applied(fixture.now, (SHARD, LogIndex(1)), news, view);
+        assert_eq!([without_debt, pace(&space)], expected);
+    }
+}
