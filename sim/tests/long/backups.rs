@@ -1,22 +1,15 @@
 //! Backups and recoveries under faults.
 
-use sim::coverage::{CoveragePoint, Table};
-use sim::swarm::{Options, Suite, run_many};
+use sim::coverage::CoveragePoint;
+use sim::swarm::{Options, Suite};
+
+use crate::reach::pass_until_reached;
 
 /// Backups and recoveries are complete, and the clusters restored from them pass all checks.
 /// `swarm --backups` runs more seeds.
 #[test]
 fn every_seed_with_backups_passes() {
-    let mut table = Table::default();
-    // With seed 18, the restored cluster drops a prepared participant. With seed 22, the restored
-    // cluster has scheduled records.
-    for seeds in [0..7, 8..10, 18..19, 22..23] {
-        run_many(seeds, 2, &Options { suite: Suite::Backups, ..Options::default() }, |report| {
-            assert!(report.passed() && report.unchecked.is_empty(), "{report}");
-            table.add(&report.reached);
-            true
-        });
-    }
+    let options = Options { suite: Suite::Backups, ..Options::default() };
     let required = [
         CoveragePoint::BackupTaken,
         CoveragePoint::BackupByClient,
@@ -42,5 +35,5 @@ fn every_seed_with_backups_passes() {
         CoveragePoint::HeirClaims,
         CoveragePoint::HeirSchedule,
     ];
-    assert!(table.missed().all(|rare| !required.contains(&rare)), "{table}");
+    pass_until_reached((0..200).map(|seed| options.plan_of(seed)), 11, &required);
 }
