@@ -199,7 +199,9 @@ describe('level-2pc: peers', { concurrency: 3 }, () => {
     assert.equal(isWritten, false);
     c.isUp = true;
     await written;
-    assert.deepEqual(a.events[0], ['disconnect', HOST, c.address.port]);
+    // A peer has two connections, which close in any order, and either may cause `notready`.
+    const first = a.events.find(([name]) => name !== 'notready');
+    assert.deepEqual(first, ['disconnect', HOST, c.address.port]);
     assert.deepEqual(a.events.at(-1), ['ready']);
     assert.deepEqual([await c.local(), await b.local()], [{ k: 'v' }, { k: 'v' }]);
     await until('notready after close', () => c.emitted('notready').length > 0);
