@@ -25,7 +25,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use libring::{GroupId, LogIndex, MemberId, Node, Options, Role, Timers};
+use libring::diagnostics::{GroupId, LogIndex, Role};
+use libring::{MemberId, Node, Options, Timers};
 use parking_lot::Mutex;
 use ring_core::config::SHARDS_DEFAULT;
 use ring_core::rng::Rng;
@@ -338,7 +339,7 @@ async fn join(
 async fn arrived(client: &Node) -> Option<(MemberId, BTreeSet<GroupId>)> {
     let table = client.directory()?;
     let new = table.members.iter().find(|member| member.name == NEW)?.id;
-    let is_there = |group: &&libring::Assignment| group.on_member(new).is_some();
+    let is_there = |group: &&libring::diagnostics::Assignment| group.on_member(new).is_some();
     let groups: BTreeSet<GroupId> =
         table.groups.iter().filter(is_there).map(|group| group.group).collect();
     // A member without shards has only just been registered: its moves have not begun.

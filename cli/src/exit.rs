@@ -6,7 +6,9 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
-use libring::{Diagnostics, Error, Failure, OpenError, RequestFailure, SemaphoreError, TopicError};
+use libring::diagnostics::Diagnostics;
+use libring::errors::{RequestFailure, SemaphoreError, TopicError};
+use libring::{Error, Failure, OpenError};
 use ring_cli_bulk::escape::{escape, escape_lines, json_text};
 use serde_json::{Map, Value};
 use tracing::Level;

@@ -16,23 +16,14 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
+use crate::call::{Failure, Reply};
+use crate::event::{Event, Halt};
 use crate::ids::{ConnId, GroupId, LogSeq, RequestId, SegmentId};
 use crate::request::Effect;
 use crate::shard::task::{StoreDone, StoreTask};
 use crate::time::Instant;
 use crate::wal::record::Batch;
 use crate::wire::message::Message;
-
-// Re-exports that keep the import paths of releases 0.1.0 and 0.2.0 working.
-#[doc(hidden)]
-pub use crate::call::{
-    Action, BackupAction, Call, ClaimRequest, Claimed, Conflict, Consistency, Failure,
-    GivenOptions, KeyLife, Reply, SemaphoreAction, Source, TopicAction, TransactionAction,
-};
-#[doc(hidden)]
-pub use crate::error::Refused;
-#[doc(hidden)]
-pub use crate::event::{Event, Halt, MemberChange, Peer};
 
 /// An input from the world to a node.
 #[derive(Clone, Debug, PartialEq)]

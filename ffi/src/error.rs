@@ -2,12 +2,12 @@
 
 use std::borrow::Cow;
 
-use libring::errors::FinalizeError;
-use libring::raw::{OpenCause, OpenFailure};
-use libring::{
-    ConfigError, Error, Failure, Halt, HandleError, KeyError, MirrorError, OpenError, Operation,
-    Refusal, Refused, RequestFailure, SemaphoreError, TopicError, TrackError, Unready,
+use libring::errors::{
+    ConfigError, FinalizeError, HandleError, KeyError, Refusal, RequestFailure, SemaphoreError,
+    TopicError, TrackError,
 };
+use libring::raw::{OpenCause, OpenFailure, Operation};
+use libring::{Error, Failure, Halt, MirrorError, OpenError, Refused, Unready};
 
 use crate::header::status::{self, ring_status_t};
 

@@ -350,7 +350,7 @@ pub use topic::{
 pub use tracing::Dispatch;
 pub use transaction::Transaction;
 
-// Older names, and items for the command and the C library.
+// Items for the command and the C library.
 #[doc(hidden)]
 pub use data_dir::is_system_file;
 #[doc(hidden)]
@@ -358,42 +358,6 @@ pub use logger::is_hidden;
 #[doc(hidden)]
 pub use options::preflight::{SHARDS_ADVISED, explain_many_shards};
 #[doc(hidden)]
-pub use ring_core::call::ClaimWish;
-#[doc(hidden)]
-pub use ring_core::registry::genesis::Founder;
-#[doc(hidden)]
-pub use security::{Denied, KeysError, Right};
-#[doc(hidden)]
 pub use topic::job::calendar::BUNDLED_CALENDAR;
 #[doc(hidden)]
 pub use topic::{ProcessorOptions, WorstProcs};
-
-// Re-exports that keep the import paths of releases 0.1.0 to 0.4.0 working.
-#[doc(hidden)]
-pub use diagnostics::{
-    Activity, Assignment, Backoff, Boot, CallCounts, Compaction, Connections, CronSpec,
-    DatagramCounts, Diagnostics, DirectoryProblem, DirectoryReport, DiskLevel, DiskSpace,
-    DiskUsage, Excess, GossipCounts, GroupId, GroupStatus, Histogram, Holder, InDoubt, Info,
-    InitialMember, JobCounts, JobTotals, KeyLimits, KeyStatus, Kind, LastFailure, LockedKey,
-    LogIndex, Loss, MemberStatus, Metrics, OpenTransactions, ProcCounts, ProcInfo, ProcStatus,
-    QueueOptions, QueueStatus, Recurrence, Registered, Replica, ReplicaId, Retention, Role,
-    ScheduleInfo, ScheduleStatus, SemaphoreInfo, Standing, Table, TableReport, Term, Timeouts,
-    TopicInfo, TopicStatus, TransactionCounts, TxnId, View, Zones, explain, inspect_directory,
-};
-#[doc(hidden)]
-pub use errors::{
-    AddressError, Broken, ChangeRefused, ConfigError, DiskFull, HandleError, Incomplete,
-    InvalidInput, KeyError, Large, Refusal, RequestFailure, SemaphoreError, TopicError, TrackError,
-    Waited,
-};
-#[doc(hidden)]
-pub use raw::{
-    AHEAD_RUN_TIME, Action, Appends, ClaimId, ClaimRequest, Claimed, CursorId,
-    DEDUPE_WINDOW_DEFAULT, Dedupe, Delivery, Due, GivenOptions, KeyAction, KeyCommand, KeyLife, Op,
-    Operation, ProcOp, ProcRules, Publish, Receipt, RecordPage, Reply, RequestId, STREAM_WINDOW,
-    SemaphoreAction, SemaphoreAnswer, SemaphoreOutcome, Source, TopicAction, TopicAnswer,
-    TopicCommand, TopicOp, TopicOutcome, TopicQuery, TransactionAction, Want, Written,
-    explain_disabled, explain_ignored_offset, work,
-};
-#[doc(hidden)]
-pub use transport::{Acceptor, Connection, Listening, Pending, Transport, parse_address};

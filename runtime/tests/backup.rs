@@ -12,9 +12,10 @@ use libring::backup::{
     self, BackupError, Control, FileError, Missing, NewMember, PartitionRestore, Size, Summary,
     TakeError, Target,
 };
+use libring::diagnostics::MemberStatus;
+use libring::errors::{Refusal, TopicError};
 use libring::{
-    Bytes, Data, Error, Event, Limits, MemberStatus, Node, Offset, OpenError, Options, ProcOptions,
-    Range, Refusal, TopicError,
+    Bytes, Data, Error, Event, Limits, Node, Offset, OpenError, Options, ProcOptions, Range,
 };
 use tokio::sync::oneshot;
 
@@ -205,7 +206,7 @@ async fn no_failure_costs_a_file_or_leaves_a_directory_that_starts() {
     let before = files_of(&at("new"));
     assert!(matches!(restore("file", "new").await, Err(BackupError::Exists(_))));
     assert!(files_of(&at("new")) == before);
-    assert_eq!(libring::inspect_directory(&at("new")).problems, []);
+    assert_eq!(libring::diagnostics::inspect_directory(&at("new")).problems, []);
 }
 
 #[tokio::test]

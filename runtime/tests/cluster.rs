@@ -4,7 +4,9 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use libring::{Event, MemberId, Node, Options, Partition, Range, Refusal, Role};
+use libring::diagnostics::Role;
+use libring::errors::Refusal;
+use libring::{Event, MemberId, Node, Options, Partition, Range};
 
 use crate::common::proxy::Proxy;
 use crate::common::{client, close, members, open_all};

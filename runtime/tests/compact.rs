@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use libring::{Data, DiskUsage, Node, Options};
+use libring::diagnostics::DiskUsage;
+use libring::{Data, Node, Options};
 use ring_core::rng::Rng;
 
 use crate::common::{alone, client, members, open_all, quick};

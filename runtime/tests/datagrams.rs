@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
+use libring::diagnostics::{DatagramCounts, Metrics};
 use libring::security::Role;
-use libring::{
-    DatagramCounts, Detector, Event, Events, MemberId, MemberState, Metrics, Node, Options,
-};
+use libring::{Detector, Event, Events, MemberId, MemberState, Node, Options};
 use tokio::time::timeout;
 
 use crate::common::keys::Authority;

@@ -5,10 +5,8 @@ use std::rc::Rc;
 use std::sync::PoisonError;
 
 use anyhow::anyhow;
-use libring::{
-    DiskFull, Error, Failure, HandlerError, JobError, OpenError, Refused, RequestFailure,
-    SemaphoreError, TopicError, Waited,
-};
+use libring::errors::{DiskFull, RequestFailure, SemaphoreError, TopicError, Waited};
+use libring::{Error, Failure, HandlerError, JobError, OpenError, Refused};
 
 use crate::common::hosts::seconds;
 

@@ -5,10 +5,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use libring::errors::{Broken, RequestFailure};
 use libring::security::Role;
-use libring::{
-    Broken, Error, Event, Incoming, Limits, MemberId, Node, Request, RequestFailure, Way,
-};
+use libring::{Error, Event, Incoming, Limits, MemberId, Node, Request, Way};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};

@@ -3,9 +3,9 @@
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::time::Duration;
 
+use libring::errors::TopicError;
 use libring::{
     Data, LogId, Node, Offset, Options, Position, ProcSettings, ProcessorSettings, Prune, Topic,
-    TopicError,
 };
 
 use crate::common::log_capture::LogCapture;

@@ -14,10 +14,11 @@ use std::future::pending;
 use std::time::Duration;
 
 use libring::JobState::{self, Completed, Dead, Delayed, Retrying, Running, Waiting};
+use libring::errors::TopicError;
 use libring::simulation::{Sim, Simulation};
 use libring::{
     Error, Headers, Job, JobCursor, JobError, JobFilter, JobInfo, JobOptions, LogId, Node, Queue,
-    QueueSettings, TopicError, Transaction, Worker, WorkerOptions,
+    QueueSettings, Transaction, Worker, WorkerOptions,
 };
 use ring_core::ring::shard_of;
 use tokio::sync::{mpsc, oneshot};

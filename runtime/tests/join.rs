@@ -8,8 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
+use libring::diagnostics::{GroupId, Loss};
+use libring::errors::Refusal;
 use libring::security::{Fault, Role, Subject};
-use libring::{Data, Event, GroupId, Halt, Keys, Loss, Node, OpenError, Options, Refusal};
+use libring::{Data, Event, Halt, Keys, Node, OpenError, Options};
 use ring_core::ids::{Boot, MemberId};
 use ring_core::wire::message::{Identity, VERSION_MAX, VERSION_MIN, Welcome};
 use ring_core::wire::{Encoder, Message};
@@ -463,7 +465,7 @@ async fn directory_leader(nodes: &[Node]) -> usize {
         for (n, node) in nodes.iter().enumerate() {
             let groups = node.metrics().await.unwrap().status.groups;
             let mut directory = groups.iter().filter(|held| held.group == GroupId::DIRECTORY);
-            if directory.any(|held| held.role == libring::Role::Leader) {
+            if directory.any(|held| held.role == libring::diagnostics::Role::Leader) {
                 return Some(n);
             }
         }

@@ -3,9 +3,8 @@
 use std::time::{Duration, SystemTime};
 
 use libring::backup::Control;
-use libring::{
-    Bytes, Change, Error, Expect, Expiry, KeyError, Node, Range, Refused, Token, Ttl, Write,
-};
+use libring::errors::KeyError;
+use libring::{Bytes, Change, Error, Expect, Expiry, Node, Range, Refused, Token, Ttl, Write};
 use tokio::task::JoinSet;
 
 use crate::common::{alone, members, one, open_all, until};

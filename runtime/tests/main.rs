@@ -27,7 +27,6 @@ mod must_use;
 mod opening;
 mod operator;
 mod outage;
-mod public_paths;
 mod readers;
 mod requests;
 mod reshard;

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use libring::{Activity, Event, Node, Options, Refused};
+use libring::diagnostics::Activity;
+use libring::{Event, Node, Options, Refused};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
+use libring::raw::Action;
 use libring::{
-    Action, Error, Failure, Limits, Node, Offset, Options, ProcOptions, QueueSettings, Range,
-    Refused, Request, Revision, WatchError, WorkerOptions,
+    Error, Failure, Limits, Node, Offset, Options, ProcOptions, QueueSettings, Range, Refused,
+    Request, Revision, WatchError, WorkerOptions,
 };
 use tokio::time::{sleep, timeout};
 

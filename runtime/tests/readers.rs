@@ -5,10 +5,11 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use futures_core::Stream;
+use libring::raw::Action;
 use libring::simulation::{Sim, Simulation};
 use libring::{
-    Action, Error, Failure, HandlerError, Incoming, JobFilter, Limits, MemberId, Node, Offset,
-    Options, Range, Request, ScanError, StreamReader, Tracked, Way,
+    Error, Failure, HandlerError, Incoming, JobFilter, Limits, MemberId, Node, Offset, Options,
+    Range, Request, ScanError, StreamReader, Tracked, Way,
 };
 use tokio::time::{Instant, sleep, timeout};
 

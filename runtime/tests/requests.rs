@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use libring::errors::{Broken, HandleError, RequestFailure, Waited};
+use libring::raw::STREAM_WINDOW;
 use libring::security::Role;
 use libring::{
-    Broken, Bytes, Error, HandleError, HandlerError, Incoming, Node, Options, Request,
-    RequestFailure, Response, STREAM_WINDOW, StreamReader, Waited, Way,
+    Bytes, Error, HandlerError, Incoming, Node, Options, Request, Response, StreamReader, Way,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;

@@ -6,9 +6,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use libring::backup::{self, BackupError, Control, FileError, NewMember};
+use libring::errors::{Refusal, TopicError};
 use libring::{
     Bytes, ClaimToken, Data, Error, Event, Limits, LogId, Node, OpenError, Options, ProcOptions,
-    Prune, Refusal, TopicError,
+    Prune,
 };
 use ring_core::backup::{Found, Reader};
 use ring_core::ids::{Revision, Token};

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use libring::{Error, Event, Node, RingEvent, TrackError, Tracked};
+use libring::errors::TrackError;
+use libring::{Error, Event, Node, RingEvent, Tracked};
 
 use crate::common::{members, open_all, simulate};
 

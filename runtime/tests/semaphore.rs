@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use libring::{
-    Data, Error, Event, Failure, Kind, Node, Options, Range, Refused, SemaphoreError, Token,
-};
+use libring::diagnostics::Kind;
+use libring::errors::SemaphoreError;
+use libring::{Data, Error, Event, Failure, Node, Options, Range, Refused, Token};
 
 use crate::common::{client, close, members, open_all, simulate};
 

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use libring::Position::Seq;
-use libring::TopicError::{self, Deleted, Fenced, InUse, NameTaken, NoProc, NoTopic, WrongKind};
+use libring::errors::TopicError::{
+    self, Deleted, Fenced, InUse, NameTaken, NoProc, NoTopic, WrongKind,
+};
 use libring::{
     Bytes, Claim, CommitOptions, Data, Error, HandlerError, Headers, Limits, Node, Offset,
     OnMaxReclaims, Options, Proc, ProcOptions, ProcSettings, ProcessorOptions, ProcessorSettings,

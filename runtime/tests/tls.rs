@@ -4,8 +4,9 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant, SystemTime};
 
+use libring::errors::Refusal;
 use libring::security::{Fault, Role};
-use libring::{Data, Event, Events, Keys, Node, OpenError, Options, Refusal};
+use libring::{Data, Event, Events, Keys, Node, OpenError, Options};
 
 use crate::common::keys::{Authority, subject};
 use crate::common::proxy::Proxy;

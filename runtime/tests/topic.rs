@@ -9,10 +9,13 @@ use std::task::Poll;
 use std::time::Duration;
 
 use libring::Position::{Id, Ms, Seq};
-use libring::TopicError::{self, Acked, Disabled, Fenced, NameTaken, NoClaim, NoProc, NoTopic};
+use libring::diagnostics::ProcCounts;
+use libring::errors::TopicError::{
+    self, Acked, Disabled, Fenced, NameTaken, NoClaim, NoProc, NoTopic,
+};
 use libring::{
     Bytes, Claim, Data, Error, Event, Events, Failure, HandlerError, Log, Logs, Node, Offset,
-    OnMaxReclaims, Options, Proc, ProcCounts, ProcOptions, ProcessorOptions, Prune, Refused,
+    OnMaxReclaims, Options, Proc, ProcOptions, ProcessorOptions, Prune, Refused,
 };
 use tokio::task::JoinSet;
 

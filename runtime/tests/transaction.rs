@@ -3,7 +3,8 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use libring::{Bytes, Error, Expect, KeyError, Range, Refused, SemaphoreError, Transaction};
+use libring::errors::{KeyError, SemaphoreError};
+use libring::{Bytes, Error, Expect, Range, Refused, Transaction};
 use tokio::task::JoinSet;
 
 use crate::common::{members, one, open_all, simulate};

@@ -5,7 +5,8 @@ use std::io;
 use std::sync::Arc;
 
 use libring::security::Role;
-use libring::{Acceptor, Connection, Data, Node, OpenError, Options, Pending, Transport};
+use libring::transport::{Acceptor, Connection, Pending, Transport};
+use libring::{Data, Node, OpenError, Options};
 use parking_lot::Mutex;
 use tokio::io::{DuplexStream, duplex};
 use tokio::sync::mpsc;

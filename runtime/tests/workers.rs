@@ -8,10 +8,11 @@ use std::future::pending;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use libring::work::{Outcome, Run};
+use libring::diagnostics::LastFailure;
+use libring::raw::work::{Outcome, Run};
 use libring::{
-    Claim, CommitOptions, Data, Headers, LastFailure, Node, Offset, OnMaxReclaims, Options,
-    ProcSettings, Processor, ProcessorSettings, Prune,
+    Claim, CommitOptions, Data, Headers, Node, Offset, OnMaxReclaims, Options, ProcSettings,
+    Processor, ProcessorSettings, Prune,
 };
 use tokio::sync::{Notify, mpsc};
 

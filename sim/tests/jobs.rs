@@ -12,6 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ring_core::call::GivenOptions;
 use ring_core::caps::{Cap, Caps};
+use ring_core::format::REWINDS_SCHEDULES;
 use ring_core::ids::{GroupId, SessionId};
 use ring_core::rng::Rng;
 use ring_core::shard::command::{Command, Outcome};
@@ -20,7 +21,7 @@ use ring_core::shard::topic::command::{
 };
 use ring_core::shard::topic::id::{ClaimId, LogId, Offset};
 use ring_core::shard::topic::job::command::{JobCommand, JobFailure, NewJob};
-use ring_core::shard::topic::job::cron::{CronSpec, REWINDS_SINCE, Recurrence};
+use ring_core::shard::topic::job::cron::{CronSpec, Recurrence};
 use ring_core::shard::topic::job::options::{KeySettings, QueueSettings, Rate};
 use ring_core::shard::topic::job::query::{JobAnswer, JobQuery, JobState};
 use ring_core::shard::transaction::command::{Op, TransactionCommand, TransactionOutcome, TxnId};
@@ -360,7 +361,7 @@ fn a_clock_that_was_a_year_ahead_stops_no_schedule() {
 #[test]
 fn a_schedule_of_format_7_repeats_nothing_after_a_clock_error_and_an_upgrade() {
     let mut queue = Queue::new();
-    queue.0.shard.version = REWINDS_SINCE - 1;
+    queue.0.shard.version = REWINDS_SCHEDULES - 1;
     queue.schedule("9");
     for day in 0..10 {
         assert_eq!(queue.lead(0), day);

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use libring::{
-    GroupId, GroupStatus, LogIndex, MemberId, MemberState, MemberStatus, Node, Role, Standing,
-    Table, Term,
+use libring::diagnostics::{
+    GroupId, GroupStatus, LogIndex, MemberStatus, Role, Standing, Table, Term,
 };
+use libring::{MemberId, MemberState, Node};
 use tokio::task::JoinSet;
 
 use crate::WAIT_TIMEOUT;

@@ -8,7 +8,8 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use libring::{Node, inspect_directory};
+use libring::Node;
+use libring::diagnostics::inspect_directory;
 use serde_json::Value;
 use tempfile::TempDir;
 use tests::disks::copy_directory;

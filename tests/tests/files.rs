@@ -51,7 +51,7 @@ fn a_stale_damaged_or_missing_record_of_the_newest_segment_prevents_no_start() {
     for text in [None, Some(&stale), Some(&damaged)] {
         members.stop(0);
         text.map_or_else(|| fs::remove_file(&path), |text| fs::write(&path, text)).unwrap();
-        let warnings = libring::inspect_directory(&members.data(0)).warnings;
+        let warnings = libring::diagnostics::inspect_directory(&members.data(0)).warnings;
         assert_eq!(warnings.len(), usize::from(text == Some(&damaged)), "{warnings:?}");
         members.start_all();
     }

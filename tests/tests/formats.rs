@@ -15,9 +15,11 @@ use std::process::Command;
 use std::time::Duration;
 
 use libring::backup::{self, Control, NewMember};
+use libring::diagnostics::Holder;
+use libring::errors::SemaphoreError;
 use libring::{
-    CommitOptions, Data, Error, Expiry, Headers, Holder, Log, Node, Options, ProcSettings, Queue,
-    Range, SemaphoreError, Ttl,
+    CommitOptions, Data, Error, Expiry, Headers, Log, Node, Options, ProcSettings, Queue, Range,
+    Ttl,
 };
 use tempfile::TempDir;
 use tests::WAIT_TIMEOUT;

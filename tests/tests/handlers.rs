@@ -6,9 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use libring::{
-    Call, Error, MemberId, Node, Options, Request, RequestFailure, StreamReader, StreamWriter, Way,
-};
+use libring::errors::RequestFailure;
+use libring::{Call, Error, MemberId, Node, Options, Request, StreamReader, StreamWriter, Way};
 use tests::WAIT_TIMEOUT;
 use tests::handled::{self, ByToken, ECHO, RECORD, STREAM, TAKES, WORK};
 use tests::lock;

@@ -8,7 +8,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use libring::{GroupId, MemberId, Node, Role, Term};
+use libring::diagnostics::{GroupId, Role, Term};
+use libring::{MemberId, Node};
 use serde_json::json;
 use tests::WAIT_TIMEOUT;
 use tests::churn::Churn;

@@ -10,8 +10,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use libring::Node;
 use libring::backup::{self, Control, LossKind, Missing, NewMember, Recovered};
-use libring::{Node, inspect_directory};
+use libring::diagnostics::inspect_directory;
 use ring_core::rng::Rng;
 use tests::program::{Program, ring, run_ring};
 use tests::skip::skip;

@@ -20,7 +20,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use clap::Args;
-use libring::{Error, Lease, Node, SemaphoreError};
+use libring::errors::SemaphoreError;
+use libring::{Error, Lease, Node};
 use rustix::process::{
     Pid, Signal, WaitOptions, getpgrp, kill_current_process_group, kill_process, waitpid,
 };

@@ -4,7 +4,8 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::Args;
-use libring::{Bytes, Error, Failure, Leader as Elected, SemaphoreError};
+use libring::errors::SemaphoreError;
+use libring::{Bytes, Error, Failure, Leader as Elected};
 use serde_json::{Map, Value, json};
 
 use crate::child::guard::Signals;

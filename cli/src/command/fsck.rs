@@ -5,7 +5,8 @@ use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use libring::{Bytes, DirectoryReport, inspect_directory};
+use libring::Bytes;
+use libring::diagnostics::{DirectoryReport, inspect_directory};
 use ring_core::ids::{SegmentId, len_u64};
 use ring_core::wal::{self, Report, SegmentSource};
 use serde_json::{Value, json};

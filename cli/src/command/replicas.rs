@@ -3,7 +3,8 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use libring::{Assignment, GroupId, MemberStatus, Node, Standing};
+use libring::Node;
+use libring::diagnostics::{Assignment, GroupId, MemberStatus, Standing};
 use ring_core::ids::len_usize;
 use serde_json::json;
 

@@ -5,7 +5,8 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use libring::{Bytes, Error, Holding, Kind, SemaphoreInfo, Token};
+use libring::diagnostics::{Kind, SemaphoreInfo};
+use libring::{Bytes, Error, Holding, Token};
 use serde_json::{Map, Value, json};
 
 use crate::child::guard::Signals;

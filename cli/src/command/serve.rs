@@ -4,7 +4,8 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use libring::{Data, Detector, Event, Halt, Listening, Node, OpenError, Options, Timers};
+use libring::transport::Listening;
+use libring::{Data, Detector, Event, Halt, Node, OpenError, Options, Timers};
 
 use crate::exit::{Code, Stop, warn};
 use crate::flags::time::parse_duration;
@@ -192,7 +193,8 @@ async fn await_own_name(options: &Options, timeout: Duration) -> Option<Listenin
     loop {
         match options.listening().await {
             Err(OpenError::Listen { address, .. })
-                if begin.elapsed() < timeout && libring::parse_address(&address).is_ok() =>
+                if begin.elapsed() < timeout
+                    && libring::transport::parse_address(&address).is_ok() =>
             {
                 if !std::mem::replace(&mut is_reported, true) {
                     warn(&format!(
@@ -334,7 +336,7 @@ pub(crate) fn options(common: &Common, args: &Serve) -> Result<Options, Stop> {
 
 /// Splits a list at its commas, if each part is an address. A socket's path may contain a comma.
 fn split_addresses(list: &str) -> Vec<String> {
-    let parts: Result<_, _> = list.split(',').map(libring::parse_address).collect();
+    let parts: Result<_, _> = list.split(',').map(libring::transport::parse_address).collect();
     parts.unwrap_or_else(|_| vec![list.to_owned()])
 }
 
@@ -345,7 +347,7 @@ fn split_members(whole: &(String, String)) -> Vec<(String, String)> {
     let first = Ok((name.clone(), address.to_owned()));
     let parts = [first].into_iter().chain(others.split(',').map(str::trim).map(parse_member));
     let checked = |part: Result<(String, String), String>| {
-        part.ok().filter(|(_, address)| libring::parse_address(address).is_ok())
+        part.ok().filter(|(_, address)| libring::transport::parse_address(address).is_ok())
     };
     parts.map(checked).collect::<Option<_>>().unwrap_or_else(|| vec![whole.clone()])
 }

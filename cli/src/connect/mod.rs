@@ -7,7 +7,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use libring::raw::Located;
-use libring::{Node, OpenError, Options, Secret, parse_address};
+use libring::transport::parse_address;
+use libring::{Node, OpenError, Options, Secret};
 use ring_core::config::ADMIN_CLIENT;
 use tokio::net::{TcpStream, UnixStream};
 

@@ -8,12 +8,6 @@ pub use topic::{AHEAD_RUN_TIME, ClaimRequest, Claimed, Delivery, Source, TopicAc
 
 pub use crate::shard::topic::options::GivenOptions;
 
-// Re-exports that keep the import paths of earlier releases working.
-#[doc(hidden)]
-pub use crate::error::Refused;
-#[doc(hidden)]
-pub use topic::ClaimRequest as ClaimWish;
-
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -103,7 +103,6 @@ pub enum TopicAction {
 }
 
 /// A request to claim records.
-#[doc(alias = "ClaimWish")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ClaimRequest {
     /// The procs to claim from. Successive calls rotate among the procs that have records.

@@ -26,7 +26,7 @@ pub struct Limit {
     pub max: u64,
     /// The nodes on which the limit has an effect.
     pub scope: Scope,
-    /// The `what` field of each [`Refused`](crate::io::Refused) error that this limit causes.
+    /// The `what` field of each [`Refused`](crate::error::Refused) error that this limit causes.
     refusals: &'static [&'static str],
     read: fn(&Limits, &Timers) -> u64,
     write: fn(&mut Limits, &mut Timers, u64),

@@ -86,10 +86,6 @@ use lanes::Lanes;
 use server::Server;
 use streams::Streams;
 
-// Re-exports that keep the import paths of releases 0.1.0 and 0.2.0 working.
-#[doc(hidden)]
-pub use crate::wire::request as message;
-
 /// Maximum unacknowledged bytes on a connection, as counted by `Part::weight`. One part may exceed
 /// it.
 pub const WINDOW: u64 = 4 << 20;

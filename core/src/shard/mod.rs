@@ -1,10 +1,10 @@
 //! The replicated state machine of a shard: partitions, key expiry, semaphores, transactions,
 //! topics, backups and client sessions. It runs on the store thread.
 //!
-//! The node passes committed entries as [`StoreTask`](crate::store::StoreTask)s to the *world*, the
-//! code that performs its I/O. The world passes the tasks to a [`Worker`], which executes them on
-//! the world's [`Store`](crate::store::Store). The world then returns the results to the node. The
-//! state is a function of the entries alone, so all replicas agree.
+//! The node passes committed entries as [`StoreTask`](crate::shard::task::StoreTask)s to the
+//! *world*, the code that performs its I/O. The world passes the tasks to a [`Worker`], which
+//! executes them on the world's [`Store`](crate::store::Store). The world then returns the results
+//! to the node. The state is a function of the entries alone, so all replicas agree.
 //!
 //! These modules use the following terms:
 //!
@@ -116,7 +116,3 @@ pub(crate) use hashing::HASH_VERSION;
 pub use hashing::{HashProgress, RowHashes};
 pub use partition::{KEY_BYTES_MAX, NAME_BYTES_MAX, VALUE_BYTES_MAX};
 pub use worker::Worker;
-
-// This re-export keeps a public path of releases 0.1.0 and 0.2.0 working.
-#[doc(hidden)]
-pub use ttl as ending;

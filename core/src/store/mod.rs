@@ -20,10 +20,6 @@ pub use damage::{Damage, Finding, KeyRange};
 pub use map::{Map, Range};
 pub use memory::MemoryStore;
 
-// These re-exports keep the public paths of releases 0.1.0 and 0.2.0 working.
-#[doc(hidden)]
-pub use crate::shard::task::{News, StoreDone, StoreTask};
-
 /// Read access to a store or to a snapshot of it.
 pub trait View {
     /// Returns the value of a key.

@@ -15,16 +15,13 @@ use crate::disk::{DiskFull, DiskLevel, DiskSpace};
 use crate::ids::{Boot, ClusterId, GroupId, LogIndex, MemberId, ReplicaId, Seq, SessionId, Term};
 use crate::membership::{State, SyncMessage, TAGS_MAX};
 use crate::raft;
+use crate::raft::message::Role;
 use crate::registry::genesis::Genesis;
 use crate::registry::{ChangeRefused, Replication, Table, Zones};
 use crate::shard::command::{Answer, ItemOutcome, Query};
 use crate::wire::finalize::{FinalizeRequest, FinalizeResponse};
 use crate::wire::request::{Part, StreamOf};
 use crate::wire::tunnel::Tunneled;
-
-// This re-export keeps a public path of releases 0.1.0 and 0.2.0 working.
-#[doc(hidden)]
-pub use crate::raft::message::Role;
 
 /// One message between two connected nodes. Add variants only at the end. Large, infrequent
 /// variants are boxed, because messages are moved several times and many wait in queues.

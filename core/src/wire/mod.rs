@@ -78,7 +78,3 @@ pub use decoder::{Decoder, decode_frame};
 pub use encoder::Encoder;
 pub use frame::{FRAME_BYTES_MAX, MESSAGE_BYTES_MAX, WireError};
 pub use message::Message;
-
-// This re-export keeps a public path of releases 0.1.0 and 0.2.0 working.
-#[doc(hidden)]
-pub use crate::bounded;

@@ -5,9 +5,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
+use libring::raw::{Operation, Reply};
 use libring::{
-    Error, Event as NodeEvent, Failure, Halt, MemberChange, MemberId, Operation, Reply, Revision,
-    RingEvent,
+    Error, Event as NodeEvent, Failure, Halt, MemberChange, MemberId, Revision, RingEvent,
 };
 use ring_core::ids::len_u64;
 use serde_json::{Value, json};
@@ -160,7 +160,7 @@ pub(crate) fn event_from(event: &NodeEvent) -> Option<Event> {
         NodeEvent::PeerRefused { member, address, reason, by_us } => {
             let kind = if *by_us { RING_EV_REFUSED } else { RING_EV_REFUSED_BY };
             let address = address.as_deref().unwrap_or_default();
-            let data = Bytes::from(format!("{address}{}", libring::explain(reason)));
+            let data = Bytes::from(format!("{address}{}", libring::diagnostics::explain(reason)));
             made(kind, id(member), len_u64(address.len()), data)
         }
         NodeEvent::PeerFault { member, address, what } => {

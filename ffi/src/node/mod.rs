@@ -33,11 +33,9 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use libring::raw::{Action, Reply, RequestId, SemaphoreAction, TransactionAction};
 use libring::simulation::embedding::{self, Task};
-use libring::{
-    Action, Error, Event as NodeEvent, Member, MirrorError, Node, Options, Refused, Reply,
-    RequestId, SemaphoreAction, TransactionAction,
-};
+use libring::{Error, Event as NodeEvent, Member, MirrorError, Node, Options, Refused};
 use tokio::sync::Notify;
 use tracing::Dispatch;
 use tracing::dispatcher::with_default;

@@ -3,7 +3,8 @@
 #![expect(unsafe_code, reason = "reads the host's views")]
 
 use bytes::{BufMut, Bytes};
-use libring::{Action, Change, Expect, Expiry, KeyAction, KeyCommand, Revision, Ttl, Write};
+use libring::raw::{Action, KeyAction, KeyCommand};
+use libring::{Change, Expect, Expiry, Revision, Ttl, Write};
 use ring_core::call::put_action;
 use ring_core::ids::len_u64;
 use ring_core::shard::kv::query::MANY_KEYS_MAX;

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use libring::{Error, Failure, Operation, Range, Refused, Unready};
+use libring::raw::Operation;
+use libring::{Error, Failure, Range, Refused, Unready};
 use ring_core::ids::len_u64;
 use serde_json::Value;
 

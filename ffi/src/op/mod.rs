@@ -47,9 +47,11 @@ pub(crate) mod transaction;
 use std::time::Duration;
 
 use bytes::Bytes;
+use libring::diagnostics::Standing;
+use libring::raw::{Action, Operation};
 use libring::{
-    Action, ClusterId, Consistency, HandlerError, MemberId, MemberState, Operation, Placement,
-    Range, Revision, Standing, Way, slot_of,
+    ClusterId, Consistency, HandlerError, MemberId, MemberState, Placement, Range, Revision, Way,
+    slot_of,
 };
 use ring_core::bounded::FULL_PAGE_KEYS;
 use ring_core::ids::len_u64;

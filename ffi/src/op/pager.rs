@@ -6,7 +6,9 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use libring::{Action, Diagnostics, Error, Operation, Reply, RequestId};
+use libring::Error;
+use libring::diagnostics::Diagnostics;
+use libring::raw::{Action, Operation, Reply, RequestId};
 use ring_core::reader::close_abandoned;
 
 use super::scan::Paging;

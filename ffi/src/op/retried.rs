@@ -4,9 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use libring::Error;
+use libring::raw::{Action, Reply, SemaphoreAction};
 use libring::sans_io::{Retry, RetryStep};
 use libring::simulation::embedding::{now, sleep};
-use libring::{Action, Error, Reply, SemaphoreAction};
 
 use crate::error::Fault;
 use crate::node::Handle;

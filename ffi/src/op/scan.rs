@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use libring::{Action, Changed, Error, Failure, Reply, TopicError, TopicOutcome, WatchError};
+use libring::errors::TopicError;
+use libring::raw::{Action, Reply, TopicOutcome};
+use libring::{Changed, Error, Failure, WatchError};
 use ring_core::ids::len_u64;
 use ring_core::reader::{LeaderReader, Reader, RecordReader, ScanReader, WatchReader};
 use ring_core::shard::topic::headers::Headers;

@@ -7,10 +7,12 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use libring::{
-    Action, Error, Holder, Kind, Reply, RequestId, SemaphoreAction, SemaphoreAnswer,
-    SemaphoreError, SemaphoreInfo, SemaphoreOutcome, Token, Want,
+use libring::diagnostics::{Holder, Kind, SemaphoreInfo};
+use libring::errors::SemaphoreError;
+use libring::raw::{
+    Action, Reply, RequestId, SemaphoreAction, SemaphoreAnswer, SemaphoreOutcome, Want,
 };
+use libring::{Error, Token};
 use ring_core::reader::LeaderReader;
 use serde_json::{Value, json};
 

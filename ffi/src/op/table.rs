@@ -1,7 +1,7 @@
 //! The table of operations: what each accepts, and how error messages name it. The packages read it
 //! through `ring_op_info`.
 
-use libring::Operation;
+use libring::raw::Operation;
 
 use self::Field::*;
 use super::options::KEY_FLAGS;

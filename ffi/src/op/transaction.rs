@@ -4,7 +4,8 @@
 #![expect(unsafe_code, reason = "reads the host's views")]
 
 use bytes::Bytes;
-use libring::{Appends, Conflict, Error, Expect, Expiry, Op, Revision, Token, Transaction};
+use libring::raw::{Appends, Op};
+use libring::{Conflict, Error, Expect, Expiry, Revision, Token, Transaction};
 use ring_core::ids::len_usize;
 use ring_core::shard::transaction::command::OPS_MAX;
 

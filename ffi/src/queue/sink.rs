@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Condvar, Mutex};
 
-use libring::Operation;
+use libring::raw::Operation;
 
 use super::{Event, Queue};
 use crate::error::Fault;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
 use libring::HandlerError;
-use libring::work::Outcome;
+use libring::raw::work::Outcome;
 
 use super::packed::Packed;
 use crate::error::Fault;

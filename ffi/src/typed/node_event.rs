@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use libring::Operation;
+use libring::raw::Operation;
 use serde_json::Value;
 
 use super::arena::Arena;

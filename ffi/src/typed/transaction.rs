@@ -5,7 +5,9 @@ use std::ptr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use libring::{Error, Operation, Range, TopicError, Transaction};
+use libring::errors::TopicError;
+use libring::raw::Operation;
+use libring::{Error, Range, Transaction};
 
 use super::arena::Arena;
 use super::delivery::{Delivery, Owner};

@@ -83,7 +83,8 @@ impl Node {
     /// Calls `on_progress` up to ten times per second, and resolves when the member is done. The
     /// member keeps serving calls, and finishes even if this future is dropped.
     ///
-    /// Members reclaim most space automatically. This call needs [`Right::Admin`](crate::Right).
+    /// Members reclaim most space automatically. This call needs
+    /// [`Right::Admin`](crate::security::Right).
     ///
     /// # Errors
     /// [`Failure::Older`] if the member runs release 0.2.0 or older; the call then has no effect.

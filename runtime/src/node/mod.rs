@@ -295,7 +295,7 @@ impl Node {
     /// Fails if neither the member nor the registry responds within the default deadline, or if
     /// this node has stopped.
     ///
-    /// [`ChangeRefused::NoMajority`]: crate::ChangeRefused::NoMajority
+    /// [`ChangeRefused::NoMajority`]: crate::errors::ChangeRefused::NoMajority
     #[doc(alias("remove_member", "decommission"))]
     pub async fn tell_to_leave(
         &self,
@@ -372,7 +372,7 @@ impl Node {
     /// # Errors
     /// [`Failure::Closed`] if the node has stopped.
     ///
-    /// [`Activity`]: crate::Activity
+    /// [`Activity`]: crate::diagnostics::Activity
     pub async fn metrics_text(&self) -> Result<String, Error> {
         metrics::scrape(&self.inner.shared).await
     }

@@ -32,10 +32,10 @@ impl std::error::Error for AddressError {}
 /// The text has no valid host or no port, or contains more than one address.
 ///
 /// ```
-/// assert_eq!(libring::parse_address(" 10.0.0.1:4701 ")?, "10.0.0.1:4701");
-/// let error = libring::parse_address("http://10.0.0.1:4701").unwrap_err();
+/// assert_eq!(libring::transport::parse_address(" 10.0.0.1:4701 ")?, "10.0.0.1:4701");
+/// let error = libring::transport::parse_address("http://10.0.0.1:4701").unwrap_err();
 /// assert!(error.to_string().contains("leave out \"http://\""));
-/// # Ok::<(), libring::AddressError>(())
+/// # Ok::<(), libring::errors::AddressError>(())
 /// ```
 pub fn parse_address(text: &str) -> Result<String, AddressError> {
     let address = text.trim();

@@ -406,8 +406,8 @@ impl Node {
     }
 
     /// Declares that all handlers are registered. From now on, a request without a handler fails
-    /// with [`RequestFailure::NoRoute`](crate::RequestFailure::NoRoute). Only a node opened with
-    /// [`Options::hold_requests`](crate::Options::hold_requests) needs this call.
+    /// with [`RequestFailure::NoRoute`](crate::errors::RequestFailure::NoRoute). Only a node opened
+    /// with [`Options::hold_requests`](crate::Options::hold_requests) needs this call.
     pub fn serve(&self) {
         self.inner.requests.routes.serve();
     }

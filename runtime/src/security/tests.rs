@@ -371,7 +371,7 @@ async fn a_member_drops_forbidden_calls_of_an_unchecked_client() {
     let writer = client(&member, authority.keys("client/x/write").unchecked()).await;
     let short = Duration::from_millis(500);
     let p = reader.partition("p").with_deadline(short);
-    let leave = crate::Action::Leave { member: id, force: true };
+    let leave = crate::raw::Action::Leave { member: id, force: true };
     let (put, request, leave) = tokio::join!(
         p.put("k", "changed"),
         reader.request_to(id, Request::new("work").deadline(short)),
@@ -434,7 +434,7 @@ async fn a_refused_copy_of_a_member_is_not_introduced() {
     let authority = Authority::new();
     let member = authority.member().await;
     let mut copy = Wire::send_hello(&member, &authority.keys("member/a"), member.whoami()).await;
-    assert_eq!(copy.next().await, Message::Refuse(crate::Refusal::Twin));
+    assert_eq!(copy.next().await, Message::Refuse(crate::errors::Refusal::Twin));
     assert!(member.inner.shared.introduced.lock().is_empty());
 }
 
@@ -446,7 +446,7 @@ async fn a_connected_client_keeps_its_id_from_other_names() {
     let mut first = Wire::greet(&member, &authority.keys("client/x/write"), id).await;
     for other in ["client/y/read", "client/y/write"] {
         let mut other = Wire::send_hello(&member, &authority.keys(other), id).await;
-        assert_eq!(other.next().await, Message::Refuse(crate::Refusal::Certificate));
+        assert_eq!(other.next().await, Message::Refuse(crate::errors::Refusal::Certificate));
     }
     first.send(&Message::Ping).await;
     while first.next().await != Message::Pong {}
@@ -475,7 +475,7 @@ async fn an_id_is_free_after_its_connection_and_no_reader_keeps_it_from_a_writer
     let _writer = Wire::greet(&member, &authority.keys("client/z/write"), id).await;
     reader.until_closed().await;
     let mut again = Wire::send_hello(&member, &keys, id).await;
-    assert_eq!(again.next().await, Message::Refuse(crate::Refusal::Certificate));
+    assert_eq!(again.next().await, Message::Refuse(crate::errors::Refusal::Certificate));
 }
 
 #[tokio::test]
@@ -498,7 +498,7 @@ async fn a_gateway_enforces_the_certificate_of_its_client() {
     let _victim = Wire::greet(&far, &writer, id).await;
     let mut wire = Wire::greet(&gateway, &reader, id).await;
     wire.send(&open(id)).await;
-    let refusal = Message::Refuse(crate::Refusal::Certificate);
+    let refusal = Message::Refuse(crate::errors::Refusal::Certificate);
     assert_eq!(wire.next_in_tunnel().await, refusal);
 
     let id = MemberId::client(6);
@@ -528,7 +528,7 @@ async fn no_reader_reaches_the_catch_all_handler_through_a_monitoring_route() {
     for route in ["monitoring/info", "monitoring/memory", "monitoring/trace"] {
         assert!(member.unhandle(Some(route)));
         let error = reader.request_to(member.whoami(), Request::new(route)).await.unwrap_err();
-        assert_eq!(error, Error::Request(crate::RequestFailure::NoRoute), "{route}");
+        assert_eq!(error, Error::Request(crate::errors::RequestFailure::NoRoute), "{route}");
     }
     let other = member.request_to(member.whoami(), Request::new("monitoring/other")).await;
     assert_eq!(other.unwrap().body, "rest");

@@ -4,7 +4,8 @@ use std::fmt::{Debug, Write as _};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
-use libring::{Action, Bytes, Dispatch, Node};
+use libring::raw::Action;
+use libring::{Bytes, Dispatch, Node};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Metadata, Subscriber};

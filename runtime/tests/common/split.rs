@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, Mutex};
 
-use libring::{Acceptor, Connection, Pending, Transport};
+use libring::transport::{Acceptor, Connection, Pending, Transport};
 use tokio::io::{copy_bidirectional, duplex};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::AbortHandle;

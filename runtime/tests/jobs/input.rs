@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::Duration;
 
+use libring::errors::InvalidInput;
 use libring::{
-    Bytes, Error, InvalidInput, Job, JobOptions, JobState, Json, KeySettings, QueueSettings, Rate,
-    Refused, Schedule, WorkerOptions,
+    Bytes, Error, Job, JobOptions, JobState, Json, KeySettings, QueueSettings, Rate, Refused,
+    Schedule, WorkerOptions,
 };
 use tokio::time::sleep;
 

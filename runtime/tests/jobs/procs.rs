@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use libring::JobState::{Dead, Delayed, Waiting};
+use libring::errors::TopicError;
 use libring::{
     Error, Headers, JobError, JobOptions, Offset, OnMaxReclaims, ProcSettings, QueueSettings,
-    TopicError,
 };
 
 use super::{DAY, Manual, add, counts, drained, keyed, reaches, seconds, with_queue};

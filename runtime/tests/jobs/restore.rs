@@ -2,9 +2,8 @@
 
 use libring::JobState::{Dead, Delayed, Retrying, Waiting};
 use libring::backup::{self, Control, NewMember};
-use libring::{
-    Error, JobError, JobOptions, KeySettings, Node, QueueSettings, Schedule, TopicError,
-};
+use libring::errors::TopicError;
+use libring::{Error, JobError, JobOptions, KeySettings, Node, QueueSettings, Schedule};
 
 use super::{DAY, Manual, Texts, add, counts, ended, keyed, reaches, seconds};
 use crate::common::{alone, in_memory, until};

@@ -2,8 +2,9 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use libring::diagnostics::Role;
 use libring::simulation::Sim;
-use libring::{JobError, JobState, Node, Role, Schedule};
+use libring::{JobError, JobState, Node, Schedule};
 use tokio::time::sleep;
 
 use super::{DAY, Manual, Texts, counts, millis, simulation, with_queue};

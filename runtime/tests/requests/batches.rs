@@ -2,7 +2,8 @@
 
 use std::sync::{Arc, Barrier, mpsc};
 
-use libring::{Call, HandlerError, Incoming, Node, Request, RequestFailure};
+use libring::errors::RequestFailure;
+use libring::{Call, HandlerError, Incoming, Node, Request};
 use tokio::task::block_in_place;
 use tokio::time::timeout;
 

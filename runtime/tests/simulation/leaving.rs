@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use libring::diagnostics::Standing;
 use libring::simulation::Sim;
-use libring::{Data, Node, Options, Standing};
+use libring::{Data, Node, Options};
 use tokio::time::sleep;
 
 use super::quick;

@@ -215,7 +215,7 @@ fn a_removed_member_stays_out() {
         b.tell_to_leave(find().unwrap().id, false).await.unwrap();
         let seen = || workers[0].members().into_iter().find(|member| member.name == "a");
         until("the leave has begun", seconds(5), async || {
-            seen().is_none_or(|member| member.standing == libring::Standing::Leaving)
+            seen().is_none_or(|member| member.standing == libring::diagnostics::Standing::Leaving)
         })
         .await;
 

@@ -52,7 +52,7 @@ fn calls_show_their_keys_and_what_the_program_saw() {
     let expected = [
         ("ok", "request to route \"echo\": hello (key ada) → hello"),
         ("ok", r#"put in "fruit": </script> = r\xffd\n → ok"#),
-        ("failed", &libring::TopicError::NoTopic.to_string()),
+        ("failed", &libring::errors::TopicError::NoTopic.to_string()),
         ("unknown", "count += 2 → 2; response lost: the program saw an unknown outcome"),
     ];
     assert_band(&data, "call", &expected);

@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use libring::raw::work::Outcome;
 use libring::simulation::{Sim, Simulation};
-use libring::work::Outcome;
 use libring::{Bytes, Node, Proc, Queue, QueueSettings, WorkerOptions};
 use tokio::sync::mpsc;
 use tokio::time::sleep;

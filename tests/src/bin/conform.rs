@@ -23,11 +23,11 @@ use std::io::{self, BufRead, Write as _};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
+use libring::errors::{HandleError, KeyError, RequestFailure, TrackError};
 use libring::{
     Bytes, Canceller, Change, Compared, Consistency, Data, Error, Event, Events, Expect, Expiry,
-    Failure, HandleError, HandlerError, Incoming, KeyError, MemberId, MemberState, Node, Options,
-    Range, Refused, Request, RequestFailure, Response, Revision, RingEvent, Track, TrackError,
-    Tracked, Transaction, Watch, Way, Write,
+    Failure, HandlerError, Incoming, MemberId, MemberState, Node, Options, Range, Refused, Request,
+    Response, Revision, RingEvent, Track, Tracked, Transaction, Watch, Way, Write,
 };
 use semaphore::Held;
 use tests::answers::{self, upper, upper_stream};

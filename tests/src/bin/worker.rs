@@ -24,9 +24,10 @@
 use std::io::Write;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use libring::errors::TopicError;
 use libring::{
     Bytes, Claim, Error, Failure, HandlerError, Job, JobError, Node, Options, ProcessorSettings,
-    Range, TopicError, WorkerOptions,
+    Range, WorkerOptions,
 };
 
 #[tokio::main]

@@ -10,10 +10,12 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use libring::JobState::{self, Completed, Dead, Delayed, Retrying, Running, Waiting};
 use libring::backup::Control;
+use libring::diagnostics::{GroupId, LastFailure, Recurrence};
+use libring::raw::Action;
 use libring::{
-    Action, CommitOptions, Error, Expiry, GroupId, Headers, Job, JobError, JobFilter, JobOptions,
-    KeySettings, LastFailure, Node, Options, ProcSettings, Prune, Queue, QueueSettings, Range,
-    Rate, Recurrence, Schedule, Ttl, Worker, WorkerOptions,
+    CommitOptions, Error, Expiry, Headers, Job, JobError, JobFilter, JobOptions, KeySettings, Node,
+    Options, ProcSettings, Prune, Queue, QueueSettings, Range, Rate, Schedule, Ttl, Worker,
+    WorkerOptions,
 };
 use ring_core::call::BackupAction;
 use ring_core::shard::PAYLOAD_VERSION;

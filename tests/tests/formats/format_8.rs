@@ -15,10 +15,12 @@ use std::{env, fs};
 
 use libring::JobState::{Completed, Dead, Delayed, Running, Waiting};
 use libring::backup::Control;
+use libring::diagnostics::Recurrence;
+use libring::errors::TopicError;
 use libring::raw::{Action, Reply, TopicAction, TopicOutcome};
 use libring::{
     Bytes, ChildOutcome, Claim, ClaimToken, Error, JobFilter, JobInfo, JobOptions, KeySettings,
-    Node, ProcSettings, Queue, QueueSettings, Rate, Recurrence, Schedule, TopicError,
+    Node, ProcSettings, Queue, QueueSettings, Rate, Schedule,
 };
 use ring_core::shard::PAYLOAD_VERSION;
 use ring_core::shard::topic::job::attempt::{Attempt, Cause};

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use libring::{Event, Keys, MemberState, Node, Options, Right};
+use libring::security::Right;
+use libring::{Event, Keys, MemberState, Node, Options};
 use tests::WAIT_TIMEOUT;
 
 use super::User;

@@ -4,7 +4,8 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::Args;
-use libring::{Backoff, KeySettings, Node, QueueSettings, Rate};
+use libring::diagnostics::Backoff;
+use libring::{KeySettings, Node, QueueSettings, Rate};
 
 use super::{Name, bytes_of};
 use crate::command::topic::options::parse_backoff;

@@ -13,7 +13,8 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use libring::{Bytes, Error, JobFilter, JobState, LogId, Node, QueueStatus, WorkerOptions};
+use libring::diagnostics::QueueStatus;
+use libring::{Bytes, Error, JobFilter, JobState, LogId, Node, WorkerOptions};
 use ring_cli_bulk::escape::json_text;
 use serde_json::{Value, json};
 

@@ -2,9 +2,11 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use libring::diagnostics::{
+    GroupId, KeyStatus, QueueOptions, QueueStatus, Recurrence, ScheduleStatus,
+};
 use libring::{
-    Child, ChildCounts, ChildOutcome, FailedAttempt, GroupId, JobInfo, JobState, KeyStatus,
-    QueueOptions, QueueStatus, Rate, Recurrence, ScheduleStatus, status_json,
+    Child, ChildCounts, ChildOutcome, FailedAttempt, JobInfo, JobState, Rate, status_json,
 };
 use ring_cli_bulk::record::put_headers;
 use ring_core::shard::command::show_name;

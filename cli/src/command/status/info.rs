@@ -58,7 +58,7 @@ impl Report {
 
 #[cfg(test)]
 mod tests {
-    use libring::Standing;
+    use libring::diagnostics::Standing;
 
     use super::*;
     use crate::command::status::health::tests::report;

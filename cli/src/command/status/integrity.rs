@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use libring::diagnostics::TransferPhase;
-use libring::{Assignment, Error, Failure, GroupId, MemberId, Node, Request};
+use libring::diagnostics::{Assignment, GroupId, TransferPhase};
+use libring::{Error, Failure, MemberId, Node, Request};
 use ring_core::node::Defect;
 use ring_core::ordered::OrdSet;
 use ring_core::registry::Majority;
@@ -135,7 +135,7 @@ const FREQUENT_REFILLS: u32 = 4;
 
 #[cfg(test)]
 mod tests {
-    use libring::Standing;
+    use libring::diagnostics::Standing;
     use libring::diagnostics::Transfer;
 
     use super::*;

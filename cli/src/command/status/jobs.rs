@@ -3,7 +3,8 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use libring::{GroupId, Node, QueueStatus};
+use libring::Node;
+use libring::diagnostics::{GroupId, QueueStatus};
 use ring_core::ordered::Order as _;
 use serde_json::{Value, json};
 

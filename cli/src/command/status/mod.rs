@@ -15,8 +15,8 @@ use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use clap::Args;
-use libring::diagnostics::Sickness;
-use libring::{Assignment, DiskUsage, GroupId, MemberId, Replica, SLOTS, Standing};
+use libring::diagnostics::{Assignment, DiskUsage, GroupId, Replica, Sickness, Standing};
+use libring::{MemberId, SLOTS};
 use ring_cli_bulk::escape::escape_lines;
 use serde_json::{Value, json};
 

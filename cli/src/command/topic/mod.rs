@@ -13,11 +13,10 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use libring::diagnostics::{Diagnostics, TopicStatus};
+use libring::errors::TopicError;
 use libring::units::parse_size;
-use libring::{
-    Diagnostics, Error, Logs, Node, Offset, Position, Prune, ScheduleId, TopicError, TopicStatus,
-    status_json,
-};
+use libring::{Error, Logs, Node, Offset, Position, Prune, ScheduleId, status_json};
 use ring_cli_bulk::record::{Format, read_page};
 use serde_json::{Value, json};
 

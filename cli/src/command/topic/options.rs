@@ -1,7 +1,9 @@
 //! The flags that set the options of a proc.
 
 use clap::{Args, ValueEnum};
-use libring::{Backoff, Error, GivenOptions, Offset, OnMaxReclaims, Topic};
+use libring::diagnostics::Backoff;
+use libring::raw::GivenOptions;
+use libring::{Error, Offset, OnMaxReclaims, Topic};
 use ring_core::time::nanos;
 
 use crate::exit;
@@ -61,7 +63,7 @@ impl ProcFlags {
         let given = self.given();
         let found = topic.proc_with(name, given.clone().into()).apply_options().await?;
         if let Some(offset) = found.and_then(|found| given.ignored_offset(&found.info)) {
-            exit::warn(&libring::explain_ignored_offset(name, offset));
+            exit::warn(&libring::raw::explain_ignored_offset(name, offset));
         }
         Ok(())
     }

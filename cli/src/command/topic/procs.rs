@@ -3,7 +3,9 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use clap::{Args, Subcommand};
-use libring::{ClaimToken, Error, Node, Offset, ProcOptions, ProcStatus, TopicError, status_json};
+use libring::diagnostics::ProcStatus;
+use libring::errors::TopicError;
+use libring::{ClaimToken, Error, Node, Offset, ProcOptions, status_json};
 use ring_cli_bulk::escape::escape;
 use ring_cli_bulk::record::{json_of_record, show_record};
 use ring_core::shard::command::show_name;

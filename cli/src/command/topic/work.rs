@@ -16,8 +16,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use libring::work::{Cancellation, Outcome, Prepared, Report, Run};
-use libring::{Diagnostics, Error, Node, Proc, ProcessorSettings, TopicError};
+use libring::diagnostics::Diagnostics;
+use libring::errors::TopicError;
+use libring::raw::work::{Cancellation, Outcome, Prepared, Report, Run};
+use libring::{Error, Node, Proc, ProcessorSettings};
 use ring_core::shard::topic::headers::ERROR_BYTES_MAX;
 use ring_core::shard::topic::job::attempt::STACK_BYTES_MAX;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};

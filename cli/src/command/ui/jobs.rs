@@ -1,9 +1,8 @@
 //! Job queues with their jobs, keys and schedules.
 
-use libring::{
-    Action, Bytes, Error, Failure, JobCursor, JobFilter, JobInfo, LogId, Node, Refused, Reply,
-    ScheduleStatus, TopicAction, TopicAnswer, TopicQuery,
-};
+use libring::diagnostics::ScheduleStatus;
+use libring::raw::{Action, Reply, TopicAction, TopicAnswer, TopicQuery};
+use libring::{Bytes, Error, Failure, JobCursor, JobFilter, JobInfo, LogId, Node, Refused};
 use ring_core::format;
 use ring_core::ids::len_usize;
 use ring_core::shard::topic::job::attempt::RESULT_BYTES_MAX;

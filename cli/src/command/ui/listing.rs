@@ -1,7 +1,9 @@
 //! Builds one sorted page from the pages of all shards, so that the cost of a page does not depend
 //! on the length of the list.
 
-use libring::{Action, Error, Failure, GroupId, Node, Refused, Reply};
+use libring::diagnostics::GroupId;
+use libring::raw::{Action, Reply};
+use libring::{Error, Failure, Node, Refused};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 

@@ -12,7 +12,8 @@ mod steps;
 
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
-use libring::{GroupId, Node};
+use libring::Node;
+use libring::diagnostics::GroupId;
 use ring_core::format;
 
 use self::members::{Members, request};

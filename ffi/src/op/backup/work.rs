@@ -8,7 +8,8 @@ use bytes::Bytes;
 use libring::backup::{
     self, BackupError, Control, FileError, NewMember, PartitionRestore, TakeError,
 };
-use libring::{Error, Failure, OpenError, Operation};
+use libring::raw::Operation;
+use libring::{Error, Failure, OpenError};
 use serde_json::json;
 
 use super::encode::{listing, recovered};

@@ -4,10 +4,11 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::{BufMut, Bytes};
-use libring::work::Run;
+use libring::diagnostics::{KeyStatus, QueueStatus, ScheduleStatus};
+use libring::raw::work::Run;
 use libring::{
-    ChildCounts, ChildPage, FailedAttempt, Headers, Job, JobCursor, JobInfo, KeyPage, KeyStatus,
-    LogId, QueueStatus, ScheduleStatus, status_json,
+    ChildCounts, ChildPage, FailedAttempt, Headers, Job, JobCursor, JobInfo, KeyPage, LogId,
+    status_json,
 };
 use ring_core::ids::len_u64;
 use serde_json::{Value, json};

@@ -16,9 +16,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use libring::raw::Operation;
 use libring::{
-    ClaimToken, Error, JobCursor, JobFilter, KeySettings, Node, Operation, Queue, QueueSettings,
-    Schedule,
+    ClaimToken, Error, JobCursor, JobFilter, KeySettings, Node, Queue, QueueSettings, Schedule,
 };
 use ring_core::shard::topic::job::attempt::{PROGRESS_BYTES_MAX, RESULT_BYTES_MAX};
 

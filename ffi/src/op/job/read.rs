@@ -6,9 +6,8 @@
 use std::slice;
 
 use bytes::Bytes;
-use libring::{
-    Action, JobCursor, JobFilter, KeySettings, QueueSettings, Rate, Schedule, TopicAction,
-};
+use libring::raw::{Action, TopicAction};
+use libring::{JobCursor, JobFilter, KeySettings, QueueSettings, Rate, Schedule};
 use ring_core::ids::len_usize;
 use ring_core::shard::topic::job::command::{JobCommand, NewJob, default_proc};
 

@@ -13,8 +13,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use libring::raw::Operation;
 use libring::simulation::embedding;
-use libring::{MirrorError, MirrorOptions, Operation, Range, Revision};
+use libring::{MirrorError, MirrorOptions, Range, Revision};
 use tokio::sync::oneshot;
 
 use self::slot::Slot;

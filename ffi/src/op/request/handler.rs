@@ -20,8 +20,9 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use libring::errors::RequestFailure;
 use libring::simulation::embedding;
-use libring::{Error, HandlerError, Incoming, RequestFailure, Response, Way};
+use libring::{Error, HandlerError, Incoming, Response, Way};
 use ring_core::request;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 

@@ -17,9 +17,9 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use libring::errors::RequestFailure;
 use libring::{
-    Error, Failure, MemberId, Refused, Request, RequestFailure, Response, StreamReader,
-    StreamWriter, Tracked, Way,
+    Error, Failure, MemberId, Refused, Request, Response, StreamReader, StreamWriter, Tracked, Way,
 };
 use ring_core::node::Awaited;
 use tokio::sync::oneshot;

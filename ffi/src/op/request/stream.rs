@@ -20,7 +20,8 @@ use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll, Wake, Waker};
 
 use bytes::Bytes;
-use libring::{Broken, StreamReader, StreamWriter};
+use libring::errors::Broken;
+use libring::{StreamReader, StreamWriter};
 use ring_core::ids::{len_u64, len_usize};
 use tokio::io::AsyncWrite;
 

@@ -1,4 +1,5 @@
-use libring::{Consistency, CursorId, Revision};
+use libring::raw::CursorId;
+use libring::{Consistency, Revision};
 use ring_core::shard::command::Page;
 
 use super::*;

@@ -6,8 +6,10 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use libring::Error;
+use libring::diagnostics::Diagnostics;
+use libring::raw::{ProcOp, Reply, RequestId};
 use libring::simulation::embedding;
-use libring::{Diagnostics, Error, ProcOp, Reply, RequestId};
 
 use super::{Call, encode};
 use crate::error::Fault;

@@ -6,7 +6,7 @@
 use std::slice;
 
 use bytes::Bytes;
-use libring::{Appends, TopicAction, TopicCommand};
+use libring::raw::{Appends, TopicAction, TopicCommand};
 use ring_core::ids::len_u64;
 use ring_core::shard::topic::command::{DEDUPE_WINDOW_DEFAULT, Dedupe, Due, Publish};
 use ring_core::shard::topic::headers::Headers;

@@ -4,10 +4,10 @@ use std::slice;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
-use libring::{
-    Error, LastFailure, Log, LogId, Reply, TopicAnswer, TopicError, TopicOutcome, TopicStatus,
-    status_json,
-};
+use libring::diagnostics::{LastFailure, TopicStatus};
+use libring::errors::TopicError;
+use libring::raw::{Reply, TopicAnswer, TopicOutcome};
+use libring::{Error, Log, LogId, status_json};
 use ring_core::call::Delivery;
 use ring_core::ids::len_u64;
 use ring_core::shard::topic::headers::Headers;

@@ -21,10 +21,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use libring::{
-    Action, Added, Appends, ClaimToken, Error, Op, ProcOp, Reply, RequestId, TopicAction,
-    TopicError, TopicOutcome, TransactionAction, Written,
+use libring::errors::TopicError;
+use libring::raw::{
+    Action, Appends, Op, ProcOp, Reply, RequestId, TopicAction, TopicOutcome, TransactionAction,
+    Written,
 };
+use libring::{Added, ClaimToken, Error};
 use ring_core::ids::len_usize;
 use ring_core::shard::topic::job::command::NOT_KEPT;
 

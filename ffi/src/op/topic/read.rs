@@ -9,10 +9,12 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use libring::{
-    ClaimRequest, ClaimToken, Error, GivenOptions, OnMaxReclaims, Op, ProcOp, ProcRules, Prune,
-    Refused, Retention, Source, TopicAction, TopicCommand, TopicOp, TopicQuery,
+use libring::diagnostics::Retention;
+use libring::raw::{
+    ClaimRequest, GivenOptions, Op, ProcOp, ProcRules, Source, TopicAction, TopicCommand, TopicOp,
+    TopicQuery,
 };
+use libring::{ClaimToken, Error, OnMaxReclaims, Prune, Refused};
 use ring_core::ids::len_usize;
 use ring_core::shard::semaphore::command::countable;
 use ring_core::shard::topic::id::is_subscription;

@@ -7,7 +7,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use libring::{Error, GivenOptions, Offset, Operation, Position, ProcOp, Prune, Source, Topic};
+use libring::raw::{GivenOptions, Operation, ProcOp, Source};
+use libring::{Error, Offset, Position, Prune, Topic};
 use ring_core::ids::len_u64;
 use ring_core::reader::RecordReader;
 use ring_core::shard::topic::headers::Headers;

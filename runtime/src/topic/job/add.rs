@@ -179,8 +179,8 @@ impl JobOptions {
 
     /// Sets a *ref*: a name of 1 to 255 bytes, which is unique among the queue's unfinished and
     /// kept jobs. If it is taken, an addition returns the earlier job, and a transaction fails with
-    /// [`TopicError::NameTaken`](crate::TopicError::NameTaken). The queue must keep its completed
-    /// and dead jobs.
+    /// [`TopicError::NameTaken`](crate::errors::TopicError::NameTaken). The queue must keep its
+    /// completed and dead jobs.
     #[doc(alias = "ref")]
     pub fn reference(self, name: impl Into<Bytes>) -> Self {
         Self { reference: Some(name.into()), ..self }

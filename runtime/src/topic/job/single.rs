@@ -35,7 +35,7 @@ impl<T: Payload> Queue<T> {
     /// ordinary jobs.
     ///
     /// # Errors
-    /// [`TopicError::Running`](crate::TopicError::Running) if a worker has claimed the job.
+    /// [`TopicError::Running`](crate::errors::TopicError::Running) if a worker has claimed the job.
     pub async fn remove(&self, id: LogId) -> Result<bool, Error> {
         self.change(JobCommand::Remove(id)).await
     }
@@ -46,8 +46,8 @@ impl<T: Payload> Queue<T> {
     /// kept, and false for a job that is unknown or has ended otherwise.
     ///
     /// # Errors
-    /// [`TopicError::Running`](crate::TopicError::Running) if a processor has claimed the job
-    /// together with other records. See also [`Queue`].
+    /// [`TopicError::Running`](crate::errors::TopicError::Running) if a processor has claimed the
+    /// job together with other records. See also [`Queue`].
     pub async fn cancel(&self, id: LogId) -> Result<bool, Error> {
         self.change(JobCommand::Cancel(JobTarget::Id(id))).await
     }

@@ -8,8 +8,9 @@ use std::future::pending;
 use std::rc::Rc;
 use std::time::Duration;
 
+use libring::errors::SemaphoreError;
 use libring::simulation::Sim;
-use libring::{Claim, Data, Error, Node, OpenError, Options, ProcessorSettings, SemaphoreError};
+use libring::{Claim, Data, Error, Node, OpenError, Options, ProcessorSettings};
 use tokio::time::sleep;
 
 use crate::journal::{Event, Journal};

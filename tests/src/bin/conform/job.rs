@@ -2,10 +2,10 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use libring::diagnostics::{QueueOptions, QueueStatus, Recurrence, ScheduleStatus};
 use libring::{
     Bytes, Error, Job, JobError, JobFilter, JobInfo, JobOptions, JobState, KeySettings, Node,
-    Queue, QueueOptions, QueueSettings, QueueStatus, Rate, Recurrence, Schedule, ScheduleStatus,
-    WorkerOptions,
+    Queue, QueueSettings, Rate, Schedule, WorkerOptions,
 };
 use tests::WAIT_TIMEOUT;
 use tokio::sync::mpsc;

@@ -2,7 +2,8 @@
 
 use std::time::UNIX_EPOCH;
 
-use libring::{Backoff, CommitOptions, Error, Headers, LogId, Node, ProcStatus, ScheduleId};
+use libring::diagnostics::{Backoff, ProcStatus};
+use libring::{CommitOptions, Error, Headers, LogId, Node, ScheduleId};
 
 use crate::topic::{ids, pairs, parse, settings, time};
 use crate::{Answer, Call};

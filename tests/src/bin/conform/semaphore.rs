@@ -127,8 +127,8 @@ impl Held {
 }
 
 /// The suite's code for a semaphore error.
-pub(crate) fn code_of(error: libring::SemaphoreError) -> &'static str {
-    use libring::SemaphoreError as E;
+pub(crate) fn code_of(error: libring::errors::SemaphoreError) -> &'static str {
+    use libring::errors::SemaphoreError as E;
     match error {
         E::Taken => "taken",
         E::Exists { .. } | E::OtherKind(_) | E::Upgrade => "conflict",

@@ -4,9 +4,12 @@ use std::ops::Bound;
 use std::str::FromStr;
 use std::time::Duration;
 
+use libring::diagnostics::Backoff;
+use libring::errors::TopicError;
+use libring::raw::GivenOptions;
 use libring::{
-    Backoff, Bytes, Claim, Error, GivenOptions, Headers, Log, LogId, Logs, Node, Offset,
-    OnMaxReclaims, Position, ProcSettings, ProcessorSettings, Prune, Refused, TopicError,
+    Bytes, Claim, Error, Headers, Log, LogId, Logs, Node, Offset, OnMaxReclaims, Position,
+    ProcSettings, ProcessorSettings, Prune, Refused,
 };
 use tests::WAIT_TIMEOUT;
 

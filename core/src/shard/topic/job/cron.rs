@@ -12,9 +12,6 @@ use super::command::{JobCommand, problem_of_options};
 use super::expression::unwrap_ranges;
 use crate::shard::topic::command::DELAY_MS_MAX;
 
-#[doc(hidden)]
-pub use crate::format::REWINDS_SCHEDULES as REWINDS_SINCE;
-
 /// Returns the first occurrence after a moment, given a cron expression and a time zone. An error
 /// describes why there is none.
 pub type Calendar = fn(&str, &str, Moment) -> Result<Moment, String>;
