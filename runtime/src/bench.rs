@@ -10,7 +10,7 @@ use ring_core::wal::Recovered;
 use crate::data_dir::Segments;
 use crate::error::OpenError;
 use crate::logger::Logger;
-use crate::shared::observer::IS_DISABLED;
+use crate::state::observer::IS_DISABLED;
 use crate::store::DiskStore;
 use crate::sys::fd_retry::FdRetry;
 

@@ -50,6 +50,6 @@ pub use crate::node::metrics::Metrics;
 pub use crate::node::transfers::explain_transfer;
 pub use crate::node::view::View;
 pub use crate::partition::Info;
-pub use crate::shared::calls::CallCounts;
-pub use crate::shared::meters::Histogram;
+pub use crate::state::calls::CallCounts;
+pub use crate::state::meters::Histogram;
 pub use crate::store::{DirectoryProblem, DirectoryReport, TableReport, inspect_directory};

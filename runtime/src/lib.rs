@@ -237,7 +237,7 @@
 //! | 2 | `options` | configuration, addresses, custom transports, checks before a start |
 //! | 2 | `data_dir` | the data directory and its marker files |
 //! | 3 | `net` | sockets, send queues, UDP |
-//! | 4 | `shared` | state shared by a node's threads: inbox, calls in flight, events |
+//! | 4 | `state` | state shared by a node's threads: inbox, calls in flight, events |
 //! | 5 | `wal` | the write-ahead log (WAL): its thread and files |
 //! | 5 | `store` | the store, an LSM tree, and its threads |
 //! | 6 | `node` | [`Node`], its threads and connections, and the engine that runs core |
@@ -279,9 +279,9 @@ mod ring;
 pub mod sans_io;
 pub mod security;
 mod semaphore;
-mod shared;
 #[cfg(feature = "simulation")]
 pub mod simulation;
+mod state;
 #[cfg(feature = "json")]
 #[doc(hidden)]
 pub mod status_json;
@@ -335,7 +335,7 @@ pub use ring_core::shard::topic::query::Log;
 #[doc(inline)]
 pub use security::{Keys, Right as Permission, Secret};
 pub use semaphore::{Election, Holding, Leader, Lease, Lock, Observer, Semaphore};
-pub use shared::events::Events;
+pub use state::events::Events;
 pub use sys::fd_limit::raise_descriptor_limit;
 pub use sys::fork::close_inherited;
 pub use topic::job::{

@@ -12,9 +12,9 @@ use tokio::sync::oneshot;
 
 use crate::error::Error;
 use crate::node::{Inner, Node};
-use crate::shared::inbox::Item;
-pub use crate::shared::tracks::Tracked;
-use crate::shared::tracks::{Queue, Tracking};
+use crate::state::inbox::Item;
+pub use crate::state::tracks::Tracked;
+use crate::state::tracks::{Queue, Tracking};
 use crate::sys::coop::on_any_executor;
 use crate::sys::stream::unfold;
 

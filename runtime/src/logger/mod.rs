@@ -7,7 +7,7 @@
 //!    ([`Logger::run`], [`Logger::enter`]). Without a logger no default is set, and there is no
 //!    overhead.
 //! 2. *Foreign threads* (all other threads) keep their own subscriber. Such a thread may run core
-//!    right after submitting a call ([`crate::shared::inbox`]). Core's log output is then queued,
+//!    right after submitting a call ([`crate::state::inbox`]). Core's log output is then queued,
 //!    in order, for the core thread ([`crate::node::engine`]). A temporary default is not an
 //!    option: setting it panics if the thread is inside a subscriber, because `tracing` has then
 //!    borrowed the default.

@@ -8,9 +8,9 @@ use tracing::{Dispatch, Metadata, Subscriber};
 use crate::net::Link;
 use crate::node::threads::{Threads, start};
 use crate::options::{Data, Options};
-use crate::shared::Shared;
-use crate::shared::events::Phase;
-use crate::shared::inbox::Item;
+use crate::state::Shared;
+use crate::state::events::Phase;
+use crate::state::inbox::Item;
 use crate::sys::locks::Mutex;
 
 /// Records the callsite and thread of each of the library's log lines.

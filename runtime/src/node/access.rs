@@ -11,7 +11,7 @@ use crate::net::link::{End, Link, Overflow};
 use crate::net::stream::Peer;
 use crate::security::datagram::{NotIntroduced, SENDERS_MAX};
 use crate::security::{Fault, Keys, Proof};
-use crate::shared::Shared;
+use crate::state::Shared;
 
 impl Shared {
     /// Returns whether the peer's certificate permits a message. A forbidden message is dropped.

@@ -16,8 +16,8 @@ use super::condition::disk_space;
 use super::metrics::look;
 use crate::error::Error;
 use crate::request::{COMPACT, INFO, Request};
-use crate::shared::Shared;
-use crate::shared::store_control::Progress;
+use crate::state::Shared;
+use crate::state::store_control::Progress;
 
 /// The size of a member's data directory. All fields are zero for a member without a data
 /// directory.

@@ -11,8 +11,8 @@ use tokio::sync::mpsc;
 use crate::net::DatagramSocket;
 use crate::net::udp::{Addressed, Datagrams};
 use crate::security::datagram::DATAGRAM_BYTES_MAX;
-use crate::shared::Shared;
-use crate::shared::inbox::Item;
+use crate::state::Shared;
+use crate::state::inbox::Item;
 use crate::sys::mailbox::Closed;
 use crate::sys::time::sleep;
 

@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 
 use super::Inner;
 use crate::error::Error;
-use crate::shared::calls::Answer;
+use crate::state::calls::Answer;
 use crate::sys::coop::on_any_executor;
 
 /// The one call that a reader has in flight.

@@ -18,7 +18,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
 use super::metrics::scrape;
-use crate::shared::Shared;
+use crate::state::Shared;
 use crate::sys::fd_limit::{Room, Shares};
 use crate::sys::task::boxed;
 use crate::sys::time::{sleep, timeout};

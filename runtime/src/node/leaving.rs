@@ -14,8 +14,8 @@ use super::Node;
 use super::metrics::with_core;
 use crate::error::LEAVES_WHILE_SHARED;
 use crate::options::Data;
-use crate::shared::Shared;
-use crate::shared::events::{Events, Phase};
+use crate::state::Shared;
+use crate::state::events::{Events, Phase};
 use crate::sys::time;
 
 impl Node {

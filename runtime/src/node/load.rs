@@ -13,7 +13,7 @@ use super::compaction::{field, objects};
 use super::metrics::look;
 use crate::error::Error;
 use crate::request::{INFO, Request};
-use crate::shared::Shared;
+use crate::state::Shared;
 
 /// The size and the use of one member's replica of a shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

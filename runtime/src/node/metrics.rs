@@ -25,11 +25,11 @@ use super::integrity::Integrity;
 use crate::error::Error;
 use crate::net::{Connections, DatagramCounts};
 use crate::options::Options;
-use crate::shared::Shared;
-use crate::shared::calls::CallCounts;
-use crate::shared::inbox::Item;
-use crate::shared::meters::Histogram;
-use crate::shared::replaced::{OldFiles, Replaced};
+use crate::state::Shared;
+use crate::state::calls::CallCounts;
+use crate::state::inbox::Item;
+use crate::state::meters::Histogram;
+use crate::state::replaced::{OldFiles, Replaced};
 use crate::sys::clock::Clock;
 use crate::sys::coop::on_any_executor;
 

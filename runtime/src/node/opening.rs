@@ -14,9 +14,9 @@ use super::starting::Starting;
 use super::threads::Startup;
 use crate::error::{Error, NOT_LEFT, OpenError};
 use crate::options::{Data, Options};
-use crate::shared::Shared;
-use crate::shared::events::Phase;
-use crate::shared::host_status::HostStatus;
+use crate::state::Shared;
+use crate::state::events::Phase;
+use crate::state::host_status::HostStatus;
 use crate::sys::coop::on_any_executor;
 use crate::sys::time;
 

@@ -4,7 +4,7 @@ use ring_core::call::{Action, Reply};
 
 use super::Node;
 use crate::error::Error;
-use crate::shared::calls::wrong;
+use crate::state::calls::wrong;
 
 impl Node {
     /// This node's cached value of the replication factor. Just after startup it may still be the

@@ -16,9 +16,9 @@ use ring_core::time::Instant;
 
 use super::Node;
 use crate::error::Error;
-use crate::shared::events::Phase;
-use crate::shared::inbox::Item;
-use crate::shared::leases::LeaseId;
+use crate::state::events::Phase;
+use crate::state::inbox::Item;
+use crate::state::leases::LeaseId;
 use crate::sys::mailbox::Closed;
 use crate::sys::task::Task;
 use crate::topic::job::not_kept;

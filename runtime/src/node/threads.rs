@@ -40,10 +40,10 @@ use crate::options::preflight::{check_options, fits, has_store, warn_of_surround
 use crate::options::{Data, Options};
 use crate::request::{RequestHost, Requests};
 use crate::security::{Keys, follow};
-use crate::shared::Shared;
-use crate::shared::events::{Events, Listener};
-use crate::shared::host_status::HostStatus;
-use crate::shared::inbox::Item;
+use crate::state::Shared;
+use crate::state::events::{Events, Listener};
+use crate::state::host_status::HostStatus;
+use crate::state::inbox::Item;
 use crate::store::{self, DiskStore, ScrubbedWal, Upkept, VolumeStore, store_error};
 use crate::sys::clock::Clock;
 use crate::sys::fd_retry::FdRetry;

@@ -14,7 +14,7 @@ use ring_core::node::Unready;
 use super::Node;
 use crate::error::Error;
 use crate::error::operation::Operation;
-use crate::shared::Shared;
+use crate::state::Shared;
 use crate::sys::coop::on_any_executor;
 use crate::sys::time;
 

@@ -16,7 +16,7 @@ use ring_core::shard::semaphore::command::SemaphoreOutcome;
 use super::scan::Range;
 use super::{Compared, Partition, Value};
 use crate::error::{Error, SemaphoreError};
-use crate::shared::calls::wrong;
+use crate::state::calls::wrong;
 
 impl Partition {
     /// Sets a key and its expiry, and returns the revision of the write.

@@ -10,7 +10,7 @@ use ring_core::shard::kv::query::position_after;
 
 use crate::error::Error;
 use crate::node::Node;
-use crate::shared::calls::wrong;
+use crate::state::calls::wrong;
 use crate::sys::coop::on_any_executor;
 
 impl Node {

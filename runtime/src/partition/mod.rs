@@ -22,7 +22,7 @@ use self::watch::Watch;
 use crate::error::Error;
 use crate::node::Inner;
 use crate::request::Requests;
-use crate::shared::calls::{Answer, wrong};
+use crate::state::calls::{Answer, wrong};
 
 /// A replicated key-value map, ordered by key. Keys and values are byte strings. The handle is
 /// cheap to clone and keeps the node up.
@@ -141,7 +141,7 @@ impl Partition {
         self.deadline
     }
 
-    pub(crate) fn shared(&self) -> &Arc<crate::shared::Shared> {
+    pub(crate) fn shared(&self) -> &Arc<crate::state::Shared> {
         self.node.shared()
     }
 

@@ -12,7 +12,7 @@ use ring_core::reader::ScanReader;
 use super::Partition;
 use crate::error::{Error, ScanError};
 use crate::node::fetch::Fetch;
-use crate::shared::calls::wrong;
+use crate::state::calls::wrong;
 use crate::sys::stream::try_unfold;
 
 /// A key-value pair returned by a scan.

@@ -14,7 +14,7 @@ use super::Partition;
 use super::scan::Range;
 use crate::error::Error;
 use crate::node::fetch::Fetch;
-use crate::shared::calls::wrong;
+use crate::state::calls::wrong;
 use crate::sys::stream::try_unfold;
 
 /// A stream of the changes to a key range, in commit order, without gaps or duplicates.

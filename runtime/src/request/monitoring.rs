@@ -18,7 +18,7 @@ use crate::node::compaction::DiskState;
 use crate::node::integrity::{self, Integrity};
 use crate::node::metrics::look;
 use crate::node::{Inner, load, replacement};
-use crate::shared::Shared;
+use crate::state::Shared;
 use crate::sys::locks::Mutex;
 use crate::sys::platform::{self, Memory};
 use crate::sys::task::boxed;

@@ -29,7 +29,7 @@ use crate::error::Error;
 use crate::net::udp::checksum;
 pub use crate::node::retry::{Retry, RetryStep};
 use crate::options::Options;
-pub use crate::shared::leases::table::LeaseTable;
+pub use crate::state::leases::table::LeaseTable;
 
 /// The checksum that protects the datagrams of a cluster without keys.
 pub struct DatagramChecksum(crc32fast::Hasher);

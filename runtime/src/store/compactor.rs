@@ -13,7 +13,7 @@ use super::survey::{Findings, Goal, Survey};
 use super::sweep::Placed;
 use super::table::Table;
 use super::tables::{Recent, Swept};
-use crate::shared::store_control::Progress;
+use crate::state::store_control::Progress;
 
 /// The pending requests that the store thread, the merge thread and the application make of each
 /// other.

@@ -89,8 +89,8 @@ use ring_core::shard::task::{StoreDone, StoreTask};
 use ring_core::store::StoreError;
 
 use crate::error::OpenError;
-use crate::shared::Shared;
-use crate::shared::inbox::Item;
+use crate::state::Shared;
+use crate::state::inbox::Item;
 use crate::sys::mailbox::{Closed, Mailbox, Taken};
 use crate::sys::panics::{catch, panic_text};
 use crate::sys::time;

@@ -18,9 +18,9 @@ use super::disk::DiskStore;
 use super::flusher::Flusher;
 use super::survey::Goal;
 use super::tables::Recent;
-use crate::shared::Shared;
-use crate::shared::inbox::Item;
-use crate::shared::store_control::{Progress, StoreControl, StoreIntegrity};
+use crate::state::Shared;
+use crate::state::inbox::Item;
+use crate::state::store_control::{Progress, StoreControl, StoreIntegrity};
 use crate::sys::mailbox::Closed;
 
 /// A store that the store thread can run.

@@ -21,7 +21,7 @@ use ring_core::time::nanos;
 use super::{Topic, wrong_answer};
 use crate::error::Error;
 use crate::node::Node;
-use crate::shared::calls::wrong;
+use crate::state::calls::wrong;
 
 /// The options of a commit. Each option needs version 6 of the cluster's data format.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

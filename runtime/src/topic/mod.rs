@@ -49,7 +49,7 @@ use ring_core::time::nanos;
 use crate::error::Error;
 use crate::error::proc_warnings;
 use crate::node::Node;
-use crate::shared::calls::wrong;
+use crate::state::calls::wrong;
 
 /// An ordered, replicated sequence of records. The first commit creates the topic. Cheap to clone.
 ///

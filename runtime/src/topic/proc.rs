@@ -31,7 +31,7 @@ use super::{
 use crate::error::Error;
 use crate::node::Node;
 use crate::node::fetch::RetryPause;
-use crate::shared::calls::{Answer, wrong};
+use crate::state::calls::{Answer, wrong};
 use crate::sys::coop::on_any_executor;
 use crate::sys::stream::try_unfold;
 use crate::transaction::Transaction;

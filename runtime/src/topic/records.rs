@@ -15,7 +15,7 @@ use super::gaps::Start;
 use super::{Topic, accepted};
 use crate::error::Error;
 use crate::node::fetch::Fetch;
-use crate::shared::calls::wrong;
+use crate::state::calls::wrong;
 use crate::sys::stream::try_unfold;
 
 /// A record of a topic. This is an alias of [`Log`].

@@ -6,8 +6,8 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use crate::shared::Shared;
-use crate::shared::inbox::Item;
+use crate::state::Shared;
+use crate::state::inbox::Item;
 use crate::sys::mailbox::Closed;
 use crate::sys::time;
 

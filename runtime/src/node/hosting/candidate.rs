@@ -22,10 +22,10 @@ use crate::node::opening::has_peers;
 use crate::node::replacement::OnCheck;
 use crate::node::threads::Startup;
 use crate::options::process_name;
-use crate::shared::Shared;
-use crate::shared::events::Phase;
-use crate::shared::host_status::HostStatus;
-use crate::shared::inbox::Item;
+use crate::state::Shared;
+use crate::state::events::Phase;
+use crate::state::host_status::HostStatus;
+use crate::state::inbox::Item;
 use crate::sys::mailbox::{Closed, Mailbox};
 use crate::sys::time;
 

@@ -43,9 +43,9 @@ use super::threads::{Role, Startup, Threads, validate};
 use crate::error::OpenError;
 use crate::logger::Logger;
 use crate::options::{Data, Options};
-use crate::shared::Shared;
-use crate::shared::events::Events;
-use crate::shared::host_status::HostStatus;
+use crate::state::Shared;
+use crate::state::events::Events;
+use crate::state::host_status::HostStatus;
 use crate::sys::mailbox::{Closed, Mailbox};
 use crate::sys::time::{block, disconnected};
 

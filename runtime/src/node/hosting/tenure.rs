@@ -15,8 +15,8 @@ use crate::node::Node;
 use crate::node::opening::reason_of_wait;
 use crate::node::threads::{Role, Startup};
 use crate::options::Options;
-use crate::shared::events::Phase;
-use crate::shared::inbox::Item;
+use crate::state::events::Phase;
+use crate::state::inbox::Item;
 use crate::sys::mailbox::{Closed, Mailbox};
 use crate::sys::world;
 

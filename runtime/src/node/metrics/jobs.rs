@@ -12,8 +12,8 @@ use ring_core::shard::topic::job::query::{JobAnswer, JobQuery, JobState, QueueSt
 use ring_core::shard::topic::query::{TopicAnswer, TopicQuery};
 
 use super::Text;
-use crate::shared::Shared;
-use crate::shared::meters::{LABELLED_QUEUES_MAX, Meters};
+use crate::state::Shared;
+use crate::state::meters::{LABELLED_QUEUES_MAX, Meters};
 use crate::sys::coop::on_any_executor;
 
 /// Lists up to `LABELLED_QUEUES_MAX` queues of these shards. A shard that fails to respond within

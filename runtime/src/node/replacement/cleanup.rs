@@ -10,8 +10,8 @@ use super::survey;
 use crate::data_dir::is_gone;
 use crate::data_dir::replacement::{self, Record};
 use crate::request::Requests;
-use crate::shared::Shared;
-use crate::shared::replaced::OldFiles;
+use crate::state::Shared;
+use crate::state::replaced::OldFiles;
 use crate::sys::time;
 
 /// Runs on the new member until the old files are gone.

@@ -37,8 +37,8 @@ use crate::data_dir::{Directory, is_gone, quarantine};
 use crate::error::{NOT_REPLACED, OpenError};
 use crate::options::{Data, Options};
 use crate::request::quoted;
-use crate::shared::Shared;
-use crate::shared::replaced::{OldFiles, Replaced};
+use crate::state::Shared;
+use crate::state::replaced::{OldFiles, Replaced};
 use crate::sys::time;
 use crate::wal::space;
 

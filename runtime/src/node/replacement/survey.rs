@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 
 use super::checks::{Report, Survey};
 use crate::request::{INFO, Request, Requests};
-use crate::shared::Shared;
+use crate::state::Shared;
 
 /// Queries all connected members, and the node itself. Returns `None` before it has the registry.
 pub(super) async fn take(shared: &Arc<Shared>, requests: &Arc<Requests>) -> Option<Survey> {

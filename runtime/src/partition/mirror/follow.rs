@@ -15,9 +15,9 @@ use tokio::sync::{Notify, mpsc};
 use crate::error::Error;
 use crate::error::mirror::MirrorError;
 use crate::partition::Partition;
-use crate::shared::Shared;
-use crate::shared::calls::{Answer, Origin};
-use crate::shared::events::Phase;
+use crate::state::Shared;
+use crate::state::calls::{Answer, Origin};
+use crate::state::events::Phase;
 use crate::sys::locks::RwLock;
 use crate::sys::{time, watched};
 

@@ -13,7 +13,7 @@ use ring_core::shard::topic::job::command::{JobCommand, NewJob};
 
 use super::{Payload, Queue, explain_not_kept};
 use crate::error::Error;
-use crate::shared::calls::wrong;
+use crate::state::calls::wrong;
 use crate::topic::{Appends, CommitOptions, accepted};
 
 /// The options of one job.

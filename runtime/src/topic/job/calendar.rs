@@ -13,7 +13,7 @@ use ring_core::shard::topic::job::cron::{Calendar, Moment};
 use ring_core::shard::topic::job::expression::{has_step_in_time, unwrap_ranges};
 
 use crate::error::input::InvalidInput;
-use crate::shared::Shared;
+use crate::state::Shared;
 
 /// Where the rules of time zones come from.
 #[derive(Clone, Copy)]

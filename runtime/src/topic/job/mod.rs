@@ -45,7 +45,7 @@ use ring_core::shard::topic::query::{TopicAnswer, TopicQuery};
 use super::{Proc, Topic, accepted, unless_gone, wrong_answer};
 use crate::error::Error;
 use crate::node::Node;
-use crate::shared::calls::wrong;
+use crate::state::calls::wrong;
 
 /// A queue of jobs with payloads of type `T`. Cheap to clone.
 ///

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ring_core::call::Delivery;
 
 use super::{Cancellation, Driver, Outcome, Report};
-use crate::shared::observer::text;
+use crate::state::observer::text;
 use crate::sys::world::timeline::{Band, Bar, Verdict};
 
 /// A run whose handler has begun. Its bar ends when the last clone is dropped.

@@ -9,7 +9,7 @@ use tokio::sync::broadcast;
 
 use super::*;
 use crate::error::explain;
-use crate::shared::events::Phase;
+use crate::state::events::Phase;
 
 const DEADLINE: Duration = Duration::from_secs(10);
 
