@@ -8,7 +8,7 @@ use ring_core::store::Store;
 use ring_core::wal::Recovered;
 
 use crate::data_dir::Segments;
-use crate::error::OpenError;
+use crate::error::open::OpenError;
 use crate::logger::Logger;
 use crate::state::observer::IS_DISABLED;
 use crate::store::DiskStore;

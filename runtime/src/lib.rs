@@ -295,7 +295,8 @@ mod wal;
 pub use crate::partition::keys::expires_at;
 pub use bytes::Bytes;
 pub use error::mirror::MirrorError;
-pub use error::{Error, OpenError, ScanError};
+pub use error::open::OpenError;
+pub use error::{Error, ScanError};
 #[cfg(feature = "json")]
 pub use json::Json;
 pub use node::Node;

@@ -30,10 +30,10 @@ pub use ring_core::shard::topic::id::ClaimId;
 pub use ring_core::shard::topic::query::{RecordPage, TopicAnswer, TopicQuery};
 pub use ring_core::shard::transaction::command::Op;
 
+#[doc(hidden)]
+pub use crate::error::open::{HANDLES_WHILE_SHARED, LEAVES_WHILE_SHARED};
 pub use crate::error::operation::Operation;
 pub use crate::error::proc_warnings::{explain_disabled, explain_ignored_offset};
-#[doc(hidden)]
-pub use crate::error::{HANDLES_WHILE_SHARED, LEAVES_WHILE_SHARED};
 #[doc(hidden)]
 pub use crate::node::hosting::locate::Located;
 #[doc(hidden)]

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 use super::BackupError;
-use crate::error::OpenError;
+use crate::error::open::OpenError;
 use crate::sys::coop::on_any_executor;
 
 /// Reports the progress of a long-running call and cancels it. Clones control the same call.

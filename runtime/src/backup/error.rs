@@ -5,8 +5,9 @@ use std::{fmt, io};
 
 use ring_core::backup::{FileError, TakeError};
 
+use crate::error::Error;
 use crate::error::hint::hint;
-use crate::error::{Error, OpenError};
+use crate::error::open::OpenError;
 
 /// Why a backup, restore or recovery failed. The cluster, backup or directories that the call reads
 /// are unchanged.

@@ -18,7 +18,7 @@ use rustix::io::Errno;
 
 use super::BackupError;
 use crate::data_dir::{Segments, newest, segment_ids};
-use crate::error::OpenError;
+use crate::error::open::OpenError;
 use crate::store::{DamagedStore, ReadOnlyStore};
 
 /// A store, or the reason why it could not be opened.

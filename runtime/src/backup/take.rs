@@ -21,7 +21,8 @@ use super::control::{Job, REPORT_EVERY};
 use super::pace::Pace;
 use super::target::Output;
 use super::{BackupError, Control, Target};
-use crate::error::{Error, OpenError};
+use crate::error::Error;
+use crate::error::open::OpenError;
 use crate::node::Node;
 
 impl Node {

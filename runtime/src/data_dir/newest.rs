@@ -11,7 +11,7 @@ use ring_core::ids::SegmentId;
 use ring_core::wal::{self, Tail};
 
 use super::sync_directory;
-use crate::error::OpenError;
+use crate::error::open::OpenError;
 
 /// Durably and atomically records a segment, which must itself be durable.
 pub(crate) fn record(dir: &Path, segment: SegmentId) -> io::Result<()> {

@@ -9,7 +9,7 @@ use std::path::Path;
 use super::{
     Directory, MARKER, create, foreign_entry, mark_finalized, sync_above, sync_directory, take_lock,
 };
-use crate::error::OpenError;
+use crate::error::open::OpenError;
 
 /// A locked, unfinished data directory. Dropping this value before `finish` removes the directory's
 /// WAL and store.

@@ -29,8 +29,8 @@ use tracing::dispatcher::{DefaultGuard, set_default};
 use tracing::field::display;
 use tracing::subscriber::NoSubscriber;
 
-use crate::error::explain;
 use crate::error::proc_warnings::{explain_disabled, explain_ignored_offset, warn};
+use crate::error::refusal::explain;
 
 /// The log destination that a node's threads share. Cheap to clone.
 #[derive(Clone, Debug)]

@@ -8,7 +8,7 @@ use ring_core::event::Event;
 use super::Node;
 use super::opening::{OpenCause, Opening};
 use super::threads::{Role, Startup};
-use crate::error::OpenError;
+use crate::error::open::OpenError;
 use crate::options::Options;
 
 /// The settings of an open, from [`Node::builder`].

@@ -12,7 +12,7 @@ use ring_core::registry::{Assignment, ChangeRefused, Table};
 
 use super::Node;
 use super::metrics::with_core;
-use crate::error::LEAVES_WHILE_SHARED;
+use crate::error::open::LEAVES_WHILE_SHARED;
 use crate::options::Data;
 use crate::state::Shared;
 use crate::state::events::{Events, Phase};

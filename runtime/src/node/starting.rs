@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 
 use super::Node;
 use super::threads::{STOP_TIME, Startup};
-use crate::error::OpenError;
+use crate::error::open::OpenError;
 use crate::options::Options;
 use crate::sys::coop::on_any_executor;
 use crate::sys::locks::Mutex;

@@ -32,7 +32,7 @@ use crate::data_dir::clean_shutdown;
 use crate::data_dir::host_file::HostFile;
 use crate::data_dir::quarantine;
 use crate::data_dir::{self, Directory, Segments, newest};
-use crate::error::OpenError;
+use crate::error::open::OpenError;
 use crate::logger::{self, Logger};
 use crate::net::listen::{Listeners, listen};
 use crate::net::{DatagramSocket, Datagrams, Entrance, Port};

@@ -7,7 +7,7 @@ use ring_core::store::StoreState;
 use ring_core::wal::Recovered;
 
 use super::Options;
-use crate::error::OpenError;
+use crate::error::open::OpenError;
 use crate::security::{Keys, Role, Secret, Subject};
 use crate::sys::fd_limit::Shares;
 

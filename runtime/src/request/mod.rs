@@ -27,8 +27,9 @@ pub(crate) use self::monitoring::{BACKUP, COMPACT, INFO, add as add_monitoring, 
 use self::pending::PendingRequests;
 use self::stream::Open;
 pub use self::stream::{StreamReader, StreamWriter};
+use crate::error::Error;
+use crate::error::open::HANDLES_WHILE_SHARED;
 use crate::error::operation::Operation;
-use crate::error::{Error, HANDLES_WHILE_SHARED};
 use crate::node::{Inner, Node};
 use crate::partition::Partition;
 use crate::state::Shared;

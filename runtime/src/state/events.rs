@@ -15,7 +15,7 @@ use ring_core::ring::Placement;
 use tokio::sync::{Notify, broadcast};
 
 use super::obstacles::Obstacles;
-use crate::error::explain;
+use crate::error::refusal::explain;
 use crate::logger::log_event;
 use crate::security::{NoticeSource, Notices};
 use crate::sys::coop::on_any_executor;

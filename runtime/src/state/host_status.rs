@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::data_dir::SOCKET;
-use crate::error::OpenError;
+use crate::error::open::OpenError;
 use crate::options::address::unix_path;
 use crate::sys::locks::Mutex;
 use crate::sys::watched::Watched;

@@ -5,7 +5,7 @@ use ring_core::ordered::OrdMap;
 use ring_core::registry::ChangeRefused;
 use ring_core::wire::message::Refusal;
 
-use crate::error::explain;
+use crate::error::refusal::explain;
 
 /// What has kept a node from coming up, apart from rejections by its peers.
 #[derive(Default)]

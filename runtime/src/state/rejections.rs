@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use ring_core::ordered::OrdMap;
 use ring_core::wire::message::Refusal;
 
-use crate::error::explain;
+use crate::error::refusal::explain;
 use crate::security::Fault;
 use crate::sys::locks::Mutex;
 

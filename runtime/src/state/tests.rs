@@ -8,7 +8,7 @@ use ring_core::wire::message::Refusal;
 use tokio::sync::broadcast;
 
 use super::*;
-use crate::error::explain;
+use crate::error::refusal::explain;
 use crate::state::events::Phase;
 
 const DEADLINE: Duration = Duration::from_secs(10);

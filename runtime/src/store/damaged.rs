@@ -32,7 +32,7 @@ use super::manifest::{self, Layout, Listed, TABLES};
 use super::output::Pointer;
 use super::tables::cause;
 use super::{long, store_error};
-use crate::error::OpenError;
+use crate::error::open::OpenError;
 
 /// A store with damaged tables or with holes.
 #[derive(Default)]

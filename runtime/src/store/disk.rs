@@ -11,7 +11,7 @@ use bytes::Bytes;
 use ring_core::ids::len_u64;
 use ring_core::store::{Damage, KeyRange, Store, StoreError, SyncNumber, View, WriteBatch};
 
-use crate::error::OpenError;
+use crate::error::open::OpenError;
 use crate::logger::Logger;
 use crate::sys::fd_limit::Shares;
 use crate::sys::fd_retry::FdRetry;

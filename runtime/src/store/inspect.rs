@@ -14,7 +14,7 @@ use super::store_error;
 use super::uncached::is_eio;
 use crate::data_dir::{Segments, check_marker, newest};
 use crate::error::hint::hint;
-use crate::error::{COMPLETE, OpenError};
+use crate::error::open::{COMPLETE, OpenError};
 use crate::options::preflight::{fits, has_store};
 use crate::wal::torn_end;
 

@@ -88,7 +88,7 @@ use ring_core::shard::Worker;
 use ring_core::shard::task::{StoreDone, StoreTask};
 use ring_core::store::StoreError;
 
-use crate::error::OpenError;
+use crate::error::open::OpenError;
 use crate::state::Shared;
 use crate::state::inbox::Item;
 use crate::sys::mailbox::{Closed, Mailbox, Taken};

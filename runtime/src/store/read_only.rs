@@ -12,8 +12,8 @@ use ring_core::store::{Damage, Store, StoreError, View, WriteBatch};
 use super::levels::Levels;
 use super::manifest::{self, CURRENT, List, MARKER, ProblemKind, TABLES};
 use super::tables::Tables;
-use crate::error::OpenError;
 use crate::error::hint::USE_TEMPORARY;
+use crate::error::open::OpenError;
 use crate::sys::fd_retry::FdRetry;
 
 /// A temporary copy of a store, with links to its tables. Opening the store itself would change it.

@@ -36,8 +36,8 @@ use ring_core::wal::record::Batch;
 use ring_core::wal::{self, Tail};
 
 use crate::data_dir::{MARKER, is_displaced, is_gone, newest, segment_ids, sync_directory};
-use crate::error::OpenError;
 use crate::error::hint::OTHER_LIMITS;
+use crate::error::open::OpenError;
 use crate::state::Shared;
 use crate::state::inbox::Item;
 use crate::sys::fd_retry::FdRetry;

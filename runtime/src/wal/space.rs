@@ -9,7 +9,7 @@ use ring_core::ids::len_u64;
 use ring_core::store::StoreState;
 use ring_core::wal::Recovered;
 
-use crate::error::OpenError;
+use crate::error::open::OpenError;
 use crate::sys::time;
 
 /// Decides when the disk is measured.

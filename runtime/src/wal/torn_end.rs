@@ -11,7 +11,7 @@ use std::path::Path;
 use ring_core::wal::{self, Tail};
 
 use crate::data_dir::{clean_shutdown, newest};
-use crate::error::OpenError;
+use crate::error::open::OpenError;
 
 /// Logs the [`warnings`] of a data directory.
 pub(crate) fn warn(dir: &Path, tail: &Tail) -> Result<(), OpenError> {

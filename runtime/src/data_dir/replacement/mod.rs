@@ -25,7 +25,7 @@ use super::{
     Directory, MARKER, MARKER_TEXT, STORE, Segments, WAL_DIR, create_private, newest,
     sync_directory, write_marker,
 };
-use crate::error::OpenError;
+use crate::error::open::OpenError;
 use crate::sys::platform;
 
 /// Begins a replacement, which [`resume`] then finishes. The new member has the id of `birth`.

@@ -17,7 +17,7 @@ use super::roles::{Conditions, Roles, has_peers_error};
 use super::takeover::{AfterFailure, Cause, Held, LINKED_INTERVAL, Settings, Takeover};
 use super::tenure::Tenure;
 use crate::data_dir::host_file::{HostFile, HostState, HostedMember};
-use crate::error::{HOST, OpenError};
+use crate::error::open::{HOST, OpenError};
 use crate::node::opening::has_peers;
 use crate::node::replacement::OnCheck;
 use crate::node::threads::Startup;

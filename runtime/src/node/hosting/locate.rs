@@ -8,7 +8,7 @@ use ring_core::ConfigError;
 use super::takeover::UNHOSTED_MAX;
 use crate::data_dir::host_file::{HostFile, HostState};
 use crate::data_dir::{self, SOCKET};
-use crate::error::OpenError;
+use crate::error::open::OpenError;
 use crate::options::address::UNIX;
 
 /// A running shared member. Only for the command.

@@ -40,7 +40,7 @@ pub(crate) use self::roles::Conditions;
 use self::roles::Roles;
 use super::Node;
 use super::threads::{Role, Startup, Threads, validate};
-use crate::error::OpenError;
+use crate::error::open::OpenError;
 use crate::logger::Logger;
 use crate::options::{Data, Options};
 use crate::state::Shared;

@@ -10,7 +10,7 @@ use ring_core::ConfigError;
 
 use crate::data_dir::host_file::HostFile;
 use crate::data_dir::{self, Directory, LOCK, MARKER, SOCKET, is_displaced, is_gone};
-use crate::error::OpenError;
+use crate::error::open::OpenError;
 use crate::options::address::UNIX;
 use crate::sys::world::{self, Process};
 

@@ -8,7 +8,7 @@ use ring_core::registry::Standing;
 use ring_core::wal::Recovered;
 
 use crate::data_dir::host_file::HostedMember;
-use crate::error::OpenError;
+use crate::error::open::OpenError;
 use crate::node::opening::has_peers;
 use crate::options::address::{UNIX, host_without_port};
 use crate::options::{Data, Options};

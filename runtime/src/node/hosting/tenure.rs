@@ -10,7 +10,7 @@ use super::place::{Lock, Place};
 use super::roles::Conditions;
 use super::{Stop, nudge_on_changes};
 use crate::data_dir::host_file::{HostFile, HostState};
-use crate::error::OpenError;
+use crate::error::open::OpenError;
 use crate::node::Node;
 use crate::node::opening::reason_of_wait;
 use crate::node::threads::{Role, Startup};

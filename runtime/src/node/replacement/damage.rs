@@ -8,7 +8,7 @@ use rustix::io::Errno;
 
 use super::checks::Damaged;
 use crate::data_dir::{Directory, Segments};
-use crate::error::{OpenError, REPLACE};
+use crate::error::open::{OpenError, REPLACE};
 use crate::options::Options;
 
 /// Describes the damage that has failed the recovery of a directory, without its remedy. Returns

@@ -34,7 +34,7 @@ use super::opening::reason_of_wait;
 use super::threads::{Startup, Threads};
 use crate::data_dir::replacement::{self, Record};
 use crate::data_dir::{Directory, is_gone, quarantine};
-use crate::error::{NOT_REPLACED, OpenError};
+use crate::error::open::{NOT_REPLACED, OpenError};
 use crate::options::{Data, Options};
 use crate::request::quoted;
 use crate::state::Shared;

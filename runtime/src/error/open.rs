@@ -1,0 +1,248 @@
+//! The error of a node that cannot start.
+
+use std::fmt;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use ring_core::config::ConfigError;
+use ring_core::event::Halt;
+use ring_core::node::StartError;
+use ring_core::wal::RecoveryError;
+
+use super::hint::{hint, listen_hint};
+
+/// Why a node could not start. The data directory is unchanged unless the variant documents
+/// otherwise.
+#[derive(Debug)]
+pub enum OpenError {
+    /// An option is invalid. The error names the field.
+    Config(ConfigError),
+    /// The listening address cannot be bound.
+    Listen {
+        /// The address.
+        address: String,
+        /// The operating system's error.
+        source: io::Error,
+    },
+    /// The listening address is reachable from other machines, but connections would be neither
+    /// encrypted nor authenticated.
+    NotLoopback {
+        /// The address.
+        address: String,
+    },
+    /// Another node, in this process or another, is using the data directory.
+    InUse {
+        /// The directory.
+        dir: PathBuf,
+    },
+    /// The directory contains files that are not a member's data.
+    Foreign {
+        /// The directory.
+        dir: PathBuf,
+        /// A file that does not belong there.
+        found: String,
+    },
+    /// The data directory has a format that this version of libring does not support.
+    Format {
+        /// The file that records the format.
+        path: PathBuf,
+        /// The contents of that file.
+        found: String,
+    },
+    /// A file or directory cannot be read or written.
+    Directory {
+        /// The path of the file or directory.
+        path: PathBuf,
+        /// The operation that failed.
+        attempt: &'static str,
+        /// The operating system's error.
+        source: io::Error,
+    },
+    /// The WAL is damaged or unreadable. The message gives the file, the offset and the remedy.
+    Log {
+        /// The WAL's directory.
+        dir: PathBuf,
+        /// The error from WAL recovery.
+        source: RecoveryError,
+    },
+    /// The store and the WAL in the data directory do not match.
+    Torn {
+        /// The directory.
+        dir: PathBuf,
+        /// A description of the missing part.
+        problem: String,
+    },
+    /// The store cannot be opened, or a damaged member could not
+    /// [replace itself](crate::NodeBuilder::replace_if_damaged).
+    Store {
+        /// The store's directory.
+        path: PathBuf,
+        /// The affected file, the problem and the remedy.
+        problem: String,
+    },
+    /// The operating system could not provide a thread, random numbers or an event queue.
+    System(io::Error),
+    /// A client could not connect to any member within its deadline, or a member could not leave
+    /// after [`crate::Node::open_until`] was cancelled.
+    Unreachable {
+        /// The seed addresses.
+        join: Vec<String>,
+        /// The reason for the latest rejection by a member, if any.
+        refused: Option<String>,
+    },
+    /// The node halted before it was up.
+    Halted(Halt),
+    /// The node was closed before it was up.
+    Closed,
+    /// A restore into the directory is in progress or has failed.
+    Unfinished {
+        /// The directory.
+        dir: PathBuf,
+    },
+}
+
+impl OpenError {
+    /// Returns a `map_err` adapter for a failed operation on `path`.
+    pub(crate) fn directory(
+        path: &Path,
+        attempt: &'static str,
+    ) -> impl FnOnce(io::Error) -> Self + use<> {
+        let path = path.to_path_buf();
+        move |source| Self::Directory { path, attempt, source }
+    }
+}
+
+impl From<StartError> for OpenError {
+    fn from(error: StartError) -> Self {
+        match error {
+            StartError::Config(error) => Self::Config(error),
+            StartError::Halt(halt) => Self::Halted(halt),
+        }
+    }
+}
+
+impl fmt::Display for OpenError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Config(error) => error.fmt(f),
+            Self::Listen { address, source } => {
+                write!(f, "cannot listen on {address}: {source}; {}", listen_hint(source))
+            }
+            Self::NotLoopback { address } => write!(
+                f,
+                "will not listen on {address}: other machines could connect without encryption or \
+                 authentication; give it a `secret` or keys (`ring keys new`), listen on \
+                 127.0.0.1, or set `insecure` if you trust the network"
+            ),
+            Self::InUse { dir } => write!(
+                f,
+                "the data directory {} is in use by another member; if this is one of several \
+                 workers of a server, open each of them with `shared`; otherwise give each member \
+                 its own directory",
+                dir.display()
+            ),
+            Self::Foreign { dir, found } => write!(
+                f,
+                "{} is not empty and not a data directory of libring (it holds \"{found}\"): \
+                 choose an empty or a new directory; if a member has lost its file LIBRING, copy \
+                 that file from another member",
+                dir.display()
+            ),
+            Self::Format { path, found } => write!(
+                f,
+                "{} says \"{found}\", which this version of libring does not know: use the version \
+                 that wrote it; if the file is damaged, copy it from another member",
+                path.display()
+            ),
+            Self::Directory { path, attempt, source } => write!(
+                f,
+                "cannot {attempt} {}: {source}; {}",
+                path.display(),
+                hint(attempt, path, source)
+            ),
+            Self::Log { dir, source } => write!(f, "the WAL in {}: {source}", dir.display()),
+            Self::Torn { dir, problem } => write!(
+                f,
+                "the data directory {} is incomplete: {problem}; {COMPLETE}",
+                dir.display()
+            ),
+            Self::Store { problem, .. } if problem.contains(NOT_REPLACED) => f.write_str(problem),
+            Self::Store { path, problem } => {
+                write!(f, "cannot open the store in {}: {problem}", path.display())
+            }
+            Self::System(source) => write!(f, "the system refused a resource: {source}"),
+            Self::Unreachable { refused: Some(why), .. }
+                if why == NOT_LEFT || why.starts_with(HOST) =>
+            {
+                f.write_str(why)
+            }
+            Self::Unreachable { join, refused } => {
+                write!(f, "no member answers at {}", join.join(", "))?;
+                match refused {
+                    Some(why) => write!(f, "; one refused: {why}"),
+                    None => {
+                        write!(f, "; check that the cluster runs and that the addresses are right")
+                    }
+                }
+            }
+            Self::Unfinished { dir } => write!(
+                f,
+                "a restore into {} has not finished: wait for it, or run it again",
+                dir.display()
+            ),
+            Self::Halted(halt) => write!(f, "halted: {halt}"),
+            Self::Closed => write!(f, "closed before it was up"),
+        }
+    }
+}
+
+/// The text of an [`OpenError::Unreachable`] after an interrupted join.
+pub(crate) const NOT_LEFT: &str = "the open was interrupted, and this member could not leave the \
+                                   cluster that had admitted it: its replicas are lost. Check with \
+                                   `ring status` that every shard still has a majority";
+
+/// The start of the text of an [`OpenError::Unreachable`] that concerns a shared member's host.
+pub(crate) const HOST: &str = "the host of the shared member";
+
+/// Why a shared node does not leave on close.
+#[doc(hidden)]
+pub const LEAVES_WHILE_SHARED: &str = "a shared node cannot leave on close, because other \
+                                       processes still use its member: use `ring leave`";
+
+/// Why a shared node has no request handlers.
+#[doc(hidden)]
+pub const HANDLES_WHILE_SHARED: &str = "a shared node cannot handle requests, because its member \
+                                        moves between processes: use a job queue, or a member \
+                                        that is not shared";
+
+/// The remedy when part of the data directory is missing.
+pub(crate) const COMPLETE: &str = "bring the missing part back, or replace this member by a new \
+                                   one on an empty directory, with `join` in place of any \
+                                   `members`";
+
+/// A part of every remedy for a damaged store.
+pub(crate) const REPLACE: &str = "replace this member";
+
+/// Precedes the failed check in the text of an [`OpenError::Store`].
+pub(crate) const NOT_REPLACED: &str = ". It has not replaced itself, because ";
+
+impl std::error::Error for OpenError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            Self::Config(error) => Some(error),
+            Self::Listen { source, .. } | Self::Directory { source, .. } => Some(source),
+            Self::System(source) => Some(source),
+            Self::Log { source, .. } => Some(source),
+            Self::Halted(halt) => Some(halt),
+            Self::NotLoopback { .. }
+            | Self::InUse { .. }
+            | Self::Foreign { .. }
+            | Self::Format { .. }
+            | Self::Torn { .. }
+            | Self::Unfinished { .. }
+            | Self::Store { .. }
+            | Self::Unreachable { .. }
+            | Self::Closed => None,
+        }
+    }
+}
