@@ -7,7 +7,6 @@
 //! Not measured: replication, overwrites, and single puts, of whose CPU time the store takes a much
 //! smaller share. The kernel counts no written bytes on a tmpfs.
 
-use std::future::pending;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -71,8 +70,7 @@ pub(crate) fn run(
 async fn bootstrap_with_previous_format(dir: &Path) -> Outcome<()> {
     let data = Data::Dir(dir.join("data"));
     let options = Options { name: String::from("first"), data, ..Options::default() };
-    let opening = Node::builder(options).previous_format(true).start().await?;
-    let node = opening.finish(pending(), None, false).await.map_err(|e| format!("{e:?}"))?;
+    let node = Node::builder(options).previous_format(true).open().await?;
     Ok(node.close().await?)
 }
 

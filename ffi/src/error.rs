@@ -4,9 +4,9 @@ use std::borrow::Cow;
 
 use libring::errors::{
     ConfigError, FinalizeError, HandleError, KeyError, Refusal, RequestFailure, SemaphoreError,
-    TopicError, TrackError,
+    TopicError, TrackError, UnreachableCause,
 };
-use libring::raw::{OpenCause, OpenFailure, Operation};
+use libring::raw::Operation;
 use libring::{Error, Failure, Halt, MirrorError, OpenError, Refused, Unready};
 
 use crate::header::status::{self, ring_status_t};
@@ -41,14 +41,6 @@ impl Fault {
     /// Prefixes the message with the name of the call and of the object that it acted on.
     pub(crate) fn of(self, operation: &Operation) -> Self {
         Self { text: operation.message(&self.text).into(), ..self }
-    }
-
-    pub(crate) fn open_timed_out(reason: &str) -> Self {
-        Self::new(status::RING_TIMEOUT, format!("the node was not up in time: {reason}"))
-    }
-
-    pub(crate) fn open_cancelled() -> Self {
-        Self::new(status::RING_CANCELLED, "the open was cancelled")
     }
 
     pub(crate) fn closed() -> Self {
@@ -216,57 +208,36 @@ impl From<ConfigError> for Fault {
 }
 
 impl From<OpenError> for Fault {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "`OpenError` is not exhaustive")]
     fn from(error: OpenError) -> Self {
         let code = match &error {
             OpenError::Config(_) | OpenError::NotLoopback { .. } => status::RING_INVALID,
-            OpenError::Listen { .. }
-            | OpenError::InUse { .. }
-            | OpenError::Foreign { .. }
-            | OpenError::Unfinished { .. }
-            | OpenError::Format { .. }
-            | OpenError::Directory { .. }
-            | OpenError::Log { .. }
-            | OpenError::Torn { .. }
-            | OpenError::Store { .. }
-            | OpenError::System(_) => status::RING_IO,
-            OpenError::Unreachable { .. } => status::RING_TIMEOUT,
+            OpenError::Unreachable { .. } | OpenError::Host { .. } | OpenError::TimedOut { .. } => {
+                status::RING_TIMEOUT
+            }
+            OpenError::Cancelled => status::RING_CANCELLED,
+            OpenError::NotLeft => status::RING_OUTCOME_UNKNOWN,
             OpenError::Halted(_) => status::RING_HALTED,
             OpenError::Closed => status::RING_CLOSED,
+            _ => status::RING_IO,
         };
         Self { detail: cause_of_open(&error), ..Self::new(code, error.to_string()) }
     }
 }
 
-impl From<OpenFailure> for Fault {
-    fn from(failure: OpenFailure) -> Self {
-        let mut fault = Self::from(failure.error);
-        if let Some(reason) = &failure.reason {
-            fault.text = format!("{}; {reason}", fault.text).into();
-        }
-        match failure.cause {
-            Some(OpenCause::Cancelled) => Self::open_cancelled(),
-            Some(OpenCause::TimedOut) => Self::open_timed_out(&failure.reason.unwrap_or_default()),
-            Some(OpenCause::NotLeft) => Self { code: status::RING_OUTCOME_UNKNOWN, ..fault },
-            Some(OpenCause::ConnectionRefused) => {
-                Self { detail: status::RING_CAUSE_CONNECTION_REFUSED, ..fault }
-            }
-            Some(OpenCause::ClusterName) => {
-                Self { detail: status::RING_CAUSE_CLUSTER_NAME, ..fault }
-            }
-            Some(_) | None => fault,
-        }
-    }
-}
-
+#[expect(clippy::wildcard_enum_match_arm, reason = "`OpenError` is not exhaustive")]
 fn cause_of_open(error: &OpenError) -> u64 {
-    if let OpenError::Halted(halt) = error {
-        cause_of_halt(halt)
-    } else if matches!(error, OpenError::Listen { .. }) {
-        status::RING_CAUSE_CANNOT_LISTEN
-    } else if matches!(error, OpenError::NotLoopback { .. }) {
-        status::RING_CAUSE_UNPROTECTED
-    } else {
-        0
+    match error {
+        OpenError::Halted(halt) => cause_of_halt(halt),
+        OpenError::Listen { .. } => status::RING_CAUSE_CANNOT_LISTEN,
+        OpenError::NotLoopback { .. } => status::RING_CAUSE_UNPROTECTED,
+        OpenError::Unreachable { cause: UnreachableCause::ConnectionRefused, .. } => {
+            status::RING_CAUSE_CONNECTION_REFUSED
+        }
+        OpenError::Unreachable { cause: UnreachableCause::ClusterName, .. } => {
+            status::RING_CAUSE_CLUSTER_NAME
+        }
+        _ => 0,
     }
 }
 

@@ -18,5 +18,6 @@ pub use crate::error::SemaphoreError;
 pub use crate::error::finalize::FinalizeError;
 pub use crate::error::incomplete::Incomplete;
 pub use crate::error::input::InvalidInput;
+pub use crate::error::open::UnreachableCause;
 pub use crate::options::address::AddressError;
 pub use crate::request::HandleError;

@@ -20,7 +20,7 @@
 //!
 //! For a cluster of three, set `members` to the same three names and addresses on every member, and
 //! give each its own name and data directory. A program that only makes calls is a client: set
-//! `client: true` and `join`. Several processes of one machine can [share](NodeBuilder::shared) a
+//! `client: true` and `join`. Several processes of one machine can [share](Options::shared) a
 //! member.
 //!
 //! If your program uses rustls, read [Adding the crate](#adding-the-crate) first.

@@ -31,11 +31,11 @@ pub use ring_core::shard::topic::query::{RecordPage, TopicAnswer, TopicQuery};
 pub use ring_core::shard::transaction::command::Op;
 
 #[doc(hidden)]
-pub use crate::error::open::{HANDLES_WHILE_SHARED, LEAVES_WHILE_SHARED};
+pub use crate::error::open::HANDLES_WHILE_SHARED;
 pub use crate::error::operation::Operation;
 pub use crate::error::proc_warnings::{explain_disabled, explain_ignored_offset};
 #[doc(hidden)]
 pub use crate::node::hosting::locate::Located;
 #[doc(hidden)]
-pub use crate::node::opening::{OpenCause, OpenFailure, Opening};
+pub use crate::node::opening::Opening;
 pub use crate::topic::{Appends, Written, work};

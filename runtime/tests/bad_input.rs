@@ -260,7 +260,7 @@ fn a_client_of_another_cluster_gets_an_error() {
             ..quick()
         };
         let error = error(stray).await;
-        let OpenError::Unreachable { refused: Some(why), .. } = &error else { panic!("{error}") };
+        let OpenError::Unreachable { detail: Some(why), .. } = &error else { panic!("{error}") };
         assert!(why.contains("\"ring\""), "{error}");
         node.close().await.unwrap();
     });

@@ -1,11 +1,11 @@
 //! Opens that are cancelled or time out, in virtual time.
 
-use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use libring::raw::{OpenCause, Opening};
+use libring::errors::UnreachableCause;
+use libring::raw::Opening;
 use libring::simulation::{Sim, Simulation};
 use libring::{Data, Node, OpenError, Options};
 use tokio::time::sleep;
@@ -65,9 +65,9 @@ fn a_cancellation_at_any_step_of_a_join_leaves_the_cluster_as_it_was() {
                 let opening = join_partly(&sim, &client, options.clone(), steps).await;
                 is_complete = has_second_voter(&client);
                 sleep(Duration::from_millis(delay)).await;
-                let cancelled = sim.on("joiner", opening.finish(async {}, None, false)).await;
+                let cancelled = sim.on("joiner", opening.finish(async {}, false)).await;
                 let when = format!("{delay} ms after step {steps}");
-                assert_eq!(cancelled.unwrap_err().cause, Some(OpenCause::Cancelled), "{when}");
+                assert!(matches!(cancelled, Err(OpenError::Cancelled)), "{when}: {cancelled:?}");
 
                 sleep(Duration::from_millis(500)).await;
                 assert!(client.partition("p").get("key").await.unwrap().is_some(), "{when}");
@@ -88,10 +88,10 @@ fn a_joiner_that_cannot_leave_reports_it_after_ten_seconds() {
         sim.pause(&client.members()[0].name, seconds(30));
 
         let begun = sim.now();
-        let failure = sim.on("joiner", opening.finish(async {}, None, false)).await.unwrap_err();
+        let failure = sim.on("joiner", opening.finish(async {}, false)).await.unwrap_err();
         assert_eq!((sim.now() - begun).as_secs(), 10);
-        assert_eq!(failure.cause, Some(OpenCause::NotLeft));
-        assert!(failure.error.to_string().contains("could not leave"), "{}", failure.error);
+        assert!(matches!(failure, OpenError::NotLeft), "{failure}");
+        assert!(failure.to_string().contains("could not leave"), "{failure}");
     });
 }
 
@@ -114,7 +114,7 @@ fn a_joiner_with_a_directory_stays_a_member() {
         let options = Options { data: Data::Dir("data".into()), ..options };
         let opening = start(&sim, options.clone()).await;
         sleep(seconds(3)).await;
-        sim.on("joiner", opening.finish(async {}, None, false)).await.unwrap_err();
+        sim.on("joiner", opening.finish(async {}, false)).await.unwrap_err();
         sleep(seconds(3)).await;
         assert_eq!(client.members().len(), 2);
 
@@ -129,7 +129,7 @@ fn an_admitted_joiner_is_kept_on_request_and_dropping_it_is_a_crash() {
         let (client, options) = cluster_of_one(&sim).await;
         let opening = start(&sim, options).await;
         sleep(seconds(3)).await;
-        let member = sim.on("joiner", opening.finish(async {}, None, true)).await.unwrap();
+        let member = sim.on("joiner", opening.finish(async {}, true)).await.unwrap();
         sleep(seconds(3)).await;
         assert_eq!(voters(&client).await, 2);
 
@@ -145,21 +145,21 @@ fn a_client_waits_for_the_timeout_of_its_open_and_reports_the_cause() {
         let host = client.members()[0].name.clone();
         let cause_with = async |options: Options| {
             let begun = sim.now();
-            let opening = start(&sim, Options { deadline: seconds(1), ..options }).await;
-            let opened = opening.finish(pending(), Some(seconds(4)), false);
-            let failure = sim.on("joiner", opened).await.unwrap_err();
+            let options =
+                Options { deadline: seconds(1), open_timeout: Some(seconds(4)), ..options };
+            let failure = sim.on("joiner", Node::open(options)).await.unwrap_err();
             assert_eq!((sim.now() - begun).as_secs(), 4);
-            assert!(matches!(failure.error, OpenError::Unreachable { .. }));
-            failure.cause
+            let OpenError::Unreachable { cause, .. } = failure else { panic!("{failure}") };
+            cause
         };
         let misnamed = Options { cluster: "other".into(), ..client_options(&join) };
-        assert_eq!(cause_with(misnamed).await, Some(OpenCause::ClusterName));
+        assert_eq!(cause_with(misnamed).await, UnreachableCause::ClusterName);
 
         let closed = [format!("{host}:1")];
-        assert_eq!(cause_with(client_options(&closed)).await, Some(OpenCause::ConnectionRefused));
+        assert_eq!(cause_with(client_options(&closed)).await, UnreachableCause::ConnectionRefused);
 
         sim.pause(&host, seconds(30));
-        assert_eq!(cause_with(client_options(&join)).await, None, "a silent member is not gone");
+        assert_eq!(cause_with(client_options(&join)).await, UnreachableCause::Silence);
     });
 }
 
@@ -178,11 +178,10 @@ fn a_waiting_member_logs_its_reason_once_and_times_out_with_it() {
         for (options, expected) in cases {
             let log = LogCapture::default();
             let prefix = format!("node {:?} is not up yet", options.name);
-            let opening = start(&sim, Options { logger: Some(log.dispatch()), ..options }).await;
-            let opened = opening.finish(pending(), Some(seconds(17)), false);
+            let (logger, open_timeout) = (Some(log.dispatch()), Some(seconds(17)));
+            let opened = Node::open(Options { logger, open_timeout, ..options });
             let failure = sim.on("joiner", opened).await.unwrap_err();
-            assert_eq!(failure.cause, Some(OpenCause::TimedOut));
-            let reason = failure.reason.unwrap();
+            let OpenError::TimedOut { reason } = failure else { panic!("{failure}") };
             assert!(reason.contains(expected), "{reason}");
             assert_eq!(log.lines(&prefix), [format!("{prefix}: {reason}")]);
         }

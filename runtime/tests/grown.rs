@@ -94,8 +94,8 @@ fn unreachable_new_members_are_a_loss_but_prevent_no_open() {
         assert_eq!(node.members().len(), 3);
 
         let begun = sim.now();
-        let opening = sim.on("app", Node::builder(client_options(&join)).start()).await.unwrap();
-        sim.on("app", opening.finish(pending(), Some(short), false)).await.unwrap();
+        let options = Options { open_timeout: Some(short), ..client_options(&join) };
+        sim.on("app", Node::open(options)).await.unwrap();
         assert!(sim.now() - begun < short);
     });
 }

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::Duration;
 
-use libring::errors::HandleError;
+use libring::errors::{HandleError, UnreachableCause};
 use libring::raw::Located;
 use libring::security::Role;
 use libring::{Data, Incoming, Node, OpenError, Options, Secret, Unready};
@@ -18,7 +18,7 @@ use crate::common::{alone, close, free_addresses, members, quick, until};
 const LIMIT: Duration = Duration::from_secs(30);
 
 async fn try_open(options: &Options) -> Result<Node, OpenError> {
-    Node::builder(options.clone()).shared(true).open().await
+    Node::open(Options { shared: true, ..options.clone() }).await
 }
 
 async fn open(options: &Options) -> Node {
@@ -127,6 +127,7 @@ async fn conflicting_options_and_handlers_are_refused_with_the_reason() {
         (Options { listen: Some("127.0.0.1:0".into()), ..options.clone() }, "a fixed port"),
         (Options { advertise: Some("a:1".into()), ..options.clone() }, "needs `listen`"),
         (Options { join, ..options.clone() }, "listen: missing"),
+        (Options { leave_on_close: Some(LIMIT), ..options.clone() }, "cannot leave on close"),
         (Options { replication: 99, ..options.clone() }, "replication"),
     ] {
         let text = refusal(&wrong).await;
@@ -176,11 +177,32 @@ async fn a_host_that_does_not_answer_is_named() {
     fs::remove_file(dir.path().join("LIBRING.sock")).unwrap();
 
     let hasty = Options { deadline: Duration::from_millis(300), ..alone(dir.path()) };
-    let text = refusal(&hasty).await;
+    let error = try_open(&hasty).await.unwrap_err();
+    let OpenError::Host { problem: text } = error else { panic!("{error}") };
     assert!(text.contains(&format!(":{}, does not answer", std::process::id())), "{text}");
     assert!(text.contains(&located.address), "{text}");
     host.close().await.unwrap();
     assert_eq!(Located::find(dir.path()).unwrap(), None);
+}
+
+#[tokio::test]
+async fn a_process_over_the_limit_of_clients_gets_the_reason() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut options = alone(dir.path());
+    options.limits.clients = 1;
+    let host = open(&options).await;
+
+    let error = try_open(&Options { deadline: Duration::from_secs(2), ..options.clone() }).await;
+    let error = error.unwrap_err();
+    let is_rejected =
+        matches!(error, OpenError::Unreachable { cause: UnreachableCause::Rejected, .. });
+    assert!(is_rejected && error.to_string().contains("limits.clients"), "{error}");
+
+    let limited = Options { open_timeout: Some(Duration::from_secs(2)), ..options };
+    let error = try_open(&limited).await.unwrap_err();
+    let OpenError::TimedOut { reason } = error else { panic!("{error}") };
+    assert!(reason.contains("limits.clients"), "{reason}");
+    host.close().await.unwrap();
 }
 
 #[tokio::test]

@@ -146,12 +146,11 @@ pub(crate) async fn run(common: &Common, args: &Serve) -> Result<(), Stop> {
     report.line("starting", announcement(&options, listening.as_ref()));
 
     let what = format!("member \"{node_name}\"");
-    let Some(node) = open(options, args, &mut signals, &mut report).await else {
+    let Some(node) = open(options, &mut signals, &mut report).await else {
         report.line("stopped", format!("{node_name} stopped before its cluster came up"));
         return Ok(());
     };
     let (node, events) = node.map_err(|e| args.origins.place_open(&e, Stop::open(&what, &e)))?;
-    node.leave_on_close(args.leave_on_close.unwrap_or_default());
     report.line(
         "up",
         format!(
@@ -216,7 +215,6 @@ const NAME_RETRY: Duration = Duration::from_millis(250);
 /// and its further events, or `None` if a signal interrupted the open.
 async fn open(
     options: Options,
-    args: &Serve,
     signals: &mut Signals,
     report: &mut Report,
 ) -> Option<Result<(Node, Feed), OpenError>> {
@@ -231,10 +229,9 @@ async fn open(
             report.event(&line);
         }
     };
-    let builder = Node::builder(options).replace_if_damaged(args.replace_if_damaged);
     tokio::select! {
         biased;
-        opened = Feed::open(builder, on_event) => Some(opened),
+        opened = Feed::open(Node::builder(options), on_event) => Some(opened),
         () = signals.stop() => None,
     }
 }
@@ -327,6 +324,8 @@ pub(crate) fn options(common: &Common, args: &Serve) -> Result<Options, Stop> {
         keys: keys.map_err(|stop| args.origins.place("keys", stop))?,
         secret: secret::with_accepted(common, main, None)
             .map_err(|stop| args.origins.place("accept_secret_file", stop))?,
+        replace_if_damaged: Some(args.replace_if_damaged),
+        leave_on_close: args.leave_on_close,
         insecure: args.insecure,
         shards: args.shards.unwrap_or(default.shards),
         replication: args.replication.unwrap_or(default.replication),

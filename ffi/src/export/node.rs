@@ -223,23 +223,16 @@ unsafe fn read_request(
     let events = (!events.is_null()).then(|| unsafe { cq::queue(events) }.cloned()).transpose()?;
     // SAFETY: the caller passes a valid handle or NULL.
     let attached = unsafe { crate::export::transport::attach(o.transport, &mut options)? };
-    let timeout = nanos(o.open_timeout_ns);
+    options.open_timeout = nanos(o.open_timeout_ns);
+    options.leave_on_close = nanos(o.leave_on_close_ns);
+    options.shared = o.flags & RING_SHARED_MEMBER != 0;
+    options.replace_if_damaged =
+        (o.flags & REPLACE_FLAGS != 0).then_some(o.flags & RING_REPLACE_IF_DAMAGED != 0);
     let keeps_admitted = o.flags & RING_KEEP_ADMITTED != 0;
     let has_causes = o.flags & RING_REFUSAL_CAUSES != 0;
     let has_previous_format = o.flags & RING_PREVIOUS_FORMAT != 0;
-    let request = Request {
-        options,
-        keys_dir,
-        timeout,
-        leave_on_close: nanos(o.leave_on_close_ns),
-        keeps_admitted,
-        has_causes,
-        has_previous_format,
-        is_shared: o.flags & RING_SHARED_MEMBER != 0,
-        replaces_if_damaged: (o.flags & REPLACE_FLAGS != 0)
-            .then_some(o.flags & RING_REPLACE_IF_DAMAGED != 0),
-        events,
-    };
+    let request =
+        Request { options, keys_dir, keeps_admitted, has_causes, has_previous_format, events };
     Ok((request, attached, log))
 }
 
@@ -674,6 +667,7 @@ pub(super) unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option
         replication: if o.replication == 0 { defaults.replication } else { o.replication },
         limits,
         deadline: nanos(o.timeout_ns).unwrap_or(defaults.deadline),
+        ..Options::default()
     };
     // SAFETY: the caller passes a readable array of readable views.
     unsafe { crate::export::limits::read(o.limits, o.n_limits, &mut options)? };

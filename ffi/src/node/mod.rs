@@ -138,22 +138,14 @@ impl Audience {
 }
 
 impl Handle {
-    fn new(
-        node: Node,
-        options: &Options,
-        leave_on_close: Option<Duration>,
-        audience: Option<Arc<Audience>>,
-    ) -> Arc<Self> {
-        if let Some(limit) = leave_on_close {
-            node.leave_on_close(limit);
-        }
+    fn new(node: Node, options: &Options, audience: Option<Arc<Audience>>) -> Arc<Self> {
         let handle = Arc::new(Self {
             node,
             in_flight: AtomicUsize::new(0),
             draining: AtomicBool::new(false),
             closing: AtomicBool::new(false),
             hurry: AtomicBool::new(false),
-            leaves_on_close: leave_on_close.is_some(),
+            leaves_on_close: options.leave_on_close.is_some(),
             changed: Notify::new(),
             pending: PendingOps::default(),
             jobs: Jobs::default(),

@@ -3,11 +3,10 @@
 use std::future::pending;
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
-use libring::raw::{LEAVES_WHILE_SHARED, Opening};
+use libring::raw::Opening;
 use libring::simulation::embedding::{self, Task, Watched};
-use libring::{Keys, Node, Options};
+use libring::{Keys, Node, OpenError, Options};
 use ring_core::config::{LIMITS, Scope};
 use tracing::dispatcher::with_default;
 
@@ -24,18 +23,12 @@ use crate::sys::guard;
 pub(crate) struct Request {
     pub(crate) options: Options,
     pub(crate) keys_dir: Option<String>,
-    pub(crate) timeout: Option<Duration>,
-    pub(crate) leave_on_close: Option<Duration>,
     /// Whether RING_KEEP_ADMITTED is set.
     pub(crate) keeps_admitted: bool,
     /// Whether RING_REFUSAL_CAUSES is set.
     pub(crate) has_causes: bool,
     /// Whether RING_PREVIOUS_FORMAT is set.
     pub(crate) has_previous_format: bool,
-    /// Whether RING_SHARED_MEMBER is set.
-    pub(crate) is_shared: bool,
-    /// `None` unless RING_REPLACE_IF_DAMAGED or its opposite is set.
-    pub(crate) replaces_if_damaged: Option<bool>,
     /// The queue for the node's own events.
     pub(crate) events: Option<Arc<Queue>>,
 }
@@ -88,7 +81,7 @@ impl Request {
             queue,
             tag,
             slot,
-            failure: Some(Fault::open_cancelled()),
+            failure: Some(OpenError::Cancelled.into()),
             attached,
         };
         if !embedding::is_active() {
@@ -117,31 +110,23 @@ impl Request {
 
     fn block(mut self, is_freed: &Watched<bool>) -> Result<Arc<Handle>, Fault> {
         self.prepare()?;
-        let late = || Fault::open_timed_out("it is still starting or recovering: allow more time");
-        // A node has no timers until it has started.
-        let started = block_on(self.start_node(), self.timeout).ok_or_else(late)??;
-        block_on(self.until_up(started, is_freed), None).ok_or_else(late)?
+        let opening = async { self.until_up(self.start_node().await?, is_freed).await };
+        block_on(opening, None).unwrap_or_else(|| unreachable!("the wait has no timeout"))
     }
 
     fn prepare(&mut self) -> Result<(), Fault> {
-        if self.is_shared && self.leave_on_close.is_some() {
-            return Err(Fault::invalid(format!("leave_on_close: {LEAVES_WHILE_SHARED}")));
-        }
         warn_of_unused(&self.options);
         read_keys(&mut self.options, self.keys_dir.take())
     }
 
     async fn start_node(&self) -> Result<Started, Fault> {
         if self.events.as_ref().is_some_and(|queue| *queue.cancels_opens.borrow()) {
-            return Err(Fault::open_cancelled());
+            return Err(OpenError::Cancelled.into());
         }
         let audience =
             self.events.clone().map(|queue| Arc::new(Audience::new(queue, self.has_causes)));
-        let builder = Node::builder(self.options.clone()).shared(self.is_shared);
+        let builder = Node::builder(self.options.clone());
         let mut builder = builder.previous_format(self.has_previous_format);
-        if let Some(replaces) = self.replaces_if_damaged {
-            builder = builder.replace_if_damaged(replaces);
-        }
         if let Some(audience) = audience.clone() {
             builder = builder.listener(move |event| audience.emit(&event));
         }
@@ -162,9 +147,9 @@ impl Request {
         };
         tokio::select! {
             biased;
-            () = is_freed.until(|is_set| is_set.then_some(())) => Err(Fault::open_cancelled()),
-            node = started.opening.finish(cancelled, self.timeout, self.keeps_admitted) => {
-                Ok(Handle::new(node?, &self.options, self.leave_on_close, started.audience))
+            () = is_freed.until(|is_set| is_set.then_some(())) => Err(OpenError::Cancelled.into()),
+            node = started.opening.finish(cancelled, self.keeps_admitted) => {
+                Ok(Handle::new(node?, &self.options, started.audience))
             }
         }
     }
@@ -203,7 +188,7 @@ impl Handle {
         let node = self.node.clone();
         self.spawn(async move {
             let failure = node.withdraw().await.err();
-            completion.end(Err(failure.map_or_else(Fault::open_cancelled, Fault::from)));
+            completion.end(Err(failure.unwrap_or(OpenError::Cancelled).into()));
         });
     }
 

@@ -66,6 +66,31 @@ impl HostFile {
         None
     }
 
+    /// Why the member of `dir` may not answer at `address`, with the remedy.
+    pub(crate) fn explain_silence(&self, address: &str, dir: &Path) -> String {
+        const HOST: &str = "the host of the shared member";
+        let Self { process, problem, .. } = self;
+        match self.state {
+            HostState::Starting => format!(
+                "{HOST}, process {process}, is still starting it at {address}: allow time for its \
+                 recovery, and check that the process is not stopped"
+            ),
+            HostState::Waiting => {
+                format!("{HOST}, process {process} at {address}, is waiting: {problem}")
+            }
+            HostState::Up => format!(
+                "{HOST}, process {process}, does not answer at {address}: check that it runs and \
+                 is not stopped"
+            ),
+            HostState::Failed => format!("{HOST} cannot run the member: {problem}"),
+            HostState::Stopped => format!(
+                "{HOST} is missing: if another member uses {}, stop it or give it the address \
+                 {address}",
+                dir.display()
+            ),
+        }
+    }
+
     pub(crate) fn write(&self, dir: &Path, is_synced: bool) -> io::Result<()> {
         let file =
             OpenOptions::new().create(true).truncate(false).write(true).open(dir.join(FILE))?;

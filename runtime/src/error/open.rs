@@ -14,6 +14,7 @@ use super::hint::{hint, listen_hint};
 /// Why a node could not start. The data directory is unchanged unless the variant documents
 /// otherwise.
 #[derive(Debug)]
+#[non_exhaustive]
 pub enum OpenError {
     /// An option is invalid. The error names the field.
     Config(ConfigError),
@@ -82,14 +83,31 @@ pub enum OpenError {
     },
     /// The operating system could not provide a thread, random numbers or an event queue.
     System(io::Error),
-    /// A client could not connect to any member within its deadline, or a member could not leave
-    /// after [`crate::Node::open_until`] was cancelled.
+    /// A client could not connect to any member in time.
     Unreachable {
         /// The seed addresses.
         join: Vec<String>,
-        /// The reason for the latest rejection by a member, if any.
-        refused: Option<String>,
+        /// What the client has found at them.
+        cause: UnreachableCause,
+        /// The reason for the latest rejection, or the error of a failed dial.
+        detail: Option<String>,
     },
+    /// The host of a shared member does not answer, cannot run the member, or is missing.
+    Host {
+        /// The host's process and address, its problem and the remedy.
+        problem: String,
+    },
+    /// A member was not up within [`Options::open_timeout`](crate::Options::open_timeout).
+    TimedOut {
+        /// The last known reason why it was not up, with the remedy.
+        reason: String,
+    },
+    /// The caller cancelled the open. [`Node::open_until`](crate::Node::open_until) returns `None`
+    /// instead.
+    Cancelled,
+    /// The open was cancelled or timed out, and the member, which is in memory, could not leave the
+    /// cluster that had admitted it. Its replicas are lost, so check the cluster before a retry.
+    NotLeft,
     /// The node halted before it was up.
     Halted(Halt),
     /// The node was closed before it was up.
@@ -99,6 +117,20 @@ pub enum OpenError {
         /// The directory.
         dir: PathBuf,
     },
+}
+
+/// Why a client has reached no member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum UnreachableCause {
+    /// No seed has answered.
+    Silence,
+    /// Nothing listens at any seed.
+    ConnectionRefused,
+    /// All seeds belong to clusters of other names.
+    ClusterName,
+    /// A member has rejected the client for another reason, or the TLS handshake has failed.
+    Rejected,
 }
 
 impl OpenError {
@@ -171,20 +203,26 @@ impl fmt::Display for OpenError {
                 write!(f, "cannot open the store in {}: {problem}", path.display())
             }
             Self::System(source) => write!(f, "the system refused a resource: {source}"),
-            Self::Unreachable { refused: Some(why), .. }
-                if why == NOT_LEFT || why.starts_with(HOST) =>
-            {
-                f.write_str(why)
-            }
-            Self::Unreachable { join, refused } => {
+            Self::Unreachable { join, cause, detail } => {
                 write!(f, "no member answers at {}", join.join(", "))?;
-                match refused {
-                    Some(why) => write!(f, "; one refused: {why}"),
-                    None => {
+                match cause {
+                    UnreachableCause::ClusterName | UnreachableCause::Rejected => {
+                        detail.iter().try_for_each(|why| write!(f, "; one refused: {why}"))
+                    }
+                    UnreachableCause::Silence | UnreachableCause::ConnectionRefused => {
+                        detail.iter().try_for_each(|problem| write!(f, "; {problem}"))?;
                         write!(f, "; check that the cluster runs and that the addresses are right")
                     }
                 }
             }
+            Self::Host { problem } => f.write_str(problem),
+            Self::TimedOut { reason } => write!(f, "the node was not up in time: {reason}"),
+            Self::Cancelled => f.write_str("the open was cancelled"),
+            Self::NotLeft => f.write_str(
+                "the open was interrupted, and this member could not leave the cluster that had \
+                 admitted it: its replicas are lost. Check with `ring status` that every shard \
+                 still has a majority",
+            ),
             Self::Unfinished { dir } => write!(
                 f,
                 "a restore into {} has not finished: wait for it, or run it again",
@@ -196,18 +234,9 @@ impl fmt::Display for OpenError {
     }
 }
 
-/// The text of an [`OpenError::Unreachable`] after an interrupted join.
-pub(crate) const NOT_LEFT: &str = "the open was interrupted, and this member could not leave the \
-                                   cluster that had admitted it: its replicas are lost. Check with \
-                                   `ring status` that every shard still has a majority";
-
-/// The start of the text of an [`OpenError::Unreachable`] that concerns a shared member's host.
-pub(crate) const HOST: &str = "the host of the shared member";
-
 /// Why a shared node does not leave on close.
-#[doc(hidden)]
-pub const LEAVES_WHILE_SHARED: &str = "a shared node cannot leave on close, because other \
-                                       processes still use its member: use `ring leave`";
+pub(crate) const LEAVES_WHILE_SHARED: &str = "a shared node cannot leave on close, because other \
+                                              processes still use its member: use `ring leave`";
 
 /// Why a shared node has no request handlers.
 #[doc(hidden)]
@@ -242,6 +271,10 @@ impl std::error::Error for OpenError {
             | Self::Unfinished { .. }
             | Self::Store { .. }
             | Self::Unreachable { .. }
+            | Self::Host { .. }
+            | Self::TimedOut { .. }
+            | Self::Cancelled
+            | Self::NotLeft
             | Self::Closed => None,
         }
     }

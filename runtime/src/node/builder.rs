@@ -1,4 +1,4 @@
-//! Opens a node with the settings that the closed type [`Options`] lacks.
+//! Opens a node step by step, with a listener or a cancellation.
 
 use std::fmt;
 use std::future::pending;
@@ -6,8 +6,8 @@ use std::future::pending;
 use ring_core::event::Event;
 
 use super::Node;
-use super::opening::{OpenCause, Opening};
-use super::threads::{Role, Startup};
+use super::opening::Opening;
+use super::threads::Startup;
 use crate::error::open::OpenError;
 use crate::options::Options;
 
@@ -39,39 +39,22 @@ pub struct NodeBuilder {
 }
 
 impl Node {
-    /// Begins to open a node with further settings, such as [`NodeBuilder::shared`].
+    /// Begins to open a node with further settings, such as [`NodeBuilder::listener`].
     pub fn builder(options: Options) -> NodeBuilder {
         NodeBuilder { options, startup: Startup::default() }
     }
 }
 
 impl NodeBuilder {
-    /// Shares one member among all processes that open this data directory. Default: false.
-    ///
-    /// Each of them gets a client. The process that holds the directory's lock, the *host*, also
-    /// runs the member in the background. When the host ends, another process restarts the member,
-    /// and calls, leases, workers and mirrors continue. Without [`Options::listen`], the member
-    /// uses a socket in the directory, to which only the directory's owner can connect.
-    ///
-    /// A shared node cannot be in memory, a `client`, or use a `transport`. It has no request
-    /// handlers, and does not leave on close. A program that forks must call
-    /// [`close_inherited`](crate::close_inherited) in the child.
+    /// Sets [`Options::shared`].
     pub fn shared(mut self, is_shared: bool) -> Self {
-        self.startup.role = if is_shared { Role::Shared } else { Role::Own };
+        self.options.shared = is_shared;
         self
     }
 
-    /// Lets a member that cannot start on its damaged files replace itself. Default: true for a
-    /// [shared](Self::shared) node, and otherwise false.
-    ///
-    /// The member first checks, for up to [`Options::deadline`], that every shard commits without
-    /// it. It then moves its files into the folder `replaced` of its data directory, joins through
-    /// [`Options::join`] or [`Options::members`] as a new member of the same name, and deletes the
-    /// folder once every shard has all its replicas. It does so at most once a day. If a check
-    /// fails, no file is moved, and the open fails with an [`OpenError::Store`] that names both
-    /// the damage and the check.
+    /// Sets [`Options::replace_if_damaged`].
     pub fn replace_if_damaged(mut self, replaces: bool) -> Self {
-        self.startup.replaces_if_damaged = Some(replaces);
+        self.options.replace_if_damaged = Some(replaces);
         self
     }
 
@@ -93,7 +76,7 @@ impl NodeBuilder {
     /// # Errors
     /// See [`OpenError`].
     pub async fn open(self) -> Result<Node, OpenError> {
-        self.start().await?.finish(pending(), None, false).await.map_err(|failure| failure.error)
+        self.start().await?.finish(pending(), false).await
     }
 
     /// Like [`NodeBuilder::open`], but stops the node and returns `None` if `cancelled` resolves
@@ -105,10 +88,9 @@ impl NodeBuilder {
         self,
         cancelled: impl Future<Output = ()>,
     ) -> Result<Option<Node>, OpenError> {
-        match self.start().await?.finish(cancelled, None, false).await {
-            Ok(node) => Ok(Some(node)),
-            Err(failure) if failure.cause == Some(OpenCause::Cancelled) => Ok(None),
-            Err(failure) => Err(failure.error),
+        match self.start().await?.finish(cancelled, false).await {
+            Err(OpenError::Cancelled) => Ok(None),
+            opened => opened.map(Some),
         }
     }
 
@@ -124,10 +106,6 @@ impl NodeBuilder {
 
 impl fmt::Debug for NodeBuilder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("NodeBuilder")
-            .field("options", &self.options)
-            .field("is_shared", &matches!(self.startup.role, Role::Shared))
-            .field("replace_if_damaged", &self.startup.replaces_if_damaged)
-            .finish_non_exhaustive()
+        f.debug_struct("NodeBuilder").field("options", &self.options).finish_non_exhaustive()
     }
 }

@@ -78,7 +78,7 @@ use tokio::sync::oneshot;
 
 use self::metrics::{Metrics, measure};
 use self::stopped::Stopped;
-use self::threads::{DRAIN_TIME, Role, Startup, Threads};
+use self::threads::{DRAIN_TIME, Startup, Threads};
 use crate::error::Error;
 use crate::error::open::OpenError;
 use crate::net::{Connections, DatagramCounts};
@@ -151,10 +151,11 @@ pub(crate) struct Inner {
 impl Node {
     /// Starts a node and resolves when it is up.
     ///
-    /// A member is up once it knows that the cluster is bootstrapped; this wait has no deadline. A
-    /// client is up once a member has admitted it, and fails if its deadline passes first. It then
-    /// waits up to 0.5 s for the registry and its connections to a majority. Dropping the future
-    /// stops the node and waits up to 5 s for its port and data directory to be released.
+    /// A member is up once it knows that the cluster is bootstrapped; only [`Options::open_timeout`]
+    /// limits this wait. A client is up once a member has admitted it, and fails if its deadline
+    /// passes first. It then waits up to 0.5 s for the registry and its connections to a majority.
+    /// Dropping the future stops the node and waits up to 5 s for its port and data directory to be
+    /// released.
     ///
     /// A member that restarts on its data directory is up at once, even without a majority. Use
     /// [`Node::wait_until_ready`] before calls that must not time out meanwhile.
@@ -187,7 +188,7 @@ impl Node {
     /// it may be a voter already. A member with a data directory stays registered.
     ///
     /// # Errors
-    /// The same as [`Node::open`], and [`OpenError::Unreachable`] if such a member could not leave.
+    /// The same as [`Node::open`], and [`OpenError::NotLeft`] if such a member could not leave.
     pub async fn open_until(
         options: Options,
         listener: impl FnMut(Event) + Send + 'static,
@@ -452,7 +453,7 @@ impl Node {
     }
 
     pub(crate) fn start(options: Options, startup: Startup) -> Result<Self, OpenError> {
-        if matches!(startup.role, Role::Shared) {
+        if options.shared {
             return hosting::start(options, startup);
         }
         let (shared, threads, address) = threads::start(with_derived_keys(options)?, startup)?;

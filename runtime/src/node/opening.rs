@@ -7,19 +7,22 @@
 use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
+
+use tokio::sync::oneshot;
 
 use super::Node;
 use super::starting::Starting;
 use super::threads::Startup;
 use crate::error::Error;
-use crate::error::open::{NOT_LEFT, OpenError};
+use crate::error::open::{OpenError, UnreachableCause};
 use crate::options::{Data, Options};
 use crate::state::Shared;
 use crate::state::events::Phase;
 use crate::state::host_status::HostStatus;
 use crate::sys::coop::on_any_executor;
-use crate::sys::time;
+use crate::sys::{time, world};
 
 /// A node that has started, and may not be up yet. Dropping it stops the node at once. Only for the
 /// C library.
@@ -32,36 +35,43 @@ pub struct Opening {
 impl Opening {
     /// Starts a node, which includes the recovery of its data directory.
     pub(super) async fn begin(options: Options, startup: Startup) -> Result<Self, OpenError> {
-        let begun = time::now();
-        let node = Starting::begin(options, startup)?.node().await?;
+        let (begun, timeout) = (time::now(), options.open_timeout);
+        let started = Starting::begin(options, startup)?.node();
+        let node = match timeout.filter(|_| !world::is_active()) {
+            Some(timeout) => on_any_executor(started_within(timeout, started)).await?,
+            None => started.await?,
+        };
         Ok(Self { node, begun })
     }
 
-    /// Waits until the node is up, `cancelled` resolves, or `timeout` has passed since the start.
-    /// With `keeps_admitted`, the open succeeds unless the node can be stopped before it is up.
+    /// Waits until the node is up, `cancelled` resolves, or [`Options::open_timeout`] has passed
+    /// since the start. With `keeps_admitted`, the open succeeds unless the node can be stopped
+    /// before it is up.
     ///
     /// # Errors
-    /// The same as [`Node::open_until`]. An interrupted open has [`OpenError::Closed`].
+    /// The same as [`Node::open_until`], and [`OpenError::Cancelled`].
     pub async fn finish(
         self,
         cancelled: impl Future<Output = ()>,
-        timeout: Option<Duration>,
         keeps_admitted: bool,
-    ) -> Result<Node, OpenFailure> {
+    ) -> Result<Node, OpenError> {
         // `select!` itself stays pending while the task's budget is spent.
-        on_any_executor(self.wait(cancelled, timeout, keeps_admitted)).await
+        let node = on_any_executor(self.wait(cancelled, keeps_admitted)).await?;
+        if let Some(limit) = node.inner.shared.options.leave_on_close {
+            node.leave_on_close(limit);
+        }
+        Ok(node)
     }
 
     async fn wait(
         self,
         cancelled: impl Future<Output = ()>,
-        timeout: Option<Duration>,
         keeps_admitted: bool,
-    ) -> Result<Node, OpenFailure> {
+    ) -> Result<Node, OpenError> {
         let Self { node, begun } = self;
-        node.set_open_timeout(timeout);
         // The client of a shared member may be up before its options are checked.
         let keeps_admitted = keeps_admitted && !node.is_shared();
+        let timeout = node.inner.shared.options.open_timeout;
         let timeout = timeout.map(|timeout| timeout.saturating_sub(time::now() - begun));
         node.warn_while_waiting(timeout);
         let late = async {
@@ -72,23 +82,49 @@ impl Opening {
                 Some(_) | None => pending().await,
             }
         };
+        // The reason is read before the withdrawal, which the registry may also refuse.
         let interruption = tokio::select! {
             biased;
-            () = cancelled => Some(OpenCause::Cancelled),
+            () = cancelled => Some(OpenError::Cancelled),
             up = node.wait_until_up(timeout) => up.map(|()| None)?,
-            () = late => Some(OpenCause::TimedOut),
+            () = late => Some(OpenError::TimedOut { reason: reason_of_wait(&node.inner.shared) }),
         };
-        if interruption.is_none() || (keeps_admitted && !node.stop_unless_up()) {
+        let Some(error) = interruption.filter(|_| !keeps_admitted || node.stop_unless_up()) else {
             return Ok(node);
-        }
-        // Read the reason first, because the registry may also refuse the withdrawal.
-        let reason = Some(reason_of_wait(&node.inner.shared));
+        };
         if !keeps_admitted && node.withdraw().await? {
             // A clean shutdown delivers the request that revokes a registration in flight.
             let _: Result<(), Error> = node.close_within(Duration::ZERO).await;
         }
-        Err(OpenFailure { error: OpenError::Closed, cause: interruption, reason })
+        Err(error)
     }
+}
+
+/// Limits the wait for a start. A node has no timers until it has started, so a thread keeps the
+/// time.
+async fn started_within(
+    timeout: Duration,
+    started: impl Future<Output = Result<Node, OpenError>>,
+) -> Result<Node, OpenError> {
+    let (waiting, ended) = mpsc::channel::<()>();
+    let (expire, expired) = oneshot::channel();
+    let timer = std::thread::Builder::new().name("ring-open".into()).spawn(move || {
+        if ended.recv_timeout(timeout) == Err(RecvTimeoutError::Timeout) {
+            let _: Result<(), ()> = expire.send(()); // The start may just have ended.
+        }
+    });
+    let timer = timer.map_err(OpenError::System)?;
+    let result = tokio::select! {
+        biased;
+        result = started => result,
+        Ok(()) = expired => {
+            let reason = "it is still starting or recovering: allow more time".into();
+            Err(OpenError::TimedOut { reason })
+        }
+    };
+    drop(waiting);
+    let _: Result<(), _> = timer.join(); // It is about to exit.
+    result
 }
 
 impl Node {
@@ -96,9 +132,9 @@ impl Node {
     /// left a cluster. The caller then stops the node. Only for the C library.
     ///
     /// # Errors
-    /// [`OpenCause::NotLeft`] if the member may still hold replicas after 10 s.
+    /// [`OpenError::NotLeft`] if the member may still hold replicas after 10 s.
     #[doc(hidden)]
-    pub async fn withdraw(&self) -> Result<bool, OpenFailure> {
+    pub async fn withdraw(&self) -> Result<bool, OpenError> {
         let shared = &self.inner.shared;
         if !self.is_joiner_in_memory() {
             return Ok(false);
@@ -121,10 +157,8 @@ impl Node {
             () = left => return Ok(true),
             () = late => {}
         }
-        shared.logger.run(|| tracing::error!("{NOT_LEFT}"));
-        let join = shared.options.join.clone();
-        let error = OpenError::Unreachable { join, refused: Some(NOT_LEFT.to_owned()) };
-        Err(OpenFailure { error, cause: Some(OpenCause::NotLeft), reason: None })
+        shared.logger.run(|| tracing::error!("{}", OpenError::NotLeft));
+        Err(OpenError::NotLeft)
     }
 
     fn is_joiner_in_memory(&self) -> bool {
@@ -170,11 +204,11 @@ impl Node {
     }
 
     /// Only a client observes `timeout`. Its default is the deadline of calls.
-    async fn wait_until_up(&self, timeout: Option<Duration>) -> Result<(), OpenFailure> {
+    async fn wait_until_up(&self, timeout: Option<Duration>) -> Result<(), OpenError> {
         let shared = &self.inner.shared;
         let up = shared.events.phase().until(open_result);
         if !shared.options.client {
-            return Ok(up.await?);
+            return up.await;
         }
         let begun = time::now();
         if let Some(host) = shared.host.get() {
@@ -185,10 +219,10 @@ impl Node {
                 biased;
                 done = up => done?,
                 () = self.inner.alarm(timeout.unwrap_or(shared.options.deadline)) => {
-                    return Err(OpenFailure::unreachable(shared));
+                    return Err(unreachable(shared));
                 }
                 () = secret_mismatch(shared), if has_secret => {
-                    return Err(OpenFailure::unreachable(shared));
+                    return Err(unreachable(shared));
                 }
             }
         }
@@ -286,55 +320,20 @@ fn open_result(phase: &Phase) -> Option<Result<(), OpenError>> {
     }
 }
 
-/// The error of an [`Opening`].
-#[derive(Debug)]
-#[non_exhaustive]
-pub struct OpenFailure {
-    /// The error for the application.
-    pub error: OpenError,
-    /// What `error` has no variant or field for.
-    pub cause: Option<OpenCause>,
-    /// The last known reason why the node was not up, unless `error` gives it.
-    pub reason: Option<String>,
-}
-
-/// The cause of an [`OpenFailure`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum OpenCause {
-    /// The caller cancelled the open.
-    Cancelled,
-    /// A member was not up in time.
-    TimedOut,
-    /// The open was interrupted, and the member could not leave the cluster that had admitted it.
-    NotLeft,
-    /// Nothing listens at any of a client's seeds.
-    ConnectionRefused,
-    /// All of a client's seeds belong to clusters of other names.
-    ClusterName,
-}
-
-impl OpenFailure {
-    /// The failure of a client that no member has admitted.
-    fn unreachable(shared: &Shared) -> Self {
-        let join = shared.options.join.clone();
-        let refused = last_refusal(shared);
-        let reason = shared.events.obstacles().dial().filter(|_| refused.is_none());
-        let cause = if shared.rejections.are_all_closed(&join) {
-            Some(OpenCause::ConnectionRefused)
-        } else if shared.rejections.are_all(time::now(), &join, |last| last.has_other_name) {
-            Some(OpenCause::ClusterName)
-        } else {
-            None
-        };
-        Self { error: OpenError::Unreachable { join, refused }, cause, reason }
-    }
-}
-
-impl From<OpenError> for OpenFailure {
-    fn from(error: OpenError) -> Self {
-        Self { error, cause: None, reason: None }
-    }
+/// The error of a client that no member has admitted.
+fn unreachable(shared: &Shared) -> OpenError {
+    let (join, refusal) = (shared.options.join.clone(), last_refusal(shared));
+    let dial = || shared.events.obstacles().dial();
+    let (cause, detail) = if shared.rejections.are_all_closed(&join) {
+        (UnreachableCause::ConnectionRefused, dial())
+    } else if shared.rejections.are_all(time::now(), &join, |last| last.has_other_name) {
+        (UnreachableCause::ClusterName, refusal)
+    } else if refusal.is_some() {
+        (UnreachableCause::Rejected, refusal)
+    } else {
+        (UnreachableCause::Silence, dial())
+    };
+    OpenError::Unreachable { join, cause, detail }
 }
 
 /// How often a waiting open looks for a new reason to log.

@@ -24,7 +24,6 @@ use super::connection::Net;
 use super::datagrams::{receive, scope_of, transmit};
 use super::engine::{Engine, Log};
 use super::hosting::{Conditions, Hosting};
-use super::opening::has_peers;
 use super::replacement::{self, Attempt, OnCheck};
 use super::stopped::{StopGuard, Stopped};
 use super::{http, leaving, placements};
@@ -100,15 +99,13 @@ struct Prepared {
     store: Task,
 }
 
-/// The arguments of an open that the closed type [`Options`] lacks.
+/// The arguments of an open that are not options of the application.
 #[derive(Default)]
 pub(crate) struct Startup {
     pub(crate) listener: Option<Listener>,
     /// See [`Node::bootstrap_with_previous_format`].
     pub(crate) has_previous_format: bool,
     pub(crate) role: Role,
-    /// See [`NodeBuilder::replace_if_damaged`](crate::NodeBuilder::replace_if_damaged).
-    pub(crate) replaces_if_damaged: Option<bool>,
     pub(crate) on_check: Option<OnCheck>,
 }
 
@@ -118,8 +115,6 @@ pub(crate) enum Role {
     /// The program has the node for itself.
     #[default]
     Own,
-    /// The program requests a shared member. That starts the two roles below.
-    Shared,
     SharedClient(Box<HostStatus>),
     /// The host has locked `directory`, unless it is simulated.
     SharedMember {
@@ -176,7 +171,7 @@ fn start_logged(shared: Arc<Shared>, startup: Startup) -> Result<Started, OpenEr
     }
     let Prepared { restored, log, store } = match (&threads.directory, shared.lane.get()) {
         (Some(directory), _) => {
-            threads.prepare_or_replace(directory, startup.replaces_if_damaged, startup.on_check)?
+            threads.prepare_or_replace(directory, startup.on_check)?
         }
         (None, Some(lane)) => threads.prepare_simulated(lane)?,
         (None, None) => threads.prepare_memory(VolumeStore::new(None))?,
@@ -307,7 +302,7 @@ impl Threads {
             (Role::Own, Data::Dir(path)) if !options.client && self.sockets.is_some() => {
                 self.directory = Some(Arc::new(Directory::open(path)?));
             }
-            (Role::Own | Role::Shared, _) => {}
+            (Role::Own, _) => {}
         }
         Ok(())
     }
@@ -321,13 +316,11 @@ impl Threads {
     fn prepare_or_replace(
         &self,
         directory: &Directory,
-        replaces: Option<bool>,
         on_check: Option<OnCheck>,
     ) -> Result<Prepared, OpenError> {
         // A replacement that has begun is finished even without the option.
         data_dir::replacement::resume(directory, DiskStore::make)?;
-        let replaces =
-            replaces.unwrap_or(self.conditions.is_some() && has_peers(&self.shared.options));
+        let replaces = self.shared.options.replace_if_damaged == Some(true);
         let (error, sockets) = match (self.prepare_disk(directory), &self.sockets) {
             (Err(error), Some(sockets)) if replaces => (error, sockets),
             (prepared, _) => return prepared,

@@ -47,16 +47,10 @@ impl Node {
         self.wait_for_readiness(Some(timeout)).await
     }
 
-    /// Limits the wait of a worker's start for the first majority. Only for the C library.
-    #[doc(hidden)]
-    pub fn set_open_timeout(&self, timeout: Option<Duration>) {
-        *self.inner.shared.open_timeout.lock() = timeout;
-    }
-
     /// Waits until `worker`, which may also be a processor, can make the calls of its start.
     pub(crate) async fn wait_to_start(&self, worker: Operation) -> Result<(), Error> {
         let shared = &self.inner.shared;
-        let timeout = *shared.open_timeout.lock();
+        let timeout = shared.options.open_timeout;
         let subject = format!("the {worker} has not started yet");
         let waited = self.wait_for(|shared| !delays_workers(shared), &subject, timeout).await;
         waited.map_err(|reason| match reason {

@@ -107,8 +107,6 @@ pub(crate) struct Shared {
     pub(crate) call_details: Notices,
     /// The rate limit for the warnings about skipped records.
     pub(crate) gap_warnings: Notices,
-    /// The timeout with which the node was opened, if any.
-    pub(crate) open_timeout: Mutex<Option<Duration>>,
     /// A random number that identifies this run of the node.
     pub(crate) start: u32,
     pub(crate) holders: Holders,
@@ -169,7 +167,6 @@ impl Shared {
             call_warnings: Notices::default(),
             call_details: Notices::default(),
             gap_warnings: Notices::default(),
-            open_timeout: Mutex::new(None),
             options,
             clock,
             counters: Counters::default(),

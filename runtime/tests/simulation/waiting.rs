@@ -20,8 +20,8 @@ fn addresses() -> [String; 3] {
     NAMES.map(|name| format!("{name}:7000"))
 }
 
-async fn open(sim: &Sim, name: &str, log: &LogCapture) -> Node {
-    let options = Options {
+fn options(name: &str, log: &LogCapture) -> Options {
+    Options {
         name: name.into(),
         listen: Some(format!("{name}:7000")),
         join: addresses().into(),
@@ -29,8 +29,11 @@ async fn open(sim: &Sim, name: &str, log: &LogCapture) -> Node {
         data: Data::Dir("data".into()),
         logger: Some(log.dispatch()),
         ..small()
-    };
-    sim.on(name, Node::open(options)).await.unwrap()
+    }
+}
+
+async fn open(sim: &Sim, name: &str, log: &LogCapture) -> Node {
+    sim.on(name, Node::open(options(name, log))).await.unwrap()
 }
 
 async fn cluster(sim: &Sim) -> [Node; 3] {
@@ -94,9 +97,12 @@ fn workers_wait_for_the_first_majority_and_log_why() {
 #[test]
 fn the_open_timeout_limits_the_wait_of_workers() {
     quick().seeds(1).run(async |sim| {
-        let a = restarted_alone(&sim, &LogCapture::default()).await;
+        let log = LogCapture::default();
+        let mut a = restarted_alone(&sim, &log).await;
         for limit in [2, 30] {
-            a.set_open_timeout(Some(seconds(limit)));
+            a.close().await.unwrap();
+            let options = Options { open_timeout: Some(seconds(limit)), ..options("a", &log) };
+            a = sim.on("a", Node::open(options)).await.unwrap();
             let begun = sim.now();
             assert_eq!(start_all(&a).await, all(Failure::Deadline));
             assert_eq!((sim.now() - begun + seconds(1) / 2).as_secs(), limit);

@@ -17,7 +17,7 @@ use super::roles::{Conditions, Roles, has_peers_error};
 use super::takeover::{AfterFailure, Cause, Held, LINKED_INTERVAL, Settings, Takeover};
 use super::tenure::Tenure;
 use crate::data_dir::host_file::{HostFile, HostState, HostedMember};
-use crate::error::open::{HOST, OpenError};
+use crate::error::open::{OpenError, UnreachableCause};
 use crate::node::opening::has_peers;
 use crate::node::replacement::OnCheck;
 use crate::node::threads::Startup;
@@ -26,6 +26,7 @@ use crate::state::Shared;
 use crate::state::events::Phase;
 use crate::state::host_status::HostStatus;
 use crate::state::inbox::Item;
+use crate::state::rejections::Rejection;
 use crate::sys::mailbox::{Closed, Mailbox};
 use crate::sys::time;
 
@@ -35,7 +36,7 @@ pub(super) struct Candidate {
     roles: Roles,
     takeover: Takeover,
     mailbox: Arc<Mailbox<Stop>>,
-    member_settings: MemberSettings,
+    has_previous_format: bool,
     /// The last content of the file `HOST` that this process has read or written.
     file: HostFile,
     /// Whether a start has found peers in the WAL, although the options have no `listen`.
@@ -45,20 +46,13 @@ pub(super) struct Candidate {
     hosted: Option<(Tenure, Lock)>,
 }
 
-/// The parts of the program's [`Startup`] that each start of the member gets.
-#[derive(Clone, Copy)]
-pub(super) struct MemberSettings {
-    pub(super) has_previous_format: bool,
-    pub(super) replaces_if_damaged: Option<bool>,
-}
-
 impl Candidate {
     pub(super) fn new(
         client: Arc<Shared>,
         place: Place,
         roles: Roles,
         mailbox: Arc<Mailbox<Stop>>,
-        member_settings: MemberSettings,
+        has_previous_format: bool,
     ) -> Self {
         let (options, file) = (roles.options(), place.host_file());
         let settings = Settings {
@@ -73,7 +67,7 @@ impl Candidate {
             place,
             roles,
             mailbox,
-            member_settings,
+            has_previous_format,
             has_found_peers: false,
             is_removal_logged: false,
             hosted: None,
@@ -177,22 +171,20 @@ impl Candidate {
             }
             self.follow(hosted);
         }
-        let address = self.status().address();
-        let rejection = self.client.rejections.recent(time::now()).remove(&address);
-        let join = vec![address];
-        if let Some(rejection) =
-            rejection.filter(|it| it.is_lasting() && self.takeover.is_opening())
+        let rejection = self.rejection();
+        if let Some(lasting) = rejection.as_ref().filter(|it| it.is_lasting())
+            && self.takeover.is_opening()
         {
-            return Err(OpenError::Unreachable { join, refused: Some(rejection.why) });
+            return Err(self.rejected(lasting));
         }
-        match self.takeover.on_held(time::now(), self.file.state) {
-            Held::Wait => {}
-            Held::Warn => tracing::warn!(target: "libring::health", "{}", self.describe_obstacle()),
-            Held::FailOpen => {
-                return Err(OpenError::Unreachable {
-                    join,
-                    refused: Some(self.describe_obstacle()),
-                });
+        match (self.takeover.on_held(time::now(), self.file.state), rejection) {
+            (Held::Wait, _) => {}
+            (Held::Warn, _) => {
+                tracing::warn!(target: "libring::health", "{}", self.describe_obstacle());
+            }
+            (Held::FailOpen, Some(rejection)) => return Err(self.rejected(&rejection)),
+            (Held::FailOpen, None) => {
+                return Err(OpenError::Host { problem: self.describe_obstacle() });
             }
         }
         Ok(())
@@ -204,10 +196,9 @@ impl Candidate {
         let conditions =
             Conditions { is_local: self.roles.is_local(), has_left: self.place.has_left() };
         self.publish(&lock, HostState::Starting, String::new());
-        let MemberSettings { has_previous_format, replaces_if_damaged } = self.member_settings;
-        let on_check = Some(self.on_check());
+        let (has_previous_format, on_check) = (self.has_previous_format, Some(self.on_check()));
         let startup =
-            Startup { has_previous_format, replaces_if_damaged, on_check, ..Startup::default() };
+            Startup { has_previous_format, on_check, ..Startup::default() };
         let options = self.roles.member(&member.name);
         let started = Tenure::start(options, (&lock, conditions), startup, &self.mailbox);
         if self.status().is_decided() {
@@ -321,28 +312,31 @@ impl Candidate {
         self.client.registered().iter().any(|it| it.name == name && connected.contains(&it.id))
     }
 
+    /// The member's recent rejection of the client, if any.
+    fn rejection(&self) -> Option<Rejection> {
+        self.client.rejections.recent(time::now()).remove(&self.status().address())
+    }
+
+    fn rejected(&self, rejection: &Rejection) -> OpenError {
+        let cause = match rejection.has_other_name {
+            true => UnreachableCause::ClusterName,
+            false => UnreachableCause::Rejected,
+        };
+        let join = vec![self.status().address()];
+        OpenError::Unreachable { join, cause, detail: Some(rejection.why.clone()) }
+    }
+
     /// Why the client may not reach the member.
     fn describe_obstacle(&self) -> String {
-        let HostFile { process, problem, .. } = &self.file;
-        let (address, dir) = (self.status().address(), self.place.path().display());
-        match self.file.state {
-            HostState::Starting => format!(
-                "{HOST}, process {process}, is still starting it at {address}: allow time for its \
-                 recovery, and check that the process is not stopped"
-            ),
-            HostState::Waiting => {
-                format!("{HOST}, process {process} at {address}, is waiting: {problem}")
+        let address = self.status().address();
+        match (self.file.state, self.rejection()) {
+            (HostState::Up, Some(Rejection { why, .. })) => {
+                format!("the shared member at {address} refuses this process: {why}")
             }
-            HostState::Up if self.hosted.is_some() => format!("{HOST} has just started it"),
-            HostState::Up => format!(
-                "{HOST}, process {process}, does not answer at {address}: check that it runs and \
-                 is not stopped"
-            ),
-            HostState::Failed => format!("{HOST} cannot run the member: {problem}"),
-            HostState::Stopped => format!(
-                "{HOST} is missing: if another member uses {dir}, stop it or give it the address \
-                 {address}"
-            ),
+            (HostState::Up, None) if self.hosted.is_some() => {
+                String::from("this process has just started the shared member")
+            }
+            _ => self.file.explain_silence(&address, self.place.path()),
         }
     }
 
@@ -389,6 +383,10 @@ fn cause_of(error: &OpenError) -> Cause {
         | OpenError::Store { .. }
         | OpenError::System(_)
         | OpenError::Unreachable { .. }
+        | OpenError::Host { .. }
+        | OpenError::TimedOut { .. }
+        | OpenError::Cancelled
+        | OpenError::NotLeft
         | OpenError::Halted(_)
         | OpenError::Closed => Cause::Storage,
     }

@@ -34,7 +34,7 @@ use std::time::Duration;
 
 use ring_core::event::Event;
 
-use self::candidate::{Candidate, MemberSettings};
+use self::candidate::Candidate;
 use self::place::Place;
 pub(crate) use self::roles::Conditions;
 use self::roles::Roles;
@@ -67,14 +67,14 @@ enum Stop {
 
 impl Node {
     /// Whether this process currently runs the member of a
-    /// [shared](crate::NodeBuilder::shared) node. That can change at any time, so use an
+    /// [shared](Options::shared) node. That can change at any time, so use an
     /// [election](Node::election) for work that must run in one process.
     #[must_use]
     pub fn is_host(&self) -> bool {
         self.inner.shared.host.get().is_some_and(HostStatus::is_host)
     }
 
-    /// Whether this node was opened as [shared](crate::NodeBuilder::shared).
+    /// Whether this node was opened as [shared](Options::shared).
     #[must_use]
     pub fn is_shared(&self) -> bool {
         self.inner.shared.host.get().is_some()
@@ -102,13 +102,12 @@ pub(super) fn start(options: Options, startup: Startup) -> Result<Node, OpenErro
     let advertised = roles.options().reached_at().map(|it| (it.into(), roles.address_of(&own)));
     let options = roles.client(&address);
     let role = Role::SharedClient(Box::new(HostStatus::new(address, advertised, place.socket())));
-    let Startup { has_previous_format, replaces_if_damaged, .. } = startup;
-    let settings = MemberSettings { has_previous_format, replaces_if_damaged };
+    let has_previous_format = startup.has_previous_format;
     let client = Node::start(options, Startup { role, ..startup })?;
 
     let (shared, mailbox) = (&client.inner.shared, Arc::new(Mailbox::new()));
     let candidate =
-        Candidate::new(Arc::clone(shared), place, roles, Arc::clone(&mailbox), settings);
+        Candidate::new(Arc::clone(shared), place, roles, Arc::clone(&mailbox), has_previous_format);
     if let Some(threads) = &mut *client.inner.threads.lock() {
         threads.hosting = Some(Hosting::begin(threads, shared, mailbox, candidate)?);
     }

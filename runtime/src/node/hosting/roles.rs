@@ -8,7 +8,7 @@ use ring_core::registry::Standing;
 use ring_core::wal::Recovered;
 
 use crate::data_dir::host_file::HostedMember;
-use crate::error::open::OpenError;
+use crate::error::open::{LEAVES_WHILE_SHARED, OpenError};
 use crate::node::opening::has_peers;
 use crate::options::address::{UNIX, host_without_port};
 use crate::options::{Data, Options};
@@ -32,6 +32,10 @@ pub(crate) struct Conditions {
 impl Roles {
     /// Rejects the options that a shared node cannot have.
     pub(super) fn check(options: &Options) -> Result<(), ConfigError> {
+        if options.leave_on_close.is_some_and(|limit| !limit.is_zero()) {
+            let problem = LEAVES_WHILE_SHARED.into();
+            return Err(ConfigError { field: "leave_on_close", problem });
+        }
         let listen = options.listen_address();
         let problem = if options.client {
             "conflicts with `client`: a shared node already is a client. Remove one of them"
@@ -114,6 +118,7 @@ impl Roles {
         Options {
             name: Options::default().name,
             client: true,
+            shared: false,
             data: Data::Memory,
             join,
             members: Vec::new(),
@@ -131,6 +136,8 @@ impl Roles {
         let options = self.options.clone();
         let mut options = Options {
             name: name.into(),
+            shared: false,
+            replace_if_damaged: options.replace_if_damaged.or(Some(has_peers(&options))),
             single_connection: false,
             hold_requests: false,
             ..options

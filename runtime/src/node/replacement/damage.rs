@@ -37,6 +37,10 @@ pub(super) fn describe(error: &OpenError, directory: &Directory) -> Option<Strin
         | OpenError::Format { .. }
         | OpenError::System(_)
         | OpenError::Unreachable { .. }
+        | OpenError::Host { .. }
+        | OpenError::TimedOut { .. }
+        | OpenError::Cancelled
+        | OpenError::NotLeft
         | OpenError::Halted(_)
         | OpenError::Closed
         | OpenError::Unfinished { .. } => false,

@@ -1,6 +1,6 @@
 //! Compares the library's `NodeConfig` with the command's parser.
 
-use libring::NodeConfig;
+use libring::{NodeConfig, Options};
 use ring_core::config::LIMITS;
 
 use super::configured;
@@ -22,6 +22,9 @@ fn compare(text: &str) -> bool {
     let library = toml::from_str(text).map(NodeConfig::into_options);
     match (&command, &library) {
         (Ok(command), Ok(Ok(library))) => {
+            // The command has no shared member, for which an absent key would mean true.
+            let replace_if_damaged = library.replace_if_damaged.or(Some(false));
+            let library = Options { replace_if_damaged, ..library.clone() };
             assert_eq!(format!("{command:?}"), format!("{library:?}"), "{text}");
         }
         (Err(_), Err(_) | Ok(Err(_))) => {}
@@ -49,7 +52,15 @@ fn every_key_has_the_same_effect() {
 }
 
 #[test]
-fn the_keys_that_options_do_not_show_are_read() {
+fn the_options_keep_the_keys_for_leaving_and_replacing() {
+    let text = "memory = true\nleave-on-close = '20s'\nreplace-if-damaged = false";
+    let options = toml::from_str::<NodeConfig>(text).expect(text).into_options().expect(text);
+    assert_eq!(options.leave_on_close.map(|limit| limit.as_secs()), Some(20));
+    assert_eq!(options.replace_if_damaged, Some(false));
+}
+
+#[test]
+fn single_keys_are_read() {
     let text = "memory = true\nleave-on-close = '20s'\naccept-secret-file = 'new'\n\
                 replace-if-damaged = true";
     let config: NodeConfig = toml::from_str(text).expect(text);
