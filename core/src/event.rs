@@ -13,6 +13,7 @@ use crate::membership::State;
 use crate::raft::Loss;
 use crate::registry::genesis::Genesis;
 use crate::registry::{ChangeRefused, Table};
+use crate::remedy::Remedy;
 use crate::ring::{Placement, RingEvent};
 use crate::shard::topic::id::Offset;
 use crate::time::Instant;
@@ -246,6 +247,7 @@ pub enum MemberChange {
 
 /// The reason why a member must stop. Its `Display` text includes the remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Halt {
     /// The WAL could not be written or synced. Its durable contents are unknown until it is read
     /// again.
@@ -257,6 +259,8 @@ pub enum Halt {
     Store {
         /// The underlying error.
         problem: String,
+        /// What to do. Damage survives a restart, so it has another remedy than a failed disk.
+        remedy: Remedy,
     },
     /// A peer has seen a later state of this data directory.
     RolledBack {
@@ -291,16 +295,8 @@ pub enum Halt {
 impl fmt::Display for Halt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Log { problem } => {
-                write!(f, "the WAL failed: {problem}; fix the disk and start this member again")
-            }
-            // Damage survives a restart, so its description has another remedy.
-            Self::Store { problem } if problem.contains("restore a backup") => {
-                write!(f, "the store failed: {problem}")
-            }
-            Self::Store { problem } => {
-                write!(f, "the store failed: {problem}; fix the disk and start this member again")
-            }
+            Self::Log { problem } => write!(f, "the WAL failed: {problem}; {}", Remedy::FixDisk),
+            Self::Store { problem, remedy } => write!(f, "the store failed: {problem}; {remedy}"),
             Self::RolledBack { seen } => write!(
                 f,
                 "this data directory is older than what a peer has seen of it (start {}): a backup \

@@ -134,8 +134,8 @@ impl Play {
                     assert!(state.index >= self.index, "the applied index never decreases");
                     (self.index, self.term) = (state.index, state.term);
                 }
-                StoreDone::Failed { problem } => {
-                    assert!(applies, "a peer's chunk made the store fail: {problem}");
+                StoreDone::Failed { error } => {
+                    assert!(applies, "a peer's chunk made the store fail: {error}");
                     self.stopped = true;
                 }
                 StoreDone::Flaws(_)

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use libring::errors::{Remedy, ReplacementObstacle};
 use libring::{Data, Node, OpenError, Options};
 
 use crate::common::{alone, client, free_addresses, members, quick, simulate};
@@ -139,6 +140,61 @@ async fn a_damaged_wal_is_named_and_kept() {
     let name = sealed.file_name().unwrap().to_string_lossy().into_owned();
     assert!(error.to_string().contains(&name), "{error}");
     assert_eq!(fs::read(&sealed).unwrap(), bytes, "nothing is repaired silently");
+}
+
+/// An empty directory would lose all data of a member without peers.
+#[tokio::test]
+async fn a_member_without_peers_is_told_to_keep_its_directory() {
+    let damages: [fn(&Path); 4] = [
+        |dir| fs::write(dir.join("store/current"), "rotten").unwrap(),
+        |dir| fs::remove_dir_all(dir.join("store/tables")).unwrap(),
+        |dir| fs::remove_dir_all(dir.join("store")).unwrap(),
+        |dir| segments(dir).iter().for_each(|path| fs::write(path, [0xa5; 8192]).unwrap()),
+    ];
+    for (damage, replace_if_damaged) in damages.iter().flat_map(|it| [(it, None), (it, Some(true))])
+    {
+        let dir = tempfile::tempdir().unwrap();
+        lived_in(dir.path()).await;
+        damage(dir.path());
+        let error = error(Options { replace_if_damaged, ..alone(dir.path()) }).await;
+        let text = error.to_string();
+        assert!(text.contains("keep the directory and run `ring recover DIR"), "{text}");
+        assert!(!text.contains("empty directory"), "{text}");
+        let is_refused =
+            matches!(error, OpenError::NotReplaced { obstacle: ReplacementObstacle::NoSeeds, .. });
+        assert_eq!(is_refused, replace_if_damaged.is_some(), "{text}");
+    }
+}
+
+/// The first member of a cluster has no `join`, so only its WAL shows its peers.
+#[tokio::test]
+async fn a_member_that_others_have_joined_is_told_to_replace_itself() {
+    let (dir, addresses) = (tempfile::tempdir().unwrap(), free_addresses(2));
+    let first = Options { listen: Some(addresses[0].clone()), ..alone(dir.path()) };
+    let second = Options {
+        name: "two".into(),
+        listen: Some(addresses[1].clone()),
+        join: addresses[..1].to_vec(),
+        data: Data::Memory,
+        ..quick()
+    };
+    let nodes = [Node::open(first.clone()).await.unwrap(), Node::open(second).await.unwrap()];
+    for node in nodes {
+        node.close().await.unwrap();
+    }
+    fs::write(dir.path().join("store/current"), "rotten").unwrap();
+    let error = error(first).await;
+    assert!(matches!(error, OpenError::Store { remedy: Remedy::Replace, .. }), "{error}");
+}
+
+/// The words of a remedy in a file's name must not make a member move its files aside.
+#[tokio::test]
+async fn a_foreign_file_is_no_damage_whatever_its_name() {
+    let dir = tempfile::tempdir().unwrap();
+    lived_in(dir.path()).await;
+    fs::write(dir.path().join("store/tables/replace this member"), "").unwrap();
+    let error = error(Options { replace_if_damaged: Some(true), ..alone(dir.path()) }).await;
+    assert!(matches!(error, OpenError::Store { remedy: Remedy::RemoveFile, .. }), "{error}");
 }
 
 #[tokio::test]

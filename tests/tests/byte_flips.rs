@@ -66,7 +66,7 @@ fn a_node_does_not_open_on_a_corrupt_wal() {
         let opened = runtime.block_on(Node::open(one::options(dir.path())));
         let message = opened.expect_err("the log is damaged").to_string();
         let place = format!("{} is damaged at byte {},", segment_name(batch.segment), batch.offset);
-        assert!(message.contains(&place) && message.contains("replace this member"), "{message}");
+        assert!(message.contains(&place) && message.contains("`ring recover DIR"), "{message}");
         fs::write(&path, whole).expect("the directory is writable");
     }
     let checked = runtime.block_on(one::check(dir.path(), &written, &written));

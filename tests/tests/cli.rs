@@ -481,7 +481,7 @@ fn wal_damage_is_reported_with_its_offset_and_a_remedy() {
     fs::write(&segment, &bytes).expect("the directory is writable");
 
     let exit = end(one.command());
-    exit.refused(6, &[name, "replace this member"]);
+    exit.refused(6, &[name, "keep the directory and run `ring recover DIR"]);
     assert!(mentions_place(&exit.stderr, middle), "no offset: {exit:?}");
     let checked = fsck();
     checked.refused(1, &[name]);

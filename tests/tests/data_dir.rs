@@ -168,14 +168,15 @@ fn store_corruption_is_reported_and_no_old_value_is_served() {
         // In a table, this byte is in the first data block, however well that compresses.
         rotten[(whole.len() / 3).min(100)] ^= 4;
         fs::write(&file, &rotten).expect("the directory is writable");
-        one.refuses(&file, &["is damaged", "replace this member"]);
+        one.refuses(&file, &["is damaged", "keep the directory and run `ring recover DIR"]);
 
         let report = one.fsck(&["--json"]);
         assert_eq!(report.code, Some(1), "{report:?}");
         let report: Value = serde_json::from_str(&report.stdout).expect("the output is JSON");
         let problem = report["problems"][0].as_object().expect("a problem is reported");
         let name = file.file_name().and_then(|name| name.to_str()).expect("the name is UTF-8");
-        assert!(problem["file"].is_string() && problem["remedy"].is_string(), "{report}");
+        let remedy = problem["remedy"].as_str().expect("a remedy is reported");
+        assert!(problem["file"].is_string() && !remedy.contains("empty directory"), "{report}");
         assert!(report["damage"].as_str().is_some_and(|damage| damage.contains(name)), "{report}");
         fs::write(&file, whole).expect("the directory is writable");
     }

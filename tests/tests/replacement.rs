@@ -117,6 +117,10 @@ fn a_bad_sector_in_the_wal_is_damage() {
     let calls = calls_without_the_option(&cluster.members, &faults);
     let read = calls.iter().position(|call| call.contains(" read ") && call.contains("log/"));
     let fault = format!("eio@{}", read.expect("the start reads the WAL") + 1);
+    let mut by_hand = with_fault(&cluster.members, &faults, &fault);
+    by_hand.env("RING_REPLACE_IF_DAMAGED", "false");
+    Program::spawn(by_hand).wait_exit().refused(6, &["Input/output error", "replace this member"]);
+
     let member = Program::spawn(with_fault(&cluster.members, &faults, &fault));
     drop(member.wait_line(" is up: "));
     cluster.check_sound();

@@ -8,6 +8,7 @@ use clap::Args;
 use libring::Bytes;
 use libring::diagnostics::{DirectoryReport, inspect_directory};
 use ring_core::ids::{SegmentId, len_u64};
+use ring_core::remedy::Remedy;
 use ring_core::wal::{self, Report, SegmentSource};
 use serde_json::{Value, json};
 
@@ -56,7 +57,10 @@ pub(crate) fn run(common: &Common, args: &Fsck) -> Result<(), Stop> {
 fn problems(log: &Path, report: &Report, directory: &DirectoryReport) -> Vec<String> {
     let unread = report.segments.iter().find_map(|segment| segment.problem.clone());
     let damage = report.damage.as_ref().map(ToString::to_string).or(unread);
-    let of_wal = damage.map(|damage| format!("the WAL in {}: {damage}", log.display()));
+    // The permissions are checked, so a file that cannot be read has a bad sector.
+    let is_newer = matches!(report.damage, Some(wal::RecoveryError::Version { .. }));
+    let remedy = directory.suit(if is_newer { Remedy::UseWriter } else { Remedy::Replace });
+    let of_wal = damage.map(|damage| format!("the WAL in {}: {damage}; {remedy}", log.display()));
     let of_directory = directory
         .problems
         .iter()

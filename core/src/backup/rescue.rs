@@ -89,7 +89,7 @@ impl Rescue {
             return Ok(None);
         }
         let piece = self.intake.accept(self.salvage.shard, pairs, &mut Contents::default());
-        piece.map(Some).map_err(StoreError)
+        piece.map(Some).map_err(StoreError::failure)
     }
 
     fn of_damaged<V: DamagedView>(

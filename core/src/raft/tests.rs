@@ -61,6 +61,7 @@ fn empty_store(membership: Membership) -> StoreState {
         digest: 0,
         epoch: crate::ids::Epoch(0),
         version: 1,
+        is_damaged: false,
     }
 }
 

@@ -150,7 +150,7 @@ pub(super) fn is_expected(present: Option<&(Revision, Bytes)>, expect: &Expect<&
 
 /// The error for a corrupt value in the store.
 pub(super) fn damaged(key: &[u8]) -> StoreError {
-    StoreError(format!("the value of key {key:02x?} is damaged"))
+    StoreError::failure(format!("the value of key {key:02x?} is damaged"))
 }
 
 /// Whether a command is within the limits that all replicas share.

@@ -14,7 +14,7 @@ use super::transaction::TransactionNews;
 use crate::ids::{CursorId, GroupId, LogIndex, MemberId, ReadId, ReplicaId, SnapshotId};
 use crate::raft::SpoolTask;
 use crate::raft::message::{Entry, Membership};
-use crate::store::StoreState;
+use crate::store::{StoreError, StoreState};
 
 /// A request from the node to the store thread. Tasks run strictly in the order in which they were
 /// emitted, so a read that follows an `Apply` sees the applied entries.
@@ -286,8 +286,8 @@ pub enum StoreDone {
     },
     /// The store failed, or this release cannot apply an entry. The worker does nothing more.
     Failed {
-        /// A description of the failure.
-        problem: String,
+        /// The failure.
+        error: StoreError,
     },
     /// Requests a [`StoreTask::WakePolls`] at the next heartbeat. At most one is outstanding.
     PollsHeld,

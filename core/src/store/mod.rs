@@ -4,12 +4,11 @@
 //! [`crate::shard::Worker`].
 
 mod damage;
+mod error;
 mod map;
 mod memory;
 
-use alloc::string::String;
 use alloc::vec::Vec;
-use core::fmt;
 
 use bytes::Bytes;
 
@@ -17,6 +16,7 @@ use crate::ids::{Epoch, GroupId, LogIndex, Term};
 use crate::raft::message::Membership;
 
 pub use damage::{Damage, Finding, KeyRange};
+pub use error::{StoreError, StoreErrorKind};
 pub use map::{Map, Range};
 pub use memory::MemoryStore;
 
@@ -155,7 +155,7 @@ pub trait Store: View {
     /// Either set of holes may be durable. The member stops using the store.
     fn set_holes(&mut self, holes: Vec<KeyRange>) -> Result<(), StoreError> {
         let _ = holes;
-        Err(StoreError(String::from("this store cannot be repaired: replace its member")))
+        Err(StoreError::new(StoreErrorKind::Corruption, "this store cannot be repaired"))
     }
 
     /// Undoes the latest writes in `from..to`, as a crash would: the range returns to its state
@@ -196,18 +196,6 @@ pub struct WriteBatch {
     pub whole: bool,
 }
 
-/// A store failure, with a description of its cause and location.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StoreError(pub String);
-
-impl fmt::Display for StoreError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "store: {}", self.0)
-    }
-}
-
-impl core::error::Error for StoreError {}
-
 /// The applied state of one group in the store.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct StoreState {
@@ -227,4 +215,6 @@ pub struct StoreState {
     pub epoch: Epoch,
     /// The greatest entry version among the applied entries.
     pub version: u8,
+    /// Whether this stands for a state that cannot be loaded; see [`StoreState::damaged`].
+    pub is_damaged: bool,
 }

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
 use ring_core::backup::{FileError, TakeError};
+use ring_core::remedy::Remedy;
 
 use crate::error::Error;
 use crate::error::hint::hint;
@@ -52,6 +53,8 @@ pub enum BackupError {
     Partly(Box<Self>),
     /// The call was made on a simulated host. Nothing changed.
     Simulated,
+    /// A recovery has found only damage, in these places.
+    Unrecoverable(Vec<String>),
 }
 
 impl BackupError {
@@ -75,7 +78,17 @@ impl fmt::Display for BackupError {
                     dir.display()
                 )
             }
+            // These remedies are for a member's start.
+            Self::Open(error) if error.is_damage() => {
+                write!(f, "{}; {OTHER_SOURCE}", error.problem())
+            }
+            Self::Open(error @ OpenError::Store { remedy: Remedy::FixDisk, .. }) => {
+                write!(f, "{}; check its disk", error.problem())
+            }
             Self::Open(error) => error.fmt(f),
+            Self::Unrecoverable(damage) => {
+                write!(f, "nothing can be recovered: {}; {OTHER_SOURCE}", damage.join("; "))
+            }
             Self::Io { path, attempt, source } => {
                 write!(f, "cannot {attempt} {}: {source}; ", path.display())?;
                 if [NotFound, IsADirectory, NotADirectory].contains(&source.kind()) {
@@ -168,5 +181,6 @@ impl From<OpenError> for BackupError {
     }
 }
 
+const OTHER_SOURCE: &str = "add another member's directory, or restore a backup";
 /// The name of the operation that checks the target directory before a backup begins.
 pub(super) const SYNC_DIRECTORY: &str = "sync the directory";

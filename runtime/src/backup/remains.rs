@@ -50,7 +50,7 @@ pub(super) fn read(
     }
     let store = match Readable::open(&dir.join("store"), damage) {
         Ok(store) => store,
-        Err(error) => Readable::Lost(StoreError(damage.tolerate(error)?)),
+        Err(error) => Readable::Lost(StoreError::failure(damage.tolerate(error)?)),
     };
     Ok(Some(Remains { log, store }))
 }
@@ -128,24 +128,12 @@ impl Damage {
     /// Notes a failed read of the store in `dir`.
     pub(super) fn note_read(&mut self, dir: &Path, store: &Readable, error: &StoreError) {
         let problem = match store {
-            Readable::Sound(store) => store.explain(&error.0),
-            Readable::Damaged(_) if !error.is_damage() => error.0.clone(),
+            Readable::Sound(store) => store.relocate(error),
+            Readable::Damaged(_) if !error.is_damage() => error.clone(),
             // These were noted when the store was opened.
             Readable::Damaged(_) | Readable::Lost(_) => return,
         };
-        match problem.find(&*dir.join("store").to_string_lossy()) {
-            Some(path) => self.note(&problem[path..]),
-            None => self.note(&format!("{}: {problem}", dir.display())),
-        }
-    }
-
-    /// The error of a recovery that found nothing but damage.
-    pub(super) fn into_error(self, dir: &Path) -> BackupError {
-        let problem = format!(
-            "nothing can be recovered: {}; add another member's directory, or restore a backup",
-            self.0.join("; ")
-        );
-        OpenError::Store { path: dir.into(), problem }.into()
+        self.note(&format!("{}: {problem}", dir.display()));
     }
 
     /// Notes an error and returns its text, unless it is no damage.
@@ -156,19 +144,22 @@ impl Damage {
         } else if let OpenError::Log { source, .. } = &error {
             !matches!(source, RecoveryError::Version { .. })
         } else {
-            matches!(error, OpenError::Store { .. } | OpenError::Torn { .. })
+            matches!(
+                error,
+                OpenError::Store { .. } | OpenError::Torn { .. } | OpenError::Unreadable { .. }
+            )
         };
         if !is_damage {
             return Err(error);
         }
-        let text = error.to_string();
+        // The remedies are for a start. An empty directory would destroy the input of a recovery.
+        let text = error.problem();
         self.note(&text);
         Ok(text)
     }
 
     fn note(&mut self, problem: &str) {
-        let end = REMEDIES.iter().filter_map(|remedy| problem.find(remedy)).min();
-        let problem = String::from(&problem[..end.unwrap_or(problem.len())]);
+        let problem = String::from(problem);
         if !self.0.contains(&problem) {
             tracing::warn!(problem, "the recovery skips damaged data");
             self.0.push(problem);
@@ -232,7 +223,3 @@ impl View for Readable {
 }
 
 const SECTOR_BYTES: usize = 4096;
-/// The beginnings of the remedies for a member that does not start. They advise an empty directory,
-/// which would destroy the input of a recovery.
-const REMEDIES: [&str; 3] =
-    [": replace this member", "; this member cannot", "; bring the missing"];

@@ -27,7 +27,7 @@ pub(crate) fn record(dir: &Path, segment: SegmentId) -> io::Result<()> {
 pub(crate) fn check(dir: &Path, tail: &Tail) -> Result<(), OpenError> {
     wal::check_newest(tail, read(dir)?.as_deref().and_then(parse)).map_err(|lost| {
         let extent = if tail.last.is_some() { "the end of its WAL" } else { "its WAL" };
-        OpenError::Torn { dir: dir.into(), problem: format!("{extent} is gone: {lost}") }
+        OpenError::torn(dir, format!("{extent} is gone: {lost}"))
     })
 }
 
@@ -44,7 +44,7 @@ pub(crate) fn warning(dir: &Path) -> Result<Option<String>, OpenError> {
 fn read(dir: &Path) -> Result<Option<Vec<u8>>, OpenError> {
     match fs::read(dir.join(FILE)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        read => read.map(Some).map_err(OpenError::directory(&dir.join(FILE), "read")),
+        read => read.map(Some).map_err(OpenError::read(&dir.join(FILE))),
     }
 }
 

@@ -7,6 +7,7 @@ pub(crate) mod hint;
 pub(crate) mod incomplete;
 pub(crate) mod input;
 pub(crate) mod mirror;
+pub(crate) mod obstacle;
 pub(crate) mod open;
 pub(crate) mod operation;
 pub(crate) mod proc_warnings;

@@ -7,9 +7,13 @@ use std::path::{Path, PathBuf};
 use ring_core::config::ConfigError;
 use ring_core::event::Halt;
 use ring_core::node::StartError;
+use ring_core::remedy::Remedy;
+use ring_core::store::{StoreError, StoreErrorKind};
 use ring_core::wal::RecoveryError;
+use rustix::io::Errno;
 
 use super::hint::{hint, listen_hint};
+use super::obstacle::ReplacementObstacle;
 
 /// Why a node could not start. The data directory is unchanged unless the variant documents
 /// otherwise.
@@ -59,12 +63,14 @@ pub enum OpenError {
         /// The operating system's error.
         source: io::Error,
     },
-    /// The WAL is damaged or unreadable. The message gives the file, the offset and the remedy.
+    /// The WAL is damaged, or has a format that this version of libring does not support.
     Log {
         /// The WAL's directory.
         dir: PathBuf,
-        /// The error from WAL recovery.
+        /// The file, the offset and the problem.
         source: RecoveryError,
+        /// What to do.
+        remedy: Remedy,
     },
     /// The store and the WAL in the data directory do not match.
     Torn {
@@ -72,14 +78,42 @@ pub enum OpenError {
         dir: PathBuf,
         /// A description of the missing part.
         problem: String,
+        /// What to do if that part cannot be brought back.
+        remedy: Remedy,
     },
-    /// The store cannot be opened, or a damaged member could not
-    /// [replace itself](crate::NodeBuilder::replace_if_damaged).
+    /// The store cannot be opened.
     Store {
         /// The store's directory.
         path: PathBuf,
-        /// The affected file, the problem and the remedy.
-        problem: String,
+        /// The kind of the problem, and the affected file.
+        source: StoreError,
+        /// What to do.
+        remedy: Remedy,
+    },
+    /// A read of the data directory has failed with `EIO`, as at a bad sector.
+    Unreadable {
+        /// The path of the file or directory.
+        path: PathBuf,
+        /// The operating system's error.
+        source: io::Error,
+        /// What to do.
+        remedy: Remedy,
+    },
+    /// A damaged member has not [replaced itself](crate::Options::replace_if_damaged).
+    NotReplaced {
+        /// The error that the damage has caused.
+        damage: Box<Self>,
+        /// The check that has failed.
+        obstacle: ReplacementObstacle,
+    },
+    /// The disk has no room for the entries that the store lacks.
+    DiskFull {
+        /// The data directory.
+        dir: PathBuf,
+        /// The space that a start needs.
+        needed_bytes: u64,
+        /// The space that is free.
+        free_bytes: u64,
     },
     /// The operating system could not provide a thread, random numbers or an event queue.
     System(io::Error),
@@ -142,6 +176,83 @@ impl OpenError {
         let path = path.to_path_buf();
         move |source| Self::Directory { path, attempt, source }
     }
+
+    /// Returns a `map_err` adapter for a failed read of `path`, which may have met a bad sector.
+    pub(crate) fn read(path: &Path) -> impl FnOnce(io::Error) -> Self + use<> {
+        let path = path.to_path_buf();
+        move |source| match Errno::from_io_error(&source) == Some(Errno::IO) {
+            true => Self::Unreadable { path, source, remedy: Remedy::Replace },
+            false => Self::Directory { path, attempt: "read", source },
+        }
+    }
+
+    pub(crate) fn wal(dir: &Path, source: RecoveryError) -> Self {
+        Self::Log { dir: dir.into(), remedy: source.remedy(), source }
+    }
+
+    pub(crate) fn torn(dir: &Path, problem: String) -> Self {
+        Self::Torn { dir: dir.into(), problem, remedy: Remedy::Replace }
+    }
+
+    /// Whether the member's files are damaged, so that it may replace itself. This is false for a
+    /// newer format, a foreign file, a permission and a full disk.
+    pub(crate) fn is_damage(&self) -> bool {
+        if let Self::Log { source, .. } = self {
+            // A contradiction between intact batches is a bug, or the work of two processes.
+            matches!(source, RecoveryError::Damaged { .. } | RecoveryError::Missing { .. })
+        } else if let Self::Store { source, .. } = self {
+            matches!(source.kind(), StoreErrorKind::Damage | StoreErrorKind::Corruption)
+        } else {
+            matches!(self, Self::Torn { .. } | Self::Unreadable { .. })
+        }
+    }
+
+    /// The message without the text of [`Self::remedy`].
+    #[expect(clippy::wildcard_enum_match_arm, reason = "only these variants have a `Remedy`")]
+    pub(crate) fn problem(&self) -> String {
+        match self {
+            Self::Log { dir, source, .. } => format!("the WAL in {}: {source}", dir.display()),
+            Self::Torn { dir, problem, .. } => {
+                format!("the data directory {} is incomplete: {problem}", dir.display())
+            }
+            Self::Store { path, source, .. } => {
+                format!("cannot open the store in {}: {source}", path.display())
+            }
+            Self::Unreadable { path, source, .. } => {
+                format!("cannot read {}: {source}", path.display())
+            }
+            _ => self.to_string(),
+        }
+    }
+
+    /// The advice of a variant that has a [`Remedy`].
+    #[expect(clippy::wildcard_enum_match_arm, reason = "only these variants have a `Remedy`")]
+    pub(crate) fn remedy(&self) -> Option<String> {
+        match self {
+            Self::Torn { remedy, .. } => Some(format!("bring the missing part back, or {remedy}")),
+            // The tables of other members have the same names, but other contents.
+            Self::Store { remedy: remedy @ Remedy::Replace, .. } => {
+                Some(format!("never copy another member's files; {remedy}"))
+            }
+            Self::Log { remedy, .. }
+            | Self::Store { remedy, .. }
+            | Self::Unreadable { remedy, .. } => Some(remedy.to_string()),
+            _ => None,
+        }
+    }
+
+    /// Changes the remedy to that of a member without peers.
+    pub(crate) fn suit_sole_member(&mut self) {
+        if let Self::NotReplaced { damage, .. } = self {
+            damage.suit_sole_member();
+        } else if let Self::Log { remedy, .. }
+        | Self::Torn { remedy, .. }
+        | Self::Store { remedy, .. }
+        | Self::Unreadable { remedy, .. } = self
+        {
+            *remedy = remedy.without_peers();
+        }
+    }
 }
 
 impl From<StartError> for OpenError {
@@ -192,16 +303,26 @@ impl fmt::Display for OpenError {
                 path.display(),
                 hint(attempt, path, source)
             ),
-            Self::Log { dir, source } => write!(f, "the WAL in {}: {source}", dir.display()),
-            Self::Torn { dir, problem } => write!(
-                f,
-                "the data directory {} is incomplete: {problem}; {COMPLETE}",
-                dir.display()
-            ),
-            Self::Store { problem, .. } if problem.contains(NOT_REPLACED) => f.write_str(problem),
-            Self::Store { path, problem } => {
-                write!(f, "cannot open the store in {}: {problem}", path.display())
+            Self::Log { .. } | Self::Torn { .. } | Self::Store { .. } | Self::Unreadable { .. } => {
+                write!(f, "{}; {}", self.problem(), self.remedy().unwrap_or_default())
             }
+            Self::NotReplaced { damage, obstacle } if obstacle.is_in_cluster() => write!(
+                f,
+                "{}. It has not replaced itself, because {obstacle}. Its files may hold the last \
+                 copy of some data: keep them, and start it again once the other members work, or \
+                 use `ring recover`",
+                damage.problem()
+            ),
+            Self::NotReplaced { damage, obstacle } => {
+                write!(f, "{damage}. It has not replaced itself, because {obstacle}")
+            }
+            Self::DiskFull { dir, needed_bytes, free_bytes } => write!(
+                f,
+                "cannot start in {}: its disk is full: the member needs {needed_bytes} free bytes \
+                 to start, and has {free_bytes}; free {} MiB, or enlarge the disk",
+                dir.display(),
+                needed_bytes.saturating_sub(*free_bytes).div_ceil(1 << 20)
+            ),
             Self::System(source) => write!(f, "the system refused a resource: {source}"),
             Self::Unreachable { join, cause, detail } => {
                 write!(f, "no member answers at {}", join.join(", "))?;
@@ -244,24 +365,17 @@ pub const HANDLES_WHILE_SHARED: &str = "a shared node cannot handle requests, be
                                         moves between processes: use a job queue, or a member \
                                         that is not shared";
 
-/// The remedy when part of the data directory is missing.
-pub(crate) const COMPLETE: &str = "bring the missing part back, or replace this member by a new \
-                                   one on an empty directory, with `join` in place of any \
-                                   `members`";
-
-/// A part of every remedy for a damaged store.
-pub(crate) const REPLACE: &str = "replace this member";
-
-/// Precedes the failed check in the text of an [`OpenError::Store`].
-pub(crate) const NOT_REPLACED: &str = ". It has not replaced itself, because ";
-
 impl std::error::Error for OpenError {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         match self {
             Self::Config(error) => Some(error),
-            Self::Listen { source, .. } | Self::Directory { source, .. } => Some(source),
+            Self::Listen { source, .. }
+            | Self::Directory { source, .. }
+            | Self::Unreadable { source, .. } => Some(source),
             Self::System(source) => Some(source),
             Self::Log { source, .. } => Some(source),
+            Self::Store { source, .. } => Some(source),
+            Self::NotReplaced { damage, .. } => Some(damage),
             Self::Halted(halt) => Some(halt),
             Self::NotLoopback { .. }
             | Self::InUse { .. }
@@ -269,7 +383,7 @@ impl std::error::Error for OpenError {
             | Self::Format { .. }
             | Self::Torn { .. }
             | Self::Unfinished { .. }
-            | Self::Store { .. }
+            | Self::DiskFull { .. }
             | Self::Unreachable { .. }
             | Self::Host { .. }
             | Self::TimedOut { .. }

@@ -456,7 +456,9 @@ impl Node {
         if options.shared {
             return hosting::start(options, startup);
         }
-        let (shared, threads, address) = threads::start(with_derived_keys(options)?, startup)?;
+        let suit_remedy = replacement::suit_remedy(&options);
+        let started = threads::start(with_derived_keys(options)?, startup);
+        let (shared, threads, address) = started.map_err(suit_remedy)?;
         let requests = Arc::clone(&threads.requests);
         let stopped = threads.stopped();
         let inner =

@@ -170,9 +170,7 @@ fn start_logged(shared: Arc<Shared>, startup: Startup) -> Result<Started, OpenEr
         threads.spawn(http::serve(scraped, Arc::downgrade(&shared)));
     }
     let Prepared { restored, log, store } = match (&threads.directory, shared.lane.get()) {
-        (Some(directory), _) => {
-            threads.prepare_or_replace(directory, startup.on_check)?
-        }
+        (Some(directory), _) => threads.prepare_or_replace(directory, startup.on_check)?,
         (None, Some(lane)) => threads.prepare_simulated(lane)?,
         (None, None) => threads.prepare_memory(VolumeStore::new(None))?,
     };
@@ -342,7 +340,7 @@ impl Threads {
         let files = Files::of(&dir, FdRetry::until(move || appends.is_closed()));
         files.secure(&log.tail)?;
         let files = files.inside(directory.path(), &log.tail)?;
-        let torn = |problem: String| OpenError::Torn { dir: directory.path().into(), problem };
+        let torn = |problem: String| OpenError::torn(directory.path(), problem);
         if !path.is_dir() {
             has_store(&log, directory.path(), &path)?;
             directory.make_store(DiskStore::make)?;
@@ -365,7 +363,7 @@ impl Threads {
         wal::torn_end::warn(&root, &log.tail)?;
         let closed =
             clean_shutdown::take(&root, &log.tail).map_err(OpenError::directory(&root, "write"))?;
-        let forgotten = quarantine::read(&root).map_err(OpenError::directory(&root, "read"))?;
+        let forgotten = quarantine::read(&root).map_err(OpenError::read(&root))?;
         self.shared.store.get_or_init(|| control);
         self.shared.root.get_or_init(|| root.clone());
         let (appends, shared) = (Arc::clone(&self.appends), Arc::clone(&self.shared));

@@ -105,7 +105,7 @@ pub(crate) fn has_store(log: &Recovered, dir: &Path, store: &Path) -> Result<(),
         return Ok(());
     }
     let problem = format!("it has a WAL, but its store {} is gone", store.display());
-    Err(OpenError::Torn { dir: dir.into(), problem })
+    Err(OpenError::torn(dir, problem))
 }
 
 /// Checks that the store and the WAL are consistent.
@@ -119,7 +119,7 @@ pub(crate) fn fits(log: &Recovered, store: &[StoreState]) -> Result<(), String> 
     for (group, recovered) in &log.groups {
         let held = store.iter().find(|state| state.group == *group);
         // A damaged replica starts where its Raft log does.
-        if held.is_some_and(StoreState::is_damaged) {
+        if held.is_some_and(|state| state.is_damaged) {
             continue;
         }
         let held = held.map_or_else(Default::default, |state| state.index);
@@ -180,6 +180,7 @@ mod tests {
             digest: 0,
             epoch: Default::default(),
             version: 1,
+            is_damaged: false,
         };
         assert_eq!(fits(&log(0), &[]), Ok(()));
         assert_eq!(fits(&log(7), &[held(7)]), Ok(()));

@@ -30,7 +30,7 @@ use self::blocks::Blocks;
 use super::findings::entry_range;
 use super::manifest::{self, Layout, Listed, TABLES};
 use super::output::Pointer;
-use super::tables::cause;
+use super::tables::{cause, not_opened};
 use super::{long, store_error};
 use crate::error::open::OpenError;
 
@@ -108,12 +108,8 @@ impl DamagedStore {
         for listed in tables {
             let path = dir.join(TABLES).join(listed.id.to_string());
             let read = Blocks::read(&path, *listed, layout.identities.get(&listed.id).copied());
-            let Blocks { sound, first, gaps, filter, problems } = read.map_err(|error| {
-                let lsm_tree::Error::Io(error) = error else {
-                    return OpenError::Store { path: path.clone(), problem: cause(&error) };
-                };
-                OpenError::directory(&path, "read")(error)
-            })?;
+            let Blocks { sound, first, gaps, filter, problems } =
+                read.map_err(|error| not_opened(&path, error, OpenError::read(&path)))?;
             // A gap without a bound of its own reaches to the nearest key of another table.
             if let Some((key, its)) = first {
                 let open = run.gaps.iter_mut().filter(|(gap, _)| gap.to == END);
@@ -162,7 +158,7 @@ impl DamagedStore {
                 return Ok(visit(key, Some(&value), is_newest));
             }
             let bundle = long::open(&value);
-            let bundle = bundle.ok_or_else(|| StoreError("some long keys are damaged".into()))?;
+            let bundle = bundle.ok_or_else(|| StoreError::failure("some long keys are damaged"))?;
             let all = bundle.iter().map(|(rest, value)| ([key, rest].concat(), value));
             let mut within = all.filter(|(key, _)| (from..to).contains(&&key[..]));
             Ok(within.all(|(key, value)| visit(&key, Some(value), is_newest)))
@@ -241,7 +237,7 @@ impl DamagedStore {
         let path = &self.paths[block.table];
         blocks::read(path, &block.place).map_err(|error| {
             let (path, offset, cause) = (path.display(), block.place.start, cause(&error));
-            StoreError(format!("{path} can no longer be read at byte {offset} ({cause})"))
+            StoreError::failure(format!("{path} can no longer be read at byte {offset} ({cause})"))
         })
     }
 }
@@ -317,7 +313,7 @@ impl DamagedView for DamagedStore {
 }
 
 fn pointer_of(entry: &InternalValue) -> Result<Option<Pointer>, StoreError> {
-    Pointer::of(entry).map_err(|error| StoreError(cause(&error)))
+    Pointer::of(entry).map_err(|error| StoreError::failure(cause(&error)))
 }
 
 fn in_gap() -> StoreError {

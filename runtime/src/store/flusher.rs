@@ -319,7 +319,7 @@ impl Flusher {
         let problem = match catch_unwind(AssertUnwindSafe(work)) {
             Ok(Ok(())) => return,
             Ok(Err(problem)) => problem,
-            Err(panic) => StoreError(format!("a defect: {}", panic_text(&*panic))),
+            Err(panic) => StoreError::failure(format!("a defect: {}", panic_text(&*panic))),
         };
         let is_lost = self.tables.find_lost(usize::MAX).is_some();
         let mut state = self.state.lock();
@@ -336,7 +336,7 @@ impl Flusher {
 impl State {
     /// Fails when the store has failed or is stopped.
     pub(super) fn check_running(&self) -> Result<(), StoreError> {
-        if self.stopping { Err(StoreError(String::from("it is closed"))) } else { self.check() }
+        if self.stopping { Err(StoreError::failure("it is closed")) } else { self.check() }
     }
 
     /// Returns the recorded failure, which is permanent.

@@ -3,18 +3,18 @@
 use std::path::{Path, PathBuf};
 
 use ring_core::config::Limits;
+use ring_core::remedy::Remedy;
 use ring_core::shard::Worker;
-use ring_core::store::StoreError;
 use ring_core::wal::Recovered;
 
 use super::damaged::can_rebuild;
-use super::manifest::{self, List, Problem, ProblemKind, TABLES, WAY_OUT};
+use super::manifest::{self, List, Problem, ProblemKind, TABLES};
 use super::read_only::Aside;
 use super::store_error;
 use super::uncached::is_eio;
-use crate::data_dir::{Segments, check_marker, newest};
+use crate::data_dir::{Segments, check_marker, newest, peers};
 use crate::error::hint::hint;
-use crate::error::open::{COMPLETE, OpenError};
+use crate::error::open::OpenError;
 use crate::options::preflight::{fits, has_store};
 use crate::wal::torn_end;
 
@@ -34,6 +34,8 @@ pub struct DirectoryReport {
     pub warnings: Vec<String>,
     /// Whether the WAL has lost its newest file. `problems` then names the file.
     pub lacks_newest_segment: bool,
+    /// Whether the WAL shows that the member has no peers.
+    pub is_alone: bool,
 }
 
 /// One table of a store.
@@ -56,6 +58,18 @@ pub struct DirectoryProblem {
     pub problem: String,
     /// The suggested remedy.
     pub remedy: String,
+    repair: Option<Repair>,
+}
+
+/// How a running member removes a problem.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Repair {
+    /// It rebuilds the table.
+    Rebuild,
+    /// Its peers repair the table after a verification.
+    Verify,
+    /// Its peers refill a replica.
+    Refill,
 }
 
 /// Checks a member's data directory without modifying it.
@@ -67,18 +81,21 @@ pub struct DirectoryProblem {
 /// The member must not be running.
 #[must_use]
 pub fn inspect_directory(dir: &Path) -> DirectoryReport {
-    let mut report = DirectoryReport::default();
+    let is_alone = peers::are_listed(dir) == Some(false);
+    let mut report = DirectoryReport { is_alone, ..DirectoryReport::default() };
     let store = dir.join("store");
     report.refuse(dir, check_marker(&dir.join("LIBRING")));
     let list = if store.is_dir() { report.look(&store) } else { None };
     let log = report.read_wal(dir);
     let has_holes = list.as_ref().is_some_and(|list| !list.layout.holes.is_empty());
-    if report.problems.iter().any(|problem| problem.remedy == REPAIR)
+    if report.problems.iter().any(|problem| problem.repair == Some(Repair::Verify))
         && list.as_ref().is_some_and(|list| fails_to_load(&store, list))
     {
-        for problem in report.problems.iter_mut().filter(|problem| problem.remedy == REPAIR) {
-            problem.remedy =
-                format!("if no other member has its shards, {RECOVER}; else {WAY_OUT}");
+        let remedy = report.suit(Remedy::Replace);
+        for problem in
+            report.problems.iter_mut().filter(|problem| problem.repair == Some(Repair::Verify))
+        {
+            problem.remedy = remedy.to_string();
         }
     }
     if report.problems.is_empty() {
@@ -91,13 +108,19 @@ pub fn inspect_directory(dir: &Path) -> DirectoryReport {
             Err(error) => report.unchecked = Some(error.to_string()),
         }
     }
-    if has_holes && !report.problems.iter().any(|problem| problem.remedy == REFILL) {
+    if has_holes && !report.problems.iter().any(|problem| problem.repair == Some(Repair::Refill)) {
         report.note_unrepaired(&store, "has an unfinished repair".into());
     }
     report
 }
 
 impl DirectoryReport {
+    /// Adapts a remedy to this member.
+    #[must_use]
+    pub fn suit(&self, remedy: Remedy) -> Remedy {
+        if self.is_alone { remedy.without_peers() } else { remedy }
+    }
+
     /// Checks a store's files.
     pub(super) fn look(&mut self, store: &Path) -> Option<List> {
         super::page_cache::evict_store(store); // The verdict is about the disk.
@@ -108,10 +131,10 @@ impl DirectoryReport {
         let list = self.note(manifest::read(store))?;
         for (id, sum) in &list.tables {
             let checked = manifest::verify_checksum(store, *id, *sum);
-            let remedy = checked.as_ref().err().and_then(|it| repair_of(it, store, &list, *id));
+            let repair = checked.as_ref().err().and_then(|it| repair_of(it, store, &list, *id));
             let bytes = self.note(checked);
-            if let (Some(remedy), Some(problem)) = (remedy, self.problems.last_mut()) {
-                problem.remedy = remedy.into();
+            if let (Some(repair), Some(problem)) = (repair, self.problems.last_mut()) {
+                (problem.remedy, problem.repair) = (repair.remedy().into(), Some(repair));
             }
             self.tables.push(TableReport { path: store.join(TABLES).join(id.to_string()), bytes });
         }
@@ -137,27 +160,43 @@ impl DirectoryReport {
             Ok(found) => return Some(found),
             Err(problem) => problem,
         };
-        let (what, remedy) = (problem.problem(), problem.remedy());
-        self.problems.push(DirectoryProblem { path: problem.path, problem: what, remedy });
+        let remedy = if let ProblemKind::Io(error) = &problem.what
+            && !is_eio(error)
+        {
+            hint("read", &problem.path, error)
+        } else {
+            self.suit(problem.to_store_error().remedy()).to_string()
+        };
+        let what = problem.problem();
+        self.problems.push(DirectoryProblem {
+            path: problem.path,
+            problem: what,
+            remedy,
+            repair: None,
+        });
         None
     }
 
     /// Records an error that would make startup fail.
     fn refuse(&mut self, dir: &Path, outcome: Result<(), OpenError>) {
-        let Err(error) = outcome else { return };
+        let Err(mut error) = outcome else { return };
+        if self.is_alone {
+            error.suit_sole_member();
+        }
+        let remedy = error.remedy().unwrap_or_else(|| self.suit(Remedy::Replace).to_string());
         let problem = if let OpenError::Format { path, found } = error {
             let found = format!("{found:?}, which this version of libring does not know");
             self.note::<()>(Err(Problem { path, what: ProblemKind::Format(found) }));
             return;
-        } else if let OpenError::Torn { dir, problem } = error {
+        } else if let OpenError::Torn { dir, problem, .. } = error {
             let problem = format!("is incomplete ({problem})");
-            DirectoryProblem { path: dir, problem, remedy: COMPLETE.into() }
+            DirectoryProblem { path: dir, problem, remedy, repair: None }
         } else if let OpenError::Directory { path, attempt, source } = error {
             let problem = format!("is not accessible: cannot {attempt} it ({source})");
-            DirectoryProblem { problem, remedy: hint(attempt, &path, &source), path }
+            DirectoryProblem { problem, remedy: hint(attempt, &path, &source), path, repair: None }
         } else {
-            let problem = format!("keeps a member from starting ({error})");
-            DirectoryProblem { path: dir.into(), problem, remedy: WAY_OUT.into() }
+            let problem = format!("keeps a member from starting ({})", error.problem());
+            DirectoryProblem { path: dir.into(), problem, remedy, repair: None }
         };
         self.problems.push(problem);
     }
@@ -173,27 +212,28 @@ impl DirectoryReport {
         let Some(aside) = aside else { return has_store(log, dir, store) };
         let opened = aside.open()?;
         let loaded = Worker::new(opened.clone(), &Limits::default());
-        let loaded = loaded.map_err(|error| StoreError(opened.explain(&error.0)));
+        let loaded = loaded.map_err(|error| opened.relocate(&error));
         let (_, states) = loaded.map_err(store_error(store))?;
-        for state in states.iter().filter(|state| state.is_damaged()) {
+        for state in states.iter().filter(|state| state.is_damaged) {
             self.note_unrepaired(store, format!("has a damaged replica of shard {}", state.group));
         }
-        fits(log, &states).map_err(|problem| OpenError::Torn { dir: dir.into(), problem })
+        fits(log, &states).map_err(|problem| OpenError::torn(dir, problem))
     }
 
     fn note_unrepaired(&mut self, store: &Path, problem: String) {
-        self.problems.push(DirectoryProblem { path: store.into(), problem, remedy: REFILL.into() });
+        let (remedy, repair) = (Repair::Refill.remedy().into(), Some(Repair::Refill));
+        self.problems.push(DirectoryProblem { path: store.into(), problem, remedy, repair });
     }
 }
 
-/// The remedy for a damaged table, if it does not prevent a start.
-fn repair_of(problem: &Problem, store: &Path, list: &List, id: u64) -> Option<&'static str> {
+/// The repair of a damaged table, if it does not prevent a start.
+fn repair_of(problem: &Problem, store: &Path, list: &List, id: u64) -> Option<Repair> {
     let is_damage = matches!(&problem.what, ProblemKind::Damaged(_))
         || matches!(&problem.what, ProblemKind::Io(error) if is_eio(error));
     if is_damage && manifest::check_table(store, id, false).is_ok() {
-        return Some(REPAIR);
+        return Some(Repair::Verify);
     }
-    (is_damage && can_rebuild(store, list, id)).then_some(REBUILD)
+    (is_damage && can_rebuild(store, list, id)).then_some(Repair::Rebuild)
 }
 
 /// Whether a bad block prevents a start, as one with the pointers to the shards does.
@@ -202,9 +242,18 @@ fn fails_to_load(store: &Path, list: &List) -> bool {
     opened.is_ok_and(|opened| Worker::new(opened, &Limits::default()).is_err())
 }
 
-const RECOVER: &str = "run `ring recover`, which keeps what is readable";
-const REBUILD: &str = "start this member, which rebuilds the table without loss";
-const REPAIR: &str = "start this member and run `ring verify`, so that the other members repair \
-                      it; if none has a sound replica, run `ring recover`";
-const REFILL: &str = "start this member, so that the other members repair it; if none has a sound \
-                      replica, run `ring recover`, or restore a backup";
+impl Repair {
+    fn remedy(self) -> &'static str {
+        match self {
+            Self::Rebuild => "start this member, which rebuilds the table without loss",
+            Self::Verify => {
+                "start this member and run `ring verify`, so that the other members repair it; if \
+                 none has a sound replica, run `ring recover`"
+            }
+            Self::Refill => {
+                "start this member, so that the other members repair it; if none has a sound \
+                 replica, run `ring recover`, or restore a backup"
+            }
+        }
+    }
+}

@@ -142,7 +142,8 @@ pub(crate) async fn run<S: Upkept<Snapshot: Send> + Send>(
     if let Err(panic) = worked.await {
         let problem = format!("a defect of libring: {}", panic_text(&*panic));
         tracing::error!(problem, "the store failed");
-        shared.inbox.put_input(Input::Store(StoreDone::Failed { problem }));
+        let error = StoreError::failure(problem);
+        shared.inbox.put_input(Input::Store(StoreDone::Failed { error }));
     }
 }
 
@@ -180,9 +181,9 @@ fn run_tasks<S: Upkept>(
 fn answer(mut done: Vec<StoreDone>, place: &Path, shared: &Shared) -> bool {
     let mut well = true;
     for done in &mut done {
-        if let StoreDone::Failed { problem } = done {
-            *problem = format!("{}: {problem}", place.display());
-            tracing::error!(problem, "the store failed");
+        if let StoreDone::Failed { error } = done {
+            *error = StoreError::new(error.kind(), format!("{}: {error}", place.display()));
+            tracing::error!(problem = error.cause(), "the store failed");
             well = false;
         }
     }
@@ -196,10 +197,7 @@ fn answer(mut done: Vec<StoreDone>, place: &Path, shared: &Shared) -> bool {
 /// Returns a `map_err` adapter for a failed operation on the store at `path` before a member runs.
 pub(crate) fn store_error(path: &Path) -> impl FnOnce(StoreError) -> OpenError + use<> {
     let path = path.to_path_buf();
-    move |error| {
-        let remedy = if error.is_damage() { "" } else { "; check its disk" };
-        OpenError::Store { path, problem: format!("{}{remedy}", error.0) }
-    }
+    move |source| OpenError::Store { path, remedy: source.remedy(), source }
 }
 
 /// The interval at which an idle store deletes some of its obsolete keys.

@@ -11,6 +11,7 @@ use ring_core::store::{Damage, Store, StoreError, View, WriteBatch};
 
 use super::levels::Levels;
 use super::manifest::{self, CURRENT, List, MARKER, ProblemKind, TABLES};
+use super::store_error;
 use super::tables::Tables;
 use crate::error::hint::USE_TEMPORARY;
 use crate::error::open::OpenError;
@@ -47,17 +48,17 @@ impl Aside {
 
     pub(super) fn open(self) -> Result<ReadOnlyStore, OpenError> {
         let tables = match Tables::open_lean(&self.dir, Arc::new(FdRetry::until(|| true))) {
-            Err(OpenError::Store { problem, .. }) => {
-                let problem = self.explain(&problem);
-                return Err(OpenError::Store { path: self.original.clone(), problem });
+            Err(OpenError::Store { source, .. }) => {
+                return Err(store_error(&self.original)(self.relocate(&source)));
             }
             opened => opened?,
         };
         Ok(ReadOnlyStore { levels: Arc::new(Levels::of(tables.present())), aside: Arc::new(self) })
     }
 
-    fn explain(&self, problem: &str) -> String {
-        problem.replace(&*self.dir.to_string_lossy(), &self.original.to_string_lossy())
+    fn relocate(&self, error: &StoreError) -> StoreError {
+        let (copy, original) = (self.dir.to_string_lossy(), self.original.to_string_lossy());
+        StoreError::new(error.kind(), error.cause().replace(&*copy, &original))
     }
 }
 
@@ -96,8 +97,8 @@ impl ReadOnlyStore {
     }
 
     /// Rewrites the text of a failed read, so that it names the original file.
-    pub(crate) fn explain(&self, problem: &str) -> String {
-        self.aside.explain(problem)
+    pub(crate) fn relocate(&self, error: &StoreError) -> StoreError {
+        self.aside.relocate(error)
     }
 }
 
@@ -142,7 +143,7 @@ impl Store for ReadOnlyStore {
     type Snapshot = Self;
 
     fn write(&mut self, _: WriteBatch) -> Result<(), StoreError> {
-        Err(StoreError(String::from("it is opened read-only")))
+        Err(StoreError::failure("it is opened read-only"))
     }
 
     fn sync(&mut self) -> Result<(), StoreError> {

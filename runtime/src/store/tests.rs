@@ -282,13 +282,13 @@ fn after_a_flush_has_failed_nothing_is_done() {
     fs::create_dir(dir.path().join("tables/1")).unwrap();
     store.start_sync().unwrap();
     wakes.recv_timeout(Duration::from_secs(60)).unwrap();
-    let StoreError(why) = store.synced().unwrap_err();
+    let why = store.synced().unwrap_err().to_string();
     assert!(why.contains("cannot flush") && why.contains("exists"), "{why}");
     put(&mut store, &[("a", Some("2"))]);
-    assert_eq!(store.sync(), Err(StoreError(why.clone())));
+    assert_eq!(store.sync(), Err(StoreError::failure(why.clone())));
     store.set_room(0);
     let write = WriteBatch { writes: vec![(b("a"), None)], whole: true };
-    assert_eq!(store.write(write), Err(StoreError(why)));
+    assert_eq!(store.write(write), Err(StoreError::failure(why)));
 }
 
 #[test]
@@ -309,7 +309,7 @@ fn a_store_that_lost_its_files_serves_from_memory_up_to_a_limit() {
     assert_eq!(store.get(b"later"), Ok(Some(b("2"))));
     assert_eq!(store.synced(), synced);
 
-    let StoreError(why) = (0..16).find_map(|_| store.write(write()).err()).unwrap();
+    let why = (0..16).find_map(|_| store.write(write()).err()).unwrap().to_string();
     assert!(why.contains("tables was removed"), "{why}");
 }
 

@@ -89,7 +89,7 @@ impl Upkeep {
             let _: Result<(), Closed> = shared.inbox.put(Item::CompactWal { bytes_min }, 0);
         };
         let stepped = self.step(store, Instant::now(), worker.has_garbage(), compact_wal);
-        done.extend(stepped.err().map(|error| StoreDone::Failed { problem: error.to_string() }));
+        done.extend(stepped.err().map(|error| StoreDone::Failed { error }));
     }
 
     /// Marks the directory before core learns of the first entry of format 9. A failure is no

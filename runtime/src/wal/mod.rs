@@ -304,7 +304,7 @@ impl Files {
 
     /// Makes this the WAL of the data directory `root`, whose files are then guarded against loss.
     pub(crate) fn inside(self, root: &Path, tail: &Tail) -> Result<Self, OpenError> {
-        let handle = File::open(&self.dir).map_err(OpenError::directory(&self.dir, "open"))?;
+        let handle = File::open(&self.dir).map_err(OpenError::read(&self.dir))?;
         let valid = tail.segments.iter().filter(|(_, len)| *len > 0);
         valid.for_each(|(id, len)| self.durable.set(*id, *len));
         Ok(Self { home: Some((root.into(), handle)), ..self })

@@ -74,13 +74,7 @@ pub(crate) fn check_room(
     if disk.free_bytes >= needed {
         return Ok(());
     }
-    let problem = format!(
-        "its disk is full: the member needs {needed} free bytes to start, and has {}; free {} MiB, \
-         or enlarge the disk",
-        disk.free_bytes,
-        (needed - disk.free_bytes).div_ceil(1 << 20)
-    );
-    Err(OpenError::Store { path: dir.into(), problem })
+    Err(OpenError::DiskFull { dir: dir.into(), needed_bytes: needed, free_bytes: disk.free_bytes })
 }
 
 /// The intervals between measurements of a disk with plenty of room, while the WAL is written and

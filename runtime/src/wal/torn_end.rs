@@ -28,7 +28,7 @@ pub(crate) fn warnings(dir: &Path, tail: &Tail) -> Result<Vec<String>, OpenError
     // Segments after `tail.last` have no valid first batch, so their valid length is 0.
     for &(segment, len) in tail.segments.iter().filter(|(id, _)| Some(*id) >= tail.last) {
         let path = log.join(wal::segment_name(segment));
-        let count = count_non_zero(&path, len).map_err(OpenError::directory(&path, "read"))?;
+        let count = count_non_zero(&path, len).map_err(OpenError::read(&path))?;
         if count > 0 {
             warnings.push(format!(
                 "{}: {count} non-zero bytes follow the end of the WAL at byte {len}, and are \
@@ -38,7 +38,7 @@ pub(crate) fn warnings(dir: &Path, tail: &Tail) -> Result<Vec<String>, OpenError
             ));
         }
     }
-    if clean_shutdown::fits(dir, tail).map_err(OpenError::directory(dir, "read"))? == Some(false) {
+    if clean_shutdown::fits(dir, tail).map_err(OpenError::read(dir))? == Some(false) {
         warnings.push(format!(
             "{}: the WAL does not end where the last clean shutdown recorded its end: \
              {CONSEQUENCE}",

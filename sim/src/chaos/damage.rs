@@ -55,7 +55,7 @@ pub(super) fn has_later_epoch(cluster: &Cluster, m: usize, group: GroupId) -> bo
 pub(super) fn check_survived(cluster: &Cluster, m: usize) {
     let state = cluster.sim.machines[m].state();
     let reason = state.halted.map(|halt| halt.to_string()).or(state.unrecoverable);
-    if let Some(reason) = reason.filter(|reason| reason.contains(&StoreError::damage("").0)) {
+    if let Some(reason) = reason.filter(|reason| reason.contains(StoreError::damage("").cause())) {
         cluster.sim.oracle(|oracle| oracle.fail("REPAIR", format!("n{} is down: {reason}", m + 1)));
     }
 }

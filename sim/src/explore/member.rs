@@ -146,6 +146,7 @@ impl Member {
             digest: 0,
             epoch: Epoch(0),
             version: 1,
+            is_damaged: false,
         };
         let mut fx = Effects::default();
         let raft = restart((id, tuning), &disk, &store, &mut fx);

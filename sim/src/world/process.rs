@@ -174,7 +174,7 @@ async fn boot(
                 len.is_some_and(|len| len > log.tail.last_len)
             });
             sim.tracker(|tracker| tracker.on_boot(me, &log, &store, torn));
-            if store.iter().any(|state| state.is_damaged()) {
+            if store.iter().any(|state| state.is_damaged) {
                 sim.tracker(|tracker| tracker.reach(CoveragePoint::StartedDamaged));
             }
             sim.oracle(|oracle| oracle.on_boot(me, &log, &store));
@@ -875,14 +875,5 @@ const HEARTBEATS_LOST_MAX: u64 = 3;
 /// True when a member that stopped for this reason may be started again on the same directory.
 #[must_use]
 pub fn may_start_again(halt: &Halt) -> bool {
-    match halt {
-        Halt::Log { .. } | Halt::Store { .. } => true,
-        Halt::RolledBack { .. }
-        | Halt::Wiped
-        | Halt::Twin
-        | Halt::OtherCluster { .. }
-        | Halt::Agreement
-        | Halt::Contradiction { .. }
-        | Halt::Defect { .. } => false,
-    }
+    matches!(halt, Halt::Log { .. } | Halt::Store { .. })
 }

@@ -213,7 +213,7 @@ fn stop(what: &str, error: &BackupError) -> Stop {
         | BackupError::NoMember(_)
         | BackupError::TwoClusters(..)
         | BackupError::SameMember(..) => Code::Usage,
-        BackupError::Open(_) => Code::Member,
+        BackupError::Open(_) | BackupError::Unrecoverable(_) => Code::Member,
         BackupError::Cancelled => Code::Cancelled,
         BackupError::Io { .. } | _ => Code::Io,
     };

@@ -131,7 +131,7 @@ impl Replicas {
 
     /// Whether the store found the state of a group damaged at startup.
     pub(super) fn is_stored_damaged(&self, id: GroupId) -> bool {
-        self.stored.get(&id).is_some_and(StoreState::is_damaged)
+        self.stored.get(&id).is_some_and(|state| state.is_damaged)
     }
 
     /// Adds a replica, and returns its first effects.
@@ -146,7 +146,7 @@ impl Replicas {
         out: &mut Vec<Output>,
     ) -> Result<Effects, Halt> {
         let store = match self.stored.get(&id) {
-            Some(state) if state.is_damaged() => {
+            Some(state) if state.is_damaged => {
                 let empty = empty_state(id, durable.membership.clone());
                 StoreState { index: durable.cut_index, term: durable.cut_term, ..empty }
             }
@@ -611,6 +611,7 @@ fn empty_state(group: GroupId, membership: Membership) -> StoreState {
         digest: 0,
         epoch: Epoch(0),
         version: format::BASE,
+        is_damaged: false,
     }
 }
 

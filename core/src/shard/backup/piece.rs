@@ -162,7 +162,9 @@ impl Piece {
     #[doc(hidden)]
     pub fn of_shard(view: &impl View, state: &StoreState) -> Result<Self, StoreError> {
         let (pairs, _) = read_pairs(view, (state.group, state.epoch), &[], usize::MAX)?;
-        Intake::default().accept(state.group, pairs, &mut Contents::default()).map_err(StoreError)
+        Intake::default()
+            .accept(state.group, pairs, &mut Contents::default())
+            .map_err(StoreError::failure)
     }
 
     /// Returns the shard.
@@ -267,7 +269,7 @@ pub(crate) fn stored_state(
 ) -> Result<Option<StoreState>, StoreError> {
     let Some(pointer) = view.get(&key::pointer(group))? else { return Ok(None) };
     match Pointer::decode(&pointer).map(|pointer| pointer.current) {
-        None => Err(StoreError(format!("the pointer to the state of {group} is damaged"))),
+        None => Err(StoreError::failure(format!("the pointer to the state of {group} is damaged"))),
         Some(Epoch(0)) => Ok(None),
         Some(epoch) => Ok(Some(State::load(view, group, epoch)?.store_state())),
     }

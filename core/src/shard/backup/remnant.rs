@@ -22,7 +22,7 @@ use crate::format::ROWS;
 use crate::ids::{Epoch, GroupId, LogIndex};
 use crate::ordered::{OrdMap, OrdSet};
 use crate::raft::message::Entry;
-use crate::shard::apply::{self, Stop};
+use crate::shard::apply;
 use crate::shard::key::{self, PREFIX, Pointer};
 use crate::shard::pending::Pending;
 use crate::shard::state::{Meta, State};
@@ -122,7 +122,7 @@ impl Remnant {
         })?;
         let is_exact = match unless_lost(view.get(&row))? {
             Some(Some(_)) if stored.is_none() => {
-                return Err(StoreError(format!("the state of {shard} cannot be decoded")));
+                return Err(StoreError::failure(format!("the state of {shard} cannot be decoded")));
             }
             newest => newest.is_some() && !is_torn,
         };
@@ -407,10 +407,10 @@ fn apply_readable(
 ) -> Result<usize, StoreError> {
     for (count, entry) in entries.iter().enumerate() {
         if entry.term < state.meta.term {
-            return Err(StoreError(format!("the log of {} is damaged", state.meta.group)));
+            return Err(StoreError::failure(format!("the log of {} is damaged", state.meta.group)));
         }
         let applied = apply::apply(state, view, pending, slice::from_ref(entry), None);
-        if unless_lost(applied.map_err(|Stop(problem)| StoreError(problem)))?.is_none() {
+        if unless_lost(applied.map_err(StoreError::from))?.is_none() {
             return Ok(count);
         }
         state.backups.pinning.clear();

@@ -32,7 +32,7 @@ enum Step {
 impl Disk {
     fn step(&mut self, step: Step) -> Result<(), StoreError> {
         if let Some(left) = &mut self.good_for {
-            *left = left.checked_sub(1).ok_or_else(|| StoreError("the disk is full".into()))?;
+            *left = left.checked_sub(1).ok_or_else(|| StoreError::failure("the disk is full"))?;
         }
         self.journal.borrow_mut().push(step);
         Ok(())
@@ -185,8 +185,8 @@ fn after_the_first_failure_nothing_is_done() {
         let kinds = done.iter().map(|done| match done {
             StoreDone::Applied { .. } => "applied",
             StoreDone::Persisted { .. } => "persisted",
-            StoreDone::Failed { problem } => {
-                assert_eq!(problem, "the disk is full");
+            StoreDone::Failed { error } => {
+                assert_eq!(error.cause(), "the disk is full");
                 "failed"
             }
             other => panic!("{other:?}"),
@@ -242,7 +242,7 @@ impl Store for Late {
 
     fn synced(&mut self) -> Result<SyncNumber, StoreError> {
         match self.fails.get() {
-            true => Err(StoreError("a flush failed".into())),
+            true => Err(StoreError::failure("a flush failed")),
             false => Ok(SyncNumber(self.done.get())),
         }
     }
@@ -277,8 +277,8 @@ fn a_slow_sync_blocks_nothing_and_reports_the_state_at_its_start() {
 
     assert_eq!(run(&mut worker, [StoreTask::Persist]), vec![]);
     store.fails.set(true);
-    let problem = "a flush failed".into();
-    assert_eq!(run(&mut worker, []), vec![StoreDone::Failed { problem }]);
+    let error = StoreError::failure("a flush failed");
+    assert_eq!(run(&mut worker, []), vec![StoreDone::Failed { error }]);
     assert!(!worker.is_syncing());
     assert_eq!(run(&mut worker, [put(4, 3)]), vec![]);
 }

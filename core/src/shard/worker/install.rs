@@ -136,7 +136,7 @@ impl<S: Store> Worker<S> {
                 woken.or_else(|stop| self.abandon_state(group, stop, done))?;
             }
             Err(error) => {
-                let problem = tolerate(error)?;
+                let problem = tolerate(error)?.cause().into();
                 self.discard_state(group);
                 self.answers.push(StoreDone::InstallRefused { group, id, problem });
             }

@@ -222,7 +222,7 @@ impl<S: Store> Worker<S> {
 
     /// A read changes no state, so damage fails only the read.
     fn fail_read(&mut self, read: ReadId, stop: Stop) -> Result<(), Stop> {
-        let problem = tolerate(stop)?;
+        let problem = tolerate(stop)?.cause().into();
         self.answers.push(StoreDone::ReadFailed { read, problem });
         Ok(())
     }

@@ -249,10 +249,9 @@ fn a_damage_error_gives_the_position_and_the_remedy() {
     assert_eq!(
         error.to_string(),
         "WAL file 0000000000000001.log is damaged at byte 96, before its durable end: the \
-         checksum is wrong; this member cannot trust its WAL any more: restore the file from a \
-         backup of exactly this state, or replace this member with a new one on an empty \
-         directory, with `join` in place of any `members`"
+         checksum is wrong"
     );
+    assert_eq!(error.remedy(), crate::remedy::Remedy::Replace);
     assert_eq!(batch.offset, 96);
 }
 
@@ -622,8 +621,7 @@ fn a_read_that_fails_is_an_error() {
     }
     assert_eq!(
         recover(&mut Failing).unwrap_err().to_string(),
-        "WAL file 0000000000000001.log cannot be read: the disk is on fire; fix the disk and start \
-         this member again"
+        "WAL file 0000000000000001.log cannot be read: the disk is on fire"
     );
 }
 

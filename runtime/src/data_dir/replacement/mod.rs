@@ -181,7 +181,7 @@ fn mark(directory: &Directory) -> Result<(), OpenError> {
             "the new WAL of a replacement is gone, and the old files are in {}",
             folder(dir).display()
         );
-        return Err(OpenError::Torn { dir: dir.into(), problem });
+        return Err(OpenError::torn(dir, problem));
     };
     newest::record(dir, segment).map_err(OpenError::directory(dir, "write to"))?;
     write_marker(dir, MARKER_TEXT)
@@ -208,7 +208,7 @@ fn unless_gone(removed: io::Result<()>) -> io::Result<()> {
 }
 
 /// The file whose removal resets the daily limit.
-pub(crate) const RECORD: &str = "REPLACED";
+const RECORD: &str = "REPLACED";
 const INTENT: &str = "REPLACING";
 /// This name and the last are removed without a check, so they are none that a person would choose.
 const STAGED_WAL: &str = "REPLACING.log";

@@ -197,8 +197,7 @@ impl Candidate {
             Conditions { is_local: self.roles.is_local(), has_left: self.place.has_left() };
         self.publish(&lock, HostState::Starting, String::new());
         let (has_previous_format, on_check) = (self.has_previous_format, Some(self.on_check()));
-        let startup =
-            Startup { has_previous_format, on_check, ..Startup::default() };
+        let startup = Startup { has_previous_format, on_check, ..Startup::default() };
         let options = self.roles.member(&member.name);
         let started = Tenure::start(options, (&lock, conditions), startup, &self.mailbox);
         if self.status().is_decided() {
@@ -381,6 +380,9 @@ fn cause_of(error: &OpenError) -> Cause {
         | OpenError::Log { .. }
         | OpenError::Torn { .. }
         | OpenError::Store { .. }
+        | OpenError::Unreadable { .. }
+        | OpenError::NotReplaced { .. }
+        | OpenError::DiskFull { .. }
         | OpenError::System(_)
         | OpenError::Unreachable { .. }
         | OpenError::Host { .. }

@@ -34,7 +34,7 @@ impl Place {
             return Ok(Self { path: path.into(), simulated, originals: Vec::new() });
         }
         let path = data_dir::create(path)?;
-        let dir = File::open(&path).map_err(OpenError::directory(&path, "read"))?;
+        let dir = File::open(&path).map_err(OpenError::read(&path))?;
         Ok(Self { originals: vec![(dir, path.clone())], path, simulated: None })
     }
 

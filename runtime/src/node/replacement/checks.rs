@@ -1,7 +1,6 @@
 //! The decisions of a replacement, without I/O: whether it may begin, and when the old files may be
 //! deleted.
 
-use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -12,7 +11,7 @@ use ring_core::raft::message::{Replica, Role};
 use ring_core::registry::{Assignment, Standing, Table};
 use ring_core::wire::message::{GroupStatus, MemberStatus};
 
-use crate::data_dir::replacement::RECORD;
+use crate::error::obstacle::ReplacementObstacle as Obstacle;
 
 /// What is known about a damaged member before it contacts its cluster.
 #[derive(Clone, Debug, Default)]
@@ -62,30 +61,6 @@ pub(super) struct Report {
 /// that index, therefore have them too. The index stays fixed, so that they reach it under load.
 #[derive(Debug, Default)]
 pub(super) struct Marks(OrdMap<GroupId, (Term, LogIndex)>);
-
-/// Why a damaged member does not replace itself.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Obstacle {
-    NoSeeds,
-    Transport,
-    Left,
-    Forgotten,
-    Recent { age_ms: u64 },
-    Folder(PathBuf),
-    Immovable(PathBuf),
-    EmptyStore,
-    NoRoom { missing_bytes: u64 },
-    Unreachable(String),
-    OtherCluster,
-    Unlisted,
-    OtherDirectory,
-    Running,
-    Full,
-    Silent(String),
-    Unsound(String),
-    Moving(GroupId),
-    NoMajority(GroupId),
-}
 
 impl Local {
     pub(super) fn check(self) -> Result<(), Obstacle> {
@@ -198,53 +173,6 @@ impl Marks {
     }
 }
 
-impl fmt::Display for Obstacle {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name_of = |group: &GroupId| match *group {
-            GroupId::DIRECTORY => String::from("the registry"),
-            GroupId(shard) => format!("shard {shard}"),
-        };
-        f.write_str(&match self {
-            Self::NoSeeds => "neither `join` nor `members` names another member".into(),
-            Self::Transport => "it has a custom transport".into(),
-            Self::Left => "it was removed from its cluster".into(),
-            Self::Forgotten => "the file FORGOTTEN lists writes that only this member has".into(),
-            Self::Recent { age_ms } => format!(
-                "it last did so {} min ago, and does so at most once a day: check its disk, and \
-                 delete the file {RECORD} to allow another replacement",
-                age_ms / 60_000
-            ),
-            Self::Folder(path) => format!(
-                "{} holds the files of an earlier replacement, which may be the last copy of some \
-                 data: move that folder out of the data directory, and keep it until all shards \
-                 work",
-                path.display()
-            ),
-            Self::Immovable(path) => format!("{} is a link or a mount point", path.display()),
-            Self::EmptyStore => "its folder `store` is empty: is a volume not mounted?".into(),
-            Self::NoRoom { missing_bytes } => format!(
-                "its disk has no room for a second copy of its data: free {} MiB",
-                missing_bytes.div_ceil(1 << 20)
-            ),
-            Self::Unreachable(why) => format!("it cannot check its cluster ({why}){KEEP}"),
-            Self::OtherCluster => "its directory belongs to another cluster of that name".into(),
-            Self::Unlisted => "the cluster lists no member of its name".into(),
-            Self::OtherDirectory => "the cluster knows its name from another directory".into(),
-            Self::Running => "a member of its name runs elsewhere: this may be a copy".into(),
-            Self::Full => "the cluster has reached `limits.members`".into(),
-            Self::Silent(name) => format!("member {name:?} runs, but does not answer{KEEP}"),
-            Self::Unsound(name) => format!("member {name:?} reports damage too{KEEP}"),
-            Self::Moving(group) => format!("the replicas of {} are moving{KEEP}", name_of(group)),
-            Self::NoMajority(group) => {
-                format!("{} does not commit without it{KEEP}", name_of(group))
-            }
-        })
-    }
-}
-
-/// Overrides the remedy of the damage, which precedes it in the message.
-const KEEP: &str = ". Its files may hold the last copy of some data: keep them, and start it again \
-                    once the other members work, or use `ring recover`";
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 #[cfg(test)]

@@ -8,7 +8,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `damage` | which failed starts count as damage, and whose files are damaged |
+//! | `damage` | whose files are damaged |
 //! | `checks` | the decisions, without I/O |
 //! | `survey` | the queries to the other members |
 //! | `cleanup` | the task that deletes the old files |
@@ -28,13 +28,14 @@ use ring_core::ids::MemberId;
 use ring_core::registry::genesis::Genesis;
 use tokio::runtime::Handle;
 
-use self::checks::{Damaged, Local, Marks, Obstacle};
+use self::checks::{Damaged, Local, Marks};
 use super::Node;
 use super::opening::reason_of_wait;
 use super::threads::{Startup, Threads};
 use crate::data_dir::replacement::{self, Record};
-use crate::data_dir::{Directory, is_gone, quarantine};
-use crate::error::open::{NOT_REPLACED, OpenError};
+use crate::data_dir::{Directory, is_gone, peers, quarantine};
+use crate::error::obstacle::ReplacementObstacle as Obstacle;
+use crate::error::open::OpenError;
 use crate::options::{Data, Options};
 use crate::request::quoted;
 use crate::state::Shared;
@@ -58,13 +59,31 @@ impl Attempt<'_> {
     /// Begins a replacement if `error` is damage and all checks pass. Otherwise returns the error
     /// with the failed check, or [`OpenError::Closed`] if the start was cancelled.
     pub(super) fn begin(&self, error: OpenError) -> Result<(), OpenError> {
-        let Some(cause) = damage::describe(&error, self.directory) else { return Err(error) };
-        let dir = self.directory.path();
-        let refuse = |obstacle: Obstacle| {
-            let problem = format!("{error}{NOT_REPLACED}{obstacle}");
-            OpenError::Store { path: dir.into(), problem }
+        if !error.is_damage() {
+            return Err(error);
+        }
+        let (record, genesis) = match self.check(error.problem())? {
+            Ok(checked) => checked,
+            Err(obstacle) => return Err(OpenError::NotReplaced { damage: error.into(), obstacle }),
         };
-        self.local().check().map_err(refuse)?;
+        let birth = getrandom::u64().map_err(|e| OpenError::System(io::Error::other(e)))?;
+        replacement::begin(self.directory, &record, genesis, birth.max(1))?;
+        tracing::warn!(
+            target: "libring::health",
+            "member {:?} replaces itself, and keeps its old files in {} until it has copied its \
+             replicas; check its disk: {}",
+            self.shared.options.name,
+            replacement::folder(self.directory.path()).display(),
+            record.cause
+        );
+        Ok(())
+    }
+
+    /// Runs all checks. Returns the record of the replacement, and the cluster to join.
+    fn check(&self, cause: String) -> Result<Result<(Record, Genesis), Obstacle>, OpenError> {
+        if let Err(obstacle) = self.local().check() {
+            return Ok(Err(obstacle));
+        }
         tracing::warn!("{cause}: checking whether this member can replace itself");
         let damaged = damage::identify(&self.directory.log(), &self.shared.options);
         let client = Node::start(client_options(&self.shared.options), Startup::default())?;
@@ -76,27 +95,18 @@ impl Attempt<'_> {
             }
         });
         drop(client);
-        let (member, genesis) = verdict.ok_or(OpenError::Closed)?.map_err(refuse)?;
-        // A volume may have been mounted meanwhile.
-        self.local().check().map_err(refuse)?;
-        let record = Record {
-            at_ms: self.shared.clock.wall_ms(),
-            cluster: genesis.cluster.to_string(),
-            member,
-            is_identified: damaged.birth.is_some(),
-            cause,
-        };
-        let birth = getrandom::u64().map_err(|e| OpenError::System(io::Error::other(e)))?;
-        replacement::begin(self.directory, &record, genesis, birth.max(1))?;
-        tracing::warn!(
-            target: "libring::health",
-            "member {:?} replaces itself, and keeps its old files in {} until it has copied its \
-             replicas; check its disk: {}",
-            damaged.name,
-            replacement::folder(dir).display(),
-            record.cause
-        );
-        Ok(())
+        Ok(verdict.ok_or(OpenError::Closed)?.and_then(|(member, genesis)| {
+            // A volume may have been mounted meanwhile.
+            self.local().check()?;
+            let record = Record {
+                at_ms: self.shared.clock.wall_ms(),
+                cluster: genesis.cluster.to_string(),
+                member,
+                is_identified: damaged.birth.is_some(),
+                cause,
+            };
+            Ok((record, genesis))
+        }))
     }
 
     fn local(&self) -> Local {
@@ -120,6 +130,22 @@ impl Attempt<'_> {
         while self.on_check.as_ref().is_none_or(|on_check| on_check().is_continue()) {
             time::sleep(PAUSE).await;
         }
+    }
+}
+
+/// Returns a `map_err` adapter for a failed start with these options. It advises no replacement to
+/// a member whose options and WAL name no peer.
+pub(super) fn suit_remedy(options: &Options) -> impl FnOnce(OpenError) -> OpenError + use<> {
+    let unseeded = seeds(options).is_empty().then(|| options.data.clone());
+    move |mut error| {
+        let has_remedy = error.remedy().is_some() || matches!(error, OpenError::NotReplaced { .. });
+        if let Some(Data::Dir(dir)) = unseeded
+            && has_remedy
+            && peers::are_listed(&dir) != Some(true)
+        {
+            error.suit_sole_member();
+        }
+        error
     }
 }
 

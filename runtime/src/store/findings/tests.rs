@@ -134,7 +134,7 @@ fn a_failed_read_reports_its_block_until_the_file_is_sound_again() {
     let store = site.start();
     assert_eq!(store.damage(), None);
     let error = store.snapshot().get(&bad).unwrap_err();
-    assert!(error.is_damage() && error.0.contains("tables/1 is damaged at byte"), "{error}");
+    assert!(error.is_damage() && error.cause().contains("tables/1 is damaged at byte"), "{error}");
     let expected = [Finding::new(range, true).in_table(1)];
     assert_eq!(store.damage().unwrap().findings, expected);
     for reverse in [false, true] {
@@ -468,5 +468,5 @@ fn a_store_that_can_merge_nothing_fails_at_its_limit_of_runs() {
     let tables = site.open();
     tables.allow_compression();
     (0..RUNS_MAX).for_each(|_| flip_block(&add_run(&tables, 0..1, Some(99)), 0));
-    assert!(tables.merge().unwrap_err().0.ends_with(REMEDY));
+    assert_eq!(tables.merge().unwrap_err().kind(), ring_core::store::StoreErrorKind::Corruption);
 }

@@ -45,9 +45,10 @@ fn filled() -> (TempDir, Pairs) {
 fn read_all(dir: &Path) -> Result<Pairs, String> {
     let tables = Tables::open(dir, FdRetry::until(|| true).into()).map_err(|e| e.to_string())?;
     let version = tables.present();
-    let pairs = version.pairs().map_err(|e| e.0)?;
+    let with_remedy = |e: ring_core::store::StoreError| format!("{e}; {}", e.remedy());
+    let pairs = version.pairs().map_err(with_remedy)?;
     for (key, value) in &pairs {
-        let found = version.get(key).map_err(|e| e.0)?;
+        let found = version.get(key).map_err(with_remedy)?;
         assert_eq!(found.as_ref(), Some(value), "two ways to read {key:?}");
     }
     Ok(pairs)
@@ -256,8 +257,8 @@ fn a_foreign_table_is_neither_swept_nor_merged() {
     run.insert("key 00".into(), None);
     (0..8).for_each(|_| tables.add(&run).unwrap());
     copy_peer_table(dir.path());
-    assert!(tables.merge().unwrap_err().0.contains(REPLACED));
-    assert!(tables.sweep(1, u64::MAX).unwrap_err().0.contains(REPLACED));
+    assert!(tables.merge().unwrap_err().to_string().contains(REPLACED));
+    assert!(tables.sweep(1, u64::MAX).unwrap_err().to_string().contains(REPLACED));
 }
 
 #[test]
@@ -269,7 +270,7 @@ fn a_foreign_table_of_an_earlier_release_is_refused_until_the_original_returns()
 
     // A flush must not record the identity of a file that was never verified.
     open(dir.path()).add(&crate::store::tables::Recent::new()).unwrap();
-    assert!(open(dir.path()).verify_some().unwrap_err().0.contains(REPLACED));
+    assert!(open(dir.path()).verify_some().unwrap_err().to_string().contains(REPLACED));
     assert!(read_all(dir.path()).unwrap_err().contains(REPLACED));
 
     fs::write(dir.path().join("tables/1"), original).unwrap();

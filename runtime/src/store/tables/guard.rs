@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering;
 
 use ring_core::store::StoreError;
 
-use super::{Tables, text};
+use super::{Tables, failure};
 use crate::data_dir::{is_displaced, is_gone};
 use crate::store::manifest::{self, CURRENT, Identity, MARKER, Problem, ProblemKind, TABLES};
 use crate::store::output::identity_on_disk;
@@ -37,7 +37,7 @@ impl Tables {
         let listed = self.change(|version| {
             version.unverified.retain(|id, _| next.iter().all(|table| table.id() != *id));
         });
-        listed.map(|()| true).map_err(|e| StoreError(format!("cannot list tables: {}", text(&e))))
+        listed.map(|()| true).map_err(|e| failure("cannot list tables", &e))
     }
 
     /// Checks that the files of these tables are the listed ones. Without this, a merge would copy
@@ -47,7 +47,7 @@ impl Tables {
         tables: impl IntoIterator<Item = &'a Table>,
     ) -> Result<(), StoreError> {
         for table in tables {
-            self.check_running().map_err(|error| StoreError(error.to_string()))?;
+            self.check_running().map_err(|error| StoreError::failure(error.to_string()))?;
             let is_verified = !self.present().unverified.contains_key(&table.id());
             if is_verified && identity_on_disk(table) == Some(identity(table)) {
                 continue;
@@ -65,7 +65,7 @@ impl Tables {
                 tracing::error!("{problem}");
                 continue;
             }
-            return Err(StoreError(problem.to_string()));
+            return Err(problem.to_store_error());
         }
         Ok(())
     }

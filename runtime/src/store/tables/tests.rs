@@ -175,7 +175,7 @@ fn is_detected(dir: &Path, file: &Path, at: usize, whole: &[(Bytes, Bytes)]) -> 
         }
     }
     let tables = open(&to).map_err(|error| error.to_string());
-    let read = tables.and_then(|tables| all(&tables).map_err(|StoreError(why)| why));
+    let read = tables.and_then(|tables| all(&tables).map_err(|why| why.to_string()));
     match read {
         Ok(read) => {
             assert_eq!(read, whole, "{} at {at}", file.display());

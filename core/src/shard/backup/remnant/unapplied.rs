@@ -230,6 +230,6 @@ pub(super) fn check_decodable(entries: &[Entry]) -> Result<(), StoreError> {
     };
     entries.iter().find(is_unknown).map_or(Ok(()), |entry| {
         let index = entry.index;
-        Err(StoreError(format!("entry {index} cannot be decoded: use a newer library")))
+        Err(StoreError::failure(format!("entry {index} cannot be decoded: use a newer library")))
     })
 }

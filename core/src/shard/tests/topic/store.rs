@@ -47,7 +47,7 @@ impl Store for Disk {
 
     fn write(&mut self, batch: WriteBatch) -> Result<(), StoreError> {
         if Some(self.batches) == self.batches_max {
-            return Err(StoreError("the disk is full".into()));
+            return Err(StoreError::failure("the disk is full"));
         }
         self.batches += 1;
         let is_whole = batch.whole;
@@ -165,7 +165,10 @@ fn a_full_store_leaves_all_of_a_commit_or_nothing() {
     for (is_lazy, batches) in (1..19).map(|n| (false, n)).chain((1..9).map(|n| (true, n))) {
         let mut full = start(Disk { is_lazy, batches_max: Some(batches), ..Disk::default() });
         let done = bench.entries.chunks(1).flat_map(|entry| run(&mut full, [apply(entry)]));
-        assert_eq!(done.last(), Some(StoreDone::Failed { problem: "the disk is full".into() }));
+        assert_eq!(
+            done.last(),
+            Some(StoreDone::Failed { error: StoreError::failure("the disk is full") })
+        );
 
         let mut restarted = start(full.store().whole.clone());
         let (applied, rest) = bench.entries.split_at(restarted.states()[0].index.0 as usize);
@@ -188,8 +191,8 @@ fn a_missing_block_halts_the_member_and_is_never_skipped() {
     let before = ask_topic(&mut worker, "t", TopicQuery::Tail { from: 0, limit: 9 });
     assert!(matches!(before, TopicAnswer::Logs { rest, .. } if rest == (2..6)));
     let done = run(&mut worker, [question("t", TopicQuery::Tail { from: 2, limit: 9 })]);
-    let [StoreDone::Failed { problem }] = &done[..] else { panic!("{done:?}") };
-    assert!(problem.contains("missing or damaged"), "{problem}");
+    let [StoreDone::Failed { error }] = &done[..] else { panic!("{done:?}") };
+    assert!(error.cause().contains("missing or damaged"), "{error}");
 }
 
 /// Damages the topic data in a snapshot by every possible bit flip and truncation. The snapshot is

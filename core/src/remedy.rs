@@ -1,0 +1,47 @@
+//! What an operator does about a member's files.
+
+use core::fmt;
+
+/// The remedy for a failure of a member's files. An error keeps it apart from its cause, because it
+/// depends on the member, and a recovery reports the same cause without it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Remedy {
+    /// The files may be sound: repair the disk, and restart the member.
+    FixDisk,
+    /// The files are damaged: replace the member, which then copies the replicas of its peers.
+    Replace,
+    /// The files are damaged, and no peer is known: keep them, and recover what is readable.
+    Recover,
+    /// Start the member with the release that wrote the files.
+    UseWriter,
+    /// Remove a file that is not libring's.
+    RemoveFile,
+}
+
+impl Remedy {
+    /// The remedy for a member without peers, which a replacement would leave without data.
+    #[must_use]
+    pub fn without_peers(self) -> Self {
+        if self == Self::Replace { Self::Recover } else { self }
+    }
+}
+
+impl fmt::Display for Remedy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::FixDisk => "fix the disk and start this member again",
+            Self::Replace => {
+                "replace this member by a new one on an empty directory, with `join` in place of \
+                 any `members`; if no other member has its shards, keep the directory and run \
+                 `ring recover`"
+            }
+            Self::Recover => {
+                "keep the directory and run `ring recover DIR --data NEW`, or restore a backup: no \
+                 known peer has its data"
+            }
+            Self::UseWriter => "use the version that wrote it, or a later one",
+            Self::RemoveFile => "remove it, or move it elsewhere",
+        })
+    }
+}
