@@ -63,5 +63,6 @@ impl Ports {
     }
 }
 
-const FIRST: u16 = 20_000;
+/// The members in `tests/formats` have stored lower ports, and dial them after each start.
+const FIRST: u16 = 25_000;
 const LAST: u16 = 32_000;

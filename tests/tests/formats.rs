@@ -4,10 +4,13 @@
 //! `RING_WRITE_FORMAT=1 cargo test --workspace --test processes format_N` writes the archive of
 //! the current format. Run that command once, when the format is frozen. From format 5 on, `N.ring`
 //! is a backup written by that commit. `9.tar.gz` holds the directories of three members.
+//! [`releases`] opens a whole cluster of each release.
 
 mod format_7;
 mod format_8;
 mod format_9;
+mod inventory;
+mod releases;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
