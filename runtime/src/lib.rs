@@ -357,6 +357,8 @@ pub use data_dir::is_system_file;
 #[doc(hidden)]
 pub use logger::is_hidden;
 #[doc(hidden)]
+pub use node::report;
+#[doc(hidden)]
 pub use options::preflight::{SHARDS_ADVISED, explain_many_shards};
 #[doc(hidden)]
 pub use topic::job::calendar::BUNDLED_CALENDAR;

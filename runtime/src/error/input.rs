@@ -2,9 +2,11 @@
 
 use std::fmt;
 
+use ring_core::ids::MemberId;
+
 use super::Error;
 
-/// An argument that could not be interpreted. Nothing changed.
+/// An argument or a response that could not be interpreted. Nothing changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum InvalidInput {
@@ -27,6 +29,14 @@ pub enum InvalidInput {
         /// What is wrong, and where.
         problem: String,
     },
+    /// A member's response to a `monitoring/…` request is not the expected report.
+    #[non_exhaustive]
+    Report {
+        /// The member.
+        member: MemberId,
+        /// What is wrong, and where.
+        problem: String,
+    },
 }
 
 impl fmt::Display for InvalidInput {
@@ -40,6 +50,11 @@ impl fmt::Display for InvalidInput {
                 f,
                 "invalid: the cron expression {expression:?}: {problem}. Write minute, hour, day, \
                  month and weekday, as in \"0 9 * * MON-FRI\", perhaps after the second"
+            ),
+            Self::Report { member, problem } => write!(
+                f,
+                "invalid: the report of member {member}: {problem}. Check that its program has not \
+                 replaced the handler of a `monitoring/` route"
             ),
             Self::TimeZone(name) => write!(
                 f,

@@ -17,6 +17,7 @@
 //! | `condition` | the log output about a full disk, a sick member or a restarted transfer |
 //! | `load`, `transfers` | each shard's size and calls; the replicas that are catching up |
 //! | `integrity`, `repairs` | reports on damage, and verification; the engine's part in repairs |
+//! | `report` | the JSON of a member's monitoring routes |
 //! | `placements` | the placements of the hash ring that clients share |
 //! | `fetch` | the call in flight of a scan, a watch or another reader |
 //! | `retry` | the calls that may take several attempts |
@@ -49,6 +50,7 @@ mod placements;
 mod repairs;
 pub(crate) mod replacement;
 mod replication;
+pub mod report;
 mod resolve;
 #[cfg_attr(not(feature = "__sans-io"), expect(unreachable_pub, reason = "exported by `sans_io`"))]
 pub(crate) mod retry;

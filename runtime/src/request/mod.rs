@@ -23,7 +23,7 @@ pub use self::handler::{HandleError, HandlerError, Incoming};
 use self::handler::{Handler, Routes};
 pub(crate) use self::host::RequestHost;
 use self::monitoring::Trace;
-pub(crate) use self::monitoring::{BACKUP, COMPACT, INFO, add as add_monitoring, quoted};
+pub(crate) use self::monitoring::{BACKUP, COMPACT, INFO, VERIFY, add as add_monitoring};
 use self::pending::PendingRequests;
 use self::stream::Open;
 pub use self::stream::{StreamReader, StreamWriter};

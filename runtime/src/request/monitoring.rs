@@ -11,12 +11,14 @@ use bytes::Bytes;
 use ring_core::ids::len_u64;
 use ring_core::node::Sickness;
 use ring_core::ring::slot_of;
+use serde::Serialize;
+use serde_json::json;
 
 use super::{HandleError, Handler, HandlerError, Incoming, Response, StreamWriter};
 use crate::node::activity::Activity;
-use crate::node::compaction::DiskState;
 use crate::node::integrity::{self, Integrity};
 use crate::node::metrics::look;
+use crate::node::report::{DiskReport, MemberReport};
 use crate::node::{Inner, load, replacement};
 use crate::state::Shared;
 use crate::sys::locks::Mutex;
@@ -25,14 +27,12 @@ use crate::sys::task::boxed;
 
 /// Reports the process's memory use in bytes: `{"resident":…,"virtual":…}`.
 const MEMORY: &str = "monitoring/memory";
-/// Reports the member's id, name, cluster, library version, address, number of routes, disk usage,
-/// [`Activity`], [`Integrity`] and last replacement. The body `shards` adds each shard's size and
-/// call counter.
+/// Responds with a [`MemberReport`]. The body `shards` adds each shard's size and call counter.
 pub(crate) const INFO: &str = "monitoring/info";
 /// Starts a full compaction or reports its progress.
 pub(crate) const COMPACT: &str = "monitoring/compact";
 /// Starts a scrub, comparisons or a refill, or reports their progress.
-const VERIFY: &str = "monitoring/verify";
+pub(crate) const VERIFY: &str = "monitoring/verify";
 /// Records that a backup has just been completed.
 pub(crate) const BACKUP: &str = "monitoring/backup";
 /// Reports the keys of incoming requests on the stream `keys`, one `{"key":…,"slot":…}` line each.
@@ -76,9 +76,8 @@ impl Trace {
         let mut lines = String::new();
         for (place, key) in (newest.before..).zip(&newest.keys) {
             if place >= newest.before + skip {
-                let text = String::from_utf8_lossy(key);
-                let _: std::fmt::Result =
-                    writeln!(lines, "{{\"key\":{},\"slot\":{}}}", quoted(&text), slot_of(key));
+                let line = json!({ "key": String::from_utf8_lossy(key), "slot": slot_of(key) });
+                let _: std::fmt::Result = writeln!(lines, "{line}");
             }
         }
         (lines, end)
@@ -100,7 +99,11 @@ pub(crate) fn add(inner: &Inner) -> Result<(), HandleError> {
 fn memory() -> Result<Response, HandlerError> {
     let unknown = || HandlerError::new(HandlerError::UNNAMED, "the system reports no memory use");
     let Memory { resident, mapped } = platform::memory().ok_or_else(unknown)?;
-    Ok(Response::new(format!("{{\"resident\":{resident},\"virtual\":{mapped}}}")))
+    respond(&json!({ "resident": resident, "virtual": mapped }))
+}
+
+fn respond(report: &impl Serialize) -> Result<Response, HandlerError> {
+    Ok(Response::new(serde_json::to_vec(report)?))
 }
 
 /// Returns the node's shared state. A waiting handler can hold it without keeping the node open.
@@ -119,14 +122,13 @@ async fn compact(incoming: Incoming) -> Result<Response, HandlerError> {
         let text = format!("the member is sick: {lost}");
         return Err(HandlerError::new(HandlerError::UNNAMED, text));
     }
-    let disk = DiskState::after_compact(&shared, incoming.body()).await?;
-    Ok(Response::new(format!("{{{}}}", disk.json())))
+    respond(&DiskReport::after_compact(&shared, incoming.body()).await?)
 }
 
 async fn verify(incoming: Incoming) -> Result<Response, HandlerError> {
     let shared = shared_of(&incoming)?;
     let body = String::from_utf8_lossy(incoming.body()).into_owned();
-    integrity::verify(&shared, incoming.caller(), &body).await.map(Response::new)
+    respond(&integrity::verify(&shared, incoming.caller(), &body).await?)
 }
 
 async fn backup(incoming: Incoming) -> Result<Response, HandlerError> {
@@ -137,27 +139,25 @@ async fn backup(incoming: Incoming) -> Result<Response, HandlerError> {
 
 async fn info(incoming: Incoming) -> Result<Response, HandlerError> {
     let shared = shared_of(&incoming)?;
-    let disk = DiskState::of(&shared).await?.json();
-    let activity = Activity::of(&shared).await?.json();
-    let integrity = Integrity::of(&shared).await?.json();
-    let replacement = replacement::json(&shared);
-    let loads = if incoming.body()[..] == *load::SHARDS.as_bytes() {
-        let loads = load::measure(&shared).await?;
-        format!(",{}", load::json(&loads))
-    } else {
-        String::new()
-    };
+    let disk = DiskReport::of(&shared).await?;
+    let activity = Activity::of(&shared).await?;
+    let integrity = Integrity::of(&shared).await?.into_report();
+    let has_loads = incoming.body()[..] == *load::SHARDS.as_bytes();
+    let shards = if has_loads { Some(load::measure(&shared).await?) } else { None };
     let node = incoming.node().ok_or_else(gone)?;
-    let address = node.address().map_or_else(|| "null".to_owned(), |a| quoted(&a.to_string()));
-    Ok(Response::new(format!(
-        "{{\"id\":{},\"name\":{},\"cluster\":{},\"version\":{},\"address\":{address},\
-         \"routes\":{},{disk},{activity}{loads},{integrity},{replacement}}}",
-        quoted(&node.whoami().to_string()),
-        quoted(&shared.options.name),
-        quoted(&shared.options.cluster),
-        quoted(env!("CARGO_PKG_VERSION")),
-        node.inner.requests.routes.len(),
-    )))
+    respond(&MemberReport {
+        id: node.whoami().to_string(),
+        name: shared.options.name.clone(),
+        cluster: shared.options.cluster.clone(),
+        version: env!("CARGO_PKG_VERSION").into(),
+        address: node.address().map(|address| address.to_string()),
+        routes: node.inner.requests.routes.len(),
+        disk,
+        activity: (&activity).into(),
+        shards,
+        integrity,
+        replacement: replacement::report(&shared),
+    })
 }
 
 async fn trace(mut incoming: Incoming) -> Result<Response, HandlerError> {
@@ -194,22 +194,6 @@ async fn trace_to(trace: &Trace, mut keys: StreamWriter) {
     }
 }
 
-/// Quotes text as a JSON string.
-pub(crate) fn quoted(text: &str) -> String {
-    let mut quoted = String::from('"');
-    for char in text.chars() {
-        match char {
-            '"' | '\\' => quoted.extend(['\\', char]),
-            char if u32::from(char) < 0x20 => {
-                let _: std::fmt::Result = write!(quoted, "\\u{:04x}", u32::from(char));
-            }
-            char => quoted.push(char),
-        }
-    }
-    quoted.push('"');
-    quoted
-}
-
 const TRACED: usize = 100;
 const EVERY: Duration = Duration::from_millis(500);
 
@@ -231,10 +215,5 @@ mod tests {
         let slot = slot_of(b"k149");
         assert_eq!(trace.lines(149).0, format!("{{\"key\":\"k149\",\"slot\":{slot}}}\n"));
         assert_eq!(trace.lines(150), (String::new(), 150));
-    }
-
-    #[test]
-    fn strings_are_quoted_as_json() {
-        assert_eq!(quoted("a\"b\\c\n\u{e9}"), "\"a\\\"b\\\\c\\u000a\u{e9}\"");
     }
 }

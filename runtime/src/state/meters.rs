@@ -35,8 +35,8 @@ impl Meters {
 /// Durations, counted in fixed buckets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Histogram {
-    counts: [u64; BUCKETS],
-    sum: Duration,
+    pub(crate) counts: [u64; BUCKETS],
+    pub(crate) sum: Duration,
 }
 
 impl Histogram {
@@ -79,11 +79,6 @@ impl Histogram {
         self.sum
     }
 
-    /// Returns `None` unless there is one count for each bucket.
-    pub(crate) fn of(counts: &[u64], sum: Duration) -> Option<Self> {
-        Some(Self { counts: counts.try_into().ok()?, sum })
-    }
-
     pub(crate) fn record(&mut self, duration: Duration) {
         self.counts[Self::BOUNDS.partition_point(|bound| *bound < duration)] += 1;
         self.sum = self.sum.saturating_add(duration);
@@ -92,7 +87,7 @@ impl Histogram {
 
 /// The maximum number of queues that label a metric of one node.
 pub(crate) const LABELLED_QUEUES_MAX: usize = 1000;
-const BUCKETS: usize = 18;
+pub(crate) const BUCKETS: usize = 18;
 
 #[cfg(test)]
 mod tests {

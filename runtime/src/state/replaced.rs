@@ -10,15 +10,18 @@ pub(crate) struct Replaced {
 
 /// The state of the folder with the damaged member's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum OldFiles {
+pub enum OldFiles {
     /// They may hold the last copy of some data.
     Needed,
     /// This cluster does not need them, but they may belong to another one.
     Unidentified,
+    /// The folder is gone.
     Deleted,
 }
 
 impl OldFiles {
+    pub(crate) const ALL: &[Self] = &[Self::Needed, Self::Unidentified, Self::Deleted];
+
     /// The name in `monitoring/info`.
     pub(crate) fn code(self) -> &'static str {
         match self {

@@ -8,40 +8,24 @@ use libring::{MemberId, Node};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::command::compact;
 use crate::command::status::health::Report;
-use crate::command::status::integrity::Integrity;
-use crate::command::status::replacement::Replacement;
 
 impl Report {
     /// Adds what the members report within `time_limit`.
     pub(crate) async fn add_info(&mut self, node: &Node, time_limit: Duration) {
-        let up: Vec<MemberId> = self.answering().collect();
         let mut queries = JoinSet::new();
-        for &id in &up {
+        for id in self.answering() {
             let node = node.clone();
             queries.spawn(async move {
-                Some((id, timeout(time_limit, node.activity(id)).await.ok()?.ok()?))
+                Some((id, timeout(time_limit, node.member_report(id)).await.ok()?.ok()?))
             });
         }
-        let mut checks = JoinSet::new();
-        for &id in &up {
-            let node = node.clone();
-            checks.spawn(async move {
-                Some((id, timeout(time_limit, Integrity::of(&node, id)).await.ok()?.ok()?))
-            });
+        for (id, info) in queries.join_all().await.into_iter().flatten() {
+            self.disk.insert(id, info.disk_usage());
+            self.activity.insert(id, info.activity());
+            self.integrity.insert(id, info.integrity);
+            self.replacements.extend(info.replacement.map(|replacement| (id, replacement)));
         }
-        let mut replacements = JoinSet::new();
-        for &id in &up {
-            let node = node.clone();
-            replacements.spawn(async move {
-                Some((id, timeout(time_limit, Replacement::of(&node, id)).await.ok()??))
-            });
-        }
-        self.disk = compact::usage(node, up.into_iter(), time_limit).await;
-        self.integrity = checks.join_all().await.into_iter().flatten().collect();
-        self.replacements = replacements.join_all().await.into_iter().flatten().collect();
-        self.activity = queries.join_all().await.into_iter().flatten().collect();
     }
 
     pub(super) fn sickness(&self, member: MemberId) -> Option<Sickness> {

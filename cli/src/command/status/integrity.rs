@@ -2,82 +2,46 @@
 
 use std::time::Duration;
 
+use libring::MemberId;
 use libring::diagnostics::{Assignment, GroupId, TransferPhase};
-use libring::{Error, Failure, MemberId, Node, Request};
+use libring::report::{Code, Defects, IntegrityReport};
 use ring_core::node::Defect;
 use ring_core::ordered::OrdSet;
 use ring_core::registry::Majority;
-use serde::{Deserialize, Serialize};
 
 use crate::command::status::health::Report;
 use crate::output::{self, events};
 
-/// The field `integrity` of a member's response to `monitoring/info` and `monitoring/verify`.
-#[derive(Clone, Debug, Default, Deserialize, Serialize)]
-pub(crate) struct Integrity {
-    pub(crate) scrubbing: bool,
-    pub(crate) scrub_done_bytes: u64,
-    pub(crate) scrub_total_bytes: u64,
-    scrub_age_ms: Option<u64>,
-    /// The unresolved damage, by file and offset.
-    pub(crate) findings: Vec<String>,
-    /// The number of each shard's refills in the last 24 hours.
-    pub(crate) refills: Vec<(GroupId, u32)>,
-    pub(crate) defects: Vec<Defects>,
+/// Describes what is not sound on the member `name`, with the remedies.
+pub(crate) fn problems(integrity: &IntegrityReport, name: &str) -> Vec<String> {
+    let defects = integrity.defects.iter().map(|Defects { shard_ids, defect, advice, .. }| {
+        let shards = events::shards(shard_ids);
+        format!("the data of {name} is {defect} in {shards}: {advice}")
+    });
+    let remedy =
+        if integrity.defects.is_empty() { "; if this lasts, replace the member" } else { "" };
+    let findings =
+        integrity.findings.iter().map(|finding| format!("{name} found damage: {finding}{remedy}"));
+    defects.chain(findings).collect()
 }
 
-/// The replicas of one member that are in the same condition.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
-pub(crate) struct Defects {
-    pub(crate) shard_ids: Vec<GroupId>,
-    pub(crate) defect: String,
-    pub(crate) obstacle: Option<String>,
-    advice: String,
-}
-
-impl Integrity {
-    /// Fails with [`Failure::Older`] if the member runs release 0.5.0 or older.
-    pub(crate) async fn of(node: &Node, member: MemberId) -> Result<Self, Error> {
-        #[derive(Deserialize)]
-        struct Info {
-            integrity: Integrity,
-        }
-        let response = node.request_to(member, Request::new("monitoring/info")).await?;
-        let info: Info = serde_json::from_slice(&response.body).map_err(|_| Failure::Older)?;
-        Ok(info.integrity)
-    }
-
-    /// Describes what is not sound on the member `name`, with the remedies.
-    pub(crate) fn problems(&self, name: &str) -> Vec<String> {
-        let defects = self.defects.iter().map(|Defects { shard_ids, defect, advice, .. }| {
-            let shards = events::shards(shard_ids);
-            format!("the data of {name} is {defect} in {shards}: {advice}")
-        });
-        let remedy =
-            if self.defects.is_empty() { "; if this lasts, replace the member" } else { "" };
-        let findings =
-            self.findings.iter().map(|finding| format!("{name} found damage: {finding}{remedy}"));
-        defects.chain(findings).collect()
-    }
-
-    fn disk_problem(&self, name: &str) -> Option<String> {
-        let frequent = self.refills.iter().filter(|(_, count)| *count >= FREQUENT_REFILLS);
-        let groups: Vec<GroupId> = frequent.map(|(group, _)| *group).collect();
-        (!groups.is_empty()).then(|| {
-            format!(
-                "{name} has refilled {} at least {FREQUENT_REFILLS} times in 24 hours: replace \
+fn disk_problem(integrity: &IntegrityReport, name: &str) -> Option<String> {
+    let frequent = integrity.refills.iter().filter(|(_, count)| *count >= FREQUENT_REFILLS);
+    let groups: Vec<GroupId> = frequent.map(|(group, _)| *group).collect();
+    (!groups.is_empty()).then(|| {
+        format!(
+            "{name} has refilled {} at least {FREQUENT_REFILLS} times in 24 hours: replace \
                  its disk",
-                events::shards(&groups)
-            )
-        })
-    }
+            events::shards(&groups)
+        )
+    })
 }
 
 impl Report {
     pub(super) fn integrity_problems(&self) -> impl Iterator<Item = String> + '_ {
         self.integrity.iter().flat_map(|(member, integrity)| {
             let name = self.names.name(*member);
-            integrity.problems(&name).into_iter().chain(integrity.disk_problem(&name))
+            problems(integrity, &name).into_iter().chain(disk_problem(integrity, &name))
         })
     }
 
@@ -114,7 +78,8 @@ impl Report {
 
     pub(super) fn damage_of(&self, member: MemberId, group: GroupId) -> Option<&Defects> {
         let mut defects = self.integrity.get(&member)?.defects.iter();
-        defects.find(|it| it.defect == Defect::Damaged.code() && it.shard_ids.contains(&group))
+        defects
+            .find(|it| it.defect == Code::Known(Defect::Damaged) && it.shard_ids.contains(&group))
     }
 
     /// A line about the member whose last scrub is the oldest. `None` before the first scrub.
@@ -137,6 +102,7 @@ const FREQUENT_REFILLS: u32 = 4;
 mod tests {
     use libring::diagnostics::Standing;
     use libring::diagnostics::Transfer;
+    use ring_core::node::RepairObstacle;
 
     use super::*;
     use crate::command::status::health::State;
@@ -148,7 +114,7 @@ mod tests {
         for (member, state) in [(1, State::AtRisk), (2, State::AtRisk), (3, State::NotWorking)] {
             report.integrity.entry(MemberId(member)).or_default().defects.push(Defects {
                 shard_ids: vec![GroupId(2)],
-                defect: Defect::Damaged.code().into(),
+                defect: Code::Known(Defect::Damaged),
                 obstacle: None,
                 advice: "wait".into(),
             });
@@ -163,8 +129,8 @@ mod tests {
     fn a_shard_whose_majority_needs_a_replica_that_takes_no_entries_does_not_work() {
         let stopped = Defects {
             shard_ids: vec![GroupId(2)],
-            defect: Defect::Damaged.code().into(),
-            obstacle: Some("not_finalized".into()),
+            defect: Code::Known(Defect::Damaged),
+            obstacle: Some(Code::Known(RepairObstacle::NotFinalized)),
             advice: "finalize".into(),
         };
         let snapshot = Transfer::new(GroupId(2), MemberId(2));

@@ -16,7 +16,7 @@ use libring::Node;
 use libring::diagnostics::GroupId;
 use ring_core::format;
 
-use self::members::{Members, request};
+use self::members::Members;
 use self::outcome::Outcome;
 use crate::command::members::{connect_and_learn, find};
 use crate::exit::{Code, Stop};
@@ -73,7 +73,7 @@ async fn refill(node: &Node, members: &Members, name: &str, group: GroupId) -> R
     if let Some(cause) = members.unchecked.get(&member.id) {
         return Err(Stop::new(Code::Unreachable, format!("{what} has not begun: {cause}")));
     }
-    let begun = request(node, member.id, &format!("refill {}", group.0)).await;
+    let begun = node.verify_step(member.id, &format!("refill {}", group.0)).await;
     begun.map(drop).map_err(|error| Stop::call(&what, &error))
 }
 

@@ -31,13 +31,13 @@ use tokio::runtime::Handle;
 use self::checks::{Damaged, Local, Marks};
 use super::Node;
 use super::opening::reason_of_wait;
+use super::report::{Code, Replacement};
 use super::threads::{Startup, Threads};
 use crate::data_dir::replacement::{self, Record};
 use crate::data_dir::{Directory, is_gone, peers, quarantine};
 use crate::error::obstacle::ReplacementObstacle as Obstacle;
 use crate::error::open::OpenError;
 use crate::options::{Data, Options};
-use crate::request::quoted;
 use crate::state::Shared;
 use crate::state::replaced::{OldFiles, Replaced};
 use crate::sys::time;
@@ -160,20 +160,15 @@ pub(super) fn follow(threads: &Threads, shared: &Arc<Shared>, directory: &Direct
     threads.spawn(cleanup::run(Arc::clone(shared), requests, dir.into(), record));
 }
 
-/// Formats the last replacement as a field of the response to `monitoring/info`.
-pub(crate) fn json(shared: &Shared) -> String {
-    let (Some(Replaced { record, old_files }), Some(dir)) =
-        (shared.replaced.lock().clone(), shared.root.get())
-    else {
-        return String::from("\"replacement\":null");
-    };
-    format!(
-        "\"replacement\":{{\"age_ms\":{},\"cause\":{},\"old_files\":{},\"folder\":{}}}",
-        shared.clock.wall_ms().saturating_sub(record.at_ms),
-        quoted(&record.cause),
-        quoted(old_files.code()),
-        quoted(&replacement::folder(dir).to_string_lossy())
-    )
+/// The last replacement, for the response to `monitoring/info`.
+pub(crate) fn report(shared: &Shared) -> Option<Replacement> {
+    let Replaced { record, old_files } = shared.replaced.lock().clone()?;
+    Some(Replacement {
+        age_ms: shared.clock.wall_ms().saturating_sub(record.at_ms),
+        cause: record.cause,
+        old_files: Code::Known(old_files),
+        folder: replacement::folder(shared.root.get()?).to_string_lossy().into(),
+    })
 }
 
 /// Repeats the checks until they pass, or the deadline of calls is over.

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use ring_core::call::{Action, Reply};
 use ring_core::ids::MemberId;
-use ring_core::node::Sickness;
 use tokio::task::JoinSet;
 
 use super::checks::{Report, Survey};
+use crate::node::report::{self, MemberReport};
 use crate::request::{INFO, Request, Requests};
 use crate::state::Shared;
 
@@ -39,16 +39,30 @@ async fn query(shared: &Shared, requests: &Requests, member: MemberId) -> Option
     let Ok(Reply::Status(status)) = reply else { return None };
     let call = requests.call_member(member, Request::new(INFO).deadline(DEADLINE)).ok()?;
     let info = call.response().await.ok()?.body;
-    Some(Report { status: *status, is_sound: is_sound(&String::from_utf8_lossy(&info)) })
-}
-
-/// Interprets a response to `monitoring/info`. Quotes inside its strings are escaped.
-fn is_sound(info: &str) -> bool {
-    let faults = [Sickness::WalStalled, Sickness::StoreStalled, Sickness::DirectoryLost];
-    let is_sick = |fault: &Sickness| info.contains(&format!("\"sickness\":\"{}\"", fault.code()));
-    !info.contains("\"findings\":[\"")
-        && !info.contains("\"defects\":[{")
-        && !faults.iter().any(is_sick)
+    let is_sound = report::parse(member, &info).is_ok_and(|info: MemberReport| info.is_sound());
+    Some(Report { status: *status, is_sound })
 }
 
 const DEADLINE: Duration = Duration::from_secs(3);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Data, Node, Options};
+
+    #[tokio::test]
+    async fn a_member_whose_report_does_not_parse_is_unsound() {
+        let node = Node::open(Options { data: Data::Memory, ..Options::default() }).await.unwrap();
+        let (inner, me) = (&node.inner, node.whoami());
+        assert!(query(&inner.shared, &inner.requests, me).await.unwrap().is_sound);
+
+        for response in ["", "ok", "{}"] {
+            assert!(node.unhandle(Some(INFO)));
+            node.handle(INFO, move |_| async move { Ok(response) }).unwrap();
+            assert!(!query(&inner.shared, &inner.requests, me).await.unwrap().is_sound);
+            let error = node.activity(me).await.unwrap_err().to_string();
+            assert!(error.starts_with(&format!("invalid: the report of member {me}: ")), "{error}");
+        }
+        node.close().await.unwrap();
+    }
+}
