@@ -20,8 +20,7 @@ pub(crate) struct Queues {
 }
 
 impl Queues {
-    /// Returns `None` if the cluster refuses the query, for example because it runs a release
-    /// without queues.
+    /// Returns `None` if the query fails.
     pub(crate) async fn of(node: Node, within: Duration) -> Option<Self> {
         let (all, unanswered) = node.queues_within(within).await.ok()?;
         Some(Self { all, unanswered })

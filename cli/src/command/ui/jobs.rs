@@ -26,8 +26,8 @@ pub(super) struct Target(String, Option<String>);
 
 /// One page of the queues with a prefix, sorted by name. `from` is the number of queues before it.
 pub(super) fn list(report: &Report, prefix: &str, from: usize) -> Result<Value, Stop> {
-    let text = "the cluster does not list its queues: all members must run release 0.4.0 or later";
-    let queues = report.queues.as_ref().ok_or_else(|| Stop::new(Code::Refused, text))?;
+    let text = "the cluster has not listed its queues in time: see `ring status`";
+    let queues = report.queues.as_ref().ok_or_else(|| Stop::new(Code::Unreachable, text))?;
     let rows = queues.all.iter().filter(|queue| queue.name.starts_with(prefix.as_bytes()));
     let rows = rows.skip(from).take(PAGE_ROWS + 1).collect();
     let mut page = Listing { rows, unanswered: queues.unanswered.clone() };
@@ -75,8 +75,8 @@ pub(super) async fn job(node: &Node, name: Name, text: &str) -> Result<Value, St
     };
     if job.is_none() {
         job = match queue.get_by_ref(text.to_owned()).await {
-            // The text is no valid ref, or the cluster has none yet.
-            Err(Error::Refused(Refused::Invalid { .. }) | Error::Failed(Failure::Older)) => None,
+            // The text is no valid ref.
+            Err(Error::Refused(Refused::Invalid { .. })) => None,
             found => found.map_err(name.failed("read of"))?,
         };
     }

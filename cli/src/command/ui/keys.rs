@@ -1,6 +1,6 @@
 //! Partitions and their keys.
 
-use libring::{Bytes, Error, Expect, Expiry, Failure, Node, Range, Revision, ScanError, Ttl};
+use libring::{Bytes, Expect, Expiry, Failure, Node, Range, Revision, ScanError, Ttl};
 use ring_core::ids::len_u64;
 use serde_json::{Value, json};
 
@@ -66,7 +66,6 @@ pub(super) async fn get(node: &Node, partition: &str, Hex(key): Hex) -> Result<V
         Ok(Some(Ttl::Left(left))) => format!("in {}", output::span(left)),
         Ok(Some(Ttl::WhileUp)) => String::from("with its writer"),
         Ok(Some(Ttl::Never) | None) => String::from("never"),
-        Err(Error::Failed(Failure::Older)) => String::from("unknown"),
         Err(error) => return Err(Stop::call("read of a TTL", &error)),
     };
     Ok(json!({

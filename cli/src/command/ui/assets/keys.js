@@ -25,7 +25,7 @@ export function keys() {
   const none = prefix ? 'No partition has this prefix.' : 'No partition has keys yet.';
   const link = (/** @type {string} */ name) => (
     choice(name, 'partition', name, href('keys', { partitions: prefix, partition: name })));
-  // A cluster of an older release cannot list its partitions, but can scan one by name.
+  // The list needs every shard, but a partition can still be scanned by its name.
   const byName = result.error && prefix && h('ul.list', {}, h('li', {}, link(prefix)));
   const start = 'Select a partition, or write a key with `ring kv put greeting hello`.';
   return h('div.split', {},

@@ -27,7 +27,7 @@ export function load() {
     overview && transfers(overview, result.data?.shards),
     card('Shards', order, loaded(result, ({ shards, unanswered_members: missing }) => [
       missing.length > 0
-        && note(`Without ${missing.join(', ')}: no response, or a release before 0.6.0.`, 'warn'),
+        && note(`Without ${missing.join(', ')}: no response.`, 'warn'),
       ...sliced(`load ${bySize}`, [...shards].sort((a, b) => rank(b) - rank(a)), 32, list),
     ])),
   ];
