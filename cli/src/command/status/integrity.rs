@@ -10,38 +10,27 @@ use ring_core::ordered::OrdSet;
 use ring_core::registry::Majority;
 
 use crate::command::status::health::Report;
-use crate::output::{self, events};
+use crate::command::status::health::problem::{MemberProblem, Problem};
+use crate::output;
 
-/// Describes what is not sound on the member `name`, with the remedies.
-pub(crate) fn problems(integrity: &IntegrityReport, name: &str) -> Vec<String> {
-    let defects = integrity.defects.iter().map(|Defects { shard_ids, defect, advice, .. }| {
-        let shards = events::shards(shard_ids);
-        format!("the data of {name} is {defect} in {shards}: {advice}")
-    });
-    let remedy =
-        if integrity.defects.is_empty() { "; if this lasts, replace the member" } else { "" };
-    let findings =
-        integrity.findings.iter().map(|finding| format!("{name} found damage: {finding}{remedy}"));
-    defects.chain(findings).collect()
+/// What is not sound on a member.
+pub(crate) fn damage(integrity: &IntegrityReport) -> impl Iterator<Item = MemberProblem<'_>> {
+    let has_defects = !integrity.defects.is_empty();
+    let findings = integrity.findings.iter();
+    let findings = findings.map(move |finding| MemberProblem::Finding { finding, has_defects });
+    integrity.defects.iter().map(MemberProblem::Defects).chain(findings)
 }
 
-fn disk_problem(integrity: &IntegrityReport, name: &str) -> Option<String> {
+fn frequent_refills(integrity: &IntegrityReport) -> Option<MemberProblem<'_>> {
     let frequent = integrity.refills.iter().filter(|(_, count)| *count >= FREQUENT_REFILLS);
     let groups: Vec<GroupId> = frequent.map(|(group, _)| *group).collect();
-    (!groups.is_empty()).then(|| {
-        format!(
-            "{name} has refilled {} at least {FREQUENT_REFILLS} times in 24 hours: replace \
-                 its disk",
-            events::shards(&groups)
-        )
-    })
+    (!groups.is_empty()).then_some(MemberProblem::FrequentRefills(groups))
 }
 
 impl Report {
-    pub(super) fn integrity_problems(&self) -> impl Iterator<Item = String> + '_ {
+    pub(super) fn integrity_problems(&self) -> impl Iterator<Item = Problem<'_>> {
         self.integrity.iter().flat_map(|(member, integrity)| {
-            let name = self.names.name(*member);
-            problems(integrity, &name).into_iter().chain(disk_problem(integrity, &name))
+            damage(integrity).chain(frequent_refills(integrity)).map(|it| self.at(*member, it))
         })
     }
 
@@ -72,8 +61,7 @@ impl Report {
             assignment.majority(|member| here.contains(&member)) == Majority::Present
                 && assignment.majority(takes_entries) == Majority::Lost
         };
-        let groups = self.directory.iter().flat_map(|table| &table.groups);
-        groups.filter(waits).map(|assignment| assignment.group).collect()
+        self.assignments().filter(waits).map(|assignment| assignment.group).collect()
     }
 
     pub(super) fn damage_of(&self, member: MemberId, group: GroupId) -> Option<&Defects> {
@@ -96,7 +84,7 @@ impl Report {
 }
 
 /// The alert `RingDiskUnreliable` has the same threshold.
-const FREQUENT_REFILLS: u32 = 4;
+pub(super) const FREQUENT_REFILLS: u32 = 4;
 
 #[cfg(test)]
 mod tests {
@@ -105,7 +93,7 @@ mod tests {
     use ring_core::node::RepairObstacle;
 
     use super::*;
-    use crate::command::status::health::State;
+    use crate::command::status::health::problem::State;
     use crate::command::status::health::tests::report;
 
     #[test]

@@ -8,8 +8,8 @@ use libring::diagnostics::{GroupId, QueueStatus};
 use ring_core::ordered::Order as _;
 use serde_json::{Value, json};
 
+use super::health::problem::WorkProblem;
 use crate::command::queue::show;
-use crate::output;
 
 /// The queues of the shards that answered.
 #[derive(Debug)]
@@ -26,15 +26,16 @@ impl Queues {
         Some(Self { all, unanswered })
     }
 
-    /// Returns a line for each of the first `NAMED_MAX` queues with an overdue schedule. If there
-    /// are more, a final line gives the number omitted.
-    pub(crate) fn problems(&self) -> Vec<String> {
-        let mut overdue = self.all.iter().filter_map(overdue_schedule);
-        let mut lines: Vec<String> = overdue.by_ref().take(NAMED_MAX).collect();
+    /// The first `NAMED_MAX` queues with an overdue schedule, and the number of the others.
+    pub(crate) fn problems(&self) -> Vec<WorkProblem<'_>> {
+        let mut overdue = self.all.iter().filter_map(|queue| {
+            overdue_schedule(&queue.name, show::since(queue.next_occurrence_ms?))
+        });
+        let mut problems: Vec<_> = overdue.by_ref().take(NAMED_MAX).collect();
         if let more @ 1.. = overdue.count() {
-            lines.push(format!("{} with an overdue schedule", output::count(more, "more queue")));
+            problems.push(WorkProblem::MoreOverdueQueues(more));
         }
-        lines
+        problems
     }
 
     /// Formats up to `most` queues that have unfinished or dead jobs. Also returns the number
@@ -87,19 +88,8 @@ fn is_behind(QueueStatus { counts, .. }: &QueueStatus) -> bool {
     counts.waiting + counts.running + counts.retrying > 0
 }
 
-fn overdue_schedule(queue: &QueueStatus) -> Option<String> {
-    overdue_line(&queue.name, show::since(queue.next_occurrence_ms?))
-}
-
-fn overdue_line(queue: &[u8], late: Duration) -> Option<String> {
-    (late > OVERDUE).then(|| {
-        format!(
-            "a schedule of queue \"{}\" is {} overdue: check the log output of the members, their \
-             free disk space, and the clocks",
-            output::show(queue),
-            output::span(late)
-        )
-    })
+fn overdue_schedule(queue: &[u8], late: Duration) -> Option<WorkProblem<'_>> {
+    (late > OVERDUE).then_some(WorkProblem::OverdueSchedule { queue, late })
 }
 
 /// The maximum number of queues that get their own line.
@@ -110,12 +100,14 @@ const OVERDUE: Duration = Duration::from_secs(60);
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::command::status::health::problem::Problem;
 
     #[test]
     fn a_schedule_is_overdue_after_a_minute() {
-        assert_eq!(overdue_line(b"q", show::since(u64::MAX)), None, "it is still ahead");
-        assert_eq!(overdue_line(b"q", OVERDUE), None);
-        let line = overdue_line(b"q\x1b", Duration::from_secs(61)).expect("it is overdue");
+        assert!(overdue_schedule(b"q", show::since(u64::MAX)).is_none(), "it is still ahead");
+        assert!(overdue_schedule(b"q", OVERDUE).is_none());
+        let problem = overdue_schedule(b"q\x1b", Duration::from_secs(61)).expect("it is overdue");
+        let line = Problem::Work(problem).to_string();
         assert!(line.starts_with(r#"a schedule of queue "q\u{1b}" is 1m01s overdue"#), "{line}");
     }
 }

@@ -2,7 +2,6 @@
 
 pub(super) mod health;
 pub(super) mod in_doubt;
-mod info;
 pub(super) mod integrity;
 mod jobs;
 pub(super) mod load;
@@ -84,8 +83,7 @@ impl Report {
     }
 
     fn holds(&self, member: MemberId) -> usize {
-        let groups = self.directory.iter().flat_map(|table| &table.groups);
-        let shards = groups.filter(|group| group.group != GroupId::DIRECTORY);
+        let shards = self.assignments().filter(|group| group.group != GroupId::DIRECTORY);
         shards.filter(|group| group.on_member(member).is_some()).count()
     }
 
@@ -263,7 +261,7 @@ impl Report {
                 "address": registered.address,
                 "zone": self.zones.of(registered.id),
                 "up": true,
-                "sickness": self.sickness(registered.id).map(Sickness::code),
+                "sickness": self.activity.get(&registered.id).and_then(|it| it.sickness).map(Sickness::code),
                 "integrity": self.integrity.get(&registered.id),
                 "replacement": self.replacements.get(&registered.id),
                 "boot": status.boot.count(),
@@ -284,7 +282,7 @@ impl Report {
                 "address": registered.address,
                 "zone": self.zones.of(registered.id),
                 "up": false,
-                "why": why,
+                "why": why.to_string(),
             }),
         });
         let shards = self.shards.iter().map(|shard| {

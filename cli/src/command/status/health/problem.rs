@@ -1,0 +1,136 @@
+//! The results of a diagnosis.
+
+use std::time::Duration;
+
+use libring::MemberId;
+use libring::diagnostics::{DiskSpace, GroupId, ProcStatus, Sickness, Table, Transfer};
+use libring::report::Defects;
+use ring_core::registry::StuckLeave;
+
+use super::Absence;
+
+/// The overall health of a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum State {
+    /// There are no problems.
+    Healthy,
+    /// All data can be read and written, but there are problems.
+    AtRisk,
+    /// Some data cannot be written.
+    NotWorking,
+}
+
+/// One line of the list of problems.
+pub(crate) enum Problem<'a> {
+    /// A problem of the member with this name.
+    Member(String, MemberProblem<'a>),
+    Leave {
+        table: &'a Table,
+        member: MemberId,
+        stuck: StuckLeave,
+    },
+    Shards(Vec<GroupId>, ShardProblem<'a>),
+    Work(WorkProblem<'a>),
+}
+
+pub(crate) enum MemberProblem<'a> {
+    /// It is lost, and another member has taken its name.
+    Replaced,
+    Lost(&'a Absence),
+    Unreachable(&'a Absence),
+    /// It answers, although the registry still lists it as lost.
+    Returned,
+    /// It has no connection to these members, which answer.
+    Disconnected(Vec<&'a str>),
+    /// These members do not consider it alive, although it answers.
+    Suspected(Vec<String>),
+    Sick(Sickness),
+    Defects(&'a Defects),
+    /// A damaged place in its files. The advice for a defect replaces that for a finding.
+    Finding {
+        finding: &'a str,
+        has_defects: bool,
+    },
+    FrequentRefills(Vec<GroupId>),
+    DiskFull(DiskSpace),
+    /// A transfer to it has restarted, and so have `others` more.
+    SlowTransfer {
+        transfer: Transfer,
+        others: usize,
+    },
+    /// It lags in these shards, and is receiving a transfer.
+    CatchingUp(Vec<GroupId>),
+    Lagging(Vec<GroupId>),
+}
+
+pub(crate) enum ShardProblem<'a> {
+    NoMajority(Option<Rejection<'a>>),
+    /// A majority needs a replica that takes no entries.
+    WritesWait,
+    /// Some voters are unreachable, but not a majority.
+    AbsentReplicas,
+    FewReplicas(Shortage),
+}
+
+/// A problem of a proc or a queue.
+pub(crate) enum WorkProblem<'a> {
+    DisabledProc(&'a ProcStatus),
+    /// The number of disabled procs that have no line of their own.
+    MoreDisabledProcs(usize),
+    /// It has the maximum number of retries.
+    FullProc(&'a ProcStatus),
+    OverdueSchedule {
+        queue: &'a [u8],
+        late: Duration,
+    },
+    /// The number of queues with an overdue schedule that have no line of their own.
+    MoreOverdueQueues(usize),
+}
+
+/// The worst problem, for the summary.
+pub(super) enum Cause<'a> {
+    Rejection(Rejection<'a>),
+    /// These members do not answer, and are not lost yet.
+    Silent(Vec<&'a str>),
+    Lost(Vec<&'a str>),
+    /// A shard has no majority without these lost members, so they cannot be replaced.
+    MajorityLost(Vec<&'a str>),
+    /// Each of these lost members has a successor.
+    Replaced(Vec<&'a str>),
+    Election,
+    FewMembers(Shortage),
+    Other(Problem<'a>),
+}
+
+/// Why `ring status` fails.
+pub(super) enum Outage<'a> {
+    WhollyDamaged(Vec<GroupId>),
+    WritesWait(Vec<GroupId>),
+    NoResponse,
+    Leaderless(Vec<GroupId>, Leaderless<'a>),
+}
+
+/// Why this client finds shards without a leader.
+pub(super) enum Leaderless<'a> {
+    Rejection(Rejection<'a>),
+    /// The members reach each other, but this client does not reach them all.
+    ClientCutOff,
+    /// At least half of the storing members do not answer.
+    MajorityAbsent,
+    MembersAbsent,
+}
+
+/// A member that runs, but with which this client cannot connect.
+#[derive(Clone, Copy)]
+pub(crate) struct Rejection<'a> {
+    pub(super) name: &'a str,
+    pub(super) why: &'a str,
+}
+
+/// Shards have fewer replicas than the replication factor.
+#[derive(Clone, Copy)]
+pub(crate) struct Shortage {
+    pub(super) replication: usize,
+    /// The number of additional members that this factor needs.
+    pub(super) missing_members: usize,
+}

@@ -1,0 +1,303 @@
+//! The sentences of a diagnosis. Each gives the cause, and then the remedy.
+
+use std::fmt::{self, Display, Formatter};
+
+use libring::MemberId;
+use libring::diagnostics::{ProcStatus, Table, explain_transfer};
+use libring::raw::explain_disabled;
+use libring::report::Defects;
+use ring_core::registry::StuckLeave;
+
+use super::problem::{
+    Cause, Leaderless, MemberProblem, Outage, Problem, Rejection, ShardProblem, Shortage, State,
+    WorkProblem,
+};
+use super::{Absence, Report};
+use crate::command::status::integrity::FREQUENT_REFILLS;
+use crate::exit::{Code, Stop};
+use crate::output::events::shards;
+use crate::output::{self, count};
+
+impl Report {
+    /// Fails if a shard takes no writes, or if no member responded.
+    pub(crate) fn verdict(&self) -> Result<(), Stop> {
+        self.outage().map_or(Ok(()), |outage| Err(Stop::new(Code::No, describe_outage(&outage))))
+    }
+
+    /// A one-sentence summary: the state, the members present, the moves in progress, and the worst
+    /// problem with its remedy.
+    pub(crate) fn summary(&self) -> String {
+        let (all, state) = (self.members.len(), self.state());
+        let members = match self.answering().count() {
+            here if here == all => count(all, "member"),
+            1 => format!("1 of {all} members answers"),
+            here => format!("{here} of {all} members answer"),
+        };
+        let (shards, broken) = (self.shard_count(), self.broken().len());
+        let shards = match state {
+            State::Healthy => count(shards, "shard"),
+            State::AtRisk if shards == 1 => String::from("the only shard works"),
+            State::AtRisk => format!("all {shards} shards work"),
+            State::NotWorking if broken == 0 => String::from("no shard is known to work"),
+            State::NotWorking => format!("{broken} of {shards} shards cannot be used"),
+        };
+        let moves = match self.directory.as_ref().map_or(0, |table| table.moving()) {
+            0 => String::from("nothing on the move"),
+            moving => format!("{moving} on the move"),
+        };
+        let cause = match self.cause() {
+            None => String::new(),
+            Some(Cause::Rejection(rejection)) => format!("; {rejection}"),
+            Some(cause) if self.is_client_cut_off() => format!("; {cause}; {ONLY_THIS_CLIENT}"),
+            Some(cause) => format!("; {cause}"),
+        };
+        format!("{}: {members}, {shards}, {moves}{cause}", state.word())
+    }
+
+    /// A line for each problem.
+    pub(crate) fn problems(&self) -> Vec<String> {
+        self.diagnose().iter().map(Problem::to_string).collect()
+    }
+}
+
+impl State {
+    /// The state's name in text and JSON output.
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            Self::Healthy => "healthy",
+            Self::AtRisk => "at risk",
+            Self::NotWorking => "not working",
+        }
+    }
+}
+
+fn describe_outage(outage: &Outage<'_>) -> String {
+    match outage {
+        Outage::WhollyDamaged(groups) => format!(
+            "{} with only damaged replicas: start a member with a sound replica, save the readable \
+             data with `ring recover DIR… --data NEW`, or restore a backup",
+            shards(groups)
+        ),
+        Outage::WritesWait(groups) => format!("{}: {WRITES_WAIT}", shards(groups)),
+        Outage::NoResponse => String::from("no member responded"),
+        Outage::Leaderless(groups, reason) => {
+            let shards = shards(groups);
+            let line = format!("{shards} without a leader: start the members that are missing");
+            match reason {
+                Leaderless::Rejection(it) => format!("{shards} without a known leader: {it}"),
+                Leaderless::ClientCutOff => format!("{line}; {ONLY_THIS_CLIENT}"),
+                Leaderless::MajorityAbsent => format!("{line}; {RECOVER}"),
+                Leaderless::MembersAbsent => line,
+            }
+        }
+    }
+}
+
+impl Display for Cause<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Rejection(rejection) => rejection.fmt(f),
+            Self::Silent(names) => match names[..] {
+                [one] => write!(f, "{one} does not answer: start it, or check its network"),
+                _ => {
+                    write!(f, "{} do not answer: start them, or check their network", all_of(names))
+                }
+            },
+            Self::Lost(names) => match names[..] {
+                [one] => write!(f, "{one} is lost: start it, or another member in its place"),
+                _ => write!(f, "{} are lost: start them, or others in their place", all_of(names)),
+            },
+            Self::MajorityLost(names) => write!(
+                f,
+                "there is no majority without {}: start each lost member on its old data directory",
+                all_of(names)
+            ),
+            Self::Replaced(names) => {
+                write!(f, "wait until the replicas of {} have moved", all_of(names))
+            }
+            Self::Election => {
+                f.write_str("a leader is being elected: check again in a few seconds")
+            }
+            Self::FewMembers(shortage) => write!(f, "shards have {shortage}"),
+            Self::Other(problem) => problem.fmt(f),
+        }
+    }
+}
+
+impl Display for Problem<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.write_str(&match self {
+            Self::Member(name, problem) => describe_member(name, problem),
+            Self::Leave { table, member, stuck } => describe_leave(table, *member, stuck),
+            Self::Shards(groups, it) => format!("{}: {}", shards(groups), describe_shards(it)),
+            Self::Work(problem) => describe_work(problem),
+        })
+    }
+}
+
+fn describe_member(name: &str, problem: &MemberProblem<'_>) -> String {
+    match problem {
+        MemberProblem::Replaced => {
+            format!("{name} was replaced: wait until its replicas have moved")
+        }
+        MemberProblem::Lost(why) => format!(
+            "{name} is lost ({why}): its replicas move to other members, if there are any; start \
+             it, or another member in its place"
+        ),
+        MemberProblem::Unreachable(Absence::Rejected(why)) => Rejection { name, why }.to_string(),
+        MemberProblem::Unreachable(why) => {
+            format!("{name} is unreachable: {why}; start it, or check its network")
+        }
+        MemberProblem::Returned => format!("{name} was lost and is back: it gets replicas again"),
+        MemberProblem::Disconnected(peers) => {
+            let peers = peers.join(", ");
+            format!("{name} is not connected to {peers}: check the network between them")
+        }
+        MemberProblem::Suspected(peers) => format!(
+            "{name} does not answer the gossip of {}: check its load, and whether UDP gets through \
+             between them",
+            peers.join(", ")
+        ),
+        MemberProblem::Sick(sickness) => format!("{name} is sick: {sickness}"),
+        MemberProblem::Defects(Defects { shard_ids, defect, advice, .. }) => {
+            format!("the data of {name} is {defect} in {}: {advice}", shards(shard_ids))
+        }
+        MemberProblem::Finding { finding, has_defects } => {
+            let remedy = if *has_defects { "" } else { "; if this lasts, replace the member" };
+            format!("{name} found damage: {finding}{remedy}")
+        }
+        MemberProblem::FrequentRefills(groups) => format!(
+            "{name} has refilled {} at least {FREQUENT_REFILLS} times in 24 hours: replace its disk",
+            shards(groups)
+        ),
+        MemberProblem::DiskFull(disk) => {
+            let [free, needed] = [disk.free_bytes, disk.resume_bytes()].map(output::bytes);
+            format!(
+                "the disk of {name} is full ({free} free, {needed} needed); a shard refuses new \
+                 data if most of its members are full or down: delete data, or enlarge the disk"
+            )
+        }
+        MemberProblem::SlowTransfer { transfer, others } => {
+            let line = format!("{name} {}", explain_transfer(transfer).unwrap_or_default());
+            match *others {
+                0 => line,
+                others => format!("{line} (also in {})", count(others, "other shard")),
+            }
+        }
+        MemberProblem::CatchingUp(groups) => {
+            format!("{name} is catching up in {}: wait for its transfers", shards(groups))
+        }
+        MemberProblem::Lagging(groups) => format!(
+            "{name} does not keep up in {}: check its load, its disk and its log output",
+            shards(groups)
+        ),
+    }
+}
+
+fn describe_leave(table: &Table, member: MemberId, stuck: &StuckLeave) -> String {
+    let StuckLeave { awaited, at_risk, is_majority_lost, .. } = stuck;
+    let name = |id: &MemberId| table.member(*id).map_or("", |it| it.name.as_str());
+    let (leaver, awaited) = (name(&member), all_of(&awaited.iter().map(name).collect::<Vec<_>>()));
+    let risk = match at_risk.is_empty() {
+        true => format!("the shards of {leaver} would lack a replica without it"),
+        false => format!("{} may have no majority without {leaver}", shards(at_risk)),
+    };
+    let remedy = match is_majority_lost {
+        true => format!("start {awaited}; {RECOVER}"),
+        false => {
+            format!("start {awaited} or another member, or remove {awaited} with `ring leave`")
+        }
+    };
+    format!("the leave of {leaver} waits for {awaited}, and {risk}: {remedy}")
+}
+
+fn describe_shards(problem: &ShardProblem<'_>) -> String {
+    match problem {
+        ShardProblem::NoMajority(Some(rejection)) => {
+            format!("no majority of the replicas is reachable: {rejection}")
+        }
+        ShardProblem::NoMajority(None) => format!(
+            "no majority of the replicas is reachable: nothing can be written or read until they \
+             are back; {RECOVER}"
+        ),
+        ShardProblem::WritesWait => WRITES_WAIT.into(),
+        ShardProblem::AbsentReplicas => {
+            "some replicas are unreachable: losing more members may cause an outage".into()
+        }
+        ShardProblem::FewReplicas(shortage) => shortage.to_string(),
+    }
+}
+
+fn describe_work(problem: &WorkProblem<'_>) -> String {
+    match *problem {
+        WorkProblem::DisabledProc(ProcStatus { info, .. }) => {
+            let [topic, name] = [&info.topic, &info.name].map(|it| String::from_utf8_lossy(it));
+            let lag = count(usize::try_from(info.lag).unwrap_or(usize::MAX), "record");
+            format!("{} ({lag} not acked)", explain_disabled(&topic, &name))
+        }
+        WorkProblem::MoreDisabledProcs(more) => {
+            format!("{}: `ring topic procs` lists all", count(more, "more disabled proc"))
+        }
+        WorkProblem::FullProc(proc) => format!(
+            "proc {:?} has {} retries, and delivers no new record until some end: fix the cause of \
+             the failures",
+            String::from_utf8_lossy(&proc.info.name),
+            proc.retries
+        ),
+        WorkProblem::OverdueSchedule { queue, late } => format!(
+            "a schedule of queue \"{}\" is {} overdue: check the log output of the members, their \
+             free disk space, and the clocks",
+            output::show(queue),
+            output::span(late)
+        ),
+        WorkProblem::MoreOverdueQueues(more) => {
+            format!("{} with an overdue schedule", count(more, "more queue"))
+        }
+    }
+}
+
+impl Display for Absence {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Rejected(why) => f.write_str(why),
+            Self::NotConnected => f.write_str("not connected"),
+            Self::TimedOut(limit) => write!(f, "no answer within {}", output::span(*limit)),
+            Self::Failed(error) => error.fmt(f),
+        }
+    }
+}
+
+impl Display for Rejection<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "this client cannot connect to {}: {}", self.name, self.why)
+    }
+}
+
+impl Display for Shortage {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "fewer replicas than the {} configured: ", self.replication)?;
+        match self.missing_members {
+            0 => f.write_str("more are being created"),
+            missing => write!(f, "start {}", count(missing, "more member")),
+        }
+    }
+}
+
+/// Joins names with commas and "and".
+pub(crate) fn all_of(names: &[&str]) -> String {
+    match names {
+        [] => String::from("nobody"),
+        [one] => String::from(*one),
+        [first @ .., last] => format!("{} and {last}", first.join(", ")),
+    }
+}
+
+/// The remedy for a permanently lost majority.
+pub(crate) const RECOVER: &str = "if the majority is gone for good, `ring recover DIR… --data NEW` \
+                                  restores a new cluster from the surviving data directories";
+
+const WRITES_WAIT: &str = "writes wait for a replica that is damaged or receives a snapshot: start \
+                           the members that are missing, and follow the advice for damaged data";
+
+pub(super) const ONLY_THIS_CLIENT: &str = "the members reach each other, so add `--single-connection` if this client is behind a load \
+     balancer or a port forward";
