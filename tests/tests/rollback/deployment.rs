@@ -27,9 +27,11 @@ pub(crate) enum Kind {
     Serve,
     /// `embedded.c`.
     Embedded,
+    /// `embedded.c`, which creates its cluster with format 8.
+    PreviousFormat,
     /// The example `sans_io_host.c`.
     SansIo,
-    /// `embedded.c` as a shared member. Earlier releases have none, and run `ring serve`.
+    /// `embedded.c` as a shared member.
     Shared,
     /// As `Shared`, but without `listen`, so that the shared member uses its directory's socket.
     SharedOnSocket,
@@ -37,8 +39,9 @@ pub(crate) enum Kind {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Release {
-    V0_5,
+    /// It is refused.
     V0_6,
+    V0_7,
     Current,
 }
 
@@ -50,7 +53,7 @@ impl Deployment {
         let source = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/rollback/embedded.c"));
         match kind {
             Kind::Serve => {}
-            Kind::Embedded | Kind::Shared | Kind::SharedOnSocket => {
+            Kind::Embedded | Kind::PreviousFormat | Kind::Shared | Kind::SharedOnSocket => {
                 compile(&["cc"], source, "c11", &binary, (&libraries(), "ring"));
             }
             Kind::SansIo => compile_host(&binary),
@@ -63,7 +66,7 @@ impl Deployment {
     }
 
     pub(crate) fn spawn(&self, k: usize, release: Release) -> Program {
-        if self.kind.is_serve(release) {
+        if self.kind == Kind::Serve {
             let mut serve = release.command();
             serve.args(self.members.command(k).get_args()).env("RING_LOG", "info");
             return Program::spawn(serve);
@@ -75,8 +78,10 @@ impl Deployment {
         command.args([self.members.name(k), listen]).arg(self.members.data(k));
         if self.kind.is_shared() {
             command.arg("shared");
+        } else if self.kind == Kind::PreviousFormat {
+            command.arg("previous-format");
         }
-        if self.kind == Kind::Shared {
+        if matches!(self.kind, Kind::Shared | Kind::PreviousFormat) {
             let member = |k| format!("{}={}", self.members.name(k), self.members.address(k));
             command.args(self.all().into_iter().map(member));
         }
@@ -91,7 +96,7 @@ impl Deployment {
         }
         for &k in members {
             let program = self.program(k);
-            if self.kind.is_serve(release) {
+            if self.kind == Kind::Serve {
                 drop(program.wait_line(" is up: "));
             } else if self.kind == Kind::SansIo {
                 drop(program.wait_line("a majority is connected"));
@@ -99,6 +104,19 @@ impl Deployment {
                 assert_eq!(program.wait_line("open"), format!("open with {}", release.version()));
             }
         }
+    }
+
+    /// Moves a member to a release. A shared member gets its new process while the old one still is
+    /// the host, as in the reload of a web server.
+    pub(crate) fn replace(&mut self, k: usize, release: Release) {
+        if !self.kind.is_shared() {
+            self.stop(k);
+            return self.start(&[k], release);
+        }
+        let host = self.running.remove(&k).expect("the member is running");
+        self.start(&[k], release);
+        host.terminate();
+        host.wait_exit().ok();
     }
 
     pub(crate) fn program(&self, k: usize) -> &Program {
@@ -148,31 +166,25 @@ impl Deployment {
         }
     }
 
-    /// The addresses that the members have under any release.
     fn addresses(&self) -> Vec<String> {
-        let mut all: Vec<_> = self.all().into_iter().map(|k| self.members.address(k)).collect();
         if self.kind == Kind::SharedOnSocket {
-            all.push(format!("unix:{}/LIBRING.sock", self.members.data(0).display()));
+            return vec![format!("unix:{}/LIBRING.sock", self.members.data(0).display())];
         }
-        all
+        self.all().into_iter().map(|k| self.members.address(k)).collect()
     }
 }
 
 impl Kind {
-    pub(crate) fn is_shared(self) -> bool {
+    fn is_shared(self) -> bool {
         matches!(self, Self::Shared | Self::SharedOnSocket)
-    }
-
-    fn is_serve(self, release: Release) -> bool {
-        self == Self::Serve || (self.is_shared() && release != Release::Current)
     }
 }
 
 impl Release {
     pub(crate) fn version(self) -> &'static str {
         match self {
-            Self::V0_5 => "0.5.0",
             Self::V0_6 => "0.6.0",
+            Self::V0_7 => "0.7.0",
             Self::Current => env!("CARGO_PKG_VERSION"),
         }
     }

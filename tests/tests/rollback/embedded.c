@@ -1,11 +1,12 @@
 /* An application that is a member. It runs with the library of any release, and finalizes the
  * upgrade when it receives SIGINT. Only a shared member may have an empty address.
  *
- *   embedded NAME IP:PORT DIRECTORY [shared [NAME=IP:PORT]...]
+ *   embedded NAME IP:PORT DIRECTORY [shared|previous-format [NAME=IP:PORT]...]
  */
 #include <libring.h>
 #include <signal.h>
 #include <stdio.h>
+#include <string.h>
 
 enum { MEMBERS_MAX = 3 };
 
@@ -27,7 +28,8 @@ int main(int argc, char **argv) {
   options.listen = ring_text(argv[2]);
   options.data_dir = ring_text(argv[3]);
   /* A replacement would hide that the member cannot open its files. */
-  if (argc > 4) options.flags = RING_SHARED_MEMBER | RING_NO_REPLACE_IF_DAMAGED;
+  const uint32_t shared = RING_SHARED_MEMBER | RING_NO_REPLACE_IF_DAMAGED;
+  if (argc > 4) options.flags = strcmp(argv[4], "shared") == 0 ? shared : RING_PREVIOUS_FORMAT;
   ring_bytes_t members[MEMBERS_MAX];
   options.members = members;
   for (int i = 5; i < argc; i++) members[options.n_members++] = ring_text(argv[i]);
