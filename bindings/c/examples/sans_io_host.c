@@ -27,7 +27,6 @@ static const char USAGE[] =
     "       host NAME IP:PORT DIRECTORY IP:PORT...       join the cluster at these addresses\n";
 
 ring_core_t *core;
-bool has_flow_control;
 
 static bool disk_failed;
 static ring_input_t synced; // The latest sync, if the member has yet to learn of it.
@@ -99,13 +98,7 @@ static void open_member(const char *name, const char *address, char **peers, siz
   options.files = files;
   options.now_ns = now_ns();
   ring_error_t err = {.size = sizeof err};
-  ring_status_t status = ring_core_open(&options, &core, &err);
-  if (status == RING_INVALID) { /* After a rollback: libring 0.5.0 refuses these flags. */
-    options.flags ^= RING_CORE_FLOW_CONTROL | RING_CORE_NEWEST;
-    status = ring_core_open(&options, &core, &err);
-  }
-  check(status, &err);
-  has_flow_control = options.flags & RING_CORE_FLOW_CONTROL;
+  check(ring_core_open(&options, &core, &err), &err);
   files_unmap(files, options.n_files);
   free(list);
 }

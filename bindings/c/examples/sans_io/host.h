@@ -8,7 +8,6 @@
 
 /* sans_io_host.c */
 extern ring_core_t *core;
-extern bool has_flow_control;
 uint64_t now_ns(void);
 void pass_input(ring_input_t input);
 _Noreturn void fail(const char *action, const char *object); // Prints errno, and exits.

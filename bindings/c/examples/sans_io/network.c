@@ -218,7 +218,7 @@ static void send_buffer(connection_t *connection) {
     }
     connection->start += (size_t)sent;
     ring_input_t input = {.kind = RING_IN_SENT, .peer = connection->peer, .token = (uint64_t)sent};
-    if (has_flow_control) pass_input(input);
+    pass_input(input);
     if (connection->start < connection->end) return;
   }
   connection->start = 0;
