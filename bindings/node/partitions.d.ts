@@ -153,7 +153,7 @@ export interface PartitionInfo {
   shard: number;
   /** The members assigned to the shard. A new replica may still be catching up. */
   replicas: MemberId[];
-  /** The members whose replicas vote now. Until all members run 0.4.0, empty during a move. */
+  /** The members whose replicas vote now. They differ from `replicas` during a move. */
   voters: MemberId[];
   /** The shard's leader, if it is known. */
   leader: MemberId | undefined;

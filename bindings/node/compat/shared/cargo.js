@@ -40,7 +40,8 @@ class Carrier {
     const contains = [];
     for await (const { key } of node.partition(PARTITION).scan({ prefix: MARKER }))
       contains.push(key.toString().slice(MARKER.length));
-    return { id: cargoIdOf(node), contains, state: await this.#carry.save(node) };
+    // Members of all releases must give a cluster's cargo one id, or it could be restored twice.
+    return { id: `-${node.clusterId()}`, contains, state: await this.#carry.save(node) };
   }
 
   /**
@@ -89,13 +90,4 @@ class Carrier {
   }
 }
 
-/**
- * A member of 0.3.0 that leads a move takes the smallest of the ids that `meeting/seal` returns.
- * The prefix makes that this one.
- * @param {RingNode} node
- */
-function cargoIdOf(node) {
-  return `-${node.clusterId()}`;
-}
-
-module.exports = { Carrier, cargoIdOf };
+module.exports = { Carrier };

@@ -4,7 +4,7 @@
 
 const { setTimeout: delay } = require('node:timers/promises');
 const { failure } = require('./callbacks.js');
-const { Carrier, cargoIdOf } = require('./cargo.js');
+const { Carrier } = require('./cargo.js');
 const { depart, recordSilences } = require('./depart.js');
 const { areAbsentGone, othersOf, probe } = require('./probe.js');
 const { decideFate, raiseFence, readFate, readFence } = require('./rank.js');
@@ -18,7 +18,6 @@ const { decideFate, raiseFence, readFate, readFence } = require('./rank.js');
  * @typedef {Destination & { from: string, isWhole: boolean, cargo?: Cargo }} Move
  */
 
-/** Members of 0.3.0 know no fence, and stop their writes when they receive `SEAL`. */
 const [SEAL, MOVE] = ['meeting/seal', 'meeting/move'];
 /** Timeouts in milliseconds: a request to a member, and the last read before data is lost. */
 const [ANSWER_TIMEOUT, LOSS_TIMEOUT] = [2000, 5000];
@@ -59,7 +58,7 @@ class Mover {
   /** @param {RingNode} node @returns {Promise<void>} resolves when the node may take calls */
   async attach(node) {
     if (!this.#isStateless) recordSilences(node);
-    node.handle(SEAL, () => raiseFence(node).then(() => cargoIdOf(node)));
+    node.handle(SEAL, async () => void (await raiseFence(node)));
     this.#received = new Promise((resolve) => {
       // The response goes out first.
       node.handle(MOVE, async (request) => void setImmediate(resolve, await request.json()));

@@ -54,10 +54,7 @@ const decideFate = (node, fate) => decide(node, 'fate', fate, QUORUM_TIMEOUT);
 /** @type {(node: RingNode, timeout?: number) => Promise<Destination | undefined>} */
 const readFence = (node, timeout) => read(node, 'fence', timeout);
 
-/**
- * The fence has a key of its own, because members of 0.3.0 would follow a fate without the data.
- * @type {(node: RingNode, destination?: Destination) => Promise<Destination>}
- */
+/** @type {(node: RingNode, destination?: Destination) => Promise<Destination>} */
 const raiseFence = (node, destination = { to: [], into: '' }) =>
   decide(node, 'fence', { ...destination, isFenced: true }, QUORUM_TIMEOUT);
 

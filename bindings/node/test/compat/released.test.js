@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Meetings between today's modules and those of 0.3.0, which come from the repository's history.
+// Meetings between today's modules and those of 0.7.0, which come from the repository's history.
 
 const assert = require('node:assert/strict');
 const { spawnSync } = require('node:child_process');
@@ -16,10 +16,10 @@ const PACKAGE = path.resolve(__dirname, '../..');
 const root = fs.mkdtempSync(path.join(os.tmpdir(), 'libring-'));
 after(() => fs.rmSync(root, { recursive: true }));
 
-const archive = spawnSync('git', ['archive', 'a838192', 'compat'], { cwd: PACKAGE });
-const skip = archive.status !== 0 && 'the checkout lacks the commit of 0.3.0';
+const archive = spawnSync('git', ['archive', '80d95064', 'compat'], { cwd: PACKAGE });
+const skip = archive.status !== 0 && 'the checkout lacks the commit of 0.7.0';
 if (skip && process.env.RING_SKIPS)
-  fs.appendFileSync(process.env.RING_SKIPS, `meetings with 0.3.0: ${skip}\n`);
+  fs.appendFileSync(process.env.RING_SKIPS, `meetings with 0.7.0: ${skip}\n`);
 spawnSync('tar', ['-x'], { cwd: root, input: archive.stdout });
 const index = JSON.stringify(path.join(PACKAGE, 'index.js'));
 fs.writeFileSync(path.join(root, 'index.js'), `module.exports = require(${index});`);
@@ -46,7 +46,15 @@ async function startLocks(t, release, id) {
   };
 }
 
-describe('meetings with 0.3.0', { concurrency: 2, timeout: 120_000, skip }, () => {
+describe('meetings with 0.7.0', { concurrency: 2, timeout: 120_000, skip }, () => {
+  test('both releases give the cargo of a cluster the same id', async (t) => {
+    const node = await require('../../index.js').open({ memory: true, shards: 1 });
+    t.after(() => node.close());
+    const save = (/** @type {string} */ release) =>
+      new (load(release, 'shared/cargo.js').Carrier)(undefined, { save: () => 'data' }).save(node);
+    assert.deepEqual(await save('new'), await save('old'));
+  });
+
   for (const [first, second] of [
     ['old', 'new'],
     ['new', 'old'],
