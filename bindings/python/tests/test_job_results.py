@@ -340,17 +340,6 @@ async def test_a_job_remains_plain_data() -> None:
     of_unit_test.set_result(1)
 
 
-def test_a_job_that_0_4_0_has_pickled_loads() -> None:
-    stored = (
-        b"\x80\x04\x95\xcc\x00\x00\x00\x00\x00\x00\x00\x8c\x13libring._queue.jobs\x8c\x03Job\x93"
-        b")\x81N}(\x8c\x02id\x8c\x16libring._topic.records\x94\x8c\x05LogId\x93K\x01K\x00\x86\x81"
-        b"\x8c\x04data\x94h\x01\x8c\x03keyN\x8c\x08priorityK\x00\x8c\x07attemptK\x01\x8c\nlast"
-        b"_errorN\x8c\x08scheduleN\x8c\x0cscheduled_atN\x8c\x07headersh\x00\x8c\x07Headers\x93"
-        b")\x81\x8c\x05token\x8c\x00\x8c\r_is_cancelled\x89u\x86b."
-    )
-    assert pickle.loads(stored) == Job(LogId(1, 0), "data")
-
-
 def test_the_blocking_calls_work_in_a_simulation() -> None:
     def use(node: sync.Node) -> None:
         queue: sync.Queue[int] = node.queue("q")

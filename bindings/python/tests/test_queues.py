@@ -5,9 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 import os
-import pickle
 import threading
-from dataclasses import astuple
 from typing import Any
 
 import pytest
@@ -15,7 +13,7 @@ from batches import busy_at_first, outlasts, troubled
 from helpers import member_and_client, one
 
 import libring
-from libring import Batch, ProcInfo, sync
+from libring import Batch, sync
 
 
 async def test_runs_overlap_up_to_the_concurrency_without_a_descriptor_each() -> None:
@@ -254,16 +252,6 @@ async def test_a_cancelled_record_keeps_its_key_unless_the_key_is_freed() -> Non
         await topic.retain(age=0, finished=True)
         [info] = await node.topics(scheduled=True)
         assert info.scheduled == 1 and info.retention and info.retention.finished
-
-
-async def test_a_proc_info_of_0_2_0_loads() -> None:
-    async with one() as node:
-        await node.topic("t").proc("p", shared=True).create()
-        [info] = await node.procs()
-    assert astuple(pickle.loads(pickle.dumps(info))) == astuple(info)
-    old = ProcInfo.__new__(ProcInfo)
-    old.__setstate__(list(astuple(info)[:15]))
-    assert old == info and (old.shared, old.oldest_age) == (False, None)
 
 
 def test_queues_work_without_an_event_loop() -> None:

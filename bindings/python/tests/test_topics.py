@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import pickle
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -129,15 +128,3 @@ async def test_inspect_gives_the_token_of_the_open_claim() -> None:
         await node.ack(token)
         info = await proc.inspect()
         assert (info.token, info.lag) == (None, 0)
-
-
-def test_a_pickle_of_0_2_0_loads() -> None:
-    stored = (
-        b"ccopy_reg\n_reconstructor\np0\n(clibring._logs\nLogId\np1\nc__builtin__\ntuple\np2\n"
-        b"(I5\nI7\ntp3\ntp4\nRp5\n."
-    )
-    assert pickle.loads(stored) == libring.LogId(5, 7)
-
-
-def test_a_pickle_of_0_4_0_loads() -> None:
-    assert pickle.loads(b"clibring._native.jobs\nProgress\n.") is libring.Progress

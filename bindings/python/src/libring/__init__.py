@@ -7,7 +7,6 @@
 `libring.sync` has the same calls for programs without an event loop.
 """
 
-import sys as _sys
 import warnings as _warnings
 
 from libring._native.lookup import IS_SUBINTERPRETER as _IS_SUBINTERPRETER
@@ -176,18 +175,6 @@ __version__: str = _ffi.string(_lib.ring_version()).decode()
 Record = Log
 RecordId = LogId
 Records = Logs
-
-# Pickles written by earlier releases name these modules.
-for _old, _new in {
-    "_jobs": "_native.backups",
-    "_logs": "_topic.records",
-    "_native.jobs": "_native.backups",
-    "_procs": "_topic.procs",
-    "_semaphores": "_semaphore.semaphores",
-    "_topics": "_topic.topics",
-    "_values": "_native.values",
-}.items():
-    _sys.modules[f"libring.{_old}"] = _sys.modules[f"libring.{_new}"]
 
 __all__ = [
     "Acked",

@@ -139,10 +139,7 @@ class Info(NamedTuple):
 
     @property
     def voters(self) -> list[int]:
-        """The members whose replicas vote now. They differ from `replicas` while the shard moves.
-
-        Until all members run 0.4.0, the list is empty during a move.
-        """
+        """The members whose replicas vote now, which differ from `replicas` during a move."""
         return getattr(self, "_voters", self.replicas)
 
 

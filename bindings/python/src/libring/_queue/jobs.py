@@ -83,12 +83,6 @@ class Job(Generic[T]):
     """The outcomes of a parent's children."""
     _is_cancelled: bool = field(default=False, init=False, repr=False, compare=False)
 
-    def __setstate__(self, state: tuple[dict[str, Any] | None, dict[str, Any]]) -> None:
-        self.ref = self.parent = self.children = None  # a pickle of 0.4.0 lacks these
-        attributes, slots = state
-        for name, value in ((attributes or {}) | slots).items():
-            setattr(self, name, value)
-
     @property
     def cancelled(self) -> bool:
         """Whether the handler should return, because its result will be ignored.

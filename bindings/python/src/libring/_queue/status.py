@@ -42,10 +42,6 @@ class QueueStatus:
     cancelled: int = 0
     """The number of cancelled jobs, which `counts.dead` includes."""
 
-    def __setstate__(self, state: list[Any]) -> None:
-        """Uses defaults for the fields that a pickle from an earlier release does not contain."""
-        QueueStatus.__init__(self, *state)
-
 
 @dataclass(frozen=True, slots=True)
 class QueueOptions:

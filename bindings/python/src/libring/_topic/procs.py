@@ -86,10 +86,6 @@ class ProcInfo:
     last_error: str | None = field(default=None, compare=False)
     """Why the last claim of a serial proc failed. Only `Proc.inspect` returns it."""
 
-    def __setstate__(self, state: list[Any]) -> None:
-        """Uses defaults for the fields that a pickle from an earlier release does not contain."""
-        ProcInfo.__init__(self, *state)
-
 
 class Link(NamedTuple):
     """A node, kept open by this reference, and the `Calls` that perform its operations."""

@@ -71,10 +71,6 @@ class Retention:
     finished: bool = field(default=False, repr=False)
     """Whether the rule removes only finished records."""
 
-    def __setstate__(self, state: list[Any]) -> None:
-        """Uses defaults for the fields that a pickle from an earlier release does not contain."""
-        Retention.__init__(self, *state)
-
 
 @dataclass(frozen=True, slots=True)
 class TopicInfo:
@@ -90,10 +86,6 @@ class TopicInfo:
     """The rule that `Topic.retain` has set, if any."""
     scheduled: int | None = field(default=None, compare=False, repr=False)
     """The number of scheduled records, from `Node.topics(scheduled=True)`."""
-
-    def __setstate__(self, state: list[Any]) -> None:
-        """Uses defaults for the fields that a pickle from an earlier release does not contain."""
-        TopicInfo.__init__(self, *state)
 
 
 @dataclass(frozen=True, slots=True)
