@@ -1,4 +1,4 @@
-//! Describes a cluster's contents, in one line for each partition, semaphore, topic, proc and queue.
+//! Describes a cluster in one line for each partition, semaphore, topic, proc and queue.
 //!
 //! A line names each field that it covers, so that it stays the same when a type grows. It leaves
 //! out what changes with time alone.
