@@ -386,7 +386,7 @@ fn query(u: &mut Unstructured<'_>) -> Result<Query> {
         9 => Query::Backup { id: *u.choose(&BACKUPS)?, after: suffix(u)? },
         _ => {
             let (after, limit, wait) =
-                (u.arbitrary::<Option<u8>>()?, u.arbitrary()?, u.arbitrary()?);
+                (u.arbitrary::<Option<u8>>()?, u.arbitrary::<u32>()?.into(), u.arbitrary()?);
             let after = after.map(|after| Revision(after.into()));
             let from = Bytes::from_static(b"a");
             Query::Watch(Box::new(Watch { partition, from, to: None, after, limit, wait }))

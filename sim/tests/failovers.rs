@@ -204,7 +204,8 @@ async fn a_watch_of_a_quiet_partition_survives_a_blackout() {
     cluster.settle().await;
 
     cluster.on(1).call("quiet", put(), secs(5)).await;
-    let watch = Action::Watch { from: Bytes::new(), to: None, after: Some(revision), limit: 10 };
+    let watch =
+        Action::Watch { from: Bytes::new(), to: None, after: Some(revision), limit: 10.into() };
     let reply = cluster.on(1).call("quiet", watch, secs(5)).await;
     assert!(matches!(&reply, Reply::Changes { changes, .. } if changes.len() == 1), "{reply:?}");
 }

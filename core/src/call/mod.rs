@@ -20,7 +20,7 @@ use crate::disk::DiskFull;
 use crate::format;
 use crate::ids::{CursorId, GroupId, MemberId, RequestId, Revision, Token};
 use crate::shard::backup::command::BackupStep;
-use crate::shard::command::{Change, Changed, Expect, Page, PartitionInfo};
+use crate::shard::command::{Change, Changed, Expect, Page, PartitionInfo, WatchLimit};
 use crate::shard::kv::command::KeyError;
 use crate::shard::kv::query::Ttl;
 use crate::shard::semaphore::command::{SemaphoreAnswer, SemaphoreOutcome, Want};
@@ -117,10 +117,8 @@ pub enum Action {
         /// The revision from the previous reply. With `None` the call returns immediately, with
         /// only the current revision.
         after: Option<Revision>,
-        /// Maximum number of changes in one reply. A limit of 0 counts as 1, and marks the first
-        /// call of a watch. With [`CATCH_UP_LIMIT`](crate::shard::command::CATCH_UP_LIMIT), the
-        /// call does not wait.
-        limit: u32,
+        /// How many changes one reply may have, and whether the call waits for them.
+        limit: WatchLimit,
     },
     /// Reads the partition's statistics. Returns `Reply::Info`.
     Info,

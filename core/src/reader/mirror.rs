@@ -36,7 +36,7 @@ use self::copy::{Keys, size};
 use super::{Reader, ScanReader, WatchReader, close_abandoned};
 use crate::call::{Action, Consistency, Failure, KeyAction, Reply};
 use crate::ids::Revision;
-use crate::shard::command::{CATCH_UP_LIMIT, Changed};
+use crate::shard::command::{Changed, WatchLimit};
 use crate::time::Instant;
 
 /// The state of a mirror.
@@ -288,7 +288,8 @@ impl MirrorReader {
                 consistency: Consistency::Linearizable,
             }),
             Task::CatchUp(..) => {
-                Some(Action::Watch { from, to, after: Some(self.upto()), limit: CATCH_UP_LIMIT })
+                let limit = WatchLimit::CatchUp;
+                Some(Action::Watch { from, to, after: Some(self.upto()), limit })
             }
         }
     }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::Reader;
 use crate::call::{Action, Reply};
 use crate::ids::Revision;
-use crate::shard::command::{Changed, WATCH_WAIT};
+use crate::shard::command::{Changed, WATCH_WAIT, WatchLimit};
 
 /// Reads the changes to a range of keys, without gaps or duplicates. It is never done.
 #[derive(Clone, Debug)]
@@ -53,7 +53,7 @@ impl WatchReader {
 
 impl Reader for WatchReader {
     fn action(&self) -> Action {
-        let limit = if self.is_open { PAGE_CHANGES } else { 0 };
+        let limit = WatchLimit::Changes(if self.is_open { PAGE_CHANGES } else { 0 });
         Action::Watch { from: self.from.clone(), to: self.to.clone(), after: self.after, limit }
     }
 

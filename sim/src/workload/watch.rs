@@ -147,7 +147,7 @@ impl Watcher {
 
     fn action(&self, after: Option<Revision>, limit: u32) -> Action {
         let (from, to) = (name_of(&self.from), self.to.as_ref().map(name_of));
-        Action::Watch { from, to, after, limit }
+        Action::Watch { from, to, after, limit: limit.into() }
     }
 
     async fn ask(&mut self, action: Action) -> Option<Reply> {

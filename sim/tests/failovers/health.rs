@@ -133,7 +133,8 @@ async fn a_waiting_watch_leaves_a_member_that_stalls() {
     state(&cluster, sick).hang = Some(Hang::Store);
     cluster.on(leader).call("p", put(), secs(1)).await;
     cluster.run(Duration::from_millis(1_900)).await;
-    let watch = Action::Watch { from: "k".into(), to: None, after: Some(revision), limit: 1 };
+    let watch =
+        Action::Watch { from: "k".into(), to: None, after: Some(revision), limit: 1.into() };
     let reply = cluster.on(sick).call("p", watch, Duration::from_millis(600)).await;
     assert!(matches!(&reply, Reply::Changes { changes, .. } if changes.len() == 1), "{reply:?}");
 }

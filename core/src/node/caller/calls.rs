@@ -13,7 +13,7 @@ use crate::config::{Limits, REPLICAS};
 use crate::error::Refused;
 use crate::ids::RequestId;
 use crate::ring::{home_shard, shard_of};
-use crate::shard::command::{CATCH_UP_LIMIT, Command, Query, Scan, Watch};
+use crate::shard::command::{Command, Query, Scan, Watch, WatchLimit};
 use crate::time::Instant;
 use crate::wire::message::Leave;
 
@@ -103,7 +103,7 @@ impl Caller {
             }
             Action::ScanClose { cursor } => self.next_page(cx, request, deadline, cursor, None),
             Action::Watch { from, to, after, limit } => {
-                let wait = limit != CATCH_UP_LIMIT;
+                let wait = limit != WatchLimit::CatchUp;
                 let watch = Watch { partition, from, to, after, limit, wait };
                 let query = Query::Watch(Box::new(watch));
                 self.router.query(now, request, deadline, group, query, true);

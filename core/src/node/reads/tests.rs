@@ -71,7 +71,7 @@ fn a_read_without_its_index_ends_with_its_leader_its_replica_or_its_time() {
 fn a_deferred_watch_or_later_page_outlasts_a_longer_silence_of_its_caller() {
     let retry = Config::default().timers.retry;
     let (partition, from) = (Bytes::from("p"), Bytes::new());
-    let watch = Watch { partition, from, to: None, after: None, limit: 1, wait: false };
+    let watch = Watch { partition, from, to: None, after: None, limit: 1.into(), wait: false };
     let page = Query::ScanNext { cursor: CursorId(1), page: 1, revision: Revision(1), limit: 1 };
     let table = [
         (Query::Transactions, retry * 8),

@@ -5,7 +5,7 @@ use crate::ids::LogIndex;
 use crate::shard::command::Changed;
 
 fn watch(after: u64) -> Action {
-    Action::Watch { from: Bytes::new(), to: None, after: Some(Revision(after)), limit: 10 }
+    Action::Watch { from: Bytes::new(), to: None, after: Some(Revision(after)), limit: 10.into() }
 }
 
 /// The reply to a call, if it has arrived.

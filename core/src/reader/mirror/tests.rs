@@ -35,7 +35,7 @@ impl Fixture {
         let mut names = Vec::new();
         while let Some(MirrorCall { id, action, .. }) = self.reader.poll(self.now) {
             let (slot, name) = match action {
-                Action::Watch { after: Some(after), limit: CATCH_UP_LIMIT, .. } => {
+                Action::Watch { after: Some(after), limit: WatchLimit::CatchUp, .. } => {
                     (&mut self.reading, format!("catch up {}", after.0))
                 }
                 Action::Watch { after: Some(after), .. } => {

@@ -1,7 +1,7 @@
 //! A watch receives every change once and in order, or learns that some were compacted.
 
 use super::*;
-use crate::shard::command::{CATCH_UP_LIMIT, Changed, Watch};
+use crate::shard::command::{Changed, Watch, WatchLimit};
 
 pub(super) fn watch(after: Option<u64>, wait: bool) -> Query {
     let after = after.map(Revision);
@@ -10,7 +10,7 @@ pub(super) fn watch(after: Option<u64>, wait: bool) -> Query {
         from: bytes("k"),
         to: None,
         after,
-        limit: 100,
+        limit: 100.into(),
         wait,
     }))
 }
@@ -157,7 +157,8 @@ fn the_watch_that_is_furthest_behind_is_evicted() {
     let limits = Limits { history_bytes: 0, watch_bytes: 10 << 10, ..Limits::default() };
     let mut shard = Shard::with_limits(&limits);
     let (partition, from, to) = (bytes("p"), bytes("a"), Some(bytes("b")));
-    let quiet = Watch { partition, from, to, after: Some(Revision(0)), limit: 9, wait: false };
+    let quiet =
+        Watch { partition, from, to, after: Some(Revision(0)), limit: 9.into(), wait: false };
     let quiet = Query::Watch(Box::new(quiet));
     run(&mut shard.worker, [read(1, quiet.clone())]);
     shard.command(1, &put("a", "1"));
@@ -197,7 +198,7 @@ fn a_watch_keeps_its_position_when_others_begin_there() {
         let _late = revisions(&mut shard, 1, None);
         for after in 0..3 {
             let Query::Watch(mut other) = watch(Some(after), true) else { unreachable!() };
-            other.limit = if after == 0 { limit } else { 100 };
+            other.limit = WatchLimit::Changes(if after == 0 { limit } else { 100 });
             let (read, query) = (ReadId(2 + after), Query::Watch(other));
             run(
                 &mut shard.worker,
@@ -217,7 +218,7 @@ fn the_backlogs_of_ranges_without_watches_are_freed() {
     let mut shard = Shard::with_limits(&limits);
     for (id, key) in (1..).zip(["a", "b", "c"]) {
         let (partition, from, to) = (bytes("p"), bytes(key), Some(bytes(&[key, "z"].concat())));
-        let closed = Watch { partition, from, to, after: None, limit: 9, wait: false };
+        let closed = Watch { partition, from, to, after: None, limit: 9.into(), wait: false };
         run(&mut shard.worker, [read(id, Query::Watch(Box::new(closed)))]);
     }
     let large = "x".repeat(15 << 10);
@@ -262,7 +263,8 @@ fn a_scan_retains_the_changes_of_its_range_until_it_is_closed() {
 fn the_changes_of_a_scan_are_shed_before_those_of_a_watch() {
     let mut shard = shard_with_scan(10 << 10);
     let (partition, from, to) = (bytes("p"), bytes("a"), Some(bytes("b")));
-    let other = Watch { partition, from, to, after: Some(Revision(1)), limit: 9, wait: false };
+    let other =
+        Watch { partition, from, to, after: Some(Revision(1)), limit: 9.into(), wait: false };
     let other = Query::Watch(Box::new(other));
     run(&mut shard.worker, [read(2, other.clone())]);
     let large = "x".repeat(7 << 10);
@@ -282,7 +284,7 @@ fn a_catch_up_leaves_the_positions_as_they_were() {
     shard.command(1, &put("k", "1"));
     shard.command(2, &put("k", "2"));
     let Query::Watch(mut catch_up) = watch(Some(0), false) else { unreachable!() };
-    catch_up.limit = CATCH_UP_LIMIT;
+    catch_up.limit = WatchLimit::CatchUp;
     let done = run(&mut shard.worker, [read(2, Query::Watch(catch_up))]);
     assert_eq!(reported(&done), [(2, changes(&[(1, "k", Some("1")), (2, "k", Some("2"))], 2))]);
 

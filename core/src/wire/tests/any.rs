@@ -311,7 +311,14 @@ fn query() -> impl Strategy<Value = Query> {
         prop_oneof![topic::query(), kv::query()].boxed(),
         (data(), data(), option::of(data()), option::of(revision()), any::<(u32, bool)>())
             .prop_map(|(partition, from, to, after, (limit, wait))| {
-                Query::Watch(Box::new(Watch { partition, from, to, after, limit, wait }))
+                Query::Watch(Box::new(Watch {
+                    partition,
+                    from,
+                    to,
+                    after,
+                    limit: limit.into(),
+                    wait,
+                }))
             }),
     ]
 }

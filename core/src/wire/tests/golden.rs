@@ -371,7 +371,7 @@ fn questions() -> Vec<Golden> {
                 from: b(b"a"),
                 to: None,
                 after: Some(Revision(300)),
-                limit: 7,
+                limit: 7.into(),
                 wait: true,
             }))),
             "0dc8010305017001610001ac02070101",

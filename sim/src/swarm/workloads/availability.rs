@@ -123,7 +123,7 @@ impl Canary {
         let Reply::Held { token, .. } = reply else { return Err(format!("{reply:?}")) };
         let mut after = None;
         while self.sim.now() < end {
-            let watch = self.call(Action::Watch { from: KEY, to: None, after, limit: 1 });
+            let watch = self.call(Action::Watch { from: KEY, to: None, after, limit: 1.into() });
             self.sim.time.sleep(PAUSE).await;
             let value = self.sim.now().to_string().into();
             let reply = succeeded("a put", self.call(Action::Put { key: KEY, value })).await?;

@@ -3,7 +3,7 @@
 use super::*;
 use crate::extensions::Extensions;
 use crate::raft::message::SnapshotProbe;
-use crate::shard::command::CATCH_UP_LIMIT;
+use crate::shard::command::WatchLimit;
 use crate::shard::topic::job::query::{JobQuery, JobState};
 use crate::shard::topic::query::TopicQuery;
 use crate::shard::{HashProgress, RowHashes};
@@ -89,7 +89,8 @@ fn new_variants() -> Vec<Golden> {
 /// Values of earlier messages that have gained a meaning.
 fn new_meanings() -> Vec<Golden> {
     let (partition, from, after) = (b(b"p"), b(b"a"), Some(Revision(300)));
-    let catch_up = Watch { partition, from, to: None, after, limit: CATCH_UP_LIMIT, wait: false };
+    let catch_up =
+        Watch { partition, from, to: None, after, limit: WatchLimit::CatchUp, wait: false };
     let full = Box::new(DiskFull { member: "m".into(), disk: DiskSpace::new(5, 300) });
     let (group, session, seqs) = (GroupId(3), SessionId(4), Vec::new());
     vec![
