@@ -36,7 +36,7 @@ impl Allowance {
 
 /// What applying entries has meant for the disk. Replicas need not agree on it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct SpaceNews {
+pub struct SpaceNews {
     /// The bytes by which the entries' writes exceed the entries.
     pub(crate) excess_bytes: u64,
     /// The bytes that background work has written.
@@ -44,7 +44,7 @@ pub(crate) struct SpaceNews {
     /// The size of the prepared transactions after the entries.
     pub(crate) prepared_bytes: u64,
     /// Whether work was left for lack of an allowance.
-    pub(crate) needs_room: bool,
+    pub needs_room: bool,
 }
 
 /// The unused part of the current entry's allowance, for one kind of work.

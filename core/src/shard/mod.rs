@@ -108,8 +108,7 @@ mod worker;
 mod tests;
 
 pub(crate) use admission::is_large;
-pub use allowance::Allowance;
-pub(crate) use allowance::SpaceNews;
+pub use allowance::{Allowance, SpaceNews};
 pub use apply::PAYLOAD_VERSION;
 pub(crate) use growth::{Growth, failure_without_details};
 pub(crate) use hashing::HASH_VERSION;

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use super::allowance::SpaceNews;
 use super::command::{Answer, ItemOutcome, Query};
 use super::hashing::HashProgress;
 use super::topic::ProcCounts;
@@ -379,4 +380,6 @@ pub struct News {
     pub topics: u32,
     /// The work that the group's queues need.
     pub jobs: JobNews,
+    /// What the entries have meant for the disk.
+    pub space: SpaceNews,
 }

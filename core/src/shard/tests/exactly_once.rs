@@ -337,8 +337,10 @@ fn outcomes_are_omitted_unless_requested() {
     let done = run(&mut shard.worker, [task]);
     let state = shard.state();
     let (index, digest, stamp) = (LogIndex(2), state.digest, 7);
-    let [StoreDone::Applied { news: News { jobs, .. }, .. }] = done[..] else { panic!("{done:?}") };
-    let news = News { version: 2, jobs, ..News::default() };
+    let [StoreDone::Applied { news: News { space, .. }, .. }] = done[..] else {
+        panic!("{done:?}")
+    };
+    let news = News { version: 2, space, ..News::default() };
     assert_eq!(
         done,
         vec![StoreDone::Applied { group: GROUP, index, outcomes: vec![], digest, stamp, news }]

@@ -150,6 +150,7 @@ impl Summary {
             transactions,
             topic_ahead: _,
             jobs: _,
+            space: _,
             procs,
             topics: _,
         } = news;
