@@ -175,6 +175,8 @@ pub enum Event {
     /// This node has renewed one of its leases automatically. Emitted every few seconds. Only code
     /// that tracks the expiry time needs this event.
     LeaseRenewed {
+        /// The semaphore, lock or election. Tokens count per shard, so they identify no lease.
+        name: String,
         /// The holder of the lease.
         holder: Bytes,
         /// The lease's fencing token.

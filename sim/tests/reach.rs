@@ -58,7 +58,6 @@ const UNUSED_METHODS: Exemptions = &[
     ("note_lost_directory", "simulated files do not vanish; `tests/tests/files.rs` removes some"),
     ("on_resolved", "the simulated network has no host names; `node/tests/names.rs` has"),
     ("refill_replica_for", "it is `refill_replica` with a line of log output"),
-    ("renewals", "it repeats `Event::LeaseRenewed`, which the check LEASE follows"),
     ("set_gossip_address", "simulated addresses are fixed; `node/tests/membership.rs` changes one"),
     ("take_admin_calls", "it only feeds log output; `node/tests/admin_calls.rs` calls it"),
 ];

@@ -9,9 +9,7 @@ use bytes::Bytes;
 
 use super::health::{LIVE_TIME, READY_TIME};
 use super::replica::{CatchUp, name_of};
-use super::{
-    AdminCall, Awaited, Node, NotFinalized, Renewal, RepairObstacle, Unready, View, formation,
-};
+use super::{AdminCall, Awaited, Node, NotFinalized, RepairObstacle, Unready, View, formation};
 use crate::call::Call;
 use crate::caps::Caps;
 use crate::disk::DiskSpace;
@@ -42,13 +40,6 @@ impl Node {
             return Err(Refused::Halted);
         }
         self.with_caller(now.instant, |caller, cx| caller.submit(cx, request, call))
-    }
-
-    /// The automatic renewals that the last [`Node::flush`] has reported. Read them after its
-    /// outputs, which may include the grant of the same lease.
-    #[must_use]
-    pub fn renewals(&self) -> &[Renewal] {
-        self.caller.renewals()
     }
 
     /// Whether another cluster of the same name answers at the addresses of a majority of the

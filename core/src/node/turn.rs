@@ -92,7 +92,6 @@ impl Node {
         self.clock.wall_ms = now.wall_ms;
         let now = now.instant;
         self.replicas.begin_turn();
-        self.caller.begin_turn();
         if self.halted || self.wal.is_starting() {
             self.time_out_calls(now);
         } else {

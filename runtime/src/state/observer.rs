@@ -82,6 +82,8 @@ impl Observer {
     pub(crate) fn on_event(&self, event: &Event) {
         if let Event::LeaseLost { name, holder, token } = event {
             self.end_lease(name, holder, Some(*token), (Verdict::Failed, "lost"));
+        } else if let Event::LeaseRenewed { name, holder, token, until } = event {
+            self.renew(name, holder, *token, *until);
         }
     }
 
@@ -133,7 +135,7 @@ impl Observer {
         }
     }
 
-    pub(crate) fn renew(&self, name: &str, holder: &Bytes, token: Token, until: Instant) {
+    fn renew(&self, name: &str, holder: &Bytes, token: Token, until: Instant) {
         let left = until.since(self.clock.instant());
         if let Some(lease) = self.leases.lock().get_mut(&(holder.clone(), name.to_owned()))
             && lease.token == token

@@ -75,7 +75,6 @@ use crate::wire::message::Message;
 pub use self::finalize::NotFinalized;
 pub(super) use self::finalize::Role;
 pub(super) use self::registry::RegistryReply;
-pub use self::semaphore::Renewal;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Caller {
@@ -83,8 +82,6 @@ pub(super) struct Caller {
     own: OwnCalls,
     early: EarlyCalls,
     leases: Leases,
-    /// The automatic renewals of the last turn.
-    renewals: Vec<Renewal>,
     coordinator: Coordinator,
     resolver: Resolver,
     consumer: Consumer,
@@ -114,7 +111,6 @@ impl Caller {
             router,
             early: EarlyCalls::default(),
             leases: Leases::default(),
-            renewals: Vec::new(),
             coordinator: Coordinator::new(rng.fork(COORDINATOR_RNG)),
             resolver: Resolver::default(),
             consumer: Consumer::new(rng.fork(CONSUMER_RNG)),
@@ -147,10 +143,6 @@ impl Caller {
         &self.leases
     }
 
-    pub(super) fn renewals(&self) -> &[Renewal] {
-        &self.renewals
-    }
-
     pub(super) fn finalizations(&mut self) -> &mut Finalizations {
         &mut self.finalizations
     }
@@ -177,10 +169,6 @@ impl Caller {
 
 /// The work of a turn.
 impl Caller {
-    pub(super) fn begin_turn(&mut self) {
-        self.renewals.clear();
-    }
-
     pub(super) fn on_tick(&mut self, cx: &mut Context<'_>) {
         self.send_worker_lists(cx);
         self.replacement.check_members(cx);

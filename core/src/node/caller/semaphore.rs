@@ -13,7 +13,7 @@ use crate::call::{Failure, KeyLife, Reply, SemaphoreAction};
 use crate::error::Refused;
 use crate::event::Event;
 use crate::format;
-use crate::ids::{GroupId, RequestId, Token};
+use crate::ids::{GroupId, RequestId};
 use crate::io::Output;
 use crate::semaphore::{AcquireRequest, CallPurpose, Ephemeral, Step, Undo};
 use crate::shard::command::{Command, Query};
@@ -23,21 +23,6 @@ use crate::shard::semaphore::command::{
 };
 use crate::shard::ttl::{LIFE_MAX, Life};
 use crate::time::{Instant, nanos};
-
-/// An [`Event::LeaseRenewed`] with the name of its lease. Tokens count per shard, so the event
-/// alone is ambiguous if one holder has several leases.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
-pub struct Renewal {
-    /// The semaphore, lock or election.
-    pub name: Bytes,
-    /// The holder of the lease.
-    pub holder: Bytes,
-    /// The lease's fencing token.
-    pub token: Token,
-    /// The lease is now guaranteed until this time.
-    pub until: Instant,
-}
 
 impl Caller {
     /// Routes a call on a semaphore, a lock or an election.
@@ -158,8 +143,8 @@ impl Caller {
                     cx.reply(request, result);
                 }
                 Step::Renewed { name, holder, token, until } => {
-                    self.renewals.push(Renewal { name, holder: holder.clone(), token, until });
-                    cx.event(Event::LeaseRenewed { holder, token, until });
+                    let name = String::from_utf8_lossy(&name).into_owned();
+                    cx.event(Event::LeaseRenewed { name, holder, token, until });
                 }
                 Step::Lost { name, holder, token } => {
                     let name = String::from_utf8_lossy(&name).into_owned();

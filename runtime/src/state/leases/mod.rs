@@ -14,8 +14,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use ring_core::call::{Action, Reply};
 use ring_core::ids::{RequestId, Token};
-use ring_core::node::Renewal;
 use ring_core::ordered::OrdMap;
+use ring_core::time::Instant;
 use rustc_hash::FxHashMap;
 use tokio::sync::SetOnce;
 
@@ -62,8 +62,8 @@ impl Leases {
         }
     }
 
-    pub(crate) fn on_renewed(&self, Renewal { name, holder, token, until, .. }: &Renewal) {
-        self.table.lock().on_renewed(name, holder, *token, *until);
+    pub(crate) fn on_renewed(&self, name: &[u8], holder: &[u8], token: Token, until: Instant) {
+        self.table.lock().on_renewed(name, holder, token, until);
     }
 
     pub(crate) fn lose(&self, lease: &LeaseId) {

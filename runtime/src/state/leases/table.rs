@@ -130,7 +130,7 @@ impl LeaseTable {
     }
 
     /// Notes an automatic renewal.
-    pub fn on_renewed(&mut self, name: &Bytes, holder: &Bytes, token: Token, until: Instant) {
+    pub fn on_renewed(&mut self, name: &[u8], holder: &[u8], token: Token, until: Instant) {
         let slot = self.slots.get_mut(&KeyRef { holder, name });
         if let Some(lease) = slot.and_then(|it| it.lease.as_mut()).filter(|it| it.token == token) {
             lease.until = lease.until.max(until);

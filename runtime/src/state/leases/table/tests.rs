@@ -77,8 +77,8 @@ fn a_refused_renewal_ends_the_lease() {
 #[test]
 fn an_automatic_renewal_extends_only_its_own_lease() {
     let Model { mut table, .. } = Model::holding_both();
-    table.on_renewed(&"a".into(), &HOLDER, Token(1), Instant(300));
-    table.on_renewed(&"b".into(), &HOLDER, Token(2), Instant(300));
+    table.on_renewed(b"a", &HOLDER, Token(1), Instant(300));
+    table.on_renewed(b"b", &HOLDER, Token(2), Instant(300));
     let left = |name| table.left(NOW, name, &HOLDER, None).as_nanos();
     assert_eq!((left(b"a"), left(b"b")), (299, 99));
 }
