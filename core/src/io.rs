@@ -11,14 +11,15 @@
 //! [`Node::submit`]: crate::Node::submit
 //! [`Node::flush`]: crate::Node::flush
 
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use crate::call::{Failure, Reply};
+use crate::call::{Failure, NotFinalized, Reply};
 use crate::event::{Event, Halt};
-use crate::ids::{ConnId, GroupId, LogSeq, RequestId, SegmentId};
+use crate::ids::{ConnId, GroupId, LogSeq, MemberId, RequestId, SegmentId};
 use crate::request::Effect;
 use crate::shard::task::{StoreDone, StoreTask};
 use crate::time::Instant;
@@ -178,10 +179,40 @@ pub enum Output {
     Event(Event),
     /// Stop this member. The reason describes the cause and the remedy.
     Halt(Halt),
+    /// A call of [`Node::finalize_upgrade`](crate::Node::finalize_upgrade) has completed.
+    Finalization {
+        /// The call.
+        request: RequestId,
+        /// The result of the call.
+        result: Result<(), NotFinalized>,
+    },
+    /// A call that belongs in the member's log output.
+    AdminCall(Box<AdminCall>),
+    /// A damaged replica on this member has been refilled from another.
+    Refilled {
+        /// Its group.
+        group: GroupId,
+    },
 }
 
-/// Executes the outputs of a node. Each output has its own method, so that adding an output is a
-/// compile error in every world.
+/// An administrative or destructive call that this member has received as its leader.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AdminCall {
+    /// The caller's id.
+    pub caller: MemberId,
+    /// The name in the caller's handshake, unescaped. A client may choose any.
+    pub name: String,
+    /// The caller's connection, unless the caller is this member.
+    pub conn: Option<ConnId>,
+    /// The name of the gateway, if that connection is a tunnel.
+    pub gateway: Option<String>,
+    /// The request, such as `delete the topic "t"`. Names in it are escaped.
+    pub what: String,
+}
+
+/// Executes the outputs of a node. Each output has its own method. Only those that a world may
+/// ignore have a default, which does nothing.
 pub trait World {
     /// See [`Output::Connect`].
     fn connect(&mut self, dial: Dial, address: String);
@@ -207,6 +238,12 @@ pub trait World {
     fn event(&mut self, event: Event);
     /// See [`Output::Halt`].
     fn halt(&mut self, reason: Halt);
+    /// See [`Output::Finalization`].
+    fn finalization(&mut self, _request: RequestId, _result: Result<(), NotFinalized>) {}
+    /// See [`Output::AdminCall`].
+    fn admin_call(&mut self, _call: AdminCall) {}
+    /// See [`Output::Refilled`].
+    fn refilled(&mut self, _group: GroupId) {}
 }
 
 /// The outputs of one turn. The world reuses the outbox to avoid an allocation in each turn.
@@ -245,6 +282,9 @@ pub fn carry_out(outbox: &mut Outbox, world: &mut impl World) {
             Output::Request(effect) => world.request(effect),
             Output::Event(event) => world.event(event),
             Output::Halt(reason) => world.halt(reason),
+            Output::Finalization { request, result } => world.finalization(request, result),
+            Output::AdminCall(call) => world.admin_call(*call),
+            Output::Refilled { group } => world.refilled(group),
         }
     }
 }

@@ -59,7 +59,6 @@ const UNUSED_METHODS: Exemptions = &[
     ("on_resolved", "the simulated network has no host names; `node/tests/names.rs` has"),
     ("refill_replica_for", "it is `refill_replica` with a line of log output"),
     ("set_gossip_address", "simulated addresses are fixed; `node/tests/membership.rs` changes one"),
-    ("take_admin_calls", "it only feeds log output; `node/tests/admin_calls.rs` calls it"),
 ];
 
 /// The code that calls a node on behalf of a client. The simulator drives the last two.

@@ -1,8 +1,10 @@
 //! The calls that an application submits to a node, and their replies and errors.
 
+mod finalize;
 mod kv;
 mod topic;
 
+pub use finalize::NotFinalized;
 pub use kv::{KeyAction, put_action};
 pub use topic::{AHEAD_RUN_TIME, ClaimRequest, Claimed, Delivery, Source, TopicAction};
 

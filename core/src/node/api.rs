@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::health::{LIVE_TIME, READY_TIME};
 use super::replica::{CatchUp, name_of};
-use super::{AdminCall, Awaited, Node, NotFinalized, RepairObstacle, Unready, View, formation};
+use super::{Awaited, Node, RepairObstacle, Unready, View, formation};
 use crate::call::Call;
 use crate::caps::Caps;
 use crate::disk::DiskSpace;
@@ -75,8 +75,8 @@ impl Node {
     /// Starts to switch the cluster to `format`, after which no member can return to a release
     /// without it. The call succeeds at once if the cluster has that format or a later one.
     ///
-    /// Each accepted call has exactly one result in [`Node::take_finalizations`], at its deadline
-    /// at the latest. `request` must differ from the ids of this node's earlier finalizations.
+    /// Each accepted call produces exactly one [`Output::Finalization`], at its deadline at the
+    /// latest. `request` must differ from the ids of this node's earlier finalizations.
     ///
     /// # Errors
     /// The call was not accepted; nothing changed.
@@ -98,17 +98,6 @@ impl Node {
     /// it has already sent may still take effect.
     pub fn cancel_finalization(&mut self, request: RequestId) {
         self.caller.finalizations().cancel(request);
-    }
-
-    /// Takes the results of [`Node::finalize_upgrade`]. Call it after each [`Node::flush`].
-    pub fn take_finalizations(&mut self) -> Vec<(RequestId, Result<(), NotFinalized>)> {
-        self.caller.finalizations().take_ended()
-    }
-
-    /// Takes the calls to log. Call it after each [`Node::flush`]: at most 1,024 are kept.
-    #[inline]
-    pub fn take_admin_calls(&mut self) -> Vec<AdminCall> {
-        self.admin_calls.take()
     }
 }
 
@@ -444,13 +433,9 @@ impl Node {
         group: GroupId,
     ) -> Result<(), RepairObstacle> {
         let what = format!("refill the replica of {}", name_of(group));
-        self.admin_calls.note((self.clock.wall_ms, &self.peers), caller, (now.0, 0), what);
+        let arrival = (self.clock.wall_ms, &self.peers, &mut self.outputs.0);
+        self.admin_calls.note(arrival, caller, (now.0, 0), what);
         self.refill_replica(now, group)
-    }
-
-    /// The groups whose replicas were refilled since the last call.
-    pub fn take_refills(&mut self) -> Vec<GroupId> {
-        self.repairs.take_refills()
     }
 
     /// Restores an item of [`View::diverged`](super::View::diverged) after a restart.

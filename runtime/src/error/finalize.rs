@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use ring_core::node::NotFinalized;
+use ring_core::call::NotFinalized;
 
 use super::Error;
 

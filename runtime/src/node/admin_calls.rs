@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ring_core::format::BACKUP_NOTICES;
-use ring_core::node::AdminCall;
+use ring_core::io::AdminCall;
 
 use super::Node;
 use super::metrics::look;

@@ -16,16 +16,16 @@
 //! A member may be rolled back after the leader has last seen it. Its peers then refuse it until it
 //! is upgraded again. No protocol prevents that, because the earlier release takes no part.
 
-use alloc::string::{String, ToString};
+use alloc::string::ToString;
 use alloc::vec::Vec;
-use core::fmt;
 use core::mem;
 
 use super::Context;
-use crate::call::Failure;
+use crate::call::{Failure, NotFinalized};
 use crate::error::Refused;
 use crate::format;
 use crate::ids::{RequestId, len_u64};
+use crate::io::Output;
 use crate::node::cluster::Cluster;
 use crate::node::peers::Peers;
 use crate::ordered::OrdMap;
@@ -37,7 +37,6 @@ use crate::wire::message::Message;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(in crate::node) struct Finalizations {
     pending: OrdMap<RequestId, Finalization>,
-    ended: Vec<(RequestId, Result<(), NotFinalized>)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -62,7 +61,7 @@ pub(in crate::node) struct Role {
 
 impl Finalizations {
     pub(super) fn len(&self) -> usize {
-        self.pending.len() + self.ended.len()
+        self.pending.len()
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
@@ -95,10 +94,6 @@ impl Finalizations {
         self.pending.remove(&request);
     }
 
-    pub(in crate::node) fn take_ended(&mut self) -> Vec<(RequestId, Result<(), NotFinalized>)> {
-        mem::take(&mut self.ended)
-    }
-
     /// Ends the calls that are decided or overdue, and repeats the requests that are due.
     pub(super) fn drive(&mut self, cx: &mut Context<'_>, role: Role) {
         if self.pending.is_empty() {
@@ -110,13 +105,13 @@ impl Finalizations {
             let older = cx.cluster.older_member(call.format, cx.peers);
             call.obstacle = older.map(Obstacle::Older).or(call.obstacle);
             if cx.cluster.version() >= call.format {
-                self.ended.push((request, Ok(())));
+                cx.out.push(Output::Finalization { request, result: Ok(()) });
             } else if !call.commits && matches!(call.obstacle, Some(Obstacle::Older(_))) {
-                self.fail((request, call), Failure::Older, cx.cluster, cx.peers);
+                cx.out.push(call.fail(request, Failure::Older, cx.cluster, cx.peers));
             } else if call.deadline <= now {
                 let failure =
                     if call.commits { Failure::OutcomeUnknown } else { Failure::Deadline };
-                self.fail((request, call), failure, cx.cluster, cx.peers);
+                cx.out.push(call.fail(request, failure, cx.cluster, cx.peers));
             } else {
                 if call.due <= now {
                     call.due = now + cx.config.timers.retry;
@@ -141,28 +136,30 @@ impl Finalizations {
     }
 
     /// Fails all pending calls after a halt.
-    pub(super) fn close(&mut self, cluster: &Cluster, peers: &Peers) {
+    pub(super) fn close(&mut self, cluster: &Cluster, peers: &Peers, out: &mut Vec<Output>) {
         for (request, call) in mem::take(&mut self.pending) {
-            self.fail((request, call), Failure::Closed { maybe: call.commits }, cluster, peers);
+            out.push(call.fail(request, Failure::Closed { maybe: call.commits }, cluster, peers));
         }
     }
+}
 
+impl Finalization {
     fn fail(
-        &mut self,
-        (request, call): (RequestId, Finalization),
+        self,
+        request: RequestId,
         failure: Failure,
         cluster: &Cluster,
         peers: &Peers,
-    ) {
+    ) -> Output {
         // Without a majority, the registry has no leader that could name the missing members.
         let unreachable =
-            || cluster.members_without(call.format, peers).next().map(Obstacle::Unreachable);
-        let obstacle = call.obstacle.or_else(unreachable);
+            || cluster.members_without(self.format, peers).next().map(Obstacle::Unreachable);
+        let obstacle = self.obstacle.or_else(unreachable);
         let member = obstacle.and_then(Obstacle::member).map(|id| match peers.name_of(id) {
             Some(name) => name.clone(),
             None => id.to_string(),
         });
-        self.ended.push((request, Err(NotFinalized { failure, member, obstacle })));
+        Output::Finalization { request, result: Err(NotFinalized { failure, member, obstacle }) }
     }
 }
 
@@ -178,43 +175,6 @@ fn send(cx: &mut Context<'_>, request: &FinalizeRequest, role: Role) {
         }
     }
 }
-
-/// Why [`Node::finalize_upgrade`](crate::Node::finalize_upgrade) failed.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct NotFinalized {
-    /// The kind of failure, which implies whether the call may still take effect.
-    pub failure: Failure,
-    /// The name of the member that was in the way.
-    pub member: Option<String>,
-    obstacle: Option<Obstacle>,
-}
-
-impl fmt::Display for NotFinalized {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.failure == Failure::Older {
-            f.write_str("nothing changed")?;
-        } else {
-            self.failure.fmt(f)?;
-        }
-        let name = self.member.as_deref().unwrap_or_default();
-        match self.obstacle {
-            Some(Obstacle::Older(_)) => {
-                write!(f, "; the member {name:?} runs a release without this format: upgrade it")
-            }
-            Some(Obstacle::Unreachable(_)) => write!(
-                f,
-                "; the member {name:?} is unreachable: start it, or remove it with `ring leave`"
-            ),
-            Some(Obstacle::Changing) => f.write_str(
-                "; members are joining or leaving, or replicas are moving: try again when \
-                 `ring status` shows nothing on the move",
-            ),
-            None => Ok(()),
-        }
-    }
-}
-
-impl core::error::Error for NotFinalized {}
 
 /// The maximum number of finalizations that one node has in flight.
 const CALLS_MAX: usize = 64;

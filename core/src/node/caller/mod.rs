@@ -72,7 +72,6 @@ use crate::transaction::coordinator::{Coordinator, outcome_of};
 use crate::transaction::resolver::Resolver;
 use crate::wire::message::Message;
 
-pub use self::finalize::NotFinalized;
 pub(super) use self::finalize::Role;
 pub(super) use self::registry::RegistryReply;
 
@@ -288,7 +287,7 @@ impl Caller {
     pub(super) fn close(&mut self, cluster: &Cluster, peers: &Peers, out: &mut Vec<Output>) {
         self.router.close(out);
         self.replications.close(out);
-        self.finalizations.close(cluster, peers);
+        self.finalizations.close(cluster, peers, out);
         self.close_leases(out);
         self.early.fail(Failure::Closed { maybe: false }, |_| true, out);
         self.close_transactions(out);

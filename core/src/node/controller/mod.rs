@@ -160,7 +160,7 @@ impl Context<'_> {
     }
 
     fn note_admin_call(&mut self, caller: MemberId, id: u64, what: String) {
-        self.admin_calls.note((self.wall_ms, self.peers), caller, (id, 0), what);
+        self.admin_calls.note((self.wall_ms, self.peers, self.out), caller, (id, 0), what);
     }
 }
 

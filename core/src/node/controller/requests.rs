@@ -82,7 +82,7 @@ impl Controller {
     /// Handles a request to remove a member that is down.
     fn on_remove(&mut self, cx: &mut Context<'_>, from: MemberId, member: MemberId, force: bool) {
         if self.leads() && cx.peers.addresses().contains_key(&member) {
-            cx.admin_calls.note_removal((cx.wall_ms, cx.peers), from, member, force);
+            cx.admin_calls.note_removal((cx.wall_ms, cx.peers, cx.out), from, member, force);
         }
         self.director.request_removal(from, member, force);
         self.is_due = true;

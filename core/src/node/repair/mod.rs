@@ -77,7 +77,6 @@ pub(super) struct Repairs {
     defective: OrdSet<GroupId>,
     /// The replicas that yield to a voter without a defect (rule 6).
     yielding: OrdSet<GroupId>,
-    refilled: OrdSet<GroupId>,
     backoff: Backoff,
 }
 
@@ -102,7 +101,6 @@ impl Repairs {
 
     pub(super) fn on_refilled(&mut self, now: Instant, id: GroupId, timers: &Timers) {
         self.forget(id);
-        self.refilled.insert(id);
         self.backoff.on_refilled(now, id, timers.election_max);
     }
 
@@ -119,10 +117,6 @@ impl Repairs {
     pub(super) fn forget(&mut self, id: GroupId) {
         self.damaged.remove(&id);
         self.diverged.remove(&id);
-    }
-
-    pub(super) fn take_refills(&mut self) -> Vec<GroupId> {
-        mem::take(&mut self.refilled).into_iter().collect()
     }
 
     /// Notes that a replica has no state, or is about to lose it. Returns false if that was known.

@@ -6,7 +6,7 @@ use crate::shard::topic::command::TopicCommand;
 
 /// The calls that any member has noted.
 fn noted(cluster: &mut Cluster) -> Vec<String> {
-    let calls = cluster.members.iter_mut().flat_map(|member| member.node.take_admin_calls());
+    let calls = cluster.members.iter_mut().flat_map(|member| member.admin_calls.drain(..));
     calls.map(|call| alloc::format!("{}: {}", call.name, call.what)).collect()
 }
 
@@ -49,6 +49,7 @@ fn a_finalization_and_a_refill_are_noted() {
     let (now, caller) = (cluster.now, cluster.members[client].node.me());
 
     cluster.members[0].node.refill_replica_for(now.instant, caller, GroupId(1)).unwrap_err();
+    cluster.run(Duration::from_millis(100));
     assert_eq!(noted(&mut cluster), ["client: refill the replica of shard 1"]);
 
     let deadline = now.instant + Duration::from_secs(5);

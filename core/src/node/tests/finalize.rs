@@ -38,7 +38,7 @@ impl Cluster {
         let node = &mut self.members[caller].node;
         node.finalize_upgrade(self.now, request, PAYLOAD_VERSION, deadline).unwrap();
         self.run(SECOND * 4);
-        let [(_, result)] = self.members[caller].node.take_finalizations().try_into().unwrap();
+        let [result] = core::mem::take(&mut self.members[caller].finalizations).try_into().unwrap();
         result.map_err(|error| (error.failure, error.member))
     }
 
