@@ -21,6 +21,7 @@ use crate::wire::message::Refusal;
 
 /// A notification for the application or the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Event {
     /// The cluster exists and this node is part of it.
     Up {

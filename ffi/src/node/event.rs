@@ -223,6 +223,7 @@ pub(crate) fn event_from(event: &NodeEvent) -> Option<Event> {
         | NodeEvent::RingChanged { .. } => None,
         // This event appears only as a warning in the log output.
         NodeEvent::OffsetIgnored { .. } => None,
+        _ => None,
     }
 }
 

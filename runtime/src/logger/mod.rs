@@ -186,6 +186,7 @@ pub(crate) fn log_event(event: &Event, name_of: impl FnOnce(MemberId) -> String)
             let member = member.map(name_of);
             tracing::warn!(member, address, what, "peer at fault");
         }
+        _ => {}
     }
 }
 

@@ -180,6 +180,7 @@ impl Publisher {
             | Event::LeaderChanged { .. }
             | Event::PromiseLost { .. }
             | Event::PeerFault { .. } => {}
+            _ => {}
         }
         if let Some(listeners) = &*self.listeners.lock() {
             let _ = listeners.send(event); // Fails only if there is no subscriber.
