@@ -8,7 +8,7 @@
 //! Order, equality, hashes, debug output and serde encoding are those of the B-trees. Clippy
 //! rejects a B-tree in the crates that users compile, except in two cases:
 //!
-//! - It is part of a released signature.
+//! - An application or a host uses it directly.
 //! - It may hold a million entries, and is faster there. A change of so large an [`OrdMap`] takes
 //!   up to twice as long, but about as long if its keys are slow to compare, as names are.
 //!

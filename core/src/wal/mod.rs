@@ -66,6 +66,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use crate::ids::{Boot, GroupId, LogIndex, LogSeq, MemberId, ReplicaId, SegmentId, Term};
+use crate::ordered::OrdMap;
 use crate::raft::message::{Entry, Membership};
 use crate::registry::Table;
 use crate::registry::genesis::Genesis;
@@ -94,11 +95,11 @@ pub struct Recovered {
     /// The random numbers of the boots before `boot`, oldest first.
     pub earlier: Vec<u32>,
     /// Each peer's boot when this member last admitted that peer.
-    pub peers: ReleasedMap<MemberId, Boot>,
+    pub peers: OrdMap<MemberId, Boot>,
     /// The newest registry table (members and shard placement) that this member has adopted.
     pub table: Option<Box<Table>>,
     /// Every group that appears in the WAL.
-    pub groups: ReleasedMap<GroupId, RecoveredGroup>,
+    pub groups: OrdMap<GroupId, RecoveredGroup>,
     /// The position at which the WAL continues.
     pub tail: Tail,
 }
@@ -153,8 +154,5 @@ pub struct Tail {
     /// Every valid segment with its length, and every ignored file with length 0.
     pub segments: Vec<(SegmentId, u64)>,
     /// For each group, the entries that the WAL holds and their segments.
-    pub extents: ReleasedMap<GroupId, Extent>,
+    pub extents: OrdMap<GroupId, Extent>,
 }
-
-#[expect(clippy::disallowed_types, reason = "released signatures have B-trees")]
-type ReleasedMap<K, V> = alloc::collections::BTreeMap<K, V>;

@@ -1,5 +1,5 @@
 //! Reads a backup to verify, list or restore it.
-#![expect(clippy::disallowed_types, reason = "released signatures have B-trees")]
+#![expect(clippy::disallowed_types, reason = "an application reads the maps of a listing")]
 
 use std::collections::BTreeMap;
 use std::fs::File;

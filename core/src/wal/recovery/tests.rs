@@ -14,13 +14,13 @@ const G: GroupId = GroupId(1);
 /// A WAL and the files that it produces if no write fails.
 struct Writer {
     log: Log,
-    files: BTreeMap<SegmentId, Vec<u8>>,
+    files: OrdMap<SegmentId, Vec<u8>>,
     batches: Vec<Batch>,
 }
 
 impl Writer {
     fn new(tail: &Tail) -> Self {
-        Self { log: Log::new(tail, 1 << 20), files: BTreeMap::new(), batches: Vec::new() }
+        Self { log: Log::new(tail, 1 << 20), files: OrdMap::new(), batches: Vec::new() }
     }
 
     /// Opens a segment in which group 1 has this compaction point and last index.
@@ -48,7 +48,7 @@ impl Writer {
         batch
     }
 
-    fn source(&self) -> BTreeMap<SegmentId, Bytes> {
+    fn source(&self) -> OrdMap<SegmentId, Bytes> {
         let files = self.files.iter();
         files.map(|(id, bytes)| (*id, Bytes::from(bytes.clone()))).collect()
     }
@@ -133,7 +133,7 @@ fn an_empty_directory_is_a_beginning() {
     let mut expected = Recovered::default();
     expected.tail.next_seq = LogSeq(1);
     expected.tail.next_segment = SegmentId(1);
-    assert_eq!(recover(&mut BTreeMap::new()), Ok(expected));
+    assert_eq!(recover(&mut OrdMap::new()), Ok(expected));
 }
 
 #[test]
@@ -396,7 +396,7 @@ fn unopened_segments_are_ignored_and_their_ids_are_not_reused() {
     source.extend(run.source());
     let recovered = recover(&mut source).unwrap();
     assert_eq!(recovered.tail.last, Some(SegmentId(8)));
-    assert_eq!(recovered.groups, BTreeMap::new());
+    assert_eq!(recovered.groups, OrdMap::new());
     assert_eq!(run.log.discardable(), Some(SegmentId(8)));
 }
 
@@ -524,7 +524,7 @@ fn intact_batches_that_contradict_one_another_are_reported() {
         let records: u64 = batch.records.iter().map(crate::wal::codec::record_len).sum();
         let len = crate::wal::codec::batch_len(records);
         encode_batch(&Batch { len, ..batch }, files.get_mut(&SegmentId(1)).unwrap());
-        let mut source: BTreeMap<_, _> =
+        let mut source: OrdMap<_, _> =
             files.into_iter().map(|(id, bytes)| (id, Bytes::from(bytes))).collect();
         match recover(&mut source) {
             Ok(_) => "",
@@ -601,7 +601,7 @@ fn an_opening_that_contradicts_the_earlier_segments_is_reported() {
 #[test]
 fn ids_at_their_end_are_an_error_and_no_panic() {
     for id in [u64::MAX, u64::MAX - 1] {
-        let mut source = BTreeMap::from([(SegmentId(id), Bytes::new())]);
+        let mut source = OrdMap::from([(SegmentId(id), Bytes::new())]);
         let error = recover(&mut source).unwrap_err().to_string();
         assert!(error.contains("segment id is out of range"), "{error}");
     }
@@ -659,7 +659,7 @@ fn inspection_shows_files_groups_and_damage() {
             (4, 0, None, None, 9),
         ]
     );
-    let kinds = BTreeMap::from([("checkpoint", 1), ("cut", 1), ("entries", 1)]);
+    let kinds = OrdMap::from([("checkpoint", 1), ("cut", 1), ("entries", 1)]);
     assert_eq!(report.segments[1].records, kinds);
 
     writer.files.get_mut(&SegmentId(2)).unwrap()[3] = 0;

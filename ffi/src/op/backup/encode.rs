@@ -1,24 +1,20 @@
 //! The results of backup, restore and recovery jobs, as JSON.
-#![expect(clippy::disallowed_types, reason = "released signatures have B-trees")]
-
-use std::collections::BTreeMap;
 
 use libring::backup::{Listing, Recovered, Size, Summary};
 use serde_json::{Value, json};
 
 pub(super) fn listing((whole, listing): &(Summary, Listing)) -> Value {
-    let sized = |all: &BTreeMap<String, Size>, unit: &str| {
-        let one =
-            |(name, &Size { count, bytes })| json!({ "name": name, unit: count, "bytes": bytes });
-        all.iter().map(one).collect::<Value>()
-    };
+    let partition =
+        |(name, &Size { count, bytes })| json!({ "name": name, "keys": count, "bytes": bytes });
+    let topic =
+        |(name, &Size { count, bytes })| json!({ "name": name, "logs": count, "bytes": bytes });
     let semaphore = |(name, permits)| json!({ "name": name, "permits": permits });
     let proc = |(name, topic)| json!({ "name": name, "topic": topic });
     json!({
         "summary": whole,
-        "partitions": sized(&listing.partitions, "keys"),
+        "partitions": listing.partitions.iter().map(partition).collect::<Value>(),
         "semaphores": listing.semaphores.iter().map(semaphore).collect::<Value>(),
-        "topics": sized(&listing.topics, "logs"),
+        "topics": listing.topics.iter().map(topic).collect::<Value>(),
         "procs": listing.procs.iter().map(proc).collect::<Value>(),
     })
 }

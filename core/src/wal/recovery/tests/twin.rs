@@ -88,14 +88,14 @@ struct Model {
     birth: u64,
     boot: Boot,
     earlier: Vec<u32>,
-    peers: BTreeMap<MemberId, Boot>,
-    groups: BTreeMap<GroupId, ModelGroup>,
+    peers: OrdMap<MemberId, Boot>,
+    groups: OrdMap<GroupId, ModelGroup>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 struct ModelGroup {
     state: RecoveredGroup,
-    entries: BTreeMap<LogIndex, (Entry, SegmentId)>,
+    entries: OrdMap<LogIndex, (Entry, SegmentId)>,
 }
 
 impl ModelGroup {
@@ -110,7 +110,7 @@ impl ModelGroup {
             membership: Membership::default(),
             entries: vec![],
         };
-        let entries = BTreeMap::new();
+        let entries = OrdMap::new();
         Self { state, entries }
     }
 
@@ -246,9 +246,9 @@ struct File {
 
 #[derive(Clone, Debug, Default)]
 struct Disk {
-    files: BTreeMap<SegmentId, File>,
+    files: OrdMap<SegmentId, File>,
     /// The files deleted since the directory was last synced.
-    deleted: BTreeMap<SegmentId, File>,
+    deleted: OrdMap<SegmentId, File>,
 }
 
 impl Disk {
@@ -313,7 +313,7 @@ impl Disk {
         }
     }
 
-    fn source(&self) -> BTreeMap<SegmentId, Bytes> {
+    fn source(&self) -> OrdMap<SegmentId, Bytes> {
         let files = self.files.iter();
         files.map(|(id, file)| (*id, Bytes::from(file.bytes.clone()))).collect()
     }
@@ -596,7 +596,7 @@ proptest! {
             0..20,
         ),
     ) {
-        let mut files: BTreeMap<SegmentId, Vec<u8>> = BTreeMap::new();
+        let mut files: OrdMap<SegmentId, Vec<u8>> = OrdMap::new();
         let (mut segment, mut offset, mut opens) = (SegmentId(1), 0, Some(Opening::default()));
         for (seq, (kind, group, index, other, term, rotate)) in (1..).zip(chosen) {
             let group = GroupId(group);
@@ -638,7 +638,7 @@ proptest! {
             encode_batch(&batch, files.entry(segment).or_default());
             offset += len;
         }
-        let mut source: BTreeMap<_, _> =
+        let mut source: OrdMap<_, _> =
             files.into_iter().map(|(id, bytes)| (id, Bytes::from(bytes))).collect();
         let report = inspect(&mut source);
         match recover(&mut source) {
