@@ -337,7 +337,7 @@ async fn join(
 
 /// Returns the new member and its groups, or `None` until all moves are complete.
 async fn arrived(client: &Node) -> Option<(MemberId, BTreeSet<GroupId>)> {
-    let table = client.directory()?;
+    let table = client.registry()?;
     let new = table.members.iter().find(|member| member.name == NEW)?.id;
     let is_there = |group: &&libring::diagnostics::Assignment| group.on_member(new).is_some();
     let groups: BTreeSet<GroupId> =

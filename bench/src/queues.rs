@@ -228,7 +228,7 @@ impl Members {
             Ok(())
         };
         let run = measure(&self.servers, jobs, work).await?;
-        match proc.inspect().await.map_err(text)?.lag {
+        match proc.status().await.map_err(text)?.info.lag {
             0 => Ok(run),
             lag => Err(format!("a processor left {lag} jobs unfinished")),
         }

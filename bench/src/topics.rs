@@ -15,7 +15,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use libring::{Error, Proc, ProcOptions, Topic};
+use libring::{Error, Proc, ProcSettings, Topic};
 use ring_core::ids::len_u64;
 use ring_core::rng::Rng;
 use tokio::runtime::Runtime;
@@ -142,7 +142,7 @@ async fn readers(client: &Ring) -> Result<Vec<Work>, Error> {
                 topic.commit_all(bodies(COUNT, SMALL)).await?;
             }
         }
-        let proc = topic.proc(&format!("reader-{number}"), ProcOptions::default());
+        let proc = topic.proc_with(&format!("reader-{number}"), ProcSettings::new());
         proc.create().await?;
         readers.push(Work::Consume(Box::new(proc)));
     }
@@ -152,7 +152,7 @@ async fn readers(client: &Ring) -> Result<Vec<Work>, Error> {
 /// Measures the delay from a commit's response until a waiting claim returns, as a multiple of the
 /// commit latency.
 async fn wake(topic: &Topic) -> Result<f64, Error> {
-    let proc = topic.proc("waiter", ProcOptions::default());
+    let proc = topic.proc_with("waiter", ProcSettings::new());
     let mut ratios = Vec::new();
     for _ in 0..WAKES {
         let commit = async {

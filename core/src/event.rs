@@ -91,6 +91,9 @@ pub enum Event {
         reason: Refusal,
         /// True when this node refused, false when the peer did.
         by_us: bool,
+        /// The name that the peer presented, if this node refused it because its release is too
+        /// old.
+        older: Option<String>,
     },
     /// The leader of a group with a replica on this member has changed, or is now unknown.
     LeaderChanged {

@@ -1,15 +1,15 @@
 //! The format gates: each constant names a rule, and holds the format that introduced it.
 //!
-//! Test a gate by name, as in `version >= format::ZONES`, against the version that decides:
+//! Test a gate by name, as in `version >= format::REPAIRS`, against the version that decides:
 //!
 //! - When applying an entry, the shard's version (`Applier::has`), so that all replicas agree.
 //! - When proposing a command, the cluster version, so that every member can apply it.
-//! - When sending a message, the peer's version (`Node::decodes`), so that it can decode it.
+//! - When sending a message that a supported release lacks, the peer's version (`Peers::decodes`).
 //!
 //! Formats and protocol versions share their numbers. The value of a released gate never changes.
 
-/// The newest format that an existing cluster adopts without a finalization. It is the format
-/// before the newest, so that the members can return to the release that brought it.
+/// The oldest format of new entries, which an existing cluster adopts without a finalization. It is
+/// the format before the newest, so that the members can return to the release that brought it.
 pub const AUTOMATIC: u8 = 8;
 /// The newest format that added or changed a stored row, including the outcomes in sessions. Backup
 /// files hold only rows, so they have this format, and the release that introduced it reads them.
@@ -24,15 +24,11 @@ pub const BASE: u8 = 1;
 
 /// Semaphores, locks, elections, keys with a TTL and ephemeral keys.
 pub const LEASES: u8 = 2;
-/// Members send the cluster version to their peers.
-pub const VERSION_MESSAGES: u8 = 2;
 
 // Format 3, of release 0.2.0.
 
 /// Transactions, and their rows.
 pub const TRANSACTIONS: u8 = 3;
-/// A follower redirects a query that waits for a future entry to the leader.
-pub const REDIRECTS_WAITING_READS: u8 = 3;
 
 // Format 4, of release 0.2.0.
 
@@ -45,8 +41,6 @@ pub const WALL_CLOCK: u8 = 4;
 
 /// Backups, and their rows.
 pub const BACKUPS: u8 = 5;
-/// The number of replicas can change.
-pub const REPLICATION_CHANGES: u8 = 5;
 
 // Format 6, of release 0.3.0.
 
@@ -60,8 +54,6 @@ pub const MORE_EXPIRING_KEYS: u8 = 6;
 pub const VALUE_TABLES: u8 = 6;
 /// An acquire has a call id, by which it is withdrawn if it fails.
 pub const UNDOES_ACQUIRES: u8 = 6;
-/// The query for the semaphores in use.
-pub const LISTS_SEMAPHORES: u8 = 6;
 /// Shared procs, and `Command::Proc`.
 pub const SHARED_PROCS: u8 = 6;
 /// A proc's further options, seeks, and extending a claim or failing it with a delay.
@@ -72,18 +64,10 @@ pub const PUBLISH: u8 = 6;
 pub const SCHEDULED_RECORDS: u8 = 6;
 /// The rows of deduplication keys.
 pub const DEDUPLICATION: u8 = 6;
-/// An entry without commands also carries the wall clock.
-pub const WALL_CLOCK_IN_TICKS: u8 = 6;
 /// A topic can be deleted.
 pub const DELETES_TOPICS: u8 = 6;
 /// A topic's name may contain `.` and `:`.
 pub const PUNCTUATED_NAMES: u8 = 6;
-/// The queries that support headers, shared procs and deleted topics.
-pub const EXTENDED_TOPIC_QUERIES: u8 = 6;
-/// Tunnels through a gateway.
-pub const TUNNELS: u8 = 6;
-/// A member reports a queued read with `AskError::Pending`.
-pub const PENDING_READS: u8 = 6;
 
 // Format 7, of release 0.4.0.
 
@@ -113,31 +97,11 @@ pub const JITTER: u8 = 7;
 pub const STORES_FAILURES: u8 = 7;
 /// A shared proc distinguishes the timeout of a claim from other failures.
 pub const COUNTS_TIMEOUTS: u8 = 7;
-/// The queries that `TopicQuery::before_7` replaces, such as `Diagnose`.
-pub const TOPIC_DIAGNOSTICS: u8 = 7;
-/// The response to `Info` names the leader and the voters.
-pub const LISTS_VOTERS: u8 = 7;
-/// The registry stores the members' zones.
-pub const ZONES: u8 = 7;
-/// Members report their free space, and refuse writes with `DiskFull`.
-pub const DISK_MESSAGES: u8 = 7;
-/// `Message::Remove`.
-pub const REMOVALS: u8 = 7;
-/// An offer precedes a transfer of leadership.
-pub const OFFERS: u8 = 7;
-/// A member transfers its leaderships while it drains its requests.
-pub const RESIGNS_WHILE_DRAINING: u8 = 7;
-/// A stopping member sends `Message::RequestsEnd`.
-pub const REQUESTS_END: u8 = 7;
-/// The receiver of bulk data sends `Message::Receiving`.
-pub const CONFIRMS_PROGRESS: u8 = 7;
 
 // Format 8, of release 0.5.0.
 
 /// An entry may carry an allowance, which limits its background work.
 pub const ALLOWANCES: u8 = 8;
-/// An acquire undoes its earlier attempts after `DiskFull`, so it may be refused.
-pub const REFUSES_ACQUIRES: u8 = 8;
 /// Progress, results, and the details of failed attempts.
 pub const JOB_REPORTS: u8 = 8;
 /// The refs and children of jobs.
@@ -146,10 +110,6 @@ pub const JOB_RELATIONS: u8 = 8;
 pub const CANCELS_JOBS: u8 = 8;
 /// `JobCommand::Defer`.
 pub const DEFERS_CLAIMS: u8 = 8;
-/// Waits, queries by ref or parent, and the queries that `before_8` replaces.
-pub const EXTENDED_JOB_QUERIES: u8 = 8;
-/// Nodes report their workers to the leaders of their queues.
-pub const WORKER_LISTS: u8 = 8;
 /// Retention copies active jobs too, so that they keep no finished ones on disk.
 pub const COPIES_ACTIVE_JOBS: u8 = 8;
 /// A copied job stores its record's time and size.
@@ -166,8 +126,6 @@ pub const DUE_JOBS_WAIT: u8 = 8;
 pub const WALL_CLOCK_RETRIES: u8 = 8;
 /// A command on a job fails as `Locked` while a prepared transaction adds or acks the job.
 pub const LOCKS_PREPARED_JOBS: u8 = 8;
-/// A range in a cron expression may wrap.
-pub const WRAPPING_RANGES: u8 = 8;
 /// A schedule can be rewound, and counts its missed occurrences.
 pub const REWINDS_SCHEDULES: u8 = 8;
 
@@ -183,23 +141,12 @@ pub const MARKS_DIRECTORY: u8 = 9;
 pub const NEWEST_JOBS: u8 = 9;
 /// An unfinished job reserves its ref in all queues of its topic.
 pub const TOPIC_WIDE_REFS: u8 = 9;
-/// `Message::Health`, and a `Message::DiskFull` that names no command.
-pub const HEALTH_REPORTS: u8 = 9;
-/// `Body::SnapshotProbe`, which allows several chunks in flight.
-pub const SNAPSHOT_PROBES: u8 = 9;
 /// The store may compress its tables.
 pub const COMPRESSED_TABLES: u8 = 9;
 /// The store may have holes, and `Body::NeedSnapshot` refills a damaged replica.
 pub const REPAIRS: u8 = 9;
 /// `Item::Verify` and `Message::Comparison`.
 pub const COMPARISONS: u8 = 9;
-/// A member that supports this format makes no member of weight 0 a voter of the registry.
-pub const WEIGHTED_VOTERS: u8 = 9;
-/// A member that supports this format serves the route `monitoring/backup`.
-pub const BACKUP_NOTICES: u8 = 9;
 
 // Protocol version 10, of release 0.7.0. It is no format: it adds no command, query, message or
 // row.
-
-/// As the registry's leader, a member of this version plans from the current table.
-pub const PLANS_FROM_TABLE: u8 = 10;

@@ -6,7 +6,7 @@
 
 use arbitrary::{Result, Unstructured};
 use ring_core::ids::{Boot, ClusterId, MemberId};
-use ring_core::wire::message::{Hello, Identity, Message, Refusal, Welcome};
+use ring_core::wire::message::{Hello, Identity, Message, Refusal, VERSION_MAX, VERSION_MIN, Welcome};
 use ring_core::{Input, wire::Decoder};
 
 use crate::world::Lone;
@@ -71,15 +71,15 @@ fn raw(u: &mut Unstructured<'_>) -> Result<Option<Message>> {
 fn hello(u: &mut Unstructured<'_>, lone: &mut Lone) -> Result<Hello> {
     let peer = identity(u, lone)?;
     Ok(Hello {
-        version_min: u.int_in_range(0..=2)?,
-        version_max: u.int_in_range(0..=2)?,
+        version_min: version(u)?,
+        version_max: version(u)?,
         who: peer,
     })
 }
 
 fn welcome(u: &mut Unstructured<'_>, lone: &mut Lone) -> Result<Welcome> {
     let peer = identity(u, lone)?;
-    Ok(Welcome { version: u.int_in_range(0..=2)?, who: peer, genesis: None })
+    Ok(Welcome { version: version(u)?, who: peer, genesis: None })
 }
 
 /// Generates an identity close to an honest one, so that each check is reached.
@@ -126,4 +126,9 @@ fn refusal(u: &mut Unstructured<'_>) -> Result<Refusal> {
         8 => Refusal::Twin,
         _ => Refusal::Itself,
     })
+}
+
+/// A supported protocol version, or one just outside the range.
+fn version(u: &mut Unstructured<'_>) -> Result<u16> {
+    u.int_in_range(VERSION_MIN - 1..=VERSION_MAX + 1)
 }

@@ -40,7 +40,7 @@ pub use ring_core::shard::transaction::TransactionCounts;
 pub use ring_core::shard::transaction::command::{InDoubt, LockedKey, OpenTransactions, TxnId};
 pub use ring_core::wire::message::{GroupStatus, MemberStatus};
 
-pub use crate::error::refusal::explain;
+pub use crate::error::refusal::{explain, explain_refused};
 pub use crate::net::{Connections, DatagramCounts};
 pub use crate::node::activity::Activity;
 pub use crate::node::compaction::{Compaction, DiskUsage};

@@ -361,6 +361,6 @@ pub use node::report;
 #[doc(hidden)]
 pub use options::preflight::{SHARDS_ADVISED, explain_many_shards};
 #[doc(hidden)]
-pub use topic::job::calendar::BUNDLED_CALENDAR;
+pub use topic::WorstProcs;
 #[doc(hidden)]
-pub use topic::{ProcessorOptions, WorstProcs};
+pub use topic::job::calendar::BUNDLED_CALENDAR;

@@ -51,13 +51,6 @@ impl Node {
         self.ring().owners(slot_of(key.as_ref()), count)
     }
 
-    /// The first `count` members in line for a slot, starting with its owner.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn slot_owners(&self, slot: u16, count: usize) -> Vec<MemberId> {
-        self.ring().owners(slot, count)
-    }
-
     /// The first member in line for a key, skipping the owner and the members in `skip`.
     #[must_use]
     pub fn next(&self, key: impl AsRef<[u8]>, skip: &[MemberId]) -> Option<MemberId> {

@@ -15,7 +15,8 @@ use libring::backup::{
 use libring::diagnostics::MemberStatus;
 use libring::errors::{Refusal, TopicError};
 use libring::{
-    Bytes, Data, Error, Event, Limits, Node, Offset, OpenError, Options, ProcOptions, Range,
+    Bytes, Data, Error, Event, Limits, Node, Offset, OpenError, Options, ProcOptions, ProcSettings,
+    Range,
 };
 use tokio::sync::oneshot;
 
@@ -94,14 +95,15 @@ async fn a_restore_keeps_data_ends_leases_and_keeps_numbers_rising() {
     {
         p.put(key, value).await.unwrap();
     }
-    let revision = p.put_for("an hour", "x", HOUR).await.unwrap();
+    let revision = p.put_with_ttl("an hour", "x", HOUR).await.unwrap();
     let kept = all_of(&old, "p").await;
     p.put_while_up("with the node", "x").await.unwrap();
     let lease = old.semaphore("jobs", 1).acquire().await.unwrap();
     let ids = old.topic("t").commit_all(["a", "b"]).await.unwrap();
     let _subscription = old.topic("t").subscribe(Offset::All, 1).await.unwrap();
-    let proc =
-        old.topic("t").proc("mail", ProcOptions { reclaim_timeout: None, ..Default::default() });
+    let proc = old
+        .topic("t")
+        .proc_with("mail", ProcOptions { reclaim_timeout: None, ..Default::default() }.into());
     proc.claim(1, HOUR).await.unwrap().unwrap().ack().await.unwrap();
     let open = proc.claim(1, HOUR).await.unwrap().unwrap();
     let taken = old.backup(&file, Control::default()).await.unwrap();
@@ -126,14 +128,14 @@ async fn a_restore_keeps_data_ends_leases_and_keeps_numbers_rising() {
             new.backup(&file, Control::default()).await.unwrap();
         }
         new.topic("later").commit("x").await.unwrap();
-        let later = new.topic("later").proc("later", ProcOptions::default()).claim(1, HOUR).await;
+        let later = new.topic("later").proc_with("later", ProcSettings::new()).claim(1, HOUR).await;
         assert_eq!(new.partition("p").get("an hour").await.unwrap().unwrap().revision, revision);
         let lease = new.semaphore("jobs", None).try_acquire().await.unwrap().expect("it is free");
         let next = (lease.token(), new.partition("p").put("late", "x").await.unwrap());
         assert!(next.0 > last.0 && next.1 > last.1, "{next:?} after {last:?}");
         let proc = new.find_proc("mail").await.unwrap();
         let claim = proc.claim(9, Duration::ZERO).await.unwrap().expect("no claim is open");
-        assert_eq!((claim.logs[0].id, new.procs().await.unwrap().len()), (ids[1], 2));
+        assert_eq!((claim.records()[0].id, new.proc_statuses().await.unwrap().len()), (ids[1], 2));
         for old in &claims {
             assert_eq!(new.ack(old).await, Err(Error::Topic(TopicError::Fenced)));
         }
@@ -272,7 +274,7 @@ async fn a_partition_comes_back_beside_itself_or_in_its_own_place() {
     let dir = tempfile::tempdir().unwrap();
     let (file, node) = (dir.path().join("file"), Node::open(in_memory()).await.unwrap());
     fill(&node, &["", "b", "d", "f"], 1).await;
-    node.partition("p").put_for("g", "x", HOUR).await.unwrap();
+    node.partition("p").put_with_ttl("g", "x", HOUR).await.unwrap();
     let before = all_of(&node, "p").await;
     node.partition("p").put_while_up("h", "x").await.unwrap();
     node.backup(&file, Control::default()).await.unwrap();

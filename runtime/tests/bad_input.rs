@@ -90,7 +90,7 @@ async fn where_a_member_listens_need_not_be_where_it_is_reached() {
         let node = Node::open(options).await.unwrap();
         let mut events = node.events();
         let table = loop {
-            match node.directory() {
+            match node.registry() {
                 Some(table) => break table,
                 None => events.next().await.unwrap(),
             };

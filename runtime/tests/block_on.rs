@@ -66,7 +66,7 @@ async fn every_kind_of_call_after_the_budget_of_the_task_is_spent() {
         block_on(node.commit([("t", "log"), ("u", "log")])).unwrap();
         block_on(t.range(..).next()).unwrap();
         block_on(block_on(t.subscribe(Offset::All, 1)).unwrap().next()).map(drop).unwrap();
-        block_on(node.topics()).unwrap();
+        block_on(node.topic_statuses()).unwrap();
         block_on(node.request("k", Request::new("monitoring/info"))).unwrap();
         block_on(node.track("k")).unwrap();
         block_on(node.metrics()).unwrap();

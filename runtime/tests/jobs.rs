@@ -242,7 +242,7 @@ fn reads_and_removals_do_not_create_a_queue() {
         assert!(queue.add_many([]).await.unwrap().ids.is_empty());
 
         assert_eq!((queue.status().await, node.queues().await), (Ok(None), Ok(Vec::new())));
-        assert_eq!(node.topics().await, Ok(Vec::new()));
+        assert_eq!(node.topic_statuses().await, Ok(Vec::new()));
     });
 }
 
@@ -548,7 +548,7 @@ fn destroy_ends_the_workers_and_a_new_queue_inherits_nothing() {
         assert_eq!(queue.destroy().await, Ok(true));
         let ended = timeout(seconds(30), old.worker.ended()).await.expect("the worker ends");
         assert_eq!(ended, Error::Topic(TopicError::NoProc));
-        assert_eq!((queue.status().await, node.topics().await), (Ok(None), Ok(Vec::new())));
+        assert_eq!((queue.status().await, node.topic_statuses().await), (Ok(None), Ok(Vec::new())));
 
         let mut worker = Manual::start(&queue).await;
         for key in ["ada", "bob"] {
@@ -571,7 +571,7 @@ fn a_repeated_destroy_deletes_the_topic_unless_that_has_been_used_since() {
                 node.topic("mail").commit("record").await.unwrap();
             }
             assert_eq!(queue.destroy().await, Ok(false));
-            assert_eq!(node.topics().await.unwrap().len(), usize::from(is_reused));
+            assert_eq!(node.topic_statuses().await.unwrap().len(), usize::from(is_reused));
         }
     });
 }

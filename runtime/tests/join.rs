@@ -66,7 +66,7 @@ async fn knows(node: &Node, addresses: &[String]) {
     let mut events = node.events();
     let converged = async {
         loop {
-            let table = node.directory();
+            let table = node.registry();
             let has_converged = table.is_some_and(|table| {
                 let mut listed: Vec<_> = table.members.iter().map(|m| m.address.clone()).collect();
                 let mut expected = addresses.to_vec();
@@ -83,7 +83,7 @@ async fn knows(node: &Node, addresses: &[String]) {
         }
     };
     let converged = timeout(LIMIT, converged).await;
-    assert!(converged.is_ok(), "{:?}: {addresses:?}, not {:#?}", node.whoami(), node.directory());
+    assert!(converged.is_ok(), "{:?}: {addresses:?}, not {:#?}", node.whoami(), node.registry());
 }
 
 async fn get(node: &Node, key: &str) -> Option<String> {
@@ -232,6 +232,7 @@ async fn expect_each_problem(
     with_keys: bool,
 ) {
     let refused = |address: &str, (min, max), by_us: bool| Event::PeerRefused {
+        older: None,
         member: by_us.then_some(MemberId(1)),
         address: Some(address.to_owned()),
         reason: Refusal::Version { min, max },
@@ -439,7 +440,7 @@ async fn a_join_through_the_minority_waits_for_the_heal() {
         sleep(Duration::from_millis(10)).await;
     }
     for node in &nodes {
-        let table = node.directory().unwrap();
+        let table = node.registry().unwrap();
         assert_eq!(
             table.members.len(),
             3,

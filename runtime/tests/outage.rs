@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use libring::raw::Action;
 use libring::{
-    Error, Failure, Limits, Node, Offset, Options, ProcOptions, QueueSettings, Range, Refused,
+    Error, Failure, Limits, Node, Offset, Options, ProcSettings, QueueSettings, Range, Refused,
     Request, Revision, WatchError, WorkerOptions,
 };
 use tokio::time::{sleep, timeout};
@@ -63,7 +63,7 @@ fn streams_and_waits_resume_after_all_members_have_restarted() {
         let (node, log_output) = open_client(&options, SHORT).await;
         let (p, t) = (nodes[0].partition("p"), nodes[0].topic("t"));
         let revision = p.put("first", "").await.unwrap();
-        t.proc("worker", ProcOptions::default()).create().await.unwrap();
+        t.proc_with("worker", ProcSettings::new()).create().await.unwrap();
         t.commit("first").await.unwrap();
 
         let before = Revision(revision.0 - 1);
@@ -182,7 +182,7 @@ fn streams_wait_while_the_table_of_calls_is_full() {
             tokio::join!(watch.next(), tail.next(), subscription.next(), observer.next());
         assert_eq!(change.unwrap().key, "k");
         assert_eq!(log.unwrap().unwrap().body, "log");
-        assert_eq!(claim.unwrap().logs[0].body, "log");
+        assert_eq!(claim.unwrap().records()[0].body, "log");
         assert_eq!(leader.unwrap(), None);
     });
 }
@@ -262,7 +262,7 @@ fn the_cause_of_a_timeout_follows_the_members_that_are_left() {
         let mut nodes = open_all(&options).await;
         let (node, log_output) = open_client(&options, MINUTE).await;
         let holder = node.partition("users").info().await.unwrap().replicas[0];
-        node.topic("none").info().await.unwrap_err();
+        node.topic("none").status().await.unwrap_err();
         log_output.until("info of topic \"none\": there is no such topic").await;
 
         let place = nodes.iter().position(|node| node.whoami() == holder).unwrap();

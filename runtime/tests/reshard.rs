@@ -36,13 +36,13 @@ impl Tenant {
         let name = format!("p{number}");
         let (partition, beside) = (node.partition(&name), beside(&name));
         let revision = partition.put("plain", name.clone()).await.unwrap();
-        partition.put_for("hour", "x", HOUR).await.unwrap();
+        partition.put_with_ttl("hour", "x", HOUR).await.unwrap();
         partition.put_while_up("ephemeral", "x").await.unwrap();
         let semaphore = node.semaphore(&beside, 1).with_lease(HOUR);
         let token = semaphore.acquire_as("ada").await.unwrap().token;
         let ids = node.topic(&beside).commit_all(["a", "b", "c"]).await.unwrap();
         let options = ProcOptions { reclaim_timeout: None, ..ProcOptions::default() };
-        let proc = node.topic(&beside).proc(&format!("proc-{name}"), options);
+        let proc = node.topic(&beside).proc_with(&format!("proc-{name}"), options.into());
         proc.claim(1, HOUR).await.unwrap().unwrap().ack().await.unwrap();
         let claim = proc.claim(1, HOUR).await.unwrap().unwrap().token.clone();
         Self { name, revision, token, ids, claim }
@@ -64,7 +64,7 @@ impl Tenant {
             (node.find_proc(&format!("proc-{name}")).await.unwrap(), node.topic(&beside));
         assert_eq!(node.ack(&self.claim).await, Err(Error::Topic(TopicError::Fenced)));
         let claim = proc.claim(9, Duration::ZERO).await.unwrap().expect("no claim is open");
-        let logs: Vec<_> = claim.logs.iter().map(|log| (log.id, &log.body[..])).collect();
+        let logs: Vec<_> = claim.records().iter().map(|log| (log.id, &log.body[..])).collect();
         assert_eq!(logs, [(ids[1], &b"b"[..]), (ids[2], b"c")]);
         claim.ack_commit([("output", "x")]).await.unwrap();
         let next = topic.commit("d").await.unwrap();
@@ -118,7 +118,7 @@ async fn everything_moves_to(shards: u32) {
     old.partition("large").put(long.clone(), large.clone()).await.unwrap();
     // On a slow machine the key may expire before the backup reads it, so retry with longer TTLs.
     for ttl in (0..).map(|tries| Duration::from_secs(1 << tries)) {
-        old.partition("brief").put_for("brief", "x", ttl).await.unwrap();
+        old.partition("brief").put_with_ttl("brief", "x", ttl).await.unwrap();
         old.backup(&file, Control::default()).await.unwrap();
         if !remaining(&file, "brief").is_empty() {
             break;

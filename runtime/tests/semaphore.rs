@@ -192,7 +192,7 @@ async fn keys_expire_on_time() {
     let p = node.partition("p");
     let mut watch = p.watch(Range::all()).await.unwrap();
     let begin = Instant::now();
-    p.put_for("a", "1", SECOND).await.unwrap();
+    p.put_with_ttl("a", "1", SECOND).await.unwrap();
 
     assert!(watch.next().await.unwrap().value.is_some());
     assert_eq!(watch.next().await.unwrap().value, None);

@@ -11,8 +11,7 @@ use libring::errors::TopicError::{
 };
 use libring::{
     Bytes, Claim, CommitOptions, Data, Error, HandlerError, Headers, Limits, Node, Offset,
-    OnMaxReclaims, Options, Proc, ProcOptions, ProcSettings, ProcessorOptions, ProcessorSettings,
-    Refused, ScheduleId,
+    OnMaxReclaims, Options, Proc, ProcSettings, ProcessorSettings, Refused, ScheduleId,
 };
 use tokio::sync::{Barrier, mpsc, watch};
 
@@ -44,7 +43,7 @@ async fn claim(proc: &Proc) -> Claim {
 }
 
 async fn copy(claim: Claim) -> Result<Vec<Bytes>, HandlerError> {
-    Ok(claim.logs.into_iter().map(|log| log.body).collect())
+    Ok(claim.records().iter().map(|log| log.body.clone()).collect())
 }
 
 async fn text(node: &Node, topic: &str) -> String {
@@ -91,18 +90,22 @@ async fn a_shared_proc_has_many_claims_and_reports_them() {
     let status = proc.status().await.unwrap();
     assert_eq!((status.is_shared, status.max_pending), (true, Some(3)));
     assert_eq!((status.info.lag, status.pending, status.retries), (3, 1, 1));
-    assert_eq!(status.oldest, Some(a.logs[0].id));
+    assert_eq!(status.oldest, Some(a.records()[0].id));
     assert_eq!(node.proc_statuses().await.unwrap(), [status]);
     let metrics = node.metrics().await.unwrap();
-    assert_eq!(metrics.procs.oldest_ms, Some(a.logs[0].id.ms));
+    assert_eq!(metrics.procs.oldest_ms, Some(a.records()[0].id.ms));
     for line in ["\nring_procs_pending_records 1\n", "\nring_procs_retry_records 1\n"] {
         assert!(metrics.to_prometheus().contains(line), "{line}");
     }
 
     a.reclaim().await.unwrap();
     let (again, d) = (claim(&proc).await, claim(&proc).await);
-    assert_eq!((&again.logs, again.reclaims), (&a.logs, 1));
-    assert_eq!((&d.logs[0].body[..], d.reclaims), (&b"d"[..], 0), "a waiting retry blocks nothing");
+    assert_eq!((&again.records(), again.reclaims), (&a.records(), 1));
+    assert_eq!(
+        (&d.records()[0].body[..], d.reclaims),
+        (&b"d"[..], 0),
+        "a waiting retry blocks nothing"
+    );
     refused(a.ack().await, Fenced);
 }
 
@@ -131,7 +134,7 @@ async fn proc_options_that_contradict_each_other_are_refused() {
     ] {
         invalid(node.processor_with("work", settings, copy).await, part);
     }
-    assert_eq!(node.procs().await.unwrap(), []);
+    assert_eq!(node.proc_statuses().await.unwrap(), []);
 }
 
 #[tokio::test]
@@ -147,7 +150,7 @@ async fn a_proc_keeps_its_kind_and_the_options_that_an_update_omits() {
     refused(serial.update(new().max_pending(7)).await, WrongKind);
     refused(pool.update(new().reclaim_timeout(None)).await, WrongKind);
     invalid(pool.update(new().offset(Offset::Live)).await, "use seek");
-    refused(node.processor("pool", ProcessorOptions::new(&["jobs"], &[]), copy).await, NameTaken);
+    refused(node.processor_with("pool", ProcessorSettings::new(&["jobs"]), copy).await, NameTaken);
     let pausing = workers(new().backoff(MINUTE, MINUTE));
     refused(node.processor_with("pool", pausing, copy).await, WrongKind);
 
@@ -202,7 +205,7 @@ async fn a_scheduled_record_appears_when_due_unless_it_is_cancelled() {
     let past = topic.commit_with("a", new().at(UNIX_EPOCH - YEAR)).await.unwrap();
     let soon = topic.commit_with("b", new().delay(SHORTEST).headers(traced())).await.unwrap();
     assert_eq!(record(&node, "jobs", 1).await, ("b".into(), traced()));
-    assert!(topic.info().await.unwrap().last.ms >= soon.scheduled[0].due_ms);
+    assert!(topic.status().await.unwrap().info.last.ms >= soon.scheduled[0].due_ms);
 
     assert_eq!(topic.cancel(past.scheduled[0]).await, Ok(false));
     assert_eq!(topic.cancel(far.scheduled[1]).await, Ok(true));
@@ -229,7 +232,7 @@ async fn an_ack_commits_headers_and_scheduled_records_once() {
     assert_eq!(node.topic("out").cancel(ScheduleId::from(ids[1])).await, Ok(true));
     assert_eq!(node.topic("other").cancel(ScheduleId::from(ids[2])).await, Ok(true));
     assert_eq!(text(&node, "out").await, "145");
-    let all = node.topic("out").proc("reader", ProcOptions::default()).claim(3, NOW).await;
+    let all = node.topic("out").proc_with("reader", ProcSettings::new()).claim(3, NOW).await;
     let (all, none) = (all.unwrap().unwrap(), Headers::default);
     assert_eq!([0, 1, 2, 3].map(|at| all.headers(at)), [none(), traced(), none(), none()]);
 }
@@ -258,10 +261,10 @@ async fn a_seek_fences_the_claims_of_both_kinds_of_proc() {
         refused(node.topic("out").length().await, NoTopic);
 
         let next = claim(&proc).await;
-        assert_eq!(next.logs[0].body, "c");
+        assert_eq!(next.records()[0].body, "c");
         next.ack().await.unwrap();
         proc.seek(Offset::All).await.unwrap();
-        assert_eq!(claim(&proc).await.logs[0].body, "a");
+        assert_eq!(claim(&proc).await.records()[0].body, "a");
     }
 }
 
@@ -282,7 +285,7 @@ async fn a_deletion_ends_claims_and_tails_and_reuses_no_id() {
     refused(old.ack().await, NoProc);
     refused(subscription.next().await, NoProc);
     refused(topic.length().await, NoTopic);
-    assert_eq!(node.topics().await.unwrap(), []);
+    assert_eq!(node.topic_statuses().await.unwrap(), []);
     assert_eq!(topic.scheduled().await.unwrap().records, 0);
     let mut fresh = topic.tail(Offset::All).await.unwrap();
 
@@ -292,7 +295,7 @@ async fn a_deletion_ends_claims_and_tails_and_reuses_no_id() {
     assert_eq!(fresh.next().await.unwrap().unwrap().id.seq, 2);
     let new = claim(&proc).await;
     refused(old.ack().await, Fenced);
-    assert_eq!((new.logs[0].id.seq, text(&node, "jobs").await), (2, "c".into()));
+    assert_eq!((new.records()[0].id.seq, text(&node, "jobs").await), (2, "c".into()));
 
     node.topic("empty").proc_with("idle", shared()).create().await.unwrap();
     node.topic("empty").force_delete().await.unwrap();
@@ -311,7 +314,7 @@ async fn a_worker_that_is_paused_past_its_claim_is_fenced() {
     node.topic("jobs").commit("b").await.unwrap();
     let hasty = node.topic("jobs").proc_with("work", shared().reclaim_timeout(SHORTEST * 5));
     let (paused, next) = (claim(&hasty).await, claim(&hasty).await);
-    assert_eq!((&next.logs, next.reclaims), (&paused.logs, paused.reclaims + 1));
+    assert_eq!((next.records(), next.reclaims), (paused.records(), paused.reclaims + 1));
     assert_eq!(paused.left(), Some(NOW));
     refused(paused.extend(MINUTE).await, Fenced);
     refused(paused.ack_commit([("out", "x")]).await, Fenced);
@@ -395,7 +398,7 @@ async fn a_dead_letter_names_its_origin_and_is_replayed_once() {
         assert_eq!(text(&node, topic.name()).await, "aa");
         let again = claim(&topic.existing_proc("work")).await;
         let headers = Headers::new([("trace", "17"), (Headers::REPLAY_ID, &id)]).unwrap();
-        assert_eq!((again.logs[0].id.seq, again.reclaims, again.headers(0)), (1, 0, headers));
+        assert_eq!((again.records()[0].id.seq, again.reclaims, again.headers(0)), (1, 0, headers));
     }
 }
 
@@ -455,8 +458,8 @@ async fn the_largest_record_becomes_a_dead_letter() {
 
     // A dead letter that has not been replayed yet does not block `wait_for_procs`.
     dead.commit("later").await.unwrap();
-    for proc in node.topic("jobs").procs().await.unwrap() {
-        let name = str::from_utf8(&proc.name).unwrap();
+    for proc in node.topic("jobs").proc_statuses().await.unwrap() {
+        let name = str::from_utf8(&proc.info.name).unwrap();
         node.topic("jobs").existing_proc(name).destroy().await.unwrap();
     }
     node.wait_for_procs(&[], Duration::from_secs(30)).await.unwrap();
@@ -482,7 +485,7 @@ async fn a_stop_waits_for_the_runs_and_their_acks() {
     tokio::join!(biased; workers.stop(), barrier.wait());
     assert_eq!(node.topic("done").length().await, Ok(2));
     let rest = claim(&proc).await;
-    assert_eq!((&rest.logs[0].body[..], rest.reclaims), (&b"c"[..], 0));
+    assert_eq!((&rest.records()[0].body[..], rest.reclaims), (&b"c"[..], 0));
 }
 
 /// In its first job, each worker waits until all other workers have a job too. Every tenth job
@@ -494,7 +497,7 @@ async fn sixty_four_workers_on_three_members_finish_each_job_once() {
     for (node, concurrency) in nodes.iter().zip([22, 21, 21]) {
         let barrier = Arc::clone(&barrier);
         let handler = move |job: Claim| {
-            let (barrier, seq) = (Arc::clone(&barrier), job.logs[0].id.seq);
+            let (barrier, seq) = (Arc::clone(&barrier), job.records()[0].id.seq);
             async move {
                 if seq < 64 {
                     barrier.wait().await;
@@ -547,7 +550,7 @@ async fn a_dead_letter_waits_for_its_shard_and_moves_once() {
     victim.close().await.unwrap();
     // Either this call fails the claim, or the claim times out.
     drop(hasty.reclaim(&job.token).await);
-    assert_eq!(proc.inspect().await.unwrap().lag, 1);
+    assert_eq!(proc.status().await.unwrap().info.lag, 1);
 
     let _victim = Node::open(options[2].clone()).await.unwrap();
     tokio::select! {

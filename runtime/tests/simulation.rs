@@ -29,7 +29,7 @@ fn quick() -> Simulation {
 /// Takes a lock, writes a key and commits a job, again and again, while it processes such jobs.
 async fn work(options: Options) {
     let node = open(options).await;
-    let copy = |claim: Claim| async move { Ok(vec![claim.logs[0].body.clone()]) };
+    let copy = |claim: Claim| async move { Ok(vec![claim.records()[0].body.clone()]) };
     let settings = ProcessorSettings::new(&["in"]).to(&["out"]);
     let _processor = loop {
         if let Ok(processor) = node.processor_with("copy", settings.clone(), copy).await {

@@ -15,7 +15,7 @@ use libring::errors::TopicError::{
 };
 use libring::{
     Bytes, Claim, Data, Error, Event, Events, Failure, HandlerError, Log, Logs, Node, Offset,
-    OnMaxReclaims, Options, Proc, ProcOptions, ProcessorOptions, Prune, Refused,
+    OnMaxReclaims, Options, Proc, ProcOptions, ProcSettings, ProcessorSettings, Prune, Refused,
 };
 use tokio::task::JoinSet;
 
@@ -53,7 +53,7 @@ fn refused<T>(result: Result<T, Error>, error: TopicError) {
 }
 
 async fn copy(claim: Claim) -> Result<Vec<Bytes>, HandlerError> {
-    Ok(claim.logs.into_iter().map(|log| log.body).collect())
+    Ok(claim.records().iter().map(|log| log.body.clone()).collect())
 }
 
 #[tokio::test]
@@ -68,7 +68,8 @@ async fn a_commit_over_many_topics_is_atomic_and_its_records_share_their_time() 
     }
     let bad = node.commit([("a", "x"), ("no name", "x")]).await;
     assert!(matches!(bad, Err(Error::Refused(Refused::Invalid { .. }))));
-    let lengths: Vec<u64> = node.topics().await.unwrap().iter().map(|info| info.length).collect();
+    let lengths: Vec<u64> =
+        node.topic_statuses().await.unwrap().iter().map(|it| it.info.length).collect();
     assert_eq!(lengths, [2, 2, 1, 1, 1]);
 }
 
@@ -120,8 +121,8 @@ async fn a_body_of_8_mib_is_replicated_and_claimed_and_one_byte_more_is_refused(
     assert!(matches!(more, Err(Error::Refused(Refused::TooLarge { what: "body", .. }))));
     here.commit_all([vec![7; 8 << 20], Vec::new()]).await.unwrap();
     for len in [8 << 20, 0] {
-        let claim = claim(&there.proc("p", patient()), 10).await;
-        assert!(claim.logs.len() == 1 && claim.logs[0].body == vec![7; len]);
+        let claim = claim(&there.proc_with("p", patient().into()), 10).await;
+        assert!(claim.records().len() == 1 && claim.records()[0].body == vec![7; len]);
         nodes[2].ack(&claim.token).await.unwrap();
     }
 }
@@ -134,14 +135,14 @@ async fn a_proc_begins_after_its_offset() {
     let (before, later) = ((id.ms - 1).to_string(), (id.ms + 3_600_000).to_string());
     let offsets = [">", "$>", ":0", ":3", &id.to_string(), &before, &later];
     let procs = offsets.map(|offset| {
-        topic.proc(offset, ProcOptions { offset: offset.parse().unwrap(), ..patient() })
+        topic.proc_with(offset, ProcOptions { offset: offset.parse().unwrap(), ..patient() }.into())
     });
     for proc in &procs {
         proc.create().await.unwrap();
     }
     fill(&node, "t", "de").await;
     for (proc, due) in procs.iter().zip(["abcde", "de", "bcde", "e", "cde", "abcde", ""]) {
-        let logs = proc.claim(9, NOW).await.unwrap().map(|claim| claim.logs);
+        let logs = proc.claim(9, NOW).await.unwrap().map(|claim| claim.records().to_vec());
         assert_eq!(joined(&logs.unwrap_or_default()), due, "{}", proc.name());
     }
 }
@@ -151,11 +152,11 @@ async fn a_claim_has_one_holder_and_a_late_one_is_fenced() {
     let node = one(8).await;
     fill(&node, "t", "abc").await;
     let short = ProcOptions { reclaim_timeout: Some(Duration::from_millis(100)), ..patient() };
-    let late = claim(&node.topic("t").proc("p", short), 2).await;
-    let proc = node.topic("t").proc("p", patient());
+    let late = claim(&node.topic("t").proc_with("p", short.into()), 2).await;
+    let proc = node.topic("t").proc_with("p", patient().into());
     proc.create().await.unwrap();
     let next = claim(&proc, 2).await;
-    assert_eq!((late.left(), &next.logs, next.reclaims), (Some(NOW), &late.logs, 1));
+    assert_eq!((late.left(), &next.records(), next.reclaims), (Some(NOW), &late.records(), 1));
     assert!(proc.claim(1, NOW).await.unwrap().is_none());
     refused(late.ack_commit([("out", "late")]).await, Fenced);
     refused(node.ack(&"1.3.p@t".parse().unwrap()).await, NoClaim);
@@ -169,8 +170,12 @@ async fn a_claim_has_one_holder_and_a_late_one_is_fenced() {
 async fn a_proc_is_disabled_resumed_and_destroyed_by_its_unique_name() {
     let node = one(8).await;
     fill(&node, "t", "a").await;
-    node.topic("t").proc("p", ProcOptions { max_reclaims: 2, ..patient() }).create().await.unwrap();
-    let rival = node.topic("u").proc("p", patient());
+    node.topic("t")
+        .proc_with("p", ProcOptions { max_reclaims: 2, ..patient() }.into())
+        .create()
+        .await
+        .unwrap();
+    let rival = node.topic("u").proc_with("p", patient().into());
     refused(rival.claim(1, NOW).await, NameTaken);
     let proc = node.find_proc("p").await.unwrap();
     for _ in 0..2 {
@@ -181,7 +186,7 @@ async fn a_proc_is_disabled_resumed_and_destroyed_by_its_unique_name() {
     let open = claim(&proc, 1).await;
     proc.disable().await.unwrap();
     open.ack().await.unwrap();
-    let info = proc.inspect().await.unwrap();
+    let info = proc.status().await.unwrap().info;
     assert_eq!((info.is_disabled, info.next, info.lag, info.claim), (true, 1, 0, None));
     proc.destroy().await.unwrap();
     refused(node.find_proc("p").await, NoProc);
@@ -192,12 +197,12 @@ async fn a_proc_is_disabled_resumed_and_destroyed_by_its_unique_name() {
 async fn a_claim_whose_future_is_dropped_is_released() {
     let node = one(1).await;
     fill(&node, "t", "a").await;
-    let proc = node.topic("t").proc("p", patient());
+    let proc = node.topic("t").proc_with("p", patient().into());
     for steps in 0..8 {
         {
             let mut dropped = pin!(claim(&proc, 1));
             if let Poll::Ready(claim) = poll_fn(|cx| Poll::Ready(dropped.as_mut().poll(cx))).await {
-                node.give_back(&claim.token);
+                node.release_claim(&claim.token);
             }
             for _ in 0..steps {
                 node.topic("t").length().await.unwrap();
@@ -205,7 +210,7 @@ async fn a_claim_whose_future_is_dropped_is_released() {
         }
         let again = claim(&proc, 1).await;
         assert_eq!(again.reclaims, 0);
-        node.give_back(&again.token);
+        node.release_claim(&again.token);
     }
 }
 
@@ -214,22 +219,23 @@ async fn a_list_for_monitoring_has_all_pages_and_names_the_shards_that_are_down(
     let mut nodes = open_all(&members(2, None)).await;
     let (topic, mut created) = (nodes[0].topic("{p}t").with_deadline(MINUTE), JoinSet::new());
     for number in 0..257 {
-        let proc = topic.proc(&format!("{{p}}{number}"), patient());
+        let proc = topic.proc_with(&format!("{{p}}{number}"), patient().into());
         created.spawn(async move { proc.create().await.unwrap() });
     }
     created.join_all().await;
-    let (procs, late) = nodes[0].procs_within(MINUTE).await.unwrap();
+    let (procs, late) = nodes[0].proc_statuses_within(MINUTE).await.unwrap();
     assert_eq!((procs.len(), late.len()), (257, 0));
 
     nodes.remove(1).close().await.unwrap();
-    let (procs, late) = nodes[0].procs_within(Duration::from_millis(50)).await.unwrap();
+    let (procs, late) = nodes[0].proc_statuses_within(Duration::from_millis(50)).await.unwrap();
     assert_eq!((procs.len(), late.len()), (0, 4));
 }
 
 #[tokio::test]
 async fn available_procs_take_turns() {
     let node = one(4).await;
-    let procs = ["none", "a", "off", "b"].map(|name| node.topic(name).proc(name, patient()));
+    let procs =
+        ["none", "a", "off", "b"].map(|name| node.topic(name).proc_with(name, patient().into()));
     for (proc, letters) in procs.iter().zip(["", "aaa", "x", "bb"]) {
         proc.create().await.unwrap();
         fill(&node, proc.name(), letters).await;
@@ -237,7 +243,7 @@ async fn available_procs_take_turns() {
     procs[2].disable().await.unwrap();
     let mut seen = String::new();
     while let Some(claim) = node.available(&procs, 1, NOW).await.unwrap() {
-        seen += &joined(&claim.logs);
+        seen += &joined(claim.records());
         claim.ack().await.unwrap();
     }
     assert_eq!(seen, "ababa");
@@ -248,7 +254,7 @@ async fn one_transaction_puts_commits_acks_and_releases() {
     for shards in [1, 16] {
         let node = one(shards).await;
         fill(&node, "in", "a").await;
-        let claim = claim(&node.topic("in").proc("p", patient()), 1).await;
+        let claim = claim(&node.topic("in").proc_with("p", patient().into()), 1).await;
         for (value, due) in [("first", Ok(())), ("again", Err(Error::Topic(Acked)))] {
             let (t, lease) = (node.transaction(), node.lock("l").exclusive().await.unwrap());
             t.put("kv", "k", value);
@@ -270,12 +276,12 @@ async fn subscriptions_follow_live_or_from_the_beginning_until_they_are_cancelle
     let all = topic.subscribe(Offset::All, 9).await.unwrap();
     let live = topic.subscribe(Offset::Live, 9).await.unwrap();
     let (next, ()) = tokio::join!(live.next(), fill(&node, "t", "b"));
-    assert_eq!(joined(&next.unwrap().logs), "b");
-    assert_eq!(joined(&all.next().await.unwrap().logs), "ab");
+    assert_eq!(joined(next.unwrap().records()), "b");
+    assert_eq!(joined(all.next().await.unwrap().records()), "ab");
     assert_eq!(topic.gc(ALL).await, Ok(0));
     drop(all);
     live.cancel().await.unwrap();
-    assert_eq!(topic.procs().await, Ok(Vec::new()));
+    assert_eq!(topic.proc_statuses().await, Ok(Vec::new()));
 }
 
 #[tokio::test]
@@ -288,7 +294,7 @@ async fn removal_spares_what_a_proc_needs_and_outlasts_a_restart() {
         topic.gc(Prune { age: Some(MINUTE * 60), bytes: Some(5), count: None }).await,
         Ok(1)
     );
-    let proc = topic.proc("p", patient());
+    let proc = topic.proc_with("p", patient().into());
     claim(&proc, 2).await.ack().await.unwrap();
     let token = claim(&proc, 9).await.token;
     assert_eq!(node.gc(ALL).await, Ok(2));
@@ -309,10 +315,10 @@ async fn a_pipeline_on_three_members_passes_each_record_once() {
     let nodes = open_all(&members(3, None)).await;
     let mut processors = Vec::new();
     for node in &nodes {
-        let merge = ProcessorOptions { count: 3, ..ProcessorOptions::new(&["a", "b"], &["both"]) };
-        processors.push(node.processor("merge", merge, copy).await.unwrap());
-        let split = ProcessorOptions::new(&["both"], &["x", "y"]);
-        processors.push(node.processor("split", split, copy).await.unwrap());
+        let merge = ProcessorSettings::new(&["a", "b"]).to(&["both"]).count(3);
+        processors.push(node.processor_with("merge", merge, copy).await.unwrap());
+        let split = ProcessorSettings::new(&["both"]).to(&["x", "y"]);
+        processors.push(node.processor_with("split", split, copy).await.unwrap());
     }
     tokio::join!(fill(&nodes[0], "a", "abcdefgh"), fill(&nodes[1], "b", "12345678"));
     nodes[2].wait_for_procs(&["split", "merge__a", "merge__b", "unknown"], MINUTE).await.unwrap();
@@ -335,15 +341,15 @@ async fn records_on_which_a_handler_fails_panics_or_hangs_become_dead_letters() 
         reclaim_timeout: Some(Duration::from_millis(700)),
         on_max_reclaims: OnMaxReclaims::DeadLetter("dead".into()),
     };
-    let options = ProcessorOptions { count: 9, proc, ..ProcessorOptions::new(&["in"], &["out"]) };
+    let options = ProcessorSettings::new(&["in"]).to(&["out"]).count(9).proc(proc.into());
     let handler =
-        async |claim: Claim| match joined(&claim.logs).chars().find(char::is_ascii_uppercase) {
+        async |claim: Claim| match joined(claim.records()).chars().find(char::is_ascii_uppercase) {
             Some('E') => Err(HandlerError::new(1, "an error")),
             Some('P') => panic!("a panic that the test asks for"),
             Some(_) => pending().await,
             None => copy(claim).await,
         };
-    let processor = node.processor("p", options, handler).await.unwrap();
+    let processor = node.processor_with("p", options, handler).await.unwrap();
     node.wait_for_procs(&[], MINUTE).await.unwrap();
     processor.stop().await;
     assert_eq!(text(node.topic("out").range(..)).await, "abcd");
@@ -353,8 +359,8 @@ async fn records_on_which_a_handler_fails_panics_or_hangs_become_dead_letters() 
 #[tokio::test]
 async fn a_stuck_processor_delays_no_other_and_concurrency_is_a_limit() {
     let node = one(4).await;
-    let options = |from| ProcessorOptions { proc: patient(), ..ProcessorOptions::new(from, &[]) };
-    let _stuck = node.processor("stuck", options(&["a"]), |_| pending()).await.unwrap();
+    let options = |from| ProcessorSettings::new(from).proc(patient().into());
+    let _stuck = node.processor_with("stuck", options(&["a"]), |_| pending()).await.unwrap();
     let counts = Arc::new([AtomicU32::new(0), AtomicU32::new(0)]);
     let given = (Arc::clone(&counts), node.clone());
     let handler = move |_| {
@@ -366,8 +372,8 @@ async fn a_stuck_processor_delays_no_other_and_concurrency_is_a_limit() {
             Ok(Vec::new())
         }
     };
-    let limited = ProcessorOptions { concurrency: 1, ..options(&["a", "b"]) };
-    let _free = node.processor("free", limited, handler).await.unwrap();
+    let limited = options(&["a", "b"]).concurrency(1);
+    let _free = node.processor_with("free", limited, handler).await.unwrap();
     node.commit([("a", "x"), ("b", "x")].repeat(20)).await.unwrap();
     node.wait_for_procs(&["free__a", "free__b"], MINUTE).await.unwrap();
     assert_eq!(counts[1].load(SeqCst), 1);
@@ -402,12 +408,11 @@ async fn next_disabled(events: &mut Events) -> String {
 async fn a_disabled_proc_is_reported_to_each_kind_of_consumer() {
     let (node, log_output) = with_jobs().await;
     let mut events = node.events();
-    let mut options = ProcessorOptions::new(&["jobs"], &[]);
-    options.proc.max_reclaims = 1;
+    let options = ProcessorSettings::new(&["jobs"]).proc(ProcSettings::new().max_reclaims(1));
     // The first processor disables the proc, and the second starts while it is disabled.
     for _ in 0..2 {
         let fail = |_| async { Err(HandlerError::from(std::fmt::Error)) };
-        let processor = node.processor("work", options.clone(), fail).await.unwrap();
+        let processor = node.processor_with("work", options.clone(), fail).await.unwrap();
         assert_eq!(next_disabled(&mut events).await, "work");
         processor.stop().await;
     }
@@ -438,34 +443,34 @@ async fn processors_and_claims_keep_the_options_that_they_do_not_give() {
     let (topic, default) = (node.topic("idle"), ProcOptions::default);
     let on_max_reclaims = OnMaxReclaims::DeadLetter("dead".into());
     let mut expected = ProcOptions { on_max_reclaims, reclaim_timeout: None, ..default() };
-    let proc = topic.proc("work", expected.clone());
+    let proc = topic.proc_with("work", expected.clone().into());
     proc.create().await.unwrap();
 
-    let mut options = ProcessorOptions::new(&["idle"], &[]);
-    options.proc = ProcOptions { max_reclaims: 3, offset: Offset::Live, ..default() };
-    let processor = node.processor("work", options, |_| async { Ok(Vec::new()) }).await.unwrap();
+    let proc_options = ProcOptions { max_reclaims: 3, offset: Offset::Live, ..default() };
+    let options = ProcessorSettings::new(&["idle"]).proc(proc_options.into());
+    let processor =
+        node.processor_with("work", options, |_| async { Ok(Vec::new()) }).await.unwrap();
     processor.stop().await;
     expected.max_reclaims = 3;
-    assert_eq!(proc.inspect().await.unwrap().rules, expected.clone().into());
+    assert_eq!(proc.status().await.unwrap().info.rules, expected.clone().into());
     assert_eq!(log_output.lines("proc \"work\" exists and keeps its position").len(), 1);
 
     let offset = Offset::After(Seq(7));
     let timed = ProcOptions { reclaim_timeout: Some(MINUTE), offset, ..default() };
-    let procs = [topic.proc("other", default()), topic.proc("work", timed)];
+    let procs = [topic.proc_with("other", default().into()), topic.proc_with("work", timed.into())];
     assert!(node.available(&procs, 1, Duration::ZERO).await.unwrap().is_none());
     expected.reclaim_timeout = Some(MINUTE);
-    assert_eq!(proc.inspect().await.unwrap().rules, expected.into());
+    assert_eq!(proc.status().await.unwrap().info.rules, expected.into());
     log_output.wait("proc \"work\" exists and keeps its position, so the offset :7 is ignored");
 
-    topic.proc("work", default()).create().await.unwrap();
-    assert_eq!(proc.inspect().await.unwrap().rules, default().into());
+    topic.proc_with("work", default().into()).create().await.unwrap();
+    assert_eq!(proc.status().await.unwrap().info.rules, default().into());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fenced_ack_is_no_failure_of_the_handler() {
     let (node, log_output) = with_jobs().await;
-    let mut options = ProcessorOptions::new(&["jobs"], &[]);
-    options.proc.reclaim_timeout = None;
+    let options = ProcessorSettings::new(&["jobs"]).proc(ProcSettings::new().reclaim_timeout(None));
     // The claim is marked as failed through its token. The processor does not notice this, so it
     // still sends its ack.
     let other = node.clone();
@@ -478,7 +483,7 @@ async fn a_fenced_ack_is_no_failure_of_the_handler() {
             Ok(Vec::new())
         }
     };
-    let processor = node.processor("work", options, lose_first_claim).await.unwrap();
+    let processor = node.processor_with("work", options, lose_first_claim).await.unwrap();
     node.wait_for_procs(&["work"], MINUTE).await.unwrap();
     processor.stop().await;
     assert_eq!(log_output.lines("a handler succeeded, but its ack did not").len(), 2);

@@ -78,7 +78,7 @@ fn a_job_that_waits_for_a_blocked_host_costs_no_attempt() {
         assert_eq!(run.claim().reclaims, 0);
         run.finish(Outcome::Succeeded(Vec::new()), drop);
         node.wait_for_procs(&["work"], MINUTE).await.unwrap();
-        assert_eq!(node.topics().await.unwrap().len(), 1, "there is no dead letter");
+        assert_eq!(node.topic_statuses().await.unwrap().len(), 1, "there is no dead letter");
     });
 }
 
@@ -265,6 +265,6 @@ async fn a_starting_processor_keeps_a_concurrent_update() {
         let (started, updated) =
             tokio::join!(start, proc.update(ProcSettings::new().max_reclaims(round)));
         assert!(started.is_ok() && updated.is_ok());
-        assert_eq!(proc.inspect().await.unwrap().rules.max_reclaims, round);
+        assert_eq!(proc.status().await.unwrap().info.rules.max_reclaims, round);
     }
 }

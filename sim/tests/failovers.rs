@@ -4,6 +4,7 @@
 mod catch_up;
 mod comparison;
 mod health;
+mod old_formats;
 mod repair;
 
 use std::sync::MutexGuard;

@@ -41,8 +41,7 @@ const UNUSED_VARIANTS: Exemptions = &[
     ("TopicOp::Register", FOR_PROCS),
     ("TopicOp::Unregister", FOR_PROCS),
     ("TopicQuery::LastAttempt", FOR_PROCS),
-    ("TopicQuery::Claims", "the node sends it in place of `Granted` before format 7"),
-    ("TopicQuery::Next", "the node sends it in place of `Poll` before format 6"),
+    ("TopicQuery::Claims", "no supported release sends it"),
 ];
 const FOR_SCHEDULES: &str = "a leader sends it itself, for the schedules of `SetCron`";
 const FOR_PROCS: &str = "the node sends it itself, for the claims and procs of its callers";

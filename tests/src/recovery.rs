@@ -33,7 +33,7 @@ pub async fn wait_recovered(client: &Node, shards: u32, names: &[&str]) -> Ids {
     let mut marks = Marks::new();
     loop {
         let statuses = statuses(client).await;
-        let missing = match client.directory() {
+        let missing = match client.registry() {
             None => String::from("the registry is not known"),
             // First record the commit indexes that the replicas must reach. Any current leader has
             // every entry that was committed before the call.

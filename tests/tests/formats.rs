@@ -92,7 +92,7 @@ async fn format_4_opens_whole() {
     let dir = unpacked(4);
     let node = Node::open(options(dir.path())).await.expect("the node opens");
     let proc = node.find_proc("billing").await.expect("the proc is found by name");
-    let info = proc.topic().info().await.expect("the topic exists");
+    let info = proc.topic().status().await.expect("the topic exists").info;
     assert_eq!((info.length, info.retention.map(|r| r.excess.count)), (2, Some(Some(100))));
     node.ack(&"1.1.billing@orders".parse().expect("a token")).await.expect("the claim is open");
     let claim = proc
@@ -100,7 +100,7 @@ async fn format_4_opens_whole() {
         .await
         .expect("the proc is active")
         .expect("one record is left");
-    assert_eq!(claim.logs, [Log { id: info.last, body: "fig".into() }]);
+    assert_eq!(claim.records(), [Log { id: info.last, body: "fig".into() }]);
     let ids = node.commit(PARTITIONS.map(|topic| (topic, "x"))).await.expect("no lock remains");
     assert!(ids.iter().all(|id| id.seq == ids[0].seq), "commits are atomic: {ids:?}");
     node.close().await.expect("the node closes");
@@ -129,7 +129,7 @@ async fn format_5_opens_whole_and_its_backup_is_restored() {
             .await
             .expect("the proc is active")
             .expect("one record is left");
-        assert_eq!((claim.logs.len(), claim.logs[0].id.seq), (1, 1));
+        assert_eq!((claim.records().len(), claim.records()[0].id.seq), (1, 1));
         count(&node, 0, 1).await.expect("no backup hold remains");
         node.close().await.expect("the node closes");
     }
@@ -169,9 +169,9 @@ async fn check_keys_and_queue(node: &Node, name: &str, is_restored: bool) -> Res
     assert_eq!((status.is_shared, status.pending == 0), (true, is_restored));
     let mut bodies = Vec::new();
     while let Some(claim) = proc.claim(1, Duration::ZERO).await? {
-        if claim.logs[0].body != "later" {
+        if claim.records()[0].body != "later" {
             assert_eq!(claim.headers(0).get("trace"), Some(&b"17"[..]));
-            bodies.push(claim.logs[0].body.clone());
+            bodies.push(claim.records()[0].body.clone());
         }
         claim.ack().await?;
     }
@@ -191,14 +191,14 @@ async fn a_backup_of_format_4_is_restored_with_more_shards() {
     old.backup(&file, Control::default()).await.expect("open transactions are resolved");
     let node = Node::open(resharded(&file, &new, 16).await).await.expect("the node opens");
 
-    assert_eq!(node.topic("orders").info().await, old.topic("orders").info().await);
+    assert_eq!(node.topic("orders").status().await, old.topic("orders").status().await);
     let proc = node.find_proc("billing").await.expect("the proc is found by name");
     let claim = proc
         .claim(9, Duration::ZERO)
         .await
         .expect("the proc is active")
         .expect("two records are left");
-    assert_eq!((claim.logs.len(), &claim.logs[1].body[..]), (2, &b"fig"[..]));
+    assert_eq!((claim.records().len(), &claim.records()[1].body[..]), (2, &b"fig"[..]));
 }
 
 /// Two members join the old one, and each of them collects its garbage on its own.

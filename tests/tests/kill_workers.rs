@@ -167,7 +167,7 @@ impl Queue {
         let changed = tokio::time::timeout(WAIT_TIMEOUT, changes.next()).await;
         changed.expect("a later job is not blocked").expect("its shard has a majority");
         let proc = self.client.topic("jobs").existing_proc("work");
-        assert!(proc.inspect().await.expect("a majority").lag >= 1, "the failed job is kept");
+        assert!(proc.status().await.expect("a majority").info.lag >= 1, "the failed job is kept");
         self.members.start_all();
     }
 

@@ -189,7 +189,7 @@ impl Bench<'_> {
             let claim = super::claim(&backlog.proc()).await?;
             claim.ack().await.map_err(text)?;
             grants += 1;
-            if claim.logs[0].id == id {
+            if claim.records()[0].id == id {
                 break;
             }
         }

@@ -154,7 +154,7 @@ pub(super) async fn expiry(rig: &mut Rig, keys: u64) -> Outcome<Verdict> {
             let ttl = end.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
             // The TTL starts before the reply arrives, so the key expires at most one TTL after the
             // reply.
-            partition.put_for(key(n), "v", ttl).await.map(|_| Instant::now() + ttl)
+            partition.put_with_ttl(key(n), "v", ttl).await.map(|_| Instant::now() + ttl)
         }
     };
     let last = each(keys, 1024, put).await?.into_iter().max().unwrap_or(end);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use libring::{Error, Node, ProcOptions, Prune, Range, Topic};
+use libring::{Error, Node, ProcSettings, Prune, Range, Topic};
 use tokio::time::sleep;
 
 use super::bounds::first_key_cost;
@@ -93,7 +93,7 @@ pub(super) async fn topics(rig: &mut Rig, n: u64) -> Outcome<Figures> {
 
 pub(super) async fn procs(rig: &mut Rig, n: u64) -> Outcome<Figures> {
     let create = |node: Node, name: String| async move {
-        node.topic(&name).proc(&name, ProcOptions::default()).create().await
+        node.topic(&name).proc_with(&name, ProcSettings::new()).create().await
     };
     names(rig, n, "create, µs", create).await
 }
@@ -114,7 +114,7 @@ pub(super) async fn semaphore_names(rig: &mut Rig, n: u64) -> Outcome<Figures> {
 
 pub(super) async fn ttl_keys(rig: &mut Rig, n: u64) -> Outcome<Figures> {
     let put = |node: Node, name: String| async move {
-        node.partition("p").put_for(name, "v", Duration::from_secs(3600)).await
+        node.partition("p").put_with_ttl(name, "v", Duration::from_secs(3600)).await
     };
     names(rig, n, "put, µs", put).await
 }

@@ -75,7 +75,7 @@ impl Rig {
 
     /// Waits until the shards have leaders.
     async fn warm_up(&self) -> Outcome<()> {
-        self.node.topics().await?;
+        self.node.topic_statuses().await?;
         Ok(())
     }
 

@@ -4,7 +4,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use libring::{Error, Node, Offset, ProcOptions};
+use libring::{Error, Node, Offset, ProcSettings};
 use tokio::time::{Instant, sleep};
 
 use super::bounds::Verdict;
@@ -44,7 +44,7 @@ pub(super) async fn soak(rig: &mut Rig, names: u64) -> Outcome<Verdict> {
 /// Uses the name once for each kind of thing, and leaves nothing behind.
 async fn cycle(node: Node, name: String) -> Result<(), Error> {
     let partition = node.partition(&name);
-    partition.put_for(name.clone(), "v", Duration::from_secs(3600)).await?;
+    partition.put_with_ttl(name.clone(), "v", Duration::from_secs(3600)).await?;
     partition.delete(name.clone()).await?;
 
     node.lock(&name).exclusive().await?.release().await?;
@@ -54,7 +54,7 @@ async fn cycle(node: Node, name: String) -> Result<(), Error> {
     semaphore.destroy().await?;
 
     let topic = node.topic(&name);
-    let proc = topic.proc(&name, ProcOptions::default());
+    let proc = topic.proc_with(&name, ProcSettings::new());
     proc.create().await?;
     topic.commit("v").await?;
     topic.subscribe(Offset::All, 1).await?.cancel().await?;

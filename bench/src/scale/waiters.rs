@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use libring::{Error, Node, Offset, Partition, Proc, ProcOptions, Range, Transaction};
+use libring::{
+    Error, Node, Offset, Partition, Proc, ProcOptions, ProcSettings, Range, Transaction,
+};
 use ring_core::ids::{len_u64, len_usize};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -64,7 +66,7 @@ pub(super) async fn deliveries(rig: &mut Rig, n: u64) -> Outcome<Figures> {
     let tails = deliver(rig, &mut readers, writes, async || topic.commit("v").await).await?;
     for k in 0..n {
         let options = ProcOptions { offset: Offset::Live, ..ProcOptions::default() };
-        let proc = topic.proc(&format!("w{k}"), options);
+        let proc = topic.proc_with(&format!("w{k}"), options.into());
         proc.create().await?;
         readers.spawn(consume(proc, writes));
     }
@@ -103,7 +105,7 @@ async fn consume(proc: Proc, records: u64) -> Outcome<()> {
 }
 
 pub(super) async fn claims(rig: &mut Rig, n: u64) -> Outcome<Figures> {
-    let proc = |name: &str| rig.node.topic(name).proc(name, ProcOptions::default());
+    let proc = |name: &str| rig.node.topic(name).proc_with(name, ProcSettings::new());
     let (own, mut waiting) = (proc("own"), JoinSet::new());
     own.create().await?;
     for k in 0..n {

@@ -140,7 +140,7 @@ struct Progress {
 impl Progress {
     fn of(node: &Node, replicas: u32) -> Result<Self, Stop> {
         let unknown = || Stop::new(Code::Unreachable, "no member has reported shard placement");
-        let table = node.directory().ok_or_else(unknown)?;
+        let table = node.registry().ok_or_else(unknown)?;
         let most = len_usize(replicas.into());
         let least = health::holders(&table).min(most);
         let shards = table.groups.iter().filter(|group| group.group != GroupId::DIRECTORY);

@@ -1,4 +1,4 @@
-//! The key-value calls that need version 6 of the Raft entry format.
+//! The calls on expiring keys, counters and many keys.
 
 use alloc::vec::Vec;
 
@@ -73,7 +73,7 @@ impl KeyAction {
     }
 }
 
-/// Returns the oldest form of put that has this expiry, so that it also works in older clusters.
+/// Returns the simplest form of put that has this expiry.
 #[must_use]
 pub fn put_action(key: Bytes, value: Bytes, expiry: Expiry) -> Action {
     match expiry {

@@ -26,7 +26,7 @@ use crate::shard::command::{Change, Changed, Expect, Page, PartitionInfo, WatchL
 use crate::shard::kv::command::KeyError;
 use crate::shard::kv::query::Ttl;
 use crate::shard::semaphore::command::{SemaphoreAnswer, SemaphoreOutcome, Want};
-use crate::shard::topic::command::{Ending, ProcOp, TopicOutcome, name_since};
+use crate::shard::topic::command::{Ending, ProcOp, TopicOutcome};
 use crate::shard::topic::id::LogId;
 use crate::shard::topic::job::query::JobQuery;
 use crate::shard::topic::query::{TopicAnswer, TopicQuery};
@@ -398,7 +398,7 @@ pub enum Reply {
         info: PartitionInfo,
         /// The members that hold replicas, or will once the current move has ended.
         replicas: Vec<MemberId>,
-        /// The members whose replicas vote now. Before format 7, it is empty during a move.
+        /// The members whose replicas vote now.
         voters: Vec<MemberId>,
         /// The leader, if known.
         leader: Option<MemberId>,
@@ -549,36 +549,14 @@ impl fmt::Display for Failure {
 
 impl core::error::Error for Failure {}
 
-impl Call {
-    /// The lowest version of the Raft entry format that supports this call.
-    pub(crate) fn since(&self) -> u8 {
-        let names_topic = matches!(&self.action, Action::Topic(action) if action.names_topic());
-        let name = names_topic.then(|| name_since(self.partition.as_bytes()));
-        self.action.since().max(name.unwrap_or(format::BASE))
-    }
-}
-
 impl Action {
-    /// The lowest version of the Raft entry format that supports this action. In a cluster at an
+    /// The cluster version that a node must know before it routes this action. In a cluster at an
     /// older version, some members could not decode the action.
     #[must_use]
     pub(crate) fn since(&self) -> u8 {
-        match self {
-            // Before version 2 a node holds no leases, so these actions have nothing to release.
-            Self::Semaphore(SemaphoreAction::ReleaseAll | SemaphoreAction::Cancel(_)) => {
-                format::BASE
-            }
-            Self::Key(KeyAction::Write(command)) => command.since(),
-            Self::Key(_) => format::KEY_COMMANDS,
-            Self::Semaphore(SemaphoreAction::InUse { .. }) => format::LISTS_SEMAPHORES,
-            Self::PutLiving { .. } | Self::Semaphore(_) => format::LEASES,
-            Self::Transaction(TransactionAction::Commit { ops }) => {
-                ops.iter().map(Op::since).fold(format::TRANSACTIONS, u8::max)
-            }
-            Self::Transaction(_) => format::TRANSACTIONS,
-            Self::Topic(action) => action.since(),
-            Self::Backup { .. } => format::BACKUPS,
-            Self::SetReplication { .. } => format::REPLICATION_CHANGES,
+        let own = match self {
+            // These need no entry of a current format, so that a member without a majority can
+            // still be read, diagnosed and closed.
             Self::Put { .. }
             | Self::Delete { .. }
             | Self::CompareAndSet { .. }
@@ -591,8 +569,22 @@ impl Action {
             | Self::Info
             | Self::Replication
             | Self::Status { .. }
-            | Self::Leave { .. } => format::BASE,
-        }
+            | Self::Leave { .. }
+            | Self::Semaphore(SemaphoreAction::ReleaseAll | SemaphoreAction::Cancel(_))
+            | Self::Topic(TopicAction::Cancel(_) | TopicAction::Close) => return format::BASE,
+            Self::Key(KeyAction::Write(command)) => command.since(),
+            Self::Transaction(TransactionAction::Commit { ops }) => {
+                ops.iter().map(Op::since).fold(format::BASE, u8::max)
+            }
+            Self::Topic(action) => action.since(),
+            Self::Key(_)
+            | Self::PutLiving { .. }
+            | Self::Semaphore(_)
+            | Self::Transaction(_)
+            | Self::Backup { .. }
+            | Self::SetReplication { .. } => format::BASE,
+        };
+        own.max(format::AUTOMATIC)
     }
 
     /// Whether the action changes state, so that a lost response leaves its outcome unknown.

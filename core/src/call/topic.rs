@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use crate::format;
 use crate::ids::{GroupId, RequestId};
-use crate::shard::topic::command::{ProcOp, ProcRules, TopicCommand, name_since};
+use crate::shard::topic::command::{ProcOp, ProcRules, TopicCommand};
 use crate::shard::topic::headers::Headers;
 use crate::shard::topic::id::{ClaimId, ClaimToken, Offset};
 use crate::shard::topic::job::command::JobCommand;
@@ -173,60 +173,20 @@ impl TopicAction {
         Some(request)
     }
 
-    #[doc(hidden)]
-    #[must_use]
-    pub fn wish(&self) -> Option<&ClaimRequest> {
-        self.claim_request()
-    }
-
-    /// Whether the call's `partition` field holds the name of a topic.
-    pub(super) fn names_topic(&self) -> bool {
-        match self {
-            Self::Ask { query, .. } => *query != TopicQuery::Find,
-            Self::Write(_)
-            | Self::Proc { .. }
-            | Self::Fail { .. }
-            | Self::Extend { .. }
-            | Self::Job { .. } => true,
-            Self::Claim(_) | Self::ClaimWith { .. } | Self::Cancel(_) | Self::Close => false,
-        }
-    }
-
-    /// The lowest version of the Raft entry format that supports this action. `Call::since`
-    /// separately checks the topic name in the call's `partition` field.
+    /// The format that introduced this action's command or query.
     pub(super) fn since(&self) -> u8 {
-        let source = |source: &Source| {
-            let rules = source.create.as_ref().map(|(_, rules)| rules.on_max_reclaims.since());
-            name_since(&source.topic).max(rules.unwrap_or(format::TOPICS))
-        };
-        let options = |given: &GivenOptions| match &given.on_max_reclaims {
-            _ if given.exceeds_rules() => format::PROC_CONTROL,
-            policy => policy.as_ref().map_or(format::TOPICS, |policy| policy.since()),
-        };
         match self {
-            // Before version 4 a node holds no claims, so these actions have nothing to release.
-            Self::Cancel(_) | Self::Close => format::BASE,
             Self::Write(command) => command.since(),
-            Self::Job { command: JobCommand::SetCron { spec, .. }, .. } if spec.rule.wraps() => {
-                format::WRAPPING_RANGES
-            }
-            // In an older cluster, the node drops progress and the details of failures.
-            Self::Job {
-                command: JobCommand::Fail { .. } | JobCommand::Report { result: None, .. },
-                ..
-            } => format::QUEUES,
             Self::Job { command, .. } => command.since(),
             Self::Ask { query: TopicQuery::Job { query, .. }, .. } => query.since(),
             Self::Proc { op, .. } => op.since(),
-            Self::Claim(request) => request.procs.iter().map(source).fold(format::TOPICS, u8::max),
-            Self::ClaimWith { wish: request, given, .. } => {
-                let sources = request.procs.iter().map(source);
-                sources.chain(given.iter().map(options)).fold(format::TOPICS, u8::max)
-            }
-            Self::Ask { query, .. } if query.before_6().is_some() => format::TOPICS,
-            Self::Fail { delay: None, .. } => format::TOPICS,
-            Self::Ask { .. } => format::EXTENDED_TOPIC_QUERIES,
-            Self::Fail { .. } | Self::Extend { .. } => format::PROC_CONTROL,
+            Self::Ask { .. }
+            | Self::Claim(_)
+            | Self::ClaimWith { .. }
+            | Self::Fail { .. }
+            | Self::Extend { .. }
+            | Self::Cancel(_)
+            | Self::Close => format::AUTOMATIC,
         }
     }
 

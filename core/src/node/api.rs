@@ -269,9 +269,8 @@ impl Node {
         }
         self.requests.drain();
         self.liveness.announce_departure(now.instant);
-        // Requests to a partition would wait for as long as this member leads it. Before format 7,
-        // that is the lesser evil: the successor would stall writes by transferring the group back.
-        if self.is_draining() && self.cluster.version() >= format::RESIGNS_WHILE_DRAINING {
+        // Requests to a partition would wait for as long as this member leads it.
+        if self.is_draining() {
             self.resign(now);
         }
     }
@@ -310,7 +309,7 @@ impl Node {
         let peers: Vec<MemberId> = self.peers.links().connected().collect();
         for peer in peers {
             let upto = self.peers.links().conn_of(peer).and_then(|conn| self.requests.end_of(conn));
-            if let Some(upto) = upto.filter(|_| self.peers.decodes(peer, format::REQUESTS_END)) {
+            if let Some(upto) = upto {
                 self.send(peer, Message::RequestsEnd { upto });
             }
         }
@@ -466,10 +465,12 @@ impl Node {
     }
 
     /// Makes this node count itself as a member of an earlier release, whose newest format is
-    /// `format`. This is for the simulator, which also lowers the version in the node's handshakes.
+    /// `format`, and admit peers that offer only [`format::AUTOMATIC`] as their protocol version.
+    /// This is for the simulator, which also lowers the version in the node's handshakes.
     #[doc(hidden)]
     pub fn limit_format(&mut self, format: u8) {
         self.peers.limit_format(format);
+        self.cluster.limit_format(format);
     }
 
     /// Starts a membership change in a group that this member leads. Only the replicas in the

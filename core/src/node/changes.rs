@@ -225,7 +225,8 @@ impl Node {
     fn reject_older_member(&mut self, now: Instant, member: MemberId) {
         if let Some(conn) = self.peers.links().conn_of(member) {
             let (min, max) = (u16::from(self.cluster.version()), crate::wire::message::VERSION_MAX);
-            self.on_refused(now, conn, Some(member), Refusal::Version { min, max }, true);
+            let name = self.peers.handshake_of(member).map(|peer| peer.name.clone());
+            self.on_refused(now, conn, (Some(member), name), Refusal::Version { min, max }, true);
         }
     }
 

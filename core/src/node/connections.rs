@@ -7,6 +7,7 @@ use super::Node;
 use super::formation::Formation;
 use super::link::{DuplicateCheck, GatewayCheck, Handshake};
 use super::peers::TunnelEvent;
+use crate::config::TEXT_MAX;
 use crate::event::{Event, Halt};
 use crate::ids::{Boot, ConnId, MemberId};
 use crate::io::{Dial, Output};
@@ -125,7 +126,7 @@ impl Node {
             None => {}
             Some(Handshake::Refused { peer, reason }) => {
                 let by_us = !matches!(message, Message::Refuse(_));
-                self.on_refused(now, conn, peer, reason, by_us);
+                self.on_refused(now, conn, (peer, older_peer(message, &reason)), reason, by_us);
             }
             Some(Handshake::Accepted(accepted)) => {
                 if !self.passes_duplicate_check(now, conn, accepted.peer.member, accepted.peer.boot)
@@ -157,7 +158,9 @@ impl Node {
                 self.disconnect(now, silent);
                 return true;
             }
-            DuplicateCheck::Lost => self.on_refused(now, conn, Some(peer), Refusal::Twin, true),
+            DuplicateCheck::Lost => {
+                self.on_refused(now, conn, (Some(peer), None), Refusal::Twin, true)
+            }
             DuplicateCheck::Open(asked) => {
                 if let Some(asked) = asked {
                     self.peers.ping(now, asked, &mut self.outputs.0);
@@ -231,11 +234,12 @@ impl Node {
         }
     }
 
+    /// Closes a refused connection. `older` is as in [`Event::PeerRefused`].
     pub(super) fn on_refused(
         &mut self,
         now: Instant,
         conn: ConnId,
-        peer: Option<MemberId>,
+        (peer, older): (Option<MemberId>, Option<String>),
         reason: Refusal,
         by_us: bool,
     ) {
@@ -255,14 +259,7 @@ impl Node {
                 self.peers.links_mut().on_dialled_itself(conn);
             }
         }
-        let offers_again = !by_us
-            && reason == Refusal::Agreement
-            && self.with_formation(now, |it, cx| it.may_adopt_shards(cx))
-            && self.peers.links_mut().note_disagreement(conn);
         self.disconnect(now, conn);
-        if offers_again {
-            return;
-        }
         if let (Refusal::Cluster { .. }, Some(address), false) = (&reason, &address, by_us) {
             self.with_caller(now, |caller, cx| {
                 caller.on_refused_by_other_cluster(cx, address.clone())
@@ -298,7 +295,7 @@ impl Node {
                 None => self.peers.name_of(peer).is_some_and(is_other),
             });
         if !met_itself || (!by_us && is_anothers) {
-            self.event(Event::PeerRefused { member: peer, address, reason, by_us });
+            self.event(Event::PeerRefused { member: peer, address, reason, by_us, older });
         }
     }
 
@@ -322,4 +319,17 @@ impl Node {
             stays: self.lifecycle.refusal(),
         }
     }
+}
+
+/// The name in a handshake that is refused because the peer's release is too old.
+fn older_peer(message: &Message, reason: &Refusal) -> Option<String> {
+    let Refusal::Version { min, .. } = reason else { return None };
+    let (peer, version) = if let Message::Hello(hello) = message {
+        (&hello.who, hello.version_max)
+    } else if let Message::Welcome(welcome) = message {
+        (&welcome.who, welcome.version)
+    } else {
+        return None;
+    };
+    (version < *min).then(|| peer.name.chars().take(TEXT_MAX).collect())
 }

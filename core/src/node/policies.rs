@@ -11,10 +11,9 @@ use super::reads::Reads;
 use super::repair::{self, Sources};
 use super::{Node, Unready, space};
 use crate::disk::DiskLevel;
-use crate::format;
 use crate::ids::{GroupId, LogIndex, MemberId, ReplicaId, SessionId, Term, len_u64};
 use crate::io::Output;
-use crate::ordered::{OrdMap, OrdSet};
+use crate::ordered::OrdMap;
 use crate::raft::{Raft, Soundness, SpoolTask};
 use crate::shard::task::StoreTask;
 use crate::time::Instant;
@@ -45,7 +44,7 @@ impl Node {
             return;
         };
         let clocks = self.clock.at(now);
-        let version = self.cluster.version_for(id);
+        let version = self.cluster.entry_version();
         let mut index = LogIndex(0);
         self.with_group(now, id, |group, fx| {
             let ordinary = group.allowance.replace(allowance);
@@ -92,7 +91,6 @@ impl Node {
     pub(super) fn send_disk_notice(&mut self, caller: MemberId, id: GroupId) {
         let members = self.members();
         if !members.are_disks_normal()
-            && members.decodes(caller, format::HEALTH_REPORTS)
             && let Some(full) = space::exhausted_disk(members, &self.replicas[&id])
         {
             let session = SessionId(0);
@@ -106,9 +104,7 @@ impl Node {
     }
 
     fn send_disk(&mut self, to: MemberId) {
-        if let Some((disk, level)) =
-            self.space.own().filter(|_| self.peers.decodes(to, format::DISK_MESSAGES))
-        {
+        if let Some((disk, level)) = self.space.own() {
             self.send(to, Message::Disk { disk, level });
         }
     }
@@ -138,7 +134,7 @@ impl Node {
     /// Reports this member's defects to a peer that has just connected.
     pub(super) fn introduce_defects(&mut self, to: MemberId) {
         let own = self.peers.own_health();
-        if !own.defects.is_empty() && self.peers.decodes(to, format::HEALTH_REPORTS) {
+        if !own.defects.is_empty() {
             self.send(to, Message::Health(own.clone()));
         }
     }
@@ -150,9 +146,7 @@ impl Node {
         let own = (self.repairs.defects().into_iter().collect(), self.peers.own_health());
         if let Some(report) = self.health.on_tick(now, own, timers, &mut self.outputs.0) {
             for member in self.peers.connected_members() {
-                if self.peers.decodes(member, format::HEALTH_REPORTS) {
-                    self.peers.send(member, Message::Health(report.clone()), &mut self.outputs.0);
-                }
+                self.peers.send(member, Message::Health(report.clone()), &mut self.outputs.0);
             }
             self.peers.set_own_health(report);
         }
@@ -270,8 +264,7 @@ impl Node {
     fn share_window(&mut self, now: Instant, peer: MemberId, catch_ups: Vec<(GroupId, bool)>) {
         let spooled = catch_ups.iter().filter(|(_, is_spooled)| *is_spooled);
         let window = Window {
-            has_backpressure: self.peers.is_linked(peer)
-                && self.peers.decodes(peer, format::SNAPSHOT_PROBES),
+            has_backpressure: self.peers.is_linked(peer),
             flight_bytes: spooled.map(|(id, _)| self.replicas[id].raft.flight_bytes(peer)).sum(),
             bytes_max: space::proposal_bytes_max(self.members()),
         };
@@ -307,7 +300,7 @@ impl Node {
     fn advance_comparisons(&mut self, now: Instant) {
         self.with_comparisons(now, Comparisons::advance);
         while let Some(next @ (id, _)) = self.comparisons.take_next() {
-            let (clocks, version) = (self.clock.at(now), self.cluster.version_for(id));
+            let (clocks, version) = (self.clock.at(now), self.cluster.entry_version());
             let mut proposed = None;
             if self
                 .replicas
@@ -383,7 +376,6 @@ impl Node {
     /// Offers each group to the member that the placement prefers.
     pub(super) fn offer_to_preferred(&mut self, now: Instant) {
         self.handover.begin_preferred();
-        let filling = self.members_being_filled();
         let first = self.cluster.initial_layout();
         let mut successors = Vec::new();
         for (&id, _) in self.replicas.iter().filter(|(_, group)| group.raft.is_leader()) {
@@ -392,11 +384,7 @@ impl Node {
             successors.extend(successor.map(|successor| (id, successor)));
         }
         for (id, successor) in successors {
-            if self.members().takes_offers(successor.member) {
-                self.send_offer(id, successor.member);
-            } else if !filling.contains(&successor.member) {
-                self.transfer_to_preferred(now, id, successor.id);
-            }
+            self.send_offer(id, successor.member);
         }
     }
 
@@ -432,7 +420,7 @@ impl Node {
     /// Starts a leadership transfer, unless one is in progress or `to` is no longer a voter.
     pub(super) fn transfer_leadership(&mut self, now: Instant, id: GroupId, to: ReplicaId) {
         self.handover.on_transfer(now, id, &self.config.timers);
-        let (clocks, version) = (self.clock.at(now), self.cluster.version_for(id));
+        let (clocks, version) = (self.clock.at(now), self.cluster.entry_version());
         self.with_group(now, id, |group, fx| {
             // The successor's shard time continues from the last entry. Without a new entry, each
             // transfer would prolong all leases and TTLs by the age of the last one.
@@ -460,9 +448,6 @@ impl Node {
     /// Runs after a replica has handled a `TimeoutNow` of this term. If it has not campaigned, the
     /// leader learns why, and ends the transfer.
     pub(super) fn on_timeout_now(&mut self, from: MemberId, id: GroupId, term: Term) {
-        if !self.members().takes_offers(from) {
-            return self.handover.on_transfer_without_offer(id);
-        }
         if self.replicas.get(&id).is_some_and(|group| group.raft.term() <= term) {
             let fitness =
                 if self.handover.is_stopping() { Fitness::Stopping } else { Fitness::Unable };
@@ -511,20 +496,5 @@ impl Node {
         let new: Vec<GroupId> = new.map(|(&id, _)| id).collect();
         new.iter().for_each(|&id| self.confirm(now, id));
         !new.is_empty()
-    }
-
-    /// The members that are still receiving the data for a new replica of one of this member's
-    /// groups. Leadership is not transferred to them, because their store is busy with snapshots
-    /// and would delay callers. Only members that take no offers are judged by this list, which
-    /// includes the learners that have caught up.
-    fn members_being_filled(&self) -> OrdSet<MemberId> {
-        let mut members = OrdSet::new();
-        for assignment in self.cluster.table().into_iter().flat_map(|table| &table.groups) {
-            let group = self.replicas.get(&assignment.group).filter(|_| !assignment.settled);
-            let learners = group.into_iter().flat_map(|group| &group.raft.membership().learners);
-            let coming = learners.filter(|learner| assignment.voters.contains(learner));
-            members.extend(coming.map(|learner| learner.member));
-        }
-        members
     }
 }

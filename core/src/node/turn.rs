@@ -15,7 +15,6 @@ use super::liveness::Liveness;
 use super::reads::Reads;
 use crate::config::Timers;
 use crate::event::Event;
-use crate::format;
 use crate::ids::LogSeq;
 use crate::io::{Outbox, Output, Timer, Wakeup};
 use crate::shard::task::StoreTask;
@@ -38,11 +37,6 @@ impl Clock {
     pub(super) fn new(now: Now, timers: &Timers) -> Self {
         let next_slow_tick = now.instant + timers.election_max;
         Self { wall_ms: now.wall_ms, next_tick: now.instant, next_slow_tick }
-    }
-
-    #[cfg(test)]
-    pub(super) fn next_tick(&self) -> Instant {
-        self.next_tick
     }
 
     pub(super) fn at(&self, instant: Instant) -> Now {
@@ -315,7 +309,7 @@ impl Node {
             if let Some(group) = self.replicas.led(id) {
                 let clocks = self.clock.at(now);
                 self.caller.check_schedules(clocks, id, group);
-                let version = self.cluster.version_for(id);
+                let version = self.cluster.entry_version();
                 self.with_group(now, id, |group, fx| {
                     group.raft.on_beat_due(now, fx);
                     if group.wants_tick(now, version) || group.wants_expiry_tick(clocks.wall_ms) {
@@ -329,14 +323,9 @@ impl Node {
     /// Repeats this member's requests to the registry until the table reflects them, and advances
     /// the registry's orders.
     fn registry_tick(&mut self, now: Instant) {
-        // First, because an upgrade must not rest on the table of a term that has ended.
         self.with_controller(now, Controller::on_tick);
         self.with_lifecycle(now, Lifecycle::on_tick);
         self.follow_orders(now);
-        let (controller, peers, is_up) = (&self.controller, &self.peers, self.lifecycle.is_up());
-        self.cluster.consider_upgrade(|| {
-            if is_up { controller.settled_version(peers) } else { format::BASE }
-        });
     }
 
     /// Triggers a retry of the writes that have waited too long for a lock.

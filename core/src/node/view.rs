@@ -67,11 +67,11 @@ impl<'a> View<'a> {
         }
     }
 
-    /// The registered members that support a format, among this node and those connected to it.
+    /// The registered members among this node and those connected to it.
     #[must_use]
-    pub fn supporting(&self, format: u8) -> Vec<MemberId> {
+    pub fn reached_members(&self) -> Vec<MemberId> {
         let members = self.registered().into_iter().map(|member| member.id);
-        members.filter(|&member| self.0.peers.version_of(member) >= format).collect()
+        members.filter(|&member| self.0.peers.is_reached(member)).collect()
     }
 
     /// The members and clients that are connected, sorted.

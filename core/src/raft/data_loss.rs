@@ -178,17 +178,6 @@ impl Raft {
         self.data_loss.is_quarantined
     }
 
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_cast_off(&self) -> bool {
-        self.is_quarantined()
-    }
-
-    #[doc(hidden)]
-    pub fn rest(&mut self, why: Loss, fx: &mut Effects) {
-        self.quarantine(why, fx);
-    }
-
     /// Notes a commit index reported by a leader.
     pub(super) fn note_leader_commit(&mut self, leader: Replica, commit: LogIndex) {
         let known = self.data_loss.ahead.map_or(LogIndex(0), |(index, _)| index);

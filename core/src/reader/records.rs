@@ -139,8 +139,6 @@ impl RecordReader {
     ) -> Result<Rest, Box<Reply>> {
         let is_absent = answer == TopicAnswer::Refused(TopicError::NoTopic);
         Ok(match lookup {
-            // Only a cluster before version 6 refuses the query, and it deletes no topics.
-            Lookup::End if is_absent => Rest::Opening(Lookup::Kept { end: 0 }, offset),
             Lookup::End => {
                 let page = Page::of(answer)?;
                 self.generation = page.generation;
@@ -261,7 +259,6 @@ struct Page {
 
 impl Page {
     fn of(answer: TopicAnswer) -> Result<Self, Box<Reply>> {
-        let answer = answer.since_6();
         let TopicAnswer::Records { page, rest, generation } = answer else {
             return Err(reply_of(answer));
         };

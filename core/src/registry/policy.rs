@@ -10,18 +10,12 @@ use super::table::{Assignment, Table, former_name};
 use super::zones::Zones;
 use crate::ids::{GroupId, MemberId, len_usize};
 use crate::ordered::{OrdMap, Order as _};
-use crate::ring::{Holding, ShardPlacement, choose_leaders, rebalance};
+use crate::ring::{Holding, choose_leaders, rebalance};
 
 /// How the registry controller places the shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Policy {
-    pub(crate) shards: u32,
     pub(crate) replicas: u32,
-    /// See [`Placement::is_mixed`].
-    pub(crate) is_mixed: bool,
-    /// Whether to plan from the current table. A leader of release 0.6.0 or older places by the
-    /// members' ids alone, and would move back whatever is elsewhere.
-    pub(crate) keeps_replicas: bool,
     /// How long an order waits for an absent new voter, before it gets another.
     pub(crate) recipient_timeout: Duration,
 }
@@ -37,42 +31,28 @@ impl Policy {
         let placement = move |shard: GroupId| {
             members.get(len_usize(shard.prev().0.into())).cloned().unwrap_or_default()
         };
-        Limited {
-            placement,
-            replicas: self.replicas,
-            zones: zones.clone(),
-            is_mixed: self.is_mixed,
-        }
+        Limited { placement, replicas: self.replicas, zones: zones.clone() }
     }
 
     /// The members that should hold each shard.
     fn members(&self, table: &Table, zones: &Zones, obstacles: &Obstacles) -> Vec<Vec<MemberId>> {
         let zone_of = |id| zones.of(id);
-        if self.keeps_replicas {
-            let by_name = table.members.iter().map(|it| (it.name.as_str(), it.id)).collect();
-            let holding = |shard| holding(shard, table, &by_name, obstacles);
-            let holdings: Vec<Holding> = shards(table).iter().map(holding).collect();
-            let is_absent = |id| !obstacles.is_here(id);
-            let replicas = len_usize(self.replicas.into());
-            let mut all = rebalance(table.active(), (zone_of, is_absent), &holdings, replicas);
-            // Keep the order of the voters, which `choose_leaders` alone decides.
-            for (members, shard) in all.iter_mut().zip(shards(table)) {
-                let position = |id| shard.voters.iter().position(|voter| voter.member == id);
-                members.order_by_key(|&id| position(id).unwrap_or(usize::MAX));
-            }
-            all
-        } else {
-            let fixed =
-                ShardPlacement::in_zones(table.active(), zone_of, self.shards, self.replicas);
-            fixed.iter().map(|(_, members)| members.to_vec()).collect()
+        let by_name = table.members.iter().map(|it| (it.name.as_str(), it.id)).collect();
+        let holding = |shard| holding(shard, table, &by_name, obstacles);
+        let holdings: Vec<Holding> = shards(table).iter().map(holding).collect();
+        let is_absent = |id| !obstacles.is_here(id);
+        let replicas = len_usize(self.replicas.into());
+        let mut all = rebalance(table.active(), (zone_of, is_absent), &holdings, replicas);
+        // Keep the order of the voters, which `choose_leaders` alone decides.
+        for (members, shard) in all.iter_mut().zip(shards(table)) {
+            let position = |id| shard.voters.iter().position(|voter| voter.member == id);
+            members.order_by_key(|&id| position(id).unwrap_or(usize::MAX));
         }
+        all
     }
 
     /// Spreads the preferred leaders over the voters that the table has now. That needs no order.
-    pub(super) fn choose_leaders(&self, table: &mut Table) {
-        if !self.keeps_replicas {
-            return;
-        }
+    pub(super) fn choose_leaders(table: &mut Table) {
         let voters = |shard: &Assignment| shard.voters.iter().map(|voter| voter.member).collect();
         let voters: Vec<Vec<MemberId>> = shards(table).iter().map(voters).collect();
         let leaders = choose_leaders(table.active(), &voters);
@@ -87,7 +67,6 @@ pub(super) struct Limited<P> {
     pub(super) placement: P,
     pub(super) replicas: u32,
     pub(super) zones: Zones,
-    pub(super) is_mixed: bool,
 }
 
 impl<P: Placement> Placement for Limited<P> {
@@ -101,10 +80,6 @@ impl<P: Placement> Placement for Limited<P> {
 
     fn zone_of(&self, member: MemberId) -> Option<&str> {
         self.zones.of(member)
-    }
-
-    fn is_mixed(&self) -> bool {
-        self.is_mixed
     }
 }
 

@@ -8,8 +8,8 @@
 //!
 //! # Limits
 //!
-//! A merged call cannot be cancelled before cluster version 6, or once more than [`CALLS_MAX`]
-//! calls share the lease. The shard cannot withdraw a call in these cases either.
+//! A merged call cannot be cancelled once more than [`CALLS_MAX`] calls share the lease. The shard
+//! cannot withdraw such a call either.
 
 use alloc::vec::Vec;
 

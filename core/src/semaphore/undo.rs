@@ -17,37 +17,22 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
-use super::{AcquireRequest, CallPurpose, Lease, Leases, RELEASE_MIN, Stage, Step};
+use super::{AcquireRequest, CallPurpose, Lease, Leases, Stage, Step};
 use crate::call::{Failure, Reply};
 use crate::ids::{GroupId, RequestId};
 use crate::shard::command::Command;
-use crate::shard::semaphore::command::{Acquire, LEASE_MIN, SemaphoreCommand, SemaphoreOutcome};
-use crate::time::{Instant, nanos};
+use crate::shard::semaphore::command::{Acquire, SemaphoreCommand, SemaphoreOutcome};
+use crate::time::Instant;
 
 /// How the effect of an acquire is removed from the shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Undo {
     /// The field is a random id for the call. The shard records it in the row, and removes the row
-    /// once all such ids are withdrawn. Needs cluster version 6.
+    /// once all such ids are withdrawn.
     Withdraw(u64),
-    /// The holder's name belongs to this call alone, so a release by name is safe.
+    /// For the lease of ephemeral keys. Its holder's name belongs to this call alone, so a release
+    /// by name is safe.
     Release,
-    /// The fallback: a second, non-blocking acquire removes the holder from the queue. A grant
-    /// cannot be removed this way, so the caller gets an unknown outcome.
-    LeaveQueue,
-}
-
-impl Undo {
-    /// Chooses the undo for a cluster below version 6. `Release` is safe if the holder name was
-    /// generated. The runtime and the Node.js and Python packages generate the holder names of the
-    /// leases that they renew. A generated name consists of the node's name, a slash, and random
-    /// hexadecimal digits.
-    pub(crate) fn without_call_ids(node: &str, holder: &[u8], keep: bool) -> Self {
-        let random = holder.strip_prefix(node.as_bytes()).and_then(|rest| rest.strip_prefix(b"/"));
-        let digits = random.and_then(|random| random.get(..8));
-        let is_generated = digits.is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit));
-        if keep && is_generated { Self::Release } else { Self::LeaveQueue }
-    }
 }
 
 impl AcquireRequest {
@@ -60,7 +45,15 @@ impl AcquireRequest {
                 SemaphoreCommand::AcquireProvisional { acquire, call }
             }
             Undo::Withdraw(call) => SemaphoreCommand::AcquireOnce { acquire, call },
-            Undo::Release | Undo::LeaveQueue => SemaphoreCommand::Acquire(acquire),
+            Undo::Release => SemaphoreCommand::Acquire(acquire),
+        }
+    }
+
+    fn undo_command(&self) -> SemaphoreCommand<Bytes> {
+        let (name, holder) = (self.name.clone(), self.holder.clone());
+        match self.undo {
+            Undo::Withdraw(call) => SemaphoreCommand::Withdraw { name, holder, call },
+            Undo::Release => SemaphoreCommand::Release { name, holder, token: None },
         }
     }
 }
@@ -89,29 +82,14 @@ impl Leases {
 
     /// Handles the timeout of an acquire's wait.
     pub(super) fn time_out(&mut self, now: Instant, id: u64) {
-        let lease = self.all.get_mut(&id).expect("the lease exists");
-        if lease.acquire_request.undo != Undo::LeaveQueue || lease.acquire_request.wait.is_zero() {
-            return self.abort(now, id, Ok(Reply::Semaphore(SemaphoreOutcome::Taken)));
-        }
-        // The lease may have been granted in the meantime. If so, this call must report the grant.
-        lease.acquire_request.wait = Duration::ZERO;
-        lease.acquire_request.want = lease.acquire_request.want.without_creating();
-        let deadline = lease.deadline;
-        self.ask(now, id, deadline);
+        self.abort(now, id, Ok(Reply::Semaphore(SemaphoreOutcome::Taken)));
     }
 
     /// Ends an acquire without a lease, and removes any row that it may have created in the shard.
     pub(super) fn abort(&mut self, now: Instant, id: u64, result: Result<Reply, Failure>) {
         let lease = &self.all[&id];
-        let is_unknown = lease.acquire_request.undo == Undo::LeaveQueue
-            && matches!(
-                result,
-                Err(Failure::Deadline) | Ok(Reply::Semaphore(SemaphoreOutcome::Taken))
-            );
-        if let Some(command) = undo_command(lease) {
-            self.begin_undo(now, lease.group, command);
-        }
-        self.end(id, if is_unknown { Err(Failure::OutcomeUnknown) } else { result });
+        self.begin_undo(now, lease.group, lease.acquire_request.undo_command());
+        self.end(id, result);
     }
 
     /// Withdraws the call of a lease that its holder let expire. A failed acquire under the same
@@ -119,8 +97,8 @@ impl Leases {
     pub(super) fn withdraw_expired(&mut self, now: Instant, id: u64) {
         let lease = &self.all[&id];
         let AcquireRequest { keep, undo, .. } = lease.acquire_request;
-        if let (false, Undo::Withdraw(_), Some(command)) = (keep, undo, undo_command(lease)) {
-            self.begin_undo(now, lease.group, command);
+        if let (false, Undo::Withdraw(_)) = (keep, undo) {
+            self.begin_undo(now, lease.group, lease.acquire_request.undo_command());
         }
     }
 
@@ -138,18 +116,17 @@ impl Leases {
 
     fn send_undo(&mut self, now: Instant, id: u64) {
         let (group, command) = self.undoing[&id].clone();
-        let time = if is_repeatable(&command) { UNDO_TIMEOUT } else { RELEASE_MIN };
         let (command, what) = (Command::Semaphore(command), CallPurpose::Undo(id));
-        self.steps.push(Step::Write { group, command, deadline: now + time, what });
+        self.steps.push(Step::Write { group, command, deadline: now + UNDO_TIMEOUT, what });
     }
 
     /// Handles the reply to an undo. An undo is retried for as long as the node runs, because the
     /// lease that it removes could otherwise last for up to a day.
     pub(super) fn on_undone(&mut self, now: Instant, id: u64, result: &Result<Reply, Failure>) {
-        let Some((_, command)) = self.undoing.get(&id) else { return };
-        if matches!(result, Err(Failure::Deadline | Failure::OutcomeUnknown))
-            && is_repeatable(command)
-        {
+        if !self.undoing.contains_key(&id) {
+            return;
+        }
+        if matches!(result, Err(Failure::Deadline | Failure::OutcomeUnknown)) {
             return self.send_undo(now, id);
         }
         self.undoing.remove(&id);
@@ -165,7 +142,7 @@ impl Leases {
         self.releasing = Some((request, deadline));
         for id in self.all.keys().copied().collect::<Vec<_>>() {
             let Lease { group, acquire_request, stage, .. } = &self.all[&id];
-            let closed = Failure::Closed { maybe: acquire_request.undo == Undo::LeaveQueue };
+            let closed = Failure::Closed { maybe: false };
             match *stage {
                 // Do not release a lease that the application renews itself, because its holder may
                 // continue in another process.
@@ -191,28 +168,6 @@ impl Leases {
             self.steps.push(Step::Reply { request, result });
         }
     }
-}
-
-fn undo_command(lease: &Lease) -> Option<SemaphoreCommand<Bytes>> {
-    let AcquireRequest { name, holder, want, wait, undo, .. } = lease.acquire_request.clone();
-    match undo {
-        Undo::Withdraw(call) => Some(SemaphoreCommand::Withdraw { name, holder, call }),
-        Undo::Release => Some(SemaphoreCommand::Release { name, holder, token: None }),
-        Undo::LeaveQueue if wait.is_zero() || matches!(lease.stage, Stage::Held(..)) => None,
-        Undo::LeaveQueue => {
-            // If the waiter's place in the queue has expired, this acquire may be granted a new
-            // lease. Request the minimum duration, so that such a lease expires almost immediately.
-            let (want, lease, value) = (want.without_creating(), nanos(LEASE_MIN), Bytes::new());
-            let acquire = Acquire { name, holder, want, lease, waits: false, value };
-            Some(SemaphoreCommand::Acquire(acquire))
-        }
-    }
-}
-
-/// Whether an undo is retried after a timeout. An undo that removes a waiter from a queue is not
-/// retried, because a queue place that is not renewed expires within seconds.
-fn is_repeatable(command: &SemaphoreCommand<Bytes>) -> bool {
-    !matches!(command, SemaphoreCommand::Acquire(_))
 }
 
 /// The timeout of an undo. It is long, so that the undo stays ahead of later calls of the same

@@ -7,7 +7,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::format;
 use crate::ids::len_u64;
 
 /// The background work that one entry may do. An entry without an allowance has no such limit.
@@ -21,9 +20,6 @@ pub struct Allowance {
 }
 
 impl Allowance {
-    /// The entry version that introduced allowances.
-    #[doc(hidden)]
-    pub const SINCE: u8 = format::ALLOWANCES;
     /// The bytes that a row is assumed to take in addition to its payload.
     pub const ROW_BYTES: usize = 256;
 

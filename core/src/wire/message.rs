@@ -565,7 +565,7 @@ pub struct GroupStatus {
     pub applied: LogIndex,
 }
 
-/// The lowest protocol version that this library supports.
-pub const VERSION_MIN: u16 = 1;
+/// The lowest protocol version that this library supports: that of release 0.7.0.
+pub const VERSION_MIN: u16 = 10;
 /// The highest protocol version that this library supports.
 pub const VERSION_MAX: u16 = 10;

@@ -32,7 +32,7 @@ pub enum Tunneled {
     /// Sent by a world in place of a message that did not fit in its send queue. The receiver
     /// closes the tunnel in both directions.
     Overflow,
-    /// The gateway's response to an `Open` for a member that predates tunnels.
+    /// The same as `Close`. No supported release sends it.
     Unsupported,
 }
 

@@ -157,10 +157,11 @@ pub(crate) fn event_from(event: &NodeEvent) -> Option<Event> {
         NodeEvent::PeerFailed { member, address } => {
             made(RING_EV_UNREACHABLE, id(member), 0, bytes_of(address))
         }
-        NodeEvent::PeerRefused { member, address, reason, by_us } => {
+        NodeEvent::PeerRefused { member, address, reason, by_us, older } => {
             let kind = if *by_us { RING_EV_REFUSED } else { RING_EV_REFUSED_BY };
             let address = address.as_deref().unwrap_or_default();
-            let data = Bytes::from(format!("{address}{}", libring::diagnostics::explain(reason)));
+            let why = libring::diagnostics::explain_refused(reason, older.as_deref());
+            let data = Bytes::from(format!("{address}{why}"));
             made(kind, id(member), len_u64(address.len()), data)
         }
         NodeEvent::PeerFault { member, address, what } => {

@@ -20,8 +20,7 @@ use crate::header::types::{
 use crate::queue::Event;
 use crate::sys::raw;
 
-/// Decodes an operation on keys. A write becomes an action that older clusters also support, unless
-/// it uses a feature of data format 6.
+/// Decodes an operation on keys.
 ///
 /// # Safety
 /// Every view and array in `op` is readable, as is every view in those arrays.

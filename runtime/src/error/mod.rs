@@ -25,7 +25,7 @@ use ring_core::ring::TrackError;
 use ring_core::shard::kv::command::KeyError;
 use ring_core::shard::semaphore::command::{Kind, SemaphoreOutcome};
 use ring_core::shard::topic::command::TopicError;
-use ring_core::shard::ttl::{ENDING_MAX, ENDING_MAX_BEFORE_6};
+use ring_core::shard::ttl::ENDING_MAX;
 use tracing::level_filters::LevelFilter;
 
 use self::incomplete::Incomplete;
@@ -136,8 +136,7 @@ impl fmt::Display for SemaphoreError {
                 return write!(
                     f,
                     "too many holders and waiters, or too many keys with a TTL: a shard allows \
-                     {ENDING_MAX} such keys ({ENDING_MAX_BEFORE_6} until all members run 0.3.0); \
-                     spread them over more partitions, or shorten the TTL"
+                     {ENDING_MAX} such keys; spread them over more partitions, or shorten the TTL"
                 );
             }
             Self::Lost => "the lease was lost: the work under it was cancelled",

@@ -1,14 +1,15 @@
 //! The wording of a rejected connection.
 
-use ring_core::wire::message::Refusal;
+use ring_core::wire::message::{Refusal, VERSION_MIN};
 
 /// Describes a peer's rejection of a connection, with the remedy.
 #[must_use]
 pub fn explain(refusal: &Refusal) -> String {
     match refusal {
+        Refusal::Version { max, .. } if *max < VERSION_MIN => format!("it {TOO_OLD}"),
         Refusal::Version { min, max } => format!(
-            "it speaks versions {min} to {max} of the protocol: use a release that speaks one of \
-             them"
+            "it accepts only versions {min} to {max} of the protocol: upgrade the node that runs \
+             the older release"
         ),
         Refusal::ClusterName { expected } => {
             format!("its cluster is called \"{expected}\": correct the name or the address")
@@ -62,5 +63,41 @@ pub fn explain(refusal: &Refusal) -> String {
              and give clients client keys (`ring keys add`)"
                 .into()
         }
+    }
+}
+
+/// Describes the rejection in an [`Event::PeerRefused`](crate::Event::PeerRefused), with the
+/// remedy.
+#[must_use]
+pub fn explain_refused(refusal: &Refusal, older: Option<&str>) -> String {
+    match (refusal, older) {
+        (Refusal::Version { min, .. }, Some(name)) if *min > VERSION_MIN => {
+            format!("{name:?} does not support format {min}, which the cluster has: upgrade it")
+        }
+        (_, Some(name)) => format!("{name:?} {TOO_OLD}"),
+        (_, None) => explain(refusal),
+    }
+}
+
+/// The cause and the remedy for a node below [`VERSION_MIN`].
+const TOO_OLD: &str = "runs a release before 0.7.0: upgrade it to 0.7.0 first, or stop all members \
+                       and upgrade them together";
+
+#[cfg(test)]
+mod tests {
+    use ring_core::wire::message::VERSION_MAX;
+
+    use super::*;
+
+    #[test]
+    fn the_remedy_concerns_the_older_node() {
+        let ours = Refusal::Version { min: VERSION_MIN, max: VERSION_MAX };
+        assert_eq!(explain_refused(&ours, Some("b\n")), format!("\"b\\n\" {TOO_OLD}"));
+
+        let theirs = Refusal::Version { min: 1, max: VERSION_MIN - 1 };
+        assert_eq!(explain_refused(&theirs, None), format!("it {TOO_OLD}"));
+
+        let later = Refusal::Version { min: VERSION_MAX + 1, max: VERSION_MAX + 1 };
+        assert!(explain(&later).ends_with("upgrade the node that runs the older release"));
     }
 }

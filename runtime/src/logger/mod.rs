@@ -30,7 +30,7 @@ use tracing::field::display;
 use tracing::subscriber::NoSubscriber;
 
 use crate::error::proc_warnings::{explain_disabled, explain_ignored_offset, warn};
-use crate::error::refusal::explain;
+use crate::error::refusal::explain_refused;
 
 /// The log destination that a node's threads share. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -155,9 +155,10 @@ pub(crate) fn log_event(event: &Event, name_of: impl FnOnce(MemberId) -> String)
         Event::Halted { reason } => tracing::error!(%reason, "halted"),
         // A rejection by a peer is logged where the peer's address is known.
         Event::PeerRefused { by_us: false, .. } => {}
-        Event::PeerRefused { member, address, reason, by_us: true } => {
+        Event::PeerRefused { member, address, reason, by_us: true, older } => {
             let member = member.map(display);
-            tracing::warn!(member, address, "it was refused, because: {}", explain(reason));
+            let why = explain_refused(reason, older.as_deref());
+            tracing::warn!(member, address, "it was refused, because: {why}");
         }
         Event::LeaderChanged { group, term, leader } => {
             tracing::debug!(%group, %term, leader = leader.map(display), "leader changed");

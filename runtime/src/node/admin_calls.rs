@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use ring_core::format::BACKUP_NOTICES;
 use ring_core::io::AdminCall;
 
 use super::Node;
@@ -24,10 +23,9 @@ pub(super) fn log(call: &AdminCall, certificate: Option<&str>, member: &str) {
 
 impl Node {
     /// Notifies the connected members of a complete backup. It waits only until the requests are
-    /// queued, and ignores failures. An older member is skipped, because it would pass the request
-    /// to its application's catch-all handler.
+    /// queued, and ignores failures.
     pub(crate) async fn announce_backup(&self) {
-        let members = look(&self.inner.shared, |view, _| view.supporting(BACKUP_NOTICES)).await;
+        let members = look(&self.inner.shared, |view, _| view.reached_members()).await;
         let mut calls = Vec::new();
         for member in members.unwrap_or_default() {
             let request = Request::new(BACKUP).one_way().deadline(NOTICE_TIMEOUT);

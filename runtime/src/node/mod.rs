@@ -227,12 +227,6 @@ impl Node {
         self.inner.shared.events.table()
     }
 
-    #[doc(hidden)]
-    #[must_use]
-    pub fn directory(&self) -> Option<Arc<Table>> {
-        self.registry()
-    }
-
     /// Adds seed addresses (`host:port` or `unix:/path`) of this node's cluster, or of the cluster
     /// that it is to join. The node dials them repeatedly until a member responds. Clusters never
     /// merge: if a member dials another cluster, it is rejected and keeps running.

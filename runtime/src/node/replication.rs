@@ -31,13 +31,11 @@ impl Node {
     /// `replicas`, each member holds every shard until more join.
     ///
     /// # Errors
-    /// [`Refused::Invalid`] for a number out of range, [`Failure::Older`] while a member runs an
-    /// older release, and [`Failure::Deadline`] if the registry has no majority; nothing changes in
-    /// these cases. After [`Failure::OutcomeUnknown`] the value may still take effect, but it never
-    /// overwrites the value of a later call.
+    /// [`Refused::Invalid`] for a number out of range, and [`Failure::Deadline`] if the registry
+    /// has no majority; nothing changes in these cases. After [`Failure::OutcomeUnknown`] the value
+    /// may still take effect, but it never overwrites the value of a later call.
     ///
     /// [`Refused::Invalid`]: crate::Refused::Invalid
-    /// [`Failure::Older`]: crate::Failure::Older
     /// [`Failure::Deadline`]: crate::Failure::Deadline
     /// [`Failure::OutcomeUnknown`]: crate::Failure::OutcomeUnknown
     pub async fn set_replication(&self, replicas: u32) -> Result<(), Error> {

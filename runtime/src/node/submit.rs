@@ -12,7 +12,6 @@ use ring_core::ids::{RequestId, Token};
 use ring_core::shard::topic::command::TopicOutcome;
 use ring_core::shard::topic::job::command::NOT_KEPT;
 use ring_core::shard::transaction::command::Op;
-use ring_core::time::Instant;
 
 use super::Node;
 use crate::error::Error;
@@ -160,23 +159,6 @@ impl Node {
     pub fn new_holder(&self) -> Bytes {
         self.inner.shared.holders.generate()
     }
-
-    /// The time until `until`. The node tracks its leases by itself, so the other arguments are
-    /// ignored.
-    #[doc(hidden)]
-    pub fn note_held(&self, _holder: Bytes, _token: Token, until: Instant) -> Duration {
-        self.time_until(until)
-    }
-
-    /// The same as `note_held`.
-    #[doc(hidden)]
-    pub fn note_held_on(&self, _name: String, _: Bytes, _: Token, until: Instant) -> Duration {
-        self.time_until(until)
-    }
-
-    /// Has no effect: a lease ends when its release is submitted.
-    #[doc(hidden)]
-    pub fn note_released(&self, _holder: &Bytes) {}
 
     /// Whether a lease is valid.
     #[doc(hidden)]

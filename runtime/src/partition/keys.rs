@@ -1,6 +1,4 @@
-//! Expiring keys, counters, and operations on many keys. These calls need version 6 of the
-//! cluster's data format (*format 6*), and fail with [`Failure::Older`](crate::Failure::Older)
-//! while the cluster has older members.
+//! Expiring keys, counters, and operations on many keys.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -181,8 +179,7 @@ impl Partition {
     }
 }
 
-/// The [`Expiry::At`] for a point in time, which is rounded up to milliseconds. A write with this
-/// expiry needs format 7, and so fails until all members run 0.4.0.
+/// The [`Expiry::At`] for a point in time, which is rounded up to milliseconds.
 #[must_use]
 pub fn expires_at(time: SystemTime) -> Expiry {
     let nanos = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();

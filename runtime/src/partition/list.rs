@@ -30,7 +30,7 @@ impl Node {
     /// query of a shard.
     ///
     /// # Errors
-    /// Fails if a shard does not respond in time, or if the cluster has members older than 0.3.0.
+    /// Fails if a shard does not respond in time.
     /// [`Refused::Invalid`] means that `after` is not a partition name.
     pub async fn partitions_page(
         &self,

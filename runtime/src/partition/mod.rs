@@ -99,7 +99,6 @@ pub struct Info {
     /// The members that hold replicas of the shard.
     pub replicas: Vec<MemberId>,
     /// The members whose replicas vote now. They differ from `replicas` while the shard moves.
-    /// Until all members run 0.4.0, the list is empty during a move.
     pub voters: Vec<MemberId>,
     /// The shard's leader, if known.
     pub leader: Option<MemberId>,
@@ -172,17 +171,6 @@ impl Partition {
         Ok(revision)
     }
 
-    /// The older name of [`Partition::put_with_ttl`].
-    #[doc(hidden)]
-    pub async fn put_for(
-        &self,
-        key: impl Into<Bytes>,
-        value: impl Into<Bytes>,
-        time: Duration,
-    ) -> Result<Revision, Error> {
-        self.put_with(key, value, Expiry::After(time)).await
-    }
-
     /// Sets a key with a time to live. Unless it is written again, the key expires shortly after
     /// the TTL has elapsed, and never before. A watch reports the expiry as a deletion.
     ///
@@ -194,7 +182,7 @@ impl Partition {
         value: impl Into<Bytes>,
         ttl: Duration,
     ) -> Result<Revision, Error> {
-        self.put_for(key, value, ttl).await
+        self.put_with(key, value, Expiry::After(ttl)).await
     }
 
     /// Sets an ephemeral key, for example for service discovery. The key is deleted when this node

@@ -15,7 +15,7 @@ use ring_core::ring::Placement;
 use tokio::sync::{Notify, broadcast};
 
 use super::obstacles::Obstacles;
-use crate::error::refusal::explain;
+use crate::error::refusal::explain_refused;
 use crate::logger::log_event;
 use crate::security::{NoticeSource, Notices};
 use crate::sys::coop::on_any_executor;
@@ -103,8 +103,8 @@ impl Publisher {
     pub(crate) fn is_news(&self, event: &Event) -> bool {
         let (source, what) = if let Event::ChangeRefused { reason } = event {
             (None, reason.to_string())
-        } else if let Event::PeerRefused { member, reason, by_us: true, .. } = event {
-            (*member, explain(reason))
+        } else if let Event::PeerRefused { member, reason, by_us: true, older, .. } = event {
+            (*member, explain_refused(reason, older.as_deref()))
         } else if let Event::PeerFault { member, what, .. } = event {
             (*member, (*what).to_owned())
         } else {

@@ -5,7 +5,7 @@ use ring_core::ordered::OrdMap;
 use ring_core::registry::ChangeRefused;
 use ring_core::wire::message::Refusal;
 
-use crate::error::refusal::explain;
+use crate::error::refusal::explain_refused;
 
 /// What has kept a node from coming up, apart from rejections by its peers.
 #[derive(Default)]
@@ -28,10 +28,12 @@ impl Obstacles {
             self.discovery = Some(format!("it has found {count} of {expect} initial members"));
         } else if let Event::PeerConnected { address: Some(address), .. } = event {
             self.on_reached(address);
-        } else if let Event::PeerRefused { address: Some(address), reason, by_us: true, .. } = event
+        } else if let Event::PeerRefused {
+            address: Some(address), reason, by_us: true, older, ..
+        } = event
             && *reason != Refusal::Itself
         {
-            self.on_unreached(address, &explain(reason));
+            self.on_unreached(address, &explain_refused(reason, older.as_deref()));
         }
     }
 

@@ -59,6 +59,7 @@ fn a_refusal_is_kept_for_the_caller_of_open() {
     let reason = Refusal::ClusterName { expected: "other".into() };
     let (member, address) = (None, None);
     shared.events.report(Event::PeerRefused {
+        older: None,
         member,
         address,
         reason: reason.clone(),

@@ -23,7 +23,7 @@ use crate::error::Error;
 use crate::node::Node;
 use crate::state::calls::wrong;
 
-/// The options of a commit. Each option needs version 6 of the cluster's data format.
+/// The options of a commit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[must_use]
 pub struct CommitOptions {
@@ -108,7 +108,7 @@ impl Topic {
     }
 
     /// Like [`Topic::cancel`], but also frees the deduplication key with which the record was
-    /// committed. It needs version 7 of the cluster's data format.
+    /// committed.
     ///
     /// # Errors
     /// See [`Topic`].

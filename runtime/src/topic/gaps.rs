@@ -185,7 +185,7 @@ impl Start {
     /// Returns the `seq`s of the requested records that have been removed.
     async fn find_gap(&self, topic: &Topic) -> Option<Range<u64>> {
         if let Reader::NewProc(name) | Reader::MovedProc(name) = &self.reader {
-            let proc = topic.existing_proc(&show_name(name)).inspect().await.ok()?;
+            let proc = topic.existing_proc(&show_name(name)).info().await.ok()?;
             // An existing proc ignores the offset, and may have finished the removed records.
             let starts_here = matches!(self.reader, Reader::MovedProc(_))
                 || (proc.offset == Offset::After(self.position) && proc.acked_ms.is_none());
@@ -195,7 +195,7 @@ impl Start {
         }
         // Unlike a range, this query also shows where a deleted topic ended.
         let query = TopicQuery::Follow { from: self.seqs.start, limit: 1, generation: None };
-        let TopicAnswer::Records { page, rest, .. } = topic.ask(query).await.ok()?.since_6() else {
+        let TopicAnswer::Records { page, rest, .. } = topic.ask(query).await.ok()? else {
             return None;
         };
         let oldest = page.logs.first().map(|log| log.id);

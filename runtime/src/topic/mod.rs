@@ -28,7 +28,7 @@ mod writes;
 pub use commit::{Appends, CommitOptions, Committed};
 pub use lists::WorstProcs;
 pub use proc::{Claim, Proc, Subscription};
-pub use processor::{Processor, ProcessorOptions, ProcessorSettings};
+pub use processor::{Processor, ProcessorSettings};
 pub use records::{Logs, Record, RecordId, Records};
 pub use settings::{ProcOptions, ProcSettings};
 pub use writes::Written;
@@ -174,15 +174,11 @@ impl Topic {
     /// # Errors
     /// [`TopicError::NoTopic`] before the first record. See also [`Topic`].
     pub async fn length(&self) -> Result<u64, Error> {
-        Ok(self.info().await?.length)
+        Ok(self.appended().await?.length)
     }
 
-    /// Returns the topic's length, size, last id and retention rule.
-    ///
-    /// # Errors
-    /// [`TopicError::NoTopic`] before the first record. See also [`Topic`].
-    #[doc(hidden)]
-    pub async fn info(&self) -> Result<TopicInfo, Error> {
+    /// The part of [`Topic::status`] that describes the appended records, if there were any.
+    async fn appended(&self) -> Result<TopicInfo, Error> {
         let answer = self.ask(TopicQuery::Info).await?;
         if let TopicAnswer::Topic(info) = answer { Ok(info) } else { wrong_answer(answer) }
     }
@@ -192,7 +188,7 @@ impl Topic {
     /// # Errors
     /// [`TopicError::NoTopic`] if no record was appended and none is scheduled. See also [`Topic`].
     pub async fn status(&self) -> Result<TopicStatus, Error> {
-        let answer = self.ask(TopicQuery::Describe).await?.since_7();
+        let answer = self.ask(TopicQuery::Describe).await?;
         let TopicAnswer::Described(mut all) = answer else { return wrong_answer(answer) };
         all.pop().ok_or(TopicError::NoTopic.into())
     }
@@ -219,7 +215,7 @@ impl Topic {
     }
 
     /// Like [`Topic::retain`], but the rule removes only finished records: while the topic has no
-    /// proc, it removes nothing. It needs version 7 of the cluster's data format.
+    /// proc, it removes nothing.
     ///
     /// # Errors
     /// [`Refused::Invalid`](crate::Refused::Invalid) if `prune` has no limit. See also [`Topic`].
@@ -251,15 +247,13 @@ impl Topic {
     }
 
     async fn delete_with_procs(&self, destroyed: &mut u64) -> Result<(), Error> {
-        // Try the deletion before destroying any proc. If the cluster is too old to delete topics,
-        // the call then fails and the procs remain.
         let mut result = self.delete().await;
         for _ in 0..DELETE_ROUNDS {
             if result != Err(TopicError::InUse.into()) {
                 break;
             }
-            for info in self.procs().await? {
-                let proc = self.existing_proc(&show_name(&info.name));
+            for status in self.proc_statuses().await? {
+                let proc = self.existing_proc(&show_name(&status.info.name));
                 *destroyed += u64::from(unless_gone(proc.destroy().await)?.is_some());
             }
             result = match self.delete().await {

@@ -93,8 +93,7 @@ pub struct Proc {
 #[derive(Clone, Debug)]
 #[must_use = "the records stay unfinished until the claim has ended"]
 pub struct Claim {
-    #[doc(hidden)]
-    pub logs: Vec<Log>,
+    pub(super) logs: Vec<Log>,
     /// The token with which any node can ack or reclaim the claim.
     pub token: ClaimToken,
     /// The number of consecutive failed claims before this one. For a shared proc, this is the
@@ -163,14 +162,6 @@ pub(super) enum Claimer {
 
 impl Topic {
     /// Returns a handle to a proc of this topic. If the proc does not exist, the first claim
-    /// creates it with these options. For an existing proc, see [`ProcOptions`].
-    #[doc(hidden)]
-    #[must_use]
-    pub fn proc(&self, name: &str, options: ProcOptions) -> Proc {
-        self.proc_with(name, options.into())
-    }
-
-    /// Returns a handle to a proc of this topic. If the proc does not exist, the first claim
     /// creates it with these settings. For an existing proc, see [`ProcSettings`].
     #[must_use]
     pub fn proc_with(&self, name: &str, ProcSettings(given): ProcSettings) -> Proc {
@@ -229,7 +220,7 @@ impl Node {
         let queue = name.strip_prefix(DEFAULT_PREFIX).filter(|topic| is_topic(topic.as_bytes()));
         if let (Err(Error::Topic(TopicError::NoProc)), Some(topic)) = (&answer, queue) {
             let proc = self.topic(topic).existing_proc(name);
-            return proc.inspect().await.map(|_| proc);
+            return proc.info().await.map(|_| proc);
         }
         let answer = answer?;
         let TopicAnswer::Found(topic) = answer else { return wrong_answer(answer) };
@@ -331,14 +322,9 @@ impl Node {
 
     /// Releases a claim whose records have not been processed, without counting a failure. Does not
     /// wait for the result.
-    #[doc(alias("give_back", "nack"))]
+    #[doc(alias = "nack")]
     pub fn release_claim(&self, token: &ClaimToken) {
         self.inner.shared.calls.return_claim(token);
-    }
-
-    #[doc(hidden)]
-    pub fn give_back(&self, token: &ClaimToken) {
-        self.release_claim(token);
     }
 
     /// Generates a unique subscription name. Used by bindings.
@@ -454,12 +440,8 @@ impl Proc {
         self.topic.node.claim(slice::from_ref(self), count, wait, Claimer::One)?.answer().await
     }
 
-    /// Returns the proc's state.
-    ///
-    /// # Errors
-    /// [`TopicError::NoProc`] if the proc does not exist. See also [`Topic`].
-    #[doc(hidden)]
-    pub async fn inspect(&self) -> Result<ProcInfo, Error> {
+    /// The part of [`Proc::status`] that costs the shard no search.
+    pub(super) async fn info(&self) -> Result<ProcInfo, Error> {
         let answer = self.topic.ask(self.question(false)).await?;
         if let TopicAnswer::Proc(info) = answer { Ok(info) } else { wrong_answer(answer) }
     }
@@ -471,19 +453,18 @@ impl Proc {
     /// [`TopicError::NoProc`] if the proc does not exist. See also [`Topic`].
     pub async fn status(&self) -> Result<ProcStatus, Error> {
         let query = TopicQuery::Inspect { name: self.source.name.clone() };
-        let answer = self.topic.ask(query).await?.since_6();
+        let answer = self.topic.ask(query).await?;
         if let TopicAnswer::Status(status) = answer { Ok(status) } else { wrong_answer(answer) }
     }
 
     /// Like [`Proc::status`], but also returns why a serial proc's last claim failed. The cause is
-    /// kept until the proc moves on or is resumed. It is `None` before version 7 of the cluster's
-    /// data format.
+    /// kept until the proc moves on or is resumed.
     ///
     /// # Errors
     /// The same as [`Proc::status`].
     pub async fn diagnose(&self) -> Result<(ProcStatus, Option<LastFailure>), Error> {
         let query = TopicQuery::Diagnose { name: self.source.name.clone() };
-        let answer = self.topic.ask(query).await?.since_7();
+        let answer = self.topic.ask(query).await?;
         let TopicAnswer::Diagnosis(status, failure) = answer else { return wrong_answer(answer) };
         Ok((status, failure))
     }
@@ -526,11 +507,10 @@ impl Proc {
         &self,
         must_write: impl FnOnce(&ProcStatus) -> bool,
     ) -> Result<Option<ProcStatus>, Error> {
-        let (offset, _) = self.options()?;
+        self.options()?;
         let query = TopicQuery::Inspect { name: self.source.name.clone() };
         let answer = unless_gone(self.topic.ask(query).await)?;
-        let has_version_6 = matches!(answer, Some(TopicAnswer::Status(_)));
-        let found = match answer.map(TopicAnswer::since_6) {
+        let found = match answer {
             Some(TopicAnswer::Status(found)) => Some(found),
             Some(other) => return wrong_answer(other),
             None => None,
@@ -543,16 +523,7 @@ impl Proc {
                 return Ok(Some(found.clone()));
             }
         }
-        let shared = self.given.shared.filter(|&shared| shared);
-        let op = if has_version_6 || (GivenOptions { shared, ..self.given.clone() }).exceeds_rules()
-        {
-            ProcOp::Configure { options: self.given.clone().into(), creates: true }
-        } else {
-            // This replaces all rules, and so undoes a change that was made since the query.
-            let before = found.as_ref().map(|it| it.info.rules.clone()).unwrap_or_default();
-            let rules = self.given.over(&before);
-            ProcOp::Create { offset, updates: rules != before, rules }
-        };
+        let op = ProcOp::Configure { options: self.given.clone().into(), creates: true };
         self.change(op).await.map(|()| found)
     }
 

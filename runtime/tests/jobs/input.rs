@@ -83,7 +83,7 @@ fn a_job_with_an_option_out_of_range_is_refused() {
         for name in ["", "two words", &"n".repeat(250)] {
             assert_invalid(node.queue(name).add(Bytes::new()).await, "name");
         }
-        assert_eq!(node.topics().await, Ok(Vec::new()));
+        assert_eq!(node.topic_statuses().await, Ok(Vec::new()));
 
         assert_eq!(queue.add_many(many(1000)).await.unwrap().ids.len(), 1000);
         add(&node.queue(&"n".repeat(249)), "", plain().key(vec![0; 255]).priority(-5)).await;

@@ -71,7 +71,7 @@ fn the_topic_api_finds_feeds_and_claims_from_a_queue() {
         let proc = node.find_proc("queue:mail").await.unwrap();
         assert_eq!((proc.topic().name(), proc.name()), ("mail", queue.proc().name()));
         let claim = proc.claim(9, seconds(1)).await.unwrap().unwrap();
-        assert_eq!(claim.logs.len(), 1);
+        assert_eq!(claim.records().len(), 1);
         assert!(proc.claim(9, Duration::ZERO).await.unwrap().is_none(), "the key is ordered");
         claim.reclaim_with(Some(seconds(1)), Some("busy")).await.unwrap();
 
@@ -99,7 +99,7 @@ fn a_second_proc_has_its_own_jobs_and_keeps_the_topic() {
         assert_eq!(counts(&queue).await, [(Delayed, 1), (Waiting, 1)]);
 
         assert_eq!(queue.destroy().await, Ok(true));
-        assert_eq!(node.topics().await.unwrap().len(), 1);
+        assert_eq!(node.topic_statuses().await.unwrap().len(), 1);
         add(&second, "after", keyed("a")).await;
         worker.expect("after").await.complete();
     });

@@ -64,7 +64,7 @@ fn a_side_effect_that_is_not_idempotent_is_found() {
         let (charged, doubles) = (Arc::new(Mutex::new(BTreeSet::new())), Arc::new(Mutex::new(0)));
         let counted = Arc::clone(&doubles);
         let charge = move |claim: Claim| {
-            let order = claim.logs[0].id;
+            let order = claim.records()[0].id;
             let mut charged = charged.lock().unwrap();
             if has_bug || !charged.contains(&order) {
                 *counted.lock().unwrap() += u32::from(!charged.insert(order));

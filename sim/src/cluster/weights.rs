@@ -2,18 +2,15 @@
 //! hold for any layout that the placement may choose.
 //!
 //! 1. The registry lists each active member with its configured weight.
-//! 2. An active member of weight 0 has no replica, unless no member with a weight is active. It may
-//!    keep a replica of the registry while a member with a weight has an earlier release.
+//! 2. An active member of weight 0 has no replica, unless no member with a weight is active.
 //! 3. A member has between 0.9 and 1.1 times its share of the replicas, rounded down. It may always
 //!    have its share rounded up. If members share zones, this holds within each zone.
 
-use ring_core::format::{WEIGHTED_VOTERS, ZONES};
 use ring_core::ids::{GroupId, MemberId, len_u64};
 use ring_core::ordered::{OrdMap, OrdSet};
 use ring_core::registry::{Assignment, Table};
 
 use super::Cluster;
-use crate::lock;
 use crate::world::machine::Machine;
 
 impl Cluster {
@@ -23,14 +20,13 @@ impl Cluster {
             return None;
         }
         let mut zones: OrdMap<_, Vec<(MemberId, u64)>> = OrdMap::new();
-        let has_zones = self.sim.oracle(|oracle| oracle.cluster_format()) >= ZONES;
         for (member, listed) in table.active() {
             let config = &self.machine_of(member).config;
             if listed != config.weight {
                 return Some(format!("{member} has weight {}, not {listed}", config.weight));
             }
             if listed > 0 {
-                let zone = config.zone.as_ref().filter(|_| has_zones).ok_or(member);
+                let zone = config.zone.as_ref().ok_or(member);
                 zones.entry(zone).or_default().push((member, u64::from(listed)));
             }
         }
@@ -41,22 +37,16 @@ impl Cluster {
         pools.iter().find_map(|pool| unfair_share(table, pool))
     }
 
-    /// The active members that may have a replica of a group (rule 2).
-    pub(super) fn eligible(&self, table: &Table, assignment: &Assignment) -> OrdSet<MemberId> {
-        let weighted = || table.active().filter(|&(_, weight)| weight > 0).map(|(id, _)| id);
-        let is_older = |id| *lock(&self.machine_of(id).format) < WEIGHTED_VOTERS;
-        let keeps_vote = assignment.group == GroupId::DIRECTORY && weighted().any(is_older);
-        let is_eligible = |&(id, weight): &(MemberId, u16)| {
-            let has_replica = assignment.replicas().any(|replica| replica.member == id);
-            weight > 0 || weighted().next().is_none() || (keeps_vote && has_replica)
-        };
-        table.active().filter(is_eligible).map(|(id, _)| id).collect()
-    }
-
     fn machine_of(&self, member: MemberId) -> &Machine {
         let m = self.sim.oracle(|oracle| oracle.machine_of(member));
         &self.sim.machines[m.expect("the active members were compared with the machines")]
     }
+}
+
+/// The active members that may have a replica (rule 2).
+pub(super) fn eligible(table: &Table) -> OrdSet<MemberId> {
+    let is_weightless = table.active().all(|(_, weight)| weight == 0);
+    table.active().filter(|&(_, weight)| weight > 0 || is_weightless).map(|(id, _)| id).collect()
 }
 
 /// Rule 3, for members that divide their replicas among themselves.

@@ -62,7 +62,6 @@ mod store;
 mod views;
 mod workload;
 
-pub(crate) use oracle::REVISED;
 pub use replica::Replica;
 pub(crate) use replica::Setup;
 pub use schedules::CALENDARS;

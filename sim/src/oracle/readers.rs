@@ -146,13 +146,8 @@ impl Oracle {
         self.answers.shard_or_empty(self.topic_home(topic)).topics().now.kept(topic)
     }
 
-    /// Checks a batch of a reader that has fixed its start. Nodes of early releases drop headers.
-    pub(crate) fn on_records(
-        &self,
-        read: &mut RecordRead,
-        batch: &RecordBatch,
-        may_lack_headers: bool,
-    ) -> Checked {
+    /// Checks a batch of a reader that has fixed its start.
+    pub(crate) fn on_records(&self, read: &mut RecordRead, batch: &RecordBatch) -> Checked {
         let (all, kept) = (self.records_of(&read.topic), self.kept(&read.topic));
         read.kept_after.get_or_insert(kept.clone());
         if batch.follows_gap && kept.start <= read.lowest_unread() {
@@ -161,9 +156,9 @@ impl Oracle {
         read.is_gap_reported |= batch.follows_gap;
         for (log, headers) in &batch.records {
             let seq = log.id.seq;
-            let is_stored = all.get(len_usize(seq)).is_some_and(|record| {
-                record.log == *log && (record.headers == *headers || may_lack_headers)
-            });
+            let is_stored = all
+                .get(len_usize(seq))
+                .is_some_and(|record| record.log == *log && record.headers == *headers);
             if !is_stored || !read.may_deliver(log.id) {
                 return violated("READER", format!("{log:?} is wrongly delivered: {read:?}"));
             }

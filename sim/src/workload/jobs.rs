@@ -23,7 +23,7 @@ use ring_core::shard::transaction::command::Op;
 
 use super::pick;
 use crate::check::history::{self, Key};
-use crate::jobs::{REVISED, SECOND_PROC};
+use crate::jobs::SECOND_PROC;
 use crate::lock;
 use crate::plan::{JobLoad, Plan};
 use crate::rng::RngStream;
@@ -230,11 +230,6 @@ impl JobUser {
     fn fork(&mut self) -> Self {
         let rng = Rng::new(self.rng.next());
         Self { sim: Arc::clone(&self.sim), scene: Arc::clone(&self.scene), rng, ..*self }
-    }
-
-    /// Whether the node's release has the calls of format 8. The cluster may still lack them.
-    fn has_format_8(&self) -> bool {
-        *lock(&self.sim.machines[self.home].format) >= REVISED
     }
 
     /// Switches to a random running node.

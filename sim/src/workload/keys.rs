@@ -198,8 +198,7 @@ impl KeyUser {
         let ended = pending.await;
         let is_excused = match &ended {
             Ended::Answered(Ok(_)) => true,
-            Ended::Answered(Err(Failure::Older)) => self.sim.may_be_older(self.home),
-            Ended::Answered(Err(Failure::Malformed)) => false,
+            Ended::Answered(Err(Failure::Malformed | Failure::Older)) => false,
             Ended::Answered(Err(_)) | Ended::Refused(_) | Ended::Lost { .. } => !self.is_quiet,
         };
         self.sim.note(self.home, format!("key call: {ended:?}"));

@@ -120,9 +120,7 @@ impl Holder {
         let action = match self.rng.below(4) {
             0 => SemaphoreAction::Read,
             1 => match self.a_shard() {
-                shard if shard.0 % 2 == 1 || self.sim.may_be_older(machine) => {
-                    SemaphoreAction::Busiest { shard }
-                }
+                shard if shard.0 % 2 == 1 => SemaphoreAction::Busiest { shard },
                 shard => SemaphoreAction::InUse { shard, from: name.clone().into() },
             },
             2 => SemaphoreAction::Leader { known: None },

@@ -203,11 +203,10 @@ impl Round {
         }
     }
 
-    /// Checks rule 3. Before format 6, a node cannot undo a grant.
+    /// Checks rule 3.
     async fn check_leftovers(&self) {
         let Progress { may_hold, may_keep, .. } = *lock(&self.progress);
-        let may_be_older = self.machines.iter().any(|(machine, _)| self.sim.may_be_older(*machine));
-        if may_keep || may_be_older || !self.is_quiet {
+        if may_keep || !self.is_quiet {
             return;
         }
         let start = self.sim.now();

@@ -348,8 +348,7 @@ impl TopicUser {
     }
 
     fn begin(&self, topic: &Bytes, action: Action) -> (u64, Pending) {
-        let may_be_too_new = self.is_new && self.sim.may_be_older(self.home);
-        let number = self.sim.oracle(|oracle| oracle.on_topic_call(topic, &action, may_be_too_new));
+        let number = self.sim.oracle(|oracle| oracle.on_topic_call(topic, &action));
         let partition = String::from_utf8_lossy(topic).into_owned();
         self.note(format!("call {number}: {partition} {action:?}"));
         let ask = Ask { timeout: self.timeout, partition, action };

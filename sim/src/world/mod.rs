@@ -166,12 +166,6 @@ impl Sim {
         net::nanos(self.time.elapsed())
     }
 
-    /// Whether the node on a machine may believe that the cluster has a format before 8.
-    pub(crate) fn may_be_older(&self, machine: usize) -> bool {
-        (self.releases.clients_lack_calls() && machine >= self.members)
-            || (self.releases.members_lack_calls() && !self.oracle(|oracle| oracle.is_quiet()))
-    }
-
     /// Runs a closure on the oracle.
     pub fn oracle<T>(&self, ask: impl FnOnce(&mut Oracle) -> T) -> T {
         let mut watch = lock(&self.watch);

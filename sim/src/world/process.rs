@@ -216,7 +216,7 @@ impl Process {
         let (reads, is_clean) = (StoreReads::of(&restored.store), restored.closed);
         let format = *lock(&machine.format);
         let config = machine.config(me);
-        sim.oracle(|oracle| oracle.on_process(me, (&config, &restored), now.instant, format));
+        sim.oracle(|oracle| oracle.on_process(me, (&config, &restored), now.instant));
         let mut node = match Node::new(config, restored, rng.next(), now) {
             Ok(node) => node,
             Err(StartError::Config(error)) => panic!("the plan generates valid limits: {error}"),
@@ -225,7 +225,7 @@ impl Process {
         node.set_caps(&sim.caps());
         node.place_with(crate::oracle::model::ring::placement_of);
         node.limit_format(format);
-        if sim.pace.spools && format == CURRENT_FORMAT {
+        if sim.pace.spools {
             node.enable_spools();
         }
         // A plan with slow redials also does without overlapping dials.
@@ -751,7 +751,7 @@ impl Process {
             limit_handshake(message, format, |to| to == self.node.view().me());
         }
         if format < CURRENT_FORMAT {
-            self.world.sim.oracle(|oracle| oracle.on_received_by_older(format, &messages));
+            self.world.sim.oracle(|oracle| oracle.on_received_by_older(&messages));
         }
         self.note_handshakes(conn, &messages);
         self.note_raft_messages(&messages);

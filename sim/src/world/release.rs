@@ -42,16 +42,6 @@ impl Releases {
         self.has_older_members() || self.clients.is_some()
     }
 
-    /// Whether any member starts without some call of the workloads. No call needs format 9.
-    pub(crate) fn members_lack_calls(&self) -> bool {
-        self.members.iter().any(|format| *format < PREVIOUS_FORMAT)
-    }
-
-    /// Whether the client nodes lack some call of the workloads.
-    pub(crate) fn clients_lack_calls(&self) -> bool {
-        self.clients.is_some_and(|format| format < PREVIOUS_FORMAT)
-    }
-
     pub(crate) fn initial_format(&self, machine: usize, is_client: bool) -> u8 {
         let format = if is_client { self.clients } else { self.members.get(machine).copied() };
         format.unwrap_or(CURRENT_FORMAT)

@@ -1,4 +1,4 @@
-//! What only nodes do for queues: they count workers, spare full disks, and serve older releases.
+//! What only nodes do for queues: they count workers, and spare full disks.
 
 use std::time::Duration;
 
@@ -21,7 +21,6 @@ use sim::world::call::{Ask, Ended, Pending};
 use sim::world::net::nanos;
 
 use super::families::{family, keeping};
-use super::job;
 
 /// A change is counted at once, and a crashed node's workers for 30 s after its last list.
 #[madsim::test]
@@ -145,67 +144,6 @@ async fn destroy_ends_waits_and_leaves_no_rows() {
 
     assert_eq!(queue.call(1, TopicAction::Write(TopicCommand::Delete)).await, DONE);
     queue.0.until(secs(10), |sim| sim.machines.iter().all(|it| job_rows(&it.store) == 0)).await;
-}
-
-/// While a member runs 0.4.0, new calls fail, and progress and details are dropped.
-#[madsim::test]
-async fn an_older_cluster_runs_jobs_as_before() {
-    let mut queue = Queue::start(|plan| plan.releases.members = vec![8, 8, 7]).await;
-    let id = queue.add(JobCommand::Add { jobs: vec![job("", 0, None)], dedupe: None }).await;
-    queue.query(1, JobQuery::WorkerStarted).await;
-    let run = attempt(&queue.take(1).await);
-
-    for command in [
-        family("r", 1),
-        run.clone().complete("one".into()),
-        run.clone().report(None, Some("one".into())),
-        JobCommand::Cancel(JobTarget::Id(id)),
-        JobCommand::RetryRef("r".into()),
-        JobCommand::RemoveRef("r".into()),
-    ] {
-        assert_eq!(queue.write(command).await, Err(Failure::Older));
-    }
-    for query in [
-        JobQuery::Wait(JobTarget::Id(id)),
-        JobQuery::children(JobTarget::Id(id), 0),
-        JobQuery::Inspect(JobTarget::Ref("r".into())),
-    ] {
-        assert_eq!(queue.call(1, ask(query)).await, Err(Failure::Older));
-    }
-    assert_eq!(queue.write(run.clone().report(Some("half".into()), None)).await, DONE);
-    assert_eq!(queue.write(fail(&run)).await, DONE);
-    assert_eq!(queue.view(id).await.record.state, JobState::Dead);
-    queue.0.run(secs(15)).await;
-    assert_eq!(queue.workers(1).await, None);
-
-    queue.0.shut_down(3).await;
-    *queue.0.sim().machines[2].format.lock().unwrap() = 8;
-    queue.0.restart(3);
-    queue.0.settle().await;
-    queue.0.run(secs(30)).await;
-    assert_eq!(queue.workers(1).await, Some(1));
-    assert_eq!(queue.view(id).await.failures, []);
-}
-
-/// A worker of 0.4.0 sees no relations, but its acks count, and it obeys a cancellation.
-#[madsim::test]
-async fn an_older_worker_runs_the_children_of_a_family() {
-    let mut queue = Queue::start(|plan| plan.releases.clients = Some(7)).await;
-    let parent = queue.add(family("r", 2)).await;
-    let first = queue.take(CLIENT).await;
-    let second = attempt(&queue.take(CLIENT).await).id;
-    assert_eq!(first.relations, None);
-
-    assert_eq!(queue.change(CLIENT, ProcOp::Ack(attempt(&first).id)).await, Ok(Reply::Committed));
-    assert_eq!(queue.write(JobCommand::Cancel(JobTarget::Id(parent.plus(2)))).await, CHANGED);
-    assert_eq!(queue.change(CLIENT, ProcOp::Ack(second)).await, refused(TopicError::Fenced));
-    assert_eq!(queue.view(parent).await.record.state, JobState::Delayed);
-
-    queue.0.run(STALL_TIMEOUT).await;
-    let relations = queue.take(1).await.relations.unwrap();
-    let counts = relations.children.unwrap();
-    assert_eq!((counts.completed, counts.cancelled), (1, 1));
-    assert_eq!(relations.reference.unwrap(), "r");
 }
 
 /// A queue that keeps its ended jobs, in a cluster of three members and a client.

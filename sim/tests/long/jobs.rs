@@ -48,7 +48,6 @@ fn queues_pass_in_clusters() {
         CoveragePoint::FamilyRestored,
         CoveragePoint::FamilyMerged,
         CoveragePoint::ParentDelivered,
-        CoveragePoint::RelationsWithheld,
         CoveragePoint::ResultRefused,
         CoveragePoint::WaitAnswered,
     ];

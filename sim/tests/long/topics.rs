@@ -10,9 +10,6 @@ use crate::reach::pass_and_reach;
 #[test]
 fn every_seed_passes() {
     let options = Options { suite: Suite::Topics, ..Options::default() };
-    // Only a cluster of format 5 refuses the calls of job queues, and few plans have one.
-    let plans = (26..).map(|seed| options.plan_of(seed));
-    let older = plans.filter(|plan| plan.releases.members.contains(&5)).take(2);
     let expected = [
         CoveragePoint::ClaimAcked,
         CoveragePoint::ClaimTimedOut,
@@ -46,11 +43,10 @@ fn every_seed_passes() {
         CoveragePoint::Incremented,
         CoveragePoint::WallTtlRead,
         CoveragePoint::LeaseEndedInDoubt,
-        CoveragePoint::CallTooNew,
         CoveragePoint::TxnMoreShards,
         CoveragePoint::TxnUnknown,
         CoveragePoint::WriteLocked,
         CoveragePoint::SnapshotInstalled,
     ];
-    pass_and_reach((0..26).map(|seed| options.plan_of(seed)).chain(older), &expected);
+    pass_and_reach((0..26).map(|seed| options.plan_of(seed)), &expected);
 }

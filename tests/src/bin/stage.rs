@@ -5,7 +5,7 @@
 
 use std::io::Write;
 
-use libring::{Claim, Node, Offset, OnMaxReclaims, Options, ProcessorOptions};
+use libring::{Claim, Node, Offset, OnMaxReclaims, Options, ProcSettings, ProcessorSettings};
 
 #[tokio::main]
 async fn main() {
@@ -16,11 +16,14 @@ async fn main() {
     let node = Node::open(options).await.expect("the members are running");
     let mut processors = Vec::new();
     for (from, to) in [("one", "two"), ("two", "three")] {
-        let mut options = ProcessorOptions { count: 3, ..ProcessorOptions::new(&[from], &[to]) };
-        options.proc.reclaim_timeout = Some(std::time::Duration::from_millis(500));
-        options.proc.on_max_reclaims = OnMaxReclaims::Continue;
-        let copy = async |claim: Claim| Ok(claim.logs.into_iter().map(|log| log.body).collect());
-        processors.push(node.processor(from, options, copy).await.expect("a majority is running"));
+        let proc = ProcSettings::new()
+            .reclaim_timeout(std::time::Duration::from_millis(500))
+            .on_max_reclaims(OnMaxReclaims::Continue);
+        let options = ProcessorSettings::new(&[from]).to(&[to]).count(3).proc(proc);
+        let copy =
+            async |claim: Claim| Ok(claim.records().iter().map(|log| log.body.clone()).collect());
+        processors
+            .push(node.processor_with(from, options, copy).await.expect("a majority is running"));
     }
     let mut done = node.topic("three").tail(Offset::Live).await.expect("a majority is running");
     for round in 1_u64.. {

@@ -83,7 +83,7 @@ async fn handle_task(node: Node, done: String, job: Job<String>) -> Result<(), J
 }
 
 async fn handle(node: Node, partition: String, claim: Claim) -> Result<Vec<Bytes>, HandlerError> {
-    let job = String::from_utf8_lossy(&claim.logs[0].body).into_owned();
+    let job = String::from_utf8_lossy(&claim.records()[0].body).into_owned();
     print_line(&format!("started {job} after {} failures", claim.reclaims));
     match (job.split('/').next(), claim.reclaims) {
         (Some("poison"), _) | (Some("flaky"), 0 | 1) => return Err(HandlerError::new(1, job)),
@@ -102,7 +102,7 @@ async fn handle(node: Node, partition: String, claim: Claim) -> Result<Vec<Bytes
 }
 
 async fn commit_late(node: Node, partition: String, claim: Claim) {
-    let (keys, job) = (node.partition(&partition), Range::prefix(claim.logs[0].body.clone()));
+    let (keys, job) = (node.partition(&partition), Range::prefix(claim.records()[0].body.clone()));
     let mut changes = keys.watch(job).await.expect("a majority is running");
     print_line("holding the stale job");
     changes.next().await.expect("another worker commits");
@@ -110,7 +110,7 @@ async fn commit_late(node: Node, partition: String, claim: Claim) {
 }
 
 async fn commit(node: &Node, partition: &str, claim: &Claim) -> Result<(), Error> {
-    let job = &claim.logs[0].body;
+    let job = &claim.records()[0].body;
     let transaction = node.transaction();
     let before = transaction.get(partition, job.clone()).await?.unwrap_or_default();
     transaction.put(partition, job.clone(), [&before[..], b"x"].concat());

@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
-use libring::{Bytes, Node, Options, ProcOptions, Ttl};
+use libring::{Bytes, Node, Options, ProcSettings, Ttl};
 use serde_json::{Value, json};
 use tests::WAIT_TIMEOUT;
 use tests::program::Program;
@@ -171,7 +171,7 @@ async fn an_edit_loses_no_data() {
     };
 
     let (key, hour) = (Bytes::from_static(b"\xff"), Duration::from_secs(3600));
-    partition.put_for(key.clone(), "a\r\n", hour).await.expect("a put");
+    partition.put_with_ttl(key.clone(), "a\r\n", hour).await.expect("a put");
     let seen = read("ff");
     assert_eq!((&seen["label"], &seen["value"]["hex"]), (&json!("\\xff"), &json!("610d0a")));
     console.ok("write/key", &edit("ff", &seen));
@@ -201,7 +201,7 @@ async fn the_pages_of_each_list_contain_every_row_once() {
             node.partition(&name).put("k", "v").await.expect("a put");
             node.partition("keys").put(name.clone(), "v").await.expect("a put");
             node.topic(&name).commit("r").await.expect("a commit");
-            node.topic(&name).proc(&name, ProcOptions::default()).create().await.expect("a proc");
+            node.topic(&name).proc_with(&name, ProcSettings::new()).create().await.expect("a proc");
         });
     }
     writes.join_all().await;

@@ -115,7 +115,7 @@ fn a_member_that_leaves_is_drained_first() {
     let run = Run::begin(&members, &[0, 1]);
     run.wait_recovered(&["member-1", "member-2"]);
     let held = |name: &str| {
-        let table = run.client.directory().expect("the registry is known");
+        let table = run.client.registry().expect("the registry is known");
         let id = recovery::ids(&table)[name];
         table.groups.iter().filter(|group| group.on_member(id).is_some()).count()
     };

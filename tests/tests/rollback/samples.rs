@@ -47,7 +47,7 @@ pub(crate) async fn check(client: &Node, name: &str) -> Result<(), Error> {
     let last = topic.revrange(..).next_with_headers().await?.expect("the topic has records");
     assert_eq!((last.0.body, last.1), ("unread".into(), headers()), "{name}");
     assert_eq!((topic.length().await?, topic.scheduled().await?.records), (2, 1), "{name}");
-    assert_eq!(topic.existing_proc(name).inspect().await?.lag, 1, "{name}");
+    assert_eq!(topic.existing_proc(name).status().await?.info.lag, 1, "{name}");
 
     check_jobs(&queue(client, name)).await
 }

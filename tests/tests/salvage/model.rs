@@ -217,7 +217,9 @@ async fn scan(node: &Node, name: &str) -> (BTreeMap<Bytes, Bytes>, bool) {
 
 async fn records(node: &Node, name: &str) -> Option<Vec<Bytes>> {
     let all = node.topic(name).range(..).without_retry().collect().await;
-    if all.is_err() && node.topics().await.is_ok_and(|all| all.iter().all(|it| it.topic != name)) {
+    if all.is_err()
+        && node.topic_statuses().await.is_ok_and(|all| all.iter().all(|it| it.info.topic != name))
+    {
         return Some(Vec::new());
     }
     Some(all.ok()?.into_iter().map(|record| record.body).collect())

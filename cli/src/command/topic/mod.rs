@@ -305,8 +305,8 @@ async fn cancel(
 async fn delete(topic: &libring::Topic, force: bool, json: bool) -> Result<(), Stop> {
     let deleted = if force { topic.force_delete().await } else { topic.delete().await };
     if let Err(error @ Error::Topic(TopicError::InUse)) = &deleted {
-        let procs = topic.procs().await.unwrap_or_default();
-        let names: Vec<String> = procs.iter().map(|proc| output::show(&proc.name)).collect();
+        let procs = topic.proc_statuses().await.unwrap_or_default();
+        let names: Vec<String> = procs.iter().map(|proc| output::show(&proc.info.name)).collect();
         if !names.is_empty() {
             let (topic, names) = (topic.name(), names.join(", "));
             return Err(Stop::call(
@@ -320,7 +320,12 @@ async fn delete(topic: &libring::Topic, force: bool, json: bool) -> Result<(), S
 }
 
 async fn tail(topic: &libring::Topic, count: u64, follows: bool) -> Result<Logs, Error> {
-    let before = match topic.info().await {
+    // A topic that has only scheduled records has no last record yet.
+    let appended = topic.status().await.and_then(|status| match status.is_only_scheduled() {
+        true => Err(TopicError::NoTopic.into()),
+        false => Ok(status.info),
+    });
+    let before = match appended {
         Ok(info) => info.last.seq.checked_sub(count.min(info.length)).map(Position::Seq),
         Err(Error::Topic(TopicError::NoTopic)) if follows => None,
         Err(error) => return Err(error),

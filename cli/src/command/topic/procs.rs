@@ -5,7 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use clap::{Args, Subcommand};
 use libring::diagnostics::ProcStatus;
 use libring::errors::TopicError;
-use libring::{ClaimToken, Error, Node, Offset, ProcOptions, status_json};
+use libring::{ClaimToken, Error, Node, Offset, ProcSettings, status_json};
 use ring_cli_bulk::escape::escape;
 use ring_cli_bulk::record::{json_of_record, show_record};
 use ring_core::shard::command::show_name;
@@ -149,8 +149,8 @@ impl Named {
         }
         // A name that starts with `~` is a subscription. `find_proc` does not find subscriptions,
         // so search the list of all procs.
-        let all = node.procs().await.map_err(refused)?;
-        let info = all.iter().find(|info| info.name == self.proc);
+        let all = node.proc_statuses().await.map_err(refused)?;
+        let info = all.iter().map(|it| &it.info).find(|info| info.name == self.proc);
         let info = info.ok_or_else(|| refused(TopicError::NoProc.into()))?;
         Ok(node.topic(&String::from_utf8_lossy(&info.topic)).existing_proc(&self.proc))
     }
@@ -162,14 +162,14 @@ async fn claim(node: &Node, args: &Claim, json: bool) -> Result<(), Stop> {
     if !args.options.is_empty() {
         args.options.apply(&topic, &args.proc).await.map_err(refused)?;
     }
-    let proc = topic.proc(&args.proc, ProcOptions::default());
+    let proc = topic.proc_with(&args.proc, ProcSettings::new());
     let Some(claim) = proc.claim(args.count, args.wait).await.map_err(refused)? else {
         let text =
             format!("proc \"{}\": all records are acked, or another claim is open", args.proc);
         return Err(Stop::new(Code::No, text));
     };
     let token = claim.token.to_string();
-    let records = || claim.logs.iter().enumerate().map(|(at, log)| (log, claim.headers(at)));
+    let records = || claim.records().iter().enumerate().map(|(at, log)| (log, claim.headers(at)));
     let lines = records().map(|(log, headers)| show_record(log, &headers));
     let logs = records().map(|(log, headers)| json_of_record(log, &headers));
     output::emit(

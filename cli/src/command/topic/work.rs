@@ -173,7 +173,7 @@ async fn prepare(node: &Node, args: &Work) -> Result<Prepared, Stop> {
 async fn check_name(node: &Node, args: &Work) -> Result<(), Stop> {
     let Ok(found) = node.find_proc(&args.proc).await else { return Ok(()) };
     let (name, owner, topic) = (&args.proc, found.topic().name(), args.topic.as_str());
-    if owner == topic || found.inspect().await.is_err() {
+    if owner == topic || found.status().await.is_err() {
         return Ok(());
     }
     let text = format!(
@@ -224,7 +224,7 @@ impl Worker {
     async fn until_done(self: Arc<Self>) -> Result<(), Stop> {
         let check = || async {
             self.node.wait_for_procs(&[self.proc.name()], LONG_WAIT).await?;
-            let info = self.proc.inspect().await?;
+            let info = self.proc.status().await?.info;
             if info.is_disabled && info.lag > 0 { Err(TopicError::Disabled.into()) } else { Ok(()) }
         };
         let done = async {

@@ -27,7 +27,7 @@ impl<T> Listing<T> {
         action: impl Fn(GroupId) -> Action,
         rows: impl Fn(Reply) -> Option<Vec<T>>,
     ) -> Result<Self, Error> {
-        let table = node.directory();
+        let table = node.registry();
         let groups = table.iter().flat_map(|table| &table.groups).map(|group| group.group);
         let mut asked = Vec::new();
         for shard in groups.filter(|group| *group != GroupId::DIRECTORY) {

@@ -59,7 +59,7 @@ impl Caller {
         {
             return Err(Refused::Invalid { what: "a shard that the cluster does not have" });
         }
-        if call.since() > cx.cluster.version() {
+        if call.action.since() > cx.cluster.version() {
             self.wait_for_version(cx, request, call);
         } else if !cx.cluster.knows_shards() && needs_shards(&call.action) {
             self.early.hold(request, call);

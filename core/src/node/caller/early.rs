@@ -64,7 +64,7 @@ impl Caller {
         request: RequestId,
         call: Call,
     ) {
-        let is_too_old = |member: &MemberId| cx.peers.version_of(*member) < call.since();
+        let is_too_old = |member: &MemberId| cx.peers.version_of(*member) < call.action.since();
         if cx.peers.connected_members().iter().any(is_too_old)
             || cx.cluster.awaits_finalization(cx.replicas)
         {
@@ -81,7 +81,7 @@ impl Caller {
             return;
         }
         let version = cx.cluster.version();
-        let known = self.early.0.extract_if(.., |_, call| call.since() <= version);
+        let known = self.early.0.extract_if(.., |_, call| call.action.since() <= version);
         for (request, call) in known.collect::<Vec<_>>() {
             self.route(cx, request, call);
         }
@@ -97,6 +97,6 @@ impl Caller {
 
     /// Fails the waiting calls that need a greater version.
     pub(in crate::node) fn fail_calls_above(&mut self, version: u8, out: &mut Vec<Output>) {
-        self.early.fail(Failure::Older, |call| call.since() > version, out);
+        self.early.fail(Failure::Older, |call| call.action.since() > version, out);
     }
 }

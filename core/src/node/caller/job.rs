@@ -1,4 +1,4 @@
-//! Validates and routes the calls on queues, and makes those for schedules and lists of workers.
+//! Validates the calls on queues, and makes those for schedules and lists of workers.
 
 use alloc::boxed::Box;
 
@@ -7,44 +7,19 @@ use bytes::Bytes;
 use super::calls::within;
 use super::topic::check_due;
 use super::{Caller, Context, Purpose};
-use crate::call::Reply;
 use crate::config::Limits;
 use crate::error::Refused;
 use crate::event::Event;
-use crate::format;
-use crate::ids::{GroupId, RequestId};
 use crate::node::workers;
-use crate::shard::command::{Command, Query};
-use crate::shard::topic::command::TopicOutcome;
+use crate::shard::command::Query;
 use crate::shard::topic::headers::Headers;
 use crate::shard::topic::job::command::{JobCommand, NewJob, problem_of_jobs, problem_of_names};
 use crate::shard::topic::job::query::JobQuery;
 use crate::shard::topic::query::TopicQuery;
-use crate::time::Instant;
 use crate::topic::scheduler::Step;
 use crate::transaction::coordinator::STEP_TIME;
 
 impl Caller {
-    /// Sends a command to a queue. An older cluster gets no progress, and no details of failures.
-    pub(super) fn route_job(
-        &mut self,
-        cx: &mut Context<'_>,
-        call: (RequestId, Instant, GroupId),
-        names: (Bytes, Bytes),
-        mut command: JobCommand<Bytes>,
-    ) {
-        let (request, deadline, group) = call;
-        let (topic, name) = names;
-        if cx.cluster.version() < format::JOB_REPORTS {
-            if let JobCommand::Report { .. } = command {
-                let result = Ok(Reply::Topic(TopicOutcome::Done));
-                return cx.reply(request, result);
-            }
-            command = command.without_details();
-        }
-        self.router.write(cx.now, request, deadline, group, &Command::Job { topic, name, command });
-    }
-
     /// Executes the pending steps of schedules. Returns true if there were any.
     pub(super) fn drive_schedules(&mut self, cx: &mut Context<'_>) -> bool {
         let now = cx.now;
@@ -71,9 +46,6 @@ impl Caller {
     /// Runs on each tick, and whenever a list may have become due.
     pub(super) fn send_worker_lists(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
-        if cx.cluster.version() < format::WORKER_LISTS {
-            return;
-        }
         for (group, list) in self.workers.take_due(now) {
             let query = TopicQuery::Job { name: Bytes::new(), query: JobQuery::Workers(list) };
             let query = Query::Topic { topic: Bytes::new(), query: Box::new(query) };

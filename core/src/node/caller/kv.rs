@@ -1,5 +1,4 @@
-//! Routes the key-value calls that need cluster version 6, and binds ephemeral keys to this node's
-//! leases.
+//! Routes each `KeyAction`, and binds ephemeral keys to this node's leases.
 
 use alloc::boxed::Box;
 use alloc::format;

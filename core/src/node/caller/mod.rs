@@ -227,7 +227,7 @@ impl Caller {
             }
             Purpose::Schedule(what) => {
                 let clocks = Now { instant: now, wall_ms };
-                self.scheduler.on_reply(clocks, what, result, cx.cluster.version());
+                self.scheduler.on_reply(clocks, what, result);
             }
             Purpose::Subscription => {}
         }

@@ -10,7 +10,6 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::Context;
-use crate::format;
 use crate::ids::{MemberId, RequestId};
 use crate::io::Output;
 use crate::ordered::OrdMap;
@@ -111,9 +110,5 @@ impl Removals {
 }
 
 fn send_removal(cx: &mut Context<'_>, member: MemberId, force: bool) {
-    for voter in cx.cluster.registry_members(cx.peers) {
-        if cx.peers.decodes(voter, format::REMOVALS) {
-            cx.send(voter, Message::Remove { member, force });
-        }
-    }
+    cx.cluster.send_to_registry(&Message::Remove { member, force }, cx.peers, cx.out);
 }

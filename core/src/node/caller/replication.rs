@@ -14,7 +14,6 @@ use core::mem;
 
 use super::Context;
 use crate::call::{Failure, Reply};
-use crate::format;
 use crate::ids::RequestId;
 use crate::io::Output;
 use crate::ordered::OrdMap;
@@ -119,11 +118,7 @@ impl ReplicationCalls {
     ) {
         let again = cx.now + cx.config.timers.retry;
         self.calls.insert(request, Call::Sets { deadline, requested, again });
-        for member in cx.cluster.registry_members(cx.peers) {
-            if cx.peers.version_of(member) >= format::REPLICATION_CHANGES {
-                cx.send(member, Message::SetReplication(requested));
-            }
-        }
+        cx.cluster.send_to_registry(&Message::SetReplication(requested), cx.peers, cx.out);
     }
 
     fn end(&mut self, cx: &mut Context<'_>, request: RequestId, result: Result<u32, Failure>) {

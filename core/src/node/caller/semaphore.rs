@@ -12,7 +12,6 @@ use super::{Caller, Context, Purpose};
 use crate::call::{Failure, KeyLife, Reply, SemaphoreAction};
 use crate::error::Refused;
 use crate::event::Event;
-use crate::format;
 use crate::ids::{GroupId, RequestId};
 use crate::io::Output;
 use crate::semaphore::{AcquireRequest, CallPurpose, Ephemeral, Step, Undo};
@@ -55,15 +54,8 @@ impl Caller {
                 ask(self, shard, SemaphoreQuery::InUse { from }, true);
             }
             SemaphoreAction::Acquire { holder, want, lease, wait, keep, value } => {
-                let undo = match cx.cluster.version() {
-                    ..format::UNDOES_ACQUIRES => {
-                        Undo::without_call_ids(&cx.config.name, &holder, keep)
-                    }
-                    format::UNDOES_ACQUIRES.. => Undo::Withdraw(cx.rng.next()),
-                };
-                let is_provisional = cx.cluster.version() >= format::PROVISIONAL_GRANTS
-                    && lease > PLACE
-                    && !wait.is_zero();
+                let undo = Undo::Withdraw(cx.rng.next());
+                let is_provisional = lease > PLACE && !wait.is_zero();
                 let lease = nanos(lease);
                 let acquire_request = AcquireRequest {
                     name,

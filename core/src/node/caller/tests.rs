@@ -54,7 +54,7 @@ fn a_call_waits_for_its_version_and_is_then_routed() {
     let (mut setup, out) = Setup::with_early_call(format::BASE);
     assert_eq!((out, setup.caller.router().len()), (Vec::new(), 0));
 
-    assert!(setup.cluster.raise_version(format::REPLICATION_CHANGES, &setup.fixture.peers));
+    assert!(setup.cluster.raise_version(format::AUTOMATIC, &setup.fixture.peers));
     assert_eq!(setup.run(Caller::on_version), []);
     assert_eq!(setup.caller.router().len(), 1);
 }

@@ -10,7 +10,6 @@ use crate::call::{ClaimRequest, GivenOptions, Reply, TopicAction};
 use crate::config::Limits;
 use crate::error::Refused;
 use crate::event::Event;
-use crate::format;
 use crate::ids::{GroupId, RequestId};
 use crate::io::Output;
 use crate::node::workers::noted;
@@ -38,7 +37,6 @@ impl Caller {
         action: TopicAction,
     ) {
         let now = cx.now;
-        let version = cx.cluster.version();
         match action {
             TopicAction::Write(command) => {
                 self.router.write(
@@ -58,12 +56,10 @@ impl Caller {
                 cx.reply(request, result);
             }
             TopicAction::Ask { query, shard } => {
-                let query = topic_query(topic, query, cx.cluster.version());
+                let query = Query::Topic { topic, query: query.into() };
                 self.router.query(now, request, deadline, shard.unwrap_or(group), query, true);
             }
-            TopicAction::Proc { name, op: ProcOp::Reclaim(id) }
-                if id.is_shared() && version >= format::SHARED_PROCS =>
-            {
+            TopicAction::Proc { name, op: ProcOp::Reclaim(id) } if id.is_shared() => {
                 let failing =
                     Failing { claim: ((topic, name), id), delay: None, error: None, deadline };
                 self.consumer.fail(request, failing);
@@ -71,12 +67,9 @@ impl Caller {
             TopicAction::Proc { name, op } => {
                 self.change_proc(cx, (request, deadline), (topic, name), op);
             }
-            TopicAction::Fail { name, id, delay, error } if version >= format::PROC_CONTROL => {
+            TopicAction::Fail { name, id, delay, error } => {
                 let (claim, delay) = (((topic, name), id), delay.map(nanos));
                 self.consumer.fail(request, Failing { claim, delay, error, deadline });
-            }
-            TopicAction::Fail { name, id, .. } => {
-                self.change_proc(cx, (request, deadline), (topic, name), ProcOp::Reclaim(id));
             }
             TopicAction::Extend { name, id, time } => {
                 let step = ProcStep::Extend { id, time: nanos(time) };
@@ -89,7 +82,8 @@ impl Caller {
                 );
             }
             TopicAction::Job { name, command } => {
-                self.route_job(cx, (request, deadline, group), (topic, name), command);
+                let command = Command::Job { topic, name, command };
+                self.router.write(now, request, deadline, group, &command);
             }
             TopicAction::Claim(spec) => {
                 self.consumer.claim(now, request, deadline, spec, (Vec::new(), None));
@@ -141,7 +135,6 @@ impl Caller {
     /// Executes the pending steps of claims and subscriptions. Returns true if there were any.
     pub(super) fn drive_topics(&mut self, cx: &mut Context<'_>) -> bool {
         let now = cx.now;
-        self.consumer.knows_failures = cx.cluster.version() >= format::STORES_FAILURES;
         self.consumer.drive(now);
         let holds = |purpose: &Purpose| {
             matches!(purpose, Purpose::Subscription | Purpose::Workers(_))
@@ -155,7 +148,7 @@ impl Caller {
                 Step::Ask { topic, query, deadline, what } => {
                     let request = self.own.begin(Purpose::Claim(what));
                     let group = crate::ring::home_shard(&topic, cx.cluster.shards());
-                    let query = topic_query(topic, query, cx.cluster.version());
+                    let query = Query::Topic { topic, query: query.into() };
                     self.router.query(now, request, deadline, group, query, true);
                 }
                 Step::Write { proc: (topic, name), step, deadline, what } => {
@@ -202,22 +195,13 @@ impl Caller {
 
 /// Rewrites an `Ack` or a `Return` as `ProcOp::End` if the claim belongs to a *shared* proc (a
 /// work queue). Shared procs accept only that form.
-pub(super) fn convert_ending(op: &mut Op<Bytes>, version: u8) {
+pub(super) fn convert_ending(op: &mut Op<Bytes>) {
     let Op::Topic { op: TopicOp::Proc { op, .. }, .. } = op else { return };
     let (ProcOp::Ack(id) | ProcOp::Return { id, holder: None }) = *op else { return };
-    if id.is_shared() && version >= format::SHARED_PROCS {
+    if id.is_shared() {
         let ending = if *op == ProcOp::Ack(id) { Ending::Ack } else { Ending::Return };
         *op = ProcOp::End { id, ending };
     }
-}
-
-/// Builds the shard query for a topic query. In an older cluster, uses the closest older query
-/// if one exists.
-fn topic_query(topic: Bytes, query: TopicQuery, version: u8) -> Query {
-    let query = if version < format::EXTENDED_JOB_QUERIES { query.before_8() } else { query };
-    let query = if version < format::TOPIC_DIAGNOSTICS { query.before_7() } else { query };
-    let older = if version < format::EXTENDED_TOPIC_QUERIES { query.before_6() } else { None };
-    Query::Topic { topic, query: older.unwrap_or(query).into() }
 }
 
 /// Validates a topic call.

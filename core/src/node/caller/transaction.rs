@@ -46,7 +46,7 @@ impl Caller {
         deadline: Instant,
         mut ops: Vec<Op<Bytes>>,
     ) {
-        ops.iter_mut().for_each(|op| topic::convert_ending(op, cx.cluster.version()));
+        ops.iter_mut().for_each(topic::convert_ending);
         let shards = cx.cluster.shards();
         if let Some(partition) = ops.iter().find_map(Op::ephemeral_in) {
             let group = shard_of(partition, shards);

@@ -5,8 +5,7 @@
 //!    the limit of the Raft logs.
 //! 2. The catch-ups of one peer share one maximum window.
 //! 3. A follower whose store is far behind withholds the acknowledgements that no commit waits for.
-//!    The leader's window then fills, and its next probe asks again. Release 0.5.0 lacks this
-//!    rule, so it gets spooled entries only after a snapshot, and for one group at a time.
+//!    The leader's window then fills, and its next probe asks again.
 
 #[cfg(test)]
 mod tests;

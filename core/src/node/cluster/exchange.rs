@@ -13,7 +13,6 @@ use alloc::vec::Vec;
 
 use super::Cluster;
 use crate::event::Event;
-use crate::format;
 use crate::ids::{MemberId, len_u64, len_usize};
 use crate::io::Output;
 use crate::node::peers::Peers;
@@ -171,7 +170,7 @@ impl Cluster {
         peers: &mut Peers,
         out: &mut Vec<Output>,
     ) {
-        if self.zones.version() > 0 && self.may_send_table() && peers.decodes(to, format::ZONES) {
+        if self.zones.version() > 0 && self.may_send_table() {
             peers.send(to, Message::Zones(self.zones.clone()), out);
         }
     }
@@ -184,7 +183,6 @@ impl Cluster {
     ) {
         if let Some(known) = self.replication
             && self.may_send_table()
-            && peers.version_of(to) >= format::REPLICATION_CHANGES
         {
             peers.send(to, Message::Replication(known), out);
         }

@@ -36,8 +36,6 @@ pub(super) struct Cluster {
     is_bootstrapped: bool,
     /// The number of shards that this node assumes until there is a genesis. Never 0.
     assumed_shards: u32,
-    /// Whether the bootstrap cannot change that number.
-    are_shards_fixed: bool,
     /// The replication factor that this node assumes until there is a genesis.
     assumed_replicas: u32,
     table: Option<Table>,
@@ -61,7 +59,6 @@ impl Cluster {
             genesis: recovered.genesis.clone().filter(|_| !is_discovering),
             is_bootstrapped: recovered.founded,
             assumed_shards: shards_at_start(config, recovered),
-            are_shards_fixed: me.is_founder() && config.shards != 0,
             assumed_replicas: config.replication,
             table: recovered.table.clone().map(|table| *table),
             zones: Zones::default(),
@@ -103,11 +100,7 @@ impl Cluster {
 
     /// Whether [`Self::shards`] is final.
     pub(super) fn knows_shards(&self) -> bool {
-        self.genesis.is_some() || self.are_shards_fixed
-    }
-
-    pub(super) fn assume_shards(&mut self, shards: u32) {
-        self.assumed_shards = shards;
+        self.genesis.is_some() || self.me.is_founder()
     }
 }
 

@@ -1,18 +1,21 @@
 //! The cluster version, which is the entry format that all members understand, and its upgrade.
 //!
-//! 1. The registry's leader decides on the upgrade. It waits until every member that is registered
-//!    or holds replicas is connected and supports a greater version. It then writes an entry of
-//!    that version in the registry's group. It goes beyond [`format::AUTOMATIC`] only on request
-//!    (`caller/finalize.rs`), so that the members can return to the previous release until then.
-//! 2. A member that applies an entry of a greater version adopts it as the cluster version, and
+//! 1. Every node supports [`format::AUTOMATIC`], so no leader writes an older entry. A cluster that
+//!    an earlier release has stored reaches that format with each group's first entry, for which
+//!    the group needs only its own majority.
+//! 2. The registry's leader goes further only on request (`caller/finalize.rs`), so that the
+//!    members can return to the previous release until then. Every member that is registered or
+//!    holds replicas must be connected, and support the new version. The leader then writes an
+//!    entry of that version in the registry's group.
+//! 3. A member that applies an entry of a greater version adopts it as the cluster version, and
 //!    sends the version to all its peers. From then on every leader writes entries of that version,
 //!    and members reject peers that do not support that version. Older clients are still admitted.
-//! 3. Versions never decrease along a Raft log (`Group::on_lead`), so a restarted member learns the
-//!    version from its own store.
-//! 4. A new cluster starts with the greatest version that all initial members announced in their
+//! 4. Versions never decrease along a Raft log (`Group::on_lead`), so a restarted member learns the
+//!    version from its own store. Each entry is applied by the rules of its own version.
+//! 5. A new cluster starts with the greatest version that all initial members announced in their
 //!    handshakes. It thus needs no upgrade. (A single stopped member could block an upgrade.) Peer
 //!    discovery can abort, so there a member adopts the version only once the cluster exists.
-//! 5. Once the registry's leader has decided on an upgrade, it registers no older member. That
+//! 6. Once the registry's leader has decided on an upgrade, it registers no older member. That
 //!    member would be assigned replicas, and then be rejected by all its peers.
 //!
 //! The decision is made once for the whole cluster, for two reasons. If each call checked the
@@ -31,7 +34,7 @@ use alloc::vec::Vec;
 
 use super::Cluster;
 use crate::format;
-use crate::ids::{GroupId, MemberId};
+use crate::ids::MemberId;
 use crate::io::Output;
 use crate::node::peers::Peers;
 use crate::node::replicas::Replicas;
@@ -42,14 +45,13 @@ use crate::wire::message::Message;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Versions {
-    /// The version of entries that all members understand, as far as this node knows.
+    /// The version of entries that all members understand, as far as this node knows. It does not
+    /// start at `floor`: a new client would then assume that the cluster awaits a finalization.
     cluster: u8,
     /// The newest version with which this node creates a cluster.
     initial_max: u8,
-    /// The newest version that the cluster adopts without a finalization. Only tests lower it.
-    automatic: u8,
-    /// The version that the registry's group should move to, if this node leads that group.
-    next: u8,
+    /// The oldest version that this node writes (rule 1). Only tests lower it.
+    floor: u8,
 }
 
 impl Versions {
@@ -58,8 +60,7 @@ impl Versions {
         Self {
             cluster: store.iter().map(|state| state.version).max().unwrap_or(format::BASE),
             initial_max: PAYLOAD_VERSION,
-            automatic: format::AUTOMATIC,
-            next: format::BASE,
+            floor: format::AUTOMATIC,
         }
     }
 }
@@ -70,12 +71,14 @@ impl Cluster {
         self.versions.cluster
     }
 
-    /// The version of the entries that this node writes in a group which it leads.
-    pub(in crate::node) fn version_for(&self, group: GroupId) -> u8 {
-        match group {
-            GroupId::DIRECTORY => self.versions.cluster.max(self.versions.next),
-            _ => self.versions.cluster,
-        }
+    /// The version of the entries that this node writes in the groups that it leads.
+    pub(in crate::node) fn entry_version(&self) -> u8 {
+        self.versions.cluster.max(self.versions.floor)
+    }
+
+    /// See [`Node::limit_format`](crate::Node::limit_format).
+    pub(in crate::node) fn limit_format(&mut self, format: u8) {
+        self.versions.floor = format.min(format::AUTOMATIC);
     }
 
     /// Adopts a greater version that this node supports, and returns whether it did.
@@ -87,19 +90,11 @@ impl Cluster {
         is_new
     }
 
-    /// On the registry's leader, begins or abandons an upgrade that needs no finalization (rule 1).
-    /// `supported` returns the newest version of all members.
-    pub(in crate::node) fn consider_upgrade(&mut self, supported: impl FnOnce() -> u8) {
-        let Versions { cluster, automatic, .. } = self.versions;
-        self.versions.next =
-            if cluster < automatic { supported().min(automatic) } else { format::BASE };
-    }
-
     /// Whether only a finalization can raise the version. After a restart, the Raft logs may hold a
     /// finalization that the store has not applied yet.
     pub(in crate::node) fn awaits_finalization(&self, replicas: &Replicas) -> bool {
-        let Versions { cluster, automatic, .. } = self.versions;
-        cluster >= automatic && replicas.values().all(|group| group.logged_version() <= cluster)
+        let Versions { cluster, floor, .. } = self.versions;
+        cluster >= floor && replicas.values().all(|group| group.logged_version() <= cluster)
     }
 
     /// See [`Node::bootstrap_with_previous_format`](crate::Node::bootstrap_with_previous_format).
@@ -107,7 +102,7 @@ impl Cluster {
         self.versions.initial_max = format::AUTOMATIC;
     }
 
-    /// The version that all initial members support (rule 4). It counts only when this member is
+    /// The version that all initial members support (rule 5). It counts only when this member is
     /// about to store the genesis. Later, the members may have been upgraded with their data.
     pub(in crate::node) fn initial_version(&self, genesis: &Genesis, peers: &Peers) -> u8 {
         let others = genesis.members.iter().filter(|founder| founder.id != self.me);
@@ -128,7 +123,7 @@ impl Cluster {
         out: &mut Vec<Output>,
     ) {
         let version = self.versions.cluster.min(peers.version_of(to));
-        if version >= format::VERSION_MESSAGES && !self.me.is_client() {
+        if version > format::BASE && !self.me.is_client() {
             peers.send(to, Message::Version(version), out);
         }
     }
@@ -151,10 +146,5 @@ impl Cluster {
     #[cfg(test)]
     pub(in crate::node) fn set_version(&mut self, version: u8) {
         self.versions.cluster = version;
-    }
-
-    #[cfg(test)]
-    pub(in crate::node) fn set_automatic_version(&mut self, version: u8) {
-        self.versions.automatic = version;
     }
 }

@@ -87,12 +87,9 @@ impl Controller {
         self.is_due = false;
         // Update presence before any decision depends on it.
         self.note_presence(cx);
-        let genesis = cx.cluster.genesis().filter(|_| self.leads())?;
+        cx.cluster.genesis().filter(|_| self.leads())?;
         let policy = Policy {
-            shards: genesis.shards,
             replicas: cx.cluster.replicas_under(self.director.replication()),
-            is_mixed: may_older_member_lead(cx),
-            keeps_replicas: !is_fixed_placement_in_use(cx),
             recipient_timeout: self.recipient_timeout,
         };
         self.director.drive_with(cx.now, policy);
@@ -162,23 +159,4 @@ impl Context<'_> {
     fn note_admin_call(&mut self, caller: MemberId, id: u64, what: String) {
         self.admin_calls.note((self.wall_ms, self.peers, self.out), caller, (id, 0), what);
     }
-}
-
-/// Whether the registry could get a leader that chooses voters regardless of their weights. An
-/// unreachable member may return with an earlier release until the upgrade is finalized.
-fn may_older_member_lead(cx: &Context<'_>) -> bool {
-    let mut active = cx.cluster.table().into_iter().flat_map(|table| table.active());
-    let is_older = |id| cx.peers.version_of(id) < format::WEIGHTED_VOTERS;
-    cx.cluster.version() < format::WEIGHTED_VOTERS
-        && active.any(|(id, weight)| weight > 0 && is_older(id))
-}
-
-/// Whether a connected member would place the shards by their ids alone, if it came to lead the
-/// registry. An absent member does not count: the placement would then change with every failure.
-fn is_fixed_placement_in_use(cx: &Context<'_>) -> bool {
-    let Some(table) = cx.cluster.table() else { return false };
-    let registry = table.group(GroupId::DIRECTORY).into_iter().flat_map(|it| it.replicas());
-    let weighted = table.members.iter().filter(|it| it.weight > 0).map(|it| it.id);
-    let mut candidates = weighted.chain(registry.map(|replica| replica.member));
-    candidates.any(|member| cx.peers.is_older_than(member, format::PLANS_FROM_TABLE))
 }

@@ -57,9 +57,7 @@ impl Controller {
         {
             // A restarted member registers until it has learned the stored zones again.
             cx.cluster.send_zones(from, cx.peers, cx.out);
-            if cx.cluster.version() >= format::ZONES {
-                self.director.request_zone(from, zone);
-            }
+            self.director.request_zone(from, zone);
             self.on_change(cx, from, Change::Register(registration));
         }
     }
@@ -95,12 +93,8 @@ impl Controller {
             let what = format!("set the number of replicas to {}", requested.replicas);
             cx.note_admin_call(from, requested.serial, what);
         }
-        // Ignore the request in a cluster at an older version, where some members could not decode
-        // the stored setting.
-        if cx.cluster.version() >= format::REPLICATION_CHANGES {
-            self.director.request_replication(requested);
-            self.is_due = true;
-        }
+        self.director.request_replication(requested);
+        self.is_due = true;
         cx.cluster.send_replication(from, cx.peers, cx.out);
     }
 
@@ -147,12 +141,12 @@ impl Controller {
     }
 }
 
-/// Whether an upgrade that this node has begun as the registry's leader excludes a member (rule 5
+/// Whether an upgrade that this node has begun as the registry's leader excludes a member (rule 6
 /// of `cluster/version.rs`). The member repeats its request until the upgrade has ended.
 fn is_too_old_to_register(cx: &Context<'_>, member: MemberId) -> bool {
     let written =
         cx.replicas.get(&GroupId::DIRECTORY).map_or(format::BASE, |group| group.version());
-    let version = u16::from(written.max(cx.cluster.version_for(GroupId::DIRECTORY)));
+    let version = u16::from(written.max(cx.cluster.entry_version()));
     cx.peers.handshake_of(member).is_some_and(|peer| peer.version < version)
 }
 

@@ -12,7 +12,7 @@ use crate::node::link::{Accepted, Handshake, common_version};
 use crate::node::peers::OwnSide;
 use crate::ordered::OrdMap;
 use crate::registry::genesis::{Genesis, agreement, discovery_agreement};
-use crate::wire::message::{Identity, Message, Welcome};
+use crate::wire::message::{Identity, Message, VERSION_MIN, Welcome};
 
 impl Formation {
     pub(in crate::node) fn on_connected(
@@ -21,8 +21,7 @@ impl Formation {
         conn: ConnId,
         dial: Option<Dial>,
     ) {
-        let shards = self.shards_to_offer(cx, dial);
-        let me = self.identity(cx, shards);
+        let me = self.identity(cx);
         cx.peers.links_mut().on_connected(cx.now, conn, dial, &me, cx.out);
     }
 
@@ -33,7 +32,7 @@ impl Formation {
         conn: ConnId,
         message: &Message,
     ) -> Option<Handshake> {
-        let me = self.identity(cx, cx.cluster.shards());
+        let me = self.identity(cx);
         let members = known_members(cx);
         let held = self.proposal();
         let version = u16::from(cx.cluster.version());
@@ -64,7 +63,7 @@ impl Formation {
         let version = match (message, &welcome) {
             (Message::Hello(hello), _) => common_version(hello),
             (_, Some(welcome)) => welcome.version,
-            (_, None) => 1,
+            (_, None) => VERSION_MIN,
         };
         let is_listed = cx.cluster.listed(peer.member).is_some();
         cx.peers.note_admitted((&peer, version), new_boot, is_listed, cx.wal);
@@ -79,7 +78,7 @@ impl Formation {
         let response = if let Message::Hello(_) = message {
             let lacks_genesis = peer.member.is_client() || peer.cluster.is_none();
             let genesis = if lacks_genesis { self.shared_genesis(cx) } else { None };
-            Some(Welcome { version, who: self.identity(cx, cx.cluster.shards()), genesis })
+            Some(Welcome { version, who: self.identity(cx), genesis })
         } else {
             cx.peers.links_mut().identify(cx.now, conn, peer.member);
             self.note_found_at(cx, conn, peer.member);
@@ -125,7 +124,8 @@ impl Formation {
         Some(genesis)
     }
 
-    pub(in crate::node) fn identity(&self, cx: &Context<'_>, shards: u32) -> Identity {
+    pub(in crate::node) fn identity(&self, cx: &Context<'_>) -> Identity {
+        let shards = cx.cluster.shards();
         let client = cx.config.client;
         let replication = cx.config.replication;
         let cluster = &cx.config.cluster;

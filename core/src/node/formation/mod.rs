@@ -9,14 +9,12 @@
 //! | `fixed.rs` | runs the bootstrap from a fixed list |
 //! | `discovery.rs` | runs the bootstrap by peer discovery, and the joining of a cluster |
 //! | `names.rs` | maps host names in `join` to members |
-//! | `shards.rs` | how the initial members agree on the number of shards |
 
 mod discovery;
 mod fixed;
 mod handshake;
 mod identity;
 mod names;
-mod shards;
 
 use alloc::boxed::Box;
 use alloc::string::String;

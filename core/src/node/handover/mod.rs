@@ -198,10 +198,6 @@ impl Handover {
     pub(super) fn end_resign_steps(&mut self, now: Instant, is_awaited: bool) {
         self.resignation.iter_mut().for_each(|it| it.end_turn(now, is_awaited));
     }
-
-    pub(super) fn on_transfer_without_offer(&mut self, id: GroupId) {
-        self.resignation.iter_mut().for_each(|it| it.on_transfer_without_offer(id));
-    }
 }
 
 /// As a successor.

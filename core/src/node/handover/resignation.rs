@@ -6,10 +6,7 @@
 //!    during the transfer, and their senders then retry at the new leader.
 //! 3. It skips a group whose other voters that are reachable and not stopping are no majority,
 //!    because no successor could serve that group after the shutdown.
-//! 4. It stops waiting when a member that takes no offers transfers a group to it that it has not
-//!    led during the shutdown. That member is probably stopping too, and accepts no proposals for
-//!    the group until this member's connection closes.
-//! 5. It waits for at most `election_min`. The remaining groups elect a leader as after a crash.
+//! 4. It waits for at most `election_min`. The remaining groups elect a leader as after a crash.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -63,15 +60,6 @@ impl Resignation {
         }
     }
 
-    /// Ends the wait when a member that takes no offers transfers a group to this one (rule 4).
-    pub(super) fn on_transfer_without_offer(&mut self, id: GroupId) {
-        // Ignore a group that this member has just transferred. The successor may offer it back,
-        // because this member is the group's preferred leader.
-        if !self.led.contains_key(&id) {
-            self.until = None;
-        }
-    }
-
     pub(super) fn step(&mut self, lead: &Lead<'_>) -> Step {
         let raft = &lead.group.raft;
         if self.until.is_none() || !self.has_majority_without_me(lead) {
@@ -84,7 +72,7 @@ impl Resignation {
         Step { is_awaited: true, offers: self.due_offers(lead), successor: self.successor(lead) }
     }
 
-    /// Ends the wait if no group is awaited, or its time is over (rule 5).
+    /// Ends the wait if no group is awaited, or its time is over (rule 4).
     pub(super) fn end_turn(&mut self, now: Instant, is_awaited: bool) {
         self.until = self.until.filter(|&until| is_awaited && now < until);
     }
@@ -98,7 +86,7 @@ impl Resignation {
         }
         self.led.insert(id, (offered.map_or(now, |(first, _)| first), now));
         let voters = group.raft.membership().voters.iter().map(|voter| voter.member);
-        voters.filter(|&member| members.takes_offers(member)).collect()
+        voters.filter(|&member| members.is_linked(member)).collect()
     }
 
     /// Whether the group's reachable voters on other members form a majority (rule 3).
@@ -110,17 +98,14 @@ impl Resignation {
     /// A voter that can take over now (rule 2). The order of preference depends on the group, to
     /// spread the load. A voter that is behind is still better than an election after the shutdown.
     fn successor(&self, lead: &Lead<'_>) -> Option<ReplicaId> {
-        let Lead { now, id, group, members, timers } = *lead;
+        let Lead { now, id, group, timers, .. } = *lead;
         let voters = group.raft.membership().voters.iter();
         let mut able: Vec<&Replica> = voters
             .filter(|&&voter| is_reachable(lead, voter) && group.raft.could_hand_over(voter.id))
             .collect();
         let first = usize::try_from(id.0).ok()?.checked_rem(able.len())?;
         able.rotate_left(first);
-        let fitness = |voter: &Replica| match members.takes_offers(voter.member) {
-            true => self.fitness.get(&(id, voter.member)).copied(),
-            false => Some(Fitness::Ready),
-        };
+        let fitness = |voter: &Replica| self.fitness.get(&(id, voter.member)).copied();
         let may_wait = now.since(self.led.get(&id)?.0) < timers.heartbeat;
         for voter in &able {
             match fitness(voter) {
@@ -144,19 +129,3 @@ fn is_reachable(lead: &Lead<'_>, replica: Replica) -> bool {
 
 /// The longest wait for successors, whatever the election timeout.
 const WAIT_MAX: Duration = Duration::from_secs(2);
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Rule 4.
-    #[test]
-    fn a_transfer_without_an_offer_ends_the_wait_unless_the_group_returns() {
-        let mut resignation = Resignation::begin(Instant(0), &Timers::default());
-        resignation.led.insert(GroupId(1), (Instant(0), Instant(0)));
-        resignation.on_transfer_without_offer(GroupId(1));
-        assert!(resignation.is_waiting());
-        resignation.on_transfer_without_offer(GroupId(2));
-        assert!(!resignation.is_waiting());
-    }
-}

@@ -6,7 +6,6 @@ use core::time::Duration;
 use super::Condition;
 use crate::config::Timers;
 use crate::disk::DiskLevel;
-use crate::format;
 use crate::ids::{GroupId, MemberId, len_usize};
 use crate::node::peers::{Members, has_majority};
 use crate::node::replica::Group;
@@ -70,7 +69,7 @@ impl Lead<'_> {
         let better = group.raft.membership().voters.iter().copied().filter(is_better);
         let able =
             better.filter(|it| members.sickness_of(it.member).is_none_or(Sickness::is_slowness));
-        able.filter(|it| members.takes_offers(it.member) && group.has_caught_up(it.id)).collect()
+        able.filter(|it| members.is_linked(it.member) && group.has_caught_up(it.id)).collect()
     }
 
     fn is_healthier(&self, peer: MemberId, own: Condition) -> bool {
@@ -80,6 +79,6 @@ impl Lead<'_> {
                 && report.sickness != Some(Sickness::WalStalled)
                 && Duration::from_millis(report.wait_ms) <= own.outage / 4;
         }
-        self.members.decodes(peer, format::HEALTH_REPORTS) && !report.is_strained
+        self.members.is_reached(peer) && !report.is_strained
     }
 }

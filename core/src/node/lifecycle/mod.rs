@@ -26,7 +26,6 @@ use super::peers::Peers;
 use super::replicas::Replicas;
 use crate::config::Config;
 use crate::event::Event;
-use crate::format;
 use crate::ids::GroupId;
 use crate::io::Output;
 use crate::registry::{ChangeRefused, Registered, Standing};
@@ -190,8 +189,7 @@ impl Lifecycle {
             return;
         }
         let (address, weight) = (own_address(cx), cx.config.weight);
-        // Before format 7 the registry cannot store a zone.
-        let zone = cx.config.zone.as_ref().filter(|_| cx.cluster.version() >= format::ZONES);
+        let zone = cx.config.zone.as_ref();
         let is_as_configured = |listed: &Registered| {
             listed.standing == Standing::Active
                 && listed.weight == weight

@@ -11,7 +11,6 @@
 //! [`Message::Receiving`]: crate::wire::Message::Receiving
 
 use super::{Links, Stage};
-use crate::format;
 use crate::ids::ConnId;
 use crate::time::Instant;
 use crate::wire::Message;
@@ -24,7 +23,6 @@ impl Links {
         let is_midway = core::mem::replace(&mut conn.is_midway, true);
         let timeout = if is_midway { self.timers.retry } else { self.timers.election_max };
         let confirms = matches!(conn.stage, Stage::Up(_))
-            && conn.version >= u16::from(format::CONFIRMS_PROGRESS)
             && now.since(conn.acknowledged) >= timeout.min(self.timers.election_max) / 2;
         confirms.then(|| {
             conn.acknowledged = now;

@@ -7,7 +7,6 @@ use core::mem;
 use super::Peers;
 use crate::config::Timers;
 use crate::disk::{DiskLevel, DiskSpace};
-use crate::format;
 use crate::ids::{GroupId, MemberId};
 use crate::ordered::OrdMap;
 use crate::raft::message::{Membership, Replica};
@@ -45,14 +44,9 @@ impl<'a> Members<'a> {
         self.peers.is_linked(peer)
     }
 
-    /// See [`Peers::decodes`].
-    pub(in crate::node) fn decodes(self, peer: MemberId, version: u8) -> bool {
-        self.peers.decodes(peer, version)
-    }
-
-    /// Whether a member is connected, and understands offers of leadership.
-    pub(in crate::node) fn takes_offers(self, member: MemberId) -> bool {
-        self.peers.links.speaks_of(member) >= Some(u16::from(format::OFFERS))
+    /// See [`Peers::is_reached`].
+    pub(in crate::node) fn is_reached(self, member: MemberId) -> bool {
+        self.peers.is_reached(member)
     }
 
     /// The disk of a member that has reported one and is connected.
@@ -75,7 +69,7 @@ impl<'a> Members<'a> {
 
     /// The level of a member's disk, or `None` if the member is not connected.
     pub(in crate::node) fn level_of(self, member: MemberId) -> Option<DiskLevel> {
-        let is_connected = member == self.me() || self.is_linked(member);
+        let is_connected = self.is_reached(member);
         is_connected.then(|| self.disk_of(member).map_or(DiskLevel::Normal, |(_, level)| level))
     }
 
@@ -97,8 +91,7 @@ impl<'a> Members<'a> {
     ) -> impl Iterator<Item = (DiskLevel, Replica)> {
         membership.voters.iter().filter_map(move |voter| {
             let level = self.level_of(voter.member).filter(|&level| level < self.own_level())?;
-            let is_able = self.takes_offers(voter.member) && !self.is_damaged_on(voter.member, id);
-            is_able.then_some((level, *voter))
+            (!self.is_damaged_on(voter.member, id)).then_some((level, *voter))
         })
     }
 
@@ -129,14 +122,14 @@ impl<'a> Members<'a> {
         self.defect_of(member, id).is_none_or(|defect| defect == Defect::Diverged)
     }
 
-    /// The other voters that take offers, and whose replicas have no defect.
+    /// The other voters that are connected, and whose replicas have no defect.
     pub(in crate::node) fn sound_voters(
         self,
         id: GroupId,
         membership: &Membership,
     ) -> impl Iterator<Item = MemberId> {
         let voters = membership.voters.iter().map(|voter| voter.member);
-        voters.filter(move |&it| self.takes_offers(it) && self.defect_of(it, id).is_none())
+        voters.filter(move |&it| self.is_linked(it) && self.defect_of(it, id).is_none())
     }
 }
 

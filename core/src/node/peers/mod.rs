@@ -8,8 +8,6 @@
 
 mod members;
 mod starts;
-#[cfg(test)]
-mod tests;
 mod tunnels;
 
 use alloc::collections::VecDeque;
@@ -194,6 +192,7 @@ impl Peers {
     /// See [`Node::limit_format`](super::Node::limit_format).
     pub(super) fn limit_format(&mut self, format: u8) {
         self.own_version = format.min(PAYLOAD_VERSION);
+        self.links.admit_version(format.min(format::AUTOMATIC));
     }
 
     /// The newest version that a node is known to understand.
@@ -203,15 +202,6 @@ impl Peers {
         }
         let speaks = self.links.speaks_of(member).unwrap_or(u16::from(format::BASE));
         u8::try_from(speaks).unwrap_or(u8::MAX).min(PAYLOAD_VERSION)
-    }
-
-    /// Whether a member is this node or is connected, and lacks a protocol version. Unlike
-    /// [`Peers::version_of`], this knows the versions that are no format.
-    pub(super) fn is_older_than(&self, member: MemberId, version: u8) -> bool {
-        match member == self.me {
-            true => self.own_version < version.min(PAYLOAD_VERSION),
-            false => self.links.speaks_of(member).is_some_and(|speaks| speaks < version.into()),
-        }
     }
 
     /// Whether a peer can decode the messages of a version, and so can any gateway on the way.

@@ -29,7 +29,6 @@ use alloc::vec::Vec;
 use core::mem;
 use core::ops::RangeInclusive;
 
-use crate::format;
 use crate::ids::{ConnId, MemberId};
 use crate::io::Output;
 use crate::node::link::Links;
@@ -122,7 +121,9 @@ impl Tunnels {
             (Tunneled::Open { to, hello }, _) => {
                 return self.on_open(leg, (to, hello), (me, links), out);
             }
-            (Tunneled::Close, _) => return self.close_leg(leg, out).map(closed),
+            (Tunneled::Close | Tunneled::Unsupported, _) => {
+                return self.close_leg(leg, out).map(closed);
+            }
             (Tunneled::Overflow, _) => {
                 let response = leg.send(Tunneled::Close);
                 match self.close_leg(leg, out) {
@@ -131,12 +132,6 @@ impl Tunnels {
                     }
                     None => out.push(response),
                 }
-            }
-            (Tunneled::Unsupported, _) => {
-                if let Some(Exit::Here(end)) = exit {
-                    links.dial_directly(end);
-                }
-                return self.close_leg(leg, out).map(closed);
             }
             (_, None) => out.push(leg.send(Tunneled::Close)),
             (item, Some(Exit::Onward(next))) => out.push(next.send(item)),
@@ -265,9 +260,6 @@ impl Tunnels {
         let Some(conn) = links.conn_of(to) else {
             return out.push(leg.send(Tunneled::Close));
         };
-        if links.speaks_of(to) < Some(u16::from(format::TUNNELS)) {
-            return out.push(leg.send(Tunneled::Unsupported));
-        }
         let mut others = self.legs.range(Leg::all_on(leg.conn));
         let is_same = |exit: &Exit| matches!(exit, Exit::Onward(next) if next.conn == conn);
         if let Some((&earlier, _)) = others.find(|(_, exit)| is_same(exit)) {

@@ -6,7 +6,6 @@
 use super::Context;
 use super::pending::{PendingReads, ReadRequest};
 use crate::config::Limits;
-use crate::format;
 use crate::ids::{GroupId, MemberId};
 use crate::node::health::Health;
 use crate::node::space::Space;
@@ -62,8 +61,7 @@ pub(super) fn is_follower_in(cx: &Context<'_>, id: GroupId) -> bool {
 /// The error that sends a caller to the leader at once, if another member is known to lead.
 pub(super) fn redirection(cx: &Context<'_>, caller: MemberId, group: GroupId) -> Option<AskError> {
     let leader = cx.replicas.get(&group)?.raft.leader()?.member;
-    let is_understood = cx.peers.version_of(caller) >= format::REDIRECTS_WAITING_READS;
-    (leader != cx.peers.me() && is_understood).then_some(AskError::Locked { leader })
+    (leader != cx.peers.me() && cx.peers.is_reached(caller)).then_some(AskError::Locked { leader })
 }
 
 /// Waits for jobs leave a quarter of the limit to the polls of the workers that will end them.

@@ -18,7 +18,6 @@ use core::mem;
 
 use super::pending::PendingRead;
 use super::{Context, Reads};
-use crate::format;
 use crate::ids::{ConnId, MemberId, ReadId};
 use crate::io::Output;
 use crate::ordered::{OrdMap, OrdSet};
@@ -55,7 +54,6 @@ impl Reads {
         cx: &mut Context<'_>,
         id: ReadId,
         mut answer: Answer,
-        version: u8,
     ) {
         let now = cx.now;
         let Some(read) = self.pending.remove(id) else { return };
@@ -66,7 +64,6 @@ impl Reads {
             answer.advance(group.stamp_now(now));
         }
         if let Answer::Info(info) = &answer
-            && version.min(cx.peers.version_of(caller)) >= format::LISTS_VOTERS
             && let Some(raft) = cx.replicas.get(&read.group).map(|group| &group.raft)
         {
             let voters = raft.membership().all_voters().map(|voter| voter.member);
@@ -77,13 +74,13 @@ impl Reads {
         if let Answer::Topic(answer) = &mut answer
             && let TopicAnswer::Job(answer) = &mut **answer
         {
-            self.adapt_job_answer(cx, &read, answer);
+            self.count_workers(cx, &read, answer);
         }
         self.cursors.on_page(now, &read, &answer, &cx.config.timers);
         if caller != cx.peers.me() && is_large(answer.size(), cx.config.limits.response_bytes) {
             self.responses.by_peer.entry(caller).or_default().later.insert(call);
             if !read.is_deferred {
-                send_pending(cx, caller, call);
+                cx.respond(caller, call, Err(AskError::Pending));
             }
         }
         let response = if read.is_local {
@@ -103,7 +100,7 @@ impl Reads {
         if !mem::replace(&mut read.is_deferred, true) {
             let (caller, call) = (read.caller, read.call);
             self.pending.note_running(id);
-            send_pending(cx, caller, call);
+            cx.respond(caller, call, Err(AskError::Pending));
         }
     }
 
@@ -163,7 +160,7 @@ impl Reads {
             read.is_deferred && (store_works || outgoing.and_then(Outgoing::awaited_conn).is_some())
         };
         if is_pending {
-            send_pending(cx, caller, call);
+            cx.respond(caller, call, Err(AskError::Pending));
         }
         true
     }
@@ -195,8 +192,8 @@ impl Reads {
         }
     }
 
-    /// Adds to a response what the store does not know, and removes what the caller cannot decode.
-    fn adapt_job_answer(&self, cx: &mut Context<'_>, read: &PendingRead, answer: &mut JobAnswer) {
+    /// Adds the numbers of workers, which the store does not know, to a response.
+    fn count_workers(&self, cx: &mut Context<'_>, read: &PendingRead, answer: &mut JobAnswer) {
         if let JobAnswer::Measured { queues, .. } = answer {
             for (status, usage) in queues {
                 let names = (status.name.clone(), status.proc.clone());
@@ -205,8 +202,6 @@ impl Reads {
                     .get(&read.group)
                     .and_then(|it| self.workers.count_in(cx.now, it, &names));
             }
-        } else if !cx.peers.decodes(read.caller, format::JOB_RELATIONS) {
-            answer.take_relations();
         }
     }
 }
@@ -225,11 +220,5 @@ impl Outgoing {
     fn has(&self, call: u64) -> bool {
         self.later.contains(&call)
             || self.awaited.as_ref().is_some_and(|(_, calls)| calls.contains(&call))
-    }
-}
-
-fn send_pending(cx: &mut Context<'_>, caller: MemberId, call: u64) {
-    if cx.peers.version_of(caller) >= format::PENDING_READS {
-        cx.respond(caller, call, Err(AskError::Pending));
     }
 }

@@ -11,7 +11,6 @@ use super::Space;
 use super::shares::{self, Share};
 use crate::disk::{DiskFull, DiskLevel, DiskSpace};
 use crate::encoding::encode;
-use crate::format;
 use crate::ids::{GroupId, MemberId, ReplicaId, len_u64};
 use crate::node::peers::{Members, has_majority};
 use crate::node::replica::Group;
@@ -49,7 +48,7 @@ impl Space {
     /// for it.
     pub(in crate::node) fn admit(
         &mut self,
-        (caller, id): (MemberId, GroupId),
+        id: GroupId,
         command: &mut Bytes,
         (members, wal, replicas): (Members<'_>, &Wal, &Replicas),
     ) -> (Verdict, bool) {
@@ -57,7 +56,7 @@ impl Space {
         shard.drop_failure_details(command);
         let is_paced =
             shard.group.allowance.is_some() && Growth::of(command) == Growth::Cancellation;
-        let verdict = match self.judge(shard, caller, command) {
+        let verdict = match self.judge(shard, command) {
             Verdict::Accept
                 if is_paced && !self.has_room_for_cancellation(id, (members, wal, replicas)) =>
             {
@@ -109,7 +108,7 @@ impl Space {
         fits
     }
 
-    fn judge(&self, shard: Shard<'_>, caller: MemberId, command: &[u8]) -> Verdict {
+    fn judge(&self, shard: Shard<'_>, command: &[u8]) -> Verdict {
         let Shard { id, group, members, wal } = shard;
         let staged = len_u64(command.len() + group.staged().1);
         let is_plentiful = self.headroom(wal) >= self.reserve() + 2 * staged;
@@ -120,17 +119,17 @@ impl Space {
         let has_queues = group.news.jobs.queues > 0;
         let growth = Growth::of(command);
         let level = match growth {
-            Growth::Claims if has_queues && members.decodes(caller, format::DISK_MESSAGES) => {
+            Growth::Claims if has_queues => {
                 return self.judge_rows(shard, staged, shares::CLAIM_FLOOR);
             }
             Growth::JobError | Growth::Cancellation => {
                 return self.judge_rows(shard, staged, shares::FAILURE_FLOOR);
             }
-            Growth::Lease if members.decodes(caller, format::REFUSES_ACQUIRES) => {
+            Growth::Lease => {
                 return self.judge_rows(shard, staged, shares::LEASE_FLOOR);
             }
-            Growth::Bounded | Growth::Claims | Growth::Lease if fits => return Verdict::Accept,
-            Growth::Bounded | Growth::Claims | Growth::Lease => return Verdict::Delay,
+            Growth::Bounded | Growth::Claims if fits => return Verdict::Accept,
+            Growth::Bounded | Growth::Claims => return Verdict::Delay,
             Growth::DeadLetter | Growth::JobResult => DiskLevel::Critical,
             // A delay would hold up the extensions that follow it in its session.
             Growth::Progress => {

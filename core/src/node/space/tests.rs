@@ -48,7 +48,7 @@ fn data_needs_a_connected_majority_with_room_and_a_deletion_does_not() {
         let view = (fixture.members(), &fixture.wal, &fixture.replicas);
         for (command, expected) in [(&put, of_put), (&delete, of_delete)] {
             let mut command = Bytes::from(command.clone());
-            let found = space_of(&fixture).admit((MemberId(2), SHARD), &mut command, view);
+            let found = space_of(&fixture).admit(SHARD, &mut command, view);
             assert_eq!(found, (expected, false), "{states:?}");
         }
     }
@@ -125,7 +125,7 @@ fn cancellations_in_flight_fit_into_a_quarter_of_the_spare_bytes() {
     let command = JobCommand::Cancel(JobTarget::Ref("r".into()));
     let cancel = Command::<Bytes>::Job { topic: "t".into(), name: "q".into(), command };
     let mut cancel = Bytes::from(encode(&cancel));
-    let mut verdict = |space: &mut Space| space.admit((MemberId(2), SHARD), &mut cancel, view).0;
+    let mut verdict = |space: &mut Space| space.admit(SHARD, &mut cancel, view).0;
     for index in 1..=4 {
         assert_eq!(verdict(&mut space), Verdict::Accept, "cancellation {index}");
         space.on_cancellation_staged(SHARD, LogIndex(index));

@@ -57,12 +57,3 @@ fn a_finalization_and_a_refill_are_noted() {
     cluster.run(Duration::from_secs(5));
     assert_eq!(noted(&mut cluster), ["client: finalize the upgrade to format 9"]);
 }
-
-#[test]
-fn an_older_member_is_not_among_those_to_notify_of_a_backup() {
-    let mut cluster = Cluster::start(3);
-    (cluster.net.old, cluster.net.old_version) = ([1].into(), Some(8));
-    cluster.run(Duration::from_secs(5));
-    let notified = cluster.members[0].node.view().supporting(crate::format::BACKUP_NOTICES);
-    assert_eq!(notified, [0, 2].map(|index: usize| cluster.members[index].node.me()));
-}

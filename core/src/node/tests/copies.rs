@@ -148,7 +148,7 @@ fn the_refusal_of_its_own_copy_halts_no_original() {
     let node = &mut cluster.members[0].node;
     for second in 10..40 {
         let now = Instant(second * 1_000_000_000);
-        node.on_refused(now, ConnId(u64::MAX), None, Refusal::Twin, false);
+        node.on_refused(now, ConnId(u64::MAX), (None, None), Refusal::Twin, false);
     }
     assert!(!node.halted);
 }

@@ -212,16 +212,6 @@ fn a_resent_command_that_was_applied_reports_its_outcome() {
 }
 
 #[test]
-fn a_client_of_an_earlier_release_gets_an_error_that_it_can_decode() {
-    let mut cluster = Cluster::with_free([80; 3]);
-    (cluster.net.old, cluster.net.old_version) = ([3].into(), Some(6));
-    let client = cluster.client("m0", Config::default());
-    cluster.run(Duration::from_secs(2));
-    assert_eq!(cluster.call(client, put("new", "v")), Err(Failure::Locked));
-    assert!(is_absent(&mut cluster, "new"));
-}
-
-#[test]
 fn a_measurement_counts_for_the_commands_of_its_own_turn() {
     let mut cluster = Cluster::start(1);
     cluster.call(0, put("k", "opens a session")).unwrap();

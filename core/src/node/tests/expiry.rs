@@ -80,14 +80,6 @@ fn a_clock_that_was_ahead_does_not_affect_later_keys() {
 }
 
 #[test]
-fn an_expiry_by_the_wall_clock_waits_for_format_7() {
-    let mut cluster = Cluster::start(3);
-    (cluster.net.old, cluster.net.old_version) = (OrdSet::from([2]), Some(6));
-    cluster.run(SECOND * 6);
-    assert_eq!(cluster.call(0, put_until("k", START_MS)), Err(Failure::Older));
-}
-
-#[test]
 fn a_planned_transfer_does_not_prolong_a_ttl() {
     let (mut cluster, leader) = start();
     let (key, value) = (Bytes::from("k"), Bytes::from("v"));

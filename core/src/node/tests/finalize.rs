@@ -1,10 +1,8 @@
 //! An upgraded cluster keeps its format until a call finalizes the upgrade.
 
 use super::*;
-use crate::call::KeyAction;
 use crate::error::Refused;
 use crate::extensions::Field;
-use crate::format::AUTOMATIC;
 use crate::shard::PAYLOAD_VERSION;
 use crate::wire::finalize::FinalizeRequest;
 
@@ -14,7 +12,6 @@ impl Cluster {
     /// A cluster that the previous release has created, and whose three members are upgraded.
     fn upgraded() -> Self {
         let mut cluster = Self::start(3);
-        cluster.net.old_version = Some(AUTOMATIC.into());
         cluster.run_with_older(&[0, 1, 2]);
         cluster.run_with_older(&[]);
         cluster
@@ -22,11 +19,7 @@ impl Cluster {
 
     /// Lets exactly these members run the earlier release.
     fn run_with_older(&mut self, older: &[usize]) {
-        self.net.old = older.iter().copied().collect();
-        let format = self.net.old_version.unwrap() as u8;
-        for (index, member) in self.members.iter_mut().enumerate() {
-            member.node.limit_format(if older.contains(&index) { format } else { u8::MAX });
-        }
+        self.set_older(older);
         self.break_links(|_, _| true);
         self.run(SECOND * 10);
     }
@@ -167,28 +160,21 @@ fn unknown_formats_and_fields_change_nothing() {
     cluster.assert_format(AUTOMATIC);
 }
 
-/// Here format 6 stands for a format that needs a finalization.
 #[test]
 fn a_call_that_needs_the_finalization_fails_at_once() {
-    let mut cluster = Cluster::start(3);
-    cluster.members.iter_mut().for_each(|member| member.node.cluster.set_automatic_version(5));
-    cluster.net.old_version = Some(5);
-    cluster.run_with_older(&[0, 1, 2]);
-    cluster.run_with_older(&[]);
-    let ttl = || Action::Key(KeyAction::Ttl { key: Bytes::from("k") });
-    assert_eq!(cluster.call(0, ttl()), Err(Failure::Older));
+    let mut cluster = Cluster::upgraded();
+    assert_eq!(cluster.call(0, newest_jobs()), Err(Failure::Older));
 
     // This client makes its call before it knows the format.
     cluster.net.loses = Some(|message| matches!(message, Message::Version(_)));
     let client = cluster.client("m0", Config::default());
-    cluster.members[client].node.cluster.set_automatic_version(5);
     cluster.run(SECOND);
-    let early = cluster.submit(client, "p", ttl());
+    let early = cluster.submit(client, "p", newest_jobs());
     cluster.net.loses = None;
     cluster.break_links(|from, to| from == client || to == client);
     cluster.run(SECOND * 3);
     assert_eq!(cluster.members[client].replies.get(&early), Some(&Err(Failure::Older)));
 
     assert_eq!(cluster.finalize(0), Ok(()));
-    assert_eq!(cluster.call(0, ttl()), Ok(Reply::Ttl(None)));
+    assert!(cluster.call(0, newest_jobs()).is_ok());
 }

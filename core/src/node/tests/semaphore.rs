@@ -347,7 +347,7 @@ fn a_release_goes_on_after_a_short_deadline() {
 fn an_acquire_ends_at_its_deadline_while_the_disk_stalls_at_the_start() {
     let mut cluster = Cluster::start(1);
     cluster.members[0].disk_stalls = true;
-    cluster.members[0].node.cluster.set_version(2); // as after a restart
+    cluster.members[0].node.cluster.set_version(crate::format::AUTOMATIC); // as after a restart
 
     let request = cluster.acquire(0, "door", "a", 60);
     cluster.run(SECOND * 3600);

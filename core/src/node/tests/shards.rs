@@ -1,5 +1,4 @@
-//! Bootstrap of members without a configured number of shards. A member that is configured with 64
-//! shards stands in for release 0.1.0, whose handshake is the same.
+//! Bootstrap of members without a configured number of shards.
 
 use super::*;
 use crate::ring::shard_of;
@@ -75,18 +74,6 @@ fn a_new_cluster_has_16() {
 }
 
 #[test]
-fn initial_members_adopt_the_default_of_a_late_0_1_member() {
-    for (by, old) in [(By::List, 0), (By::List, 2), (By::Number, 0), (By::Number, 2)] {
-        let mut cluster = Cluster::founders(by, [0, 1, 2].map(|k| if k == old { 64 } else { 0 }));
-        cluster.net.old.insert(old);
-        cluster.net.isolated.insert(old);
-        cluster.run(WHILE);
-        cluster.net.isolated.clear();
-        cluster.assert_early_call(1, 64);
-    }
-}
-
-#[test]
 fn any_other_number_is_refused() {
     for by in [By::List, By::Number] {
         let mut cluster = Cluster::founders(by, [8, 0, 0]);
@@ -97,7 +84,7 @@ fn any_other_number_is_refused() {
 }
 
 #[test]
-fn a_bootstrap_that_the_first_release_began_is_finished() {
+fn an_interrupted_bootstrap_is_finished_with_its_own_number() {
     for by in [By::List, By::Number] {
         let mut first = Cluster::founders(by, [64; 3]);
         first.assert_shards(64);
@@ -110,20 +97,12 @@ fn a_bootstrap_that_the_first_release_began_is_finished() {
                 let log = first.log_of(place);
                 let holds = on_all || first.members[place].node.me() == proposer;
                 let genesis = log.genesis.filter(|_| holds);
-                cluster.start_at(place, by, 0, Recovered { genesis, founded: false, ..log });
+                let shards = if holds { 0 } else { 64 };
+                cluster.start_at(place, by, shards, Recovered { genesis, founded: false, ..log });
             }
             cluster.assert_early_call(1, 64);
         }
     }
-}
-
-#[test]
-fn a_wiped_initial_member_of_the_first_release_detects_the_wipe() {
-    let mut cluster = Cluster::founders(By::List, [64; 3]);
-    cluster.assert_shards(64);
-    cluster.start_at(1, By::List, 0, Recovered::default());
-    cluster.run(WHILE);
-    assert_eq!(cluster.members[1].halt, Some(Halt::Wiped));
 }
 
 #[test]
@@ -149,19 +128,5 @@ fn a_majority_serves_every_call_if_a_member_stops_right_after_the_bootstrap() {
         cluster.break_links(|from, _| from == stopped);
         let create = Action::Semaphore(crate::call::SemaphoreAction::Create { permits: 1 });
         assert!(matches!(cluster.call(1, create), Ok(Reply::Semaphore(_))), "{by:?} {stopped}");
-    }
-}
-
-#[test]
-fn a_clients_hello_does_not_decide_the_number() {
-    for (member, shards) in [(MemberId::client(7), 16), (MemberId(2), 64)] {
-        let mut cluster = Cluster::founders(By::List, [0; 3]);
-        let (now, node, conn) = (cluster.now, &mut cluster.members[0].node, ConnId(9999));
-        let own = node.with_formation(now.instant, |it, cx| it.identity(cx, 64));
-        let identity = crate::wire::message::Identity { member, ..own };
-        let hello = crate::wire::message::Hello { version_min: 1, version_max: 1, who: identity };
-        node.handle(now, Input::Connected { conn, dial: None });
-        node.handle(now, Input::Message { conn, message: Message::Hello(hello.into()) });
-        assert_eq!(node.cluster.shards(), shards);
     }
 }

@@ -1,17 +1,9 @@
-//! A cluster is upgraded member by member.
+//! Peers of other releases, and calls that wait for the cluster version.
 
 use super::*;
-use crate::call::{KeyAction, SemaphoreAction, TopicAction, TransactionAction};
-use crate::format::AUTOMATIC;
-use crate::ids::Boot;
-use crate::shard::kv::command::{Expiry, KeyCommand};
-use crate::shard::topic::command::TopicOp;
-use crate::shard::topic::job::command::{JobCommand, NewJob};
-use crate::shard::topic::job::query::JobQuery;
-use crate::shard::topic::query::TopicQuery;
-use crate::shard::transaction::command::Op;
-use crate::wire::message::Refusal;
-use crate::wire::message::VERSION_MAX;
+use crate::call::SemaphoreAction;
+use crate::shard::PAYLOAD_VERSION;
+use crate::wire::message::{Refusal, VERSION_MAX, VERSION_MIN};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -19,86 +11,47 @@ fn create() -> Action {
     Action::Semaphore(SemaphoreAction::Create { permits: 1 })
 }
 
+/// The reasons and names in the refusals that a member has made.
+fn refusals_by(cluster: &Cluster, member: usize) -> Vec<(Refusal, Option<String>)> {
+    let mut refusals = Vec::new();
+    for event in &cluster.members[member].events {
+        if let Event::PeerRefused { reason, by_us: true, older, .. } = event {
+            refusals.push((reason.clone(), older.clone()));
+        }
+    }
+    refusals.dedup();
+    refusals
+}
+
 #[test]
-fn new_calls_wait_for_the_last_older_member_and_older_ones_stay_out_then() {
+fn a_member_or_client_of_an_unsupported_release_is_refused_by_name() {
+    for (older, name) in [(2, "m2"), (3, "client")] {
+        let mut cluster = Cluster::start(3);
+        cluster.run(SECOND * 3);
+        cluster.client("m0", Config::default());
+        cluster.net.old = ([older].into(), VERSION_MIN - 1);
+        cluster.break_links(|from, _| from == older);
+        cluster.run(SECOND * 5);
+
+        let reason = Refusal::Version { min: VERSION_MIN, max: VERSION_MAX };
+        assert_eq!(refusals_by(&cluster, 0), [(reason, Some(name.to_string()))]);
+        assert!(!cluster.members[0].node.peers.is_linked(cluster.members[older].node.me()));
+        assert!(matches!(cluster.call(0, put("a", "1")), Ok(Reply::Written { .. })));
+    }
+}
+
+#[test]
+fn a_member_without_the_clusters_format_stays_out() {
     let mut cluster = Cluster::start(3);
-    cluster.net.old.insert(2);
+    cluster.run(SECOND * 3);
+    cluster.set_older(&[1]);
+    cluster.break_links(|from, _| from == 1);
     cluster.run(SECOND * 10);
 
-    assert!(matches!(cluster.call(0, put("a", "1")), Ok(Reply::Written { .. })));
-    assert_eq!(cluster.call(0, create()), Err(Failure::Older));
-    let older =
-        |cluster: &Cluster| cluster.members.iter().all(|member| member.node.cluster.version() == 1);
-    assert!(older(&cluster));
-
-    // Upgrade the older member to the current release.
-    cluster.net.old.clear();
-    cluster.break_links(|from, to| from == 2 || to == 2);
-    cluster.run(SECOND * 10);
-    assert!(matches!(cluster.call(0, create()), Ok(Reply::Semaphore(_))));
-    assert!(cluster.members.iter().all(|member| member.node.cluster.version() == AUTOMATIC));
-
-    // Another member is downgraded. Its peers refuse it with the reason.
-    cluster.net.old.insert(1);
-    cluster.break_links(|from, to| from == 1 || to == 1);
-    cluster.members[1].events.clear();
-    cluster.run(SECOND * 10);
-    let reason = Refusal::Version { min: AUTOMATIC.into(), max: VERSION_MAX };
-    let reported = cluster.members[1].events.iter().any(|event| match event {
-        Event::PeerRefused { reason: reported, .. } => *reported == reason,
-        _ => false,
-    });
-    assert!(reported, "{:?}", cluster.members[1].events);
+    let reason = Refusal::Version { min: PAYLOAD_VERSION.into(), max: VERSION_MAX };
+    assert_eq!(refusals_by(&cluster, 0), [(reason, Some("m1".to_string()))]);
     assert!(!cluster.members[0].node.peers.is_linked(MemberId(2)));
     assert!(matches!(cluster.call(0, put("a", "2")), Ok(Reply::Written { .. })));
-}
-
-#[test]
-fn key_calls_of_version_6_fail_in_a_cluster_of_version_5() {
-    let mut cluster = Cluster::start(3);
-    cluster.net.old.insert(2);
-    cluster.net.old_version = Some(5);
-    cluster.run(SECOND * 10);
-
-    let (key, expiry) = (|| Bytes::from("k"), Expiry::After(SECOND));
-    let actions = [
-        KeyAction::Write(KeyCommand::Increment { key: key(), by: 1, expiry }),
-        KeyAction::Ttl { key: key() },
-        KeyAction::GetMany { keys: Vec::from([key()]) },
-        KeyAction::Keys { from: key(), to: None, limit: 1 },
-        KeyAction::Partitions { shard: GroupId(1), from: Bytes::new(), limit: 1 },
-    ];
-    let ops = Vec::from([Op::PutWith { partition: key(), key: key(), value: key(), expiry }]);
-    let commit = Action::Transaction(TransactionAction::Commit { ops });
-    for action in actions.map(Action::Key).into_iter().chain([commit]) {
-        assert_eq!(cluster.call(0, action), Err(Failure::Older));
-    }
-}
-
-#[test]
-fn queue_calls_fail_in_a_cluster_of_version_6() {
-    let mut cluster = Cluster::start(3);
-    cluster.net.old.insert(2);
-    cluster.net.old_version = Some(6);
-    cluster.run(SECOND * 10);
-
-    let (name, jobs) = (|| Bytes::from("queue:mail"), || Vec::from([NewJob::default()]));
-    let commands = [
-        JobCommand::Add { jobs: jobs(), dedupe: None },
-        JobCommand::Configure { settings: Default::default(), paused: Some(true), creates: true },
-        JobCommand::RemoveCron(Bytes::from("daily")),
-    ];
-    let writes = commands.map(|command| Action::Topic(TopicAction::Job { name: name(), command }));
-    let query = TopicQuery::Job { name: name(), query: JobQuery::Status };
-    let status = Action::Topic(TopicAction::Ask { query, shard: None });
-    let op = TopicOp::Add { ms: None, name: name(), jobs: jobs() };
-    let ops = Vec::from([Op::Topic { topic: Bytes::from("mail"), op }]);
-    let commit = Action::Transaction(TransactionAction::Commit { ops });
-    for action in writes.into_iter().chain([status, commit]) {
-        let request = cluster.submit(0, "mail", action);
-        cluster.run(SECOND);
-        assert_eq!(cluster.members[0].replies.get(&request), Some(&Err(Failure::Older)));
-    }
 }
 
 /// A call that arrives before the members have agreed on the version waits, but only until its
@@ -119,9 +72,9 @@ fn a_call_waits_for_the_version_until_its_deadline() {
 #[test]
 fn a_waiting_call_fails_as_soon_as_an_older_member_connects() {
     let mut cluster = Cluster::start(3);
-    cluster.net.old.insert(2);
+    cluster.set_older(&[2]);
     cluster.net.isolated.extend([1, 2]);
-    let request = cluster.submit(0, "s", create());
+    let request = cluster.submit(0, "p", newest_jobs());
     cluster.run(SECOND);
     assert_eq!(cluster.members[0].replies.get(&request), None);
 

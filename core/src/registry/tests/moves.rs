@@ -37,13 +37,7 @@ impl Cluster {
         let settings = DirectorSettings { replace_after, name_after, moving_max, members_max: 255 };
         let mut cluster = Self {
             director: Director::new(settings),
-            policy: Policy {
-                shards,
-                replicas: 3,
-                is_mixed: false,
-                keeps_replicas: true,
-                recipient_timeout: SECOND * 2,
-            },
+            policy: Policy { replicas: 3, recipient_timeout: SECOND * 2 },
             now: Instant(0),
             voters: table.groups.iter().map(|it| (it.group, members_of(it))).collect(),
             table,
@@ -322,10 +316,9 @@ proptest! {
         events in events(),
         (zones, shards) in (0..5_usize, 1..40_u32),
         (victim, steps) in (0..99_usize, 0..4_usize),
-        (is_new_controller, keeps_replicas) in any::<(bool, bool)>(),
+        is_new_controller in any::<bool>(),
     ) {
         let mut cluster = Cluster::new(3, shards, 2);
-        cluster.policy.keeps_replicas = keeps_replicas;
         let (last, earlier) = events.split_last().unwrap();
         for event in earlier {
             cluster.begin(event, zones);
@@ -378,49 +371,17 @@ fn a_restart_moves_nothing_even_with_a_new_controller() {
 }
 
 #[test]
-fn an_upgrade_moves_nothing_but_a_rollback_does() {
-    let mut cluster = Cluster::new(3, 16, 4);
-    cluster.policy.keeps_replicas = false;
-    (0..4).for_each(|_| _ = (cluster.join(1, None), cluster.run()));
-    let before = cluster.table.clone();
-    cluster.policy.keeps_replicas = true;
-    cluster.run();
-    assert_eq!(cluster.table, before);
-
-    cluster.replace(MemberId(5));
-    cluster.run();
-    cluster.policy.keeps_replicas = false;
-    assert_ne!(cluster.run(), []);
-}
-
-/// The fixed placement could keep the replicas of two members that have just failed.
-#[test]
-fn with_an_older_member_a_shard_shrinks_only_to_members_that_are_present() {
-    let mut cluster = Cluster::new(5, 16, 4);
-    (cluster.policy.keeps_replicas, cluster.policy.replicas) = (false, 5);
-    cluster.run();
-    cluster.absent = [MemberId(4), MemberId(5)].into();
-    cluster.policy.replicas = 3;
-    cluster.run();
-    let (shrunk, waiting): (Vec<_>, Vec<_>) = cluster.shards().partition(|it| it.len() == 3);
-    assert!(!waiting.is_empty() && shrunk.concat().iter().all(|it| !cluster.absent.contains(it)));
-}
-
-#[test]
 fn a_rollout_finishes_although_a_member_has_crashed() {
-    for keeps_replicas in [true, false] {
-        let mut cluster = Cluster::new(3, 16, 1);
-        cluster.policy.keeps_replicas = keeps_replicas;
-        cluster.absent.insert(MemberId(1));
+    let mut cluster = Cluster::new(3, 16, 1);
+    cluster.absent.insert(MemberId(1));
+    cluster.join(1, None);
+    cluster.run();
+    for old in [2, 3] {
         cluster.join(1, None);
+        cluster.plan();
+        cluster.leave(old);
         cluster.run();
-        for old in [2, 3] {
-            cluster.join(1, None);
-            cluster.plan();
-            cluster.leave(old);
-            cluster.run();
-            assert_eq!(cluster.table.member(MemberId(old)), None);
-        }
+        assert_eq!(cluster.table.member(MemberId(old)), None);
     }
 }
 

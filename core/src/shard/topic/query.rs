@@ -72,8 +72,7 @@ pub enum TopicQuery {
         /// The name of the last proc received; empty to start at the topic's first proc.
         after: Bytes,
     },
-    /// As `Range`. Answered with `Records`. This variant and the later ones need version 6. In an
-    /// older cluster, a node sends the query that [`TopicQuery::before_6`] returns.
+    /// As `Range`. Answered with `Records`.
     Page {
         /// The bound on the side of older records.
         from: Bound<Position>,
@@ -131,8 +130,7 @@ pub enum TopicQuery {
     },
     /// The statistics of the topic's schedule. Answered with `Schedule`.
     Schedule,
-    /// As `Claims`. Answered with `Granted`. This variant and the later ones need version 7. In an
-    /// older cluster, a node sends the query that [`TopicQuery::before_7`] returns.
+    /// As `Claims`. Answered with `Granted`.
     Granted {
         /// The name of the proc.
         name: Bytes,
@@ -157,7 +155,7 @@ pub enum TopicQuery {
         /// The deduplication key.
         key: Bytes,
     },
-    /// The shard's procs that most need attention. Answered with `Worst`. Since version 7.
+    /// The shard's procs that most need attention. Answered with `Worst`.
     WorstProcs {
         /// The maximum number of disabled or stalled procs, and also of other lagging procs.
         limit: u32,
@@ -290,7 +288,7 @@ pub enum LastFailure {
 pub struct TopicStatus {
     /// The statistics of the appended records. `last` is `0-0` if no record was ever appended.
     pub info: TopicInfo,
-    /// The number of scheduled records. It is 0 in a cluster before version 7.
+    /// The number of scheduled records.
     pub scheduled: u64,
     /// Whether the retention policy removes only finished records.
     pub removes_only_finished: bool,
@@ -489,99 +487,6 @@ impl TopicQuery {
             | Self::WasCancelled { .. } => &[],
         }
     }
-
-    /// Returns the closest query that a cluster before version 7 supports.
-    #[must_use]
-    #[expect(clippy::wildcard_enum_match_arm, reason = "all older queries stay as they are")]
-    pub fn before_7(self) -> Self {
-        match self {
-            Self::Granted { name, first, claims } => Self::Claims { name, first, claims },
-            Self::Diagnose { name } => Self::Inspect { name },
-            Self::Describe => Self::Info,
-            Self::DescribeAll => Self::Topics,
-            Self::WasCancelled { .. } => Self::Schedule,
-            Self::WorstProcs { .. } => Self::InspectAll { after: Bytes::new() },
-            older => older,
-        }
-    }
-
-    /// Returns the closest query for a cluster before version 8.
-    #[must_use]
-    pub fn before_8(self) -> Self {
-        let Self::Job { name, query } = self else { return self };
-        Self::Job { name, query: query.before_8() }
-    }
-
-    /// Returns the equivalent query for a cluster before version 6, which has no headers, shared
-    /// procs or deleted topics. Returns `None` if there is no equivalent.
-    #[must_use]
-    pub fn before_6(&self) -> Option<Self> {
-        Some(match self.clone() {
-            Self::Page { from, to, reverse, limit } => Self::Range { from, to, reverse, limit },
-            // This query only reads the topic's end, for which `Tail` would wait.
-            Self::Follow { from: u64::MAX, limit, generation: None } => {
-                let to = Bound::Excluded(Position::Seq(0));
-                Self::Range { from: Bound::Unbounded, to, reverse: false, limit }
-            }
-            Self::Follow { from, limit, .. } => Self::Tail { from, limit },
-            Self::Poll { name, count, known } => Self::Next { name, count, known },
-            Self::Inspect { name } => Self::Proc { name, waits: false },
-            Self::InspectAll { after } => Self::Procs { after },
-            Self::Claims { .. } | Self::LastAttempt { .. } | Self::Schedule | Self::Job { .. } => {
-                return None;
-            }
-            newer @ (Self::Granted { .. }
-            | Self::Diagnose { .. }
-            | Self::Describe
-            | Self::DescribeAll
-            | Self::WorstProcs { .. }
-            | Self::WasCancelled { .. }) => return newer.before_7().before_6(),
-            same @ (Self::Range { .. }
-            | Self::Tail { .. }
-            | Self::Info
-            | Self::Next { .. }
-            | Self::Proc { .. }
-            | Self::Find
-            | Self::Topics
-            | Self::Procs { .. }) => same,
-        })
-    }
-}
-
-impl TopicAnswer {
-    /// Converts a response from a cluster before version 6 into the equivalent variant of
-    /// version 6. A caller that uses [`TopicQuery::before_6`] then has to handle only one variant.
-    #[must_use]
-    #[expect(clippy::wildcard_enum_match_arm, reason = "older responses are frozen")]
-    pub fn since_6(self) -> Self {
-        match self {
-            Self::Logs { logs, rest } => Self::Records {
-                page: RecordPage { logs, headers: Vec::new() },
-                rest,
-                generation: 0,
-            },
-            Self::Proc(info) => Self::Status(info.into()),
-            Self::Procs(all) => Self::Statuses(all.into_iter().map(Into::into).collect()),
-            other => other,
-        }
-    }
-
-    /// Converts the response to a query that [`TopicQuery::before_7`] returned into the variant of
-    /// version 7.
-    #[must_use]
-    #[expect(clippy::wildcard_enum_match_arm, reason = "all other responses stay as they are")]
-    pub fn since_7(self) -> Self {
-        match self.since_6() {
-            Self::Claims { claims, next } => {
-                let claims = claims.into_iter().map(|claim| (claim, Timeouts::default()));
-                Self::Granted { claims: claims.collect(), next }
-            }
-            Self::Status(status) => Self::Diagnosis(status, None),
-            Self::Topic(info) => Self::Described(Vec::from([info.into()])),
-            Self::Topics(all) => Self::Described(all.into_iter().map(Into::into).collect()),
-            other => other,
-        }
-    }
 }
 
 impl RecordPage {
@@ -606,23 +511,7 @@ impl RecordPage {
     }
 }
 
-/// The status of a proc in a cluster before version 6. The oldest record is unknown.
-impl From<ProcInfo> for ProcStatus {
-    fn from(info: ProcInfo) -> Self {
-        let (backoff, pending) = (Backoff::default(), info.claim.map_or(0, |(_, n)| n.into()));
-        Self {
-            info,
-            is_shared: false,
-            max_pending: None,
-            backoff,
-            pending,
-            retries: 0,
-            oldest: None,
-        }
-    }
-}
-
-/// The status of a topic in a cluster before version 7.
+/// A topic without scheduled records.
 impl From<TopicInfo> for TopicStatus {
     fn from(info: TopicInfo) -> Self {
         Self { info, scheduled: 0, removes_only_finished: false }

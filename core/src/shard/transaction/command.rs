@@ -392,8 +392,6 @@ pub const RANGE_KEYS_MAX: usize = 4096;
 pub const SHOWN_MAX: usize = 16;
 /// The maximum `patience` of a `Prepare`.
 pub const PREPARE_TIMEOUT_MAX: u64 = 10_000_000_000;
-#[doc(hidden)]
-pub const PATIENCE_MAX: u64 = PREPARE_TIMEOUT_MAX;
 /// The age at which a prepared participant counts as stuck: plain writes to its keys then fail at
 /// once.
 pub const STUCK: u64 = 4_000_000_000;

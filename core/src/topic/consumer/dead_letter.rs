@@ -49,7 +49,7 @@ pub(crate) enum Purpose {
 }
 
 impl Consumer {
-    /// Starts a call that reports a claim as failed. Requires cluster version 6.
+    /// Starts a call that reports a claim as failed.
     pub(crate) fn fail(&mut self, request: RequestId, failing: Failing) {
         let (((topic, name), id), deadline) = (failing.claim.clone(), failing.deadline);
         self.failing.insert(request, failing);
@@ -76,9 +76,6 @@ impl Consumer {
 
     /// Moves the offered record of a serial proc to its dead-letter topic.
     pub(super) fn bury(&mut self, now: Instant, place: Place, (id, claim): (ClaimId, OpenClaim)) {
-        if !self.knows_failures {
-            return self.commit_burial(now, place, (id, claim), None);
-        }
         let call = self.all.get_mut(&place.0).expect("the call is pending");
         call.busy.insert(place.1);
         let (topic, name) = key(&call.spec.procs[place.1]);
@@ -178,7 +175,7 @@ impl Consumer {
             failing.map_or((None, now + STEP_TIME), |it| (it.delay, it.deadline));
         let mut ops = ops_of(proc.clone(), ProcOp::End { id, ending: Ending::Fail { delay } });
         let error = failing.and_then(|failing| failing.error.as_deref());
-        if let Some(error) = error.filter(|_| self.knows_failures && !id.is_shared()) {
+        if let Some(error) = error.filter(|_| !id.is_shared()) {
             let kept = &error[..error.floor_char_boundary(ERROR_BYTES_MAX)];
             ops.extend(ops_of(proc, ProcOp::StoreError(Bytes::copy_from_slice(kept.as_bytes()))));
         }

@@ -52,7 +52,6 @@ pub(crate) fn done(event: Event, outcome: TopicOutcome) -> Event {
 
 /// The DONE of a query.
 pub(crate) fn found(event: Event, answer: TopicAnswer) -> Event {
-    let answer = answer.since_7();
     if let TopicAnswer::Diagnosis(proc, failure) = &answer {
         Event { a: proc.info.lag, data: diagnosis_json(proc, failure.as_ref()), ..event }
     } else if let TopicAnswer::Schedule(schedule) = answer {
@@ -69,7 +68,7 @@ pub(super) fn described(
     done: impl FnOnce(Result<Reply, Error>) -> Event,
 ) -> Event {
     let Ok(Reply::TopicAnswer(answer)) = reply else { return done(reply) };
-    let all = if let TopicAnswer::Described(all) = answer.since_7() { all } else { Vec::new() };
+    let all = if let TopicAnswer::Described(all) = *answer { all } else { Vec::new() };
     let Some(topic) = all.first().filter(|topic| has_scheduled || !topic.is_only_scheduled())
     else {
         return done(Err(TopicError::NoTopic.into()));

@@ -50,10 +50,9 @@ use crate::state::calls::wrong;
 /// A queue of jobs with payloads of type `T`. Cheap to clone.
 ///
 /// The first call that adds a job, sets an option or starts a worker creates the queue. A read of a
-/// missing queue is empty. Calls are linearizable, apart from lists, and fail with an [`Error`]:
-/// [`Failure::Older`] until all members run 0.4.0, or 0.5.0 for results, waits, cancellation, refs
-/// and children; and [`TopicError::HasWorkers`] if the queue would be created on a topic that has
-/// another shared proc.
+/// missing queue is empty. Calls are linearizable, apart from lists, and fail with an [`Error`],
+/// such as [`TopicError::HasWorkers`] if the queue would be created on a topic that has another
+/// shared proc.
 ///
 /// # Examples
 /// ```

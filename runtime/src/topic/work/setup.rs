@@ -98,8 +98,8 @@ impl Node {
     async fn proc_name(&self, name: &str, topic: &str, has_others: bool) -> Result<String, Error> {
         let long = source_proc_name(name, topic);
         let (usual, other) = if has_others { (&*long, name) } else { (name, &*long) };
-        let known = self.topic(topic).procs().await?;
-        let exists = |name: &str| known.iter().any(|proc| proc.name == name);
+        let known = self.topic(topic).proc_statuses().await?;
+        let exists = |name: &str| known.iter().any(|proc| proc.info.name == name);
         Ok(if exists(other) && !exists(usual) { other } else { usual }.to_owned())
     }
 

@@ -78,11 +78,6 @@ impl Shard {
         self.summaries.get(len_usize(index.0.checked_sub(1)?))
     }
 
-    /// The format in force after an entry.
-    pub(in crate::oracle) fn version_at(&self, index: LogIndex) -> u8 {
-        self.summary_at(index).map_or(1, |summary| summary.version)
-    }
-
     /// Checks what a store reports about its state after an entry.
     pub(in crate::oracle) fn check_news(
         &self,

@@ -29,14 +29,15 @@ impl Oracle {
                 (is_late || is_undone || open.is_cancelled, true)
             }
             Failure::OutcomeUnknown => {
-                // Before format 6 an acquire cannot be undone. The failure of a claim may follow
-                // a move to the dead-letter topic whose outcome is unknown.
-                let may_be_early = is_acquire || open.fails_claim();
+                // The failure of a claim may follow a move to the dead-letter topic whose outcome
+                // is unknown.
+                let may_be_early = open.fails_claim();
                 let has_cause = is_late || may_be_early || self.has_forgotten_sessions();
                 (has_cause && open.expected.changes_state(), false)
             }
             Failure::Interrupted => (is_page || open.is_cancelled, false),
-            Failure::Older => (!is_in_first_format(&open.call.action), true),
+            // No call of the workloads needs a finalization.
+            Failure::Older => (false, true),
             Failure::DiskFull(full) => {
                 // A level improves only with a margin.
                 let is_below =
@@ -196,20 +197,6 @@ impl Expected {
             | Self::Status(_) => false,
         }
     }
-}
-
-/// Whether every release supports an action.
-fn is_in_first_format(action: &Action) -> bool {
-    !matches!(
-        action,
-        Action::PutLiving { .. }
-            | Action::Semaphore(_)
-            | Action::Transaction(_)
-            | Action::Topic(_)
-            | Action::Backup { .. }
-            | Action::SetReplication { .. }
-            | Action::Key(_)
-    )
 }
 
 /// How long a peer's report of a full disk may be in flight and then in effect.

@@ -4,23 +4,11 @@
 use bytes::Bytes;
 use ring_core::call::Reply;
 use ring_core::shard::command::Command;
-use ring_core::shard::topic::command::TopicOutcome;
 use ring_core::shard::topic::job::command::JobCommand;
 use ring_core::shard::topic::job::query::JobAnswer;
 use ring_core::shard::topic::query::TopicAnswer;
 
-use super::Oracle;
-
-impl Oracle {
-    /// Whether a node may have answered a report of progress by itself, as it does before format 8.
-    pub(super) fn may_drop(&self, command: &Command<Bytes>, reply: &Reply) -> bool {
-        matches!(command, Command::Job { command: JobCommand::Report { result: None, .. }, .. })
-            && *reply == Reply::Topic(TopicOutcome::Done)
-            && self.formats.has_had_older
-    }
-}
-
-/// Removes the details of a failure, as an older cluster or a full disk does.
+/// Removes the details of a failure, as a full disk does.
 pub(super) fn without_details(mut whole: Command<Bytes>) -> Command<Bytes> {
     if let Command::Job { command, .. } = &mut whole
         && let JobCommand::Fail { attempt, failure, cause, .. } = command

@@ -53,9 +53,8 @@ impl Replies {
         match outcome {
             SemaphoreOutcome::Taken if open.is_released => Ok(()),
             SemaphoreOutcome::Taken => {
-                // Before format 6, a wait ends early enough for one more attempt.
                 let timeout = open.call.deadline.since(open.submitted);
-                let wait = wait.min(timeout - (timeout / 10).min(Duration::from_secs(1)));
+                let wait = wait.min(timeout);
                 let waited = self.clocks[open.machine].since(open.submitted);
                 require(waited + RETRY_PAUSE >= wait, "the acquire did not wait")?;
                 require(outcomes.next().is_some(), "the acquire never reached its shard")

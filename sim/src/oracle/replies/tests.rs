@@ -6,8 +6,6 @@ use ring_core::call::Consistency;
 use ring_core::shard::command::Answer;
 use ring_core::{Config, Restored};
 
-use ring_core::shard::PAYLOAD_VERSION;
-
 use super::*;
 
 const SHARD: GroupId = GroupId(1);
@@ -16,7 +14,7 @@ const DEADLINE: Instant = Instant(1_000);
 /// An oracle with one node, on which these calls are open. They are numbered from 0.
 fn with_calls(actions: &[Action]) -> Oracle {
     let mut oracle = Oracle::new(1);
-    oracle.on_process(0, (&Config::default(), &Restored::default()), Instant(0), PAYLOAD_VERSION);
+    oracle.on_process(0, (&Config::default(), &Restored::default()), Instant(0));
     for (number, action) in (0..).zip(actions.iter().cloned()) {
         let call = Call { deadline: DEADLINE, partition: String::from("p"), action };
         oracle.on_call((0, RequestId(number)), call, (Instant(0), 0));

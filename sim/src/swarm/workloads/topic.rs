@@ -69,9 +69,7 @@ impl Workload for TopicUsers {
         self.tasks.push(run.spawn(self.user(run, topic_users).drain()));
         all_ended(&run.cluster, &self.tasks, "the stages of the pipeline", ENDED_MAX).await?;
         let Scene { stages, dead_letters, .. } = &*self.scene;
-        let releases = &run.plan().releases;
-        let has_older = releases.members_lack_calls() || releases.clients_lack_calls();
-        run.sim().oracle(|oracle| oracle.on_topics_over(stages, dead_letters, has_older));
+        run.sim().oracle(|oracle| oracle.on_topics_over(stages, dead_letters));
         Ok(())
     }
 }

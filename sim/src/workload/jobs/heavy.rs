@@ -102,7 +102,7 @@ impl JobUser {
                 continue;
             };
             let token = &job.claimed.token;
-            if self.has_format_8() && self.rng.chance(1, 8) {
+            if self.rng.chance(1, 8) {
                 self.report(&queue, token, ERROR_BYTES).await;
                 if !self.complete_with_result(&queue, token, RESULT_BYTES).await.certainly_not() {
                     continue;

@@ -22,9 +22,6 @@ impl JobUser {
     pub(crate) async fn track(mut self, until: Nanos) {
         let mut calls = Vec::new();
         while let Some(queue) = self.next_action(until).await {
-            if !self.has_format_8() {
-                continue;
-            }
             let name = Bytes::from(pick(&mut self.rng, &["r", "r", "s", "t"]));
             calls.push(madsim::task::spawn(self.fork().follow(queue.clone(), name.clone())));
             if self.rng.chance(2, 3) {

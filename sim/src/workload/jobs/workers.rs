@@ -1,4 +1,4 @@
-//! The workers of job queues. A third of their runs, and all on older nodes, are as in 0.4.0.
+//! The workers of job queues. A third of their runs report no progress and no result.
 
 use std::time::Duration;
 
@@ -25,17 +25,12 @@ impl JobUser {
     pub(crate) async fn work(mut self, until: Nanos) {
         while let Some(queue) = self.next_action(until).await {
             let ahead = pick(&mut self.rng, &[0, 0, 2]);
-            let is_counted = self.has_format_8();
-            if is_counted {
-                self.query(&queue, JobQuery::WorkerStarted).await;
-            }
+            self.query(&queue, JobQuery::WorkerStarted).await;
             let runs = (0..=self.rng.below(4)).map(|_| self.fork().run_job(queue.clone(), ahead));
             for run in runs.map(madsim::task::spawn).collect::<Vec<_>>() {
                 run.await.expect("a client that panics ends the run");
             }
-            if is_counted {
-                self.query(&queue, JobQuery::WorkerStopped).await;
-            }
+            self.query(&queue, JobQuery::WorkerStopped).await;
         }
     }
 
@@ -89,13 +84,12 @@ impl JobUser {
         let request =
             ClaimRequest { procs: vec![queue.clone()], count: 1, wait, skips_disabled: false };
         let given = vec![GivenOptions::default()];
-        let may_be_older = !self.has_format_8() || self.sim.may_be_older(self.home);
         let number = self.sim.oracle(|oracle| oracle.on_job_requested(queue));
         let ended = self.call(queue, TopicAction::ClaimWith { wish: request, given, ahead }).await;
         let clock = lock(&self.sim.machines[self.home].clock).clone();
         self.sim.oracle(|oracle| oracle.on_job_received(number, &ended, &clock));
         let Ended::Answered(Ok(Reply::Delivered(delivery))) = ended else { return None };
-        self.sim.oracle(|oracle| oracle.check_relations(&delivery, may_be_older));
+        self.sim.oracle(|oracle| oracle.check_relations(&delivery));
         Some(delivery)
     }
 
@@ -109,7 +103,7 @@ impl JobUser {
     ) {
         self.let_go(token);
         let error = self.unique(len);
-        let command = match self.has_format_8() && self.rng.chance(2, 3) {
+        let command = match self.rng.chance(2, 3) {
             true => {
                 let cause = Cause::new("Error".into(), error, self.unique(4 * len));
                 self.attempt(token).fail(failure, cause)
@@ -140,13 +134,13 @@ impl JobUser {
 
     async fn run_job(mut self, queue: Source, ahead: u32) {
         let Some(delivery) = self.take(&queue, ahead, 2 * self.scene.period).await else { return };
-        let is_current = self.has_format_8() && self.rng.chance(2, 3);
-        if is_current && self.rng.chance(1, 2) {
+        let has_result = self.rng.chance(2, 3);
+        if has_result && self.rng.chance(1, 2) {
             self.report(&queue, &delivery.claimed.token, 0).await;
         }
-        let cancels = self.has_format_8() && self.rng.chance(1, 6);
+        let cancels = self.rng.chance(1, 6);
         let cancel = cancels.then(|| self.cancel_soon(&queue, &delivery));
-        self.end_run(&queue, &delivery, is_current).await;
+        self.end_run(&queue, &delivery, has_result).await;
         if let Some(cancel) = cancel {
             cancel.await.expect("a client that panics ends the run");
         }

@@ -81,7 +81,6 @@ impl ReaderDriver {
         reader: &mut RecordReader,
         read: &mut RecordRead,
     ) -> Option<u64> {
-        let may_be_older = self.sim.may_be_older(connection.machine);
         let reply = match connection.next(reader).await {
             Outcome::Reply(reply) => reply,
             Outcome::Transient if reader.resumes() => {
@@ -95,7 +94,7 @@ impl ReaderDriver {
         let result = reader.on_reply(reply);
         let batch = if is_refusal { result.ok() } else { self.accepted(result) }?;
         if !reader.is_opening() && !is_again {
-            self.sim.check(|oracle| oracle.on_records(read, &batch, may_be_older));
+            self.sim.check(|oracle| oracle.on_records(read, &batch));
         }
         self.reach_if(CoveragePoint::GapReported, batch.follows_gap);
         Some(len_u64(batch.records.len()))

@@ -62,8 +62,7 @@ impl ReaderDriver {
         let (sim, machine) = (&self.sim, connection.machine);
         let (action, topic) = (Action::Topic(TopicAction::Write(command)), self.own_topic());
         let call = connection.submit(action.clone(), Duration::ZERO)?;
-        let may_be_older = sim.may_be_older(machine);
-        let number = sim.oracle(|oracle| oracle.on_topic_call(&topic, &action, may_be_older));
+        let number = sim.oracle(|oracle| oracle.on_topic_call(&topic, &action));
         let ended = call.await;
         let clock = lock(&sim.machines[machine].clock).clone();
         sim.oracle(|oracle| oracle.on_topic_ended(number, &ended, &clock, sim.now()));

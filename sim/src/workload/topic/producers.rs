@@ -94,12 +94,13 @@ impl TopicUser {
         pick(&mut self.rng, &["a", "b"]).into()
     }
 
-    /// Sends a random query of version 6 or 7, or the equivalent query of version 4.
+    /// Sends a random query.
     async fn inspect(&mut self, Source { topic, name, .. }: &Source) {
         let (name, limit) = (name.clone(), pick(&mut self.rng, &[1, 2, 100]));
         let (from, to, reverse) = (self.a_bound(topic), self.a_bound(topic), self.rng.chance(1, 2));
         let query = match self.rng.below(11) {
             0 => TopicQuery::Page { from, to, reverse, limit },
+            1 if reverse => TopicQuery::Next { name, count: limit, known: None },
             1 => TopicQuery::Poll { name, count: limit, known: None },
             2 => TopicQuery::Inspect { name },
             3 if reverse => TopicQuery::WorstProcs { limit },
@@ -112,8 +113,7 @@ impl TopicUser {
             9 => TopicQuery::WasCancelled { key: self.a_dedupe_key() },
             _ => TopicQuery::Follow { from: 0, limit, generation: None },
         };
-        let older = query.before_6().filter(|_| self.rng.chance(1, 2));
-        self.ask(topic, older.unwrap_or(query)).await;
+        self.ask(topic, query).await;
     }
 
     /// Deletes a topic while another client follows it. Usually destroys the topic's procs first.

@@ -1,5 +1,4 @@
-//! The steps of format 7: increments, and the condition that a lease is held. A node that may not
-//! know the format leaves them out.
+//! Increments, and the condition that a lease is held.
 
 use std::time::Duration;
 
@@ -22,9 +21,6 @@ impl Transactor {
 
     /// Adds the two increments of a payment. Both may name the same counter.
     pub(super) fn add_payment(&mut self, draft: &mut Draft) {
-        if self.sim.may_be_older(self.home) {
-            return;
-        }
         let amount = 1 + self.rng.below(LIMIT.unsigned_abs()).cast_signed();
         for (by, min, max) in [(-amount, Some(-LIMIT), None), (amount, None, Some(LIMIT))] {
             let counter = self.rng.below(PARTITIONS);
@@ -48,9 +44,6 @@ impl Transactor {
     /// Writes keys on the condition that a lock is held, which may have expired meanwhile. After
     /// the lock's release, the same condition must fail.
     pub(super) async fn change_while_held(&mut self) -> Option<()> {
-        if self.sim.may_be_older(self.home) {
-            return None;
-        }
         let (name, holder, token) = self.acquire().await?;
         let held = TxnOp::ExpectHeld { name: name.clone().into(), holder: holder.clone(), token };
         let guarded = || Draft { conditions: vec![held.clone()], ..Draft::default() };

@@ -247,7 +247,7 @@ impl Life {
     pub(crate) async fn start_worker(&self) -> Result<Processor, Error> {
         let (journal, life) = (self.journal.clone(), self.id);
         let handler = move |claim: Claim| {
-            let (id, job) = (journal.next_id(), number(&claim.logs[0].body));
+            let (id, job) = (journal.next_id(), number(&claim.records()[0].body));
             journal.record(Event::Run { id, life, job, charged: claim.reclaims.into() });
             let (ran, luck) =
                 (Finally(journal.clone(), Event::Ran { id }), journal.sim.random() % 20);

@@ -130,7 +130,7 @@ async fn on_proc(node: &Node, call: &Call) -> Result<Answer, Error> {
             node.reclaim_with(&parse(call, "token")?, delay, error.as_deref()).await?;
         }
         "reclaim" => node.reclaim(&parse(call, "token")?).await?,
-        "give_back" => node.give_back(&parse(call, "token")?),
+        "give_back" => node.release_claim(&parse(call, "token")?),
         "inspect" => {
             let info = proc.status().await?.info;
             done = done.with("lag", info.lag).with("disabled", info.is_disabled);
@@ -152,7 +152,7 @@ async fn on_proc(node: &Node, call: &Call) -> Result<Answer, Error> {
             }
             let options = options.proc(settings(call)?);
             let upper = |claim: Claim| async move {
-                Ok(vec![Bytes::from(claim.logs[0].body.to_ascii_uppercase())])
+                Ok(vec![Bytes::from(claim.records()[0].body.to_ascii_uppercase())])
             };
             let processor = node.processor_with(&name, options, upper).await?;
             node.wait_for_procs(&[&name], WAIT_TIMEOUT).await?;
@@ -220,5 +220,5 @@ fn claimed(call: &Call, claim: Option<Claim>) -> Answer {
     let Some(claim) = claim else { return Answer::default() };
     let answer = Answer::default().bytes("token", &[claim.token.to_string().as_bytes()]);
     let add = |answer, (place, log)| record(answer, call, log, &claim.headers(place));
-    claim.logs.iter().enumerate().fold(answer.with("reclaims", claim.reclaims), add)
+    claim.records().iter().enumerate().fold(answer.with("reclaims", claim.reclaims), add)
 }

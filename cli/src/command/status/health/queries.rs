@@ -52,7 +52,7 @@ impl Report {
         let mut shards = shards(members.iter().filter_map(|(_, status)| status.as_ref().ok()));
         shards.retain(|shard| shard.group != GroupId::DIRECTORY);
         let replication = usize::try_from(node.replication()).unwrap_or(usize::MAX);
-        let (directory, ring) = (node.directory(), node.ring());
+        let (directory, ring) = (node.registry(), node.ring());
         let apart = members.iter().filter_map(|(_, status)| status.as_ref().ok());
         let apart = apart.filter(|peer| peer.groups.iter().any(is_apart)).map(|peer| peer.member);
         let behind = behind(node, &shards, apart, directory.as_deref()).await;

@@ -197,22 +197,3 @@ fn calls_end_without_a_majority_and_with_their_node() {
     cluster.cut_off(alone);
     assert_eq!(cluster.call(alone, set(5)), Err(Failure::Deadline));
 }
-
-#[test]
-fn an_older_member_keeps_the_number_and_an_older_client_is_not_notified() {
-    let mut cluster = Cluster::start(3);
-    (cluster.net.old, cluster.net.old_version) = ([2].into(), Some(4));
-    cluster.run(SECOND * 5);
-    assert_eq!(cluster.call(0, set(2)), Err(Failure::Older));
-    cluster.deliver_late_request(1, 2);
-    assert_eq!(cluster.call(0, Action::Replication), Ok(Reply::Replication(3)));
-
-    let client = cluster.client("m0", settings());
-    cluster.net.old = [client].into();
-    cluster.break_links(|from, _| from == 2);
-    cluster.run(SECOND * 5);
-    cluster.set_replicas(0, 2);
-    cluster.assert_replicas(2);
-    cluster.call(client, put("k", "v")).unwrap();
-    assert!(cluster.reported_factors(client).is_empty());
-}

@@ -181,7 +181,7 @@ fn starts_on_another_directory_do_not_count() {
         let (now, founder) = (cluster.now.instant, &genesis.members[0]);
         let node = &mut cluster.members[newcomer].node;
         let (member, boot) = (founder.id, Boot(7 << 32));
-        let own = node.with_formation(now, |it, cx| it.identity(cx, 1));
+        let own = node.with_formation(now, |it, cx| it.identity(cx));
         let peer =
             crate::wire::message::Identity { member, birth: founder.birth ^ birth, boot, ..own };
         node.peers.note_admitted((&peer, 1), None, false, &mut node.wal);

@@ -1,31 +1,31 @@
-//! A member of an earlier release joins while the cluster is being upgraded.
+//! A member of the previous release joins while an upgrade is being finalized.
 
 use super::*;
-use crate::format::AUTOMATIC;
 use crate::shard::PAYLOAD_VERSION;
+use crate::wire::finalize::FinalizeRequest;
 
 const SECOND: Duration = Duration::from_secs(1);
 const JOINER: usize = 3;
 
 impl Cluster {
-    /// A cluster of format 6 whose last older member has just connected to the registry's leader
-    /// with the current release. An older joiner is connected, but its requests to register are
-    /// lost. Also returns the leader.
-    fn before_upgrade() -> (Self, usize) {
+    /// An upgraded cluster that has the previous format. An older joiner is connected, but its
+    /// requests to register are lost. Also returns the registry's leader.
+    fn before_finalization() -> (Self, usize) {
         let mut cluster = Self::start(3);
-        (cluster.net.old, cluster.net.old_version) = ([1, JOINER].into(), Some(6));
         cluster.net.loses = Some(|message| matches!(message, Message::Register { .. }));
         cluster.join("m3");
+        cluster.set_older(&[1, JOINER]);
+        cluster.run(SECOND * 10);
+        cluster.set_older(&[JOINER]);
+        cluster.break_links(|from, _| from == 1);
         cluster.run(SECOND * 10);
         let leader = cluster.leaders(GroupId::DIRECTORY)[0];
-        assert_ne!(leader, 1, "the upgrade must not interrupt the registry's leader");
-
-        cluster.net.old.remove(&1);
-        cluster.break_links(|from, _| from == 1);
-        let upgraded = cluster.id(1);
-        cluster.run_until(leader, |node| node.peers.version_of(upgraded) == PAYLOAD_VERSION);
-        assert_eq!(cluster.members[leader].node.cluster.version_for(GroupId::DIRECTORY), 6);
         (cluster, leader)
+    }
+
+    fn commit_finalization_at(&mut self, leader: usize) {
+        let commit = FinalizeRequest::new(1, PAYLOAD_VERSION, true);
+        self.members[leader].node.on_finalize(self.now.instant, MemberId(1), &commit);
     }
 
     fn run_until(&mut self, member: usize, holds: impl Fn(&Node) -> bool) {
@@ -51,33 +51,36 @@ impl Cluster {
 
 #[test]
 fn an_older_member_is_not_registered_once_the_upgrade_is_decided() {
-    let (mut cluster, leader) = Cluster::before_upgrade();
-    cluster.run_until(leader, |node| node.cluster.version_for(GroupId::DIRECTORY) == AUTOMATIC);
+    let (mut cluster, leader) = Cluster::before_finalization();
+    cluster.commit_finalization_at(leader);
 
     cluster.register_joiner_at(leader);
     cluster.run(SECOND * 3);
 
-    assert_eq!(cluster.upgrade_outcome(leader), (AUTOMATIC, false));
+    assert_eq!(cluster.upgrade_outcome(leader), (PAYLOAD_VERSION, false));
 }
 
 #[test]
 fn a_queued_registration_prevents_the_upgrade() {
-    let (mut cluster, leader) = Cluster::before_upgrade();
+    let (mut cluster, leader) = Cluster::before_finalization();
 
-    // The request arrives in the turn in which the leader would decide on the upgrade.
-    cluster.now.instant = cluster.members[leader].node.clock.next_tick();
     cluster.register_joiner_at(leader);
+    cluster.commit_finalization_at(leader);
     cluster.run(SECOND * 3);
 
-    assert_eq!(cluster.upgrade_outcome(leader), (6, true));
+    assert_eq!(cluster.upgrade_outcome(leader), (AUTOMATIC, true));
 }
 
 #[test]
 fn an_overwritten_upgrade_is_not_resumed_in_a_later_term() {
-    let (mut cluster, first) = Cluster::before_upgrade();
+    let (mut cluster, first) = Cluster::before_finalization();
     cluster.net.loses =
         Some(|message| matches!(message, Message::Register { .. } | Message::Raft(_)));
-    cluster.run_until(first, |node| node.replicas[&GroupId::DIRECTORY].version() == AUTOMATIC);
+    cluster.commit_finalization_at(first);
+    assert_eq!(
+        cluster.members[first].node.replicas[&GroupId::DIRECTORY].version(),
+        PAYLOAD_VERSION
+    );
 
     cluster.cut_off(first);
     cluster.net.loses = None;
@@ -92,6 +95,6 @@ fn an_overwritten_upgrade_is_not_resumed_in_a_later_term() {
     }
     cluster.run_until(first, |node| node.replicas[&GroupId::DIRECTORY].raft.is_leader());
 
-    assert_eq!(cluster.members[first].node.replicas[&GroupId::DIRECTORY].version(), 6);
-    assert_eq!(cluster.upgrade_outcome(first), (6, true));
+    assert_eq!(cluster.members[first].node.replicas[&GroupId::DIRECTORY].version(), AUTOMATIC);
+    assert_eq!(cluster.upgrade_outcome(first), (AUTOMATIC, true));
 }

@@ -5,20 +5,15 @@ use super::*;
 use crate::call::Reply::Semaphore;
 
 const TAKEN: Result<Reply, Failure> = Ok(Semaphore(SemaphoreOutcome::Taken));
-/// A holder name like those that the runtime generates for the client.
-const GENERATED: &str = "client/0123abcd/7";
 const CLIENT: usize = 3;
 
 impl Cluster {
-    /// Starts three members at cluster version `format`, and a client with an open session.
-    fn with_format(format: u8) -> Self {
+    /// Starts three members, and a client with an open session.
+    fn with_session() -> Self {
         let mut cluster = Self::start(3);
-        cluster.net.old.insert(2);
-        cluster.net.old_version = Some(format.into());
         cluster.run(SECOND * 3);
         cluster.client("m0", Config::default());
         cluster.run(SECOND * 2);
-        assert_eq!(cluster.members[CLIENT].node.cluster.version(), format);
         cluster.release(CLIENT, "l", "warm-up");
         cluster.run(SECOND);
         cluster
@@ -76,49 +71,29 @@ impl Cluster {
     }
 }
 
-/// The error that an acquire returns at this cluster version if its response is lost. Applies only
-/// to holder names that the application chose.
-fn failure_in(format: u8) -> Result<Reply, Failure> {
-    Err(if format < 6 { Failure::OutcomeUnknown } else { Failure::Deadline })
-}
-
 #[test]
 fn a_repeat_that_times_out_keeps_the_first_lease() {
-    for format in [5, 6] {
-        for (first, keep) in [(CLIENT, false), (CLIENT, true), (1, false), (1, true)] {
-            let mut cluster = Cluster::with_format(format);
-            let token = cluster.token(first, "me", keep);
-            assert_eq!(cluster.unanswered("me", keep), failure_in(format));
-            cluster.heal();
-            assert_eq!(cluster.rows(), (Vec::from([token]), 0), "{format} {first} {keep}");
-        }
+    for (first, keep) in [(CLIENT, false), (CLIENT, true), (1, false), (1, true)] {
+        let mut cluster = Cluster::with_session();
+        let token = cluster.token(first, "me", keep);
+        assert_eq!(cluster.unanswered("me", keep), Err(Failure::Deadline));
+        cluster.heal();
+        assert_eq!(cluster.rows(), (Vec::from([token]), 0), "{first} {keep}");
     }
 }
 
 #[test]
-fn a_generated_name_that_is_repeated_keeps_its_lease() {
-    let mut cluster = Cluster::with_format(5);
-    let token = cluster.token(CLIENT, GENERATED, true);
-    assert_eq!(cluster.token(CLIENT, GENERATED, true), token);
-    assert_eq!(cluster.unanswered(GENERATED, true), Err(Failure::OutcomeUnknown));
+fn a_late_undo_keeps_the_lease_of_a_retry_from_another_node() {
+    let mut cluster = Cluster::with_session();
+    assert_eq!(cluster.unanswered("me", true), Err(Failure::Deadline));
+    let token = cluster.token(1, "me", false);
     cluster.heal();
     assert_eq!(cluster.rows(), (Vec::from([token]), 0));
 }
 
 #[test]
-fn a_late_undo_keeps_the_lease_of_a_retry_from_another_node() {
-    for format in [5, 6] {
-        let mut cluster = Cluster::with_format(format);
-        assert_eq!(cluster.unanswered("me", true), failure_in(format));
-        let token = cluster.token(1, "me", false);
-        cluster.heal();
-        assert_eq!(cluster.rows(), (Vec::from([token]), 0), "format {format}");
-    }
-}
-
-#[test]
 fn a_late_undo_keeps_a_lease_that_was_renewed_by_its_token() {
-    let mut cluster = Cluster::with_format(6);
+    let mut cluster = Cluster::with_session();
     assert_eq!(cluster.unanswered("me", false), Err(Failure::Deadline));
     let (tokens, _) = cluster.rows();
     let renewal = cluster.submit(1, "l", renew("me", tokens[0], SECOND * 3600));
@@ -131,14 +106,14 @@ fn a_late_undo_keeps_a_lease_that_was_renewed_by_its_token() {
 /// enough for its session to expire.
 #[test]
 fn an_acquire_that_timed_out_is_undone_after_an_outage_of_any_length() {
-    for (format, holder, keep) in [(6, "me", false), (6, GENERATED, true), (5, GENERATED, true)] {
+    for keep in [false, true] {
         for seconds in [30, 400] {
-            let mut cluster = Cluster::with_format(format);
-            assert_eq!(cluster.unanswered(holder, keep), Err(Failure::Deadline));
+            let mut cluster = Cluster::with_session();
+            assert_eq!(cluster.unanswered("me", keep), Err(Failure::Deadline));
             cluster.run(SECOND * seconds);
             assert_eq!(cluster.rows().0.len(), 1, "the acquire was applied");
             cluster.heal();
-            assert_eq!(cluster.rows(), (Vec::new(), 0), "{format} {holder} {seconds}");
+            assert_eq!(cluster.rows(), (Vec::new(), 0), "{keep} {seconds}");
             assert_eq!(cluster.members[CLIENT].node.caller.leases().len(), 0);
         }
     }
@@ -146,42 +121,35 @@ fn an_acquire_that_timed_out_is_undone_after_an_outage_of_any_length() {
 
 #[test]
 fn a_waiter_that_misses_its_grant_does_not_keep_it() {
-    for format in [5, 6] {
-        let mut cluster = Cluster::with_format(format);
-        cluster.token(1, "first", false);
-        let request = cluster.enter(CLIENT, "me", false);
-        cluster.settle();
-        cluster.net.isolated.insert(CLIENT);
-        cluster.release(1, "l", "first");
-        let outcome = cluster.outcome(CLIENT, request);
-        cluster.heal();
-        // Before version 6 a granted acquire cannot be withdrawn, so the grant stays and the caller
-        // gets an unknown outcome.
-        let expected = if format < 6 { (Err(Failure::OutcomeUnknown), 1) } else { (TAKEN, 0) };
-        assert_eq!((outcome, cluster.rows().0.len()), expected);
-    }
+    let mut cluster = Cluster::with_session();
+    cluster.token(1, "first", false);
+    let request = cluster.enter(CLIENT, "me", false);
+    cluster.settle();
+    cluster.net.isolated.insert(CLIENT);
+    cluster.release(1, "l", "first");
+    let outcome = cluster.outcome(CLIENT, request);
+    cluster.heal();
+    assert_eq!((outcome, cluster.rows().0.len()), (TAKEN, 0));
 }
 
 #[test]
 fn a_waiter_leaves_the_queue_at_its_deadline_or_when_cancelled() {
-    for format in [5, 6] {
-        let mut cluster = Cluster::with_format(format);
-        let only_first = (Vec::from([cluster.token(1, "first", false)]), 0);
-        let request = cluster.enter(CLIENT, "me", false);
-        assert_eq!(cluster.outcome(CLIENT, request), TAKEN);
-        assert_eq!(cluster.rows(), only_first);
+    let mut cluster = Cluster::with_session();
+    let only_first = (Vec::from([cluster.token(1, "first", false)]), 0);
+    let request = cluster.enter(CLIENT, "me", false);
+    assert_eq!(cluster.outcome(CLIENT, request), TAKEN);
+    assert_eq!(cluster.rows(), only_first);
 
-        let request = cluster.enter(CLIENT, "me", false);
-        assert_eq!(cluster.rows().1, 1);
-        cluster.cancel(CLIENT, request);
-        assert_eq!(cluster.members[CLIENT].replies[&request], Err(Failure::Interrupted));
-        assert_eq!(cluster.rows(), only_first);
-    }
+    let request = cluster.enter(CLIENT, "me", false);
+    assert_eq!(cluster.rows().1, 1);
+    cluster.cancel(CLIENT, request);
+    assert_eq!(cluster.members[CLIENT].replies[&request], Err(Failure::Interrupted));
+    assert_eq!(cluster.rows(), only_first);
 }
 
 #[test]
 fn a_cancel_after_the_grant_undoes_only_its_own_call() {
-    let mut cluster = Cluster::with_format(6);
+    let mut cluster = Cluster::with_session();
     let request = cluster.enter(CLIENT, "me", true);
     assert_eq!(cluster.rows().0.len(), 1);
     cluster.cancel(CLIENT, request);
@@ -201,7 +169,7 @@ fn a_cancel_after_the_grant_undoes_only_its_own_call() {
 
 #[test]
 fn a_close_waits_for_undos_and_keeps_the_lease_of_a_repeat() {
-    let mut cluster = Cluster::with_format(6);
+    let mut cluster = Cluster::with_session();
     let token = cluster.token(1, "me", false);
     cluster.net.loses = Some(|message| matches!(message, Message::Proposed { .. }));
     cluster.enter(CLIENT, "me", false);
@@ -232,7 +200,7 @@ impl Cluster {
 #[test]
 fn a_lease_ends_when_all_of_its_calls_are_cancelled() {
     for order in [[0, 1], [1, 0]] {
-        let mut cluster = Cluster::with_format(6);
+        let mut cluster = Cluster::with_session();
         let calls = [true, true].map(|keep| cluster.enter_briefly(SECOND, keep));
         cluster.cancel(CLIENT, calls[order[0]]);
         cluster.run(SECOND * 5);
@@ -244,7 +212,7 @@ fn a_lease_ends_when_all_of_its_calls_are_cancelled() {
 
 #[test]
 fn a_cancelled_call_does_not_keep_the_lease_of_another_call_renewed() {
-    let mut cluster = Cluster::with_format(6);
+    let mut cluster = Cluster::with_session();
     let [_, kept] = [false, true].map(|keep| cluster.enter_briefly(SECOND, keep));
     cluster.cancel(CLIENT, kept);
     assert_eq!(cluster.rows().0.len(), 1);
@@ -254,7 +222,7 @@ fn a_cancelled_call_does_not_keep_the_lease_of_another_call_renewed() {
 
 #[test]
 fn a_waiter_keeps_its_place_when_another_call_of_its_holder_times_out() {
-    let mut cluster = Cluster::with_format(6);
+    let mut cluster = Cluster::with_session();
     let token = cluster.token(1, "rival", false);
     let [long, short] = [60, 1].map(|wait| cluster.enter_briefly(SECOND * wait, false));
     assert_eq!(cluster.outcome(CLIENT, short), TAKEN);
@@ -267,7 +235,7 @@ fn a_waiter_keeps_its_place_when_another_call_of_its_holder_times_out() {
 
 #[test]
 fn a_failed_repeat_does_not_keep_an_expired_lease_alive() {
-    let mut cluster = Cluster::with_format(6);
+    let mut cluster = Cluster::with_session();
     let (holder, value, want) = (Bytes::from("a"), Bytes::new(), Want::Exclusive);
     let (lease, wait) = (SECOND * 5, SECOND);
     let short = SemaphoreAction::Acquire { holder, want, lease, wait, keep: false, value };

@@ -231,34 +231,3 @@ fn a_due_record_waits_until_the_disks_have_room_for_it() {
     set_free(&mut cluster, 80);
     assert_eq!(cluster.job(SECOND * 3, CALLER, request).logs[0].body, "a");
 }
-
-#[test]
-fn a_cluster_of_version_5_gets_released_queries_and_refuses_new_calls() {
-    let mut cluster = Cluster::start(3);
-    cluster.net.old.insert(2);
-    cluster.net.old_version = Some(5);
-    cluster.run(SECOND * 10);
-    cluster.on_topic(0, 1, logs(&["a"]));
-    let (spec, given) = (claim_request(&[1], ZERO), vec![GivenOptions::default()]);
-    let claim = cluster.on_topic(0, 1, TopicAction::ClaimWith { wish: spec, given, ahead: 9 });
-    let Reply::Delivered(delivery) = claim else { panic!("{claim:?}") };
-    assert_eq!(cluster.on_topic(0, 1, fail(&delivery.claimed)), Reply::Committed);
-
-    for query in [PAGE, TopicQuery::Follow { from: 0, limit: 9, generation: None }] {
-        assert!(matches!(cluster.ask_topic(1, query), TopicAnswer::Logs { .. }));
-    }
-    let answer = cluster.ask_topic(1, TopicQuery::Inspect { name: proc(1) });
-    assert!(matches!(answer, TopicAnswer::Proc(ProcInfo { reclaims: 1, .. })));
-    for (topic, action) in [
-        ("t", claim_shared(ZERO, 0)),
-        ("t", delayed("a", Due::At(1))),
-        ("t", TopicAction::Write(TopicCommand::Delete)),
-        ("t", TopicAction::Ask { query: TopicQuery::Schedule, shard: None }),
-        ("t", TopicAction::Extend { name: proc(1), id: delivery.claimed.token.id, time: SECOND }),
-        ("t", TopicAction::Proc { name: proc(1), op: ProcOp::Seek(Offset::All) }),
-        ("a.b", logs(&["a"])),
-    ] {
-        let request = cluster.submit(0, topic, Action::Topic(action));
-        assert_eq!(cluster.after(MOMENT, 0, request), Some(Err(Failure::Older)));
-    }
-}

@@ -234,7 +234,7 @@ impl<B> JobCommand<B> {
         }
     }
 
-    /// Converts a `Fail` to a `Finish`, for an older cluster or a full disk.
+    /// Converts a `Fail` to a `Finish`, for a full disk.
     pub(crate) fn without_details(self) -> Self {
         let Self::Fail { attempt, failure, cause } = self else { return self };
         Self::Finish { id: attempt.id, failure, error: cause.error }

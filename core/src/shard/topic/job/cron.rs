@@ -9,7 +9,6 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::command::{JobCommand, problem_of_options};
-use super::expression::unwrap_ranges;
 use crate::shard::topic::command::DELAY_MS_MAX;
 
 /// Returns the first occurrence after a moment, given a cron expression and a time zone. An error
@@ -115,11 +114,6 @@ impl Recurrence {
             }
         };
         if next.ms > after.ms { Ok(next) } else { Err("it has no further occurrence".into()) }
-    }
-
-    /// Whether the rule has a range that wraps.
-    pub(crate) fn wraps(&self) -> bool {
-        matches!(self, Self::Cron { expression, .. } if unwrap_ranges(expression).is_some())
     }
 
     /// Counts the occurrences after a moment, up to `until_ms`. The count of a cron expression ends

@@ -66,7 +66,7 @@ pub enum JobQuery {
         until_ms: u64,
     },
     /// As `Status`, but answered with `Measured`. This and the following queries exist since
-    /// version 8. In an older cluster, a node sends the closest older query.
+    /// version 8.
     Measure,
     /// As `Queues`, but answered with `Measured`.
     MeasureAll,
@@ -313,19 +313,18 @@ pub struct QueueStatus {
     pub schedules: u32,
     /// The earliest occurrence that a schedule has not handled, in milliseconds since 1970.
     pub next_occurrence_ms: Option<u64>,
-    /// The size of the payloads and headers that the queue and its topic keep, without results;
-    /// `None` before format 8.
+    /// The size of the payloads and headers that the queue and its topic keep, without results.
     #[serde(skip)]
     pub bytes: Option<u64>,
-    /// The oldest job that is waiting, running or retrying; `None` before format 8. A job behind
-    /// over 1,000 other retained records may be missed until retention has passed those.
+    /// The oldest job that is waiting, running or retrying. A job behind over
+    /// 1,000 other retained records may be missed until retention has passed those.
     #[serde(skip)]
     pub oldest_job: Option<LogId>,
     /// How many of the dead jobs in `counts` were cancelled.
     #[serde(skip)]
     pub cancelled: u64,
-    /// The number of workers of 0.5.0 or later. One that has crashed counts for up to 30 s. `None`
-    /// before format 8, for 15 s after an election, and if the shard's leader knows too many.
+    /// The number of workers. One that has crashed counts for up to 30 s. `None` for 15 s after an
+    /// election, and if the shard's leader knows too many.
     #[serde(skip)]
     pub workers: Option<u32>,
 }
@@ -446,16 +445,10 @@ impl JobQuery {
         Self::Children { parent, from }
     }
 
-    /// The lowest version that has this query, or one that is close to it.
+    /// The cluster version that this query needs.
     pub(crate) fn since(&self) -> u8 {
-        if let Self::Newest { extensions, .. } = self {
-            return extensions.since(&[]).max(format::NEWEST_JOBS);
-        }
-        let is_new = matches!(
-            self,
-            Self::Inspect(JobTarget::Ref(_)) | Self::Wait(_) | Self::Children { .. }
-        );
-        if is_new { format::EXTENDED_JOB_QUERIES } else { format::QUEUES }
+        let Self::Newest { extensions, .. } = self else { return format::AUTOMATIC };
+        extensions.since(&[]).max(format::NEWEST_JOBS)
     }
 
     /// Describes why an application may not send the query.
@@ -485,22 +478,6 @@ impl JobQuery {
     /// Whether the query involves the counts of workers, which only the leader has.
     pub(crate) fn needs_leader(&self) -> bool {
         matches!(self, Self::Measure | Self::MeasureAll | Self::Workers(_))
-    }
-
-    #[expect(clippy::wildcard_enum_match_arm, reason = "all other queries stay as they are")]
-    pub(crate) fn before_8(self) -> Self {
-        match self {
-            Self::Measure | Self::Remains => Self::Status,
-            Self::MeasureAll => Self::Queues,
-            Self::Dead { from, until } => {
-                Self::Jobs { state: Some(JobState::Dead), key: None, from, until, limit: u32::MAX }
-            }
-            Self::Inspect(JobTarget::Id(id)) => Self::Get(id),
-            Self::List { state, key, from, limit } => {
-                Self::Jobs { state, key, from, until: None, limit }
-            }
-            older => older,
-        }
     }
 
     /// Whether the response may carry payloads.

@@ -226,15 +226,17 @@ impl<'a> Reader<'a> {
             }
             JobQuery::Keys { from, limit } => self.list_keys(from, *limit)?,
             JobQuery::Schedules { from } => self.schedules(from, bytes_max)?,
-            JobQuery::Dead { .. } => {
-                let mut answer = self.answer(&query.clone().before_8(), bytes_max)?;
+            JobQuery::Dead { from, until } => {
+                let dead = (Some(JobState::Dead), None);
+                let mut answer = self.list_jobs(dead, (*from, *until), (u32::MAX, bytes_max))?;
                 if let JobAnswer::Jobs { jobs, .. } = &mut answer {
                     jobs.iter_mut().for_each(|job| job.payload = Bytes::new());
                 }
                 answer
             }
-            JobQuery::List { .. } => {
-                let answer = self.answer(&query.clone().before_8(), bytes_max)?;
+            JobQuery::List { state, key, from, limit } => {
+                let answer =
+                    self.list_jobs((*state, key.as_ref()), (*from, None), (*limit, bytes_max))?;
                 self.with_views(answer)?
             }
             JobQuery::Newest { state, key, from, limit, .. } => {

@@ -165,7 +165,8 @@ pub(super) fn answer() -> BoxedStrategy<Answer> {
             backoff: Backoff { min: proc, max: number },
             retries: number,
             oldest: logs.first().map(|log| log.id),
-            ..procs[0].clone().into()
+            info: procs[0].clone(),
+            pending: proc,
         };
         [
             TopicAnswer::Records { page, rest: proc..number, generation: proc },

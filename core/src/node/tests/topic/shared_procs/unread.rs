@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::shard::command::Answer;
-use crate::shard::topic::job::command::JobCommand;
 
 fn is_page(message: &Message) -> bool {
     matches!(message, Message::Answer { result: Ok(Answer::Topic(answer)), .. }
@@ -58,18 +57,4 @@ fn a_last_attempt_that_was_read_ahead_is_released_at_once() {
     cluster.run(SECOND * 7);
     assert_eq!(cluster.next_job(ZERO, 1).reclaims, 1);
     assert_eq!(cluster.load(), (1, 1));
-}
-
-#[test]
-fn a_cluster_of_version_7_refuses_to_defer() {
-    let mut cluster = Cluster::start(3);
-    cluster.net.old.insert(2);
-    cluster.net.old_version = Some(7);
-    cluster.run(SECOND * 10);
-    cluster.on_topic(0, 1, logs(&["a"]));
-    let request = cluster.work(0, SECOND, 0);
-    let command = JobCommand::defer(cluster.job(SECOND, 0, request).token.id, 1);
-    let action = Action::Topic(TopicAction::Job { name: proc(1), command });
-    let request = cluster.submit(0, &topic(1), action);
-    assert_eq!(cluster.after(MOMENT, 0, request), Some(Err(Failure::Older)));
 }
