@@ -46,7 +46,7 @@ impl Node {
         to: impl Into<Target>,
         control: Control,
     ) -> Result<Summary, BackupError> {
-        self.inner.shared.check_right(Right::Admin)?;
+        self.inner.shared.access.check_right(Right::Admin)?;
         let (node, target) = (self.clone(), to.into());
         let take = move |job: &mut Job<'_>| {
             let mut output = Output::open(target)?;

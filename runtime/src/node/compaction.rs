@@ -39,7 +39,7 @@ impl DiskUsage {
         wal_bytes: u64,
         space: Option<(DiskSpace, DiskLevel)>,
     ) -> Self {
-        let store = shared.store.get();
+        let store = shared.store();
         store.map(|store| Self { store_bytes: store.bytes(), wal_bytes, space }).unwrap_or_default()
     }
 
@@ -119,7 +119,7 @@ impl DiskReport {
         let closed = || Error::from(Failure::Closed { maybe: false });
         // Read the store's state first, and then the WAL's. The store requests the WAL compaction
         // before it finishes its own, so at least one of the two appears busy while work remains.
-        let store = shared.store.get();
+        let store = shared.store();
         let progress = store.map(|store| store.progress().ok_or_else(closed)).transpose()?;
         let (is_running, Progress { done_bytes, total_bytes, lacks_space }) =
             progress.unwrap_or_default();
@@ -143,7 +143,7 @@ impl DiskReport {
     /// Handles `monitoring/compact`: begins a compaction unless the body is `follow`, and responds
     /// after a pause.
     pub(crate) async fn after_compact(shared: &Shared, body: &[u8]) -> Result<Self, Error> {
-        if let Some(store) = shared.store.get() {
+        if let Some(store) = shared.store() {
             if body != FOLLOW.as_bytes() {
                 store.compact();
             }

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::os::fd::AsRawFd;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use ring_core::ids::len_u64;
@@ -18,10 +18,21 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
 use super::metrics::scrape;
+use crate::security::{NoticeSource, Notices};
 use crate::state::Shared;
+use crate::state::health::Health;
 use crate::sys::fd_limit::{Room, Shares};
 use crate::sys::task::boxed;
-use crate::sys::time::{sleep, timeout};
+use crate::sys::time::{self, sleep, timeout};
+
+/// The endpoint starts before the recovery. Its probes therefore read only the node's health.
+pub(super) struct Endpoint {
+    health: Arc<Health>,
+    /// The metrics until there is a node to measure.
+    first_metrics: String,
+    measured: OnceLock<Weak<Shared>>,
+    warnings: Notices,
+}
 
 /// A resource that answers `GET` and `HEAD`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,13 +46,29 @@ enum Route {
 const ROUTES: [(&str, Route); 3] =
     [("/metrics", Route::Metrics), ("/livez", Route::Liveness), ("/readyz", Route::Readiness)];
 
-impl Route {
+impl Endpoint {
+    pub(super) fn new(health: Arc<Health>, first_metrics: String) -> Arc<Self> {
+        let (measured, warnings) = (OnceLock::new(), Notices::default());
+        Arc::new(Self { health, first_metrics, measured, warnings })
+    }
+
+    /// Serves the metrics of a node whose recovery has ended.
+    pub(super) fn attach(&self, shared: &Arc<Shared>) {
+        self.measured.get_or_init(|| Arc::downgrade(shared));
+    }
+
     /// Returns the body of the response, or the reason why the service is unavailable.
-    async fn get(self, shared: &Shared) -> Result<String, String> {
-        match self {
-            Self::Metrics => scrape(shared).await.map_err(|error| error.to_string()),
-            Self::Liveness => probe(shared.liveness()),
-            Self::Readiness => probe(shared.readiness()),
+    async fn get(&self, route: Route) -> Result<String, String> {
+        match route {
+            Route::Metrics => {
+                let Some(shared) = self.measured.get() else {
+                    return Ok(self.first_metrics.clone());
+                };
+                let shared = shared.upgrade().ok_or("the node has ended")?;
+                scrape(&shared).await.map_err(|error| error.to_string())
+            }
+            Route::Liveness => probe(self.health.liveness()),
+            Route::Readiness => probe(self.health.readiness()),
         }
     }
 }
@@ -50,17 +77,19 @@ fn probe(result: Result<(), Unready>) -> Result<String, String> {
     result.map(|()| String::from("ok\n")).map_err(|why| format!("{}: {why}", why.code()))
 }
 
-/// Serves the endpoint until the task is aborted or the node is dropped.
-pub(super) async fn serve(listener: TcpListener, shared: Weak<Shared>) {
+/// Serves the endpoint until the task is aborted.
+pub(super) async fn serve(listener: TcpListener, endpoint: Arc<Endpoint>) {
     // The open connections, oldest first, each with whether its request has arrived.
     let mut open: VecDeque<(JoinHandle<()>, Arc<AtomicBool>)> = VecDeque::new();
     loop {
         let socket = match listener.accept().await {
             Ok((socket, _)) => socket,
             Err(error) => {
-                let Some(shared) = shared.upgrade() else { return };
-                shared.cannot("cannot accept connections for metrics", &error);
-                drop(shared);
+                let (what, source) =
+                    ("cannot accept connections for metrics", NoticeSource::Member(None));
+                if let Some(before) = endpoint.warnings.admit(time::now(), source, what) {
+                    tracing::warn!(%error, before, "{what}");
+                }
                 sleep(ACCEPT_PAUSE).await;
                 continue;
             }
@@ -79,11 +108,11 @@ pub(super) async fn serve(listener: TcpListener, shared: Weak<Shared>) {
             let Some((task, _)) = idle.and_then(|place| open.remove(place)) else { continue };
             task.abort();
         }
-        let (shared, has_request) = (Weak::clone(&shared), Arc::new(AtomicBool::new(false)));
+        let (endpoint, has_request) = (Arc::clone(&endpoint), Arc::new(AtomicBool::new(false)));
         let flag = Arc::clone(&has_request);
         let task = tokio::spawn(boxed(async move {
             // A scraper that times out or disconnects gets no response.
-            drop(timeout(RESPONSE_TIMEOUT, answer(socket, &flag, &shared)).await);
+            drop(timeout(RESPONSE_TIMEOUT, answer(socket, &flag, &endpoint)).await);
         }));
         open.push_back((task, has_request));
     }
@@ -92,17 +121,16 @@ pub(super) async fn serve(listener: TcpListener, shared: Weak<Shared>) {
 async fn answer(
     mut socket: TcpStream,
     has_request: &AtomicBool,
-    shared: &Weak<Shared>,
+    endpoint: &Endpoint,
 ) -> io::Result<()> {
     let (route, is_head) = read_route(&mut socket).await?;
     has_request.store(true, Ordering::Relaxed);
-    let (status, body) = match (route, shared.upgrade()) {
-        (Ok(route), Some(shared)) => match route.get(&shared).await {
+    let (status, body) = match route {
+        Ok(route) => match endpoint.get(route).await {
             Ok(body) => ("200 OK", body),
             Err(reason) => (UNAVAILABLE, format!("{reason}\n")),
         },
-        (Ok(_), None) => (UNAVAILABLE, String::from("the node has ended\n")),
-        (Err(status), _) => {
+        Err(status) => {
             let paths = ROUTES.map(|(path, _)| path).join(", ");
             (status, format!("{status}: only GET {paths} is served\n"))
         }
@@ -168,6 +196,19 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::node::metrics::while_starting;
+    use crate::options::Options;
+    use crate::state::Base;
+
+    #[tokio::test]
+    async fn every_route_responds_during_the_recovery() {
+        let base = Base::new(Options::default());
+        let endpoint = Endpoint::new(base.health, while_starting(&base.options));
+        assert_eq!(endpoint.get(Route::Liveness).await.as_deref(), Ok("ok\n"));
+        assert!(endpoint.get(Route::Readiness).await.unwrap_err().starts_with("starting: "));
+        let text = endpoint.get(Route::Metrics).await.unwrap();
+        assert!(text.contains("\nring_readyz 0\n") && !text.contains("ring_log_bytes"), "{text}");
+    }
 
     /// Reads a request that arrives in two parts.
     async fn route(lines: &str) -> Result<Route, &'static str> {

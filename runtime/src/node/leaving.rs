@@ -29,24 +29,27 @@ impl Node {
         if self.is_shared() && !limit.is_zero() {
             self.inner.shared.logger.run(|| tracing::error!("{}", LEAVES_WHILE_SHARED));
         }
-        *self.inner.shared.leave_limit.lock() = limit;
+        *self.inner.shared.shutdown.leave_limit.lock() = limit;
     }
 }
 
 /// Leaves the cluster if the application has requested that. Needs the timers of a runtime.
 pub(super) async fn before_close(shared: &Shared) {
     let is_up = *shared.events.phase().borrow() == Phase::Up;
-    let Some(&me) = shared.me.get().filter(|_| is_up && !shared.options.client) else { return };
-    let limit = *shared.leave_limit.lock();
+    if !is_up || shared.options.client {
+        return;
+    }
+    let me = shared.me;
+    let limit = *shared.shutdown.leave_limit.lock();
     if limit.is_zero() {
         return warn_of_staying(shared, me);
     }
-    *shared.leave_runtime.lock() = tokio::runtime::Handle::try_current().ok();
+    *shared.shutdown.leave_runtime.lock() = tokio::runtime::Handle::try_current().ok();
     let cause = match time::timeout(limit, leave(shared, me)).await {
         Ok(()) => "no connected member could take them".into(),
         Err(_) => format!("they did not move within {limit:?}"),
     };
-    *shared.leave_runtime.lock() = None;
+    *shared.shutdown.leave_runtime.lock() = None;
     warn_of_replicas(shared, me, &cause);
 }
 

@@ -28,6 +28,7 @@ use crate::options::Options;
 use crate::state::Shared;
 use crate::state::calls::CallCounts;
 use crate::state::inbox::Item;
+use crate::state::last_turn::LastTurn;
 use crate::state::meters::Histogram;
 use crate::state::replaced::{OldFiles, Replaced};
 use crate::sys::clock::Clock;
@@ -128,52 +129,63 @@ pub(super) async fn with_core<T: Send + 'static>(
 
 /// Returns all metrics in the Prometheus text format.
 pub(super) async fn scrape(shared: &Shared) -> Result<String, Error> {
-    let mut text = Text::default();
-    // Core does not exist while a member recovers its data directory.
-    if shared.me.get().is_some() {
-        let metrics = measure(shared).await?;
-        text.0 = metrics.to_prometheus();
-        let integrity = Integrity::of(shared).await?;
-        text.integrity(&integrity);
-        if shared.store.get().is_some() {
-            let age = integrity.scrub_age_ms.map_or(metrics.status.uptime / NANOS, |ms| ms / 1000);
-            let help = "Time since the last scrub ended; the uptime before the first";
-            text.gauge("ring_scrub_age_seconds", help, age);
-            text.replacement(shared.replaced.lock().as_ref());
-        }
-        text.activity(&Activity::of(shared).await?);
-        text.0.push_str(&look(shared, |view, _| transfer_metrics(view)).await?);
-        let (topics, procs) = look(shared, |view, _| view.fullest_shards()).await?;
-        let help = "Topics of the fullest shard that this member leads; 65,536 are allowed";
-        text.gauge("ring_shard_topics_max", help, topics.into());
-        let help = "Procs of the fullest shard that this member leads; 65,536 are allowed";
-        text.gauge("ring_shard_procs_max", help, procs.into());
-        let shards = look(shared, |view, _| view.led_queue_shards().collect()).await?;
-        text.queues(&jobs::list(shared, shards).await, shared.clock.wall_ms());
-        text.job_runs(&shared.meters);
-        let help = "Members that are not alive, except those of weight 0 without replicas";
-        text.gauge("ring_members_down", help, look(shared, |view, _| count_down(view)).await?);
-        let at = shared.meters.last_backup_ms.load(std::sync::atomic::Ordering::Relaxed) / 1000;
-        let help = "When the last backup was complete, in seconds since 1970; 0 before the first";
-        text.gauge("ring_last_backup_timestamp_seconds", help, at);
+    let metrics = measure(shared).await?;
+    let mut text = Text(metrics.to_prometheus());
+    let integrity = Integrity::of(shared).await?;
+    text.integrity(&integrity);
+    if let Some(disk) = &shared.disk {
+        let age = integrity.scrub_age_ms.map_or(metrics.status.uptime / NANOS, |ms| ms / 1000);
+        let help = "Time since the last scrub ended; the uptime before the first";
+        text.gauge("ring_scrub_age_seconds", help, age);
+        text.replacement(disk.replaced.lock().as_ref());
     }
-    let is_ready = u64::from(shared.readiness().is_ok());
-    text.gauge("ring_readyz", "1 while the node has a majority and has caught up", is_ready);
-    let accepts = shared.options.secret.as_ref().is_some_and(crate::Secret::has_accepted);
-    text.gauge("ring_accepted_secret", "1 while the node accepts a second secret", accepts.into());
+    text.activity(&Activity::of(shared).await?);
+    text.0.push_str(&look(shared, |view, _| transfer_metrics(view)).await?);
+    let (topics, procs) = look(shared, |view, _| view.fullest_shards()).await?;
+    let help = "Topics of the fullest shard that this member leads; 65,536 are allowed";
+    text.gauge("ring_shard_topics_max", help, topics.into());
+    let help = "Procs of the fullest shard that this member leads; 65,536 are allowed";
+    text.gauge("ring_shard_procs_max", help, procs.into());
+    let shards = look(shared, |view, _| view.led_queue_shards().collect()).await?;
+    text.queues(&jobs::list(shared, shards).await, shared.clock.wall_ms());
+    text.job_runs(&shared.meters);
+    let help = "Members that are not alive, except those of weight 0 without replicas";
+    text.gauge("ring_members_down", help, look(shared, |view, _| count_down(view)).await?);
+    let at = shared.meters.last_backup_ms.load(std::sync::atomic::Ordering::Relaxed) / 1000;
+    let help = "When the last backup was complete, in seconds since 1970; 0 before the first";
+    text.gauge("ring_last_backup_timestamp_seconds", help, at);
+    let is_ready = shared.health.readiness().is_ok();
     let count = shared.counters.with_accepted_secret.load(std::sync::atomic::Ordering::Relaxed);
+    Ok(text.0 + &process_metrics(&shared.options, is_ready, count, shared.last_turn.format()))
+}
+
+/// The metrics of a member that is recovering its data directory.
+pub(super) fn while_starting(options: &Options) -> String {
+    process_metrics(options, false, 0, LastTurn::FIRST_FORMAT)
+}
+
+/// The metrics that need no core.
+fn process_metrics(
+    options: &Options,
+    is_ready: bool,
+    with_accepted_secret: usize,
+    format: u8,
+) -> String {
+    let mut text = Text::default();
+    text.gauge("ring_readyz", "1 while the node has a majority and has caught up", is_ready.into());
+    let accepts = options.secret.as_ref().is_some_and(crate::Secret::has_accepted);
+    text.gauge("ring_accepted_secret", "1 while the node accepts a second secret", accepts.into());
     let help = "Open connections whose peer uses the accepted secret";
-    text.gauge("ring_accepted_secret_connections", help, len_u64(count));
+    text.gauge("ring_accepted_secret_connections", help, len_u64(with_accepted_secret));
     let name = "ring_election_timeout_seconds";
     text.head(name, "gauge", "The election timeout of this node");
-    text.sample(name, "", shared.options.timers.election_min.as_secs_f64());
-    let format = shared.format.load(std::sync::atomic::Ordering::Relaxed);
+    text.sample(name, "", options.timers.election_min.as_secs_f64());
     text.gauge("ring_format", "The data format in force in the cluster", format.into());
     let help = "The newest data format that this node supports";
     text.gauge("ring_format_supported", help, ring_core::shard::PAYLOAD_VERSION.into());
     text.head("ring_build_info", "gauge", "Always 1; the label is the library's version");
     text.sample("ring_build_info", concat!("{version=\"", env!("CARGO_PKG_VERSION"), "\"}"), 1);
-    Ok(text.0)
+    text.0
 }
 
 fn count_down(view: View<'_>) -> u64 {
@@ -214,14 +226,14 @@ pub(crate) async fn measure(shared: &Shared) -> Result<Metrics, Error> {
         alive,
         is_ready: shared.events.is_ready(),
         connections: shared.counters.read(),
-        datagrams: shared.datagrams.get().map(|datagrams| datagrams.counts()),
+        datagrams: shared.datagrams.as_ref().map(|datagrams| datagrams.counts()),
         gossip,
         calls: shared.calls.counts(),
         requests_waiting: len_u64(requests.0),
         requests_handled: len_u64(requests.1),
         peer_faults,
         batches_stored,
-        certificate_expires: shared.keys.as_ref().map(|keys| keys.borrow().expires_at()),
+        certificate_expires: shared.access.keys().map(|keys| keys.expires_at()),
         transactions,
         procs,
         limits: LIMITS.iter().map(|limit| (limit.name, value_of(limit, &shared.options))).collect(),
@@ -493,13 +505,6 @@ mod tests {
     use ring_core::ids::MemberId;
 
     use super::*;
-
-    #[tokio::test]
-    async fn a_scrape_during_recovery_does_not_wait_for_core() {
-        let shared = Shared::new(crate::Options::default());
-        let text = scrape(&shared).await.unwrap();
-        assert!(text.contains("\nring_readyz 0\n") && !text.contains("ring_log_bytes"), "{text}");
-    }
 
     #[test]
     fn the_buckets_of_a_histogram_are_cumulative() {

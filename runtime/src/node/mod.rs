@@ -211,14 +211,14 @@ impl Node {
     /// This node's id.
     #[must_use]
     pub fn whoami(&self) -> MemberId {
-        *self.inner.shared.me.get().expect("set before the node is handed out")
+        self.inner.shared.me
     }
 
     /// Datagram counters, or `None` if this node does not gossip.
     #[doc(hidden)]
     #[must_use]
     pub fn datagrams(&self) -> Option<DatagramCounts> {
-        self.inner.shared.datagrams.get().map(|datagrams| datagrams.counts())
+        self.inner.shared.datagrams.as_ref().map(|datagrams| datagrams.counts())
     }
 
     /// This node's latest copy of the registry: the registered members and their shard assignments.
@@ -319,7 +319,7 @@ impl Node {
     /// The address on which this node serves metrics, if any.
     #[must_use]
     pub fn metrics_address(&self) -> Option<SocketAddr> {
-        self.inner.shared.metrics_address.get().copied()
+        self.inner.shared.metrics_address
     }
 
     /// Returns a handle to a partition. The first write creates the partition.
@@ -388,7 +388,7 @@ impl Node {
     /// The reason why the node is not ready.
     #[doc(alias("health", "readyz", "is_ready"))]
     pub fn readiness(&self) -> Result<(), Unready> {
-        self.inner.shared.readiness()
+        self.inner.shared.health.readiness()
     }
 
     /// Checks whether this node is running. An outage of others never fails it. This never blocks.
@@ -399,7 +399,7 @@ impl Node {
     /// longer, or if its disk has stalled for a minute and no shard needs this member.
     #[doc(alias("health", "livez"))]
     pub fn liveness(&self) -> Result<(), Unready> {
-        self.inner.shared.liveness()
+        self.inner.shared.health.liveness()
     }
 
     /// Resolves with the cause if the node halts because it cannot continue safely. Otherwise it
@@ -480,7 +480,7 @@ impl Inner {
     /// `block_on`, so the node's handler runtime is used in its place.
     pub(crate) fn executor(&self) -> Option<runtime::Handle> {
         match runtime::Handle::try_current() {
-            Ok(lane) if self.shared.lane.get().is_some() => Some(lane),
+            Ok(lane) if self.shared.lane.is_some() => Some(lane),
             Ok(callers) if callers.runtime_flavor() == RuntimeFlavor::CurrentThread => {
                 self.threads.lock().as_ref().and_then(Threads::handlers)
             }
@@ -504,7 +504,7 @@ impl Inner {
         };
         if let Some(threads) = &*self.threads.lock() {
             threads.spawn(timer);
-        } else if let Some(runtime) = &*self.shared.leave_runtime.lock() {
+        } else if let Some(runtime) = &*self.shared.shutdown.leave_runtime.lock() {
             runtime.spawn(boxed(timer));
         }
         async {
@@ -525,7 +525,7 @@ impl fmt::Debug for Inner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Node")
             .field("name", &self.shared.options.name)
-            .field("member", &self.shared.me.get())
+            .field("member", &self.shared.me)
             .field("address", &self.address)
             .finish_non_exhaustive()
     }

@@ -211,7 +211,7 @@ impl Node {
             return up.await;
         }
         let begun = time::now();
-        if let Some(host) = shared.host.get() {
+        if let Some(host) = &shared.host {
             tokio::try_join!(biased; host.decision(), up)?;
         } else {
             let has_secret = shared.options.secret.is_some();
@@ -268,7 +268,7 @@ async fn warn_of_reasons(shared: Arc<Shared>) {
 
 /// The last known reason why a node is not up, with its remedy.
 pub(super) fn reason_of_wait(shared: &Shared) -> String {
-    if let Some(obstacle) = shared.host.get().and_then(HostStatus::obstacle) {
+    if let Some(obstacle) = shared.host.as_ref().and_then(HostStatus::obstacle) {
         return obstacle;
     }
     let rejection = shared.rejections.recent(time::now()).pop_first();

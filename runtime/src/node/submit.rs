@@ -117,7 +117,7 @@ impl Node {
     #[doc(hidden)]
     pub fn shut_down(&self, in_order: bool) -> bool {
         let threads = self.inner.threads.lock().take();
-        match (threads, self.inner.shared.lane.get()) {
+        match (threads, self.inner.shared.lane.as_ref()) {
             (Some(threads), _) => threads.stop_here(in_order),
             (None, None) => self.inner.stopped.wait_blocking(),
             // A simulated host cannot block, so the node stops at once.
@@ -132,7 +132,7 @@ impl Node {
     /// fail with [`Failure::Closed`].
     #[doc(hidden)]
     pub fn fail_stop(&self) {
-        self.inner.shared.seal();
+        self.inner.shared.shutdown.seal();
         self.inner.shared.inbox.close();
     }
 
@@ -141,7 +141,7 @@ impl Node {
     /// first bug reported.
     #[doc(hidden)]
     pub fn halt_on_defect(&self, what: impl Into<String>) {
-        self.inner.shared.halt_on_defect(what.into());
+        self.inner.shared.shutdown.halt_on_defect(what.into());
     }
 
     /// Passes each event to `listener`, on one of the node's threads, until the node stops. The
@@ -189,7 +189,7 @@ impl Node {
     }
 
     fn spawn_boxed(&self, task: Task) {
-        match (self.inner.own_executor(), self.inner.shared.lane.get()) {
+        match (self.inner.own_executor(), self.inner.shared.lane.as_ref()) {
             (Some(_), Some(lane)) => lane.spawn_boxed(task),
             (Some(executor), None) => drop(executor.spawn(task)),
             (None, _) => {}
@@ -210,6 +210,6 @@ impl Node {
     #[doc(hidden)]
     #[must_use]
     pub fn defect(&self) -> Option<&str> {
-        self.inner.shared.defect.get().map(String::as_str)
+        self.inner.shared.shutdown.defect()
     }
 }

@@ -68,7 +68,7 @@ impl Node {
 
     async fn wait_for_readiness(&self, timeout: Option<Duration>) -> Result<(), Unready> {
         let subject = format!("node {:?} is not ready yet", self.inner.shared.options.name);
-        self.wait_for(|shared| shared.readiness().is_ok(), &subject, timeout).await
+        self.wait_for(|shared| shared.health.readiness().is_ok(), &subject, timeout).await
     }
 
     /// Waits for a condition that holds at the latest when the node is ready.
@@ -79,7 +79,7 @@ impl Node {
         timeout: Option<Duration>,
     ) -> Result<(), Unready> {
         let shared = &self.inner.shared;
-        let check = || if holds(shared) { Ok(()) } else { shared.readiness() };
+        let check = || if holds(shared) { Ok(()) } else { shared.health.readiness() };
         let ended = || Some(check()).filter(|it| it.err().is_none_or(|why| is_final(shared, why)));
         let late = async {
             match timeout {
@@ -90,7 +90,7 @@ impl Node {
         on_any_executor(async {
             tokio::select! {
                 biased;
-                result = shared.events.until_health(ended) => result,
+                result = shared.health.until(ended) => result,
                 () = late => check(),
                 never = self.warn_of_reasons(subject) => match never {},
             }
@@ -105,7 +105,7 @@ impl Node {
         let mut logged = Vec::new();
         loop {
             self.sleep(WARNING_INTERVAL).await;
-            let Err(reason) = shared.readiness() else { continue };
+            let Err(reason) = shared.health.readiness() else { continue };
             let rejection = shared.rejections.recent(time::now()).pop_first();
             let kind = (reason.code(), rejection.is_some());
             if logged.contains(&kind) {
@@ -131,13 +131,14 @@ impl Node {
 
 /// Whether the start of a worker or a processor has to wait on this node.
 fn delays_workers(shared: &Shared) -> bool {
-    let has_member = !shared.options.client || shared.host.get().is_some();
+    let has_member = !shared.options.client || shared.host.is_some();
     has_member && !shared.events.has_had_majority()
 }
 
 /// Whether a node that is unready for this reason can never become ready.
 fn is_final(shared: &Shared, reason: Unready) -> bool {
-    matches!(reason, Unready::Stopping | Unready::Halted | Unready::Left) || shared.is_replaced()
+    matches!(reason, Unready::Stopping | Unready::Halted | Unready::Left)
+        || shared.last_turn.is_replaced()
 }
 
 /// How often a wait looks for a new reason to log.

@@ -506,7 +506,7 @@ impl Requests {
         let inbox = &self.shared.inbox;
         let Request { route, headers, body, streams, kind, deadline } = request;
         let operation = Operation::on("request to route", &route);
-        let lane = self.shared.lane.get().filter(|_| self.shared.calls.observer.get().is_some());
+        let lane = self.shared.lane.as_ref().filter(|_| self.shared.calls.observer.is_some());
         let bar = lane.and_then(|lane| {
             lane.record_call(&operation.to_string(), &text::request(&target, &body))
         });

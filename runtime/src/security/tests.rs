@@ -122,7 +122,7 @@ impl Authority {
     fn revoke(&self, member: &Node, serials: &[u64]) {
         let keys = member.inner.shared.options.keys.as_ref().unwrap();
         let list = keys.parse_list(Some(self.list(serials).as_bytes())).unwrap();
-        member.inner.shared.set_keys(&keys.with_revoked(list).unwrap());
+        member.inner.shared.access.set_keys(&keys.with_revoked(list).unwrap());
     }
 
     /// A cluster of one, with a request handler and one stored key-value pair.
@@ -422,7 +422,7 @@ async fn a_member_stays_introduced_until_all_its_certificates_are_revoked() {
     for keys in [&new].into_iter().chain([&old; 5]) {
         Wire::greet(&member, keys, b).await;
     }
-    let is_introduced = || member.inner.shared.introduced.lock().contains_key(&b);
+    let is_introduced = || member.inner.shared.access.introduced().contains(&b);
     authority.revoke(&member, &[101]);
     assert!(is_introduced());
     authority.revoke(&member, &[101, 102]);
@@ -435,7 +435,7 @@ async fn a_refused_copy_of_a_member_is_not_introduced() {
     let member = authority.member().await;
     let mut copy = Wire::send_hello(&member, &authority.keys("member/a"), member.whoami()).await;
     assert_eq!(copy.next().await, Message::Refuse(crate::errors::Refusal::Twin));
-    assert!(member.inner.shared.introduced.lock().is_empty());
+    assert!(member.inner.shared.access.introduced().is_empty());
 }
 
 #[tokio::test]

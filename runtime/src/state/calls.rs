@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use ring_core::call::{Action, Call, Failure, KeyAction, Reply, SemaphoreAction, TopicAction};
@@ -54,7 +54,7 @@ pub(crate) struct Calls {
     /// Wakes the watchdog when the first call or request begins.
     pub(crate) began: Arc<Notify>,
     /// Set on a simulated host.
-    pub(crate) observer: OnceLock<Arc<Observer>>,
+    pub(crate) observer: Option<Arc<Observer>>,
 }
 
 /// The result of a call.
@@ -139,7 +139,12 @@ pub struct CallCounts {
 }
 
 impl Calls {
-    pub(crate) fn new(inbox: Arc<Inbox>, clock: Clock, limits: &Limits) -> Self {
+    pub(crate) fn new(
+        inbox: Arc<Inbox>,
+        clock: Clock,
+        limits: &Limits,
+        observer: Option<Arc<Observer>>,
+    ) -> Self {
         let (calls_max, bytes_max) = (limits.calls, limits.calls_bytes);
         Self {
             inbox,
@@ -152,7 +157,7 @@ impl Calls {
             has_warned_of_time: AtomicBool::new(false),
             rounds: AtomicU64::new(0),
             began: Arc::default(),
-            observer: OnceLock::new(),
+            observer,
         }
     }
 
@@ -296,7 +301,7 @@ impl Calls {
         if let Some(ms) = early_time::find(&action) {
             self.warn_of_time(operation, ms);
         }
-        let observer = self.observer.get().filter(|_| origin == Origin::Program);
+        let observer = self.observer.as_ref().filter(|_| origin == Origin::Program);
         let observed = observer.and_then(|observer| observer.on_call(partition, &action));
         let mut table = self.table.lock();
         self.admit(&table, &action, bytes)

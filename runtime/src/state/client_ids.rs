@@ -72,7 +72,7 @@ impl<'a> Binding<'a> {
         if let Some(bound) = self.id {
             return bound == id;
         }
-        let mut ids = self.shared.client_ids.0.lock();
+        let mut ids = self.shared.access.client_ids.0.lock();
         let mut others = ids.range((id, ConnId(0))..=(id, ConnId(u64::MAX)));
         if others.any(|(_, &holder)| !credential.may_replace(holder)) {
             return false;
@@ -90,7 +90,7 @@ fn credential(proof: &Proof) -> Credential {
 impl Drop for Binding<'_> {
     fn drop(&mut self) {
         if let Some(id) = self.id {
-            self.shared.client_ids.0.lock().remove(&(id, self.conn));
+            self.shared.access.client_ids.0.lock().remove(&(id, self.conn));
         }
     }
 }

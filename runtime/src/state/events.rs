@@ -12,8 +12,9 @@ use ring_core::ordered::{OrdMap, OrdSet};
 use ring_core::registry::Table;
 use ring_core::registry::genesis::Genesis;
 use ring_core::ring::Placement;
-use tokio::sync::{Notify, broadcast};
+use tokio::sync::broadcast;
 
+use super::health::Health;
 use super::obstacles::Obstacles;
 use crate::error::refusal::explain_refused;
 use crate::logger::log_event;
@@ -22,7 +23,7 @@ use crate::sys::coop::on_any_executor;
 use crate::sys::locks::{Mutex, MutexGuard};
 use crate::sys::stream::unfold;
 use crate::sys::time;
-use crate::sys::watched::{self, Watched};
+use crate::sys::watched::Watched;
 
 /// Publishes events and maintains the node's view of the cluster, which is derived from the events.
 pub(crate) struct Publisher {
@@ -30,7 +31,7 @@ pub(crate) struct Publisher {
     listeners: Mutex<Option<broadcast::Sender<Event>>>,
     /// Suppresses repeated log output.
     notices: Notices,
-    phase: Watched<Phase>,
+    health: Arc<Health>,
     obstacles: Mutex<Obstacles>,
     /// The cluster's bootstrap record, set when the node is up.
     genesis: OnceLock<Genesis>,
@@ -48,7 +49,6 @@ pub(crate) struct Publisher {
     is_ready: AtomicBool,
     /// Whether a majority has been connected at any time since the node was opened.
     has_had_majority: AtomicBool,
-    health_changed: Notify,
 }
 
 /// The lifecycle phase of a node.
@@ -64,11 +64,11 @@ pub(crate) enum Phase {
 }
 
 impl Publisher {
-    pub(crate) fn new() -> Self {
+    pub(super) fn new(health: Arc<Health>) -> Self {
         Self {
             listeners: Mutex::new(Some(broadcast::Sender::new(EVENTS))),
             notices: Notices::default(),
-            phase: Watched::new(Phase::Opening { refused: None }),
+            health,
             obstacles: Mutex::default(),
             genesis: OnceLock::new(),
             table: Mutex::new(None),
@@ -78,7 +78,6 @@ impl Publisher {
             connected: Mutex::default(),
             is_ready: AtomicBool::new(false),
             has_had_majority: AtomicBool::new(false),
-            health_changed: Notify::new(),
         }
     }
 
@@ -161,7 +160,7 @@ impl Publisher {
             Event::Ready => {
                 self.is_ready.store(true, Ordering::Relaxed);
                 self.has_had_majority.store(true, Ordering::Relaxed);
-                self.on_health_changed();
+                self.health.notify();
             }
             Event::NotReady => self.is_ready.store(false, Ordering::Relaxed),
             Event::Ring(_)
@@ -200,7 +199,7 @@ impl Publisher {
                 self.advance(Phase::Closed);
             }
         }
-        self.on_health_changed();
+        self.health.notify();
     }
 
     /// Ends the event streams.
@@ -240,28 +239,18 @@ impl Publisher {
         self.has_had_majority.load(Ordering::Relaxed)
     }
 
-    /// Waits until `check` returns a result. It runs after each of core's health checks, when a
-    /// majority connects, and when the node stops.
-    pub(crate) async fn until_health<R>(&self, check: impl Fn() -> Option<R>) -> R {
-        watched::until(&self.health_changed, check).await
-    }
-
-    pub(super) fn on_health_changed(&self) {
-        self.health_changed.notify_waiters();
-    }
-
     pub(crate) fn obstacles(&self) -> MutexGuard<'_, Obstacles> {
         self.obstacles.lock()
     }
 
     pub(crate) fn phase(&self) -> &Watched<Phase> {
-        &self.phase
+        &self.health.phase
     }
 
     /// Resolves when the node has halted or closed.
     pub(crate) async fn is_over(&self) {
         let is_over = |phase: &Phase| matches!(phase, Phase::Halted(_) | Phase::Closed);
-        self.phase.until(|phase| is_over(phase).then_some(())).await;
+        self.phase().until(|phase| is_over(phase).then_some(())).await;
     }
 
     /// Records why this node was rejected by a peer that it dialled. The error of `Node::open`
@@ -272,13 +261,13 @@ impl Publisher {
 
     /// Records that the node dialled itself. A rejection by a peer takes precedence.
     pub(crate) fn met_itself(&self, why: &str) {
-        if *self.phase.borrow() == (Phase::Opening { refused: None }) {
+        if *self.phase().borrow() == (Phase::Opening { refused: None }) {
             self.refused(why);
         }
     }
 
     fn advance(&self, to: Phase) {
-        self.phase.set_if(to, |phase, to| match (phase, to) {
+        self.phase().set_if(to, |phase, to| match (phase, to) {
             (Phase::Opening { .. }, _) | (Phase::Up, Phase::Halted(_) | Phase::Closed) => true,
             (Phase::Up | Phase::Halted(_) | Phase::Closed, _) => false,
         });

@@ -12,8 +12,6 @@ use crate::sys::watched::Watched;
 pub(crate) struct HostStatus {
     /// Whether this process runs the member.
     pub(crate) is_host: AtomicBool,
-    /// Whether the lock that this process holds was removed or replaced.
-    pub(crate) has_lost_lock: AtomicBool,
     /// Whether a member's threads have failed to end, so that this process keeps the lock.
     pub(crate) is_stuck: AtomicBool,
     /// Where this process reaches the member.
@@ -37,7 +35,6 @@ impl HostStatus {
     ) -> Self {
         Self {
             is_host: AtomicBool::new(false),
-            has_lost_lock: AtomicBool::new(false),
             is_stuck: AtomicBool::new(false),
             address: Mutex::new(address),
             advertised,

@@ -1,6 +1,6 @@
 //! Queries for the sizes of a member's replicas, which only the store thread can estimate.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use ring_core::ids::GroupId;
@@ -15,19 +15,21 @@ use crate::sys::mailbox::Mailbox;
 use crate::sys::time;
 
 /// The queries that wait for the store thread. One estimate serves all of them.
-#[derive(Default)]
 pub(crate) struct ShardSizes {
     /// The mailbox on which the store thread sleeps.
-    pub(crate) tasks: OnceLock<Arc<Mailbox<StoreTask>>>,
+    tasks: Arc<Mailbox<StoreTask>>,
     waiting: Mutex<Vec<oneshot::Sender<Sizes>>>,
 }
 
 type Sizes = Arc<OrdMap<GroupId, u64>>;
 
 impl ShardSizes {
+    pub(super) fn new(tasks: Arc<Mailbox<StoreTask>>) -> Self {
+        Self { tasks, waiting: Mutex::default() }
+    }
+
     /// Returns the bytes of each replica, or `None` unless the store responds within `limit`.
     pub(crate) async fn query(&self, limit: Duration) -> Option<Sizes> {
-        let tasks = self.tasks.get()?;
         let (sender, reply) = oneshot::channel();
         {
             let mut waiting = self.waiting.lock();
@@ -35,7 +37,7 @@ impl ShardSizes {
             waiting.retain(|query| !query.is_closed());
             waiting.push(sender);
         }
-        tasks.nudge();
+        self.tasks.nudge();
         time::timeout(limit, reply).await.ok()?.ok()
     }
 
@@ -60,8 +62,7 @@ mod tests {
 
     #[tokio::test]
     async fn queries_of_a_stalled_store_expire_and_do_not_accumulate() {
-        let sizes = ShardSizes::default();
-        sizes.tasks.get_or_init(|| Arc::new(Mailbox::new()));
+        let sizes = ShardSizes::new(Arc::new(Mailbox::new()));
         for _ in 0..3 {
             assert_eq!(sizes.query(Duration::ZERO).await, None);
         }

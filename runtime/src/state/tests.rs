@@ -27,7 +27,7 @@ fn the_end_answers_every_call_and_refuses_the_next() {
         (None, Error::from(Failure::Closed { maybe: false })),
         (Some(Halt::Wiped), Error::from(Refused::Halted)),
     ] {
-        let shared = Shared::new(Options::default());
+        let shared = Shared::detached(Options::default());
         let mut events = shared.events.subscribe().unwrap();
         let write = shared.calls.call("p", put(), DEADLINE).unwrap();
         let read = shared.calls.call("p", get(), DEADLINE).unwrap();
@@ -55,7 +55,7 @@ fn the_end_answers_every_call_and_refuses_the_next() {
 
 #[test]
 fn a_refusal_is_kept_for_the_caller_of_open() {
-    let shared = Shared::new(Options::default());
+    let shared = Shared::detached(Options::default());
     let reason = Refusal::ClusterName { expected: "other".into() };
     let (member, address) = (None, None);
     shared.events.report(Event::PeerRefused {

@@ -124,7 +124,7 @@ pub(crate) async fn run<S: Upkept<Snapshot: Send> + Send>(
                 // In a simulation, a loop of calls must let the clock advance.
                 time::disk_delay().await;
             }
-            if shared.is_sealed() {
+            if shared.shutdown.is_sealed() {
                 return;
             }
             let mut done = Vec::new();
@@ -171,7 +171,7 @@ fn run_tasks<S: Upkept>(
         if rest.as_slice().is_empty() {
             return true;
         }
-        if !answer(std::mem::take(done), place, shared) || shared.is_sealed() {
+        if !answer(std::mem::take(done), place, shared) || shared.shutdown.is_sealed() {
             return false;
         }
     }

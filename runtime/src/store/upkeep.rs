@@ -97,8 +97,8 @@ impl Upkeep {
     fn mark_directory(&mut self, format: u8, shared: &Shared) {
         if format >= format::MARKS_DIRECTORY
             && !std::mem::replace(&mut self.has_marked, true)
-            && let Some(root) = shared.root.get()
-            && let Err(error) = crate::data_dir::mark_finalized(root)
+            && let Some(disk) = &shared.disk
+            && let Err(error) = crate::data_dir::mark_finalized(&disk.root)
         {
             tracing::warn!(%error, "cannot mark the directory's format: the next start tries again");
         }

@@ -220,7 +220,7 @@ impl Start {
             }
         };
         let start = format!("{reader} of topic {:?} skips the records :{}", self.topic, gap.start);
-        let warnings = &node.inner.shared.gap_warnings;
+        let warnings = &node.inner.shared.log_limits.gap_warnings;
         if warnings.admit(time::now(), NoticeSource::Member(None), start.clone()).is_some() {
             node.warn_of_proc(&format!(
                 "{start} to :{}, which were removed before it started at {}: retain records for \

@@ -84,7 +84,7 @@ pub(crate) async fn run(
                 break;
             }
             time::disk_delay().await;
-            if shared.is_sealed() {
+            if shared.shutdown.is_sealed() {
                 return Ok(false);
             }
             let began = shared.clock.instant();
@@ -95,11 +95,11 @@ pub(crate) async fn run(
             }
             keep_until = writer.keep_buffer(keep_until);
         }
-        if !shared.is_sealed() {
+        if !shared.shutdown.is_sealed() {
             presence.check(shared, || writer.find_lost());
             writer.close_segment()?;
         }
-        Ok(!shared.is_sealed() && !presence.is_lost())
+        Ok(!shared.shutdown.is_sealed() && !presence.is_lost())
     }));
     let problem = match worked.await {
         Ok(Ok(is_durable)) => return is_durable,

@@ -35,7 +35,7 @@ impl Presence {
 
     /// Checks the WAL with `find_lost`, and the store. Does nothing for a member without files.
     pub(super) fn check(&mut self, shared: &Shared, find_lost: impl FnOnce() -> Option<PathBuf>) {
-        let Some(store) = shared.store.get().filter(|_| !self.is_lost) else { return };
+        let Some(store) = shared.store().filter(|_| !self.is_lost) else { return };
         self.checked = Some(time::now());
         let Some(path) = find_lost().or_else(|| store.find_lost()) else { return };
         self.is_lost = true;

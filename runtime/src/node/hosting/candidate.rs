@@ -235,7 +235,7 @@ impl Candidate {
         let (client, mailbox) = (Arc::clone(&self.client), Arc::clone(&self.mailbox));
         Box::new(move || {
             if *client.events.phase().borrow() == Phase::Up {
-                client.host.get().iter().for_each(|status| status.decide(Ok(())));
+                client.host.iter().for_each(|status| status.decide(Ok(())));
             }
             if mailbox.is_empty() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })
@@ -254,7 +254,7 @@ impl Candidate {
         }
         let has_lost_lock = tenure.check_lock(lock, &self.place);
         tenure.record_leave(&self.place);
-        self.status().has_lost_lock.store(has_lost_lock, Ordering::Relaxed);
+        self.client.health.set_lost_lock(has_lost_lock);
         Ok(())
     }
 
@@ -264,7 +264,7 @@ impl Candidate {
         tenure.record_leave(&self.place);
         let has_ended = tenure.stop(stop).await;
         self.status().is_host.store(false, Ordering::Relaxed);
-        self.status().has_lost_lock.store(false, Ordering::Relaxed);
+        self.client.health.set_lost_lock(false);
         if !has_ended {
             self.status().is_stuck.store(true, Ordering::Relaxed);
             let problem = format!("its disk hangs, and process {} keeps the lock", process_name());
@@ -340,7 +340,7 @@ impl Candidate {
     }
 
     fn status(&self) -> &HostStatus {
-        self.client.host.get().expect("the client of a shared member has a status")
+        self.client.host.as_ref().expect("the client of a shared member has a status")
     }
 }
 

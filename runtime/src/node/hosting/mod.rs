@@ -71,13 +71,13 @@ impl Node {
     /// [election](Node::election) for work that must run in one process.
     #[must_use]
     pub fn is_host(&self) -> bool {
-        self.inner.shared.host.get().is_some_and(HostStatus::is_host)
+        self.inner.shared.host.as_ref().is_some_and(HostStatus::is_host)
     }
 
     /// Whether this node was opened as [shared](Options::shared).
     #[must_use]
     pub fn is_shared(&self) -> bool {
-        self.inner.shared.host.get().is_some()
+        self.inner.shared.host.is_some()
     }
 }
 
@@ -127,7 +127,7 @@ impl Hosting {
             candidate.run().await;
             drop(running);
         };
-        if client.lane.get().is_some() {
+        if client.lane.is_some() {
             threads.spawn(body);
             return Ok(Self { mailbox, gone, thread: None });
         }
@@ -147,7 +147,7 @@ impl Hosting {
         if let Some(thread) = self.thread.take().filter(|_| has_ended) {
             let _: Result<(), _> = thread.join(); // It is about to exit, or has panicked.
         }
-        has_ended && !client.host.get().is_some_and(|host| host.is_stuck.load(Ordering::Relaxed))
+        has_ended && !client.host.as_ref().is_some_and(|host| host.is_stuck.load(Ordering::Relaxed))
     }
 }
 

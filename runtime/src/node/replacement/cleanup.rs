@@ -61,9 +61,11 @@ async fn is_complete(
 ) -> bool {
     // The members are not queried while the table shows that the replicas are still moving.
     let is_due = shared.events.table().is_some_and(|it| it.member(record.member).is_none());
-    let (true, Some(&me)) = (is_due, shared.me.get()) else { return false };
+    if !is_due {
+        return false;
+    }
     let survey = survey::take(shared, requests).await;
-    survey.is_some_and(|survey| survey.is_complete(record.member, me, marks))
+    survey.is_some_and(|survey| survey.is_complete(record.member, shared.me, marks))
 }
 
 async fn discard(dir: &Path, record: &Record) -> io::Result<()> {
@@ -87,7 +89,9 @@ async fn on_disk<T: Send + 'static>(
 }
 
 fn set_state(shared: &Shared, old_files: OldFiles) {
-    shared.replaced.lock().iter_mut().for_each(|it| it.old_files = old_files);
+    if let Some(disk) = &shared.disk {
+        disk.replaced.lock().iter_mut().for_each(|it| it.old_files = old_files);
+    }
 }
 
 const PAUSE_MIN: Duration = Duration::from_millis(100);

@@ -38,8 +38,8 @@ use crate::data_dir::{Directory, is_gone, peers, quarantine};
 use crate::error::obstacle::ReplacementObstacle as Obstacle;
 use crate::error::open::OpenError;
 use crate::options::{Data, Options};
-use crate::state::Shared;
 use crate::state::replaced::{OldFiles, Replaced};
+use crate::state::{Base, Shared};
 use crate::sys::time;
 use crate::wal::space;
 
@@ -48,7 +48,7 @@ pub(crate) type OnCheck = Box<dyn Fn() -> ControlFlow<()> + Send>;
 
 /// A start that has failed, and may replace its member.
 pub(super) struct Attempt<'a> {
-    pub(super) shared: &'a Shared,
+    pub(super) base: &'a Base,
     pub(super) directory: &'a Directory,
     pub(super) executor: &'a Handle,
     pub(super) has_left: bool,
@@ -72,7 +72,7 @@ impl Attempt<'_> {
             target: "libring::health",
             "member {:?} replaces itself, and keeps its old files in {} until it has copied its \
              replicas; check its disk: {}",
-            self.shared.options.name,
+            self.base.options.name,
             replacement::folder(self.directory.path()).display(),
             record.cause
         );
@@ -85,8 +85,8 @@ impl Attempt<'_> {
             return Ok(Err(obstacle));
         }
         tracing::warn!("{cause}: checking whether this member can replace itself");
-        let damaged = damage::identify(&self.directory.log(), &self.shared.options);
-        let client = Node::start(client_options(&self.shared.options), Startup::default())?;
+        let damaged = damage::identify(&self.directory.log(), &self.base.options);
+        let client = Node::start(client_options(&self.base.options), Startup::default())?;
         let verdict = self.executor.block_on(async {
             tokio::select! {
                 biased;
@@ -99,7 +99,7 @@ impl Attempt<'_> {
             // A volume may have been mounted meanwhile.
             self.local().check()?;
             let record = Record {
-                at_ms: self.shared.clock.wall_ms(),
+                at_ms: self.base.clock.wall_ms(),
                 cluster: genesis.cluster.to_string(),
                 member,
                 is_identified: damaged.birth.is_some(),
@@ -110,8 +110,8 @@ impl Attempt<'_> {
     }
 
     fn local(&self) -> Local {
-        let (dir, options) = (self.directory.path(), &self.shared.options);
-        let now_ms = self.shared.clock.wall_ms();
+        let (dir, options) = (self.directory.path(), &self.base.options);
+        let now_ms = self.base.clock.wall_ms();
         Local {
             has_seeds: !seeds(options).is_empty(),
             has_transport: options.transport.is_some(),
@@ -152,22 +152,23 @@ pub(super) fn suit_remedy(options: &Options) -> impl FnOnce(OpenError) -> OpenEr
 /// Publishes the directory's last replacement, if any, and deletes its old files in time.
 pub(super) fn follow(threads: &Threads, shared: &Arc<Shared>, directory: &Directory) {
     let dir = directory.path();
-    let Some(record) = replacement::last(dir) else { return };
+    let (Some(disk), Some(record)) = (&shared.disk, replacement::last(dir)) else { return };
     let has_files = !is_gone(&replacement::folder(dir));
     let old_files = if has_files { OldFiles::Needed } else { OldFiles::Deleted };
-    *shared.replaced.lock() = Some(Replaced { record: record.clone(), old_files });
+    *disk.replaced.lock() = Some(Replaced { record: record.clone(), old_files });
     let requests = Arc::clone(&threads.requests);
     threads.spawn(cleanup::run(Arc::clone(shared), requests, dir.into(), record));
 }
 
 /// The last replacement, for the response to `monitoring/info`.
 pub(crate) fn report(shared: &Shared) -> Option<Replacement> {
-    let Replaced { record, old_files } = shared.replaced.lock().clone()?;
+    let disk = shared.disk.as_ref()?;
+    let Replaced { record, old_files } = disk.replaced.lock().clone()?;
     Some(Replacement {
         age_ms: shared.clock.wall_ms().saturating_sub(record.at_ms),
         cause: record.cause,
         old_files: Code::Known(old_files),
-        folder: replacement::folder(shared.root.get()?).to_string_lossy().into(),
+        folder: replacement::folder(&disk.root).to_string_lossy().into(),
     })
 }
 

@@ -15,7 +15,7 @@ use crate::state::Shared;
 /// Queries all connected members, and the node itself. Returns `None` before it has the registry.
 pub(super) async fn take(shared: &Arc<Shared>, requests: &Arc<Requests>) -> Option<Survey> {
     let (table, connected) = (shared.events.table()?, shared.events.connected());
-    let is_reached = |id: &MemberId| connected.contains(id) || shared.me.get() == Some(id);
+    let is_reached = |id: &MemberId| connected.contains(id) || shared.me == *id;
     let mut queries = JoinSet::new();
     for member in table.members.iter().map(|member| member.id).filter(is_reached) {
         let (shared, requests) = (Arc::clone(shared), Arc::clone(requests));

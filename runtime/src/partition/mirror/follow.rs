@@ -193,7 +193,7 @@ impl Follower {
             Ok(reply) => reader.on_reply(now, id, reply),
             Err(Error::Failed(Failure::Interrupted)) => reader.on_failure(now, id),
             Err(Error::Failed(Failure::Closed { .. })) => return Err(self.stopped()),
-            Err(error) if error.is_transient() && self.shared.is_replaced() => {
+            Err(error) if error.is_transient() && self.shared.last_turn.is_replaced() => {
                 return Err(MirrorError::Replaced);
             }
             Err(error) if error.is_transient() && reader.resumes() => reader.on_failure(now, id),

@@ -107,7 +107,7 @@ async fn a_revoked_intermediate_ends_connections_and_gossip() {
     let (client, mut events) = (client(&member, keys("client/x")).await, member.events());
     client.partition("p").put("k", "v").await.unwrap();
     let _wire = Wire::greet(&member, &keys("member/b"), b).await;
-    let is_introduced = || member.inner.shared.introduced.lock().contains_key(&b);
+    let is_introduced = || member.inner.shared.access.introduced().contains(&b);
     assert!(is_introduced());
 
     let mut seen = client.events();

@@ -31,7 +31,7 @@ pub const BUNDLED_CALENDAR: Calendar = |expression, zone, after| {
 
 impl Zones {
     pub(crate) fn of(shared: &Shared) -> Self {
-        if shared.lane.get().is_some() { Self::Bundled } else { Self::System }
+        if shared.lane.is_some() { Self::Bundled } else { Self::System }
     }
 
     pub(crate) fn calendar(self) -> Calendar {

@@ -15,8 +15,8 @@ pub(super) struct Attempt(Arc<Bar>);
 impl Attempt {
     /// Returns `None` unless the node's run records a timeline.
     pub(super) fn begin(driver: &Driver, delivery: &Delivery) -> Option<Self> {
-        driver.node.inner.shared.calls.observer.get()?;
-        let lane = driver.node.inner.shared.lane.get()?;
+        driver.node.inner.shared.calls.observer.as_ref()?;
+        let lane = driver.node.inner.shared.lane.as_ref()?;
         let Delivery { claimed, job, .. } = delivery;
         let id = claimed.logs.first()?.id;
         let subject = match driver.is_queue {

@@ -171,7 +171,7 @@ impl Drop for JobResult {
 
 impl Key {
     fn new(node: &Node, token: ClaimToken) -> Self {
-        let process = node.inner.shared.lane.get().map(|lane| &lane.process);
+        let process = node.inner.shared.lane.as_ref().map(|lane| &lane.process);
         let simulated_process = process.map(|it| (Arc::as_ptr(&it.world).addr(), it.host, it.life));
         Self { token, cluster: node.cluster_id(), simulated_process }
     }

@@ -1,0 +1,50 @@
+//! Copies of core's state, which other threads read without waiting for core.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+
+use ring_core::disk::DiskFull;
+use ring_core::registry::Zones;
+
+use crate::sys::locks::Mutex;
+
+/// What core knew at the end of its last turn. Only the engine writes it.
+pub(crate) struct LastTurn {
+    format: AtomicU8,
+    is_replaced: AtomicBool,
+    /// The disk that keeps this node's writes from ending.
+    pub(crate) blocking_disk: Mutex<Option<DiskFull>>,
+    /// A replica whose damage makes calls time out until a person acts, with the remedy.
+    pub(crate) lasting_damage: Mutex<Option<String>>,
+    pub(crate) zones: Mutex<Arc<Zones>>,
+}
+
+impl LastTurn {
+    /// The format that a node reports before its first turn.
+    pub(crate) const FIRST_FORMAT: u8 = 1;
+
+    pub(super) fn new() -> Self {
+        Self {
+            format: AtomicU8::new(Self::FIRST_FORMAT),
+            is_replaced: AtomicBool::new(false),
+            blocking_disk: Mutex::default(),
+            lasting_damage: Mutex::default(),
+            zones: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn set_cluster(&self, format: u8, is_replaced: bool) {
+        self.format.store(format, Ordering::Relaxed);
+        self.is_replaced.store(is_replaced, Ordering::Relaxed);
+    }
+
+    /// The cluster's data format.
+    pub(crate) fn format(&self) -> u8 {
+        self.format.load(Ordering::Relaxed)
+    }
+
+    /// Whether another cluster has the members' addresses.
+    pub(crate) fn is_replaced(&self) -> bool {
+        self.is_replaced.load(Ordering::Relaxed)
+    }
+}
