@@ -230,6 +230,18 @@ fn the_directory_of_one_machine_grows_to_three() {
 }
 
 #[test]
+fn the_command_names_a_stopped_host() {
+    let Some(fixture) = Fixture::new("the_command_names_a_stopped_host") else { return };
+    let mut host = fixture.start(0, &["shards=2".into()]);
+    assert_eq!(host.call("increment"), 1);
+    host.program.freeze();
+    let process = format!(":{}, does not answer", host.program.id());
+    run_ring(&["--data", &fixture.data(0), "--timeout", "1s", "status"]).refused(3, &[&process]);
+    host.program.thaw();
+    host.end().ok();
+}
+
+#[test]
 fn subcommands_with_their_own_data_flag_keep_it() {
     let Some(fixture) = Fixture::new("subcommands_with_their_own_data_flag") else { return };
     let [data, backup, restored, recovered, dev] =

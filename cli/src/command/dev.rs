@@ -114,6 +114,7 @@ pub(crate) async fn run(common: &Common, args: &Dev) -> Result<(), Stop> {
 /// console fails to start.
 async fn start_console(common: &Common, plan: &Plan, members: &Arc<Members>) -> Option<String> {
     let target = Target {
+        silence: None,
         single_connection: false,
         addresses: plan.addresses(),
         cluster: plan.shape.cluster.clone(),

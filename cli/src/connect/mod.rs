@@ -6,6 +6,7 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use libring::errors::UnreachableCause;
 use libring::raw::Located;
 use libring::transport::parse_address;
 use libring::{Node, OpenError, Options, Secret};
@@ -28,6 +29,8 @@ pub(crate) struct Target {
     pub(crate) secret: Option<Secret>,
     /// The state file of `ring dev`, if the addresses come from it.
     pub(crate) dev: Option<PathBuf>,
+    /// The message for a shared member that does not answer, if the address comes from `--data`.
+    pub(crate) silence: Option<String>,
 }
 
 /// Connects as a client to the cluster that the command line names, or else to the running `ring
@@ -45,12 +48,16 @@ pub(crate) async fn connect_as_admin(common: &Common, deadline: Duration) -> Res
 /// Replaces `--data` by the address and the cluster name that the directory's host has published.
 pub(crate) fn locate(common: &mut Common) -> Result<(), Stop> {
     let Some(dir) = &common.data else { return Ok(()) };
-    let found = Located::find(dir).map_err(|error| Stop::new(Code::Usage, error.to_string()))?;
-    let Located { address, cluster, .. } = found.ok_or_else(|| {
+    let found = Located::find(dir).map_err(|error| {
+        let is_host = matches!(error, OpenError::Host { .. });
+        Stop::new(if is_host { Code::Unreachable } else { Code::Usage }, error.to_string())
+    })?;
+    let Located { address, cluster, silence, .. } = found.ok_or_else(|| {
         let dir = dir.display();
         Stop::new(Code::Unreachable, format!("no process has {dir} open: start the service"))
     })?;
     common.connect = vec![address];
+    common.silence = Some(silence);
     common.cluster.get_or_insert(cluster);
     Ok(())
 }
@@ -102,6 +109,7 @@ impl Target {
                 keys: common.keys.clone(),
                 secret: secret::read_for_client(common)?.inspect(secret::warn_if_odd),
                 dev: None,
+                silence: common.silence.clone(),
             });
         }
         let way_out = "start one with `ring dev`, or name one with --connect ADDR or RING_CONNECT, \
@@ -122,6 +130,7 @@ impl Target {
                     false => None,
                 },
                 dev: Some(path),
+                silence: None,
             }),
             Found::Nothing => Err(none(String::from("no cluster is named and no `ring dev` runs"))),
             Found::Stale(state) => Err(none(format!(
@@ -137,10 +146,19 @@ impl Target {
     }
 
     fn stop(&self, error: &OpenError) -> Stop {
+        if let Some(silence) = &self.silence
+            && let OpenError::Unreachable { cause, .. } = error
+            && matches!(cause, UnreachableCause::Silence | UnreachableCause::ConnectionRefused)
+        {
+            return Stop::new(Code::Unreachable, silence);
+        }
         Stop::open(&format!("cluster \"{}\"", self.cluster), error)
     }
 
     fn not_running(&self, problem: &str) -> Stop {
+        if let Some(silence) = &self.silence {
+            return Stop::new(Code::Unreachable, format!("{problem}; {silence}"));
+        }
         let from = match &self.dev {
             Some(path) => format!(" (from {}): is its `ring dev` stuck?", path.display()),
             None => String::from(": is it running, and are the addresses right?"),

@@ -40,6 +40,9 @@ pub(crate) struct Common {
     /// Data directory of a shared member, instead of --connect
     #[arg(long, global = true, value_name = "DIR")]
     pub(crate) data: Option<PathBuf>,
+    /// The message for a member in `data` that does not answer.
+    #[arg(skip)]
+    pub(crate) silence: Option<String>,
     /// Reach all members through one connection, as behind a load balancer or a port forward
     #[arg(long, global = true, env = "RING_SINGLE_CONNECTION", value_parser = parse_switch)]
     pub(crate) single_connection: bool,

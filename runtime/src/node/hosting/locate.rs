@@ -19,6 +19,8 @@ pub struct Located {
     pub address: String,
     /// The name of its cluster.
     pub cluster: String,
+    /// The message for a member that does not answer. It names the host and its state.
+    pub silence: String,
 }
 
 impl Located {
@@ -26,32 +28,56 @@ impl Located {
     /// member. It blocks for up to a second, in case a takeover is in progress.
     ///
     /// # Errors
-    /// The directory is unreadable, or no shared member has ever run in it.
+    /// The directory is unreadable, no shared member has ever run in it, or its host cannot run
+    /// the member.
     pub fn find(dir: &Path) -> Result<Option<Self>, OpenError> {
         let dir = dir.canonicalize().map_err(OpenError::directory(dir, "find"))?;
         let began = Instant::now();
         loop {
             let (is_locked, file) = (data_dir::is_locked(&dir)?, HostFile::read(&dir));
             let is_late = began.elapsed() >= UNHOSTED_MAX;
-            match file {
-                Some(HostFile { member: Some(member), state, .. })
-                    if is_locked && (state == HostState::Up || is_late) =>
-                {
-                    let socket = || format!("{UNIX}{}", dir.join(SOCKET).display());
-                    let address = member.address.unwrap_or_else(socket);
-                    return Ok(Some(Self { address, cluster: member.cluster }));
-                }
-                Some(_) if is_late => return Ok(None),
-                Some(_) => {}
-                None => {
-                    let problem =
-                        format!("{} is not the directory of a shared member", dir.display());
-                    return Err(OpenError::Config(ConfigError { field: "data", problem }));
-                }
+            let Some(file) = file else {
+                let problem = format!("{} is not the directory of a shared member", dir.display());
+                return Err(OpenError::Config(ConfigError { field: "data", problem }));
+            };
+            if is_late || (is_locked && file.state == HostState::Up && file.member.is_some()) {
+                return Self::of(&dir, file, is_locked);
             }
             std::thread::sleep(INTERVAL);
+        }
+    }
+
+    fn of(dir: &Path, file: HostFile, is_locked: bool) -> Result<Option<Self>, OpenError> {
+        let socket = || format!("{UNIX}{}", dir.join(SOCKET).display());
+        let address = file.member.as_ref().and_then(|it| it.address.clone()).unwrap_or_else(socket);
+        let silence = file.explain_silence(&address, dir);
+        match file.member {
+            Some(member) if is_locked => {
+                Ok(Some(Self { address, cluster: member.cluster, silence }))
+            }
+            // A host that has failed releases the lock until its next attempt.
+            _ if is_locked || file.state == HostState::Failed => {
+                Err(OpenError::Host { problem: silence })
+            }
+            _ => Ok(None),
         }
     }
 }
 
 const INTERVAL: Duration = Duration::from_millis(20);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_host_that_has_failed_is_not_reported_as_missing() {
+        let locate = |state| {
+            let file = HostFile { state, problem: "no disk".into(), ..HostFile::default() };
+            Located::of(Path::new("/data"), file, false)
+        };
+        let Err(OpenError::Host { problem }) = locate(HostState::Failed) else { panic!() };
+        assert!(problem.ends_with("cannot run the member: no disk"), "{problem}");
+        assert_eq!(locate(HostState::Up).unwrap(), None, "its process was killed");
+    }
+}
