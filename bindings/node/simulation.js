@@ -28,6 +28,8 @@ const OWN_OPTIONS = [
   ...'name members join listen advertise data memory client zone'.split(' '),
   ...'transport log logLevel signal onGathering'.split(' '),
 ];
+/** The library's default limit of virtual time, in milliseconds. */
+const DEFAULT_LIMIT = 24 * 3_600_000;
 const KNOWN = ['seeds', 'seed', 'start', 'limit', 'entropy', 'signal'];
 const CAUSES =
   'first imports during a run, random numbers from `crypto`, native addons outside of ' +
@@ -223,7 +225,12 @@ async function simulate(first, second) {
     const advice = (entropy ? '' : ENTROPY_ADVICE) + POOL_ADVICE;
     const opened = simulation.open(...settings, command, CAUSES + advice);
     if (Array.isArray(opened)) throw check.invalid(opened[1]);
-    await runSeries(scenario, { entropy, throwIfCancelled, notify: createNotifier() });
+    await runSeries(scenario, {
+      entropy,
+      limit: settings[3] || DEFAULT_LIMIT,
+      throwIfCancelled,
+      notify: createNotifier(),
+    });
   });
   latest = series.catch(() => {});
   await series;

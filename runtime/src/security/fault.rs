@@ -19,7 +19,9 @@ pub enum Fault {
     NotYetValid,
     /// The peer's certificate was issued by another CA.
     Foreign,
-    /// The peer's certificate is for another purpose, revoked, malformed, or has no subject.
+    /// The peer's certificate, or that of a CA above it, was revoked.
+    Revoked,
+    /// The peer's certificate is for another purpose, malformed, or has no subject.
     BadCertificate {
         /// A description of the problem.
         problem: String,
@@ -78,7 +80,7 @@ impl Fault {
             Self::Expired => "its certificate has expired",
             Self::NotYetValid => "its certificate is not valid yet",
             Self::Foreign => "its certificate is from another CA",
-            Self::BadCertificate { problem } if problem == REVOKED => "its certificate was revoked",
+            Self::Revoked => "its certificate was revoked",
             Self::BadCertificate { .. } => "its certificate cannot be used",
             Self::OtherCluster { .. } => "its certificate is for another cluster",
             Self::NotAMember { .. } => "its certificate is not a member's",
@@ -116,6 +118,7 @@ impl Fault {
             }
             Self::Expired
             | Self::NotYetValid
+            | Self::Revoked
             | Self::BadCertificate { .. }
             | Self::NotAMember { .. }
             | Self::OtherName { .. }
@@ -135,6 +138,7 @@ impl Fault {
             | Self::Expired
             | Self::NotYetValid
             | Self::Foreign
+            | Self::Revoked
             | Self::BadCertificate { .. }
             | Self::OtherCluster { .. }
             | Self::NotAMember { .. }
@@ -182,7 +186,7 @@ impl Fault {
             CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
                 Self::NotYetValid
             }
-            CertificateError::Revoked => Self::revoked(),
+            CertificateError::Revoked => Self::Revoked,
             // A foreign CA with the same name causes a bad signature.
             CertificateError::UnknownIssuer | CertificateError::BadSignature => Self::Foreign,
             CertificateError::Other(other) if let Some(fault) = other.0.downcast_ref::<Self>() => {
@@ -198,17 +202,15 @@ impl Fault {
             AlertDescription::CertificateExpired => Self::RefusedExpired,
             AlertDescription::UnknownCA | AlertDescription::DecryptError => Self::RefusedForeign,
             AlertDescription::CertificateRequired => Self::RefusedMissing,
-            AlertDescription::CertificateRevoked => Self::RefusedOther { alert: REVOKED.into() },
+            AlertDescription::CertificateRevoked => {
+                Self::RefusedOther { alert: "it was revoked".into() }
+            }
             // libring's own checks of the cluster, role and name cause this alert.
             AlertDescription::CertificateUnknown => Self::RefusedOther {
                 alert: "it is for another cluster, or not for this side of a connection".into(),
             },
             other => Self::RefusedOther { alert: format!("{other:?}") },
         }
-    }
-
-    pub(crate) fn revoked() -> Self {
-        Self::BadCertificate { problem: REVOKED.into() }
     }
 
     pub(crate) fn of_subject(error: SubjectError) -> Self {
@@ -239,6 +241,9 @@ impl fmt::Display for Fault {
             Self::Foreign => f.write_str(
                 "its certificate is from another CA: issue its keys with this cluster's CA (`ring \
                  keys add`)",
+            ),
+            Self::Revoked => f.write_str(
+                "its certificate cannot be used: it was revoked; issue a new one (`ring keys renew`)",
             ),
             Self::BadCertificate { problem } => write!(
                 f,
@@ -305,5 +310,3 @@ impl fmt::Display for Fault {
 }
 
 impl std::error::Error for Fault {}
-
-const REVOKED: &str = "it was revoked";

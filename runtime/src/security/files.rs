@@ -57,7 +57,7 @@ impl File {
     }
 
     pub(super) fn wrong(&self, problem: &str) -> KeysError {
-        KeysError { path: self.path.clone(), problem: problem.into() }
+        KeysError { path: self.path.clone(), problem: problem.into(), is_early: false }
     }
 }
 

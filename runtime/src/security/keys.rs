@@ -82,6 +82,8 @@ pub struct KeysError {
     pub path: PathBuf,
     /// The problem and its remedy.
     pub problem: String,
+    /// Whether the certificate is not valid yet. Only this problem resolves itself over time.
+    pub(super) is_early: bool,
 }
 
 impl Keys {
@@ -351,7 +353,7 @@ impl Credentials {
         let (subject, right) = Subject::with_right(&chain[0])
             .map_err(|error| wrong(CERTIFICATE_FILE, error.to_string()))?;
         let now = UnixTime::now();
-        check_own(roots, &chain, now).map_err(|problem| wrong(CERTIFICATE_FILE, problem))?;
+        check_own(dir, roots, &chain, now)?;
         let expires = expiry(roots, &chain).map_err(|e| wrong(CERTIFICATE_FILE, e.to_string()))?;
         let fits_role = subject.role == Role::Client || is_server(roots, &chain, now);
         Ok(Self { authority, chain, key, subject, right, expires, fits_role })
@@ -395,7 +397,7 @@ impl fmt::Debug for Keys {
 
 impl KeysError {
     fn new(path: PathBuf, problem: String) -> Self {
-        Self { path, problem }
+        Self { path, problem, is_early: false }
     }
 }
 
@@ -418,19 +420,21 @@ fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
 
 /// Checks that peers would accept this certificate at the given time.
 fn check_own(
+    dir: &Path,
     roots: &RootCertStore,
     chain: &[CertificateDer<'static>],
     at: UnixTime,
-) -> Result<(), String> {
+) -> Result<(), KeysError> {
+    let wrong = |problem| KeysError::new(dir.join(CERTIFICATE_FILE), problem);
     let verifier = client_verifier(&Arc::new(roots.clone()), &provider())
-        .map_err(|error| error.to_string())?;
+        .map_err(|error| wrong(error.to_string()))?;
     let checked = verifier.verify_client_cert(&chain[0], &chain[1..], at);
     checked.map(drop).map_err(|error| {
         let fault = Fault::of_tls(&error);
-        if fault == Fault::Expired {
+        let problem = if fault == Fault::Expired {
             "it has expired: make a new one (`ring keys renew`)".into()
         } else if fault == Fault::NotYetValid {
-            NOT_YET_VALID.into()
+            "it is not valid yet: correct this machine's clock".into()
         } else if fault == Fault::Foreign {
             format!(
                 "it was not issued by the CA in {CA_FILE} at this node's start: use files from \
@@ -438,7 +442,8 @@ fn check_own(
             )
         } else {
             fault.to_string()
-        }
+        };
+        KeysError { is_early: fault == Fault::NotYetValid, ..wrong(problem) }
     })
 }
 
@@ -482,9 +487,6 @@ fn warn_if_open(path: &Path) {
     }
 }
 
-/// The message for a certificate that is not valid yet. This is the only problem with key files
-/// that resolves itself over time.
-pub(super) const NOT_YET_VALID: &str = "it is not valid yet: correct this machine's clock";
 const NO_SERVER: &str =
     "lacks the extended key usage serverAuth in its chain, so no node can dial this member";
 /// A warning is logged for a certificate that expires within this time.

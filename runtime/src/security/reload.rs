@@ -16,7 +16,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::files::Files;
-use super::keys::{DAY, Keys, KeysError, NOT_YET_VALID};
+use super::keys::{DAY, Keys, KeysError};
 
 /// Passes new keys to `take` and logs problems, for as long as the future is polled. The first read
 /// of the directory blocks.
@@ -68,7 +68,7 @@ impl Follower {
     pub(super) fn on_files(&mut self, files: Files) -> Vec<String> {
         let was_changing = self.is_changing;
         self.is_changing = self.seen.as_ref() != Some(&files);
-        let is_early = self.problems.iter().any(|error| error.problem == NOT_YET_VALID);
+        let is_early = self.problems.iter().any(|error| error.is_early);
         let is_due = !self.is_changing && (was_changing || is_early);
         let news = if is_due { self.take_all(&files) } else { Vec::new() };
         self.seen = Some(files);

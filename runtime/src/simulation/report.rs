@@ -87,7 +87,7 @@ fn differing_calls(runs: [&Ended; 2]) -> Vec<String> {
 
 impl Ended {
     fn failure(&self) -> Option<String> {
-        let Failure { at, host, text } = self.record.failure.as_ref()?;
+        let Failure { at, host, text, .. } = self.record.failure.as_ref()?;
         let place = self.place(*at, *host);
         Some(format!("seed {} failed {place}: {}", self.run.seed, text.trim_end()))
     }

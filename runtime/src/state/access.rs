@@ -63,7 +63,7 @@ impl Access {
         let (Some(keys), Some(proof)) = (&self.keys, &peer.proof) else { return pending().await };
         let ends = |keys: &Keys| keys.revokes(proof) || keys.right() != peer.own_right;
         let is_revoked = keys.until(|keys| ends(keys).then(|| keys.revokes(proof))).await;
-        if is_revoked { End::Unsecured(Fault::revoked()) } else { End::Dropped }
+        if is_revoked { End::Unsecured(Fault::Revoked) } else { End::Dropped }
     }
 
     /// Accepts datagrams from a member with a certificate, once this node has admitted the member

@@ -25,12 +25,7 @@ pub(crate) trait IsFdExhausted {
 
 impl IsFdExhausted for io::Error {
     fn is_fd_exhausted(&self) -> bool {
-        if let Some(number) = self.raw_os_error() {
-            return [ENFILE, EMFILE].contains(&number);
-        }
-        // The crate `tempfile` wraps the error, so the error number appears only in the message.
-        let text = self.to_string();
-        [ENFILE, EMFILE].iter().any(|number| text.contains(&format!("(os error {number})")))
+        self.raw_os_error().is_some_and(|number| [ENFILE, EMFILE].contains(&number))
     }
 }
 
@@ -98,9 +93,8 @@ mod tests {
         let act = || answers.pop().unwrap().map_err(io::Error::from_raw_os_error);
         assert_eq!(fd_retry.run(act).unwrap(), 7);
 
-        let wrapped =
-            io::Error::other(format!("{} at path x", io::Error::from_raw_os_error(EMFILE)));
-        assert!(wrapped.is_fd_exhausted());
+        let quoting = io::Error::other(format!("a file named \"(os error {EMFILE})\""));
+        assert!(!quoting.is_fd_exhausted());
 
         let mut tries = 0;
         let full = fd_retry.run(|| {

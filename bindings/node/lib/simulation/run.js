@@ -17,6 +17,7 @@ const { Work, untilIdle } = require('./work.js');
 /** @typedef {import('../addon.js').Handle} Handle */
 /**
  * @typedef {object} Settings
+ * @property {number} limit the limit of virtual time in milliseconds
  * @property {boolean} entropy whether `crypto` is seeded
  * @property {(run: Run) => void} throwIfCancelled
  * @property {(topic: string, text: string) => void} notify prints once for each topic
@@ -234,16 +235,16 @@ class Run {
       }
       const until = Math.min(this.now + SLICE, ...processes.map((process) => process.due));
       const now = simulation.run(until);
-      if (Array.isArray(now)) return this.#onFailure(now[1]);
+      if (Array.isArray(now)) return this.#onFailure(until);
       this.now = now;
       if (realNanos() > deadline) return untilIdle();
     }
   }
 
-  /** @param {string} text why the library has failed the run */
-  #onFailure(text) {
+  /** @param {number} until the end of the slice in which the library has failed the run */
+  #onFailure(until) {
     this.#isOver = true;
-    this.hasReachedLimit = text.includes('limit of virtual time');
+    this.hasReachedLimit = until > this.#settings.limit;
     const stacks = this.#waits?.describe(this.#awaitScenario.name);
     simulation.explainLimit(`${stacks ? `the scenario waits at:\n${stacks}\n` : ''}${UNFINISHED}`);
   }

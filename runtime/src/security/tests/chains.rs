@@ -64,7 +64,7 @@ async fn handshake(accepting: &Keys, dialling: &Keys) -> [Option<Fault>; 2] {
 
 /// Asserts whether `node` refuses `peer` as revoked, on both sides of a connection.
 async fn assert_revoked(node: &Keys, peer: &Keys, is_revoked: bool) {
-    let expected = is_revoked.then(Fault::revoked);
+    let expected = is_revoked.then_some(Fault::Revoked);
     assert_eq!(handshake(node, peer).await, [expected.clone(), None]);
     assert_eq!(handshake(peer, node).await, [None, expected]);
 }

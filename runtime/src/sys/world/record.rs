@@ -43,6 +43,8 @@ pub(crate) struct CallStart {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Failure {
+    /// Whether the run has reached its limit of virtual time.
+    pub(crate) is_at_limit: bool,
     pub(crate) at: u64,
     pub(crate) host: HostId,
     pub(crate) text: String,
@@ -64,7 +66,7 @@ impl Record {
     }
 
     pub(crate) fn fail(&mut self, at: u64, host: HostId, text: String) {
-        self.failure.get_or_insert(Failure { at, host, text });
+        self.failure.get_or_insert(Failure { at, host, text, is_at_limit: false });
     }
 
     pub(crate) fn fault(&mut self, at: u64, host: HostId, text: &str) {
