@@ -21,6 +21,7 @@
 #define RING_CAUSE_MIRROR_CLOSED 10
 #define RING_CAUSE_MIRROR_FORKED 11
 #define RING_CAUSE_MIRROR_OUT_OF_RANGE 12
+#define RING_CAUSE_MALFORMED_OP 13
 #define RING_ARG_FROM 1
 #define RING_ARG_TO 2
 #define RING_ARG_CONCURRENCY 3
@@ -377,6 +378,12 @@ typedef struct ring_sim_t ring_sim_t;
 typedef struct ring_transport_t ring_transport_t;
 typedef int32_t ring_status_t;
 typedef struct {
+  uint32_t size;
+  ring_status_t code;
+  uint64_t detail;
+  char text[240];
+} ring_error_t;
+typedef struct {
   const uint8_t *ptr;
   size_t len;
 } ring_bytes_t;
@@ -403,12 +410,6 @@ typedef struct {
   void (*wake)(void *arg);
   void *wake_arg;
 } ring_cq_options_t;
-typedef struct {
-  uint32_t size;
-  ring_status_t code;
-  uint64_t detail;
-  char text[240];
-} ring_error_t;
 typedef uint64_t ring_id_t;
 typedef struct {
   uint64_t tag;
@@ -714,6 +715,7 @@ typedef struct {
 uint32_t ring_abi(void);
 const char *ring_version(void);
 const char *ring_status_name(ring_status_t s);
+const char *ring_error_message(const ring_error_t *err);
 ring_status_t ring_op_info(uint32_t op, ring_op_info_t *out);
 uint32_t ring_slot(ring_bytes_t key);
 ring_status_t ring_limit_info(uint32_t index, ring_limit_info_t *out);

@@ -37,11 +37,36 @@ static void subjects(ring_node_t *node) {
   fails(node, op, RING_NO_HANDLER, "request to route \"resize\": ");
 }
 
+/* A message that is too long loses its middle, and the log and ring_error_message() have it all. */
+static char logged[2000];
+
+static void on_log(void *arg, int32_t level, ring_bytes_t line) {
+  (void)arg;
+  if (level == RING_LOG_ERROR) snprintf(logged, sizeof logged, "%.*s", (int)line.len, line.ptr);
+}
+
+static void a_long_message_keeps_its_remedy(void) {
+  char dir[400] = "/dev/null/";
+  memset(dir + strlen(dir), 'd', 250);
+  ring_options_t options;
+  ring_node_t *node = NULL;
+  ring_error_t err = {sizeof err, 0, 0, ""}, other = {sizeof other, 0, 0, "short"};
+  ring_options_init(&options, sizeof options);
+  options.data_dir = ring_text(dir);
+  options.log = on_log;
+  CHECK_STATUS(ring_node_open(&options, NULL, &node, &err), RING_IO);
+  const char *whole = ring_error_message(&err), *remedy = "check its permissions and its disk";
+  CHECK(strstr(err.text, "cannot create") && strstr(err.text, "…") && strstr(err.text, remedy));
+  CHECK(strstr(whole, dir) && strstr(whole, remedy) && strstr(logged, whole));
+  CHECK(ring_error_message(&other) == other.text && !*ring_error_message(NULL));
+}
+
 int main(int argc, char **argv) {
   CHECK(argc == 3);
   char text[240];
   ring_node_t *member = open_member(argv), *client = NULL;
   subjects(member);
+  a_long_message_keeps_its_remedy();
 
   ring_options_t options;
   ring_bytes_t address = ring_text(argv[2]);

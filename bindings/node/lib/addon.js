@@ -60,7 +60,7 @@ const { PLATFORM } = require('./platform.js');
  * @property {(queue: Handle) => void} freeQueue
  * @property {(queue: Handle, bodies: Buffer[]) => number} drain
  * @property {(queue: Handle, ...args: unknown[]) =>
- *   number | [status: number, text: string]} submit
+ *   number | [status: number, text: string, isNamed?: number]} submit
  * @property {(queue: Handle, key: string | Uint8Array | undefined, bodies: Buffer[]) => number} ask
  * @property {(queue: Handle, id: bigint) => number} cancel
  * @property {(queue: Handle, holder: string) => number} leaseLeft

@@ -6,7 +6,7 @@ const abort = require('./abort.js');
 const addon = require('./addon.js');
 const check = require('./check.js');
 const { flattenArgs } = require('./args.js');
-const { describe, isNamed, nameOf } = require('./describe.js');
+const { describe, nameOf } = require('./describe.js');
 const { RingError, cancelled } = require('./error.js');
 const { addReader, drain, removeReader, TURN } = require('./dispatch.js');
 const { BACKGROUND, attach, rejectAwaited, sample } = require('./origin.js');
@@ -201,8 +201,8 @@ function submit(queue, operation, tag, timeout, partition, key, value, more) {
   if (status === RING_OK) return undefined;
   const call = describe(operation.op, partition, key, more);
   if (typeof status === 'number') return new RingError(status, undefined, call);
-  const [code, text] = status;
-  return new RingError(code, text, isNamed(text) ? undefined : call);
+  const [code, text, isNamed] = status;
+  return new RingError(code, text, isNamed ? undefined : call);
 }
 
 class Calls {

@@ -25,11 +25,6 @@ function describe(op, partition, key, more) {
   return `${nameOf(op)} ${link} ${JSON.stringify(String(Buffer.from(subject)).slice(0, 255))}`;
 }
 
-/** Whether a library message already names the call and its subject. @param {string} text */
-function isNamed(text) {
-  return /^[a-z -]+ ".*"( and others)?: /.test(text);
-}
-
 /**
  * Returns an error handler for a call that is made of other operations. It replaces the name of the
  * failed operation with the name of the call, and throws the error again.
@@ -38,7 +33,7 @@ function isNamed(text) {
  */
 function failAs(name) {
   return (error) => {
-    if (error?.outcomeUnknown !== undefined && isNamed(error.message)) {
+    if (error?.outcomeUnknown !== undefined) {
       const message = error.message.replace(/^[a-z-]+/, name);
       error.stack = error.stack?.replace(error.message, () => message);
       error.message = message;
@@ -49,5 +44,4 @@ function failAs(name) {
 
 exports.describe = describe;
 exports.failAs = failAs;
-exports.isNamed = isNamed;
 exports.nameOf = nameOf;

@@ -205,8 +205,9 @@ static bool read_op(napi_env env, host_t *host, size_t argc, const napi_value *a
 }
 
 /* Submits an operation. Its numeric arguments are in the slate, a buffer shared with JavaScript.
- * Returns the status, or [status, text] if an argument is invalid or a limit is reached. On
- * success, the operation's id is stored in the slate. */
+ * Returns the status, or [status, text, isNamed] if an argument is invalid or a limit is reached.
+ * `isNamed` is 1 if the text names the call. On success, the operation's id is stored in the
+ * slate. */
 napi_value op_submit(napi_env env, napi_callback_info info) {
   size_t argc = ARGS;
   napi_value args[ARGS], result;
@@ -230,6 +231,7 @@ napi_value op_submit(napi_env env, napi_callback_info info) {
   }
   bool has_text = status == RING_INVALID || status == RING_AGAIN;
   result = has_text ? make_failure(env, &error) : make_number(env, status);
+  if (has_text) napi_set_element(env, result, 2, make_number(env, error.detail != RING_CAUSE_MALFORMED_OP));
   arena_clear(&host->scratch);
   return result;
 }

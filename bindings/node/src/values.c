@@ -129,7 +129,7 @@ napi_value make_failure(napi_env env, const ring_error_t *error) {
   napi_value both;
   napi_create_array_with_length(env, 2, &both);
   napi_set_element(env, both, 0, make_number(env, error->code));
-  napi_set_element(env, both, 1, make_text(env, error->text, NAPI_AUTO_LENGTH));
+  napi_set_element(env, both, 1, make_text(env, ring_error_message(error), NAPI_AUTO_LENGTH));
   return both;
 }
 

@@ -10,9 +10,9 @@ use crate::header::args::ring_op_info_t;
 use crate::header::status::{self, ring_status_t};
 use crate::header::status_table::STATUSES;
 use crate::header::typed_status::{LIBRING_ABORTED, LIBRING_END};
-use crate::header::types::ring_bytes_t;
+use crate::header::types::{ring_bytes_t, ring_error_t};
 use crate::op::table::Row;
-use crate::sys::{guard, raw};
+use crate::sys::{error_text, guard, raw};
 
 /// The ABI number of this header. The library's ring_abi() must return the same number.
 pub const RING_ABI: u32 = 0;
@@ -51,6 +51,23 @@ pub extern "C" fn ring_status_name(s: ring_status_t) -> *const c_char {
         _ => "RING_UNKNOWN_STATUS\0",
     };
     found.map_or(otherwise, |status| status.symbol).as_ptr().cast()
+}
+
+/// Returns the whole message of an error. A message of over 239 bytes loses its middle in
+/// `err->text`, and each thread keeps the last such message. Any other error gives `err->text`.
+/// Ownership: the string is NUL-terminated. It is valid as long as `err` is, and until the thread's
+/// next call that fails.
+/// Threads: the one that got the error, also in callbacks; never blocks.
+/// Returns: the message, or "" for NULL; never fails.
+// SAFETY: the prefix `ring_` keeps the symbol unique.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ring_error_message(err: *const ring_error_t) -> *const c_char {
+    if raw::check_pointer(err, "err").is_err() {
+        return c"".as_ptr();
+    }
+    // SAFETY: the pointer is aligned and not NULL, and the caller passes a whole error.
+    let text = unsafe { &(*err).text };
+    error_text::whole(text).unwrap_or(text.as_ptr())
 }
 
 /// Describes the operation `op`, one of RING_OP_*. The codes of operations count up from 1.

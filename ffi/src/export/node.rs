@@ -374,7 +374,8 @@ pub unsafe extern "C" fn ring_submit_explained(
         // SAFETY: the caller passes a valid handle or NULL.
         let queue = Arc::clone(unsafe { cq::queue(cq)? });
         // SAFETY: the caller's struct is readable for its `size`, and so are its views.
-        let op = unsafe { Op::read(op)? };
+        let op = unsafe { Op::read(op) };
+        let op = op.map_err(|fault| Fault { detail: status::RING_CAUSE_MALFORMED_OP, ..fault })?;
         let begun = handle.submit(op, Target::Queue(queue))?;
         // SAFETY: the caller passes a writable pointer or NULL.
         unsafe { raw::offer(id, begun) };

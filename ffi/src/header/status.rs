@@ -181,3 +181,5 @@ pub const RING_CAUSE_MIRROR_CLOSED: u64 = 10;
 pub const RING_CAUSE_MIRROR_FORKED: u64 = 11;
 /// With RING_INVALID: the key or the scan is outside the mirrored range. The mirror still works.
 pub const RING_CAUSE_MIRROR_OUT_OF_RANGE: u64 = 12;
+/// ring_submit_explained() could not read the operation, so the message does not name it.
+pub const RING_CAUSE_MALFORMED_OP: u64 = 13;

@@ -60,7 +60,8 @@ pub struct ring_error_t {
     /// and a failed call on a mirror, may have one of RING_CAUSE_*. The manual of libring.h lists
     /// its other uses. Otherwise 0.
     pub detail: u64,
-    /// The cause, location and remedy: UTF-8, NUL-terminated, truncated to fit.
+    /// The cause, location and remedy: UTF-8, NUL-terminated. An ellipsis replaces the middle of a
+    /// message that does not fit; ring_error_message() returns all of it.
     pub text: [c_char; 240],
 }
 

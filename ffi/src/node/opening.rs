@@ -63,7 +63,13 @@ impl Request {
             return Err(would_block("ring_node_open()", "ring_node_start()"));
         }
         let logger = self.options.logger.clone();
-        let opened = spawn("ring-open", &logger, move || self.block(&Watched::default()));
+        // The caller's `ring_error_t` may be too short for the message.
+        let log = |fault: &Fault| match fault.code {
+            status::RING_CANCELLED => {}
+            _ => tracing::error!("cannot open the node: {}", fault.text),
+        };
+        let open = move || self.block(&Watched::default()).inspect_err(log);
+        let opened = spawn("ring-open", &logger, open);
         opened.map_err(system)?.join().map_err(panicked)?
     }
 

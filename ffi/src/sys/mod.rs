@@ -4,10 +4,12 @@
 //! |---|---|
 //! | `platform` | the system calls that differ between Linux and macOS |
 //! | `raw` | reads and writes through the host's pointers |
+//! | `error_text` | the text of a `ring_error_t`, and the whole of a long message |
 //! | `guard` | protection against panics, forks, calls from callbacks, and signals |
 //! | `wake` | the file descriptor that an event loop polls |
 //! | `sync` | locks that ignore poisoning |
 
+pub(crate) mod error_text;
 pub(crate) mod guard;
 pub(crate) mod platform;
 pub(crate) mod raw;

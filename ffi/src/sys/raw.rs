@@ -4,9 +4,9 @@
 
 #![expect(unsafe_code, reason = "dereferences C pointers")]
 
-use std::ffi::c_char;
 use std::mem::{MaybeUninit, align_of, offset_of, size_of};
 
+use super::error_text;
 use crate::error::Fault;
 use crate::header::args::ring_arg_t;
 use crate::header::backup::ring_backup_t;
@@ -243,16 +243,12 @@ pub(crate) unsafe fn write_error(to: *mut ring_error_t, fault: &Fault) {
     if size < size_of::<ring_error_t>() {
         return;
     }
-    let mut text: [c_char; 240] = [0; 240];
-    let cut = fault.text.floor_char_boundary(text.len() - 1);
-    for (to, from) in text.iter_mut().zip(fault.text.as_bytes().iter().take(cut)) {
-        *to = c_char::from_ne_bytes([*from]);
-    }
+    let text = error_text::fit(&fault.text);
     // SAFETY: at least a `ring_error_t` is writable there.
     unsafe {
         to.byte_add(offset_of!(ring_error_t, code)).cast::<i32>().write(fault.code);
         to.byte_add(offset_of!(ring_error_t, detail)).cast::<u64>().write(fault.detail);
-        to.byte_add(offset_of!(ring_error_t, text)).cast::<[c_char; 240]>().write(text);
+        to.byte_add(offset_of!(ring_error_t, text)).cast::<error_text::Text>().write(text);
     }
 }
 

@@ -53,7 +53,8 @@ def check_health(core: Core, *, is_readiness: bool) -> Health:
     if status == lib.RING_OK:
         return Health()
     if status == lib.RING_AGAIN:
-        return Health(REASONS[error.detail], ffi.string(error.text).decode())
+        return Health(REASONS[error.detail], ffi.string(lib.ring_error_message(error)).decode())
     if status == lib.RING_CLOSED:
         return STOPPING
-    raise error_of(status, ffi.string(error.text) or f"health check: {CAUSES.get(status)}")
+    text = ffi.string(lib.ring_error_message(error))
+    raise error_of(status, text or f"health check: {CAUSES.get(status)}")

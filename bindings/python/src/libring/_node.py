@@ -632,7 +632,7 @@ class Node(Topics, Queues):
         status = lib.py_call(core.node, op.c, out, error)
         try:
             if status:
-                text = ffi.string(error.text)
+                text = ffi.string(lib.ring_error_message(error))
                 raise error_of(status, text or f"{describe(op)}: {CAUSES.get(status)}")
             return out.a, ffi.buffer(out.data.ptr, out.data.len)[:] if out.data.len else b""
         finally:

@@ -66,7 +66,7 @@ class Connections:
         """Claims the transport. `close` must follow, also after an error."""
         out, error, tag = ffi.new("ring_transport_t **"), new_error(), next(self._core.tags)
         if status := lib.ring_transport_open(self._core.queue, tag, out, error):
-            raise error_of(status, ffi.string(error.text))
+            raise error_of(status, ffi.string(lib.ring_error_message(error)))
         self.handle = out[0]
         self._core.listeners[tag] = self._on_event
         if self._transport.users.setdefault(self._pid, self) is not self:
@@ -101,7 +101,7 @@ class Connections:
             with check_socket(await self._connect(address), "the result of connect") as sock:
                 error = new_error()
                 if status := lib.ring_transport_connected(self.handle, id, sock.fileno(), error):
-                    raise error_of(status, ffi.string(error.text))
+                    raise error_of(status, ffi.string(lib.ring_error_message(error)))
         except Exception as failure:
             reason = to_bytes(f"{type(failure).__name__}: {failure}")
             lib.ring_transport_failed(self.handle, id, view(reason))

@@ -72,7 +72,7 @@ fn a_long_error_is_cut_between_letters() {
     assert_eq!((error.code, error.detail), (status::RING_INVALID, 0));
     // SAFETY: `write_error` terminates the text.
     let text = unsafe { CStr::from_ptr(error.text.as_ptr()) };
-    assert_eq!(text.to_str(), Ok(&*"ü".repeat(119)));
+    assert_eq!(text.to_str(), Ok(&*format!("{}…{}", "ü".repeat(30), "ü".repeat(88))));
 
     error.size = 255;
     error.text[0] = 1;

@@ -102,7 +102,7 @@ class Job(Generic[T]):
             raise core.misplaced()
         status = lib.py_backup_start(core.node if core else ffi.NULL, inbox.queue, self._c, error)
         if status:
-            raise error_of(status, ffi.string(error.text))
+            raise error_of(status, ffi.string(lib.ring_error_message(error)))
 
     def _result(self, end: RawEvent) -> T:
         if end.status:

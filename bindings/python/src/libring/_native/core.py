@@ -160,7 +160,7 @@ def open_queue(has_descriptor: bool = True) -> Any:
     open = lib.ring_cq_open if has_descriptor else lib.ring_cq_open_without_fd
     status = open(ffi.NULL, out, error)
     if status:
-        raise error_of(status, ffi.string(error.text))
+        raise error_of(status, ffi.string(lib.ring_error_message(error)))
     return out[0]
 
 
@@ -199,7 +199,7 @@ class Core:
         with nullcontext() if process is None else process.starting(self):
             status = lib.py_node_start(self.node, options, queue, tag, error)
         if status:
-            raise error_of(status, ffi.string(error.text))
+            raise error_of(status, ffi.string(lib.ring_error_message(error)))
         try:
             status, _, _, text, _ = await asyncio.shield(opened)
         except asyncio.CancelledError as cancelled:
@@ -417,7 +417,7 @@ def refusal(id: int, op: Op | None) -> RingError:
     """Returns the exception for the operation that the library just rejected on this thread."""
     status, error = id - 2**64, lib.py_refusal()
     if status in (lib.RING_INVALID, lib.RING_AGAIN) and status == error.code:
-        return error_of(status, ffi.string(error.text))
+        return error_of(status, ffi.string(lib.ring_error_message(error)))
     if op is None:
         return error_of(status, CAUSES.get(status, ""))
     return error_of(status, f"{describe(op)}: {CAUSES.get(status) or error_of(status)}")

@@ -23,8 +23,8 @@ class MirrorHandle:
         out = ffi.new("ring_mirror_t **")
         error = new_error()
         if status := lib.py_mirror_new(core.node, out, error):
-            text = ffi.string(error.text).decode(errors="replace") or CAUSES.get(status, "")
-            raise error_of(status, text)
+            text = ffi.string(lib.ring_error_message(error)).decode(errors="replace")
+            raise error_of(status, text or CAUSES.get(status, ""))
         self._mirror = out[0]
         self.id = lib.ring_mirror_id(self._mirror)
         # A simulation replaces `lib`, so that one thread makes all native calls.
@@ -109,7 +109,7 @@ def copy(view: Any) -> bytes:
 def checked(result: int, error: Any) -> int:
     """Returns the result of a direct function, unless it is a status."""
     if result < 0:
-        raise mirror_error(result, error.detail, ffi.string(error.text))
+        raise mirror_error(result, error.detail, ffi.string(lib.ring_error_message(error)))
     return result
 
 

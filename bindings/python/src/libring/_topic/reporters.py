@@ -33,7 +33,8 @@ class LocalReporter(NamedTuple):
     def set_result(self, result: bytes) -> None:
         error = new_error()
         if status := lib.py_run_set_result(self.node, self.run, result, len(result), error):
-            raise error_of(status, ffi.string(error.text) or CAUSES.get(status, ""))
+            text = ffi.string(lib.ring_error_message(error))
+            raise error_of(status, text or CAUSES.get(status, ""))
 
 
 class PoolReporter:

@@ -39,7 +39,7 @@ class Series:
             options = ffi.new("ring_sim_options_t *", {"size": size, **self._settings})
             out, error = ffi.new("ring_sim_t **"), new_error()
             if status := lib.ring_sim_open_series(options, out, error):
-                raise error_of(status, ffi.string(error.text))
+                raise error_of(status, ffi.string(lib.ring_error_message(error)))
             self.handle = out[0]
             stack.callback(lib.ring_sim_free, self.handle)
             stack.callback(random.setstate, random.getstate())
