@@ -114,7 +114,9 @@ impl Stop {
             | Error::Track(_)
             | Error::Key(_)
             | Error::Input(_)
-            | Error::Failed(Failure::Malformed | Failure::DiskFull(_)) => Code::Refused,
+            | Error::Failed(
+                Failure::Malformed | Failure::DiskFull(_) | Failure::DirectoryLost(_),
+            ) => Code::Refused,
             Error::Failed(Failure::OutcomeUnknown | Failure::Closed { maybe: true })
             | Error::Incomplete(_) => Code::Unknown,
             Error::Failed(

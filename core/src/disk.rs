@@ -5,6 +5,8 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::remedy::Remedy;
+
 /// The size of the file system that holds a member's data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -37,8 +39,25 @@ pub enum DiskLevel {
 pub struct DiskFull {
     /// The name of the member.
     pub member: String,
-    /// The file system of its data directory. Its size is 0 if that directory was removed.
+    /// The file system of its data directory.
     pub disk: DiskSpace,
+}
+
+/// The member that caused a write to be refused, because files of its data directory were removed.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub struct DirectoryLost {
+    /// The name of the member.
+    pub member: String,
+}
+
+impl DiskFull {
+    /// The true cause, if this refusal stands for a lost directory. The wire has no message for
+    /// that, and reports it as a disk of size 0.
+    #[must_use]
+    pub fn lost_directory(&self) -> Option<DirectoryLost> {
+        (self.disk.total_bytes == 0).then(|| DirectoryLost { member: self.member.clone() })
+    }
 }
 
 impl DiskSpace {
@@ -90,13 +109,6 @@ impl DiskSpace {
 impl fmt::Display for DiskFull {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { member, disk } = self;
-        if disk.total_bytes == 0 {
-            return write!(
-                f,
-                "files in the data directory of member {member:?} were removed: take a backup, and \
-                 then replace the member; the call had no effect"
-            );
-        }
         write!(
             f,
             "the disk of member {member:?} is full ({} of {} MiB free, {} MiB needed): delete \
@@ -105,6 +117,13 @@ impl fmt::Display for DiskFull {
             disk.total_bytes >> 20,
             disk.resume_bytes().div_ceil(1 << 20)
         )
+    }
+}
+
+impl fmt::Display for DirectoryLost {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (member, remedy) = (&self.member, Remedy::BackUpAndRestart);
+        write!(f, "files in the data directory of member {member:?} were removed: {remedy}")
     }
 }
 

@@ -17,6 +17,8 @@ pub enum Remedy {
     UseWriter,
     /// Remove a file that is not libring's.
     RemoveFile,
+    /// Files were removed under a running member, whose memory may hold the last copy of its data.
+    BackUpAndRestart,
 }
 
 impl Remedy {
@@ -42,6 +44,10 @@ impl fmt::Display for Remedy {
             }
             Self::UseWriter => "use the version that wrote it, or a later one",
             Self::RemoveFile => "remove it, or move it elsewhere",
+            Self::BackUpAndRestart => {
+                "take a backup, then restart the member's processes; if more than LOCK is gone, \
+                 replace the member, or restore the backup if it has no peers"
+            }
         })
     }
 }

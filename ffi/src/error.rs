@@ -149,6 +149,7 @@ pub(crate) fn code_of_failure(failure: &Failure) -> ring_status_t {
         Failure::Older => status::RING_OLD_CLUSTER,
         Failure::Locked => status::RING_LOCKED,
         Failure::DiskFull(_) => status::RING_DISK_FULL,
+        Failure::DirectoryLost(_) => status::RING_IO,
         Failure::Malformed => status::RING_INVALID,
         Failure::Closed { maybe: false } => status::RING_CLOSED,
     }

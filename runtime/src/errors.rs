@@ -6,7 +6,7 @@
 //! cause.
 
 pub use ring_core::config::ConfigError;
-pub use ring_core::disk::DiskFull;
+pub use ring_core::disk::{DirectoryLost, DiskFull};
 pub use ring_core::registry::ChangeRefused;
 pub use ring_core::remedy::Remedy;
 pub use ring_core::request::{Broken, Failure as RequestFailure, Large, Waited};

@@ -6,10 +6,10 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::Duration;
 
-use libring::errors::{HandleError, UnreachableCause};
+use libring::errors::{HandleError, Remedy, UnreachableCause};
 use libring::raw::Located;
 use libring::security::Role;
-use libring::{Data, Incoming, Node, OpenError, Options, Secret, Unready};
+use libring::{Data, Error, Failure, Incoming, Node, OpenError, Options, Secret, Unready};
 
 use crate::common::keys::Authority;
 use crate::common::log_capture::LogCapture;
@@ -234,6 +234,30 @@ async fn other_machines_serve_one_whose_member_cannot_start_until_it_can() {
     until("the member has started", LIMIT, async || node.is_host()).await;
     nodes.push(node);
     close(nodes).await;
+}
+
+#[tokio::test]
+async fn a_removed_lock_fails_writes_for_good_and_with_one_remedy() {
+    let (dir, log) = (tempfile::tempdir().unwrap(), LogCapture::default());
+    let host = open(&Options { logger: Some(log.dispatch()), ..alone(dir.path()) }).await;
+    fs::remove_file(dir.path().join("LOCK")).unwrap();
+    let partition = host.partition("p");
+    let error = loop {
+        if let Err(error) = partition.put("k", "v").await {
+            break error;
+        }
+    };
+    assert!(matches!(error, Error::Failed(Failure::DirectoryLost(_))), "{error}");
+    assert!(!error.is_retryable() && !error.is_outcome_unknown());
+    let remedy = Remedy::BackUpAndRestart.to_string();
+    for text in [&error.to_string(), &log.lines("the file LOCK")[0]] {
+        assert!(text.contains(&remedy), "{text}");
+    }
+
+    host.close().await.unwrap();
+    let host = open(&alone(dir.path())).await;
+    assert_eq!(count(&host).await, 1);
+    host.close().await.unwrap();
 }
 
 #[tokio::test]

@@ -271,6 +271,7 @@ fn error_kind(error: &Error) -> &'static str {
         Error::Failed(Failure::Older) => "older members",
         Error::Failed(Failure::Locked) | Error::Conflict(_) => "transactions",
         Error::Failed(Failure::DiskFull(_)) => "disk full",
+        Error::Failed(Failure::DirectoryLost(_)) => "directory lost",
         Error::Failed(Failure::Malformed) => "malformed",
         Error::Failed(Failure::Closed { .. }) => "closed",
     }

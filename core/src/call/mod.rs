@@ -18,7 +18,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
-use crate::disk::DiskFull;
+use crate::disk::{DirectoryLost, DiskFull};
 use crate::format;
 use crate::ids::{CursorId, GroupId, MemberId, RequestId, Revision, Token};
 use crate::shard::backup::command::BackupStep;
@@ -519,6 +519,16 @@ pub enum Failure {
     },
     /// The write would add data to a shard whose members lack disk space. It did not take effect.
     DiskFull(Box<DiskFull>),
+    /// The write would add data to a shard whose members have lost files of their data directories.
+    /// It did not take effect, and retries fail until an operator has acted.
+    DirectoryLost(Box<DirectoryLost>),
+}
+
+impl Failure {
+    /// The failure of a write that a leader has refused with `Message::DiskFull`.
+    pub(crate) fn of_refusal(full: Box<DiskFull>) -> Self {
+        full.lost_directory().map_or(Self::DiskFull(full), |lost| Self::DirectoryLost(lost.into()))
+    }
 }
 
 impl fmt::Display for Failure {
@@ -540,6 +550,7 @@ impl fmt::Display for Failure {
                  in `ring status` which shard the transaction waits for"
             }
             Self::DiskFull(full) => return full.fmt(f),
+            Self::DirectoryLost(lost) => return write!(f, "{lost}; the call had no effect"),
             Self::Malformed => "the shard refused the command as malformed",
             Self::Closed { maybe: true } => "the node closed: the call may have taken effect",
             Self::Closed { maybe: false } => "the node closed; the call had no effect",

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::bounded::{self, GROUPS_MAX};
 use crate::extensions::Extensions;
 use crate::ids::GroupId;
+use crate::remedy::Remedy;
 
 /// Why a member that runs cannot do its work. It displays as the cause and the remedy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -118,8 +119,8 @@ impl fmt::Display for Sickness {
             Self::WalStalled => "its WAL completes no write: check its disk",
             Self::StoreStalled => "its store completes no read or write: check its disk",
             Self::DirectoryLost => {
-                "files of its data directory were removed: take a backup before any restart, and \
-                 then replace the member"
+                let remedy = Remedy::BackUpAndRestart;
+                return write!(f, "files of its data directory were removed: {remedy}");
             }
             Self::WalSlow => "the writes of its WAL are slow: reduce the load, or check its disk",
             Self::StoreSlow => "its store is slow: reduce the load, or check its disk and CPU",

@@ -171,6 +171,7 @@ impl Error {
                 | Failure::Locked
                 | Failure::Malformed
                 | Failure::DiskFull(_)
+                | Failure::DirectoryLost(_)
                 | Failure::Closed { maybe: false } => false,
             },
         }
@@ -208,7 +209,8 @@ impl Error {
     /// ```
     #[must_use]
     pub fn is_retryable(&self) -> bool {
-        (self.is_transient() && !self.is_outcome_unknown())
+        let is_lost = matches!(self, Self::Failed(Failure::DirectoryLost(_)));
+        (self.is_transient() && !self.is_outcome_unknown() && !is_lost)
             || matches!(
                 self,
                 Self::Request(request::Failure::Deadline { .. })
@@ -217,7 +219,8 @@ impl Error {
             )
     }
 
-    /// Whether the cause is an outage, load or a full disk, so that a retry may succeed.
+    /// Whether the library's own loops wait for the cause to end: an outage, load, a full disk or a
+    /// lost directory. Otherwise a worker would count these against its records.
     pub(crate) fn is_transient(&self) -> bool {
         matches!(
             self,
@@ -227,8 +230,14 @@ impl Error {
                         | Failure::OutcomeUnknown
                         | Failure::Locked
                         | Failure::DiskFull(_)
+                        | Failure::DirectoryLost(_)
                 )
         )
+    }
+
+    /// Whether a member's disk or directory takes no more data.
+    pub(crate) fn is_storage_refusal(&self) -> bool {
+        matches!(self, Self::Failed(Failure::DiskFull(_) | Failure::DirectoryLost(_)))
     }
 
     /// Whether the error is logged at level `warn`, because the cluster did not serve the call. An
@@ -245,6 +254,7 @@ impl Error {
                         | Failure::Locked
                         | Failure::Malformed
                         | Failure::DiskFull(_)
+                        | Failure::DirectoryLost(_)
                 )
                 | Self::Request(
                     request::Failure::Deadline { .. }

@@ -52,7 +52,7 @@ impl Retry {
             }
             (
                 Action::Semaphore(SemaphoreAction::Create { .. }),
-                Err(refusal @ Error::Failed(Failure::DiskFull(_))),
+                Err(refusal @ Error::Failed(Failure::DiskFull(_) | Failure::DirectoryLost(_))),
             ) => {
                 self.refusal = Some(refusal);
                 RetryStep::Call(Action::Semaphore(SemaphoreAction::Read), Duration::ZERO)

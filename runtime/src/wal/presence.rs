@@ -6,6 +6,8 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use ring_core::remedy::Remedy;
+
 use crate::state::Shared;
 use crate::state::inbox::Item;
 use crate::sys::mailbox::Closed;
@@ -40,10 +42,9 @@ impl Presence {
         let Some(path) = find_lost().or_else(|| store.find_lost()) else { return };
         self.is_lost = true;
         tracing::error!(
-            "{} was removed or replaced, so this member's data will not survive a restart: take a \
-             backup before you stop it, and then replace it by a new member on an empty directory, \
-             with `join` in place of any `members`",
-            path.display()
+            "{} was removed or replaced, so this member's data will not survive a restart: {}",
+            path.display(),
+            Remedy::BackUpAndRestart
         );
         // The node may have stopped in the meantime.
         let _: Result<(), Closed> = shared.inbox.put_here(Item::DirectoryLost, 0);

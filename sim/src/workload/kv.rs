@@ -495,6 +495,7 @@ fn word(ended: &Ended) -> String {
             Failure::Older => String::from("older"),
             Failure::Locked => String::from("locked"),
             Failure::DiskFull(_) => String::from("disk full"),
+            Failure::DirectoryLost(_) => String::from("directory lost"),
             Failure::Malformed => String::from("malformed"),
             Failure::Closed { .. } => String::from("closed"),
         },

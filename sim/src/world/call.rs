@@ -51,6 +51,7 @@ impl Ended {
                 | Failure::Locked
                 | Failure::Malformed
                 | Failure::DiskFull(_)
+                | Failure::DirectoryLost(_)
                 | Failure::Closed { maybe: false } => true,
                 Failure::OutcomeUnknown
                 | Failure::Interrupted

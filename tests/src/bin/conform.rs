@@ -175,6 +175,7 @@ impl From<Error> for Failed {
                 "timeout"
             }
             Error::Failed(Failure::DiskFull(_)) => "disk_full",
+            Error::Failed(Failure::DirectoryLost(_)) => "io",
             Error::Failed(Failure::Interrupted) => "interrupted",
             Error::Failed(Failure::Closed { .. })
             | Error::Request(RequestFailure::Closed { .. }) => "closed",

@@ -272,7 +272,11 @@ fn shortage(
 
 fn disk_full(members: Members<'_>, member: MemberId, disk: DiskSpace) -> Box<DiskFull> {
     let name = members.name_of(member).cloned().unwrap_or_else(|| format!("{member}"));
-    let is_lost = members.sickness_of(member) == Some(Sickness::DirectoryLost);
+    // The report of health may be late, or name a stall instead. Only a member that has lost its
+    // directory counts as full although it has room.
+    let has_room = disk.free_bytes >= disk.resume_bytes();
+    let is_lost = members.sickness_of(member) == Some(Sickness::DirectoryLost)
+        || (has_room && members.level_of(member) >= Some(DiskLevel::Full));
     let disk = if is_lost { DiskSpace::new(0, 0) } else { disk };
     Box::new(DiskFull { member: name, disk })
 }

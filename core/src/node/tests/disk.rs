@@ -59,6 +59,19 @@ fn is_absent(cluster: &mut Cluster, key: &'static str) -> bool {
     cluster.call(0, get(key)).unwrap() == Reply::Value(None)
 }
 
+/// The write arrives before any report of health has named the loss.
+#[test]
+fn a_lost_directory_is_not_reported_as_a_full_disk() {
+    for caller in 0..3 {
+        let mut cluster = Cluster::with_free([500; 3]);
+        let now = cluster.now.instant;
+        cluster.members.iter_mut().for_each(|member| member.node.note_lost_directory(now));
+        let result = cluster.call(caller, put("new", "v"));
+        assert!(matches!(result, Err(Failure::DirectoryLost(_))), "{result:?}");
+        assert!(is_absent(&mut cluster, "new"));
+    }
+}
+
 #[test]
 fn a_full_majority_refuses_new_data_until_it_has_room() {
     let mut cluster = Cluster::with_free([500, 80, 90]);

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use ring_core::event::Event;
 use ring_core::registry::Standing;
+use ring_core::remedy::Remedy;
 
 use super::place::{Lock, Place};
 use super::roles::Conditions;
@@ -92,8 +93,9 @@ impl Tenure {
             self.has_lost_lock = true;
             tracing::error!(
                 "the file LOCK in {} was removed or replaced, so another process may start a \
-                 second member there: restart all processes that use this directory",
-                place.path().display()
+                 second member there: {}",
+                place.path().display(),
+                Remedy::BackUpAndRestart
             );
             let inbox = &self.member.inner.shared.inbox;
             let _: Result<(), Closed> = inbox.put(Item::DirectoryLost, 0); // It may have halted.

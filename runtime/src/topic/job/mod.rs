@@ -297,7 +297,11 @@ impl QueueKey {
     async fn set(&self, settings: KeySettings, paused: Option<bool>) -> Result<(), Error> {
         let command = JobCommand::SetKey { key: self.key.clone(), settings, paused };
         match self.queue.change(command).await {
-            Err(Error::Failed(Failure::DiskFull(_))) if self.has(settings, paused).await => Ok(()),
+            Err(Error::Failed(Failure::DiskFull(_) | Failure::DirectoryLost(_)))
+                if self.has(settings, paused).await =>
+            {
+                Ok(())
+            }
             result => result.map(drop),
         }
     }

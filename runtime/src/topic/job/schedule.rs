@@ -87,7 +87,7 @@ impl<T: Payload> Queue<T> {
             body: body.clone(),
         };
         let result = self.write(command).await.map(drop);
-        if matches!(result, Err(Error::Failed(Failure::DiskFull(_))))
+        if matches!(result, Err(Error::Failed(Failure::DiskFull(_) | Failure::DirectoryLost(_))))
             && let Ok(Some(JobAnswer::Schedules { schedules, .. })) =
                 self.query(JobQuery::Schedules { from: name.clone() }).await
             && schedules

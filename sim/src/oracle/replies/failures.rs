@@ -38,6 +38,8 @@ impl Oracle {
             Failure::Interrupted => (is_page || open.is_cancelled, false),
             // No call of the workloads needs a finalization.
             Failure::Older => (false, true),
+            // Simulated files do not vanish.
+            Failure::DirectoryLost(_) => (false, true),
             Failure::DiskFull(full) => {
                 // A level improves only with a margin.
                 let is_below =

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ring_core::call::Failure;
 use ring_core::time::Instant;
 
 use crate::error::Error;
@@ -39,7 +38,7 @@ impl Progress {
         if self.unsent.is_none() && result.as_ref().is_err_and(Error::is_transient) {
             self.unsent = sent;
         }
-        if let Err(Error::Failed(Failure::DiskFull(_))) = result {
+        if result.as_ref().is_err_and(Error::is_storage_refusal) {
             self.next_at = Some(now + DISK_FULL_INTERVAL);
         }
     }

@@ -378,7 +378,7 @@ impl<C> Run<C> {
         };
         let Err(mut error) = result else { return };
         if let Ending::Ack { fallback: Fallback::Refused(refusal), .. } = ending
-            && matches!(error, Error::Failed(Failure::DiskFull(_)))
+            && error.is_storage_refusal()
         {
             error = refusal.into();
         }
@@ -389,7 +389,7 @@ impl<C> Run<C> {
         let repeats = !matches!(ending, Ending::Release) && !context.time_for(since).is_zero();
         let limit = self.began_at.zip(context.plan.max_run_time).map(|(at, time)| at + time);
         let is_overdue = is_completing
-            && matches!(error, Error::Failed(Failure::DiskFull(_)))
+            && error.is_storage_refusal()
             && limit.is_some_and(|limit| limit <= context.now);
         if error.is_transient() && repeats && !is_overdue {
             let mut pause = pause_after(&error);
