@@ -112,7 +112,7 @@ impl fmt::Display for DiskFull {
         write!(
             f,
             "the disk of member {member:?} is full ({} of {} MiB free, {} MiB needed): delete \
-             data, or enlarge the disk of its data directory; the call had no effect",
+             data, or enlarge the disk of its data directory",
             disk.free_bytes >> 20,
             disk.total_bytes >> 20,
             disk.resume_bytes().div_ceil(1 << 20)

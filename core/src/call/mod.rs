@@ -549,7 +549,7 @@ impl fmt::Display for Failure {
                 "a transaction keeps a key locked; the call had no effect: try again, and see \
                  in `ring status` which shard the transaction waits for"
             }
-            Self::DiskFull(full) => return full.fmt(f),
+            Self::DiskFull(full) => return write!(f, "{full}; the call had no effect"),
             Self::DirectoryLost(lost) => return write!(f, "{lost}; the call had no effect"),
             Self::Malformed => "the shard refused the command as malformed",
             Self::Closed { maybe: true } => "the node closed: the call may have taken effect",

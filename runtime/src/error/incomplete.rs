@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use ring_core::call::Failure;
+
 use super::Error;
 
 /// What a call of several steps had done when it failed. See [`Error::Incomplete`].
@@ -28,31 +30,36 @@ impl Error {
 }
 
 impl Incomplete {
-    /// The message, given the message of its cause.
+    /// The message, given a description of the cause that states no outcome.
     pub(crate) fn describe(&self, cause: &str) -> String {
-        // The cause's statement about its outcome holds only for one step.
-        let cause =
-            OUTCOMES.iter().fold(cause.to_owned(), |text, outcome| text.replace(outcome, ""));
         format!("{cause}; the call took effect in part ({}: {})", self.unit, self.done)
     }
 }
 
 impl fmt::Display for Incomplete {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.describe(&self.cause.to_string()))
+        let Error::Failed(failure) = &self.cause else {
+            return f.write_str(&self.describe(&self.cause.to_string()));
+        };
+        f.write_str(&self.describe(&without_outcome(failure)))
     }
 }
 
-const OUTCOMES: [&str; 3] = [
-    "; the call had no effect",
-    "; the call may have taken effect",
-    ": the call may have taken effect",
-];
+/// A failure's own message states its outcome, which holds only for one step.
+fn without_outcome(failure: &Failure) -> String {
+    match failure {
+        Failure::Deadline => "timed out".into(),
+        Failure::OutcomeUnknown => "no answer".into(),
+        Failure::Locked => "a transaction keeps a key locked: see `ring status`".into(),
+        Failure::Closed { .. } => "the node closed".into(),
+        Failure::DiskFull(full) => full.to_string(),
+        Failure::DirectoryLost(lost) => lost.to_string(),
+        Failure::Interrupted | Failure::Older | Failure::Malformed => failure.to_string(),
+    }
+}
 
 #[cfg(test)]
 mod tests {
-    use ring_core::call::Failure;
-
     use super::*;
 
     #[test]
