@@ -40,7 +40,7 @@ impl fmt::Display for Remedy {
             }
             Self::Recover => {
                 "keep the directory and run `ring recover DIR --data NEW`, or restore a backup: no \
-                 known peer has its data"
+                 peer is known, so a replacement would start without data"
             }
             Self::UseWriter => "use the version that wrote it, or a later one",
             Self::RemoveFile => "remove it, or move it elsewhere",

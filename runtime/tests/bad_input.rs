@@ -144,7 +144,7 @@ async fn a_damaged_wal_is_named_and_kept() {
 
 /// An empty directory would lose all data of a member without peers.
 #[tokio::test]
-async fn a_member_without_peers_is_told_to_keep_its_directory() {
+async fn the_remedy_for_a_member_without_peers_keeps_its_directory() {
     let damages: [fn(&Path); 4] = [
         |dir| fs::write(dir.join("store/current"), "rotten").unwrap(),
         |dir| fs::remove_dir_all(dir.join("store/tables")).unwrap(),
@@ -168,7 +168,7 @@ async fn a_member_without_peers_is_told_to_keep_its_directory() {
 
 /// The first member of a cluster has no `join`, so only its WAL shows its peers.
 #[tokio::test]
-async fn a_member_that_others_have_joined_is_told_to_replace_itself() {
+async fn the_remedy_for_a_member_that_others_have_joined_is_a_replacement() {
     let (dir, addresses) = (tempfile::tempdir().unwrap(), free_addresses(2));
     let first = Options { listen: Some(addresses[0].clone()), ..alone(dir.path()) };
     let second = Options {

@@ -153,11 +153,11 @@ pub(crate) struct Inner {
 impl Node {
     /// Starts a node and resolves when it is up.
     ///
-    /// A member is up once it knows that the cluster is bootstrapped; only [`Options::open_timeout`]
-    /// limits this wait. A client is up once a member has admitted it, and fails if its deadline
-    /// passes first. It then waits up to 0.5 s for the registry and its connections to a majority.
-    /// Dropping the future stops the node and waits up to 5 s for its port and data directory to be
-    /// released.
+    /// A member is up once it knows that the cluster is bootstrapped, a wait that only
+    /// [`Options::open_timeout`] limits. A client is up once a member has admitted it, and fails if
+    /// its deadline passes first. It then waits up to 0.5 s for the registry and its connections to
+    /// a majority. Dropping the future stops the node and waits up to 5 s for its port and data
+    /// directory to be released.
     ///
     /// A member that restarts on its data directory is up at once, even without a majority. Use
     /// [`Node::wait_until_ready`] before calls that must not time out meanwhile.
