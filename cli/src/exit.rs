@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use libring::diagnostics::Diagnostics;
-use libring::errors::{RequestFailure, SemaphoreError, TopicError};
-use libring::{Error, Failure, OpenError};
+use libring::errors::SemaphoreError;
+use libring::{Error, ErrorKind, OpenError};
 use ring_cli_bulk::escape::{escape, escape_lines, json_text};
 use serde_json::{Map, Value};
 use tracing::Level;
@@ -71,19 +71,6 @@ impl Stop {
         Self::Error { code, line: escape(&lines.join("; ")) }
     }
 
-    fn code_of_request(failure: &RequestFailure) -> Code {
-        match failure {
-            _ if failure.is_outcome_unknown() => Code::Unknown,
-            RequestFailure::Deadline { .. }
-            | RequestFailure::Closed { .. }
-            | RequestFailure::Cancelled { .. } => Code::Unreachable,
-            RequestFailure::Handler { .. }
-            | RequestFailure::NoRoute
-            | RequestFailure::TooLarge { .. }
-            | RequestFailure::OutcomeUnknown => Code::Refused,
-        }
-    }
-
     /// The error for a refused or failed call. `what` names the call.
     pub(crate) fn call(what: &str, error: &Error) -> Self {
         let shown = &what[..what.floor_char_boundary(CALL_BYTES_MAX)];
@@ -93,38 +80,30 @@ impl Stop {
 
     /// The exit code of a refused or failed call.
     pub(crate) fn code_of(error: &Error) -> Code {
-        match error {
-            Error::Request(failure) => Self::code_of_request(failure),
-            Error::Denied(_) => Code::Denied,
-            Error::Semaphore(
-                SemaphoreError::Taken
-                | SemaphoreError::NotFound
-                | SemaphoreError::NotHeld
-                | SemaphoreError::Fenced,
-            )
-            | Error::Topic(
-                TopicError::NoTopic | TopicError::NoProc | TopicError::Fenced | TopicError::Deleted,
-            )
-            | Error::Conflict(_) => Code::No,
-            Error::Refused(_)
-            | Error::Semaphore(_)
-            | Error::Topic(_)
-            | Error::Failed(Failure::Older)
-            | Error::Leave(_)
-            | Error::Track(_)
-            | Error::Key(_)
-            | Error::Input(_)
-            | Error::Failed(
-                Failure::Malformed | Failure::DiskFull(_) | Failure::DirectoryLost(_),
-            ) => Code::Refused,
-            Error::Failed(Failure::OutcomeUnknown | Failure::Closed { maybe: true })
-            | Error::Incomplete(_) => Code::Unknown,
-            Error::Failed(
-                Failure::Deadline
-                | Failure::Locked
-                | Failure::Interrupted
-                | Failure::Closed { maybe: false },
+        match (error.kind(), error) {
+            (ErrorKind::OutcomeUnknown, _) => Code::Unknown,
+            (ErrorKind::Denied, _) => Code::Denied,
+            (_, Error::Semaphore(SemaphoreError::Lost)) => Code::Refused,
+            (_, Error::Conflict(_))
+            | (
+                ErrorKind::Taken
+                | ErrorKind::NotFound
+                | ErrorKind::NotHeld
+                | ErrorKind::Fenced
+                | ErrorKind::NoTopic
+                | ErrorKind::NoProc
+                | ErrorKind::Deleted,
+                _,
+            ) => Code::No,
+            (
+                ErrorKind::Timeout
+                | ErrorKind::Locked
+                | ErrorKind::Interrupted
+                | ErrorKind::Cancelled
+                | ErrorKind::Closed,
+                _,
             ) => Code::Unreachable,
+            _ => Code::Refused,
         }
     }
 
@@ -247,6 +226,8 @@ pub(crate) static CLIENT: OnceLock<Diagnostics> = OnceLock::new();
 
 #[cfg(test)]
 mod tests {
+    use libring::Failure;
+
     use super::*;
 
     #[test]

@@ -1,4 +1,8 @@
-//! The error for a call that a node rejects without starting it.
+//! The error for a call that a node rejects without starting it, and the kinds of all errors.
+
+mod kind;
+
+pub use kind::ErrorKind;
 
 use core::fmt;
 

@@ -2,12 +2,9 @@
 
 use std::borrow::Cow;
 
-use libring::errors::{
-    ConfigError, FinalizeError, HandleError, KeyError, Refusal, RequestFailure, SemaphoreError,
-    TopicError, TrackError, UnreachableCause,
-};
+use libring::errors::{ConfigError, FinalizeError, HandleError, Refusal, UnreachableCause};
 use libring::raw::Operation;
-use libring::{Error, Failure, Halt, MirrorError, OpenError, Refused, Unready};
+use libring::{Error, ErrorKind, Halt, MirrorError, OpenError, Unready};
 
 use crate::header::status::{self, ring_status_t};
 
@@ -40,7 +37,7 @@ impl Fault {
 
     /// Prefixes the message with the name of the call and of the object that it acted on.
     pub(crate) fn of(self, operation: &Operation) -> Self {
-        Self { text: operation.message(&self.text).into(), ..self }
+        Self { text: message(operation, self.code, &self.text).into(), ..self }
     }
 
     pub(crate) fn closed() -> Self {
@@ -50,109 +47,64 @@ impl Fault {
 
 impl From<Error> for Fault {
     fn from(error: Error) -> Self {
-        Self::new(code_of(&error), error.to_string())
+        Self::new(code_of(error.kind()), error.to_string())
     }
 }
 
 impl From<FinalizeError> for Fault {
     fn from(error: FinalizeError) -> Self {
-        Self::new(code_of(error.error()), error.to_string())
+        Self::new(code_of(error.error().kind()), error.to_string())
     }
 }
 
-pub(crate) fn code_of(error: &Error) -> ring_status_t {
-    match error {
-        Error::Refused(refused) => code_of_refused(refused),
-        Error::Failed(failure) => code_of_failure(failure),
-        Error::Request(failure) => code_of_request(failure),
-        Error::Leave(_) => status::RING_INVALID,
-        Error::Key(error) => code_of_key(*error),
-        Error::Track(TrackError::NotMine(_) | TrackError::Mine) => status::RING_CONFLICT,
-        Error::Track(TrackError::Full) => status::RING_AGAIN,
-        Error::Semaphore(error) => code_of_semaphore(*error),
-        Error::Topic(error) => code_of_topic(*error),
-        Error::Denied(_) => status::RING_DENIED,
-        Error::Conflict(conflict) => conflict.increment.map_or(status::RING_CONFLICT, code_of_key),
-        Error::Incomplete(_) => status::RING_OUTCOME_UNKNOWN,
-        Error::Input(_) => status::RING_INVALID,
+/// The status for an error. `ErrorKind` is not exhaustive, so the compiler does not report a new
+/// kind that lacks an arm.
+pub(crate) fn code_of(kind: ErrorKind) -> ring_status_t {
+    match kind {
+        ErrorKind::OutcomeUnknown => status::RING_OUTCOME_UNKNOWN,
+        ErrorKind::HandlerError => status::RING_HANDLER_ERROR,
+        ErrorKind::Timeout => status::RING_TIMEOUT,
+        ErrorKind::Busy | ErrorKind::NotReady => status::RING_AGAIN,
+        ErrorKind::Locked => status::RING_LOCKED,
+        ErrorKind::DiskFull => status::RING_DISK_FULL,
+        ErrorKind::Taken => status::RING_TAKEN,
+        ErrorKind::Closed => status::RING_CLOSED,
+        ErrorKind::Halted => status::RING_HALTED,
+        ErrorKind::Forked => status::RING_FORKED,
+        ErrorKind::Cancelled => status::RING_CANCELLED,
+        ErrorKind::Denied => status::RING_DENIED,
+        ErrorKind::OldCluster => status::RING_OLD_CLUSTER,
+        ErrorKind::Io => status::RING_IO,
+        ErrorKind::Conflict | ErrorKind::Contention => status::RING_CONFLICT,
+        ErrorKind::NotFound => status::RING_NOT_FOUND,
+        ErrorKind::NotInteger => status::RING_NOT_INTEGER,
+        ErrorKind::Overflow => status::RING_OVERFLOW,
+        ErrorKind::OutOfBounds => status::RING_OUT_OF_BOUNDS,
+        ErrorKind::TooLarge => status::RING_TOO_LARGE,
+        ErrorKind::Interrupted => status::RING_INTERRUPTED,
+        ErrorKind::Compacted => status::RING_COMPACTED,
+        ErrorKind::NoHandler => status::RING_NO_HANDLER,
+        ErrorKind::NotHeld => status::RING_NOT_HELD,
+        ErrorKind::Fenced => status::RING_FENCED,
+        ErrorKind::NoTopic => status::RING_NO_TOPIC,
+        ErrorKind::NoProc => status::RING_NO_PROC,
+        ErrorKind::NameTaken => status::RING_NAME_TAKEN,
+        ErrorKind::WrongKind => status::RING_WRONG_KIND,
+        ErrorKind::Disabled => status::RING_DISABLED,
+        ErrorKind::Acked => status::RING_ACKED,
+        ErrorKind::NoClaim => status::RING_NO_CLAIM,
+        ErrorKind::Collected => status::RING_COLLECTED,
+        ErrorKind::Deleted => status::RING_DELETED,
+        ErrorKind::InUse => status::RING_IN_USE,
+        ErrorKind::Running => status::RING_RUNNING,
+        ErrorKind::HasWorkers => status::RING_HAS_WORKERS,
+        ErrorKind::Invalid | _ => status::RING_INVALID,
     }
 }
 
-fn code_of_key(error: KeyError) -> ring_status_t {
-    match error {
-        KeyError::NotAnInteger => status::RING_NOT_INTEGER,
-        KeyError::Overflow => status::RING_OVERFLOW,
-        KeyError::TooLarge => status::RING_TOO_LARGE,
-        KeyError::OutOfBounds => status::RING_OUT_OF_BOUNDS,
-    }
-}
-
-pub(crate) fn code_of_semaphore(error: SemaphoreError) -> ring_status_t {
-    match error {
-        SemaphoreError::Taken => status::RING_TAKEN,
-        SemaphoreError::Exists { .. } | SemaphoreError::OtherKind(_) | SemaphoreError::Upgrade => {
-            status::RING_CONFLICT
-        }
-        SemaphoreError::NotFound => status::RING_NOT_FOUND,
-        SemaphoreError::Fenced => status::RING_FENCED,
-        SemaphoreError::NotHeld | SemaphoreError::Lost => status::RING_NOT_HELD,
-        SemaphoreError::Full => status::RING_AGAIN,
-    }
-}
-
-fn code_of_topic(error: TopicError) -> ring_status_t {
-    match error {
-        TopicError::NoTopic => status::RING_NO_TOPIC,
-        TopicError::NoProc => status::RING_NO_PROC,
-        TopicError::NameTaken => status::RING_NAME_TAKEN,
-        TopicError::Disabled => status::RING_DISABLED,
-        TopicError::Fenced => status::RING_FENCED,
-        TopicError::Acked => status::RING_ACKED,
-        TopicError::NoClaim => status::RING_NO_CLAIM,
-        TopicError::Full => status::RING_AGAIN,
-        TopicError::Collected => status::RING_COLLECTED,
-        TopicError::Deleted => status::RING_DELETED,
-        TopicError::InUse => status::RING_IN_USE,
-        TopicError::WrongKind => status::RING_WRONG_KIND,
-        TopicError::Running => status::RING_RUNNING,
-        TopicError::HasWorkers => status::RING_HAS_WORKERS,
-    }
-}
-
-pub(crate) fn code_of_refused(refused: &Refused) -> ring_status_t {
-    match refused {
-        Refused::Full { .. } => status::RING_AGAIN,
-        Refused::TooLarge { .. } | Refused::Invalid { .. } => status::RING_INVALID,
-        Refused::Halted => status::RING_HALTED,
-    }
-}
-
-pub(crate) fn code_of_request(failure: &RequestFailure) -> ring_status_t {
-    if failure.is_outcome_unknown() {
-        return status::RING_OUTCOME_UNKNOWN;
-    }
-    match failure {
-        RequestFailure::Deadline { .. } => status::RING_TIMEOUT,
-        RequestFailure::Closed { .. } => status::RING_CLOSED,
-        RequestFailure::Handler { .. } => status::RING_HANDLER_ERROR,
-        RequestFailure::NoRoute => status::RING_NO_HANDLER,
-        RequestFailure::Cancelled { .. } => status::RING_CANCELLED,
-        RequestFailure::TooLarge { .. } | RequestFailure::OutcomeUnknown => status::RING_INVALID,
-    }
-}
-
-pub(crate) fn code_of_failure(failure: &Failure) -> ring_status_t {
-    match failure {
-        Failure::Deadline => status::RING_TIMEOUT,
-        Failure::OutcomeUnknown | Failure::Closed { maybe: true } => status::RING_OUTCOME_UNKNOWN,
-        Failure::Interrupted => status::RING_INTERRUPTED,
-        Failure::Older => status::RING_OLD_CLUSTER,
-        Failure::Locked => status::RING_LOCKED,
-        Failure::DiskFull(_) => status::RING_DISK_FULL,
-        Failure::DirectoryLost(_) => status::RING_IO,
-        Failure::Malformed => status::RING_INVALID,
-        Failure::Closed { maybe: false } => status::RING_CLOSED,
-    }
+/// The message of a failed call, with the names of the call and of the object that it acted on.
+pub(crate) fn message(operation: &Operation, code: ring_status_t, text: &str) -> String {
+    operation.message((code == status::RING_NAME_TAKEN).then_some(ErrorKind::NameTaken), text)
 }
 
 impl From<Unready> for Fault {
@@ -168,6 +120,7 @@ impl From<Unready> for Fault {
             Unready::Halted => status::RING_UNREADY_HALTED,
             Unready::Stalled => status::RING_UNREADY_STALLED,
         };
+        // A health check has one status for all reasons, including a closed or halted node.
         Self { detail, ..Self::new(status::RING_AGAIN, reason.to_string()) }
     }
 }
@@ -175,30 +128,22 @@ impl From<Unready> for Fault {
 impl From<MirrorError> for Fault {
     #[expect(clippy::wildcard_enum_match_arm, reason = "`MirrorError` is not exhaustive")]
     fn from(error: MirrorError) -> Self {
-        let (code, detail) = match &error {
-            MirrorError::TooLarge { .. } => {
-                (status::RING_TOO_LARGE, status::RING_CAUSE_MIRROR_TOO_LARGE)
-            }
-            MirrorError::Stale { .. } => (status::RING_TIMEOUT, status::RING_CAUSE_MIRROR_STALE),
-            MirrorError::Replaced => (status::RING_CLOSED, status::RING_CAUSE_MIRROR_REPLACED),
-            MirrorError::Forked => (status::RING_FORKED, status::RING_CAUSE_MIRROR_FORKED),
-            MirrorError::OutOfRange => {
-                (status::RING_INVALID, status::RING_CAUSE_MIRROR_OUT_OF_RANGE)
-            }
-            MirrorError::Call(error) => (code_of(error), 0),
-            _ => (status::RING_CLOSED, status::RING_CAUSE_MIRROR_CLOSED),
+        let detail = match &error {
+            MirrorError::TooLarge { .. } => status::RING_CAUSE_MIRROR_TOO_LARGE,
+            MirrorError::Stale { .. } => status::RING_CAUSE_MIRROR_STALE,
+            MirrorError::Replaced => status::RING_CAUSE_MIRROR_REPLACED,
+            MirrorError::Forked => status::RING_CAUSE_MIRROR_FORKED,
+            MirrorError::OutOfRange => status::RING_CAUSE_MIRROR_OUT_OF_RANGE,
+            MirrorError::Call(_) => 0,
+            _ => status::RING_CAUSE_MIRROR_CLOSED,
         };
-        Self { detail, ..Self::new(code, error.to_string()) }
+        Self { detail, ..Self::new(code_of(error.kind()), error.to_string()) }
     }
 }
 
 impl From<HandleError> for Fault {
     fn from(error: HandleError) -> Self {
-        let code = match error {
-            HandleError::Length(_) => status::RING_INVALID,
-            HandleError::Taken => status::RING_CONFLICT,
-        };
-        Self::new(code, error.to_string())
+        Error::from(error).into()
     }
 }
 

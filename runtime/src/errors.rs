@@ -1,9 +1,8 @@
 //! The causes inside [`Error`](crate::Error) and [`OpenError`](crate::OpenError), and the errors of
 //! single calls.
 //!
-//! Most programs only pass an error on, or test
-//! [`is_outcome_unknown`](crate::Error::is_outcome_unknown). These types are for a `match` on one
-//! cause.
+//! Most programs only pass an error on, or test its [`kind`](crate::Error::kind). These types are
+//! for a `match` on the details of one cause.
 
 pub use ring_core::config::ConfigError;
 pub use ring_core::disk::{DirectoryLost, DiskFull};
@@ -18,9 +17,9 @@ pub use ring_core::wire::message::Refusal;
 
 pub use crate::error::SemaphoreError;
 pub use crate::error::finalize::FinalizeError;
+pub use crate::error::handle::HandleError;
 pub use crate::error::incomplete::Incomplete;
 pub use crate::error::input::InvalidInput;
 pub use crate::error::obstacle::ReplacementObstacle;
 pub use crate::error::open::UnreachableCause;
 pub use crate::options::address::AddressError;
-pub use crate::request::HandleError;

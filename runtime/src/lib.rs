@@ -200,7 +200,7 @@
 //!   member have none, and watches, observers, tails and workers wait through any outage. Backups
 //!   and restores have no overall deadline.
 //! - After an error, [`Error::is_outcome_unknown`] reports whether the call may have taken effect
-//!   or certainly did not.
+//!   or certainly did not. [`Error::kind`] gives the class of the error.
 //! - Memory use is bounded for calls in flight, incoming messages and send queues. At a limit, a
 //!   call is rejected with [`Refused::Full`], a peer's socket is no longer read, or its connection
 //!   is closed.
@@ -296,7 +296,8 @@ pub use crate::partition::keys::expires_at;
 pub use bytes::Bytes;
 pub use error::mirror::MirrorError;
 pub use error::open::OpenError;
-pub use error::{Error, ScanError};
+pub use error::reader::{ScanError, WatchError};
+pub use error::{Error, Result};
 #[cfg(feature = "json")]
 pub use json::Json;
 pub use node::Node;
@@ -308,7 +309,7 @@ pub use options::units;
 pub use options::{Data, Options};
 pub use partition::mirror::{Mirror, MirrorItems, MirrorOptions};
 pub use partition::scan::{Item, Range, Scan};
-pub use partition::watch::{Watch, WatchError};
+pub use partition::watch::Watch;
 pub use partition::{Compared, Local, Partition, Value};
 pub use request::{
     Call, Canceller, HandlerError, Incoming, Request, Response, StreamReader, StreamWriter,
@@ -316,7 +317,7 @@ pub use request::{
 pub use ring::{Track, Tracked};
 pub use ring_core::call::{Conflict, Consistency, Failure};
 pub use ring_core::config::{Detector, Limits, Timers};
-pub use ring_core::error::Refused;
+pub use ring_core::error::{ErrorKind, Refused};
 pub use ring_core::event::{Event, Halt, MemberChange, Peer};
 pub use ring_core::ids::{ClusterId, MemberId, Revision, Token};
 pub use ring_core::membership::State as MemberState;

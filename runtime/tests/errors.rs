@@ -5,10 +5,17 @@ use std::rc::Rc;
 use std::sync::PoisonError;
 
 use anyhow::anyhow;
-use libring::errors::{DiskFull, RequestFailure, SemaphoreError, TopicError, Waited};
-use libring::{Error, Failure, HandlerError, JobError, OpenError, Refused};
+use libring::errors::{
+    DiskFull, HandleError, RequestFailure, SemaphoreError, TopicError, TrackError, Waited,
+};
+use libring::simulation::Simulation;
+use libring::{
+    Error, ErrorKind, Failure, HandlerError, JobError, MirrorError, OpenError, Range, Refused,
+    Request, Revision, ScanError, Unready, WatchError,
+};
 
 use crate::common::hosts::seconds;
+use crate::common::one;
 
 type Boxed = Box<dyn std::error::Error>;
 
@@ -70,6 +77,8 @@ fn only_transient_errors_without_effect_are_retryable() {
         SemaphoreError::Taken.into(),
         SemaphoreError::Full.into(),
         TopicError::Full.into(),
+        Error::Track(TrackError::Full),
+        Unready::Starting.into(),
     ] {
         assert!(error.is_retryable() && !error.is_outcome_unknown(), "{error:?}");
     }
@@ -82,7 +91,57 @@ fn only_transient_errors_without_effect_are_retryable() {
         RequestFailure::NoRoute.into(),
         SemaphoreError::Fenced.into(),
         TopicError::NoProc.into(),
+        Unready::Left.into(),
     ] {
         assert!(!error.is_retryable(), "{error:?}");
     }
+}
+
+#[test]
+fn a_converted_error_keeps_its_kind_and_its_text() {
+    let compacted = WatchError::Compacted { first: Revision(7) };
+    let leaderless = Unready::NoMajority { connected: 1, registered: 3 };
+    let stalled = ScanError::Call(Failure::Deadline.into());
+    macro_rules! check {
+        ($error:expr, $kind:ident, $is_retryable:expr) => {
+            let (own, joined) = ($error, Error::from($error));
+            assert_eq!([own.kind(), joined.kind()], [ErrorKind::$kind; 2]);
+            assert_eq!([own.is_retryable(), joined.is_retryable()], [$is_retryable; 2]);
+            assert_eq!(joined.to_string(), own.to_string());
+        };
+    }
+    check!(compacted.clone(), Compacted, false);
+    check!(stalled.clone(), Timeout, true);
+    check!(leaderless, NotReady, true);
+    check!(Unready::Halted, Halted, false);
+    check!(MirrorError::OutOfRange, Invalid, false);
+    check!(MirrorError::Call(disk_full()), DiskFull, true);
+
+    let interrupted = ScanError::Interrupted { resume: "k".into() };
+    assert_eq!([interrupted.kind(), Error::from(interrupted).kind()], [ErrorKind::Interrupted; 2]);
+    assert_eq!(Error::from(HandleError::Taken).kind(), ErrorKind::Conflict);
+}
+
+#[test]
+fn a_closed_node_is_one_kind_for_every_call() {
+    Simulation::new().seeds(1).run(async |_| {
+        let node = one(2).await;
+        let partition = node.partition("p");
+        let mut watch = partition.watch(Range::all()).await?;
+        let mirror = partition.mirror(Range::all()).await?;
+        node.clone().close().await?;
+
+        let errors: [Error; 6] = [
+            partition.put("k", "v").await.unwrap_err(),
+            node.request("k", Request::new("r")).await.unwrap_err(),
+            partition.scan(Range::all()).next().await.unwrap_err().into(),
+            watch.next().await.unwrap_err().into(),
+            mirror.get("k").unwrap_err().into(),
+            node.readiness().unwrap_err().into(),
+        ];
+        for error in errors {
+            assert_eq!(error.kind(), ErrorKind::Closed, "{error:?}");
+        }
+        Ok::<_, Boxed>(())
+    });
 }

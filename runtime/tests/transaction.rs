@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use libring::errors::{KeyError, SemaphoreError};
-use libring::{Bytes, Error, Expect, Range, Refused, Transaction};
+use libring::{Bytes, Error, ErrorKind, Expect, Range, Refused, Transaction};
 use tokio::task::JoinSet;
 
 use crate::common::{members, one, open_all, simulate};
@@ -113,6 +113,34 @@ async fn work_runs_again_only_after_stale_reads() {
     });
     assert_eq!(failed.await.unwrap_err().to_string(), "only 5");
     assert_eq!(node.partition("b").get("n").await, Ok(None));
+}
+
+#[test]
+fn contention_is_retryable_and_a_failed_expectation_is_not() {
+    simulate(async || {
+        let node = one(4).await;
+        let overtaken = async |t: &Transaction| {
+            t.get("a", "n").await?;
+            node.partition("a").increment("n", 1).await?;
+            t.put("a", "n", "0");
+            Ok::<_, Error>(())
+        };
+        let t = node.transaction();
+        overtaken(&t).await.unwrap();
+        let once = t.commit().await.unwrap_err();
+        let repeated = node.transact_within(Duration::from_secs(1), overtaken).await.unwrap_err();
+        for error in [once, repeated] {
+            assert!(matches!(error, Error::Conflict(_)), "{error:?}");
+            assert_eq!((error.kind(), error.is_retryable()), (ErrorKind::Contention, true));
+            assert!(error.to_string().ends_with("run the transaction again"), "{error}");
+        }
+
+        let t = node.transaction();
+        t.get("a", "n").await.unwrap();
+        t.expect("a", "n", Expect::Value(None));
+        let error = t.commit().await.unwrap_err();
+        assert_eq!((error.kind(), error.is_retryable()), (ErrorKind::Conflict, false));
+    });
 }
 
 #[test]

@@ -253,15 +253,9 @@ fn key_name(key: u64) -> Bytes {
     Bytes::from(format!("key-{key:010}"))
 }
 
+#[expect(clippy::wildcard_enum_match_arm, reason = "`Error` is not exhaustive")]
 fn error_kind(error: &Error) -> &'static str {
     match error {
-        Error::Refused(_)
-        | Error::Leave(_)
-        | Error::Track(_)
-        | Error::Key(_)
-        | Error::Semaphore(_)
-        | Error::Input(_)
-        | Error::Topic(_) => "refused",
         Error::Denied(_) => "denied by the certificate",
         Error::Request(failure) if failure.is_outcome_unknown() => "outcome unknown",
         Error::Request(_) => "request failed",
@@ -274,6 +268,7 @@ fn error_kind(error: &Error) -> &'static str {
         Error::Failed(Failure::DirectoryLost(_)) => "directory lost",
         Error::Failed(Failure::Malformed) => "malformed",
         Error::Failed(Failure::Closed { .. }) => "closed",
+        _ => "refused",
     }
 }
 

@@ -296,21 +296,25 @@ pub struct Conflict {
     pub key: Bytes,
     /// If the condition is an increment, the reason why it is not possible.
     pub increment: Option<KeyError>,
+    /// Whether the condition stands for a read of the transaction, so that running the transaction
+    /// again may succeed. Core does not see the reads, and leaves this false.
+    pub is_stale_read: bool,
 }
 
 impl fmt::Display for Conflict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (key, partition) = (self.key.escape_ascii(), &self.partition);
         if let Some(error) = self.increment {
-            let (key, partition) = (self.key.escape_ascii(), &self.partition);
             return write!(f, "increment of \"{key}\" in \"{partition}\": {error}");
         }
-        write!(
-            f,
-            "conflict at \"{}\" in \"{}\": it differs from what the transaction read or expected. \
-             Nothing changed: read the key again",
-            self.key.escape_ascii(),
-            self.partition
-        )
+        write!(f, "conflict at \"{key}\" in \"{partition}\": ")?;
+        f.write_str(if self.is_stale_read {
+            "another writer changed it after the transaction read it. Nothing changed: run the \
+             transaction again"
+        } else {
+            "it differs from what the transaction read or expected. Nothing changed: read the key \
+             again"
+        })
     }
 }
 

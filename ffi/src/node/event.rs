@@ -12,7 +12,7 @@ use libring::{
 use ring_core::ids::len_u64;
 use serde_json::{Value, json};
 
-use crate::error::{Fault, cause_of_halt};
+use crate::error::{Fault, cause_of_halt, message};
 use crate::header::job::RING_EV_SCHEDULE_STALLED;
 use crate::header::status::{self, ring_status_t};
 use crate::header::topic::RING_EV_PROC_DISABLED;
@@ -47,7 +47,8 @@ impl Event {
             status::RING_OK | status::RING_HANDLER_ERROR | status::RING_INTERRUPTED
         );
         if has_text && !self.data.is_empty() {
-            self.data = operation.message(&String::from_utf8_lossy(&self.data)).into();
+            self.data =
+                message(operation, self.status, &String::from_utf8_lossy(&self.data)).into();
         }
     }
 }

@@ -362,7 +362,7 @@ impl Handle {
     /// cause.
     pub(crate) fn fault(&self, error: Error) -> Fault {
         let text = self.node.diagnostics().explain(&error);
-        let fault = Fault::new(code_of(&error), text);
+        let fault = Fault::new(code_of(error.kind()), text);
         if fault.code != status::RING_CLOSED
             && fault.code != status::RING_HALTED
             && fault.code != status::RING_OUTCOME_UNKNOWN

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
+use ring_core::error::ErrorKind;
+
 use super::Error;
 
 /// Why a mirror has not served a call. Unless a variant says otherwise, the mirror has ended, and
@@ -35,6 +37,27 @@ pub enum MirrorError {
     /// A call has failed, for example because the node has halted. A refresh that reaches its
     /// deadline does not end the mirror.
     Call(Error),
+}
+
+impl MirrorError {
+    /// The class of the error.
+    #[must_use]
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Stale { .. } => ErrorKind::Timeout,
+            Self::OutOfRange => ErrorKind::Invalid,
+            Self::TooLarge { .. } => ErrorKind::TooLarge,
+            Self::Replaced | Self::Closed => ErrorKind::Closed,
+            Self::Forked => ErrorKind::Forked,
+            Self::Call(error) => error.kind(),
+        }
+    }
+
+    /// Whether the cause is transient, as in [`Error::is_retryable`].
+    #[must_use]
+    pub fn is_retryable(&self) -> bool {
+        self.kind().is_retryable()
+    }
 }
 
 impl fmt::Display for MirrorError {
@@ -74,5 +97,11 @@ impl std::error::Error for MirrorError {
 impl From<Error> for MirrorError {
     fn from(error: Error) -> Self {
         Self::Call(error)
+    }
+}
+
+impl From<MirrorError> for Error {
+    fn from(error: MirrorError) -> Self {
+        if let MirrorError::Call(error) = error { error } else { Self::Mirror(Box::new(error)) }
     }
 }

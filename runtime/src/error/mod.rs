@@ -3,21 +3,25 @@
 pub(crate) mod causes;
 pub(crate) mod early_time;
 pub(crate) mod finalize;
+pub(crate) mod handle;
 pub(crate) mod hint;
 pub(crate) mod incomplete;
 pub(crate) mod input;
+mod kind;
 pub(crate) mod mirror;
 pub(crate) mod obstacle;
 pub(crate) mod open;
 pub(crate) mod operation;
 pub(crate) mod proc_warnings;
+pub(crate) mod reader;
 pub(crate) mod refusal;
 
 use std::fmt;
 
-use bytes::Bytes;
 use ring_core::call::{Conflict, Failure};
-use ring_core::error::Refused;
+use ring_core::error::{ErrorKind, Refused};
+use ring_core::ids::Revision;
+use ring_core::node::Unready;
 use ring_core::registry::ChangeRefused;
 use ring_core::request;
 use ring_core::rights::Denied;
@@ -28,11 +32,43 @@ use ring_core::shard::topic::command::TopicError;
 use ring_core::shard::ttl::ENDING_MAX;
 use tracing::level_filters::LevelFilter;
 
+use self::handle::HandleError;
 use self::incomplete::Incomplete;
 use self::input::InvalidInput;
+use self::mirror::MirrorError;
+use self::reader::WatchError;
 
-/// The error of a failed call.
+/// A result whose error is an [`Error`] by default.
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// The error of a failed call. [`Error::kind`] classifies it, and its variant has the details.
+///
+/// `?` converts the errors of a scan, a watch, a mirror, a readiness check and a handler's
+/// registration into this type, and keeps their kind.
+///
+/// ```
+/// use libring::{Data, ErrorKind, Node, Options, Range};
+///
+/// async fn count_users(node: &Node) -> libring::Result<usize> {
+///     node.wait_until_ready().await?;
+///     let mut scan = node.partition("users").scan(Range::all());
+///     let mut count = 0;
+///     while scan.next().await?.is_some() {
+///         count += 1;
+///     }
+///     Ok(count)
+/// }
+///
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let node = Node::open(Options { data: Data::Memory, ..Options::default() }).await?;
+/// node.clone().close().await?;
+/// assert_eq!(count_users(&node).await.unwrap_err().kind(), ErrorKind::Closed);
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Error {
     /// The call was rejected and had no effect.
     Refused(Refused),
@@ -59,6 +95,17 @@ pub enum Error {
     Incomplete(Box<Incomplete>),
     /// A payload, JSON, a cron expression or a time zone is invalid. Nothing changed.
     Input(Box<InvalidInput>),
+    /// A [`WatchError::Compacted`].
+    Compacted {
+        /// The oldest revision that the queried replica retains.
+        first: Revision,
+    },
+    /// A mirror has not served a call, for a reason other than [`MirrorError::Call`].
+    Mirror(Box<MirrorError>),
+    /// The node is not ready.
+    Unready(Unready),
+    /// A request handler could not be registered.
+    Handle(HandleError),
 }
 
 /// Why a call on a semaphore, lock or election failed.
@@ -151,30 +198,7 @@ impl Error {
     /// it twice.
     #[must_use]
     pub fn is_outcome_unknown(&self) -> bool {
-        match self {
-            Self::Refused(_)
-            | Self::Leave(_)
-            | Self::Track(_)
-            | Self::Semaphore(_)
-            | Self::Topic(_)
-            | Self::Denied(_)
-            | Self::Key(_)
-            | Self::Input(_)
-            | Self::Conflict(_) => false,
-            Self::Incomplete(_) => true,
-            Self::Request(failure) => failure.is_outcome_unknown(),
-            Self::Failed(failure) => match failure {
-                Failure::OutcomeUnknown | Failure::Closed { maybe: true } => true,
-                Failure::Deadline
-                | Failure::Interrupted
-                | Failure::Older
-                | Failure::Locked
-                | Failure::Malformed
-                | Failure::DiskFull(_)
-                | Failure::DirectoryLost(_)
-                | Failure::Closed { maybe: false } => false,
-            },
-        }
+        self.kind() == ErrorKind::OutcomeUnknown
     }
 
     /// Whether the call certainly had no effect and never will.
@@ -184,11 +208,12 @@ impl Error {
     }
 
     /// Whether the call certainly had no effect, and its cause is transient: an outage, load, a
-    /// full disk, or a lock that another holder has. Repeating the same call after a pause is safe
-    /// even if it is not idempotent, and may succeed.
+    /// full disk, a lock that another holder has, or [contention](ErrorKind::Contention) between
+    /// transactions. Repeating the same call after a pause is safe even if it is not idempotent,
+    /// and may succeed.
     ///
     /// This is false for an [unknown outcome](Self::is_outcome_unknown), for a closed node, and for
-    /// a conflict, after which the caller must read again.
+    /// a condition that does not hold.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -209,14 +234,7 @@ impl Error {
     /// ```
     #[must_use]
     pub fn is_retryable(&self) -> bool {
-        let is_lost = matches!(self, Self::Failed(Failure::DirectoryLost(_)));
-        (self.is_transient() && !self.is_outcome_unknown() && !is_lost)
-            || matches!(
-                self,
-                Self::Request(request::Failure::Deadline { .. })
-                    | Self::Semaphore(SemaphoreError::Taken | SemaphoreError::Full)
-                    | Self::Topic(TopicError::Full)
-            )
+        self.kind().is_retryable()
     }
 
     /// Whether the library's own loops wait for the cause to end: an outage, load, a full disk or a
@@ -287,6 +305,10 @@ impl fmt::Display for Error {
             Self::Key(error) => error.fmt(f),
             Self::Incomplete(incomplete) => incomplete.fmt(f),
             Self::Input(error) => error.fmt(f),
+            &Self::Compacted { first } => WatchError::Compacted { first }.fmt(f),
+            Self::Mirror(error) => error.fmt(f),
+            Self::Unready(reason) => reason.fmt(f),
+            Self::Handle(error) => error.fmt(f),
         }
     }
 }
@@ -327,34 +349,8 @@ impl From<Failure> for Error {
     }
 }
 
-/// The error that ends a scan.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ScanError {
-    /// The replica that held the scan's snapshot is gone or does not answer, or the scan was idle
-    /// for too long. To continue, start a new scan from `resume` (or up to `resume`, for a reverse
-    /// scan). The new scan sees a newer state.
-    Interrupted {
-        /// For a forward scan, the inclusive start of the unread range. For a reverse scan, its
-        /// exclusive end.
-        resume: Bytes,
-    },
-    /// Fetching a page failed for another reason.
-    Call(Error),
-}
-
-impl fmt::Display for ScanError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Interrupted { resume } => write!(
-                f,
-                "the scan's snapshot is gone: scan again from \"{}\" (either the serving replica \
-                 was lost, or the scan exceeded a limit: `cursors` on the members, or `cursor_ttl` \
-                 on the members or this node)",
-                resume.escape_ascii()
-            ),
-            Self::Call(error) => error.fmt(f),
-        }
+impl From<Unready> for Error {
+    fn from(reason: Unready) -> Self {
+        Self::Unready(reason)
     }
 }
-
-impl std::error::Error for ScanError {}

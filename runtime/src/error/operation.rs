@@ -5,6 +5,7 @@ use std::fmt::{self, Write as _};
 
 use bytes::Bytes;
 use ring_core::call::{Action, KeyAction, SemaphoreAction, TopicAction, TransactionAction};
+use ring_core::error::ErrorKind;
 use ring_core::shard::kv::command::KeyCommand;
 use ring_core::shard::semaphore::command::Want;
 use ring_core::shard::topic::command::{Ending, ProcOp, TopicCommand, TopicOp};
@@ -114,12 +115,13 @@ impl Operation {
         Self { reference, has_other_refs: refs.next().is_some(), ..self }
     }
 
-    /// The message for a failure of this call, given the error's text. The text of `NameTaken`
-    /// covers both refs and procs, so it is replaced if the call has a ref.
+    /// The message for a failure of this call, given the error's text and, if known, its kind. The
+    /// text of [`ErrorKind::NameTaken`] covers both refs and procs, so it is replaced if the call
+    /// has a ref.
     #[doc(hidden)]
     #[must_use]
-    pub fn message(&self, text: &str) -> String {
-        match self.reference.filter(|_| text.starts_with("the name is taken")) {
+    pub fn message(&self, kind: Option<ErrorKind>, text: &str) -> String {
+        match self.reference.filter(|_| kind == Some(ErrorKind::NameTaken)) {
             None => format!("{self}: {text}"),
             // The shard does not report which ref it has refused.
             Some(name) if self.has_other_refs => format!(
@@ -319,6 +321,7 @@ mod tests {
     use ring_core::shard::topic::job::command::NewJob;
 
     use super::*;
+    use crate::error::Error;
 
     fn shown(name: impl AsRef<[u8]>) -> String {
         Operation::on("put in", name).to_string()
@@ -351,7 +354,8 @@ mod tests {
             let op = TopicOp::Add { ms: None, name: "p".into(), jobs: jobs.collect() };
             let ops = vec![Op::Topic { topic: "q".repeat(249).into(), op }];
             let action = Action::Transaction(TransactionAction::Commit { ops });
-            Operation::of("", &action).message(&error.to_string())
+            let error = Error::from(error);
+            Operation::of("", &action).message(Some(error.kind()), &error.to_string())
         };
         let one = message(&["a\n"], TopicError::NameTaken);
         assert!(one.contains(r#"the ref "a\n" is taken"#) && !one.contains("proc"), "{one}");

@@ -10,7 +10,8 @@ use ring_core::ids::{Revision, len_u64};
 use ring_core::reader::ScanReader;
 
 use super::Partition;
-use crate::error::{Error, ScanError};
+use crate::error::Error;
+use crate::error::reader::ScanError;
 use crate::node::fetch::Fetch;
 use crate::state::calls::wrong;
 use crate::sys::stream::try_unfold;

@@ -1,7 +1,6 @@
 //! Watches: streams of the changes to a partition.
 
 use std::collections::VecDeque;
-use std::fmt;
 
 use futures_core::Stream;
 use ring_core::call::{Failure, Reply};
@@ -13,6 +12,7 @@ use ring_core::shard::command::Changed;
 use super::Partition;
 use super::scan::Range;
 use crate::error::Error;
+use crate::error::reader::WatchError;
 use crate::node::fetch::Fetch;
 use crate::state::calls::wrong;
 use crate::sys::stream::try_unfold;
@@ -51,38 +51,6 @@ pub struct Watch {
     /// Changes fetched but not yet returned.
     page: VecDeque<Changed>,
 }
-
-/// The error that ends a watch.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum WatchError {
-    /// Some of the changes are no longer retained.
-    Compacted {
-        /// The oldest revision that the queried replica retains.
-        first: Revision,
-    },
-    /// The node has stopped, the call is not permitted, or another cluster has replaced this node's
-    /// cluster.
-    Call(Error),
-}
-
-impl fmt::Display for WatchError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Compacted { first } => write!(
-                f,
-                "changes before revision {} are forgotten: scan the range, and watch after the \
-                 scan's revision. Members keep changes only until they restart. To keep more, \
-                 raise limits.history_bytes and limits.history_time (for a watch that begins in \
-                 the past or loses its replica), or limits.watch_bytes (for a watch that falls \
-                 behind)",
-                first.0
-            ),
-            Self::Call(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for WatchError {}
 
 impl Watch {
     pub(super) fn new(

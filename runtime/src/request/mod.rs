@@ -19,8 +19,8 @@ use ring_core::ids::{MemberId, RequestId};
 use ring_core::request::{self as core, Failure, Kind, Side, StreamId, Target, Way};
 use tokio::sync::oneshot;
 
-pub use self::handler::{HandleError, HandlerError, Incoming};
 use self::handler::{Handler, Routes};
+pub use self::handler::{HandlerError, Incoming};
 pub(crate) use self::host::RequestHost;
 use self::monitoring::Trace;
 pub(crate) use self::monitoring::{BACKUP, COMPACT, INFO, VERIFY, add as add_monitoring};
@@ -28,6 +28,7 @@ use self::pending::PendingRequests;
 use self::stream::Open;
 pub use self::stream::{StreamReader, StreamWriter};
 use crate::error::Error;
+use crate::error::handle::HandleError;
 use crate::error::open::HANDLES_WHILE_SHARED;
 use crate::error::operation::Operation;
 use crate::node::{Inner, Node};

@@ -14,7 +14,8 @@ use ring_core::ring::slot_of;
 use serde::Serialize;
 use serde_json::json;
 
-use super::{HandleError, Handler, HandlerError, Incoming, Response, StreamWriter};
+use super::{Handler, HandlerError, Incoming, Response, StreamWriter};
+use crate::error::handle::HandleError;
 use crate::node::activity::Activity;
 use crate::node::integrity::{self, Integrity};
 use crate::node::metrics::look;

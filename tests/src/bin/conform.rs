@@ -23,11 +23,11 @@ use std::io::{self, BufRead, Write as _};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
-use libring::errors::{HandleError, KeyError, RequestFailure, TrackError};
+use libring::errors::{HandleError, RequestFailure};
 use libring::{
-    Bytes, Canceller, Change, Compared, Consistency, Data, Error, Event, Events, Expect, Expiry,
-    Failure, HandlerError, Incoming, MemberId, MemberState, Node, Options, Range, Refused, Request,
-    Response, Revision, RingEvent, Track, Tracked, Transaction, Watch, Way, Write,
+    Bytes, Canceller, Change, Compared, Consistency, Data, Error, ErrorKind, Event, Events, Expect,
+    Expiry, HandlerError, Incoming, MemberId, MemberState, Node, Options, Range, Request, Response,
+    Revision, RingEvent, Track, Tracked, Transaction, Watch, Way, Write,
 };
 use semaphore::Held;
 use tests::answers::{self, upper, upper_stream};
@@ -152,61 +152,66 @@ struct Failed(&'static str, Answer);
 
 impl From<Error> for Failed {
     fn from(error: Error) -> Self {
-        let code = match &error {
-            _ if error.is_outcome_unknown() => "outcome_unknown",
-            Error::Request(RequestFailure::Handler { code, text }) => {
-                let answer = Answer::default().with("code", code);
-                return Self("handler_error", answer.bytes("text", &[text.as_bytes()]));
-            }
-            Error::Refused(Refused::Full { .. }) | Error::Track(TrackError::Full) => "again",
-            Error::Refused(Refused::TooLarge { .. } | Refused::Invalid { .. })
-            | Error::Leave(_)
-            | Error::Input(_)
-            | Error::Failed(Failure::Malformed)
-            | Error::Request(RequestFailure::TooLarge { .. }) => "invalid",
-            Error::Key(KeyError::NotAnInteger) => "not_integer",
-            Error::Key(KeyError::Overflow) => "overflow",
-            Error::Key(KeyError::TooLarge) => "too_large",
-            Error::Key(KeyError::OutOfBounds) => "out_of_bounds",
-            Error::Refused(Refused::Halted) => "halted",
-            Error::Denied(_) => "denied",
-            Error::Track(TrackError::NotMine(_) | TrackError::Mine) => "conflict",
-            Error::Failed(Failure::Deadline) | Error::Request(RequestFailure::Deadline { .. }) => {
-                "timeout"
-            }
-            Error::Failed(Failure::DiskFull(_)) => "disk_full",
-            Error::Failed(Failure::DirectoryLost(_)) => "io",
-            Error::Failed(Failure::Interrupted) => "interrupted",
-            Error::Failed(Failure::Closed { .. })
-            | Error::Request(RequestFailure::Closed { .. }) => "closed",
-            Error::Request(RequestFailure::NoRoute) => "no_handler",
-            Error::Semaphore(error) => semaphore::code_of(*error),
-            Error::Topic(error) => topic::code_of(*error),
-            Error::Conflict(conflict) => {
-                if let Some(error) = conflict.increment {
-                    return Error::Key(error).into();
-                }
-                let answer = Answer::default().bytes("in", &[conflict.partition.as_bytes()]);
-                return Self("conflict", answer.bytes("key", &[&conflict.key]));
-            }
-            Error::Failed(Failure::Locked) => "locked",
-            Error::Failed(Failure::Older) => "old_cluster",
-            Error::Request(RequestFailure::Cancelled { .. }) => "cancelled",
-            Error::Failed(Failure::OutcomeUnknown)
-            | Error::Incomplete(_)
-            | Error::Request(RequestFailure::OutcomeUnknown) => "outcome_unknown",
+        let answer = Answer::default();
+        let answer = if let Error::Request(RequestFailure::Handler { code, text }) = &error {
+            answer.with("code", code).bytes("text", &[text.as_bytes()])
+        } else if let Error::Conflict(conflict) = &error
+            && conflict.increment.is_none()
+        {
+            answer.bytes("in", &[conflict.partition.as_bytes()]).bytes("key", &[&conflict.key])
+        } else {
+            answer
         };
-        Self(code, Answer::default())
+        Self(code_of(error.kind()), answer)
     }
 }
 
 impl From<HandleError> for Failed {
     fn from(error: HandleError) -> Self {
-        let code = match error {
-            HandleError::Length(_) => "invalid",
-            HandleError::Taken => "conflict",
-        };
-        Self(code, Answer::default())
+        Error::from(error).into()
+    }
+}
+
+fn code_of(kind: ErrorKind) -> &'static str {
+    match kind {
+        ErrorKind::OutcomeUnknown => "outcome_unknown",
+        ErrorKind::HandlerError => "handler_error",
+        ErrorKind::Timeout => "timeout",
+        ErrorKind::Busy | ErrorKind::NotReady => "again",
+        ErrorKind::Locked => "locked",
+        ErrorKind::DiskFull => "disk_full",
+        ErrorKind::Taken => "taken",
+        ErrorKind::Closed => "closed",
+        ErrorKind::Halted => "halted",
+        ErrorKind::Forked => "forked",
+        ErrorKind::Cancelled => "cancelled",
+        ErrorKind::Denied => "denied",
+        ErrorKind::OldCluster => "old_cluster",
+        ErrorKind::Io => "io",
+        ErrorKind::Conflict | ErrorKind::Contention => "conflict",
+        ErrorKind::NotFound => "not_found",
+        ErrorKind::NotInteger => "not_integer",
+        ErrorKind::Overflow => "overflow",
+        ErrorKind::OutOfBounds => "out_of_bounds",
+        ErrorKind::TooLarge => "too_large",
+        ErrorKind::Interrupted => "interrupted",
+        ErrorKind::Compacted => "compacted",
+        ErrorKind::NoHandler => "no_handler",
+        ErrorKind::NotHeld => "not_held",
+        ErrorKind::Fenced => "fenced",
+        ErrorKind::NoTopic => "no_topic",
+        ErrorKind::NoProc => "no_proc",
+        ErrorKind::NameTaken => "name_taken",
+        ErrorKind::WrongKind => "wrong_kind",
+        ErrorKind::Disabled => "disabled",
+        ErrorKind::Acked => "acked",
+        ErrorKind::NoClaim => "no_claim",
+        ErrorKind::Collected => "collected",
+        ErrorKind::Deleted => "deleted",
+        ErrorKind::InUse => "in_use",
+        ErrorKind::Running => "running",
+        ErrorKind::HasWorkers => "has_workers",
+        ErrorKind::Invalid | _ => "invalid",
     }
 }
 

@@ -32,13 +32,7 @@ pub(super) async fn list(
     let from = from.map(|Hex(from)| from).unwrap_or_default();
     let range = Range::prefix(prefix).from(from).limit(len_u64(PAGE_ROWS + 1));
     let mut scan = node.partition(partition).scan(range);
-    let failed = |error| {
-        let error = match error {
-            ScanError::Call(error) => error,
-            ScanError::Interrupted { .. } => Failure::Interrupted.into(),
-        };
-        Stop::call("scan", &error)
-    };
+    let failed = |error: ScanError| Stop::call("scan", &error.into());
     let (mut rows, mut key_bytes, mut value_bytes) = (Vec::new(), 0, 0);
     while let Some(item) = scan.next().await.map_err(failed)? {
         let key = output::hex(&item.key);

@@ -26,6 +26,7 @@ use core::time::Duration;
 
 use super::{Context, Departure, Lifecycle};
 use crate::config::Timers;
+use crate::error::ErrorKind;
 use crate::ids::GroupId;
 use crate::node::cluster::Cluster;
 use crate::node::peers::Peers;
@@ -213,6 +214,27 @@ impl Group {
 }
 
 impl Unready {
+    /// The class of the error.
+    #[must_use]
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Starting
+            | Self::NoMajority { .. }
+            | Self::NoLeader { .. }
+            | Self::CatchingUp { .. }
+            | Self::Quarantined { .. }
+            | Self::Stalled => ErrorKind::NotReady,
+            Self::Left | Self::Stopping => ErrorKind::Closed,
+            Self::Halted => ErrorKind::Halted,
+        }
+    }
+
+    /// Whether the node may still become ready.
+    #[must_use]
+    pub fn is_retryable(&self) -> bool {
+        self.kind().is_retryable()
+    }
+
     /// A stable name for the kind of reason, such as `no_majority`.
     #[must_use]
     pub fn code(&self) -> &'static str {

@@ -115,7 +115,7 @@ impl Replies {
     }
 
     fn had_conflict(&self, open: &OpenCall, conflict: &Conflict) -> bool {
-        let Conflict { op, partition, key, increment } = conflict;
+        let Conflict { op, partition, key, increment, .. } = conflict;
         let Expected::Transaction(ops) = &open.expected else { return false };
         let Some(condition) = ops.get(len_usize((*op).into())) else { return false };
         let failed = |it: &Applied| {

@@ -105,8 +105,13 @@ fn a_false_answer_is_noticed() {
     assert_eq!(broken([Prepare(1), Decide(1), Receive(Err(Failure::Locked))]), Some("TXN"));
     assert_eq!(broken([Prepare(1), Receive(Err(Failure::Deadline)), Decide(1)]), Some("ATOM"));
     assert_eq!(broken([Prepare(1), Receive(Err(Failure::OutcomeUnknown)), Decide(1)]), None);
-    let conflict =
-        Conflict { op: 0, partition: partition_of(0, 2), key: "k".into(), increment: None };
+    let conflict = Conflict {
+        op: 0,
+        partition: partition_of(0, 2),
+        key: "k".into(),
+        increment: None,
+        is_stale_read: false,
+    };
     assert_eq!(broken([Receive(Ok(Reply::Conflict(conflict.into())))]), Some("TXN"));
     assert_eq!(broken([Prepare(1), Decide(1), Receive(Ok(Reply::Committed)), Get]), Some("ANSWER"));
 }

@@ -125,16 +125,3 @@ impl Held {
         Ok(Answer::default().with("revision", revision.0))
     }
 }
-
-/// The suite's code for a semaphore error.
-pub(crate) fn code_of(error: libring::errors::SemaphoreError) -> &'static str {
-    use libring::errors::SemaphoreError as E;
-    match error {
-        E::Taken => "taken",
-        E::Exists { .. } | E::OtherKind(_) | E::Upgrade => "conflict",
-        E::NotFound => "not_found",
-        E::Fenced => "fenced",
-        E::NotHeld | E::Lost => "not_held",
-        E::Full => "again",
-    }
-}

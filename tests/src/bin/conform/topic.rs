@@ -5,7 +5,6 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use libring::diagnostics::Backoff;
-use libring::errors::TopicError;
 use libring::raw::GivenOptions;
 use libring::{
     Bytes, Claim, Error, Headers, Log, LogId, Logs, Node, Offset, OnMaxReclaims, Position,
@@ -81,25 +80,6 @@ pub(crate) async fn call(node: &Node, call: &Call) -> Result<Answer, Error> {
 
 pub(crate) fn parse<T: FromStr<Err = Refused>>(call: &Call, name: &str) -> Result<T, Error> {
     Ok(call.text(name).parse::<T>()?)
-}
-
-pub(crate) fn code_of(error: TopicError) -> &'static str {
-    match error {
-        TopicError::NoTopic => "no_topic",
-        TopicError::NoProc => "no_proc",
-        TopicError::NameTaken => "name_taken",
-        TopicError::Disabled => "disabled",
-        TopicError::Fenced => "fenced",
-        TopicError::Acked => "acked",
-        TopicError::NoClaim => "no_claim",
-        TopicError::Full => "again",
-        TopicError::Collected => "collected",
-        TopicError::Deleted => "deleted",
-        TopicError::InUse => "in_use",
-        TopicError::Running => "running",
-        TopicError::HasWorkers => "has_workers",
-        TopicError::WrongKind => "wrong_kind",
-    }
 }
 
 async fn on_proc(node: &Node, call: &Call) -> Result<Answer, Error> {
