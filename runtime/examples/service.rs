@@ -28,7 +28,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         return serve(member(argument, addresses), termination()).await;
     }
     let node = Node::open(client(addresses)).await?;
-    let response = node.request(argument.clone(), Request::new(command)).await;
+    let response = node.request(argument, Request::new(command)).await;
     node.close().await?;
     println!("{}", str::from_utf8(&response?.body)?);
     Ok(())
@@ -94,10 +94,10 @@ async fn order(request: Incoming) -> Result<&'static str, HandlerError> {
     let (node, id) = node_and_key(&request)?;
     let queue = shipments(&node);
     let outcome = node.transact(async move |t| {
-        if t.get("orders", id.clone()).await?.is_some() {
+        if t.get("orders", &id).await?.is_some() {
             return Ok("duplicate");
         }
-        t.put("orders", id.clone(), "accepted");
+        t.put("orders", &id, "accepted");
         t.add(&queue, id)?;
         Ok::<_, libring::Error>("accepted")
     });

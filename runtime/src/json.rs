@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 
 use crate::error::Error;
 use crate::error::input::InvalidInput;
+use crate::key::IntoKey;
 use crate::partition::scan::Item;
 use crate::partition::{Partition, Value};
 use crate::request::{Incoming, Request, Response};
@@ -70,6 +71,22 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Payload for Json<T> {
     }
 }
 
+/// Names a type, so that `impl Is<Type: IntoKey<impl Sized>>` can stand for any [`IntoKey`]. A
+/// named parameter for its marker would have to be written out in `get_json::<T>`.
+pub trait Is {
+    type Type;
+
+    fn itself(self) -> Self::Type;
+}
+
+impl<T> Is for T {
+    type Type = T;
+
+    fn itself(self) -> T {
+        self
+    }
+}
+
 impl Partition {
     /// Like [`Partition::put`], but encodes the value as JSON.
     ///
@@ -94,10 +111,10 @@ impl Partition {
     /// Those of [`Json::to_bytes`] and [`Partition::put`].
     pub async fn put_json<T: Serialize + ?Sized>(
         &self,
-        key: impl Into<Bytes>,
+        key: impl Is<Type: IntoKey<impl Sized>>,
         value: &T,
     ) -> Result<Revision, Error> {
-        self.put(key, Json(value).to_bytes()?).await
+        self.put(key.itself(), Json(value).to_bytes()?).await
     }
 
     /// Reads a key, and decodes its value from JSON. To get the revision too, use
@@ -107,9 +124,9 @@ impl Partition {
     /// Those of [`Partition::get`] and [`Value::json`].
     pub async fn get_json<T: DeserializeOwned>(
         &self,
-        key: impl Into<Bytes>,
+        key: impl Is<Type: IntoKey<impl Sized>>,
     ) -> Result<Option<T>, Error> {
-        self.get(key).await?.as_ref().map(Value::json).transpose()
+        self.get(key.itself()).await?.as_ref().map(Value::json).transpose()
     }
 }
 

@@ -232,6 +232,7 @@
 //! |---|---|---|
 //! | 0 | `sys` | clocks, locks, mailboxes, panics, file descriptors, simulated hosts |
 //! | 0 | [`security`] | mutual TLS, keys, sealed datagrams |
+//! | 0 | `key` | the arguments that calls accept as a key |
 //! | 1 | `error` | error types, and the remedies in their messages |
 //! | 2 | `logger` | the destination of a node's log output |
 //! | 2 | `options` | configuration, addresses, custom transports, checks before a start |
@@ -266,6 +267,7 @@ mod error;
 pub mod errors;
 #[cfg(feature = "json")]
 mod json;
+mod key;
 mod logger;
 mod net;
 mod node;
@@ -300,6 +302,7 @@ pub use error::reader::{ScanError, WatchError};
 pub use error::{Error, Result};
 #[cfg(feature = "json")]
 pub use json::Json;
+pub use key::IntoKey;
 pub use node::Node;
 pub use node::builder::NodeBuilder;
 pub use node::view::Member;

@@ -22,6 +22,7 @@ mod grown;
 mod jobs;
 mod join;
 mod json;
+mod keys;
 mod kv;
 mod must_use;
 mod opening;

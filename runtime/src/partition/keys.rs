@@ -14,6 +14,7 @@ use ring_core::shard::semaphore::command::SemaphoreOutcome;
 use super::scan::Range;
 use super::{Compared, Partition, Value};
 use crate::error::{Error, SemaphoreError};
+use crate::key::IntoKey;
 use crate::state::calls::wrong;
 
 impl Partition {
@@ -23,13 +24,13 @@ impl Partition {
     /// See [`Partition`]. [`SemaphoreError::Full`] means that the shard has too many expiring keys,
     /// and [`SemaphoreError::Lost`] means that this node has just lost its ephemeral keys, which
     /// last only while the node is connected.
-    pub async fn put_with(
+    pub async fn put_with<M>(
         &self,
-        key: impl Into<Bytes>,
+        key: impl IntoKey<M>,
         value: impl Into<Bytes>,
         expiry: Expiry,
     ) -> Result<Revision, Error> {
-        self.write(put_action(key.into(), value.into(), expiry)).await
+        self.write(put_action(key.into_key(), value.into(), expiry)).await
     }
 
     /// Sets a key that expires at `time`, by the wall clock of the shard's leader. Unlike a TTL,
@@ -38,9 +39,9 @@ impl Partition {
     /// # Errors
     /// The same as [`Partition::put_with`].
     #[doc(alias = "expires_at")]
-    pub async fn put_until(
+    pub async fn put_until<M>(
         &self,
-        key: impl Into<Bytes>,
+        key: impl IntoKey<M>,
         value: impl Into<Bytes>,
         time: SystemTime,
     ) -> Result<Revision, Error> {
@@ -52,14 +53,14 @@ impl Partition {
     ///
     /// # Errors
     /// The same as [`Partition::put_with`]. A mismatch is not an error: see [`Compared::swapped`].
-    pub async fn compare_and_set_with(
+    pub async fn compare_and_set_with<M>(
         &self,
-        key: impl Into<Bytes>,
+        key: impl IntoKey<M>,
         expect: Expect<Bytes>,
         value: impl Into<Bytes>,
         expiry: Expiry,
     ) -> Result<Compared, Error> {
-        let (key, value) = (key.into(), value.into());
+        let (key, value) = (key.into_key(), value.into());
         let command = KeyCommand::CompareAndSet { key, expect, value, expiry };
         let reply = accepted(self.call(action(command)).await?)?;
         let Reply::Compared { swapped, revision } = reply else { return wrong(&reply) };
@@ -79,8 +80,8 @@ impl Partition {
     ///
     /// # Errors
     /// See [`Partition`].
-    pub async fn ttl(&self, key: impl Into<Bytes>) -> Result<Option<Ttl>, Error> {
-        let reply = self.call(Action::Key(KeyAction::Ttl { key: key.into() })).await?;
+    pub async fn ttl<M>(&self, key: impl IntoKey<M>) -> Result<Option<Ttl>, Error> {
+        let reply = self.call(Action::Key(KeyAction::Ttl { key: key.into_key() })).await?;
         let Reply::Ttl(ttl) = reply else { return wrong(&reply) };
         Ok(ttl)
     }
@@ -91,7 +92,7 @@ impl Partition {
     /// # Errors
     /// See [`Partition`]. [`Error::Key`] means that the value is not such an integer, or that the
     /// sum overflows. A retry after an unknown outcome may add `by` twice.
-    pub async fn increment(&self, key: impl Into<Bytes>, by: i64) -> Result<i64, Error> {
+    pub async fn increment<M>(&self, key: impl IntoKey<M>, by: i64) -> Result<i64, Error> {
         self.increment_with(key, by, Expiry::Never).await
     }
 
@@ -100,13 +101,13 @@ impl Partition {
     ///
     /// # Errors
     /// The same as [`Partition::increment`] and [`Partition::put_with`].
-    pub async fn increment_with(
+    pub async fn increment_with<M>(
         &self,
-        key: impl Into<Bytes>,
+        key: impl IntoKey<M>,
         by: i64,
         expiry: Expiry,
     ) -> Result<i64, Error> {
-        let command = KeyCommand::Increment { key: key.into(), by, expiry };
+        let command = KeyCommand::Increment { key: key.into_key(), by, expiry };
         let reply = accepted(self.call(action(command)).await?)?;
         let Reply::Incremented { value, .. } = reply else { return wrong(&reply) };
         Ok(value)
@@ -117,11 +118,11 @@ impl Partition {
     ///
     /// # Errors
     /// See [`Partition`]. [`Error::Key`] means that the values total more than 12 MiB.
-    pub async fn get_many(
+    pub async fn get_many<M>(
         &self,
-        keys: impl IntoIterator<Item = impl Into<Bytes>>,
+        keys: impl IntoIterator<Item = impl IntoKey<M>>,
     ) -> Result<Vec<Option<Value>>, Error> {
-        let keys = keys.into_iter().map(Into::into).collect();
+        let keys = keys.into_iter().map(IntoKey::into_key).collect();
         let reply = accepted(self.call(Action::Key(KeyAction::GetMany { keys })).await?)?;
         let Reply::Values(values) = reply else { return wrong(&reply) };
         let value = |(value, revision)| Value { value, revision };

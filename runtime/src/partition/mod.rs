@@ -20,6 +20,7 @@ use tokio::sync::oneshot;
 use self::scan::{Range, Scan};
 use self::watch::Watch;
 use crate::error::Error;
+use crate::key::IntoKey;
 use crate::node::Inner;
 use crate::request::Requests;
 use crate::state::calls::{Answer, wrong};
@@ -158,12 +159,12 @@ impl Partition {
     ///
     /// # Errors
     /// See [`Partition`].
-    pub async fn put(
+    pub async fn put<M>(
         &self,
-        key: impl Into<Bytes>,
+        key: impl IntoKey<M>,
         value: impl Into<Bytes>,
     ) -> Result<Revision, Error> {
-        let (key, value) = (key.into(), value.into());
+        let (key, value) = (key.into_key(), value.into());
         let reply = self.call(Action::Put { key, value }).await?;
         let Reply::Written { revision } = reply else {
             return wrong(&reply);
@@ -176,9 +177,9 @@ impl Partition {
     ///
     /// # Errors
     /// See [`Partition`].
-    pub async fn put_with_ttl(
+    pub async fn put_with_ttl<M>(
         &self,
-        key: impl Into<Bytes>,
+        key: impl IntoKey<M>,
         value: impl Into<Bytes>,
         ttl: Duration,
     ) -> Result<Revision, Error> {
@@ -195,9 +196,9 @@ impl Partition {
     /// # Errors
     /// See [`Partition`].
     #[doc(alias("ephemeral", "put_ephemeral"))]
-    pub async fn put_while_up(
+    pub async fn put_while_up<M>(
         &self,
-        key: impl Into<Bytes>,
+        key: impl IntoKey<M>,
         value: impl Into<Bytes>,
     ) -> Result<Revision, Error> {
         self.put_with(key, value, Expiry::WhileUp).await
@@ -207,8 +208,8 @@ impl Partition {
     ///
     /// # Errors
     /// See [`Partition`].
-    pub async fn get(&self, key: impl Into<Bytes>) -> Result<Option<Value>, Error> {
-        let action = Action::Get { key: key.into(), consistency: Consistency::Linearizable };
+    pub async fn get<M>(&self, key: impl IntoKey<M>) -> Result<Option<Value>, Error> {
+        let action = Action::Get { key: key.into_key(), consistency: Consistency::Linearizable };
         let reply = self.call(action).await?;
         let Reply::Value(found) = reply else {
             return wrong(&reply);
@@ -221,8 +222,8 @@ impl Partition {
     ///
     /// # Errors
     /// See [`Partition`].
-    pub async fn get_local(&self, key: impl Into<Bytes>) -> Result<Local, Error> {
-        let action = Action::Get { key: key.into(), consistency: Consistency::Local };
+    pub async fn get_local<M>(&self, key: impl IntoKey<M>) -> Result<Local, Error> {
+        let action = Action::Get { key: key.into_key(), consistency: Consistency::Local };
         let reply = self.call(action).await?;
         let Reply::Local { found, age } = reply else {
             return wrong(&reply);
@@ -235,8 +236,8 @@ impl Partition {
     ///
     /// # Errors
     /// See [`Partition`].
-    pub async fn delete(&self, key: impl Into<Bytes>) -> Result<bool, Error> {
-        let reply = self.call(Action::Delete { key: key.into() }).await?;
+    pub async fn delete<M>(&self, key: impl IntoKey<M>) -> Result<bool, Error> {
+        let reply = self.call(Action::Delete { key: key.into_key() }).await?;
         let Reply::Deleted { existed, .. } = reply else {
             return wrong(&reply);
         };
@@ -247,13 +248,13 @@ impl Partition {
     ///
     /// # Errors
     /// See [`Partition`]. A mismatch is not an error: see [`Compared::swapped`].
-    pub async fn compare_and_set(
+    pub async fn compare_and_set<M>(
         &self,
-        key: impl Into<Bytes>,
+        key: impl IntoKey<M>,
         expect: Expect<Bytes>,
         value: Option<Bytes>,
     ) -> Result<Compared, Error> {
-        let action = Action::CompareAndSet { key: key.into(), expect, value };
+        let action = Action::CompareAndSet { key: key.into_key(), expect, value };
         let reply = self.call(action).await?;
         let Reply::Compared { swapped, revision } = reply else {
             return wrong(&reply);

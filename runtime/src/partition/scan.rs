@@ -12,6 +12,7 @@ use ring_core::reader::ScanReader;
 use super::Partition;
 use crate::error::Error;
 use crate::error::reader::ScanError;
+use crate::key::IntoKey;
 use crate::node::fetch::Fetch;
 use crate::state::calls::wrong;
 use crate::sys::stream::try_unfold;
@@ -48,8 +49,8 @@ impl Range {
 
     /// The keys that begin with `prefix`.
     #[must_use]
-    pub fn prefix(prefix: impl Into<Bytes>) -> Self {
-        let prefix: Bytes = prefix.into();
+    pub fn prefix<M>(prefix: impl IntoKey<M>) -> Self {
+        let prefix = prefix.into_key();
         Self { from: prefix.clone(), to: Self::after_prefix(&prefix), prefix, ..Self::default() }
     }
 
@@ -65,14 +66,14 @@ impl Range {
 
     /// Starts the range at `key` (inclusive), but not before its prefix.
     #[must_use]
-    pub fn from(self, key: impl Into<Bytes>) -> Self {
-        Self { from: key.into().max(self.prefix.clone()), ..self }
+    pub fn from<M>(self, key: impl IntoKey<M>) -> Self {
+        Self { from: key.into_key().max(self.prefix.clone()), ..self }
     }
 
     /// Ends the range at `key` (exclusive), but not after its prefix.
     #[must_use]
-    pub fn to(self, key: impl Into<Bytes>) -> Self {
-        let key: Bytes = key.into();
+    pub fn to<M>(self, key: impl IntoKey<M>) -> Self {
+        let key = key.into_key();
         let end = Self::after_prefix(&self.prefix).filter(|end| *end < key);
         Self { to: end.or(Some(key)), ..self }
     }

@@ -31,6 +31,7 @@ use crate::error::Error;
 use crate::error::handle::HandleError;
 use crate::error::open::HANDLES_WHILE_SHARED;
 use crate::error::operation::Operation;
+use crate::key::IntoKey;
 use crate::node::{Inner, Node};
 use crate::partition::Partition;
 use crate::state::Shared;
@@ -301,9 +302,9 @@ impl Node {
     /// # Errors
     /// [`Error::Refused`] if the request was not accepted. Otherwise [`Error::Request`] describes
     /// the outcome.
-    pub async fn request(
+    pub async fn request<M>(
         &self,
-        key: impl Into<Bytes>,
+        key: impl IntoKey<M>,
         request: Request,
     ) -> Result<Response, Error> {
         self.call(key, request)?.response().await
@@ -314,8 +315,8 @@ impl Node {
     ///
     /// # Errors
     /// [`Error::Refused`] if the request was not accepted. It then has no effect.
-    pub fn call(&self, key: impl Into<Bytes>, request: Request) -> Result<Call, Error> {
-        self.inner.requests.call_handler(Target::Key(key.into()), request)
+    pub fn call<M>(&self, key: impl IntoKey<M>, request: Request) -> Result<Call, Error> {
+        self.inner.requests.call_handler(Target::Key(key.into_key()), request)
     }
 
     /// Sends a request to a member, which may be this one, and waits for the response.
@@ -340,7 +341,7 @@ impl Node {
     ///
     /// # Errors
     /// [`Error::Refused`] if the request was not accepted, [`Error::Request`] if it was not sent.
-    pub async fn fire(&self, key: impl Into<Bytes>, request: Request) -> Result<(), Error> {
+    pub async fn fire<M>(&self, key: impl IntoKey<M>, request: Request) -> Result<(), Error> {
         self.call(key, request.one_way())?.response().await?;
         Ok(())
     }

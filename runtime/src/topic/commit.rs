@@ -20,6 +20,7 @@ use ring_core::time::nanos;
 
 use super::{Topic, wrong_answer};
 use crate::error::Error;
+use crate::key::IntoKey;
 use crate::node::Node;
 use crate::state::calls::wrong;
 
@@ -198,8 +199,8 @@ impl CommitOptions {
     /// Sets a deduplication key of 1 to 255 bytes. The commit adds nothing if the topic still
     /// remembers the key from an earlier commit (see `dedupe_window`). A commit with a key is
     /// therefore safe to repeat after an unknown outcome.
-    pub fn dedupe(self, key: impl Into<Bytes>) -> Self {
-        Self { dedupe: Some(key.into()), ..self }
+    pub fn dedupe<M>(self, key: impl IntoKey<M>) -> Self {
+        Self { dedupe: Some(key.into_key()), ..self }
     }
 
     /// Sets how long the topic remembers the deduplication key: at most 24 h. Default: 10 min.

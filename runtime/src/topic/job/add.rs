@@ -13,6 +13,7 @@ use ring_core::shard::topic::job::command::{JobCommand, NewJob};
 
 use super::{Payload, Queue, explain_not_kept};
 use crate::error::Error;
+use crate::key::IntoKey;
 use crate::state::calls::wrong;
 use crate::topic::{Appends, CommitOptions, accepted};
 
@@ -143,8 +144,8 @@ impl JobOptions {
 
     /// Sets a key of 1 to 255 bytes. Keys take turns, and each has its own concurrency and rate. By
     /// default the jobs of a key run one at a time, in order.
-    pub fn key(self, key: impl Into<Bytes>) -> Self {
-        Self { key: Some(key.into()), ..self }
+    pub fn key<M>(self, key: impl IntoKey<M>) -> Self {
+        Self { key: Some(key.into_key()), ..self }
     }
 
     /// Sets the priority, from -5 to 5. A job starts only while none of a higher priority can.
@@ -168,7 +169,7 @@ impl JobOptions {
     }
 
     /// As [`CommitOptions::dedupe`].
-    pub fn dedupe(self, key: impl Into<Bytes>) -> Self {
+    pub fn dedupe<M>(self, key: impl IntoKey<M>) -> Self {
         Self { commit: self.commit.dedupe(key), ..self }
     }
 
@@ -182,8 +183,8 @@ impl JobOptions {
     /// [`TopicError::NameTaken`](crate::errors::TopicError::NameTaken). The queue must keep its
     /// completed and dead jobs.
     #[doc(alias = "ref")]
-    pub fn reference(self, name: impl Into<Bytes>) -> Self {
-        Self { reference: Some(name.into()), ..self }
+    pub fn reference<M>(self, name: impl IntoKey<M>) -> Self {
+        Self { reference: Some(name.into_key()), ..self }
     }
 
     /// Adds up to 999 children with the job, to the same queue. The job stays delayed until all of

@@ -44,6 +44,7 @@ use ring_core::shard::topic::query::{TopicAnswer, TopicQuery};
 
 use super::{Proc, Topic, accepted, unless_gone, wrong_answer};
 use crate::error::Error;
+use crate::key::IntoKey;
 use crate::node::Node;
 use crate::state::calls::wrong;
 
@@ -137,9 +138,9 @@ impl<T: Payload> Queue<T> {
 
     /// Returns a handle to one key of 1 to 255 bytes.
     #[must_use]
-    pub fn key(&self, key: impl Into<Bytes>) -> QueueKey {
+    pub fn key<M>(&self, key: impl IntoKey<M>) -> QueueKey {
         let (topic, proc) = (self.topic.clone(), self.proc.clone());
-        QueueKey { queue: Queue { topic, proc, payload: PhantomData }, key: key.into() }
+        QueueKey { queue: Queue { topic, proc, payload: PhantomData }, key: key.into_key() }
     }
 
     /// Changes the options that are set in `settings`, for all workers.

@@ -12,6 +12,7 @@ use ring_core::shard::topic::job::query::{JobAnswer, JobQuery, ScheduleStatus};
 use super::calendar::Zones;
 use super::{Payload, Queue, unexpected};
 use crate::error::Error;
+use crate::key::IntoKey;
 
 /// When a schedule adds jobs, and their options.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,8 +39,8 @@ impl Schedule {
     }
 
     /// Sets the key of the jobs.
-    pub fn key(mut self, key: impl Into<Bytes>) -> Self {
-        self.0.key = Some(key.into());
+    pub fn key<M>(mut self, key: impl IntoKey<M>) -> Self {
+        self.0.key = Some(key.into_key());
         self
     }
 

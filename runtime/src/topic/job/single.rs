@@ -11,6 +11,7 @@ use ring_core::shard::topic::job::view::{Child, ChildPage};
 
 use super::{JobInfo, Payload, Queue, explain_not_kept, unexpected};
 use crate::error::Error;
+use crate::key::IntoKey;
 
 impl<T: Payload> Queue<T> {
     /// Returns a job, or `None` if it is unknown, removed or no longer kept.
@@ -84,64 +85,64 @@ impl<T: Payload> Queue<T> {
     ///
     /// # Errors
     /// The same as [`Queue::get`].
-    pub async fn get_by_ref(&self, name: impl Into<Bytes>) -> Result<Option<JobInfo<T>>, Error> {
-        self.read_job(JobQuery::Inspect(JobTarget::Ref(name.into()))).await
+    pub async fn get_by_ref<M>(&self, name: impl IntoKey<M>) -> Result<Option<JobInfo<T>>, Error> {
+        self.read_job(JobQuery::Inspect(JobTarget::Ref(name.into_key()))).await
     }
 
     /// Like [`Queue::retry`], for the job with a ref.
     ///
     /// # Errors
     /// The same as [`Queue::retry`].
-    pub async fn retry_by_ref(&self, name: impl Into<Bytes>) -> Result<bool, Error> {
-        self.change(JobCommand::RetryRef(name.into())).await
+    pub async fn retry_by_ref<M>(&self, name: impl IntoKey<M>) -> Result<bool, Error> {
+        self.change(JobCommand::RetryRef(name.into_key())).await
     }
 
     /// Like [`Queue::remove`], for the job with a ref.
     ///
     /// # Errors
     /// The same as [`Queue::remove`].
-    pub async fn remove_by_ref(&self, name: impl Into<Bytes>) -> Result<bool, Error> {
-        self.change(JobCommand::RemoveRef(name.into())).await
+    pub async fn remove_by_ref<M>(&self, name: impl IntoKey<M>) -> Result<bool, Error> {
+        self.change(JobCommand::RemoveRef(name.into_key())).await
     }
 
     /// Like [`Queue::cancel`], for the job with a ref.
     ///
     /// # Errors
     /// The same as [`Queue::cancel`].
-    pub async fn cancel_by_ref(&self, name: impl Into<Bytes>) -> Result<bool, Error> {
-        self.change(JobCommand::Cancel(JobTarget::Ref(name.into()))).await
+    pub async fn cancel_by_ref<M>(&self, name: impl IntoKey<M>) -> Result<bool, Error> {
+        self.change(JobCommand::Cancel(JobTarget::Ref(name.into_key()))).await
     }
 
     /// Like [`Queue::wait`], for the job with a ref.
     ///
     /// # Errors
     /// The same as [`Queue::wait`].
-    pub async fn wait_by_ref(
+    pub async fn wait_by_ref<M>(
         &self,
-        name: impl Into<Bytes>,
+        name: impl IntoKey<M>,
         within: Duration,
     ) -> Result<Option<JobInfo<T>>, Error> {
-        self.wait_for(JobTarget::Ref(name.into()), within).await
+        self.wait_for(JobTarget::Ref(name.into_key()), within).await
     }
 
     /// Like [`Queue::children`], for the job with a ref.
     ///
     /// # Errors
     /// The same as [`Queue::children`].
-    pub async fn children_by_ref(&self, name: impl Into<Bytes>) -> Result<Vec<Child>, Error> {
-        self.all_children(JobTarget::Ref(name.into())).await
+    pub async fn children_by_ref<M>(&self, name: impl IntoKey<M>) -> Result<Vec<Child>, Error> {
+        self.all_children(JobTarget::Ref(name.into_key())).await
     }
 
     /// Like [`Queue::child_page`], for the job with a ref.
     ///
     /// # Errors
     /// The same as [`Queue::child_page`].
-    pub async fn child_page_by_ref(
+    pub async fn child_page_by_ref<M>(
         &self,
-        name: impl Into<Bytes>,
+        name: impl IntoKey<M>,
         from: u32,
     ) -> Result<Option<ChildPage>, Error> {
-        self.read_children(JobTarget::Ref(name.into()), from).await
+        self.read_children(JobTarget::Ref(name.into_key()), from).await
     }
 
     async fn read_job(&self, query: JobQuery) -> Result<Option<JobInfo<T>>, Error> {
