@@ -10,12 +10,14 @@ use serde::de::DeserializeOwned;
 
 use crate::error::Error;
 use crate::error::input::InvalidInput;
+use crate::error::operation::Operation;
 use crate::key::IntoKey;
 use crate::partition::scan::Item;
 use crate::partition::{Partition, Value};
 use crate::request::{Incoming, Request, Response};
 use crate::topic::job::Payload;
 use crate::topic::{Claim, Topic};
+use crate::transaction::Transaction;
 
 /// A value that is stored or sent as JSON. Needs the feature `json`.
 ///
@@ -45,7 +47,7 @@ impl<T: Serialize> Json<T> {
     /// # Errors
     /// [`InvalidInput::Json`] if JSON cannot represent it, as for a map whose keys are tuples.
     pub fn to_bytes(&self) -> Result<Bytes, Error> {
-        serde_json::to_vec(&self.0).map(Bytes::from).map_err(invalid::<T>)
+        encode(&self.0, || None)
     }
 }
 
@@ -55,7 +57,7 @@ impl<T: DeserializeOwned> Json<T> {
     /// # Errors
     /// [`InvalidInput::Json`] if they are not the JSON of a `T`.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, Error> {
-        decode(bytes).map(Self)
+        decode(bytes, || None).map(Self)
     }
 }
 
@@ -114,7 +116,9 @@ impl Partition {
         key: impl Is<Type: IntoKey<impl Sized>>,
         value: &T,
     ) -> Result<Revision, Error> {
-        self.put(key.itself(), Json(value).to_bytes()?).await
+        let key = key.itself().into_key();
+        let value = encode(value, || locate(Operation::on("key", &key), self.name()))?;
+        self.put(key, value).await
     }
 
     /// Reads a key, and decodes its value from JSON. To get the revision too, use
@@ -126,7 +130,59 @@ impl Partition {
         &self,
         key: impl Is<Type: IntoKey<impl Sized>>,
     ) -> Result<Option<T>, Error> {
-        self.get(key.itself()).await?.as_ref().map(Value::json).transpose()
+        let key = key.itself().into_key();
+        let name = Operation::on("key", &key);
+        let found = self.get(key).await?;
+        found.map(|found| decode(&found.value, || locate(name, self.name()))).transpose()
+    }
+}
+
+impl Transaction {
+    /// Like [`Transaction::put`], but encodes the value as JSON.
+    ///
+    /// ```
+    /// # use libring::*;
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let node = Node::open(Options { data: Data::Memory, ..Options::default() }).await?;
+    /// node.transact(async |t| {
+    ///     let mut cart: Vec<String> = t.get_json("carts", "ada").await?.unwrap_or_default();
+    ///     cart.push("fig".into());
+    ///     t.put_json("carts", "ada", &cart)
+    /// })
+    /// .await?;
+    /// assert_eq!(node.partition("carts").get_json("ada").await?, Some(["fig".to_owned()]));
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// The same as [`Json::to_bytes`]. The key is then not written.
+    pub fn put_json<T: Serialize + ?Sized>(
+        &self,
+        partition: &str,
+        key: impl Is<Type: IntoKey<impl Sized>>,
+        value: &T,
+    ) -> Result<(), Error> {
+        let key = key.itself().into_key();
+        let value = encode(value, || locate(Operation::on("key", &key), partition))?;
+        self.put(partition, key, value);
+        Ok(())
+    }
+
+    /// Like [`Transaction::get`], but decodes the value from JSON.
+    ///
+    /// # Errors
+    /// Those of [`Transaction::get`] and [`Value::json`].
+    pub async fn get_json<T: DeserializeOwned>(
+        &self,
+        partition: &str,
+        key: impl Is<Type: IntoKey<impl Sized>>,
+    ) -> Result<Option<T>, Error> {
+        let key = key.itself().into_key();
+        let name = Operation::on("key", &key);
+        let found = self.get(partition, key).await?;
+        found.map(|value| decode(&value, || locate(name, partition))).transpose()
     }
 }
 
@@ -136,7 +192,7 @@ impl Value {
     /// # Errors
     /// [`InvalidInput::Json`] if it is not the JSON of a `T`.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, Error> {
-        decode(&self.value)
+        decode(&self.value, || None)
     }
 }
 
@@ -146,7 +202,7 @@ impl Item {
     /// # Errors
     /// [`InvalidInput::Json`] if it is not the JSON of a `T`.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, Error> {
-        decode(&self.value)
+        decode(&self.value, || Some(Operation::on("key", &self.key).to_string()))
     }
 }
 
@@ -181,7 +237,10 @@ impl Claim {
     /// # Errors
     /// [`InvalidInput::Json`] if a body is not the JSON of a `T`. The claim stays open.
     pub fn json<T: DeserializeOwned>(&self) -> Result<Vec<T>, Error> {
-        self.records().iter().map(|record| decode(&record.body)).collect()
+        let records = self.records().iter();
+        records
+            .map(|record| decode(&record.body, || Some(format!("record {}", record.id))))
+            .collect()
     }
 }
 
@@ -217,7 +276,7 @@ impl Incoming {
     /// # Errors
     /// [`InvalidInput::Json`] if it is not the JSON of a `T`.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, Error> {
-        decode(self.body())
+        decode(self.body(), || None)
     }
 }
 
@@ -227,14 +286,29 @@ impl Response {
     /// # Errors
     /// [`InvalidInput::Json`] if it is not the JSON of a `T`. The request was still handled.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, Error> {
-        decode(&self.body)
+        decode(&self.body, || None)
     }
 }
 
-fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
-    serde_json::from_slice(bytes).map_err(invalid::<T>)
+fn encode<T: Serialize + ?Sized>(
+    value: &T,
+    location: impl FnOnce() -> Option<String>,
+) -> Result<Bytes, Error> {
+    serde_json::to_vec(value).map(Bytes::from).map_err(|error| invalid::<T>(&error, location()))
 }
 
-fn invalid<T>(error: serde_json::Error) -> Error {
-    InvalidInput::Json { type_name: type_name::<T>(), problem: error.to_string() }.into()
+fn decode<T: DeserializeOwned>(
+    bytes: &[u8],
+    location: impl FnOnce() -> Option<String>,
+) -> Result<T, Error> {
+    serde_json::from_slice(bytes).map_err(|error| invalid::<T>(&error, location()))
+}
+
+/// `key` is an [`Operation`], which keeps a name without an allocation.
+fn locate(key: Operation, partition: &str) -> Option<String> {
+    Some(format!("{key} {}", Operation::on("in", partition)))
+}
+
+fn invalid<T: ?Sized>(error: &serde_json::Error, location: Option<String>) -> Error {
+    InvalidInput::Json { type_name: type_name::<T>(), problem: error.to_string(), location }.into()
 }

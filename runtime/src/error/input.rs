@@ -26,8 +26,11 @@ pub enum InvalidInput {
     Json {
         /// The value's Rust type.
         type_name: &'static str,
-        /// What is wrong, and where.
+        /// What is wrong, and where in the text.
         problem: String,
+        /// The key or the record that has the value, such as `key "ada" in "users"`, if the call
+        /// knows it.
+        location: Option<String>,
     },
     /// A member's response to a `monitoring/…` request is not the expected report.
     #[non_exhaustive]
@@ -43,8 +46,12 @@ impl fmt::Display for InvalidInput {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Payload(problem) => write!(f, "invalid: the job's payload: {problem}"),
-            Self::Json { type_name, problem } => {
-                write!(f, "invalid: the JSON of a `{type_name}`: {problem}")
+            Self::Json { type_name, problem, location } => {
+                write!(f, "invalid: the JSON of a `{type_name}`")?;
+                if let Some(location) = location {
+                    write!(f, " for {location}")?;
+                }
+                write!(f, ": {problem}")
             }
             Self::Cron { expression, problem } => write!(
                 f,
