@@ -145,3 +145,12 @@ fn a_closed_node_is_one_kind_for_every_call() {
         Ok::<_, Boxed>(())
     });
 }
+
+#[test]
+fn a_job_error_shows_its_text() {
+    let error = || anyhow!("refused").context("sending");
+    assert_eq!(JobError::from(error()).to_string(), "sending: refused");
+    assert_eq!(JobError::permanent("no text").to_string(), "no text");
+    assert_eq!(JobError::retry_after(seconds(1), "busy").to_string(), "busy");
+    assert_eq!(JobError::postpone(seconds(5)).to_string(), "the job is postponed by 5s");
+}

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use libring::errors::InvalidInput;
 use libring::{
-    Bytes, Error, Job, JobOptions, JobState, Json, KeySettings, QueueSettings, Rate, Refused,
-    Schedule, WorkerOptions,
+    Bytes, Error, Job, JobOptions, JobState, Json, KeySettings, LogId, QueueSettings, Rate,
+    Refused, Schedule, WorkerOptions,
 };
 use tokio::time::sleep;
 
@@ -162,4 +162,15 @@ fn an_id_from_another_queue_names_no_job() {
         let last = libring::LogId { ms: u64::MAX, seq: u64::MAX };
         assert_eq!((queue.get(last).await, queue.remove(last).await), (Ok(None), Ok(false)));
     });
+}
+
+#[test]
+fn an_id_is_parsed_from_its_text() {
+    with_queue(async |_, _, queue| {
+        let id = queue.add("a".into()).await.unwrap();
+        assert_eq!(id.to_string().parse(), Ok(id));
+    });
+    for text in ["", "17", ":17", "17-", "+1-2", "1-2-3", "1-18446744073709551616"] {
+        assert_invalid(text.parse::<LogId>().map_err(Error::from), "MS-SEQ");
+    }
 }

@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 use crate::error::Refused;
 use crate::shard::transaction::is_name;
 
-/// Identifies a record within its topic. Its text form is `{ms}-{seq}`.
+/// Identifies a record within its topic, or a job within its queue. Its text form is `{ms}-{seq}`,
+/// which `parse` accepts.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -210,6 +211,17 @@ impl fmt::Display for ClaimToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [name, topic] = [&self.name, &self.topic].map(|name| String::from_utf8_lossy(name));
         write!(f, "{}.{}.{name}@{topic}", self.id.proc, self.id.number)
+    }
+}
+
+impl FromStr for LogId {
+    type Err = Refused;
+
+    fn from_str(text: &str) -> Result<Self, Refused> {
+        let Ok(Position::Id(id)) = text.parse() else {
+            return Err(Refused::Invalid { what: "the id of a job or a record: write MS-SEQ" });
+        };
+        Ok(id)
     }
 }
 

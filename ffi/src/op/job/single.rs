@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use libring::{Error, Failure, JobInfo, LogId, Position, Queue, Refused};
+use libring::{Error, Failure, JobInfo, LogId, Queue, Refused};
 
 use super::encode;
 use crate::error::Fault;
@@ -28,7 +28,7 @@ pub(super) enum JobCall {
 
 impl JobName {
     pub(super) fn read(id: &str, reference: Option<&[u8]>) -> Result<Self, Fault> {
-        let what = match (job_id(id), reference) {
+        let what = match (id.parse().ok(), reference) {
             (Some(id), None) => return Ok(Self::Id(id)),
             (_, Some(name)) if id.is_empty() => return Ok(Self::Ref(Bytes::copy_from_slice(name))),
             (_, Some(_)) => "both a job's id and its ref: give one of them",
@@ -41,7 +41,7 @@ impl JobName {
 impl JobCall {
     /// Reads a cursor that [`encode::children`] has written.
     pub(super) fn children(cursor: &str) -> Result<Self, Fault> {
-        let parse = |(parent, from): (&str, &str)| job_id(parent).zip(from.parse().ok());
+        let parse = |(parent, from): (&str, &str)| parent.parse().ok().zip(from.parse().ok());
         match cursor.split_once('/').and_then(parse) {
             None if !cursor.is_empty() => {
                 Err(Fault::invalid("a cursor of children: pass that of the previous page"))
@@ -82,9 +82,4 @@ impl JobCall {
             }
         }
     }
-}
-
-fn job_id(text: &str) -> Option<LogId> {
-    let Ok(Position::Id(id)) = text.parse() else { return None };
-    Some(id)
 }

@@ -275,6 +275,20 @@ impl<E: Into<Box<dyn std::error::Error>>> From<E> for JobError {
     }
 }
 
+/// Shows the text of the failure. A `JobError` is no [`std::error::Error`], because every such
+/// error converts into it.
+impl fmt::Display for JobError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.outcome {
+            Outcome::Failed { error, .. } | Outcome::FailedPermanently { error } => {
+                f.write_str(error)
+            }
+            Outcome::Postponed(delay) => write!(f, "the job is postponed by {delay:?}"),
+            Outcome::Succeeded(_) | Outcome::Released => f.write_str("the job has not failed"),
+        }
+    }
+}
+
 impl PartialEq for JobError {
     fn eq(&self, other: &Self) -> bool {
         self.outcome == other.outcome

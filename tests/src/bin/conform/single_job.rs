@@ -1,6 +1,6 @@
 //! The calls on one job, which is named by its id or by its ref.
 
-use libring::{Bytes, Child, ChildCounts, Error, JobInfo, LogId, Position, Queue};
+use libring::{Bytes, Child, ChildCounts, Error, JobInfo, LogId, Queue};
 use tests::WAIT_TIMEOUT;
 
 use crate::job::described;
@@ -66,6 +66,5 @@ fn with_child(answer: Answer, child: Child) -> Answer {
 }
 
 fn id(call: &Call) -> Result<LogId, Error> {
-    let Position::Id(id) = parse(call, "id")? else { panic!("a job's id is MS-SEQ") };
-    Ok(id)
+    parse(call, "id")
 }
