@@ -30,7 +30,7 @@ async fn run() -> Result<(), Box<dyn Error>> {
 
     let sender = node.clone();
     let options = WorkerOptions::new().on_error(|id, error| println!("job {id} failed: {error}"));
-    let worker = emails.work(options, move |job| send(sender.clone(), job)).await?;
+    let worker = emails.work(options, move |job| send(sender, job)).await?;
 
     let sent = node.topic("sent").tail(Offset::All).await?.limit(2).collect().await?;
     assert_eq!([&sent[0].body, &sent[1].body], ["Welcome", "Reminder"]);

@@ -75,7 +75,7 @@ async fn run(node: &Node, shutdown: impl Future<Output = ()>) -> Result<(), Box<
     node.serve();
 
     let shipper = node.clone();
-    let handler = move |job| ship(shipper.clone(), job);
+    let handler = move |job| ship(shipper, job);
     let mut worker = shipments(node).work(WorkerOptions::new(), handler).await?;
     tokio::select! {
         biased; // A simulation cannot replay a random order.

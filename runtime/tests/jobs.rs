@@ -2,6 +2,7 @@
 
 mod cancellation;
 mod children;
+mod handlers;
 mod idle;
 mod input;
 mod keys;

@@ -1,5 +1,6 @@
 //! A subscriber that records log output.
 
+use std::cell::Cell;
 use std::fmt::{Debug, Write as _};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
@@ -14,6 +15,8 @@ use tracing::{Metadata, Subscriber};
 #[derive(Clone, Default)]
 pub(crate) struct LogCapture {
     lines: Arc<(Mutex<Vec<String>>, Condvar)>,
+    /// The name and the fields of each span. An event's line ends with those of its span.
+    spans: Arc<Mutex<Vec<String>>>,
     /// If set, the subscriber makes a call on this node for each log event.
     pub(crate) calls: Arc<Mutex<Option<Node>>>,
 }
@@ -48,22 +51,38 @@ impl Subscriber for LogCapture {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         metadata.target().starts_with("libring")
     }
-    fn new_span(&self, _: &Attributes<'_>) -> Id {
-        Id::from_u64(1)
+    fn new_span(&self, span: &Attributes<'_>) -> Id {
+        let mut line = Line::default();
+        span.record(&mut line);
+        let mut spans = self.spans.lock().unwrap();
+        spans.push(format!(" in {}{}", span.metadata().name(), line.fields));
+        Id::from_u64(spans.len().try_into().unwrap())
     }
     fn record(&self, _: &Id, _: &Record<'_>) {}
     fn record_follows_from(&self, _: &Id, _: &Id) {}
     fn event(&self, event: &tracing::Event<'_>) {
         let mut line = Line::default();
         event.record(&mut line);
+        if let Some(span) = ENTERED.get() {
+            line.fields += &self.spans.lock().unwrap()[span - 1];
+        }
         self.lines.0.lock().unwrap().push(line.message + &line.fields);
         self.lines.1.notify_all();
         if let Some(node) = &*self.calls.lock().unwrap() {
             node.submit("p", put(), None, |_, _| {}).unwrap();
         }
     }
-    fn enter(&self, _: &Id) {}
-    fn exit(&self, _: &Id) {}
+    fn enter(&self, span: &Id) {
+        ENTERED.set(span.into_u64().try_into().ok());
+    }
+    fn exit(&self, _: &Id) {
+        ENTERED.set(None);
+    }
+}
+
+thread_local! {
+    /// The id of the span that this thread has entered last.
+    static ENTERED: Cell<Option<usize>> = const { Cell::new(None) };
 }
 
 #[derive(Default)]

@@ -12,6 +12,7 @@ use ring_core::shard::topic::headers::Headers;
 use ring_core::shard::topic::id::{ClaimToken, LogId};
 use ring_core::shard::topic::job::options::QueueSettings;
 use ring_core::shard::topic::job::view::ChildCounts;
+use tracing::Instrument as _;
 
 use super::info::system_time;
 use super::{Payload, Queue};
@@ -120,7 +121,22 @@ impl<T: Payload> Queue<T> {
     /// Runs `handler` on the queue's jobs, as tasks of the current tokio runtime. A job completes
     /// when its handler returns `Ok`. A panic, or a payload that cannot be decoded, is a failed
     /// attempt. The handler's future is dropped if its job is cancelled or lost to another worker,
-    /// or after `max_run_time`.
+    /// after `max_run_time`, or when the [`Worker`] is dropped.
+    ///
+    /// Each attempt calls its own clone of `handler`, so the handler may consume what it captures.
+    /// It runs in a `tracing` span named `job`, with the fields `queue`, `id` and `attempt`.
+    ///
+    /// ```
+    /// # use std::sync::Arc;
+    /// # use libring::{Job, JobError, Queue, Worker, WorkerOptions};
+    /// # struct App;
+    /// # impl App {
+    /// #     async fn deliver(&self, _: Job) -> Result<(), JobError> { Ok(()) }
+    /// # }
+    /// async fn start(app: Arc<App>, hooks: &Queue) -> libring::Result<Worker> {
+    ///     hooks.work(WorkerOptions::new(), async move |job| app.deliver(job).await).await
+    /// }
+    /// ```
     ///
     /// On a member that has had no majority since it was opened, the call first waits for one,
     /// until the node is closed or the future is dropped.
@@ -131,7 +147,7 @@ impl<T: Payload> Queue<T> {
     pub async fn work<F>(
         &self,
         options: WorkerOptions,
-        handler: impl Fn(Job<T>) -> F + Send + Sync + 'static,
+        handler: impl FnOnce(Job<T>) -> F + Clone + Send + Sync + 'static,
     ) -> Result<Worker, Error>
     where
         F: Future<Output = Result<(), JobError>> + Send + 'static,
@@ -350,13 +366,16 @@ fn kind_of<E>(_: &E) -> &'static str {
     if [type_name::<str>(), type_name::<String>()].contains(&name) { "" } else { name }
 }
 
-async fn process<T: Payload, F>(run: Run, handler: Arc<impl Fn(Job<T>) -> F>, on_error: OnError)
+async fn process<T: Payload, H, F>(run: Run, handler: Arc<H>, on_error: OnError)
 where
+    H: FnOnce(Job<T>) -> F + Clone,
     F: Future<Output = Result<(), JobError>>,
 {
     let job = Job::of(&run);
-    let id = job.id;
-    let outcome = match run_handler(&run, async move { handler(job.decode()?).await }).await {
+    let (id, queue) = (job.id, &job.token.topic);
+    let span = tracing::info_span!("job", queue = %show_name(queue), %id, attempt = job.attempt);
+    let handled = async move { H::clone(&handler)(job.decode()?).await };
+    let outcome = match run_handler(&run, handled.instrument(span)).await {
         Ok(Ok(Ok(()))) => Outcome::Succeeded(Vec::new()),
         Ok(Ok(Err(JobError { outcome, kind, stack }))) => {
             run.describe_failure(kind, &stack);
