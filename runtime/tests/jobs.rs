@@ -2,6 +2,7 @@
 
 mod cancellation;
 mod children;
+mod dropping;
 mod handlers;
 mod idle;
 mod input;

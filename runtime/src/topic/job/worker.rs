@@ -87,6 +87,9 @@ type OnError = Arc<dyn Fn(LogId, &str) + Send + Sync>;
 
 /// A running worker.
 ///
+/// Dropping it cancels its handlers, as dropping a future would, and returns their jobs to the
+/// queue without counting an attempt. [`Worker::stop`] lets them finish.
+///
 /// # Examples
 /// ```
 /// # #[tokio::main]
@@ -115,7 +118,11 @@ type OnError = Arc<dyn Fn(LogId, &str) + Send + Sync>;
 /// ```
 #[derive(Debug)]
 #[must_use = "a worker stops when it is dropped"]
-pub struct Worker(Processor);
+pub struct Worker {
+    processor: Processor,
+    /// False after a stop, which does not wait if a handler has called it.
+    cancels_on_drop: bool,
+}
 
 impl<T: Payload> Queue<T> {
     /// Runs `handler` on the queue's jobs, as tasks of the current tokio runtime. A job completes
@@ -161,7 +168,8 @@ impl<T: Payload> Queue<T> {
             })
         });
         let process = move |run| process(run, Arc::clone(&handler), Arc::clone(&on_error));
-        self.topic.node.spawn_runs(prepared, process).map(Worker)
+        let processor = self.topic.node.spawn_runs(prepared, process)?;
+        Ok(Worker { processor, cancels_on_drop: true })
     }
 
     /// Creates the queue if necessary, and prepares a worker loop for it. Used by bindings.
@@ -335,20 +343,33 @@ impl WorkerOptions {
 }
 
 impl Worker {
-    /// As [`Processor::stop`].
+    /// As [`Processor::stop`]. Dropping the future drops the worker.
     pub async fn stop(self) {
-        self.0.stop().await;
+        self.stop_after(None).await;
     }
 
     /// As [`Processor::stop_within`].
     pub async fn stop_within(self, limit: Duration) {
-        self.0.stop_within(limit).await;
+        self.stop_after(Some(limit)).await;
     }
 
     /// Waits until the worker has stopped by itself, because its queue was destroyed or its node
     /// has stopped, and returns the cause.
     pub async fn ended(&mut self) -> Error {
-        self.0.ended().await
+        self.processor.ended().await
+    }
+
+    async fn stop_after(mut self, limit: Option<Duration>) {
+        self.processor.stop_after(limit).await;
+        self.cancels_on_drop = false;
+    }
+}
+
+impl Drop for Worker {
+    fn drop(&mut self) {
+        if self.cancels_on_drop {
+            self.processor.abort();
+        }
     }
 }
 
