@@ -80,6 +80,8 @@ struct Table {
     /// The durations of the timed calls.
     reads: Histogram,
     writes: Histogram,
+    /// When a call was last refused because its claim had ended.
+    fenced_at: Option<Instant>,
     /// The error for new calls, set once the node accepts no more.
     ended: Option<Error>,
 }
@@ -444,8 +446,13 @@ impl Calls {
                     Err(Error::Failed(Failure::Deadline)) if waiting.awaits_job => {}
                     Err(_) => table.failed += 1,
                 }
-                if let Some(error) = error_in(&answer).filter(|error| waiting.logs(error)) {
-                    failures.push((waiting.operation, error));
+                if let Some(error) = error_in(&answer) {
+                    if matches!(error, Error::Topic(TopicError::Fenced)) {
+                        table.fenced_at = Some(now);
+                    }
+                    if waiting.logs(&error) {
+                        failures.push((waiting.operation, error));
+                    }
                 }
                 ready.push((waiting.answer, request, answer));
             } else {
@@ -477,6 +484,10 @@ impl Calls {
     pub(crate) fn latencies(&self) -> (Histogram, Histogram) {
         let table = self.table.lock();
         (table.reads, table.writes)
+    }
+
+    pub(crate) fn fenced_at(&self) -> Option<Instant> {
+        self.table.lock().fenced_at
     }
 
     /// Whether no call is in flight.

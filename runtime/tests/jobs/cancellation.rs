@@ -28,7 +28,7 @@ fn a_running_job_holds_its_key_until_its_handler_ends_in_any_way() {
     with_keeping_queue(async |sim, node, queue| {
         let (options, mut errors) = collecting_errors();
         let mut worker = Manual::with(&queue, options).await;
-        let ways = ["runs on", "succeeds", "has a result", "acks"];
+        let ways = ["runs on", "succeeds", "has a result", "acks", "acks, and rewords the error"];
         queue.add_many(ways.map(|way| (way.into(), keyed("a")))).await.unwrap();
         for way in ways {
             let mut attempt = worker.expect(way).await;
@@ -47,7 +47,7 @@ fn a_running_job_holds_its_key_until_its_handler_ends_in_any_way() {
                 _ => {
                     let error = charge(node, &attempt.job).await.unwrap_err();
                     assert_eq!(error, TopicError::Fenced.into());
-                    attempt.fail(error.into());
+                    attempt.fail(if way == "acks" { error.into() } else { JobError::new("no") });
                 }
             }
             let info = ended(&queue, id).await;

@@ -414,7 +414,7 @@ where
         Outcome::Succeeded(_) | Outcome::Released | Outcome::Postponed(_) => None,
     };
     let on_report = Arc::clone(&on_error);
-    let doubtful = error.take_if(|_| outcome.may_be_cancellation());
+    let doubtful = error.take_if(|_| run.may_be_cancelled());
     run.finish(outcome, move |report| match report {
         Report::NotAcked(error) | Report::OutputRejected(error) => {
             on_report(id, &format!("the handler succeeded, but the job may run again: {error}"));
