@@ -154,19 +154,8 @@ impl From<ConfigError> for Fault {
 }
 
 impl From<OpenError> for Fault {
-    #[expect(clippy::wildcard_enum_match_arm, reason = "`OpenError` is not exhaustive")]
     fn from(error: OpenError) -> Self {
-        let code = match &error {
-            OpenError::Config(_) | OpenError::NotLoopback { .. } => status::RING_INVALID,
-            OpenError::Unreachable { .. } | OpenError::Host { .. } | OpenError::TimedOut { .. } => {
-                status::RING_TIMEOUT
-            }
-            OpenError::Cancelled => status::RING_CANCELLED,
-            OpenError::NotLeft => status::RING_OUTCOME_UNKNOWN,
-            OpenError::Halted(_) => status::RING_HALTED,
-            OpenError::Closed => status::RING_CLOSED,
-            _ => status::RING_IO,
-        };
+        let code = code_of(error.kind());
         Self { detail: cause_of_open(&error), ..Self::new(code, error.to_string()) }
     }
 }

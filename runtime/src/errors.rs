@@ -16,6 +16,7 @@ pub use ring_core::store::{StoreError, StoreErrorKind};
 pub use ring_core::wire::message::Refusal;
 
 pub use crate::error::SemaphoreError;
+pub use crate::error::failed_open::FailedOpen;
 pub use crate::error::finalize::FinalizeError;
 pub use crate::error::handle::HandleError;
 pub use crate::error::incomplete::Incomplete;

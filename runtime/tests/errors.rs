@@ -114,6 +114,10 @@ fn a_converted_error_keeps_its_kind_and_its_text() {
     check!(stalled.clone(), Timeout, true);
     check!(leaderless, NotReady, true);
     check!(Unready::Halted, Halted, false);
+    check!(OpenError::TimedOut { reason: "no majority".into() }, Timeout, true);
+    check!(OpenError::NotLeft, OutcomeUnknown, false);
+    check!(OpenError::InUse { dir: "data".into() }, Io, false);
+    check!(OpenError::Closed, Closed, false);
     check!(MirrorError::OutOfRange, Invalid, false);
     check!(MirrorError::Call(disk_full()), DiskFull, true);
 
@@ -153,4 +157,12 @@ fn a_job_error_shows_its_text() {
     assert_eq!(JobError::permanent("no text").to_string(), "no text");
     assert_eq!(JobError::retry_after(seconds(1), "busy").to_string(), "busy");
     assert_eq!(JobError::postpone(seconds(5)).to_string(), "the job is postponed by 5s");
+}
+
+#[test]
+fn a_converted_open_error_keeps_its_details_and_its_source() {
+    let error = Error::from(OpenError::System(io::Error::other("no threads")));
+    assert!(matches!(&error, Error::Open(open) if matches!(**open, OpenError::System(_))));
+    assert!(std::error::Error::source(&error).is_some_and(|source| source.is::<io::Error>()));
+    assert_eq!(std::panic::catch_unwind(|| error.clone()).unwrap(), error);
 }

@@ -32,6 +32,7 @@ impl Error {
             Self::Mirror(error) => error.kind(),
             Self::Unready(reason) => reason.kind(),
             Self::Handle(error) => error.kind(),
+            Self::Open(error) => error.kind(),
         }
     }
 }

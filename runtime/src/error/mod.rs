@@ -2,6 +2,7 @@
 
 pub(crate) mod causes;
 pub(crate) mod early_time;
+pub(crate) mod failed_open;
 pub(crate) mod finalize;
 pub(crate) mod handle;
 pub(crate) mod hint;
@@ -32,6 +33,7 @@ use ring_core::shard::topic::command::TopicError;
 use ring_core::shard::ttl::ENDING_MAX;
 use tracing::level_filters::LevelFilter;
 
+use self::failed_open::FailedOpen;
 use self::handle::HandleError;
 use self::incomplete::Incomplete;
 use self::input::InvalidInput;
@@ -43,7 +45,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// The error of a failed call. [`Error::kind`] classifies it, and its variant has the details.
 ///
-/// `?` converts the errors of a scan, a watch, a mirror, a readiness check and a handler's
+/// `?` converts the errors of an open, a scan, a watch, a mirror, a readiness check and a handler's
 /// registration into this type, and keeps their kind.
 ///
 /// ```
@@ -106,6 +108,8 @@ pub enum Error {
     Unready(Unready),
     /// A request handler could not be registered.
     Handle(HandleError),
+    /// A node could not start.
+    Open(FailedOpen),
 }
 
 /// Why a call on a semaphore, lock or election failed.
@@ -309,12 +313,16 @@ impl fmt::Display for Error {
             Self::Mirror(error) => error.fmt(f),
             Self::Unready(reason) => reason.fmt(f),
             Self::Handle(error) => error.fmt(f),
+            Self::Open(error) => error.fmt(f),
         }
     }
 }
 
 impl std::error::Error for Error {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        if let Self::Open(error) = self {
+            return error.source();
+        }
         matches!(self, Self::Failed(Failure::DiskFull(_))).then_some(&causes::NoSpace)
     }
 }

@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use ring_core::config::ConfigError;
+use ring_core::error::ErrorKind;
 use ring_core::event::Halt;
 use ring_core::node::StartError;
 use ring_core::remedy::Remedy;
@@ -168,6 +169,40 @@ pub enum UnreachableCause {
 }
 
 impl OpenError {
+    /// The class of the error.
+    #[must_use]
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Config(_) | Self::NotLoopback { .. } => ErrorKind::Invalid,
+            Self::Listen { .. }
+            | Self::InUse { .. }
+            | Self::Foreign { .. }
+            | Self::Format { .. }
+            | Self::Directory { .. }
+            | Self::Log { .. }
+            | Self::Torn { .. }
+            | Self::Store { .. }
+            | Self::Unreadable { .. }
+            | Self::NotReplaced { .. }
+            | Self::DiskFull { .. }
+            | Self::System(_)
+            | Self::Unfinished { .. } => ErrorKind::Io,
+            Self::Unreachable { .. } | Self::Host { .. } | Self::TimedOut { .. } => {
+                ErrorKind::Timeout
+            }
+            Self::Cancelled => ErrorKind::Cancelled,
+            Self::NotLeft => ErrorKind::OutcomeUnknown,
+            Self::Halted(_) => ErrorKind::Halted,
+            Self::Closed => ErrorKind::Closed,
+        }
+    }
+
+    /// Whether the open has timed out without an effect, so that another attempt may succeed.
+    #[must_use]
+    pub fn is_retryable(&self) -> bool {
+        self.kind().is_retryable()
+    }
+
     /// Returns a `map_err` adapter for a failed operation on `path`.
     pub(crate) fn directory(
         path: &Path,
