@@ -71,14 +71,8 @@ tests:
 
   - interval: 1m
     input_series:
-      - series: 'ring_members_registered{job="ring", instance="a"}'
-        values: 3x60
-      - series: 'ring_members_registered{job="other", instance="b"}'
-        values: 3x60
-      - series: 'ring_members_alive{job="ring", instance="a"}'
-        values: 2x60
-      - series: 'ring_members_alive{job="other", instance="b"}'
-        values: 3x60
+      - series: 'ring_members_down{job="ring", instance="a"}'
+        values: 1x60
       - series: 'ring_members_registered{job="autoscaled", instance="c"}'
         values: 9x60
       - series: 'ring_members_alive{job="autoscaled", instance="c"}'

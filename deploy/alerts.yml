@@ -40,8 +40,7 @@ groups:
           summary: This member has a majority but is not ready. Its /readyz gives the reason.
 
       - alert: RingMemberDown
-        # Release 0.5.0 lacks ring_members_down.
-        expr: max by (job) (ring_members_down or (ring_members_registered - ring_members_alive)) > 0
+        expr: max by (job) (ring_members_down) > 0
         for: 3m
         labels: {severity: warning}
         annotations:
@@ -208,7 +207,6 @@ groups:
         annotations:
           summary: This queue has dead jobs. `ring queue jobs --state dead` shows their errors.
 
-      # Workers of release 0.4.0 are not counted, so exclude their queues.
       - alert: RingQueueHasNoWorkers
         expr: >-
           max by (job, queue, proc) (ring_queue_jobs{state=~"waiting|retrying"}) > 0
