@@ -6,6 +6,7 @@
 
 mod deployment;
 mod load;
+mod refusal;
 mod samples;
 
 use std::fs;
