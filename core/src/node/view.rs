@@ -51,6 +51,13 @@ impl<'a> View<'a> {
         self.0.cluster.table()
     }
 
+    /// The version of the table that this node, as the registry's leader, is writing.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn planned_table_version(&self) -> Option<u64> {
+        self.0.controller.planned_version()
+    }
+
     /// The registered members known to this node, sorted by id. Before the first registry table,
     /// these are the initial members.
     #[must_use]

@@ -15,8 +15,7 @@ use madsim::net::Endpoint;
 use madsim::runtime::Handle;
 use ring_core::call::{Action, Call};
 use ring_core::config::Timers;
-use ring_core::event::Halt;
-use ring_core::event::Peer;
+use ring_core::event::{Event, Halt, Peer};
 use ring_core::ids::{ConnId, GroupId, LogIndex, RequestId};
 use ring_core::io::ProgressMeter;
 use ring_core::membership::Incarnation;
@@ -26,7 +25,7 @@ use ring_core::shard::task::{StoreDone, StoreTask};
 use ring_core::shard::{HashProgress, Worker};
 use ring_core::wal::segment_name;
 use ring_core::wire::Message;
-use ring_core::{Input, Node, Outbox, Restored, carry_out};
+use ring_core::{Input, Node, Outbox, Output, Restored, carry_out};
 
 use crate::coverage::CoveragePoint;
 use crate::jobs::CALENDARS;
@@ -360,6 +359,7 @@ impl Process {
         let (node, times) = ((self.world.me, &self.node), (now.instant, self.world.now));
         self.world.sim.oracle(|oracle| oracle.on_outputs(node, self.outbox.outputs(), times));
         self.record_leads();
+        self.record_plan();
         self.record_shortage();
         self.node.check();
         carry_out(&mut self.outbox, &mut self.world);
@@ -417,6 +417,19 @@ impl Process {
             let leads: Vec<_> = led.map(|(id, group)| (id, group.raft().term())).collect();
             timeline.on_leads(self.world.me, &leads);
         });
+    }
+
+    /// Records the links with which the node may have planned the table that it is writing. It runs
+    /// before the turn's events have changed `linked`.
+    fn record_plan(&self) {
+        let view = self.node.view();
+        let Some(version) = view.planned_table_version() else { return };
+        let new = self.outbox.outputs().iter().filter_map(|output| {
+            let Output::Event(Event::PeerConnected { member, .. }) = output else { return None };
+            Some(*member)
+        });
+        let present = self.world.linked.iter().copied().chain(new).chain([view.me()]);
+        self.world.sim.oracle(|oracle| oracle.orders.on_planned(version, present));
     }
 
     /// Handles core's effects for requests between nodes.

@@ -73,6 +73,10 @@ impl Controller {
         &mut self.director
     }
 
+    pub(super) fn planned_version(&self) -> Option<u64> {
+        self.director.planned_version()
+    }
+
     pub(super) fn is_due(&self) -> bool {
         self.is_due
     }
