@@ -77,6 +77,7 @@ pub(crate) enum RngStream {
     ChurnRestarts = 462,
     ProductionPlan = 490,
     DeploymentPlan = 495,
+    ShrinkagePlan = 496,
     JobsPlan = 740,
     JobScene = 741,
     JobUsers = 742,

@@ -29,6 +29,7 @@ suites! {
     production: Production,
     replicas: Replicas,
     rollbacks: Rollbacks,
+    shrinkage: Shrinkage,
     sick: Sick,
     steady: Steady,
     topics: Topics,

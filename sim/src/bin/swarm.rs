@@ -128,6 +128,9 @@ struct SuiteFlags {
     /// Run plans in which members in memory are replaced one by one, while one crashes or pauses
     #[arg(long, group = "suite", conflicts_with = "small_limits")]
     deployments: bool,
+    /// Run plans in which shards and the registry must shrink while a member is missing
+    #[arg(long, group = "suite", conflicts_with = "small_limits")]
+    shrinkage: bool,
 }
 
 impl SuiteFlags {
@@ -148,6 +151,7 @@ impl SuiteFlags {
             (self.sick, Suite::Sick),
             (self.damage, Suite::Damage),
             (self.deployments, Suite::Deployments),
+            (self.shrinkage, Suite::Shrinkage),
         ];
         flags.into_iter().find_map(|(is_set, suite)| is_set.then_some(suite)).unwrap_or(Suite::Any)
     }

@@ -37,11 +37,13 @@ pub enum Suite {
     Damage,
     /// [`Plan::deployment`].
     Deployments,
+    /// [`Plan::shrinkage`].
+    Shrinkage,
 }
 
 impl Suite {
     /// The `swarm` flag of each suite.
-    pub(super) const FLAGS: [(Self, &str); 15] = [
+    pub(super) const FLAGS: [(Self, &str); 16] = [
         (Self::Any, ""),
         (Self::Churn, " --churn"),
         (Self::Replicas, " --replicas"),
@@ -57,6 +59,7 @@ impl Suite {
         (Self::Sick, " --sick"),
         (Self::Damage, " --damage"),
         (Self::Deployments, " --deployments"),
+        (Self::Shrinkage, " --shrinkage"),
     ];
 
     /// Every suite.
@@ -96,6 +99,7 @@ impl Suite {
             // Drops and small limits would exempt these plans from their main check.
             Self::Sick => return Plan::sick(seed),
             Self::Deployments => return Plan::deployment(seed),
+            Self::Shrinkage => return Plan::shrinkage(seed),
         };
         let plan = plan.with_drops();
         let has_queues = options.queues || (seed % 2 == 1 && !options.small_limits);

@@ -212,7 +212,7 @@ fn file_name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-const SUITES: [(&str, Suite); 20] = [
+const SUITES: [(&str, Suite); 21] = [
     ("steady", Suite::Swarm("--steady")),
     ("churn", Suite::Swarm("--churn")),
     ("replicas", Suite::Swarm("--replicas")),
@@ -227,6 +227,7 @@ const SUITES: [(&str, Suite); 20] = [
     ("sick", Suite::Swarm("--sick")),
     ("damage", Suite::Swarm("--damage")),
     ("deployments", Suite::Swarm("--deployments")),
+    ("shrinkage", Suite::Swarm("--shrinkage")),
     ("limits", Suite::Swarm("--mixed --small-limits")),
     ("queues", Suite::Swarm("--production --queues --calm")),
     ("gossip", Suite::Gossip),
