@@ -8,7 +8,7 @@ use core::net::SocketAddr;
 use bytes::Bytes;
 
 use super::health::{LIVE_TIME, READY_TIME};
-use super::replica::{CatchUp, name_of};
+use super::replica::{Group, name_of};
 use super::{Awaited, Node, RepairObstacle, Unready, View, formation};
 use crate::call::Call;
 use crate::caps::Caps;
@@ -333,7 +333,7 @@ impl Node {
     pub fn check_readiness(&mut self, now: Now) -> Result<(), Unready> {
         let now = now.instant;
         if let Err(reason) = self.check_standing() {
-            self.replicas.values_mut().for_each(|group| group.catch_up = CatchUp::default());
+            self.replicas.values_mut().for_each(Group::restart_catch_up);
             return Err(reason);
         }
         let mut result = self.check_stall(now, READY_TIME);

@@ -47,9 +47,7 @@ impl Node {
         let version = self.cluster.entry_version();
         let mut index = LogIndex(0);
         self.with_group(now, id, |group, fx| {
-            let ordinary = group.allowance.replace(allowance);
-            group.tick(clocks, version, fx);
-            group.allowance = ordinary;
+            group.grant(clocks, version, allowance, fx);
             index = group.raft.log().last_index();
         });
         self.space.on_granted(now, (id, index), &self.config.timers);
@@ -424,7 +422,7 @@ impl Node {
         self.with_group(now, id, |group, fx| {
             // The successor's shard time continues from the last entry. Without a new entry, each
             // transfer would prolong all leases and TTLs by the age of the last one.
-            if group.news.due.is_some() {
+            if group.news().due.is_some() {
                 group.tick(clocks, version, fx);
             }
             let _: Result<(), _> = group.raft.transfer(now, to, fx);
@@ -491,7 +489,7 @@ impl Node {
             !group.raft.is_voter()
                 && !group.raft.is_damaged()
                 && group.raft.has_leader_contact(now)
-                && group.freshness.known().is_none()
+                && group.freshness().known().is_none()
         });
         let new: Vec<GroupId> = new.map(|(&id, _)| id).collect();
         new.iter().for_each(|&id| self.confirm(now, id));

@@ -332,7 +332,7 @@ impl Node {
     fn retry_blocked_writes(&mut self, now: Instant) {
         let mut answers = Vec::new();
         for (&id, group) in self.replicas.iter_mut() {
-            group.blocked.release(now, id, false, &mut answers);
+            group.retry_blocked(now, id, &mut answers);
         }
         for (member, message) in answers {
             self.send(member, message);

@@ -231,7 +231,7 @@ impl<'a> View<'a> {
     /// For each replica, the reads that it has served and the commands that it has accepted as the
     /// leader, since it started.
     pub fn calls_served(&self) -> impl Iterator<Item = (GroupId, u64)> + use<'a> {
-        self.0.replicas.iter().map(|(&id, group)| (id, group.calls))
+        self.0.replicas.iter().map(|(&id, group)| (id, group.calls()))
     }
 
     /// The disk that has recently kept a write of this node from ending. Such a disk has no room to
@@ -271,7 +271,7 @@ impl<'a> View<'a> {
     /// Counters of the transactions in this member's replicas.
     #[must_use]
     pub fn transactions(&self) -> TransactionCounts {
-        let counts = self.0.replicas.values().map(|group| group.news.transactions.counts);
+        let counts = self.0.replicas.values().map(|group| group.news().transactions.counts);
         counts.fold(TransactionCounts::default(), |all, one| TransactionCounts {
             prepared: all.prepared.saturating_add(one.prepared),
             oldest: all.oldest.max(one.oldest),
@@ -284,20 +284,22 @@ impl<'a> View<'a> {
     #[must_use]
     pub fn procs(&self) -> ProcCounts {
         let led = self.0.replicas.values().filter(|group| group.raft.is_leader());
-        led.map(|group| group.news.procs).fold(ProcCounts::default(), ProcCounts::plus)
+        led.map(|group| group.news().procs).fold(ProcCounts::default(), ProcCounts::plus)
     }
 
     /// The shards that this member leads and that have queues.
     pub fn led_queue_shards(&self) -> impl Iterator<Item = GroupId> {
         let led = self.0.replicas.iter().filter(|(_, group)| group.raft.is_leader());
-        led.filter(|(_, group)| group.news.jobs.queues > 0).map(|(id, _)| *id)
+        led.filter(|(_, group)| group.news().jobs.queues > 0).map(|(id, _)| *id)
     }
 
     /// The largest number of topics, and of procs, in any shard that this member leads.
     #[must_use]
     pub fn fullest_shards(&self) -> (u32, u32) {
         let led = self.0.replicas.values().filter(|group| group.raft.is_leader());
-        led.fold((0, 0), |most, it| (most.0.max(it.news.topics), most.1.max(it.news.procs.procs)))
+        led.fold((0, 0), |most, it| {
+            (most.0.max(it.news().topics), most.1.max(it.news().procs.procs))
+        })
     }
 
     /// The number of pending application calls.
@@ -370,12 +372,12 @@ impl<'a> GroupView<'a> {
     /// The last index that the store has applied.
     #[must_use]
     pub fn applied(&self) -> LogIndex {
-        self.0.applied
+        self.0.applied()
     }
 
     /// A hash of the applied history. It is equal on all replicas that have applied the same index.
     #[must_use]
     pub fn digest(&self) -> u64 {
-        self.0.digest
+        self.0.digest()
     }
 }

@@ -162,7 +162,7 @@ impl Caller {
 
     /// Runs on each tick, for each group that this member leads.
     pub(super) fn check_schedules(&mut self, now: Now, id: GroupId, group: &Group) {
-        self.scheduler.on_heartbeat(now, (id, group.raft.term()), group.news.jobs);
+        self.scheduler.on_heartbeat(now, (id, group.raft.term()), group.news().jobs);
     }
 }
 

@@ -111,10 +111,10 @@ pub(super) fn withholds_acknowledgement(
 ) -> bool {
     let Body::Append { prev_index, commit, entries, .. } = body else { return false };
     let applying = replicas.values().filter(|group| !group.raft.is_damaged());
-    let unapplied = applying.map(|group| group.raft.bytes_after(group.applied));
+    let unapplied = applying.map(|group| group.raft.bytes_after(group.applied()));
     replicas.memory_bytes() / 2 > log_memory_max(limits)
         && entries.last().map_or(*prev_index, |last| last.index) < *commit
-        && replicas.get(&id).is_some_and(|group| group.applying > 0)
+        && replicas.get(&id).is_some_and(|group| group.applying() > 0)
         && unapplied.sum::<u64>() > len_u64(log_memory_max(limits))
 }
 

@@ -47,7 +47,7 @@ impl Offers {
             return;
         }
         if self.received.is_empty() {
-            let behind = replicas.iter().filter(|(_, it)| it.applied < it.raft.commit());
+            let behind = replicas.iter().filter(|(_, it)| it.applied() < it.raft.commit());
             self.backlog = behind.map(|(&id, group)| (id, group.raft.commit())).collect();
             self.until = now + timers.heartbeat;
         }
@@ -65,7 +65,7 @@ impl Offers {
             return None;
         }
         self.backlog.retain(|(id, at)| {
-            replicas.get(id).is_some_and(|it| it.applied < *at && !it.raft.is_damaged())
+            replicas.get(id).is_some_and(|it| it.applied() < *at && !it.raft.is_damaged())
         });
         let has_backlog = !self.backlog.is_empty();
         if has_backlog && now < self.until {

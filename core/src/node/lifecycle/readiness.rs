@@ -31,7 +31,7 @@ use crate::ids::GroupId;
 use crate::node::cluster::Cluster;
 use crate::node::peers::Peers;
 use crate::node::reads::CONFIRM_EVERY;
-use crate::node::replica::{CatchUp, Group, name_of};
+use crate::node::replica::{Group, name_of};
 use crate::node::wal::Wal;
 use crate::registry::is_called;
 use crate::time::Instant;
@@ -117,8 +117,7 @@ impl Lifecycle {
         }
         if self.has_been_ready && !group.raft.is_voter() {
             // The leader promotes only a learner that has caught up.
-            let contact = Some((now, now));
-            group.catch_up = CatchUp { contact, current_until: now + LAG_MAX, applying: None };
+            group.assume_current(now, LAG_MAX);
             return verdict(Ok(()));
         }
         if group.raft.is_damaged() {
@@ -129,11 +128,11 @@ impl Lifecycle {
         let Some(rejoined) = group.note_contact(now, timers.election_max * 2) else {
             return verdict(Err(Unready::NoLeader { group: id }));
         };
-        let is_current = now < group.note_applied(rejoined);
+        let is_current = now < group.note_applied(rejoined, LAG_MAX);
         if is_current && now >= group.raft.quiet_until() {
             return verdict(Ok(()));
         }
-        let needs_read_index = !is_current && group.catch_up.applying.is_none();
+        let needs_read_index = !is_current && !group.is_applying_read_index();
         ReplicaCheck { result: Err(Unready::CatchingUp { group: id }), needs_read_index }
     }
 
@@ -181,36 +180,6 @@ fn check_assignments(cx: &Context<'_>) -> Result<(), Unready> {
         }
     }
     Ok(())
-}
-
-impl Group {
-    /// Returns when this replica rejoined, or `None` if it has had no leader for `timeout`.
-    fn note_contact(&mut self, now: Instant, timeout: Duration) -> Option<Instant> {
-        let state = &mut self.catch_up;
-        if state.contact.is_some_and(|(_, last)| now.since(last) > timeout) {
-            *state = CatchUp::default();
-        }
-        if self.raft.has_leader_contact(now) {
-            state.contact = Some((state.contact.map_or(now, |(rejoined, _)| rejoined), now));
-        }
-        state.contact.map(|(rejoined, _)| rejoined)
-    }
-
-    /// Updates and returns `current_until`. Only a read index that was requested at or after
-    /// `rejoined` counts.
-    fn note_applied(&mut self, rejoined: Instant) -> Instant {
-        let state = &mut self.catch_up;
-        if let Some(known) = self.freshness.known().filter(|&at| at >= rejoined) {
-            let until = known + LAG_MAX;
-            if until > state.current_until && state.applying.is_none() {
-                state.applying = Some((until, self.raft.handed()));
-            }
-        }
-        if let Some((until, _)) = state.applying.take_if(|(_, index)| *index <= self.applied) {
-            state.current_until = until;
-        }
-        state.current_until
-    }
 }
 
 impl Unready {

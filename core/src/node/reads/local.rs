@@ -41,9 +41,9 @@ impl Reads {
         let group = cx.replicas.get_mut(&pending.group).expect("the read was admitted");
         let is_led = group.raft.leader().is_some();
         // A request per heartbeat interval keeps the bound tight for as long as reads arrive.
-        let confirms = is_led && !group.freshness.is_known_since(cx.now - heartbeat);
-        let waits = is_led && !group.freshness.is_known_since(cx.now - election_max);
-        group.confirming.insert(read);
+        let confirms = is_led && !group.freshness().is_known_since(cx.now - heartbeat);
+        let waits = is_led && !group.freshness().is_known_since(cx.now - election_max);
+        group.hold_local_read(read);
         pending.stage = ReadStage::Confirming(query);
         self.pending.insert(read, pending);
         Admitted::Local { read, confirms, waits }
@@ -65,12 +65,13 @@ impl Reads {
         cx: &mut Context<'_>,
         id: GroupId,
     ) -> Option<ReadId> {
-        let freshness = &mut cx.replicas.get_mut(&id)?.freshness;
-        if freshness.asked_at().is_some_and(|at| cx.now.since(at) < cx.config.timers.election_max) {
+        let group = cx.replicas.get_mut(&id)?;
+        let asked_at = group.freshness().asked_at();
+        if asked_at.is_some_and(|at| cx.now.since(at) < cx.config.timers.election_max) {
             return None;
         }
         let read = self.take_read_id();
-        freshness.ask(read, cx.now);
+        group.begin_confirmation(read, cx.now);
         Some(read)
     }
 
@@ -78,7 +79,7 @@ impl Reads {
     /// bound.
     pub(super) fn run_late_local_reads(&mut self, cx: &mut Context<'_>) {
         let timeout = cx.config.timers.heartbeat * 2;
-        let waiting = cx.replicas.values().flat_map(|group| &group.confirming).copied();
+        let waiting = cx.replicas.values().flat_map(|group| group.confirming()).copied();
         let is_late = |id: &ReadId| {
             self.pending.get(*id).is_some_and(|read| cx.now.since(read.since) >= timeout)
         };
@@ -92,13 +93,13 @@ impl Reads {
     pub(super) fn note_freshness(&mut self, cx: &mut Context<'_>, id: GroupId) {
         let timeout = cx.config.timers.election_max;
         let group = cx.replicas.get_mut(&id).expect("the group was driven above");
-        group.freshness.on_handed(group.raft.handed());
-        if group.confirming.is_empty() {
+        group.update_freshness();
+        if group.confirming().is_empty() {
             return;
         }
-        let freshness = group.freshness;
+        let freshness = group.freshness();
         if freshness.is_known_since(cx.now - timeout) || freshness.asked_at().is_none() {
-            for read in group.confirming.clone() {
+            for read in group.confirming().clone() {
                 self.run_local(cx, read);
             }
         }
@@ -115,8 +116,8 @@ impl Reads {
         let group = pending.group;
         pending.since = cx.now;
         if let Some(group) = cx.replicas.get_mut(&group) {
-            group.confirming.remove(&read);
-            pending.known = group.freshness.known();
+            group.release_local_read(read);
+            pending.known = group.freshness().known();
         }
         self.read_from_store(cx, read, group, query);
     }
@@ -131,7 +132,7 @@ pub(super) fn on_confirmed(
     index: Option<LogIndex>,
 ) -> bool {
     let Some(group) = replicas.get_mut(&id) else { return false };
-    let is_taken = group.freshness.on_answer(read, index);
+    let is_taken = group.on_confirmed(read, index);
     if is_taken {
         replicas.mark_dirty(id);
     }

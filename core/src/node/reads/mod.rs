@@ -159,7 +159,7 @@ impl Reads {
         query: Query,
     ) {
         if let Some(replica) = cx.replicas.get_mut(&group) {
-            replica.calls += 1;
+            replica.count_read();
         }
         let pending = self.pending.get(read);
         let peer = pending.map(|read| read.caller).filter(|&caller| caller != cx.peers.me());

@@ -58,7 +58,7 @@ impl LogCompaction {
         fx: &mut Effects,
     ) {
         let (pins, spools) = (self.rewritten.contains(&id), self.spooled_absence_max.is_some());
-        group.persisted = group.persisted.max(index);
+        group.on_persisted(index);
         let mut target = group.compaction_target(if pins { 0 } else { self.tail_bytes });
         // Keep the entries that a replica needs to catch up, as long as they fit in memory and on
         // the disk. With a spool, memory keeps only a short tail of them.

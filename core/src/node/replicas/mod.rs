@@ -198,8 +198,8 @@ impl Replicas {
     ) -> Option<Group> {
         let group = self.groups.remove(&id)?;
         self.deadlines.remove(&(group.raft.deadline(), id));
-        self.memory_bytes -= group.counted_bytes;
-        self.proposal_bytes -= group.counted_waiting;
+        self.memory_bytes -= group.counted().entries;
+        self.proposal_bytes -= group.counted().proposals;
         self.dirty.remove(id);
         self.heartbeats.forget_group(id);
         self.stored.remove(&id);
@@ -279,11 +279,10 @@ impl Replicas {
     ) {
         let group = self.groups.get_mut(&id).expect("effects come from a group");
         if !fx.records.is_empty() {
-            group.last_record = wal.append_for(id, &mut fx.records);
-            group.raft.on_recorded(group.last_record);
+            group.on_recorded(wal.append_for(id, &mut fx.records));
         }
         if !fx.promises.is_empty() {
-            wal.hold_until_durable(group.last_record, &mut fx.promises);
+            wal.hold_until_durable(group.last_record(), &mut fx.promises);
             self.send(&mut fx.promises, peers, out);
         }
     }
@@ -447,12 +446,9 @@ impl Replicas {
         };
         let group = self.groups.get_mut(&id).expect("the caller has driven the group");
         let waits = group.may_apply_later(log_memory_max(limits)) && self.rounds.holds(id);
-        while !waits && !self.caps.is_reached(Cap::ApplyTasks, group.applying, tasks_max) {
-            let entries = group.raft.take_committed(bytes_max);
-            let Some(last) = entries.last() else { break };
-            self.caps.note(Cap::ApplyBytes, last.index < group.raft.commit());
-            let answers = group.wants_outcomes(last.index);
-            group.applying += 1;
+        while !waits && !self.caps.is_reached(Cap::ApplyTasks, group.applying(), tasks_max) {
+            let Some((entries, answers)) = group.begin_applying(bytes_max) else { break };
+            self.caps.note(Cap::ApplyBytes, group.raft.handed() < group.raft.commit());
             out.push(Output::Store(StoreTask::Apply { group: id, entries, answers }));
         }
     }
@@ -460,12 +456,9 @@ impl Replicas {
     /// Brings the totals of bytes up to date with a group that was driven.
     pub(super) fn count_bytes(&mut self, id: GroupId) {
         let group = self.groups.get_mut(&id).expect("the caller has driven the group");
-        let bytes = group.raft.log().bytes();
-        let counted = mem::replace(&mut group.counted_bytes, bytes);
-        self.memory_bytes = self.memory_bytes - counted + bytes;
-        let waiting = group.waiting_bytes();
-        let counted = mem::replace(&mut group.counted_waiting, waiting);
-        self.proposal_bytes = self.proposal_bytes - counted + waiting;
+        let (before, after) = (group.recount(), group.counted());
+        self.memory_bytes = self.memory_bytes - before.entries + after.entries;
+        self.proposal_bytes = self.proposal_bytes - before.proposals + after.proposals;
     }
 
     /// Bytes of entries in memory, as of each group's last turn.
@@ -525,8 +518,8 @@ impl Replicas {
         assert_eq!(self.deadlines.len(), self.groups.len(), "2: one timer per group");
         let (mut in_memory, mut proposed) = (0, 0);
         for group in self.groups.values() {
-            in_memory += group.counted_bytes;
-            proposed += group.counted_waiting;
+            in_memory += group.counted().entries;
+            proposed += group.counted().proposals;
         }
         assert_eq!(self.memory_bytes, in_memory, "3: bytes of entries");
         assert_eq!(self.proposal_bytes, proposed, "3: bytes of proposals");

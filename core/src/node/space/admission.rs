@@ -54,8 +54,7 @@ impl Space {
     ) -> (Verdict, bool) {
         let shard = Shard { id, group: &replicas[&id], members, wal };
         shard.drop_failure_details(command);
-        let is_paced =
-            shard.group.allowance.is_some() && Growth::of(command) == Growth::Cancellation;
+        let is_paced = shard.group.has_allowance() && Growth::of(command) == Growth::Cancellation;
         let verdict = match self.judge(shard, command) {
             Verdict::Accept
                 if is_paced && !self.has_room_for_cancellation(id, (members, wal, replicas)) =>
@@ -116,7 +115,7 @@ impl Space {
             return Verdict::Accept;
         }
         let fits = self.has_room_for_entries(wal, staged);
-        let has_queues = group.news.jobs.queues > 0;
+        let has_queues = group.news().jobs.queues > 0;
         let growth = Growth::of(command);
         let level = match growth {
             Growth::Claims if has_queues => {

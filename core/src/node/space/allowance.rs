@@ -155,7 +155,7 @@ impl Space {
         members: Members<'_>,
         wal: &Wal,
     ) -> ApplyPace {
-        if !group.has_background_work || self.own_tight_disk(wal).is_none() {
+        if !group.has_background_work() || self.own_tight_disk(wal).is_none() {
             return ApplyPace::Batches;
         }
         let raft = &group.raft;
@@ -163,7 +163,7 @@ impl Space {
         let is_inherited = !raft.is_leader() || next.is_some_and(|entry| entry.term < raft.term());
         if !(is_inherited || self.lacks_room_for_work(wal)) {
             ApplyPace::Batches
-        } else if group.applying > 0
+        } else if group.applying() > 0
             || (is_inherited && self.allowances.debt_ends > now + DEBT_MAX / 2)
             || self.may_overfill_disk(id, group, members, wal)
         {
@@ -182,7 +182,7 @@ impl Space {
         members: Members<'_>,
         wal: &Wal,
     ) -> bool {
-        let has_work = id != GroupId::DIRECTORY && group.has_background_work;
+        let has_work = id != GroupId::DIRECTORY && group.has_background_work();
         if !(has_work && self.lacks_room_for_work(wal)) {
             return false;
         }

@@ -119,7 +119,7 @@ fn entries_have_an_allowance_while_a_disk_that_they_reach_is_tight() {
 fn cancellations_in_flight_fit_into_a_quarter_of_the_spare_bytes() {
     // The disk has 12 MiB above half of its reserve, and a cancellation may write 1 MiB.
     let mut fixture = Fixture::leader([Sound, Sound, Free(140)]);
-    fixture.replicas.get_mut(&SHARD).unwrap().allowance = Some(Allowance::new(0, false));
+    fixture.replicas.get_mut(&SHARD).unwrap().set_allowance(Some(Allowance::new(0, false)));
     let mut space = space_of(&fixture);
     let view = (fixture.members(), &fixture.wal, &fixture.replicas);
     let command = JobCommand::Cancel(JobTarget::Ref("r".into()));

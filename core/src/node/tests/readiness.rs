@@ -85,7 +85,7 @@ fn a_member_that_returns_is_ready_only_with_the_writes_that_it_missed() {
     cluster.net.loses = None;
     assert!(cluster.becomes_ready(0));
     let shard = crate::ring::shard_of(b"p", 4);
-    let applied = |member: usize| cluster.members[member].node.replicas[&shard].applied;
+    let applied = |member: usize| cluster.members[member].node.replicas[&shard].applied();
     assert_eq!(applied(0), applied(1));
 }
 

@@ -15,7 +15,7 @@ fn led_by(cluster: &Cluster, member: usize) -> (String, GroupId) {
 /// How many committed entries a member's replica has not applied.
 fn lag(cluster: &Cluster, member: usize, shard: GroupId) -> u64 {
     let group = &cluster.members[member].node.replicas[&shard];
-    group.raft.commit().0 - group.applied.0
+    group.raft.commit().0 - group.applied().0
 }
 
 #[test]
