@@ -230,7 +230,7 @@ impl Node {
     /// Limits this node to one dial per address at a time. By default, a client without a link
     /// dials a seed again while a slow dial continues.
     pub fn dial_one_at_a_time(&mut self) {
-        self.peers.links_mut().overlaps_dials = false;
+        self.peers.dial_one_at_a_time();
     }
 
     /// Announces another address for datagrams. Does nothing on a node that does not gossip, or if

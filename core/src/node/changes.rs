@@ -100,7 +100,7 @@ impl Node {
         if self.config.client {
             let listed = self.cluster.table().into_iter().flat_map(|table| &table.members);
             for member in listed.filter(|member| !member.address.is_empty()) {
-                self.peers.links_mut().add_target(now, Some(member.id), member.address.clone());
+                self.peers.dial_member(now, member.id, member.address.clone());
             }
             return;
         }

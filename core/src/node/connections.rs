@@ -5,7 +5,7 @@ use alloc::string::String;
 
 use super::Node;
 use super::formation::Formation;
-use super::link::{DuplicateCheck, GatewayCheck, Handshake};
+use super::link::{DuplicateCheck, Handshake};
 use super::peers::TunnelEvent;
 use crate::config::TEXT_MAX;
 use crate::event::{Event, Halt};
@@ -28,7 +28,7 @@ impl Node {
     pub(super) fn on_disconnected(&mut self, now: Instant, conn: ConnId) {
         self.close_tunnels_on(now, conn);
         self.requests.on_conn_lost(now, conn);
-        if let Some(member) = self.peers.links_mut().drop_conn(now, conn) {
+        if let Some(member) = self.peers.drop_conn(now, conn) {
             self.caller.on_disconnected(now, member);
             self.suspect_peer_data_loss(now, member);
             self.with_reads(now, |reads, cx| reads.on_disconnected(cx, member));
@@ -47,24 +47,13 @@ impl Node {
         self.outputs.0.push(Output::Disconnect { conn });
     }
 
-    /// On a client, opens a tunnel through its gateway for a dial of `member`.
-    pub(super) fn open_tunnel(&mut self, now: Instant, (dial, member): (Dial, MemberId)) {
-        let gateway =
-            self.peers.links().gateway().expect("tunnels are dialled only through a gateway");
-        let conn = self.peers.tunnels_mut().open(gateway, member);
-        self.on_connected(now, conn, Some(dial));
-    }
-
     /// On each tick of a client, pings its gateway, or leaves a gateway that is slow or isolated.
     pub(super) fn check_gateway(&mut self, now: Instant) {
-        match self.peers.links_mut().check_gateway(now, self.lifecycle.has_majority()) {
-            Some(GatewayCheck::Ping(conn)) => self.peers.ping(now, conn, &mut self.outputs.0),
-            Some(GatewayCheck::Leave(conn)) => {
-                let member = self.peers.links().member_of(conn).expect("the gateway's link is up");
-                self.disconnect(now, conn);
-                self.peers.links_mut().avoid(now, member);
-            }
-            None => {}
+        let has_majority = self.lifecycle.has_majority();
+        if let Some(conn) = self.peers.check_gateway(now, has_majority, &mut self.outputs.0) {
+            let member = self.peers.links().member_of(conn).expect("the gateway's link is up");
+            self.disconnect(now, conn);
+            self.peers.avoid_gateway(now, member);
         }
     }
 
@@ -98,7 +87,7 @@ impl Node {
 
     /// Ends the tunnels on a real connection that has closed.
     fn close_tunnels_on(&mut self, now: Instant, conn: ConnId) {
-        while let Some(end) = self.peers.tunnels_mut().close_next_on(conn, &mut self.outputs.0) {
+        while let Some(end) = self.peers.close_next_tunnel(conn, &mut self.outputs.0) {
             self.on_disconnected(now, end);
         }
     }
@@ -106,18 +95,12 @@ impl Node {
     /// Pings idle links and closes those that stay silent. A network can lose a connection without
     /// notifying either end.
     pub(super) fn keep_alive(&mut self, now: Instant) {
-        for (conn, is_broken) in self.peers.links_mut().idle(now, self.config.timers.election_max) {
+        for (conn, is_broken) in self.peers.links().idle(now, self.config.timers.election_max) {
             if is_broken {
                 self.disconnect(now, conn);
             } else {
                 self.peers.ping(now, conn, &mut self.outputs.0);
             }
-        }
-    }
-
-    pub(super) fn on_progress(&mut self, now: Instant, conn: ConnId) {
-        if let Some(message) = self.peers.links_mut().on_progress(now, conn) {
-            self.outputs.0.push(Output::Send { conn, message });
         }
     }
 
@@ -134,7 +117,7 @@ impl Node {
                     return;
                 }
                 if !self.formation.needs(&self.cluster, &accepted) {
-                    self.peers.links_mut().drop_conn(now, conn);
+                    self.peers.drop_conn(now, conn);
                     return self.outputs.0.push(Output::Disconnect { conn });
                 }
                 self.form(now, |it, cx| it.admit(cx, (conn, message), *accepted));
@@ -152,7 +135,7 @@ impl Node {
         peer: MemberId,
         boot: Boot,
     ) -> bool {
-        match self.peers.links_mut().check_duplicate(now, peer, boot) {
+        match self.peers.check_duplicate(now, (peer, boot), &mut self.outputs.0) {
             DuplicateCheck::Free => return true,
             DuplicateCheck::Won(silent) => {
                 self.disconnect(now, silent);
@@ -161,21 +144,15 @@ impl Node {
             DuplicateCheck::Lost => {
                 self.on_refused(now, conn, (Some(peer), None), Refusal::Twin, true)
             }
-            DuplicateCheck::Open(asked) => {
-                if let Some(asked) = asked {
-                    self.peers.ping(now, asked, &mut self.outputs.0);
-                }
-                self.disconnect(now, conn);
-            }
+            DuplicateCheck::Open(_) => self.disconnect(now, conn),
         }
         false
     }
 
     /// Brings up each link for which the peer's start counter is now durable.
     pub(super) fn open_ready_links(&mut self, now: Instant) {
-        let me = self.me();
-        for (conn, member, answer) in self.peers.links_mut().ready(self.wal.stored()) {
-            let surplus = self.peers.links_mut().set_up(me, conn, member);
+        for (conn, member, answer) in self.peers.links().ready(self.wal.stored()) {
+            let surplus = self.peers.set_up(conn, member);
             let is_taken = answer.is_none();
             // During peer discovery even a surplus connection gets a `Welcome`, which identifies
             // the member at the dialled address.
@@ -189,13 +166,13 @@ impl Node {
             if let Some(surplus) = surplus {
                 self.close_tunnels_on(now, surplus);
                 self.requests.on_conn_lost(now, surplus);
-                self.peers.links_mut().drop_conn(now, surplus);
+                self.peers.drop_conn(now, surplus);
                 self.outputs.0.push(Output::Disconnect { conn: surplus });
             }
             if surplus == Some(conn) {
                 continue;
             }
-            self.peers.links_mut().adopt_gateway(now, conn);
+            self.peers.adopt_gateway(now, conn);
             // Only a connection that this node dialled proves that the peer has admitted this node.
             if is_taken {
                 self.losses.on_admitted_by(member);
@@ -228,7 +205,7 @@ impl Node {
             }
             // The accepting side considers the link up as soon as it has sent `Welcome`, so its
             // requests can arrive early.
-            for (at, part) in self.peers.links_mut().take_early(conn) {
+            for (at, part) in self.peers.take_early(conn) {
                 self.on_request_message(now, member, conn, Message::Request { at, part });
             }
         }
@@ -256,7 +233,7 @@ impl Node {
             // another member, so keep dialling the address until a registry table supplies other
             // addresses.
             if self.cluster.table().is_some() {
-                self.peers.links_mut().on_dialled_itself(conn);
+                self.peers.on_dialled_itself(conn);
             }
         }
         self.disconnect(now, conn);

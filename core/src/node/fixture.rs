@@ -119,7 +119,7 @@ impl Fixture {
     }
 
     fn connect(&mut self, member: MemberId) {
-        let (conn, links) = (ConnId(member.0), self.peers.links_mut());
+        let conn = ConnId(member.0);
         let own = Identity {
             cluster_name: "ring".into(),
             cluster: None,
@@ -131,9 +131,9 @@ impl Fixture {
             agreement: 0,
             ring: crate::ring::parameters(),
         };
-        links.on_connected(self.now, conn, None, &own, &mut Vec::new());
-        links.hold(conn, (member, Boot(1), PAYLOAD_VERSION.into()), LogSeq(0), None);
-        assert_eq!(links.set_up(MemberId(1), conn, member), None);
+        self.peers.on_connected(self.now, (conn, None), &own, &mut Vec::new());
+        self.peers.hold_until(conn, (member, Boot(1), PAYLOAD_VERSION.into()), LogSeq(0));
+        assert_eq!(self.peers.set_up(conn, member), None);
     }
 }
 

@@ -98,7 +98,7 @@ impl Node {
             self.write(now);
         }
         // Last, because any earlier step may send on a tunnel.
-        self.peers.tunnels_mut().wrap(&mut self.outputs.0);
+        self.peers.wrap_tunnelled(&mut self.outputs.0);
         if out.outputs.is_empty() {
             core::mem::swap(&mut out.outputs, &mut self.outputs.0);
         } else {
@@ -120,8 +120,8 @@ impl Node {
 
     /// Phase 1: dials, elections, and the tick.
     fn run_timers(&mut self, now: Instant) {
-        for dial in self.peers.links_mut().drive(now, &mut self.outputs.0) {
-            self.open_tunnel(now, dial);
+        for (tunnel, dial) in self.peers.drive_dials(now, &mut self.outputs.0) {
+            self.on_connected(now, tunnel, Some(dial));
         }
         while let Some((_, id)) = self.replicas.next_timer().filter(|&(at, _)| at <= now) {
             self.with_group(now, id, |group, fx| group.raft.on_wakeup(now, fx));

@@ -63,11 +63,8 @@ impl Caller {
         // Ignore the hint if this node has no link to the leader that the hint names. Following
         // such a hint would cause a retry loop.
         let linked = hint.filter(|&hint| cx.peers.is_linked(hint));
-        if let (Some(leader), None) = (hint, linked) {
-            cx.peers.links_mut().hurry(cx.now, leader);
-        }
-        if let Some(tunnel) = hint.and_then(|it| cx.peers.links_mut().need_leader(cx.now, it)) {
-            cx.peers.ping(cx.now, tunnel, cx.out);
+        if let Some(leader) = hint {
+            cx.peers.need_leader(cx.now, leader, cx.out);
         }
         self.router.on_not_leader(cx.now, from, group, linked);
     }

@@ -146,7 +146,7 @@ impl Formation {
             || cx.config.join.contains(&address)
             || self.introduced.contains(&address);
         if !is_known && !address.is_empty() && self.introduced.len() < MEMBERS_MAX {
-            cx.peers.links_mut().add_target(cx.now, None, address.clone());
+            cx.peers.add_seed(cx.now, address.clone());
             self.introduced.insert(address);
         }
     }
@@ -177,7 +177,7 @@ impl Formation {
         self.discovery = None;
         self.step_at = None;
         for address in core::mem::take(&mut self.introduced) {
-            cx.peers.links_mut().forget_seed(&address);
+            cx.peers.forget_seed(&address);
         }
         let is_initial = genesis.founder(cx.peers.me()).is_some();
         self.adopt_genesis(cx, genesis);

@@ -22,7 +22,7 @@ impl Formation {
         dial: Option<Dial>,
     ) {
         let me = self.identity(cx);
-        cx.peers.links_mut().on_connected(cx.now, conn, dial, &me, cx.out);
+        cx.peers.on_connected(cx.now, (conn, dial), &me, cx.out);
     }
 
     /// Validates a message of a handshake.
@@ -80,7 +80,7 @@ impl Formation {
             let genesis = if lacks_genesis { self.shared_genesis(cx) } else { None };
             Some(Welcome { version, who: self.identity(cx), genesis })
         } else {
-            cx.peers.links_mut().identify(cx.now, conn, peer.member);
+            cx.peers.identify(cx.now, conn, peer.member);
             self.note_found_at(cx, conn, peer.member);
             milestone = self.on_welcome(cx, peer.member, welcome.and_then(|it| it.genesis));
             None

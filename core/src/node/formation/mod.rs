@@ -163,7 +163,7 @@ impl Formation {
             }
         }
         for address in addresses {
-            cx.peers.links_mut().add_target(cx.now, None, address);
+            cx.peers.add_seed(cx.now, address);
         }
         if let Some(held) = self.proposal() {
             for founder in held.members.clone() {
@@ -226,7 +226,7 @@ pub(super) fn add_seeds(
         return Err(Refused::Full { what: "the list of addresses to dial", limit });
     }
     for address in addresses {
-        peers.links_mut().add_target(now, None, address.clone());
+        peers.add_seed(now, address.clone());
     }
     Ok(())
 }

@@ -91,8 +91,7 @@ impl Formation {
             let Event::PeerFailed { member: None, address } = event else { return false };
             address.parse().is_ok_and(|address| seeds.contains(&address))
         };
-        let event =
-            cx.peers.links_mut().on_connect_failed(cx.now, dial).filter(|event| !is_of_name(event));
+        let event = cx.peers.on_connect_failed(cx.now, dial).filter(|event| !is_of_name(event));
         cx.out.extend(event.map(Output::Event));
         self.follow_names(cx);
     }
@@ -112,7 +111,7 @@ impl Formation {
         };
         let done: Vec<SocketAddr> = names.seeds.iter().copied().filter(is_done).collect();
         for address in done {
-            cx.peers.links_mut().forget_seed(&address.to_string());
+            cx.peers.forget_seed(&address.to_string());
             self.names.seeds.remove(&address);
             if self.discovery.is_some() {
                 self.names.found.remove(&address);
@@ -167,7 +166,7 @@ impl Formation {
     fn add_seed(&mut self, cx: &mut Context<'_>, address: SocketAddr) {
         let text = address.to_string();
         if cx.peers.links().fruitless_at(&text).is_none() {
-            cx.peers.links_mut().add_target(cx.now, None, text);
+            cx.peers.add_seed(cx.now, text);
             self.names.seeds.insert(address);
         }
     }

@@ -2,10 +2,12 @@
 //!
 //! | file | what it does |
 //! |---|---|
+//! | `links.rs` | dials, and the changes of connections |
 //! | `members.rs` | reports of disks and health, and the policies' view of the members |
 //! | `starts.rs` | tracks the start in which each peer was last admitted |
 //! | `tunnels.rs` | connections between clients and members that run through a gateway |
 
+mod links;
 mod members;
 mod starts;
 mod tunnels;
@@ -131,16 +133,8 @@ impl Peers {
         &self.links
     }
 
-    pub(super) fn links_mut(&mut self) -> &mut Links {
-        &mut self.links
-    }
-
     pub(super) fn tunnels(&self) -> &Tunnels {
         &self.tunnels
-    }
-
-    pub(super) fn tunnels_mut(&mut self) -> &mut Tunnels {
-        &mut self.tunnels
     }
 
     /// Handles a tunnel's message that arrived on a real connection.

@@ -96,7 +96,7 @@ fn a_members_version_counts_before_its_link_is_up() {
     node.handle(now, Input::Connected { conn, dial: None });
 
     for (peer, known) in [(MemberId(u64::MAX), 1), (MemberId(2), 5)] {
-        node.peers.links_mut().hold(conn, (peer, Boot(1), 5), node.wal.next_seq(), None);
+        node.peers.hold_until(conn, (peer, Boot(1), 5), node.wal.next_seq());
         node.handle(now, Input::Message { conn, message: Message::Version(5) });
         assert_eq!(node.cluster.version(), known, "a client: {}", peer.is_client());
     }
