@@ -11,7 +11,7 @@ use super::reads::Reads;
 use super::repair::{self, Sources};
 use super::{Node, Unready, space};
 use crate::disk::DiskLevel;
-use crate::ids::{GroupId, LogIndex, MemberId, ReplicaId, SessionId, Term, len_u64};
+use crate::ids::{GroupId, LogIndex, MemberId, ReplicaId, Term, len_u64};
 use crate::io::Output;
 use crate::ordered::OrdMap;
 use crate::raft::{Raft, Soundness, SpoolTask};
@@ -82,17 +82,6 @@ impl Node {
     pub(super) fn introduce_disk(&mut self, to: MemberId) {
         if self.space.is_reported() && !to.is_client() {
             self.send_disk(to);
-        }
-    }
-
-    /// Names the disk that will make a caller's write to a led group time out, if there is one.
-    pub(super) fn send_disk_notice(&mut self, caller: MemberId, id: GroupId) {
-        let members = self.members();
-        if !members.are_disks_normal()
-            && let Some(full) = space::exhausted_disk(members, &self.replicas[&id])
-        {
-            let session = SessionId(0);
-            self.send(caller, Message::DiskFull { group: id, session, seqs: Vec::new(), full });
         }
     }
 
