@@ -251,12 +251,12 @@ impl Node {
     fn share_window(&mut self, now: Instant, peer: MemberId, catch_ups: Vec<(GroupId, bool)>) {
         let spooled = catch_ups.iter().filter(|(_, is_spooled)| *is_spooled);
         let window = Window {
-            has_backpressure: self.peers.is_linked(peer),
+            is_linked: self.peers.is_linked(peer),
             flight_bytes: spooled.map(|(id, _)| self.replicas[id].raft.flight_bytes(peer)).sum(),
             bytes_max: space::proposal_bytes_max(self.members()),
         };
         for (id, pace) in window.share(now, catch_ups, &self.config) {
-            self.with_group(now, id, |group, fx| group.raft.set_pace(peer, pace, fx));
+            self.with_group(now, id, |group, _| group.raft.set_pace(peer, pace));
         }
     }
 }

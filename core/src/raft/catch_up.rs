@@ -53,9 +53,8 @@ pub enum TransferPhase {
 pub(crate) struct Pace {
     pub(crate) window_bytes_max: usize,
     pub(crate) heartbeat: Duration,
-    /// Whether the peer responds to snapshot probes, and withholds acknowledgements while its store
-    /// is far behind. If not, it gets the spool only after a snapshot.
-    pub(crate) has_backpressure: bool,
+    /// Whether the peer is connected, so that it can respond to snapshot probes.
+    pub(crate) is_linked: bool,
     /// Whether the spool may be read for this catch-up.
     pub(crate) may_read: bool,
 }
@@ -69,7 +68,6 @@ pub(super) struct CatchUp {
     pub(super) is_reading: bool,
     /// Whether the replica has needed a snapshot or the spool.
     pub(super) is_from_store: bool,
-    has_snapshot: bool,
     pub(super) snapshot_bytes: u64,
     /// The end of the backoff, during which no snapshot is read.
     pub(super) retry_at: Option<Instant>,
@@ -129,18 +127,13 @@ impl Raft {
         self.followers().filter(|it| it.replica.member == member).map(Progress::flight_bytes).sum()
     }
 
-    pub(crate) fn set_pace(&mut self, member: MemberId, pace: Pace, fx: &mut Effects) {
-        let cut = self.log.cut_index();
+    pub(crate) fn set_pace(&mut self, member: MemberId, pace: Pace) {
         let is_meant = |it: &&mut Progress| it.replica.member == member && it.catch_up.is_some();
         let Some(progress) = self.followers_mut().filter(is_meant).last() else { return };
-        let (replica, needs_spool) = (progress.replica.id, progress.needs_spool(cut));
         let Some(catch_up) = &mut progress.catch_up else { return };
         catch_up.window.limit(pace.window_bytes_max, pace.heartbeat);
-        catch_up.has_probes = pace.has_backpressure;
+        catch_up.has_probes = pace.is_linked;
         catch_up.may_read = pace.may_read;
-        if needs_spool && !pace.has_backpressure && !catch_up.has_snapshot {
-            self.begin_snapshot(replica, fx);
-        }
     }
 
     /// The catch-ups that have needed a snapshot or the spool.
@@ -338,7 +331,6 @@ impl Progress {
 impl CatchUp {
     pub(super) fn on_snapshot_begun(&mut self) {
         self.is_from_store = true;
-        self.has_snapshot = true;
         self.snapshot_bytes = 0;
         self.window.reset();
     }

@@ -146,7 +146,7 @@ impl Raft {
             progress.matched = LogIndex(0);
             if let Some(catch_up) = &mut progress.catch_up {
                 catch_up.window.reset();
-                catch_up.has_probes = false; // The peer may return with another release.
+                catch_up.has_probes = false; // Until the next pace finds the link up.
             }
             if let Mode::Snapshot(sending) = &mut progress.mode {
                 sending.is_interrupted = true;

@@ -59,8 +59,8 @@ impl SpoolRoom {
 /// The connection that the catch-ups of one peer share (rule 2).
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Window {
-    /// Whether the peer follows rule 3.
-    pub(super) has_backpressure: bool,
+    /// Whether the peer is connected.
+    pub(super) is_linked: bool,
     /// The bytes in flight of its spooled catch-ups.
     pub(super) flight_bytes: usize,
     /// The most bytes in flight that the disks allow.
@@ -75,14 +75,11 @@ impl Window {
         mut catch_ups: Vec<(GroupId, bool)>,
         config: &Config,
     ) -> Vec<(GroupId, Pace)> {
-        let (heartbeat, has_backpressure) = (config.timers.heartbeat, self.has_backpressure);
-        let mut readers = 1;
-        if has_backpressure {
-            readers = READERS_MAX;
-            let ticks = len_usize(now.0 / nanos(heartbeat).max(1) % len_u64(catch_ups.len()));
-            let first = ticks * READERS_MAX % catch_ups.len();
-            catch_ups.rotate_left(first);
-        }
+        let (heartbeat, is_linked) = (config.timers.heartbeat, self.is_linked);
+        let mut readers = READERS_MAX;
+        let ticks = len_usize(now.0 / nanos(heartbeat).max(1) % len_u64(catch_ups.len()));
+        let first = ticks * READERS_MAX % catch_ups.len();
+        catch_ups.rotate_left(first);
         let spooled = catch_ups.iter().filter(|(_, is_spooled)| *is_spooled).count();
         let bytes = config.limits.chunk_bytes.saturating_mul(WINDOW_CHUNKS);
         let bytes = bytes.min(WINDOW_BYTES_MAX).min(self.bytes_max);
@@ -93,8 +90,7 @@ impl Window {
         }
         let mut paces = Vec::with_capacity(catch_ups.len());
         for (id, is_spooled) in catch_ups {
-            let pace =
-                Pace { window_bytes_max, heartbeat, has_backpressure, may_read: readers > 0 };
+            let pace = Pace { window_bytes_max, heartbeat, is_linked, may_read: readers > 0 };
             readers = readers.saturating_sub(is_spooled.into());
             paces.push((id, pace));
         }

@@ -30,12 +30,11 @@ fn spools_take_at_most_half_of_the_room_and_absent_replicas_yield_first() {
 
 #[test]
 fn the_catch_ups_of_a_peer_share_one_window() {
-    let window = Window { has_backpressure: true, flight_bytes: 0, bytes_max: 1600 };
+    let window = Window { is_linked: true, flight_bytes: 0, bytes_max: 1600 };
     // The number of spooled catch-ups; then how many of them read, and the window of each.
     let table = [
         (window, 4, (4, 400)),
         (window, 40, (16, 100)),
-        (Window { has_backpressure: false, ..window }, 4, (1, 1600)),
         (Window { flight_bytes: 2 * WINDOW_BYTES_MAX + 1, ..window }, 4, (0, 400)),
     ];
     for (window, count, (readers, bytes)) in table {
@@ -49,7 +48,7 @@ fn the_catch_ups_of_a_peer_share_one_window() {
 #[test]
 fn spools_take_turns() {
     let (config, mut read) = (Config::default(), [false; 40]);
-    let window = Window { has_backpressure: true, flight_bytes: 0, bytes_max: usize::MAX };
+    let window = Window { is_linked: true, flight_bytes: 0, bytes_max: usize::MAX };
     for tick in 0..3 {
         let catch_ups = (0..40).map(|id| (GroupId(id), true)).collect();
         for (id, pace) in

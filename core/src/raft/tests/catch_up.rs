@@ -77,19 +77,6 @@ fn a_compaction_that_spools_nothing_drops_the_spool() {
 }
 
 #[test]
-fn a_follower_without_probes_gets_a_snapshot_before_any_spooled_entry() {
-    for has_backpressure in [true, false] {
-        let mut raft = with_three_applied();
-        step(&mut raft, at(0), from(3, 2, accepted(1)));
-        raft.spool_up_to(at(0), LogIndex(3), Duration::MAX, &mut Effects::default());
-        raft.cut(LogIndex(3), &mut Effects::default());
-        assert_eq!(flush(&mut raft).spools, []);
-        assert_eq!(set_pace(&mut raft, has_backpressure).loads.is_empty(), has_backpressure);
-        assert_eq!(flush(&mut raft).spools.len(), usize::from(has_backpressure));
-    }
-}
-
-#[test]
 fn a_damaged_spool_is_replaced_by_a_snapshot_that_is_no_restart() {
     let (mut raft, mut fx) = (with_three_applied(), Effects::default());
     step(&mut raft, at(0), from(3, 2, accepted(1)));
@@ -136,11 +123,10 @@ fn a_compaction_restarts_a_snapshot_only_if_it_deletes_the_entries_after_it() {
     }
 }
 
-fn set_pace(raft: &mut Raft, has_backpressure: bool) -> Effects {
-    let (heartbeat, mut fx) = (Duration::from_millis(100), Effects::default());
-    let pace = Pace { window_bytes_max: 100, heartbeat, has_backpressure, may_read: true };
-    raft.set_pace(MemberId(3), pace, &mut fx);
-    fx
+fn set_pace(raft: &mut Raft, is_linked: bool) {
+    let heartbeat = Duration::from_millis(100);
+    let pace = Pace { window_bytes_max: 100, heartbeat, is_linked, may_read: true };
+    raft.set_pace(MemberId(3), pace);
 }
 
 fn with_three_applied() -> Raft {
@@ -152,12 +138,12 @@ fn with_three_applied() -> Raft {
 }
 
 /// A leader that sends a snapshot of three chunks to replica 3.
-fn with_first_chunk_acknowledged(has_backpressure: bool) -> (Raft, SnapshotId) {
+fn with_first_chunk_acknowledged(is_linked: bool) -> (Raft, SnapshotId) {
     let (mut raft, mut fx) = (with_three_applied(), Effects::default());
     raft.cut(LogIndex(3), &mut fx);
     raft.begin_snapshot(ReplicaId(3), &mut fx);
     let [(id, 0)] = fx.loads[..] else { panic!("{fx:?}") };
-    set_pace(&mut raft, has_backpressure);
+    set_pace(&mut raft, is_linked);
     assert_eq!(load(&mut raft, id, 0).loads, []);
     step(&mut raft, at(0), from(3, 2, Body::SnapshotNext { id, chunk: 1 }));
     (raft, id)
