@@ -48,7 +48,8 @@ export type ErrorCode =
   | 'RING_OUT_OF_BOUNDS'
   | 'RING_DISK_FULL'
   | 'RING_RUNNING'
-  | 'RING_HAS_WORKERS';
+  | 'RING_HAS_WORKERS'
+  | 'RING_DIRECTORY_LOST';
 
 /**
  * The error of a failed call. Branch on `code`, and check `outcomeUnknown` before you repeat a

@@ -75,6 +75,7 @@ pub(crate) fn code_of(kind: ErrorKind) -> ring_status_t {
         ErrorKind::Denied => status::RING_DENIED,
         ErrorKind::OldCluster => status::RING_OLD_CLUSTER,
         ErrorKind::Io => status::RING_IO,
+        ErrorKind::DirectoryLost => status::RING_DIRECTORY_LOST,
         ErrorKind::Conflict | ErrorKind::Contention => status::RING_CONFLICT,
         ErrorKind::NotFound => status::RING_NOT_FOUND,
         ErrorKind::NotInteger => status::RING_NOT_INTEGER,

@@ -249,6 +249,8 @@ async fn a_removed_lock_fails_writes_for_good_and_with_one_remedy() {
     };
     assert!(matches!(error, Error::Failed(Failure::DirectoryLost(_))), "{error}");
     assert!(!error.is_retryable() && !error.is_outcome_unknown());
+    // A handler that passes it on is postponed, as for a full disk, and gives no cause of its own.
+    assert!(!libring::JobError::from(error.clone()).to_string().contains(&error.to_string()));
     let remedy = Remedy::BackUpAndRestart.to_string();
     for text in [&error.to_string(), &log.lines("the file LOCK")[0]] {
         assert!(text.contains(&remedy), "{text}");

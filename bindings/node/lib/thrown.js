@@ -94,7 +94,7 @@ function verdictOf(error) {
         retryDelay: error?.retryDelay,
         postponeBy: error?.[POSTPONE],
         isPermanent: error?.[PERMANENT],
-        isDiskFull: error?.code === 'RING_DISK_FULL',
+        isDiskFull: ['RING_DISK_FULL', 'RING_DIRECTORY_LOST'].includes(error?.code),
       }
     );
   } catch {

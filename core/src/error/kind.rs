@@ -44,6 +44,8 @@ pub enum ErrorKind {
     OldCluster,
     /// A file, a socket or a disk has failed, or a data directory is damaged or in use.
     Io,
+    /// The call would add data, but files of the members' data directories were removed.
+    DirectoryLost,
     /// A condition of the call does not hold, such as a transaction's `expect`.
     Conflict,
     /// There is no such semaphore.

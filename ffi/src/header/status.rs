@@ -136,6 +136,9 @@ pub const RING_RUNNING: ring_status_t = -45;
 /// The job queue was not created, because its topic has another shared proc and every job would run
 /// twice. Name the proc with RING_ARG_PROC. Nothing happened.
 pub const RING_HAS_WORKERS: ring_status_t = -46;
+/// The call would add data, but files such as LOCK were removed from the directories of running
+/// members. Nothing happened. Take a backup, and then restart all processes.
+pub const RING_DIRECTORY_LOST: ring_status_t = -47;
 
 /// The cluster has not formed yet, or has not admitted the node yet.
 pub const RING_UNREADY_STARTING: u64 = 1;

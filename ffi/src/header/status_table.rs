@@ -71,4 +71,5 @@ pub(crate) const STATUSES: &[Status] = statuses![
     RING_DISK_FULL DiskFull,
     RING_RUNNING Running,
     RING_HAS_WORKERS HasWorkers,
+    RING_DIRECTORY_LOST DirectoryLost,
 ];

@@ -53,7 +53,7 @@ fn of_failure(failure: &Failure) -> ErrorKind {
         Failure::Older => ErrorKind::OldCluster,
         Failure::Locked => ErrorKind::Locked,
         Failure::DiskFull(_) => ErrorKind::DiskFull,
-        Failure::DirectoryLost(_) => ErrorKind::Io,
+        Failure::DirectoryLost(_) => ErrorKind::DirectoryLost,
         Failure::Malformed => ErrorKind::Invalid,
         Failure::Closed { maybe: false } => ErrorKind::Closed,
     }

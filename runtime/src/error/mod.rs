@@ -323,7 +323,7 @@ impl std::error::Error for Error {
         if let Self::Open(error) = self {
             return error.source();
         }
-        matches!(self, Self::Failed(Failure::DiskFull(_))).then_some(&causes::NoSpace)
+        self.is_storage_refusal().then_some(&causes::StorageRefusal)
     }
 }
 

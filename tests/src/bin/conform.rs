@@ -188,6 +188,7 @@ fn code_of(kind: ErrorKind) -> &'static str {
         ErrorKind::Denied => "denied",
         ErrorKind::OldCluster => "old_cluster",
         ErrorKind::Io => "io",
+        ErrorKind::DirectoryLost => "directory_lost",
         ErrorKind::Conflict | ErrorKind::Contention => "conflict",
         ErrorKind::NotFound => "not_found",
         ErrorKind::NotInteger => "not_integer",

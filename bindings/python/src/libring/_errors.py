@@ -173,6 +173,10 @@ class OutOfBounds(RingError):
     key: bytes | None = None
 
 
+class DirectoryLost(RingError):
+    """The write would add data, and files of the data directories were removed. Nothing changed."""
+
+
 class DiskFull(RingError):
     """The write would add data, and a member's disk is full. Nothing changed."""
 
@@ -325,6 +329,7 @@ CLASSES: Final[dict[int, type[RingError]]] = {
     lib.RING_DISK_FULL: DiskFull,
     lib.RING_RUNNING: Running,
     lib.RING_HAS_WORKERS: HasWorkers,
+    lib.RING_DIRECTORY_LOST: DirectoryLost,
 }
 
 

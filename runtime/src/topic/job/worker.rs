@@ -17,7 +17,7 @@ use tracing::Instrument as _;
 use super::info::system_time;
 use super::{Payload, Queue};
 use crate::error::Error;
-use crate::error::causes::{is_disk_full, list_causes, with_causes};
+use crate::error::causes::{is_storage_refusal, list_causes, with_causes};
 use crate::error::input::InvalidInput;
 use crate::error::operation::Operation;
 use crate::topic::processor::run_handler;
@@ -291,7 +291,7 @@ impl<E: Into<Box<dyn std::error::Error>>> From<E> for JobError {
     fn from(error: E) -> Self {
         let kind = kind_of(&error);
         let error = error.into();
-        if is_disk_full(&*error) {
+        if is_storage_refusal(&*error) {
             return Self::of(Outcome::DISK_FULL, "");
         }
         let stack = if kind.is_empty() { String::new() } else { list_causes(&*error) };

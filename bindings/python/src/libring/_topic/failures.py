@@ -5,7 +5,7 @@ from __future__ import annotations
 import traceback
 from typing import Final, Literal, NamedTuple
 
-from libring._errors import DiskFull, Fenced
+from libring._errors import DirectoryLost, DiskFull, Fenced
 from libring._native.simulated import simulated_process
 from libring._native.values import Arg, Duration, to_nanos_or_zero
 from libring._ring import lib
@@ -89,7 +89,9 @@ def failure_of(error: BaseException) -> Failed:
         return failed._replace(kind="postponed", delay=error.delay)
     if isinstance(error, PermanentError):
         return failed._replace(kind="permanent")
-    return failed._replace(kind="disk_full") if isinstance(error, DiskFull) else failed
+    if isinstance(error, DiskFull | DirectoryLost):
+        return failed._replace(kind="disk_full")
+    return failed
 
 
 def unwrap(error: BaseException) -> BaseException:
