@@ -11,7 +11,7 @@
 //! | `submit`, `submit_transaction`, `submit_write`, `abandon` | calls with callbacks |
 //! | `listen`, `spawn` | callbacks and tasks on the node's threads |
 //! | `new_holder`, `is_lease_held`, `lease_left`, `valid_lease` | leases |
-//! | `prepare_work`, `new_subscription`, `extended_until`, `time_until` | workers and claims |
+//! | `prepare_work`, `new_subscription`,  `time_until` | workers and claims |
 //! | `shut_down`, `fail_stop`, `halt_on_defect`, `halt`, `defect` | stopping without an executor |
 
 pub use ring_core::call::{

@@ -215,7 +215,6 @@ impl Node {
     }
 
     /// Datagram counters, or `None` if this node does not gossip.
-    #[doc(hidden)]
     #[must_use]
     pub fn datagrams(&self) -> Option<DatagramCounts> {
         self.inner.shared.datagrams.as_ref().map(|datagrams| datagrams.counts())
@@ -350,7 +349,6 @@ impl Node {
     }
 
     /// Connection counters.
-    #[doc(hidden)]
     #[must_use]
     pub fn connections(&self) -> Connections {
         self.inner.shared.counters.read()

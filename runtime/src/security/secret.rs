@@ -113,17 +113,13 @@ impl Secret {
     }
 
     /// Whether a node with this secret also accepts another.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn has_accepted(&self) -> bool {
+    pub(crate) fn has_accepted(&self) -> bool {
         self.accepted.is_some()
     }
 
     /// The warning of a node that starts. It reports every accepted secret: nothing fails if that
     /// is wrong or forgotten, so nothing else would reveal it.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn warning(&self) -> Option<String> {
+    pub(crate) fn warning(&self) -> Option<String> {
         let mut all = self.problems();
         all.extend(self.has_accepted().then(|| ACCEPTS_ANOTHER.to_owned()));
         (!all.is_empty()).then(|| all.join("; "))

@@ -80,8 +80,10 @@ pub struct Sim(Run);
 
 /// The result of a scenario or of a host: `()`, or a `Result` whose error fails the run.
 pub trait Outcome {
+    /// Converts the outcome.
+    ///
+    /// # Errors
     /// The text of the failure, if there is one.
-    #[doc(hidden)]
     fn into_result(self) -> Result<(), String>;
 }
 

@@ -314,9 +314,7 @@ impl Node {
 
     /// Returns the earliest instant at which a claim can time out after a successful extension by
     /// `time`. Call this before requesting the extension. Used by bindings.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn extended_until(&self, time: Duration) -> Instant {
+    pub(crate) fn extended_until(&self, time: Duration) -> Instant {
         self.inner.shared.clock.instant() + countable(nanos(time))
     }
 

@@ -80,12 +80,8 @@ impl<T: Payload> Queue<T> {
     }
 
     /// The call of [`Queue::add_many`], whose partition is the queue's name, or `None` without
-    /// jobs. Used by bindings.
-    ///
-    /// # Errors
-    /// A payload cannot be encoded, or the options contradict each other.
-    #[doc(hidden)]
-    pub fn add_action(
+    /// jobs.
+    fn add_action(
         &self,
         all: impl IntoIterator<Item = (T, JobOptions)>,
     ) -> Result<Option<Action>, Error> {
@@ -123,7 +119,7 @@ impl Appends {
 }
 
 impl Added {
-    /// Converts the reply to [`Queue::add_action`]. Used by bindings.
+    /// Converts the reply to a call that adds jobs. Used by bindings.
     ///
     /// # Errors
     /// The queue has refused the jobs.
