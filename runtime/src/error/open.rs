@@ -143,6 +143,8 @@ pub enum OpenError {
     /// The open was cancelled or timed out, and the member, which is in memory, could not leave the
     /// cluster that had admitted it. Its replicas are lost, so check the cluster before a retry.
     NotLeft,
+    /// The shared member has peers, so a process without `listen` cannot host it.
+    HasPeers(ConfigError),
     /// The node halted before it was up.
     Halted(Halt),
     /// The node was closed before it was up.
@@ -173,7 +175,7 @@ impl OpenError {
     #[must_use]
     pub fn kind(&self) -> ErrorKind {
         match self {
-            Self::Config(_) | Self::NotLoopback { .. } => ErrorKind::Invalid,
+            Self::Config(_) | Self::NotLoopback { .. } | Self::HasPeers(_) => ErrorKind::Invalid,
             Self::Listen { .. }
             | Self::InUse { .. }
             | Self::Foreign { .. }
@@ -197,7 +199,8 @@ impl OpenError {
         }
     }
 
-    /// Whether the open has timed out without an effect, so that another attempt may succeed.
+    /// Whether the open has timed out, so that another attempt may succeed. A recovery that has
+    /// outlasted the timeout keeps its directory and its port until it ends.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         self.kind().is_retryable()
@@ -302,7 +305,7 @@ impl From<StartError> for OpenError {
 impl fmt::Display for OpenError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Config(error) => error.fmt(f),
+            Self::Config(error) | Self::HasPeers(error) => error.fmt(f),
             Self::Listen { address, source } => {
                 write!(f, "cannot listen on {address}: {source}; {}", listen_hint(source))
             }
@@ -361,15 +364,7 @@ impl fmt::Display for OpenError {
             Self::System(source) => write!(f, "the system refused a resource: {source}"),
             Self::Unreachable { join, cause, detail } => {
                 write!(f, "no member answers at {}", join.join(", "))?;
-                match cause {
-                    UnreachableCause::ClusterName | UnreachableCause::Rejected => {
-                        detail.iter().try_for_each(|why| write!(f, "; one refused: {why}"))
-                    }
-                    UnreachableCause::Silence | UnreachableCause::ConnectionRefused => {
-                        detail.iter().try_for_each(|problem| write!(f, "; {problem}"))?;
-                        write!(f, "; check that the cluster runs and that the addresses are right")
-                    }
-                }
+                cause.explain(detail.as_deref(), f)
             }
             Self::Host { problem } => f.write_str(problem),
             Self::TimedOut { reason } => write!(f, "the node was not up in time: {reason}"),
@@ -390,6 +385,20 @@ impl fmt::Display for OpenError {
     }
 }
 
+impl UnreachableCause {
+    fn explain(self, detail: Option<&str>, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::ClusterName | Self::Rejected => {
+                detail.iter().try_for_each(|why| write!(f, "; one refused: {why}"))
+            }
+            Self::Silence | Self::ConnectionRefused => {
+                detail.iter().try_for_each(|problem| write!(f, "; {problem}"))?;
+                write!(f, "; check that the cluster runs and that the addresses are right")
+            }
+        }
+    }
+}
+
 /// Why a shared node does not leave on close.
 pub(crate) const LEAVES_WHILE_SHARED: &str = "a shared node cannot leave on close, because other \
                                               processes still use its member: use `ring leave`";
@@ -403,7 +412,7 @@ pub const HANDLES_WHILE_SHARED: &str = "a shared node cannot handle requests, be
 impl std::error::Error for OpenError {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         match self {
-            Self::Config(error) => Some(error),
+            Self::Config(error) | Self::HasPeers(error) => Some(error),
             Self::Listen { source, .. }
             | Self::Directory { source, .. }
             | Self::Unreadable { source, .. } => Some(source),

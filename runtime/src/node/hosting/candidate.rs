@@ -205,7 +205,7 @@ impl Candidate {
         }
         let tenure = match started {
             Ok(tenure) => tenure,
-            Err(OpenError::Config(error)) if error == has_peers_error() => {
+            Err(OpenError::HasPeers(_)) => {
                 self.has_found_peers = true;
                 self.publish(&lock, HostState::Stopped, String::new());
                 return Ok(());
@@ -368,7 +368,8 @@ fn cause_of(error: &OpenError) -> Cause {
         OpenError::Directory { source, .. } if wrong_paths.contains(&source.kind()) => {
             Cause::Configuration
         }
-        OpenError::Config(_)
+        OpenError::HasPeers(_)
+        | OpenError::Config(_)
         | OpenError::Listen { .. }
         | OpenError::NotLoopback { .. }
         | OpenError::Foreign { .. }

@@ -55,9 +55,13 @@ impl Located {
             Some(member) if is_locked => {
                 Ok(Some(Self { address, cluster: member.cluster, silence }))
             }
-            // A host that has failed releases the lock until its next attempt.
-            _ if is_locked || file.state == HostState::Failed => {
-                Err(OpenError::Host { problem: silence })
+            _ if is_locked => Err(OpenError::Host { problem: silence }),
+            // A host that has failed releases the lock until its next attempt, but may also have
+            // exited.
+            _ if file.state == HostState::Failed => {
+                let problem =
+                    format!("no process runs the member now; at the last attempt, {silence}");
+                Err(OpenError::Host { problem })
             }
             _ => Ok(None),
         }

@@ -167,7 +167,11 @@ impl Conditions {
             (None, Some(genesis)) => genesis.members.iter().any(|it| it.birth != wal.birth),
             (None, None) => false,
         };
-        if self.is_local && has_peers { Err(OpenError::Config(has_peers_error())) } else { Ok(()) }
+        if self.is_local && has_peers {
+            Err(OpenError::HasPeers(has_peers_error()))
+        } else {
+            Ok(())
+        }
     }
 
     /// Whether the member must go on leaving, instead of registering again.
