@@ -41,7 +41,7 @@ const UNUSED_VARIANTS: Exemptions = &[
     ("TopicOp::Register", FOR_PROCS),
     ("TopicOp::Unregister", FOR_PROCS),
     ("TopicQuery::LastAttempt", FOR_PROCS),
-    ("TopicQuery::Claims", "no supported release sends it"),
+    ("TopicQuery::Claims", "only a node of 0.7.0 sends it, before format 7"),
 ];
 const FOR_SCHEDULES: &str = "a leader sends it itself, for the schedules of `SetCron`";
 const FOR_PROCS: &str = "the node sends it itself, for the claims and procs of its callers";

@@ -76,8 +76,7 @@ pub enum TopicAction {
         id: ClaimId,
         /// The delay before the next delivery; `None` uses the proc's backoff.
         delay: Option<Duration>,
-        /// The error text to store in the dead letter's headers. It is ignored in a cluster below
-        /// version 6, which does not support headers.
+        /// The error text to store in the dead letter's headers.
         error: Option<String>,
     },
     /// Extends a claim, so that it stays open for at least `time` from now. Returns `Reply::Topic`.

@@ -51,8 +51,8 @@ pub(super) enum QueryKind {
         /// Whether the member is also requested to leave.
         leave: Leave,
     },
-    /// Completes the reply to an `Info` query with the leader from the responder's status. Before
-    /// cluster version 7, the response itself names no leader.
+    /// Completes the reply to an `Info` query with the leader from the responder's status. A member
+    /// of 0.7.0 names no leader in its response until it has learned the cluster version.
     Leader {
         member: MemberId,
         reply: Box<Reply>,

@@ -55,8 +55,8 @@ pub extern "C" fn ring_status_name(s: ring_status_t) -> *const c_char {
 
 /// Returns the whole message of an error. A message of over 239 bytes loses its middle in
 /// `err->text`, and each thread keeps the last such message. Any other error gives `err->text`.
-/// Ownership: the string is NUL-terminated. It is valid as long as `err` is, and until the thread's
-/// next call that fails.
+/// Ownership: the string is NUL-terminated. It is valid as long as `err` is, until the thread
+/// makes another call or exits. Pass only the thread's latest error.
 /// Threads: the one that got the error, also in callbacks; never blocks.
 /// Returns: the message, or "" for NULL; never fails.
 // SAFETY: the prefix `ring_` keeps the symbol unique.

@@ -215,9 +215,7 @@ pub(crate) fn event_from(event: &NodeEvent) -> Option<Event> {
         }
         // The host gets this information from RING_OP_TRACK, ring_node_open(), RING_OP_MEMBERS,
         // RING_OP_OWNERS and RING_OP_REPLICATION instead.
-        NodeEvent::Ring(
-            RingEvent::Left { .. } | RingEvent::NextChanged { .. } | RingEvent::Came { .. },
-        )
+        NodeEvent::Ring(_)
         | NodeEvent::LeaseRenewed { .. }
         | NodeEvent::Up { .. }
         | NodeEvent::DirectoryChanged { .. }

@@ -66,7 +66,6 @@ impl BackupError {
 
 impl fmt::Display for BackupError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        use io::ErrorKind::{BrokenPipe, IsADirectory, NotADirectory, NotFound};
         match self {
             Self::File(error) => error.fmt(f),
             Self::Take(error) => error.fmt(f),
@@ -91,18 +90,7 @@ impl fmt::Display for BackupError {
             }
             Self::Io { path, attempt, source } => {
                 write!(f, "cannot {attempt} {}: {source}; ", path.display())?;
-                if [NotFound, IsADirectory, NotADirectory].contains(&source.kind()) {
-                    f.write_str("check the file's name")
-                } else if source.kind() == BrokenPipe {
-                    f.write_str("the stream's reader exited before the backup was complete")
-                } else if *attempt == SYNC_DIRECTORY {
-                    f.write_str(
-                        "a backup needs a directory that this user may read and whose file system \
-                         can sync it: choose another one, or write the backup to a stream",
-                    )
-                } else {
-                    f.write_str(&hint(attempt, path, source))
-                }
+                write_io_remedy(f, attempt, path, source)
             }
             Self::Exists(path) => write!(
                 f,
@@ -148,6 +136,27 @@ impl fmt::Display for BackupError {
             Self::Cancelled => f.write_str("it was cancelled"),
             Self::Simulated => f.write_str("backups are not simulated: test them on real nodes"),
         }
+    }
+}
+
+fn write_io_remedy(
+    f: &mut fmt::Formatter<'_>,
+    attempt: &str,
+    path: &Path,
+    source: &io::Error,
+) -> fmt::Result {
+    use io::ErrorKind::{BrokenPipe, IsADirectory, NotADirectory, NotFound};
+    if [NotFound, IsADirectory, NotADirectory].contains(&source.kind()) {
+        f.write_str("check the file's name")
+    } else if source.kind() == BrokenPipe {
+        f.write_str("the stream's reader exited before the backup was complete")
+    } else if attempt == SYNC_DIRECTORY {
+        f.write_str(
+            "a backup needs a directory that this user may read and whose file system \
+             can sync it: choose another one, or write the backup to a stream",
+        )
+    } else {
+        f.write_str(&hint(attempt, path, source))
     }
 }
 

@@ -153,13 +153,13 @@ pub(crate) fn log_event(event: &Event, name_of: impl FnOnce(MemberId) -> String)
             tracing::warn!(name: "majority lost", "no majority is connected: calls wait for one");
         }
         Event::Halted { reason } => tracing::error!(%reason, "halted"),
-        // A rejection by a peer is logged where the peer's address is known.
-        Event::PeerRefused { by_us: false, .. } => {}
         Event::PeerRefused { member, address, reason, by_us: true, older } => {
             let member = member.map(display);
             let why = explain_refused(reason, older.as_deref());
             tracing::warn!(member, address, "it was refused, because: {why}");
         }
+        // A rejection by a peer is logged where the peer's address is known.
+        Event::PeerRefused { .. } => {}
         Event::LeaderChanged { group, term, leader } => {
             tracing::debug!(%group, %term, leader = leader.map(display), "leader changed");
         }

@@ -3,6 +3,11 @@
 //!
 //! A node of an earlier release runs the current code with a lower format: it offers and accepts
 //! at most that format in handshakes, and never raises the cluster's format above it.
+//!
+//! # Limits
+//!
+//! All nodes admit the previous format as a protocol version, although no real node does. Only the
+//! tests in `tests/tests/rollback` run the code of an earlier release.
 
 use std::fmt;
 

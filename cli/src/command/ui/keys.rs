@@ -1,6 +1,6 @@
 //! Partitions and their keys.
 
-use libring::{Bytes, Expect, Expiry, Failure, Node, Range, Revision, ScanError, Ttl};
+use libring::{Bytes, Expect, Expiry, Node, Range, Revision, ScanError, Ttl};
 use ring_core::ids::len_u64;
 use serde_json::{Value, json};
 

@@ -17,9 +17,8 @@
 //!
 //! # Limits
 //!
-//! A member before protocol version 7 gets no offer, and counts as ready. A leader that has removed
-//! itself from its group sends `TimeoutNow` without an offer, because it must step down anyway.
-//! So does a leader that has lost its state (`raft/refill.rs`).
+//! A leader that has removed itself from its group sends `TimeoutNow` without an offer, because it
+//! must step down anyway. So does a leader that has lost its state (`raft/refill.rs`).
 
 use alloc::vec::Vec;
 use core::mem;

@@ -9,8 +9,7 @@
 //! replica. A replica that has deferred the query, or is sending a large response, prevents this by
 //! sending [`AskError::Pending`]. The caller then repeats the query at the same replica, and that
 //! replica does not run the query again. The replica repeats `Pending` only while its store or the
-//! connection makes progress, so callers move away from a stuck replica. Callers older than
-//! protocol version 6 do not support `Pending`; each replica that they try runs the query once.
+//! connection makes progress, so callers move away from a stuck replica.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

@@ -28,10 +28,7 @@
 //! # Limits
 //!
 //! Votes and other small WAL records are written regardless, so a member still halts if another
-//! program takes the last bytes. A member before protocol version 7 reports no level, and counts
-//! as normal. Rule 4 gives it no group, because it might hand that back at once, so a leader
-//! without room may have to refuse commands during an upgrade. A caller of that age, or in a
-//! cluster of an earlier format, gets `Locked`.
+//! program takes the last bytes.
 
 mod admission;
 mod allowance;
