@@ -66,15 +66,17 @@ test('what a handler throws decides the next start, and whether an attempt is us
       new Postpone(10_000),
       new Retry(20_000, 'busy'),
       Reflect.construct(RingError, [constants.RING_DISK_FULL]),
+      Reflect.construct(RingError, [constants.RING_DIRECTORY_LOST]),
       'third',
       new Error('last'),
     ];
     const seen = await watch(queue, () => Promise.reject(errors.shift()));
     const { id } = await queue.add(1);
     await sleep(60_000);
-    assertNear(seen.timesOf(1), [0, 1, 11, 31, 36, 40], 1);
+    assertNear(seen.timesOf(1), [0, 1, 11, 31, 36, 41, 45], 1);
     const attempts = seen.starts.map(({ job }) => `${job.attempt} ${job.lastError ?? '-'}`);
-    assert.deepEqual(attempts, ['1 -', '2 first', '2 first', '3 busy', '3 busy', '4 third']);
+    const postponed = ['3 busy', '3 busy', '3 busy'];
+    assert.deepEqual(attempts, ['1 -', '2 first', '2 first', ...postponed, '4 third']);
     const reported = seen.errors.map(String);
     assert.deepEqual(reported, ['Error: first', 'Retry: busy', 'third', 'Error: last']);
     const job = await queue.get(id);

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from libring import (
     Conflict,
+    DirectoryLost,
     DiskFull,
     Fenced,
     Job,
@@ -41,6 +42,8 @@ def obey(job: Job[str]) -> None:
             raise ExceptionGroup("a task group", [PermanentError("gone")])
         case "full":
             raise DiskFull("m1 has no room")
+        case "lost":
+            raise DirectoryLost("m1 has lost its LOCK")
         case "die":
             os.kill(os.getpid(), 9)
 

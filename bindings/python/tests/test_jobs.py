@@ -276,7 +276,7 @@ async def test_an_exception_decides_what_becomes_of_the_job(suffix: str, process
     }
     if processes:
         expected["die"] = ("retrying", 1, "RuntimeError: the handler's process has ended: -9", 1)
-    expected["full"] = ("retrying", 0, None, 0)
+    expected["full"] = expected["lost"] = ("retrying", 0, None, 0)
     failed: list[str] = []
     async with one() as node:
         queue = node.queue("q")
