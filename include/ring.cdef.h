@@ -712,6 +712,7 @@ typedef struct {
 #define RING_DISK_FULL -44
 #define RING_RUNNING -45
 #define RING_HAS_WORKERS -46
+#define RING_DIRECTORY_LOST -47
 uint32_t ring_abi(void);
 const char *ring_version(void);
 const char *ring_status_name(ring_status_t s);

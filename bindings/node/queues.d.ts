@@ -147,9 +147,9 @@ export interface QueueStatus {
   schedules: number;
   /** The earliest occurrence of any schedule, in milliseconds since 1970. */
   nextOccurrence?: number;
-  /** The size of the kept payloads and headers, without results. Absent before format 8. */
+  /** The size of the kept payloads and headers, without results. */
   bytes?: number;
-  /** The id of the oldest job that is waiting, running or retrying. Absent before format 8. */
+  /** The id of the oldest job that is waiting, running or retrying. */
   oldestJob?: string;
   /** The number of workers. Absent while it is unknown, as for 15 seconds after an election. */
   workers?: number;

@@ -34,9 +34,9 @@ class QueueStatus:
     next_occurrence: datetime | None
     """The earliest occurrence that a schedule has not handled."""
     bytes: int | None = None
-    """The size of the kept payloads and headers, without results; `None` before format 8."""
+    """The size of the kept payloads and headers, without results."""
     oldest_job: LogId | None = None
-    """The id of the oldest job that is waiting, running or retrying; `None` before format 8."""
+    """The id of the oldest job that is waiting, running or retrying."""
     workers: int | None = None
     """The number of workers; `None` while it is unknown, as for 15 s after an election."""
     cancelled: int = 0
