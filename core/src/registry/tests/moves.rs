@@ -343,6 +343,17 @@ proptest! {
     }
 }
 
+/// The newcomer is the preferred leader of a shard, although its order is overdue.
+#[test]
+fn no_table_is_written_while_the_only_possible_recipient_is_absent() {
+    let mut cluster = Cluster::new(3, 6, 2);
+    let newcomer = cluster.replace(MemberId(1));
+    cluster.plan();
+    cluster.absent.insert(newcomer);
+    cluster.run();
+    assert!(!cluster.plan());
+}
+
 #[test]
 fn a_cluster_grows_from_3_to_24_members_with_few_copies() {
     let mut cluster = Cluster::new(3, 16, 4);
