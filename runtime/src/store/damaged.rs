@@ -75,7 +75,7 @@ type Visit<'a> = &'a mut dyn FnMut(&[u8], Option<&[u8]>, bool) -> bool;
 impl DamagedStore {
     /// Reads all tables. Returns `None` if the store is sound.
     pub(crate) fn open(dir: &Path) -> Result<Option<Self>, OpenError> {
-        let list = manifest::check_marker(dir).and_then(|_| manifest::read(dir));
+        let list = manifest::check_marker(dir).and_then(|_| manifest::salvage(dir));
         let list = list.map_err(|problem| problem.into_error(dir))?;
         let is_sound = |(id, sum): (&u64, &u128)| manifest::verify_checksum(dir, *id, *sum).is_ok();
         if list.layout.holes.is_empty() && list.tables.iter().all(is_sound) {

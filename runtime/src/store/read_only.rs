@@ -32,10 +32,10 @@ impl Aside {
             DirBuilder::new().mode(0o700).create(&dir)?;
             let aside = Self { dir: dir.clone(), original: store.into() };
             let store = store.canonicalize()?;
-            for file in [Path::new(MARKER), Path::new(CURRENT), &list.file] {
-                let name = file.file_name().unwrap_or_default();
-                fs::copy(store.join(name), dir.join(name))?;
-            }
+            fs::copy(store.join(MARKER), dir.join(MARKER))?;
+            let (name, bytes) = (manifest::file_name(list.number), fs::read(&list.file)?);
+            fs::write(dir.join(CURRENT), manifest::encode_current(list.number, &bytes)?)?;
+            fs::write(dir.join(name), bytes)?;
             fs::create_dir(dir.join(TABLES))?;
             for id in list.tables.keys() {
                 let table = Path::new(TABLES).join(id.to_string());
@@ -81,7 +81,7 @@ pub(crate) struct ReadOnlyStore {
 impl ReadOnlyStore {
     pub(crate) fn open(store: &Path) -> Result<Self, OpenError> {
         super::page_cache::evict_store(store);
-        let list = manifest::check_marker(store).and_then(|_| manifest::read(store));
+        let list = manifest::check_marker(store).and_then(|_| manifest::salvage(store));
         let list = list.and_then(|list| manifest::check_frames(store, &list).map(|()| list));
         let list = list.map_err(|problem| problem.into_error(store))?;
         // No merge thread verifies the tables of earlier releases. Reads will find bad blocks.

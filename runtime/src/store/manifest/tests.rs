@@ -149,6 +149,25 @@ fn flip_all() {
 }
 
 /// A foreign file is reported with the remedy. Neither the foreign file nor any table is removed.
+/// This is how `ring recover` reads the store of a member that has no peers.
+#[test]
+fn a_store_is_readable_despite_any_bad_byte_in_current_but_none_in_its_manifest() {
+    let (dir, held) = filled();
+    let manifest = read(dir.path()).unwrap().file;
+    for (path, is_readable) in [(dir.path().join(CURRENT), true), (manifest, false)] {
+        let sound = fs::read(&path).unwrap();
+        for place in 0..25 {
+            let mut damaged = sound.clone();
+            damaged[place] ^= 0xff;
+            fs::write(&path, damaged).unwrap();
+            let store = crate::store::ReadOnlyStore::open(dir.path());
+            let found = store.ok().map(|it| ring_core::store::View::get(&it, &held[0].0).unwrap());
+            assert_eq!(found, is_readable.then(|| Some(held[0].1.clone())), "{path:?} {place}");
+        }
+        fs::write(&path, sound).unwrap();
+    }
+}
+
 #[test]
 fn a_foreign_file_is_named() {
     let (dir, held) = filled();
@@ -173,7 +192,7 @@ fn a_foreign_file_is_named() {
 fn refuse_guest(dir: &Path, path: &Path) {
     let why = read_all(dir).unwrap_err();
     let name = path.display().to_string();
-    assert!(why.contains(&format!("{name} does not belong there: remove it")), "{why}");
+    assert!(why.contains(&format!("{name} does not belong there; remove it")), "{why}");
     assert!(!why.contains("replace"), "the remedy must not discard data: {why}");
     let found = problems(dir).problems;
     assert!(found.len() == 1 && found[0].path == path, "{found:?}");
