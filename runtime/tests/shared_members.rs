@@ -255,6 +255,8 @@ async fn a_removed_lock_fails_writes_for_good_and_with_one_remedy() {
     for text in [&error.to_string(), &log.lines("the file LOCK")[0]] {
         assert!(text.contains(&remedy), "{text}");
     }
+    let located = libring::raw::Located::find(dir.path()).unwrap();
+    assert!(located.is_some(), "the command must reach the member, for that backup");
 
     host.close().await.unwrap();
     let host = open(&alone(dir.path())).await;

@@ -7,7 +7,7 @@ use ring_core::ConfigError;
 
 use super::takeover::UNHOSTED_MAX;
 use crate::data_dir::host_file::{HostFile, HostState};
-use crate::data_dir::{self, SOCKET};
+use crate::data_dir::{self, LOCK, SOCKET};
 use crate::error::open::OpenError;
 use crate::options::address::UNIX;
 
@@ -40,7 +40,10 @@ impl Located {
                 let problem = format!("{} is not the directory of a shared member", dir.display());
                 return Err(OpenError::Config(ConfigError { field: "data", problem }));
             };
-            if is_late || (is_locked && file.state == HostState::Up && file.member.is_some()) {
+            let is_up = file.state == HostState::Up && file.member.is_some();
+            // A member whose LOCK was removed keeps running, so that it can be backed up.
+            let is_locked = is_locked || (is_up && !dir.join(LOCK).exists());
+            if is_late || (is_locked && is_up) {
                 return Self::of(&dir, file, is_locked);
             }
             std::thread::sleep(INTERVAL);
