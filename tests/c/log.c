@@ -131,7 +131,7 @@ static void opens_that_fail(const char *dir) {
   o = new_options(&seen);
   o.keys_dir = ring_text(keys);
   CHECK_STATUS(ring_node_open(&o, NULL, &node, NULL), RING_INVALID);
-  CHECK(seen.frees == 1 && seen.warnings == 1 && seen.lines == 1);
+  CHECK(seen.frees == 1 && seen.warnings == 1 && seen.errors == 1 && seen.lines == 2);
   CHECK(strstr(seen.warning, "/a\\nb/key.pem") && strstr(seen.warning, "chmod 600"));
 }
 

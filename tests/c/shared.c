@@ -116,7 +116,7 @@ int main(int argc, char **argv) {
   for (int number = 1; fgets(command, sizeof command, stdin); number++) {
     ring_error_t err;
     if (!node && libring_open(&options, &node, &err) != RING_OK) {
-      fprintf(stderr, "the open failed: %s\n", err.text);
+      fprintf(stderr, "the open failed: %s\n", ring_error_message(&err));
       return 1;
     }
     printf("reply %d: %" PRIu64 "\n", number, run(node, command));

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use libring::backup::{self, Control, NewMember};
+use libring::backup::{self, BackupError, Control, NewMember, TakeError};
 use libring::diagnostics::Holder;
 use libring::errors::SemaphoreError;
 use libring::{
@@ -188,7 +188,12 @@ async fn a_backup_of_format_4_is_restored_with_more_shards() {
     let dir = unpacked(4);
     let (file, new) = (dir.path().join("file"), dir.path().join("new"));
     let old = Node::open(options(dir.path())).await.expect("the node opens");
-    old.backup(&file, Control::default()).await.expect("open transactions are resolved");
+    // A backup waits only 2 s for the transactions that the crash has left open.
+    let deadline = Instant::now() + WAIT_TIMEOUT;
+    while let Err(error) = old.backup(&file, Control::default()).await {
+        let is_open = matches!(error, BackupError::Take(TakeError::Open(_)));
+        assert!(is_open && Instant::now() < deadline, "{error}");
+    }
     let node = Node::open(resharded(&file, &new, 16).await).await.expect("the node opens");
 
     assert_eq!(node.topic("orders").status().await, old.topic("orders").status().await);

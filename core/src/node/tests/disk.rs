@@ -66,6 +66,7 @@ fn a_lost_directory_is_not_reported_as_a_full_disk() {
         let mut cluster = Cluster::with_free([500; 3]);
         let now = cluster.now.instant;
         cluster.members.iter_mut().for_each(|member| member.node.note_lost_directory(now));
+        cluster.settle();
         let result = cluster.call(caller, put("new", "v"));
         assert!(matches!(result, Err(Failure::DirectoryLost(_))), "{result:?}");
         assert!(is_absent(&mut cluster, "new"));

@@ -134,12 +134,8 @@ const WEEKDAYS: [&str; 7] = ["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"];
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
 
     use super::*;
-    use crate::call::{Action, TopicAction};
-    use crate::shard::topic::job::command::JobCommand;
-    use crate::shard::topic::job::cron::{CronSpec, Recurrence};
 
     #[test]
     fn a_range_wraps_in_every_field() {
@@ -156,15 +152,10 @@ mod tests {
     }
 
     #[test]
-    fn only_a_range_that_wraps_needs_format_8() {
-        let since = |weekday| {
-            let expression = format!("0 9-17 * * {weekday}");
-            let spec = CronSpec::new(Recurrence::Cron { expression, time_zone: "UTC".into() });
-            let command =
-                JobCommand::SetCron { name: "s".into(), spec: spec.into(), body: Bytes::new() };
-            Action::Topic(TopicAction::Job { name: "q".into(), command }).since()
-        };
-        assert_eq!(["FRI-SUN", "SUN-SUN", "5-7", "FRI-MON", "5-0"].map(since), [7, 7, 7, 8, 8]);
+    fn only_a_range_that_wraps_is_replaced() {
+        let wraps = |weekday| unwrap_ranges(&format!("0 9-17 * * {weekday}")).is_some();
+        let found = ["FRI-SUN", "SUN-SUN", "5-7", "FRI-MON", "5-0"].map(wraps);
+        assert_eq!(found, [false, false, false, true, true]);
     }
 
     #[test]
