@@ -77,7 +77,7 @@ impl Load {
     /// Checks the keys, transactions, locks and samples so far, while the load continues.
     pub(crate) fn check(&self) {
         self.advance();
-        self.runtime.block_on(self.check_writes(&self.client));
+        self.runtime.block_on(self.check_writes(&self.client, false));
     }
 
     /// Stops the callers, lets the jobs run, and checks everything.
@@ -85,23 +85,23 @@ impl Load {
         self.runtime.block_on(self.callers.shutdown());
         let jobs = self.client.queue::<String>("jobs");
         self.runtime.block_on(jobs.wait_until_done(WAIT_TIMEOUT)).expect("all jobs run");
-        self.runtime.block_on(self.check_all(&self.client));
+        self.runtime.block_on(self.check_all(&self.client, false));
     }
 
     /// Checks a cluster that was restored from a backup of the finished load.
     pub(crate) fn check_on(&self, cluster: &Deployment) {
-        self.runtime.block_on(async { self.check_all(&cluster.client().await).await });
+        self.runtime.block_on(async { self.check_all(&cluster.client().await, true).await });
     }
 
-    async fn check_all(&self, client: &Node) {
-        self.check_writes(client).await;
+    async fn check_all(&self, client: &Node, is_restored: bool) {
+        self.check_writes(client, is_restored).await;
         let runs = read(client, "runs").await;
         for job in &self.acknowledged.borrow()[&Call::Job] {
             assert_eq!(runs.get(job), Some(&Bytes::from("1")), "the completions of job {job}");
         }
     }
 
-    async fn check_writes(&self, client: &Node) {
+    async fn check_writes(&self, client: &Node, is_restored: bool) {
         let acknowledged = self.acknowledged.borrow().clone();
         let of_transactions = PARTITIONS.map(|partition| (Call::Transaction, partition));
         for (call, partition) in of_transactions.into_iter().chain([(Call::Put, "keys")]) {
@@ -115,7 +115,7 @@ impl Load {
         let bulk = read(client, "bulk").await;
         assert!((0..BULK_KEYS).all(|key| bulk[&key.into()] == vec![key; BULK_VALUE_BYTES]));
         for name in &self.samples {
-            samples::check(client, name).await.expect("the samples can be read");
+            samples::check(client, name, is_restored).await.expect("the samples can be read");
         }
     }
 }

@@ -29,8 +29,8 @@ pub(crate) async fn write(client: &Node, name: &str) -> Result<(), Error> {
     write_jobs(&queue(client, name)).await
 }
 
-/// Checks a set of samples, and leaves it unchanged.
-pub(crate) async fn check(client: &Node, name: &str) -> Result<(), Error> {
+/// Checks a set of samples, and leaves it unchanged. A restore removes the holders of leases.
+pub(crate) async fn check(client: &Node, name: &str, is_restored: bool) -> Result<(), Error> {
     let keys = client.partition(name);
     let ttl = keys.ttl("expiring").await?;
     assert!(matches!(ttl, Some(Ttl::Left(left)) if left > DAY / 2), "{name}: {ttl:?}");
@@ -39,7 +39,8 @@ pub(crate) async fn check(client: &Node, name: &str) -> Result<(), Error> {
 
     let semaphore = client.semaphore(name, None).read().await?;
     let holders: Vec<_> = semaphore.holders.into_iter().map(|it| it.holder).collect();
-    assert_eq!((semaphore.permits, holders), (2, vec![Bytes::from("holder")]), "{name}");
+    let expected = Vec::from_iter((!is_restored).then_some(Bytes::from("holder")));
+    assert_eq!((semaphore.permits, holders), (2, expected), "{name}");
 
     let topic = client.topic(name);
     let repeated = topic.commit_with("unread", CommitOptions::new().dedupe("once")).await?;
