@@ -1,6 +1,6 @@
 //! The store interface: an ordered map with atomic batches and consistent snapshots. The world
 //! provides the implementation. The node never accesses the store from its own thread. It emits
-//! [`StoreTask`]s, and the world runs them in order on its store thread through
+//! `StoreTask`s, and the world runs them in order on its store thread through
 //! [`crate::shard::Worker`].
 
 mod damage;

@@ -46,7 +46,7 @@
 //!    regardless of declared lengths, or start at the length of an earlier message. A [`Decoder`]
 //!    holds at most one incomplete frame, and one incomplete message per lane.
 //! 2. Exhaust memory through decoding. A list element takes at most 256 bytes in memory, and at
-//!    most 32 times its encoded size. A list has at most as many elements as [`bounded`] allows. A
+//!    most 32 times its encoded size. A list has at most as many elements as `bounded` allows. A
 //!    message of *n* bytes therefore decodes to at most about 32·*n* bytes (twice that while a list
 //!    grows). A decoded list is at most 8 MiB larger than its encoding. Messages nest at most
 //!    one level deep.
