@@ -103,6 +103,21 @@ fn an_unreachable_member_is_named_and_a_late_check_has_no_effect() {
     cluster.assert_format(AUTOMATIC);
 }
 
+/// It still holds replicas, and may return with the previous release.
+#[test]
+fn a_lost_member_prevents_the_finalization() {
+    let mut cluster = Cluster::upgraded();
+    cluster.cut_off(2);
+    cluster.run(SECOND * 5);
+    let leader = cluster.leaders(GroupId::DIRECTORY)[0];
+    let lose = crate::registry::Change::Lose(cluster.members[2].node.me());
+    cluster.members[leader].node.controller.director_mut().ask(lose);
+    cluster.run(SECOND * 5);
+
+    assert_eq!(cluster.finalize(0), Err((Failure::Deadline, Some("m2".into()))));
+    cluster.assert_format(AUTOMATIC);
+}
+
 #[test]
 fn a_cancelled_call_does_not_proceed_when_its_obstacle_is_gone() {
     let mut cluster = Cluster::upgraded();
