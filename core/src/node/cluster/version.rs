@@ -24,8 +24,9 @@
 //!
 //! # Limits
 //!
-//! Only entries record the version. If all initial members stop before the first entry, the cluster
-//! cannot be distinguished from one that an earlier release created, and needs a finalization too.
+//! Only entries record the version. If all initial members crash before the first entry, the
+//! cluster cannot be distinguished from one that an earlier release created, and needs a
+//! finalization too.
 //!
 //! A bootstrap from a fixed list cannot abort, so its version applies as soon as one member has met
 //! all others. A member that is rolled back after that is refused, as in any new cluster.
@@ -95,6 +96,14 @@ impl Cluster {
     pub(in crate::node) fn awaits_finalization(&self, replicas: &Replicas) -> bool {
         let Versions { cluster, floor, .. } = self.versions;
         cluster >= floor && replicas.values().all(|group| group.logged_version() <= cluster)
+    }
+
+    /// False until this member of a new cluster has the first entry, which alone records the
+    /// version. A clean shutdown waits for that entry.
+    pub(in crate::node) fn is_version_logged(&self, replicas: &Replicas) -> bool {
+        let Versions { cluster, floor, .. } = self.versions;
+        let logged = replicas.values().map(|group| group.logged_version()).max();
+        cluster <= floor || logged.is_none_or(|logged| logged > format::BASE)
     }
 
     /// See [`Node::bootstrap_with_previous_format`](crate::Node::bootstrap_with_previous_format).

@@ -120,3 +120,26 @@ fn a_sole_member_that_stops_before_its_first_election_still_serves_calls() {
     resign(&mut cluster, 0);
     assert!(matches!(cluster.call(0, put("k", "v")), Ok(Reply::Written { .. })));
 }
+
+#[test]
+fn a_new_cluster_records_its_format_before_it_stops() {
+    for count in [1, 3] {
+        let mut cluster = Cluster::start(count);
+        let is_up = |member: &Member| member.events.iter().any(|it| matches!(it, Event::Up { .. }));
+        while !cluster.members.iter().all(is_up) {
+            if !cluster.turn() {
+                cluster.now.instant = cluster.now.instant + Duration::from_millis(10);
+            }
+        }
+
+        (0..count).for_each(|member| resign(&mut cluster, member));
+        while (0..count).any(|member| is_resigning(&cluster, member)) {
+            cluster.run(Duration::from_millis(10));
+        }
+
+        for member in &cluster.members {
+            let logged = member.node.replicas.values().map(|group| group.logged_version()).max();
+            assert_eq!(logged, Some(crate::shard::PAYLOAD_VERSION), "{count} members");
+        }
+    }
+}
