@@ -132,4 +132,10 @@ export interface OpenOptions extends Omit<Options, 'join'> {
    * members of that release can join it. Set it on every initial member.
    */
   previousFormat?: boolean | undefined;
+  /**
+   * A member without `join` creates its cluster at once, and keeps serving it although members of
+   * another cluster of the same name dial its address. Only for a program that merges clusters
+   * itself, as the drop-in modules do.
+   */
+  startAlone?: boolean | undefined;
 }

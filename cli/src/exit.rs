@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use libring::diagnostics::Diagnostics;
 use libring::errors::SemaphoreError;
-use libring::{Error, ErrorKind, OpenError};
+use libring::{Error, ErrorKind, Halt, OpenError};
 use ring_cli_bulk::escape::{escape, escape_lines, json_text};
 use serde_json::{Map, Value};
 use tracing::Level;
@@ -113,6 +113,8 @@ impl Stop {
             Code::Usage
         } else if matches!(error, OpenError::Unreachable { .. }) {
             Code::Unreachable
+        } else if let OpenError::Halted(halt) = error {
+            Code::of_halt(halt)
         } else {
             Code::Member
         };
@@ -134,6 +136,13 @@ impl Stop {
                 code.into()
             }
         }
+    }
+}
+
+impl Code {
+    /// No restart with the same flags helps a member that would serve a second cluster.
+    pub(crate) fn of_halt(halt: &Halt) -> Self {
+        if matches!(halt, Halt::OtherCluster { .. }) { Self::Usage } else { Self::Member }
     }
 }
 

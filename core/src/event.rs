@@ -279,7 +279,8 @@ pub enum Halt {
     /// A peer is connected to another running instance of this member. One of the two data
     /// directories is a copy.
     Twin,
-    /// A peer with this cluster's name belongs to another cluster.
+    /// This member bootstraps or runs a cluster alone, but a member of another cluster with the
+    /// same name has dialled it. It has probably lost the data with which it belonged to that one.
     OtherCluster {
         /// The peer's cluster.
         theirs: ClusterId,
@@ -326,9 +327,10 @@ impl fmt::Display for Halt {
             ),
             Self::OtherCluster { theirs } => write!(
                 f,
-                "a peer has this cluster's name but belongs to another cluster ({theirs}): two \
-                 clusters cannot merge; correct the list of members, or empty the directory that \
-                 is wrong"
+                "a running cluster of this name ({theirs}) expects a member at this address, and \
+                 this one would serve a second cluster beside it: to replace a member that has \
+                 lost its data, start on an empty directory with `join` (the address of another \
+                 member); to run a new cluster instead, stop the old members"
             ),
             Self::Agreement => write!(
                 f,

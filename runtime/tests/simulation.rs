@@ -1,6 +1,7 @@
 //! Tests of `libring::simulation`: its faults, its replay and its reports.
 
 mod faults;
+mod first_member;
 mod leaving;
 mod lost_responses;
 mod mirrors;

@@ -11,6 +11,7 @@ const simulated = require('./simulated.js');
 
 const { RING_CLIENT, RING_MEMORY, RING_INSECURE, RING_NO_GOSSIP, RING_HOLD } = addon.constants;
 const { RING_KEEP_ADMITTED, RING_PREVIOUS_FORMAT, RING_REFUSAL_CAUSES } = addon.constants;
+const { RING_START_ALONE } = addon.constants;
 const { RING_SHARED_MEMBER, RING_SINGLE_CONNECTION, RING_ZERO_WEIGHT } = addon.constants;
 const { RING_NO_REPLACE_IF_DAMAGED, RING_REPLACE_IF_DAMAGED } = addon.constants;
 
@@ -110,6 +111,7 @@ const FLAGS = {
   singleConnection: [true, RING_SINGLE_CONNECTION],
   keepAdmitted: [true, RING_KEEP_ADMITTED],
   previousFormat: [true, RING_PREVIOUS_FORMAT],
+  startAlone: [true, RING_START_ALONE],
 };
 
 const OTHERS = ['members', 'join', 'tags', 'limits', 'log', 'signal', 'onGathering', 'transport'];

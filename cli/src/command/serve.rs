@@ -80,8 +80,8 @@ pub(crate) struct Serve {
     /// Keep everything in memory; it is gone when the command ends
     #[arg(long)]
     pub(crate) memory: bool,
-    /// On SIGTERM or SIGINT, first leave the cluster, for at most this long; for a member that will
-    /// not return, as with `--memory` [default: stay a member]
+    /// On SIGTERM or SIGINT, first leave the cluster, for at most this long; 0 stays a member
+    /// [default: 8s with --memory, otherwise 0]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) leave_on_close: Option<Duration>,
     /// If damaged files prevent the start, and every shard commits without this member, move them
@@ -172,7 +172,7 @@ pub(crate) async fn run(common: &Common, args: &Serve) -> Result<(), Stop> {
         () = signals.stop() => None,
     };
     if let Some(halt) = ended {
-        return Err(Stop::new(Code::Member, format!("{what} has halted: {halt}")));
+        return Err(Stop::new(Code::of_halt(&halt), format!("{what} has halted: {halt}")));
     }
     report.line("stopping", format!("{node_name} stops"));
     tokio::select! {

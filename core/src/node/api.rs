@@ -245,6 +245,17 @@ impl Node {
         self.cluster.bootstrap_with_previous_format();
     }
 
+    /// Sets whether members of an earlier cluster may know this member's address. If so, a member
+    /// that bootstraps alone first waits for their dials, for a little longer than
+    /// `timers.redial_max`, and halts with [`Halt::OtherCluster`] if one dials it before another
+    /// member has joined. The default is true if the configuration has an address of this member.
+    /// Call it before the first turn.
+    ///
+    /// [`Halt::OtherCluster`]: crate::event::Halt::OtherCluster
+    pub fn expect_former_peers(&mut self, is_expected: bool) {
+        self.formation.expect_former_peers(is_expected);
+    }
+
     /// Requests that this member leave the cluster. It keeps serving while its replicas move to
     /// other members. [`Event::Left`] then reports that the member can be closed permanently.
     /// [`Event::ChangeRefused`] reports that the member may not leave. If the reason is that other
@@ -282,10 +293,14 @@ impl Node {
     }
 
     /// Starts transferring this member's leaderships. Call this before [`Node::stop`], and keep
-    /// driving the node while [`Node::is_resigning`] is true. The node never campaigns again.
+    /// driving the node while [`Node::is_resigning`] is true. The node never campaigns again,
+    /// except that a new cluster first writes the entry that records its format.
     pub fn resign(&mut self, now: Now) {
         self.handover.resign(now.instant, &self.config.timers);
-        self.replicas.values_mut().for_each(|group| group.raft.stop_campaigning());
+        // The first entry of a new cluster needs a leader.
+        if self.cluster.is_version_logged(&self.replicas) {
+            self.replicas.values_mut().for_each(|group| group.raft.stop_campaigning());
+        }
     }
 
     /// Whether the node is still waiting for the transfers that [`Node::resign`] has started.

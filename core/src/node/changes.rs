@@ -8,7 +8,7 @@ use super::caller::Caller;
 use super::formation::{self, Formation, Milestone};
 use super::lifecycle::Lifecycle;
 use crate::call::{Failure, Reply};
-use crate::event::Event;
+use crate::event::{Event, Halt};
 use crate::ids::{GroupId, MemberId, Revision};
 use crate::registry::{Replication, Stored, Table, Zones};
 use crate::time::Instant;
@@ -28,7 +28,7 @@ impl Node {
         }
     }
 
-    fn on_milestone(&mut self, now: Instant, milestone: Milestone) {
+    pub(super) fn on_milestone(&mut self, now: Instant, milestone: Milestone) {
         match milestone {
             Milestone::Held { version } => {
                 self.learn_version(now, version);
@@ -50,7 +50,8 @@ impl Node {
                 self.learn_version(now, version);
                 self.come_up();
             }
-            Milestone::Welcomed => self.come_up(),
+            Milestone::Welcomed | Milestone::Resumed => self.come_up(),
+            Milestone::Superfluous { theirs } => self.halt(Halt::OtherCluster { theirs }),
         }
     }
 
@@ -165,6 +166,7 @@ impl Node {
         // bootstrap, and a restarted member is up once its first WAL batch is durable.
         if self.me().is_joiner()
             && !self.lifecycle.is_up()
+            && !self.formation.awaits_former_peers()
             && self.cluster.listed(self.me()).is_some()
         {
             self.come_up();

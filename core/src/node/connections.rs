@@ -105,8 +105,19 @@ impl Node {
     }
 
     pub(super) fn on_handshake(&mut self, now: Instant, conn: ConnId, message: &Message) {
-        match self.with_formation(now, |it, cx| it.check_handshake(cx, conn, message)) {
+        let handshake = self.with_formation(now, |it, cx| it.check_handshake(cx, conn, message));
+        if let (Some(_), Message::Hello(hello)) = (&handshake, message) {
+            self.form(now, |it, cx| it.on_dialled_by(cx, &hello.who));
+        }
+        match handshake {
             None => {}
+            Some(_) if self.halted => {}
+            // A new member is a stranger only until this one has bootstrapped, and dials again.
+            Some(Handshake::Refused { reason: Refusal::Stranger, .. })
+                if self.formation.awaits_former_peers() =>
+            {
+                self.disconnect(now, conn);
+            }
             Some(Handshake::Refused { peer, reason }) => {
                 let by_us = !matches!(message, Message::Refuse(_));
                 self.on_refused(now, conn, (peer, older_peer(message, &reason)), reason, by_us);

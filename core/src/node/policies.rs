@@ -310,6 +310,9 @@ impl Node {
         if !self.handover.is_stopping() {
             return;
         }
+        if !self.cluster.is_version_logged(&self.replicas) {
+            return self.handover.end_resign_steps(now, true);
+        }
         let mut is_awaited = false;
         for id in self.replicas.ids() {
             let group = self.replicas.get_mut(&id).expect("the group was listed above");

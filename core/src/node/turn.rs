@@ -278,6 +278,7 @@ impl Node {
         self.leader_tick(now);
         let known = (&self.peers, &self.replicas);
         self.losses.report(now, known, &self.config.timers, &mut self.outputs.0);
+        self.form(now, Formation::drive_wait);
         self.form(now, Formation::drive_discovery);
         if !self.cluster.is_bootstrapped() && self.me().is_founder() {
             self.advance_bootstrap(now);
@@ -373,6 +374,9 @@ impl Node {
     pub(super) fn on_stored(&mut self, now: Instant, upto: LogSeq) {
         let has_started = self.wal.on_stored(upto);
         self.health.on_stored(now, upto);
+        if let Some(milestone) = self.formation.on_dial_stored(upto) {
+            return self.on_milestone(now, milestone);
+        }
         if has_started {
             self.wake(now);
         }
@@ -403,7 +407,7 @@ impl Node {
     /// may now send messages.
     fn wake(&mut self, now: Instant) {
         self.clock.next_tick = now;
-        if self.cluster.is_bootstrapped() {
+        if self.cluster.is_bootstrapped() && !self.formation.awaits_former_peers() {
             self.come_up();
         }
         if let Some(table) = self.cluster.table() {

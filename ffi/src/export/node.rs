@@ -18,8 +18,9 @@ use crate::header::status::{self, ring_status_t};
 use crate::header::types::{
     RING_CLIENT, RING_DOWN, RING_HOLD, RING_INSECURE, RING_KEEP_ADMITTED, RING_MEMORY,
     RING_NO_GOSSIP, RING_NO_REPLACE_IF_DAMAGED, RING_PREVIOUS_FORMAT, RING_REFUSAL_CAUSES,
-    RING_REPLACE_IF_DAMAGED, RING_SHARED_MEMBER, RING_SINGLE_CONNECTION, RING_UP, RING_ZERO_WEIGHT,
-    ring_bytes_t, ring_error_t, ring_event_t, ring_id_t, ring_op_t, ring_options_t, ring_pair_t,
+    RING_REPLACE_IF_DAMAGED, RING_SHARED_MEMBER, RING_SINGLE_CONNECTION, RING_START_ALONE, RING_UP,
+    RING_ZERO_WEIGHT, ring_bytes_t, ring_error_t, ring_event_t, ring_id_t, ring_op_t,
+    ring_options_t, ring_pair_t,
 };
 use crate::node::Handle;
 use crate::node::logger::{Free, Log, LogFn};
@@ -224,15 +225,24 @@ unsafe fn read_request(
     // SAFETY: the caller passes a valid handle or NULL.
     let attached = unsafe { crate::export::transport::attach(o.transport, &mut options)? };
     options.open_timeout = nanos(o.open_timeout_ns);
-    options.leave_on_close = nanos(o.leave_on_close_ns);
+    let leave_limit = nanos(o.leave_on_close_ns).unwrap_or_default();
+    options.leave_on_close = (o.leave_on_close_ns != 0).then_some(leave_limit);
     options.shared = o.flags & RING_SHARED_MEMBER != 0;
     options.replace_if_damaged =
         (o.flags & REPLACE_FLAGS != 0).then_some(o.flags & RING_REPLACE_IF_DAMAGED != 0);
     let keeps_admitted = o.flags & RING_KEEP_ADMITTED != 0;
     let has_causes = o.flags & RING_REFUSAL_CAUSES != 0;
     let has_previous_format = o.flags & RING_PREVIOUS_FORMAT != 0;
-    let request =
-        Request { options, keys_dir, keeps_admitted, has_causes, has_previous_format, events };
+    let starts_alone = o.flags & RING_START_ALONE != 0;
+    let request = Request {
+        options,
+        keys_dir,
+        keeps_admitted,
+        has_causes,
+        has_previous_format,
+        starts_alone,
+        events,
+    };
     Ok((request, attached, log))
 }
 
@@ -597,7 +607,7 @@ pub(super) unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option
     let known = RING_CLIENT | RING_MEMORY | RING_INSECURE | RING_NO_GOSSIP | RING_HOLD;
     let known = known | RING_SINGLE_CONNECTION | RING_ZERO_WEIGHT | RING_PREVIOUS_FORMAT;
     let known = known | RING_KEEP_ADMITTED | RING_REFUSAL_CAUSES | RING_SHARED_MEMBER;
-    let unknown = o.flags & !(known | REPLACE_FLAGS);
+    let unknown = o.flags & !(known | RING_START_ALONE | REPLACE_FLAGS);
     if unknown != 0 {
         return Err(Fault::invalid(format!("ring_options_t: unknown flags {unknown:#x}")));
     }

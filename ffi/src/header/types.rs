@@ -258,7 +258,7 @@ pub struct ring_options_t {
     pub size: u32,
     /// RING_CLIENT, RING_MEMORY, RING_INSECURE, RING_NO_GOSSIP, RING_HOLD, RING_SINGLE_CONNECTION,
     /// RING_ZERO_WEIGHT, RING_KEEP_ADMITTED, RING_REFUSAL_CAUSES, RING_PREVIOUS_FORMAT,
-    /// RING_SHARED_MEMBER, RING_REPLACE_IF_DAMAGED, RING_NO_REPLACE_IF_DAMAGED.
+    /// RING_SHARED_MEMBER, RING_REPLACE_IF_DAMAGED, RING_NO_REPLACE_IF_DAMAGED, RING_START_ALONE.
     pub flags: u32,
     /// This member's own name, one of `members`; empty: "one". A client may have any name; empty:
     /// its host name and process id.
@@ -378,7 +378,8 @@ pub struct ring_options_t {
     /// the same form. Empty: none.
     pub accept_secret: ring_bytes_t,
     /// A closing member first tries for this long to leave its cluster, so that its replicas move
-    /// to other members. Set it on members in memory. 0 or less: the member does not leave.
+    /// to other members. 0: 8 s with RING_MEMORY, and otherwise as if negative. Negative: the member
+    /// does not leave.
     pub leave_on_close_ns: i64,
 }
 
@@ -431,6 +432,10 @@ pub const RING_SHARED_MEMBER: u32 = 4096;
 pub const RING_REPLACE_IF_DAMAGED: u32 = 8192;
 /// Turns RING_REPLACE_IF_DAMAGED off for a shared member. The two flags conflict.
 pub const RING_NO_REPLACE_IF_DAMAGED: u32 = 16384;
+/// A member without `join` creates its cluster at once, and keeps serving it although members of
+/// another cluster of the same name dial its address. Only for a host that merges clusters itself.
+/// It conflicts with RING_SHARED_MEMBER.
+pub const RING_START_ALONE: u32 = 32768;
 
 /// One change of a batch.
 #[repr(C)]

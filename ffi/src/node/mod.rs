@@ -145,7 +145,7 @@ impl Handle {
             draining: AtomicBool::new(false),
             closing: AtomicBool::new(false),
             hurry: AtomicBool::new(false),
-            leaves_on_close: options.leave_on_close.is_some(),
+            leaves_on_close: !options.leave_limit().is_zero(),
             changed: Notify::new(),
             pending: PendingOps::default(),
             jobs: Jobs::default(),

@@ -29,6 +29,8 @@ pub(crate) struct Request {
     pub(crate) has_causes: bool,
     /// Whether RING_PREVIOUS_FORMAT is set.
     pub(crate) has_previous_format: bool,
+    /// Whether RING_START_ALONE is set.
+    pub(crate) starts_alone: bool,
     /// The queue for the node's own events.
     pub(crate) events: Option<Arc<Queue>>,
 }
@@ -132,7 +134,8 @@ impl Request {
         let audience =
             self.events.clone().map(|queue| Arc::new(Audience::new(queue, self.has_causes)));
         let builder = Node::builder(self.options.clone());
-        let mut builder = builder.previous_format(self.has_previous_format);
+        let mut builder =
+            builder.previous_format(self.has_previous_format).start_alone(self.starts_alone);
         if let Some(audience) = audience.clone() {
             builder = builder.listener(move |event| audience.emit(&event));
         }

@@ -71,6 +71,14 @@ impl NodeBuilder {
         self
     }
 
+    /// Lets the member create a cluster beside one that still dials its address. Only for the C
+    /// library.
+    #[doc(hidden)]
+    pub fn start_alone(mut self, starts_alone: bool) -> Self {
+        self.startup.starts_alone = starts_alone;
+        self
+    }
+
     /// Starts the node and resolves when it is up, as [`Node::open`] does.
     ///
     /// # Errors

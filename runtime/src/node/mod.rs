@@ -417,7 +417,8 @@ impl Node {
     /// `election_min` for that. Then this node's calls in flight fail with [`Failure::Closed`], all
     /// data is written and synced, and connections, threads and files are closed.
     ///
-    /// The member stays registered, unless [`Node::leave_on_close`] was called.
+    /// A member in memory first leaves its cluster, and a member on disk stays registered.
+    /// [`Node::leave_on_close`] changes that.
     ///
     /// When this resolves, another node can open the data directory. Closing a halted node only
     /// releases its resources, and closing a closed node does nothing. If a shutdown has already
@@ -447,6 +448,10 @@ impl Node {
     }
 
     pub(crate) fn start(options: Options, startup: Startup) -> Result<Self, OpenError> {
+        if options.shared && startup.starts_alone {
+            let problem = "conflicts with starting alone: remove one of the two".into();
+            return Err(OpenError::Config(ring_core::ConfigError { field: "shared", problem }));
+        }
         if options.shared {
             return hosting::start(options, startup);
         }

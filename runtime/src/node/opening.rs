@@ -57,9 +57,7 @@ impl Opening {
     ) -> Result<Node, OpenError> {
         // `select!` itself stays pending while the task's budget is spent.
         let node = on_any_executor(self.wait(cancelled, keeps_admitted)).await?;
-        if let Some(limit) = node.inner.shared.options.leave_on_close {
-            node.leave_on_close(limit);
-        }
+        node.leave_on_close(node.inner.shared.options.leave_limit());
         Ok(node)
     }
 

@@ -161,6 +161,8 @@ class Membership {
       holdRequests: true,
       keepAdmitted: true,
       previousFormat: true,
+      startAlone: true,
+      leaveOnClose: ring.leaveOnClose ?? 0,
     };
     try {
       return await open({

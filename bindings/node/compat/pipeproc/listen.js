@@ -48,10 +48,12 @@ async function listen(endpoint, files, options, defer) {
 }
 
 /**
- * @param {OpenOptions} options
+ * @param {OpenOptions} given
  * @param {Defer} defer
  */
-async function openMember(options, defer) {
+async function openMember(given, defer) {
+  // A PipeProc node has no peers whose dials it could await.
+  const options = { startAlone: true, ...given };
   const node = await open(options).catch((error) => Promise.reject(explainOpen(error, options)));
   defer(() => node.close());
   return node;

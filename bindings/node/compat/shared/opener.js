@@ -51,6 +51,9 @@ class Opener {
     const { data, memory, listen, ...rest } = {
       // Each start can create a cluster, into which members of the previous release may move.
       previousFormat: true,
+      startAlone: true,
+      // `depart.js` decides whether and how the member leaves.
+      leaveOnClose: 0,
       ...defaults,
       ...options,
       ...network.withSecurity(ring, cookie),

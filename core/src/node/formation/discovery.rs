@@ -50,6 +50,9 @@ impl Formation {
     /// Advances peer discovery. Runs on each tick.
     pub(in crate::node) fn drive_discovery(&mut self, cx: &mut Context<'_>) -> Option<Milestone> {
         self.follow_names(cx);
+        if self.awaits_former_peers() {
+            return None;
+        }
         let step = self.discovery.as_mut()?.drive();
         if let Some(milestone) = self.on_discovery_step(cx, step) {
             return Some(milestone);
@@ -175,6 +178,7 @@ impl Formation {
     /// Ends peer discovery because the cluster exists.
     fn end_discovery(&mut self, cx: &mut Context<'_>, genesis: Genesis) -> Milestone {
         self.discovery = None;
+        self.lone.on_joined();
         self.step_at = None;
         for address in core::mem::take(&mut self.introduced) {
             cx.peers.forget_seed(&address);

@@ -12,7 +12,7 @@ use crate::wire::message::{Founding as BootstrapReport, Message};
 impl Formation {
     /// Advances the bootstrap as far as possible.
     pub(in crate::node) fn advance(&mut self, cx: &mut Context<'_>) -> Option<Milestone> {
-        if cx.peers.me().is_joiner() {
+        if cx.peers.me().is_joiner() || self.awaits_former_peers() {
             return None;
         }
         let (shards, replication) = (cx.cluster.shards(), cx.config.replication);

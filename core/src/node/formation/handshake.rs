@@ -108,8 +108,9 @@ impl Formation {
     }
 
     /// Whether the cluster exists, and this member has durably recorded that it belongs to it.
+    /// A member that still awaits former peers admits no client and no new member.
     fn may_send_genesis(&self, cluster: &Cluster) -> bool {
-        cluster.is_bootstrapped() && self.joined_at.is_none()
+        cluster.is_bootstrapped() && self.joined_at.is_none() && !self.awaits_former_peers()
     }
 
     /// The genesis, once the cluster exists, with the members' currently known addresses.

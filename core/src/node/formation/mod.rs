@@ -8,12 +8,14 @@
 //! | `handshake.rs` | what this node presents to its peers, and learns from them |
 //! | `fixed.rs` | runs the bootstrap from a fixed list |
 //! | `discovery.rs` | runs the bootstrap by peer discovery, and the joining of a cluster |
+//! | `lone.rs` | keeps a member that has lost its data from serving a second cluster |
 //! | `names.rs` | maps host names in `join` to members |
 
 mod discovery;
 mod fixed;
 mod handshake;
 mod identity;
+mod lone;
 mod names;
 
 use alloc::boxed::Box;
@@ -22,6 +24,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 pub(super) use self::identity::Origin;
+use self::lone::Lone;
 use self::names::Names;
 use super::cluster::Cluster;
 use super::peers::Peers;
@@ -32,7 +35,7 @@ use crate::bounded::MEMBERS_MAX;
 use crate::config::Config;
 use crate::error::Refused;
 use crate::event::Halt;
-use crate::ids::{Boot, LogSeq, MemberId, len_u64};
+use crate::ids::{Boot, ClusterId, LogSeq, MemberId, len_u64};
 use crate::io::Output;
 use crate::ordered::OrdSet;
 use crate::registry::genesis::Genesis;
@@ -61,6 +64,7 @@ pub(super) struct Formation {
     /// Addresses learned from peers.
     introduced: OrdSet<String>,
     names: Names,
+    lone: Lone,
     /// The progress last reported to the application.
     reported: Option<Progress>,
 }
@@ -100,6 +104,10 @@ pub(super) enum Milestone {
     Durable { version: u8 },
     /// A client has received the genesis.
     Welcomed,
+    /// A restarted member has waited for former peers, and none has dialled it.
+    Resumed,
+    /// A member that bootstraps alone has been dialled by a member of this existing cluster.
+    Superfluous { theirs: ClusterId },
 }
 
 impl Formation {
@@ -124,6 +132,7 @@ impl Formation {
             initial_version: 0,
             introduced: OrdSet::new(),
             names: Names::default(),
+            lone: Lone::new(origin, config, recovered),
             reported: None,
         }
     }

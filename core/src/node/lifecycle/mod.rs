@@ -75,9 +75,9 @@ pub(super) struct Context<'a> {
 }
 
 impl Lifecycle {
-    pub(super) fn new(is_client: bool, is_bootstrapped: bool) -> Self {
+    pub(super) fn new(is_client: bool, is_up: bool) -> Self {
         Self {
-            is_up: is_bootstrapped,
+            is_up,
             departure: Departure::Stays,
             refusal: None,
             majority: Majority::new(is_client),

@@ -375,7 +375,7 @@ fn cause_of(error: &OpenError) -> Cause {
         | OpenError::Foreign { .. }
         | OpenError::Format { .. }
         | OpenError::Unfinished { .. }
-        | OpenError::Halted(Halt::Agreement) => Cause::Configuration,
+        | OpenError::Halted(Halt::Agreement | Halt::OtherCluster { .. }) => Cause::Configuration,
         OpenError::InUse { .. }
         | OpenError::Directory { .. }
         | OpenError::Log { .. }

@@ -24,7 +24,7 @@ pub(super) struct Roles {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Conditions {
     /// Whether the options lack an address at which other members could reach it.
-    pub(super) is_local: bool,
+    pub(crate) is_local: bool,
     /// Whether the member has begun to leave its cluster.
     pub(crate) has_left: bool,
 }

@@ -43,6 +43,8 @@ pub(crate) struct Startup {
     pub(crate) listener: Option<Listener>,
     /// See [`Node::bootstrap_with_previous_format`].
     pub(crate) has_previous_format: bool,
+    /// Whether the member may create a cluster beside one that still dials its address.
+    pub(crate) starts_alone: bool,
     pub(crate) role: Role,
     pub(crate) on_check: Option<OnCheck>,
 }
@@ -122,6 +124,8 @@ fn start_logged(base: Base, startup: Startup) -> Result<Started, OpenError> {
     if startup.has_previous_format {
         node.bootstrap_with_previous_format();
     }
+    let is_alone = startup.starts_alone || conditions.is_some_and(|it| it.is_local);
+    node.expect_former_peers(!is_alone && shared.options.has_fixed_address());
 
     let (net, connections) = Net::new(Arc::clone(&shared), executor, members);
     let mut threads = Threads::new(&shared, resources, (appends, tasks), connections);

@@ -1,0 +1,203 @@
+//! A member that bootstraps alone, and the former peers that dial it after it has lost its data.
+
+use super::registry::settings;
+use super::*;
+
+/// A cluster that has grown from its first member, and holds the key `k`.
+fn grown() -> Cluster {
+    let mut cluster = Cluster::alone();
+    cluster.join("m1");
+    cluster.join("m2");
+    cluster.run(Duration::from_secs(10));
+    cluster.call(1, put("k", "old")).unwrap();
+    cluster
+}
+
+/// The usual settings of the first member.
+fn first() -> Config {
+    let (name, address) = ("m0".to_string(), "m0".to_string());
+    Config { name, address, gossip: Some(datagram_address(0)), ..settings() }
+}
+
+impl Cluster {
+    /// Starts the first member from this WAL, with an empty store.
+    fn start_first(&mut self, config: Config, log: Recovered) {
+        let (worker, store) = Worker::new(MemoryStore::new(), &config.limits).unwrap();
+        self.next_request += 1;
+        let restored = Restored { log, store, ..Restored::default() };
+        let node = Node::new(config, restored, 500 + self.next_request, self.now).unwrap();
+        self.replace(0, Member::new(node, worker));
+    }
+
+    /// Starts the first member without data, and lets it bootstrap before any peer reaches it.
+    fn start_first_unnoticed(&mut self, config: Config) {
+        self.net.isolated.insert(0);
+        self.start_first(config, Recovered::default());
+        self.run(Duration::from_secs(5));
+        assert!(self.has_come_up(0));
+        self.net.isolated.clear();
+    }
+
+    /// What the first member would recover of its identity and its peers.
+    fn first_log(&self) -> Recovered {
+        let mut log = self.log_of(0);
+        for record in self.members[0].stored.iter().flat_map(|batch| &batch.records) {
+            if let Record::PeerBoot { member, boot } = record {
+                log.peers.insert(*member, *boot);
+            }
+        }
+        log
+    }
+
+    fn has_come_up(&self, member: usize) -> bool {
+        self.members[member].events.iter().any(|event| matches!(event, Event::Up { .. }))
+    }
+
+    fn halt_for_old_cluster(&self) -> Option<Halt> {
+        let theirs = self.members[1].node.cluster.genesis()?.cluster;
+        Some(Halt::OtherCluster { theirs })
+    }
+}
+
+#[test]
+fn a_wiped_first_member_halts_before_it_bootstraps() {
+    let listed = Config { members: alloc::vec![("m0".into(), "m0".into())], ..first() };
+    for config in [first(), listed] {
+        // The peers' backoff has grown to its limit, and the start falls anywhere within it.
+        for offset in (0..1000).step_by(250) {
+            let mut cluster = grown();
+            cluster.cut_off(0);
+            cluster.run(Duration::from_millis(10_000 + offset));
+            cluster.net.isolated.clear();
+
+            cluster.start_first(config.clone(), Recovered::default());
+            cluster.run(Duration::from_secs(2));
+
+            assert_eq!(cluster.members[0].halt, cluster.halt_for_old_cluster());
+            assert_eq!(cluster.members[0].node.cluster.genesis(), None);
+            cluster.assert_reads(1, "old");
+        }
+    }
+}
+
+#[test]
+fn a_wiped_member_that_expects_only_itself_joins_its_old_cluster() {
+    let mut cluster = grown();
+    cluster.start_first(Config { expect: Some(1), ..first() }, Recovered::default());
+    cluster.run(Duration::from_secs(10));
+
+    assert_eq!(cluster.members[0].halt, None);
+    cluster.assert_reads(0, "old");
+}
+
+#[test]
+fn former_peers_that_arrive_late_halt_the_second_cluster() {
+    for config in [first(), Config { expect: Some(1), ..first() }] {
+        let mut cluster = grown();
+        cluster.start_first_unnoticed(config);
+        cluster.run(Duration::from_secs(2));
+
+        assert_eq!(cluster.members[0].halt, cluster.halt_for_old_cluster());
+    }
+}
+
+#[test]
+fn a_restart_after_the_halt_does_not_come_up_beside_the_old_members() {
+    let mut cluster = grown();
+    cluster.start_first_unnoticed(first());
+    cluster.run(Duration::from_secs(2));
+
+    for _ in 0..3 {
+        cluster.start_first(first(), cluster.first_log());
+        cluster.run(Duration::from_secs(2));
+        assert_eq!(cluster.members[0].halt, cluster.halt_for_old_cluster());
+        assert!(!cluster.has_come_up(0));
+    }
+
+    cluster.net.isolated.extend([1, 2]);
+    cluster.start_first(first(), cluster.first_log());
+    cluster.run(Duration::from_secs(2));
+    assert!(cluster.has_come_up(0), "the old members have stopped");
+
+    cluster.start_first(first(), cluster.first_log());
+    cluster.settle();
+    assert!(cluster.has_come_up(0), "only the start after a halt waits");
+}
+
+#[test]
+fn a_new_cluster_that_has_grown_keeps_serving() {
+    let mut cluster = grown();
+    cluster.net.aside.extend([0, 3]);
+    cluster.start_first(first(), Recovered::default());
+    cluster.join("m3");
+    cluster.run(Duration::from_secs(10));
+
+    cluster.net.aside.clear();
+    cluster.call(0, put("k", "new")).unwrap();
+
+    assert_eq!(cluster.members[0].halt, None);
+    cluster.assert_reads(3, "new");
+}
+
+#[test]
+fn old_clients_and_other_names_stop_nothing() {
+    let mut cluster = Cluster::alone();
+    let client = cluster.client("m0", settings());
+    cluster.call(client, put("k", "old")).unwrap();
+    cluster.start_first(first(), Recovered::default());
+    cluster.run(Duration::from_secs(5));
+    assert!(cluster.has_come_up(0));
+    assert_eq!(cluster.members[0].halt, None);
+
+    let mut cluster = grown();
+    cluster.start_first(Config { cluster: "other".into(), ..first() }, Recovered::default());
+    cluster.run(Duration::from_secs(5));
+    assert!(cluster.has_come_up(0));
+    assert_eq!(cluster.members[0].halt, None);
+}
+
+#[test]
+fn a_restored_cluster_keeps_serving_beside_old_members() {
+    let mut cluster = grown();
+    let mut log = Recovered { birth: 7, founded: true, ..Recovered::default() };
+    let mut genesis = cluster.members[0].node.cluster.genesis().unwrap().clone();
+    genesis.cluster.0 += 1;
+    let founder = &mut genesis.members[0];
+    (founder.id, founder.birth, founder.address) = (MemberId::joiner(7), 7, String::new());
+    log.genesis = Some(genesis);
+
+    cluster.start_first(first(), log);
+    cluster.run(Duration::from_secs(5));
+
+    let is_refusal = |event: &Event| matches!(event, Event::PeerRefused { by_us: true, .. });
+    assert!(cluster.members[0].events.iter().any(is_refusal));
+    assert_eq!(cluster.members[0].halt, None);
+}
+
+#[test]
+fn a_member_without_a_known_address_bootstraps_at_once() {
+    let mut cluster = Cluster::start(1);
+    cluster.start_first(settings(), Recovered::default());
+    cluster.settle();
+    assert!(cluster.has_come_up(0));
+
+    let mut cluster = grown();
+    cluster.start_first(first(), Recovered::default());
+    cluster.members[0].node.expect_former_peers(false);
+    cluster.settle();
+    assert!(cluster.has_come_up(0));
+    cluster.run(Duration::from_secs(5));
+    assert_eq!(cluster.members[0].halt, None);
+}
+
+#[test]
+fn a_member_that_joins_during_the_wait_is_not_refused() {
+    let mut cluster = Cluster::start(1);
+    cluster.start_first(first(), Recovered::default());
+    let new = cluster.join("m1");
+    cluster.run(Duration::from_secs(3));
+
+    assert!(cluster.has_come_up(new));
+    let mut events = cluster.members.iter().flat_map(|member| &member.events);
+    assert!(!events.any(|event| matches!(event, Event::PeerRefused { .. })));
+}
