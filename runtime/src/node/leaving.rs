@@ -1,8 +1,7 @@
-//! The step of a clean shutdown in which a member leaves its cluster, or warns that it stays.
+//! The step of a clean shutdown in which a member leaves its cluster.
 //!
-//! A member in memory can never return. If it only closes, it remains a voter, and replacing a few
-//! such members costs shards their majority. Leaving is still an option, because a test that
-//! imitates a failure makes the same calls as a deployment.
+//! A member in memory can never return. If it only closed, it would remain a voter, and replacing a
+//! few such members would cost shards their majority. It therefore leaves by default.
 
 use std::time::Duration;
 
@@ -13,15 +12,15 @@ use ring_core::registry::{Assignment, ChangeRefused, Table};
 use super::Node;
 use super::metrics::with_core;
 use crate::error::open::LEAVES_WHILE_SHARED;
-use crate::options::Data;
 use crate::state::Shared;
 use crate::state::events::{Events, Phase};
 use crate::sys::time;
 
 impl Node {
     /// Makes [`Node::close`] first [leave](Node::leave) the cluster, which may take up to `limit`.
-    /// Use it for a member that will not return, such as a deployed member in memory. A limit of
-    /// zero turns it off. It has no effect on a client, a shared node, or one that is dropped.
+    /// Use it for a member that will not return. A member in memory has a limit of 8 s by default.
+    /// A limit of zero turns it off, as for a test that imitates a crash. It has no effect on a
+    /// client, a shared node, or one that is dropped.
     ///
     /// The leave is never forced. The member closes without it at the limit, or as soon as no
     /// connected member could take its replicas. It then logs those that other members still need.
@@ -33,17 +32,14 @@ impl Node {
     }
 }
 
-/// Leaves the cluster if the application has requested that. Needs the timers of a runtime.
+/// Leaves the cluster if the member has a limit for that. Needs the timers of a runtime.
 pub(super) async fn before_close(shared: &Shared) {
     let is_up = *shared.events.phase().borrow() == Phase::Up;
-    if !is_up || shared.options.client {
+    let limit = *shared.shutdown.leave_limit.lock();
+    if !is_up || shared.options.client || limit.is_zero() {
         return;
     }
     let me = shared.me;
-    let limit = *shared.shutdown.leave_limit.lock();
-    if limit.is_zero() {
-        return warn_of_staying(shared, me);
-    }
     *shared.shutdown.leave_runtime.lock() = tokio::runtime::Handle::try_current().ok();
     let cause = match time::timeout(limit, leave(shared, me)).await {
         Ok(()) => "no connected member could take them".into(),
@@ -81,24 +77,6 @@ fn has_connected_successor(shared: &Shared, me: MemberId) -> bool {
         Some(table) => successors(&table, me).any(|member| connected.contains(&member)),
         // Initial members are up before they have a table.
         None => connected.iter().any(|&peer| peer != me && !peer.is_client()),
-    }
-}
-
-/// Warns if a member in memory has a replica that a connected member could have taken over.
-fn warn_of_staying(shared: &Shared, me: MemberId) {
-    let Some(table) = shared.events.table() else { return };
-    let connected = shared.events.connected();
-    let could_take_over = |member: MemberId| {
-        connected.contains(&member) && held(&table, me).any(|it| it.on_member(member).is_none())
-    };
-    if shared.options.data == Data::Memory && successors(&table, me).any(could_take_over) {
-        tracing::warn!(
-            target: "libring::health",
-            "closing without leaving: member {:?} is in memory and cannot return, but remains a \
-             voter, so replacing more members can lose data. Set the option to leave on close, \
-             or call `leave` first",
-            shared.options.name
-        );
     }
 }
 

@@ -26,19 +26,22 @@ impl Member {
     async fn start(sim: &Sim, number: usize, seed: Option<&Self>, weight: u16) -> Self {
         let host = format!("m{number}");
         let log = LogCapture::default();
-        let options = Options {
-            name: host.clone(),
-            listen: Some(format!("{host}:7000")),
-            join: seed.iter().map(|seed| format!("{}:7000", seed.host)).collect(),
-            data: Data::Memory,
-            logger: Some(log.dispatch()),
-            shards: 4,
-            weight,
-            ..Options::default()
-        };
+        let logger = Some(log.dispatch());
+        let options = Options { logger, weight, ..Self::options(number, seed) };
         let node = sim.on(&host, Node::open(options)).await.unwrap();
         node.leave_on_close(LIMIT);
         Self { host, node, log }
+    }
+
+    fn options(number: usize, seed: Option<&Self>) -> Options {
+        Options {
+            name: format!("m{number}"),
+            listen: Some(format!("m{number}:7000")),
+            join: seed.iter().map(|seed| format!("{}:7000", seed.host)).collect(),
+            data: Data::Memory,
+            shards: 4,
+            ..Options::default()
+        }
     }
 
     /// Returns the time that the close has taken.
@@ -177,14 +180,45 @@ fn a_dropped_member_does_not_leave() {
 }
 
 #[test]
-fn a_member_without_the_option_warns_if_another_could_take_over() {
-    for count in [3, 4] {
+fn a_limit_of_zero_keeps_a_member_registered() {
+    quick().run(async |sim| {
+        let members = cluster(&sim, 4).await;
+        members[0].node.leave_on_close(Duration::ZERO);
+        assert!(members[0].close(&sim).await < SOON);
+        sleep(seconds(1)).await;
+        assert_eq!(members[1].node.members().len(), 4);
+    });
+}
+
+#[test]
+fn by_default_only_a_member_in_memory_leaves() {
+    for (data, remaining) in [(Data::Memory, 1), (Data::Dir("data".into()), 2)] {
         quick().run(async |sim| {
-            let members = cluster(&sim, count).await;
-            members[0].node.leave_on_close(Duration::ZERO);
-            assert!(members[0].close(&sim).await < SOON);
-            assert_eq!(members[0].warnings().contains("without leaving"), count == 4);
-            assert_eq!(members[1].node.members().len(), count);
+            let first = Member::start(&sim, 0, None, 1).await;
+            let second = Options { data: data.clone(), ..Member::options(1, Some(&first)) };
+            let second = sim.on("m1", Node::open(second)).await.unwrap();
+            sleep(seconds(3)).await;
+
+            sim.on("m1", second.close()).await.unwrap();
+
+            sleep(seconds(1)).await;
+            assert_eq!(first.node.members().len(), remaining, "{data:?}");
         });
     }
+}
+
+#[test]
+fn a_leave_that_cannot_end_fits_into_ten_seconds_by_default() {
+    quick().run(async |sim| {
+        let members = cluster(&sim, 2).await;
+        let third = sim.on("m2", Node::open(Member::options(2, members.last()))).await.unwrap();
+        sleep(seconds(3)).await;
+        sim.crash("m1");
+        sleep(seconds(3)).await;
+
+        let begun = sim.now();
+        sim.on("m2", third.close()).await.unwrap();
+        let time = sim.now() - begun;
+        assert!((seconds(8)..seconds(10)).contains(&time), "{time:?}");
+    });
 }
