@@ -78,6 +78,7 @@ pub(crate) enum RngStream {
     ProductionPlan = 490,
     DeploymentPlan = 495,
     ShrinkagePlan = 496,
+    FirstMemberPlan = 497,
     JobsPlan = 740,
     JobScene = 741,
     JobUsers = 742,

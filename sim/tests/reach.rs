@@ -52,6 +52,7 @@ const UNUSED_METHODS: Exemptions = &[
         "plans use older members; `node/tests/finalize.rs` calls it",
     ),
     ("cancel_finalization", "it only drops a result; `node/tests/finalize.rs` calls it"),
+    ("expect_former_peers", "all simulated members listen; `node/tests/lone.rs` calls it"),
     ("is_replaced", "a run has one cluster at a time; `runtime/tests/outage.rs` replaces one"),
     ("note_diverged", "it restores an item of the status, which the runtime's store keeps"),
     ("note_lost_directory", "simulated files do not vanish; `tests/tests/files.rs` removes some"),

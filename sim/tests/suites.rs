@@ -24,6 +24,7 @@ suites! {
     churn: Churn,
     damage: Damage,
     deployments: Deployments,
+    first_member: FirstMember,
     leases: Leases,
     mixed: Mixed,
     production: Production,

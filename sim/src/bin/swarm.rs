@@ -131,6 +131,9 @@ struct SuiteFlags {
     /// Run plans in which shards and the registry must shrink while a member is missing
     #[arg(long, group = "suite", conflicts_with = "small_limits")]
     shrinkage: bool,
+    /// Run plans in which the first member loses its disk, and restarts without `join`
+    #[arg(long, group = "suite", conflicts_with = "small_limits")]
+    first_member: bool,
 }
 
 impl SuiteFlags {
@@ -152,6 +155,7 @@ impl SuiteFlags {
             (self.damage, Suite::Damage),
             (self.deployments, Suite::Deployments),
             (self.shrinkage, Suite::Shrinkage),
+            (self.first_member, Suite::FirstMember),
         ];
         flags.into_iter().find_map(|(is_set, suite)| is_set.then_some(suite)).unwrap_or(Suite::Any)
     }

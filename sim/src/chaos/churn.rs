@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ring_core::call::Action;
+use ring_core::event::Halt;
 use ring_core::ids::{GroupId, MemberId};
 use ring_core::raft::message::{EntryBody, Membership};
 use ring_core::registry::Standing;
@@ -21,6 +22,9 @@ use crate::world::inbox::Delivery;
 use crate::world::machine::{Joins, MachineState};
 use crate::world::net;
 use crate::world::wal::recover_disk;
+
+/// The time within which a wiped first member must have started and halted.
+const HALT_MAX: Nanos = 5_000_000_000;
 
 impl Chaos {
     /// Begins a membership change. Returns false if it has no target, or would cause more losses
@@ -90,6 +94,9 @@ impl Chaos {
             Change::Copy(m) => return self.copy(cluster, *m),
             Change::Restore(m) => return self.restore(cluster, *m),
             Change::Forget(m, long) => return self.forget(cluster, now + long, *m),
+            Change::WipeFirst(long, through) => {
+                return self.wipe_first(cluster, now + long, through);
+            }
             Change::Uninform(m, long) => {
                 lock(&cluster.sim.machines[*m].state).uninformed = true;
                 self.at(now + long, StepKind::Informed(*m));
@@ -148,6 +155,34 @@ impl Chaos {
         cluster.sim.tracker(|tracker| tracker.reach(CoveragePoint::FounderForgot));
         self.at(then, StepKind::Start(m));
         true
+    }
+
+    /// Wipes the disk of the only initial member, and restarts it at `then` without `join`. The
+    /// check BIRTH fails if it bootstraps a second cluster.
+    fn wipe_first(&mut self, cluster: &mut Cluster, then: Nanos, through: &[usize]) -> bool {
+        let is_lone = cluster.plan().members == 1 && lock(&cluster.sim.machines[0].joins).is_none();
+        if !is_lone || self.may_lose(cluster, Some(0)).is_none() {
+            return false;
+        }
+        // The peers see their connections close. After a power cut they could notice it too late.
+        cluster.kill(0, false);
+        empty(cluster, 0);
+        lock(&cluster.sim.machines[0].state).lost = true;
+        self.at(then, StepKind::Start(0));
+        self.at(then + HALT_MAX, StepKind::ReplaceFirst(through.to_vec()));
+        true
+    }
+
+    /// Checks that the wiped first member has halted, and follows the remedy that it names.
+    pub(super) fn replace_first(&mut self, cluster: &mut Cluster, through: &[usize]) {
+        let halt = cluster.sim.machines[0].state().halted;
+        if !matches!(halt, Some(Halt::OtherCluster { .. })) {
+            let problem =
+                format!("n1 has started beside its old cluster, and its halt is {halt:?}");
+            return cluster.sim.oracle(|oracle| oracle.fail("BIRTH", problem));
+        }
+        self.renew(cluster, 0, Name::Own, through);
+        cluster.boot(0);
     }
 
     /// Copies a data directory, provided that each group with a replica in the directory has at

@@ -39,11 +39,13 @@ pub enum Suite {
     Deployments,
     /// [`Plan::shrinkage`].
     Shrinkage,
+    /// [`Plan::first_member`].
+    FirstMember,
 }
 
 impl Suite {
     /// The `swarm` flag of each suite.
-    pub(super) const FLAGS: [(Self, &str); 16] = [
+    pub(super) const FLAGS: [(Self, &str); 17] = [
         (Self::Any, ""),
         (Self::Churn, " --churn"),
         (Self::Replicas, " --replicas"),
@@ -60,6 +62,7 @@ impl Suite {
         (Self::Damage, " --damage"),
         (Self::Deployments, " --deployments"),
         (Self::Shrinkage, " --shrinkage"),
+        (Self::FirstMember, " --first-member"),
     ];
 
     /// Every suite.
@@ -100,6 +103,7 @@ impl Suite {
             Self::Sick => return Plan::sick(seed),
             Self::Deployments => return Plan::deployment(seed),
             Self::Shrinkage => return Plan::shrinkage(seed),
+            Self::FirstMember => return Plan::first_member(seed),
         };
         let plan = plan.with_drops();
         let has_queues = options.queues || (seed % 2 == 1 && !options.small_limits);
