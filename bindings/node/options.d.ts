@@ -51,7 +51,7 @@ export interface Options {
   leaveOnClose?: number | undefined;
   /** The directory with this node's TLS keys, as created by `ring keys`. */
   keys?: string | undefined;
-  /** A secret that all members and clients share, in place of `keys`: 1 to 4,096 bytes. */
+  /** A secret that all members and clients share, in place of `keys`: 16 to 4,096 bytes. */
   secret?: string | Uint8Array | undefined;
   /** A second secret that peers may use while the secret is rotated, or empty. Needs `secret`. */
   acceptSecret?: string | Uint8Array | undefined;

@@ -11,7 +11,8 @@ use crate::common::keys::Authority;
 use crate::common::log_capture::LogCapture;
 use crate::common::{client, free_addresses, members, open_all, quick, until};
 
-const SECRET: &str = "correct horse";
+const SECRET: &str = "correct horse battery";
+const WRONG: &str = "wrong horse battery";
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn with(secret: &str, options: Options) -> Options {
@@ -55,7 +56,7 @@ async fn members_and_clients_with_the_secret_talk_and_gossip() {
 async fn a_client_with_a_wrong_secret_or_cluster_name_fails_before_its_deadline() {
     let (_member, log_output, client) = alone().await;
     let patient = Options { deadline: 100 * WAIT_TIMEOUT, ..client };
-    let why = why_not(with("wrong", patient.clone())).await;
+    let why = why_not(with(WRONG, patient.clone())).await;
     assert!(why.contains("it has another secret"), "{why}");
     wait_for(&log_output, "not connected: it has another secret").await;
     let why = why_not(with(SECRET, Options { cluster: "shop".into(), ..patient })).await;
@@ -70,9 +71,9 @@ async fn a_client_waits_for_its_other_addresses() {
     let (late, log_output) = (members(1, None), LogCapture::default());
     caller.join.extend(client(&late).join);
     let caller = Options { logger: Some(log_output.dispatch()), deadline: WAIT_TIMEOUT, ..caller };
-    let opening = tokio::spawn(Node::open(with("wrong", caller)));
+    let opening = tokio::spawn(Node::open(with(WRONG, caller)));
     wait_for(&log_output, "not connected: it has another secret").await;
-    let _late = Node::open(with("wrong", late[0].clone())).await.unwrap();
+    let _late = Node::open(with(WRONG, late[0].clone())).await.unwrap();
     opening.await.unwrap().unwrap();
 }
 
@@ -87,7 +88,7 @@ async fn a_member_with_a_wrong_secret_logs_that_and_stays_out() {
         data: Data::Memory,
         ..quick()
     };
-    let wrong = with("wrong", Options { logger: Some(log_output.dispatch()), ..joiner.clone() });
+    let wrong = with(WRONG, Options { logger: Some(log_output.dispatch()), ..joiner.clone() });
     tokio::select! {
         opened = Node::open(wrong) => panic!("{opened:?}"),
         () = wait_for(&log_output, "not connected: it has another secret") => {}
@@ -119,7 +120,7 @@ async fn a_client_without_the_secret_stays_out() {
 async fn the_data_of_a_member_outlasts_a_change_of_the_secret() {
     let dir = tempfile::tempdir().unwrap();
     let options = members(2, Some(dir.path()));
-    for (secret, before) in [(SECRET, None), ("wrong", Some(SECRET.into()))] {
+    for (secret, before) in [(SECRET, None), (WRONG, Some(SECRET.into()))] {
         let options: Vec<Options> = options.iter().map(|o| with(secret, o.clone())).collect();
         let nodes = open_all(&options).await;
         let partition = nodes[0].partition("p");
@@ -151,6 +152,44 @@ async fn options_that_do_not_go_with_a_secret_are_named() {
     ] {
         let error = Node::open(options).await.unwrap_err();
         assert!(matches!(&error, OpenError::Config(wrong) if wrong.field == field), "{error:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_weak_secret_is_refused_before_the_directory_is_created() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path().join("data");
+    let member = Options { data: Data::Dir(dir.clone()), ..quick() };
+    let accepting = |other| Secret::new(SECRET).unwrap().accepting(Secret::new(other).unwrap());
+    for (options, field) in [
+        (with("/run/secrets/ring", member.clone()), "secret"),
+        (with("undefined", Options { shared: true, ..member.clone() }), "secret"),
+        (Options { secret: Some(accepting("none")), ..member }, "accept_secret"),
+        (
+            Options { secret: Some(accepting("$(OLD)")), ..client(&members(1, None)) },
+            "accept_secret",
+        ),
+    ] {
+        let error = Node::open(options).await.unwrap_err();
+        assert!(matches!(&error, OpenError::Config(wrong) if wrong.field == field), "{error:?}");
+        assert!(error.to_string().contains("set `insecure` before the upgrade"), "{error}");
+        assert!(!dir.exists());
+    }
+}
+
+#[tokio::test]
+async fn insecure_lets_a_cluster_rotate_away_from_a_weak_secret() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = members(1, Some(dir.path()));
+    let (old, new) = (|| Secret::new("undefined").unwrap(), || Secret::new(SECRET).unwrap());
+    let steps = [(old().accepting(new()), true), (new().accepting(old()), true), (new(), false)];
+    for (step, (secret, insecure)) in (1..).zip(steps) {
+        let secret = Some(secret);
+        let member = Options { secret: secret.clone(), insecure, ..options[0].clone() };
+        let member = Node::open(member).await.unwrap();
+        let caller = Node::open(Options { secret, insecure, ..client(&options) }).await.unwrap();
+        assert_eq!(caller.partition("p").increment("steps", 1).await.unwrap(), step);
+        member.close().await.unwrap();
     }
 }
 

@@ -47,7 +47,7 @@ async fn a_time_in_seconds_is_logged_once() {
 #[tokio::test]
 async fn an_odd_secret_is_logged_without_its_text() {
     let log = LogCapture::default();
-    let secret = Some(Secret::new("'correct horse'").unwrap());
+    let secret = Some(Secret::new("'correct horse battery'").unwrap());
     Node::open(Options { secret, ..logging_to(&log) }).await.unwrap().close().await.unwrap();
     assert_eq!(log.lines("the secret is in quotes").len(), 1);
     assert!(!log.lines("").concat().contains("horse"));

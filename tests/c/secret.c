@@ -1,4 +1,4 @@
-/* A shared secret: any bytes, never empty. argv: a free address. */
+/* A shared secret: any bytes, never empty or weak. argv: a free address. */
 #include "check.h"
 
 static ring_error_t err = {sizeof err, 0, 0, ""};
@@ -23,8 +23,8 @@ static ring_status_t open_with(ring_bytes_t secret, ring_bytes_t address, uint32
 }
 
 int main(int argc, char **argv) {
-  static const uint8_t bytes[] = {0xff, 0, 1};
-  ring_bytes_t secret = {bytes, 3}, prefix = {bytes, 2}, dangling = {NULL, 3};
+  static const uint8_t bytes[] = {0xff, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 12, 14, 15, 16, 17};
+  ring_bytes_t secret = {bytes, 17}, prefix = {bytes, 16}, dangling = {NULL, 3};
   ring_op_t put = new_op(RING_OP_PUT, 0, "k", "v");
   ring_node_t *member, *client;
   ring_event_t ev;
@@ -34,6 +34,12 @@ int main(int argc, char **argv) {
   CHECK_STATUS(open_with(ring_text(""), address, RING_MEMORY, &member), RING_INVALID);
   CHECK(strstr(err.text, "secret: empty"));
   CHECK_STATUS(open_with(dangling, address, RING_MEMORY, &member), RING_INVALID);
+
+  ring_bytes_t path = ring_text("/run/secrets/ring");
+  CHECK_STATUS(open_with(path, address, RING_MEMORY, &member), RING_INVALID);
+  CHECK(strstr(err.text, "looks like the path") && strstr(err.text, "then rotate the secret"));
+  CHECK_STATUS(open_with(path, address, RING_MEMORY | RING_INSECURE, &member), RING_OK);
+  ring_node_free(member);
 
   CHECK_STATUS(open_with(secret, address, RING_MEMORY, &member), RING_OK);
   CHECK_STATUS(open_with(prefix, address, RING_CLIENT, &client), RING_TIMEOUT);

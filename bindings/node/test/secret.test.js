@@ -10,6 +10,7 @@ const { open } = require('../index.js');
 const { makeFolder, openOne } = require('./nodes.js');
 
 const SECRET = 'correct horse ✓';
+const NEXT = 'another horse battery';
 
 /**
  * Opens a member with the secret, and returns the options of its clients.
@@ -75,7 +76,7 @@ test('neither the log output nor the inspected node shows the secret', async (t)
   /** @type {string[]} */
   const lines = [];
   const { member } = await secured(t, {
-    acceptSecret: 'another horse',
+    acceptSecret: NEXT,
     logLevel: 'trace',
     log: (_, line) => lines.push(line),
   });
@@ -87,8 +88,8 @@ test('neither the log output nor the inspected node shows the secret', async (t)
 });
 
 test('nodes at adjacent steps of a rotation connect', async (t) => {
-  const { client } = await secured(t, { acceptSecret: 'new' });
-  const node = await open({ ...client, secret: 'new', acceptSecret: Buffer.from(SECRET) });
+  const { client } = await secured(t, { acceptSecret: NEXT });
+  const node = await open({ ...client, secret: NEXT, acceptSecret: Buffer.from(SECRET) });
   t.after(() => node.close());
   await node.partition('p').put('k', 'v');
 });
@@ -101,13 +102,23 @@ test('an empty accepted secret is none', async (t) => {
   }
 });
 
-test('an accepted placeholder is a warning by default', { timeout: 60_000 }, async (t) => {
-  const warnings = on(process, 'warning');
-  const timer = setInterval(() => {}, 1000); // Log output does not keep the process alive.
-  t.after(() => clearInterval(timer));
-  await secured(t, { acceptSecret: `${undefined}`, log: undefined });
-  const expected = /the accepted secret is short.*also accepts a second secret/;
-  for await (const [{ message }] of warnings) if (expected.test(message)) break;
+test('a placeholder is refused as either secret, unless the node is insecure', async (t) => {
+  /** @type {[object, RegExp][]} */
+  const cases = [
+    [{ secret: `${undefined}` }, /secret: shorter than 16 bytes.*`insecure`/],
+    [{ secret: `${Promise.resolve(SECRET)}` }, /secret: looks like a placeholder/],
+    [{ secret: SECRET, acceptSecret: `${undefined}` }, /acceptSecret: shorter than 16 bytes/],
+  ];
+  for (const [options, message] of cases) {
+    await assert.rejects(open({ memory: true, ...options }), { code: 'RING_INVALID', message });
+    await openOne(t, { ...options, insecure: true });
+  }
+});
+
+test('of the secrets of a drop-in, only a cookie may be weak', () => {
+  const given = [{}, { secret: 'own' }, { acceptSecret: 'none' }, { insecure: false }];
+  const allowed = given.map((ring) => withSecurity(ring, 'cookie').insecure);
+  assert.deepEqual(allowed, [true, undefined, undefined, false]);
 });
 
 test('an invalid accepted secret is named without being shown', async () => {

@@ -138,7 +138,7 @@ test('openOnce tries again after a failure, and rejects invalid options', async 
 
 test('openOnce distinguishes secrets and transports', async () => {
   const transport = unusedTransport();
-  const variants = [{ secret: 'a' }, { secret: 'b' }, { transport }];
+  const variants = [{ secret: 'ab'.repeat(8) }, { secret: 'cd'.repeat(8) }, { transport }];
   variants.push({ transport: unusedTransport() });
   const openAll = () => variants.map((it) => openOnce({ memory: true, shards: 1, ...it }));
   const nodes = await Promise.all([...openAll(), ...openAll()]);

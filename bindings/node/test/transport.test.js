@@ -146,7 +146,7 @@ describe('a transport', { concurrency: true, timeout: 120_000 }, () => {
   });
 
   test('is encrypted with a secret, and refuses other nodes', (t) =>
-    isSecured(t, { secret: 'correct horse' }, { secret: 'correct horse' }));
+    isSecured(t, { secret: 'correct horse battery' }, { secret: 'correct horse battery' }));
 
   test('serves one node at a time, and the next after a close', async (t) => {
     const wires = new Wires();

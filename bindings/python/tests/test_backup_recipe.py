@@ -84,10 +84,10 @@ async def test_the_program_backs_up_a_cluster_with_a_secret(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     address = f"127.0.0.1:{find_ports(1)}"
-    (tmp_path / "secret").write_text("correct horse\n")
+    (tmp_path / "secret").write_text("correct horse battery\n")
     monkeypatch.setenv("RING_CLUSTER", "shop")
     monkeypatch.setenv("RING_SECRET_FILE", str(tmp_path / "secret"))
-    async with one(listen=address, cluster="shop", secret="correct horse") as node:
+    async with one(listen=address, cluster="shop", secret="correct horse battery") as node:
         program = await asyncio.create_subprocess_exec(sys.executable, EXAMPLE, tmp_path, address)
         try:
             await run_once(node)

@@ -6,11 +6,12 @@ import subprocess
 import sys
 
 import pytest
-from helpers import find_ports, one, run_python
+from helpers import find_ports, one
 
 import libring
 
 SECRET = "correct horse ✓"
+NEXT = b"another horse battery"
 
 FORKS = """
 import faulthandler, os, threading
@@ -21,7 +22,7 @@ def open_with(secret):
 
 def derive():
     for number in range(3):
-        open_with(f"parent {number}")
+        open_with(f"the parent, in round {number}")
 
 thread = threading.Thread(target=derive)
 thread.start()
@@ -31,7 +32,7 @@ while thread.is_alive() and len(children) < 3:
     children.append(os.fork())
     if children[-1] == 0:
         faulthandler.dump_traceback_later(90, exit=True)
-        open_with("child")
+        open_with("the child of a fork")
         os._exit(0)
 thread.join()
 assert children and not any(os.waitpid(child, 0)[1] for child in children)
@@ -58,8 +59,8 @@ def test_a_child_that_is_forked_during_a_derivation_derives_its_own() -> None:
 
 async def test_nodes_at_adjacent_steps_of_a_rotation_connect() -> None:
     address = f"127.0.0.1:{find_ports(1)}"
-    client = libring.open(client=True, join=address, secret="new", accept_secret=SECRET)
-    async with one(listen=address, secret=SECRET, accept_secret=b"new"), client as node:
+    client = libring.open(client=True, join=address, secret=NEXT, accept_secret=SECRET)
+    async with one(listen=address, secret=SECRET, accept_secret=NEXT), client as node:
         await node.partition("p").put("k", "v")
         assert "horse" not in repr([node, client])
 
@@ -80,10 +81,9 @@ async def test_an_empty_accepted_secret_is_none(
     assert "second secret" not in caplog.text
 
 
-def test_an_accepted_placeholder_is_a_warning_by_default() -> None:
-    ended = run_python(
-        "import libring.sync\n"
-        "libring.sync.open(memory=True, shards=1, secret='main', accept_secret='None').close()"
-    )
-    assert "the accepted secret is short" in ended.stderr
-    assert "also accepts a second secret" in ended.stderr
+async def test_a_placeholder_is_refused_unless_the_node_is_insecure() -> None:
+    with pytest.raises(libring.InvalidArgument, match=r"secret: looks like the path.*`insecure`"):
+        await one(secret="/run/secrets/ring")
+    with pytest.raises(libring.InvalidArgument, match="accept_secret: shorter than 16 bytes"):
+        await one(secret=SECRET, accept_secret=str(None))
+    await (await one(secret="/run/secrets/ring", insecure=True)).close()

@@ -83,6 +83,7 @@ impl Target {
             join: self.addresses.clone(),
             keys: self.keys.as_deref().map(read_keys).transpose()?,
             secret: self.secret.clone(),
+            insecure: secret::allows_weak(),
             deadline,
             ..crate::flags::limits::options()
         };

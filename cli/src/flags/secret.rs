@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use libring::Secret;
 
 use crate::exit::{Code, Stop, warn};
-use crate::flags::Common;
+use crate::flags::{Common, parse_switch};
 
 /// The environment variable that holds the secret itself. No flag takes the secret directly,
 /// because other users can read a command line.
@@ -71,6 +71,12 @@ pub(crate) fn warn_if_odd(secret: &Secret) {
     for problem in secret.problems() {
         warn(&format!("warning: {problem}"));
     }
+}
+
+/// Whether a client may accept a weak secret, as the members of its environment do.
+pub(crate) fn allows_weak() -> bool {
+    let value = read_variable("RING_INSECURE");
+    value.is_some_and(|value| parse_switch(&value.to_string_lossy()) == Ok(true))
 }
 
 /// The value of a variable, unless it is empty or keys override it.

@@ -362,7 +362,7 @@ pub struct ring_options_t {
     pub limits: *const crate::header::limits::ring_limit_t,
     /// The number of limits.
     pub n_limits: usize,
-    /// A secret that all members and clients share, in place of `keys_dir`: 1 to 4,096 bytes. A
+    /// A secret that all members and clients share, in place of `keys_dir`: 16 to 4,096 bytes. A
     /// leading byte order mark and any trailing CR and LF are removed. A NULL `ptr` means none; any
     /// other empty view is RING_INVALID.
     pub secret: ring_bytes_t,

@@ -53,6 +53,9 @@ pub(crate) fn check_options(options: &Options) -> Result<(), OpenError> {
     {
         return wrong("keys", &problem);
     }
+    if let Some(secret) = options.secret.as_ref().filter(|_| !options.insecure) {
+        secret.check_strength(options.client).map_err(OpenError::Config)?;
+    }
     Ok(())
 }
 

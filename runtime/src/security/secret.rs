@@ -11,6 +11,8 @@
 //! The derivation and the CA's name are part of the protocol: nodes that differ in either of them
 //! cannot connect.
 
+mod weakness;
+
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io::Read;
@@ -29,6 +31,7 @@ use rcgen::{
 use ring_core::ConfigError;
 use ring_core::ids::len_u64;
 
+use self::weakness::Weakness;
 use super::datagram;
 use super::keys::Keys;
 use super::subject::{Role, Subject};
@@ -37,7 +40,9 @@ use crate::sys::locks::{Mutex, MutexGuard};
 /// A secret that all members and clients of a cluster share, in place of [`Keys`]. Cheap to clone.
 ///
 /// Anyone who has the secret has all permissions. Anyone who can reach a member can test guesses
-/// offline, so use a long random value, such as the output of `openssl rand -hex 32`.
+/// offline, so use a long random value, such as the output of `openssl rand -hex 32`. Unless
+/// [`insecure`](crate::Options::insecure) is set, a member refuses a secret that is shorter than 16
+/// bytes, or looks like a path, an unexpanded variable or a placeholder.
 #[derive(Clone)]
 pub struct Secret {
     bytes: Arc<[u8]>,
@@ -125,9 +130,8 @@ impl Secret {
         (!all.is_empty()).then(|| all.join("; "))
     }
 
-    /// A warning for each secret that an editor or a shell seems to have changed, and for an
-    /// accepted secret that seems to be a placeholder. They show nothing of the secrets. Repairing
-    /// a secret instead would change the keys of an existing cluster.
+    /// A warning for each secret that an editor or a shell seems to have changed. They show nothing
+    /// of the secrets. Repairing a secret instead would change the keys of an existing cluster.
     #[doc(hidden)]
     #[must_use]
     pub fn problems(&self) -> Vec<String> {
@@ -139,14 +143,24 @@ impl Secret {
             ))
         };
         let accepted = self.accepted.as_deref();
-        let weak = accepted.and_then(|accepted| weakness(&accepted.bytes)).map(|problem| {
-            format!(
-                "the accepted secret {problem}, and is used as it is: to accept no second secret, \
-                 leave the setting out"
-            )
-        });
-        let all = [odd("secret", self), accepted.and_then(|it| odd("accepted secret", it)), weak];
+        let all = [odd("secret", self), accepted.and_then(|it| odd("accepted secret", it))];
         all.into_iter().flatten().collect()
+    }
+
+    /// Refuses a secret that can be guessed. The main secret of a client is exempt: it connects
+    /// only to members that have the same one, and those have decided.
+    pub(crate) fn check_strength(&self, is_client: bool) -> Result<(), ConfigError> {
+        let main = Some(self).filter(|_| !is_client);
+        for (field, secret, remedy) in [
+            ("secret", main, GENERATE),
+            ("accept_secret", self.accepted.as_deref(), "leave it out to accept no second secret"),
+        ] {
+            if let Some(weakness) = secret.and_then(|secret| Weakness::of(&secret.bytes)) {
+                let problem = format!("{weakness}; {remedy}. {ROTATE}");
+                return Err(ConfigError { field, problem });
+            }
+        }
+        Ok(())
     }
 
     /// Issues the keys of one node. Blocks during key derivation, unless the result is cached.
@@ -256,42 +270,6 @@ fn oddity(bytes: &[u8]) -> Option<(&'static str, &'static str)> {
     }
 }
 
-/// Why a secret seems to be a placeholder, or is easy to guess.
-fn weakness(bytes: &[u8]) -> Option<&'static str> {
-    let text = str::from_utf8(bytes).unwrap_or_default().trim().trim_matches(QUOTES);
-    let letters = text.replace(|c: char| !c.is_ascii_alphabetic(), "").to_ascii_lowercase();
-    if is_unexpanded(text) {
-        Some("looks like a variable that was not expanded")
-    } else if is_path(text) {
-        Some("looks like the path of a file instead of its contents")
-    } else if bytes.len() < ADVISED_BYTES_MIN {
-        Some("is short enough to be guessed")
-    } else if PLACEHOLDERS.iter().any(|word| letters.contains(word))
-        || bytes.iter().all(|byte| *byte == bytes[0])
-    {
-        Some("looks like a placeholder")
-    } else {
-        None
-    }
-}
-
-/// Whether a text is a reference in the syntax of a shell, of Kubernetes or of a template.
-fn is_unexpanded(text: &str) -> bool {
-    let is_name = |name: &str| name.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'_');
-    let pairs = [("${", "}"), ("$(", ")"), ("{{", "}}"), ("<", ">"), ("%", "%")];
-    text.strip_prefix('$').is_some_and(is_name)
-        || pairs.iter().any(|(open, close)| text.starts_with(open) && text.ends_with(close))
-}
-
-/// Base64 may begin with a slash too, but has upper case, and no dot, hyphen or underscore.
-fn is_path(text: &str) -> bool {
-    let is_base64 =
-        text.contains(|c: char| c.is_ascii_uppercase()) && !text.contains(['.', '-', '_']);
-    (text.starts_with('/') && !is_base64)
-        || ["./", "../", "~/"].iter().any(|start| text.starts_with(start))
-        || [".secret", ".key", ".txt"].iter().any(|end| text.ends_with(end))
-}
-
 /// Whether most 16-bit units are printable ASCII, in either byte order.
 fn is_utf16(bytes: &[u8]) -> bool {
     let (units, _) = bytes.as_chunks::<2>();
@@ -346,12 +324,10 @@ const CACHED_MAX: usize = 16;
 const LOCK_ATTEMPTS: u32 = 1000;
 const LOCK_PAUSE: Duration = Duration::from_millis(5);
 const QUOTES: [char; 7] = ['"', '\'', '`', '“', '”', '‘', '’'];
-const ADVISED_BYTES_MIN: usize = 16;
-/// Parts of placeholders that are not short. None is likely to occur in random text.
-const PLACEHOLDERS: [&str; 6] =
-    ["secret", "password", "changeme", "replace", "placeholder", "example"];
 const ACCEPTS_ANOTHER: &str = "this node also accepts a second secret, which grants all \
                                permissions: remove it when the rotation has ended";
+const ROTATE: &str = "If a cluster already uses it, set `insecure` before the upgrade, and then \
+                      rotate the secret";
 const GENERATE: &str = "generate one with `openssl rand -hex 32`";
 
 #[cfg(test)]

@@ -15,8 +15,8 @@ fn address(host: &str) -> String {
 
 /// The secret of a step of the manual. Step 0 precedes the rotation.
 fn secret(step: usize) -> Option<Secret> {
-    let old = || Secret::new("the old secret").unwrap();
-    let new = || Secret::new("the new secret").unwrap();
+    let old = || Secret::new("the old horse battery").unwrap();
+    let new = || Secret::new("the new horse battery").unwrap();
     [old(), old().accepting(new()), new().accepting(old()), new()].into_iter().nth(step)
 }
 

@@ -94,8 +94,8 @@ async fn members_in_memory_are_replaced_twice_and_then_all_close() {
 async fn a_secret_is_rotated_by_the_steps_of_the_manual() {
     let mut members = Members::new(3, 4).with_metrics().with_args(&["--probe-interval", "200ms"]);
     let old = members.dir().join("old.secret");
-    fs::write(&old, "correct-horse").unwrap();
-    fs::write(members.dir().join("new.secret"), "battery-staple").unwrap();
+    fs::write(&old, "correct-horse-battery").unwrap();
+    fs::write(members.dir().join("new.secret"), "horse-battery-staple").unwrap();
     let options = configure(&mut members, &["old.secret"]);
     members.start_all();
     let mut load = Load::start(options, 0).await;

@@ -6,7 +6,7 @@ use tests::program::{Exit, Program};
 
 use super::{User, type_section};
 
-const SECRET: &str = "correct-horse";
+const SECRET: &str = "correct-horse-battery";
 
 impl User {
     /// A user who has the secret in `shop.secret`, in the format that a Windows editor saves.
@@ -87,7 +87,7 @@ fn a_client_works_in_the_environment_of_a_member() {
 #[test]
 fn an_accepted_secret_comes_from_a_file_or_a_variable_and_is_never_shown() {
     let user = User::with_secret();
-    user.write("new.secret", "battery-horse");
+    user.write("new.secret", "battery-horse-staple");
     let address = user.ports.address(0);
     let start = |line: &str, name: &str, value: &str| {
         let mut command = user.command(line);
@@ -101,7 +101,7 @@ fn an_accepted_secret_comes_from_a_file_or_a_variable_and_is_never_shown() {
     let put = format!("--connect {address} --timeout 1h kv put k v --secret-file shop.secret");
     user.run(&format!("{put} --accept-secret-file new.secret")).ok();
     start(&put, "RING_ACCEPT_SECRET_FILE", "new.secret").wait_exit().ok();
-    start(&put, "RING_ACCEPT_SECRET", "battery-horse").wait_exit().ok();
+    start(&put, "RING_ACCEPT_SECRET", "battery-horse-staple").wait_exit().ok();
     user.run(&put).refused(3, &["it has another secret"]);
 
     let alone = start("serve --memory", "RING_ACCEPT_SECRET", SECRET).wait_exit();
@@ -114,34 +114,57 @@ fn an_accepted_secret_comes_from_a_file_or_a_variable_and_is_never_shown() {
 }
 
 #[test]
-fn a_member_reports_an_accepted_secret_from_every_source() {
+fn a_weak_secret_from_any_source_needs_insecure() {
     let user = User::with_secret();
     user.write("word", "none");
     user.write("a.toml", "accept-secret-file = 'word'");
-    let serve = "serve --memory --shards 1 --secret-file shop.secret";
+    user.write("b.toml", "secret-file = 'word'");
     for (flags, name, value) in [
-        ("", "RING_ACCEPT_SECRET", "none"),
-        ("", "RING_ACCEPT_SECRET_FILE", "word"),
-        ("--accept-secret-file word", "RING_ACCEPT_SECRET", ""),
-        ("--config a.toml", "RING_ACCEPT_SECRET", ""),
+        ("", "RING_SECRET", "none"),
+        ("", "RING_SECRET_FILE", "word"),
+        ("--secret-file word", "RING_ACCEPT_SECRET", ""),
+        ("--config b.toml", "RING_ACCEPT_SECRET", ""),
+        ("--secret-file shop.secret", "RING_ACCEPT_SECRET", "none"),
+        ("--secret-file shop.secret", "RING_ACCEPT_SECRET_FILE", "word"),
+        ("--secret-file shop.secret --accept-secret-file word", "RING_ACCEPT_SECRET", ""),
+        ("--secret-file shop.secret --config a.toml", "RING_ACCEPT_SECRET", ""),
     ] {
-        let mut command = user.command(&format!("{serve} {flags}"));
-        command.env(name, value).env_remove("RING_LOG");
-        let member = Program::spawn(command);
-        drop(member.wait_line(" is up: "));
-        member.terminate();
-        let Exit { stderr, .. } = member.wait_exit();
-        for needle in ["the accepted secret is short", "also accepts a second secret"] {
-            assert!(stderr.contains(needle), "{flags} {name}: {stderr}");
-        }
+        let start = |more: &str| {
+            let mut command = user.command(&format!("serve --memory --shards 1 {flags} {more}"));
+            command.env(name, value);
+            Program::spawn(command)
+        };
+        start("").wait_exit().refused(2, &["secret: shorter than 16 bytes", "`insecure`"]);
+        drop(start("--insecure").wait_line(" is up: "));
     }
+}
+
+#[test]
+fn a_client_accepts_a_weak_secret_only_with_the_variable_insecure() {
+    let user = User::with_secret();
+    let address = user.ports.address(0);
+    let serve =
+        format!("serve --memory --listen {address} --insecure --accept-secret-file shop.secret");
+    let member = user.start_with_variable("old", &serve);
+    drop(member.wait_line(" is up: "));
+
+    let put = format!("--connect {address} --timeout 1h kv put k v");
+    user.run_with_variable("old", &put).ok();
+    let run = |insecure: &str| {
+        let mut command = user.command(&put);
+        command.env("RING_SECRET", SECRET).env("RING_ACCEPT_SECRET", "old");
+        command.env("RING_INSECURE", insecure);
+        Program::spawn(command).wait_exit()
+    };
+    run("false").refused(2, &["accept_secret: shorter than 16 bytes"]);
+    run("true").ok();
 }
 
 /// During a rotation, a client with only one of the secrets reaches only some members.
 #[test]
 fn the_status_names_the_secret_of_a_member_that_runs() {
     let user = User::with_secret();
-    user.write("new.secret", "battery-horse");
+    user.write("new.secret", "battery-horse-staple");
     let (a, b) = (user.ports.address(0), user.ports.address(1));
     let serve = |name: &str, main: &str, accepted: &str| {
         user.start(&format!(

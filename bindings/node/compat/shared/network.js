@@ -13,6 +13,7 @@ const LOOPBACK = '127.0.0.1';
  * Adds the security settings of the environment to the option `ring`. The order of precedence is
  * `ring.keys`, `ring.secret`, `RING_SECRET`, and then the cookie. Like `RING_SECRET`,
  * `RING_ACCEPT_SECRET` is ignored beside the first two: it may be meant for another cluster.
+ * clusterluck accepts any cookie, so a cookie alone may be weak. Traffic is still encrypted.
  * @param {OpenOptions} [ring]
  * @param {string} [cookie] clusterluck's shared secret
  * @returns {OpenOptions}
@@ -24,6 +25,8 @@ function withSecurity(ring = {}, cookie) {
   if (ring.keys === undefined && ring.secret === undefined && process.env.RING_ACCEPT_SECRET)
     options.acceptSecret ??= process.env.RING_ACCEPT_SECRET;
   if (ring.insecure === undefined && process.env.RING_INSECURE === '1') options.insecure = true;
+  if (cookie && options.secret === cookie && !options.acceptSecret?.length)
+    options.insecure ??= true;
   return options;
 }
 

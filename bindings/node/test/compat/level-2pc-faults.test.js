@@ -57,7 +57,7 @@ class Cluster {
   /** Starts programs, at their earlier ports if they ran before. @param {number[]} nodes */
   async start(nodes) {
     const file = path.join(__dirname, 'level-2pc-program.js');
-    const env = { RING_SECRET: 'the same on all' };
+    const env = { RING_SECRET: 'the same on all nodes' };
     const started = nodes.map(async (node) => {
       const program = new Program(this.#t, file, { args: [`${this.#folder}/${node}`], env });
       const port = this.programs[node]?.port ?? (await reservePort());

@@ -446,7 +446,7 @@ describe('level-2pc: peers', { concurrency: 3 }, () => {
 
   // Security
 
-  const ring = { secret: 'correct horse' };
+  const ring = { secret: 'correct horse battery' };
 
   test('a node without the secret gets no data, adds none, and confirms no write', async (t) => {
     const [a, b, stranger] = await peers(t, 3);

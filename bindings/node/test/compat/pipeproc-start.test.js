@@ -199,7 +199,7 @@ describe('starting and stopping', { concurrency: 4 }, () => {
   });
 
   test('a secret reaches the workers, but not on their command line', async (t) => {
-    const ring = { secret: Buffer.from('a secret of this test') };
+    const ring = { secret: Buffer.from('correct horse battery') };
     const spawner = await spawned(t, { socket: 'tcp://0.0.0.0:0', workers: 1, ring });
     const client = await connected(t, spawner, { ring });
     const processor = async () => ({ seen: [process.argv, process.execArgv, process.env] });

@@ -68,7 +68,7 @@ describe('upring', { concurrency: 4 }, () => {
     assert.match(error.message, /RING_SECRET.*ring\.keys.*RING_INSECURE/);
     const all = Object.values(os.networkInterfaces()).flat();
     const external = all.find((one) => one?.family === 'IPv4' && !one.internal)?.address;
-    const node = await boot(t, undefined, { ring: { secret: 'a secret of this test' } });
+    const node = await boot(t, undefined, { ring: { secret: 'correct horse battery' } });
     assert.equal(node.mymeta().meta.upring.address, external ?? '127.0.0.1');
   });
 

@@ -34,7 +34,8 @@ async function settingsOf(folder, count) {
   const [members, web] = [await reservePort(), await reservePort()];
   const join = Array.from({ length: count }, (_, k) => `127.0.0.1:${members + k}`);
   return join.map((listen, k) => {
-    const peers = count > 1 && { name: `m${k}`, listen, join, expect: count, secret: 'trial' };
+    const secret = 'correct horse battery';
+    const peers = count > 1 && { name: `m${k}`, listen, join, expect: count, secret };
     const options = { data: path.join(folder, `data-${k}`), shared: true, shards: 4, ...peers };
     return { options, journal: path.join(folder, 'journal'), port: web + k };
   });

@@ -73,7 +73,7 @@ class Options(TypedDict, total=False):
     keys: str | os.PathLike[str]
     """The directory with this node's TLS keys, created by `ring keys`. Encrypts all traffic."""
     secret: Data
-    """A secret that all members and clients share, in place of `keys`: 1 to 4,096 bytes."""
+    """A secret that all members and clients share, in place of `keys`: 16 to 4,096 bytes."""
     accept_secret: Data | None
     """A second secret that peers may use while the secret is rotated, or empty. Needs `secret`."""
     insecure: bool

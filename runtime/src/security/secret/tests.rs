@@ -116,26 +116,20 @@ fn accepting(other: impl AsRef<[u8]>) -> Secret {
 }
 
 #[test]
-fn an_accepted_placeholder_is_named_and_never_shown() {
-    for (cause, texts) in [
-        ("short", ["none", "false", "undefined", "0"]),
-        ("not expanded", ["${OLD_SECRET}", "$PREVIOUS_RING_TOKEN", "$(OLD)", "{{ .Values.old }}"]),
-        ("not expanded", ["'${OLD}'", "<the previous value>", "%OLD%", "${OLD:-}\n"]),
-        ("path", ["/run/credentials/old", "./old", "old.secret", "/Users/Ada/ring-old"]),
-        (
-            "placeholder",
-            [
-                "CHANGE_ME_BEFORE_USE",
-                "your-old-secret-here",
-                "xxxxxxxxxxxxxxxx",
-                "an example value",
-            ],
-        ),
+fn a_refusal_names_the_weak_secret_and_never_shows_it() {
+    let strong = || Secret::new("3f9c0b7e5a1d48c2b6e0f7a9d3c15e84").unwrap();
+    let weak = || Secret::new("/run/secrets/ring").unwrap();
+    for (secret, is_client, expected) in [
+        (strong(), false, None),
+        (weak(), false, Some("secret")),
+        (weak().accepting(strong()), false, Some("secret")),
+        (strong().accepting(weak()), false, Some("accept_secret")),
+        (weak().accepting(strong()), true, None),
+        (strong().accepting(weak()), true, Some("accept_secret")),
     ] {
-        for text in texts {
-            let warning = accepting(text).warning().unwrap();
-            assert!(warning.contains(cause) && !warning.contains(text), "{text}: {warning}");
-        }
+        let error = secret.check_strength(is_client).err();
+        assert_eq!(error.as_ref().map(|error| error.field), expected);
+        assert!(error.is_none_or(|error| !error.problem.contains("/run")));
     }
 }
 
@@ -147,12 +141,6 @@ fn a_generated_accepted_secret_is_reported_without_a_problem() {
     for bytes in texts.map(str::as_bytes).into_iter().chain([&binary[..]]) {
         assert_eq!(accepting(bytes).warning().as_deref(), Some(ACCEPTS_ANOTHER), "{bytes:?}");
     }
-}
-
-#[test]
-fn an_odd_secret_does_not_hide_an_accepted_placeholder() {
-    let both = Secret::new("'c0ffee'").unwrap().accepting(Secret::new("none").unwrap());
-    assert_eq!(both.problems().len(), 2);
 }
 
 #[test]
