@@ -55,7 +55,7 @@ export interface Options {
   secret?: string | Uint8Array | undefined;
   /** A second secret that peers may use while the secret is rotated, or empty. Needs `secret`. */
   acceptSecret?: string | Uint8Array | undefined;
-  /** Allows listening on a non-local address without keys or a secret. */
+  /** Admits other machines and users without keys or a secret, and allows a weak secret. */
   insecure?: boolean | undefined;
   /**
    * Until `serve()` is called, a request that has no handler is rejected with a retryable error.

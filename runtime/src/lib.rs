@@ -219,8 +219,8 @@
 //! # Limits
 //!
 //! - Without [`Options::keys`] or [`Options::secret`], connections are neither encrypted nor
-//!   authenticated, and nodes listen only on loopback addresses unless [`Options::insecure`] is
-//!   set.
+//!   authenticated, and members listen only on loopback addresses and admit only their own user and
+//!   root, unless [`Options::insecure`] is set. On macOS they admit every user.
 //! - An open scan pins a snapshot of the store. The snapshot's disk space is not reclaimed until
 //!   the scan ends.
 //!

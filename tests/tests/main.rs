@@ -21,6 +21,7 @@ mod kill_leader;
 mod kill_workers;
 mod limits;
 mod lost;
+mod other_user;
 mod power_cut;
 mod queue_command;
 mod readme;

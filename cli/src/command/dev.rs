@@ -55,6 +55,9 @@ pub(crate) struct Dev {
     /// Encrypt all connections, with keys that are generated and stored beside the data
     #[arg(long, conflicts_with = "memory")]
     pub(crate) tls: bool,
+    /// Admit every user of this machine without a secret, or allow a weak secret
+    #[arg(long)]
+    pub(crate) insecure: bool,
     /// Do not serve the console, the web page about the cluster
     #[arg(long)]
     pub(crate) no_ui: bool,
@@ -138,6 +141,7 @@ struct Plan {
     /// The CA directory with the keys of all members; `None` without `--tls`.
     keys: Option<PathBuf>,
     secret: Option<Secret>,
+    insecure: bool,
 }
 
 /// The settings that are fixed when a dev cluster's data is created.
@@ -179,7 +183,7 @@ impl Plan {
         if args.memory {
             let shape = requested_shape(None);
             shape.check_ports()?;
-            return Ok(Self { shape, data: None, keys: None, secret });
+            return Ok(Self { shape, data: None, keys: None, secret, insecure: args.insecure });
         }
         let data = std::path::absolute(&args.data)
             .map_err(|e| Stop::io(format!("--data {}", args.data.display()), &e))?;
@@ -195,7 +199,7 @@ impl Plan {
             })?;
         }
         let keys = if args.tls { Some(shape.keys(&data)?) } else { None };
-        Ok(Self { shape, data: Some(data), keys, secret })
+        Ok(Self { shape, data: Some(data), keys, secret, insecure: args.insecure })
     }
 
     fn options(&self) -> Result<Vec<Options>, Stop> {
@@ -216,6 +220,7 @@ impl Plan {
                 shards: self.shape.shards,
                 keys: keys(name)?,
                 secret: self.secret.clone(),
+                insecure: self.insecure,
                 ..crate::flags::limits::options()
             })
         };

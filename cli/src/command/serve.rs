@@ -88,8 +88,8 @@ pub(crate) struct Serve {
     /// aside and join as a new member of the same name; at most once a day
     #[arg(long)]
     pub(crate) replace_if_damaged: bool,
-    /// Allow listening on a non-local address without keys or a secret; connections are then
-    /// neither encrypted nor authenticated
+    /// Without keys or a secret, admit other machines and other users, with no encryption or
+    /// authentication. With a secret, allow a weak one
     #[arg(long)]
     pub(crate) insecure: bool,
     /// Number of shards of a new cluster; `ring restore --shards` changes it later [default: the

@@ -268,7 +268,8 @@ impl Node {
                 | Refusal::Twin
                 | Refusal::Certificate
                 | Refusal::Ring
-                | Refusal::Itself => {}
+                | Refusal::Itself
+                | Refusal::OtherUser => {}
             }
         }
         // All members may share one address list, so a node that dials itself normally reports

@@ -421,6 +421,9 @@ pub enum Refusal {
     Ring,
     /// The node dialled one of its own addresses.
     Itself,
+    /// The refusing side has no keys or secret, and the refused node runs as another user of the
+    /// machine. A node of 0.7.0 cannot decode this, and only closes the connection.
+    OtherUser,
 }
 
 /// An initial member's view of the bootstrap.

@@ -399,7 +399,7 @@ pub const RING_LOG_TRACE: i32 = 5;
 pub const RING_CLIENT: u32 = 1;
 /// Keeps the data in memory; it is lost when the node stops.
 pub const RING_MEMORY: u32 = 2;
-/// Allows listening on a non-local address without encryption.
+/// Admits other machines and users without keys or a secret, and allows a weak secret.
 pub const RING_INSECURE: u32 = 4;
 /// Disables UDP gossip: a member counts as alive while it is connected. Must be the same on all
 /// members.

@@ -53,6 +53,11 @@ pub fn explain(refusal: &Refusal) -> String {
              that had this address"
                 .into()
         }
+        Refusal::OtherUser => {
+            "it admits only its own user and root: run this node as that user, give all nodes a \
+             secret, or set `insecure` on the member"
+                .into()
+        }
         Refusal::Ring => {
             "it uses other rules to place keys on the hash ring: run compatible releases on all \
              members"

@@ -18,7 +18,7 @@ pub struct Connections {
     /// Connections closed because this node rejected the peer's certificate, or the peer had none.
     pub refused: u64,
     /// Connections that could not be secured for another reason: the peer does not use TLS, the
-    /// handshake timed out, or the peer rejected this node's certificate.
+    /// handshake timed out, the peer rejected this node's certificate, or it runs as another user.
     pub unsecured: u64,
 }
 

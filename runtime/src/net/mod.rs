@@ -6,6 +6,7 @@
 //! | `unix` | the files and connections of Unix domain sockets |
 //! | `listen`, `port` | the addresses on which a member listens; release of its ports |
 //! | `stream` | a plain or TLS byte stream, and the identity of its peer |
+//! | `users` | the users of the machine that a member without keys admits |
 //! | `link` | the state of a connection, shared by its tasks and the protocol code |
 //! | `outlet`, `backlog`, `size` | the sending side: encoding, priorities, memory accounting |
 //! | `surplus` | when a connection frees its large buffers |
@@ -25,6 +26,7 @@ pub(crate) mod stream;
 pub(crate) mod surplus;
 pub(crate) mod udp;
 mod unix;
+pub(crate) mod users;
 
 pub use self::counters::Connections;
 pub(crate) use self::link::Link;

@@ -21,6 +21,7 @@ use crate::options::{Data, Options};
 use crate::state::Shared;
 use crate::state::events::Phase;
 use crate::state::host_status::HostStatus;
+use crate::state::rejections::Rejection;
 use crate::sys::coop::on_any_executor;
 use crate::sys::{time, world};
 
@@ -212,14 +213,13 @@ impl Node {
         if let Some(host) = &shared.host {
             tokio::try_join!(biased; host.decision(), up)?;
         } else {
-            let has_secret = shared.options.secret.is_some();
             tokio::select! {
                 biased;
                 done = up => done?,
                 () = self.inner.alarm(timeout.unwrap_or(shared.options.deadline)) => {
                     return Err(unreachable(shared));
                 }
-                () = secret_mismatch(shared), if has_secret => {
+                () = exclusion(shared) => {
                     return Err(unreachable(shared));
                 }
             }
@@ -299,13 +299,16 @@ fn last_refusal(shared: &Shared) -> Option<String> {
 }
 
 /// Resolves once every peer in `join` has turned out to use another secret or cluster name than
-/// this client. Unlike TLS keys, these settings cannot change while a node runs, so the client can
-/// fail without waiting for its deadline.
-async fn secret_mismatch(shared: &Shared) {
+/// this client, or to refuse its user. Unlike TLS keys, these settings cannot change while a node
+/// runs, so the client can fail without waiting for its deadline.
+async fn exclusion(shared: &Shared) {
+    let excludes: fn(&Rejection) -> bool = match shared.options.secret {
+        Some(_) => |last| last.is_foreign,
+        None => |last| last.is_other_user,
+    };
     // Each rejection also changes the phase.
-    let join = &shared.options.join;
-    let is_foreign = || shared.rejections.are_all(time::now(), join, |last| last.is_foreign);
-    shared.events.phase().until(|_| is_foreign().then_some(())).await;
+    let is_excluded = || shared.rejections.are_all(time::now(), &shared.options.join, excludes);
+    shared.events.phase().until(|_| is_excluded().then_some(())).await;
 }
 
 /// The result of opening, once a node has left the phase `Opening`.

@@ -29,6 +29,8 @@ pub(crate) struct Rejection {
     pub(crate) is_foreign: bool,
     /// Whether the peer's cluster has another name.
     pub(crate) has_other_name: bool,
+    /// Whether the peer does not admit this node's user.
+    pub(crate) is_other_user: bool,
     /// Whether the peer uses TLS, and this node does not.
     needs_tls: bool,
 }
@@ -96,6 +98,7 @@ impl From<&Refusal> for Rejection {
             why: explain(refusal),
             is_foreign: false,
             has_other_name: matches!(refusal, Refusal::ClusterName { .. }),
+            is_other_user: *refusal == Refusal::OtherUser,
             needs_tls: false,
         }
     }
@@ -116,13 +119,14 @@ impl Rejection {
             why,
             is_foreign,
             has_other_name: matches!(fault, Fault::OtherCluster { .. }),
+            is_other_user: false,
             needs_tls: matches!(fault, Fault::WantsTls),
         }
     }
 
     /// Whether the cause is an option of one of the two nodes, so that no further dial succeeds.
     pub(crate) fn is_lasting(&self) -> bool {
-        self.is_foreign || self.has_other_name || self.needs_tls
+        self.is_foreign || self.has_other_name || self.is_other_user || self.needs_tls
     }
 }
 

@@ -77,7 +77,7 @@ class Options(TypedDict, total=False):
     accept_secret: Data | None
     """A second secret that peers may use while the secret is rotated, or empty. Needs `secret`."""
     insecure: bool
-    """Allows listening on a non-local address without keys or a secret."""
+    """Admits other machines and users without keys or a secret, and allows a weak secret."""
     hold_requests: bool
     """Until `serve()`, rejects requests that have no handler, so callers try the next member."""
     single_connection: bool

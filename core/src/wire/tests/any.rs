@@ -116,7 +116,12 @@ fn refusal() -> impl Strategy<Value = Refusal> {
         Just(Refusal::Stranger),
         Just(Refusal::Full),
         Just(Refusal::Twin),
-        prop_oneof![Just(Refusal::Certificate), Just(Refusal::Ring), Just(Refusal::Itself)],
+        prop_oneof![
+            Just(Refusal::Certificate),
+            Just(Refusal::Ring),
+            Just(Refusal::Itself),
+            Just(Refusal::OtherUser)
+        ],
     ]
 }
 

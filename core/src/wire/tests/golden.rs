@@ -216,6 +216,7 @@ fn handshakes() -> Vec<Golden> {
         ("refuse certificate", Message::Refuse(Refusal::Certificate), "0209"),
         ("refuse ring", Message::Refuse(Refusal::Ring), "020a"),
         ("refuse itself", Message::Refuse(Refusal::Itself), "020b"),
+        ("refuse other user", Message::Refuse(Refusal::OtherUser), "020c"),
         (
             "founding",
             Message::Founding(Founding {

@@ -13,6 +13,7 @@ use rustix::net::{
 };
 use rustix::time::ClockId;
 
+pub(crate) use super::sock_diag::peer_owner;
 use super::{Memory, SLICES_MAX};
 
 /// A monotonic clock that keeps running while the machine sleeps.

@@ -5,12 +5,14 @@
 //!
 //! Limits: with `portable`, the WAL goes through the page cache, urgent messages wait behind a full
 //! socket buffer, and the ports of a closed node stay taken while a forked child holds the node's
-//! sockets.
+//! sockets. The owner of a TCP connection is unknown, so every user of the machine is admitted.
 
 #[cfg(target_os = "linux")]
 mod linux;
 #[cfg(any(test, not(target_os = "linux")))]
 mod portable;
+#[cfg(target_os = "linux")]
+mod sock_diag;
 
 #[cfg(target_os = "linux")]
 pub(crate) use linux::*;
@@ -19,6 +21,17 @@ pub(crate) use portable::*;
 
 /// The kernel's limit on slices per write (`IOV_MAX`).
 const SLICES_MAX: usize = 1024;
+
+/// The user at the other end of a TCP connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only Linux knows the owner"))]
+pub(crate) enum Owner {
+    User(u32),
+    /// No process of this machine has that end: it is closed, or its address was translated.
+    Nobody,
+    /// The system cannot tell.
+    Unknown,
+}
 
 /// The memory use of this process, in bytes.
 #[derive(Clone, Copy, Debug)]

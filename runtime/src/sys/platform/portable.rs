@@ -68,6 +68,10 @@ pub(crate) fn bind_beside(_: SocketAddr) -> io::Result<Option<OwnedFd>> {
     Ok(None)
 }
 
+pub(crate) fn peer_owner(_: SocketAddr, _: SocketAddr, _: bool) -> io::Result<super::Owner> {
+    Ok(super::Owner::Unknown)
+}
+
 /// System information that POSIX does not provide.
 #[cfg(target_vendor = "apple")]
 mod apple {
