@@ -224,6 +224,11 @@ async fn invalid_options_are_rejected() {
     let long = vec![("k".to_owned(), "v".repeat(300))];
     let wrong = [
         ("join", Options { client: true, ..memory() }),
+        ("data", Options { data: Data::Dir("volume".into()), ..client(&members(1, None)) }),
+        (
+            "members",
+            Options { client: true, join: free_addresses(1), ..members(1, None).remove(0) },
+        ),
         ("listen", Options { join: free_addresses(1), ..memory() }),
         ("join", Options { join: free_addresses(1), ..members(3, None).remove(0) }),
         ("listen", Options { listen: Some("127.0.0.1:0".into()), ..client(&members(1, None)) }),

@@ -79,6 +79,15 @@ static void options(void) {
   ring_options_init(&o.known, sizeof o.known);
   CHECK_STATUS(ring_node_open(&o.known, NULL, &node, &err), RING_INVALID); /* no data_dir */
   CHECK(strstr(err.text, "data_dir"));
+  /* A directory contradicts these flags, two of which belong to other fields. */
+  static const uint32_t without_files[] = {RING_MEMORY, RING_SHARED, RING_CLIENT, RING_REPLACE};
+  o.known.data_dir = ring_text("never created");
+  for (size_t k = 0; k < 4; k++) {
+    o.known.flags = without_files[k];
+    CHECK_STATUS(ring_node_open(&o.known, NULL, &node, &err), RING_INVALID);
+    CHECK(strstr(err.text, k < 2 ? "set RING_SHARED_MEMBER" : "conflicts with RING_CLIENT"));
+  }
+  o.known.data_dir = none();
   o.known.flags = 1u << 31;
   CHECK_STATUS(ring_node_open(&o.known, NULL, &node, &err), RING_INVALID);
   o.known.flags = RING_MEMORY;

@@ -565,6 +565,8 @@ static void features_need_their_flag(void) {
   joining.join = &address;
   joining.n_join = 1;
   check_bad_options(joining, "RING_CORE_EXTENDED");
+  joining.address = none();
+  check_bad_options(joining, "RING_CORE_EXTENDED");
   CHECK(is_about(SUCCEEDS(m0, lock_as("door", "me"))->lease->ttl_ms, 10000));
 }
 

@@ -168,6 +168,8 @@ function read(given) {
   if (numbers[numbers.length - 1] === 0 || !log.write) numbers[numbers.length - 1] = log.level;
   if (options.memory && options.data !== undefined)
     throw check.invalid('data: cannot be combined with `memory`');
+  if (options.client && !options.shared && options.data !== undefined)
+    throw check.invalid('data: cannot be combined with `client`, which stores nothing');
   if (!options.client && !options.memory && options.data === undefined) options.data = 'ring-data';
   const texts = Object.entries(TEXTS).map(([field, test]) => of(field, test) ?? '');
   return {

@@ -44,6 +44,7 @@ test('conflicting options and request handlers are refused with the reason', asy
   for (const [conflict, message] of /** @type {[object, RegExp][]} */ ([
     [{ client: true, data: undefined }, /shared: conflicts with `client`/],
     [{ client: true }, /shared: conflicts with `client`/],
+    [{ client: true, shared: false }, /data: cannot be combined with `client`/],
     [{ memory: true, data: undefined }, /shared: conflicts with `memory`/],
     [{ transport: unusedTransport() }, /shared: conflicts with `transport`/],
     [{ leaveOnClose: 1000 }, /leaveOnClose: a shared node cannot leave/],

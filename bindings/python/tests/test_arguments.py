@@ -76,7 +76,7 @@ async def test_no_argument_is_misinterpreted() -> None:
         for call in (users.scan, node.topic("t").range, node.topic("t").tail):
             with pytest.raises(ValueError, match="limit"):
                 call(limit=0)
-    with pytest.warns(RuntimeWarning, match="a client stores nothing"):
+    with pytest.raises(libring.InvalidArgument, match="a client stores nothing"):
         libring.open(client=True, data="unused")
 
 

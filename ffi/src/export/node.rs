@@ -625,14 +625,7 @@ pub(super) unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option
     let given = |text: String| Some(text).filter(|text| !text.is_empty());
     let defaults = Options::default();
     let client = o.flags & RING_CLIENT != 0;
-    let dir = text(o.data_dir, "data_dir")?;
-    let data = if o.flags & RING_MEMORY != 0 || client {
-        Data::Memory
-    } else if dir.is_empty() {
-        return Err(Fault::invalid("data_dir: empty; name a directory, or set RING_MEMORY"));
-    } else {
-        Data::Dir(PathBuf::from(dir))
-    };
+    let data = read_data(o.flags, text(o.data_dir, "data_dir")?)?;
     let weight = match u16::try_from(o.weight) {
         Ok(0) if o.flags & RING_ZERO_WEIGHT == 0 => defaults.weight,
         Ok(weight) => weight,
@@ -683,6 +676,30 @@ pub(super) unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option
     // SAFETY: the caller passes a readable array of readable views.
     unsafe { crate::export::limits::read(o.limits, o.n_limits, &mut options)? };
     Ok((options, keys_dir))
+}
+
+/// Decides where a node keeps its data. Flags of operations have the values of RING_MEMORY and
+/// RING_CLIENT, so a contradiction may come from one of those.
+fn read_data(flags: u32, dir: String) -> Result<Data, Fault> {
+    let stores_nothing = flags & (RING_MEMORY | RING_CLIENT) != 0;
+    if dir.is_empty() {
+        let missing = || Fault::invalid("data_dir: empty; name a directory, or set RING_MEMORY");
+        return stores_nothing.then_some(Data::Memory).ok_or_else(missing);
+    }
+    if flags & RING_MEMORY != 0 {
+        return Err(Fault::invalid(
+            "data_dir: conflicts with RING_MEMORY: remove one. RING_SHARED, a flag of locks, has \
+             the same value; to share a member, set RING_SHARED_MEMBER",
+        ));
+    }
+    // The runtime names the conflict of a shared member with a client.
+    if flags & (RING_CLIENT | RING_SHARED_MEMBER) == RING_CLIENT {
+        return Err(Fault::invalid(
+            "data_dir: conflicts with RING_CLIENT, which stores nothing: remove one. \
+             RING_EXCLUSIVE and RING_REPLACE have the same value, and are no flags of a node",
+        ));
+    }
+    Ok(Data::Dir(PathBuf::from(dir)))
 }
 
 /// Reads the shared secret, and the one that is also accepted.

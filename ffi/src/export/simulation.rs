@@ -18,7 +18,7 @@ use crate::header::simulation::{
     RING_FAULT_STALL, RING_FAULT_STEP_CLOCK, ring_fault_t, ring_host_t, ring_sim_options_t,
 };
 use crate::header::status::{self, ring_status_t};
-use crate::header::types::{ring_bytes_t, ring_error_t, ring_options_t};
+use crate::header::types::{RING_CLIENT, RING_MEMORY, ring_bytes_t, ring_error_t, ring_options_t};
 use crate::node::opening::read_keys;
 use crate::op::nanos;
 use crate::sys::{guard, raw};
@@ -258,7 +258,8 @@ pub unsafe extern "C" fn ring_sim_cluster(
         if !o.is_null() {
             // SAFETY: the caller's struct is readable for its `size`.
             let mut o = unsafe { raw::read(o, "ring_options_t")? };
-            o.data_dir = ring_bytes_t::lend(b"ring-data");
+            let has_files = o.flags & (RING_MEMORY | RING_CLIENT) == 0;
+            o.data_dir = ring_bytes_t::lend(if has_files { b"ring-data" } else { b"" });
             let keys_dir;
             // SAFETY: each view is static, or is the caller's and readable.
             (options, keys_dir) = unsafe { read_options(&o)? };

@@ -267,8 +267,8 @@ pub struct ring_options_t {
     pub cluster: ring_bytes_t,
     /// The listen address, "host:port" or "unix:/path"; empty: this member's address in `members`.
     pub listen: ring_bytes_t,
-    /// The data directory, created if it does not exist. Required unless RING_MEMORY or RING_CLIENT
-    /// is set.
+    /// The data directory, created if it does not exist. Empty with RING_MEMORY or RING_CLIENT,
+    /// and otherwise required.
     pub data_dir: ring_bytes_t,
     /// Every member as "name=host:port" or "name=unix:/path", in the same list on all members. An
     /// empty list gives a cluster of one.

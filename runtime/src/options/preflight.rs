@@ -6,7 +6,7 @@ use ring_core::ConfigError;
 use ring_core::store::StoreState;
 use ring_core::wal::Recovered;
 
-use super::Options;
+use super::{Data, Options};
 use crate::error::open::OpenError;
 use crate::security::{Keys, Role, Secret, Subject};
 use crate::sys::fd_limit::Shares;
@@ -24,6 +24,16 @@ pub(crate) fn check_options(options: &Options) -> Result<(), OpenError> {
     }
     if options.client && options.expect.is_some() {
         return wrong("expect", "a client does not bootstrap a cluster");
+    }
+    if options.client && !options.members.is_empty() {
+        return wrong("members", "conflicts with `client`: a client takes its addresses in `join`");
+    }
+    if options.client && ![Data::Memory, Options::default().data].contains(&options.data) {
+        return wrong(
+            "data",
+            "conflicts with `client`, which stores nothing: remove one of them. To use the member \
+             of a directory, set `shared`",
+        );
     }
     let has_seeds = !options.join.is_empty() || options.expect.is_some();
     let joins = !options.client && has_seeds && options.members.is_empty();

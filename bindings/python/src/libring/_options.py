@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 import os
 import socket
-import warnings
 from asyncio import AbstractEventLoop
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, TypeAlias, TypedDict
@@ -183,8 +182,8 @@ class NodeOptions:
                 "data: a member in memory has no directory", code=lib.RING_INVALID
             )
         if self._given.get("client") and "data" in self._given and not self._given.get("shared"):
-            text = "data: it has no effect, because a client stores nothing"
-            warnings.warn(text, RuntimeWarning, stacklevel=5)
+            text = "data: a client stores nothing; to use the member of a directory, set `shared`"
+            raise InvalidArgument(text, code=lib.RING_INVALID)
         if not self._given.get("memory") and not self._given.get("client"):
             self._path("data", self.c.data_dir, "ring-data")
         if "keys" in self._given:
