@@ -48,6 +48,21 @@ async fn a_port_in_use_is_named_and_the_directory_stays_usable() {
 }
 
 #[tokio::test]
+async fn a_new_directory_with_an_unexpanded_variable_is_refused_and_an_existing_one_opens() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path().join("${NAME}");
+    for shared in [false, true] {
+        let error = error(Options { shared, ..alone(&dir) }).await;
+        assert!(matches!(&error, OpenError::Config(wrong) if wrong.field == "data"), "{error}");
+        assert!(error.to_string().contains("put `./` before it"), "{error}");
+        assert_eq!(fs::read_dir(root.path()).unwrap().count(), 0);
+    }
+    lived_in(&root.path().join("./${NAME}")).await;
+    let node = Node::open(alone(&dir)).await.unwrap();
+    assert_eq!(node.partition("p").get("k").await.unwrap().unwrap().value, "v");
+}
+
+#[tokio::test]
 async fn other_machines_are_kept_out_unless_asked_for() {
     let options = Options { listen: Some("0.0.0.0:0".into()), data: Data::Memory, ..quick() };
     let error = error(options.clone()).await;
