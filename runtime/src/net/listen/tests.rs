@@ -73,3 +73,15 @@ async fn a_member_listens_at_each_address_of_a_name() {
         assert_eq!(accepted.unwrap().1, connected.unwrap().local_addr().unwrap().to_string());
     }
 }
+
+#[tokio::test]
+async fn a_name_is_refused_if_another_process_has_one_of_its_addresses() {
+    let other = TcpListener::bind("127.0.0.2:0").await.unwrap();
+    let taken = other.local_addr().unwrap();
+    let free = SocketAddr::from(([127, 0, 0, 3], taken.port()));
+    for found in [[free, taken], [taken, free]] {
+        let error = bind_all(&format!("name:{}", taken.port()), &found).await.unwrap_err();
+        let OpenError::Listen { source, .. } = &error else { panic!("{error}") };
+        assert_eq!(source.kind(), io::ErrorKind::AddrInUse);
+    }
+}
