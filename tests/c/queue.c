@@ -102,8 +102,29 @@ static void wrong_records_are_refused(void) {
   call(op, RING_OK); /* the headers are ignored, as in 0.2.0 */
 }
 
+static void ignored_conditions_are_refused(void) {
+  static const uint16_t writes[] = {RING_OP_PUT, RING_OP_DELETE, RING_OP_BATCH, RING_OP_INCREMENT,
+                                    RING_OP_DELETE_RANGE};
+  for (size_t k = 0; k < sizeof writes / sizeof *writes; k++) {
+    ring_op_t write = new_op(writes[k], 0, "k", "v");
+    write.expect = 1, refused(write, "no condition");
+    write.expect = 0, write.compare = ring_text("old"), refused(write, "no condition");
+    write.compare = none(), write.limit = 1, refused(write, "no limit");
+  }
+  ring_op_t op = new_op(RING_OP_CAS, 0, "k", "v");
+  op.compare = ring_text("old"), refused(op, "only with RING_IF_VALUE");
+  op.flags = RING_IF_VALUE, op.expect = 1, refused(op, "not with RING_IF_VALUE");
+
+  ring_step_t step = ring_step(RING_STEP_PUT, op.partition, op.key);
+  step.expect = 1;
+  op = ring_op(RING_OP_TRANSACT), op.steps = &step, op.n_steps = 1;
+  refused(op, "add a RING_STEP_EXPECT");
+}
+
 static void wrong_expiries_are_refused(void) {
   ring_op_t op = new_op(RING_OP_PUT, 0, "k", "v");
+  op.lease_ns = -1, refused(op, "negative");
+  op.lease_ns = 0;
   op.more_flags = RING_KEEP_TTL | RING_WHILE_UP, refused(op, "at most one");
   op.more_flags = RING_KEEP_TTL, op.lease_ns = SECONDS, refused(op, "at most one");
   op.op = RING_OP_INCREMENT, refused(op, "more_flags");
@@ -248,6 +269,7 @@ int main(void) {
   node = new_node();
   fields_of_other_operations_are_refused();
   wrong_records_are_refused();
+  ignored_conditions_are_refused();
   wrong_expiries_are_refused();
   wrong_procs_are_refused();
   headers_come_only_on_request();

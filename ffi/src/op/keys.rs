@@ -12,7 +12,7 @@ use ring_core::time::nanos;
 
 use super::options::WriteOptions;
 use crate::error::Fault;
-use crate::header::keys::{RING_OP_GET_MANY, RING_OP_INCREMENT, RING_OP_TTL};
+use crate::header::keys::{RING_OP_DELETE_RANGE, RING_OP_GET_MANY, RING_OP_INCREMENT, RING_OP_TTL};
 use crate::header::status;
 use crate::header::types::{
     RING_IF_VALUE, RING_OP_BATCH, RING_OP_CAS, RING_OP_DELETE, RING_OP_PUT, RING_REMOVE, ring_op_t,
@@ -31,8 +31,7 @@ pub(crate) unsafe fn read(op: &ring_op_t) -> Result<Action, Fault> {
     // SAFETY: the caller passes readable views and arrays in `op`.
     let expiry = |ttl_ns| unsafe { WriteOptions::read(op, 1) }?.of_single(op, ttl_ns);
     Ok(match op.op {
-        // For a put, a negative TTL means no TTL, as in release 0.2.0.
-        RING_OP_PUT => put_action(key()?, value()?, expiry(op.lease_ns.max(0))?),
+        RING_OP_PUT => put_action(key()?, value()?, expiry(op.lease_ns)?),
         RING_OP_DELETE => Action::Delete { key: key()? },
         RING_OP_CAS => {
             let expect = match op.flags & RING_IF_VALUE {
@@ -63,6 +62,27 @@ pub(crate) unsafe fn read(op: &ring_op_t) -> Result<Action, Fault> {
         }
         unknown => return Err(Fault::invalid(format!("unknown op {unknown}"))),
     })
+}
+
+/// Refuses a condition or a bound that a write would ignore.
+pub(super) fn check_fields(op: &ring_op_t) -> Result<(), Fault> {
+    let is_unconditional = matches!(
+        op.op,
+        RING_OP_PUT | RING_OP_DELETE | RING_OP_BATCH | RING_OP_INCREMENT | RING_OP_DELETE_RANGE
+    );
+    let (is_swap, by_value) = (op.op == RING_OP_CAS, op.flags & RING_IF_VALUE != 0);
+    let problem = if is_unconditional && (op.expect != 0 || op.compare.len != 0) {
+        "expect, compare: this write has no condition; use RING_OP_CAS or RING_OP_TRANSACT"
+    } else if is_unconditional && op.limit != 0 {
+        "limit: this write has no limit; set it to 0"
+    } else if is_swap && by_value && op.expect != 0 {
+        "expect: not with RING_IF_VALUE; for two conditions, use RING_OP_TRANSACT"
+    } else if is_swap && !by_value && op.compare.len != 0 {
+        "compare: only with RING_IF_VALUE"
+    } else {
+        return Ok(());
+    };
+    Err(Fault::invalid(problem))
 }
 
 /// The completion event (DONE) of RING_OP_TTL.

@@ -348,6 +348,7 @@ fn check_fields(op: &ring_op_t, row: &Row) -> Result<(), Fault> {
     if op.code != 0 && op.flags & RING_ERROR == 0 {
         return Err(Fault::invalid("code: only with RING_ERROR"));
     }
+    keys::check_fields(op)?;
     topic::read::check_fields(op)
 }
 

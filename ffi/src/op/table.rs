@@ -33,7 +33,7 @@ pub(crate) struct Row {
 }
 
 /// A field of `ring_op_t` that is refused unless the operation's row lists it. Operations ignore
-/// the older fields that they do not use, as in release 0.1.0.
+/// the other fields that they do not use, except for the conditions of a write.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Field {
     Lease,

@@ -100,6 +100,11 @@ unsafe fn read_step<'a>(
     if !matches!(step.kind, RING_STEP_PUT | RING_STEP_APPEND | RING_STEP_ADD) {
         options.check_none(place)?;
     }
+    if matches!(step.kind, RING_STEP_PUT | RING_STEP_DELETE | RING_STEP_INCREMENT)
+        && step.expect != 0
+    {
+        return Err(Fault::invalid("expect: this step has no condition; add a RING_STEP_EXPECT"));
+    }
     Ok(Some(match (step.kind, step.flags) {
         (RING_STEP_EXPECT, 0) => Op::Expect { partition, key, expect: Expect::Revision(revision) },
         (RING_STEP_EXPECT, RING_IF_VALUE) => {
