@@ -3,7 +3,7 @@
 //! 1. A row is kept only if it is the newest version of its key.
 //! 2. Raft entries are applied until one needs a row that may be lost, so each has its original
 //!    result. What the others may have changed is reported, and their keys are dropped.
-//! 3. A topic that may lack a row is dropped whole.
+//! 3. A topic that may lack a row is dropped whole, even if only a command names it.
 //! 4. A participant that cannot be resolved is dropped, with the keys that it writes.
 //! 5. A replica with a hole may hold half of an entry, and rows that are newer than its metadata.
 //!    No entry is applied to it, and the topics that those entries may have changed are dropped.
@@ -76,6 +76,8 @@ pub(crate) struct Remnant {
     changes: OrdMap<Vec<u8>, Option<Bytes>>,
     dropped_topics: OrdSet<Vec<u8>>,
     inventory: Inventory,
+    /// The ranges of suffixes in which rows may be missing.
+    gaps: Vec<KeyRange>,
     /// The command of each prepared participant.
     prepared: OrdMap<TxnId, Bytes>,
     /// The transactions whose `Decide` was not applied.
@@ -137,6 +139,7 @@ impl Remnant {
             changes,
             dropped_topics,
             inventory,
+            gaps: Vec::new(),
             prepared,
             undecided,
             losses,
@@ -331,6 +334,13 @@ impl Remnant {
         ];
         self.losses.extend(unnamed.into_iter().filter(|it| it.1).map(|it| Loss::unnamed(it.0)));
         self.drop_topics(self.inventory.incomplete(&has_gap));
+        self.gaps = gaps;
+    }
+
+    /// Whether a topic was dropped, or may have lost all of its rows.
+    fn is_lost(&self, topic: &[u8]) -> bool {
+        let has_gap = |from: &[u8], to: &[u8]| self.gaps.iter().any(|gap| gap.overlaps(from, to));
+        self.dropped_topics.contains(topic) || self.inventory.may_lack_whole(topic, &has_gap)
     }
 
     fn drop_key(&mut self, partition: &[u8], key: &[u8]) {

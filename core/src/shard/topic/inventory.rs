@@ -62,13 +62,11 @@ impl Inventory {
     /// The topics that may lack a row that is in use.
     pub(in crate::shard) fn incomplete(&self, has_gap: HasGap<'_>) -> Vec<Vec<u8>> {
         let lacks = |prefix: &[u8]| has_gap(prefix, &key::after(prefix));
-        let lacks_row = |suffix: Vec<u8>| has_gap(&suffix, &key::next(suffix.clone()));
         // These rows are ordered by the length of two names, so any topic may have one in a gap.
         let lacks_procs = lacks(&[TOPIC, PROC]) || has_gap(&[TOPIC, CLAIM], &[TOPIC, CRON + 1]);
         self.select(|topic, seen| {
             let Some(Head { first, next, procs_made, extras, .. }) = seen.head else {
-                return lacks_row(encode(&(TOPIC, HEAD, topic)))
-                    || (!seen.has_dormant_head && lacks_row([&[DORMANT], topic].concat()));
+                return seen.may_lack_head(topic, has_gap);
             };
             let lacks_kind = |kind: u8| lacks(&[&[kind], &key::name(topic, &[])[..]].concat());
             let [first_block, end] = [first, next].map(|seq| key::generation(BLOCK, topic, seq));
@@ -79,6 +77,11 @@ impl Inventory {
                 || (extras.jobs.attributed_end > first && lacks_kind(ATTRIBUTES))
                 || ((seen.is_queue || extras.jobs.serial > 0) && lacks_kind(JOB))
         })
+    }
+
+    /// Whether no readable row names this topic, although it may exist.
+    pub(in crate::shard) fn may_lack_whole(&self, topic: &[u8], has_gap: HasGap<'_>) -> bool {
+        !self.0.contains_key(topic) && Seen::default().may_lack_head(topic, has_gap)
     }
 
     /// Whether all rows of a topic may be in gaps.
@@ -93,6 +96,14 @@ impl Inventory {
     fn select(&self, is_selected: impl Fn(&[u8], &Seen) -> bool) -> Vec<Vec<u8>> {
         let selected = self.0.iter().filter(|(topic, seen)| is_selected(topic, seen));
         selected.map(|(topic, _)| topic.clone()).collect()
+    }
+}
+
+impl Seen {
+    fn may_lack_head(&self, topic: &[u8], has_gap: HasGap<'_>) -> bool {
+        let lacks_row = |suffix: Vec<u8>| has_gap(&suffix, &key::next(suffix.clone()));
+        lacks_row(encode(&(TOPIC, HEAD, topic)))
+            || (!self.has_dormant_head && lacks_row([&[DORMANT], topic].concat()))
     }
 }
 

@@ -44,8 +44,8 @@ impl Remnant {
         for (_, command) in commands(rest) {
             self.forgo_command(view, command)?;
         }
-        // A commit would revive a part of a dropped topic.
-        while let Some(txn) = self.prepared_in_dropped_topic() {
+        // A commit would revive a part of a lost topic, and reuse the ids of its records.
+        while let Some(txn) = self.prepared_in_lost_topic() {
             self.drop_participant(txn);
         }
         Ok(())
@@ -59,13 +59,14 @@ impl Remnant {
         self.note_transaction(txn);
     }
 
-    fn prepared_in_dropped_topic(&self) -> Option<TxnId> {
-        let is_dropped = |op: &Op<&[u8]>| {
-            let Op::Topic { topic, .. } = op else { return false };
-            self.dropped_topics.contains(*topic)
+    fn prepared_in_lost_topic(&self) -> Option<TxnId> {
+        let is_lost = |op: &Op<&[u8]>| {
+            let Op::Topic { topic, op } = op else { return false };
+            // The name of a proc may belong to a topic of another shard.
+            !matches!(op, TopicOp::Register(_) | TopicOp::Unregister(_)) && self.is_lost(topic)
         };
         let mut all = self.prepared.iter();
-        all.find(|(_, command)| prepared_ops(command).iter().any(is_dropped)).map(|(txn, _)| *txn)
+        all.find(|(_, command)| prepared_ops(command).iter().any(is_lost)).map(|(txn, _)| *txn)
     }
 
     fn forgo_command(
@@ -141,9 +142,9 @@ impl Remnant {
 
     /// A topic is consistent without its last commands, unless the replica has half of one.
     fn forgo_topic(&mut self, topic: &[u8]) {
-        if self.is_torn {
+        if self.is_torn || self.is_lost(topic) {
             self.drop_topics(Vec::from([topic.to_vec()]));
-        } else if !self.dropped_topics.contains(topic) {
+        } else {
             self.losses.insert(Loss::named(LossKind::LastChanges, topic));
         }
     }
