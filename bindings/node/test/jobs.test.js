@@ -77,8 +77,6 @@ test('a handler and `get` see what `add` was given', async (t) => {
 
 test('each job of `addMany` has its own options, and `dedupe` covers a call', async (t) => {
   const queue = (await openOne(t)).queue('q');
-  // A last attempt is not taken in advance, so a stall of this process cannot reorder jobs.
-  await queue.configure({ attempts: 1 });
   assert.deepEqual(await queue.addMany([]), { ids: [], duplicate: false });
   const at = Date.now() + HOUR;
   const jobs = [

@@ -85,8 +85,6 @@ async def test_jobs_start_by_priority_and_are_added_once() -> None:
     jobs = asyncio.Queue[Job[Any]]()
     async with one() as node:
         queue = node.queue("q")
-        # A last attempt is not taken in advance, so a stall of this process cannot reorder jobs.
-        await queue.configure(attempts=1)
         batch = [NewJob("low", priority=-5), "plain", None, NewJob("high", priority=5)]
         ids, again = [await queue.add_many(batch, dedupe="batch") for _ in range(2)]
         assert [id.seq for id in ids] == [0, 1, 2, 3] and again == ids

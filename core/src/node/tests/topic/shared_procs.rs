@@ -110,6 +110,45 @@ fn claims_that_were_read_ahead_need_no_round_trip_and_are_released_without_an_at
     assert_eq!((&job.logs[0].body[..], job.reclaims), (&b"c"[..], 0));
 }
 
+/// The call arrives in the turn in which the node notices that its stock has expired.
+#[test]
+fn a_take_does_not_overtake_a_claim_that_a_stalled_node_returns() {
+    let mut cluster = Cluster::with_queue(&["a", "b", "c"]);
+    cluster.next_job(ZERO, 1);
+    assert_eq!(cluster.load(), (2, 0));
+
+    cluster.now.instant = cluster.now.instant + MOMENT * 15;
+    assert_eq!(cluster.next_job(ZERO, 0).logs[0].body, "b");
+}
+
+#[test]
+fn a_later_claim_of_the_stock_does_not_overtake_a_returned_one() {
+    let mut cluster = Cluster::with_queue(&["a", "b", "c", "d"]);
+    cluster.next_job(ZERO, 2);
+    cluster.run(MOMENT * 6);
+    assert_eq!(cluster.next_job(ZERO, 2).logs[0].body, "b");
+    assert_eq!(cluster.load(), (4, 0));
+
+    cluster.run(MOMENT * 6);
+    assert_eq!(cluster.next_job(ZERO, 0).logs[0].body, "c");
+}
+
+#[test]
+fn a_take_in_flight_does_not_overtake_a_returned_claim() {
+    let mut cluster = Cluster::with_queue(&["a", "b", "c", "d"]);
+    cluster.next_job(ZERO, 2);
+    cluster.net.loses = Some(|message| matches!(message, Message::Proposed { .. }));
+    assert_eq!(cluster.next_job(ZERO, 2).logs[0].body, "b");
+    assert_eq!(cluster.load(), (4, 0));
+    cluster.run(MOMENT * 15);
+
+    cluster.net.loses = None;
+    let request = cluster.work(CALLER, SECOND * 9, 0);
+    let mut replies = (0..900).filter_map(|_| cluster.after(MOMENT, CALLER, request));
+    let Some(Ok(Reply::Delivered(delivery))) = replies.next() else { panic!("no job") };
+    assert_eq!((&delivery.claimed.logs[0].body[..], delivery.claimed.reclaims), (&b"c"[..], 0));
+}
+
 #[test]
 fn a_close_after_each_turn_releases_all_claims_that_reached_no_caller() {
     let mut seen = OrdSet::new();
