@@ -46,8 +46,6 @@ pub(crate) struct Calls {
     pub(crate) leases: Leases,
     /// Whether any call may have acquired a lease or a claim.
     holds: AtomicBool,
-    /// Whether the warning about a time before 1973 has been logged.
-    has_warned_of_time: AtomicBool,
     /// The number of turns in which a call completed. This counter is written under the lock of
     /// `table`.
     rounds: AtomicU64,
@@ -156,7 +154,6 @@ impl Calls {
             bytes_max,
             table: Mutex::default(),
             holds: AtomicBool::new(false),
-            has_warned_of_time: AtomicBool::new(false),
             rounds: AtomicU64::new(0),
             began: Arc::default(),
             observer,
@@ -263,14 +260,6 @@ impl Calls {
         };
     }
 
-    #[cold]
-    fn warn_of_time(&self, operation: Operation, ms: u64) {
-        if !self.has_warned_of_time.swap(true, Ordering::Relaxed) {
-            let log = move || tracing::warn!("{operation}: {}", early_time::explain(ms));
-            let _: Result<(), Closed> = self.inbox.put(Item::Log(Box::new(log)), 0);
-        }
-    }
-
     /// Adds a call to the table.
     fn enter(
         &self,
@@ -300,13 +289,11 @@ impl Calls {
             bytes = 0; // Core will reject the call and name the part that is too long.
         }
         let operation = Operation::of(partition, &action);
-        if let Some(ms) = early_time::find(&action) {
-            self.warn_of_time(operation, ms);
-        }
         let observer = self.observer.as_ref().filter(|_| origin == Origin::Program);
         let observed = observer.and_then(|observer| observer.on_call(partition, &action));
         let mut table = self.table.lock();
-        self.admit(&table, &action, bytes)
+        early_time::check(&action)
+            .and_then(|()| self.admit(&table, &action, bytes))
             .inspect_err(|error| observed.iter().for_each(|observed| observed.fail(error)))?;
         table.last = table.last.next();
         table.bytes += bytes;
