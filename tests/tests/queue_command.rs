@@ -334,7 +334,7 @@ fn doubtful_input_is_accepted_with_a_warning() {
         ("queue add q", 3, "jq -c"),
         ("queue add q --whole", 1, "not one valid JSON value"),
         ("queue add q --delay 30 m", 1, "stdin is not read"),
-        ("queue schedule q s 1 --cron */90\t*\t*\t*\t*", 1, "use `every`"),
+        ("queue schedule q s 1 --cron */45\t*\t*\t*\t*", 1, "use `every`"),
         ("queue schedule q s {to:ada} --every 5min", 1, "not valid JSON"),
         ("queue schedule q s 1 --cron @yearly", 1, "-01-01T00:00:00Z, "),
     ] {

@@ -6,12 +6,13 @@ use bytes::Bytes;
 use ring_core::call::Failure;
 use ring_core::shard::topic::job::command::JobCommand;
 use ring_core::shard::topic::job::cron::{CronSpec, Moment, Recurrence};
-use ring_core::shard::topic::job::expression::doubt;
+use ring_core::shard::topic::job::expression::{doubt, overlong_step};
 use ring_core::shard::topic::job::query::{JobAnswer, JobQuery, ScheduleStatus};
 
 use super::calendar::Zones;
 use super::{Payload, Queue, unexpected};
 use crate::error::Error;
+use crate::error::input::InvalidInput;
 use crate::key::IntoKey;
 
 /// When a schedule adds jobs, and their options.
@@ -69,6 +70,10 @@ impl<T: Payload> Queue<T> {
         if let Recurrence::Cron { expression, time_zone } = &spec.rule {
             let now = Moment::at(shared.clock.wall_ms());
             Zones::of(shared).next(expression, time_zone, now)?;
+            // Only a new schedule is refused: the calendar must still evaluate a stored one.
+            if let Some(problem) = overlong_step(expression) {
+                return Err(InvalidInput::Cron { expression: expression.clone(), problem }.into());
+            }
             if let Some(doubt) = doubt(expression) {
                 let text = format!(
                     "schedule {name:?} has the expression {expression:?}, in which {doubt}"

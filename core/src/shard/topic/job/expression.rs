@@ -31,6 +31,12 @@ pub fn has_step_in_time(expression: &str) -> bool {
     fields(expression).iter().rev().skip(DATE_FIELDS).any(|(_, text)| text.contains('/'))
 }
 
+/// Describes a step that is longer than its range, and therefore has no effect.
+#[must_use]
+pub fn overlong_step(expression: &str) -> Option<String> {
+    describe_step(expression, "only one value", |_, step, width| step > width)
+}
+
 /// Describes why a valid expression probably does not mean what its author intended.
 #[must_use]
 pub fn doubt(expression: &str) -> Option<String> {
@@ -50,7 +56,29 @@ pub fn doubt(expression: &str) -> Option<String> {
                 .into(),
         );
     }
-    fields.iter().find_map(|(field, text)| text.split(',').find_map(|item| field.doubt(item)))
+    describe_step(expression, "at most two values", |range, step, width| {
+        !range.contains('-') && step < width && step > width.div_ceil(2)
+    })
+}
+
+/// Describes the first step that `is_meant` selects by its range, its size and the range's width.
+fn describe_step(
+    expression: &str,
+    matches: &str,
+    is_meant: fn(&str, usize, usize) -> bool,
+) -> Option<String> {
+    fields(expression).iter().find_map(|(field, text)| {
+        text.split(',').find_map(|item| {
+            let (range, step) = item.split_once('/')?;
+            is_meant(range, step.parse().ok()?, field.width(range)).then(|| {
+                format!(
+                    "{item} matches {matches} of the {}, because a step does not continue beyond \
+                     its range: for a fixed interval, use `every`",
+                    field.name
+                )
+            })
+        })
+    })
 }
 
 /// Pairs each field with its text. The result is empty unless there are five or six.
@@ -81,26 +109,12 @@ impl Field {
         Some(values.collect::<Vec<_>>().join(","))
     }
 
-    fn doubt(&self, item: &str) -> Option<String> {
-        let (range, step) = item.split_once('/')?;
-        let step: usize = step.parse().ok()?;
-        let width = match self.range(range) {
+    fn width(&self, range: &str) -> usize {
+        match self.range(range) {
             Some((first, last)) if first <= last => last - first + 1,
             Some((first, last)) => last + self.period - first + 1,
             None => self.period,
-        };
-        let matches = if step > width {
-            "only one value"
-        } else if !range.contains('-') && step < width && step > width.div_ceil(2) {
-            "at most two values"
-        } else {
-            return None;
-        };
-        Some(format!(
-            "{item} matches {matches} of the {}, because a step does not continue beyond its \
-             range: for a fixed interval, use `every`",
-            self.name
-        ))
+        }
     }
 
     fn range(&self, text: &str) -> Option<(usize, usize)> {
@@ -159,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn misleading_expressions_are_doubted() {
+    fn misleading_expressions_are_described() {
         for (expression, part) in [
             ("*/90 * * * *", "one value of the minute"),
             ("0 15/120 * * * *", "one value of the minute"),
@@ -167,6 +181,10 @@ mod tests {
             ("0 */48 * * *", "one value of the hour"),
             ("0 1,9-17/15 * * *", "9-17/15 matches only one"),
             ("0 0 * * MON/14", "one value of the weekday"),
+        ] {
+            assert!(overlong_step(expression).is_some_and(|it| it.contains(part)), "{expression}");
+        }
+        for (expression, part) in [
             ("*/45 * * * *", "two values of the minute"),
             ("0 0 */30 * *", "two values of the day"),
             ("0 0 12 ? * 2", "Quartz"),
@@ -181,7 +199,7 @@ mod tests {
             "0 0 */2 * +1",
             "@daily",
         ] {
-            assert_eq!(doubt(expression), None, "{expression}");
+            assert_eq!(doubt(expression).or(overlong_step(expression)), None, "{expression}");
         }
     }
 }
