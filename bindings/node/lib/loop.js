@@ -285,16 +285,15 @@ class Loop {
     if (!isCancelled && !run.reason) this.#report(run.heldError, run.subject);
   }
 
-  /** The handler's own ack has preceded its result or its output. @param {Run} run */
+  /**
+   * The handler's own ack has preceded its result or its output. The library stops a processor for
+   * that, with an error that `ended` reports.
+   * @param {Run} run
+   */
   #onDiscarded(run) {
-    if (run.reporter) {
-      const text = 'the result is discarded; set it before the commit that acks the job';
-      return this.#report(new RingError(RING_ACKED, text, run.label), run.subject);
-    }
-    warnOnce(
-      `${run.label}: the handler's output is discarded, because its claim was ` +
-        'already acked; append the output in the transaction that acks',
-    );
+    if (!run.reporter) return;
+    const text = 'the result is discarded; set it before the commit that acks the job';
+    this.#report(new RingError(RING_ACKED, text, run.label), run.subject);
   }
 
   /** @param {Runner} runner */

@@ -308,15 +308,16 @@ test('an error sets the delay of its retry, also on a worker thread', async (t) 
   assert.deepEqual(await texts(node, 'out'), ['ab', 'ab']);
 });
 
-test('a processor reports discarded output, and the topic and kind of its proc', async (t) => {
+test('a processor stops for lost output, and reports the topic and kind of its proc', async (t) => {
   const node = await openOne(t);
-  await node.processor('p', { ...SHARED, to: 'out' }, async ({ token }) => {
+  const processor = await node.processor('p', { ...SHARED, to: 'out' }, async ({ token }) => {
     await node.ack(token);
     return 'lost';
   });
   const warned = once(process, 'warning');
   await node.topic('in').commit('x');
-  assert.match((await warned)[0].message, /output is discarded/);
+  assert.match(String(await processor.ended), /Append it in the transaction that acks/);
+  assert.match((await warned)[0].message, /has acked its claim itself/);
   await assert.rejects(node.processor('p', { from: 'typo' }, onError), {
     code: 'RING_NAME_TAKEN',
     message: /belongs to the topic "in", not to "typo"/,

@@ -294,9 +294,9 @@ async def test_discarded_output_and_a_mistyped_topic_are_reported(
         return "lost"
 
     async with one() as node:
-        async with node.processor("p", acks, source="a", to="b", shared=True):
+        async with node.processor("p", acks, source="a", to="b", shared=True) as processor:
             await node.topic("a").commit("x")
-            await node.wait_for_procs()
-        assert "discards its output" in caplog.text
+            assert "Append it in the transaction that acks" in str(await processor.ended())
+        assert "has acked its claim itself" in caplog.text
         with pytest.raises(libring.NameTaken, match='belongs to the topic "a", not to "typo"'):
             await node.processor("p", acks, source="typo")

@@ -32,7 +32,7 @@ pub const RING_OP_RUN_BEGIN: u16 = 66;
 /// ignored; `b` is 1 if this operation found its job cancelled. RING_ACKED: the handler had acked
 /// the claim itself, and the output, or a result set after that ack, is discarded. After any other
 /// error, `a` is 1 if the output was rejected and the attempt counts as failed, and 0 if the ack
-/// has failed.
+/// has failed. After RING_ACKED, the loop of a processor ends with RING_INVALID.
 pub const RING_OP_RUN_FINISH: u16 = 67;
 
 /// The procs of a worker loop exist. `a` is the maximum number of concurrent runs, and `data` a

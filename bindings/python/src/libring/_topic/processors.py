@@ -57,15 +57,12 @@ class Processor(Work[Claim]):
         logger.error(text, claim.proc, claim.logs[0].id, exc_info=error)
 
     def _on_finished(self, claim: Claim, end: RawEvent) -> None:
-        if end.status in (0, lib.RING_CANCELLED):
+        # After RING_ACKED, the library stops the processor with an error that `ended` returns.
+        if end.status in (0, lib.RING_CANCELLED, lib.RING_ACKED):
             return
         error = error_of(end.status, end.data)
         if end.a:
             self._report(claim, error)
-        elif end.status == lib.RING_ACKED:
-            text = "the processor of %s discards its output for %s, which was already acked"
-            hint = ": append the output in the transaction that acks"
-            logger.warning(text + hint, claim.proc, claim.logs[0].id)
         else:
             text = "the processor of %s could not ack %s, which may be handled again: %s"
             logger.warning(text, claim.proc, claim.logs[0].id, error)

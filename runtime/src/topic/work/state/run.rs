@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ring_core::call::Failure;
+use ring_core::error::Refused;
 use ring_core::shard::topic::command::{PERIOD_MIN, TopicError};
 use ring_core::shard::topic::job::command::JobFailure;
 use ring_core::shard::ttl::LIFE_MAX;
@@ -45,6 +46,8 @@ pub(super) struct Context<'a, C> {
     pub(super) phase: Phase,
     pub(super) host: &'a mut Host,
     pub(super) effects: &'a mut VecDeque<Effect<C>>,
+    /// Set by a run that must stop the loop.
+    pub(super) error: Option<Error>,
 }
 
 /// What a claim waits for before it is offered.
@@ -428,6 +431,10 @@ impl<C> Run<C> {
             && let Some((receiver, report)) = self.report.take()
         {
             let report = if self.is_cancelled { Report::JobCancelled } else { report };
+            // Each further record would lose its output in the same way.
+            if report == Report::OutputDiscarded && self.terms.job.is_none() {
+                context.error = Some(Refused::Invalid { what: OUTPUT_AFTER_ACK }.into());
+            }
             context.effects.push_back(Effect::Report(receiver, report));
         }
     }
@@ -678,3 +685,5 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const SETTLE_TIME: Duration = Duration::from_millis(150);
 /// The pause after a failure doubles up to 2.56 s.
 const DOUBLINGS_MAX: u32 = 7;
+const OUTPUT_AFTER_ACK: &str = "output from a handler that has acked its claim itself: that output \
+                                is lost. Append it in the transaction that acks, and return nothing";

@@ -225,7 +225,12 @@ fn a_handler_that_has_acked_its_claim_runs_on() {
     assert_eq!(it.wake_at(300), ["extend 1"]);
     assert_eq!(it.extended(1, Err(TopicError::Acked.into())), NOTHING);
     assert_eq!(it.state.deadline(), SHARED.max_run_time.map(|limit| Instant(0) + limit));
-    assert_eq!(it.succeed(1), ["report 1: OutputDiscarded", "claim"]);
+    let effects = it.succeed(1);
+    assert_eq!(effects[..2], ["report 1: OutputDiscarded", "cancel claim calls"]);
+    assert!(
+        matches!(&effects[2..], [end] if end.contains("acked its claim itself")),
+        "{effects:?}"
+    );
 }
 
 #[test]
