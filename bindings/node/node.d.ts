@@ -163,7 +163,7 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
   topics(options?: CallOptions & { scheduled?: boolean | undefined }): Promise<TopicInfo[]>;
   /** Lists the procs and subscriptions of all topics, ordered by topic and name. */
   procs(options?: CallOptions): Promise<ProcInfo[]>;
-  /** As `topic.gc`, for every topic. */
+  /** As `topic.gc`, for every topic except those with dead letters that were never replayed. */
   gc(options: PruneOptions): Promise<number>;
   /**
    * Returns the proc with this name, in any topic. It fails with `RING_NO_PROC` if there is none.
@@ -192,7 +192,8 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
   giveBack(token: string, options?: CallOptions): Promise<void>;
   /**
    * Waits until these procs (default: all) have acked all records. Without `timeout` it waits
-   * indefinitely. A disabled or missing proc counts as done.
+   * indefinitely. It fails with `RING_DISABLED` if a disabled proc has unfinished records, and with
+   * `RING_NO_PROC` for a name of no proc, processor or queue.
    */
   waitForProcs(names?: string | readonly string[], options?: CallOptions): Promise<void>;
   /**

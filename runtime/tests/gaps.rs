@@ -1,14 +1,14 @@
-//! A reader that starts at an id warns if it skips removed records.
+//! A reader that starts at removed records fails with `Collected`.
 
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::time::Duration;
 
 use libring::errors::TopicError;
 use libring::{
-    Data, LogId, Node, Offset, Options, Position, ProcSettings, ProcessorSettings, Prune, Topic,
+    Bytes, Data, Error, LogId, Node, Offset, Options, Position, ProcSettings, ProcessorSettings,
+    Prune, Topic,
 };
 
-use crate::common::log_capture::LogCapture;
 use crate::common::quick;
 
 const WAYS: [&str; 12] = [
@@ -26,17 +26,15 @@ const WAYS: [&str; 12] = [
     "revrange",
 ];
 const WAIT: Duration = Duration::from_secs(30);
+const COLLECTED: Result<(), Error> = Err(Error::Topic(TopicError::Collected));
 
 struct Fixture {
     node: Node,
-    log: LogCapture,
 }
 
 impl Fixture {
     async fn new() -> Self {
-        let log = LogCapture::default();
-        let options = Options { data: Data::Memory, logger: Some(log.dispatch()), ..quick() };
-        Self { node: Node::open(options).await.unwrap(), log }
+        Self { node: Node::open(Options { data: Data::Memory, ..quick() }).await.unwrap() }
     }
 
     /// A topic with the records 0 to 9, of which it keeps the last `count`.
@@ -47,40 +45,35 @@ impl Fixture {
         (topic, ids)
     }
 
-    async fn read(&self, way: &str, topic: &Topic, after: Position) {
+    async fn read(&self, way: &str, topic: &Topic, after: Position) -> Result<(), Error> {
         let offset = Offset::After(after);
         let settings = ProcSettings::new().offset(offset);
         let settings = if way.contains("shared") { settings.shared() } else { settings };
         let proc = topic.proc_with(topic.name(), settings.clone());
         match way {
-            "subscribe" => drop(topic.subscribe(offset, 1).await.unwrap()),
-            "create" | "create shared" => proc.create().await.unwrap(),
-            "apply" => drop(proc.apply_options().await.unwrap()),
-            "claim" | "claim shared" => drop(proc.claim(1, Duration::ZERO).await.unwrap()),
+            "subscribe" => topic.subscribe(offset, 1).await.map(drop),
+            "create" | "create shared" => proc.create().await,
+            "apply" => proc.apply_options().await.map(drop),
+            "claim" | "claim shared" => proc.claim(1, Duration::ZERO).await.map(drop),
             "available" => {
                 let other = self.node.topic("empty").proc_with("other", ProcSettings::new());
-                drop(self.node.available(&[other, proc], 1, Duration::ZERO).await.unwrap());
+                self.node.available(&[other, proc], 1, Duration::ZERO).await.map(drop)
             }
             "processor" | "shared processor" => {
                 let settings = ProcessorSettings::new(&[topic.name()]).proc(settings);
                 let started =
                     self.node.processor_with(topic.name(), settings, async |_| Ok(Vec::new()));
-                started.await.unwrap().stop().await;
+                started.await?.stop().await;
+                Ok(())
             }
             "seek" => {
-                topic.proc_with(topic.name(), ProcSettings::new()).create().await.unwrap();
-                proc.seek(offset).await.unwrap();
+                let at_end = ProcSettings::new().offset(Offset::Live);
+                topic.proc_with(topic.name(), at_end).create().await.unwrap();
+                proc.seek(offset).await
             }
-            "range" => drop(topic.range((Excluded(after), Unbounded)).collect().await.unwrap()),
-            _ => drop(topic.revrange((Excluded(after), Unbounded)).collect().await.unwrap()),
+            "range" => topic.range((Excluded(after), Unbounded)).collect().await.map(drop),
+            _ => topic.revrange((Excluded(after), Unbounded)).collect().await.map(drop),
         }
-    }
-
-    /// The skipped records that each warning about the topic names.
-    fn gaps(&self, topic: &Topic) -> Vec<String> {
-        let start = format!("of topic {:?} skips the records ", topic.name());
-        let gap = |line: &String| Some(line.split_once(&start)?.1.split_once(',')?.0.to_owned());
-        self.log.lines("").iter().filter_map(gap).collect()
     }
 }
 
@@ -89,29 +82,30 @@ async fn prune(topic: &Topic, count: u64) {
 }
 
 #[tokio::test]
-async fn every_way_to_start_at_an_id_or_a_seq_warns_of_a_gap() {
+async fn every_way_to_start_at_removed_records_fails_and_changes_nothing() {
     let fixture = Fixture::new().await;
     for way in WAYS {
         for is_id in [true, false] {
             let (topic, ids) = fixture.topic(&format!("{way} {is_id}"), 3).await;
-            let after = if is_id { ids[2].into() } else { Position::Seq(2) };
-            fixture.read(way, &topic, after).await;
-            assert_eq!(fixture.gaps(&topic), [":3 to :6"], "{way} after {after}");
+            let after = if is_id { ids[5].into() } else { Position::Seq(5) };
+            assert_eq!(fixture.read(way, &topic, after).await, COLLECTED, "{way} after {after}");
+            let procs = topic.proc_statuses().await.unwrap();
+            let positions = Vec::from_iter(procs.iter().map(|proc| proc.info.next));
+            assert_eq!(positions, Vec::from_iter((way == "seek").then_some(10)), "{way}");
         }
     }
 }
 
 #[tokio::test]
-async fn no_way_warns_unless_the_position_proves_a_gap() {
+async fn no_way_fails_unless_the_position_proves_a_gap() {
     let fixture = Fixture::new().await;
     for way in WAYS {
-        for case in 0..5 {
+        for case in 0..6 {
             let (topic, ids) = fixture.topic(&format!("{way} {case}"), 3).await;
             let later = LogId { ms: ids[9].ms + 1, seq: 0 };
-            let positions =
-                [ids[6].into(), ids[8].into(), later.into(), Position::Seq(99), Position::Ms(1)];
-            fixture.read(way, &topic, positions[case]).await;
-            assert!(fixture.gaps(&topic).is_empty(), "{way} after {}", positions[case]);
+            let by_id = [ids[6], ids[8], later, LogId::default()].map(Position::Id);
+            let after = [&by_id[..], &[Position::Seq(99), Position::Ms(1)]].concat()[case];
+            assert_eq!(fixture.read(way, &topic, after).await, Ok(()), "{way} after {after}");
         }
     }
 }
@@ -119,15 +113,13 @@ async fn no_way_warns_unless_the_position_proves_a_gap() {
 #[tokio::test]
 async fn an_empty_or_a_deleted_topic_has_a_gap_too() {
     let fixture = Fixture::new().await;
-    for way in ["subscribe", "create", "processor", "seek", "range", "revrange"] {
+    for way in WAYS {
         let (topic, ids) = fixture.topic(way, 0).await;
-        fixture.read(way, &topic, ids[2].into()).await;
-        assert_eq!(fixture.gaps(&topic), [":3 to :9"], "{way}");
+        assert_eq!(fixture.read(way, &topic, ids[2].into()).await, COLLECTED, "{way}");
     }
     let (topic, ids) = fixture.topic("deleted", 10).await;
     topic.delete().await.unwrap();
-    fixture.read("subscribe", &topic, ids[2].into()).await;
-    assert_eq!(fixture.gaps(&topic), [":3 to :9"]);
+    assert_eq!(fixture.read("subscribe", &topic, ids[2].into()).await, COLLECTED);
 }
 
 #[tokio::test]
@@ -142,29 +134,50 @@ async fn an_existing_proc_skips_nothing() {
             proc.claim(1, WAIT).await.unwrap().unwrap().ack().await.unwrap();
         }
         prune(&topic, 2).await;
-        fixture.read(way, &topic, ids[2].into()).await;
-        assert!(fixture.gaps(&topic).is_empty(), "{way}");
+        assert_eq!(fixture.read(way, &topic, ids[2].into()).await, Ok(()), "{way}");
     }
 
     let (topic, ids) = fixture.topic("other offset", 3).await;
     topic.proc_with(topic.name(), ProcSettings::new()).create().await.unwrap();
-    fixture.read("claim", &topic, ids[2].into()).await;
-    assert!(fixture.gaps(&topic).is_empty());
+    assert_eq!(fixture.read("claim", &topic, ids[2].into()).await, Ok(()));
 }
 
 #[tokio::test]
-async fn a_range_warns_only_of_the_records_that_it_would_have_read() {
+async fn a_queue_that_would_start_at_removed_records_is_not_moved() {
     let fixture = Fixture::new().await;
-    let (topic, _) = fixture.topic("t", 3).await;
-    let at = |seq| Included(Position::Seq(seq));
-    topic.range((at(5), at(4))).collect().await.unwrap();
-    topic.revrange((at(1), Unbounded)).limit(2).collect().await.unwrap();
-    assert!(fixture.gaps(&topic).is_empty());
+    let (topic, ids) = fixture.topic("jobs", 3).await;
+    let queue = fixture.node.queue::<Bytes>(topic.name());
+    queue.pause().await.unwrap();
+    assert_eq!(queue.proc().seek(Offset::After(ids[2].into())).await, COLLECTED);
+    assert_eq!(queue.proc().seek(Offset::After(ids[6].into())).await, Ok(()));
+}
 
-    for _ in 0..2 {
-        topic.range((at(2), at(4))).collect().await.unwrap();
+#[tokio::test]
+async fn a_range_fails_only_for_records_that_it_would_have_read() {
+    let fixture = Fixture::new().await;
+    let (topic, ids) = fixture.topic("t", 3).await;
+    let at = |seq| Included(Position::Seq(seq));
+    assert_eq!(topic.range((at(5), at(4))).collect().await, Ok(Vec::new()));
+    assert_eq!(topic.range((at(0), Unbounded)).collect().await.unwrap().len(), 3);
+    assert_eq!(topic.revrange((at(1), Unbounded)).limit(3).collect().await.unwrap().len(), 3);
+
+    assert_eq!(topic.range((at(2), at(4))).collect().await.map(drop), COLLECTED);
+    assert_eq!(topic.range(Position::Id(ids[0])..).collect().await.map(drop), COLLECTED);
+}
+
+#[tokio::test]
+async fn a_range_reports_its_gap_in_order_and_can_continue() {
+    let fixture = Fixture::new().await;
+    let (topic, _) = fixture.topic("t", 2).await;
+    let (bounds, gap) = (Position::Seq(1).., Err(TopicError::Collected.into()));
+    let forward = [gap.clone(), Ok(Some(8)), Ok(Some(9)), Ok(None)];
+    let reverse = [Ok(Some(9)), Ok(Some(8)), gap, Ok(None)];
+    let reads = [(topic.range(bounds.clone()), forward), (topic.revrange(bounds), reverse)];
+    for (mut records, results) in reads {
+        for expected in results {
+            assert_eq!(records.next().await.map(|it| it.map(|record| record.id.seq)), expected);
+        }
     }
-    assert_eq!(fixture.gaps(&topic), [":2 to :4"]);
 }
 
 #[tokio::test]

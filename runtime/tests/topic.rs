@@ -321,7 +321,7 @@ async fn a_pipeline_on_three_members_passes_each_record_once() {
         processors.push(node.processor_with("split", split, copy).await.unwrap());
     }
     tokio::join!(fill(&nodes[0], "a", "abcdefgh"), fill(&nodes[1], "b", "12345678"));
-    nodes[2].wait_for_procs(&["split", "merge__a", "merge__b", "unknown"], MINUTE).await.unwrap();
+    nodes[2].wait_for_procs(&["split", "merge__a", "merge__b"], MINUTE).await.unwrap();
     for name in ["x", "y"] {
         let through = text(nodes[0].topic(name).range(..)).await;
         let parts: (String, String) = through.chars().partition(char::is_ascii_digit);
@@ -420,10 +420,6 @@ async fn a_disabled_proc_is_reported_to_each_kind_of_consumer() {
         "proc \"work\" of topic \"jobs\" is disabled and delivers no records. `ring topic procs \
          jobs` shows its last error: fix the cause, then run `ring topic resume work`",
     );
-    node.wait_for_procs(&["work", "typo"], MINUTE).await.unwrap();
-    let warnings = log_output.lines("the wait for procs ");
-    assert!(warnings[0].contains("a lag of 2: proc \"work\""), "{warnings:?}");
-    assert!(warnings[1].contains("skips \"typo\"") && warnings.len() == 2, "{warnings:?}");
 
     let subscription = node.topic("jobs").subscribe(Offset::Live, 1).await.unwrap();
     subscription.proc().disable().await.unwrap();
@@ -433,8 +429,6 @@ async fn a_disabled_proc_is_reported_to_each_kind_of_consumer() {
     }
     let counts = node.metrics().await.unwrap().procs;
     assert_eq!(counts, ProcCounts { procs: 2, disabled: 2, lag: 2, lag_max: 2, ..counts });
-    node.wait_for_procs(&[], MINUTE).await.unwrap();
-    assert_eq!(log_output.lines("the wait for procs ").len(), 3, "the subscription has no lag");
 }
 
 #[tokio::test(flavor = "multi_thread")]

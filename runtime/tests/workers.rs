@@ -164,23 +164,41 @@ async fn a_stop_with_a_limit_releases_the_jobs_that_still_run() {
 }
 
 #[tokio::test]
-async fn a_wait_for_a_processor_covers_all_its_sources() {
-    let (node, _) = open().await;
-    drop(node.prepare_work("work", ProcessorSettings::new(&["jobs", "more"])).await.unwrap());
-    node.topic("more").commit("a").await.unwrap();
-    assert!(node.wait_for_procs(&["work"], SHORTEST).await.is_err());
+async fn a_processor_that_acks_and_also_returns_output_stops_with_an_error() {
+    for settings in [ProcSettings::new(), shared()] {
+        let (node, _) = open().await;
+        node.topic("jobs").commit_all(["returns nothing", "returns output"]).await.unwrap();
+        let own = node.clone();
+        let handler = move |claim: Claim| {
+            let transaction = own.transaction();
+            async move {
+                transaction.ack(&claim.token);
+                transaction.commit().await.unwrap();
+                let record = &claim.records()[0];
+                Ok(Vec::from_iter((record.id.seq == 1).then(|| record.body.clone())))
+            }
+        };
+        let settings = workers(settings).to(&["out"]).concurrency(1);
+        let mut processor = node.processor_with("work", settings, handler).await.unwrap();
+        let error = processor.ended().await;
+        assert!(error.to_string().contains("Append it in the transaction that acks"), "{error}");
+        assert_eq!(processor.procs()[0].status().await.unwrap().info.lag, 0);
+    }
 }
 
 #[test]
 fn a_rule_for_finished_records_keeps_jobs_that_no_proc_has_read() {
     simulate(async || {
-        let (node, log_output) = open().await;
+        let (node, _) = open().await;
         let (jobs, control) = (node.topic("jobs"), node.topic("control"));
         let all = Prune { age: Some(NOW), ..Prune::default() };
+        let error = jobs.retain(all, SHORTEST).await.unwrap_err();
+        assert!(error.to_string().contains("a topic that has no proc"), "{error}");
         jobs.retain_finished(all, SHORTEST).await.unwrap();
-        assert_eq!(log_output.lines("the topic"), [""; 0]);
+        let proc = control.proc_with("control", ProcSettings::new());
+        proc.create().await.unwrap();
         control.retain(all, SHORTEST * 3).await.unwrap();
-        log_output.until("the topic \"control\" has no proc").await;
+        proc.destroy().await.unwrap();
 
         for topic in [&jobs, &control] {
             topic.commit("a").await.unwrap();
@@ -233,11 +251,11 @@ async fn a_replay_can_select_a_proc_and_warns_of_the_other_procs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gc_of_all_topics_warns_of_letters_that_were_never_replayed() {
-    let (node, log_output) = open().await;
+async fn a_gc_of_all_topics_keeps_letters_that_were_never_replayed() {
+    let (node, _) = open().await;
     node.topic("jobs").commit("a").await.unwrap();
     node.topic("plain-dead").commit("a").await.unwrap();
-    for name in ["lost", "orphaned", "replayed"] {
+    for name in ["kept", "orphaned", "replayed"] {
         let policy = OnMaxReclaims::DeadLetter(name.into());
         let settings = shared().max_reclaims(1).on_max_reclaims(policy);
         claim(&node, name, settings).await.reclaim().await.unwrap();
@@ -247,11 +265,11 @@ async fn a_gc_of_all_topics_warns_of_letters_that_were_never_replayed() {
     assert_eq!(node.topic("replayed").replay(None).await, Ok(1));
 
     assert_eq!(node.gc(Prune { age: Some(HOUR), ..Prune::default() }).await, Ok(0));
-    assert_eq!(node.gc(Prune { count: Some(0), ..Prune::default() }).await, Ok(5));
-    let mut lines = log_output.lines("");
-    lines.retain(|line| line.contains("never replayed"));
-    let [lost, orphaned] = &lines[..] else { panic!("{lines:?}") };
-    assert!(lost.contains("1 from \"lost\"") && orphaned.contains("orphaned"), "{lines:?}");
+    let all = Prune { count: Some(0), ..Prune::default() };
+    assert_eq!(node.gc(all).await, Ok(3));
+    for name in ["kept", "orphaned"] {
+        assert_eq!(node.topic(name).gc(all).await, Ok(1), "{name}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

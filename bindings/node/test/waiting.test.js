@@ -64,14 +64,12 @@ test('a signal ends the wait for readiness, and a close ends all waits', (t) =>
     await Promise.all(ended);
   }));
 
-test('a subscription warns by default of the records that it skips', (t) =>
+test('a subscription does not start at removed records', () =>
   simulate({ seeds: 1 }, async (sim) => {
-    const seen = warnings(t);
     const node = await open({ client: true, join: sim.cluster(1, { shards: 1 }) });
     const topic = node.topic('orders');
     const ids = await topic.commitAll(['0', '1', '2', '3']);
     await topic.gc({ count: 1 });
-    await topic.subscribe({ offset: ids[0] });
+    await assert.rejects(topic.subscribe({ offset: ids[0] }), { code: 'RING_COLLECTED' });
     await node.close();
-    assert.match(seen().join(), /a subscription of topic "orders" skips the records :1 to :2/);
   }));

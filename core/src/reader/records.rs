@@ -2,6 +2,7 @@
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
+use core::mem;
 use core::ops::{Bound, Range};
 use core::time::Duration;
 
@@ -13,6 +14,7 @@ use crate::shard::topic::command::{TopicError, TopicOutcome};
 use crate::shard::topic::headers::Headers;
 use crate::shard::topic::id::{LogId, Offset, Position};
 use crate::shard::topic::query::{Log, RecordPage, TopicAnswer, TopicQuery};
+use crate::shard::topic::start::Start;
 
 /// Reads a topic's records, in order and without duplicates.
 #[derive(Clone, Debug)]
@@ -24,6 +26,10 @@ pub struct RecordReader {
     left: u64,
     /// The number of times that the topic was deleted before this tail began.
     generation: u64,
+    /// The start of a range at a particular record, until a page has reached it.
+    start: Option<Start>,
+    /// A start that a page has not begun with, and the records that wait for its check.
+    check: Option<(Start, Vec<(Log, Headers)>)>,
 }
 
 /// The records of one reply.
@@ -71,10 +77,11 @@ enum Lookup {
 }
 
 impl RecordReader {
-    /// Reads the records between two positions that were committed before the first page.
+    /// Reads the records between two positions that were committed before the first page. If
+    /// `from` names a removed record, a batch reports the gap.
     #[must_use]
     pub fn range(from: Bound<Position>, to: Bound<Position>, reverse: bool) -> Self {
-        Self { reverse, ..Self::new(Rest::Between(from, to)) }
+        Self { reverse, start: Start::of_range(from, to), ..Self::new(Rest::Between(from, to)) }
     }
 
     /// Follows a topic from `offset`. The topic need not exist yet.
@@ -102,7 +109,7 @@ impl RecordReader {
     /// Whether no page follows.
     #[must_use]
     pub fn is_done(&self) -> bool {
-        self.left == 0 || matches!(&self.rest, Rest::Seqs(seqs) if seqs.is_empty())
+        self.check.is_none() && (self.left == 0 || self.rest.is_empty())
     }
 
     /// Returns the records of a page.
@@ -124,11 +131,19 @@ impl RecordReader {
             self.rest = self.on_lookup(lookup, offset, answer)?;
             return Ok(RecordBatch::default());
         }
-        Ok(self.on_page(Page::of(answer)?))
+        if let Some((start, records)) = self.check.take() {
+            return Ok(RecordBatch { records, follows_gap: start.has_gap(&answer) });
+        }
+        let page = Page::of(answer)?;
+        let unread = page.rest.start;
+        let mut batch = self.on_page(page);
+        self.note_start(&mut batch, unread);
+        Ok(batch)
     }
 
     fn new(rest: Rest) -> Self {
-        Self { rest, reverse: false, retries: true, left: u64::MAX, generation: 0 }
+        let (start, check) = (None, None);
+        Self { rest, reverse: false, retries: true, left: u64::MAX, generation: 0, start, check }
     }
 
     fn on_lookup(
@@ -192,7 +207,23 @@ impl RecordReader {
         RecordBatch { records, follows_gap: first != due }
     }
 
+    /// Begins the check if a page reaches the start of a range, and lacks its first record. The gap
+    /// precedes the records of a forward range, and follows those of a reverse one.
+    fn note_start(&mut self, batch: &mut RecordBatch, unread: u64) {
+        let is_reached = !self.reverse || (self.rest.is_empty() && self.left > 0);
+        let start = self.start.take_if(|_| is_reached).filter(|_| !batch.follows_gap);
+        let oldest = if self.reverse { batch.records.last() } else { batch.records.first() };
+        let oldest = oldest.map_or(unread, |(log, _)| log.id.seq);
+        if let Some(start) = start.filter(|start| start.precedes(oldest)) {
+            let held = if self.reverse { Vec::new() } else { mem::take(&mut batch.records) };
+            self.check = Some((start, held));
+        }
+    }
+
     fn query(&self) -> TopicQuery {
+        if let Some((start, _)) = &self.check {
+            return start.query();
+        }
         let limit = u32::try_from(self.left).unwrap_or(u32::MAX);
         let page = |from, to, limit| TopicQuery::Page { from, to, reverse: self.reverse, limit };
         let at = |seq| Bound::Included(Position::Seq(seq));
@@ -229,6 +260,10 @@ impl Reader for RecordReader {
 }
 
 impl Rest {
+    fn is_empty(&self) -> bool {
+        matches!(self, Self::Seqs(seqs) if seqs.is_empty())
+    }
+
     fn of_tail(offset: Offset, kept: Range<u64>) -> Self {
         match offset {
             Offset::All => Self::Tail(kept.start, offset),

@@ -101,7 +101,7 @@ pub const RING_DISABLED: ring_status_t = -30;
 pub const RING_ACKED: ring_status_t = -31;
 /// The proc never issued this claim. Nothing happened.
 pub const RING_NO_CLAIM: ring_status_t = -32;
-/// Records were removed before a read of the topic (a range or a tail) reached them.
+/// Records were removed before a range or a tail reached them, or before a proc started at them.
 pub const RING_COLLECTED: ring_status_t = -33;
 
 /// The client's certificate does not grant the required permission. Nothing happened.

@@ -142,9 +142,9 @@ pub const RING_OP_PROC_DESTROY: u16 = 44;
 /// Lists the procs and subscriptions of topic `partition` (empty: of all topics). DONE: `a` is
 /// their number, `data` a JSON array of the objects of RING_OP_PROC_INSPECT.
 pub const RING_OP_PROCS: u16 = 45;
-/// Waits until each of `procs` (none: every proc) has acked the last record of its topic, is
-/// disabled or does not exist. Only the `name` field of each proc is used. Without `timeout_ns` the
-/// wait is unlimited.
+/// Waits until each of `procs` (none: every proc) has acked the last record of its topic. Only the
+/// `name` field of each proc is used. Without `timeout_ns` the wait is unlimited. RING_DISABLED: a
+/// disabled proc has unfinished records. RING_NO_PROC: a name is of no proc, processor or queue.
 pub const RING_OP_WAIT_FOR_PROCS: u16 = 46;
 /// Removes the scheduled record with schedule id `key`, "DUE-NUMBER", from topic `partition`. DONE:
 /// `a` is 1 if it was removed and will never be appended, and 0 if there is no such record.

@@ -148,8 +148,6 @@ pub(crate) struct LogLimits {
     /// For failed calls: at level `warn`, and at level `debug`.
     pub(crate) call_warnings: Notices,
     pub(crate) call_details: Notices,
-    /// For the warnings about skipped records.
-    pub(crate) gap_warnings: Notices,
 }
 
 impl Base {

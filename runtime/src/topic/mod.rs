@@ -9,12 +9,12 @@
 //! | `settings.rs` | the options of procs |
 //! | `replay.rs` | moving dead letters back to their source topics |
 //! | `lists.rs` | operations on all topics or all procs |
+//! | `wait.rs` | waiting until procs have finished their records |
 //! | `processor.rs`, `work/` | handlers that process records automatically; their loop |
 //! | `job/` | queues of jobs, with keys, priorities and schedules |
-//! | `writes.rs`, `gaps.rs` | warnings about writes, and about skipped records |
+//! | `writes.rs` | warnings about writes |
 
 mod commit;
-mod gaps;
 pub(crate) mod job;
 mod lists;
 mod proc;
@@ -22,6 +22,7 @@ mod processor;
 mod records;
 mod replay;
 mod settings;
+mod wait;
 pub mod work;
 mod writes;
 
@@ -38,6 +39,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ring_core::call::{Action, Reply, TopicAction};
+use ring_core::error::Refused;
 use ring_core::ids::{GroupId, len_u64};
 use ring_core::ring::home_shard;
 use ring_core::shard::command::show_name;
@@ -207,8 +209,14 @@ impl Topic {
     /// record within `interval` (100 ms or more). A `prune` without limits removes the rule.
     ///
     /// # Errors
-    /// See [`Topic`].
+    /// [`Refused::Invalid`] for an age of 0 while the topic has no proc, because that rule would
+    /// remove each record before a proc can read it. See also [`Topic`].
     pub async fn retain(&self, prune: Prune, interval: Duration) -> Result<(), Error> {
+        if prune.age == Some(Duration::ZERO) && self.proc_statuses().await?.is_empty() {
+            let what = "a rule with an age of 0 for a topic that has no proc, which would remove \
+                        unread records: create the proc first, or retain only finished records";
+            return Err(Refused::Invalid { what }.into());
+        }
         let retention = Retention { excess: prune.into(), interval: nanos(interval) };
         let retention = (prune != Prune::default()).then_some(retention);
         self.write(TopicCommand::Retain(retention)).await.map(|_| ())
@@ -218,7 +226,7 @@ impl Topic {
     /// proc, it removes nothing.
     ///
     /// # Errors
-    /// [`Refused::Invalid`](crate::Refused::Invalid) if `prune` has no limit. See also [`Topic`].
+    /// [`Refused::Invalid`] if `prune` has no limit. See also [`Topic`].
     pub async fn retain_finished(&self, prune: Prune, interval: Duration) -> Result<(), Error> {
         let retention = Retention { excess: prune.into(), interval: nanos(interval) };
         self.write(TopicCommand::RetainFinished(retention)).await.map(|_| ())

@@ -24,7 +24,6 @@ use ring_core::shard::topic::query::{
 use ring_core::time::Instant;
 use tokio::sync::{Mutex, oneshot};
 
-use super::gaps::Start;
 use super::{
     CommitOptions, ProcOptions, ProcSettings, Topic, accepted, nanos, unless_gone, wrong_answer,
 };
@@ -180,11 +179,11 @@ impl Topic {
     }
 
     /// Subscribes to the topic from `offset`, in claims of up to `count` records. Records that are
-    /// not acked within 10 s are redelivered, any number of times. If records after an id or a
-    /// `seq` have been removed, the subscription skips them, and the node logs a warning.
+    /// not acked within 10 s are redelivered, any number of times.
     ///
     /// # Errors
-    /// See [`Topic`].
+    /// [`TopicError::Collected`] if `offset` is an id or a `seq`, and the record after it has been
+    /// removed. See also [`Topic`].
     pub async fn subscribe(&self, offset: Offset, count: u32) -> Result<Subscription, Error> {
         let on_max_reclaims = OnMaxReclaims::Continue;
         let options = ProcOptions { offset, on_max_reclaims, ..ProcOptions::default() };
@@ -194,7 +193,7 @@ impl Topic {
     /// Like [`Topic::subscribe`], with the options of a serial proc.
     ///
     /// # Errors
-    /// See [`Topic`].
+    /// The same as [`Topic::subscribe`].
     pub async fn subscribe_with(
         &self,
         options: ProcOptions,
@@ -353,7 +352,7 @@ impl Node {
                 shared.calls.on_undelivered(&undelivered);
             }
         };
-        let request = self.submit_to_proc("", action, Some(deadline), done)?;
+        let request = self.submit("", action, Some(deadline), done)?;
         Ok(Claiming { node: self.clone(), request, answer })
     }
 }
@@ -389,7 +388,8 @@ impl Proc {
     /// # Errors
     /// [`TopicError::NameTaken`] if another topic has a proc with this name. If the options are for
     /// a different kind of proc (serial or shared) than the existing one, the error is `NameTaken`
-    /// or [`TopicError::WrongKind`]. See also [`Topic`].
+    /// or [`TopicError::WrongKind`]. [`TopicError::Collected`] if a new proc would start after an
+    /// id or a `seq`, at a record that has been removed. See also [`Topic`].
     pub async fn create(&self) -> Result<(), Error> {
         let (offset, rules) = self.options()?;
         if self.given.exceeds_rules() {
@@ -418,11 +418,11 @@ impl Proc {
     }
 
     /// Moves the proc to a position among the retained records. All open claims end, and all
-    /// retries and failure counts are dropped. If records after an id or a `seq` have been removed,
-    /// the proc moves to the first retained one, and the node logs a warning.
+    /// retries and failure counts are dropped.
     ///
     /// # Errors
-    /// The same as [`Proc::status`].
+    /// [`TopicError::Collected`] if `offset` is an id or a `seq`, and the proc would move back to a
+    /// record that has been removed. See also [`Proc::status`].
     pub async fn seek(&self, offset: Offset) -> Result<(), Error> {
         self.change(ProcOp::Seek(offset)).await
     }
@@ -432,8 +432,7 @@ impl Proc {
     /// `wait`. Dropping the future releases any claim that the call has obtained.
     ///
     /// # Errors
-    /// [`TopicError::Disabled`], [`TopicError::NameTaken`] or [`TopicError::NoProc`]. See also
-    /// [`Topic`].
+    /// [`TopicError::Disabled`] or [`TopicError::NoProc`], and the errors of [`Proc::create`].
     pub async fn claim(&self, count: u32, wait: Duration) -> Result<Option<Claim>, Error> {
         self.topic.node.claim(slice::from_ref(self), count, wait, Claimer::One)?.answer().await
     }
@@ -539,12 +538,7 @@ impl Proc {
     }
 
     pub(super) async fn change(&self, op: ProcOp<Bytes>) -> Result<(), Error> {
-        let start = Start::of_proc(self.topic.name(), &self.source.name, &op);
-        self.topic.call(TopicAction::Proc { name: self.source.name.clone(), op }).await?;
-        if let Some(start) = start {
-            self.topic.node.warn_of_gap(start).await;
-        }
-        Ok(())
+        self.topic.call(TopicAction::Proc { name: self.source.name.clone(), op }).await.map(drop)
     }
 }
 

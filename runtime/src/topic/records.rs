@@ -11,7 +11,6 @@ use ring_core::shard::topic::headers::Headers;
 use ring_core::shard::topic::id::{Offset, Position};
 use ring_core::shard::topic::query::Log;
 
-use super::gaps::Start;
 use super::{Topic, accepted};
 use crate::error::Error;
 use crate::node::fetch::Fetch;
@@ -55,15 +54,13 @@ pub struct Logs {
     left: u64,
     /// Records fetched but not yet returned.
     page: VecDeque<(Log, Headers)>,
-    /// The start of a range at an id or a `seq`, until a page has reached it.
-    start: Option<Start>,
 }
 
 impl Topic {
     /// Reads the records between two positions, oldest first. The range covers the records
     /// committed before its first read. `..` selects all records, and a range that ends before it
-    /// begins is empty. If it begins at an id or a `seq` of removed records, it skips them, and the
-    /// node logs a warning.
+    /// begins is empty. If it begins at the id or the `seq` of a removed record, the read fails
+    /// with [`TopicError::Collected`]. A range from `seq` 0 begins at the oldest kept record.
     pub fn range(&self, bounds: impl RangeBounds<Position>) -> Logs {
         self.between(bounds, false)
     }
@@ -90,14 +87,13 @@ impl Topic {
     fn between(&self, bounds: impl RangeBounds<Position>, reverse: bool) -> Logs {
         let from = bounds.start_bound().cloned();
         let to = bounds.end_bound().cloned();
-        let start = Start::of_range(self.name(), (from, to), reverse);
-        Logs { start, ..self.logs(RecordReader::range(from, to, reverse)) }
+        self.logs(RecordReader::range(from, to, reverse))
     }
 
     fn logs(&self, reader: RecordReader) -> Logs {
         let topic = self.clone();
         let page = VecDeque::new();
-        Logs { topic, reader, fetch: Fetch::default(), left: u64::MAX, page, start: None }
+        Logs { topic, reader, fetch: Fetch::default(), left: u64::MAX, page }
     }
 }
 
@@ -178,15 +174,10 @@ impl Logs {
     async fn fetch_page(&mut self) -> Result<(), Error> {
         let Topic { node, name, deadline } = &self.topic;
         let reply = self.fetch.reply(&node.inner, name, *deadline, &self.reader).await?;
-        let may_skip = self.start.as_ref().is_some_and(|start| start.may_skip(&reply));
         let batch = self.reader.on_reply(reply).or_else(|other| wrong(&accepted(*other)?))?;
         self.page = batch.records.into();
-        let start = self.start.take_if(|start| may_skip || !start.is_reverse());
         if batch.follows_gap {
             return Err(TopicError::Collected.into());
-        }
-        if let Some(start) = start.filter(|_| may_skip) {
-            node.warn_of_gap(start).await;
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use ring_core::call::{Action, Reply, TopicAction};
 use ring_core::error::Refused;
 use ring_core::ids::RequestId;
-use ring_core::shard::topic::command::{Excess, Receipt, TopicCommand, TopicOutcome};
+use ring_core::shard::topic::command::{Receipt, TopicCommand, TopicOutcome};
 use ring_core::shard::topic::query::{TopicAnswer, TopicQuery};
 use tokio::sync::oneshot;
 
@@ -31,13 +31,13 @@ pub struct Written {
 enum Doubt {
     /// A duplicate may refer to a cancelled record.
     Cancelled(Bytes),
-    /// Records may be removed before any proc can read them.
+    /// Records may have been removed before any proc could read them.
     Unread,
 }
 
 impl Node {
     /// Like [`Node::submit`], for a write to a topic. It logs a warning if a duplicate refers to a
-    /// cancelled record, or if an age of 0 applies to a topic without procs. Used by bindings.
+    /// cancelled record, or if a gc with an age of 0 finds no proc. Used by bindings.
     ///
     /// # Errors
     /// The same as [`Node::submit`].
@@ -113,16 +113,15 @@ impl Topic {
 
 impl Doubt {
     fn of(command: &TopicCommand<Bytes>) -> Option<Self> {
-        let removes_all = |excess: &Excess| (excess.age == Some(0)).then_some(Self::Unread);
         match command {
             TopicCommand::Publish { dedupe, .. } => {
                 Some(Self::Cancelled(dedupe.as_ref()?.key.clone()))
             }
-            TopicCommand::Collect(excess) => removes_all(excess),
-            TopicCommand::Retain(retention) => removes_all(&retention.as_ref()?.excess),
+            TopicCommand::Collect(excess) => (excess.age == Some(0)).then_some(Self::Unread),
             TopicCommand::Commit { .. }
             | TopicCommand::Cancel(_)
             | TopicCommand::Delete
+            | TopicCommand::Retain(_)
             | TopicCommand::RetainFinished(_)
             | TopicCommand::CancelAndFree(_) => None,
         }
@@ -136,7 +135,7 @@ impl Doubt {
             (
                 Self::Cancelled(_),
                 TopicOutcome::Published(Receipt { is_duplicate: true, is_scheduled: true, .. })
-            ) | (Self::Unread, TopicOutcome::Done | TopicOutcome::Collected(1..))
+            ) | (Self::Unread, TopicOutcome::Collected(1..))
         )
     }
 

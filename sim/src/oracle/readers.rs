@@ -180,6 +180,12 @@ impl Oracle {
         read.owed(self.records_of(&read.topic)).any(|seq| retained.contains(&seq))
     }
 
+    /// Whether the record that follows an id or a `seq` has been removed.
+    pub(super) fn starts_at_removed(&self, topic: &Bytes, offset: Offset) -> bool {
+        let Offset::After(position) = offset else { return false };
+        named_seq(Bound::Excluded(position)).is_some_and(|seq| seq < self.kept(topic).start)
+    }
+
     fn shard_of(&self, range: &KeyRange) -> &Shard {
         self.answers.shard_or_empty(self.home_of(&range.partition))
     }
@@ -236,10 +242,11 @@ impl RecordRead {
     /// No gap can lie below this sequence number. An offset may name a record that is long gone.
     fn lowest_unread(&self) -> u64 {
         match (self.spec, self.last) {
-            (RecordSpec::Range { reverse: true, .. }, _)
-            | (RecordSpec::Range { .. } | RecordSpec::Tail(Offset::All), None) => {
-                self.kept_before.start
+            (RecordSpec::Range { from, reverse: true, .. }, _)
+            | (RecordSpec::Range { from, .. }, None) => {
+                named_seq(from).unwrap_or(u64::MAX).min(self.kept_before.start)
             }
+            (RecordSpec::Tail(Offset::All), None) => self.kept_before.start,
             (_, Some(last)) => last + 1,
             (RecordSpec::Tail(Offset::Live), None) => self.kept_before.end,
             (RecordSpec::Tail(Offset::After(_)), None) => 0,
@@ -264,4 +271,11 @@ impl RecordRead {
             RecordSpec::Range { .. } | RecordSpec::Tail(_) => one < other,
         }
     }
+}
+
+/// The first `seq` of a range that starts at an id or a `seq`.
+fn named_seq(from: Bound<Position>) -> Option<u64> {
+    let (Bound::Included(position) | Bound::Excluded(position)) = from else { return None };
+    let (Position::Seq(seq) | Position::Id(LogId { seq, .. })) = position else { return None };
+    Some(seq.saturating_add(matches!(from, Bound::Excluded(_)).into()))
 }

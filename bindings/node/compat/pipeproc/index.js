@@ -11,6 +11,7 @@ const { storedName } = require('./procs.js');
 const { Session } = require('./session.js');
 const { planSpawn } = require('./spawn.js');
 const { register } = require('./system.js');
+const { waitForActiveProcs } = require('./wait.js');
 
 /** @typedef {import('./index.js').PipeProcClient} Client */
 /** @typedef {import('./procs.js').Procs} Procs */
@@ -164,7 +165,7 @@ function procCalls(current) {
         const { signal } = session;
         const stored = [names || []].flat().map(storedName);
         return session.order
-          .read(() => session.opened.node.waitForProcs(stored, { signal }))
+          .read(() => waitForActiveProcs(session.opened.node, stored, signal))
           .catch((error) => Promise.reject(signal.aborted ? noActiveNode(error) : error));
       }),
   };

@@ -3,7 +3,7 @@
 // Encodes and decodes PipeProc's logs, and reads ranges of them.
 
 const { failure } = require('../shared/callbacks.js');
-const { invalid } = require('./errors.js');
+const { codeOf, invalid } = require('./errors.js');
 
 /** @typedef {import('../../index.js').RingNode} RingNode */
 /** @typedef {import('../../index.js').Log} StoredLog */
@@ -103,7 +103,13 @@ async function readRange(node, name, options, isReverse) {
   const range = { start, end, exclusive: skipsStart ? skipsEnd || 'start' : skipsEnd && 'end' };
   const limit = Number(options.limit || 0);
   if (!(limit <= 0 || limit === Infinity)) range.limit = limit;
-  const logs = await (isReverse ? topic.revrange(range) : topic.range(range)).toArray();
+  const read = (/** @type {typeof range} */ within) =>
+    (isReverse ? topic.revrange(within) : topic.range(within)).toArray();
+  const logs = await read(range).catch((error) => {
+    if (codeOf(error) !== 'RING_COLLECTED') throw error;
+    // PipeProc skips the logs that were removed after the start.
+    return read({ ...range, start: '', exclusive: skipsEnd && 'end' });
+  });
   return logs.map(decodeLog);
 }
 

@@ -75,8 +75,14 @@ class Procs {
    */
   async ensure(topic, options) {
     const [source, name] = [this.#node.topic(checkTopic(topic)), storedName(options.name)];
-    if (!(await this.exists(topic, options.name)))
-      await source.proc(name, nativeOptions(options)).create();
+    if (!(await this.exists(topic, options.name))) {
+      const native = nativeOptions(options);
+      await source.proc(name, native).create().catch((error) => {
+        if (codeOf(error) !== 'RING_COLLECTED') throw error;
+        // PipeProc skips the logs that were removed after the offset.
+        return source.proc(name, { ...native, offset: '>' }).create();
+      });
+    }
     const known = this.#entries.get(options.name);
     const entry = known?.proc.topic === topic ? known : { proc: source.existingProc(name) };
     this.#entries.set(options.name, entry);
@@ -238,7 +244,10 @@ class Procs {
   async #openClaim({ topic, token, next, claimed }) {
     if (token === undefined) return undefined;
     const read = (/** @type {number} */ seq) =>
-      this.#node.topic(topic).range({ start: `:${seq}`, end: `:${seq}` }).toArray();
+      this.#node.topic(topic).range({ start: `:${seq}`, end: `:${seq}` }).toArray().catch((error) => {
+        if (codeOf(error) !== 'RING_COLLECTED') throw error;
+        return [];
+      });
     const ends = (await Promise.all([read(next), read(next + claimed - 1)])).flat();
     // The logs can be missing only if the claim was acked and its logs were removed after the call
     // to `inspect`.

@@ -265,9 +265,36 @@ test('waitForProcs waits for the acks of the active procs that it names', async 
   assert.equal(isDone, false);
   await client.disableProc('q');
   await all;
+  await client.waitForProcs(['q', 'unknown']);
 
   await client.resumeProc('q');
   await Promise.all([fails(client.waitForProcs('q'), 'no_active_node'), client.shutdown()]);
+});
+
+test('waitForProcs goes on waiting beside a disabled and a missing proc', async (t) => {
+  const client = await spawned(t);
+  await fill(client, 't', [0]);
+  for (const name of ['p', 'p__t', 'q']) await client.proc('t', { ...P, name });
+  await Promise.all([client.disableProc('p__t'), client.disableProc('q')]);
+  let ended = 0;
+  const waits = [[], ['p'], ['p', 'q', 'unknown']].map((names) =>
+    client.waitForProcs(names).then(() => ended++),
+  );
+  await client.waitForProcs(['q', 'unknown']);
+  assert.equal(ended, 0);
+  await client.ack('p');
+  await Promise.all(waits);
+});
+
+test('a range and a proc skip the logs that were removed after their start', async (t) => {
+  const client = await spawned(t, { gc: { minPruneTime: 1, interval: 100 } });
+  const ids = await fill(client, 't', [0, 1, 2, 3]);
+  await client.proc('t', { ...P, name: 'keeps', count: 2 });
+  await client.ack('keeps');
+  await until(async () => (await client.length('t')) === 2);
+  assert.deepEqual(numbers(await client.range('t', { start: ids[0], exclusive: true })), [2, 3]);
+  assert.deepEqual(numbers(await client.revrange('t', { end: ids[0] })), [3, 2]);
+  assert.deepEqual(numbers(await client.proc('t', { ...P, offset: ids[0] })), [2]);
 });
 
 test('a live proc gets later logs, or all, and resumes after next or a promise', async (t) => {

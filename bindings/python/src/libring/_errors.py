@@ -127,7 +127,7 @@ class NoClaim(RingError):
 
 
 class Collected(RingError):
-    """Records were removed before a range or a tail reached them."""
+    """Records were removed before a range or a tail reached them, or a proc started at them."""
 
 
 class Deleted(RingError):

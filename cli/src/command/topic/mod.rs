@@ -326,6 +326,8 @@ async fn tail(topic: &libring::Topic, count: u64, follows: bool) -> Result<Logs,
         false => Ok(status.info),
     });
     let before = match appended {
+        // A start at the oldest record would fail if that record were removed meanwhile.
+        Ok(info) if count >= info.length && !follows => None,
         Ok(info) => info.last.seq.checked_sub(count.min(info.length)).map(Position::Seq),
         Err(Error::Topic(TopicError::NoTopic)) if follows => None,
         Err(error) => return Err(error),

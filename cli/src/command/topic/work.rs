@@ -222,14 +222,9 @@ impl Worker {
     /// Stops the worker when the proc has no unfinished record. Fails if the proc is disabled while
     /// records remain.
     async fn until_done(self: Arc<Self>) -> Result<(), Stop> {
-        let check = || async {
-            self.node.wait_for_procs(&[self.proc.name()], LONG_WAIT).await?;
-            let info = self.proc.status().await?.info;
-            if info.is_disabled && info.lag > 0 { Err(TopicError::Disabled.into()) } else { Ok(()) }
-        };
         let done = async {
             loop {
-                match check().await {
+                match self.proc.wait_until_done(LONG_WAIT).await {
                     Err(error) if is_transient(&error) => sleep(Diagnostics::RETRY_PAUSE).await,
                     result => return result.map_err(|error| self.failed(&error)),
                 }

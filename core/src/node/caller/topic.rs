@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::calls::within;
 use super::{Caller, Context, Purpose, job};
-use crate::call::{ClaimRequest, GivenOptions, Reply, TopicAction};
+use crate::call::{ClaimRequest, Failure, GivenOptions, Reply, TopicAction};
 use crate::config::Limits;
 use crate::error::Refused;
 use crate::event::Event;
@@ -25,7 +25,7 @@ use crate::shard::topic::query::TopicQuery;
 use crate::shard::transaction::command::Op;
 use crate::shard::ttl::LIFE_MAX;
 use crate::time::{Instant, nanos};
-use crate::topic::consumer::{Failing, ProcKey, Step, ops_of};
+use crate::topic::consumer::{Failing, Positioning, ProcKey, Step, ops_of};
 use crate::transaction::coordinator::STEP_TIME;
 
 impl Caller {
@@ -64,9 +64,12 @@ impl Caller {
                     Failing { claim: ((topic, name), id), delay: None, error: None, deadline };
                 self.consumer.fail(request, failing);
             }
-            TopicAction::Proc { name, op } => {
-                self.change_proc(cx, (request, deadline), (topic, name), op);
-            }
+            TopicAction::Proc { name, op } => match (Positioning::start_of(&op), (topic, name)) {
+                (Some(start), proc) => {
+                    self.consumer.position(request, Positioning { proc, op, deadline, start });
+                }
+                (None, proc) => self.change_proc(cx, (request, deadline), proc, op),
+            },
             TopicAction::Fail { name, id, delay, error } => {
                 let (claim, delay) = (((topic, name), id), delay.map(nanos));
                 self.consumer.fail(request, Failing { claim, delay, error, deadline });
@@ -123,6 +126,7 @@ impl Caller {
         } else if op == ProcOp::Destroy {
             self.own.note(request, Purpose::Subscription);
             self.subscriptions.forget(&proc);
+            self.consumer.on_destroying(&proc);
         } else if matches!(op, ProcOp::Create { .. } | ProcOp::Configure { .. }) {
             self.consumer.on_creating(&proc);
             if is_subscription(&proc.1) && op.may_create() {
@@ -161,6 +165,9 @@ impl Caller {
                     let request = self.own.begin(Purpose::Claim(what));
                     self.commit(cx, request, deadline, ops);
                 }
+                Step::Change(request, call) => {
+                    self.change_proc(cx, (request, call.deadline), call.proc, call.op);
+                }
                 Step::Reply { request, result } => {
                     cx.reply(request, result);
                 }
@@ -188,6 +195,8 @@ impl Caller {
         for step in self.consumer.take_steps() {
             if let Step::Reply { request, result } = step {
                 out.push(Output::Reply { request, result });
+            } else if let Step::Change(request, _) = step {
+                out.push(Output::Reply { request, result: Err(Failure::Closed { maybe: false }) });
             }
         }
     }

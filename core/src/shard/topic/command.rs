@@ -516,8 +516,9 @@ impl fmt::Display for TopicError {
             Self::NoClaim => "the proc has issued no such claim: pass the token of a claim",
             Self::Full => "the shard has 65,536 topics, procs or schedules: use fewer",
             Self::Collected => {
-                "records were removed before they were read: read with a proc, which prevents that. \
-                 If a queue's seek would lose a long-lived job, finish or remove that job first"
+                "records were removed before they were read: read with a proc, which prevents that, \
+                 or give no start to begin at the oldest record that is kept. If a queue's seek \
+                 would lose a long-lived job, finish or remove that job first"
             }
             Self::Deleted => "the topic was deleted: start a new tail to read its new records",
             Self::InUse => "the topic has procs or subscriptions: destroy them, or use force",

@@ -52,7 +52,7 @@ impl Handle {
                 answer => this.on_claimed((tag, id), answer, has_headers),
             });
         };
-        match self.node.submit_to_proc("", action, Some(deadline), callback) {
+        match self.node.submit("", action, Some(deadline), callback) {
             Ok(request) => {
                 call.get_or_init(|| request);
                 if !self.pending.has_op(id) {
@@ -83,7 +83,7 @@ impl Handle {
                 _ => this.hand_over(event, None),
             }
         };
-        let begun = self.node.submit_to_proc(&call.topic, call.action, timeout, callback);
+        let begun = self.node.submit(&call.topic, call.action, timeout, callback);
         self.on_submitted(id, begun.map(drop))
     }
 

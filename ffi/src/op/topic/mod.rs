@@ -26,8 +26,9 @@ use libring::raw::{
     Action, Appends, Op, ProcOp, Reply, RequestId, TopicAction, TopicOutcome, TransactionAction,
     Written,
 };
-use libring::{Added, ClaimToken, Error};
+use libring::{Added, ClaimToken, Error, Prune};
 use ring_core::ids::len_usize;
+use ring_core::shard::topic::command::{Retention, TopicCommand};
 use ring_core::shard::topic::job::command::NOT_KEPT;
 
 use crate::error::Fault;
@@ -179,6 +180,20 @@ impl Handle {
         if is_retried(&call.action, &call.ending) {
             return self.begin_retried((tag, &call.topic, timeout), call.action, call.ending, sink);
         }
+        // Only this rule needs the check of the Rust API, which takes a further call.
+        if let Action::Topic(TopicAction::Write(TopicCommand::Retain(Some(rule)))) = call.action
+            && let Retention { excess, interval } = rule
+            && excess.age == Some(0)
+        {
+            let topic =
+                self.node.topic(&call.topic).with_deadline(timeout.unwrap_or(self.deadline));
+            let prune =
+                Prune { age: Some(Duration::ZERO), bytes: excess.bytes, count: excess.count };
+            return self.begin_counting((tag, timeout), sink, true, async move {
+                topic.retain(prune, Duration::from_nanos(interval)).await?;
+                Ok((0, Bytes::new()))
+            });
+        }
         let (this, Call { topic, action, ending }) = (Arc::clone(self), call);
         let end = move |request: RequestId, answer, is_cancelled_duplicate: bool| {
             let mut event = ending.event(answer, |answer| this.event_of(tag, request.0, answer));
@@ -187,11 +202,6 @@ impl Handle {
             }
             this.emit_end(&sink, event);
         };
-        if let Action::Topic(TopicAction::Proc { .. }) = action {
-            let done = move |id, answer| end(id, answer, false);
-            let begun = self.node.submit_to_proc(&topic, action, timeout, done);
-            return begun.map(|request| request.0).map_err(|error| self.fault(error));
-        }
         let Action::Topic(TopicAction::Write(command)) = action else {
             return self
                 .submit_action(&topic, action, timeout, move |id, answer| end(id, answer, false));

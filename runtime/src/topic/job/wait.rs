@@ -5,25 +5,53 @@ use std::time::{Duration, UNIX_EPOCH};
 use ring_core::call::Failure;
 use ring_core::shard::topic::command::TopicError;
 use ring_core::shard::topic::job::query::{JobCursor, JobState};
+use ring_core::shard::topic::query::ProcInfo;
 use ring_core::time::Instant;
 
 use super::{JobFilter, Payload, Queue};
 use crate::error::Error;
+use crate::topic::unless_gone;
 
 impl<T: Payload> Queue<T> {
     /// Waits for a moment at which no job is waiting, running or retrying, on any node. The jobs of
     /// a paused queue are waiting. Dead jobs are done, and so are delayed jobs that are not due
-    /// when the call begins. A missing queue is done too, with a warning. The call waits through
-    /// outages.
+    /// when the call begins. A queue whose topic does not exist is done too, because nothing has
+    /// been added to it. The call waits through outages.
     ///
     /// # Errors
     /// [`Failure::Deadline`] once `within` has elapsed, and [`TopicError::Disabled`] if the queue's
-    /// proc is disabled while it has such jobs. See also [`Queue`].
+    /// proc is disabled while it has such jobs. [`TopicError::NoProc`] if the topic exists without
+    /// this queue, as when the handle names the wrong proc. See also [`Queue`].
     pub async fn wait_until_done(&self, within: Duration) -> Result<(), Error> {
-        self.topic.node.wait_through_outages(within, |end| self.wait_until(end)).await
+        self.topic.node.wait_through_outages(within, |end| self.wait_until(end)).await.map(drop)
     }
 
-    async fn wait_until(&self, end: Instant) -> Result<(), Error> {
+    /// Returns the proc's state once the queue is done, or `None` if its topic does not exist.
+    pub(in crate::topic) async fn wait_until(
+        &self,
+        end: Instant,
+    ) -> Result<Option<ProcInfo>, Error> {
+        if let Some(info) = unless_gone(self.wait_for_jobs(end).await)? {
+            return Ok(Some(info));
+        }
+        let node = &self.topic.node;
+        match self.topic.clone().with_deadline(node.time_until(end)).status().await {
+            // The first job may have created the topic and the queue just now.
+            Ok(_) => self.wait_for_jobs(end).await.map(Some),
+            Err(Error::Topic(TopicError::NoTopic)) => {
+                node.warn_of_proc(&format!(
+                    "the wait for queue {:?} ends at once: there is no such queue. Check its name \
+                     with `ring queue list`",
+                    self.name()
+                ));
+                Ok(None)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Waits for the due jobs, and then for the proc, which must exist but need not be a queue.
+    pub(in crate::topic) async fn wait_for_jobs(&self, end: Instant) -> Result<ProcInfo, Error> {
         let node = &self.topic.node;
         // A due job stays delayed until the shard's next entry, and is no part of the proc's lag.
         let began_ms = node.inner.shared.clock.wall_ms();
@@ -33,17 +61,7 @@ impl<T: Payload> Queue<T> {
             }
             node.inner.alarm(DUE_PAUSE.min(node.time_until(end))).await;
         }
-        match node.wait_for_proc(&mut self.proc(), end).await? {
-            // Only a disabled proc is done with unfinished jobs.
-            Some(info) if info.lag > 0 => return Err(TopicError::Disabled.into()),
-            Some(_) => {}
-            None => node.warn_of_proc(&format!(
-                "the wait for queue {:?} ends at once: there is no such queue. Check its name and \
-                 its proc with `ring queue list`",
-                self.name()
-            )),
-        }
-        Ok(())
+        self.proc().wait_until(end).await
     }
 
     /// Whether the first delayed job was due at `wall_ms` by this node's clock, or when it was

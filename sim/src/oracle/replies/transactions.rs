@@ -25,7 +25,9 @@ impl Oracle {
         } else if let Reply::Conflict(conflict) = reply {
             self.replies.had_conflict(open, conflict)
         } else if let Reply::Topic(TopicOutcome::Refused(error)) = reply {
-            had(TransactionOutcome::Refused(*error)) || open.check_read(reply).is_ok()
+            had(TransactionOutcome::Refused(*error))
+                || open.check_read(reply).is_ok()
+                || (*error == TopicError::Collected && self.would_skip_records(open))
         } else if let Reply::Semaphore(SemaphoreOutcome::NotHeld) = reply {
             had(TransactionOutcome::LeaseEnded)
         } else if let Reply::Semaphore(SemaphoreOutcome::Full) = reply {
@@ -62,6 +64,19 @@ impl Oracle {
         self.replies.defer(Deferred::Claim);
         let until = open.call.deadline.min(open.submitted + request.wait);
         require(self.replies.clocks[open.machine] >= until, "the call did not wait for records")
+    }
+
+    /// Whether a call would start a proc at removed records, which its node refuses by itself.
+    fn would_skip_records(&self, open: &OpenCall) -> bool {
+        let Expected::ProcChange { topic, op, .. } = &open.expected else { return false };
+        let offset = if let ProcOp::Seek(offset) | ProcOp::Create { offset, .. } = op {
+            Some(*offset)
+        } else if let ProcOp::Configure { options, creates: true } = op {
+            options.offset
+        } else {
+            None
+        };
+        offset.is_some_and(|offset| self.starts_at_removed(topic, offset))
     }
 
     fn check_commit(&mut self, open: &OpenCall, reply: &Reply) -> Found {

@@ -290,7 +290,7 @@ class Queue(Generic[T]):
     async def wait_until_done(self, *, timeout: Duration | None = None) -> None:
         """Waits until no job is due, waiting, running or retrying.
 
-        A missing queue is done. Without `timeout` the wait has no limit.
+        A queue to which nothing has been added is done. Without `timeout` the wait has no limit.
         """
         await self._perform(lib.RING_OP_QUEUE_WAIT, timeout)
 

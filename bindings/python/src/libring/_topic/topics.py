@@ -440,7 +440,8 @@ class Topics(Scope):
     ) -> None:
         """Waits until these procs, by default all, have acked the last records of their topics.
 
-        A disabled or missing proc counts as done. Without `timeout` the wait has no limit.
+        Raises `Disabled` if a disabled proc has unfinished records, and `NoProc` for a name of no
+        proc, processor or queue. Without `timeout` the wait has no limit.
         """
         op = new_op(lib.RING_OP_WAIT_FOR_PROCS, timeout)
         listed = [names] if isinstance(names, str) else names
