@@ -308,6 +308,8 @@ pub use node::builder::NodeBuilder;
 pub use node::view::Member;
 pub use options::file::NodeConfig;
 #[doc(hidden)]
+pub use options::file::misplaced;
+#[doc(hidden)]
 pub use options::units;
 pub use options::{Data, Options};
 pub use partition::mirror::{Mirror, MirrorItems, MirrorOptions};

@@ -31,6 +31,8 @@ pub use ring_core::shard::topic::query::{RecordPage, TopicAnswer, TopicQuery};
 pub use ring_core::shard::transaction::command::Op;
 
 #[doc(hidden)]
+pub use crate::data_dir::holds_member;
+#[doc(hidden)]
 pub use crate::error::open::HANDLES_WHILE_SHARED;
 pub use crate::error::operation::Operation;
 pub use crate::error::proc_warnings::{explain_disabled, explain_ignored_offset};

@@ -136,11 +136,55 @@ fn a_bad_configuration_names_the_field() {
     refused("zone = 'eu-1a '", &["zone", "white space"]);
     refused("name = 'x'\n[members]\na = '127.0.0.1:1'", &["name", "x"]);
     refused("listen = '0.0.0.0:0'", &["insecure"]);
+    refused("[tags]\njoin = '127.0.0.1:1'", &["ring.toml:3", "join is below [tags]"]);
     run_ring(&["serve"]).refused(2, &["data"]);
     let long = format!("k={}", "v".repeat(600));
     let words = ["serve", "--memory", "--listen", "127.0.0.1:0", "--tag", &long];
     run_ring(&words).refused(2, &["tags"]);
     run_ring(&["serve", "--config", "/nowhere/ring.toml"]).refused(2, &["/nowhere/ring.toml"]);
+}
+
+/// Starts a member, and stops it once it is up.
+fn start_and_stop(command: Command) {
+    let member = Program::spawn(command);
+    drop(member.wait_line("is up"));
+    member.terminate();
+    member.wait_exit().ok();
+}
+
+#[test]
+fn a_member_does_not_start_empty_while_its_data_is_beside_its_file() {
+    let (home, elsewhere) = (temporary(), temporary());
+    let file = home.path().join("ring.toml");
+    fs::write(&file, "data = 'data'\nshards = 1\n").expect("the directory is writable");
+    let serve_in = |dir: &Path, flags: &[&str]| {
+        let mut command = ring();
+        command.current_dir(dir).arg("serve").arg("--config").arg(&file).args(flags);
+        command
+    };
+    start_and_stop(serve_in(home.path(), &[]));
+
+    end(serve_in(elsewhere.path(), &[])).refused(2, &["ring.toml:1: data", "absolute path"]);
+    assert!(!elsewhere.path().join("data").exists());
+
+    // A flag is meant for the working directory, and a directory that exists still opens.
+    start_and_stop(serve_in(elsewhere.path(), &["--data", "data"]));
+    start_and_stop(serve_in(elsewhere.path(), &[]));
+}
+
+#[test]
+fn a_name_with_quotes_is_refused_only_for_a_new_directory() {
+    let dir = temporary();
+    let serve_with = |flags: &[&str]| {
+        let mut command = ring();
+        command.args(["serve", "--shards", "1", "--data"]).arg(dir.path().join("data"));
+        command.args(flags).env("RING_CLUSTER", "\"shop\"");
+        command
+    };
+    end(serve_with(&[])).refused(2, &["RING_CLUSTER", "its quotes", "--cluster"]);
+    assert!(!dir.path().join("data").exists());
+    start_and_stop(serve_with(&["--cluster", "\"shop\""]));
+    start_and_stop(serve_with(&[]));
 }
 
 #[test]

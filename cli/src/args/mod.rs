@@ -1,6 +1,7 @@
 //! The command-line arguments.
 
 mod config_file;
+mod misread;
 mod variables;
 
 use std::ffi::OsString;
@@ -10,12 +11,13 @@ use clap::error::{ContextKind, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
+use self::misread::Merged;
 use self::variables::Variables;
 use crate::command::{
     backup, bench, compact, dev, elect, fsck, keys, kv, lock, members, owner, queue, replicas,
     request, sem, serve, status, topic, txn, ui, upgrade, verify,
 };
-use crate::exit::{self, Code, Stop};
+use crate::exit::{Code, Stop};
 use crate::flags::Common;
 use crate::output;
 
@@ -138,20 +140,17 @@ pub(crate) fn parse_in(
 ) -> Result<Cli, Stop> {
     let cli_of = |matches: &ArgMatches| Cli::from_arg_matches(matches).map_err(|e| refusal(&e));
     let typed = matches(words.clone())?;
-    if let Some(warning) = topic::typos::warning(&typed) {
-        exit::warn(&warning);
-    }
+    topic::typos::check(&typed)?;
+    let has_addresses = typed.value_source("connect") == Some(ValueSource::CommandLine);
     let Some(typed_serve) = typed.subcommand_matches("serve") else {
         let cli = cli_of(&typed)?;
         // `--data` wins over RING_CONNECT.
-        let has_addresses = typed.value_source("connect") == Some(ValueSource::CommandLine);
         if has_addresses && cli.common.data.is_some() && cli.command.is_client() {
             return Err(Stop::new(Code::Usage, "--data conflicts with --connect: give only one"));
         }
         return Ok(cli);
     };
     let variables = Variables::read(environment, &serve_command(), typed_serve)?;
-    variables.warnings.iter().for_each(|line| exit::warn(line));
     words.extend(variables.words);
     let given = matches(words.clone())?;
     let serve = given.subcommand_matches("serve").expect("only flags were added");
@@ -164,6 +163,11 @@ pub(crate) fn parse_in(
     cli.common.limits.splice(from_file..from_file, variables.limits);
     if let Command::Serve(serve) = &mut cli.command {
         serve.origins.0.extend(variables.origins);
+        let merged = Merged { common: &cli.common, serve };
+        variables.doubts.iter().try_for_each(|doubt| merged.check_variable(doubt))?;
+        if has_addresses {
+            merged.check_connect()?;
+        }
     }
     Ok(cli)
 }

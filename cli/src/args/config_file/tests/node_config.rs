@@ -115,6 +115,34 @@ fn the_same_mistakes_are_rejected() {
 }
 
 #[test]
+fn the_same_misplaced_keys_are_rejected() {
+    let keys = "join member members expect cluster shards replication listen advertise data keys \
+                secret-file secret_file accept-secret-file secret accept_secret";
+    for key in keys.split(' ') {
+        assert!(!compare(&format!("memory = true\n[tags]\n{key} = 'h:1'")), "{key}");
+        assert!(compare(&format!("memory = true\ntags = ['{key}=h:1']")), "{key}");
+    }
+    for key in ["join", "listen", "advertise", "metrics"] {
+        assert!(!compare(&format!("memory = true\n[members]\na = 'h:1'\n{key} = 'h:2'")), "{key}");
+        assert!(compare(&format!("memory = true\nmembers = ['a=h:1', '{key}=h:2']")), "{key}");
+    }
+}
+
+#[test]
+fn a_tag_may_have_the_name_of_a_key_that_is_set_or_harmless() {
+    for text in [
+        "[tags]\nzone = 'a'\nname = 'b'\nmemory = '64GB'\ndata = 'hot'",
+        "cluster = 'shop'\nshards = 2\nreplication = 1\n[tags]\ncluster = 'x'\nshards = 'x'\n\
+         replication = 'x'",
+        "join = 'h:1'\nexpect = 3\n[tags]\nmember = 'x'\nexpect = 'x'",
+        "listen = 'h:1'\nadvertise = 'h:1'\n[tags]\nlisten = 'x'\nadvertise = 'x'",
+        "metrics = 'h:1'\n[members]\nmetrics = 'h:2'\ndata = 'h:3'\n[tags]\njoin = 'x'",
+    ] {
+        assert!(compare(&format!("data = 'd'\n{text}")), "{text}");
+    }
+}
+
+#[test]
 fn an_error_names_the_line_and_the_remedy() {
     let error = toml::from_str::<NodeConfig>("name = 'a'\nreplace-after = '3w'");
     let text = error.expect_err("weeks are no unit").to_string();
