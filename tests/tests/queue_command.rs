@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::Seek;
+use std::io::{self, Seek, Write};
 use std::path::Path;
 use std::time::Instant;
 
@@ -326,16 +326,70 @@ fn input_is_read_only_up_to_its_limit() {
 }
 
 #[test]
+fn mistaken_input_adds_nothing_unless_lenient() {
+    let cluster = Cluster::start();
+    let file = cluster.0.dir().join("input");
+    let run = |words: &str, text: &str| {
+        fs::write(&file, text).expect("the temporary directory can be written");
+        let command = cluster.0.calling(&[0], &words.split(' ').collect::<Vec<_>>());
+        let input = File::open(&file).expect("just written").into();
+        Program::spawn_with_input(command, input).wait_exit()
+    };
+    let indented = "{\n  \"to\": 1,\n}\n";
+    // The comment follows more lines than are read at once.
+    let long = format!("{{\"to\": \"{}\"}}\n", "x".repeat(100_000)).repeat(3) + "# end\n";
+    let mistakes = [
+        ("queue add q", indented, "jq -c", 3),
+        ("queue add q --whole", indented, "not one valid JSON value", 1),
+        ("queue add q", "```json\n{}\n```\n", "line 1 of stdin is not JSON", 3),
+        ("queue add q", &long, "Nothing was written", 4),
+        ("queue add q --then all", &long, "Nothing was written", 1),
+        ("queue add q --delay 30 m", "", "--delay", 1),
+        ("queue add q --key Acme Inc", "a\nb\n", "stdin is then not read", 1),
+        ("queue add q x --then {to:ada}", "", "not valid JSON", 1),
+        ("queue schedule q s {to:ada} --every 5min", "", "not valid JSON", 1),
+        ("topic commit q", &long, "line 4 of stdin", 4),
+    ];
+    for (words, text, cause, _) in mistakes {
+        run(words, text).refused(2, &[cause, "--lenient"]);
+    }
+    for words in ["queue add q", "queue add q --then all", "topic commit q"] {
+        let words: Vec<&str> = words.split(' ').collect();
+        cluster.0.run(&words).refused(2, &["/dev/null", "unset variable"]);
+    }
+    cluster.run("add q x --at 1970-01-22T00:00:00Z").refused(2, &["1973"]);
+    assert_eq!(run("queue add q", "").ok(), "", "an empty file is valid");
+    assert_eq!(cluster.text("add q -"), "");
+    cluster.0.run(&["topic", "range", "q"]).refused(1, &["no such topic"]);
+
+    cluster.run("configure q --keep-completed 1h").ok();
+    for (words, text, _, lines) in mistakes {
+        let exit = run(&format!("{words} --lenient"), text);
+        assert_eq!(exit.ok().lines().count(), lines, "{words}");
+    }
+}
+
+#[test]
+fn a_bad_line_in_a_pipe_reports_the_jobs_before_it() {
+    let cluster = Cluster::start();
+    let (reader, mut writer) = io::pipe().expect("two free descriptors");
+    let command = cluster.0.calling(&[0], &["queue", "add", "q", "--json"]);
+    let add = Program::spawn_with_input(command, reader.into());
+    writer.write_all(b"{}\n\n{}\n").expect("the pipe is open");
+    drop(add.wait_line("\"id\""));
+    writer.write_all(b"{}\n// end\n{}\n").expect("the pipe is open");
+    add.wait_exit().refused(2, &["line 5 of stdin", "up to line 3 was written (2 jobs)"]);
+    assert_eq!(cluster.text("jobs q").lines().count(), 2);
+}
+
+#[test]
 fn doubtful_input_is_accepted_with_a_warning() {
     let cluster = Cluster::start();
-    let file = cluster.0.dir().join("job.json");
-    fs::write(&file, "{\n  \"to\": 1,\n}\n").expect("the temporary directory can be written");
+    let file = cluster.0.dir().join("lines");
+    fs::write(&file, b"K\xe4se\n").expect("the temporary directory can be written");
     for (words, lines, warning) in [
-        ("queue add q", 3, "jq -c"),
-        ("queue add q --whole", 1, "not one valid JSON value"),
-        ("queue add q --delay 30 m", 1, "stdin is not read"),
+        ("queue add q", 1, "is not UTF-8"),
         ("queue schedule q s 1 --cron */45\t*\t*\t*\t*", 1, "use `every`"),
-        ("queue schedule q s {to:ada} --every 5min", 1, "not valid JSON"),
         ("queue schedule q s 1 --cron @yearly", 1, "-01-01T00:00:00Z, "),
     ] {
         let command = cluster.0.calling(&[0], &words.split(' ').collect::<Vec<_>>());

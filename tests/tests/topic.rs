@@ -118,7 +118,7 @@ fn the_status_names_disabled_procs() {
 }
 
 #[test]
-fn a_hyphen_reads_stdin_or_gets_a_warning() {
+fn a_hyphen_reads_stdin_or_is_refused() {
     let mut members = Members::new(1, 4);
     members.start_all();
     let file = members.dir().join("lines");
@@ -132,7 +132,10 @@ fn a_hyphen_reads_stdin_or_gets_a_warning() {
     piped("topic commit t - --whole").ok();
     piped("topic commit t c --whole").refused(2, &["--whole"]);
     for words in ["topic commit t c -", "kv batch --put k -", "kv cas k v --expect -"] {
-        piped(words).refused(0, &["warning", "hyphen"]);
+        piped(words).refused(2, &["hyphen", "--lenient"]);
+    }
+    for words in ["topic commit t c -", "kv batch --put k -", "kv cas k v --expect -"] {
+        assert_eq!(piped(&format!("{words} --lenient")).stderr, "");
     }
     assert_eq!(bodies(&topic(&members, "range t")), ["a", "b", "a\\nb\\n", "c", "-"]);
     piped("request r --key k --body - --upload u=-").refused(2, &["both read stdin"]);

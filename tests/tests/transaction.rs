@@ -31,13 +31,13 @@ fn a_script_commits_as_a_whole_or_not_at_all() {
     after_put(&release).refused(1, &["the holder has no lease"]);
     after_put("del a").refused(2, &["line 2", "del PARTITION KEY"]);
     after_put("del '' k").refused(5, &["partition name"]);
-    let warned =
-        members.run(&["txn", "-e", "put c k '1\n2'", "-e", "put c j {\"a\":1}", "-e", "get c k"]);
-    warned.refused(0, &["warning", "line 3", "quotes inside a word"]);
-    assert_eq!(warned.ok(), "c\tk\t1\\n2\ncommitted\n");
+    let quoted = ["txn", "-e", "put b k '1\n2'", "-e", "put c j {\"a\":1}", "-e", "get b k"];
+    members.run(&quoted).refused(2, &["line 3", "quotes inside a word", "--lenient"]);
     let read = members.run(&["--json", "txn", "-e", "get b k"]);
     let reads = json!([{ "partition": "b", "key": "k" }]);
     assert_eq!(parsed(read.ok()), json!({ "committed": true, "reads": reads }));
+    let accepted = members.run(&[&quoted[..], &["--lenient"]].concat());
+    assert_eq!(accepted.ok(), "b\tk\t1\\n2\ncommitted\n");
 }
 
 /// Kills one of three clients and one member with SIGKILL, `RING_CYCLES` times (3 by default). A

@@ -15,36 +15,37 @@ pub fn read_whole(input: &mut dyn Read, bytes_max: usize) -> Result<Bytes, Input
     checked(&body, bytes_max, "stdin")
 }
 
-/// Reads each non-empty line as a record of at most `bytes_max` bytes. The line ending and any
-/// UTF-8 byte order mark are removed.
+/// Reads each line that is not blank as a record. The line ending and any UTF-8 byte order mark are
+/// removed.
 ///
 /// Lines end with LF or CRLF, or with CR if the input has no LF. `warn` is called at most once, for
-/// the first line that does not look like text. Reading stops when `give` returns `Break`.
+/// the first line that does not look like text. Reading stops when `give` returns `Break`. After an
+/// error, the lines since the last batch are discarded.
 pub fn read_lines(
     input: &mut dyn Read,
-    bytes_max: usize,
-    give: &mut dyn FnMut(Vec<Bytes>) -> ControlFlow<()>,
+    rules: Rules,
+    give: &mut dyn FnMut(Batch) -> ControlFlow<()>,
     warn: &mut dyn FnMut(String),
 ) -> Result<(), InputError> {
     let mut input = BufReader::with_capacity(BUFFER_BYTES, input);
-    let first = read_line(&mut input, b'\n', bytes_max)?;
+    let first = read_line(&mut input, b'\n', rules.bytes_max)?;
     if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [_, 0, ..] | [0, _, ..] = first[..] {
         let text = "stdin is UTF-16 or binary: convert it to UTF-8, or use --whole";
         return Err(InputError::NotText(text.into()));
     }
     if first.ends_with(b"\n") || !first.contains(&b'\r') {
-        return split(first, input, b'\n', bytes_max, give, warn);
+        return split(first, input, b'\n', rules, give, warn);
     }
     let mut input = BufReader::with_capacity(BUFFER_BYTES, first.as_slice().chain(input));
-    split(read_line(&mut input, b'\r', bytes_max)?, input, b'\r', bytes_max, give, warn)
+    split(read_line(&mut input, b'\r', rules.bytes_max)?, input, b'\r', rules, give, warn)
 }
 
 fn split(
     mut line: Vec<u8>,
     mut input: BufReader<impl Read>,
     end: u8,
-    bytes_max: usize,
-    give: &mut dyn FnMut(Vec<Bytes>) -> ControlFlow<()>,
+    Rules { bytes_max, is_lenient }: Rules,
+    give: &mut dyn FnMut(Batch) -> ControlFlow<()>,
     warn: &mut dyn FnMut(String),
 ) -> Result<(), InputError> {
     let (mut bodies, mut warn, mut has_committed) = (Vec::new(), Some(warn), false);
@@ -54,20 +55,23 @@ fn split(
         if line.is_empty() {
             break;
         }
-        let body = line.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&line);
+        let body = line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&line);
         let ([body @ .., b'\r', b'\n'] | [body @ .., b'\n'] | body) = body;
         let body = body.strip_suffix(&[end]).unwrap_or(body);
         // Refuse binary input only before the first commit. After that, one corrupt line must not
-        // end a running pipeline.
+        // end a running pipeline of text.
         if !has_committed && body.contains(&0) && str::from_utf8(body).is_err() {
             let text =
                 format!("stdin is binary (line {number}): use --whole to commit it as one record");
             return Err(InputError::NotText(text));
         }
-        doubt =
-            doubt.or_else(|| Some((number, oddity(body)?))).or_else(|| mixture.check(number, body));
-        if !body.is_empty() {
+        if !body.is_empty() && (is_lenient || !is_blank(body)) {
             bodies.push(checked(body, bytes_max, format_args!("line {number} of stdin"))?);
+            if !is_lenient {
+                check_json(number, body)?;
+                mixture.check(number, body)?;
+                doubt = doubt.or_else(|| Some((number, oddity(body)?)));
+            }
         }
         if !bodies.is_empty() && !input.buffer().contains(&end) {
             if let Some((number, oddity)) = doubt
@@ -78,7 +82,7 @@ fn split(
                      --whole commits all of stdin as one record"
                 ));
             }
-            if give(mem::take(&mut bodies)).is_break() {
+            if give(Batch { bodies: mem::take(&mut bodies), last_line: number }).is_break() {
                 break;
             }
             has_committed = true;
@@ -103,48 +107,66 @@ fn oddity(body: &[u8]) -> Option<&'static str> {
         Some("is not UTF-8")
     } else if body.contains(&b'\r') || body.contains(&b'\n') {
         Some("has a different line ending")
-    } else if is_broken_json(body) {
-        Some("is not a whole JSON value (`jq -c` prints one on each line)")
-    } else if !body.is_empty() && str::from_utf8(body).is_ok_and(|text| text.trim().is_empty()) {
-        Some("has only blanks")
     } else {
         None
     }
 }
 
+fn is_blank(body: &[u8]) -> bool {
+    str::from_utf8(body).is_ok_and(|text| text.trim().is_empty())
+}
+
+fn check_json(number: u64, body: &[u8]) -> Result<(), InputError> {
+    if !is_broken_json(body) {
+        return Ok(());
+    }
+    let problem = match str::from_utf8(body) {
+        Ok(_) => "is not a whole JSON value: write one on each line, as `jq -c` does",
+        Err(_) => "is JSON in another encoding: convert it to UTF-8",
+    };
+    Err(InputError::Mistake(format!("line {number} of stdin {problem}")))
+}
+
 /// Whether a body was evidently meant as JSON, and is not valid. Text such as `[INFO] ready` and
 /// `{name}` was not.
 pub fn is_broken_json(body: &[u8]) -> bool {
-    let text = body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body).trim_ascii();
+    let text = body.strip_prefix(BYTE_ORDER_MARK).unwrap_or(body).trim_ascii();
     let is_meant = match text.strip_prefix(b"'").unwrap_or(text) {
         [b'{', rest @ ..] => rest.is_empty() || rest.contains(&b':'),
         [b'[', rest @ ..] => matches!(rest.trim_ascii(), [] | [b'{' | b'"' | b'\'', ..]),
         _ => false,
     };
-    is_meant && !is_json(body)
+    is_meant && !is_json(text)
 }
 
 /// Whether a body is one valid JSON value.
 pub fn is_json(body: &[u8]) -> bool {
-    serde_json::from_slice::<IgnoredAny>(body).is_ok()
+    str::from_utf8(body).is_ok_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok())
 }
 
 /// Finds text among JSON objects, such as a comment, a title or a code fence.
 #[derive(Default)]
 struct Mixture {
-    has_object: bool,
+    /// The number of the first line that is a JSON object.
+    object_line: Option<u64>,
     /// The number of the first line that is not JSON.
     text_line: Option<u64>,
 }
 
 impl Mixture {
-    fn check(&mut self, number: u64, body: &[u8]) -> Option<(u64, &'static str)> {
-        if body.starts_with(b"{") {
-            self.has_object = self.has_object || is_json(body);
-        } else if self.text_line.is_none() && !body.is_empty() && !is_json(body) {
+    /// Checks a line that has passed [`check_json`].
+    fn check(&mut self, number: u64, body: &[u8]) -> Result<(), InputError> {
+        let is_braced = body.trim_ascii_start().starts_with(b"{");
+        // With a colon, `check_json` has already parsed the line.
+        if is_braced && (body.contains(&b':') || is_json(body)) {
+            self.object_line.get_or_insert(number);
+        } else if self.text_line.is_none() && !is_json(body) {
             self.text_line = Some(number);
         }
-        Some((self.text_line.filter(|_| self.has_object)?, "is not JSON, unlike other lines"))
+        let Some((text, object)) = self.text_line.zip(self.object_line) else { return Ok(()) };
+        Err(InputError::Mistake(format!(
+            "line {text} of stdin is not JSON, unlike line {object}: remove it"
+        )))
     }
 }
 
@@ -169,6 +191,24 @@ fn read_max(bytes_max: usize) -> u64 {
     len_u64(bytes_max).saturating_add(6)
 }
 
+/// Which lines are records.
+#[derive(Clone, Copy, Debug)]
+pub struct Rules {
+    /// The maximum size of a record.
+    pub bytes_max: usize,
+    /// Whether broken JSON, text among JSON objects, and lines of blanks are records too.
+    pub is_lenient: bool,
+}
+
+/// The records of lines that have arrived together.
+#[derive(Debug)]
+pub struct Batch {
+    /// One body for each line that is not skipped.
+    pub bodies: Vec<Bytes>,
+    /// The number of the last line that has been read, from 1.
+    pub last_line: u64,
+}
+
 /// Why input was not read to its end. A string is the message for the user.
 #[derive(Debug)]
 pub enum InputError {
@@ -178,8 +218,11 @@ pub enum InputError {
     NotText(String),
     /// A record exceeds the limit.
     TooLong(String),
+    /// A line was evidently not meant as a record.
+    Mistake(String),
 }
 
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 /// The size of the input buffer. It is small enough that the lines of one buffer cannot exceed the
 /// limit of records per commit.
 pub const BUFFER_BYTES: usize = 120 << 10;
@@ -189,10 +232,11 @@ mod tests {
     use super::*;
 
     const BYTES_MAX: usize = 8 << 20;
+    const STRICT: Rules = Rules { bytes_max: BYTES_MAX, is_lenient: false };
 
-    fn push_to(commits: &mut Vec<Vec<Bytes>>) -> impl FnMut(Vec<Bytes>) -> ControlFlow<()> {
-        |bodies| {
-            commits.push(bodies);
+    fn push_to(commits: &mut Vec<Vec<Bytes>>) -> impl FnMut(Batch) -> ControlFlow<()> {
+        |batch| {
+            commits.push(batch.bodies);
             ControlFlow::Continue(())
         }
     }
@@ -201,7 +245,7 @@ mod tests {
     fn lines_that_come_together_commit_together_and_none_waits() {
         let mut input = "\u{feff}a\r\n\nb\nbeg".as_bytes().chain(&b"un\nlast"[..]);
         let mut commits = Vec::new();
-        read_lines(&mut input, BYTES_MAX, &mut push_to(&mut commits), &mut |w| panic!("{w}"))
+        read_lines(&mut input, STRICT, &mut push_to(&mut commits), &mut |w| panic!("{w}"))
             .expect("good lines");
         assert_eq!(commits, [vec!["a", "b"], vec!["begun"], vec!["last"]]);
     }
@@ -210,8 +254,11 @@ mod tests {
     fn read(mut input: impl Read) -> (Vec<Bytes>, String) {
         let (mut commits, mut message) = (Vec::new(), String::new());
         let mut warn = |warning| message = warning;
-        let result = read_lines(&mut input, BYTES_MAX, &mut push_to(&mut commits), &mut warn);
-        if let Err(InputError::NotText(text) | InputError::TooLong(text)) = result {
+        let result = read_lines(&mut input, STRICT, &mut push_to(&mut commits), &mut warn);
+        if let Err(
+            InputError::NotText(text) | InputError::TooLong(text) | InputError::Mistake(text),
+        ) = result
+        {
             message = text;
         }
         (commits.concat(), message)
@@ -252,11 +299,6 @@ mod tests {
             (b"\xff\0", "has a NUL byte"),
             (b"K\xe4se", "is not UTF-8"),
             (b"one\rtwo", "has a different line ending"),
-            (b"{", "is not a whole JSON value"),
-            (b"[ ", "is not a whole JSON value"),
-            (b"{\"to\": 1},", "is not a whole JSON value"),
-            (b"{'to': 'ada'}", "is not a whole JSON value"),
-            (b" \t", "has only blanks"),
         ] {
             let (bodies, message) = read(b"a\n".chain(odd).chain(&b"\nb\n"[..]));
             assert_eq!(bodies, [b"a", odd, b"b"]);
@@ -265,19 +307,46 @@ mod tests {
     }
 
     #[test]
-    fn text_among_json_objects_causes_a_warning() {
-        for (text, line) in [("```json\n{}\n```\n", 1), ("{}\n\n17\n// end\n", 4)] {
-            let (_, message) = read(text.as_bytes());
-            assert!(message.contains(&format!("line {line} of stdin is not JSON")), "{message}");
+    fn broken_json_and_text_among_json_are_refused_unless_lenient() {
+        for (text, problem) in [
+            (&b"{\n  \"to\": 1\n}\n"[..], "line 1 of stdin is not a whole JSON value"),
+            (b"[ \n{}\n]\n", "line 1 of stdin is not a whole JSON value"),
+            (b"{}\n{\"to\": 1},\n", "line 2 of stdin is not a whole JSON value"),
+            (b"a\n{'to': 'ada'}\n", "line 2 of stdin is not a whole JSON value"),
+            (b"{\"to\": \"K\xe4the\"}\n", "line 1 of stdin is JSON in another encoding"),
+            (b"```json\n{}\n```\n", "line 1 of stdin is not JSON, unlike line 2"),
+            (b" {\"to\": 1}\n17\n// end\n", "line 3 of stdin is not JSON, unlike line 1"),
+            (b"{}\n{name}\n", "line 2 of stdin is not JSON"),
+        ] {
+            let (bodies, message) = read(text);
+            assert!(bodies.is_empty() && message.contains(problem), "{problem}: {message}");
+
+            let mut commits = Vec::new();
+            let rules = Rules { is_lenient: true, ..STRICT };
+            read_lines(&mut &*text, rules, &mut push_to(&mut commits), &mut |w| panic!("{w}"))
+                .expect(problem);
+            assert_eq!(commits.concat().join(&b'\n'), text.trim_ascii_end());
         }
-        assert_eq!(read(&b"# title\n17\n{name}\n"[..]).1, "");
+    }
+
+    #[test]
+    fn text_lines_are_no_mistake() {
+        let (bodies, message) = read(&b"# title\n17\n{name}\n[INFO] a: b\n```\n"[..]);
+        assert_eq!((bodies.len(), message), (5, String::new()));
+    }
+
+    #[test]
+    fn blank_lines_and_byte_order_marks_do_not_break_json() {
+        let (bodies, message) = read("\u{feff}{}\r\n \t\r\n\u{a0}\r\n{}\r\n\r\n".as_bytes());
+        assert_eq!((bodies, message), (vec!["{}".into(), "{}".into()], String::new()));
+        assert!(!is_broken_json("\u{feff}{\r\n  \"to\": 1\r\n}\r\n".as_bytes()));
     }
 
     #[test]
     fn an_endless_line_is_refused_after_those_before_it() {
         let mut commits = Vec::new();
         let mut input = b"a\n".chain(io::repeat(b'x'));
-        let result = read_lines(&mut input, BYTES_MAX, &mut push_to(&mut commits), &mut drop);
+        let result = read_lines(&mut input, STRICT, &mut push_to(&mut commits), &mut drop);
         assert!(matches!(result, Err(InputError::TooLong(text)) if text.starts_with("line 2 ")));
         assert_eq!(commits, [["a"]]);
     }

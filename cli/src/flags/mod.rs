@@ -4,10 +4,12 @@
 //! |---|---|
 //! | `suggest` | the closest known name for a misspelled one |
 //! | `time` | durations |
+//! | `lenient` | `--lenient` |
 //! | `limits` | `--limits` |
 //! | `secret` | `--secret-file`, `--accept-secret-file` and their variables |
 //! | `write` | the TTL of a key; the headers and the schedule of a record |
 
+pub(crate) mod lenient;
 pub(crate) mod limits;
 pub(crate) mod secret;
 pub(crate) mod suggest;

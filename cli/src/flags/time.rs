@@ -36,6 +36,10 @@ pub(crate) fn parse_date(text: &str) -> Result<SystemTime, &'static str> {
         "not a date with a time and a time zone, like 2030-01-31T08:00:00Z in UTC or \
          2030-01-31T09:00:00+01:00, which `date -Iseconds` prints",
     )?;
+    if UNIX_EPOCH < date && date < UNIX_EPOCH + YEAR_1973 {
+        return Err("is before 1973, so it was probably computed from a duration or in the wrong \
+                    unit: correct it, or write 1970-01-01T00:00:00Z for \"at once\"");
+    }
     if date < UNIX_EPOCH + YEAR_3000 { Ok(date) } else { Err("must be before the year 3000") }
 }
 
@@ -59,6 +63,8 @@ pub(crate) fn parse_seconds_above_zero(text: &str) -> Result<u64, String> {
 }
 
 const DAY: u64 = 86_400;
+/// The time from 1970 to 1973.
+const YEAR_1973: Duration = Duration::from_secs(1096 * DAY);
 /// The time from 1970 to 3000. The library refuses later dates.
 const YEAR_3000: Duration = Duration::from_secs(376_200 * DAY);
 
@@ -110,6 +116,15 @@ mod tests {
         }
         assert!(parse_date("2999-12-31T23:59:59Z").is_ok());
         assert_eq!(parse_date("3000-01-01T00:00:00Z"), Err("must be before the year 3000"));
+    }
+
+    #[test]
+    fn the_only_date_before_1973_is_the_epoch() {
+        for text in ["1970-01-01T01:00:00Z", "1970-01-22T22:41:16Z", "1972-12-31T23:59:59Z"] {
+            assert!(parse_date(text).is_err_and(|problem| problem.contains("1973")), "{text}");
+        }
+        assert_eq!(parse_date("1970-01-01T00:00:00Z"), Ok(UNIX_EPOCH));
+        assert!(parse_date("1973-01-01T00:00:00Z").is_ok());
     }
 
     #[test]

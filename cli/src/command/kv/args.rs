@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 use clap::{ArgGroup, Args, Subcommand};
 use libring::Expiry;
 
+use crate::flags::lenient::Leniency;
 use crate::flags::time::{parse_date, parse_ttl};
 use crate::flags::write::{TtlFlags, timed_expiry};
 
@@ -53,6 +54,8 @@ pub(crate) enum KvVerb {
         value: OsString,
         #[command(flatten)]
         expiry: KvExpiry,
+        #[command(flatten)]
+        leniency: Leniency,
     },
     /// Add to a key whose value is a decimal integer, and print the sum
     Increment {
@@ -145,6 +148,8 @@ pub(crate) struct KvBatch {
     pub(crate) del: Vec<OsString>,
     #[command(flatten)]
     expiry: KvExpiry,
+    #[command(flatten)]
+    pub(super) leniency: Leniency,
 }
 
 /// `ring kv watch`.
@@ -183,6 +188,8 @@ pub(crate) struct KvCas {
     pub(crate) expect: KvExpect,
     #[command(flatten)]
     expiry: KvExpiry,
+    #[command(flatten)]
+    pub(super) leniency: Leniency,
 }
 
 /// The condition of a compare-and-set.

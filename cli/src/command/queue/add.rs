@@ -10,8 +10,9 @@ use ring_cli_bulk::lines::is_broken_json;
 use ring_core::shard::topic::job::command::JOBS_MAX;
 
 use super::{Name, bytes_of};
-use crate::command::topic::{input, typos};
+use crate::command::topic::input::{self, Framing};
 use crate::exit::{self, Code, Stop, warn};
+use crate::flags::lenient::{Leniency, broken_json};
 use crate::flags::limits;
 use crate::flags::time::parse_duration;
 use crate::flags::write::RecordFlags;
@@ -55,6 +56,8 @@ pub(super) struct Add {
     /// ended. Prints only the parent's id. --ref names the parent, and --delay delays the children
     #[arg(long, value_name = "PAYLOAD", allow_negative_numbers = true)]
     then: Option<OsString>,
+    #[command(flatten)]
+    leniency: Leniency,
 }
 
 impl Add {
@@ -73,18 +76,16 @@ impl Add {
                  payloads as arguments, or use --whole",
             );
         }
-        self.record.headers().map(drop).map_err(invalid_header)
+        self.record.headers().map_err(invalid_header)?;
+        let parent = self.then.as_ref().map(|payload| payload.as_encoded_bytes());
+        self.leniency.check(parent.and_then(broken_json))?;
+        self.leniency
+            .check(input::missing_body("payload").filter(|_| has_lines && self.body.is_empty()))
     }
 
     pub(super) async fn run(&self, node: &Node, json: bool) -> Result<(), Stop> {
-        if let Some(warning) = self.then.as_ref().and_then(typos::json_warning) {
-            warn(&warning);
-        }
         if self.is_stdin() {
             return self.add_stdin(node, json).await;
-        }
-        if self.body.iter().any(|body| body == "-") {
-            warn("warning: `-` among other payloads is a hyphen; alone, it reads stdin");
         }
         self.add(node, &self.body.iter().map(bytes_of).collect::<Vec<_>>(), json).await
     }
@@ -94,15 +95,21 @@ impl Add {
     }
 
     async fn add_stdin(&self, node: &Node, json: bool) -> Result<(), Stop> {
-        let mut batches = input::read_stdin(self.whole, "job");
+        let framing = match (self.whole, &self.then) {
+            (true, _) => Framing::Whole,
+            (false, Some(_)) => Framing::Collected,
+            (false, None) => Framing::Stream,
+        };
+        let mut batches = input::read_stdin(framing, self.leniency, "job");
         let mut children = Vec::new();
         let mut bytes = 0;
         let bytes_max = limits::options().limits.batch_bytes;
         while let Some(batch) = batches.recv().await {
             let batch = batch?;
-            if self.whole && batch.iter().any(|payload| is_broken_json(payload)) {
-                warn("warning: stdin is not one valid JSON value, and is added as it is");
-            }
+            let is_broken = self.whole && batch.iter().any(|payload| is_broken_json(payload));
+            self.leniency.check(is_broken.then_some(
+                "stdin is not one valid JSON value: correct it, or leave out --whole for JSON Lines",
+            ))?;
             if self.then.is_none() {
                 for payloads in batch.chunks(JOBS_MAX) {
                     self.add(node, payloads, json).await?;

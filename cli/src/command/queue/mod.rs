@@ -165,6 +165,8 @@ pub(crate) async fn run(common: &Common, args: &Queue) -> Result<(), Stop> {
         add.check()?;
     } else if let Verb::Jobs(jobs) = &args.verb {
         jobs.check()?;
+    } else if let Verb::Schedule(schedule) = &args.verb {
+        schedule.check()?;
     }
     output::report::show_topic_warnings();
     let (node, json) = (&connect(common, common.timeout_or(DEADLINE)).await?, common.json);

@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 
 use super::add::parse_priority;
 use super::{Name, bytes_of, show};
-use crate::command::topic::typos::json_warning;
 use crate::exit::{self, Code, Stop};
+use crate::flags::lenient::{Leniency, broken_json};
 use crate::flags::time::parse_age;
 use crate::output;
 
@@ -43,9 +43,15 @@ pub(super) struct Schedule {
     /// Add a job even while the previous one is unfinished
     #[arg(long)]
     overlap: bool,
+    #[command(flatten)]
+    leniency: Leniency,
 }
 
 impl Schedule {
+    pub(super) fn check(&self) -> Result<(), Stop> {
+        self.leniency.check(broken_json(self.payload.as_encoded_bytes()))
+    }
+
     pub(super) async fn run(&self, node: &Node, json: bool) -> Result<(), Stop> {
         let expression = self.cron.as_deref().unwrap_or_default();
         let rule = match (self.every, &self.time_zone) {
@@ -59,9 +65,6 @@ impl Schedule {
         let queue = self.name.handle(node);
         let set = queue.schedule(&self.schedule, rule, bytes_of(&self.payload)).await;
         set.map_err(self.name.failed("schedule of"))?;
-        if let Some(warning) = json_warning(&self.payload) {
-            exit::warn(&warning);
-        }
         let next = self.next_occurrences();
         if !json && !next.is_empty() {
             exit::aside(&format!("(next: {})", next.join(", ")));

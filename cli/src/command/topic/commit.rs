@@ -7,8 +7,10 @@ use clap::Args;
 use libring::{Bytes, CommitOptions, Node};
 use ring_cli_bulk::append::{self, IdFormat};
 
-use super::{failed, input};
-use crate::exit::{self, Code, Stop, warn};
+use super::failed;
+use super::input::{self, Framing};
+use crate::exit::{self, Code, Stop};
+use crate::flags::lenient::Leniency;
 use crate::flags::time::parse_duration;
 use crate::flags::write::RecordFlags;
 use crate::output;
@@ -32,11 +34,19 @@ pub(super) struct Commit {
     /// How long the topic remembers the key of --dedupe, at most 24h [default: 10m]
     #[arg(long, value_name = "TIME", value_parser = parse_duration, requires = "dedupe")]
     dedupe_window: Option<Duration>,
+    #[command(flatten)]
+    leniency: Leniency,
 }
 
 impl Commit {
+    pub(super) fn check(&self) -> Result<(), Stop> {
+        drop(self.options()?);
+        let has_lines = self.body.is_empty() && !self.whole;
+        self.leniency.check(input::missing_body("record").filter(|_| has_lines))
+    }
+
     /// Checks the flags, and returns the options of each commit.
-    pub(super) fn options(&self) -> Result<CommitOptions, Stop> {
+    fn options(&self) -> Result<CommitOptions, Stop> {
         let usage = |text| Err(Stop::new(Code::Usage, text));
         if self.whole && !self.is_stdin() {
             return usage("--whole reads stdin, and cannot be used with a BODY");
@@ -60,14 +70,12 @@ impl Commit {
 
     pub(super) async fn run(&self, node: &Node, json: bool) -> Result<(), Stop> {
         if self.is_stdin() {
-            let mut commits = input::read_stdin(self.whole, "record");
+            let framing = if self.whole { Framing::Whole } else { Framing::Stream };
+            let mut commits = input::read_stdin(framing, self.leniency, "record");
             while let Some(bodies) = commits.recv().await {
                 self.commit(node, bodies?, json).await?;
             }
             return Ok(());
-        }
-        if self.body.iter().any(|body| body == "-") {
-            warn("warning: `-` among other bodies is a hyphen; alone, it reads stdin");
         }
         let bodies = self.body.iter().map(|body| Bytes::copy_from_slice(body.as_encoded_bytes()));
         self.commit(node, bodies.collect(), json).await

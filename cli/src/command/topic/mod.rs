@@ -160,7 +160,7 @@ struct Limits {
 /// Runs a subcommand of `ring topic`.
 pub(crate) async fn run(common: &Common, args: &Topic) -> Result<(), Stop> {
     if let Verb::Commit(commit) = &args.verb {
-        drop(commit.options()?); // Report usage errors before connecting.
+        commit.check()?; // Report usage errors before connecting.
     }
     output::report::show_topic_warnings();
     let (node, json) = (connect(common, common.timeout_or(DEADLINE)).await?, common.json);

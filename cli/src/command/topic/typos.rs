@@ -1,81 +1,105 @@
-//! Warns about arguments of `ring topic commit` and `ring queue add` that were probably meant as
-//! part of a flag, or as JSON.
+//! Refuses arguments of `ring topic commit` and `ring queue add` that were evidently meant as part
+//! of a flag, or as JSON.
 //!
-//! Every loose word is a record, so `--delay 30 m` appends the record `m`. Any text is a valid
-//! record, so these are not errors.
+//! Every loose word is a record, so `--delay 30 m` would append the record `m`.
 
 use std::ffi::OsString;
 use std::io;
 
 use clap::ArgMatches;
-use ring_cli_bulk::lines::{is_broken_json, is_json};
+use ring_cli_bulk::lines::is_json;
 use rustix::fs::{FileType, SeekFrom, fstat, seek};
 use rustix::io::ioctl_fionread;
 
+use crate::exit::{self, Code, Stop};
+use crate::flags::lenient::{broken_json, with_remedy};
 use crate::flags::time::is_time_or_unit;
 
-/// Returns a warning about the first suspicious body on a command line.
-pub(crate) fn warning(all: &ArgMatches) -> Option<String> {
-    warning_with(all, Stdin::inspect())
+/// Checks the bodies on a command line.
+pub(crate) fn check(all: &ArgMatches) -> Result<(), Stop> {
+    if let Some(warning) = check_beside(all, Stdin::inspect())? {
+        exit::warn(&warning);
+    }
+    Ok(())
 }
 
-/// Returns a warning if an argument was meant as JSON, and is not valid.
-pub(crate) fn json_warning(body: &OsString) -> Option<String> {
-    is_broken_json(body.as_encoded_bytes()).then(|| {
-        format!(
-            "warning: {:?} is not valid JSON, and is stored as it is; in a shell, put JSON in \
-             single quotes",
-            body.to_string_lossy().chars().take(SHOWN_CHARS_MAX).collect::<String>()
-        )
-    })
+/// Returns a warning if the bodies are accepted, but may have been meant otherwise.
+fn check_beside(all: &ArgMatches, stdin: Stdin) -> Result<Option<String>, Stop> {
+    let Some(bodies) = bodies_of(all) else { return Ok(None) };
+    let reads_stdin = matches!(&bodies[..], [only] if only.word == "-");
+    if reads_stdin {
+        return Ok(None);
+    }
+    let mistake = |(position, body): (usize, &Body<'_>)| body.mistake(position == 0, stdin);
+    if let Some(mistake) = bodies.iter().enumerate().find_map(mistake) {
+        return Err(Stop::new(Code::Usage, with_remedy(&mistake)));
+    }
+    Ok(bodies.iter().find_map(|body| body.warning(stdin)))
 }
 
-fn warning_with(all: &ArgMatches, stdin: Stdin) -> Option<String> {
+/// Returns `None` if the command line has no bodies to check.
+fn bodies_of(all: &ArgMatches) -> Option<Vec<Body<'_>>> {
     let (command, verbs) = all.subcommand()?;
     let (verb, commit) = verbs.subcommand()?;
-    let (effect, own_flags): (_, &[&str]) = match (command, verb) {
-        ("topic", "commit") => ("appended as a record", &[]),
-        ("queue", "add") => ("added as a job", &["key", "ref", "then"]),
+    let (is_job, own_flags): (_, &[&str]) = match (command, verb) {
+        ("topic", "commit") => (false, &[]),
+        ("queue", "add") => (true, &["key", "ref", "then"]),
         _ => return None,
     };
-    if commit.get_flag("whole") {
-        return None; // A body is then an error.
+    // With `--whole`, a body is an error.
+    if commit.get_flag("whole") || commit.get_flag("lenient") {
+        return None;
     }
-    let bodies: Vec<&OsString> = commit.get_many("body")?.collect();
-    let indices: Vec<usize> = commit.indices_of("body")?.collect();
     let follows = |flag: &str, index: usize| {
         commit.indices_of(flag).is_some_and(|mut values| values.any(|value| value + 1 == index))
     };
-    let broken = bodies.iter().copied().find_map(json_warning);
-    let stray = bodies.iter().zip(&indices).enumerate().find_map(|(position, (body, &index))| {
-        let body = body.to_string_lossy();
+    let body = |(word, index)| {
         let flag = VALUED.iter().chain(own_flags).copied().find(|flag| follows(flag, index));
-        let is_time = flag.is_some_and(|flag| TIMES.contains(&flag)) && is_time_or_unit(&body);
-        // A shell loop leaves its input open beside a real body, so a pipe alone is no evidence.
-        let drops_input = bodies.iter().all(|body| *body != "-")
-            && match stdin {
-                Stdin::UnreadFile => true,
-                Stdin::Pipe { .. } if flag.is_some() => !body.starts_with(['{', '[', '"']),
-                Stdin::Pipe { has_data } => {
-                    has_data && command == "queue" && !is_json(body.as_bytes())
-                }
-                Stdin::Other => false,
-            };
-        let remedy = match flag {
-            _ if has_typographic_dash(&body) => String::from("a flag begins with two hyphens, --"),
+        Body { word, flag, is_job }
+    };
+    Some(commit.get_many("body")?.zip(commit.indices_of("body")?).map(body).collect())
+}
+
+/// A loose word of the command line.
+struct Body<'a> {
+    word: &'a OsString,
+    /// The id of the flag whose value directly precedes the word.
+    flag: Option<&'static str>,
+    is_job: bool,
+}
+
+impl Body<'_> {
+    fn mistake(&self, is_first: bool, stdin: Stdin) -> Option<String> {
+        let word = self.word.to_string_lossy();
+        let remedy = match self.flag {
+            _ if has_typographic_dash(&word) => String::from("a flag begins with two hyphens, --"),
+            _ if word == "-" => String::from("a hyphen reads stdin only if it stands alone"),
             // Bodies usually stand together, before or after the flags.
-            Some(flag) if position > 0 || (is_time && bodies.len() > 1) => {
+            Some(flag) if !is_first || (TIMES.contains(&flag) && is_time_or_unit(&word)) => {
                 format!("if it belongs to --{}, quote the whole value", flag.replace('_', "-"))
             }
-            _ if drops_input => String::from(
-                "quote a value that has a blank, or add </dev/null if this is intended",
-            ),
-            _ => return None,
+            _ if matches!(stdin, Stdin::UnreadFile) => format!("stdin is then not read; {QUOTE}"),
+            _ => return broken_json(self.word.as_encoded_bytes()),
         };
-        let loss = if drops_input { ", and stdin is not read" } else { "" };
-        Some(format!("warning: {body:?} is {effect}{loss}; {remedy}"))
-    });
-    stray.or(broken)
+        Some(format!("{word:?} would be {}: {remedy}", self.effect()))
+    }
+
+    /// A shell loop leaves its input open beside a real body, so a pipe is no proof of a mistake.
+    fn warning(&self, stdin: Stdin) -> Option<String> {
+        let Stdin::Pipe { has_data } = stdin else { return None };
+        let word = self.word.to_string_lossy();
+        let is_odd = match self.flag {
+            Some(_) => !word.starts_with(['{', '[', '"']),
+            None => has_data && self.is_job && !is_json(word.as_bytes()),
+        };
+        is_odd.then(|| {
+            format!("warning: {word:?} is {}, and stdin is not read; {QUOTE}", self.effect())
+        })
+    }
+
+    fn effect(&self) -> &'static str {
+        if self.is_job { "added as a job" } else { "appended as a record" }
+    }
 }
 
 /// What can be learned about stdin without reading it.
@@ -114,7 +138,7 @@ fn has_typographic_dash(word: &str) -> bool {
         && !name.contains(' ')
 }
 
-const SHOWN_CHARS_MAX: usize = 60;
+const QUOTE: &str = "quote a value that has a blank, or add </dev/null if this is intended";
 /// The ids of the flags whose value may contain a blank.
 const VALUED: [&str; 6] = ["at", "dedupe", "dedupe_window", "delay", "header", "timeout"];
 const TIMES: [&str; 3] = ["dedupe_window", "delay", "timeout"];
@@ -126,73 +150,88 @@ mod tests {
     use super::*;
     use crate::args;
 
-    fn warning_of(line: &str) -> Option<String> {
-        warning_beside(&format!("topic commit jobs {line}"), Stdin::Other)
+    #[derive(Debug, PartialEq, Eq)]
+    enum Verdict {
+        Accepted,
+        Warned,
+        Refused,
     }
 
-    fn warning_beside(line: &str, stdin: Stdin) -> Option<String> {
+    fn checked(line: &str, stdin: Stdin) -> Result<Option<String>, Stop> {
         let words = format!("ring {line}");
         let all = args::matches(words.split(' ').map(OsString::from).collect()).expect(line);
-        warning_with(&all, stdin)
+        check_beside(&all, stdin)
     }
 
     #[test]
-    fn a_word_that_turns_off_stdin_causes_a_warning() {
-        let inputs =
-            [Stdin::UnreadFile, Stdin::Pipe { has_data: true }, Stdin::Pipe { has_data: false }];
+    fn a_word_that_turns_off_stdin_is_refused_beside_a_file_and_reported_beside_a_pipe() {
+        use Verdict::{Accepted, Refused, Warned};
+        let inputs = [
+            Stdin::UnreadFile,
+            Stdin::Pipe { has_data: true },
+            Stdin::Pipe { has_data: false },
+            Stdin::Other,
+        ];
         for (line, expected) in [
-            ("queue add q --delay 30 m", [true, true, true]),
-            ("queue add q --key Acme Inc", [true, true, true]),
-            ("topic commit t --header to=Ada Lovelace", [true, true, true]),
-            ("queue add my queue", [true, true, false]),
-            ("queue add q --key k {}", [true, false, false]),
-            ("topic commit t line", [true, false, false]),
-            ("queue add q --key k -", [false, false, false]),
+            ("queue add q --delay 30 m", [Refused, Refused, Refused, Refused]),
+            ("queue add q --key Acme Inc", [Refused, Warned, Warned, Accepted]),
+            ("topic commit t --header to=Ada Lovelace", [Refused, Warned, Warned, Accepted]),
+            ("queue add my queue", [Refused, Warned, Accepted, Accepted]),
+            ("queue add q --key k {}", [Refused, Accepted, Accepted, Accepted]),
+            ("topic commit t line", [Refused, Accepted, Accepted, Accepted]),
+            ("queue add q --key k -", [Accepted, Accepted, Accepted, Accepted]),
         ] {
-            let warns = |stdin| warning_beside(line, stdin).is_some_and(|it| it.contains("stdin"));
-            assert_eq!(inputs.map(warns), expected, "{line}");
-            assert_eq!(warning_beside(line, Stdin::Other), None, "{line}");
+            let verdict = |stdin| match checked(line, stdin) {
+                Ok(None) => Accepted,
+                Ok(Some(_)) => Warned,
+                Err(_) => Refused,
+            };
+            assert_eq!(inputs.map(verdict), expected, "{line}");
         }
     }
 
     #[test]
-    fn broken_json_causes_a_warning() {
-        for line in ["{to:ada}", "{\"to\": 1}", "'{\"to\":1}'", "ok [{to:ada}]"] {
-            assert!(warning_of(line).is_some_and(|it| it.contains("not valid JSON")), "{line}");
-        }
-        assert_eq!(warning_of("{\"to\":1} [] [INFO] {name}"), None);
-    }
-
-    #[test]
-    fn a_part_of_a_flag_causes_a_warning() {
-        for (line, expected) in [
-            ("remind --delay 30 m", "\"m\" is appended as a record; if it belongs to --delay"),
-            ("--delay 30 minutes remind", "\"minutes\" is"),
-            ("--delay=1h 30m remind", "\"30m\" is"),
+    fn broken_json_and_a_part_of_a_flag_are_refused_unless_lenient() {
+        for (words, expected) in [
+            ("{to:ada}", "not valid JSON"),
+            ("{\"to\": 1}", "not valid JSON"),
+            ("'{\"to\":1}'", "not valid JSON"),
+            ("ok [{to:ada}]", "not valid JSON"),
+            ("remind --delay 30 m", "would be appended as a record: if it belongs to --delay"),
+            ("--delay 30 minutes remind", "--delay"),
+            ("--delay=1h 30m remind", "--delay"),
             ("remind --dedupe k --dedupe-window 1 h", "--dedupe-window"),
             ("remind --header to=Ada Lovelace", "--header"),
             ("remind \u{2013}delay 30m", "two hyphens"),
             ("remind \u{2014}delay=30m", "two hyphens"),
+            ("remind -", "stands alone"),
         ] {
-            let warning = warning_of(line);
+            let line = format!("topic commit jobs {words}");
+            let stop = checked(&line, Stdin::Other).expect_err(words);
             assert!(
-                warning.as_ref().is_some_and(|it| it.contains(expected)),
-                "{line}: {warning:?}"
+                matches!(&stop, Stop::Error { line, .. } if line.contains(expected)),
+                "{stop:?}"
+            );
+            assert_eq!(
+                checked(&format!("{line} --lenient"), Stdin::UnreadFile).expect(words),
+                None
             );
         }
     }
 
     #[test]
-    fn ordinary_bodies_cause_no_warning() {
-        for line in [
+    fn ordinary_bodies_are_accepted() {
+        for words in [
             "a m 30m",
             "a b --delay 30",
             "--delay 30 a b",
-            "--delay 5 m",
+            "m --delay 5",
             "--delay 5 1 2",
             "\u{2212}5",
+            "{\"to\":1} [] [INFO] {name}",
         ] {
-            assert_eq!(warning_of(line), None, "{line}");
+            let line = format!("topic commit jobs {words}");
+            assert_eq!(checked(&line, Stdin::Other).expect(words), None);
         }
     }
 }

@@ -15,6 +15,7 @@ use crate::command::topic::work::job_files;
 use crate::command::txn::script::Statement;
 use crate::connect::connect;
 use crate::exit::{self, Code, Stop, warn};
+use crate::flags::lenient::{Leniency, broken_json};
 use crate::flags::write::{RecordFlags, TtlFlags};
 use crate::flags::{Common, DEADLINE};
 use crate::{output, text};
@@ -34,6 +35,8 @@ pub(crate) struct Txn {
     /// A line of the script, instead of a file; may be given several times
     #[arg(short = 'e', long)]
     line: Vec<String>,
+    #[command(flatten)]
+    leniency: Leniency,
 }
 
 /// A parsed script line. Depending on `verb`, `name` is a partition, a semaphore or a topic, and
@@ -43,6 +46,23 @@ struct Line {
     name: String,
     key: Bytes,
     verb: Verb,
+}
+
+impl Line {
+    /// The value or the record that the line writes.
+    fn written(&self) -> Option<&[u8]> {
+        match &self.verb {
+            Verb::Put(value, _) => Some(value),
+            Verb::Append(_) => Some(&self.key),
+            Verb::Get
+            | Verb::Delete
+            | Verb::Expect(_)
+            | Verb::Increment(..)
+            | Verb::Release(_)
+            | Verb::ExpectHeld(_)
+            | Verb::Ack(_) => None,
+        }
+    }
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -70,7 +90,7 @@ struct Bounds {
 /// Commits the script and prints the values that it read.
 pub(crate) async fn run(common: &Common, args: &Txn) -> Result<(), Stop> {
     // Read before connecting: typing the script may take longer than a call's timeout.
-    let lines = parse(&read(args)?)?;
+    let lines = parse(&read(args)?, args.leniency)?;
     let node = connect(common, common.timeout_or(DEADLINE)).await?;
     let acked = lines.iter().filter_map(|line| {
         let Verb::Ack(token) = &line.verb else { return None };
@@ -149,19 +169,22 @@ fn read(args: &Txn) -> Result<Vec<String>, Stop> {
     Ok(vec![text.map_err(|line| mistake(line, "it is not text: save it as UTF-8"))?])
 }
 
-fn parse(texts: &[String]) -> Result<Vec<Line>, Stop> {
+fn parse(texts: &[String], leniency: Leniency) -> Result<Vec<Line>, Stop> {
     let (mut lines, mut first) = (Vec::new(), 1);
     for text in texts {
         let statements = script::split(text, first).map_err(|(line, why)| mistake(line, why))?;
-        for Statement { line, words, warning } in statements {
-            let parsed = parse_line(&words).map_err(|problem| match warning {
-                Some(warning) => mistake(line, &format!("{problem}; {warning}")),
+        for Statement { line, words, doubt } in statements {
+            let parsed = parse_line(&words).map_err(|problem| match doubt {
+                Some(doubt) => mistake(line, &format!("{problem}; {doubt}")),
                 None => mistake(line, &problem),
-            });
-            lines.extend(parsed?);
-            if let Some(warning) = warning {
-                warn(&format!("warning: txn: line {line}: {warning}"));
+            })?;
+            let doubt =
+                doubt.map(String::from).or_else(|| broken_json(parsed.as_ref()?.written()?));
+            leniency.check(doubt.map(|doubt| format!("txn: line {line}: {doubt}")))?;
+            if !leniency.lenient && words.iter().any(|word| word.contains('\r')) {
+                warn(&format!("warning: txn: line {line}: {CARRIAGE_RETURN}"));
             }
+            lines.extend(parsed);
         }
         first += text.split('\n').count();
     }
@@ -234,6 +257,9 @@ fn mistake(line: usize, problem: &str) -> Stop {
     Stop::new(Code::Usage, format!("txn: line {line}: {problem}"))
 }
 
+const CARRIAGE_RETURN: &str =
+    "a CR becomes part of a word: if that is not intended, use one kind of line end";
+
 const FORMS: [&str; 11] = [
     "get PARTITION KEY",
     "put PARTITION KEY VALUE",
@@ -252,11 +278,14 @@ const FORMS: [&str; 11] = [
 mod tests {
     use super::*;
 
+    const STRICT: Leniency = Leniency { lenient: false };
+
     #[test]
     fn a_script_may_have_quotes_comments_and_any_line_ends() {
-        let lines = parse(&[
-            "# it's a note\r\n\r\n put p 'a b' \"\" # why\rexpect-revision\tp k v7\n".into(),
-        ]);
+        let lines = parse(
+            &["# it's a note\r\n\r\n put p 'a b' \"\" # why\rexpect-revision\tp k v7\n".into()],
+            STRICT,
+        );
         let line = |key: &'static str, verb| Line { name: "p".into(), key: key.into(), verb };
         let expect = Verb::Expect(Expect::Revision(Revision(7)));
         assert_eq!(
@@ -267,8 +296,25 @@ mod tests {
 
     #[test]
     fn a_quote_ends_with_its_argument() {
-        let stop = parse(&["get p k".into(), "put p a '".into(), "put p b '".into()]);
+        let stop = parse(&["get p k".into(), "put p a '".into(), "put p b '".into()], STRICT);
         assert!(matches!(&stop, Err(Stop::Error { line, .. }) if line.contains("line 2: a quote")));
+    }
+
+    #[test]
+    fn a_word_that_is_not_read_as_it_was_meant_is_refused_unless_lenient() {
+        for (script, expected) in [
+            (r#"put users ada {"name":"Ada"}"#, "quotes inside a word"),
+            (r#"put users ada ["Ada"]"#, "quotes inside a word"),
+            ("put users ada {name:Ada}", "not valid JSON"),
+            ("append mails '{to:ada}'", "not valid JSON"),
+            (r"del files C:\temp", "a backslash"),
+            ("expect-absent users ada\u{200b}", "invisible"),
+        ] {
+            let stop = parse(&[script.into()], STRICT).expect_err(script);
+            let Stop::Error { code: Code::Usage, line } = &stop else { panic!("{stop:?}") };
+            assert!(line.contains("line 1: ") && line.contains(expected), "{line}");
+            parse(&[script.into()], Leniency { lenient: true }).expect(script);
+        }
     }
 
     #[test]
@@ -283,7 +329,7 @@ mod tests {
             ("append t b --dedupe k", "line 1: unexpected argument '--dedupe'"),
             ("# nothing", "the script is empty"),
         ] {
-            let stop = parse(&[script.into()]).expect_err(script);
+            let stop = parse(&[script.into()], STRICT).expect_err(script);
             let Stop::Error { code: Code::Usage, line } = &stop else { panic!("{stop:?}") };
             assert!(line.contains(expected), "{line}");
         }

@@ -1,7 +1,7 @@
 //! Splits a script of `ring txn` into statements and words, with the quoting of a POSIX shell.
 //!
 //! Nothing is expanded. Where shell quoting would probably change the text against its author's
-//! intent, the script gets a warning or an error.
+//! intent, the statement is marked with a doubt, or the script is refused.
 
 use std::str::Chars;
 
@@ -13,8 +13,8 @@ pub(crate) struct Statement {
     /// The line on which the statement begins.
     pub(crate) line: usize,
     pub(crate) words: Vec<String>,
-    /// A warning about the first construct that is probably not parsed as its author intended.
-    pub(crate) warning: Option<&'static str>,
+    /// Describes the first construct that is probably not parsed as its author intended.
+    pub(crate) doubt: Option<&'static str>,
 }
 
 /// A line number and an error message.
@@ -22,7 +22,7 @@ pub(crate) type Mistake = (usize, &'static str);
 
 /// Splits a text into its non-empty statements. `line` is the number of the text's first line.
 pub(crate) fn split(text: &str, line: usize) -> Result<Vec<Statement>, Mistake> {
-    let mut reader = Reader { rest: text.chars(), line, line_end: "\n", warning: None };
+    let mut reader = Reader { rest: text.chars(), line, line_end: "\n", doubt: None };
     let mut statements = Vec::new();
     while reader.peek().is_some() {
         statements.push(reader.statement()?);
@@ -36,7 +36,7 @@ struct Reader<'a> {
     line: usize,
     /// The most recent unquoted line ending, which is taken as the script's convention.
     line_end: &'static str,
-    warning: Option<&'static str>,
+    doubt: Option<&'static str>,
 }
 
 impl Reader<'_> {
@@ -52,9 +52,8 @@ impl Reader<'_> {
         }
         // Normalize the script's line endings to LF, so that a multi-line value does not depend on
         // the editor.
-        let words: Vec<_> = words.iter().map(|word| word.replace(self.line_end, "\n")).collect();
-        self.warn_if(words.iter().any(|word| word.contains('\r')), CARRIAGE_RETURN);
-        Ok(Statement { line, words, warning: self.warning.take() })
+        let words = words.iter().map(|word| word.replace(self.line_end, "\n")).collect();
+        Ok(Statement { line, words, doubt: self.doubt.take() })
     }
 
     /// Reads a word. Returns `None` for a backslash and line ending between two words.
@@ -76,7 +75,7 @@ impl Reader<'_> {
                 }
                 '\\' => {
                     let escaped = self.next().ok_or((self.line, LAST_BACKSLASH))?;
-                    self.warn_if(escaped.is_alphanumeric(), BACKSLASH);
+                    self.doubt_if(escaped.is_alphanumeric(), BACKSLASH);
                     word.push(escaped);
                 }
                 '"' | '\'' => {
@@ -85,9 +84,11 @@ impl Reader<'_> {
                 }
                 _ if is_first && quote(c).is_some() => return Err((self.line, TYPOGRAPHIC)),
                 _ => {
-                    self.warn_if(quote(c) == Some('"'), TYPOGRAPHIC_INSIDE);
+                    self.doubt_if(quote(c) == Some('"'), TYPOGRAPHIC_INSIDE);
                     let is_unseen = c.is_whitespace() || c.is_control() || INVISIBLE.contains(&c);
-                    self.warn_if(is_unseen, UNSEEN);
+                    // Emoji, and words of Persian and other languages, contain joiners.
+                    let joins = JOINERS.contains(&c) && before.is_some_and(|it| !it.is_ascii());
+                    self.doubt_if(is_unseen && !joins, UNSEEN);
                     word.push(c);
                     bare = Some(c);
                 }
@@ -120,7 +121,9 @@ impl Reader<'_> {
         if self.line > line && [before, after].into_iter().flatten().any(char::is_alphanumeric) {
             return Err((line, STRAY));
         }
-        self.warn_if(before.or(after).is_some(), QUOTES_INSIDE);
+        // `name="a b"`, `user:"ada"` and `"users"/ada` are common in a shell.
+        let is_usual = matches!((before, after), (None | Some('=' | ':' | '/'), None | Some('/')));
+        self.doubt_if(!is_usual, QUOTES_INSIDE);
         Ok(())
     }
 
@@ -154,8 +157,8 @@ impl Reader<'_> {
         self.rest.clone().next()
     }
 
-    fn warn_if(&mut self, applies: bool, warning: &'static str) {
-        self.warning = self.warning.or(applies.then_some(warning));
+    fn doubt_if(&mut self, applies: bool, doubt: &'static str) {
+        self.doubt = self.doubt.or(applies.then_some(doubt));
     }
 }
 
@@ -166,6 +169,8 @@ fn is_line_end(c: char) -> bool {
 fn is_space(c: char) -> bool {
     c.is_whitespace() && !is_line_end(c)
 }
+
+const JOINERS: [char; 2] = ['\u{200c}', '\u{200d}'];
 
 const NOT_CLOSED: &str = "a quote is not closed";
 const STRAY: &str =
@@ -179,8 +184,6 @@ const QUOTES_INSIDE: &str =
     "quotes inside a word are removed: to keep them, put the word in quotes of the other kind";
 const BACKSLASH: &str =
     "a backslash outside of quotes is removed: to keep it, put the word in single quotes";
-const CARRIAGE_RETURN: &str =
-    "a CR becomes part of a word: if that is not intended, use one kind of line end";
 const UNSEEN: &str = "a no-break space or an invisible character becomes part of a word: \
     if that is intended, put the word in quotes";
 
@@ -215,7 +218,7 @@ mod tests {
             assert_eq!(words(&script), [vec!["a", "1\n\n# 2", "it's\n", "bc"], vec!["d", "\n"]]);
             let found = split(&script, 1).expect("just read");
             assert_eq!(
-                found.iter().map(|s| (s.line, s.warning)).collect::<Vec<_>>(),
+                found.iter().map(|s| (s.line, s.doubt)).collect::<Vec<_>>(),
                 [(1, None), (8, None)]
             );
         }
@@ -240,8 +243,8 @@ mod tests {
     }
 
     #[test]
-    fn surprises_of_a_shell_get_a_warning() {
-        for (script, word, warning) in [
+    fn surprises_of_a_shell_are_marked() {
+        for (script, word, doubt) in [
             (r#"{"a":1}"#, "{a:1}", Some(QUOTES_INSIDE)),
             (r#""a":1"#, "a:1", Some(QUOTES_INSIDE)),
             (r"$'a\nb'", r"$a\nb", Some(QUOTES_INSIDE)),
@@ -249,14 +252,16 @@ mod tests {
             ("{“a”:1}", "{“a”:1}", Some(TYPOGRAPHIC_INSIDE)),
             ("a\u{a0}b", "a\u{a0}b", Some(UNSEEN)),
             ("70\0", "70\0", Some(UNSEEN)),
-            ("'a\r\nb'\n", "a\r\nb", Some(CARRIAGE_RETURN)),
             ("a\u{200b}", "a\u{200b}", Some(UNSEEN)),
             (r#"'{"a":1}'"#, r#"{"a":1}"#, None),
             (r"a\ b", "a b", None),
             ("'“a”'", "“a”", None),
             ("Ada’s", "Ada’s", None),
+            (r#"note="a b""#, "note=a b", None),
+            (r#"user:"ada"/name"#, "user:ada/name", None),
+            ("👩\u{200d}💻", "👩\u{200d}💻", None),
         ] {
-            let expected = Statement { line: 1, words: vec![word.into()], warning };
+            let expected = Statement { line: 1, words: vec![word.into()], doubt };
             assert_eq!(split(script, 1), Ok(vec![expected]));
         }
     }
