@@ -66,21 +66,27 @@ class Ttl(NamedTuple):
 
 
 class Local(NamedTuple):
-    """The value of a key on one replica."""
+    """The value of a key on one replica. It is true if the replica has the key."""
 
     value: Value | None
     """None if the replica has no such key."""
     staleness: float | None
     """The read sees every write acknowledged more than this many seconds ago. None: unknown."""
 
+    def __bool__(self) -> bool:
+        return self.value is not None
+
 
 class Compared(NamedTuple):
-    """The result of a compare-and-set."""
+    """The result of a compare-and-set. It is true if it has swapped."""
 
     swapped: bool
     """Whether the key met the condition, and so was set or deleted."""
     revision: int
     """The key's revision now; 0 when it does not exist."""
+
+    def __bool__(self) -> bool:
+        return self.swapped
 
 
 class Item(NamedTuple):
@@ -358,7 +364,7 @@ class Partition:
         """Sets a key if its revision equals `revision`, or if its value equals `expect`.
 
         Revision 0 means that the key must not exist. A `value` of None deletes the key. The expiry
-        is given as for `put`. A failed condition is not an error: the result's `swapped` is False.
+        is given as for `put`. A failed condition is not an error: the result is then false.
 
         After `OutcomeUnknown`, repeat the call with the same `revision`, which succeeds at most
         once. If the condition then fails, read the key to learn whether the first call wrote it.

@@ -52,9 +52,15 @@ Place: TypeAlias = tuple[bytes, bytes]
 
 
 class Decodable(bytes):
-    """A value that a transaction has read. It is pickled and copied as plain `bytes`."""
+    """A value that a transaction has read. It is pickled and copied as plain `bytes`.
+
+    Like a `Value`, it is true even if it is empty, so a condition tests whether the key exists.
+    """
 
     __slots__ = ()
+
+    def __bool__(self) -> bool:
+        return True
 
     def __reduce__(self) -> tuple[type[bytes], tuple[bytes]]:
         return bytes, (bytes(self),)

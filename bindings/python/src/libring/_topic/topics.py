@@ -90,12 +90,15 @@ class TopicInfo:
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """Statistics of the scheduled records of a topic."""
+    """Statistics of the scheduled records of a topic. It is true if there are any."""
 
     records: int
     """The number of scheduled records."""
     next_due_ms: int | None
     """The earliest due time of any scheduled record, in milliseconds since 1970."""
+
+    def __bool__(self) -> bool:
+        return self.records > 0
 
 
 class Scope:
