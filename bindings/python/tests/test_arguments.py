@@ -93,13 +93,13 @@ async def test_a_client_has_no_status_of_its_own_and_cannot_leave() -> None:
         assert (await client.status(member.whoami()))["member"] == member.whoami()
 
 
-def test_a_dropped_lease_is_released_with_a_visible_warning() -> None:
+def test_a_dropped_lease_stays_held_with_a_visible_warning() -> None:
     program = """
 import libring.sync
 with libring.sync.open(memory=True, shards=1) as node:
     kept = node.lock("kept").acquire()
     if node.lock("door").try_acquire():
-        node.lock("door", wait=60).acquire().release()
+        assert not node.lock("door").try_acquire()
 del kept
 """
     ended = run_python(program, warnings="ignore::ResourceWarning")

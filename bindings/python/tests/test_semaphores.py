@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import gc
 import time
+import weakref
 from collections.abc import Awaitable, Callable
 
 import pytest
@@ -22,6 +23,7 @@ from libring import (
     RingClosed,
     Taken,
 )
+from libring.simulation import Sim, simulate
 
 
 async def until_read(
@@ -200,14 +202,49 @@ async def test_a_cancelled_waiter_leaves_the_queue() -> None:
         assert not client.core.leases
 
 
-async def test_a_dropped_lease_is_released() -> None:
-    async with one() as node:
-        door = node.lock("door")
-        lease = await door.acquire()
-        with pytest.warns(RuntimeWarning, match='"door" was dropped'):
-            del lease
+@pytest.mark.parametrize(
+    "acquire",
+    [
+        lambda node, name: node.lock(name).try_acquire(),
+        lambda node, name: node.lock(name).shared().acquire(),
+        lambda node, name: node.semaphore(name, 1).acquire(),
+        lambda node, name: node.election(name).elect("me"),
+    ],
+)
+async def test_a_dropped_lease_stays_held_until_its_node_closes(
+    acquire: Callable[[libring.Node, str], Awaitable[libring.Lease]],
+) -> None:
+    async with member_and_client() as (member, client):
+        with pytest.warns(RuntimeWarning, match='"door" was dropped, and stays held'):
+            holder = (await acquire(client, "door")).holder
             gc.collect()
-        await (await door.acquire()).release()
+        await (await acquire(client, "later")).release()
+        found = await client.lock("door").read()
+        assert found is not None and [it.name for it in found.holders] == [holder]
+
+        await client.close()
+        await (await acquire(member, "door")).release()
+
+
+def test_a_dropped_lease_keeps_its_node_until_it_is_lost() -> None:
+    async def scenario(sim: Sim) -> None:
+        join = sim.cluster(1, shards=1)
+        async with libring.open(client=True, join=join) as other:
+            node = await libring.open(client=True, join=join, name="dropped")
+            reference = weakref.ref(node)
+            with pytest.warns(RuntimeWarning, match='"door" was dropped'):
+                holder = (await node.lock("door", lease=3).acquire()).holder
+                del node
+                gc.collect()
+            await asyncio.sleep(60)
+            assert await other.lock("door").try_acquire() is None
+
+            assert await other.lock("door").release(holder)
+            await asyncio.sleep(60)
+            gc.collect()
+            assert reference() is None
+
+    simulate(scenario, seeds=1)
 
 
 async def test_a_named_holder() -> None:

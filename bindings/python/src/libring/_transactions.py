@@ -98,7 +98,7 @@ class Transaction:
         self._is_scheduled: list[bool] = []  # for each id that the commit will return
         self._changes: dict[Place, bytes | None] = {}
         self._expiries: dict[Place, WriteOptions] = {}  # for each key in `_changes`
-        self._leases: list[Lease] = []  # kept, since a dropped lease is released
+        self._leases: list[Lease] = []  # kept, since dropping a held lease warns
         self._reading = 0
         self._is_over = False
         self._is_lent = False  # whether `transact` owns this transaction and commits it

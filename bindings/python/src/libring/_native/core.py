@@ -377,6 +377,7 @@ class Core:
         if self.loop is not None and not self.loop.is_closed():
             self.loop.remove_reader(self.fd)
             self.lose_leases()
+        self.leases.clear()  # they refer to the node
         lib.ring_cq_free(queue)
         futures, self.futures = self.futures, {}
         for future in futures.values():

@@ -24,9 +24,14 @@ T = TypeVar("T")
 
 
 class LeaseState:
-    """The state of a lease, from the start of its acquire."""
+    """The state of a lease, from the start of its acquire.
+
+    `Core.leases` has it until it is released or lost. During that time its node cannot be
+    garbage-collected, which would end the renewals.
+    """
 
     def __init__(self, node: Node, name: bytes) -> None:
+        self._node = node
         self.core: Core = node.core
         self.holder = new_holder(node.name)
         self.token = 0
@@ -44,6 +49,7 @@ class LeaseState:
         if self.is_lost:
             return
         self.is_lost = True
+        self.core.leases.pop(self.holder, None)
         self.ended.set()
         if self.task is not None:
             self.task.cancel()
@@ -85,14 +91,14 @@ class LeaseState:
 class Lease:
     """A permit, a lock or a leadership that this node holds and renews.
 
-    A lease that is dropped while it is held is released, with a `RuntimeWarning`.
+    It lasts until it is released or lost, or its node closes. If the object is dropped earlier, the
+    lease stays held, with a `RuntimeWarning`.
 
     `async with lease:` runs a block under it. When the lease is lost the block's task is cancelled,
     and the block ends with `LeaseLost`.
     """
 
-    def __init__(self, node: Node, calls: Calls, state: LeaseState) -> None:
-        self._node = node  # this reference keeps the node open
+    def __init__(self, calls: Calls, state: LeaseState) -> None:
         self._calls = calls
         self._state = state
         self._cancelling = 0
@@ -179,11 +185,9 @@ class Lease:
         await self.end(error)
 
     def __del__(self) -> None:
-        was_held = not self._state.is_over and self.is_held
-        self._state.release_detached()
-        if was_held:
+        if not self._state.is_over and self.is_held:
             text = (
-                f'the lease of "{self.name}" was dropped while it was held, and is now released:'
+                f'the lease of "{self.name}" was dropped, and stays held until its node closes:'
                 " use `with`, or keep the lease in a variable and call its release()"
             )
             warnings.warn(text, RuntimeWarning, stacklevel=2)

@@ -161,12 +161,12 @@ class Claim(Place):
                 raise error_of(lib.RING_CLOSED, f'acquire of "{self.name}": the node is closed')
             raise error_of(status, text)
         state.token = token
-        return Lease(self._node, self._calls, state)
+        return Lease(self._calls, state)
 
     async def acquire(self) -> Lease:
         """Waits in the queue and acquires. Raises `Taken` if the wait times out.
 
-        Keep a reference to the lease: an unreferenced one is released. A call that fails or is
+        The lease lasts until it is released or lost, or its node closes. A call that fails or is
         cancelled acquires nothing.
         """
         return await self._acquire(0)

@@ -15,7 +15,8 @@ from libring.sync._blocking import background, now, step
 class Lease:
     """A permit, a lock or a leadership that this node holds and renews.
 
-    A lease that is dropped while it is held is released, with a `RuntimeWarning`.
+    It lasts until it is released or lost, or its node closes. If the object is dropped earlier, the
+    lease stays held, with a `RuntimeWarning`.
 
     `with lease:` runs a block under it. A thread cannot be interrupted when the lease is lost, so
     check `is_held` before each step that needs the lease. If it was lost, leaving the block raises
