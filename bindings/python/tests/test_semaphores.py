@@ -6,7 +6,9 @@ import asyncio
 import gc
 import time
 import weakref
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 
 import pytest
 from helpers import member_and_client, one
@@ -22,6 +24,7 @@ from libring import (
     NotHeld,
     RingClosed,
     Taken,
+    sync,
 )
 from libring.simulation import Sim, simulate
 
@@ -100,6 +103,60 @@ async def test_several_tasks_use_one_object() -> None:
 
         await asyncio.gather(*(work() for _ in range(50)))
         assert (most, len(tokens)) == (3, 50)
+
+
+async def test_a_generator_releases_its_own_lease_in_any_task() -> None:
+    async with one() as node:
+        jobs = node.semaphore("jobs", 3)
+
+        async def hold() -> AsyncGenerator[libring.Lease, None]:
+            async with jobs as lease:
+                yield lease
+
+        generators = [hold() for _ in range(3)]
+        leases = [await anext(generator) for generator in generators]
+        await generators[0].aclose()
+        await until_read(jobs, active=2)
+        assert [lease.is_held for lease in leases] == [False, True, True]
+        await asyncio.ensure_future(generators[1].aclose())  # as asyncio does for a dropped one
+        await until_read(jobs, active=1)
+        assert [lease.is_held for lease in leases] == [False, False, True]
+        await generators[2].aclose()
+
+
+def test_a_generator_releases_its_own_lease_on_any_thread() -> None:
+    with sync.open(memory=True, shards=1) as node, ThreadPoolExecutor(1) as pool:
+        jobs = node.semaphore("jobs", 3)
+
+        def hold() -> Iterator[sync.Lease]:
+            with jobs as lease:
+                yield lease
+
+        generators = [hold() for _ in range(3)]
+        leases = [next(generator) for generator in generators]
+        list(generators[0])
+        assert [lease.is_held for lease in leases] == [False, True, True]
+        pool.submit(list, generators[1]).result()
+        assert [lease.is_held for lease in leases] == [False, False, True]
+        list(generators[2])
+
+
+def test_an_exit_stack_releases_no_lease_of_another_block() -> None:
+    with sync.open(memory=True, shards=1) as node, ThreadPoolExecutor(1) as pool:
+        jobs, stack = node.semaphore("jobs", 2), ExitStack()
+        only = stack.enter_context(jobs)
+        pool.submit(stack.close).result()
+        assert not only.is_held
+
+        with jobs as outer:
+            inner = stack.enter_context(jobs)
+            stack.close()
+            assert outer.is_held and not inner.is_held
+
+            inner = stack.enter_context(jobs)
+            with pytest.raises(RuntimeError, match="nothing was released"):
+                pool.submit(stack.close).result()
+            assert outer.is_held and inner.is_held
 
 
 async def test_a_block_is_cancelled_when_its_lease_is_lost() -> None:

@@ -9,6 +9,9 @@ from __future__ import annotations
 import asyncio
 import warnings
 from contextlib import suppress
+from dataclasses import dataclass
+from itertools import chain
+from types import FrameType
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
 from libring._errors import LeaseLost, RingError, error_of
@@ -193,21 +196,45 @@ class Lease:
             warnings.warn(text, RuntimeWarning, stacklevel=2)
 
 
+@dataclass(eq=False)
+class Block(Generic[T]):
+    """An open `with` block."""
+
+    lease: T
+    frame: FrameType
+    """The frame that has entered the block."""
+    user: object
+    """The task or thread that has entered it."""
+
+
 class Entered(Generic[T]):
-    """The leases of open `with` blocks. Kept per task or thread, so a handle can be shared."""
+    """The open `with` blocks of one handle, which tasks and threads may share."""
 
     def __init__(self) -> None:
-        self._taken: dict[object, list[T]] = {}
+        self._blocks: list[Block[T]] = []
 
-    def push(self, user: object, lease: T) -> None:
-        self._taken.setdefault(user, []).append(lease)
+    def push(self, lease: T, frame: FrameType, user: object) -> None:
+        self._blocks.append(Block(lease, frame, user))
 
-    def pop(self, user: object) -> T:
-        taken = self._taken[user]
-        lease = taken.pop()
-        if not taken:
-            del self._taken[user]
-        return lease
+    def pop(self, frame: FrameType, user: object) -> T:
+        """Returns the lease of the block that ends.
+
+        The frame decides first, because a generator may leave its block out of order, or in another
+        task or thread. An `ExitStack` enters and leaves in different frames.
+        """
+        blocks = self._blocks[::-1]
+        matches = chain(
+            (block for block in blocks if block.frame is frame),
+            (block for block in blocks if block.user == user),
+            blocks if len(blocks) == 1 else (),
+        )
+        if (block := next(matches, None)) is None:
+            raise RuntimeError(
+                "no block of this handle began in this task or thread, so nothing was released;"
+                " enter the result of acquire() instead of the handle"
+            )
+        self._blocks.remove(block)
+        return block.lease
 
 
 def new_holder(name: str) -> bytes:

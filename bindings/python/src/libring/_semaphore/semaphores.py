@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import sys
 from collections.abc import Generator
 from copy import copy
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -179,12 +180,14 @@ class Claim(Place):
             return None
 
     async def __aenter__(self) -> Lease:
+        caller = sys._getframe(1)
         lease = await (await self.acquire()).__aenter__()
-        self._entered.push(asyncio.current_task(), lease)
+        self._entered.push(lease, caller, asyncio.current_task())
         return lease
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        await self._entered.pop(asyncio.current_task()).__aexit__(kind, error, trace)
+        lease = self._entered.pop(sys._getframe(1), asyncio.current_task())
+        await lease.__aexit__(kind, error, trace)
 
 
 class NamedClaim(Claim):

@@ -117,11 +117,11 @@ class Blocks:
 
     def __enter__(self) -> Lease:
         lease = self.acquire().__enter__()
-        self._entered.push(threading.get_ident(), lease)
+        self._entered.push(lease, sys._getframe(1), threading.get_ident())
         return lease
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        self._entered.pop(threading.get_ident()).__exit__(kind, error, trace)
+        self._entered.pop(sys._getframe(1), threading.get_ident()).__exit__(kind, error, trace)
 
 
 class Semaphore(Blocks):
