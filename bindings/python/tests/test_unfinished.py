@@ -7,8 +7,10 @@ import io
 import os
 import subprocess
 import sys
-from collections.abc import AsyncIterator, Iterator
+from collections import deque
+from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +18,7 @@ import pytest
 from batches import signalled, starts_a_program, yields
 from helpers import one, until
 
-from libring import Batch, Log, Node, sync
+from libring import Batch, Job, Log, Node, Retry, Transaction, sync
 
 
 async def texts(node: Node, topic: str) -> list[str]:
@@ -84,6 +86,82 @@ async def test_a_generator_that_fails_halfway_acks_nothing() -> None:
         assert [info.topic for info in await node.topics()] == ["in"]
 
 
+@pytest.mark.parametrize(
+    "nest",
+    [
+        lambda work: [[work]],
+        lambda work: {"mails": [asyncio.ensure_future(work)]},
+        lambda work: {"mail": work}.values(),
+        lambda work: deque([work]),
+        lambda work: [asyncio.sleep(0, result=[work])],
+    ],
+)
+async def test_nested_work_ends_before_its_job(nest: Callable[[object], object]) -> None:
+    states: list[str] = []
+    async with one() as node:
+        queue = node.queue("q")
+
+        async def work(job: Job[None]) -> None:
+            for _ in range(20):
+                states.append(info.state if (info := await queue.get(job.id)) else "gone")
+
+        async def handler(job: Job[None]) -> object:
+            return nest(work(job))
+
+        await queue.add(None)
+        async with queue.work(handler):
+            await queue.wait_until_done()
+    assert states == ["running"] * 20
+
+
+async def test_a_cyclic_result_completes_its_job() -> None:
+    cycle: list[object] = []
+    cycle.append([cycle])
+    async with one() as node, node.queue("q").work(lambda _: cycle):
+        await node.queue("q").add(None)
+        await node.queue("q").wait_until_done()
+
+
+async def test_a_job_is_retried_only_when_all_of_its_tasks_have_ended() -> None:
+    steps: list[str] = []
+    async with one() as node:
+        queue = node.queue("q")
+
+        async def fail() -> None:
+            raise Retry(0)
+
+        async def work(name: str) -> None:
+            for _ in range(50):
+                await node.partition("p").put("k", "v")
+            steps.append(name)
+
+        async def handler(job: Job[None]) -> object:
+            steps.append(f"attempt {job.attempt}")
+            if job.attempt == 1:
+                return [fail(), work("not begun"), [asyncio.create_task(work("task"))]]
+            return None
+
+        await queue.add(None)
+        async with queue.work(handler):
+            await queue.wait_until_done()
+    assert steps == ["attempt 1", "task", "attempt 2"]
+
+
+async def test_an_aborted_run_cancels_all_of_its_tasks() -> None:
+    tasks: list[asyncio.Task[object]] = []
+
+    async def handler(_: object) -> object:
+        tasks.extend(asyncio.create_task(asyncio.Event().wait()) for _ in range(3))
+        return tasks
+
+    async with one() as node, node.queue("q").work(handler) as worker:
+        await node.queue("q").add(None)
+        await until(lambda: tasks)
+        await worker.stop(timeout=0)
+        await asyncio.wait(tasks)
+        assert all(task.cancelled() for task in tasks)
+
+
 async def test_a_generator_handles_all_of_a_one_way_request() -> None:
     ended = asyncio.Event()
 
@@ -122,6 +200,41 @@ async def test_a_transaction_with_unfinished_work_commits_nothing() -> None:
                 other.transact(work)
         assert other.partition("accounts").get("from") is None
         assert list(other.transact(lambda t: (key for key, _ in t.scan("accounts")))) == []
+
+
+async def credit_later(t: Transaction) -> None:
+    await t.get("accounts", "to")
+    t.put("accounts", "to", "1")
+
+
+@pytest.mark.parametrize(
+    "defer",
+    [
+        lambda t: asyncio.gather(credit_later(t), return_exceptions=True),
+        lambda t: {"credits": [credit_later(t)]},
+        lambda t: map(lambda key: t.put("accounts", key, "1"), "ab"),
+        lambda t: map(partial(t.put, "accounts", "to"), "1"),
+    ],
+)
+async def test_a_transaction_finds_indirect_work(defer: Callable[[Transaction], object]) -> None:
+    async def work(t: Transaction) -> object:
+        t.put("accounts", "from", "0")
+        return defer(t)
+
+    async with one() as node:
+        with pytest.raises(TypeError, match="unfinished .* uses the transaction"):
+            await node.transact(work)
+        assert await node.partition("accounts").scan().to_list() == []
+
+
+async def test_a_transaction_may_return_work_that_does_not_use_it() -> None:
+    async def work(t: Transaction) -> tuple[object, Iterator[str]]:
+        await (ended := asyncio.gather(credit_later(t)))
+        return ended, map(lambda item: item[0].decode(), await t.scan("accounts"))
+
+    async with one() as node:
+        _, keys = await node.transact(work)
+        assert list(keys) == ["to"]
 
 
 async def test_sigterm_spares_a_run_but_not_its_child_processes() -> None:

@@ -3,11 +3,30 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import inspect
-from collections.abc import AsyncGenerator, AsyncIterator, Generator, Iterable, Iterator
+from collections import deque
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterator,
+    Callable,
+    Generator,
+    Iterable,
+    Iterator,
+    ValuesView,
+)
 from concurrent.futures import Future
-from types import AsyncGeneratorType, CoroutineType, GeneratorType
-from typing import Any
+from functools import partial
+from types import (
+    AsyncGeneratorType,
+    CellType,
+    CoroutineType,
+    FunctionType,
+    GeneratorType,
+    MethodType,
+    NoneType,
+)
+from typing import Any, Final
 
 
 def collect(result: object) -> object:
@@ -18,10 +37,41 @@ def collect(result: object) -> object:
 
 
 async def complete(result: object) -> object:
-    """Awaits the result of a processor's handler, and its items if it is a collection."""
+    """Completes the result of a handler, and all work in its collections, at any depth.
+
+    It returns or fails only when that work has ended, since the caller then gives up the claim.
+    After a failure it begins no further work. A cancellation also cancels that work.
+    """
     result = await resolve(result)
-    items = [await resolve(item) for item in items_of(result)]
-    return items if isinstance(result, list) else result
+    items = list(items_of(result))
+    pending, seen = items[::-1], {id(result): result}
+    resolved: dict[int, object] = {}
+    try:
+        while pending:
+            if isinstance(item := pending.pop(), SCALARS) or id(item) in seen:
+                continue
+            seen[id(item)] = item
+            resolved[id(item)] = value = await resolve(item)
+            pending += reversed(list(items_of(value)))
+    except BaseException as error:
+        await end_all(pending, is_cancelled=not isinstance(error, Exception))
+        raise
+    return [resolved.get(id(item), item) for item in items] if isinstance(result, list) else result
+
+
+async def end_all(rest: object, is_cancelled: bool) -> None:
+    """Awaits or cancels the futures in `rest`, and closes its coroutines, which have not begun."""
+    futures: list[asyncio.Future[Any]] = []
+    for item in reachable(rest, items_of):
+        if isinstance(item, CoroutineType):
+            item.close()
+        elif isinstance(item, (Future, asyncio.Future)):
+            if is_cancelled:
+                item.cancel()
+            else:
+                futures.append(asyncio.wrap_future(item))
+    if futures:
+        await asyncio.gather(*futures, return_exceptions=True)
 
 
 async def resolve(result: object) -> object:
@@ -46,23 +96,47 @@ def is_lazy(iterator: object) -> bool:
 def items_of(result: object) -> Iterable[object]:
     if isinstance(result, dict):
         return result.values()
-    return result if isinstance(result, (list, tuple, set, frozenset)) else ()
+    return result if isinstance(result, COLLECTIONS) else ()
 
 
 def unfinished_users(result: object, used: object) -> list[Any]:
-    """Returns the unfinished generators, coroutines and tasks in `result` that refer to `used`."""
-    found = []
-    for item in (result, *items_of(result)):
-        work = item.get_coro() if isinstance(item, asyncio.Task) else item
-        if isinstance(work, GeneratorType):
-            frame: Any = work.gi_frame
-        elif isinstance(work, CoroutineType):
-            frame = work.cr_frame
-        elif isinstance(work, AsyncGeneratorType):
-            frame = work.ag_frame
-        else:
-            continue
-        variables = frame.f_locals.values() if frame else ()
-        if any(one is used for value in variables for one in (value, *items_of(value))):
-            found.append(item)
-    return found
+    """Returns the unfinished iterators, coroutines and futures in `result` that refer to `used`."""
+    return [
+        item
+        for item in reachable(result, items_of)
+        if isinstance(item, DEFERRED) and any(it is used for it in reachable(item, references_of))
+    ]
+
+
+def references_of(work: object) -> Iterable[object]:
+    """The objects that deferred work can use when it runs. Work that has ended has none."""
+    frame: Any
+    match work:
+        case GeneratorType(gi_frame=frame) | CoroutineType(cr_frame=frame):
+            return frame.f_locals.values() if frame else ()
+        case AsyncGeneratorType(ag_frame=frame):
+            return frame.f_locals.values() if frame else ()
+        case asyncio.Task():
+            return [work.get_coro()]
+        case asyncio.Future():
+            return getattr(work, "_children", ())  # those of `gather`
+        case FunctionType():
+            return work.__closure__ or ()
+        case map() | filter() | partial() | MethodType() | CellType():
+            return gc.get_referents(work)
+    return items_of(work)
+
+
+def reachable(start: object, parts_of: Callable[[object], Iterable[object]]) -> Iterator[object]:
+    """Yields `start` and its parts at any depth, each once. Omits numbers and strings."""
+    pending, seen = [start], {}
+    while pending:
+        if not isinstance(item := pending.pop(), SCALARS) and id(item) not in seen:
+            seen[id(item)] = item  # the reference keeps the id unique
+            yield item
+            pending += parts_of(item)
+
+
+SCALARS: Final = (str, bytes, int, float, NoneType)
+COLLECTIONS: Final = (list, tuple, set, frozenset, deque, ValuesView)
+DEFERRED: Final = (GeneratorType, CoroutineType, AsyncGeneratorType, asyncio.Future, map, filter)

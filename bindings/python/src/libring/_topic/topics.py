@@ -479,7 +479,7 @@ class Topics(Scope):
 
         The handler receives a `libring.Batch`. It returns None, a body or a `list` of bodies, or
         yields bodies. A returned generator, `map`, coroutine or future is completed before the ack,
-        even inside a list. `libring.Retry` replaces the backoff. An ack that arrives after its
+        even inside collections. `libring.Retry` replaces the backoff. An ack that arrives after its
         claim has ended is logged as a warning.
         """
         node = self._link().node
