@@ -50,11 +50,45 @@ async def test_records_is_an_alias_of_logs_and_not_a_field(tmp_path: Path) -> No
         assert summary.records == 1 and "records" not in asdict(summary)
 
 
-async def test_a_duration_as_the_due_time_causes_a_warning() -> None:
+@pytest.mark.parametrize("early", [3600, 0.5, datetime.fromtimestamp(1_800_000, UTC)])
+async def test_a_time_before_1973_is_refused(early: float | datetime) -> None:
     async with one() as node:
-        with pytest.warns(RuntimeWarning, match="due at once.*`delay`"):
-            await node.topic("t").commit("early", at=3600)
-        assert (await anext(node.topic("t").tail(limit=1))).body == b"early"
+        topic, queue, keys = node.topic("t"), node.queue("q"), node.partition("p")
+        for call in (
+            topic.commit("a", at=early),
+            topic.commit_all(["a"], at=early),
+            node.commit([("t", "a"), NewRecord("t", "b", at=early)]),
+            queue.add("a", at=early),
+            queue.add("a", children=[libring.NewJob("b", at=early)]),
+            queue.add_many(["a", libring.NewJob("b", at=early)]),
+        ):
+            with pytest.raises(ValueError, match="^at: .*before 1973.*`delay`"):
+                await call
+        for write in (
+            keys.put("k", "1", expires_at=early),
+            keys.increment("k", expires_at=early),
+            keys.compare_and_set("k", "1", revision=0, expires_at=early),
+            keys.batch({"k": "1"}, expires_at=early),
+        ):
+            with pytest.raises(ValueError, match="^expires_at: .*before 1973.*`ttl`"):
+                await write
+        async with node.transaction() as t:
+            with pytest.raises(ValueError, match="before 1973"):
+                t.put("p", "k", "1", expires_at=early)
+            with pytest.raises(ValueError, match="before 1973"):
+                t.append("t", "a", at=early)
+            with pytest.raises(ValueError, match="before 1973"):
+                t.add(queue, "a", at=early)
+        assert await node.topics(scheduled=True) == []
+
+
+@pytest.mark.parametrize("zero", [0, datetime.fromtimestamp(0, UTC)])
+async def test_time_0_is_in_the_past(zero: float | datetime) -> None:
+    async with one() as node:
+        await node.topic("t").commit("due", at=zero)
+        assert (await anext(node.topic("t").tail(limit=1))).body == b"due"
+        await node.partition("p").put("k", "v", expires_at=zero)
+        assert await node.partition("p").get("k") is None
 
 
 async def test_a_scheduled_record_appears_when_it_is_due_unless_cancelled() -> None:

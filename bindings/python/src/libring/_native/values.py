@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import math
-import warnings
 from collections.abc import AsyncIterable, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Any, Final, NamedTuple, TypeAlias
@@ -181,9 +180,6 @@ def to_expiry(
     if len(names) > 1:
         raise TypeError(f"{call}: give either `{names[0]}` or `{names[1]}`")
     if expires_at is not None:
-        if isinstance(expires_at, (int, float)) and 0 < expires_at < YEAR_1973:
-            remedy = "give seconds since 1970, as from time.time(), or use `ttl`"
-            raise ValueError(f"expires_at: {expires_at} may be a duration; {remedy}")
         return WriteOptions(at_ms=to_ms(expires_at, "expires_at", "ttl"))
     flags = lib.RING_WHILE_UP if while_up else lib.RING_KEEP_TTL if keep_ttl else 0
     return WriteOptions(flags, to_nanos(ttl, "ttl"))
@@ -205,12 +201,8 @@ def to_ms(at: Moment, name: str, relative: str) -> int:
     if not 0 <= at < YEAR_3000:
         raise ValueError(f"{name}: {at} is not a time from 1970 to 2999, in seconds since 1970")
     if 0 < at < YEAR_1973:
-        warnings.warn(
-            f"{name}: a time before 1973 is due at once; `{name}` takes seconds since 1970, as from"
-            f" time.time(), and `{relative}` takes a duration",
-            RuntimeWarning,
-            stacklevel=1,
-        )
+        remedy = f"give a later time, as from time.time(), or 0 for the past, or use `{relative}`"
+        raise ValueError(f"{name}: {at} may be a duration, as it is a time before 1973; {remedy}")
     return max(1, math.ceil(round(at * 1000, 3)))
 
 
