@@ -139,12 +139,14 @@ async def test_a_job_is_retried_only_when_all_of_its_tasks_have_ended() -> None:
             steps.append(f"attempt {job.attempt}")
             if job.attempt == 1:
                 return [fail(), work("not begun"), [asyncio.create_task(work("task"))]]
+            if job.attempt == 2:
+                return asyncio.gather(fail(), work("gathered"))
             return None
 
         await queue.add(None)
         async with queue.work(handler):
             await queue.wait_until_done()
-    assert steps == ["attempt 1", "task", "attempt 2"]
+    assert steps == ["attempt 1", "task", "attempt 2", "gathered", "attempt 3"]
 
 
 async def test_an_aborted_run_cancels_all_of_its_tasks() -> None:

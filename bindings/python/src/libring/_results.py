@@ -79,7 +79,11 @@ async def resolve(result: object) -> object:
         if isinstance(result, Future):
             result = await asyncio.wrap_future(result)
         elif inspect.isawaitable(result):
-            awaited, result = result, await result
+            try:
+                awaited, result = result, await result
+            except Exception:
+                await end_all(gathered_by(result), is_cancelled=False)
+                raise
             if result is awaited:  # an awaitable that returns itself, like a connection pool
                 return result
         elif isinstance(result, AsyncIterator) and is_lazy(result):
@@ -97,6 +101,11 @@ def items_of(result: object) -> Iterable[object]:
     if isinstance(result, dict):
         return result.values()
     return result if isinstance(result, COLLECTIONS) else ()
+
+
+def gathered_by(future: object) -> Iterable[object]:
+    """The tasks of an `asyncio.gather`, which keep running after one of them has failed."""
+    return getattr(future, "_children", ()) if isinstance(future, asyncio.Future) else ()
 
 
 def unfinished_users(result: object, used: object) -> list[Any]:
@@ -119,7 +128,7 @@ def references_of(work: object) -> Iterable[object]:
         case asyncio.Task():
             return [work.get_coro()]
         case asyncio.Future():
-            return getattr(work, "_children", ())  # those of `gather`
+            return gathered_by(work)
         case FunctionType():
             return work.__closure__ or ()
         case map() | filter() | partial() | MethodType() | CellType():
