@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
-from helpers import find_ports, one, run_python
+from datetime import timedelta
+from typing import Any
 
-EXITS = """
-import os
-from libring import sync
+import pytest
+from helpers import find_ports, one
 
-first = sync.open(memory=True, shards=4, replication=1, listen={0!r})
-second = sync.open(memory=True, name="second", listen={1!r}, join={0!r})
-second.partition("p").put("k", "v")
-first.close()
-os._exit(0)
-"""
+import libring
 
 
 def two_addresses() -> tuple[str, str]:
@@ -21,10 +16,13 @@ def two_addresses() -> tuple[str, str]:
     return f"127.0.0.1:{port}", f"127.0.0.1:{port + 1}"
 
 
-async def test_the_data_moves_however_short_the_timeout_of_close_is() -> None:
+@pytest.mark.parametrize("options", [{}, {"leave_on_close": None}, {"leave_on_close": 60}])
+async def test_the_data_moves_however_short_the_timeout_of_close_is(
+    options: dict[str, Any],
+) -> None:
     seed, other = two_addresses()
     async with (
-        one(listen=seed, leave_on_close=60) as first,
+        one(listen=seed, **options) as first,
         one(name="second", listen=other, join=seed) as second,
     ):
         await second.partition("p").put("k", "v")
@@ -32,7 +30,14 @@ async def test_the_data_moves_however_short_the_timeout_of_close_is() -> None:
         assert await second.partition("p").get("k") is not None
 
 
-def test_a_member_that_does_not_leave_warns_even_if_the_process_exits() -> None:
-    ended = run_python(EXITS.format(*two_addresses()))
-    assert ended.returncode == 0, ended.stderr
-    assert "closing without leaving" in ended.stderr
+@pytest.mark.parametrize("zero", [0, timedelta(0)])
+async def test_a_limit_of_zero_turns_leaving_off(zero: float | timedelta) -> None:
+    seed, other = two_addresses()
+    async with (
+        one(listen=seed, leave_on_close=zero) as first,
+        one(name="second", listen=other, join=seed) as second,
+    ):
+        await second.partition("p").put("k", "v")
+        await first.close()
+        with pytest.raises(libring.RingTimeout):
+            await second.partition("p").get("k", timeout=1)

@@ -42,6 +42,8 @@ from libring._native.log import LogReader
         ({"log_level": "info"}, TypeError, "log_level: .*str"),
         ({"keys": 7}, TypeError, "keys: .*int"),
         ({"leave_on_close": True}, TypeError, "leave_on_close: .*bool"),
+        ({"leave_on_close": False}, TypeError, "leave_on_close: .*bool"),
+        ({"leave_on_close": -1}, ValueError, "leave_on_close: -1"),
         ({"accept_secret": 7}, TypeError, "accept_secret: .*int$"),
         ({"secret": 7}, TypeError, "secret: .*int$"),
         ({"secret": None}, TypeError, "secret: .*NoneType"),

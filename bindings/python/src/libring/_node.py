@@ -201,7 +201,8 @@ class Node(Topics, Queues):
 
         A member passes new requests on to other members. Running handlers and operations in flight
         complete first, for at most `timeout` seconds; if `timeout` is not given, each of them keeps
-        its own timeout. The option `leave_on_close` adds its own time. Closing is idempotent.
+        its own timeout. A member in memory also leaves its cluster, within the additional time of
+        `leave_on_close`. Closing is idempotent.
 
         The node's leases end, and the runs of its workers and processors are cancelled, so await
         their `stop()` first. The call does not wait for streams that outlive their requests.

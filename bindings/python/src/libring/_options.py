@@ -14,7 +14,16 @@ from libring._limits import Limits, to_limits
 from libring._native.core import Core
 from libring._native.log import LogReader, open_log
 from libring._native.simulated import simulated_process
-from libring._native.values import Data, Duration, to_bytes, to_count, to_nanos, to_text, to_view
+from libring._native.values import (
+    Data,
+    Duration,
+    to_bytes,
+    to_count,
+    to_nanos,
+    to_nanos_or_zero,
+    to_text,
+    to_view,
+)
 from libring._ring import ffi, lib
 from libring._transport import Connections, Transport
 
@@ -68,7 +77,8 @@ class Options(TypedDict, total=False):
     """Keeps the data in memory only. It is lost when the node closes."""
     leave_on_close: Duration | None
     """`close()` first tries for this long to leave the cluster, in addition to its own `timeout`.
-    Set it on members in memory, which cannot return. Default: the member does not leave."""
+    With 0 the member does not leave. Default: 8 for a member in memory, which cannot return, and
+    otherwise 0."""
     keys: str | os.PathLike[str]
     """The directory with this node's TLS keys, created by `ring keys`. Encrypts all traffic."""
     secret: Data
@@ -151,6 +161,9 @@ class NodeOptions:
             if name in given:
                 nanos = to_nanos(options[name], name)
                 setattr(self.c, f"{name}_ns", nanos)
+        if (limit := given.get("leave_on_close")) is not None:
+            # In C, 0 selects the default, and a negative limit turns leaving off.
+            self.c.leave_on_close_ns = to_nanos_or_zero(limit, "leave_on_close") or -1
         members = self._pairs("members")
         self.c.members = self._views([f"{name}={address}" for name, address in members], "members")
         self.c.n_members = len(members)
@@ -300,7 +313,6 @@ COUNTS: Final = {
 TIMES: Final = (
     "timeout",
     "open_timeout",
-    "leave_on_close",
     "replace_after",
     "election_timeout",
     "probe_interval",
