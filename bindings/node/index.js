@@ -13,7 +13,7 @@ const { Partition } = require('./lib/partition.js');
 const { Proc } = require('./lib/proc.js');
 const { Queue, QueueKey } = require('./lib/queue/queue.js');
 const { Election, Lock, Semaphore } = require('./lib/semaphore.js');
-const { warnOfSurplus } = require('./lib/surplus.js');
+const { refuseSurplus } = require('./lib/surplus.js');
 const { PermanentError, Postpone, Retry } = require('./lib/thrown.js');
 const { Topic } = require('./lib/topic.js');
 const { Transaction } = require('./lib/transaction.js');
@@ -21,7 +21,7 @@ const { Transport } = require('./lib/transport.js');
 
 const HANDLES = [Claim, Election, Partition, Proc, Queue, QueueKey, Semaphore, Topic, Transaction];
 const BASE_CLASSES = [Lock, RingNode].map(Object.getPrototypeOf);
-for (const type of [RingNode, Mirror, ...HANDLES, ...BASE_CLASSES]) warnOfSurplus(type);
+for (const type of [RingNode, Mirror, ...HANDLES, ...BASE_CLASSES]) refuseSurplus(type);
 
 module.exports = {
   Claim,

@@ -56,16 +56,22 @@ async function listBackup(file, options) {
   return run({ kind: RING_BACKUP_LIST, file: path('file', file) }, check.options(options, COMMON));
 }
 
-/** @param {Path} file @param {import('../index.js').ClusterRestoreOptions} options */
-async function restore(file, options) {
+/**
+ * @param {Path} file
+ * @param {import('../index.js').ClusterRestoreOptions} options
+ * @param {unknown[]} surplus
+ */
+async function restore(file, options, ...surplus) {
+  check.noSurplus('restore', surplus);
   const job = { kind: RING_BACKUP_RESTORE, file: path('file', file) };
   const { shards, ...rest } = check.options(options, [...BOOTSTRAP_OPTIONS, 'shards']);
   if (shards !== undefined) check.positive('shards', shards, SHARDS_MAX);
   return bootstrap({ ...job, shards }, rest);
 }
 
-/** @param {Path[]} dirs @param {RestoreOptions} options */
-async function recover(dirs, options) {
+/** @param {Path[]} dirs @param {RestoreOptions} options @param {unknown[]} surplus */
+async function recover(dirs, options, ...surplus) {
+  check.noSurplus('recover', surplus);
   if (!Array.isArray(dirs)) throw check.wrong('dirs', 'an array of paths', dirs);
   const paths = Array.from(dirs, (dir, place) => path(`dirs[${place}]`, dir));
   return bootstrap({ kind: RING_BACKUP_RECOVER, dirs: paths }, options);

@@ -31,6 +31,20 @@ const { words, floats, ids } = numbers;
 const CALL_EVENTS = new Set([RING_EV_NEXT, RING_EV_WORKING, RING_EV_RUN, RING_EV_RUN_CANCELLED]);
 
 const OPTIONS = ['timeout', 'signal'];
+/** The operations that tolerate an unknown option, because they change nothing. */
+const READS = new Set([
+  addon.constants.RING_OP_GET,
+  addon.constants.RING_OP_HOLDERS,
+  addon.constants.RING_OP_INFO,
+  addon.constants.RING_OP_METRICS,
+  addon.constants.RING_OP_PROC_INSPECT,
+  addon.constants.RING_OP_PROCS,
+  addon.constants.RING_OP_REPLICATION,
+  addon.constants.RING_OP_STATUS,
+  addon.constants.RING_OP_TOPICS,
+  addon.constants.RING_OP_WAIT_FOR_PROCS,
+  addon.constants.RING_OP_WAIT_UNTIL_READY,
+]);
 
 /** @typedef {import('./addon.js').Handle} Handle */
 /** @typedef {import('./stream.js').RingStream} RingStream */
@@ -357,8 +371,10 @@ class Calls {
    */
   run(operation, options, partition, key, value, more) {
     return new Promise((resolve, reject) => {
-      if (options !== undefined)
-        check.lenientOptions(nameOf(operation.op), options, operation.options ?? OPTIONS);
+      if (options !== undefined) {
+        const checkOptions = READS.has(operation.op) ? check.readOptions : check.writeOptions;
+        checkOptions(nameOf(operation.op), options, operation.options ?? OPTIONS);
+      }
       this.begin(new Call(resolve, reject, operation), options, partition, key, value, more);
     });
   }

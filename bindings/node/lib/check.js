@@ -3,17 +3,16 @@
 // Argument checks. Each returns the value in the form that the addon takes, or throws a TypeError
 // that names the field.
 
-const { isUint8Array, isArrayBufferView, isAnyArrayBuffer } = require('node:util/types');
+const { isAnyArrayBuffer, isArrayBufferView, isUint8Array } = require('node:util/types');
+const { isMap, isSet } = require('node:util/types');
 const { warnOnce } = require('./warn.js');
 
 const LONE_SURROGATE = /\p{Surrogate}/u;
 
 const NO_TTL = 'set `ttl` in a put, a compare-and-set, an increment, or a change of a batch';
 const NO_DEDUPE = 'only `topic.commit` and `topic.commitAll` deduplicate';
-/**
- * Unsupported options, each with a hint. Passing such an option throws, because ignoring it would
- * change the meaning of a write.
- */
+const NO_CONDITION = 'a conditional write is `compareAndSet`, or a transaction with `expect`';
+/** Options that other calls or other libraries have, each with a hint. */
 const UNSUPPORTED = new Map([
   ['ttl', NO_TTL],
   ['expiresAt', NO_TTL.replace('ttl', 'expiresAt')],
@@ -24,11 +23,11 @@ const UNSUPPORTED = new Map([
   ),
   ['delay', 'only a record can be scheduled, with its own `delay` or `at`'],
 ]);
-/**
- * The names of the calls that append records. If such a call cannot deduplicate, passing `dedupe`
- * throws.
- */
-const APPENDING = ['commit', 'ack', 'transaction.append'];
+/** Further hints, for writes. */
+const NOT_FOR_WRITES = new Map([
+  ['dedupe', NO_DEDUPE],
+  ...['NX', 'XX', 'revision', 'absent'].map((name) => /** @type {const} */ ([name, NO_CONDITION])),
+]);
 
 /**
  * @param {unknown} value
@@ -265,10 +264,14 @@ function expectation(value) {
   if (!('revision' in value || 'value' in value || ('absent' in value && value.absent === true)))
     throw invalid('expect: must be { revision }, { value } or { absent: true }');
   fields('a condition', 'expect', value, ['revision', 'value', 'absent']);
-  return {
-    expect: 'revision' in value ? count('expect.revision', value.revision) : 0,
-    compare: 'value' in value ? bytes('expect.value', value.value) : undefined,
-  };
+  const expect = 'revision' in value ? count('expect.revision', value.revision) : 0;
+  const compare = 'value' in value ? bytes('expect.value', value.value) : undefined;
+  if ('absent' in value && value.absent === true && (expect !== 0 || compare !== undefined))
+    throw invalid('expect.absent: cannot be combined with `revision` or `value`');
+  if (!('revision' in value) || compare === undefined) return { expect, compare };
+  // In the result of a read, the revision implies the value.
+  if ('json' in value) return { expect, compare: undefined };
+  throw invalid('expect.revision: cannot be combined with `value`');
 }
 
 /**
@@ -281,7 +284,7 @@ function expectation(value) {
  */
 function options(value, known, field = 'options') {
   if (value === undefined || value === null) return {};
-  if (typeof value !== 'object') throw wrong(field, 'an object', value);
+  if (!isOptions(value, known)) throw wrong(field, 'a plain object', value);
   for (const key of Object.keys(value)) {
     if (!known.includes(key))
       throw invalid(`${field}.${key}: unknown option; valid options are ${known.join(', ')}`);
@@ -301,46 +304,120 @@ function callOptions(value, known = []) {
 }
 
 /**
- * Checks the options of a call, but only warns about unknown names.
+ * Checks the options of a call that changes something. An unknown option may be undefined.
  * @param {string} call
  * @param {unknown} value
  * @param {readonly string[]} known
  */
-function lenientOptions(call, value, known) {
+function writeOptions(call, value, known) {
   if (value === undefined || value === null) return;
-  if (typeof value !== 'object' || Array.isArray(value)) throw wrong('options', 'an object', value);
-  if (tagOf(value) !== 'Object' || value instanceof AbortSignal)
-    warnOnce(`${call}: options should be a plain object; ${kindOf(value)} is ignored`);
+  if (!isOptions(value, known)) throw wrong('options', 'a plain object', value);
   fields(call, 'options', value, known);
 }
 
 /**
- * Checks the surplus arguments of a call that takes no options. Only plain objects are checked,
- * because a method that is used as a callback may get an index from `map` or a signal name from
- * `process.on`.
+ * Checks the options of a call that changes nothing. Most unknown options only cause a warning.
+ * @param {string} call
+ * @param {any} value
+ * @param {readonly string[]} known
+ */
+function readOptions(call, value, known) {
+  if (value === undefined || value === null) return;
+  if (typeof value !== 'object' || Array.isArray(value)) throw wrong('options', 'an object', value);
+  if (!isOptions(value, known))
+    return warnOnce(`${call}: options should be a plain object; ${kindOf(value)} is ignored`);
+  for (const key of Object.keys(value)) {
+    if (known.includes(key) || value[key] === undefined) continue;
+    if (UNSUPPORTED.has(key)) throw unsupported(call, 'options', key, known);
+    warnOnce(`${call}: options.${key} is unknown and ignored; options are ${known.join(', ')}`);
+  }
+}
+
+/**
+ * Rejects the arguments after the last parameter of a call.
+ * @param {string} call
+ * @param {unknown[]} surplus
+ */
+function noSurplus(call, surplus) {
+  if (surplus.length === 0 || isFromIteration(surplus)) return;
+  for (const value of surplus) {
+    if (isPlain(value)) fields(call, 'options', value, []);
+    else if (value !== undefined && value !== null) throw surplusError(call, value);
+  }
+}
+
+/**
+ * Rejects options for a call without parameters. Other values pass, because such a method is often
+ * a listener, to which `process.on` passes the name of a signal.
  * @param {string} call
  * @param {unknown[]} surplus
  */
 function noOptions(call, [value]) {
-  if (typeof value === 'object' && value !== null && tagOf(value) === 'Object')
-    fields(call, 'options', value, []);
+  if (isPlain(value)) fields(call, 'options', value, []);
 }
 
 /**
- * Throws if a field is a known unsupported option. Warns once about any other unknown field.
+ * Rejects unknown fields, unless they are undefined.
  * @param {string} call
  * @param {string} field
  * @param {any} value
  * @param {readonly string[]} known
  */
 function fields(call, field, value, known) {
-  for (const key of Object.keys(value)) {
-    if (known.includes(key) || value[key] === undefined) continue;
-    const remedy = key === 'dedupe' && APPENDING.includes(call) ? NO_DEDUPE : UNSUPPORTED.get(key);
-    if (remedy) throw invalid(`${field}.${key}: not supported by ${call}; ${remedy}`);
-    const others = known.length > 0 ? `options are ${known.join(', ')}` : 'the call has no options';
-    warnOnce(`${call}: ${field.replace(/\d+/, '')}.${key} is unknown and ignored; ${others}`);
-  }
+  for (const key of Object.keys(value))
+    if (!known.includes(key) && value[key] !== undefined)
+      throw unsupported(call, field, key, known);
+}
+
+/**
+ * @param {string} call
+ * @param {string} field
+ * @param {string} key
+ * @param {readonly string[]} known
+ */
+function unsupported(call, field, key, known) {
+  const others = known.length > 0 ? `valid names are ${known.join(', ')}` : 'it has no options';
+  const remedy = UNSUPPORTED.get(key) ?? NOT_FOR_WRITES.get(key) ?? others;
+  return invalid(`${field}.${key}: not supported by ${call}; ${remedy}`);
+}
+
+/**
+ * @param {string} call
+ * @param {unknown} value
+ */
+function surplusError(call, value, remedy = 'remove it') {
+  return invalid(`${call}: surplus argument (${kindOf(value)}); ${remedy}`);
+}
+
+/**
+ * Whether the last arguments are the key and the collection that `map` and `forEach` pass.
+ * @param {unknown[]} given
+ */
+function isFromIteration(given) {
+  if (given.length < 2) return false;
+  const [key, collection] = given.slice(-2);
+  if (Array.isArray(collection)) return typeof key === 'number' && key in collection;
+  return (isSet(collection) || isMap(collection)) && collection.has(key);
+}
+
+/**
+ * An instance of a class must have one of the options. Otherwise it is something else, such as a
+ * transaction or a signal, whose content would be ignored.
+ * @param {unknown} value
+ * @param {readonly string[]} known
+ */
+function isOptions(value, known) {
+  if (typeof value !== 'object' || value === null) return false;
+  if (isPlain(value)) return true;
+  // Built-in types have methods with the names of options, such as `at` and `keys`.
+  return ['Object', 'AbortController'].includes(tagOf(value)) && known.some((key) => key in value);
+}
+
+/** Also true for the objects of another realm, as in a test under jest. @param {unknown} value */
+function isPlain(value) {
+  if (typeof value !== 'object' || value === null) return false;
+  const parent = Object.getPrototypeOf(value);
+  return parent === Object.prototype || parent === null || Object.getPrototypeOf(parent) === null;
 }
 
 exports.bytes = bytes;
@@ -355,17 +432,21 @@ exports.flag = flag;
 exports.int64 = int64;
 exports.integer = integer;
 exports.invalid = invalid;
+exports.isFromIteration = isFromIteration;
 exports.kindOf = kindOf;
-exports.lenientOptions = lenientOptions;
 exports.member = member;
 exports.milliseconds = milliseconds;
 exports.name = name;
 exports.noOptions = noOptions;
+exports.noSurplus = noSurplus;
 exports.options = options;
 exports.pairs = pairs;
 exports.positive = positive;
+exports.readOptions = readOptions;
 exports.signal = signal;
+exports.surplusError = surplusError;
 exports.text = text;
 exports.texts = texts;
 exports.time = time;
+exports.writeOptions = writeOptions;
 exports.wrong = wrong;

@@ -202,7 +202,7 @@ class Lease {
    */
   async run(work, ...surplus) {
     checkWork(work);
-    check.noOptions('lease.run', surplus);
+    check.noSurplus('lease.run', surplus);
     this.#mustBeHeld();
     const { signal } = this;
     const lost = new Promise((_, reject) => {

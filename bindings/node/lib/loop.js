@@ -37,7 +37,6 @@ const { RING_ARG_RELEASE, RING_ARG_WAIT_FOR_CANCELLED } = constants;
  * @property {(error: unknown) => Arg[]} toFailure
  * @property {(error: unknown) => boolean} [mayBeCancellation] whether the job's cancellation may
  *   have caused a handler's error, by refusing its ack
- * @property {(options: object) => void} checkStop checks the names of the options of `stop`
  */
 
 const nothing = () => undefined;
@@ -133,7 +132,7 @@ class Loop {
    */
   async stop(options) {
     // As a callback of `process.on` or `map`, this method receives other values.
-    if (options?.constructor === Object) this.#role.checkStop(options);
+    if (options?.constructor === Object) check.options(options, ['timeout']);
     const timeout = options?.timeout;
     if (timeout !== undefined) check.time('timeout', timeout);
     const args = /** @type {Arg[]} */ ([[RING_ARG_STOP_WITHIN, toNanos(timeout)]]);

@@ -143,12 +143,14 @@ function openError([status, text, cause = 0], signal) {
 /**
  * Opens a node and waits until it is up.
  * @param {import('../index.js').Options} [given]
+ * @param {unknown[]} surplus
  * @returns {Promise<RingNode>}
  */
-function open(given) {
+function open(given, ...surplus) {
   const origin = capture();
   return new Promise((resolve, reject) => {
     const options = readOptions(given);
+    check.noSurplus('open', surplus);
     const signal = options.signal;
     if (signal?.aborted) throw cancelled('open', signal);
     const calls = new Calls(options.name, options.timeout);
@@ -494,7 +496,7 @@ class RingNode extends Topics {
 
   /** @param {string} name @param {unknown[]} surplus */
   partition(name, ...surplus) {
-    check.noOptions('node.partition', surplus);
+    check.noSurplus('node.partition', surplus);
     return new Partition(this.#calls, name);
   }
 
@@ -533,19 +535,19 @@ class RingNode extends Topics {
    * @param {unknown[]} surplus
    */
   semaphore(name, permits, ...surplus) {
-    check.noOptions('node.semaphore', surplus);
+    check.noSurplus('node.semaphore', surplus);
     return new Semaphore(this.#calls, name, permits);
   }
 
   /** @param {string} name @param {unknown[]} surplus */
   lock(name, ...surplus) {
-    check.noOptions('node.lock', surplus);
+    check.noSurplus('node.lock', surplus);
     return new Lock(this.#calls, name);
   }
 
   /** @param {string} name @param {unknown[]} surplus */
   election(name, ...surplus) {
-    check.noOptions('node.election', surplus);
+    check.noSurplus('node.election', surplus);
     return new Election(this.#calls, name);
   }
 
@@ -609,7 +611,7 @@ class RingNode extends Topics {
    * @returns {this}
    */
   handle(what, handler, ...surplus) {
-    check.noOptions('node.handle', typeof what === 'function' ? [handler] : surplus);
+    check.noSurplus('node.handle', typeof what === 'function' ? [handler, ...surplus] : surplus);
     if (typeof what === 'function') this.#handlers.add(undefined, /** @type {Handler} */ (what));
     else this.#handlers.add(what, /** @type {Handler} */ (handler));
     return this;

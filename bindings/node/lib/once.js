@@ -4,6 +4,7 @@
 
 const { createHash } = require('node:crypto');
 const addon = require('./addon.js');
+const check = require('./check.js');
 const { closingOf, open } = require('./node.js');
 const { read } = require('./options.js');
 const simulated = require('./simulated.js');
@@ -27,10 +28,12 @@ const ENTRIES = Symbol.for(`libring.openOnce.${addon.version}`);
 /**
  * Opens a node, unless this thread has one with the same options.
  * @param {Options} [given]
+ * @param {unknown[]} surplus
  * @returns {Promise<RingNode>}
  */
-function openOnce(given) {
+function openOnce(given, ...surplus) {
   try {
+    check.noSurplus('openOnce', surplus);
     return use(given).opened;
   } catch (error) {
     return Promise.reject(error);

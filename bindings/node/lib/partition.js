@@ -248,7 +248,8 @@ class Partition {
     const expiry = expiryOf(options);
     if (expiry && value === undefined) throw check.invalid(`options: ${NO_EXPIRY}`);
     const more = { ...check.expectation(expect), ...flattenExpiry(expiry) };
-    const flags = ('value' in expect ? RING_IF_VALUE : 0) | (value === undefined ? RING_REMOVE : 0);
+    const flags =
+      (more.compare === undefined ? 0 : RING_IF_VALUE) | (value === undefined ? RING_REMOVE : 0);
     const operation = { ...CAS, flags: flags | ((expiry?.flags ?? 0) << 16) };
     const set = value === undefined ? undefined : check.bytes('value', value);
     return this.#calls.run(operation, options, this.name, check.bytes('key', key), set, more);

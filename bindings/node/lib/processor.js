@@ -110,7 +110,6 @@ function roleOf(calls) {
     call: 'node.processor',
     toRun: (record) => new BatchRun(record.id, new Claim(calls, record)),
     toFailure,
-    checkStop: (options) => check.lenientOptions('processor.stop', options, ['timeout']),
   };
 }
 

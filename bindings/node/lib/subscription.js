@@ -62,7 +62,7 @@ class Subscription {
 
   /** Removes the subscription. @param {import('./calls.js').CallOptions} [options] */
   async cancel(options) {
-    check.lenientOptions('subscription.cancel', options, ['timeout', 'signal']);
+    check.writeOptions('subscription.cancel', options, ['timeout', 'signal']);
     this.#end.abort();
     this.#calls.consumers.delete(this.#drop);
     if (this.#signal) abort.forget(this.#signal, this.#drop);

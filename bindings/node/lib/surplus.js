@@ -1,42 +1,53 @@
 // @ts-check
 'use strict';
-// Warns about an object after the options of a call, which JavaScript would silently drop.
+// Refuses an argument after the options of a call, which JavaScript would silently drop.
 
-const { warnOnce } = require('./warn.js');
+const { isAsyncFunction } = require('node:util/types');
+const check = require('./check.js');
 
 /** Captures the parameters of a method whose last one is `options`. */
 const PARAMETERS = /^(?:async )?\w+\(([^()]*\boptions\b[^(),]*)\)/;
+/** Methods that return no promise, and so must throw. An async method may have the same name. */
+const SYNCHRONOUS = new Set([
+  ...['add', 'append', 'increment', 'put'],
+  ...['level', 'members', 'proc', 'queue', 'transaction'],
+  ...['children', 'jobs', 'keys', 'observe', 'range', 'revrange', 'scan', 'tail', 'watch'],
+]);
 
 /**
  * Adds the check to each method of a class whose last parameter is named `options`.
  * @param {{ prototype: any }} type
  */
-function warnOfSurplus({ prototype }) {
+function refuseSurplus({ prototype }) {
   for (const [name, { value }] of Object.entries(Object.getOwnPropertyDescriptors(prototype))) {
     const parameters = typeof value === 'function' && PARAMETERS.exec(String(value))?.[1];
     if (!parameters) continue;
     const names = parameters.split(',').map((it) => it.split('=')[0].trim());
-    const remedy = name === 'add' ? '; a job has no name, so put one into its data' : '';
-    const text = `${name}(${names.join(', ')}): an object after the options is ignored`;
-    prototype[name] = checked(value, names.length, text + remedy);
+    prototype[name] = checked(value, names);
   }
 }
 
 /**
- * Only a plain object counts, because a callback of `map` also receives an index and an array.
  * @param {Function} method
- * @param {number} count the number of its parameters
- * @param {string} warning
+ * @param {string[]} parameters
  */
-function checked(method, count, warning) {
+function checked(method, parameters) {
+  const { name, length } = method;
+  const count = parameters.length;
+  const signature = `${name}(${parameters.join(', ')})`;
+  const remedy = name === 'add' ? 'a job has no name, so put one into its data' : undefined;
+  const isSynchronous = SYNCHRONOUS.has(name) && !isAsyncFunction(method);
+
   /** @this {unknown} @param {any[]} given */
   function call(...given) {
-    for (let index = count; index < given.length; index++)
-      if (given[index]?.constructor?.name === 'Object') warnOnce(warning);
-    return method.apply(this, given);
+    if (given.length <= count || check.isFromIteration(given)) return method.apply(this, given);
+    const surplus = given.slice(count).find((value) => value !== undefined && value !== null);
+    if (surplus === undefined) return method.apply(this, given);
+    const error = check.surplusError(signature, surplus, remedy);
+    if (isSynchronous) throw error;
+    return Promise.reject(error);
   }
-  const { name, length } = method;
   return Object.defineProperties(call, { name: { value: name }, length: { value: length } });
 }
 
-exports.warnOfSurplus = warnOfSurplus;
+exports.refuseSurplus = refuseSurplus;

@@ -233,7 +233,7 @@ class Topic {
    * @param {unknown[]} surplus
    */
   existingProc(name, ...surplus) {
-    check.noOptions('topic.existingProc', surplus);
+    check.noSurplus('topic.existingProc', surplus);
     return new Proc(this.#calls, this.name, name);
   }
 

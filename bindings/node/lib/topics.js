@@ -28,7 +28,7 @@ class Topics extends EventEmitter {
    * @param {unknown[]} surplus
    */
   topic(name, ...surplus) {
-    check.noOptions('node.topic', surplus);
+    check.noSurplus('node.topic', surplus);
     return new Topic(this.#calls, name);
   }
 
@@ -146,8 +146,10 @@ class Topics extends EventEmitter {
    * @param {string} name
    * @param {import('../index.js').ProcessorOptions} options
    * @param {unknown} handler
+   * @param {unknown[]} surplus
    */
-  processor(name, options, handler) {
+  async processor(name, options, handler, ...surplus) {
+    check.noSurplus('node.processor', surplus);
     return processor(this.#calls, name, options, handler);
   }
 }

@@ -127,7 +127,7 @@ class Transaction {
    * @returns {Promise<Buffer | undefined>}
    */
   async get(partition, key, ...surplus) {
-    check.noOptions('transaction.get', surplus);
+    check.noSurplus('transaction.get', surplus);
     const step = this.#step(RING_STEP_EXPECT, partition, key);
     const place = placeOf(step);
     if (this.#changes.has(place)) return copyOf(this.#changes.get(place)?.value);
@@ -197,7 +197,7 @@ class Transaction {
    * @param {import('../index.js').Expiry} [options]
    */
   put(partition, key, value, options) {
-    check.lenientOptions('transaction.put', options, EXPIRY);
+    check.writeOptions('transaction.put', options, EXPIRY);
     const step = this.#step(RING_STEP_PUT, partition, key);
     step.value = owned('value', value);
     step.write = expiryOf(options);
@@ -213,7 +213,7 @@ class Transaction {
    * @param {unknown[]} surplus
    */
   delete(partition, key, ...surplus) {
-    check.noOptions('transaction.delete', surplus);
+    check.noSurplus('transaction.delete', surplus);
     const step = this.#step(RING_STEP_DELETE, partition, key);
     this.#changes.set(placeOf(step), step);
   }
@@ -223,10 +223,10 @@ class Transaction {
    * @param {string} partition
    * @param {Bytes} key
    * @param {number | bigint} [by]
-   * @param {import('../index.js').IncrementBounds} [bounds]
+   * @param {import('../index.js').IncrementBounds} [options]
    */
-  increment(partition, key, by = 1, bounds = undefined) {
-    const { min, max } = check.options(bounds, ['min', 'max']);
+  increment(partition, key, by = 1, options = undefined) {
+    const { min, max } = check.options(options, ['min', 'max']);
     const step = this.#step(RING_STEP_INCREMENT, partition, key);
     step.args = [
       [RING_ARG_AMOUNT, check.int64('by', by)],
@@ -245,8 +245,10 @@ class Transaction {
    * @param {string} partition
    * @param {Bytes} key
    * @param {import('./partition.js').Expect} expect
+   * @param {unknown[]} surplus
    */
-  expect(partition, key, expect) {
+  expect(partition, key, expect, ...surplus) {
+    check.noSurplus('transaction.expect', surplus);
     const step = this.#step(RING_STEP_EXPECT, partition, key);
     const { expect: revision, compare } = check.expectation(expect);
     if (compare === undefined) this.#stated.push({ ...step, expect: revision });
@@ -256,8 +258,10 @@ class Transaction {
   /**
    * Releases a lease as part of the commit, which succeeds only if the lease is still held.
    * @param {Lease} lease
+   * @param {unknown[]} surplus
    */
-  release(lease) {
+  release(lease, ...surplus) {
+    check.noSurplus('transaction.release', surplus);
     if (!(lease instanceof Lease)) throw check.wrong('lease', 'a Lease', lease);
     this.releaseAs(lease.name, lease.holder, lease.token);
   }
@@ -267,16 +271,20 @@ class Transaction {
    * @param {string} name
    * @param {string} holder
    * @param {number} token
+   * @param {unknown[]} surplus
    */
-  releaseAs(name, holder, token) {
+  releaseAs(name, holder, token, ...surplus) {
+    check.noSurplus('transaction.releaseAs', surplus);
     this.#addLease(RING_STEP_RELEASE, name, holder, token);
   }
 
   /**
    * Adds the condition that a lease is still held, and keeps the lease.
    * @param {Lease} lease
+   * @param {unknown[]} surplus
    */
-  expectHeld(lease) {
+  expectHeld(lease, ...surplus) {
+    check.noSurplus('transaction.expectHeld', surplus);
     if (!(lease instanceof Lease)) throw check.wrong('lease', 'a Lease', lease);
     this.expectHeldAs(lease.name, lease.holder, lease.token);
   }
@@ -286,8 +294,10 @@ class Transaction {
    * @param {string} name
    * @param {string} holder
    * @param {number} token
+   * @param {unknown[]} surplus
    */
-  expectHeldAs(name, holder, token) {
+  expectHeldAs(name, holder, token, ...surplus) {
+    check.noSurplus('transaction.expectHeldAs', surplus);
     this.#addLease(RING_STEP_EXPECT_HELD, name, holder, token);
   }
 
@@ -298,7 +308,7 @@ class Transaction {
    * @param {import('../index.js').RecordOptions} [options]
    */
   append(topic, body, options) {
-    check.lenientOptions('transaction.append', options, DELIVERY);
+    check.writeOptions('transaction.append', options, DELIVERY);
     const step = this.#step(RING_STEP_APPEND, check.name('topic', topic), '');
     const write = deliveryOf(options);
     this.#addRecord(step, toBody(body), write);
@@ -320,8 +330,10 @@ class Transaction {
   /**
    * Completes a job, or acks a claim, at commit time. The commit fails if the claim has ended.
    * @param {string | { token: string }} job a job, or the token of a claim
+   * @param {unknown[]} surplus
    */
-  ack(job) {
+  ack(job, ...surplus) {
+    check.noSurplus('transaction.ack', surplus);
     this.#mustBeOpen();
     const token = typeof job === 'object' ? (job?.token ?? job) : job;
     const key = Buffer.from(check.text('token', token));
@@ -334,7 +346,7 @@ class Transaction {
    * @param {unknown[]} surplus
    */
   async commit(...surplus) {
-    check.noOptions('transaction.commit', surplus);
+    check.noSurplus('transaction.commit', surplus);
     if (this.#isLent) throw misuse('`transact` commits its transaction itself');
     const stale = await this.#commit();
     if (stale) throw stale;

@@ -7,7 +7,6 @@ const { constants } = require('./addon.js');
 const check = require('./check.js');
 const { toHeaders } = require('./fields.js');
 const { toBody } = require('./log.js');
-const { warnOnce } = require('./warn.js');
 
 const { RING_WHILE_UP, RING_KEEP_TTL, RING_DELAYED } = constants;
 
@@ -95,9 +94,8 @@ function timeOf(field, given, relative) {
     throw check.wrong(field, 'a valid Date, or milliseconds since 1970', given);
   if (time > 0 && time < AT_MIN) {
     const problem = `expected milliseconds since 1970, got ${time}, which may be seconds`;
-    if (!isDate(given)) throw check.invalid(`${field}: ${problem}`);
-    const remedy = `\`new Date\` takes milliseconds, or use \`${relative}\``;
-    warnOnce(`${field}: a Date before 1973 is due at once; ${remedy}`);
+    const subject = isDate(given) ? 'a Date before 1973; `new Date` ' : '';
+    throw check.invalid(`${field}: ${subject}${problem}; for a duration, use \`${relative}\``);
   }
   // The library reads 0 as "none".
   return Math.max(1, Math.ceil(time));

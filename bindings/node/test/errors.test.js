@@ -45,7 +45,7 @@ test('a wrong option is a TypeError that names the field', async () => {
   }
   await assert.rejects(open(any('memory')), {
     name: 'TypeError',
-    message: /^options: expected an object/,
+    message: /^options: expected a plain object/,
   });
 });
 

@@ -60,12 +60,22 @@ test('a lone surrogate causes a warning', async (t) => {
   assert.deepEqual(seen(), [`key: ${problem}`, `dedupe: ${problem}`]);
 });
 
-test('a Date that was made from seconds causes a warning', async (t) => {
-  const topic = (await openOne(t)).topic('t');
-  const seen = warnings(t);
-  for (const at of [new Date(0), new Date(Date.now() - 1000)]) await topic.commit('a', { at });
-  assert.deepEqual(seen(), []);
+test('a Date that was made from seconds is refused', async (t) => {
+  const node = await openOne(t);
+  const [topic, p] = [node.topic('t'), node.partition('p')];
+  for (const at of [new Date(0), 0, new Date(Date.now() - 1000)]) await topic.commit('a', { at });
+  await p.put('gone', 'v', { expiresAt: new Date(0) });
 
-  await topic.commit('a', { at: new Date(Date.now() / 1000) });
-  assert.match(seen().join(), /^at: .* due at once.*`delay`/);
+  const at = new Date(Date.now() / 1000);
+  const calls = [
+    () => topic.commit('a', { at }),
+    () => node.queue('q').add('a', { at }),
+    () => p.put('k', 'v', { expiresAt: at }),
+    () => p.increment('k', 1, { expiresAt: at }),
+    () => p.batch([{ type: 'put', key: 'k', value: 'v', expiresAt: at }]),
+    () => node.transact((transaction) => transaction.put('p', 'k', 'v', { expiresAt: at })),
+  ];
+  await p.put('k', '1');
+  for (const call of calls) await assert.rejects(call, /^TypeError: .* before 1973.*may be seconds/);
+  assert.equal((await p.get('k'))?.text(), '1');
 });

@@ -6,7 +6,8 @@ const assert = require('node:assert/strict');
 const { hostname } = require('node:os');
 const { test } = require('node:test');
 const { setImmediate: nextTurn } = require('node:timers/promises');
-const { open } = require('../index.js');
+const vm = require('node:vm');
+const { open, openOnce, recover, restore } = require('../index.js');
 const { neighbours, openOne, warnings } = require('./nodes.js');
 
 test('calls reject non-object options, `EX`, `PX`, and a misplaced `ttl` or `delay`', async (t) => {
@@ -64,26 +65,126 @@ test('calls reject non-object options, `EX`, `PX`, and a misplaced `ttl` or `del
   assert.deepEqual([await p.get(key), await topic.length()], [undefined, 1]);
 });
 
-test('another unknown option warns once, and the call works', async (t) => {
+test('an unknown option of a read warns once, and the call works', async (t) => {
   /** @type {any} */
   const node = await openOne(t);
   const seen = warnings(t);
   const p = node.partition('p');
   await p.put('k', 'v', { ttl: 60_000, timeout: 60_000, delay: undefined });
   await p.get('k', null);
-  ['a', 'b'].map(node.topic, node);
   assert.deepEqual(seen(), []);
   for (let round = 0; round < 2; round++) {
     assert.equal(String((await p.get('k', { valueEncoding: 'json' })).value), 'v');
     await p.get('k', new AbortController().signal);
-    node.lock('door', { lease: 1000 });
   }
-  const expected = /^get: .*valueEncoding.*\nget: .*AbortSignal.*\nnode.lock: options.lease.*$/;
-  assert.match(seen().join('\n'), expected);
-  await p.put('k', 'v', { at: 1, dedupe: true });
-  await p.delete('k', { keepTtl: true });
-  assert.match(seen().join('\n'), /options.at .*\n.*options.dedupe .*\n.*options.keepTtl /);
-  await assert.rejects(node.lock('door').acquire({ leese: 1 }), TypeError);
+  assert.match(seen().join('\n'), /^get: .*valueEncoding.*\nget: .*AbortSignal.*$/);
+});
+
+test('a write refuses what it would ignore, and changes nothing', async (t) => {
+  /** @type {any} */
+  const node = await openOne(t);
+  const [p, topic, queue] = [node.partition('p'), node.topic('t'), node.queue('q')];
+  const revision = await p.put('k', 'old');
+  await topic.commit('x');
+  const [proc, jobs] = [topic.proc('work'), node.semaphore('jobs', 1)];
+  const [claim, lease] = [await proc.claim(), await node.lock('door').acquire()];
+  const [log, transaction] = [{ topic: 't', body: 'x' }, node.transaction()];
+  /** @type {[self: any, names: string, ...args: unknown[]][]} */
+  const writes = [
+    [p, 'put', 'k', 'new'],
+    [p, 'delete', 'k'],
+    [p, 'increment', 'n', 1],
+    [p, 'compareAndSet', 'k', { revision }, 'new'],
+    [p, 'batch', [{ type: 'delete', key: 'k' }]],
+    [p, 'clear'],
+    [topic, 'commit commitAll', ['x']],
+    [topic, 'retain delete'],
+    [proc, 'create disable resume destroy'],
+    [claim, 'ack reclaim giveBack'],
+    [claim, 'ackCommit', log],
+    [jobs, 'create destroy acquire tryAcquire'],
+    [jobs, 'release', 'me', 1],
+    [lease, 'run', assert.fail],
+    [queue, 'add', {}],
+    [queue, 'pause configure destroy'],
+    [node, 'commit', log],
+    [node, 'ack', claim.token],
+    [node, 'setReplication', 1],
+    [node, 'partition topic lock election queue', 'name'],
+    [node, 'handle', 'route', assert.fail],
+    [node, 'fire request', 'k', 'route', 'body'],
+    [node, 'transact', assert.fail],
+    [node, 'processor', 'other', { from: 't' }, assert.fail],
+    [transaction, 'put', 'p', 'k', 'new'],
+    [transaction, 'delete increment', 'p', 'k'],
+    [transaction, 'expect', 'p', 'k', { absent: true }],
+    [transaction, 'append', 't', 'x'],
+    [transaction, 'release expectHeld', lease],
+    [transaction, 'ack', claim.token],
+    [transaction, 'commit'],
+  ];
+  const unknown = [{ NX: true }, { revision }, { TTL: 5 }, { expiresIn: 5 }];
+  const notPlain = [new Date(), new Map(), Promise.resolve(), AbortSignal.abort(), transaction, []];
+  const surplus = [{ NX: true }, 'NX', 5, assert.fail].map((value) => [undefined, {}, value]);
+  const refused = { name: 'TypeError', code: 'RING_INVALID' };
+  for (const [self, names, ...args] of writes)
+    for (const name of names.split(' '))
+      for (const more of [...[...unknown, ...notPlain].map((value) => [value]), ...surplus])
+        await assert.rejects(async () => self[name](...args, ...more), refused, name);
+
+  await assert.rejects(p.put('k', 'new', { NX: true }), /options\.NX: .*`compareAndSet`/);
+  await assert.rejects(p.batch([{ type: 'delete', key: 'k', revision }]), /changes\[0\]\.revision/);
+  await assert.rejects(p.compareAndSet('k', { revision, owner: 'ada' }), /expect\.owner/);
+  await assert.rejects(p.compareAndSet('k', { revision, absent: true }), /expect\.absent/);
+  await assert.rejects(p.compareAndSet('k', { revision, value: 'old' }), /expect\.revision/);
+  await assert.rejects(node.commit({ ...log, key: 'k' }), /logs\.key/);
+  assert.throws(() => lease.release({ force: true }), refused);
+  assert.deepEqual(await transaction.commit(), []);
+  const state = [(await p.info()).keys, (await p.get('k')).revision, await topic.length()];
+  assert.deepEqual([...state, await node.queues(), lease.isHeld], [1, revision, 1, [], true]);
+  await claim.ack();
+});
+
+test('the result of a read, as a condition, compares its revision', async (t) => {
+  const p = (await openOne(t)).partition('p');
+  await p.put('k', 'same');
+  const stale = await p.get('k');
+  await p.put('k', 'same');
+  const fresh = await p.get('k');
+  assert.ok(stale && fresh);
+  assert.equal((await p.compareAndSet('k', stale, 'new')).swapped, false);
+  assert.equal((await p.compareAndSet('k', fresh, 'new')).swapped, true);
+});
+
+test('`open` refuses options that are no plain object, and a second set of options', async () => {
+  const options = { memory: true };
+  for (const call of /** @type {Function[]} */ ([open, openOnce])) {
+    for (const given of [Promise.resolve(options), new Map(Object.entries(options)), []])
+      await assert.rejects(call(given), /^TypeError: options: expected a plain object/);
+    await assert.rejects(call(options, { cluster: 'shop' }), /options\.cluster: not supported/);
+  }
+  for (const call of /** @type {Function[]} */ ([restore, recover]))
+    await assert.rejects(call([], {}, { cluster: 'shop' }), /options\.cluster: not supported/);
+});
+
+test('options may be an instance of a class, and methods may be callbacks', async (t) => {
+  /** @type {any} */
+  const node = await openOne(t);
+  const p = node.partition('p');
+  class Expiry {
+    ttl = 60_000;
+  }
+  for (const options of [new Expiry(), Object.create({ ttl: 60_000 }), vm.runInNewContext('({})')])
+    await p.put('a', 'v', options);
+  await p.put('b', 'v', new AbortController(), undefined);
+  assert.equal(['a', 'b'].map(node.topic, node)[1].name, 'b');
+
+  const transaction = node.transaction();
+  ['a'].forEach(transaction.delete.bind(transaction, 'p'));
+  new Set(['b']).forEach(transaction.delete.bind(transaction, 'p'));
+  await transaction.commit();
+  assert.equal((await p.info()).keys, 0);
+  assert.equal(await (await node.lock('door').acquire()).release('SIGTERM', 15), true);
 });
 
 test('`electionTimeout` is in milliseconds, and the library checks its range', async (t) => {
@@ -195,27 +296,15 @@ test('a member has the zone that it was opened with', async (t) => {
   assert.equal(node.members()[0].zone, 'east');
 });
 
-test('an object after the options causes one warning', async (t) => {
+test('an argument after the options fails a call as its other errors do', async (t) => {
   /** @type {any} */
   const node = await openOne(t);
-  const seen = warnings(t);
-  const queue = node.queue('q');
-  const late = { delay: 1000 };
-  for (const name of ['a', 'b']) await queue.add(name, {}, late);
-  assert.deepEqual(seen(), [
-    'add(data, options): an object after the options is ignored; ' +
-      'a job has no name, so put one into its data',
-  ]);
-
-  await node.transact((/** @type {any} */ it) => it.add(queue, 'name', {}, late));
-  await queue.key('k').pause(undefined, late);
-  await node.queues({}, late);
-  await node.partition('p').increment('k', 1, {}, late);
-  await node.lock('l').run(() => {}, {}, late);
-  const calls = seen().map((text) => text.split('(')[0]);
-  assert.deepEqual(calls, ['add', 'pause', 'queues', 'increment', 'run']);
-
-  await node.partition('p').increment('k', 1, {});
-  await queue.status(undefined, 0, []);
-  assert.deepEqual(seen(), []);
+  const [queue, late] = [node.queue('q'), { delay: 1000 }];
+  const message =
+    'add(data, options): surplus argument (Object); a job has no name, so put one into its data';
+  await assert.rejects(queue.add('name', {}, late), { message });
+  await assert.rejects(queue.key('k').pause(undefined, late), /pause\(options\): surplus/);
+  await assert.rejects(node.commit([], {}, late), /surplus/);
+  assert.throws(() => node.transaction().add(queue, 'name', {}, late), /surplus/);
+  assert.throws(() => node.partition('p').scan({}, late), /surplus/);
 });

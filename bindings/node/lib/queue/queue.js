@@ -251,11 +251,12 @@ class Queue {
 
   /**
    * @param {string} key
-   * @param {unknown} [surplus]
+   * @param {unknown[]} surplus
    */
-  key(key, surplus) {
-    if (surplus?.constructor === Object)
+  key(key, ...surplus) {
+    if (surplus[0]?.constructor === Object)
       throw check.invalid('options: `key` takes none; pass them to its `configure`');
+    check.noSurplus('queue.key', surplus);
     return new QueueKey(this.#target, check.text('key', key));
   }
 

@@ -126,7 +126,6 @@ async function work(target, handler, options) {
     toPostponement,
     toFailure: toJobFailure,
     mayBeCancellation: (error) => traceOf(error).isFenced === true,
-    checkStop: (given) => void check.options(given, ['timeout']),
   };
   const worker = new Worker(calls, role, runners, check.callable('onError', onError ?? warn));
   await Loop.start(worker, name, { args });
