@@ -218,7 +218,8 @@ export class Partition {
   increment(key: Bytes, by: bigint, options?: IncrementOptions): Promise<bigint>;
   /**
    * Adds `by` (default: 1) to a key whose value is a decimal 64-bit integer, and returns the sum.
-   * An absent key counts as 0. For sums beyond 2^53, pass a bigint.
+   * An absent key counts as 0. A sum beyond 2^53 is returned as a bigint, despite this type. If a
+   * counter can grow that large, pass a bigint.
    *
    * It fails with `RING_NOT_INTEGER` for any other value, and with `RING_OVERFLOW` if the sum
    * exceeds 64 bits. After an unknown outcome, a retry may add twice.

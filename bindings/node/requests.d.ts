@@ -109,4 +109,6 @@ export type Handler = (request: Incoming, response: Answer) => unknown;
  * Fields that a request must have in its headers, or in a JSON body that is not streamed, such as
  * `{ cmd: 'add', type: /^user/ }`. A RegExp matches strings.
  */
-export type Pattern = { [field: string]: string | number | boolean | null | RegExp | Pattern };
+export type Pattern = {
+  [field: string]: string | number | bigint | boolean | null | RegExp | Pattern;
+};

@@ -15,7 +15,10 @@ export interface CallOptions {
 
 /** Controls how `json()` parses a value. */
 export interface JsonOptions {
-  /** Returns integers beyond 2^53 as bigints. By default they are rounded, with a warning. */
+  /**
+   * Whether integers beyond 2^53 become bigints, or are rounded to numbers. By default they become
+   * bigints, unless JavaScript can have written all of them from numbers.
+   */
   bigint?: boolean | undefined;
 }
 
@@ -31,7 +34,13 @@ export interface Decodable {
 
 /** A value that is sent or stored as JSON. */
 export type JsonValue =
-  string | number | boolean | null | readonly JsonValue[] | { readonly [name: string]: unknown };
+  | string
+  | number
+  | bigint
+  | boolean
+  | null
+  | readonly JsonValue[]
+  | { readonly [name: string]: unknown };
 
 /** The headers of a request, a record or a job. An array or a map fixes their order. */
 export type Headers =

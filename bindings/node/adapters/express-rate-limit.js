@@ -7,6 +7,7 @@
 
 const check = require('../lib/check.js');
 const { Source } = require('./source.js');
+const { encodeText } = require('./text.js');
 
 /** @typedef {import('./express-rate-limit.js').Usage} Usage */
 
@@ -44,16 +45,17 @@ class RingStore {
     if (window === undefined)
       throw check.invalid('increment: the store has no window; pass it to `rateLimit` first');
     const client = String(key);
+    const counter = encodeText(client);
     const counters = await this.#counters();
     const expiresAt = Date.now() + window;
-    let totalHits = await counters.increment(client, 1, { expiresAt });
-    let lifetime = await counters.ttl(client);
+    let totalHits = await counters.increment(counter, 1, { expiresAt });
+    let lifetime = await counters.ttl(counter);
 
     if (totalHits === 1 && (!lifetime || Date.now() >= expiresAt)) {
       // A failover has delayed the hit beyond its own window, so its counter expired at once. All
       // such hits would count as the first. A `ttl` begins only when the write is applied.
-      totalHits = await counters.increment(client, 1, { ttl: window });
-      lifetime = await counters.ttl(client);
+      totalHits = await counters.increment(counter, 1, { ttl: window });
+      lifetime = await counters.ttl(counter);
     }
 
     const resetTime = endOf(lifetime);
@@ -74,7 +76,7 @@ class RingStore {
     const timer = setTimeout(() => ended.abort(), Math.min(left, TIMER_MAX));
     try {
       const counters = await this.#counters();
-      await counters.increment(client, -1, { expiresAt: PAST, signal: ended.signal });
+      await counters.increment(encodeText(client), -1, { expiresAt: PAST, signal: ended.signal });
     } catch (error) {
       if (!ended.signal.aborted) throw error;
     } finally {
@@ -84,15 +86,15 @@ class RingStore {
 
   /** @param {string} key @returns {Promise<Usage | undefined>} */
   async get(key) {
-    const client = String(key);
+    const counter = encodeText(String(key));
     const counters = await this.#counters();
-    const [found, lifetime] = await Promise.all([counters.get(client), counters.ttl(client)]);
+    const [found, lifetime] = await Promise.all([counters.get(counter), counters.ttl(counter)]);
     return found && lifetime && { totalHits: Number(found.text()), resetTime: endOf(lifetime) };
   }
 
   /** @param {string} key */
   async resetKey(key) {
-    await (await this.#counters()).delete(String(key));
+    await (await this.#counters()).delete(encodeText(String(key)));
   }
 
   async resetAll() {

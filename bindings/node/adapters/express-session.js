@@ -5,6 +5,7 @@
 const check = require('../lib/check.js');
 const { requirePeer } = require('../lib/peer.js');
 const { Source } = require('./source.js');
+const { decodeText, encodeText } = require('./text.js');
 
 /** @type {typeof import('express-session')} */
 const { Store } = requirePeer('express-session', 'libring/express-session');
@@ -51,19 +52,20 @@ class RingStore extends Store {
   /** @param {string} id @param {Callback} [callback] */
   get(id, callback) {
     return respond(callback, async () => {
-      const found = await (await this.#partitionOf(id)).get(id);
-      return found ? this.#serializer.parse(found.text()) : null;
+      const found = await (await this.#partitionOf(id)).get(encodeText(id));
+      return found ? this.#serializer.parse(decodeText(found.value)) : null;
     });
   }
 
   /** @param {string} id @param {SessionData} session @param {Callback} [callback] */
   set(id, session, callback) {
     return respond(callback, async () => {
-      const value = this.#serializer.stringify(session);
+      const key = encodeText(id);
+      const value = encodeText(this.#serializer.stringify(session));
       const expiresAt = this.#disableTTL ? undefined : this.#expiryOf(session);
       const partition = await this.#partitionOf(id);
-      if (expiresAt !== undefined && expiresAt <= Date.now()) await partition.delete(id);
-      else await partition.put(id, value, { expiresAt });
+      if (expiresAt !== undefined && expiresAt <= Date.now()) await partition.delete(key);
+      else await partition.put(key, value, { expiresAt });
     });
   }
 
@@ -74,22 +76,23 @@ class RingStore extends Store {
       const partition = await this.#partitionOf(id);
       const expiresAt = Math.max(this.#expiryOf(session), Date.now());
       const lifetime = expiresAt - Date.now();
-      const stored = await partition.ttl(id);
+      const key = encodeText(id);
+      const stored = await partition.ttl(key);
       if (!stored || Math.abs(lifetime - stored.left) < lifetime * TOUCH_SHARE) return;
 
-      const found = await partition.get(id);
+      const found = await partition.get(key);
       if (!found) return;
-      const current = await this.#serializer.parse(found.text());
-      const value = this.#serializer.stringify({ ...current, cookie: session.cookie });
+      const current = await this.#serializer.parse(decodeText(found.value));
+      const value = encodeText(this.#serializer.stringify({ ...current, cookie: session.cookie }));
       // A put would undo a logout, or another change, that has happened since the get.
-      await partition.compareAndSet(id, { revision: found.revision }, value, { expiresAt });
+      await partition.compareAndSet(key, { revision: found.revision }, value, { expiresAt });
     });
   }
 
   /** @param {string} id @param {Callback} [callback] */
   destroy(id, callback) {
     const done = respond(callback, async () => {
-      await (await this.#partitionOf(id)).delete(id);
+      await (await this.#partitionOf(id)).delete(encodeText(id));
     });
     // `request.session.destroy()` drops the promise, and a failed logout must be visible.
     if (!callback) done.catch((error) => warnOfFailedDestroy(error));
@@ -132,7 +135,7 @@ class RingStore extends Store {
     const results = [];
     for (const partition of await this.#partitions())
       for await (const item of partition.scan())
-        results.push(await convert(String(item.key), item.text()));
+        results.push(await convert(decodeText(item.key), decodeText(item.value)));
     return results;
   }
 
@@ -149,7 +152,7 @@ class RingStore extends Store {
   /** @param {string} id */
   async #partitionOf(id) {
     const node = await this.#source.node();
-    return node.partition(this.#prefix + SUFFIXES[node.slot(id) % SUFFIXES.length]);
+    return node.partition(this.#prefix + SUFFIXES[node.slot(encodeText(id)) % SUFFIXES.length]);
   }
 
   async #partitions() {

@@ -7,6 +7,7 @@
 const { EventEmitter } = require('node:events');
 const check = require('../lib/check.js');
 const { Source } = require('./source.js');
+const { decodeText, encodeText } = require('./text.js');
 
 /** @typedef {import('../index.js').Partition} Partition */
 /** @typedef {{ key: string, value: unknown, ttl?: number }} Entry */
@@ -44,7 +45,8 @@ class RingStore extends EventEmitter {
   /** @param {string} key */
   async get(key) {
     try {
-      return (await (await this.#partition()).get(key))?.text();
+      const found = await (await this.#partition()).get(encodeText(key));
+      return found && decodeText(found.value);
     } catch (error) {
       // Keyv 5 turns this error into a miss, and does not emit it as it does for other calls.
       if (!this.#isKeyv6) this.emit('error', error);
@@ -61,13 +63,13 @@ class RingStore extends EventEmitter {
   /** @param {string} key @param {unknown} value @param {number} [ttl] */
   async set(key, value, ttl) {
     const put = toPut({ key, value, ttl });
-    await (await this.#partition()).put(key, put.value, { expiresAt: put.expiresAt });
+    await (await this.#partition()).put(put.key, put.value, { expiresAt: put.expiresAt });
     return true;
   }
 
   /** @param {Entry[]} entries */
   async setMany(entries) {
-    const sizeOf = (/** @type {{ key: string, value: string }} */ { key, value }) =>
+    const sizeOf = (/** @type {ReturnType<typeof toPut>} */ { key, value }) =>
       Buffer.byteLength(key) + Buffer.byteLength(value);
     const parts = split(entries.map(toPut), sizeOf);
     const partition = await this.#partition();
@@ -87,13 +89,13 @@ class RingStore extends EventEmitter {
 
   /** @param {string} key */
   async delete(key) {
-    return (await this.#partition()).delete(key);
+    return (await this.#partition()).delete(encodeText(key));
   }
 
   /** @param {string[]} keys */
   async deleteMany(keys) {
     const partition = await this.#partition();
-    const remove = (/** @type {string} */ key) => partition.delete(key);
+    const remove = (/** @type {string} */ key) => partition.delete(encodeText(key));
     const existed = await inParts(split(keys), (part) => Promise.all(part.map(remove)));
     return this.#isKeyv6 ? existed : existed.includes(true);
   }
@@ -113,7 +115,7 @@ class RingStore extends EventEmitter {
         if ((bytes += item.value.length) >= PART_BYTES_MAX) break;
       }
       if (page.length === 0) return;
-      for (const item of page) yield [String(item.key), item.text()];
+      for (const item of page) yield [decodeText(item.key), decodeText(item.value)];
       from = Buffer.concat([page[page.length - 1].key, Buffer.alloc(1)]);
     }
   }
@@ -135,12 +137,13 @@ function toPut({ key, value, ttl }) {
   if (ttl !== undefined && ttl !== null && (typeof ttl !== 'number' || Number.isNaN(ttl)))
     throw check.wrong('ttl', 'a number of milliseconds', ttl);
   const expiresAt = ttl && ttl !== Infinity ? Date.now() + Math.max(ttl, -1000) : undefined;
-  return { type: /** @type {const} */ ('put'), key, value, expiresAt };
+  const type = /** @type {const} */ ('put');
+  return { type, key: encodeText(key), value: encodeText(value), expiresAt };
 }
 
 /** @param {Partition} partition @param {string} key */
 async function exists(partition, key) {
-  return (await partition.ttl(key)) !== undefined;
+  return (await partition.ttl(encodeText(key))) !== undefined;
 }
 
 /**
@@ -151,7 +154,8 @@ async function exists(partition, key) {
  */
 async function read(partition, keys) {
   try {
-    return (await partition.getMany(keys)).map((found) => found?.text());
+    const all = await partition.getMany(keys.map(encodeText));
+    return all.map((found) => found && decodeText(found.value));
   } catch (error) {
     if (Object(error).code !== 'RING_TOO_LARGE' || keys.length === 1) throw error;
     const half = keys.length >> 1;

@@ -7,8 +7,6 @@ const { isAnyArrayBuffer, isArrayBufferView, isUint8Array } = require('node:util
 const { isMap, isSet } = require('node:util/types');
 const { warnOnce } = require('./warn.js');
 
-const LONE_SURROGATE = /\p{Surrogate}/u;
-
 const NO_TTL = 'set `ttl` in a put, a compare-and-set, an increment, or a change of a batch';
 const NO_DEDUPE = 'only `topic.commit` and `topic.commitAll` deduplicate';
 const NO_CONDITION = 'a conditional write is `compareAndSet`, or a transaction with `expect`';
@@ -86,10 +84,9 @@ function bytes(field, value) {
  */
 function text(field, value) {
   if (typeof value !== 'string') throw wrong(field, 'a string', value);
-  if (LONE_SURROGATE.test(value)) {
-    warnOnce(`${field.replace(/\d+/, '')}: a lone surrogate is not Unicode, and becomes U+FFFD`);
-  }
-  return value;
+  if (value.isWellFormed()) return value;
+  const problem = 'UTF-8 cannot encode a lone surrogate, such as half of an emoji';
+  throw invalid(`${field}: ${problem}; \`toWellFormed()\` replaces it with U+FFFD`);
 }
 
 /**

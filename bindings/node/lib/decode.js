@@ -4,30 +4,35 @@
 // Worker threads load this file, so it does not use the addon.
 
 const { randomUUID } = require('node:crypto');
-const { warnOnce } = require('./warn.js');
 
 /** Every integer with fewer digits is safe. */
 const LONG = /\d{16}/;
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 const INTEGER = /^-?\d+$/;
-const ROUNDED = 'json(): an integer beyond 2^53 is rounded; pass { bigint: true } to keep it exact';
 
 /**
  * @param {string} text
  * @param {import('../index.js').JsonOptions} [options]
- * @param {string} [warning] emitted if an integer is rounded
  * @returns {any}
  */
-function fromJson(text, options, warning = ROUNDED) {
+function fromJson(text, options) {
   const value = JSON.parse(text);
   if (!LONG.test(text)) return value;
-  if (options?.bigint) return withBigints(text);
-  for (const [token] of text.matchAll(STRING_OR_NUMBER)) {
-    if (!isUnsafe(token) || `${Number(token)}` === token) continue;
-    warnOnce(warning);
-    break;
+  return (options?.bigint ?? hasExactInteger(text)) ? withBigints(text) : value;
+}
+
+/**
+ * Whether a text has an unsafe integer that `JSON.stringify` cannot have written: one with other
+ * digits than those of the nearest number, or one before a space, as `toJson` writes a bigint.
+ * All unsafe integers of such a text are exact, including those that look like a number.
+ * @param {string} text valid JSON
+ */
+function hasExactInteger(text) {
+  for (const { 0: token, index } of text.matchAll(STRING_OR_NUMBER)) {
+    if (!isUnsafe(token)) continue;
+    if (`${Number(token)}` !== token || text[index + token.length] === ' ') return true;
   }
-  return value;
+  return false;
 }
 
 /**

@@ -1,12 +1,12 @@
 // @ts-check
 'use strict';
-// Encodes bodies as JSON, and rejects values whose content `JSON.stringify` would drop. Worker
+// Encodes bodies as JSON, and rejects values that `JSON.stringify` would drop or change. Worker
 // threads load this file, so it does not use the addon.
 
+const { randomUUID } = require('node:crypto');
 const { Stream } = require('node:stream');
 const types = require('node:util/types');
 const check = require('./check.js');
-const { warnOnce } = require('./warn.js');
 
 /** Built-in types whose content is not in enumerable properties, so JSON would drop it. */
 const OPAQUE = new Set(
@@ -19,63 +19,98 @@ const OMITTED = new Set(['undefined', 'function', 'symbol']);
 
 /**
  * @param {unknown} value
- * @param {string} [field] names the value in errors and warnings
+ * @param {string} [field] names the value in errors
  * @param {string} [expected] what the caller accepts
  * @returns {string}
  */
 function toJson(value, field = 'body', expected = 'bytes, a string or a JSON value') {
-  const top = remedyFor(value);
-  if (top) throw unencodable(field, value, top);
+  const top = lossOf(value);
+  if (top) throw check.invalid(`${field}: ${top}`);
   let json;
   try {
-    json = JSON.stringify(value);
+    json = stringify(value);
   } catch (error) {
     throw check.invalid(`${field}: ${error}`);
   }
-  if (json === undefined || (typeof value === 'number' && !Number.isFinite(value)))
-    throw check.wrong(field, expected, value);
+  if (json === undefined) throw check.wrong(field, expected, value);
   // `JSON.stringify` has already rejected cycles, so the search terminates.
-  const found = findInside(value, field);
-  if (found) throw unencodable(`${field}${found.path}`, found.value, found.remedy);
-  if (isInvalidDate(value)) warnOnce(`${field}: an invalid Date is written as null`);
+  const found = findInside(value);
+  if (found) throw check.invalid(`${field}${found.path}: ${found.loss}`);
   return json;
 }
 
 /**
- * The first value inside an object or array whose content JSON would drop. Also warns about values
- * that become `null`.
- * @param {any} parent
- * @param {string} field
- * @returns {{ path: string, value: unknown, remedy: string } | undefined}
+ * As `JSON.stringify`, but writes a bigint as an integer. A replacer is slow, so it is used only
+ * after a failure. Other errors then occur again.
+ * @param {unknown} value
+ * @returns {string | undefined}
  */
-function findInside(parent, field) {
-  if (!isEncodedByKeys(parent) || types.isTypedArray(parent)) return undefined;
-  for (const key of Array.isArray(parent) ? parent.keys() : Object.keys(parent)) {
+function stringify(value) {
+  try {
+    return JSON.stringify(value);
+  } catch {
+    const prefix = randomUUID();
+    const marked = JSON.stringify(value, (_, part) => {
+      const literal = literalOf(part);
+      return literal === undefined ? part : prefix + literal;
+    });
+    return marked.replace(new RegExp(`"${prefix}([^"]*)"`, 'g'), '$1');
+  }
+}
+
+/**
+ * Writes a large integer so that `fromJson` restores its type: a number with an exponent, and a
+ * bigint before a space if its digits are also those of a number.
+ * @param {unknown} value
+ * @returns {string | undefined} undefined if `JSON.stringify` can write the value
+ */
+function literalOf(value) {
+  if (typeof value === 'number')
+    return Number.isInteger(value) && !Number.isSafeInteger(value)
+      ? value.toExponential()
+      : undefined;
+  if (typeof value !== 'bigint') return undefined;
+  const nearest = Number(value);
+  const isAmbiguous = !Number.isSafeInteger(nearest) && `${nearest}` === `${value}`;
+  return isAmbiguous ? `${value} ` : `${value}`;
+}
+
+/**
+ * The first value inside an object or array that JSON would drop or change.
+ * @param {any} parent
+ * @returns {{ path: string, loss: string } | undefined}
+ */
+function findInside(parent) {
+  if (!isEncodedByKeys(parent)) return undefined;
+  if (types.isTypedArray(parent) && !types.isFloat32Array(parent) && !types.isFloat64Array(parent))
+    return undefined;
+  const isArray = Array.isArray(parent);
+  for (const key of isArray ? parent.keys() : Object.keys(parent)) {
     const value = parent[key];
-    warnOfNull(field, key, value);
-    const remedy = remedyFor(value);
-    const found = remedy ? { path: '', value, remedy } : findInside(value, field);
-    if (!found) continue;
-    return { ...found, path: `${typeof key === 'number' ? `[${key}]` : `.${key}`}${found.path}` };
+    // An object omits such a property, but an array must keep its length.
+    const loss = isArray && OMITTED.has(typeof value) ? asNull(check.kindOf(value)) : lossOf(value);
+    const found = loss ? { path: '', loss } : findInside(value);
+    if (found) return { ...found, path: `${isArray ? `[${key}]` : `.${key}`}${found.path}` };
   }
   return undefined;
 }
 
 /**
- * @param {string} field
- * @param {string | number} key
+ * Describes how JSON would drop or change a value itself, with the remedy.
  * @param {unknown} value
+ * @returns {string | undefined}
  */
-function warnOfNull(field, key, value) {
-  const isElement = typeof key === 'number';
-  let what;
-  if (typeof value === 'number') what = Number.isFinite(value) ? undefined : `${value}`;
-  else if (typeof value === 'object') what = isInvalidDate(value) ? 'an invalid Date' : undefined;
-  // An object omits such a property, but an array must keep its length.
-  else if (isElement && OMITTED.has(typeof value)) what = `of type ${typeof value}`;
-  if (!what) return;
-  const where = isElement ? 'an element of an array' : JSON.stringify(key);
-  warnOnce(`${field}: ${where} is ${what}, which JSON writes as null`);
+function lossOf(value) {
+  if (typeof value === 'number') return Number.isFinite(value) ? undefined : asNull(`${value}`);
+  if (typeof value !== 'object') return undefined;
+  if (isInvalidDate(value)) return asNull('an invalid Date');
+  const remedy = remedyFor(value);
+  return remedy && `JSON would lose the content of this ${check.kindOf(value)}; ${remedy}`;
+}
+
+/** @param {string} what */
+function asNull(what) {
+  return `JSON would write ${what} as null; pass null or a string instead`;
 }
 
 /** @param {unknown} value */
@@ -112,16 +147,6 @@ function remedyFor(value) {
 /** @param {any} value */
 function isEncodedByKeys(value) {
   return typeof value === 'object' && value !== null && typeof value.toJSON !== 'function';
-}
-
-/**
- * @param {string} field
- * @param {unknown} value
- * @param {string} remedy
- */
-function unencodable(field, value, remedy) {
-  const kind = check.kindOf(value);
-  return check.invalid(`${field}: JSON would lose the content of this ${kind}; ${remedy}`);
 }
 
 exports.toJson = toJson;

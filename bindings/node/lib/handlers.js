@@ -7,6 +7,7 @@ const addon = require('./addon.js');
 const { Answer } = require('./answer.js');
 const { Call } = require('./calls.js');
 const check = require('./check.js');
+const { fromJson } = require('./decode.js');
 const { safely } = require('./dispatch.js');
 const { RingError } = require('./error.js');
 const { Incoming } = require('./incoming.js');
@@ -61,7 +62,7 @@ function fieldOf(value) {
 function fieldsOf(request) {
   let body = {};
   try {
-    const value = JSON.parse(request.body.toString());
+    const value = fromJson(request.body.toString());
     if (typeof value === 'object' && value !== null) body = value;
   } catch {
     // The body is not JSON, but the headers may match.

@@ -10,7 +10,6 @@ const { decodable, toIds, withJson } = require('./json.js');
 const { openMirror } = require('./mirror.js');
 const { boundsOf } = require('./range.js');
 const { request } = require('./requests.js');
-const { warnOnce } = require('./warn.js');
 const { EXPIRY, expiryOf, flattenExpiry, flattenWrites } = require('./writes.js');
 
 const { RING_NOT_FOUND, RING_CONFLICT, RING_OK } = addon.constants;
@@ -188,7 +187,7 @@ class Partition {
    * @param {Bytes} key
    * @param {number | bigint} [by]
    * @param {import('../index.js').IncrementOptions} [options]
-   * @returns {Promise<any>} the sum, in the type of `by`
+   * @returns {Promise<any>} the sum: a bigint if `by` is one, or if a number would round it
    */
   async increment(key, by = 1, options = undefined) {
     const given = check.callOptions(options, ['ttl', 'expiresAt', 'whileUp']);
@@ -198,11 +197,8 @@ class Partition {
     const operation = { op: RING_OP_INCREMENT, flags: (expiry?.flags ?? 0) << 16, read: sumOf };
     const [name, more] = [this.name, { amount, ...flattenExpiry(expiry) }];
     const sum = await this.#calls.run(operation, rest, name, check.bytes('key', key), '', more);
-    if (typeof by === 'bigint') return sum;
-    // Warn instead of throwing, because the increment has already taken effect.
-    if (!Number.isSafeInteger(Number(sum)))
-      warnOnce(`increment in "${name}": the returned sum is rounded; pass \`by\` as a bigint`);
-    return Number(sum);
+    // An error would hide that the increment has taken effect.
+    return typeof by === 'number' && Number.isSafeInteger(Number(sum)) ? Number(sum) : sum;
   }
 
   /**

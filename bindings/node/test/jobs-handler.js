@@ -36,7 +36,7 @@ const ACTIONS = {
   returns: () => 'ignored',
   limits({ setProgress, setResult }) {
     for (const set of [setProgress, setResult])
-      for (const value of [undefined, NaN, 1n, Buffer.alloc(1), { a: new Map() }])
+      for (const value of [undefined, NaN, [NaN], Buffer.alloc(1), { a: new Map() }])
         assert.throws(() => set(value), { name: 'TypeError', message: /^(progress|result)\b/ });
     const tooLarge = { name: 'RingError', code: 'RING_INVALID' };
     assert.throws(() => setProgress('é'.repeat(512)), { ...tooLarge, message: /1024/ });

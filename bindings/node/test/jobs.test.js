@@ -192,7 +192,7 @@ test('a payload that cannot be encoded adds nothing', async (t) => {
   const cyclic = { self: {} };
   cyclic.self = cyclic;
   const error = { name: 'TypeError', code: 'RING_INVALID', message: /^(jobs\[1\]\.)?data\b/ };
-  for (const data of [undefined, 1n, NaN, cyclic, { a: new Map() }, Buffer.alloc(1), () => {}]) {
+  for (const data of [undefined, [NaN], NaN, cyclic, { a: new Map() }, Buffer.alloc(1), () => {}]) {
     await assert.rejects(queue.add(data), error);
     await assert.rejects(queue.addMany([{ data: 1 }, { data }]), error);
     await assert.rejects(queue.schedule('s', { every: 1000 }, data), error);

@@ -4,7 +4,7 @@
 
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
-const { openOne, warnings } = require('./nodes.js');
+const { openOne } = require('./nodes.js');
 
 const HOUR = 3_600_000;
 
@@ -55,14 +55,11 @@ test('each change of a batch or a transaction has its own expiry', async (t) => 
   assert.deepEqual(await lives('abde'), [1, 2, Infinity, 3]);
 });
 
-test('a sum has the type of the amount, and rounding warns', async (t) => {
+test('a sum has the type of the amount, unless a number would round it', async (t) => {
   const p = (await openOne(t)).partition('p');
-  const seen = warnings(t);
   assert.deepEqual([await p.increment('n'), await p.increment('n', -3)], [1, -2]);
   assert.equal(await p.increment('n', 2n ** 60n + 3n), 2n ** 60n + 1n);
-  assert.deepEqual(seen(), []);
-  await p.increment('n', 0);
-  assert.match(String(seen()), /rounded/);
+  assert.equal(await p.increment('n'), 2n ** 60n + 2n);
   await assert.rejects(p.increment('n', 2n ** 63n - 1n), { code: 'RING_OVERFLOW' });
   await p.put('n', 'one');
   await assert.rejects(p.increment('n'), { code: 'RING_NOT_INTEGER', outcomeUnknown: false });

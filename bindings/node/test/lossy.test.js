@@ -1,63 +1,116 @@
 // @ts-check
 'use strict';
-// Input that is accepted although its meaning changes, and the warnings about it.
+// Values that an encoding could change: they are kept exact, or refused.
 
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
-const { openOne, warnings } = require('./nodes.js');
+const { openOne } = require('./nodes.js');
 
-const ID = '1234567890123456789';
+const ID = 1234567890123456789n;
+/** These digits are also those of a number, whose exact value differs. */
+const ROUND = 1234567890123456800n;
 
-test('a value that JSON writes as null causes a warning', async (t) => {
-  const topic = (await openOne(t)).topic('t');
-  const seen = warnings(t);
+test('a value that JSON writes as null is refused', async (t) => {
+  const node = await openOne(t);
+  const [topic, queue] = [node.topic('t'), node.queue('q')];
   await topic.commit({ sum: 1.5, at: new Date(0), absent: undefined, none: [null] });
-  assert.deepEqual(seen(), []);
 
-  await topic.commit({ sum: NaN, deep: { at: new Date(NaN) }, list: [-Infinity, undefined] });
-  assert.deepEqual(seen(), [
-    'body: "sum" is NaN, which JSON writes as null',
-    'body: "at" is an invalid Date, which JSON writes as null',
-    'body: an element of an array is -Infinity, which JSON writes as null',
-    'body: an element of an array is of type undefined, which JSON writes as null',
-  ]);
+  /** @type {[value: any, message: RegExp][]} */
+  const cases = [
+    [{ sum: NaN }, /\.sum: JSON would write NaN as null/],
+    [{ deep: { at: new Date(NaN) } }, /\.deep\.at: .* an invalid Date/],
+    [new Date(NaN), /: .* an invalid Date/],
+    [[1, -Infinity], /\[1\]: .* -Infinity/],
+    [[undefined], /\[0\]: .* undefined/],
+    [{ list: [() => {}], id: ID }, /\.list\[0\]: .* a function/],
+    [{ samples: Float64Array.of(NaN) }, /\.samples\.0: .* NaN/],
+  ];
+  for (const [value, message] of cases) {
+    const refused = { name: 'TypeError', code: 'RING_INVALID', message };
+    await assert.rejects(topic.commit(value), refused);
+    await assert.rejects(queue.add(value), refused);
+    await assert.rejects(node.fire('key', 'route', value), refused);
+  }
+  assert.deepEqual([await topic.length(), await node.queues()], [1, []]);
 });
 
-test('json() warns when it rounds an integer, and can return it as a bigint', async (t) => {
+test('json() returns the large integers of other languages as bigints', async (t) => {
   const node = await openOne(t);
-  const seen = warnings(t);
   const users = node.partition('users');
-  await users.put('exact', `["${ID}", "\\"${ID}", 0.${ID}, ${2 ** 60}, ${2 ** 53 - 1}]`);
-  (await users.get('exact'))?.json();
-  assert.deepEqual(seen(), []);
-
-  const text = `{"id":${ID},"low":-${ID},"text":"${ID}","small":1}`;
+  const text = `{"id":${ID},"low":-${ID},"round":${ROUND},"text":"${ID}","small":1}`;
   await users.put('ada', text);
   await node.topic('t').commit(text);
-  node.handle('user', () => text);
+  node.handle({ id: ID }, () => text);
+  const mirror = await users.mirror();
+  t.after(() => mirror.close());
   const sources = [
     await users.get('ada'),
+    mirror.get('ada'),
     ...(await node.topic('t').range().toArray()),
-    await node.request('ada', 'user'),
+    await node.request('ada', 'user', text),
   ];
-  const exact = { id: BigInt(ID), low: -BigInt(ID), text: ID, small: 1 };
-  for (const source of sources) assert.deepEqual(await source?.json({ bigint: true }), exact);
-  assert.deepEqual(seen(), []);
-
-  assert.equal((await sources[0]?.json())?.id, Number(ID));
-  assert.match(seen().join(), /rounded; pass \{ bigint: true \}/);
+  const exact = { id: ID, low: -ID, round: ROUND, text: `${ID}`, small: 1 };
+  for (const source of sources) {
+    assert.deepEqual(await source?.json(), exact);
+    assert.deepEqual(await source?.json({ bigint: false }), JSON.parse(text));
+  }
 });
 
-test('a lone surrogate causes a warning', async (t) => {
-  const node = await openOne(t);
-  const seen = warnings(t);
-  await node.partition('p').put('😀', '😀');
-  assert.deepEqual(seen(), []);
+test('numbers that JavaScript has written stay numbers', async (t) => {
+  const users = (await openOne(t)).partition('users');
+  const value = [`${ID}`, `"${ID}`, 0.1 + 0.2, 2 ** 53 - 1, 2 ** 53, { sum: -(2 ** 60) }, 1e21];
+  for (const indent of [0, 2]) {
+    await users.put('ada', JSON.stringify(value, null, indent));
+    assert.deepEqual((await users.get('ada'))?.json(), value);
+  }
+  assert.equal((await users.get('ada'))?.json({ bigint: true })[4], 2n ** 53n);
+});
 
-  await node.partition('p').put('😀'.slice(0, 1), 'v');
-  await node.topic('t').commit('a', { dedupe: '\udc00' });
-  const problem = 'a lone surrogate is not Unicode, and becomes U+FFFD';
-  assert.deepEqual(seen(), [`key: ${problem}`, `dedupe: ${problem}`]);
+test('large integers keep their value and their type when they are written again', async (t) => {
+  const topic = (await openOne(t)).topic('t');
+  const values = [ID, ROUND, [-ROUND], { id: ID, sum: 2 ** 60, text: '$1' }, [10n ** 30n, 1e30]];
+  await topic.commitAll(values);
+  const records = await topic.range().toArray();
+  assert.deepEqual(
+    records.map((record) => record.json()),
+    values,
+  );
+  assert.equal(records[3].text(), `{"id":${ID},"sum":1.152921504606847e+18,"text":"$1"}`);
+
+  /** @type {any[]} */
+  const cycle = [ID];
+  cycle.push(cycle);
+  await assert.rejects(topic.commit(cycle), /^TypeError: body: .*circular/);
+});
+
+test('a job keeps large integers in its data and its result', async (t) => {
+  const node = await openOne(t);
+  const queue = node.queue('q');
+  await queue.configure({ keepCompleted: 60_000 });
+  const codec = { encode: String, decode: String };
+  const { id } = await node.queue('q', { codec }).add(`{"user":${ID}}`);
+  await queue.work((job) => job.setResult({ next: job.data.user + 1n }));
+  const { data, result } = (await queue.wait(id)) ?? {};
+  assert.deepEqual([data, result], [{ user: ID }, { next: ID + 1n }]);
+});
+
+test('a lone surrogate is refused, except inside JSON, which escapes it', async (t) => {
+  const node = await openOne(t);
+  const [p, topic, half] = [node.partition('p'), node.topic('t'), '😀'.slice(0, 1)];
+  await p.put('😀', '😀');
+  await topic.commit({ half });
+  const calls = [
+    () => p.put(half, 'v'),
+    () => p.put('k', half),
+    () => p.get(half),
+    () => topic.commit(half),
+    () => topic.commit('a', { dedupe: half }),
+    () => topic.commit('a', { headers: { half } }),
+    async () => node.lock(half),
+  ];
+  for (const call of calls) await assert.rejects(call, /^TypeError: .* lone surrogate/);
+  const bodies = (await topic.range().toArray()).map((record) => record.json());
+  assert.deepEqual([(await p.info()).keys, bodies], [1, [{ half }]]);
 });
 
 test('a Date that was made from seconds is refused', async (t) => {
@@ -76,6 +129,6 @@ test('a Date that was made from seconds is refused', async (t) => {
     () => node.transact((transaction) => transaction.put('p', 'k', 'v', { expiresAt: at })),
   ];
   await p.put('k', '1');
-  for (const call of calls) await assert.rejects(call, /^TypeError: .* before 1973.*may be seconds/);
+  for (const call of calls) await assert.rejects(call, /^TypeError: .* before 1973.* seconds/);
   assert.equal((await p.get('k'))?.text(), '1');
 });

@@ -21,7 +21,7 @@ test('a body is bytes, text or JSON', async (t) => {
     values,
   );
   assert.match(await node.commit({ topic: 't', body: text }), /^\d{13}-7$/);
-  for (const body of [undefined, 1n, () => {}, Buffer.alloc(8 * 2 ** 20 + 1)])
+  for (const body of [undefined, [NaN], () => {}, Buffer.alloc(8 * 2 ** 20 + 1)])
     await assert.rejects(topic.commit(/** @type {any} */ (body)), { code: 'RING_INVALID' });
 });
 

@@ -285,7 +285,7 @@ function checkName(given) {
   const name = typeof given === 'number' ? String(given) : given;
   if (typeof name !== 'string' || name === '' || Buffer.byteLength(name) > 255)
     throw failure('RING_INVALID', 'the name of a partition must be a string of 1 to 255 bytes');
-  if (name !== PARTITION) return name;
+  if (name !== PARTITION) return name.toWellFormed();
   throw failure('RING_INVALID', `the partition ${name} belongs to libring: use another name`);
 }
 

@@ -24,7 +24,7 @@ function encodeKey(key) {
   if (key === null || key === undefined)
     throw failure('RING_INVALID', 'key cannot be `null` or `undefined`');
   const isBytes = isUint8Array(key);
-  const encoded = isBytes ? key : String(key);
+  const encoded = isBytes ? key : String(key).toWellFormed();
   if (encoded.length > 0) return encoded;
   throw failure('RING_INVALID', `key cannot be an empty ${isBytes ? 'Buffer' : 'String'}`);
 }
@@ -34,7 +34,7 @@ function encodeKey(key) {
  * @returns {string | Buffer}
  */
 function encodeValue(value) {
-  if (typeof value === 'string') return value;
+  if (typeof value === 'string') return value.toWellFormed();
   if (value === null || value === undefined) return '';
   if (typeof value !== 'object' && typeof value !== 'function') return String(value);
   if (isUint8Array(value)) return tagged(BYTES, value);

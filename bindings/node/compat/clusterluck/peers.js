@@ -123,7 +123,8 @@ class Peers {
     const { node, self } = this.#host;
     if (!node) return [];
     const me = node.whoami();
-    return node.owners(key, this.#byMember.size + 1).flatMap((member) => {
+    const native = typeof key === 'string' ? key.toWellFormed() : key;
+    return node.owners(native, this.#byMember.size + 1).flatMap((member) => {
       return member === me ? self.id() : (this.#byMember.get(member)?.node.id() ?? []);
     });
   }

@@ -58,7 +58,7 @@ function encodeLogs(logs) {
 function decodeLog(stored) {
   let body;
   try {
-    body = stored.json();
+    body = JSON.parse(stored.text());
   } catch (error) {
     throw invalid(`log ${stored.id} is not JSON: read it with the native API of libring`, error);
   }

@@ -302,7 +302,9 @@ class Procs {
  */
 function storedName(name) {
   if (typeof name !== 'string' || name === '') throw failure('RING_NO_PROC', 'invalid_proc');
-  return name.replace(/^~|[%@\p{Cc}]/gu, (sign) => `%${Buffer.from(sign).toString('hex')}`);
+  return name
+    .toWellFormed()
+    .replace(/^~|[%@\p{Cc}]/gu, (sign) => `%${Buffer.from(sign).toString('hex')}`);
 }
 
 /**

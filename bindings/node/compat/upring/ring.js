@@ -164,7 +164,7 @@ class Ring {
    */
   slot(key) {
     if (typeof key === 'number') return key >>> 16;
-    if (this.#node) return this.#node.slot(key);
+    if (this.#node) return this.#node.slot(this.nativeKey(key));
     throw new Error('hashring not up yet');
   }
 
@@ -183,6 +183,7 @@ class Ring {
    * @returns {string | Uint8Array}
    */
   nativeKey(key) {
+    if (typeof key === 'string') return key.toWellFormed();
     if (typeof key !== 'number') return key;
     const slot = this.slot(key);
     for (; samples[slot] === 0; sampled++) samples[this.slot(String(sampled))] = sampled + 1;

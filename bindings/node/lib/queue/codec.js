@@ -16,9 +16,6 @@ const { textOf } = require('../thrown.js');
  * @property {(payload: Buffer) => unknown} decode
  */
 
-const ROUNDED = 'job.data: an integer beyond 2^53 is rounded; use a codec to keep it exact';
-const REPORT_ROUNDED = 'job: an integer beyond 2^53 is rounded; read `rawResult` or `rawProgress`';
-
 /** @type {Codec} */
 const JSON_CODEC = {
   encode(field, data) {
@@ -29,7 +26,7 @@ const JSON_CODEC = {
   },
   decode(payload) {
     try {
-      return parse(payload, ROUNDED);
+      return parse(payload);
     } catch (error) {
       throw failure('the payload is not JSON', error);
     }
@@ -72,20 +69,17 @@ function codecOf(given) {
  */
 function decodeReport(bytes) {
   try {
-    return bytes && parse(bytes, REPORT_ROUNDED);
+    return bytes && parse(bytes);
   } catch {
     return undefined;
   }
 }
 
-/**
- * @param {Buffer} bytes
- * @param {string} warning emitted if an integer is rounded
- */
-function parse(bytes, warning) {
+/** @param {Buffer} bytes */
+function parse(bytes) {
   const text = bytes.toString();
   if (text.includes('\ufffd') && !isUtf8(bytes)) throw new Error('invalid UTF-8');
-  return fromJson(text, undefined, warning);
+  return fromJson(text);
 }
 
 /**

@@ -117,6 +117,12 @@ describe('borough', { concurrency: 4 }, () => {
     await assert.rejects(boot(t, 1, { address: { host: '0.0.0.0' } }), /RING_SECRET/);
   });
 
+  test('a lone surrogate becomes U+FFFD, as in LevelDB', async (t) => {
+    const partition = create(t).partition('\ud83d');
+    await call(partition, 'put', '\ud83d', '\ud83d');
+    assert.equal(await call(partition, 'get', '\ufffd'), '\ufffd');
+  });
+
   test('any call starts the node, and values keep their types', async (t) => {
     const node = create(t);
     const partition = node.partition('p');

@@ -203,6 +203,7 @@ describe('rings', { concurrency: 4 }, () => {
     assert.deepEqual(a.gossip.find('key'), ring.rangeNext('key', 3));
     assert.deepEqual(a.gossip.find('key', 1), [ring.find('key')]);
     assert.equal(a.gossip.range('key', 9).length, 4);
+    assert.deepEqual(ring.find('\ud83d'), ring.find('\ufffd'));
     await once(a.gossip.meet(b.self), 'process');
   });
 

@@ -37,6 +37,14 @@ test('commit gives an id, or an array for more than one log', async (t) => {
   assert.equal(await client.length('a'), 4);
 });
 
+test('bodies are plain JSON, as in PipeProc', async (t) => {
+  const client = await spawned(t);
+  const body = { sum: NaN, list: [undefined], half: '\ud83d', n: 2 ** 60 };
+  await client.commit({ topic: 'a', body });
+  const log = bad(await client.proc('a', { name: '\ud83d', offset: '>' }));
+  assert.deepEqual(Object(log).body, JSON.parse(JSON.stringify(body)));
+});
+
 test('commits that are not awaited keep their order, also over several topics', async (t) => {
   const client = await connected(t, await spawned(t));
   const all = Array.from({ length: 300 }, (_, n) => n);

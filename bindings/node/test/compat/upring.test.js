@@ -38,6 +38,13 @@ describe('upring', { concurrency: 4 }, () => {
     assert.equal(output, 'false\nmine uncaughtException\n');
   });
 
+  test('a key may have a lone surrogate', async (t) => {
+    const node = create(t).add('echo', async ({ key }) => key);
+    await once(node, 'up');
+    assert.equal(node.allocatedToMe('\ud83d'), true);
+    assert.equal(await node.request({ key: '\ud83d', cmd: 'echo' }), '\ud83d');
+  });
+
   test('a node is an emitter that is not ready before up', async (t) => {
     const node = new upring({ unknown: 1, hashring: { replicaPoints: 10, hashFunc: () => 1 } });
     t.after(() => close(node));
