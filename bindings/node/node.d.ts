@@ -133,8 +133,8 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
    * No attempt starts after `timeout`: the call then fails with the last `RING_CONFLICT`. None
    * starts after an unknown outcome either. If `work` throws, nothing is committed.
    *
-   * If `work` returns an array of promises, the commit waits for them. A generator function is a
-   * `TypeError`.
+   * If `work` returns an array of promises, the commit waits for them. A generator is a
+   * `TypeError`, because it would run only afterwards.
    */
   transact<T>(
     work: (transaction: Transaction) => T | Promise<T>,

@@ -192,8 +192,10 @@ export class Lease implements AsyncDisposable {
    * Runs `work`, releases the lease, and returns the result. It rejects with `RING_NOT_HELD` as
    * soon as the lease is lost, but `work` continues until it checks `signal`.
    *
-   * The lease is released when `work` resolves. A generator function is therefore a `TypeError`,
-   * and a returned generator or array of promises causes a warning.
+   * The lease is released when `work` has ended, and so has any other `run` of this lease. That
+   * includes what `work` returns: an array of promises, or the writable stream at the end of a
+   * pipe. If one of those fails, the call rejects. A generator is a `TypeError`, because it would
+   * run only afterwards.
    */
   run<T>(work: (lease: Lease) => T | Promise<T>): Promise<T>;
   /** Releases the lease. Returns false if it was already lost. The call is idempotent. */

@@ -8,7 +8,7 @@ const check = require('./check.js');
 const { describe } = require('./describe.js');
 const { RingError, cancelled } = require('./error.js');
 const { attach, sample } = require('./origin.js');
-const { checkWork, warnIfUnfinished } = require('./result.js');
+const { checkWork, unfinishedOf } = require('./result.js');
 const simulated = require('./simulated.js');
 
 const { RING_OK, RING_TAKEN, RING_FENCED, RING_NOT_HELD } = addon.constants;
@@ -131,6 +131,8 @@ class Lease {
   #lost = new AbortController();
   /** @type {Promise<boolean> | undefined} */
   #released = undefined;
+  /** The number of functions that `run` has begun, and that have not ended. */
+  #running = 0;
 
   /**
    * @param {Calls} calls
@@ -188,9 +190,10 @@ class Lease {
 
   /**
    * Ignores a failed release, so that it does not hide the block's outcome. The lease then expires.
+   * A `run` that the block has not awaited releases the lease itself.
    */
   async [Symbol.asyncDispose]() {
-    await this.release().catch(nothing);
+    if (this.#running === 0) await this.release().catch(nothing);
   }
 
   /**
@@ -208,22 +211,39 @@ class Lease {
     const lost = new Promise((_, reject) => {
       signal.addEventListener('abort', () => reject(signal.reason), { once: true });
     });
-    const begin = async () => work(this);
+    const working = this.#work(work);
     // Keep the process alive while `work` runs, as for any call in flight.
     addon.hold(1);
     try {
-      const result = await Promise.race([begin(), lost]);
+      const result = await Promise.race([working, lost]);
       // The event that reports the loss may still be queued. `work` may also have released the
       // lease itself.
       if (!this.#released) this.#mustBeHeld();
-      warnIfUnfinished('run under a lease', result);
       return result;
     } finally {
       addon.hold(-1);
-      if (signal.aborted) this.#released ??= this.#release(BRIEFLY);
-      const released = this.release().catch(nothing);
+      // A lost lease is still exclusive for a moment, in which `work` can stop.
+      const released = working.catch(nothing).then(() => this.#endWork());
       if (!signal.aborted) await released;
     }
+  }
+
+  /**
+   * @template T
+   * @param {(lease: Lease) => T | Promise<T>} work
+   */
+  async #work(work) {
+    this.#running++;
+    const result = await work(this);
+    await unfinishedOf(result);
+    return result;
+  }
+
+  /** Releases the lease after the last running function. */
+  async #endWork() {
+    if (--this.#running > 0) return;
+    this.#released ??= this.#release(this.signal.aborted ? BRIEFLY : undefined);
+    await this.#released.catch(nothing);
   }
 
   #mustBeHeld() {

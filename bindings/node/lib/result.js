@@ -7,7 +7,6 @@ const { Stream, finished } = require('node:stream');
 const { isGeneratorFunction, isGeneratorObject, isPromise } = require('node:util/types');
 const check = require('./check.js');
 const { toBody } = require('./log.js');
-const { warnOnce } = require('./warn.js');
 
 /**
  * One call of a handler. Aborting `signal` stops the iteration over the handler's result. Creating
@@ -69,7 +68,7 @@ async function complete(value, run, seen = new Set()) {
  * never end, and a handler may return one by accident: loggers and sockets return themselves from
  * many methods.
  * @param {any} stream
- * @param {AbortSignal} signal
+ * @param {AbortSignal} [signal]
  * @returns {Promise<void> | undefined}
  */
 function written(stream, signal) {
@@ -113,21 +112,29 @@ function checkWork(work) {
 }
 
 /**
- * Warns if a function that ran in a transaction or under a lease returned unfinished work. This is
- * not an error, because the caller may intend to continue that work later.
- * @param {string} call
- * @param {unknown} result
+ * Waits for the work that a function has returned from a transaction or from under a lease:
+ * promises and the targets of pipes, also in arrays. Unlike `complete`, it consumes nothing,
+ * because the caller receives the value. It therefore rejects for a generator.
+ * @param {any} value
+ * @param {Set<unknown>} [seen] the arrays visited so far
+ * @returns {Promise<unknown> | undefined} undefined if there is no such work
  */
-function warnIfUnfinished(call, result) {
-  if (isGeneratorObject(result))
-    warnOnce(`${call}: work returned a generator, which runs only after the call; iterate it`);
-  else if (hasPromises(result))
-    warnOnce(`${call}: the array of promises that work returned is not awaited; use Promise.all`);
-}
-
-/** @param {unknown} value @returns {value is unknown[]} */
-function hasPromises(value) {
-  return Array.isArray(value) && value.some(isPromise);
+function unfinishedOf(value, seen) {
+  if (typeof value !== 'object' || value === null) return undefined;
+  if (isPromise(value)) return value.then((result) => unfinishedOf(result, seen));
+  if (Array.isArray(value)) {
+    if (seen?.has(value)) return undefined;
+    const visited = (seen ?? new Set()).add(value);
+    const pending = value.map((element) => unfinishedOf(element, visited)).filter(Boolean);
+    return pending.length > 0 ? all(pending) : undefined;
+  }
+  if (isGeneratorObject(value) || value[Symbol.toStringTag] === 'Iterator Helper') {
+    const text = 'work: it returned a generator, which would run only after the call';
+    return Promise.reject(check.invalid(`${text}; iterate it inside \`work\``));
+  }
+  // The caller may have to read a duplex stream before that can finish.
+  const isSink = value instanceof Stream && 'write' in value && !('read' in value);
+  return isSink ? written(value) : undefined;
 }
 
 /** @param {any} value */
@@ -141,8 +148,6 @@ function isIterator(value) {
   return Symbol.iterator in value || Symbol.asyncIterator in value;
 }
 
-exports.all = all;
 exports.checkWork = checkWork;
-exports.hasPromises = hasPromises;
 exports.outputOf = outputOf;
-exports.warnIfUnfinished = warnIfUnfinished;
+exports.unfinishedOf = unfinishedOf;

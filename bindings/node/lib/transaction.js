@@ -11,7 +11,7 @@ const { Lease } = require('./lease.js');
 const { idsOf, toBody } = require('./log.js');
 const { Partition } = require('./partition.js');
 const { Queue } = require('./queue/queue.js');
-const { all, checkWork, hasPromises, warnIfUnfinished } = require('./result.js');
+const { checkWork, unfinishedOf } = require('./result.js');
 const { DELIVERY, EXPIRY, deliveryOf, expiryOf, flattenWrites } = require('./writes.js');
 const { sleep } = require('./simulated.js');
 
@@ -104,8 +104,8 @@ class Transaction {
       try {
         result = await work(transaction);
         // Await an array such as `keys.map(async …)`, or the commit would miss its changes.
-        if (hasPromises(result)) await all(result);
-        else warnIfUnfinished('transact', result);
+        const unfinished = unfinishedOf(result);
+        if (unfinished) await unfinished;
       } catch (error) {
         // The error may result from reads of an inconsistent state.
         stale = await transaction.#checkReads();

@@ -3,6 +3,7 @@
 // Results that are lazy, unfinished, or not representable as JSON.
 
 const assert = require('node:assert/strict');
+const { execFileSync } = require('node:child_process');
 const { once } = require('node:events');
 const fs = require('node:fs');
 const net = require('node:net');
@@ -170,19 +171,78 @@ test('a request handler may be a generator, or return its pipe', async (t) => {
   assert.equal(await (await node.request('key', 'echo', LAZY.generator(String))).text(), 'ab');
 });
 
-test('unfinished work of a transaction or a lock is awaited, rejected or reported', async (t) => {
+test('a transaction waits for the work that it returns, or refuses it', async (t) => {
+  /** @type {any} */
   const node = await openOne(t);
-  const seen = warnings(t);
-  const lock = node.lock('door');
-  for (const work of [function* () {}, async function* () {}]) {
-    await assert.rejects(node.transact(/** @type {any} */ (work)), /^TypeError: work: a generator/);
-    await assert.rejects(lock.run(/** @type {any} */ (work)), /^TypeError: work: a generator/);
-  }
-  await node.transact((transaction) =>
-    ['a', 'b'].map((key) => turn().then(() => transaction.put('p', key, 'v'))),
+  await node.transact((/** @type {any} */ transaction) =>
+    [['a'], ['b']].map((keys) =>
+      keys.map((key) => turn().then(() => transaction.put('p', key, 'v'))),
+    ),
   );
+  const lazy = (/** @type {any} */ transaction) => {
+    transaction.put('p', 'c', 'v');
+    return LAZY.generator(String);
+  };
+  for (const work of [function* () {}, async function* () {}, lazy])
+    await assert.rejects(node.transact(work), /^TypeError: work: .*a generator/);
   assert.equal((await node.partition('p').info()).keys, 2);
-  await lock.run(() => [turn()]);
-  await node.transact(() => LAZY.generator(String));
-  assert.match(seen().join('\n'), /^run under a lease: the array.*\ntransact: .*generator.*$/);
+});
+
+test('a lease lasts until the work that is returned under it has ended', async (t) => {
+  const node = await openOne(t);
+  const lock = node.lock('door');
+  /** @type {boolean[]} */
+  const held = [];
+  // A release that was submitted earlier is applied before this write.
+  const step = async () => {
+    await turn();
+    await node.partition('p').put('k', 'v');
+    held.push((await lock.read())?.holders.length === 1);
+  };
+  const sink = () => new Writable({ write: (_, _encoding, done) => step().then(() => done()) });
+  const works = [
+    () => LAZY.promises(step),
+    () => [[step()], turn().then(() => [step()])],
+    () => Readable.from(['a', 'b']).pipe(sink()),
+  ];
+  for (const work of works) {
+    await lock.run(/** @type {() => unknown} */ (work));
+    assert.deepEqual(held.splice(0), [true, true]);
+  }
+  const failing = lock.run(() => [Promise.reject(new Error('early')), step()]);
+  await assert.rejects(failing, /early/);
+  assert.deepEqual(held.splice(0), [true]);
+
+  const lease = await lock.acquire();
+  const slow = lease.run(step);
+  await Promise.all([lease.run(() => {}), lease[Symbol.asyncDispose](), slow]);
+  assert.deepEqual([held.splice(0), lease.isHeld], [[true], false]);
+
+  for (const work of [LAZY.generator, LAZY.asyncGenerator, () => LAZY.asyncGenerator(step)])
+    await assert.rejects(lock.run(/** @type {any} */ (work)), /^TypeError: work: .*a generator/);
+  assert.ok(await lock.tryAcquire());
+});
+
+test('a lease that is reported as lost is released only after its work', async (t) => {
+  const lock = (await openOne(t)).lock('door');
+  const lease = await lock.acquire();
+  let finish = () => {};
+  const running = lease.run(() => new Promise((resolve) => (finish = () => resolve(undefined))));
+  Object(lease).lose();
+  await assert.rejects(running, { code: 'RING_NOT_HELD' });
+  assert.equal(await lock.tryAcquire(), undefined);
+  finish();
+  await lock.acquire();
+});
+
+test('garbage collection releases no lease', () => {
+  const program = `(async () => {
+    const node = await require(${JSON.stringify(require.resolve('../index.js'))})
+      .open({ memory: true });
+    await node.lock('door').tryAcquire();
+    for (let round = 0; round < 3; round++) await new Promise(setImmediate).then(gc);
+    console.log(await node.lock('door').tryAcquire());
+  })()`;
+  const output = execFileSync(process.execPath, ['--expose-gc', '-e', program]);
+  assert.equal(String(output), 'undefined\n');
 });
