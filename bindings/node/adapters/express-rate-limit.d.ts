@@ -8,7 +8,10 @@ import type { NodeSource } from './types.js';
 
 /** The options of a store for rate limits. */
 export interface RingStoreOptions {
-  /** The partition of the counters. Each limiter needs its own. Default: `rl:`. */
+  /**
+   * The partition of the counters. Each limiter needs its own, so only one may omit it. Default:
+   * `rl:`.
+   */
   prefix?: string | undefined;
 }
 

@@ -4,9 +4,13 @@
 //
 // Every hit is counted in the cluster. A process cannot remember that a client is over its limit,
 // because a decrement or a `limit` function may admit that client again.
+//
+// Limiters with the same prefix would share their counters, and nothing else identifies a limiter
+// in all processes. So a second one is refused, unless it replaces the first, as after a reload.
 
 const check = require('../lib/check.js');
-const { Source } = require('./source.js');
+const { keyOf } = require('../lib/once.js');
+const { Source, isNode } = require('./source.js');
 const { encodeText } = require('./text.js');
 
 /** @typedef {import('./express-rate-limit.js').Usage} Usage */
@@ -16,9 +20,21 @@ const PAST = new Date('2000-01-01');
 /** The number of clients for which a store remembers the end of the window. */
 const ENDS_MAX = 10_000;
 const TIMER_MAX = 2 ** 31 - 1;
+const REMEDY = 'give each limiter its own `prefix`';
+
+/** The sources of the stores without a prefix that the running script has created. */
+const starting = new Set();
+/**
+ * For each node and prefix, the newest store that has counted a hit.
+ * @type {WeakMap<object, Map<string, RingStore>>}
+ */
+const newest = new WeakMap();
+let stores = 0;
 
 class RingStore {
   #source;
+  #number = ++stores;
+  #hasOwnPrefix;
   /** @type {number | undefined} */
   #window;
   /** The end of the window of recent clients, oldest first. @type {Map<string, number>} */
@@ -30,8 +46,11 @@ class RingStore {
    */
   constructor(source, options) {
     this.#source = new Source(source);
-    const { prefix = 'rl:' } = check.options(options, ['prefix']);
-    this.prefix = check.name('prefix', prefix);
+    const { prefix } = check.options(options, ['prefix']);
+    this.#hasOwnPrefix = prefix !== undefined;
+    this.prefix = prefix === undefined ? 'rl:' : check.name('prefix', prefix);
+    // The middleware only logs an error of `init`, so the constructor must refuse.
+    if (!this.#hasOwnPrefix) refuseSecondDefault(source);
   }
 
   /** @param {{ windowMs: number }} options */
@@ -46,7 +65,9 @@ class RingStore {
       throw check.invalid('increment: the store has no window; pass it to `rateLimit` first');
     const client = String(key);
     const counter = encodeText(client);
-    const counters = await this.#counters();
+    const node = await this.#source.node();
+    this.#refuseSharing(node);
+    const counters = node.partition(this.prefix);
     const expiresAt = Date.now() + window;
     let totalHits = await counters.increment(counter, 1, { expiresAt });
     let lifetime = await counters.ttl(counter);
@@ -108,6 +129,32 @@ class RingStore {
   async #counters() {
     return (await this.#source.node()).partition(this.prefix);
   }
+
+  /**
+   * Throws if a newer store uses the same counters, which it therefore has not replaced. Stores may
+   * share a window through an explicit prefix.
+   * @param {object} node
+   */
+  #refuseSharing(node) {
+    const byPrefix = newest.get(node) ?? new Map();
+    const other = byPrefix.get(this.prefix);
+    if (other === this) return;
+    if (!other || other.#number < this.#number) {
+      newest.set(node, byPrefix.set(this.prefix, this));
+      return;
+    }
+    if (other.#window === this.#window && (this.#hasOwnPrefix || other.#hasOwnPrefix)) return;
+    throw check.invalid(`prefix: another limiter uses the counters in "${this.prefix}"; ${REMEDY}`);
+  }
+}
+
+/** @param {any} source */
+function refuseSecondDefault(source) {
+  const identity = isNode(source) || typeof source.then === 'function' ? source : keyOf(source);
+  if (starting.has(identity))
+    throw check.invalid(`prefix: two limiters without one would share their counters; ${REMEDY}`);
+  starting.add(identity);
+  queueMicrotask(() => starting.delete(identity));
 }
 
 /** @param {import('../index.js').Lifetime | undefined} lifetime */

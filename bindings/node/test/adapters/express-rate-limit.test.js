@@ -66,11 +66,11 @@ test('with `skipFailedRequests`, failures and refusals add no allowance', async 
 });
 
 test('a window begins with its first hit, and a decrement creates none', async (t) => {
-  const node = await openOne(t);
-  const store = storeOn(node);
+  const { member, client } = await openTwo(t);
+  const store = storeOn(member);
   await store.decrement('ada');
   assert.equal(await store.get('ada'), undefined);
-  await storeOn(node, HOUR / 2).increment('ada');
+  await storeOn(client, HOUR / 2).increment('ada');
   await store.decrement('ada');
   const { totalHits, resetTime } = await store.increment('ada');
   assert.deepEqual([totalHits, Math.round((+resetTime - Date.now()) / 60_000)], [1, 30]);
@@ -109,6 +109,40 @@ test('an outage is an error of the request, unless `passOnStoreError` is set', a
   const lenient = await serveLimited(t, new RingStore(node), { passOnStoreError: true });
   await stop();
   assert.deepEqual(await Promise.all([strict(), lenient()]), [503, 200]);
+});
+
+test('a program cannot create two limiters without a prefix', async (t) => {
+  const node = await openOne(t);
+  const promise = Promise.resolve(node);
+  for (const source of [() => node, () => promise, () => ({ memory: true, name: 'limits' })]) {
+    rateLimit({ store: new RingStore(source()) });
+    rateLimit({ store: new RingStore(source(), { prefix: 'logins' }) });
+    assert.throws(() => new RingStore(source()), /^TypeError: prefix: .* its own `prefix`/);
+  }
+});
+
+test('a later limiter takes over the counters, and the earlier one is then refused', async (t) => {
+  const node = await openOne(t);
+  await node.partition('rl:').put('ada', '5', { ttl: HOUR });
+  const earlier = storeOn(node);
+  assert.equal((await earlier.increment('ada')).totalHits, 6);
+  const later = storeOn(node);
+  assert.equal((await later.increment('ada')).totalHits, 7);
+  await assert.rejects(earlier.increment('ada'), /^TypeError: prefix: another limiter/);
+  assert.equal((await later.increment('ada')).totalHits, 8);
+});
+
+test('limiters may share an explicit prefix, but only with the same window', async (t) => {
+  const node = await openOne(t);
+  const [first, second, short] = [HOUR, HOUR, HOUR / 2].map((windowMs) => {
+    const store = new RingStore(node, { prefix: 'api' });
+    store.init({ windowMs });
+    return store;
+  });
+  await second.increment('ada');
+  assert.equal((await first.increment('ada')).totalHits, 2);
+  await short.increment('alan');
+  await assert.rejects(first.increment('alan'), /^TypeError: prefix: another limiter/);
 });
 
 test('invalid use is refused', async () => {
