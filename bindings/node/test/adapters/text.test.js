@@ -17,7 +17,9 @@ test('a cache keeps keys and values with lone surrogates exact', async (t) => {
   await store.set(TEXTS[0], TEXTS[0]);
   await store.setMany(TEXTS.slice(1).map((text) => ({ key: text, value: text })));
   assert.deepEqual([await store.get(TEXTS[1]), await store.getMany(TEXTS)], [TEXTS[1], TEXTS]);
-  for await (const [key, value] of store.iterator()) assert.ok(TEXTS.includes(key) && key === value);
+  const entries = [];
+  for await (const entry of store.iterator()) entries.push(entry);
+  assert.deepEqual(entries.flat(), TEXTS.flatMap((text) => [text, text]));
 
   await store.delete(TEXTS[0]);
   await store.deleteMany([TEXTS[1]]);
