@@ -133,8 +133,11 @@ class Node extends EventEmitter {
     const { location, db } = subnode?.skiff ?? {};
     const warn = (/** @type {string} */ text) =>
       process.nextTick(() => this.emit('warning', failure('RING_UNSUPPORTED', text)));
-    if (db && !/^memdown$/i.test(Object(db).name))
-      warn('subnode.skiff.db is ignored, and the data is in memory: set only location for a disk');
+    const isMemdown = Boolean(db) && /^memdown$/i.test(Object(db).name);
+    if (db && !isMemdown && !location && !ring?.data && !ring?.memory) {
+      const remedy = 'set subnode.skiff.location, or remove db to keep the data in memory';
+      throw failure('RING_INVALID', `subnode.skiff.db needs a directory: ${remedy}`);
+    }
     for (const name of ['base', 'ringname', 'local'].filter((name) => name in hashring))
       warn(`cluster.upring.hashring.${name} is ignored: use base, cluster.name or address.host`);
     return new Member({
@@ -142,7 +145,7 @@ class Node extends EventEmitter {
       port: hashring.port ?? upring.port,
       base: [base ?? []].flat(),
       joinTimeout: hashring.joinTimeout,
-      directory: db ? undefined : location,
+      directory: isMemdown ? undefined : location,
       options: {
         cluster: cluster.name ?? 'borough',
         replication: (cluster.redundancy ?? 2) + 1,

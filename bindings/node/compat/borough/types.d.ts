@@ -31,7 +31,7 @@ export type Options = Open<{
   /** Default: 127.0.0.1; with a secret, keys or `insecure`, the first external IPv4 address. */
   address?: Open<{ host?: string | undefined }> | undefined;
   cluster?: ClusterOptions | undefined;
-  /** Data is on disk if `location` is given and `db` is not. */
+  /** Data is on disk if `location` is given, unless `db` is memdown. Any other `db` needs it. */
   subnode?: Open<{ skiff?: Open<{ location?: string | undefined; db?: unknown }> }> | undefined;
   /** Passed on to libring's `open`. */
   ring?: OpenOptions | undefined;

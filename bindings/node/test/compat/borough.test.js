@@ -366,13 +366,22 @@ describe('borough', { concurrency: 4 }, () => {
     const cluster = { upring: { hashring: { ringname: 'other', replicaPoints: 1 } } };
     /** @type {string[]} */
     const warned = [];
-    for (const db of [function MemDOWN() {}, function LevelDOWN() {}]) {
-      const node = create(t, { cluster, subnode: { skiff: { db } } });
-      node.on('warning', ({ message }) => warned.push(message.split(' ')[0]));
-    }
+    const node = create(t, { cluster, subnode: { skiff: { db: function MemDOWN() {} } } });
+    node.on('warning', ({ message }) => warned.push(message.split(' ')[0]));
     await new Promise(setImmediate);
-    const ringname = 'cluster.upring.hashring.ringname';
-    assert.deepEqual(warned, [ringname, 'subnode.skiff.db', ringname]);
+    assert.deepEqual(warned, ['cluster.upring.hashring.ringname']);
+  });
+
+  test('a `db` other than memdown keeps its data on disk', async (t) => {
+    const db = function LevelDOWN() {};
+    assert.throws(() => create(t, { subnode: { skiff: { db } } }), /set subnode.skiff.location/);
+    const location = fs.mkdtempSync(path.join(os.tmpdir(), 'libring-'));
+    const [first, second] = [1, 2].map(() => create(t, { subnode: { skiff: { db, location } } }));
+    t.after(() => fs.rmSync(location, { recursive: true }));
+    await call(first.partition('p'), 'put', 'k', 'v');
+    await call(first, 'stop');
+    assert.equal(await call(second.partition('p'), 'get', 'k'), 'v');
+    await call(second, 'stop');
   });
 
   test("the node's warnings are emitted as `warning` events", async (t) => {
