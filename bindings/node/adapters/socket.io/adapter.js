@@ -16,6 +16,9 @@ const { Recovery } = require('./recovery.js');
 /** @typedef {import('./channel.js').Channel} Channel */
 /** @typedef {(data: any, opts: BroadcastOptions, offset: string | null) => void} Apply */
 
+/** A server counts as silent once its heartbeat is late by this factor. */
+const HEARTBEAT_MARGIN = 1.2;
+
 /** By the class `Namespace` of each copy of Socket.IO. @type {WeakMap<Function, any>} */
 const classes = new WeakMap();
 
@@ -72,6 +75,7 @@ function extend({ Adapter, ClusterAdapterWithHeartbeat, MessageType }) {
       const ttl = namespace.server._opts.connectionStateRecovery?.maxDisconnectionDuration;
       if (ttl !== undefined) this.#recovery = new Recovery(namespace, channel, ttl);
       channel.attach(namespace.name, this);
+      this.#countServersThroughOutages(heartbeatInterval, heartbeatTimeout);
       // Only the latest releases of Socket.IO call `init`.
       queueMicrotask(() => this.#isAnnounced || this.#closed || this.init());
     }
@@ -186,6 +190,23 @@ function extend({ Adapter, ClusterAdapterWithHeartbeat, MessageType }) {
     /** @param {string} _requester @param {any} response */
     async doPublishResponse(_requester, response) {
       await this.doPublish(response);
+    }
+
+    /**
+     * The base class forgets a silent server, after which requests succeed without its results. In
+     * an outage all servers seem silent, so a silence counts only while this one receives records.
+     * @param {number} interval
+     * @param {number} timeout
+     */
+    #countServersThroughOutages(interval, timeout) {
+      const remove = this['removeNode'].bind(this);
+      Object(this).removeNode = (/** @type {string} */ uid) => {
+        const lastSeen = this['nodesMap'].get(uid);
+        const hasClosed = Date.now() - lastSeen <= timeout;
+        const { first, last } = this.#channel.reception;
+        const silence = last - Math.max(first, lastSeen);
+        if (hasClosed || silence > interval * HEARTBEAT_MARGIN) remove(uid);
+      };
     }
 
     /**

@@ -38,6 +38,13 @@ const CLOSE_TIMEOUT = 5000;
 class Channel {
   /** The `seq` of the last record that the tail has yielded. */
   position = -1;
+  /**
+   * The `seq` that the records have reached which this server delivered without their offsets.
+   * Infinity until the tail has yielded them.
+   */
+  deliveredUpTo = -1;
+  /** The `Date.now()` of the first and the last record since the tail was last silent. */
+  reception = { first: 0, last: 0 };
   /** The start of each warning. */
   name;
   #id = randomUUID();
@@ -54,6 +61,8 @@ class Channel {
    */
   #waiting = new Map();
   #first = 0;
+  /** The number of the last record that was delivered without its offset. */
+  #lastEarly = -1;
   /** @type {NodeJS.Timeout | undefined} */
   #timer;
   /** The writes of sessions in flight, by key. @type {Map<string, Promise<void>>} */
@@ -208,6 +217,7 @@ class Channel {
 
   /** @param {import('../../index.js').Log} record */
   #onRecord(record) {
+    this.#noteReception();
     const { server, number, message, gap } = this.#envelopeOf(record) ?? {};
     if (server !== this.#id) {
       if (gap) {
@@ -218,10 +228,21 @@ class Channel {
       if (receiver) this.#guard(() => receiver.onMessage(message, record.id));
     } else if (number !== undefined) {
       this.#deliverBefore(number);
+      if (this.deliveredUpTo === Infinity && number >= this.#lastEarly)
+        this.deliveredUpTo = record.seq;
       if (number === this.#first) this.#deliverFirst(record.id, message);
     }
     // Only now, because a session that a listener has saved meanwhile may lack this message.
     this.position = record.seq;
+  }
+
+  /** The server's own heartbeats pass through the topic, so a healthy tail is never silent. */
+  #noteReception() {
+    const { heartbeatInterval, heartbeatTimeout } = this.#settings;
+    const now = Date.now();
+    const wasSilent = now - this.reception.last > (heartbeatInterval + heartbeatTimeout) / 2;
+    if (wasSilent) this.reception.first = now;
+    this.reception.last = now;
   }
 
   #onGap() {
@@ -245,6 +266,10 @@ class Channel {
   #deliverFirst(offset, message) {
     const entry = this.#waiting.get(this.#first);
     if (!entry) return;
+    if (offset === null) {
+      this.#lastEarly = this.#first;
+      this.deliveredUpTo = Infinity;
+    }
     this.#waiting.delete(this.#first++);
     this.#guard(() => entry.deliver(message ?? decode(entry.body).message, offset));
   }

@@ -35,6 +35,8 @@ class Recovery {
   #sent = new WeakMap();
   /** The sockets that have missed messages. @type {WeakSet<Socket>} */
   #incomplete = new WeakSet();
+  /** The sockets that have received a message without its offset. @type {WeakSet<Socket>} */
+  #ahead = new WeakSet();
   /** By the ids of the sockets that are recovering. @type {Map<string, Backlog>} */
   #backlogs = new Map();
 
@@ -59,7 +61,10 @@ class Recovery {
     if (!isRecoverable(broadcast)) return broadcast.packet;
     // A client takes a final string for the offset. After a null it keeps the previous one.
     const data = [...broadcast.packet.data, offset];
-    forEachRecipient((socket) => this.#sent.set(socket, offset));
+    forEachRecipient((socket) => {
+      this.#sent.set(socket, offset);
+      if (offset === null) this.#ahead.add(socket);
+    });
     let bytes;
     for (const backlog of this.#backlogs.values()) {
       if (!reaches(broadcast.opts, backlog.rooms)) continue;
@@ -73,8 +78,11 @@ class Recovery {
   save(session) {
     const socket = this.#namespace.sockets.get(session.sid);
     if (!socket || this.#incomplete.has(socket)) return;
-    const { position } = this.#channel;
-    const saved = { session, sent: this.#sent.get(socket), position };
+    const { position, deliveredUpTo } = this.#channel;
+    // A recovery from before `earliest` could repeat a message that had no offset.
+    const earliest = this.#ahead.has(socket) ? deliveredUpTo : undefined;
+    if (earliest === Infinity) return;
+    const saved = { session, sent: this.#sent.get(socket), position, earliest };
     this.#channel.saveSession(this.#keyOf(session.pid), saved, this.#ttl);
   }
 
@@ -93,6 +101,7 @@ class Recovery {
       if (!saved) return null;
       // A client that has all that was sent to it needs no older record, however long it was idle.
       const from = offset === saved.sent ? Math.max(saved.position, Number(seq)) : Number(seq);
+      if (from < (saved.earliest ?? 0)) return null;
       const { sid, rooms } = saved.session;
       /** @type {Backlog} */
       const backlog = { rooms, packets: [], bytes: 0 };
@@ -122,6 +131,7 @@ class Recovery {
       return;
     }
     this.#sent.set(socket, (backlog.packets.at(-1) ?? [backlog.sent]).at(-1));
+    if (backlog.packets.some((data) => data.at(-1) === null)) this.#ahead.add(socket);
     for (const data of backlog.packets) send({ type: EVENT, data });
   }
 

@@ -119,6 +119,32 @@ test('in an outage, own clients get messages without offsets, in order and once'
   assert.deepEqual(await client.until(3), ['first', 2, 3]);
 });
 
+test('a client does not recover if that would repeat a message without an offset', async (t) => {
+  const { faults, a, b } = await start(t);
+  const clients = [await join(t, b), await join(t, b), await join(t, b)];
+  const [during, after, later] = clients;
+  const emit = async (/** @type {string} */ value, recipients = clients) => {
+    b.to(recipients.map(({ peer }) => peer.id)).emit('message', value);
+    await Promise.all(recipients.map((client) => client.until(value)));
+  };
+  await emit('before');
+  faults.commits.close();
+  await emit('once');
+  await during.drop(during.peer);
+  faults.commits.open();
+  await settle(b, a);
+  await settle(a, b);
+  await emit('with an offset', [later]);
+
+  for (const client of [after, later]) await client.drop(client.peer);
+  const recovered = [];
+  for (const client of clients) recovered.push((await client.connect(b)).recovered);
+  assert.deepEqual(recovered, [false, false, true]);
+  b.emit('message', 'last');
+  for (const client of clients)
+    assert.equal((await client.until('last')).filter((value) => value === 'once').length, 1);
+});
+
 test('an idle client recovers although the record of its offset is removed', async (t) => {
   const { node, a, b, client, drop } = await start(t);
   a.to('elsewhere').emit('message', 'removed');

@@ -206,6 +206,26 @@ test('a failed commit is repeated, unless its outcome is unknown', async (t) => 
   assert.deepEqual([served.values, dropped.values], [[1], []]);
 });
 
+test('a request fails throughout an outage, and omits a server that is down', async (t) => {
+  const node = await openNode(t);
+  const [own, other] = [faulty(node), faulty(node)];
+  const timers = { heartbeatInterval: 100, heartbeatTimeout: 300 };
+  const [a, b] = [await serve(t, own.node, {}, timers), await serve(t, other.node, {}, timers)];
+  await join(t, b);
+  await settle(b, a);
+
+  // The request outlasts `heartbeatTimeout`, and the check for silent servers after it.
+  own.tail.close();
+  await assert.rejects(a.timeout(2000).fetchSockets(), /timeout reached/);
+  assert.equal(await a.sockets.adapter.serverCount(), 2);
+  own.tail.open();
+  await settle(b, a);
+
+  other.commits.close();
+  assert.deepEqual(await a.timeout(60_000).fetchSockets(), []);
+  other.commits.open();
+});
+
 test('a bad record, message or listener causes a warning, and delivery continues', async (t) => {
   const warned = warnings(t);
   const node = await openNode(t, { memory: true, shards: 1, limits: { valueBytes: 65_536 } });
