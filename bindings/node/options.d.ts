@@ -100,6 +100,7 @@ export interface Options {
   suspicionMax?: number | undefined;
   /**
    * A function that receives each line of log output, or the most verbose level to write to stderr.
+   * By default, warnings and errors go to `process.emitWarning`.
    */
   log?: LogLevel | ((level: LogLevel, line: string) => void) | undefined;
   /** The most verbose level passed to a `log` function. Default: `info`. */

@@ -8,6 +8,7 @@ const check = require('./check.js');
 const limits = require('./limits.js');
 const { checkTransport } = require('./transport.js');
 const simulated = require('./simulated.js');
+const { warn } = require('./warn.js');
 
 const { RING_CLIENT, RING_MEMORY, RING_INSECURE, RING_NO_GOSSIP, RING_HOLD } = addon.constants;
 const { RING_KEEP_ADMITTED, RING_PREVIOUS_FORMAT, RING_REFUSAL_CAUSES } = addon.constants;
@@ -121,12 +122,13 @@ const KNOWN = [...Object.keys(FLAGS), ...Object.keys(TEXTS), ...Object.keys(NUMB
 /** @typedef {(level: string, line: string) => void} Log */
 
 /**
- * Without `log`, only warnings about procs, health, secrets and backups are shown.
+ * Without `log`, a node's warnings and errors are process warnings. The lines about failed calls
+ * are omitted, because each of those calls rejects with the same text.
  * @type {Log}
  */
 function warnByDefault(level, line) {
-  const [, text] = /^(.*) \[libring::(?:procs|health|secret|backup)\]$/.exec(line) ?? [];
-  if (text && ['warn', 'error'].includes(level)) process.emitWarning(text, 'RingWarning');
+  const [, text = line, target] = /^(.*) \[([\w:]+)\]$/.exec(line) ?? [];
+  if (['warn', 'error'].includes(level) && target !== 'libring::node::diagnostics') warn(text);
 }
 
 /**

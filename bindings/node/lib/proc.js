@@ -24,12 +24,7 @@ const nothing = () => undefined;
 
 const CREATE = { op: constants.RING_OP_PROC_CREATE, flags: 0, read: nothing };
 const UPDATE = { op: constants.RING_OP_PROC_UPDATE, flags: 0, read: nothing };
-/** @type {import('./calls.js').Operation} */
-const APPLY = {
-  op: constants.RING_OP_PROC_APPLY,
-  flags: 0,
-  read: (record) => (record.length > 0 ? infoOf(record) : undefined),
-};
+const APPLY = { op: constants.RING_OP_PROC_APPLY, flags: 0, read: nothing };
 const SEEK = { op: constants.RING_OP_PROC_SEEK, flags: 0, read: nothing };
 const INSPECT = { op: constants.RING_OP_PROC_INSPECT, flags: 0, read: infoOf };
 const DISABLE = { op: constants.RING_OP_PROC_DISABLE, flags: 0, read: nothing };
@@ -212,9 +207,8 @@ class Proc {
    * @param {CallOptions | undefined} options
    */
   async #apply(options) {
-    const stored = await this.#write(APPLY, this.#given, options);
+    await this.#write(APPLY, this.#given, options);
     this.#isPending = false;
-    this.#warnOfOffset(stored);
   }
 
   /** @param {import('../index.js').ProcInfo | undefined} stored */

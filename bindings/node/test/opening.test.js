@@ -116,7 +116,8 @@ test('an open warns once of why it waits, and times out with that reason', (t) =
     const message = /another running member has this name: rename/;
     const opening = sim.on('b', () => open(options));
     await assert.rejects(opening, { code: 'RING_TIMEOUT', message });
-    assert.equal(seen().filter((text) => message.test(text)).length, 1);
+    const waits = seen().filter((text) => /is not up yet/.test(text));
+    assert.equal(waits.filter((text) => message.test(text)).length, 1);
 
     await assert.rejects(open({ client: true, join: 'a:1' }), /cannot connect to a:1: /);
   }));

@@ -254,8 +254,8 @@ test('an offset or a concurrency without effect warns', async (t) => {
   await node.processor('p', { from: 't', offset: ':3', concurrency: 10 }, () => {});
   const texts = seen();
   while (texts.push(...seen()) < 4) await nextTurn(); // the library's log lines may be late
-  const expected = /^.*":1" is ignored.*\n.*":2" is.*\n.*:3 is ignored.*\n.*concurrency of 10.*$/;
-  assert.match(texts.join('\n'), expected);
+  const subjects = texts.map((text) => /:\d(?="? is ignored)|concurrency of 10/.exec(text)?.[0]);
+  assert.deepEqual(subjects.sort(), [':1', ':2', ':3', 'concurrency of 10']);
   await assert.rejects(node.processor('p', { from: 't', offset: '?' }, () => {}), /offset/);
 });
 

@@ -4,6 +4,7 @@
 // cluster changes.
 
 const { open } = require('../../index.js');
+const { withWarnings } = require('../shared/warnings.js');
 const { toError } = require('../shared/callbacks.js');
 const { choosePlan, joining } = require('./bootstrap.js');
 const { pause, scope } = require('./condition.js');
@@ -150,7 +151,7 @@ class Membership {
     // A member that has been admitted is kept, and needs its transport.
     const attempt = scope(life.signal);
     const unwatch = changed.watch(() => !isOpened && isStale() && attempt.abort());
-    const ring = { ...settings.ring, data: undefined, memory: undefined };
+    const ring = { ...withWarnings(settings.ring), data: undefined, memory: undefined };
     const own = name && {
       ...directory.optionsOf(name),
       name,

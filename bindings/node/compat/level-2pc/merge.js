@@ -9,6 +9,7 @@
 // a secret. This client verifies the other cluster and copies the data to it.
 
 const { open } = require('../../index.js');
+const { withWarnings } = require('../shared/warnings.js');
 const { failure } = require('../shared/callbacks.js');
 const { scope } = require('./condition.js');
 const { addMissing } = require('./partition.js');
@@ -45,7 +46,7 @@ async function moveData(session, context, other) {
   const { cluster = 'level-2pc', keys, secret, acceptSecret, insecure, timeout } = settings.ring;
   const security = { keys, secret, acceptSecret, insecure };
   const transport = mesh.transport(life.signal);
-  const options = { cluster, ...security, timeout, gossip: false, transport, signal };
+  const options = withWarnings({ cluster, ...security, timeout, gossip: false, transport, signal });
   const join = String(other.name);
   const isAlone = () => session.node.members({ clients: true }).length === 1;
   let client;

@@ -3,6 +3,7 @@
 // The errors of PipeProc. Their messages must match PipeProc's, because programs compare them.
 
 const { failure, toError } = require('../shared/callbacks.js');
+const warnings = require('../shared/warnings.js');
 
 /** @typedef {import('../../index.js').ErrorCode} ErrorCode */
 
@@ -75,19 +76,15 @@ function warn(what, thrown) {
 }
 
 /**
- * Unless the program sets the option `log`, emits libring's warnings about procs as process
+ * Unless the program sets the option `log`, emits libring's important warnings as process
  * warnings, with advice that names this module's calls.
  * @param {import('../../index.js').OpenOptions} options
  * @returns {import('../../index.js').OpenOptions}
  */
 function withWarnings(options) {
-  if (options.log !== undefined) return options;
-  /** @type {(level: string, line: string) => void} */
-  const log = (_level, line) => {
-    const [, text] = /^(.*) \[libring::(?:procs|health|secret)\]$/.exec(line) ?? [];
-    if (text) warn(text.replace(/run `ring topic resume .*`/, 'call resumeProc'));
-  };
-  return { ...options, log, logLevel: 'warn' };
+  return warnings.withWarnings(options, (text) =>
+    warn(text.replace(/run `ring topic resume .*`/, 'call resumeProc')),
+  );
 }
 
 /**

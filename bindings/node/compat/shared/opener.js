@@ -11,6 +11,7 @@ const { open } = require('../../index.js');
 const { earlierClosed } = require('./directory.js');
 const network = require('./network.js');
 const { Seat } = require('./seat.js');
+const { withWarnings } = require('./warnings.js');
 
 /** @typedef {import('../../index.js').OpenOptions} OpenOptions */
 /** @typedef {import('../../index.js').RingNode} RingNode */
@@ -59,7 +60,7 @@ class Opener {
       ...network.withSecurity(ring, cookie),
     };
     /** @type {OpenOptions} */
-    this.#options = rest;
+    this.#options = withWarnings(rest);
     this.directory = memory ? undefined : (data ?? directory);
     const at = listen === undefined ? undefined : network.parseAddress(listen);
     this.#host = at?.host ?? (host || network.defaultHost(rest, oldDefaultHost));

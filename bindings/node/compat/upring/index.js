@@ -6,6 +6,7 @@ const { EventEmitter } = require('node:events');
 const { failure, settle, toError } = require('../shared/callbacks.js');
 const { Member } = require('../shared/member.js');
 const { MESSAGE_LIMITS } = require('../shared/messages.js');
+const { importantText } = require('../shared/warnings.js');
 const { createHashring } = require('./hashring.js');
 const { createLogger } = require('./logger.js');
 const { Plugins, callable } = require('./plugins.js');
@@ -236,7 +237,11 @@ class Instance extends EventEmitter {
         cluster: hashring.ringname ?? hashring.name ?? name ?? 'hashring',
         limits: MESSAGE_LIMITS,
         logLevel: 'warn',
-        log: (level, line) => (level === 'error' ? this.log.error(line) : this.log.debug(line)),
+        log: (level, line) => {
+          if (level === 'error') this.log.error(line);
+          else if (importantText(level, line)) this.log.warn(line);
+          else this.log.debug(line);
+        },
       },
       ring: this.#isClient ? ring : { ...ring, tags: { ...ring?.tags, meta: this.#meta } },
       setUp: (node) => {

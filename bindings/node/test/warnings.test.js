@@ -1,0 +1,54 @@
+// @ts-check
+'use strict';
+// The log output that a program sees without the option `log`.
+
+const assert = require('node:assert/strict');
+const fs = require('node:fs');
+const path = require('node:path');
+const { test } = require('node:test');
+const { makeFolder, runAlone } = require('./nodes.js');
+
+const PRINT = "process.on('warning', ({ message }) => console.log(message));";
+
+/** Changes the last byte that was written to a member's WAL. @param {string} data */
+function damageWal(data) {
+  const folder = path.join(data, 'log');
+  const files = fs.readdirSync(folder).map((name) => path.join(folder, name));
+  const file = files.sort().findLast((it) => fs.readFileSync(it).includes('countess'));
+  assert.ok(file);
+  const bytes = fs.readFileSync(file);
+  bytes[bytes.findLastIndex((byte) => byte !== 0)] ^= 0x10;
+  fs.writeFileSync(file, bytes);
+}
+
+test('a normal start, a failed call and a stop are silent', async (t) => {
+  const data = makeFolder(t);
+  const output = await runAlone(`${PRINT}
+    const data = ${JSON.stringify(data)};
+    for (const options of [{ memory: true }, { data }, { data }, { data, shared: true }]) {
+      const node = await open(options);
+      await node.partition('users').put('ada', 'countess');
+      await node.request('ada', 'unknown').catch(() => {});
+      await node.close();
+    }`);
+  assert.equal(output, '');
+});
+
+test('a damaged end of the WAL is shown, also by a drop-in module', async (t) => {
+  const pipeproc = JSON.stringify(require.resolve('../compat/pipeproc/index.js'));
+  const starts = [
+    `const node = await open({ data: folder });
+     await node.partition('users').put('ada', 'countess');`,
+    `const client = require(${pipeproc}).PipeProc();
+     await client.spawn({ location: folder, socket: 'ipc://' + folder + '.socket', workers: 0 });
+     await client.commit({ topic: 'users', body: { ada: 'countess' } });`,
+  ];
+  for (const start of starts) {
+    const folder = path.join(makeFolder(t), 'data');
+    const program = `${PRINT} const folder = ${JSON.stringify(folder)}; ${start}
+      setImmediate(() => process.reallyExit(0));`;
+    assert.equal(await runAlone(program), '');
+    damageWal(folder);
+    assert.match(await runAlone(program), /WAL/);
+  }
+});
