@@ -23,8 +23,8 @@ pub fn explain_ignored_offset(name: &str, offset: Offset) -> String {
     )
 }
 
-/// Logs a warning. The Node.js package recognizes the `tracing` target, and shows these lines by
-/// default.
+/// Logs a warning. The command and the drop-in modules recognize the `tracing` target, and show
+/// these lines by default.
 pub(crate) fn warn(text: &str) {
     tracing::warn!(target: "libring::procs", "{text}");
 }

@@ -171,8 +171,6 @@ pub(crate) fn log_event(event: &Event, name_of: impl FnOnce(MemberId) -> String)
         }
         Event::ProcDisabled { topic, name } => warn(&explain_disabled(topic, name)),
         Event::OffsetIgnored { name, offset } => {
-            // Do not use the target `libring::procs`: the Node.js package prints its own warning
-            // for this event.
             tracing::warn!("{}", explain_ignored_offset(name, *offset));
         }
         Event::ScheduleStalled { queue, name, problem } => {
