@@ -45,8 +45,9 @@ export interface Options {
   /** Keeps the data in memory only. */
   memory?: boolean | undefined;
   /**
-   * `close` first tries for this long to leave the cluster, in addition to its own `timeout`. Set
-   * it on members in memory, which cannot return. Default: the member does not leave.
+   * `close` first tries for this long to leave the cluster, in addition to its own `timeout`. With
+   * 0, the member stays registered, as after a crash. Default: 8,000 for a member in memory, which
+   * cannot return, and otherwise 0.
    */
   leaveOnClose?: number | undefined;
   /** The directory with this node's TLS keys, as created by `ring keys`. */

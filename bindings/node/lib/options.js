@@ -79,7 +79,9 @@ const NUMBERS = {
   syncInterval: check.milliseconds,
   suspicionMin: check.positive,
   suspicionMax: check.positive,
-  leaveOnClose: check.milliseconds,
+  // To the library, 0 means "not given".
+  leaveOnClose: (/** @type {string} */ field, /** @type {unknown} */ value) =>
+    check.time(field, value) || -1,
   logLevel: level,
 };
 

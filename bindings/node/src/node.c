@@ -100,7 +100,7 @@ bool read_options(napi_env env, arena_t *arena, napi_value *args, ring_options_t
   o->sync_interval_ns = nanoseconds(numbers[SYNC_INTERVAL]);
   o->suspicion_min = (uint32_t)numbers[SUSPICION_MIN];
   o->suspicion_max = (uint32_t)numbers[SUSPICION_MAX];
-  o->leave_on_close_ns = nanoseconds(numbers[LEAVE_ON_CLOSE]);
+  o->leave_on_close_ns = numbers[LEAVE_ON_CLOSE] < 0 ? -1 : nanoseconds(numbers[LEAVE_ON_CLOSE]);
   o->log_level = (int32_t)numbers[LOG_LEVEL];
   o->name = texts[NAME];
   o->cluster = texts[CLUSTER];

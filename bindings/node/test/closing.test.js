@@ -4,7 +4,7 @@
 
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
-const { neighbours, openOne, openTwo, runAlone } = require('./nodes.js');
+const { neighbours, openOne, openTwo } = require('./nodes.js');
 
 /** A promise and its `resolve`. @returns {[Promise<void>, () => void]} */
 function gate() {
@@ -53,15 +53,15 @@ test('`leaveOnClose` moves the data, however short the timeout of `close` is', a
   assert.equal(String((await partition.get('k'))?.value), 'v');
 });
 
-test('a member in memory that does not leave warns, even if the process exits', async (t) => {
-  const [a, b] = ['a', 'b'].map(neighbours(t));
-  const output = await runAlone(`
-    process.on('warning', ({ message }) => console.log(message));
-    const first = await open(${JSON.stringify({ ...a, replication: 1 })});
-    const second = await open(${JSON.stringify({ ...b, join: a.listen })});
+test('a member in memory leaves on close, unless `leaveOnClose` is 0', async (t) => {
+  for (const leaveOnClose of [undefined, 0]) {
+    const [a, b] = ['a', 'b'].map(neighbours(t));
+    const first = await openOne(t, { ...a, replication: 1, leaveOnClose });
+    const second = await openOne(t, { ...b, join: [a.listen], leaveOnClose: 0 });
     await second.partition('p').put('k', 'v');
     await first.close();
-    process.exit();
-  `);
-  assert.match(output, /closing without leaving/);
+    if (leaveOnClose === 0)
+      assert.equal(second.members().find(({ name }) => name === 'a')?.standing, 'Active');
+    else assert.equal((await second.partition('p').get('k'))?.text(), 'v');
+  }
 });

@@ -73,7 +73,9 @@ class Wires {
   /** @param {TestContext} t @param {string} listen @param {OpenOptions} [options] */
   member(t, listen, options) {
     const transport = this.at(listen);
-    return openFor(t, { memory: true, shards: 1, name: listen, listen, transport, ...options });
+    // The wires may be cut when the member closes.
+    const member = { memory: true, leaveOnClose: 0, shards: 1, name: listen, listen, transport };
+    return openFor(t, { ...member, ...options });
   }
 
   /** @param {TestContext} t @param {string} join @param {OpenOptions} [options] */
