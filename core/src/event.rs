@@ -328,9 +328,9 @@ impl fmt::Display for Halt {
             Self::OtherCluster { theirs } => write!(
                 f,
                 "a running cluster of this name ({theirs}) expects a member at this address, and \
-                 this one would serve a second cluster beside it: to replace a member that has \
-                 lost its data, start on an empty directory with `join` (the address of another \
-                 member); to run a new cluster instead, stop the old members"
+                 this one would serve a second cluster beside it: if this member has lost its \
+                 data, start it on an empty directory with `join` (the address of another member); \
+                 if its data is the right one, stop the old members, or correct their `join`"
             ),
             Self::Agreement => write!(
                 f,

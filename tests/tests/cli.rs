@@ -481,6 +481,22 @@ fn a_wiped_member_is_refused() {
 }
 
 #[test]
+fn a_wiped_first_member_exits_with_both_remedies() {
+    let one = One::new();
+    let first = one.start();
+    one.run(&["kv", "put", "k", "v"]).ok();
+    let mut second = serve(&one.dir.path().join("second"), &one.ports.address(1));
+    second.args(["--name", "second", "--join", &one.ports.address(0)]);
+    let second = Program::spawn(second);
+    drop(second.wait_line(" is up: "));
+
+    first.kill();
+    fs::remove_dir_all(one.data()).expect("the directory is writable");
+
+    end(one.command()).refused(2, &["second cluster", "with `join`", "stop the old members"]);
+}
+
+#[test]
 fn a_rolled_back_directory_is_refused() {
     let mut members = Members::new(3, 4);
     members.start_all();

@@ -10,6 +10,8 @@
 //!    meant to replace the cluster whose members may still run.
 //! 4. A start that follows such a halt waits as in rule 1. A supervisor's restarts would otherwise
 //!    each serve the second cluster until the next dial.
+//! 5. A restored member does not dial `join` while it is alone. The trial of a backup with the
+//!    settings of production would otherwise halt the sole member there.
 //!
 //! # Limits
 //!
@@ -22,6 +24,7 @@ use super::{Context, Formation, Milestone, Origin};
 use crate::config::{Config, Timers};
 use crate::ids::{ClusterId, LogSeq};
 use crate::node::cluster::Cluster;
+use crate::registry::genesis::Genesis;
 use crate::time::Instant;
 use crate::wal::Recovered;
 use crate::wal::record::Record;
@@ -105,7 +108,9 @@ impl Formation {
     ) -> Option<Milestone> {
         let own = cx.cluster.genesis().map(|genesis| genesis.cluster);
         let theirs = peer.cluster.filter(|&theirs| Some(theirs) != own)?;
-        let is_former_peer = !peer.member.is_client() && peer.cluster_name == cx.config.cluster;
+        // A peer with this member's own id has bootstrapped alone too, and has a stray `join`.
+        let is_other_member = !peer.member.is_client() && peer.member != cx.peers.me();
+        let is_former_peer = is_other_member && peer.cluster_name == cx.config.cluster;
         let is_halting = matches!(self.lone.stage, Stage::Halting { .. });
         if !is_former_peer || !self.lone.has_known_address || is_halting {
             return None;
@@ -114,7 +119,7 @@ impl Formation {
             let is_lone = self.awaits_former_peers() && !self.is_discovering();
             return is_lone.then_some(Milestone::Superfluous { theirs });
         }
-        if has_stayed_alone(cx.cluster) {
+        if has_stayed_alone(cx.cluster) && !is_restored(cx.cluster) {
             // Nothing else records a start under this member's own id, and every release reads it.
             let at = cx.wal.append(Record::PeerBoot { member: cx.peers.me(), boot: self.own.boot });
             cx.peers.note_start(cx.peers.me(), self.own.boot);
@@ -138,7 +143,16 @@ fn has_stayed_alone(cluster: &Cluster) -> bool {
         table.members.len() <= 1 && table.next_replica == genesis.next_replica()
     });
     let is_own = matches!(&genesis.members[..], [founder] if founder.id == cluster.me());
-    is_own && is_unchanged && !genesis.is_restored()
+    is_own && is_unchanged
+}
+
+fn is_restored(cluster: &Cluster) -> bool {
+    cluster.genesis().is_some_and(Genesis::is_restored)
+}
+
+/// Applies rule 5.
+pub(super) fn may_dial_join(cluster: &Cluster) -> bool {
+    !(is_restored(cluster) && has_stayed_alone(cluster))
 }
 
 /// The peers' longest backoff, and a quarter more for the dial itself.

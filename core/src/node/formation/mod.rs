@@ -162,7 +162,8 @@ impl Formation {
     /// Dials the addresses that may lead to the cluster, at startup.
     pub(super) fn dial_seeds(&mut self, cx: &mut Context<'_>) {
         let config = cx.config;
-        let mut addresses = config.join.clone();
+        let mut addresses =
+            if lone::may_dial_join(cx.cluster) { config.join.clone() } else { Vec::new() };
         // If all initial members changed address while they were down, every address in the
         // registry is stale. A member therefore dials the configured addresses too.
         let is_known = |at: &String| cx.peers.addresses().values().any(|(_, known)| known == at);

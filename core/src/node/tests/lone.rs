@@ -22,11 +22,16 @@ fn first() -> Config {
 impl Cluster {
     /// Starts the first member from this WAL, with an empty store.
     fn start_first(&mut self, config: Config, log: Recovered) {
+        let member = self.restored_member(config, log);
+        self.replace(0, member);
+    }
+
+    fn restored_member(&mut self, config: Config, log: Recovered) -> Member {
         let (worker, store) = Worker::new(MemoryStore::new(), &config.limits).unwrap();
         self.next_request += 1;
         let restored = Restored { log, store, ..Restored::default() };
         let node = Node::new(config, restored, 500 + self.next_request, self.now).unwrap();
-        self.replace(0, Member::new(node, worker));
+        Member::new(node, worker)
     }
 
     /// Starts the first member without data, and lets it bootstrap before any peer reaches it.
@@ -200,4 +205,32 @@ fn a_member_that_joins_during_the_wait_is_not_refused() {
     assert!(cluster.has_come_up(new));
     let mut events = cluster.members.iter().flat_map(|member| &member.events);
     assert!(!events.any(|event| matches!(event, Event::PeerRefused { .. })));
+}
+
+#[test]
+fn a_stray_join_of_another_sole_member_stops_nothing() {
+    for is_restored in [false, true] {
+        let mut cluster = Cluster::alone();
+        cluster.call(0, put("k", "old")).unwrap();
+        let mut genesis = cluster.members[0].node.cluster.genesis().unwrap().clone();
+        genesis.cluster.0 += 1;
+        let founder = &mut genesis.members[0];
+        (founder.name, founder.birth, founder.address) = ("m1".into(), 7, String::new());
+        if is_restored {
+            founder.id = MemberId::joiner(7);
+        }
+        let genesis = Some(genesis);
+        let log = Recovered { birth: 7, founded: true, genesis, ..Recovered::default() };
+        let (name, address, join) = ("m1".into(), "m1".into(), alloc::vec!["m0".into()]);
+        let config = Config { name, address, join, ..settings() };
+
+        let stray = cluster.restored_member(config, log);
+        cluster.members.push(stray);
+        cluster.run(Duration::from_secs(5));
+
+        let is_refusal = |event: &Event| matches!(event, Event::PeerRefused { .. });
+        assert_eq!(cluster.members[0].events.iter().any(is_refusal), !is_restored);
+        assert_eq!(cluster.members[0].halt, None);
+        cluster.assert_reads(0, "old");
+    }
 }
