@@ -6,7 +6,7 @@ use bytes::Bytes;
 use ring_core::call::Failure;
 use ring_core::shard::topic::job::command::JobCommand;
 use ring_core::shard::topic::job::cron::{CronSpec, Moment, Recurrence};
-use ring_core::shard::topic::job::expression::{doubt, overlong_step};
+use ring_core::shard::topic::job::expression::{doubt, mistake};
 use ring_core::shard::topic::job::query::{JobAnswer, JobQuery, ScheduleStatus};
 
 use super::calendar::Zones;
@@ -71,7 +71,7 @@ impl<T: Payload> Queue<T> {
             let now = Moment::at(shared.clock.wall_ms());
             Zones::of(shared).next(expression, time_zone, now)?;
             // Only a new schedule is refused: the calendar must still evaluate a stored one.
-            if let Some(problem) = overlong_step(expression) {
+            if let Some(problem) = mistake(expression) {
                 return Err(InvalidInput::Cron { expression: expression.clone(), problem }.into());
             }
             if let Some(doubt) = doubt(expression) {

@@ -31,9 +31,16 @@ pub fn has_step_in_time(expression: &str) -> bool {
     fields(expression).iter().rev().skip(DATE_FIELDS).any(|(_, text)| text.contains('/'))
 }
 
-/// Describes a step that is longer than its range, and therefore has no effect.
+/// Describes a step that is longer than its range, or a weekday that Quartz numbers otherwise.
 #[must_use]
-pub fn overlong_step(expression: &str) -> Option<String> {
+pub fn mistake(expression: &str) -> Option<String> {
+    let [.., (_, day), _, (_, weekday)] = fields(expression)[..] else { return None };
+    let is_number = |item: &str| item.starts_with(|c| matches!(c, '1'..='7'));
+    if day == "?" && weekday.split(',').any(is_number) {
+        return Some(
+            "weekday 1 is Monday, and not Sunday as in Quartz: write names such as MON".into(),
+        );
+    }
     describe_step(expression, "only one value", |_, step, width| step > width)
 }
 
@@ -42,12 +49,6 @@ pub fn overlong_step(expression: &str) -> Option<String> {
 pub fn doubt(expression: &str) -> Option<String> {
     let fields = fields(expression);
     let [.., (_, day), _, (_, weekday)] = fields[..] else { return None };
-    let is_number = |item: &str| item.starts_with(|c| matches!(c, '1'..='7'));
-    if day == "?" && weekday.split(',').any(is_number) {
-        return Some(
-            "weekday 1 is Monday, and not Sunday as in Quartz: write names such as MON".into(),
-        );
-    }
     let is_either =
         ![day, weekday].iter().any(|it| matches!(*it, "*" | "?") || it.starts_with('+'));
     if is_either && (day.starts_with("*/") || weekday.starts_with("*/")) {
@@ -181,13 +182,13 @@ mod tests {
             ("0 */48 * * *", "one value of the hour"),
             ("0 1,9-17/15 * * *", "9-17/15 matches only one"),
             ("0 0 * * MON/14", "one value of the weekday"),
+            ("0 0 12 ? * 2", "Quartz"),
         ] {
-            assert!(overlong_step(expression).is_some_and(|it| it.contains(part)), "{expression}");
+            assert!(mistake(expression).is_some_and(|it| it.contains(part)), "{expression}");
         }
         for (expression, part) in [
             ("*/45 * * * *", "two values of the minute"),
             ("0 0 */30 * *", "two values of the day"),
-            ("0 0 12 ? * 2", "Quartz"),
             ("0 0 */2 * MON", "put +"),
         ] {
             assert!(doubt(expression).is_some_and(|it| it.contains(part)), "{expression}");
@@ -199,7 +200,7 @@ mod tests {
             "0 0 */2 * +1",
             "@daily",
         ] {
-            assert_eq!(doubt(expression).or(overlong_step(expression)), None, "{expression}");
+            assert_eq!(doubt(expression).or(mistake(expression)), None, "{expression}");
         }
     }
 }
