@@ -194,6 +194,10 @@ fn a_rule_for_finished_records_keeps_jobs_that_no_proc_has_read() {
         let all = Prune { age: Some(NOW), ..Prune::default() };
         let error = jobs.retain(all, SHORTEST).await.unwrap_err();
         assert!(error.to_string().contains("a topic that has no proc"), "{error}");
+        node.topic("unread").commit("a").await.unwrap();
+        let error = node.topic("unread").gc(all).await.unwrap_err();
+        assert!(error.to_string().contains("a count of 0"), "{error}");
+        assert_eq!(node.gc(all).await, Ok(0));
         jobs.retain_finished(all, SHORTEST).await.unwrap();
         let proc = control.proc_with("control", ProcSettings::new());
         proc.create().await.unwrap();

@@ -211,7 +211,7 @@ class Replica:
 
         The later ones spare a slow replica the load of a snapshot, and reveal the gap to a new one.
         """
-        await self.trim_mark.create()  # without a proc, `gc` would remove every record
+        await self.trim_mark.create()  # `gc` keeps the records that a proc has not acked
         await self.trim_mark.seek(f":{seq}")
         await self.commands.gc(age=0)
 

@@ -57,7 +57,9 @@ async def test_a_timedelta_is_accepted_as_a_duration() -> None:
         async with node.lock("l", lease=10 * minute, wait=minute) as lease:
             assert 60 < lease.left <= 600
         await node.topic("t").commit("a")
-        assert await node.topic("t").gc(age=timedelta(0)) == 1
+        with pytest.raises(libring.InvalidArgument, match="an age of 0 .* no proc"):
+            await node.topic("t").gc(age=timedelta(0))
+        assert await node.topic("t").gc(count=0) == 1
         proc = node.topic("t").proc("p", reclaim_timeout=minute)
         assert await proc.claim(wait=timedelta(0)) is None
         assert (await proc.inspect()).reclaim_timeout == 60

@@ -90,7 +90,8 @@ pub const RING_OP_TAIL: u16 = 31;
 pub const RING_OP_TOPICS: u16 = 32;
 /// Removes the records of topic `partition` (empty: of all topics) that exceed a limit selected by
 /// RING_BY_AGE, RING_BY_BYTES or RING_BY_COUNT. Records that a proc has yet to ack are kept. DONE:
-/// `a` is the number of records removed.
+/// `a` is the number of records removed. An age of 0 for a topic without procs is RING_INVALID. A
+/// gc of all topics skips such a topic, and one with dead letters that were never replayed.
 pub const RING_OP_GC: u16 = 33;
 /// Sets the retention policy of topic `partition`. The cluster then removes records as RING_OP_GC
 /// does, each within `wait_ns` of exceeding a limit (at least 100 ms; 0: 30 s). Without any

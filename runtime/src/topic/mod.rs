@@ -12,7 +12,7 @@
 //! | `wait.rs` | waiting until procs have finished their records |
 //! | `processor.rs`, `work/` | handlers that process records automatically; their loop |
 //! | `job/` | queues of jobs, with keys, priorities and schedules |
-//! | `writes.rs` | warnings about writes |
+//! | `writes.rs` | writes, and duplicates of cancelled records |
 
 mod commit;
 pub(crate) mod job;
@@ -198,8 +198,14 @@ impl Topic {
     /// Prunes the topic once, and returns the number of records removed.
     ///
     /// # Errors
-    /// [`TopicError::NoTopic`] before the first record. See also [`Topic`].
+    /// [`TopicError::NoTopic`] before the first record. [`Refused::Invalid`] for an age of 0 while
+    /// the topic has no proc, because no record has been read then. See also [`Topic`].
     pub async fn gc(&self, prune: Prune) -> Result<u64, Error> {
+        if self.would_lose_unread(prune).await? {
+            let what = "an age of 0 for a topic that has no proc, which would remove unread \
+                        records: create the proc first, or empty the topic with a count of 0";
+            return Err(Refused::Invalid { what }.into());
+        }
         let (reply, _) = self.write(TopicCommand::Collect(prune.into())).await?;
         let Reply::Topic(TopicOutcome::Collected(count)) = reply else { return wrong(&reply) };
         Ok(count)
@@ -212,7 +218,7 @@ impl Topic {
     /// [`Refused::Invalid`] for an age of 0 while the topic has no proc, because that rule would
     /// remove each record before a proc can read it. See also [`Topic`].
     pub async fn retain(&self, prune: Prune, interval: Duration) -> Result<(), Error> {
-        if prune.age == Some(Duration::ZERO) && self.proc_statuses().await?.is_empty() {
+        if self.would_lose_unread(prune).await? {
             let what = "a rule with an age of 0 for a topic that has no proc, which would remove \
                         unread records: create the proc first, or retain only finished records";
             return Err(Refused::Invalid { what }.into());
@@ -220,6 +226,11 @@ impl Topic {
         let retention = Retention { excess: prune.into(), interval: nanos(interval) };
         let retention = (prune != Prune::default()).then_some(retention);
         self.write(TopicCommand::Retain(retention)).await.map(|_| ())
+    }
+
+    /// An age of 0 stands for the acked records, but without a proc it covers all.
+    async fn would_lose_unread(&self, prune: Prune) -> Result<bool, Error> {
+        Ok(prune.age == Some(Duration::ZERO) && self.proc_statuses().await?.is_empty())
     }
 
     /// Like [`Topic::retain`], but the rule removes only finished records: while the topic has no

@@ -76,7 +76,7 @@ enum Verb {
         /// The topic
         #[arg(required_unless_present = "all")]
         topic: Option<String>,
-        /// All topics
+        /// All topics, except those with dead letters that were never replayed
         #[arg(long, conflicts_with = "topic")]
         all: bool,
         #[command(flatten)]

@@ -28,7 +28,7 @@ use libring::raw::{
 };
 use libring::{Added, ClaimToken, Error, Prune};
 use ring_core::ids::len_usize;
-use ring_core::shard::topic::command::{Retention, TopicCommand};
+use ring_core::shard::topic::command::TopicCommand;
 use ring_core::shard::topic::job::command::NOT_KEPT;
 
 use crate::error::Fault;
@@ -180,18 +180,16 @@ impl Handle {
         if is_retried(&call.action, &call.ending) {
             return self.begin_retried((tag, &call.topic, timeout), call.action, call.ending, sink);
         }
-        // Only this rule needs the check of the Rust API, which takes a further call.
-        if let Action::Topic(TopicAction::Write(TopicCommand::Retain(Some(rule)))) = call.action
-            && let Retention { excess, interval } = rule
-            && excess.age == Some(0)
-        {
+        // Only an age of 0 needs the check of the Rust API, which takes a further call.
+        if let Some((prune, interval)) = without_age(&call.action) {
             let topic =
                 self.node.topic(&call.topic).with_deadline(timeout.unwrap_or(self.deadline));
-            let prune =
-                Prune { age: Some(Duration::ZERO), bytes: excess.bytes, count: excess.count };
             return self.begin_counting((tag, timeout), sink, true, async move {
-                topic.retain(prune, Duration::from_nanos(interval)).await?;
-                Ok((0, Bytes::new()))
+                let removed = match interval {
+                    Some(interval) => topic.retain(prune, interval).await.map(|()| 0),
+                    None => topic.gc(prune).await,
+                };
+                Ok((removed?, Bytes::new()))
             });
         }
         let (this, Call { topic, action, ending }) = (Arc::clone(self), call);
@@ -211,6 +209,20 @@ impl Handle {
         let begun = self.node.submit_write(&topic, command, timeout, done);
         begun.map(|request| request.0).map_err(|error| self.fault(error))
     }
+}
+
+/// The limits of a gc or a retention rule with an age of 0, and the interval of the rule.
+fn without_age(action: &Action) -> Option<(Prune, Option<Duration>)> {
+    let Action::Topic(TopicAction::Write(command)) = action else { return None };
+    let (excess, interval) = if let TopicCommand::Retain(Some(rule)) = command {
+        (rule.excess, Some(Duration::from_nanos(rule.interval)))
+    } else if let TopicCommand::Collect(excess) = command {
+        (*excess, None)
+    } else {
+        return None;
+    };
+    let prune = Prune { age: Some(Duration::ZERO), bytes: excess.bytes, count: excess.count };
+    (excess.age == Some(0)).then_some((prune, interval))
 }
 
 pub(crate) fn text(name: &[u8]) -> String {
