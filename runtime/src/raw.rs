@@ -31,7 +31,7 @@ pub use ring_core::shard::topic::query::{RecordPage, TopicAnswer, TopicQuery};
 pub use ring_core::shard::transaction::command::Op;
 
 #[doc(hidden)]
-pub use crate::data_dir::holds_member;
+pub use crate::data_dir::{holds_member, stray::check_path};
 #[doc(hidden)]
 pub use crate::error::open::HANDLES_WHILE_SHARED;
 pub use crate::error::operation::Operation;

@@ -104,6 +104,7 @@ fn a_data_directory_keeps_the_shape_that_it_was_made_with() {
 
     user.dev(&["-n", "3"]).wait_exit().refused(2, &["-n 1, not 3"]);
     user.run(&["dev", "--shards", "9"]).refused(2, &["--shards 8, not 9"]);
+    user.run(&["dev", "--data=~/ring"]).refused(2, &["`~`"]);
 
     fs::create_dir(user.home.path().join("photos")).expect("the directory is writable");
     fs::write(user.home.path().join("photos").join("cat.jpg"), "cat")

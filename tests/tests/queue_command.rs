@@ -370,6 +370,14 @@ fn mistaken_input_adds_nothing_unless_lenient() {
 }
 
 #[test]
+fn a_handler_adds_a_job_without_reading_its_own() {
+    let cluster = Cluster::start();
+    cluster.run("add q unread").ok();
+    cluster.work("--until-done", r#""$0" queue add next follow-up"#).wait_exit().ok();
+    assert!(cluster.text("jobs next").contains("follow-up"));
+}
+
+#[test]
 fn a_bad_line_in_a_pipe_reports_the_jobs_before_it() {
     let cluster = Cluster::start();
     let (reader, mut writer) = io::pipe().expect("two free descriptors");

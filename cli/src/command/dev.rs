@@ -10,6 +10,7 @@ use std::time::Duration;
 use std::{env, fs};
 
 use clap::Args;
+use libring::raw::check_path;
 use libring::security::Role;
 use libring::{Data, Event, Node, Options, Secret};
 use ring_core::config::SHARDS_DEFAULT;
@@ -123,6 +124,7 @@ async fn start_console(common: &Common, plan: &Plan, members: &Arc<Members>) -> 
         cluster: plan.shape.cluster.clone(),
         keys: plan.client_keys(),
         secret: plan.secret.clone(),
+        insecure: plan.insecure,
         dev: None,
     };
     let started = ui::start(Console::of_dev(common, target, Arc::clone(members)), 0).await;
@@ -185,6 +187,7 @@ impl Plan {
             shape.check_ports()?;
             return Ok(Self { shape, data: None, keys: None, secret, insecure: args.insecure });
         }
+        check_path(&args.data).map_err(|error| Stop::new(Code::Usage, error.to_string()))?;
         let data = std::path::absolute(&args.data)
             .map_err(|e| Stop::io(format!("--data {}", args.data.display()), &e))?;
         let kept = Shape::read(&data)?;

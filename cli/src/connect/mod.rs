@@ -27,6 +27,8 @@ pub(crate) struct Target {
     /// The directory of this client's keys.
     pub(crate) keys: Option<PathBuf>,
     pub(crate) secret: Option<Secret>,
+    /// Whether the accepted secret may be weak.
+    pub(crate) insecure: bool,
     /// The state file of `ring dev`, if the addresses come from it.
     pub(crate) dev: Option<PathBuf>,
     /// The message for a shared member that does not answer, if the address comes from `--data`.
@@ -83,7 +85,7 @@ impl Target {
             join: self.addresses.clone(),
             keys: self.keys.as_deref().map(read_keys).transpose()?,
             secret: self.secret.clone(),
-            insecure: secret::allows_weak(),
+            insecure: self.insecure,
             deadline,
             ..crate::flags::limits::options()
         };
@@ -109,6 +111,7 @@ impl Target {
                 cluster: named.or(variable).unwrap_or_else(|| Options::default().cluster),
                 keys: common.keys.clone(),
                 secret: secret::read_for_client(common)?.inspect(secret::warn_if_odd),
+                insecure: secret::allows_weak(),
                 dev: None,
                 silence: common.silence.clone(),
             });
@@ -130,6 +133,7 @@ impl Target {
                     true => secret::read(common)?.inspect(secret::warn_if_odd),
                     false => None,
                 },
+                insecure: secret::allows_weak(),
                 dev: Some(path),
                 silence: None,
             }),

@@ -8,7 +8,7 @@ use std::path::Path;
 use ring_core::ConfigError;
 
 /// Refuses a path that does not exist yet, and is probably not what its author meant.
-pub(super) fn check(path: &Path) -> Result<(), ConfigError> {
+pub fn check_path(path: &Path) -> Result<(), ConfigError> {
     let text = path.to_string_lossy();
     let Some(problem) = problem_of(&text, |dir| Path::new(dir).exists()) else { return Ok(()) };
     let problem = format!(

@@ -4,13 +4,14 @@
 //! Every loose word is a record, so `--delay 30 m` would append the record `m`.
 
 use std::ffi::OsString;
-use std::io;
+use std::{env, io};
 
 use clap::ArgMatches;
 use ring_cli_bulk::lines::is_json;
 use rustix::fs::{FileType, SeekFrom, fstat, seek};
 use rustix::io::ioctl_fionread;
 
+use super::work::environment::CLAIM;
 use crate::exit::{self, Code, Stop};
 use crate::flags::lenient::{broken_json, with_remedy};
 use crate::flags::time::is_time_or_unit;
@@ -115,6 +116,10 @@ enum Stdin {
 
 impl Stdin {
     fn inspect() -> Self {
+        // A worker passes its handler the record as a file, which the handler need not read.
+        if env::var_os(CLAIM).is_some() {
+            return Self::Other;
+        }
         let stdin = io::stdin();
         let Ok(stat) = fstat(&stdin) else { return Self::Other };
         let kind = FileType::from_raw_mode(stat.st_mode);

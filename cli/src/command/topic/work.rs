@@ -5,7 +5,7 @@
 //! stop, and must have exited before its record is released, so this file aborts that loop only
 //! when no command runs.
 
-mod environment;
+pub(super) mod environment;
 pub(crate) mod job_files;
 
 use std::ffi::OsString;
@@ -77,7 +77,6 @@ pub(crate) enum Kind {
 /// The state that the runs of a worker share.
 struct Worker {
     kind: Kind,
-    node: Node,
     proc: Proc,
     command: Vec<OsString>,
     environment: Environment,
@@ -115,7 +114,6 @@ pub(crate) async fn run_prepared(
     let mut signals = Signals::new()?.with_hangup()?;
     let worker = Arc::new(Worker {
         kind,
-        node: node.clone(),
         proc: prepared.procs()[0].clone(),
         command: command.to_vec(),
         environment: Environment::new(common),

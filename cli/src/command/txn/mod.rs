@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 use crate::command::topic::work::job_files;
 use crate::command::txn::script::Statement;
 use crate::connect::connect;
-use crate::exit::{self, Code, Stop, warn};
+use crate::exit::{self, Code, Stop};
 use crate::flags::lenient::{Leniency, broken_json};
 use crate::flags::write::{RecordFlags, TtlFlags};
 use crate::flags::{Common, DEADLINE};
@@ -178,12 +178,10 @@ fn parse(texts: &[String], leniency: Leniency) -> Result<Vec<Line>, Stop> {
                 Some(doubt) => mistake(line, &format!("{problem}; {doubt}")),
                 None => mistake(line, &problem),
             })?;
-            let doubt =
-                doubt.map(String::from).or_else(|| broken_json(parsed.as_ref()?.written()?));
+            let has_return = words.iter().any(|word| word.contains('\r'));
+            let doubt = doubt.or(has_return.then_some(CARRIAGE_RETURN)).map(String::from);
+            let doubt = doubt.or_else(|| broken_json(parsed.as_ref()?.written()?));
             leniency.check(doubt.map(|doubt| format!("txn: line {line}: {doubt}")))?;
-            if !leniency.lenient && words.iter().any(|word| word.contains('\r')) {
-                warn(&format!("warning: txn: line {line}: {CARRIAGE_RETURN}"));
-            }
             lines.extend(parsed);
         }
         first += text.split('\n').count();
@@ -308,6 +306,7 @@ mod tests {
             ("put users ada {name:Ada}", "not valid JSON"),
             ("append mails '{to:ada}'", "not valid JSON"),
             (r"del files C:\temp", "a backslash"),
+            ("put notes n 'a\r\nb'\n", "a CR"),
             ("expect-absent users ada\u{200b}", "invisible"),
         ] {
             let stop = parse(&[script.into()], STRICT).expect_err(script);

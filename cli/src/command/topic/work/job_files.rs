@@ -110,7 +110,7 @@ fn create_dir() -> io::Result<PathBuf> {
 fn read_result(path: &Path) -> Result<Option<Bytes>, String> {
     let result = read(path, RESULT_BYTES_MAX).map_err(|e| format!("{RESULT_VARIABLE}: {e}"))?;
     if result.as_deref().is_some_and(is_broken_json) {
-        warn(&format!("warning: {RESULT_VARIABLE} is not valid JSON, and is stored as it is"));
+        return Err(format!("{RESULT_VARIABLE}: the result is not valid JSON: correct its quotes"));
     }
     Ok(result)
 }
