@@ -39,6 +39,8 @@ impl Admission {
             return Ok(Self::Admitted);
         }
         let owner = platform::peer_owner(local, peer, dialled)?;
+        // A reset removes both ends from the kernel's table, which looks like an unknown owner.
+        socket.peer_addr()?;
         Ok(Self::of_owner(owner, rustix::process::geteuid().as_raw()))
     }
 
