@@ -291,8 +291,8 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
    * milliseconds have passed. The call is idempotent.
    *
    * A member passes new requests on to other members. The node's leases end, and the runs of its
-   * workers and processors are cancelled, so await their `stop()` first. With `leaveOnClose` the
-   * member also leaves, which `timeout` does not shorten.
+   * workers and processors are cancelled, so await their `stop()` first. A member in memory also
+   * leaves, within `leaveOnClose`, which `timeout` does not shorten.
    */
   close(options?: { timeout?: number | undefined }): Promise<void>;
   /** Closes the node at the end of an `await using` block. */

@@ -34,7 +34,6 @@ let stores = 0;
 class RingStore {
   #source;
   #number = ++stores;
-  #hasOwnPrefix;
   /** @type {number | undefined} */
   #window;
   /** The end of the window of recent clients, oldest first. @type {Map<string, number>} */
@@ -47,10 +46,9 @@ class RingStore {
   constructor(source, options) {
     this.#source = new Source(source);
     const { prefix } = check.options(options, ['prefix']);
-    this.#hasOwnPrefix = prefix !== undefined;
     this.prefix = prefix === undefined ? 'rl:' : check.name('prefix', prefix);
     // The middleware only logs an error of `init`, so the constructor must refuse.
-    if (!this.#hasOwnPrefix) refuseSecondDefault(source);
+    if (prefix === undefined) refuseSecondDefault(source);
   }
 
   /** @param {{ windowMs: number }} options */
@@ -131,8 +129,8 @@ class RingStore {
   }
 
   /**
-   * Throws if a newer store uses the same counters, which it therefore has not replaced. Stores may
-   * share a window through an explicit prefix.
+   * Throws if a newer store with another window uses the same counters, which it therefore has not
+   * replaced. One with the same window may be this limiter again, as in each bundle of a route.
    * @param {object} node
    */
   #refuseSharing(node) {
@@ -143,7 +141,7 @@ class RingStore {
       newest.set(node, byPrefix.set(this.prefix, this));
       return;
     }
-    if (other.#window === this.#window && (this.#hasOwnPrefix || other.#hasOwnPrefix)) return;
+    if (other.#window === this.#window) return;
     throw check.invalid(`prefix: another limiter uses the counters in "${this.prefix}"; ${REMEDY}`);
   }
 }

@@ -82,8 +82,8 @@ function literalOf(value) {
  */
 function findInside(parent) {
   if (!isEncodedByKeys(parent)) return undefined;
-  if (types.isTypedArray(parent) && !types.isFloat32Array(parent) && !types.isFloat64Array(parent))
-    return undefined;
+  const hasFloats = types.isFloat32Array(parent) || types.isFloat64Array(parent);
+  if (hasFloats ? parent.every(Number.isFinite) : types.isTypedArray(parent)) return undefined;
   const isArray = Array.isArray(parent);
   for (const key of isArray ? parent.keys() : Object.keys(parent)) {
     const value = parent[key];

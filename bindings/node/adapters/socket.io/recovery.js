@@ -110,7 +110,7 @@ class Recovery {
       return { ...saved.session, missedPackets };
     } catch (error) {
       if (saved) this.#backlogs.delete(saved.session.sid);
-      if (!(error instanceof GapError))
+      if (!(error instanceof GapError) && Object(error).code !== 'RING_COLLECTED')
         warn(`${this.#channel.name}: cannot recover a session: ${error}`);
       return null;
     }

@@ -44,9 +44,10 @@ async function moveData(session, context, other) {
   const { signal } = session;
   const life = scope(signal);
   const { cluster = 'level-2pc', keys, secret, acceptSecret, insecure, timeout } = settings.ring;
-  const security = { keys, secret, acceptSecret, insecure };
+  const { log, logLevel } = settings.ring;
+  const common = { cluster, keys, secret, acceptSecret, insecure, timeout, log, logLevel };
   const transport = mesh.transport(life.signal);
-  const options = withWarnings({ cluster, ...security, timeout, gossip: false, transport, signal });
+  const options = withWarnings({ ...common, gossip: false, transport, signal });
   const join = String(other.name);
   const isAlone = () => session.node.members({ clients: true }).length === 1;
   let client;

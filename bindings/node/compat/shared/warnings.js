@@ -30,7 +30,7 @@ function withWarnings(options, show = (text) => process.emitWarning(text, 'RingW
     const text = importantText(level, line);
     if (text) show(text);
   };
-  return { ...options, log, logLevel: 'warn' };
+  return { ...options, log, logLevel: options.logLevel ?? 'warn' };
 }
 
 module.exports = { importantText, withWarnings };

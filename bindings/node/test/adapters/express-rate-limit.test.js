@@ -121,15 +121,17 @@ test('a program cannot create two limiters without a prefix', async (t) => {
   }
 });
 
-test('a later limiter takes over the counters, and the earlier one is then refused', async (t) => {
+test('a later limiter shares the counters, or takes them over if its window differs', async (t) => {
   const node = await openOne(t);
   await node.partition('rl:').put('ada', '5', { ttl: HOUR });
   const earlier = storeOn(node);
   assert.equal((await earlier.increment('ada')).totalHits, 6);
   const later = storeOn(node);
   assert.equal((await later.increment('ada')).totalHits, 7);
+  assert.equal((await earlier.increment('ada')).totalHits, 8);
+  later.init({ windowMs: HOUR / 2 });
   await assert.rejects(earlier.increment('ada'), /^TypeError: prefix: another limiter/);
-  assert.equal((await later.increment('ada')).totalHits, 8);
+  assert.equal((await later.increment('ada')).totalHits, 9);
 });
 
 test('limiters may share an explicit prefix, but only with the same window', async (t) => {

@@ -51,8 +51,8 @@ async def complete(result: object) -> object:
             if isinstance(item := pending.pop(), SCALARS) or id(item) in seen:
                 continue
             seen[id(item)] = item
-            resolved[id(item)] = value = await resolve(item)
-            pending += reversed(list(items_of(value)))
+            resolved[id(item)] = value = item if type(item) in PLAIN else await resolve(item)
+            pending += reversed(parts_in(value))
     except BaseException as error:
         await end_all(pending, is_cancelled=not isinstance(error, Exception))
         raise
@@ -103,6 +103,11 @@ def items_of(result: object) -> Iterable[object]:
     return result if isinstance(result, COLLECTIONS) else ()
 
 
+def parts_in(result: object) -> list[object]:
+    """The items that may be or contain work. Most items of a large result are neither."""
+    return [item for item in items_of(result) if type(item) not in SCALARS]
+
+
 def gathered_by(future: object) -> Iterable[object]:
     """The tasks of an `asyncio.gather`, which keep running after one of them has failed."""
     return getattr(future, "_children", ()) if isinstance(future, asyncio.Future) else ()
@@ -112,7 +117,7 @@ def unfinished_users(result: object, used: object) -> list[Any]:
     """Returns the unfinished iterators, coroutines and futures in `result` that refer to `used`."""
     return [
         item
-        for item in reachable(result, items_of)
+        for item in reachable(result, parts_in)
         if isinstance(item, DEFERRED) and any(it is used for it in reachable(item, references_of))
     ]
 
@@ -147,5 +152,6 @@ def reachable(start: object, parts_of: Callable[[object], Iterable[object]]) -> 
 
 
 SCALARS: Final = (str, bytes, int, float, NoneType)
+PLAIN: Final = (dict, list, tuple)
 COLLECTIONS: Final = (list, tuple, set, frozenset, deque, ValuesView)
 DEFERRED: Final = (GeneratorType, CoroutineType, AsyncGeneratorType, asyncio.Future, map, filter)
