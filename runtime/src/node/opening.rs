@@ -245,8 +245,7 @@ impl Node {
     }
 }
 
-/// Logs each reason once, until the node is up. The Node.js package prints the warnings of the
-/// target `libring::health` by default.
+/// Logs each reason once, until the node is up.
 async fn warn_of_reasons(shared: Arc<Shared>) {
     let mut logged = Vec::new();
     while logged.len() < WARNINGS_MAX {

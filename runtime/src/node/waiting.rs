@@ -98,8 +98,7 @@ impl Node {
         .await
     }
 
-    /// Logs each kind of reason once. The Node.js package prints the warnings of the target
-    /// `libring::health` by default.
+    /// Logs each kind of reason once.
     async fn warn_of_reasons(&self, subject: &str) -> Infallible {
         let shared = &self.inner.shared;
         let mut logged = Vec::new();
