@@ -25,6 +25,8 @@ use crate::world::wal::recover_disk;
 
 /// The time within which a wiped first member must have started and halted.
 const HALT_MAX: Nanos = 5_000_000_000;
+/// The time within which members close a silent link, with the default timers.
+const SILENT_MAX: Nanos = 5_000_000_000;
 
 impl Chaos {
     /// Begins a membership change. Returns false if it has no target, or would cause more losses
@@ -164,9 +166,11 @@ impl Chaos {
         if !is_lone || self.may_lose(cluster, Some(0)).is_none() {
             return false;
         }
-        // The peers see their connections close. After a power cut they could notice it too late.
-        cluster.kill(0, false);
-        empty(cluster, 0);
+        // After a power cut, the peers dial only once they have found their links silent.
+        let is_noticed = then > cluster.sim.now() + SILENT_MAX;
+        cluster.kill(0, is_noticed);
+        cluster.sim.oracle(|oracle| oracle.on_first_wiped(0));
+        erase(cluster, 0);
         lock(&cluster.sim.machines[0].state).lost = true;
         self.at(then, StepKind::Start(0));
         self.at(then + HALT_MAX, StepKind::ReplaceFirst(through.to_vec()));
@@ -301,6 +305,11 @@ fn may_be_early(cluster: &Cluster, change: &Change) -> bool {
 /// Wipes a machine's disk, so that its next process is a new member.
 fn empty(cluster: &mut Cluster, m: usize) {
     cluster.kill(m, true);
+    erase(cluster, m);
+}
+
+/// Erases the disk of a machine whose process has ended.
+fn erase(cluster: &mut Cluster, m: usize) {
     let machine = &cluster.sim.machines[m];
     lock(&machine.disk).wipe();
     machine.store.wipe();
