@@ -106,7 +106,11 @@ impl Proc {
     #[doc(hidden)]
     pub async fn wait_until_done(&self, within: Duration) -> Result<(), Error> {
         let queue = self.topic.node.queue::<Bytes>(self.topic.name()).with_proc(self.name());
-        self.topic.node.wait_through_outages(within, |end| queue.wait_for_jobs(end)).await.map(drop)
+        let wait = async |end| match self.status().await?.is_shared {
+            true => queue.wait_for_jobs(end).await,
+            false => self.clone().wait_until(end).await,
+        };
+        self.topic.node.wait_through_outages(within, &wait).await.map(drop)
     }
 
     /// Returns the proc's state once it has no lag.
