@@ -436,8 +436,8 @@ export class Queue<T = any> {
   /** Removes all jobs, and cancels those that are running. Options and schedules stay. */
   clear(options?: CallOptions): Promise<void>;
   /**
-   * Waits until no job is due, waiting, running or retrying. A queue to which nothing has been added
-   * is done. Without `timeout` the wait has no limit.
+   * Waits until no job is due, waiting, running or retrying. A queue to which nothing has been
+   * added is done. Without `timeout` the wait has no limit.
    */
   waitUntilDone(options?: CallOptions): Promise<void>;
   /** Removes the queue, and returns whether it existed. Its workers end with `RING_NO_PROC`. */

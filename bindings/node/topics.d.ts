@@ -377,7 +377,7 @@ export class Topic {
   ): Promise<number>;
   /**
    * Yields the records between two positions, oldest first, by default all. It fails with
-   * `RING_COLLECTED` if it starts at removed records, or if some are removed before it reaches them.
+   * `RING_COLLECTED` if it starts at removed records, or some are removed before it reads them.
    */
   range(options?: LogRangeOptions): Logs;
   /** Yields the same records as `range` with the same bounds, newest first. */

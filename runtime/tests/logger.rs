@@ -36,7 +36,8 @@ fn each_node_logs_to_its_own_logger() {
 
     // Log output from the WAL thread and the socket threads goes to the node's logger.
     one.wait("WAL segment opened");
-    TcpStream::connect(first.address().unwrap()).unwrap().write_all(&[0xff; 64]).unwrap();
+    let mut stranger = TcpStream::connect(first.address().unwrap()).unwrap();
+    stranger.write_all(&[0xff; 64]).unwrap();
     one.wait("closed: it sent an invalid message");
     // When a caller's thread does work for a node, the log output goes to that node's logger. This
     // holds even if the thread has its own subscriber, or makes the call from inside one.

@@ -92,26 +92,19 @@ fn streams_and_waits_resume_after_all_members_have_restarted() {
             assert_eq!(leader.unwrap().unwrap().value, "boss");
             assert_eq!((procs, lock.err(), lead.err()), (Ok(()), None, None));
         });
-        for call in [
-            "watch of \"p\"",
-            "tail of topic \"t\"",
-            "observe of election \"e\"",
-            "lookup of proc \"worker\"",
-        ] {
+        for call in
+            ["watch of \"p\"", "tail of topic \"t\"", "observe of election \"e\"", "list of procs"]
+        {
             log_output
                 .until(&format!("{call}: no member is reachable; the call had no effect"))
                 .await;
         }
-        assert_eq!(
-            log_output.lines("lookup of proc \"worker\": no member").len(),
-            1,
-            "rate-limited"
-        );
+        assert_eq!(log_output.lines("list of procs: no member").len(), 1, "rate-limited");
 
         let nodes = open_all(&options).await;
         nodes[0].partition("p").put("second", "").await.unwrap();
         nodes[0].topic("t").commit("second").await.unwrap();
-        nodes[0].topic("t").existing_proc("worker").destroy().await.unwrap();
+        nodes[0].topic("t").existing_proc("worker").seek(Offset::Live).await.unwrap();
         let _lease = nodes[0].election("e").elect("boss").await.unwrap();
         timeout(MINUTE, waits).await.unwrap().unwrap();
     });

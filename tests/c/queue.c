@@ -113,7 +113,6 @@ static void ignored_conditions_are_refused(void) {
   }
   ring_op_t op = new_op(RING_OP_CAS, 0, "k", "v");
   op.compare = ring_text("old"), refused(op, "only with RING_IF_VALUE");
-  op.flags = RING_IF_VALUE, op.expect = 1, refused(op, "not with RING_IF_VALUE");
 
   ring_step_t step = ring_step(RING_STEP_PUT, op.partition, op.key);
   step.expect = 1;

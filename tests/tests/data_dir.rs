@@ -228,7 +228,10 @@ fn a_damaged_end_of_the_wal_is_mentioned_by_a_check_and_a_start() {
 #[test]
 fn a_backup_into_a_directory_that_cannot_be_read_changes_nothing() {
     let one = One::new();
-    let (member, drop_box) = (one.start(), one.dir.path().join("drop"));
+    let mut for_all_users = one.serve();
+    for_all_users.arg("--insecure");
+    let (member, drop_box) = (Program::spawn(for_all_users), one.dir.path().join("drop"));
+    drop(member.wait_line(" is up: "));
     fs::create_dir(&drop_box).expect("the directory is writable");
     let (file, binary) = (drop_box.join("file"), one.dir.path().join("ring"));
     // Root can read any directory, so as root the test runs the command as another user. That user

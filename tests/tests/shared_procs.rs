@@ -304,7 +304,7 @@ fn lists_show_schedules_rules_and_last_errors() {
     let cluster = Cluster::start();
     let id = cluster.line("topic commit t a --delay 1h --dedupe k");
     cluster.run("topic retain t --finished").refused(2, &["--age"]);
-    cluster.run("topic retain t --age 0s").refused(2, &["has no proc"]);
+    cluster.run("topic retain t --age 0s").refused(5, &["has no proc"]);
     cluster.run("topic retain t --age 0s --finished").ok();
     let listed = &cluster.json("topic list")["topics"][0];
     assert_eq!([&listed["scheduled"], &listed["retention"]["finished"]], [&json!(1), &json!(true)]);

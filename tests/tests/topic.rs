@@ -131,7 +131,7 @@ fn a_hyphen_reads_stdin_or_is_refused() {
     piped("topic commit t -").ok();
     piped("topic commit t - --whole").ok();
     piped("topic commit t c --whole").refused(2, &["--whole"]);
-    for words in ["topic commit t c -", "kv batch --put k -", "kv cas k v --expect -"] {
+    for words in ["topic commit t - c", "kv batch --put k -", "kv cas k v --expect -"] {
         piped(words).refused(2, &["hyphen", "--lenient"]);
     }
     for words in ["topic commit t c -", "kv batch --put k -", "kv cas k v --expect -"] {

@@ -378,8 +378,8 @@ pub struct ring_options_t {
     /// the same form. Empty: none.
     pub accept_secret: ring_bytes_t,
     /// A closing member first tries for this long to leave its cluster, so that its replicas move
-    /// to other members. 0: 8 s with RING_MEMORY, and otherwise as if negative. Negative: the member
-    /// does not leave.
+    /// to other members. 0: 8 s with RING_MEMORY, and otherwise as if negative. Negative: the
+    /// member does not leave.
     pub leave_on_close_ns: i64,
 }
 

@@ -75,8 +75,6 @@ pub(super) fn check_fields(op: &ring_op_t) -> Result<(), Fault> {
         "expect, compare: this write has no condition; use RING_OP_CAS or RING_OP_TRANSACT"
     } else if is_unconditional && op.limit != 0 {
         "limit: this write has no limit; set it to 0"
-    } else if is_swap && by_value && op.expect != 0 {
-        "expect: not with RING_IF_VALUE; for two conditions, use RING_OP_TRANSACT"
     } else if is_swap && !by_value && op.compare.len != 0 {
         "compare: only with RING_IF_VALUE"
     } else {

@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_admits_its_own_user_and_root_or_all_if_the_system_cannot_tell() {
+    fn a_member_admits_its_own_user_and_root_or_all_if_the_owner_is_unknown() {
         for owner in [Owner::User(1000), Owner::User(ROOT), Owner::Unknown] {
             assert_eq!(Admission::of_owner(owner, 1000), Admission::Admitted);
         }

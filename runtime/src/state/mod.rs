@@ -233,7 +233,7 @@ impl Shared {
         };
         // A member in memory is wiped by each restart, which a scenario may intend.
         if let (Some(lane), Some(halt)) = (self.lane.as_ref(), halt.as_ref())
-            && *halt != Halt::Wiped
+            && !matches!(halt, Halt::Wiped | Halt::OtherCluster { .. })
         {
             lane.process.fail(format!("the node {:?} has halted: {halt}", self.options.name));
         }

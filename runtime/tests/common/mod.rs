@@ -40,7 +40,7 @@ pub(crate) fn free_addresses(count: usize) -> Vec<String> {
 }
 
 /// Options for the members `n1` to `n<count>` of a cluster. Each has a directory under `dir`, or
-/// runs in memory if `dir` is `None`.
+/// runs in memory if `dir` is `None`. None leaves on close, so a close imitates a failure.
 pub(crate) fn members(count: usize, dir: Option<&Path>) -> Vec<Options> {
     let addresses = free_addresses(count);
     let name = |n: usize| format!("n{}", n + 1);
@@ -49,6 +49,7 @@ pub(crate) fn members(count: usize, dir: Option<&Path>) -> Vec<Options> {
         name: name(n),
         members: members.clone(),
         data: dir.map_or(Data::Memory, |dir| Data::Dir(dir.join(name(n)))),
+        leave_on_close: Some(Duration::ZERO),
         ..quick()
     };
     (0..count).map(options).collect()

@@ -132,7 +132,10 @@ fn a_bad_schedule_is_refused() {
             let result = set("a", Schedule::cron(expression)).await;
             assert!(matches!(cause_of(result), InvalidInput::Cron { .. }), "{expression}");
         }
-        assert_invalid(set("a", Schedule::cron("*/90 * * * *")).await, "use `every`");
+        for (expression, remedy) in [("*/90 * * * *", "`every`"), ("0 0 9 ? * 2", "MON")] {
+            let error = set("a", Schedule::cron(expression)).await.unwrap_err();
+            assert!(error.to_string().contains(remedy), "{error}");
+        }
         let result = set("a", Schedule::cron_in("@daily", "Europe/Atlantis")).await;
         assert_eq!(cause_of(result), InvalidInput::TimeZone("Europe/Atlantis".into()));
         for interval in [Duration::ZERO, millis(999), Duration::MAX] {

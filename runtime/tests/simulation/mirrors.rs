@@ -168,7 +168,8 @@ fn long_waits_end_when_only_the_join_address_leads_to_another_cluster() {
             pool.acquire_as("other").await.unwrap();
 
             old.close().await.unwrap();
-            let _new = sim.on("m", Node::open(member_options())).await.unwrap();
+            let new = Node::builder(member_options()).start_alone(true);
+            let _new = sim.on("m", new.open()).await.unwrap();
             let waits =
                 async { tokio::join!(biased; mirror.changed(), watch.next(), pool.acquire()) };
             let (changed, watched, acquired) = timeout(seconds(60), waits).await.unwrap();

@@ -148,6 +148,7 @@ fn a_new_cluster_that_has_grown_keeps_serving() {
 fn old_clients_and_other_names_stop_nothing() {
     let mut cluster = Cluster::alone();
     let client = cluster.client("m0", settings());
+    cluster.run(Duration::from_secs(1));
     cluster.call(client, put("k", "old")).unwrap();
     cluster.start_first(first(), Recovered::default());
     cluster.run(Duration::from_secs(5));

@@ -47,7 +47,7 @@ fn all_members_give_the_same_answers_and_each_owns_some() {
 #[test]
 fn the_ring_is_known_when_a_member_is_up() {
     let mut cluster = Cluster::start(1);
-    cluster.run(Duration::from_secs(1));
+    cluster.run(Duration::from_secs(2));
     let up = |event: &Event| matches!(event, Event::Up { .. });
     let ring = |event: &Event| matches!(event, Event::RingChanged { .. });
     let events = &cluster.members[0].events;

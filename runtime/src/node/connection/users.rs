@@ -1,4 +1,4 @@
-//! Turns away the other users of the machine, before core sees their connections.
+//! Rejects the other users of the machine, before core sees their connections.
 
 use std::io;
 use std::sync::atomic::Ordering;

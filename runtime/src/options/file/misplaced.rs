@@ -1,6 +1,6 @@
-//! Detects a setting that stands below `[tags]` or `[members]` of a configuration file. TOML assigns
-//! such a line to that table, so the member would start without the setting. Public only for the
-//! command.
+//! Detects a setting that stands below `[tags]` or `[members]` of a configuration file. TOML
+//! assigns such a line to that table, so the member would start without the setting. Public only
+//! for the command.
 //!
 //! A *flag* is a key in the spelling of the command line, such as `secret-file` or `member`.
 
