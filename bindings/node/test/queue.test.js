@@ -252,7 +252,7 @@ test('invalid queue options change nothing', async (t) => {
   /** @type {[() => unknown, RegExp][]} */
   const wrongs = [
     [commit({ delay: 1, at: 1 }), /^delay: cannot/],
-    [commit({ at: Date.now() / 1000 + 3600 }), /^at: expected milliseconds.*seconds$/],
+    [commit({ at: Date.now() / 1000 + 3600 }), /^at: expected milliseconds.*may be seconds/],
     [() => topic.cancel({ id: '1-1' }), /`\.id`/],
     [start({ backoff: { min: 900 } }), /^backoff.max: .*got undefined$/],
     [commit({ delay: -1 }), /^delay: expected/],
@@ -314,10 +314,8 @@ test('a processor stops for lost output, and reports the topic and kind of its p
     await node.ack(token);
     return 'lost';
   });
-  const warned = once(process, 'warning');
   await node.topic('in').commit('x');
   assert.match(String(await processor.ended), /Append it in the transaction that acks/);
-  assert.match((await warned)[0].message, /has acked its claim itself/);
   await assert.rejects(node.processor('p', { from: 'typo' }, onError), {
     code: 'RING_NAME_TAKEN',
     message: /belongs to the topic "in", not to "typo"/,

@@ -33,7 +33,7 @@ async function runOnce(node, name, handler, options) {
   const onError = (/** @type {unknown} */ error) => (outcome = String(error));
   const all = { from: 'in', maxReclaims: 1, onError, ...options };
   const processor = await node.processor(name, all, handler);
-  await node.waitForProcs(name);
+  await node.waitForProcs(name).catch((error) => assert.equal(error.code, 'RING_DISABLED'));
   await processor.stop();
   assert.equal((await processor.procs[0].inspect()).lag, outcome === 'acked' ? 0 : 1, name);
   return outcome;

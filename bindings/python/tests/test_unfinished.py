@@ -81,7 +81,8 @@ async def test_a_generator_that_fails_halfway_acks_nothing() -> None:
     async with one() as node:
         await node.topic("in").commit("a")
         processor = await node.processor("p", handler, source="in", to="out", max_reclaims=1)
-        await node.wait_for_procs()
+        with pytest.raises(libring.Disabled):
+            await node.wait_for_procs()
         assert (await processor.procs[0].inspect()).next == 0
         assert [info.topic for info in await node.topics()] == ["in"]
 

@@ -12,6 +12,7 @@ use ring_core::registry::{Assignment, ChangeRefused, Table};
 use super::Node;
 use super::metrics::with_core;
 use crate::error::open::LEAVES_WHILE_SHARED;
+use crate::options::Data;
 use crate::state::Shared;
 use crate::state::events::{Events, Phase};
 use crate::sys::time;
@@ -49,6 +50,11 @@ pub(super) async fn before_close(shared: &Shared) {
     warn_of_replicas(shared, me, &cause);
 }
 
+/// Whether this member is in memory and alone, so that it has nothing to hand over or to record.
+pub(super) fn ends_its_cluster(shared: &Shared) -> bool {
+    shared.options.data == Data::Memory && !has_connected_member(shared)
+}
+
 /// Resolves once this member has left, or cannot leave. The request is repeated, because a refusal
 /// is transient while links are coming up.
 async fn leave(shared: &Shared, me: MemberId) {
@@ -76,8 +82,12 @@ fn has_connected_successor(shared: &Shared, me: MemberId) -> bool {
     match shared.events.table() {
         Some(table) => successors(&table, me).any(|member| connected.contains(&member)),
         // Initial members are up before they have a table.
-        None => connected.iter().any(|&peer| peer != me && !peer.is_client()),
+        None => has_connected_member(shared),
     }
+}
+
+fn has_connected_member(shared: &Shared) -> bool {
+    shared.events.connected().iter().any(|&peer| peer != shared.me && !peer.is_client())
 }
 
 /// Warns of the replicas that remain after an attempt to leave, unless this is the last member.

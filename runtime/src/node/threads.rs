@@ -225,7 +225,9 @@ impl Threads {
                 Some(sockets) => sockets.block_on(leave),
                 None => leave.await,
             }
-            self.shared.inbox.resign().await;
+            if !leaving::ends_its_cluster(&self.shared) {
+                self.shared.inbox.resign().await;
+            }
             self.shared.inbox.end_waits().await;
         } else {
             self.shared.shutdown.seal();

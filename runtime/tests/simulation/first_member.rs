@@ -74,6 +74,16 @@ fn late_peers_halt_the_second_cluster_which_keeps_its_data() {
 }
 
 #[test]
+fn a_sole_member_in_memory_closes_before_its_first_election() {
+    quick().run(async |sim| {
+        let node = Node::open(Options { data: Data::Memory, ..small() }).await.unwrap();
+        let begun = sim.now();
+        node.close().await.unwrap();
+        assert!(sim.now() - begun < small().timers.heartbeat);
+    });
+}
+
+#[test]
 fn only_the_first_start_at_a_fixed_address_waits() {
     let silent = Options { listen: None, ..on_disk("data") };
     let shared = Options { shared: true, ..silent.clone() };

@@ -5,7 +5,7 @@
 
 const { setTimeout: sleep } = require('node:timers/promises');
 const { isDeepStrictEqual } = require('node:util');
-const { codeOf, isTransient } = require('./errors.js');
+const { codeOf, isTransient, warn } = require('./errors.js');
 
 /** The pause in milliseconds after a wait that has failed for the same procs as before. */
 const PAUSE = 50;
@@ -17,6 +17,7 @@ const PAUSE = 50;
  */
 async function waitForActiveProcs(node, names, signal) {
   let awaited = names;
+  const skipped = new Set();
   for (;;) {
     try {
       return await node.waitForProcs(awaited, { signal });
@@ -27,7 +28,13 @@ async function waitForActiveProcs(node, names, signal) {
       if (!isTransient(error)) throw error;
     });
     if (!all) continue;
-    const active = all.filter((proc) => !proc.disabled && isNamed(proc, names));
+    const named = all.filter((proc) => isNamed(proc, names));
+    for (const { name, disabled, lag } of named) {
+      if (!disabled || lag === 0 || skipped.has(name)) continue;
+      skipped.add(name);
+      warn(`proc "${name}" is disabled and has unfinished logs: fix the cause, then call resumeProc`);
+    }
+    const active = named.filter((proc) => !proc.disabled);
     if (active.length === 0) return;
     const before = awaited;
     awaited = active.map((proc) => proc.name);

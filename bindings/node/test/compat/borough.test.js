@@ -328,10 +328,10 @@ describe('borough', { concurrency: 4 }, () => {
     assert.equal(await call(other.partition('p'), 'get', 'k'), other.whoami());
   });
 
-  test('location keeps data for the next node, unless db is given', async (t) => {
+  test('location keeps data for the next node, unless db is memdown', async (t) => {
     const location = fs.mkdtempSync(path.join(os.tmpdir(), 'libring-'));
     process.on('exit', () => fs.rmSync(location, { recursive: true }));
-    const inMemory = create(t, { subnode: { skiff: { location, db: () => {} } } });
+    const inMemory = create(t, { subnode: { skiff: { location, db: class MemDOWN {} } } });
     await call(inMemory.partition('p'), 'put', 'k', 'lost');
     assert.deepEqual(fs.readdirSync(location), []);
     const options = { subnode: { skiff: { location } } };

@@ -291,7 +291,7 @@ test('a range and a proc skip the logs that were removed after their start', asy
   const ids = await fill(client, 't', [0, 1, 2, 3]);
   await client.proc('t', { ...P, name: 'keeps', count: 2 });
   await client.ack('keeps');
-  await until(async () => (await client.length('t')) === 2);
+  await until('two logs remain', async () => (await client.length('t')) === 2);
   assert.deepEqual(numbers(await client.range('t', { start: ids[0], exclusive: true })), [2, 3]);
   assert.deepEqual(numbers(await client.revrange('t', { end: ids[0] })), [3, 2]);
   assert.deepEqual(numbers(await client.proc('t', { ...P, offset: ids[0] })), [2]);

@@ -42,7 +42,7 @@ describe('upring', { concurrency: 4 }, () => {
     const node = create(t).add('echo', async ({ key }) => key);
     await once(node, 'up');
     assert.equal(node.allocatedToMe('\ud83d'), true);
-    assert.equal(await node.request({ key: '\ud83d', cmd: 'echo' }), '\ud83d');
+    assert.equal(await node.requestp({ key: '\ud83d', cmd: 'echo' }), '\ud83d');
   });
 
   test('a node is an emitter that is not ready before up', async (t) => {
