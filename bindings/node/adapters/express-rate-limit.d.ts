@@ -28,7 +28,7 @@ export class RingStore {
   constructor(source: NodeSource, options?: RingStoreOptions);
   readonly prefix: string;
   /** Sets the length of a window. The middleware calls it. */
-  init(options: { windowMs: number }): void;
+  init(options: { windowMs: number | string }): void;
   /** Counts a hit. */
   increment(key: string): Promise<Usage>;
   /** Takes back a hit, unless its window has ended. */

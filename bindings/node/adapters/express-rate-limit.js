@@ -10,6 +10,7 @@
 
 const check = require('../lib/check.js');
 const { keyOf } = require('../lib/once.js');
+const { expiryAfter, numberOf, ttlOf } = require('./lifetime.js');
 const { Source, isNode } = require('./source.js');
 const { encodeText } = require('./text.js');
 
@@ -20,6 +21,7 @@ const PAST = new Date('2000-01-01');
 /** The number of clients for which a store remembers the end of the window. */
 const ENDS_MAX = 10_000;
 const TIMER_MAX = 2 ** 31 - 1;
+const NO_WINDOW = 'increment: the store has no window; pass it to `rateLimit` first';
 const REMEDY = 'give each limiter its own `prefix`';
 
 /** The sources of the stores without a prefix that the running script has created. */
@@ -36,6 +38,8 @@ class RingStore {
   #number = ++stores;
   /** @type {number | undefined} */
   #window;
+  /** The middleware only logs an error of `init`, so each hit repeats it. @type {unknown} */
+  #failure;
   /** The end of the window of recent clients, oldest first. @type {Map<string, number>} */
   #ends = new Map();
 
@@ -51,29 +55,32 @@ class RingStore {
     if (prefix === undefined) refuseSecondDefault(source);
   }
 
-  /** @param {{ windowMs: number }} options */
+  /** @param {{ windowMs: number | string }} options */
   init({ windowMs }) {
-    this.#window = check.milliseconds('windowMs', windowMs);
+    const window = numberOf(windowMs);
+    const isValid = window > 0;
+    this.#window = isValid ? window : undefined;
+    if (!isValid)
+      throw (this.#failure = check.wrong('windowMs', 'a number of milliseconds above 0', windowMs));
   }
 
   /** @param {string} key @returns {Promise<Usage>} */
   async increment(key) {
     const window = this.#window;
-    if (window === undefined)
-      throw check.invalid('increment: the store has no window; pass it to `rateLimit` first');
+    if (window === undefined) throw this.#failure ?? check.invalid(NO_WINDOW);
     const client = String(key);
     const counter = encodeText(client);
     const node = await this.#source.node();
     this.#refuseSharing(node);
     const counters = node.partition(this.prefix);
-    const expiresAt = Date.now() + window;
+    const expiresAt = expiryAfter(window);
     let totalHits = await counters.increment(counter, 1, { expiresAt });
     let lifetime = await counters.ttl(counter);
 
     if (totalHits === 1 && (!lifetime || Date.now() >= expiresAt)) {
       // A failover has delayed the hit beyond its own window, so its counter expired at once. All
       // such hits would count as the first. A `ttl` begins only when the write is applied.
-      totalHits = await counters.increment(counter, 1, { ttl: window });
+      totalHits = await counters.increment(counter, 1, { ttl: ttlOf(window) });
       lifetime = await counters.ttl(counter);
     }
 

@@ -15,10 +15,10 @@ export interface RingStoreOptions {
    * The lifetime **in seconds** of a session whose cookie has no expiry. Default: one day. A
    * function gives the lifetime of every session.
    */
-  ttl?: number | ((session: SessionData) => number) | undefined;
+  ttl?: number | string | ((session: SessionData) => number) | undefined;
   /** Only a change extends a session. */
   disableTouch?: boolean | undefined;
-  /** Sessions never expire. */
+  /** Stored sessions never expire. Saving one whose cookie has expired still deletes it. */
   disableTTL?: boolean | undefined;
   /** Converts sessions to text and back. Default: `JSON`. */
   serializer?: Serializer | undefined;

@@ -4,6 +4,7 @@
 
 const check = require('../lib/check.js');
 const { requirePeer } = require('../lib/peer.js');
+const { expiryAfter, numberOf } = require('./lifetime.js');
 const { Source } = require('./source.js');
 const { decodeText, encodeText } = require('./text.js');
 
@@ -13,6 +14,7 @@ const { Store } = requirePeer('express-session', 'libring/express-session');
 /** @typedef {import('express-session').SessionData} SessionData */
 /** @typedef {import('./express-session.js').RingStoreOptions} Options */
 /** @typedef {(error: any, result?: any) => void} Callback */
+/** The settings of a cookie, apart from its expiry. @typedef {[number, string]} Settings */
 
 const OPTIONS = ['prefix', 'ttl', 'disableTouch', 'disableTTL', 'serializer'];
 const DEFAULT_TTL_SECONDS = 86_400;
@@ -20,6 +22,7 @@ const DEFAULT_TTL_SECONDS = 86_400;
 const SUFFIXES = [...'0123456789abcdef'];
 /** An extension rewrites the session, so a touch waits for this share of the lifetime. */
 const TOUCH_SHARE = 0.1;
+const DRIFT_MAX = 1000;
 
 class RingStore extends Store {
   #source;
@@ -28,6 +31,8 @@ class RingStore extends Store {
   #disableTTL;
   #disableTouch;
   #serializer;
+  /** The cookie as each session was last read or written. @type {WeakMap<object, Settings>} */
+  #known = new WeakMap();
 
   /**
    * @param {import('./types.js').NodeSource} source
@@ -39,8 +44,8 @@ class RingStore extends Store {
     const given = check.options(options, OPTIONS);
     const { prefix = 'sess:', ttl = DEFAULT_TTL_SECONDS, serializer = JSON } = given;
     this.#prefix = check.name('prefix', prefix, 254);
-    this.#ttl = ttl;
-    if (typeof ttl !== 'function' && !(Number.isFinite(ttl) && ttl > 0))
+    this.#ttl = typeof ttl === 'function' ? ttl : numberOf(ttl);
+    if (typeof this.#ttl !== 'function' && !(this.#ttl > 0))
       throw check.wrong('ttl', 'a number of seconds above 0, or a function', ttl);
     this.#disableTTL = check.flag('disableTTL', given.disableTTL ?? false);
     this.#disableTouch = check.flag('disableTouch', given.disableTouch ?? false);
@@ -53,8 +58,22 @@ class RingStore extends Store {
   get(id, callback) {
     return respond(callback, async () => {
       const found = await (await this.#partitionOf(id)).get(encodeText(id));
-      return found ? this.#serializer.parse(decodeText(found.value)) : null;
+      const session = found ? await this.#serializer.parse(decodeText(found.value)) : null;
+      if (session?.cookie) this.#known.set(session, settingsOf(session));
+      return session;
     });
+  }
+
+  /**
+   * express-session calls this to copy the result of `get` into a request.
+   * @param {import('express').Request} request
+   * @param {SessionData} stored
+   */
+  createSession(request, stored) {
+    const settings = this.#known.get(stored) ?? settingsOf(stored);
+    const session = super.createSession(request, stored);
+    this.#known.set(session, settings);
+    return session;
   }
 
   /** @param {string} id @param {SessionData} session @param {Callback} [callback] */
@@ -62,10 +81,12 @@ class RingStore extends Store {
     return respond(callback, async () => {
       const key = encodeText(id);
       const value = encodeText(this.#serializer.stringify(session));
-      const expiresAt = this.#disableTTL ? undefined : this.#expiryOf(session);
+      const settings = settingsOf(session);
+      const expiresAt = this.#expiryOf(session);
       const partition = await this.#partitionOf(id);
-      if (expiresAt !== undefined && expiresAt <= Date.now()) await partition.delete(key);
-      else await partition.put(key, value, { expiresAt });
+      if (expiresAt <= Date.now()) await partition.delete(key);
+      else await partition.put(key, value, { expiresAt: this.#disableTTL ? undefined : expiresAt });
+      this.#known.set(session, settings);
     });
   }
 
@@ -74,8 +95,7 @@ class RingStore extends Store {
     return respond(callback, async () => {
       if (this.#disableTouch || this.#disableTTL) return;
       const partition = await this.#partitionOf(id);
-      const expiresAt = Math.max(this.#expiryOf(session), Date.now());
-      const lifetime = expiresAt - Date.now();
+      const lifetime = Math.max(this.#expiryOf(session) - Date.now(), 0);
       const key = encodeText(id);
       const stored = await partition.ttl(key);
       if (!stored || Math.abs(lifetime - stored.left) < lifetime * TOUCH_SHARE) return;
@@ -83,9 +103,14 @@ class RingStore extends Store {
       const found = await partition.get(key);
       if (!found) return;
       const current = await this.#serializer.parse(decodeText(found.value));
-      const value = encodeText(this.#serializer.stringify({ ...current, cookie: session.cookie }));
+      // If another request has changed the cookie, this one has a stale lifetime.
+      if (!isSame(settingsOf(current), this.#known.get(session) ?? settingsOf(session))) return;
+      const extended = { ...current, cookie: session.cookie };
+      const value = encodeText(this.#serializer.stringify(extended));
+      const expiresAt = this.#expiryOf(extended);
       // A put would undo a logout, or another change, that has happened since the get.
       await partition.compareAndSet(key, { revision: found.revision }, value, { expiresAt });
+      this.#known.set(session, settingsOf(extended));
     });
   }
 
@@ -143,9 +168,9 @@ class RingStore extends Store {
   #expiryOf(session) {
     const expires = session.cookie?.expires;
     if (typeof this.#ttl !== 'function')
-      return expires ? new Date(expires).getTime() : Date.now() + this.#ttl * 1000;
+      return expiryAfter(expires ? new Date(expires).getTime() - Date.now() : this.#ttl * 1000);
     const seconds = this.#ttl(session);
-    if (Number.isFinite(seconds)) return Date.now() + seconds * 1000;
+    if (!Number.isNaN(numberOf(seconds))) return expiryAfter(numberOf(seconds) * 1000);
     throw check.wrong('ttl', 'a function that returns a number of seconds', seconds);
   }
 
@@ -159,6 +184,22 @@ class RingStore extends Store {
     const node = await this.#source.node();
     return SUFFIXES.map((suffix) => node.partition(this.#prefix + suffix));
   }
+}
+
+/** @param {SessionData} session @returns {Settings} */
+function settingsOf({ cookie }) {
+  const { originalMaxAge, domain, path, secure, httpOnly, sameSite } = cookie ?? {};
+  return [originalMaxAge ?? 0, JSON.stringify([domain, path, secure, httpOnly, sameSite])];
+}
+
+/**
+ * express-session derives `originalMaxAge` from the clock at each request, so it can drift.
+ * @param {Settings} a
+ * @param {Settings} b
+ */
+function isSame([maxAge, attributes], [otherMaxAge, otherAttributes]) {
+  const drift = Math.min(DRIFT_MAX, Math.abs(maxAge) * TOUCH_SHARE);
+  return Math.abs(maxAge - otherMaxAge) <= drift && attributes === otherAttributes;
 }
 
 /**

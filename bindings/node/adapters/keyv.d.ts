@@ -21,7 +21,7 @@ export interface RingStoreOptions {
  */
 export class RingStore extends EventEmitter<{ [event: string | symbol]: any[] }> {
   constructor(source: NodeSource, options?: RingStoreOptions);
-  /** Set by Keyv. */
+  /** Set by Keyv. Throws a `TypeError` if a second Keyv 6 sets another namespace. */
   namespace?: string | undefined;
   /** Read by Keyv 5. */
   opts: { dialect: string };
@@ -30,7 +30,7 @@ export class RingStore extends EventEmitter<{ [event: string | symbol]: any[] }>
   /** Returns the serialized values, in the order of the keys. */
   getMany(keys: string[]): Promise<any[]>;
   /** Stores a serialized value, for `ttl` milliseconds if that is given. */
-  set(key: string, value: unknown, ttl?: number): Promise<boolean>;
+  set(key: string, value: unknown, ttl?: number | string): Promise<boolean>;
   /** Stores several values, and returns `true` for each. */
   setMany(entries: { key: string; value: unknown; ttl?: number | undefined }[]): Promise<any>;
   /** Returns whether a key exists. */

@@ -6,24 +6,26 @@
 
 const { EventEmitter } = require('node:events');
 const check = require('../lib/check.js');
+const { expiryAfter, numberOf } = require('./lifetime.js');
 const { Source } = require('./source.js');
 const { decodeText, encodeText } = require('./text.js');
 
 /** @typedef {import('../index.js').Partition} Partition */
-/** @typedef {{ key: string, value: unknown, ttl?: number }} Entry */
+/** @typedef {{ key: string, value: unknown, ttl?: number | string }} Entry */
 
 /** The size of the parts of a call with many keys, well within the limits of a node. */
 const PART_KEYS_MAX = 1024;
 const PART_BYTES_MAX = 4 << 20;
 
 class RingStore extends EventEmitter {
-  /** Set by Keyv. @type {string | undefined} */
-  namespace = undefined;
   /** Keyv 5 offers `iterator` only for a fixed list of dialects. */
   opts = { dialect: 'redis' };
   #source;
   #prefix;
-  #isKeyv6 = false;
+  /** @type {string | undefined} */
+  #namespace;
+  /** The number of instances of Keyv 6 that have taken this store. */
+  #owners = 0;
 
   /**
    * @param {import('./types.js').NodeSource} source
@@ -38,8 +40,19 @@ class RingStore extends EventEmitter {
 
   /** Only Keyv 6 reads this, when it takes a store. It expects other results than Keyv 5. */
   get capabilities() {
-    this.#isKeyv6 = true;
+    this.#owners++;
     return undefined;
+  }
+
+  get namespace() {
+    return this.#namespace;
+  }
+
+  /** Keyv 6 passes keys without their namespace, so a store cannot serve two namespaces. */
+  set namespace(namespace) {
+    if (this.#owners > 1 && namespace !== this.#namespace)
+      throw check.invalid('namespace: another Keyv uses this store; give each its own `RingStore`');
+    this.#namespace = namespace;
   }
 
   /** @param {string} key */
@@ -60,7 +73,7 @@ class RingStore extends EventEmitter {
     return inParts(split(keys), (part) => read(partition, part));
   }
 
-  /** @param {string} key @param {unknown} value @param {number} [ttl] */
+  /** @param {string} key @param {unknown} value @param {number | string} [ttl] */
   async set(key, value, ttl) {
     const put = toPut({ key, value, ttl });
     await (await this.#partition()).put(put.key, put.value, { expiresAt: put.expiresAt });
@@ -124,6 +137,10 @@ class RingStore extends EventEmitter {
     await this.#source.close();
   }
 
+  get #isKeyv6() {
+    return this.#owners > 0;
+  }
+
   async #partition() {
     const name = check.name('prefix and namespace', this.#prefix + (this.namespace ?? ''));
     return (await this.#source.node()).partition(name);
@@ -134,9 +151,9 @@ class RingStore extends EventEmitter {
 function toPut({ key, value, ttl }) {
   if (typeof value !== 'string')
     throw check.wrong('value', "a string, which Keyv's default serialization produces", value);
-  if (ttl !== undefined && ttl !== null && (typeof ttl !== 'number' || Number.isNaN(ttl)))
-    throw check.wrong('ttl', 'a number of milliseconds', ttl);
-  const expiresAt = ttl && ttl !== Infinity ? Date.now() + Math.max(ttl, -1000) : undefined;
+  const lifetime = numberOf(ttl ?? 0);
+  if (Number.isNaN(lifetime)) throw check.wrong('ttl', 'a number of milliseconds', ttl);
+  const expiresAt = lifetime === 0 || lifetime === Infinity ? undefined : expiryAfter(lifetime);
   const type = /** @type {const} */ ('put');
   return { type, key: encodeText(key), value: encodeText(value), expiresAt };
 }

@@ -147,6 +147,26 @@ test('limiters may share an explicit prefix, but only with the same window', asy
   await assert.rejects(first.increment('alan'), /^TypeError: prefix: another limiter/);
 });
 
+test('a window may be text, or endless', async (t) => {
+  const node = await openOne(t);
+  const century = 100 * 365 * 24;
+  for (const [windowMs, hours] of [[`${HOUR}`, 1], [2 ** 53 - 1, century], [Infinity, century]]) {
+    const store = new RingStore(node, { prefix: `p${windowMs}` });
+    const send = await serveLimited(t, store, Object({ limit: 1, windowMs }));
+    assert.deepEqual([await send(), await send()], [200, 429]);
+    const { resetTime } = await store.increment('ada');
+    assert.equal(Math.round((+resetTime - Date.now()) / HOUR), hours);
+  }
+});
+
+test('each hit names an invalid window', async () => {
+  for (const windowMs of ['15m', '', 0, NaN]) {
+    const store = new RingStore({ memory: true }, { prefix: 'p' });
+    assert.throws(() => store.init({ windowMs }), /windowMs: expected/);
+    await assert.rejects(store.increment('ada'), /windowMs: expected/);
+  }
+});
+
 test('invalid use is refused', async () => {
   const options = /** @type {any} */ ({ sendCommand() {} });
   assert.throws(() => new RingStore({ memory: true }, options), /sendCommand: unknown option/);

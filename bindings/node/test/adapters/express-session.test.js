@@ -14,6 +14,7 @@ const { openFragile, serve } = require('./web.js');
 /** @typedef {import('../../index.js').RingNode} RingNode */
 
 const MINUTE = 60_000;
+const CENTURY = 100 * 365 * 1440;
 
 /** @param {number} minutes the time until it expires @returns {any} */
 function lasting(minutes, user = 'ada') {
@@ -90,6 +91,70 @@ test('a late touch undoes neither a logout nor a change', async (t) => {
   assert.equal(await store.get('id'), null);
 });
 
+/**
+ * Loads a session as a request does, and returns it with a function that ends that request.
+ * @param {RingStore} store
+ */
+async function load(store) {
+  const loaded = store.createSession(Object({ sessionID: 'id' }), Object(await store.get('id')));
+  return { loaded, end: () => store.touch('id', loaded.touch()) };
+}
+
+/** @param {number} minutes @returns {any} a session with half of this lifetime left */
+function halfway(minutes) {
+  const cookie = { path: '/', httpOnly: true, originalMaxAge: minutes * MINUTE };
+  return { cookie: { ...cookie, ...lasting(minutes / 2).cookie } };
+}
+
+test('a touch does not undo a change of the cookie since its request began', async (t) => {
+  const node = await openOne(t);
+  const store = new RingStore(node);
+  for (const [key, value, minutes] of /** @type {const} */ ([
+    ['maxAge', 5 * MINUTE, 5],
+    ['maxAge', 900 * MINUTE, 900],
+    ['sameSite', 'strict', 50],
+  ])) {
+    await store.set('id', halfway(100));
+    const [early, { loaded }] = [await load(store), await load(store)];
+    Object.assign(loaded.cookie, { [key]: value });
+    await store.set('id', loaded);
+    const changed = await store.get('id');
+    await early.end();
+    assert.deepEqual(await store.get('id'), changed);
+    assert.equal((await stored(node, 'id')).minutes, minutes);
+  }
+});
+
+test("a touch stores its request's own cookie, also after another extension", async (t) => {
+  const node = await openOne(t);
+  const store = new RingStore(node);
+  await store.set('id', halfway(100));
+  const [view, stale, change] = [await load(store), await load(store), await load(store)];
+  await view.end();
+  assert.equal((await stored(node, 'id')).minutes, 100);
+  change.loaded.cookie.maxAge = 5 * MINUTE;
+  await change.end();
+  await stale.end();
+  assert.equal((await stored(node, 'id')).minutes, 5);
+});
+
+test('a touch gives the stored data to a `ttl` function', async (t) => {
+  const node = await openOne(t);
+  const store = new RingStore(node, { ttl: (it) => (Object(it).user === 'admin' ? 300 : 6000) });
+  await store.set('id', lasting(10, 'admin'));
+  await store.touch('id', lasting(10));
+  assert.equal((await stored(node, 'id')).minutes, 5);
+});
+
+test('a touch does not rewrite a session with a far expiry', async (t) => {
+  const node = await openOne(t);
+  const store = new RingStore(node);
+  await store.set('id', lasting(80 * CENTURY));
+  const before = await stored(node, 'id');
+  await store.touch('id', lasting(80 * CENTURY));
+  assert.deepEqual(await stored(node, 'id'), before);
+});
+
 test('the lifetime comes from the cookie or from the options', async (t) => {
   const node = await openOne(t);
   const plain = /** @type {any} */ ({ cookie: { expires: null } });
@@ -99,6 +164,12 @@ test('the lifetime comes from the cookie or from the options', async (t) => {
     [{ ttl: 600 }, lasting(30), 30],
     [{ ttl: () => 600 }, lasting(30), 10],
     [{ disableTTL: true }, lasting(30), Infinity],
+    [{ disableTTL: true }, lasting(-1), undefined],
+    [{ ttl: '600' }, plain, 10],
+    [{ ttl: () => '1200' }, plain, 20],
+    [{}, { cookie: { expires: new Date('9999-12-31') } }, CENTURY],
+    [{ ttl: Number.MAX_SAFE_INTEGER }, plain, CENTURY],
+    [{ ttl: () => Infinity }, plain, CENTURY],
     [{}, { cookie: { expires: new Date(0) } }, undefined],
   ]) {
     await new RingStore(node, options).set('id', value);
@@ -156,7 +227,7 @@ test('a source that fails with ENOENT is not a missing session', async (t) => {
 
 test('invalid options are refused', () => {
   /** @type {any[]} */
-  const invalid = [{ client: {} }, { ttl: 0 }, { ttl: '60' }, { prefix: '' }, { serializer: {} }];
+  const invalid = [{ client: {} }, { ttl: 0 }, { ttl: '1h' }, { prefix: '' }, { serializer: {} }];
   for (const options of invalid) {
     const expected = { code: 'RING_INVALID', message: RegExp(Object.keys(options)[0]) };
     assert.throws(() => new RingStore({ memory: true }, options), expected);

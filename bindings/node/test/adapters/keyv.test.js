@@ -53,6 +53,33 @@ test('the cluster removes an entry when its TTL ends', async (t) => {
   assert.deepEqual(minutes, [10, 20, Infinity]);
 });
 
+test('a TTL may be huge, or text', async (t) => {
+  const node = await openOne(t);
+  const cache = cacheOn(node);
+  assert.equal(await cache.set('a', 1, Number.MAX_SAFE_INTEGER), true);
+  await cache.setMany([{ key: 'b', value: 2, ttl: Number.MAX_SAFE_INTEGER }]);
+  assert.deepEqual(await cache.getMany(['a', 'b']), [1, 2]);
+  const text = /** @type {any} */ ('600000');
+  assert.equal(await cache.set('c', 3, text), true);
+
+  const store = new RingStore(node);
+  await store.set('a', '', text);
+  assert.equal(Math.round(Number((await node.partition('keyv:').ttl('a'))?.left) / 60_000), 10);
+  await assert.rejects(store.set('a', '', `${text} ms`), /ttl: expected a number/);
+});
+
+test('two namespaces on one store never return the values of each other', async (t) => {
+  const store = new RingStore(await openOne(t));
+  const first = new Keyv(store, { namespace: 'zero' });
+  first.namespace = 'first';
+  const twin = new Keyv({ store, namespace: 'first' });
+  const create = () => new Keyv({ store, namespace: 'second' });
+  if (!IS_5) assert.throws(create, /^TypeError: namespace: .* its own `RingStore`/);
+  const second = IS_5 ? create() : undefined;
+  await first.set('a', 1);
+  assert.deepEqual([await twin.get('a'), await second?.get('a')], [1, undefined]);
+});
+
 test('calls with more than 4,096 keys are split', async (t) => {
   const cache = cacheOn(await openOne(t));
   const keys = Array.from({ length: 4100 }, (_, index) => `k${index}`);

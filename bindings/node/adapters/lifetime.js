@@ -1,0 +1,32 @@
+// @ts-check
+'use strict';
+// The durations that frameworks pass to an adapter. Redis also takes them as text, such as that of
+// an environment variable, and takes a huge one for "never". A node refuses both.
+
+const YEAR = 365 * 86_400_000;
+/** A node reports the remaining time of a key only up to a few centuries. */
+const LIFETIME_MAX = 100 * YEAR;
+const TTL_MAX = 10 * YEAR;
+
+/**
+ * Returns a number, or the number in a text. Anything else gives NaN.
+ * @param {unknown} value
+ */
+function numberOf(value) {
+  if (typeof value === 'string' && value.trim() !== '') return Number(value);
+  return typeof value === 'number' ? value : NaN;
+}
+
+/** Returns a valid `expiresAt`. @param {number} lifetime in milliseconds, possibly negative */
+function expiryAfter(lifetime) {
+  return Date.now() + Math.min(Math.max(lifetime, -1000), LIFETIME_MAX);
+}
+
+/** Returns a `ttl` that is not too long for a node. @param {number} lifetime in milliseconds */
+function ttlOf(lifetime) {
+  return Math.min(lifetime, TTL_MAX);
+}
+
+exports.expiryAfter = expiryAfter;
+exports.numberOf = numberOf;
+exports.ttlOf = ttlOf;
