@@ -7,7 +7,12 @@ const { warn } = require('../../lib/warn.js');
 const { encode } = require('./codec.js');
 
 /** The bound on the records that are not committed yet. Each also counts `ENTRY_BYTES`. */
-const BYTES_MAX = 64 << 20;
+const BYTES_MAX = 512 << 20;
+/** The bound in an outage: after a failed commit, or while one takes over `STALL_TIMEOUT`. */
+const OUTAGE_BYTES_MAX = 64 << 20;
+const STALL_TIMEOUT = 5000;
+/** No node accepts a larger record. A commit finds those above the node's own limit. */
+const RECORD_BYTES_MAX = 12 << 20;
 const ENTRY_BYTES = 512;
 const BATCH_BYTES_MAX = 1 << 20;
 /** Until this timeout the node repeats a commit, and the shard applies it only once. */
@@ -32,6 +37,7 @@ class Outbox {
   /** How many of the next records are committed one by one, to find an invalid one. */
   #suspects = 0;
   #isFailing = false;
+  #isStalled = false;
   #flushing = new AbortController();
   /** @type {Promise<void> | undefined} */
   #running;
@@ -54,11 +60,18 @@ class Outbox {
    * @param {Entry} entry
    */
   add(entry) {
-    const fits = this.#bytes + sizeOf(entry) <= BYTES_MAX;
+    if (entry.body.length > RECORD_BYTES_MAX) {
+      const cause = `its ${entry.body.length} bytes exceed the limit of a record; make it smaller`;
+      warn(`${this.#name}: other servers miss a message: ${cause}`);
+      return true;
+    }
+    const bound = this.#isFailing || this.#isStalled ? OUTAGE_BYTES_MAX : BYTES_MAX;
+    const fits = this.#bytes + sizeOf(entry) <= bound;
     if (fits) {
       this.#push(entry);
     } else if (entry.isEssential && this.#entries.at(-1) !== this.#gap) {
-      warn(`${this.#name}: dropping messages for other servers, because 64 MiB are waiting`);
+      const cause = `${bound >> 20} MiB are waiting`;
+      warn(`${this.#name}: dropping messages for other servers, because ${cause}`);
       this.#push(this.#gap);
     }
     return fits;
@@ -82,6 +95,7 @@ class Outbox {
     while (this.#entries.length > 0) {
       const batch = this.#takeBatch();
       let again = /** @type {Entry[]} */ ([]);
+      const stall = setTimeout(() => (this.#isStalled = true), STALL_TIMEOUT).unref();
       try {
         const bodies = batch.map(({ body }) => body);
         const topic = await this.#topic();
@@ -91,6 +105,8 @@ class Outbox {
         again = await this.#onFailure(batch, /** @type {any} */ (error));
         this.#entries = again.concat(this.#entries);
       }
+      clearTimeout(stall);
+      this.#isStalled = false;
       for (const entry of batch) this.#bytes -= sizeOf(entry);
       for (const entry of again) this.#bytes += sizeOf(entry);
     }

@@ -9,6 +9,7 @@ const fs = require('node:fs');
 const os = require('node:os');
 const path = require('node:path');
 const { test } = require('node:test');
+const { setImmediate: nextTurn } = require('node:timers/promises');
 const { Server } = require('socket.io');
 const { createAdapter } = require('../../adapters/socket.io.js');
 const { runAlone, warnings } = require('../nodes.js');
@@ -88,9 +89,14 @@ for (const [mode, options] of MODES) {
     a.emit('message', 'first');
     await far.until('first');
 
+    // A failed commit begins an outage, which lasts because the next commit waits.
+    faults.errors.push(new Error('no majority'));
+    a.to('empty').emit('message');
+    while (!warned().some((text) => /cannot send/.test(text))) await nextTurn();
     faults.commits.close();
-    // One record fills the outbox. It is too large for the topic, which keeps the test quick.
-    a.to('empty').emit('message', Buffer.alloc((64 << 20) - 4096));
+    // These records fill the outbox. They are too large for the topic, which keeps the test quick.
+    const part = Buffer.alloc(Math.floor(((64 << 20) - 8192) / 6));
+    for (let count = 0; count < 6; count++) a.to('empty').emit('message', part);
     const long = 'x'.repeat(8192);
     a.emit('message', long);
     a.emit('message', long);
@@ -106,6 +112,18 @@ for (const [mode, options] of MODES) {
     a.emit('message', 'last');
     assert.deepEqual(await far.until('last'), ['first', 'last']);
     assert.deepEqual(await near.until('last'), ['first', long, long, 'last']);
+  });
+
+  test(`a huge message reaches only the server's own clients, ${mode}`, async (t) => {
+    const warned = warnings(t);
+    const node = await openNode(t);
+    const [a, b] = [await serve(t, node, options), await serve(t, node, options)];
+    const [near, far] = [await join(t, a), await join(t, b)];
+    a.emit('message', Buffer.alloc(13 << 20));
+    a.emit('message', 'after');
+    assert.deepEqual(await far.until('after'), ['after']);
+    assert.equal((await near.until('after'))[0].length, 13 << 20);
+    assert.match(warned().join('\n'), /^[^\n]*other servers miss a message[^\n]*$/);
   });
 
   test(`a server that falls behind the retention continues, ${mode}`, async (t) => {
