@@ -4,7 +4,9 @@
 //
 //   adapter.js    what Socket.IO calls, for one namespace
 //   recovery.js   connection state recovery, for one namespace
+//   peers.js      the other servers of one namespace
 //   channel.js    a server's tail of the topic, and its messages that wait for their offsets
+//   roster.js     the other servers of all namespaces
 //   outbox.js     a server's commits to the topic
 //   codec.js      the format of records and sessions
 

@@ -8,7 +8,9 @@ const { randomUUID } = require('node:crypto');
 const { createRequire } = require('node:module');
 const check = require('../../lib/check.js');
 const { warn } = require('../../lib/warn.js');
+const { Peers } = require('./peers.js');
 const { Recovery } = require('./recovery.js');
+const { EMITTER } = require('./roster.js');
 
 /** @typedef {import('socket.io').Namespace} Namespace */
 /** @typedef {typeof import('socket.io-adapter')} Base */
@@ -16,8 +18,8 @@ const { Recovery } = require('./recovery.js');
 /** @typedef {import('./channel.js').Channel} Channel */
 /** @typedef {(data: any, opts: BroadcastOptions, offset: string | null) => void} Apply */
 
-/** A server counts as silent once its heartbeat is late by this factor. */
-const HEARTBEAT_MARGIN = 1.2;
+/** Socket.IO's default timeout of `fetchSockets`. */
+const REQUEST_TIMEOUT = 5000;
 
 /** By the class `Namespace` of each copy of Socket.IO. @type {WeakMap<Function, any>} */
 const classes = new WeakMap();
@@ -58,6 +60,7 @@ function extend({ Adapter, ClusterAdapterWithHeartbeat, MessageType }) {
 
   return class RingAdapter extends ClusterAdapterWithHeartbeat {
     #channel;
+    #peers;
     /** @type {Recovery | undefined} */
     #recovery;
     #isAnnounced = false;
@@ -69,13 +72,14 @@ function extend({ Adapter, ClusterAdapterWithHeartbeat, MessageType }) {
      * @param {Channel} channel
      * @param {import('./channel.js').Settings} settings
      */
-    constructor(namespace, channel, { heartbeatInterval, heartbeatTimeout }) {
+    constructor(namespace, channel, settings) {
+      const { heartbeatInterval, heartbeatTimeout } = settings;
       super(namespace, { heartbeatInterval, heartbeatTimeout });
       this.#channel = channel;
+      this.#peers = new Peers(Object(this), channel, settings);
       const ttl = namespace.server._opts.connectionStateRecovery?.maxDisconnectionDuration;
       if (ttl !== undefined) this.#recovery = new Recovery(namespace, channel, ttl);
       channel.attach(namespace.name, this);
-      this.#countServersThroughOutages(heartbeatInterval, heartbeatTimeout);
       // Only the latest releases of Socket.IO call `init`.
       queueMicrotask(() => this.#isAnnounced || this.#closed || this.init());
     }
@@ -87,7 +91,19 @@ function extend({ Adapter, ClusterAdapterWithHeartbeat, MessageType }) {
 
     close() {
       if (!this.#closed) super.close();
+      this.#peers.close();
       return (this.#closed ??= this.#channel.detach(this.nsp.name));
+    }
+
+    serverCount() {
+      return this.#peers.count();
+    }
+
+    /** @param {BroadcastOptions} opts */
+    async fetchSockets(opts) {
+      if (opts.flags?.local) return local.fetchSockets.call(this, opts);
+      const timeout = await this.#peers.complete(opts.flags?.timeout || REQUEST_TIMEOUT);
+      return super.fetchSockets({ ...opts, flags: { ...opts.flags, timeout } });
     }
 
     /** @param {any} packet @param {BroadcastOptions} opts */
@@ -161,6 +177,7 @@ function extend({ Adapter, ClusterAdapterWithHeartbeat, MessageType }) {
 
     /** @param {any} message @param {string} offset */
     onMessage(message, offset) {
+      if (message.type !== MessageType.ADAPTER_CLOSE) this.#peers.confirm(message.uid);
       if (message.type !== MessageType.BROADCAST || message.data.requestId !== undefined) {
         super.onMessage(message, offset);
         return;
@@ -168,6 +185,11 @@ function extend({ Adapter, ClusterAdapterWithHeartbeat, MessageType }) {
       // A broadcast shows that its sender is alive, as a heartbeat does.
       super.onMessage({ uid: message.uid, nsp: message.nsp, type: MessageType.HEARTBEAT });
       this.#deliver(message.data, optionsOf(message.data.opts), offset);
+    }
+
+    /** @param {string} uid the sender of a record of this server, possibly an earlier adapter */
+    onEcho(uid) {
+      if (uid === this.uid) this.#peers.onEcho();
     }
 
     /** Makes the clients reconnect, from which they learn that they may have missed messages. */
@@ -180,7 +202,8 @@ function extend({ Adapter, ClusterAdapterWithHeartbeat, MessageType }) {
     /** Sends what the base class publishes. @param {any} message */
     async doPublish(message) {
       try {
-        this.#channel.send(message, message.type === MessageType.SERVER_SIDE_EMIT);
+        const isEssential = message.type === MessageType.SERVER_SIDE_EMIT;
+        this.#channel.send({ ...message, uid: this.#sender }, isEssential);
       } catch (error) {
         warn(`${this.#channel.name}: cannot encode a message for other servers: ${error}`);
       }
@@ -192,21 +215,9 @@ function extend({ Adapter, ClusterAdapterWithHeartbeat, MessageType }) {
       await this.doPublish(response);
     }
 
-    /**
-     * The base class forgets a silent server, after which requests succeed without its results. In
-     * an outage all servers seem silent, so a silence counts only while this one receives records.
-     * @param {number} interval
-     * @param {number} timeout
-     */
-    #countServersThroughOutages(interval, timeout) {
-      const remove = this['removeNode'].bind(this);
-      Object(this).removeNode = (/** @type {string} */ uid) => {
-        const lastSeen = this['nodesMap'].get(uid);
-        const hasClosed = Date.now() - lastSeen <= timeout;
-        const { first, last } = this.#channel.reception;
-        const silence = last - Math.max(first, lastSeen);
-        if (hasClosed || silence > interval * HEARTBEAT_MARGIN) remove(uid);
-      };
+    /** A closed adapter may still emit, but no request of another server must wait for it. */
+    get #sender() {
+      return this.#closed ? EMITTER : this.uid;
     }
 
     /**
@@ -219,7 +230,7 @@ function extend({ Adapter, ClusterAdapterWithHeartbeat, MessageType }) {
     #everywhere(type, fields, opts, apply) {
       const { rooms, except = [], flags } = opts;
       const data = { ...fields, opts: { rooms: [...rooms], except: [...except], flags } };
-      const message = { uid: this.uid, nsp: this.nsp.name, type, data };
+      const message = { uid: this.#sender, nsp: this.nsp.name, type, data };
       if (flags?.local) {
         apply(data, opts, null);
       } else if (this.#recovery) {

@@ -11,6 +11,7 @@ const { setTimeout: sleep } = require('node:timers/promises');
 const { warn } = require('../../lib/warn.js');
 const { decode, encode } = require('./codec.js');
 const { Outbox, RETRY_DELAY } = require('./outbox.js');
+const { Roster } = require('./roster.js');
 
 /** The longest time that a server's own message waits for its offset. */
 const OFFSET_TIMEOUT = 1000;
@@ -31,6 +32,7 @@ const CLOSE_TIMEOUT = 5000;
  * The adapter of a namespace.
  * @typedef {object} Receiver
  * @property {(message: any, offset: string) => void} onMessage
+ * @property {(uid: string) => void} onEcho
  * @property {() => void} onGap
  */
 /** @typedef {(message: any, offset: string | null) => void} Deliver */
@@ -47,6 +49,7 @@ class Channel {
   reception = { first: 0, last: 0 };
   /** The start of each warning. */
   name;
+  roster;
   #id = randomUUID();
   #source;
   #settings;
@@ -73,6 +76,7 @@ class Channel {
   /** @param {import('../source.js').Source} source @param {Settings} settings */
   constructor(source, settings) {
     this.name = `Socket.IO adapter "${settings.streamName}"`;
+    this.roster = new Roster(settings.heartbeatTimeout);
     this.#source = source;
     this.#settings = settings;
     this.#outbox = new Outbox(() => this.#topic(), this.name, this.#id, this.#stopped.signal);
@@ -132,6 +136,13 @@ class Channel {
     if (last !== to) throw new GapError();
   }
 
+  /** Returns the id of a record, unless the topic lacks that record. @param {number} seq */
+  async idOf(seq) {
+    const bounds = { start: `:${seq}`, end: `:${seq}`, signal: this.#stopped.signal };
+    const [record] = await (await this.#topic()).range(bounds).toArray();
+    return record?.id;
+  }
+
   /** @param {string} key @param {object} session @param {number} ttl */
   saveSession(key, session, ttl) {
     const save = async () => {
@@ -166,6 +177,7 @@ class Channel {
     /** @type {string | undefined} */
     let offset;
     let hasGap = false;
+    let hasRoster = false;
     let isFailing = false;
     while (!signal.aborted) {
       try {
@@ -174,6 +186,8 @@ class Channel {
           offset = await this.#prepare(topic, hasGap ? performance.now() : created);
           if (hasGap) this.#onGap();
         }
+        if (!hasRoster) await this.#readPast(topic, offset);
+        hasRoster = true;
         for await (const record of topic.tail({ offset, signal })) {
           isFailing = false;
           offset = record.id;
@@ -215,6 +229,27 @@ class Channel {
     return start < Number.parseInt(first) ? String(start) : first;
   }
 
+  /**
+   * Fills the roster from the records before the tail, among which each running adapter has one.
+   * @param {import('../../index.js').Topic} topic
+   * @param {string} end the offset of the tail
+   */
+  async #readPast(topic, end) {
+    const start = String(Math.max(0, Number.parseInt(end) - this.#settings.heartbeatTimeout));
+    const own = [];
+    try {
+      for await (const record of topic.range({ start, end, signal: this.#stopped.signal })) {
+        const { server, message } = this.#envelopeOf(record) ?? {};
+        if (message && server === this.#id) own.push(message);
+        else if (message) this.roster.note(message, true);
+      }
+    } catch (error) {
+      // The loss of these records is no gap for the clients, and the tail reports any other.
+      if (Object(error).code !== 'RING_COLLECTED') throw error;
+    }
+    for (const message of own) this.#onEcho(message);
+  }
+
   /** @param {import('../../index.js').Log} record */
   #onRecord(record) {
     this.#noteReception();
@@ -224,6 +259,7 @@ class Channel {
         warn(`${this.name}: another server has lost messages, so this server's clients reconnect`);
         this.#onGap();
       }
+      if (message) this.roster.note(message, false);
       const receiver = this.#receivers.get(message?.nsp);
       if (receiver) this.#guard(() => receiver.onMessage(message, record.id));
     } else if (number !== undefined) {
@@ -232,6 +268,7 @@ class Channel {
         this.deliveredUpTo = record.seq;
       if (number === this.#first) this.#deliverFirst(record.id, message);
     }
+    if (server === this.#id && message) this.#onEcho(message);
     // Only now, because a session that a listener has saved meanwhile may lack this message.
     this.position = record.seq;
   }
@@ -243,6 +280,12 @@ class Channel {
     const wasSilent = now - this.reception.last > (heartbeatInterval + heartbeatTimeout) / 2;
     if (wasSilent) this.reception.first = now;
     this.reception.last = now;
+    this.roster.prune(this.reception);
+  }
+
+  /** @param {{ nsp: string, uid: string }} message one of this server */
+  #onEcho({ nsp, uid }) {
+    this.#guard(() => this.#receivers.get(nsp)?.onEcho(uid));
   }
 
   #onGap() {
