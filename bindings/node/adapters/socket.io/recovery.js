@@ -5,6 +5,7 @@
 // server delivers between the marker and the end of the client's middlewares.
 
 const { warn } = require('../../lib/warn.js');
+const { numberOf, ttlOf } = require('../lifetime.js');
 const { GapError } = require('./channel.js');
 const { encode } = require('./codec.js');
 
@@ -12,7 +13,7 @@ const { encode } = require('./codec.js');
 const MISSED_BYTES_MAX = 16 << 20;
 /** Each attempt to commit a marker takes at most 1 s. */
 const MARKER_ATTEMPTS = 5;
-const OFFSET = /^\d{1,15}-(\d{1,15})$/;
+const OFFSET = /^\d{1,15}-\d{1,15}$/;
 /** Socket.IO's `PacketType.EVENT` and `MessageType.BROADCAST`. */
 const EVENT = 2;
 const BROADCAST = 3;
@@ -23,8 +24,14 @@ const BROADCAST = 3;
 /** @typedef {{ rooms: string[], except: string[], flags?: { volatile?: boolean } }} Target */
 /** @typedef {{ packet: any, opts: Target, requestId?: string }} Broadcast */
 /**
- * `sent` is the offset of the client's last message before the backlog.
- * @typedef {{ rooms: string[], packets: unknown[][], bytes: number, sent?: unknown }} Backlog
+ * `sent` is the offset of the client's last message before the backlog, and `first` is the `seq` of
+ * the offset from which it recovers.
+ * @typedef {object} Backlog
+ * @property {string[]} rooms
+ * @property {unknown[][]} packets
+ * @property {number} bytes
+ * @property {number} first
+ * @property {unknown} [sent]
  */
 
 class Recovery {
@@ -33,6 +40,8 @@ class Recovery {
   #ttl;
   /** The offset of the last message that was sent to a socket. @type {WeakMap<Socket, unknown>} */
   #sent = new WeakMap();
+  /** The `seq` of the first offset that a socket has had. @type {WeakMap<Socket, number>} */
+  #first = new WeakMap();
   /** The sockets that have missed messages. @type {WeakSet<Socket>} */
   #incomplete = new WeakSet();
   /** The sockets that have received a message without its offset. @type {WeakSet<Socket>} */
@@ -48,7 +57,7 @@ class Recovery {
   constructor(namespace, channel, ttl) {
     this.#namespace = namespace;
     this.#channel = channel;
-    this.#ttl = ttl;
+    this.#ttl = ttlOf(numberOf(ttl));
   }
 
   /**
@@ -64,6 +73,7 @@ class Recovery {
     forEachRecipient((socket) => {
       this.#sent.set(socket, offset);
       if (offset === null) this.#ahead.add(socket);
+      else if (!this.#first.has(socket)) this.#first.set(socket, seqOf(offset));
     });
     let bytes;
     for (const backlog of this.#backlogs.values()) {
@@ -79,8 +89,10 @@ class Recovery {
     const socket = this.#namespace.sockets.get(session.sid);
     if (!socket || this.#incomplete.has(socket)) return;
     const { position, deliveredUpTo } = this.#channel;
-    // A recovery from before `earliest` could repeat a message that had no offset.
-    const earliest = this.#ahead.has(socket) ? deliveredUpTo : undefined;
+    // A recovery from before `earliest` could replay messages from before the session, or repeat
+    // one that had no offset.
+    const first = this.#first.get(socket) ?? Infinity;
+    const earliest = this.#ahead.has(socket) ? Math.max(first, deliveredUpTo) : first;
     if (earliest === Infinity) return;
     const saved = { session, sent: this.#sent.get(socket), position, earliest };
     this.#channel.saveSession(this.#keyOf(session.pid), saved, this.#ttl);
@@ -93,18 +105,20 @@ class Recovery {
    * @returns {Promise<Session | null>}
    */
   async restore(pid, offset) {
-    const seq = OFFSET.exec(offset)?.[1];
-    if (seq === undefined || !/^[\w-]{1,64}$/.test(pid)) return null;
+    if (!OFFSET.test(offset) || !/^[\w-]{1,64}$/.test(pid)) return null;
+    const seq = seqOf(offset);
     let saved;
     try {
       saved = await this.#channel.takeSession(this.#keyOf(pid));
       if (!saved) return null;
       // A client that has all that was sent to it needs no older record, however long it was idle.
-      const from = offset === saved.sent ? Math.max(saved.position, Number(seq)) : Number(seq);
+      const from = offset === saved.sent ? Math.max(saved.position, seq) : seq;
       if (from < (saved.earliest ?? 0)) return null;
+      // A client takes the last text of any event for its offset, also of one that has none.
+      if (offset !== saved.sent && offset !== (await this.#channel.idOf(seq))) return null;
       const { sid, rooms } = saved.session;
       /** @type {Backlog} */
-      const backlog = { rooms, packets: [], bytes: 0 };
+      const backlog = { rooms, packets: [], bytes: 0, first: seq };
       const missedPackets = await this.#missed(rooms, from, await this.#openBacklog(sid, backlog));
       backlog.sent = missedPackets.at(-1)?.at(-1) ?? offset;
       return { ...saved.session, missedPackets };
@@ -130,6 +144,7 @@ class Recovery {
       setImmediate(() => socket.conn.close());
       return;
     }
+    this.#first.set(socket, backlog.first);
     this.#sent.set(socket, (backlog.packets.at(-1) ?? [backlog.sent]).at(-1));
     if (backlog.packets.some((data) => data.at(-1) === null)) this.#ahead.add(socket);
     for (const data of backlog.packets) send({ type: EVENT, data });
@@ -162,7 +177,7 @@ class Recovery {
           resolve(offset);
         });
       });
-      if (marker !== null) return Number(marker.split('-')[1]);
+      if (marker !== null) return seqOf(marker);
     }
     throw new Error('the topic is unavailable');
   }
@@ -186,6 +201,11 @@ class Recovery {
   #keyOf(pid) {
     return `${this.#namespace.name}#${pid}`;
   }
+}
+
+/** @param {string} offset */
+function seqOf(offset) {
+  return Number(offset.split('-')[1]);
 }
 
 /**

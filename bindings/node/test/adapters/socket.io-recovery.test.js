@@ -180,6 +180,49 @@ for (const offset of ['hello', '1-999999']) {
   });
 }
 
+test("a client does not recover from a text that only has a record's `seq`", async (t) => {
+  const { a, b, client, drop } = await start(t);
+  a.emit('message', 'second');
+  await client.until('second');
+  const score = `3-${client.offsets[0].split('-')[1]}`;
+  a.volatile.emit('message', score);
+  await client.until(score);
+  await drop();
+  assert.equal((await client.connect(b)).recovered, false);
+});
+
+test('a client recovers from an earlier offset only if its own session had it', async (t) => {
+  const { a, b, client, drop } = await start(t);
+  const later = await join(t, a);
+  a.emit('message', 'second');
+  await Promise.all([client.until('second'), later.until('second')]);
+  await drop();
+  await later.drop(later.peer);
+  for (const { socket } of [client, later])
+    Object.assign(socket, { _lastOffset: client.offsets[0] });
+  assert.equal((await later.connect(a)).recovered, false);
+  assert.equal((await client.connect(b)).recovered, true);
+});
+
+test('a new session does not recover from the offset of the previous one', async (t) => {
+  const { a, client } = await start(t);
+  client.socket.disconnect();
+  a.emit('message', 'between the sessions');
+  const peer = await client.connect(a);
+  assert.equal(peer.recovered, false);
+  await client.drop(peer);
+  assert.equal((await client.connect(a)).recovered, false);
+});
+
+for (const duration of [Infinity, '60000']) {
+  test(`a client recovers with a \`maxDisconnectionDuration\` of ${duration}`, async (t) => {
+    const connectionStateRecovery = Object({ maxDisconnectionDuration: duration });
+    const { b, client, drop } = await start(t, { connectionStateRecovery });
+    await drop();
+    assert.equal((await client.connect(b)).recovered, true);
+  });
+}
+
 test('a server that closes saves the sessions of its clients', async (t) => {
   const { a, b, client } = await start(t);
   await Promise.all([client.next('disconnect'), a.close()]);
