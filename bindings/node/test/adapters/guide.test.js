@@ -12,7 +12,12 @@ const { test } = require('node:test');
 const { io } = require('socket.io-client');
 const { ROOT, install } = require('../manual.js');
 
-test('the four workers of the guide share their state, and exit on SIGTERM', async (t) => {
+for (const signal of /** @type {const} */ (['SIGINT', 'SIGTERM']))
+  test(`the four workers of the guide share their state, and exit on ${signal}`, (t) =>
+    runService(t, signal));
+
+/** @param {import('node:test').TestContext} t @param {NodeJS.Signals} signal */
+async function runService(t, signal) {
   const page = fs.readFileSync(path.join(ROOT, 'docs/guide/replacing-redis.md'), 'utf8');
   const programs = [...page.matchAll(/^```js\n(\/\/ server\.mjs\n.*?)^```/gms)];
   assert.equal(programs.length, 1);
@@ -52,6 +57,6 @@ test('the four workers of the guide share their state, and exit on SIGTERM', asy
   sockets[0].emit('chat', 'hello');
   assert.deepEqual(await next('chat'), ['ada: hello', 'ada: hello']);
 
-  primary.kill('SIGTERM');
+  primary.kill(signal);
   assert.deepEqual(await closed, [0, null]);
-});
+}
