@@ -6,7 +6,7 @@
 use std::ffi::OsString;
 use std::{env, io};
 
-use clap::ArgMatches;
+use clap::{ArgMatches, Id};
 use ring_cli_bulk::lines::is_json;
 use rustix::fs::{FileType, SeekFrom, fstat, seek};
 use rustix::io::ioctl_fionread;
@@ -51,8 +51,13 @@ fn bodies_of(all: &ArgMatches) -> Option<Vec<Body<'_>>> {
     if commit.get_flag("whole") || commit.get_flag("lenient") {
         return None;
     }
+    let precedes = |id: &str, index: usize| {
+        commit.indices_of(id).is_some_and(|mut values| values.any(|value| value + 1 == index))
+    };
+    // A global flag before the subcommand keeps an index from there, which may be another word's.
     let follows = |flag: &str, index: usize| {
-        commit.indices_of(flag).is_some_and(|mut values| values.any(|value| value + 1 == index))
+        let mut others = commit.ids().map(Id::as_str).filter(|&id| id != flag);
+        precedes(flag, index) && (flag != "timeout" || !others.any(|id| precedes(id, index)))
     };
     let body = |(word, index)| {
         let flag = VALUED.iter().chain(own_flags).copied().find(|flag| follows(flag, index));
@@ -222,6 +227,15 @@ mod tests {
                 None
             );
         }
+    }
+
+    #[test]
+    fn a_timeout_before_the_subcommand_precedes_no_body() {
+        for flags in ["--timeout 30s", "--json --timeout 30s"] {
+            let line = format!("{flags} topic commit t a b c d");
+            assert_eq!(checked(&line, Stdin::Other).expect(flags), None);
+        }
+        checked("topic commit t a --timeout 30 s", Stdin::Other).expect_err("a unit");
     }
 
     #[test]
