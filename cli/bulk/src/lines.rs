@@ -121,7 +121,9 @@ fn check_json(number: u64, body: &[u8]) -> Result<(), InputError> {
         return Ok(());
     }
     let problem = match str::from_utf8(body) {
-        Ok(_) => "is not a whole JSON value: write one on each line, as `jq -c` does",
+        Ok(_) => {
+            "is not a whole JSON value: write one on each line, as `jq -c` does, or use --whole"
+        }
         Err(_) => "is JSON in another encoding: convert it to UTF-8",
     };
     Err(InputError::Mistake(format!("line {number} of stdin {problem}")))

@@ -326,8 +326,8 @@ const LOCK_PAUSE: Duration = Duration::from_millis(5);
 const QUOTES: [char; 7] = ['"', '\'', '`', '“', '”', '‘', '’'];
 const ACCEPTS_ANOTHER: &str = "this node also accepts a second secret, which grants all \
                                permissions: remove it when the rotation has ended";
-const ROTATE: &str = "If a cluster already uses it, set `insecure` before the upgrade, and then \
-                      rotate the secret";
+const ROTATE: &str = "If a cluster already uses it, set `insecure` before the upgrade (for the \
+                      command, RING_INSECURE=true), and then rotate the secret";
 const GENERATE: &str = "generate one with `openssl rand -hex 32`";
 
 #[cfg(test)]

@@ -40,7 +40,10 @@ impl fmt::Display for Weakness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Variable => f.write_str("looks like a variable that was not expanded"),
-            Self::Path => f.write_str("looks like the path of a file instead of its contents"),
+            Self::Path => f.write_str(
+                "looks like the path of a file instead of its contents, which `--secret-file` and \
+                 `--accept-secret-file` read",
+            ),
             Self::Short => write!(f, "shorter than {BYTES_MIN} bytes, so it can be guessed"),
             Self::Placeholder => f.write_str("looks like a placeholder"),
         }
@@ -82,6 +85,7 @@ fn is_path(text: &str) -> bool {
     has_start(&ROOTS)
         || (is_plain && has_start(&["./", "../", "~/"]))
         || (is_plain && text.starts_with('/') && !is_base64)
+        || (is_plain && text.contains('/') && !text.contains(char::is_uppercase))
         || [".secret", ".key", ".txt", ".pem", ".env"].iter().any(|end| text.ends_with(end))
 }
 
@@ -150,6 +154,7 @@ mod tests {
         let others = ["./old", "~/ring/cluster-token", "old.secret", "file:///keys/ring/cluster"];
         assert_all(Some(Weakness::Path), &absolute);
         assert_all(Some(Weakness::Path), &others);
+        assert_all(Some(Weakness::Path), &["keys/production/ring-token"]);
     }
 
     #[test]
