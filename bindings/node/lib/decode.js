@@ -18,7 +18,7 @@ const INTEGER = /^-?\d+$/;
 function fromJson(text, options) {
   const value = JSON.parse(text);
   if (!LONG.test(text)) return value;
-  return (options?.bigint ?? hasExactInteger(text)) ? withBigints(text) : value;
+  return (options?.bigint ?? hasExactInteger(text)) ? withBigints(text, options?.bigint) : value;
 }
 
 /**
@@ -39,11 +39,14 @@ function hasExactInteger(text) {
  * The reviver of Node.js 20 receives a number only after it is rounded. So this function first
  * turns each unsafe integer into a string, with a prefix that the text cannot contain.
  * @param {string} text valid JSON
+ * @param {boolean} [isForced] whether that includes one before a tab, as `toJson` writes a number
  */
-function withBigints(text) {
+function withBigints(text, isForced) {
   const prefix = randomUUID();
-  const marked = text.replace(STRING_OR_NUMBER, (token) =>
-    isUnsafe(token) ? `"${prefix}${token}"` : token,
+  const marked = text.replace(STRING_OR_NUMBER, (token, index) =>
+    isUnsafe(token) && (isForced || text[index + token.length] !== '\t')
+      ? `"${prefix}${token}"`
+      : token,
   );
   return JSON.parse(marked, (_, value) =>
     typeof value === 'string' && value.startsWith(prefix)

@@ -54,21 +54,19 @@ function stringify(value) {
       const literal = literalOf(part);
       return literal === undefined ? part : prefix + literal;
     });
-    return marked.replace(new RegExp(`"${prefix}([^"]*)"`, 'g'), '$1');
+    return marked.replace(new RegExp(`"${prefix}([^"]*)"`, 'g'), (_, it) => JSON.parse(`"${it}"`));
   }
 }
 
 /**
- * Writes a large integer so that `fromJson` restores its type: a number with an exponent, and a
+ * Writes a large integer so that `fromJson` restores its type: a number before a tab, and a
  * bigint before a space if its digits are also those of a number.
  * @param {unknown} value
  * @returns {string | undefined} undefined if `JSON.stringify` can write the value
  */
 function literalOf(value) {
   if (typeof value === 'number')
-    return Number.isInteger(value) && !Number.isSafeInteger(value)
-      ? value.toExponential()
-      : undefined;
+    return Number.isInteger(value) && !Number.isSafeInteger(value) ? `${value}\t` : undefined;
   if (typeof value !== 'bigint') return undefined;
   const nearest = Number(value);
   const isAmbiguous = !Number.isSafeInteger(nearest) && `${nearest}` === `${value}`;

@@ -75,7 +75,7 @@ test('large integers keep their value and their type when they are written again
     records.map((record) => record.json()),
     values,
   );
-  assert.equal(records[3].text(), `{"id":${ID},"sum":1.152921504606847e+18,"text":"$1"}`);
+  assert.equal(records[3].text(), `{"id":${ID},"sum":1152921504606847000\t,"text":"$1"}`);
 
   /** @type {any[]} */
   const cycle = [ID];
