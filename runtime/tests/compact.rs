@@ -36,6 +36,23 @@ async fn delete_all_but_first(node: &Node, count: u8) {
 }
 
 #[tokio::test]
+async fn short_runs_leave_a_bounded_number_of_segments_and_lose_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    for run in 1..=60 {
+        let node = Node::open(alone(dir.path())).await.unwrap();
+        assert_eq!(node.partition("runs").increment("count", 1).await, Ok(run));
+        // A node that is dropped stops as if it were killed.
+        if run % 3 == 0 {
+            node.close().await.unwrap();
+        } else {
+            drop(node);
+        }
+        let segments = std::fs::read_dir(dir.path().join("log")).unwrap().count();
+        assert!(segments <= 20, "{segments} segments after {run} runs");
+    }
+}
+
+#[tokio::test]
 async fn a_client_compacts_a_member_which_then_restarts_with_the_live_data() {
     let dir = tempfile::tempdir().unwrap();
     let options = members(1, Some(dir.path()));

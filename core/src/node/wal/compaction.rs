@@ -1,7 +1,8 @@
 //! Decides when the store is synced, so that the Raft logs can be compacted and old segments go.
 //!
 //! A sync begins when the WAL exceeds `limits.log_bytes`, when the entries in memory exceed
-//! [`log_memory_max`], or on request. A *requested compaction* removes all that it can:
+//! [`log_memory_max`], or on request. A start that finds many short segments makes such a request.
+//! A *requested compaction* removes all that it can:
 //!
 //! 1. A new segment is opened, so that all older segments can be removed, and the store is synced.
 //! 2. Each Raft log is compacted, as when the WAL is too long. The remaining entries move to the
@@ -18,6 +19,7 @@ use core::mem;
 use super::Wal;
 use crate::config::Limits;
 use crate::ids::{GroupId, LogSeq};
+use crate::wal::Tail;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub(super) struct Compaction {
@@ -51,6 +53,15 @@ struct Request {
 }
 
 impl Compaction {
+    /// Each start opens a segment, and reads all earlier ones. Short runs would pile them up long
+    /// before their size causes a compaction.
+    pub(super) fn new(tail: &Tail, segment_bytes: u64) -> Self {
+        let short = tail.segments.iter().filter(|(_, len)| *len < segment_bytes / 2);
+        let request =
+            Request { is_waiting: short.count() >= SHORT_SEGMENTS_MAX, ..Request::default() };
+        Self { request, ..Self::default() }
+    }
+
     pub(super) fn is_store_syncing(&self) -> bool {
         self.is_store_syncing
     }
@@ -165,3 +176,5 @@ impl Wal {
 pub(in crate::node) fn log_memory_max(limits: &Limits) -> usize {
     usize::try_from(limits.log_bytes / 4).unwrap_or(usize::MAX)
 }
+
+const SHORT_SEGMENTS_MAX: usize = 16;

@@ -70,7 +70,7 @@ impl Wal {
             acknowledgements: OrdMap::new(),
             writers: OrdMap::new(),
             drops: VecDeque::new(),
-            compaction: Compaction::default(),
+            compaction: Compaction::new(tail, segment_bytes),
             caps: Caps::default(),
         }
     }
