@@ -370,6 +370,23 @@ fn mistaken_input_adds_nothing_unless_lenient() {
 }
 
 #[test]
+fn a_backup_lists_queues_apart_from_topics() {
+    let cluster = Cluster::start();
+    cluster.run("add mails a b").ok();
+    cluster.run("configure unused --attempts 2").ok();
+    cluster.0.run(&["topic", "commit", "events", "c"]).ok();
+    let file = cluster.0.dir().join("backup").display().to_string();
+    cluster.0.run(&["backup", &file]).ok();
+
+    let listed = cluster.0.run(&["backup", "list", &file, "--json"]);
+    let listed: Value = serde_json::from_str(listed.ok()).expect("the output is JSON");
+    let items = listed["items"].as_array().expect("a list of items");
+    let found = Vec::from_iter(items.iter().map(|it| json!([it["kind"], it["name"], it["logs"]])));
+    let expected = json!([["topic", "events", 1], ["queue", "mails", 2], ["queue", "unused", 0]]);
+    assert_eq!(json!(found), expected);
+}
+
+#[test]
 fn a_handler_adds_a_job_without_reading_its_own() {
     let cluster = Cluster::start();
     cluster.run("add q unread").ok();

@@ -43,6 +43,8 @@ pub struct Listing {
     /// The number of scheduled records per topic. Topics without scheduled records are omitted. The
     /// sizes in `topics` exclude scheduled records.
     pub scheduled: BTreeMap<String, u64>,
+    /// The name of each queue, by its proc. A queue is also in `topics` and `procs`.
+    pub queues: BTreeMap<String, String>,
 }
 
 /// The size of a partition or of a topic.
@@ -81,6 +83,8 @@ fn read_listing(source: Source, job: &mut Job<'_>) -> Result<(Summary, Listing),
     let summary = Input::open(source)?.read(job, |piece, _| {
         piece.found().for_each(|found| listing.add(found));
         listing.scheduled.extend(piece.scheduled().map(|(name, n)| (show_name(&name), n)));
+        let queues = piece.queues().map(|(topic, proc)| (show_name(&proc), show_name(&topic)));
+        listing.queues.extend(queues);
         Ok(())
     })?;
     Ok((summary, listing))

@@ -17,6 +17,8 @@ use libring::Options;
 use libring::backup::{self, BackupError, Control, Listing, Size, Source, Summary, Target};
 use ring_cli_bulk::escape::json_text;
 use ring_core::ids::len_usize;
+use ring_core::ordered::OrdMap;
+use ring_core::shard::topic::job::command::DEFAULT_PREFIX;
 use serde_json::{Value, json};
 
 use crate::connect::connect;
@@ -112,7 +114,16 @@ async fn list(common: &Common, file: &Path) -> Result<(), Stop> {
 /// An item's kind and name, and its contents as text and as JSON.
 type Item = (&'static str, String, String, Value);
 
-fn items(listing: Listing) -> impl Iterator<Item = Item> {
+fn items(mut listing: Listing) -> impl Iterator<Item = Item> {
+    let mut queues = OrdMap::new();
+    for (proc, name) in listing.queues {
+        // A further queue on the same topic has a proc with another name, which stays listed.
+        if proc.strip_prefix(DEFAULT_PREFIX) == Some(&name) {
+            listing.procs.remove(&proc);
+        }
+        let size = listing.topics.remove(&name).unwrap_or_default();
+        queues.entry(name).or_insert(size);
+    }
     let sized = |kind, word: &'static str, field: &'static str| {
         move |(name, size): (String, Size)| {
             let holds = format!("{}, {}", count(size.count, word), output::bytes(size.bytes));
@@ -131,7 +142,8 @@ fn items(listing: Listing) -> impl Iterator<Item = Item> {
     let schedules = listing.scheduled.into_iter().map(|(name, records)| {
         ("schedule", name, count(records, "scheduled record"), json!({ "records": records }))
     });
-    partitions.chain(semaphores).chain(topics).chain(schedules).chain(procs)
+    let queues = queues.into_iter().map(sized("queue", "record", "logs"));
+    partitions.chain(semaphores).chain(topics).chain(queues).chain(schedules).chain(procs)
 }
 
 fn text(Summary { header, contents, bytes, checksum, .. }: &Summary) -> String {

@@ -186,8 +186,17 @@ impl Piece {
 
     /// Iterates over the topics that have scheduled records, each with its count of such records.
     pub fn scheduled(&self) -> impl Iterator<Item = (Bytes, u64)> {
+        self.topic_records().filter_map(TopicRecord::scheduled)
+    }
+
+    /// Iterates over the queues, each as its topic and its proc.
+    pub fn queues(&self) -> impl Iterator<Item = (Bytes, Bytes)> {
+        self.topic_records().filter_map(TopicRecord::queue)
+    }
+
+    fn topic_records(&self) -> impl Iterator<Item = TopicRecord> {
         let topics = self.pairs().filter(|(suffix, _)| suffix.first() == Some(&key::TOPIC));
-        topics.filter_map(|(suffix, value)| TopicRecord::decode(suffix, value)?.scheduled())
+        topics.filter_map(|(suffix, value)| TopicRecord::decode(suffix, value))
     }
 
     /// Returns the keys and values to write to the store of a new cluster. Keys ascend across all

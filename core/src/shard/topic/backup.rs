@@ -78,6 +78,12 @@ impl TopicRecord {
         (head.extras.scheduled > 0).then_some((name, head.extras.scheduled))
     }
 
+    /// Returns the topic and the proc of a queue.
+    pub(in crate::shard) fn queue(self) -> Option<(Bytes, Bytes)> {
+        let Self::Summary(proc_key, _) = self else { return None };
+        Some(proc_key.to_names())
+    }
+
     pub(in crate::shard) fn found(self) -> Option<Found<'static>> {
         match self {
             Self::Head(name, head) if head.exists() => {
