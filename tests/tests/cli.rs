@@ -188,6 +188,21 @@ fn a_name_with_quotes_is_refused_only_for_a_new_directory() {
 }
 
 #[test]
+fn a_sole_member_is_healthy_and_names_its_one_copy() {
+    let one = One::new();
+    let _member = one.start();
+    let deadline = Instant::now() + Duration::from_secs(30);
+    let summary = "healthy: 1 member, 4 shards, nothing on the move; the data has one copy";
+    loop {
+        let status = one.run(&["status"]);
+        if status.stdout.starts_with(summary) {
+            break;
+        }
+        assert!(Instant::now() < deadline, "{status:?}");
+    }
+}
+
+#[test]
 fn a_member_warns_of_too_many_shards() {
     let mut command = ring();
     command.args(["serve", "--memory", "--listen", "127.0.0.1:0", "--shards", "1025"]);

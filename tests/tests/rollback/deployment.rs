@@ -153,13 +153,12 @@ impl Deployment {
 
     /// Waits until the cluster has recovered, with these formats in force and available.
     pub(crate) fn wait_formats(&self, format: u8, available: u8) {
-        let state = if self.all().len() == 1 { "at risk" } else { "healthy" };
         let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
             let exit = self.run(Release::Current, &["--json", "status"]);
             let status: Value = serde_json::from_str(&exit.stdout).unwrap_or_default();
             let has_formats = status["format"] == format && status["format_available"] == available;
-            if has_formats && status["state"] == state {
+            if has_formats && status["state"] == "healthy" {
                 return;
             }
             assert!(Instant::now() < deadline, "expected formats {format}, {available}: {exit:?}");

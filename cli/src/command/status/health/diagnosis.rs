@@ -91,7 +91,13 @@ impl Report {
         {
             return Some(Cause::FewMembers(shortage));
         }
-        problems.into_iter().next().map(Cause::Other)
+        let worst = problems.into_iter().next().map(Cause::Other);
+        worst.or(self.is_sole().then_some(Cause::OneCopy))
+    }
+
+    /// A cluster of one member works as designed, although it is ready to grow to more replicas.
+    fn is_sole(&self) -> bool {
+        self.directory.as_ref().is_some_and(|table| table.members.len() == 1)
     }
 
     /// All problems, the worst first.
@@ -190,7 +196,10 @@ impl Report {
         for group in self.assignments().filter(|group| !stuck.contains(&group.group)) {
             if group.voters.iter().any(|voter| !here.contains(&voter.member)) {
                 thin.push(group.group);
-            } else if group.group != GroupId::DIRECTORY && group.voters.len() < self.replication {
+            } else if group.group != GroupId::DIRECTORY
+                && group.voters.len() < self.replication
+                && !self.is_sole()
+            {
                 few.push(group.group);
             }
         }

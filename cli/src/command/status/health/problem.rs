@@ -99,6 +99,8 @@ pub(super) enum Cause<'a> {
     Replaced(Vec<&'a str>),
     Election,
     FewMembers(Shortage),
+    /// No problem, but the cluster has a single member.
+    OneCopy,
     Other(Problem<'a>),
 }
 

@@ -119,6 +119,7 @@ impl Display for Cause<'_> {
                 f.write_str("a leader is being elected: check again in a few seconds")
             }
             Self::FewMembers(shortage) => write!(f, "shards have {shortage}"),
+            Self::OneCopy => f.write_str("the data has one copy: keep backups"),
             Self::Other(problem) => problem.fmt(f),
         }
     }
