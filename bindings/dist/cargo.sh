@@ -38,11 +38,17 @@ cross() {
   if [ -n "$std_from_source" ] && [[ $target != x86_64-unknown-linux-gnu* ]]; then
     set -- -Zbuild-std "$@"
   fi
-  CARGO_ENCODED_RUSTFLAGS=$(IFS=$'\x1f' && echo "${flags[*]}") \
-    TARGET_CFLAGS="-g0 -ffile-prefix-map=$root=libring -ffile-prefix-map=$home=cargo" \
-    CARGO_PROFILE_DIST_DEBUG=false CARGO_PROFILE_DIST_STRIP=symbols \
-    CARGO_PROFILE_DIST_LTO=fat CARGO_PROFILE_DIST_CODEGEN_UNITS=1 \
-    "${cargo:-cargo-zigbuild}" "$subcommand" --profile dist --locked \
-    --config 'profile.dist.package."*".codegen-units=1' --manifest-path "$root/Cargo.toml" \
-    --target-dir "${target_dir:-${cache:?}/cargo}" --target "$target" -p ring-cli -p ring-ffi "$@"
+  # In one build, the library would get the signal handling of the command.
+  local builds=('-p ring-ffi' '-p ring-cli') packages
+  [ "$subcommand" != check ] || builds=("${builds[*]}")
+  for packages in "${builds[@]}"; do
+    # shellcheck disable=SC2086 # a list of words
+    CARGO_ENCODED_RUSTFLAGS=$(IFS=$'\x1f' && echo "${flags[*]}") \
+      TARGET_CFLAGS="-g0 -ffile-prefix-map=$root=libring -ffile-prefix-map=$home=cargo" \
+      CARGO_PROFILE_DIST_DEBUG=false CARGO_PROFILE_DIST_STRIP=symbols \
+      CARGO_PROFILE_DIST_LTO=fat CARGO_PROFILE_DIST_CODEGEN_UNITS=1 \
+      "${cargo:-cargo-zigbuild}" "$subcommand" --profile dist --locked \
+      --config 'profile.dist.package."*".codegen-units=1' --manifest-path "$root/Cargo.toml" \
+      --target-dir "${target_dir:-${cache:?}/cargo}" --target "$target" $packages "$@" || return
+  done
 }

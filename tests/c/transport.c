@@ -289,7 +289,7 @@ int main(void) {
   the_backlog_is_bounded_and_ends_with_its_transport();
   CHECK(count_descriptors() == before);
 
-  ring_node_free(new_node()); /* the first node of a process may open permanent descriptors */
+  ring_node_free(new_node()); /* in a build beside the command, tokio keeps a socket pair */
   before = count_descriptors();
   pthread_t beside; /* this test mostly waits, so it runs concurrently */
   CHECK(pthread_create(&beside, NULL, attempts_fail_while_the_host_does_not_drain, NULL) == 0);

@@ -22,6 +22,14 @@ fn the_library_shares_the_build_of_the_command() {
     }
 }
 
+/// With that feature, tokio opens a socket pair that it never closes. A program that closes all its
+/// descriptors would then lose the data of those that get the same numbers.
+#[test]
+fn the_library_does_not_handle_signals() {
+    let tokio = subtree(&tree("-p ring-ffi --edges no-dev"), "tokio");
+    assert!(!tokio.iter().any(|package| package.contains("signal")), "{tokio:#?}");
+}
+
 /// Both packages compile the same source. A build of the workspace would hide a missing feature.
 #[test]
 fn the_library_for_tests_has_the_features_of_the_library() {
