@@ -141,8 +141,12 @@ fn an_entry_that_meets_damage_stops_only_its_shard_on_a_single_member() {
     cluster.runtime.block_on(hasty.delete(key(SMALL.keys / 2))).expect_err("it is unreadable");
 
     let remedy = RepairObstacle::OnlyCopy.to_string();
-    for _ in 0..2 {
+    for start in 0..2 {
         drop(cluster.members.program(0).wait_line(&format!("is damaged: {remedy}")));
+        if start == 0 {
+            kv(&cluster, 2, &["get", "k00001", "--timeout", "6s"])
+                .refused(3, &["shard 2", &remedy]);
+        }
         kv(&cluster, 1, &["put", "new", "v"]).ok();
         cluster.members.run(&["compact"]).ok();
         let status = cluster.members.run(&["status"]);

@@ -482,6 +482,11 @@ impl Calls {
         self.table.lock().waiting.is_empty()
     }
 
+    /// Whether a call that waits for no other caller has been in flight since `time`.
+    pub(crate) fn has_timed_call_before(&self, time: Instant) -> bool {
+        self.table.lock().waiting.values().any(|call| call.began.is_some_and(|at| at < time))
+    }
+
     /// Fails and cancels the calls that were overdue at the time `checked`. A call is overdue only
     /// if the core thread is stuck.
     pub(crate) fn fail_overdue(&self, checked: Instant) {

@@ -5,10 +5,11 @@ use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
 use ring_core::disk::DiskFull;
 use ring_core::registry::Zones;
+use ring_core::time::Instant;
 
 use crate::sys::locks::Mutex;
 
-/// What core knew at the end of its last turn. Only the engine writes it.
+/// What core knew at the end of its last turn.
 pub(crate) struct LastTurn {
     format: AtomicU8,
     is_replaced: AtomicBool,
@@ -16,6 +17,8 @@ pub(crate) struct LastTurn {
     pub(crate) blocking_disk: Mutex<Option<DiskFull>>,
     /// A replica whose damage makes calls time out until a person acts, with the remedy.
     pub(crate) lasting_damage: Mutex<Option<String>>,
+    /// The same for a client, whose inquiry writes it, with the time at which it becomes stale.
+    pub(crate) reported_damage: Mutex<Option<(String, Instant)>>,
     pub(crate) zones: Mutex<Arc<Zones>>,
 }
 
@@ -29,6 +32,7 @@ impl LastTurn {
             is_replaced: AtomicBool::new(false),
             blocking_disk: Mutex::default(),
             lasting_damage: Mutex::default(),
+            reported_damage: Mutex::default(),
             zones: Mutex::default(),
         }
     }

@@ -5,6 +5,7 @@ use ring_core::node::{Defect, RepairObstacle};
 use serde::{Deserialize, Serialize};
 
 use super::Code;
+use crate::node::integrity::Unsound;
 
 /// What a member knows about the soundness of its data.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +37,14 @@ pub struct Defects {
     pub obstacle: Option<Code<RepairObstacle>>,
     /// What happens next, or what a person must do.
     pub advice: String,
+}
+
+impl Defects {
+    /// Returns `None` for a defect of a later release.
+    pub(in crate::node) fn first_replica(&self) -> Option<Unsound> {
+        let (group, defect) = (*self.shard_ids.first()?, self.defect.known()?);
+        Some(Unsound { group, defect, obstacle: self.obstacle.as_ref().and_then(Code::known) })
+    }
 }
 
 /// The response to `monitoring/verify`.

@@ -63,7 +63,7 @@ impl Node {
     /// [`InvalidInput::Report`] if the response is no report. See also [`Node::request`].
     #[doc(hidden)]
     pub async fn member_report(&self, member: MemberId) -> Result<MemberReport, Error> {
-        self.request_report(member, Request::new(INFO)).await
+        self.request_report(member, info_request()).await
     }
 
     /// Begins a step of a verification on a member. Only for the command.
@@ -82,6 +82,10 @@ impl Node {
     ) -> Result<T, Error> {
         parse(member, &self.request_to(member, request).await?.body)
     }
+}
+
+pub(super) fn info_request() -> Request {
+    Request::new(INFO)
 }
 
 impl MemberReport {
