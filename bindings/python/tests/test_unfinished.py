@@ -18,7 +18,7 @@ import pytest
 from batches import signalled, starts_a_program, yields
 from helpers import one, until
 
-from libring import Batch, Job, Log, Node, Retry, Transaction, sync
+from libring import Batch, Disabled, Job, Log, Node, Retry, Transaction, sync
 
 
 async def texts(node: Node, topic: str) -> list[str]:
@@ -81,7 +81,7 @@ async def test_a_generator_that_fails_halfway_acks_nothing() -> None:
     async with one() as node:
         await node.topic("in").commit("a")
         processor = await node.processor("p", handler, source="in", to="out", max_reclaims=1)
-        with pytest.raises(libring.Disabled):
+        with pytest.raises(Disabled):
             await node.wait_for_procs()
         assert (await processor.procs[0].inspect()).next == 0
         assert [info.topic for info in await node.topics()] == ["in"]
