@@ -19,14 +19,18 @@ OPEN = """
 import os, signal, sys, threading, time, libring, libring.sync
 def one(**options):
     return libring.sync.open(memory=True, shards=1, **options)
+fork = os.fork
 def in_child(work):
-    if os.fork() == 0:
+    if fork() == 0:
         signal.alarm(60)
         work()
         sys.stdout.flush()
         os._exit(0)
     assert os.wait()[1] == 0
 """
+# Forks as a server in C does, without Python's hooks. As uWSGI's master, it releases the GIL.
+FROM_C = "import ctypes; fork = ctypes.CDLL(None).fork\n"
+FORKS = pytest.mark.parametrize("fork", ["", FROM_C], ids=["os.fork", "from C"])
 
 
 def environment() -> dict[str, str]:
@@ -73,7 +77,8 @@ def ask(port: int) -> int:
         connection.close()
 
 
-def test_a_grandchild_runs_a_processor_after_its_ancestors_closed_their_nodes() -> None:
+@FORKS
+def test_a_grandchild_runs_a_processor_after_its_ancestors_closed_their_nodes(fork: str) -> None:
     program = """
 def use():
     with one() as node, node.processor("p", lambda batch: batch.logs, source="in", to="out"):
@@ -82,10 +87,11 @@ def use():
 use()
 in_child(lambda: (use(), in_child(use)))
 """
-    assert printed(OPEN + program) == "a\na\na\n"
+    assert printed(OPEN + fork + program) == "a\na\na\n"
 
 
-def test_nothing_that_a_child_inherits_hangs_or_affects_the_parent() -> None:
+@FORKS
+def test_nothing_that_a_child_inherits_hangs_or_affects_the_parent(fork: str) -> None:
     program = """
 node = one()
 node.handle("never", lambda request: time.sleep(1000))
@@ -110,23 +116,58 @@ node.topic("in").commit("a")
 print(next(tail).text(), lease.is_held)
 node.close(timeout=0.01)
 """
-    assert printed(OPEN + program) == "a True\n"
+    assert printed(OPEN + fork + program) == "a True\n"
 
 
-def test_a_fork_waits_while_the_loop_holds_a_lock() -> None:
+@FORKS
+@pytest.mark.parametrize("before", ["", "ring.close()"])
+def test_a_child_opens_its_own_process_node(fork: str, before: str, tmp_path: Path) -> None:
+    program = f"""
+from concurrent.futures import ThreadPoolExecutor
+ring = libring.sync.ProcessNode(data={str(tmp_path)!r}, shared=True, shards=1)
+count = lambda _: ring.partition("visits").increment("home", 1)
+count(0)
+{before}
+def use():
+    with ThreadPoolExecutor(4) as pool:
+        print(sorted(pool.map(count, range(4))))
+    sys.exit()  # runs the exit handlers
+in_child(use)
+in_child(sys.exit)
+print(count(0))
+"""
+    assert printed(OPEN + fork + program) == "[2, 3, 4, 5]\n6\n"
+
+
+@FORKS
+def test_a_child_does_not_inherit_the_handler_of_stop_signals(fork: str) -> None:
+    program = """
+from libring._native.signals import handle_stop_signals
+handle_stop_signals(lambda *_: print("handled"))
+if fork() == 0:
+    signal.raise_signal(signal.SIGTERM)
+    os._exit(0)
+print(os.waitstatus_to_exitcode(os.wait()[1]) == -signal.SIGTERM)
+signal.raise_signal(signal.SIGTERM)
+"""
+    assert printed(OPEN + fork + program) == "True\nhandled\n"
+
+
+@FORKS
+def test_a_fork_waits_while_the_loop_holds_a_lock(fork: str) -> None:
     program = """
 lock, holding = threading.Lock(), threading.Event()
 async def hold(batch):
     with lock:
         holding.set()
         time.sleep(0.1)
-libring.sync._blocking.FORK_PAUSE_MAX = 60
+libring.sync._loop.FORK_PAUSE_MAX = 60
 with one() as node, node.processor("p", hold, source="in"):
     node.topic("in").commit("a")
     holding.wait()
     in_child(lambda: print(lock.locked()))
 """
-    assert printed(OPEN + program) == "False\n"
+    assert printed(OPEN + fork + program) == "False\n"
 
 
 @pytest.mark.parametrize(

@@ -9,23 +9,32 @@
 
 #include <ring.h>
 
+/* The forks since this module was loaded. Only a child writes it, while it has one thread. */
+static uint32_t forks;
+
+static void count_fork(void) {
+  forks++;
+}
+
+__attribute__((constructor)) static void register_fork_count(void) {
+  pthread_atfork(NULL, NULL, count_fork);
+}
+
+static const uint32_t *py_forks(void) {
+  return &forks;
+}
+
 /* A node that one thread may free while others call it. */
 typedef struct {
   pthread_rwlock_t lock;
   ring_node_t *node; /* NULL: not open */
-  ring_status_t absent; /* the status that calls return while `node` is NULL */
+  uint32_t forks; /* differs in a child, where a thread of the parent may hold the lock */
 } py_node_t;
 
 static void py_node_init(py_node_t *n) {
   pthread_rwlock_init(&n->lock, NULL);
   n->node = NULL;
-  n->absent = RING_CLOSED;
-}
-
-/* Called in a child of fork(). The lock may be held by a thread that the child does not have. */
-static void py_node_forked(py_node_t *n) {
-  py_node_init(n);
-  n->absent = RING_FORKED;
+  n->forks = forks;
 }
 
 static ring_status_t py_node_start(py_node_t *n, const ring_options_t *o, ring_cq_t *events,
@@ -40,6 +49,7 @@ static ring_status_t py_node_start(py_node_t *n, const ring_options_t *o, ring_c
 
 /* Blocks until the node's threads have ended. Later calls return RING_CLOSED. */
 static void py_node_free(py_node_t *n) {
+  if (n->forks != forks) return;
   pthread_rwlock_wrlock(&n->lock);
   ring_node_t *node = n->node;
   n->node = NULL;
@@ -48,10 +58,12 @@ static void py_node_free(py_node_t *n) {
 }
 
 #define CALL(n, call) \
-  ring_status_t status = (n)->absent; \
-  pthread_rwlock_rdlock(&(n)->lock); \
-  if ((n)->node) status = (call); \
-  pthread_rwlock_unlock(&(n)->lock)
+  ring_status_t status = RING_FORKED; \
+  if ((n)->forks == forks) { \
+    pthread_rwlock_rdlock(&(n)->lock); \
+    status = (n)->node ? (call) : RING_CLOSED; \
+    pthread_rwlock_unlock(&(n)->lock); \
+  }
 
 static ring_status_t py_node_close(py_node_t *n, ring_cq_t *cq, uint64_t tag,
                                    int64_t timeout_ns) {
@@ -145,6 +157,7 @@ static int32_t py_is_host(py_node_t *n) {
 /* Nanoseconds; 0 if the lease or the node has ended. */
 static int64_t py_lease_left(py_node_t *n, const char *holder, size_t len) {
   int64_t left = 0;
+  if (n->forks != forks) return 0;
   pthread_rwlock_rdlock(&n->lock);
   if (n->node) left = ring_lease_left(n->node, py_view(holder, len));
   pthread_rwlock_unlock(&n->lock);

@@ -1,7 +1,7 @@
-/* The declarations of native.c, as cffi reads them. */
+/* The declarations of native.c and loop.c, as cffi reads them. */
+const uint32_t *py_forks(void);
 typedef struct { ...; } py_node_t;
 void py_node_init(py_node_t *n);
-void py_node_forked(py_node_t *n);
 ring_status_t py_node_start(py_node_t *n, const ring_options_t *o, ring_cq_t *events,
                             uint64_t tag, ring_error_t *err);
 void py_node_free(py_node_t *n);
@@ -35,3 +35,7 @@ uint64_t py_request(py_node_t *n, ring_cq_t *cq, uint64_t tag, uint16_t flags,
 uint64_t py_respond(py_node_t *n, ring_cq_t *cq, uint64_t tag, uint64_t request,
                     uint16_t flags, uint32_t code, const char *body, size_t body_len);
 void py_log_to(ring_options_t *o, int fd, int32_t level);
+struct pollfd { int fd; short events; short revents; ...; };
+int py_loop_poll(struct pollfd *fds, int count, int timeout_ms, int *ready);
+void py_loop_pause(int timeout_ms);
+void py_loop_resume(void);

@@ -3,13 +3,21 @@
 from __future__ import annotations
 
 import os
-import select
 from asyncio import CancelledError, Future, get_running_loop
 from collections.abc import Callable, Sequence
 from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
 
 from libring._errors import error_of
-from libring._native.core import DONE, Core, Inbox, RawEvent, in_thread, new_error, open_queue
+from libring._native.core import (
+    DONE,
+    Core,
+    Inbox,
+    RawEvent,
+    in_native_thread,
+    new_error,
+    open_queue,
+)
+from libring._native.green import Readable
 from libring._native.streams import wake
 from libring._native.values import to_text
 from libring._ring import ffi, lib
@@ -70,7 +78,7 @@ class Job(Generic[T]):
             while (end := drain(inbox, progress)) is None:
                 await until_readable(lib.ring_cq_fd(inbox.queue))
         except (Exception, CancelledError):
-            await in_thread(get_running_loop(), inbox.close, lambda _: None)
+            await in_native_thread(get_running_loop(), inbox.close)
             raise
         except BaseException:  # close synchronously, since the event loop may be gone
             inbox.close()
@@ -80,12 +88,12 @@ class Job(Generic[T]):
 
     def wait(self, progress: OnProgress) -> T:
         """Runs the job and blocks this thread."""
-        inbox, poll = Inbox(open_queue()), select.poll()
+        inbox = Inbox(open_queue())
         try:
-            poll.register(lib.ring_cq_fd(inbox.queue), select.POLLIN)
+            readable = Readable(lib.ring_cq_fd(inbox.queue))
             self._start(inbox, progress)
             while (end := drain(inbox, progress)) is None:
-                poll.poll()
+                readable.wait()
         finally:
             inbox.close()
         return self._result(end)

@@ -9,19 +9,19 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-import os
 import struct
-import threading
 import weakref
 from asyncio import AbstractEventLoop, Future, get_running_loop
 from collections.abc import Callable, Coroutine
-from concurrent.futures import Future as ThreadFuture
 from contextlib import nullcontext, suppress
 from contextvars import Context
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from libring._errors import RingError, RingForked, error_of
 from libring._native.fields import Fields
+from libring._native.forks import forks
+from libring._native.green import start_native_thread, start_thread
 from libring._native.reports import guarded, stops_program
 from libring._native.simulated import SimulatedLoop, simulated_process
 from libring._native.streams import End
@@ -72,6 +72,14 @@ class Calls(Protocol):
     def refused(self, tag: int, id: int, op: Op | None = None) -> RingError: ...
     async def perform(self, op: Op) -> Answer: ...
     def feed(self, op: Op) -> Feed: ...
+
+
+class Pending(Protocol):
+    """The future of an operation."""
+
+    def done(self) -> bool: ...
+    def result(self) -> Answer: ...
+    def set_result(self, result: Answer, /) -> None: ...
 
 
 class Consumer(Protocol):
@@ -172,12 +180,13 @@ class Core:
     """A node and its queue."""
 
     def __init__(self, loop: AbstractEventLoop) -> None:
-        self.loop: AbstractEventLoop | None = loop
+        self._loop = loop
+        self._forks: int = forks[0]
         self.node = ffi.new("py_node_t *")
         lib.py_node_init(self.node)
         self.queue = open_queue()
         self.fd = lib.ring_cq_fd(self.queue)
-        self.futures: dict[int, Future[Answer] | ThreadFuture[Answer]] = {}
+        self.futures: dict[int, Pending] = {}
         self.listeners: dict[int, Callable[[RawEvent], None]] = {}
         self.streams: dict[int, End] = {}
         self.requests: dict[int, Request] = {}
@@ -189,7 +198,11 @@ class Core:
         self.tags = itertools.count(FIRST_TAG, 2)
         self._events = Events(BATCH)
         loop.add_reader(self.fd, self.drain)
-        cores.add(self)
+
+    @property
+    def loop(self) -> AbstractEventLoop | None:
+        """None in a child of fork(), which lacks the node's threads."""
+        return self._loop if self._forks == forks[0] else None
 
     async def start(self, options: Any) -> None:
         """Opens the node. It must be freed also if this fails."""
@@ -222,8 +235,8 @@ class Core:
 
     def begin(self, split: int = 0) -> tuple[int, Any, Any]:
         """Returns the tag, the queue and the future for a new operation."""
-        loop = self.loop
-        if loop is None:
+        loop = self._loop
+        if self._forks != forks[0]:
             return IGNORED_TAG, self.queue, None  # submitting fails, and that error names the call
         if get_running_loop() is not loop:
             raise self.misplaced()
@@ -390,7 +403,7 @@ class Core:
         assert self.loop is not None
         try:
             with suppress(RuntimeError):  # Python 3.12 starts no thread in an exit handler
-                await in_thread(self.loop, lambda: lib.py_node_free(self.node), lambda _: None)
+                await in_native_thread(self.loop, lambda: lib.py_node_free(self.node))
         finally:
             lib.py_node_free(self.node)
             self.release()
@@ -424,7 +437,12 @@ def refusal(id: int, op: Op | None) -> RingError:
     return error_of(status, f"{describe(op)}: {CAUSES.get(status) or error_of(status)}")
 
 
-async def in_thread(loop: AbstractEventLoop, work: Callable[[], T], undo: Callable[[T], None]) -> T:
+async def in_thread(
+    loop: AbstractEventLoop,
+    work: Callable[[], T],
+    undo: Callable[[T], None],
+    start: Callable[[Callable[[], object]], None] = start_thread,
+) -> T:
     """Runs a blocking function on a new thread, or inline in a simulation without threads.
 
     If the caller has stopped waiting, the result is passed to `undo`, which may run on any thread.
@@ -435,7 +453,7 @@ async def in_thread(loop: AbstractEventLoop, work: Callable[[], T], undo: Callab
 
     def settle(result: T) -> None:
         if future.cancelled():
-            threading.Thread(target=undo, args=(result,), daemon=True).start()
+            start(partial(undo, result))
         else:
             future.set_result(result)
 
@@ -446,19 +464,37 @@ async def in_thread(loop: AbstractEventLoop, work: Callable[[], T], undo: Callab
         except RuntimeError:  # the loop is closed
             undo(result)
 
-    threading.Thread(target=run, name="libring", daemon=True).start()
+    start(run)
     return await future
 
 
-def forget_parents() -> None:
-    """Disables the parent's nodes in a child of fork(), which lacks their threads."""
-    for core in list(cores):
-        core.loop = None
-        lib.py_node_forked(core.node)
+async def in_native_thread(loop: AbstractEventLoop, work: Callable[[], None]) -> None:
+    """As `in_thread`, for a call that blocks in the library."""
+    await in_thread(loop, work, lambda _: None, start_native_thread)
 
 
-cores: Final[weakref.WeakSet[Core]] = weakref.WeakSet()
-os.register_at_fork(after_in_child=forget_parents)
+async def call_in_thread(work: Callable[[], T]) -> T:
+    """As `in_thread`, for a function that may raise."""
+
+    def call() -> tuple[Any, BaseException | None]:
+        try:
+            return work(), None
+        except BaseException as error:
+            return None, to_exception(error)
+
+    result: T
+    result, error = await in_thread(get_running_loop(), call, lambda _: None)
+    if error is not None:
+        raise error
+    return result
+
+
+def to_exception(error: BaseException) -> Exception:
+    """Replaces an exception of another thread that would stop the event loop."""
+    if isinstance(error, Exception):
+        return error
+    return RuntimeError(f"{type(error).__name__} on a thread of libring")
+
 
 BATCH: Final = 256
 # Tags are even. Adding SPLIT makes `drain` split the event's data at offset `a`.

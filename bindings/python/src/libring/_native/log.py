@@ -10,8 +10,10 @@ import logging
 import socket
 from asyncio import AbstractEventLoop
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final
 
+from libring._native.green import defer_log
 from libring._native.reports import guarded
 from libring._native.simulated import SimulatedLoop
 from libring._ring import lib
@@ -42,9 +44,9 @@ class LogReader:
         *frames, rest = (self._unfinished + received).split(END)
         self._unfinished = rest.rpartition(START)[2]
         for frame in frames:
-            frame = frame.rpartition(START)[2]
-            with guarded("logging"):  # the loop's exception handler logs too
-                self._write_frame(frame)
+            write = partial(self._write_frame, frame.rpartition(START)[2])
+            if not defer_log(write):
+                write()
 
     def close(self) -> None:
         """Writes the remaining lines. Called after the node has ended."""
@@ -54,11 +56,12 @@ class LogReader:
         self._reader.close()
 
     def _write_frame(self, frame: bytes) -> None:
-        try:
-            self._write(LEVELS.get(frame[0], logging.INFO), frame[1:].decode(errors="replace"))
-        except Exception as error:
-            context = {"message": "libring: the log function failed", "exception": error}
-            self._loop.call_exception_handler(context)
+        with guarded("logging"):  # the loop's exception handler logs too
+            try:
+                self._write(LEVELS.get(frame[0], logging.INFO), frame[1:].decode(errors="replace"))
+            except Exception as error:
+                context = {"message": "libring: the log function failed", "exception": error}
+                self._loop.call_exception_handler(context)
 
 
 def open_log(

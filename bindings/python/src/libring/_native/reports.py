@@ -8,13 +8,19 @@ import threading
 import traceback
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from typing import Any, Final
 
+from libring._native.green import defer_log
 from libring._native.simulated import simulated_process
 
 
 class GuardedLogger(logging.LoggerAdapter[logging.Logger]):
     def log(self, level: int, msg: object, *args: object, **options: Any) -> None:
+        if options.get("exc_info") is True:
+            options["exc_info"] = sys.exc_info()
+        if defer_log(partial(self.log, level, msg, *args, **options)):
+            return
         with guarded("logging"):
             self.logger.log(level, msg, *args, stacklevel=2, **options)
 

@@ -8,15 +8,25 @@ from collections.abc import Callable, Iterable
 from threading import get_ident
 from typing import Any, Final
 
+from libring._native.forks import forks
 from libring._native.simulated import simulated_process
 
 
 def handle_stop_signals(handler: Callable[..., object]) -> None:
     """Handles SIGINT and SIGTERM in this process only."""
+    own_forks = forks[0]
+
+    def handle(number: int, frame: object) -> None:
+        if forks[0] == own_forks:
+            handler(number, frame)
+        else:  # a fork from C, which has not run `reset`
+            signal.signal(number, STOP_SIGNALS[number])
+            signal.raise_signal(number)
+
     for number in STOP_SIGNALS:
         if simulated_process() is None:
-            installed[number] = handler
-        signal.signal(number, handler)
+            installed[number] = handle
+        signal.signal(number, handle)
 
 
 def block() -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import random
 import select
 from abc import ABC, abstractmethod
@@ -12,6 +11,8 @@ from contextlib import AbstractContextManager, ExitStack
 from threading import Thread, current_thread, get_ident
 from typing import TYPE_CHECKING, Final, NoReturn, TypeVar
 from weakref import WeakKeyDictionary
+
+from libring._native.forks import reset_after_fork
 
 if TYPE_CHECKING:
     from libring._native.core import Core
@@ -101,9 +102,9 @@ def randomness() -> random.Random:
 
 # By thread id. A `threading.local` would be empty for the destructors of a thread that exits.
 processes: Final[dict[int, SimulatedProcess]] = {}
-os.register_at_fork(after_in_child=processes.clear)
+reset_after_fork(processes.clear)
 # The real threads that hosts have started in the current run, directly or through other threads.
 real_threads: Final[WeakKeyDictionary[Thread, SimulatedProcess]] = WeakKeyDictionary()
-os.register_at_fork(after_in_child=real_threads.clear)
+reset_after_fork(real_threads.clear)
 
 SYSTEM: Final = random.SystemRandom()

@@ -8,7 +8,6 @@ simulation belongs to one thread.
 from __future__ import annotations
 
 import math
-import os
 import sys
 import threading
 import traceback
@@ -22,6 +21,7 @@ from unittest.mock import patch
 
 import libring.sync  # noqa: F401  # so that `relayed_library` finds its modules
 from libring import _ring
+from libring._native.forks import reset_after_fork
 from libring._native.simulated import processes
 from libring.simulation._report import format_call, format_error, format_frames
 from libring.simulation._runners import print_uncaptured
@@ -221,7 +221,7 @@ def to_delay(timeout: float | None) -> float:
 
 
 threads: Final[dict[int, HostThread]] = {}  # by thread id
-os.register_at_fork(after_in_child=threads.clear)
+reset_after_fork(threads.clear)
 real_join: Final = threading.Thread.join
 
 SUBMISSIONS: Final = frozenset(["py_submit", "py_op", "py_request", "py_respond"])

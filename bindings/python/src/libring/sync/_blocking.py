@@ -8,31 +8,38 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
-import os
 import queue
-import select
 import sys
 import threading
 from asyncio import AbstractEventLoop
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
-from functools import update_wrapper
+from functools import partial, update_wrapper
 from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, TypeVar
 
 from libring._errors import RingError, error_of
 from libring._native.core import (
     EVENT,
+    FORKED,
     REFUSED,
     Answer,
     Core,
     Events,
     Feed,
+    Pending,
+    call_in_thread,
     cut,
     open_queue,
     refusal,
+    runs_here,
+    to_exception,
 )
-from libring._native.simulated import simulated_process, wait_for_input
+from libring._native.forks import notice_fork, reset_after_fork
+from libring._native.green import Readable, green_library, start_native_thread
+from libring._native.simulated import simulated_process
 from libring._native.values import Op
 from libring._ring import lib
+from libring.sync._green import GreenFuture, run_from_green_thread
+from libring.sync._loop import BackgroundLoop
 
 if TYPE_CHECKING:
     from libring._partition import Pages
@@ -47,15 +54,16 @@ class Turn:
 
     def __init__(self) -> None:
         self.queue = open_queue()
-        self._poll = select.poll()
-        self._poll.register(lib.ring_cq_fd(self.queue), select.POLLIN)
+        self._readable = Readable(lib.ring_cq_fd(self.queue))
         self._events = Events(1)
 
     def wait(self) -> Answer:
         """Waits for the operation to complete."""
         events = self._events
-        while lib.ring_cq_drain(self.queue, events.array, 1) != 1:
-            wait_for_input(self._poll)
+        while (count := lib.ring_cq_drain(self.queue, events.array, 1)) != 1:
+            if count == lib.RING_FORKED:  # a child inherits green threads
+                raise error_of(count, FORKED)
+            self._readable.wait()
         _, _, _, status, a, b, at, size, _ = EVENT.unpack(events.bytes)
         data, _ = cut(at, size, 0)
         lib.ring_events_release(events.array, 1)
@@ -116,13 +124,13 @@ class Relayed:
         self.node = core.node
         self._core = core
 
-    def begin(self, split: int = 0) -> tuple[int, Any, concurrent.futures.Future[Answer]]:
+    def begin(self, split: int = 0) -> tuple[int, Any, Pending]:
         tag = next(self._core.tags) + split
-        future: concurrent.futures.Future[Answer] = concurrent.futures.Future()
+        future: Pending = GreenFuture() if green_library() else concurrent.futures.Future()
         self._core.futures[tag] = future
         return tag, self._core.queue, future
 
-    async def end(self, tag: int, pending: concurrent.futures.Future[Answer], id: int) -> Answer:
+    async def end(self, tag: int, pending: Pending, id: int) -> Answer:
         try:
             return pending.result()
         except BaseException:
@@ -203,11 +211,8 @@ class Workers:
                 return
             try:
                 future.set_result(work(*arguments))
-            except Exception as error:
-                future.set_exception(error)
             except BaseException as error:
-                # Wrap the exception, which would otherwise stop the event loop.
-                future.set_exception(RuntimeError(f"{type(error).__name__} on a thread of libring"))
+                future.set_exception(to_exception(error))
 
         self._jobs.put(job)
         if not self._idle.acquire(blocking=False) and self._count < THREADS:
@@ -222,7 +227,7 @@ class Workers:
 
 
 class Background:
-    """An event loop on its own thread, for work that continues between calls."""
+    """An event loop on its own native thread, for work that continues between calls."""
 
     def __init__(self) -> None:
         self.reset()
@@ -231,39 +236,14 @@ class Background:
         """Forgets all threads, as after a fork(). Resets in place: modules import this object."""
         self._lock = threading.Lock()
         self._loop: AbstractEventLoop | None = None
-        self._thread: threading.Thread | None = None
         self._workers = Workers()
-        self._resumes: dict[int, threading.Event] = {}  # keyed by the id of the forking thread
-
-    def pause(self) -> None:
-        """Stops the loop between two callbacks, for a fork().
-
-        A callback may hold a lock, such as that of `sys.stderr` while it writes log output. The
-        child would inherit that lock without the thread that releases it.
-        """
-        if self._loop is None or threading.current_thread() is self._thread or sys.is_finalizing():
-            return
-        paused = threading.Event()
-        resume = self._resumes[threading.get_ident()] = threading.Event()
-
-        def wait() -> None:
-            paused.set()
-            resume.wait(FORK_PAUSE_MAX)
-
-        self._loop.call_soon_threadsafe(wait)
-        paused.wait(FORK_PAUSE_MAX)
-
-    def resume(self) -> None:
-        if resume := self._resumes.pop(threading.get_ident(), None):
-            resume.set()
 
     def loop(self) -> AbstractEventLoop:
         with self._lock:
             if self._loop is None:
-                self._loop = asyncio.new_event_loop()
-                run = self._loop.run_forever
-                self._thread = threading.Thread(target=run, name="libring-loop", daemon=True)
-                self._thread.start()
+                loop = asyncio.new_event_loop() if simulated_process() else BackgroundLoop()
+                start_native_thread(loop.run_forever, "libring-loop")
+                self._loop = loop
             return self._loop
 
     def run(self, work: Coroutine[Any, Any, T]) -> T:
@@ -271,11 +251,12 @@ class Background:
         if sys.is_finalizing():  # other threads no longer run
             work.close()
             raise error_of(lib.RING_CLOSED, "the interpreter is exiting; the call had no effect")
-        own = self._of_process()
-        loop = own.loop()
-        if threading.current_thread() is own._thread:
+        loop = self._of_process().loop()
+        if runs_here(loop):
             work.close()
             raise RuntimeError("a `log` callback must not wait for the node")
+        if green_library():
+            return run_from_green_thread(work, loop)
         future = asyncio.run_coroutine_threadsafe(work, loop)
         try:
             return future.result()
@@ -292,6 +273,8 @@ class Background:
 
     async def call(self, work: Callable[..., T], *arguments: Any) -> T:
         """Calls a function that may block, on a worker thread."""
+        if green_library():
+            return await call_in_thread(partial(work, *arguments))
         return await asyncio.wrap_future(self._of_process()._workers.submit(work, *arguments))
 
     async def each(self, items: Iterator[T]) -> AsyncIterator[T]:
@@ -302,16 +285,12 @@ class Background:
 
     def _of_process(self) -> Background:
         """Each simulated process has its own loop and workers."""
+        notice_fork()
         process = simulated_process()
         return self if process is None else process.own(self, Background)
 
 
 background: Final = Background()
-os.register_at_fork(
-    before=background.pause, after_in_parent=background.resume, after_in_child=background.reset
-)
+reset_after_fork(background.reset)
 
 THREADS: Final = 64
-# The maximum pause around a fork, in seconds. It prevents a deadlock when the loop and the forking
-# thread wait for each other's locks.
-FORK_PAUSE_MAX: Final = 1

@@ -5,20 +5,20 @@ from __future__ import annotations
 import asyncio
 import atexit
 import multiprocessing.util
-import os
 import threading
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final, Self, Unpack
 
 import libring
 from libring._errors import error_of
+from libring._native.forks import notice_fork, reset_after_fork
 from libring._native.reports import guarded, logger
 from libring._native.simulated import simulated_process
 from libring._native.values import Duration, to_nanos
 from libring._node import TIMEOUT
 from libring._options import NodeOptions, Options
 from libring._ring import lib
-from libring.sync import Node
+from libring.sync import Node, _uwsgi
 from libring.sync._blocking import background
 
 
@@ -69,7 +69,8 @@ class ProcessNode(Node):
 
     def _open_within_timeout(self) -> Node:
         """As `open`, but raises `RingTimeout` after `timeout`. The attempt then keeps running."""
-        if self._options.get("client") or "open_timeout" in self._options:
+        is_plain_client = self._options.get("client") and not self._options.get("shared")
+        if is_plain_client or "open_timeout" in self._options:
             return self._open(None)  # the attempt has a timeout, whose error names the cause
         return self._open(to_nanos(self._options.get("timeout")) / 1e9 or TIMEOUT)
 
@@ -93,11 +94,13 @@ class ProcessNode(Node):
 class Slot:
     """The node of one handle in one process. Only the background loop changes it."""
 
-    def __init__(self, process: Process) -> None:
+    def __init__(self, process: Process, handle: ProcessNode) -> None:
         self.node: Node | None = None
         self._process = process
+        self._is_shared = bool(handle._options.get("shared"))
         self._opening: asyncio.Task[Node] | None = None
         self._closing: asyncio.Task[None] | None = None
+        self._handover: asyncio.Task[None] | None = None
 
     @property
     def is_opening(self) -> bool:
@@ -125,7 +128,16 @@ class Slot:
 
     async def _open(self, opening: libring.Opening) -> Node:
         self.node = Node(await opening)
+        if self._is_shared and _uwsgi.is_master_before_fork():
+            self._handover = asyncio.create_task(self._hand_over(self.node))
         return self.node
+
+    async def _hand_over(self, node: Node) -> None:
+        """Leaves the member to uWSGI's workers, unless the master has work or leases of its own."""
+        await _uwsgi.wait_for_workers()
+        core = node._node.core
+        if self.node is node and not (core.tasks or core.consumers or core.leases):
+            await self._join_close(EXIT_TIMEOUT)
 
     def close(self, timeout: Duration | None) -> None:
         if self._opening is not None:  # otherwise the background loop may not exist
@@ -159,10 +171,11 @@ class Process:
         self._slots: dict[ProcessNode, Slot] = {}
 
     def slot(self, handle: ProcessNode) -> Slot:
-        return self._slots.get(handle) or self._slots.setdefault(handle, Slot(self))
+        return self._slots.get(handle) or self._slots.setdefault(handle, Slot(self, handle))
 
     def exit(self) -> None:
         """Closes the nodes, and keeps daemon threads from opening them again."""
+        notice_fork()
         self.is_exiting = True
         for slot in reversed(self._slots.copy().values()):
             with guarded("closing a node"):
@@ -186,6 +199,7 @@ class Process:
 
 
 def this_process() -> Process:
+    notice_fork()
     process = simulated_process()
     return real_process if process is None else process.own(real_process, Process)
 
@@ -210,7 +224,7 @@ STARTING: Final = libring.Health("starting", "this process's node is still openi
 EXIT_TIMEOUT: Final = 5
 
 real_process: Final = Process()
-os.register_at_fork(after_in_child=real_process.reset)
+reset_after_fork(real_process.reset)
 atexit.register(real_process.exit)
 multiprocessing.util.register_after_fork(real_process, Process.exit_with_multiprocessing)
 if multiprocessing.parent_process() is not None:  # the child's own code imports this module

@@ -1,0 +1,77 @@
+/* The wait of the internal event loop of `libring.sync`, and its pause for a fork().
+ *
+ * A child lacks the loop's thread, and so must not inherit a lock that this thread holds: that of
+ * `sys.stderr`, or the GIL, which uWSGI releases before it forks. A fork therefore waits until the
+ * loop is in `py_loop_poll`, where it holds none, and keeps it there.
+ *
+ * Limits: a fork from C that keeps the GIL cannot wait for the loop, which needs the GIL. */
+#include <poll.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdint.h>
+#include <time.h>
+
+/* Not in the stable ABI, so it may be absent. */
+extern int PyGILState_Check(void) __attribute__((weak));
+
+/* It prevents a deadlock when the loop and the forking thread wait for each other. */
+enum { PAUSE_MAX_MS = 1000 };
+
+static atomic_int loop_pauses;
+static atomic_int is_loop_busy;
+static _Thread_local int is_loop_thread;
+
+static int64_t monotonic_ms(void) {
+  struct timespec now;
+  clock_gettime(CLOCK_MONOTONIC, &now);
+  return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
+}
+
+static void wait_for_zero(atomic_int *value, int64_t deadline_ms) {
+  const struct timespec interval = {0, 50000};
+  while (*value && monotonic_ms() < deadline_ms) nanosleep(&interval, NULL);
+}
+
+/* As poll(), but writes the indexes of the ready descriptors to `ready`, and returns their count. */
+static int py_loop_poll(struct pollfd *fds, int count, int timeout_ms, int *ready) {
+  is_loop_thread = 1;
+  is_loop_busy = 0;
+  int has_events = poll(fds, (nfds_t)count, timeout_ms) > 0;
+  is_loop_busy = 1; /* before the check, so that one of the two threads sees the other */
+  if (loop_pauses) {
+    int64_t deadline_ms = monotonic_ms() + PAUSE_MAX_MS;
+    do {
+      is_loop_busy = 0;
+      wait_for_zero(&loop_pauses, deadline_ms);
+      is_loop_busy = 1;
+    } while (loop_pauses && monotonic_ms() < deadline_ms);
+  }
+  int found = 0;
+  for (int at = 0; has_events && at < count; at++) {
+    if (fds[at].revents) ready[found++] = at;
+  }
+  return found;
+}
+
+static void py_loop_pause(int timeout_ms) {
+  loop_pauses++;
+  if (!is_loop_thread) wait_for_zero(&is_loop_busy, monotonic_ms() + timeout_ms);
+}
+
+static void py_loop_resume(void) {
+  loop_pauses--;
+}
+
+static void pause_loop_for_fork(void) {
+  py_loop_pause(PyGILState_Check && !PyGILState_Check() ? PAUSE_MAX_MS : 0);
+}
+
+static void forget_loop(void) {
+  loop_pauses = 0;
+  is_loop_busy = 0;
+  is_loop_thread = 0;
+}
+
+__attribute__((constructor)) static void register_loop_pause(void) {
+  pthread_atfork(pause_loop_for_fork, py_loop_resume, forget_loop);
+}
