@@ -5,10 +5,12 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from failover import CALLS, three_members
 from helpers import find_ports
 from limits import parse
 from limits.aio import strategies as aio
@@ -116,6 +118,35 @@ def test_keys_expire_and_a_reset_keeps_other_prefixes(storage: RingStorage, node
     ttls = [partition.ttl(item.key) for item in partition.scan(prefix="LIMITS:")]
     assert [ttl and ttl.left and round(ttl.left / HOUR) for ttl in ttls] == [1, 1, 2]
     assert (storage.reset(), other.get("key")) == (3, 1)
+
+
+@pytest.mark.parametrize("strategy", STRATEGIES)
+@pytest.mark.parametrize("years", [1000, 10**30])
+def test_a_far_window_is_clamped(storage: RingStorage, strategy: str, years: int) -> None:
+    limiter, limit = STRATEGIES[strategy](storage), parse(f"2 per {years} years")
+    assert [limiter.hit(limit) for _ in range(3)] == [True, True, False]
+    assert limiter.get_window_stats(limit).reset_time > time.time() + 900 * 365 * 24 * HOUR
+
+
+def test_numeric_text_is_accepted(storage: RingStorage) -> None:
+    hour: Any = str(HOUR)
+    two: Any = "2"
+    assert storage.incr("key", hour, two) == 2
+    assert storage.get_expiry("key") == pytest.approx(time.time() + HOUR, abs=200)
+    assert storage.acquire_entry("key", two, hour, two)
+    assert storage.get_moving_window("key", two, hour)[1] == 2
+    assert storage.acquire_sliding_window_entry("key", two, hour, two)
+    assert storage.get_sliding_window("key", hour)[2] == 2
+    with pytest.raises(ValueError, match="expiry: expected a number of seconds"):
+        storage.incr("key", hour + "h")
+
+
+def test_limits_hold_through_a_failover(tmp_path: Path) -> None:
+    with three_members(tmp_path) as cluster:
+        limiters = [create(RingStorage(node=cluster.client)) for create in STRATEGIES.values()]
+        limit = parse(f"{CALLS - 10}/hour")
+        hits = cluster.fail_over(lambda _: [limiter.hit(limit) for limiter in limiters])
+    assert [sum(admitted) for admitted in zip(*hits, strict=True)] == [CALLS - 10] * 3
 
 
 def test_an_outage_is_an_error(storage: RingStorage) -> None:

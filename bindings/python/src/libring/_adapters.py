@@ -1,4 +1,4 @@
-"""What the adapters for frameworks share: the nodes of this process, and a bounded retry loop."""
+"""What the adapters for frameworks share: this process's nodes, durations, and a retry loop."""
 
 from __future__ import annotations
 
@@ -9,6 +9,8 @@ from typing import Any, Final
 
 from libring._errors import error_of
 from libring._native.simulated import randomness
+from libring._native.values import YEAR_3000
+from libring._partition import Ttl
 from libring._ring import lib
 from libring._transactions import PAUSE_FIRST, PAUSE_MAX
 from libring.sync import Node, ProcessNode
@@ -52,6 +54,30 @@ def close_clients() -> None:
         handle.close()
 
 
+def to_seconds(duration: float | str | bytes, name: str) -> float:
+    """Accepts numeric text, as Redis does. A longer duration than any expiry allows is clamped."""
+    try:
+        seconds = float(duration) if isinstance(duration, (str, bytes)) else duration
+    except ValueError:
+        raise ValueError(f"{name}: expected a number of seconds, not {duration!r}") from None
+    return float(max(min(seconds, YEAR_3000), -YEAR_3000))
+
+
+def to_expiry(at: float) -> float:
+    """Clamps a time for `expires_at`, since a far date is a framework's way to write "never"."""
+    return min(at, NEVER)
+
+
+def expiry_of(ttl: Ttl, now: float) -> float:
+    """The time at which a key expires. The library reports no TTL beyond 584 years."""
+    return NEVER if ttl.left is None else now + ttl.left
+
+
+def to_amount(amount: int | str | bytes) -> int:
+    """Accepts numeric text, as Redis does."""
+    return int(amount) if isinstance(amount, (str, bytes)) else amount
+
+
 def attempts(node: Node, call: str) -> Iterator[None]:
     """Yields for each attempt of a conditional write. Raises `Conflict` at the node's timeout."""
     deadline, longest = time.monotonic() + node._node.timeout, PAUSE_FIRST
@@ -65,4 +91,5 @@ def attempts(node: Node, call: str) -> Iterator[None]:
         longest = min(PAUSE_MAX, longest * 2)
 
 
+NEVER: Final = YEAR_3000 - 1  # the last expiry
 handles: Final[dict[str, ProcessNode]] = {}  # by their options

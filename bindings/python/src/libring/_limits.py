@@ -67,11 +67,12 @@ class Limits(TypedDict, total=False):
 
 
 class Allowed(NamedTuple):
-    """The allowed range of a limit. Times are in nanoseconds."""
+    """The allowed range of a limit, and its default. Times are in nanoseconds."""
 
     is_time: bool
     lowest: int
     highest: int
+    default: int
 
 
 def to_limits(given: Mapping[str, Any]) -> dict[str, int]:
@@ -84,7 +85,7 @@ def to_limits(given: Mapping[str, Any]) -> dict[str, int]:
 def to_limit(name: str, value: Any) -> int:
     if name not in TABLE:
         raise TypeError(f"limits: there is no limit {name!r}; valid names: {', '.join(TABLE)}")
-    field, (is_time, lowest, highest) = f"limits.{name}", TABLE[name]
+    field, (is_time, lowest, highest, _) = f"limits.{name}", TABLE[name]
     if not is_time:
         return to_count(value, field, lowest, highest)
     nanos = to_nanos(value, field)
@@ -99,8 +100,10 @@ def read_table() -> dict[str, Allowed]:
     info = ffi.new("ring_limit_info_t *")
     while lib.ring_limit_info(len(table), info) == lib.RING_OK:
         name = ffi.buffer(info.name.ptr, info.name.len)[:].decode()
-        table[name] = Allowed(info.unit == lib.RING_UNIT_NS, info.lowest, info.highest)
+        is_time = info.unit == lib.RING_UNIT_NS
+        table[name] = Allowed(is_time, info.lowest, info.highest, info.default_value)
     return table
 
 
 TABLE: Final = read_table()
+VALUE_BYTES: Final = TABLE["value_bytes"].default

@@ -14,6 +14,7 @@ from libring._backups import BackupSummary, backup_job
 from libring._errors import InvalidArgument, RingError, error_of
 from libring._events import Broadcaster, Events
 from libring._health import STOPPING, Health, check_health
+from libring._limits import VALUE_BYTES
 from libring._native.backups import OnProgress, Path
 from libring._native.core import CAUSES, Answer, Core, RawEvent, new_error
 from libring._native.exit import opening, stop_abandoned, unwatch, watch
@@ -117,6 +118,7 @@ class Opening:
     def __init__(self, options: Options) -> None:
         refuse_on_real_thread()
         self._options = NodeOptions(options)
+        self._value_bytes = options.get("limits", {}).get("value_bytes", VALUE_BYTES)
         self._node: Node | None = None
 
     def __await__(self) -> Generator[Any, Any, Node]:
@@ -150,7 +152,8 @@ class Opening:
             raise
         finally:
             opening.discard(core)
-        return Node(core, broadcaster, options.name, options.c.timeout_ns / 1e9 or TIMEOUT)
+        timeout = options.c.timeout_ns / 1e9 or TIMEOUT
+        return Node(core, broadcaster, options.name, timeout, self._value_bytes)
 
 
 def open(**options: Unpack[Options]) -> Opening:
@@ -174,11 +177,14 @@ class Node(Topics, Queues):
     It belongs to the event loop that opened it.
     """
 
-    def __init__(self, core: Core, broadcaster: Broadcaster, name: str, timeout: float) -> None:
+    def __init__(
+        self, core: Core, broadcaster: Broadcaster, name: str, timeout: float, value_bytes: int
+    ) -> None:
         self.name = name
         self.timeout: Final = timeout
         """The timeout in seconds of calls that do not set their own."""
         self.core = core
+        self._value_bytes = value_bytes
         self._broadcaster = broadcaster
         self._handlers = Handlers(core)
         self._closing: asyncio.Task[None] | None = None

@@ -20,7 +20,15 @@ from limits import storage
 from limits.aio import storage as aio
 from limits.errors import ConfigurationError
 
-from libring._adapters import attempts, opened, select_node
+from libring._adapters import (
+    attempts,
+    expiry_of,
+    opened,
+    select_node,
+    to_amount,
+    to_expiry,
+    to_seconds,
+)
 from libring._errors import RingError
 from libring._native.values import to_text
 from libring.sync import Node, Partition
@@ -75,10 +83,11 @@ class RingStorage(
 
     def incr(self, key: str, expiry: int, amount: int = 1) -> int:
         """Counts a hit in a fixed window, which begins at its first hit. Returns the count."""
+        seconds, amount = to_seconds(expiry, "expiry"), to_amount(amount)
         partition, retries = self._partition, attempts(self.node, "a hit")
         while True:
             next(retries)
-            end = time.time() + expiry
+            end = to_expiry(time.time() + seconds)
             count = partition.increment(self._key(FIXED, key), amount, expires_at=end)
             # Calls that have waited through a failover may each create a window that has already
             # ended. All of them would be its first hit.
@@ -92,18 +101,19 @@ class RingStorage(
     def get_expiry(self, key: str) -> float:
         """Returns the end of a fixed window, in seconds since 1970."""
         ttl = self._partition.ttl(self._key(FIXED, key))
-        return time.time() + (ttl.left or 0 if ttl else 0)
+        return time.time() if ttl is None else expiry_of(ttl, time.time())
 
     def acquire_entry(self, key: str, limit: int, expiry: int, amount: int = 1) -> bool:
         """Records a hit in a moving window, unless it would exceed the limit."""
+        seconds, amount = to_seconds(expiry, "expiry"), to_amount(amount)
 
         def admit(stored: bytes, now: float) -> tuple[bytes, float] | None:
-            hits = hits_since(stored, now - expiry)
-            if sum(cost for _, cost in hits) + amount > limit:
+            hits = hits_since(stored, now - seconds)
+            if sum(cost for _, cost in hits) + amount > to_amount(limit):
                 return None
             if amount:
                 hits.append((now, amount))
-            end = max((at for at, _ in hits), default=now) + expiry
+            end = max((at for at, _ in hits), default=now) + seconds
             return b"".join(HIT.pack(*hit) for hit in hits), end
 
         return self._acquire(MOVING, key, admit)
@@ -111,30 +121,32 @@ class RingStorage(
     def get_moving_window(self, key: str, limit: int, expiry: int) -> tuple[float, int]:
         """Returns the time of the oldest hit in a moving window, and the count."""
         stored, now = self._read(MOVING, key), time.time()
-        hits = hits_since(stored, now - expiry)
+        hits = hits_since(stored, now - to_seconds(expiry, "expiry"))
         return min((at for at, _ in hits), default=now), sum(cost for _, cost in hits)
 
     def acquire_sliding_window_entry(
         self, key: str, limit: int, expiry: int, amount: int = 1
     ) -> bool:
         """Counts a hit in a sliding window, unless the weighted count would exceed the limit."""
+        seconds, amount = to_seconds(expiry, "expiry"), to_amount(amount)
 
         def admit(stored: bytes, now: float) -> tuple[bytes, float] | None:
-            end, previous, current = counters_at(stored, now, expiry)
-            weight = min(1, (end - now) / expiry)
-            if math.floor(previous * weight) + current + amount > limit:
+            end, previous, current = counters_at(stored, now, seconds)
+            weight = min(1, (end - now) / seconds)
+            if math.floor(previous * weight) + current + amount > to_amount(limit):
                 return None
-            return COUNTERS.pack(end, previous, current + amount), end + expiry
+            return COUNTERS.pack(end, previous, current + amount), end + seconds
 
         return self._acquire(SLIDING, key, admit)
 
     def get_sliding_window(self, key: str, expiry: int) -> tuple[int, float, int, float]:
         """Returns the previous count and its remaining seconds, and the same of the current one."""
         stored, now = self._read(SLIDING, key), time.time()
-        end, previous, current = counters_at(stored, now, expiry)
+        seconds = to_seconds(expiry, "expiry")
+        end, previous, current = counters_at(stored, now, seconds)
         if not previous and not current:
             return 0, 0.0, 0, 0.0
-        return previous, end - now if previous else 0.0, current, end + expiry - now
+        return previous, end - now if previous else 0.0, current, end + seconds - now
 
     def clear(self, key: str) -> None:
         """Resets one limit."""
@@ -176,7 +188,7 @@ class RingStorage(
             stored, revision = partition.get(key) or (b"", 0)
             if (admitted := admit(stored, time.time())) is None:
                 return False
-            window, end = admitted
+            window, end = admitted[0], to_expiry(admitted[1])
             result = partition.compare_and_set(key, window, revision=revision, expires_at=end)
             if result.swapped and time.time() < end:  # as in `incr`
                 return True
@@ -243,7 +255,7 @@ class Counters(NamedTuple):
     current: int
 
 
-def counters_at(stored: bytes, now: float, expiry: int) -> Counters:
+def counters_at(stored: bytes, now: float, expiry: float) -> Counters:
     """Advances stored counters to `now`. As in Redis, a first hit begins the first window."""
     if stored:
         counters = Counters(*COUNTERS.unpack(stored))

@@ -18,9 +18,11 @@ from django.contrib.sessions.backends.base import UpdateError
 from django.core.cache import caches
 from django.core.exceptions import ImproperlyConfigured
 from django.http import HttpRequest, HttpResponse
-from django.test import Client, override_settings
+from django.test import Client, RequestFactory, override_settings
 from django.urls import path
 from django.views.debug import ExceptionReporter
+from django.views.decorators.cache import cache_page
+from failover import CALLS, three_members
 from helpers import find_ports
 
 import libring.sync
@@ -92,6 +94,62 @@ def test_timeouts(cache: RingCache, stored: Partition) -> None:
     cache.set_many({"many": 1}, 0)
     assert cache.add("added", 1, 0)
     assert stored.scan().to_list() == []
+
+
+@pytest.mark.parametrize("never", [1e15, 10**400, float("inf"), "999999999999999"])
+def test_a_far_timeout_is_clamped(cache: RingCache, never: Any) -> None:
+    cache.set("set", 1, never)
+    cache.set_many({"many": 1}, never)
+    assert cache.add("added", 1, never) and cache.touch("set", never)
+    assert len(cache.get_many(["set", "many", "added"])) == 3
+
+
+def test_numeric_text_is_accepted(cache: RingCache, stored: Partition) -> None:
+    text: Any = str(LIFETIME)
+    cache.set("set", 1, text)
+    cache.set_many({"many": 1, "touched": 1}, text)
+    assert cache.add("added", 1, text) and cache.touch("touched", text.encode())
+    for key in ("set", "many", "added", "touched"):
+        assert seconds_left(stored, f":1:{key}") == pytest.approx(LIFETIME, abs=100)
+    assert cache.incr("set", text) == LIFETIME + 1
+    cache.set("set", 1, "0")
+    assert "set" not in cache
+    with pytest.raises(ValueError, match="timeout: expected a number of seconds"):
+        cache.set("set", 1, "soon")
+
+
+def test_a_value_that_is_too_large_is_not_cached(caplog: pytest.LogCaptureFixture) -> None:
+    cache = RingCache("", {"OPTIONS": {**OPTIONS, "limits": {"value_bytes": 4096}}})
+    large = bytes(4096)
+    cache.set_many({"set": 1, "many": 1})
+    cache.set("set", large)
+    assert cache.set_many({"many": large, "small": 1}) == ["many"]
+    assert not cache.add("added", large) and cache.get_or_set("added", large) == large
+    assert cache.get_many(["set", "many", "added", "small"]) == {"small": 1}
+    assert "exceed the limit of 4096 (limits.value_bytes)" in caplog.text
+
+
+def test_a_page_that_is_too_large_is_served(cache: RingCache) -> None:
+    @cache_page(60)
+    def view(request: HttpRequest) -> HttpResponse:
+        return HttpResponse(bytes(9 << 20))
+
+    for _ in range(2):
+        assert len(view(RequestFactory().get("/")).content) == 9 << 20
+
+
+def test_the_cache_loses_nothing_in_a_failover(tmp_path: Path) -> None:
+    with three_members(tmp_path) as cluster:
+        cache = RingCache("", {"OPTIONS": {"node": cluster.client}})
+        cache.set("count", 0)
+
+        def use(number: int) -> int:
+            assert cache.add(f"key-{number}", number) and cache.touch(f"key-{number}")
+            return cache.incr("count")
+
+        assert sorted(cluster.fail_over(use)) == list(range(1, CALLS + 1))
+        values = {f"key-{number}": number for number in range(CALLS)}
+        assert cache.get_many(values) == values
 
 
 def test_increments_are_atomic_and_keep_the_expiry(cache: RingCache, stored: Partition) -> None:
@@ -224,6 +282,36 @@ def test_a_touch_keeps_a_concurrent_change(
     interleave(monkeypatch, "compare_and_set", session.save)
     late.save()
     assert SessionStore(session.session_key)["cart"] == ["fig"]
+
+
+@pytest.mark.parametrize("lifetime", [10**15, str(LIFETIME)])
+def test_a_session_may_have_a_far_or_textual_lifetime(stored: Partition, lifetime: Any) -> None:
+    with override_settings(SESSION_COOKIE_AGE=lifetime):
+        session = SessionStore(log_in().session_key)
+        before = stored.scan().to_list()
+        assert session["user"] == "ada"
+        session.save()
+    assert stored.scan().to_list() == before
+
+
+@pytest.mark.parametrize("is_new", [False, True])
+def test_a_session_that_is_too_large_is_an_error(cache: RingCache, is_new: bool) -> None:
+    session = SessionStore() if is_new else log_in()
+    session["file"] = bytes(9 << 20)
+    with pytest.raises(libring.InvalidArgument, match="too large"):
+        session.save()
+
+
+def test_logins_and_logouts_hold_through_a_failover(tmp_path: Path) -> None:
+    def use(number: int) -> Client:
+        browser = browser_of(session := log_in())
+        if number % 2:
+            session.flush()
+        return browser
+
+    with three_members(tmp_path) as cluster, override_settings(CACHES=caches_on(cluster.client)):
+        users = [browser.get("/").content for browser in cluster.fail_over(use)]
+    assert users == [b"ada", b"anonymous"] * (CALLS // 2)
 
 
 def test_invalid_sessions_are_empty(stored: Partition) -> None:

@@ -149,6 +149,11 @@ def test_run_after(tasks: Any, member: libring.sync.Node, use_tz: bool, is_relat
     assert timedelta() <= info.due_at - result.task.run_after.astimezone() < timedelta(seconds=1)
 
 
+def test_a_far_run_after_is_clamped(tasks: Any) -> None:
+    result = tasks.echo.using(run_after=timezone.now().replace(year=9996)).enqueue()
+    assert tasks.echo.get_result(result.id) == result
+
+
 def test_a_deferred_task_runs_when_it_is_due(tasks: Any) -> None:
     due = timezone.now() + timedelta(seconds=0.5)
     result = reach(tasks.echo.using(run_after=due).enqueue(), "SUCCESSFUL")

@@ -17,7 +17,7 @@ from django.utils import timezone
 from django.views.decorators.debug import sensitive_variables
 
 import libring.sync
-from libring._adapters import process_node
+from libring._adapters import process_node, to_expiry
 from libring.django._results import from_payload, new_result, to_payload, with_state
 
 P = ParamSpec("P")
@@ -65,7 +65,7 @@ class RingBackend(BaseTaskBackend):
         task = with_absolute_time(task)
         payload = to_payload(task, args, kwargs)
         priority = int(math.copysign(math.ceil(abs(task.priority) / 20), task.priority))
-        at = task.run_after.timestamp() if task.run_after else None
+        at = to_expiry(task.run_after.timestamp()) if task.run_after else None
         id = self.node.queue(task.queue_name).add(payload, priority=priority, at=at)
         result = new_result(self.alias, task, id, payload)
         task_enqueued.send(type(self), task_result=result)

@@ -15,8 +15,8 @@ from django.utils.module_loading import import_string
 from django.views.decorators.debug import sensitive_variables
 
 import libring.sync
-from libring._adapters import attempts, opened, select_node
-from libring._native.values import YEAR_3000
+from libring._adapters import attempts, opened, select_node, to_amount, to_expiry, to_seconds
+from libring._native.reports import logger
 
 __all__ = ["RingCache"]
 
@@ -26,6 +26,7 @@ class RingCache(BaseCache):
 
     `OPTIONS` holds `node`, or the options of `libring.open`, and optionally a `serializer`. The
     default one unpickles what any writer has stored. An outage raises a `libring.RingError`.
+    As in Memcached, a value that is too large is not cached.
     """
 
     def __init__(self, location: str, params: dict[str, Any]) -> None:
@@ -57,16 +58,19 @@ class RingCache(BaseCache):
     ) -> None:
         """Sets a key for `timeout` seconds. With None it never expires, and 0 removes it."""
         key = self.make_and_validate_key(key, version)
-        self._partition.put(key, self._encode(value), expires_at=self._expiry(timeout))
+        node, data = self.node, self._encode(value)
+        partition = node.partition(self._location)
+        if self._fits(node, data):
+            partition.put(key, data, expires_at=self._expiry(timeout))
+        else:
+            partition.delete(key)  # the old value is stale
 
     def add(
         self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> bool:
         """Sets a key atomically if it does not exist. Returns whether it was set."""
         key, data = self.make_and_validate_key(key, version), self._encode(value)
-        return self._partition.compare_and_set(
-            key, data, revision=0, expires_at=self._expiry(timeout)
-        ).swapped
+        return self._fits(self.node, data) and self._create(key, data, timeout)
 
     def touch(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         """Sets a key's expiry, and returns whether it exists. It undoes no concurrent change."""
@@ -78,7 +82,7 @@ class RingCache(BaseCache):
         if partition.ttl(key) is None:
             raise ValueError(f"Key '{key}' not found.")
         # The expiry applies only if the key has just vanished, and then nothing is created.
-        return partition.increment(key, delta, expires_at=PAST)
+        return partition.increment(key, to_amount(delta), expires_at=PAST)
 
     def delete(self, key: Any, version: int | None = None) -> bool:
         """Removes a key, and returns whether it existed."""
@@ -97,14 +101,17 @@ class RingCache(BaseCache):
     def set_many(
         self, data: Mapping[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> list[Any]:
-        """Sets keys in batches. Returns no failed keys, because a failure raises."""
-        changes = {
-            self.make_and_validate_key(key, version): self._encode(value)
-            for key, value in data.items()
-        }
+        """Sets keys in batches. Returns those whose values are too large. Other failures raise."""
+        changes: dict[str, bytes | None] = {}
+        failed = []
+        for given, value in data.items():
+            key, encoded = self.make_and_validate_key(given, version), self._encode(value)
+            changes[key] = encoded if self._fits(self.node, encoded) else None
+            if changes[key] is None:
+                failed.append(given)
         for batch in split(changes):
             self._partition.batch(batch, expires_at=self._expiry(timeout))
-        return []
+        return failed
 
     def delete_many(self, keys: Iterable[Any], version: int | None = None) -> None:
         """Removes keys in batches."""
@@ -164,7 +171,21 @@ class RingCache(BaseCache):
             timeout = self.default_timeout
         if timeout is None:
             return None
-        return PAST if timeout <= 0 else min(time.time() + float(timeout), YEAR_3000 - 1)
+        seconds = to_seconds(timeout, "timeout")
+        return PAST if seconds <= 0 else to_expiry(time.time() + seconds)
+
+    def _fits(self, node: libring.sync.Node, data: bytes) -> bool:
+        """Whether a value is small enough. Logs a warning otherwise."""
+        if len(data) <= (most := node._node._value_bytes):
+            return True
+        cause = f"{len(data)} bytes exceed the limit of {most} (limits.value_bytes)"
+        logger.warning('a value was not cached in "%s": %s', self._location, cause)
+        return False
+
+    def _create(self, key: str, data: bytes, timeout: Any) -> bool:
+        """Writes a key only if it does not exist, and returns whether it was written."""
+        expiry = self._expiry(timeout)
+        return self._partition.compare_and_set(key, data, revision=0, expires_at=expiry).swapped
 
     def _rewrite(self, key: str, data: bytes | None, timeout: Any) -> bool:
         """Writes a key only if it exists, and returns whether it does. None keeps its value."""

@@ -8,10 +8,11 @@ from typing import Any, Final
 
 from asgiref.sync import sync_to_async
 from django.contrib.sessions.backends import cache as cache_sessions
-from django.contrib.sessions.backends.base import UpdateError
+from django.contrib.sessions.backends.base import CreateError, UpdateError
 from django.core.cache.backends.base import BaseCache
 
 from libring import RingError
+from libring._adapters import expiry_of, to_expiry, to_seconds
 from libring.django.cache import RingCache
 
 __all__ = ["SessionStore"]
@@ -50,11 +51,14 @@ class SessionStore(cache_sessions.SessionStore):
         """Stores the data. Raises `UpdateError` if the session has ended since it was loaded."""
         if not isinstance(cache := self._cache, RingCache) or self.session_key is None:
             return super().save(must_create)
-        if must_create:
-            super().save(must_create)
-            self._stored = cache._encode(dict(self.items()))
-            return
         key = cache.make_key(self.cache_key)
+        if must_create:
+            # Unlike `add`, this raises for a session that is too large.
+            data = cache._encode(self._get_session(no_load=True))  # type: ignore[attr-defined]
+            if not cache._create(key, data, self.get_expiry_age()):
+                raise CreateError
+            self._stored = data
+            return
         data, lifetime = cache._encode(dict(self.items())), self.get_expiry_age()
         is_changed = data != self._stored
         if not is_changed and is_recent(cache, key, lifetime):
@@ -90,9 +94,10 @@ class SessionStore(cache_sessions.SessionStore):
 
 def is_recent(cache: RingCache, key: str, lifetime: int) -> bool:
     """Whether the key exists, and less than a tenth of this lifetime has passed."""
-    ttl = cache._partition.ttl(key)
+    ttl, now = cache._partition.ttl(key), time.time()
+    seconds = to_expiry(now + to_seconds(lifetime, "the session's lifetime")) - now
     # Django rounds the time until a fixed date down to seconds.
-    return ttl is not None and ttl.left is not None and 0.9 * lifetime < ttl.left <= lifetime + 1
+    return ttl is not None and 0.9 * seconds < expiry_of(ttl, now) - now <= seconds + 1
 
 
 SESSION_KEY_MAX: Final = 200  # characters; Django generates 32
