@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import signal
 import subprocess
 import sys
 import textwrap
@@ -194,8 +195,9 @@ def test_the_asgi_application_serves_pages(tmp_path: Path, monkeypatch: pytest.M
     assert (ended.stdout, ended.stderr) == ("200 hello\n404 \n200 ready\n", "")
 
 
-def test_the_worker_runs_a_job_and_exits_on_sigterm(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+def test_the_worker_runs_a_job_and_exits_on_a_signal(
+    number: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
     with libring.sync.open(data="ring-data", shared=True) as script:
@@ -204,7 +206,7 @@ def test_the_worker_runs_a_job_and_exits_on_sigterm(
         with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as worker:
             assert worker.stdout is not None
             line = worker.stdout.readline()
-            worker.terminate()
+            worker.send_signal(number)
         assert (line, worker.returncode) == ("mail to ada\n", 0)
 
 
