@@ -1,52 +1,14 @@
 // @ts-check
-// Uses the console of a real `ring dev` in headless Chromium. RING names the command, and CHROMIUM
-// the browser.
+// Uses the console of a real `ring dev` in headless Chromium.
 
 import assert from 'node:assert/strict';
-import { execFile, spawn } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync } from 'node:fs';
 import { createServer } from 'node:http';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { createInterface } from 'node:readline';
 import { test } from 'node:test';
-import { promisify } from 'node:util';
-import { chromium } from 'playwright-core';
+import { RING, failOnce, launch, options, press, ring, startCluster } from './fixture.js';
 
 /** @import {Page} from 'playwright-core' */
-
-const RING = process.env.RING ?? assert.fail('set RING, or run `.ci/languages console`');
-const home = mkdtempSync(join(tmpdir(), 'ring-console-'));
-const options = { cwd: home, env: { XDG_STATE_HOME: home, TMPDIR: home, RING_LOG: 'off' } };
-
-/** Runs a command of `ring`, and returns its output. @param {string[]} words */
-async function ring(...words) {
-  return (await promisify(execFile)(RING, words, options)).stdout.trim();
-}
-
-/** Starts `ring dev` on a port below the ephemeral range. Retries if the port is busy. */
-async function startCluster() {
-  for (let attempt = 0; attempt < 5; attempt++) {
-    const port = String(10_000 + Math.floor(Math.random() * 9000));
-    const words = ['dev', '--port', port, '--shards', '6'];
-    const dev = spawn(RING, words, { ...options, stdio: ['ignore', 'pipe', 'inherit'] });
-    for await (const line of createInterface(dev.stdout)) {
-      if (line.startsWith('Console: ')) return { dev, url: line.slice('Console: '.length) };
-    }
-  }
-  throw new Error('`ring dev` does not start');
-}
-
-/** Creates a topic and a consumer that fails its only record. @param {string[]} words */
-async function failOnce(topic = '', proc = '', ...words) {
-  await ring('topic', 'commit', topic, 'poison');
-  const claim = await ring('topic', 'claim', topic, proc, '--max-reclaims', '1', ...words);
-  await ring('topic', 'reclaim', claim.split('\n')[0]);
-}
-
-/** @param {Page} page @param {'link' | 'button'} role @param {string} name */
-const press = (page, role, name) => page.getByRole(role, { name, exact: true }).press('Enter');
 
 /** @param {Page} page */
 async function namesAreTextAndAnEditIsACompareAndSet(page) {
@@ -216,7 +178,8 @@ async function aFamilyIsShownRetriedAndCancelled(page) {
     await press(page, 'button', `Cancel job ${id}`);
     await press(page, 'button', 'Cancel job');
     await region('Children').getByRole('row').last().getByText('cancelled').waitFor();
-    assert.equal(await page.getByRole('button', { name: /(Retry|Cancel) job/ }).count(), 0);
+    const restarts = page.getByRole('button', { name: /(Retry|Run now:|Cancel) job/ });
+    assert.equal(await restarts.count(), 0);
   } finally {
     worker.kill('SIGKILL');
   }
@@ -286,15 +249,8 @@ async function anotherOriginIsRefused(page, url = '') {
 }
 
 test('the console of `ring dev`', { timeout: 180_000 }, async (t) => {
-  const { dev, url } = await startCluster();
-  t.after(async () => {
-    if (dev.kill('SIGKILL')) await once(dev, 'exit');
-    rmSync(home, { recursive: true });
-  });
-  dev.stdout.resume();
-  const args = ['--disable-gpu', '--disable-quic'];
-  const browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args });
-  t.after(() => browser.close());
+  const { dev, url } = await startCluster(t);
+  const browser = await launch(t);
   const page = await browser.newPage({ reducedMotion: 'reduce' });
   /** @type {string[]} */
   const errors = [];

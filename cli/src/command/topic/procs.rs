@@ -204,7 +204,7 @@ async fn list(node: &Node, topic: Option<&str>, json: bool) -> Result<(), Stop> 
 
 /// Why the last claim of each proc failed. Only the first `DIAGNOSED_MAX` failing procs are
 /// queried.
-async fn last_errors(node: &Node, all: &[ProcStatus]) -> Vec<Option<String>> {
+pub(crate) async fn last_errors(node: &Node, all: &[ProcStatus]) -> Vec<Option<String>> {
     let is_failing = |proc: &ProcStatus| proc.info.is_disabled || proc.info.reclaims > 0;
     let failing = all.iter().enumerate().filter(|(_, proc)| !proc.is_shared && is_failing(proc));
     let mut queries = JoinSet::new();

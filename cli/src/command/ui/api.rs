@@ -96,7 +96,7 @@ async fn read(console: &Console, call: Read) -> Result<Value, Stop> {
         Read::Key { partition, key } => keys::get(node, &partition, key).await,
         Read::Queues { prefix, from } => {
             let sample = console.sampler.sample(node, console.deadline).await;
-            jobs::list(&sample.report, &prefix, from.unwrap_or(0))
+            jobs::list(sample.report_of_shards()?, &prefix, from.unwrap_or(0))
         }
         Read::Queue { target } => jobs::status(node, target.into()).await,
         Read::Jobs { target, state, newest_first, from } => {
@@ -113,7 +113,7 @@ async fn read(console: &Console, call: Read) -> Result<Value, Stop> {
         Read::Procs { topic, after } => topics::procs(node, topic, after).await,
         Read::WorstProcs {} => {
             let sample = console.sampler.sample(node, console.deadline).await;
-            topics::worst_procs(node, &sample.report).await
+            topics::worst_procs(node, sample.report_of_shards()?).await
         }
         Read::Locks { prefix, from } => locks::list(node, &prefix, from).await,
         Read::Lock { name } => locks::get(node, &name).await,

@@ -204,7 +204,7 @@ fn json_of_job(job: &JobInfo) -> Value {
         row[name] = value.as_ref().map(|value| shown::content(value, RESULT_BYTES_MAX)).into();
     }
     row["failures"] = show::json_of_failures(job);
-    row["headers"] = job.headers.iter().map(|(name, it)| json!([name, shown::label(it)])).collect();
+    row["headers"] = shown::headers(&job.headers);
     row
 }
 

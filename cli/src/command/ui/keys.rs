@@ -81,7 +81,7 @@ pub(super) async fn replace(
     let (partition, revision) = (node.partition(partition), Revision(revision));
     let changed = || {
         let text = "the key was changed or deleted after the edit began, so nothing was saved: \
-                    cancel the edit to see the current value";
+                    cancel the edit, and start again from the current value";
         Stop::new(Code::No, text)
     };
     let found = partition.get(key.clone()).await.map_err(|e| Stop::call("get", &e))?;

@@ -105,15 +105,18 @@ fn respond(result: Result<(&'static str, Bytes), Problem>) -> Response<Full<Byte
 }
 
 /// The page's files, by path. They contain no data, so they need no token.
-const FILES: [(&str, &str, &str); 15] = [
+const FILES: [(&str, &str, &str); 18] = [
     ("/", "text/html; charset=utf-8", include_str!("assets/index.html")),
     ("/icon.svg", "image/svg+xml", include_str!("assets/icon.svg")),
     ("/style.css", "text/css; charset=utf-8", include_str!("assets/style.css")),
     ("/api.js", SCRIPT, include_str!("assets/api.js")),
     ("/app.js", SCRIPT, include_str!("assets/app.js")),
     ("/charts.js", SCRIPT, include_str!("assets/charts.js")),
+    ("/clicks.js", SCRIPT, include_str!("assets/clicks.js")),
     ("/dom.js", SCRIPT, include_str!("assets/dom.js")),
+    ("/editor.js", SCRIPT, include_str!("assets/editor.js")),
     ("/jobs.js", SCRIPT, include_str!("assets/jobs.js")),
+    ("/json.js", SCRIPT, include_str!("assets/json.js")),
     ("/keys.js", SCRIPT, include_str!("assets/keys.js")),
     ("/load.js", SCRIPT, include_str!("assets/load.js")),
     ("/locks.js", SCRIPT, include_str!("assets/locks.js")),

@@ -1,7 +1,8 @@
 //! Keys, values and record bodies in JSON. They may be binary, and too long to show.
 
-use libring::Bytes;
+use libring::{Bytes, Headers};
 use ring_cli_bulk::escape::is_hidden_in_lines;
+use ring_core::shard::topic::headers::ERROR_BYTES_MAX;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -59,10 +60,20 @@ pub(super) fn content(bytes: &[u8], most: usize) -> Value {
     shown
 }
 
-/// The start of a key or a name on one line, with the escapes of the command line.
+/// Pairs of a name and its [`content`]. The error of a dead letter is never cut.
+pub(super) fn headers(headers: &Headers) -> Value {
+    headers.iter().map(|(name, value)| json!([name, content(value, ERROR_BYTES_MAX)])).collect()
+}
+
+/// A key or a name on one line, with the escapes of the command line. A long one loses its middle,
+/// because neighbours in a sorted list tend to differ at the end.
 pub(super) fn label(bytes: &[u8]) -> String {
-    let head = head(bytes, LABEL_BYTES_MAX);
-    output::show(head) + if head.len() < bytes.len() { "…" } else { "" }
+    if bytes.len() <= LABEL_BYTES_MAX {
+        return output::show(bytes);
+    }
+    let tail = &bytes[bytes.len() - LABEL_BYTES_MAX / 2..];
+    let continuations = tail.iter().take(3).take_while(|byte| **byte & 0xc0 == 0x80).count();
+    output::show(head(bytes, LABEL_BYTES_MAX / 2)) + "…" + &output::show(&tail[continuations..])
 }
 
 /// At most the first `most` bytes. Text is cut between two characters.

@@ -32,10 +32,12 @@
  * @typedef {{label: string, value: Content | null, revision: number, expires: string}} Key
  * @typedef {{topic: string, length: number, bytes: number, last: string,
  *   scheduled: number}} Topic
- * @typedef {{id: string, ms: number, body: Content, headers: [string, string][]}} TopicRecord
+ * @typedef {[name: string, value: Content]} Header
+ * @typedef {{id: string, ms: number, body: Content, headers: Header[]}} TopicRecord
  * @typedef {{topic: string, name: string, status: string, shared: boolean, lag: number,
  *   pending: number, retries: number, reclaims: number, oldest_age_ms: number | null,
- *   dead_letter: string | null, dead_letters: number | null, has_more_letters: boolean}} Proc
+ *   dead_letter: string | null, dead_letters: number | null, has_more_letters: boolean,
+ *   last_error: string | null}} Proc
  * @typedef {'delayed' | 'waiting' | 'running' | 'retrying' | 'dead' | 'completed'} JobState
  * @typedef {[queue: string, proc: string | null]} Target
  * @typedef {{queue: string, proc: string, paused: boolean, counts: Record<JobState, number>,
@@ -45,7 +47,7 @@
  *   per_key: {concurrency: number}}}} Queue
  * @typedef {{id: string, ms: number, state: JobState, key: string | null, priority: number,
  *   attempts: number, last_error: string | null, due_ms: number | null, schedule: string | null,
- *   payload: Content, headers: [string, string][], ref: string | null, parent: string | null,
+ *   payload: Content, headers: Header[], ref: string | null, parent: string | null,
  *   children: Record<Outcome, number> | null, cancelled: boolean, worker: string | null,
  *   started_ms: number | null, ended_ms: number | null, progress: Content | null,
  *   result: Content | null, failures: FailedAttempt[]}} Job
@@ -95,6 +97,11 @@ export class Failure extends Error {
   constructor(status, message) {
     super(message);
     this.status = status;
+  }
+
+  /** Whether an action that failed in this way may have taken effect. */
+  get isInDoubt() {
+    return [0, 500, 504].includes(this.status);
   }
 }
 
@@ -169,6 +176,15 @@ export function read(name, subject = {}, position = {}) {
   if (slot.body !== body) Object.assign(slot, { body, due: 0, isCurrent: false });
   slot.isUsed = true;
   return slot;
+}
+
+/**
+ * Makes one read call, whose result no view shares.
+ * @template {keyof Reads} Name
+ * @param {Name} name @param {object} args @returns {Promise<Reads[Name]>}
+ */
+export function readOnce(name, args) {
+  return call(`read/${name}`, JSON.stringify(args), AbortSignal.timeout(READ_TIMEOUT_MS));
 }
 
 /** Runs an action, and then refreshes every read. @param {string} name @param {object} args */

@@ -2,12 +2,15 @@
 // The frame of the page: navigation, the state of the connection, messages and dialogs.
 
 import { read, redraw, start, store, stored, takeToken } from './api.js';
+import { guardClicks, guarded } from './clicks.js';
 import { h, patch } from './dom.js';
 import { keys } from './keys.js';
 import { load } from './load.js';
 import { locks, transactions } from './locks.js';
 import { TONES, observe, overview } from './overview.js';
-import { button, clock, empty, feedback, href, prose, route } from './parts.js';
+import {
+  button, clock, empty, feedback, href, prose, restorePages, route, savePages,
+} from './parts.js';
 import { queues } from './queues.js';
 import { procs, topics } from './topics.js';
 
@@ -57,8 +60,24 @@ function render() {
     document.getElementById('title')?.focus({ preventScroll: true });
   }
   feedback.focus = '';
+  savePages();
 }
 
+/** Returns to the top, unless the address only selects another row of the same list. */
+function onNavigation(/** @type {HashChangeEvent} */ { oldURL, newURL }) {
+  /** @param {string} url */
+  const listOf = (url) => {
+    const { view, params: { key, name, as, ...params } } = route(new URL(url).hash);
+    return href(view, params);
+  };
+  feedback.question = null;
+  takeToken();
+  if (listOf(oldURL) !== listOf(newURL)) scrollTo(0, 0);
+  redraw();
+}
+
+const NO_SERVER = 'If `ring ui` or `ring dev` was restarted, open the new address that it '
+  + 'printed. Otherwise start it again.';
 const NO_TOKEN = 'Open the whole address that `ring ui` or `ring dev` printed, including the part '
   + 'after the # sign. The token changes each time the command starts.';
 
@@ -88,7 +107,7 @@ function banner(view, { data, error }) {
   const notice = (title, text) => h('p.banner', {}, h('strong', {}, title), ' ', prose(text));
   const age = data ? ` The page shows the state at ${clock(data.at_ms)}.` : '';
   if (error?.status === 0) {
-    return notice('The console does not respond.', 'Is `ring ui` or `ring dev` running?' + age);
+    return notice('The console does not respond.', NO_SERVER + age);
   }
   if (error) return notice('The cluster is unreachable.', `${error.message}.${age}`);
   if (data?.members.every((member) => !member.up)) {
@@ -121,10 +140,8 @@ function dialog() {
       button(question?.verb ?? '', confirm, { class: 'primary' })));
 }
 
-addEventListener('hashchange', () => {
-  takeToken();
-  redraw();
-});
+addEventListener('hashchange', onNavigation);
+addEventListener('popstate', restorePages);
 addEventListener('keydown', (event) => {
   const isTyping = event.target instanceof Element && event.target.matches('input, textarea');
   const field = [...root.querySelectorAll('input')].at(-1);
@@ -132,5 +149,7 @@ addEventListener('keydown', (event) => {
   event.preventDefault();
   field.focus();
 });
+restorePages();
 takeToken();
-start(render);
+guardClicks();
+start(() => guarded(render));

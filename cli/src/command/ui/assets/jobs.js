@@ -4,11 +4,12 @@
 import { read } from './api.js';
 import { h } from './dom.js';
 import {
-  action, badge, date, hrefWith, notationBadge, number, paged, pages, size, span, table, textOf,
+  action, badge, date, headerList, hrefWith, notationBadge, number, paged, pages, readable, size,
+  span, table,
 } from './parts.js';
 
 /**
- * @import {Content, FailedAttempt, Job, Outcome, Target} from './api.js'
+ * @import {Content, FailedAttempt, Job, Outcome, Queue, Target} from './api.js'
  */
 
 /** @type {Record<string, string>} */
@@ -24,9 +25,12 @@ export function jobList(target, rows) {
   return h('ol.records', { 'aria-label': 'Jobs' }, rows.map((row) => item(target, row)));
 }
 
-/** @param {Target} target @param {string} id An id or a ref. */
-export function oneJob(target, id) {
-  const none = 'This queue has no job with this id or ref. An id looks like `1767225600000-7`.';
+/** @param {Target} target @param {string} id An id or a ref. @param {Queue} queue */
+export function oneJob(target, id, { options: { keep_completed_ms: kept } }) {
+  const none = 'The queue now has no job with this id or ref. It may have completed, '
+    + (kept ? `since completed jobs are kept for at most ${span(kept)}, `
+      : 'since this queue keeps no completed jobs (see `--keep-completed`), ')
+    + `or been removed.${/^\d+-\d+$/.test(id) ? '' : ' An id looks like `1767225600000-7`.'}`;
   return paged(read('job', { target, id }), [], none, ([job]) => [
     jobList(target, [job]),
     job.failures.length > 0 && h('section.part', { 'aria-label': 'Failures' },
@@ -53,9 +57,8 @@ function item(target, job) {
   return h('li', { key: id },
     h('p', {}, state(job), h('span.mono', {}, jobLink(id)), h('time', {}, date(job.ms)),
       details.map((text) => text && h('span', {}, text)), marks(payload), actions(target, job)),
-    h('pre', {}, textOf(payload)),
-    headers.length > 0 && h('ul.headers', { 'aria-label': 'Headers' },
-      headers.map(([name, value]) => h('li', {}, h('span', {}, name), ' ', value))),
+    h('pre', {}, readable(payload)),
+    headerList(headers),
     (job.started_ms ?? job.ended_ms) !== null && h('p', {}, attempt(job)),
     job.progress && value('Progress', job.progress),
     job.result && value('Result', job.result),
@@ -81,9 +84,11 @@ function outcomes(counts) {
 function actions(target, job) {
   const { id, state, cancelled } = job;
   const args = { target, id };
+  const [verb, label] = state === 'dead' ? ['Retry', `Retry job ${id}`]
+    : ['Run now', `Run now: job ${id}`];
   return h('span.buttons', {},
     ['delayed', 'retrying', 'dead'].includes(state) && !cancelled && !isBlocked(job) && action({
-      verb: 'Retry', label: `Retry job ${id}`, call: 'retry_job', args,
+      verb, label, call: 'retry_job', args,
       done: () => `Job ${id} is ${job.children?.pending ? 'waiting for its children' : 'due now'}.`,
     }),
     !['dead', 'completed'].includes(state) && !cancelled && action({
@@ -120,7 +125,7 @@ function marks(content) {
 /** @param {string} title @param {Content} content */
 function value(title, content) {
   return h('section.inset', { 'aria-label': title },
-    h('p', {}, h('span', {}, title), marks(content)), h('pre', {}, textOf(content)));
+    h('p', {}, h('span', {}, title), marks(content)), h('pre', {}, readable(content)));
 }
 
 /** @param {FailedAttempt} failed */

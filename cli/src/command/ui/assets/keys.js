@@ -1,22 +1,16 @@
 // @ts-check
-// Partitions, their keys, and the editor of a value.
+// Partitions, their keys, and the value of one key.
 
-import { read, redraw, write } from './api.js';
+import { read } from './api.js';
 import { h } from './dom.js';
+import { draftOf, edit, editor, unsavedEdits } from './editor.js';
+import { indented } from './json.js';
 import {
-  allowsWrites, announce, button, card, choice, empty, facts, feedback, href, loaded, note,
+  absent, allowsWrites, button, card, choice, closer, empty, facts, href, hrefWith, loaded, note,
   notation, notationBadge, number, paged, pages, route, search, size, table, textOf,
 } from './parts.js';
 
 /** @import {Content, Key} from './api.js' */
-
-/**
- * The edit in progress. `revision` is the revision that the user saw; a refresh does not alter it.
- * @typedef {{partition: string, key: string, revision: number, isHex: boolean, text: string,
- *   error: string, isSaving: boolean}} Draft
- * @type {Draft | null}
- */
-let draft = null;
 
 export function keys() {
   const { partitions: prefix = '', partition, key } = route().params;
@@ -28,13 +22,14 @@ export function keys() {
   // The list needs every shard, but a partition can still be scanned by its name.
   const byName = result.error && prefix && h('ul.list', {}, h('li', {}, link(prefix)));
   const start = 'Select a partition, or write a key with `ring kv put greeting hello`.';
-  return h('div.split', {},
+  const split = h('div.split', {},
     card('Partitions', search('partitions', 'Partition prefix'), byName,
       paged(result, positions, none, (names) => (
         h('ul.list', {}, names.map((name) => h('li', { key: name }, link(name))))))),
     h('div.pair', {},
       partition ? list(partition) : card('Keys', null, empty(start)),
       partition && key !== undefined && detail(partition, key)));
+  return [unsavedEdits(), split];
 }
 
 /** @param {string} partition */
@@ -48,7 +43,7 @@ function list(partition) {
   const preview = (value) => [notationBadge(value), textOf(value)];
   return card(h('span.name', {}, partition), search('prefix', 'Key prefix'),
     paged(result, positions, none, (rows) => table(rows, (row) => row.key, [
-      ['Key', 'mono wide', (row) => choice(row.label || '(empty key)', 'key', row.key)],
+      ['Key', 'mono whole', (row) => choice(row.label || '(empty key)', 'key', row.key)],
       ['Value', 'mono wide soft', (row) => preview(row.value)],
       ['Size', 'number', (row) => size(row.value.bytes)],
     ])),
@@ -73,65 +68,36 @@ function hexOf(text) {
 /** @param {string} partition @param {string} key */
 function detail(partition, key) {
   const result = read('key', { partition, key });
-  const own = draft?.partition === partition && draft.key === key ? draft : null;
-  const { value, revision = 0, label = '' } = result.data ?? {};
-  const edit = () => {
-    if (!value) return;
-    const [isHex, text] = [value.hex !== undefined, textOf({ ...value, escaped: undefined })];
-    draft = { partition, key, revision, isHex, text, error: '', isSaving: false };
-    feedback.focus = 'editor';
-  };
-  const canEdit = allowsWrites() && value && !value.is_cut && !own;
-  return card(h('span.name', {}, label), canEdit && button('Edit', edit, { id: 'edit' }),
-    loaded(result, (found) => (own ? editor(own, found) : contents(found))));
+  const draft = draftOf(partition, key);
+  const found = result.data;
+  const canEdit = allowsWrites() && found?.value && !found.value.is_cut && !draft;
+  const tools = h('div.buttons', {},
+    canEdit && button('Edit', () => edit(partition, key, found), { id: 'edit' }), closer('key'));
+  /** @param {Key} current */
+  const stored = (current) => (
+    current.value ? contents(current, current.value) : absent(result, 'This key does not exist.'));
+  /** @param {Key} current */
+  const besideDraft = (current) => draft?.revision !== current.revision
+    && h('section.part', {}, h('h3', {}, 'Current value'), stored(current));
+  return card(h('span.name', {}, found?.label ?? draft?.label), tools,
+    draft && editor(draft, found),
+    loaded(result, draft ? besideDraft : stored));
 }
 
-/** @param {Key} key */
-function contents({ value, revision, expires }) {
-  if (!value) return empty('This key does not exist.');
+/** @param {Key} key @param {Content} value */
+function contents({ revision, expires }, value) {
   const cut = 'Only the start of this value is shown, so it cannot be edited here. '
     + '`ring kv get` prints all of it.';
-  return [
+  const json = indented(value.text);
+  const isIndented = json !== null && route().params.as !== 'stored';
+  const other = h('a', { href: hrefWith({ as: isIndented ? 'stored' : 'json' }) },
+    isIndented ? 'Show as stored' : 'Indent');
+  return h('div', {},
     facts([
       ['Size', size(value.bytes)], ['Revision', number(revision)], ['Expires', expires],
-      ['Shown as', notation(value)],
+      ['Shown as', h('span', {}, isIndented ? 'JSON' : notation(value), ' ', json && other)],
     ]),
     value.is_cut && note(cut, 'warn'),
-    h('pre.value', { tabindex: 0, role: 'region', 'aria-label': 'Value' }, textOf(value)),
-  ];
-}
-
-/** @param {Draft} own @param {Key} current */
-function editor(own, current) {
-  const close = () => {
-    if (draft === own) draft = null;
-    feedback.focus = 'edit';
-  };
-  const save = async () => {
-    const { partition, key, revision, isHex, text } = own;
-    const value = isHex ? { hex: text.replace(/\s/g, '') } : { text };
-    own.isSaving = true;
-    try {
-      const saved = await write('key', { partition, key, revision, value });
-      announce(`Saved at revision ${number(saved.revision)}.`);
-      close();
-    } catch (error) {
-      own.error = `Saving failed: ${/** @type {Error} */ (error).message}.`;
-    }
-    own.isSaving = false;
-    redraw();
-  };
-  /** @param {{target: HTMLTextAreaElement}} event */
-  const oninput = ({ target }) => (own.text = target.value);
-  const label = own.isHex ? 'New value, in hexadecimal' : 'New value';
-  const isOvertaken = current.revision > own.revision && !own.isSaving && !own.error;
-  return [h('div.editor', {},
-    h('div', { role: 'alert' }, own.error && note(own.error, 'bad'),
-      isOvertaken && note('The key has changed since this edit began.', 'warn')),
-    h('label', { for: 'editor' }, label),
-    h('textarea', { id: 'editor', rows: 10, spellcheck: 'false', value: own.text, oninput }),
-    h('div.buttons', {},
-      h('p.hint', {}, `Saved only if the key is still at revision ${number(own.revision)}.`),
-      button('Cancel', close),
-      button('Save', save, { class: 'primary', isBusy: own.isSaving })))];
+    h('pre.value', { tabindex: 0, role: 'region', 'aria-label': 'Value' },
+      isIndented ? json : textOf(value)));
 }

@@ -4,8 +4,8 @@
 import { read } from './api.js';
 import { h } from './dom.js';
 import {
-  badge, card, choice, count, empty, facts, incomplete, loaded, number, paged, pages, route,
-  search, sliced, span, table,
+  absent, badge, card, choice, closer, count, facts, incomplete, loaded, number, paged, pages,
+  route, search, sliced, span, table,
 } from './parts.js';
 
 /** @import {Lock} from './api.js' */
@@ -22,13 +22,13 @@ export function locks() {
   return h('div.pair', {},
     card('In use', search('prefix', 'Name prefix'),
       paged(result, positions, none, (rows) => table(rows, (lock) => lock.name, [
-        ['Name', 'mono wide', (lock) => choice(lock.name, 'name', lock.name)],
+        ['Name', 'mono whole', (lock) => choice(lock.name, 'name', lock.name)],
         ['Kind', 'soft', (lock) => lock.kind],
         ['Holder', 'mono wide soft', holder],
         ['Held', 'number', held],
         ['Waiters', 'number', (lock) => (lock.waiting ? badge(number(lock.waiting), 'warn') : 0)],
       ]))),
-    name && card(h('span.name', {}, name), null, loaded(read('lock', { name }), detail)));
+    name && detail(name));
 }
 
 /** @param {Lock} lock */
@@ -36,9 +36,15 @@ function held({ held, permits }) {
   return permits === null ? number(held) : `${number(held)} of ${number(permits)}`;
 }
 
-/** @param {Lock | null} lock */
-function detail(lock) {
-  if (!lock?.holders.length) return empty('This name has no holder.');
+/** @param {string} name */
+function detail(name) {
+  const result = read('lock', { name });
+  return card(h('span.name', {}, name), closer('name'), loaded(result, (lock) => (
+    lock?.holders.length ? holderList(lock) : absent(result, 'This name has no holder.'))));
+}
+
+/** @param {Lock} lock */
+function holderList(lock) {
   const { kind, waiting, holders } = lock;
   return [
     facts([['Kind', kind], ['Held', held(lock)], ['Waiters', number(waiting)]]),
@@ -52,14 +58,16 @@ function detail(lock) {
 }
 
 export function transactions() {
-  return loaded(read('transactions'), ({ in_doubt: parts, rows, prepared, unanswered }) => {
+  const result = read('transactions');
+  return loaded(result, ({ in_doubt: parts, rows, prepared, unanswered }) => {
+    const empty = (/** @type {string} */ text) => absent(result, text, unanswered);
     const hint = `${count(prepared, 'participant')} prepared`;
     return h('div.view', {},
       incomplete(unanswered),
       card('In doubt', h('p.hint', {}, hint),
         !parts.length ? empty('No transaction has waited for its decision for more than 1 s.')
           : table(parts, (part) => `${part.transaction} ${part.shard}`, [
-            ['Transaction', 'mono wide', (part) => part.transaction],
+            ['Transaction', 'mono whole', (part) => part.transaction],
             ['Age', 'number', (part) => span(part.age_ms)],
             ['Shard', 'number', (part) => part.shard],
             ['Waits for shard', 'number', (part) => part.waits_for_shard],
@@ -69,8 +77,8 @@ export function transactions() {
       card('Locked keys', null,
         !rows.length ? empty('No transaction is blocking a key.')
           : table(rows, (row) => JSON.stringify([row.partition, row.key]), [
-            ['Key', 'mono wide', (row) => row.key],
-            ['Partition', 'mono wide', (row) => row.partition],
+            ['Key', 'mono whole', (row) => row.key],
+            ['Partition', 'mono whole', (row) => row.partition],
             ['Transaction', 'mono', (row) => row.transaction],
             ['Blocked calls', 'number', (row) => number(row.turned_away)],
           ])));

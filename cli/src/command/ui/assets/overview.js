@@ -189,7 +189,7 @@ function members({ members: all, dev }) {
     const runs = dev.states[name] === 'stopped';
     const verb = runs ? 'Start' : 'Stop';
     return action({
-      verb, label: `${verb} ${name}`, call: 'member', args: { name, runs },
+      verb, label: `${verb} ${name}`, call: 'member', args: { name }, toggle: { runs },
       done: () => `${name} has ${runs ? 'started' : 'stopped'}.`,
       isBusy: dev.states[name] === 'switching',
     });
@@ -197,7 +197,7 @@ function members({ members: all, dev }) {
   const hint = dev?.is_durable ? 'Stop a member to watch a failover.'
     : dev && 'To stop and start members here, run `ring dev` without `--memory`.';
   const tools = hint && h('p.hint', {}, prose(hint));
-  return card('Members', tools, sliced('members', all, 30, (rows) => (
+  return card('Members', tools, sliced('members', all, 30, (rows) => h('div.dense', {},
     table(rows, (member) => member.id, [
       ['Name', '', nameOf],
       ['State', 'status', state],

@@ -2,16 +2,18 @@
 // What the views share: page addresses, formats, tables, paging and actions.
 
 import { read, redraw, write } from './api.js';
+import { REACTION_MS } from './clicks.js';
 import { h } from './dom.js';
+import { indented } from './json.js';
 
 /**
- * @import {Content, Page, Result} from './api.js'
+ * @import {Content, Header, Page, Result} from './api.js'
  * @import {Child, Leaf, Props} from './dom.js'
  */
 
 /** The view and its parameters, from an address such as `#/keys?partition=users`. */
-export function route() {
-  const [, view, query] = /^#\/(\w+)(?:\?(.*))?$/.exec(location.hash) ?? [];
+export function route(hash = location.hash) {
+  const [, view, query] = /^#\/(\w+)(?:\?(.*))?$/.exec(hash) ?? [];
   return { view: view ?? 'overview', params: Object.fromEntries(new URLSearchParams(query)) };
 }
 
@@ -64,6 +66,16 @@ export function textOf({ text, escaped, hex }) {
   return text ?? escaped ?? (hex ?? '').replace(/..(?!$)/g, '$& ');
 }
 
+/** Like `textOf`, but with a long line of JSON indented. @param {Content} content */
+export const readable = (content) => indented(content.text) ?? textOf(content);
+
+/** @param {Header[]} headers */
+export function headerList(headers) {
+  return headers.length > 0 && h('ul.headers', { 'aria-label': 'Headers' },
+    headers.map(([name, value]) => h('li', { class: name === 'dead.error' && 'error alarm' },
+      h('span', {}, name), ' ', notationBadge(value), textOf(value), value.is_cut && '…')));
+}
+
 /** How `textOf` shows a value. @param {Content} content */
 export function notation({ text, escaped }) {
   if (text !== undefined) return 'text';
@@ -78,6 +90,18 @@ export const badge = (text, tone = '') => h('span.badge', { class: tone }, text)
 
 /** @param {string} text */
 export const empty = (text) => h('p.empty', {}, prose(text));
+
+/**
+ * States that something does not exist, but only if the latest read shows that.
+ * @param {Result<unknown>} result @param {string} text
+ * @param {number[]} unanswered The shards that the read lacks.
+ */
+export function absent({ error, isCurrent }, text, unanswered = []) {
+  if (error || unanswered.length) return empty('Not loaded. The page keeps trying.');
+  return isCurrent ? empty(text) : loading();
+}
+
+const loading = () => h('p.empty.loading', {}, 'Loading…');
 
 /** @param {string} text @param {string} tone */
 export const note = (text, tone) => h('p.note', { class: tone }, prose(text));
@@ -95,12 +119,12 @@ export function facts(pairs) {
 
 /**
  * A button. While `isBusy` it ignores clicks, but unlike a disabled button it keeps the focus.
- * @param {string} text @param {() => unknown} click @param {Props} props
+ * @param {string} text @param {(button: HTMLElement) => unknown} click @param {Props} props
  */
 export function button(text, click, { isBusy = false, ...props } = {}) {
-  const onclick = () => {
+  const onclick = (/** @type {{currentTarget: HTMLElement}} */ { currentTarget }) => {
     if (isBusy) return;
-    click();
+    click(currentTarget);
     redraw();
   };
   return h('button', { type: 'button', 'aria-disabled': isBusy, onclick, ...props }, text);
@@ -110,7 +134,7 @@ export function button(text, click, { isBusy = false, ...props } = {}) {
 export function search(param, label) {
   /** @param {{target: HTMLInputElement}} event */
   const oninput = ({ target }) => {
-    history.replaceState(null, '', hrefWith({ [param]: target.value }));
+    history.replaceState(history.state, '', hrefWith({ [param]: target.value }));
     redraw();
   };
   const value = route().params[param] ?? '';
@@ -123,16 +147,29 @@ export function choice(text, param, value, address = hrefWith({ [param]: value }
   return h('a.choice', { href: address, 'aria-current': route().params[param] === value }, text);
 }
 
+/** A link that ends the selection of a row. @param {string} param */
+export function closer(param) {
+  const { view, params } = route();
+  delete params[param];
+  return h('a', { href: href(view, params) }, 'Close');
+}
+
 /**
  * A table. A column has a title, a class, and the function that fills its cells.
  * @template Row
  * @param {Row[]} rows @param {(row: Row) => string | number} key
  * @param {[string, string, (row: Row) => Child][]} columns
+ * @param {(row: Row) => Leaf} below What a row shows under its cells, in the table's whole width.
  */
-export function table(rows, key, columns) {
+export function table(rows, key, columns, below = () => null) {
   const head = columns.map(([title, kind]) => h('th', { scope: 'col', class: kind }, title));
-  const body = rows.map((row) => h('tr', { key: key(row) },
-    columns.map(([, kind, cell]) => h('td', { class: kind }, cell(row)))));
+  const body = rows.flatMap((row) => {
+    const cells = columns.map(([, kind, cell]) => h('td', { class: kind }, cell(row)));
+    const [main, more] = [h('tr', { key: key(row) }, cells), below(row)];
+    if (!more) return [main];
+    const props = { key: `below ${key(row)}` };
+    return [main, h('tr.below', props, h('td', { colspan: columns.length }, more))];
+  });
   return h('div.scroll', {},
     h('table', {}, h('thead', {}, h('tr', {}, head)), h('tbody', {}, body)));
 }
@@ -148,11 +185,22 @@ export function loaded({ data, error }, render) {
   const old = data === undefined ? '' : ' The data below may be out of date.';
   return h('div', {},
     isNews && note(`Not loaded: ${error.message}.${old}`, 'bad'),
-    data === undefined ? !error && h('p.empty.loading', {}, 'Loading…') : render(data));
+    data === undefined ? !error && loading() : render(data));
 }
 
 /** @type {Map<string, {filter: string, positions: unknown[]}>} */
-const visited = new Map();
+let visited = new Map();
+
+/** Stores the page of each list in the browser's history, where a reload and Back find it. */
+export function savePages() {
+  const state = JSON.stringify([...visited]);
+  if (state !== history.state) history.replaceState(state, '');
+}
+
+/** A link leads to an entry without a state, which keeps the current pages. */
+export function restorePages() {
+  if (history.state) visited = new Map(JSON.parse(history.state));
+}
 
 /**
  * The paging history of a list: one position for each step to the next page. When the filter
@@ -176,11 +224,15 @@ export function pages(list, ...filter) {
  * @param {(rows: Row[]) => Child} render
  */
 export function paged(result, positions, none, render) {
-  return loaded(result, ({ rows, next, unanswered }) => [
-    incomplete(unanswered),
-    h('div', { key: `page ${positions.length}` }, rows.length ? render(rows) : empty(none)),
-    pager(positions, next, !result.isCurrent),
-  ]);
+  return loaded(result, ({ rows, next, unanswered }) => {
+    const text = next === null && !positions.length ? none : 'Nothing is on this page.';
+    return [
+      incomplete(unanswered),
+      h('div', { key: `page ${positions.length}` },
+        rows.length ? render(rows) : absent(result, text, unanswered)),
+      pager(positions, next, !result.isCurrent),
+    ];
+  });
 }
 
 /**
@@ -205,10 +257,24 @@ export function incomplete(shards) {
 /** @param {unknown[]} positions @param {unknown} next */
 function pager(positions, next, isLoading = false) {
   if (next === null && !positions.length) return null;
+  /** @param {() => unknown} move */
+  const turn = (move) => (/** @type {HTMLElement} */ pressed) => {
+    move();
+    showStart(pressed.closest('section') ?? pressed);
+  };
   return h('footer.pager', {},
     h('span', {}, `Page ${number(positions.length + 1)}`),
-    button('Previous', () => positions.pop(), { isBusy: !positions.length }),
-    button('Next', () => positions.push(next), { isBusy: next === null || isLoading }));
+    button('Previous', turn(() => positions.pop()), { isBusy: !positions.length }),
+    button('Next', turn(() => positions.push(next)), { isBusy: next === null || isLoading }));
+}
+
+/**
+ * Scrolls back to the start of a list, or to the top of the page if the list starts near it.
+ * @param {Element} list
+ */
+function showStart(list) {
+  const { top } = list.getBoundingClientRect();
+  if (top < 0) scrollTo(0, scrollY + top < innerHeight / 2 ? 0 : scrollY + top);
 }
 
 /** The outcome of the latest action, and the question that waits for confirmation. */
@@ -223,7 +289,7 @@ export const feedback = {
   /** The id of the element to focus after the next rendering. */
   focus: '',
 };
-/** The actions in progress. @type {Set<string>} */
+/** The actions that are in progress, or have only just ended. @type {Set<string>} */
 const running = new Set();
 
 export const allowsWrites = () => read('overview').data?.allows_writes ?? false;
@@ -241,21 +307,27 @@ export function announce(text, isError = false) {
 
 /**
  * A button that runs an action and announces its outcome. A read-only console shows no button.
- * `decline` names the button that dismisses the question.
- * @param {{verb: string, label: string, call: string, args: object, done: (reply: any) => string,
- *   question?: string, decline?: string, isBusy?: boolean}} action
+ * `decline` names the button that dismisses the question. `toggle` has the arguments in which the
+ * action differs from its opposite, so that a repeated press cannot undo it.
+ * @param {{verb: string, label: string, call: string, args: object, toggle?: object,
+ *   done: (reply: any) => string, question?: string, decline?: string, isBusy?: boolean}} action
  */
-export function action({ verb, label, call, args, done, question, decline, isBusy = false }) {
+export function action({
+  verb, label, call, args, toggle, done, question, decline, isBusy = false,
+}) {
   const id = call + JSON.stringify(args);
   const run = async () => {
     running.add(id);
     try {
-      announce(done(await write(call, args)));
+      announce(done(await write(call, { ...args, ...toggle })));
     } catch (error) {
       announce(`${label}: ${/** @type {Error} */ (error).message}.`, true);
     }
-    running.delete(id);
     redraw();
+    setTimeout(() => {
+      running.delete(id);
+      redraw();
+    }, REACTION_MS);
   };
   const ask = () => {
     feedback.question = { title: `${label}?`, text: question ?? '', verb, decline, run };

@@ -5,7 +5,7 @@ import { read } from './api.js';
 import { h } from './dom.js';
 import { jobLink, jobList, oneJob } from './jobs.js';
 import {
-  action, badge, card, count, date, empty, facts, href, hrefWith, loaded, note, number, paged,
+  absent, action, badge, card, count, date, facts, href, hrefWith, loaded, note, number, paged,
   pages, route, search, span, table,
 } from './parts.js';
 
@@ -63,7 +63,7 @@ function all() {
   return card('Job queues', search('prefix', 'Queue prefix'),
     paged(result, positions, none, (rows) => (
       table(rows, (row) => JSON.stringify([row.queue, row.proc]), [
-        ['Queue', 'mono wide', (row) => link(row, titleOf(row))],
+        ['Queue', 'mono whole', (row) => link(row, titleOf(row))],
         ['State', 'status', (row) => stateOf(row)],
         ['Workers', 'number', ({ workers }) => (workers === null ? '–' : number(workers))],
         ...counts,
@@ -77,7 +77,7 @@ function pause(queue) {
   const [verb, title] = [queue.paused ? 'Resume' : 'Pause', titleOf(queue)];
   return action({
     verb, label: `${verb} ${title}`, call: 'pause_queue',
-    args: { target: [queue.queue, queue.proc], paused: !queue.paused },
+    args: { target: [queue.queue, queue.proc] }, toggle: { paused: !queue.paused },
     done: () => `${title} is ${queue.paused ? 'active again' : 'paused'}.`,
   });
 }
@@ -104,7 +104,8 @@ function one(target) {
   return [
     card(h('span.name', {}, queue ? titleOf(queue) : target[0]), tools,
       queue && lacksWorkers(queue) && note(NO_WORKERS, 'bad'),
-      loaded(result, (found) => (found ? summary(found) : empty('This queue does not exist.')))),
+      loaded(result, (found) => (
+        found ? summary(found) : absent(result, 'This queue does not exist.')))),
     queue && contents(target, queue),
   ];
 }
@@ -134,7 +135,7 @@ function contents(target, queue) {
     h('a', { href: hrefWith({ tab: name, id: '' }), 'aria-current': !id && name === tab },
       capital(name), name in counts && h('span', {}, ` ${number(counts[name])}`)))));
   const list = () => {
-    if (id) return oneJob(target, id);
+    if (id) return oneJob(target, id, queue);
     if (tab === 'keys') return keys(target, queue);
     return tab === 'schedules' ? schedules(target) : jobs(target, tab, queue);
   };
@@ -150,7 +151,7 @@ function jobs(target, state, queue) {
   const result = read('jobs', subject, { from: positions.at(-1) });
   const isDropped = state === 'completed' && queue.options.keep_completed_ms === 0;
   const none = isDropped ? 'This queue keeps no completed jobs: see `--keep-completed`.'
-    : `No ${state} jobs${result.data?.next ? ' on this page' : ''}.`;
+    : `No ${state} jobs.`;
   const orders = h('nav.tabs', { 'aria-label': 'Order' }, ['newest', 'oldest'].map((name) => (
     h('a', { href: hrefWith({ order: name }), 'aria-current': name === order },
       `${capital(name)} first`))));
@@ -166,7 +167,7 @@ function keys(target, queue) {
   const result = read('queue_keys', { target }, { from: positions.at(-1) });
   const none = 'No key has unfinished jobs, limits of its own, or a pause.';
   return paged(result, positions, none, (rows) => table(rows, (row) => row.key, [
-    ['Key', 'mono wide', (row) => row.key],
+    ['Key', 'mono whole', (row) => row.key],
     ['State', 'status', (row) => stateOf(queue, row.paused)],
     ['Waiting', 'number', (row) => number(row.waiting)],
     ['Running', 'number', (row) => number(row.running)],
@@ -183,10 +184,10 @@ function schedules(target) {
   const result = read('schedules', { target }, { from: positions.at(-1) });
   const none = 'This queue has no schedules. Create one with `ring queue schedule`.';
   return paged(result, positions, none, (rows) => table(rows, (row) => row.name, [
-    ['Schedule', 'mono wide', (row) => row.name],
+    ['Schedule', 'mono whole', (row) => row.name],
     ['Rule', 'mono', (row) => row.rule],
     ['Next', '', ({ next_ms: next }) => (next === null ? '–' : date(next))],
-    ['Key', 'mono wide', (row) => row.key ?? '–'],
+    ['Key', 'mono whole', (row) => row.key ?? '–'],
     ['Payload', 'mono wide', (row) => row.payload],
     ['Added', 'number', (row) => number(row.added)],
     ['Skipped', 'number', (row) => number(row.skipped)],

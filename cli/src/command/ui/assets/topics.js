@@ -4,8 +4,8 @@
 import { read } from './api.js';
 import { h } from './dom.js';
 import {
-  action, badge, card, choice, count, date, empty, facts, href, number, paged, pages, route,
-  notationBadge, search, size, span, table, textOf,
+  action, badge, card, choice, count, date, empty, facts, headerList, href, notationBadge, number,
+  paged, pages, readable, route, search, size, span, table,
 } from './parts.js';
 
 /** @import {Proc, TopicRecord} from './api.js' */
@@ -55,9 +55,8 @@ function record({ id, ms, body, headers }) {
     h('p', {}, h('time', {}, date(ms)), h('span.mono', {}, id), h('span', {}, size(body.bytes)),
       notationBadge(body),
       body.is_cut && badge('only the start is shown', 'warn')),
-    h('pre', {}, textOf(body)),
-    headers.length > 0 && h('ul.headers', { 'aria-label': 'Headers' },
-      headers.map(([name, value]) => h('li', {}, h('span', {}, name), ' ', value))));
+    h('pre', {}, readable(body)),
+    headerList(headers));
 }
 
 /** @param {{topic: string, proc?: string}} args @param {string} letters */
@@ -120,8 +119,8 @@ function procTable(rows) {
       `${hasMore ? 'at least ' : ''}${count(letters, 'dead letter')}`) : null,
   ];
   return table(rows, (proc) => JSON.stringify([proc.topic, proc.name]), [
-    ['Proc', 'mono wide', (proc) => proc.name],
-    ['Topic', 'mono wide', (proc) => link(proc.topic)],
+    ['Proc', 'mono whole', (proc) => proc.name],
+    ['Topic', 'mono whole', (proc) => link(proc.topic)],
     ['State', 'status', (proc) => badge(proc.status, proc.status === 'active' ? 'good' : 'bad')],
     ['Kind', 'soft', (proc) => (proc.shared ? 'shared' : 'serial')],
     ['Lag', 'number', (proc) => number(proc.lag)],
@@ -130,5 +129,5 @@ function procTable(rows) {
     ['Retries', 'number', (proc) => number(proc.shared ? proc.retries : proc.reclaims)],
     ['Dead letters', 'number', dead],
     ['', 'actions', actions],
-  ]);
+  ], ({ last_error: error }) => error !== null && h('pre.alarm', {}, error));
 }
