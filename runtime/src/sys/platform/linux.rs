@@ -13,6 +13,7 @@ use rustix::net::{
 };
 use rustix::time::ClockId;
 
+use super::link::DirectoryLink;
 pub(crate) use super::sock_diag::peer_owner;
 use super::{Memory, SLICES_MAX};
 
@@ -20,16 +21,24 @@ use super::{Memory, SLICES_MAX};
 pub(crate) const CLOCK: ClockId = ClockId::Boottime;
 
 /// A short path to a directory, valid until it is dropped.
-pub(crate) struct DirectoryAlias(OwnedFd);
+pub(crate) enum DirectoryAlias {
+    Descriptor(OwnedFd),
+    /// Where `/proc` is not mounted.
+    Link(DirectoryLink),
+}
 
 impl DirectoryAlias {
     pub(crate) fn of(dir: &Path) -> io::Result<Self> {
         let flags = rustix::fs::OFlags::PATH | rustix::fs::OFlags::CLOEXEC;
-        Ok(Self(rustix::fs::open(dir, flags, rustix::fs::Mode::empty())?))
+        let alias = Self::Descriptor(rustix::fs::open(dir, flags, rustix::fs::Mode::empty())?);
+        if alias.path().exists() { Ok(alias) } else { DirectoryLink::of(dir).map(Self::Link) }
     }
 
     pub(crate) fn path(&self) -> PathBuf {
-        format!("/proc/self/fd/{}", self.0.as_raw_fd()).into()
+        match self {
+            Self::Descriptor(dir) => format!("/proc/self/fd/{}", dir.as_raw_fd()).into(),
+            Self::Link(link) => link.path(),
+        }
     }
 }
 

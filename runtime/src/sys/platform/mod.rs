@@ -7,6 +7,7 @@
 //! socket buffer, and the ports of a closed node stay taken while a forked child holds the node's
 //! sockets. The owner of a TCP connection is unknown, so every user of the machine is admitted.
 
+mod link;
 #[cfg(target_os = "linux")]
 mod linux;
 #[cfg(any(test, not(target_os = "linux")))]

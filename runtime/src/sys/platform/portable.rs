@@ -6,36 +6,18 @@ use std::fs::File;
 use std::io::{self, ErrorKind, IoSlice};
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, OwnedFd};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use rustix::time::ClockId;
 
 #[cfg(target_vendor = "apple")]
 pub(crate) use apple::{file_system, memory};
 
+/// A short path to a directory, valid until it is dropped.
+pub(crate) type DirectoryAlias = super::link::DirectoryLink;
+
 /// Unlike the standard library's clock, this one keeps running while a Mac sleeps.
 pub(crate) const CLOCK: ClockId = ClockId::Monotonic;
-
-/// A symbolic link in `/tmp`. `TMPDIR` itself is long on macOS.
-pub(crate) struct DirectoryAlias(PathBuf);
-
-impl DirectoryAlias {
-    pub(crate) fn of(dir: &Path) -> io::Result<Self> {
-        let number = getrandom::u64().map_err(io::Error::other)?;
-        let link = PathBuf::from(format!("/tmp/ring-{number:016x}"));
-        std::os::unix::fs::symlink(dir, &link).map(|()| Self(link))
-    }
-
-    pub(crate) fn path(&self) -> PathBuf {
-        self.0.clone()
-    }
-}
-
-impl Drop for DirectoryAlias {
-    fn drop(&mut self) {
-        let _: io::Result<()> = std::fs::remove_file(&self.0);
-    }
-}
 
 pub(crate) fn set_direct(_: &File, _: bool) -> io::Result<()> {
     Err(ErrorKind::Unsupported.into())
