@@ -2,7 +2,7 @@
 //! processes do.
 
 use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::Path;
 use std::time::Duration;
 
@@ -123,7 +123,7 @@ async fn conflicting_options_and_handlers_are_refused_with_the_reason() {
     let join = vec!["127.0.0.1:1".to_owned()];
     for (wrong, reason) in [
         (Options { data: Data::Memory, ..quick() }, "conflicts with `memory`"),
-        (Options { client: true, join: join.clone(), ..options.clone() }, "with `client`"),
+        (Options { client: true, ..options.clone() }, "check the path"),
         (Options { listen: Some("127.0.0.1:0".into()), ..options.clone() }, "a fixed port"),
         (Options { advertise: Some("a:1".into()), ..options.clone() }, "needs `listen`"),
         (Options { join, ..options.clone() }, "listen: missing"),
@@ -174,7 +174,9 @@ async fn a_host_that_does_not_answer_is_named() {
     let dir = tempfile::tempdir().unwrap();
     let host = open(&alone(dir.path())).await;
     let located = Located::find(dir.path()).unwrap().unwrap();
-    fs::remove_file(dir.path().join("LIBRING.sock")).unwrap();
+    // The host does not replace a file with content.
+    fs::write(dir.path().join("notes"), "mine").unwrap();
+    fs::rename(dir.path().join("notes"), dir.path().join("LIBRING.sock")).unwrap();
 
     let hasty = Options { deadline: Duration::from_millis(300), ..alone(dir.path()) };
     let error = try_open(&hasty).await.unwrap_err();
@@ -183,6 +185,69 @@ async fn a_host_that_does_not_answer_is_named() {
     assert!(text.contains(&located.address), "{text}");
     host.close().await.unwrap();
     assert_eq!(Located::find(dir.path()).unwrap(), None);
+}
+
+#[tokio::test]
+async fn the_host_restores_the_files_that_lead_to_it() {
+    for listen in [None, free_addresses(1).pop()] {
+        let (dir, log) = (tempfile::tempdir().unwrap(), LogCapture::default());
+        let options = Options { listen, cluster: "shop".into(), ..alone(dir.path()) };
+        let host = open(&Options { logger: Some(log.dispatch()), ..options }).await;
+        let (socket, file) = (dir.path().join("LIBRING.sock"), dir.path().join("HOST"));
+        let is_whole = async || {
+            Located::find(dir.path()).is_ok()
+                && socket.metadata().is_ok_and(|it| it.file_type().is_socket())
+        };
+        until("the host has written its files", LIMIT, is_whole).await;
+
+        for (round, is_emptied) in [(1, false), (2, true)] {
+            for path in [&socket, &file] {
+                if is_emptied {
+                    fs::write(dir.path().join("empty"), "").unwrap();
+                    fs::rename(dir.path().join("empty"), path).unwrap();
+                } else {
+                    fs::remove_file(path).unwrap();
+                }
+            }
+            until("the files are back", LIMIT, is_whole).await;
+            let script = open(&alone(dir.path())).await;
+            assert_eq!(count(&script).await, round);
+            script.close().await.unwrap();
+        }
+        assert_eq!(log.lines("the socket").len(), 2);
+        host.close().await.unwrap();
+        assert!(!socket.exists());
+    }
+}
+
+#[tokio::test]
+async fn a_file_in_place_of_the_socket_is_replaced_only_if_it_is_empty() {
+    let dir = tempfile::tempdir().unwrap();
+    let socket = dir.path().join("LIBRING.sock");
+    fs::write(&socket, "mine").unwrap();
+    let text = refusal(&alone(dir.path())).await;
+    assert!(text.ends_with("not a socket has that name; move that file away"), "{text}");
+    assert_eq!(fs::read(&socket).unwrap(), b"mine");
+
+    fs::write(&socket, "").unwrap();
+    count_through_takeovers(&alone(dir.path())).await;
+}
+
+#[tokio::test]
+async fn a_client_creates_nothing_and_needs_only_the_keys_of_a_client() {
+    let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new());
+    let with = |role, name| Options { keys: Some(authority.keys(role, name)), ..alone(dir.path()) };
+    let client = Options { client: true, ..with(Role::Client, "script") };
+    let text = refusal(&client).await;
+    assert!(text.contains("no process hosts") && text.contains("start the service"), "{text}");
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+
+    let host = open(&with(Role::Member, "one")).await;
+    let node = open(&client).await;
+    host.close().await.unwrap();
+    let host = open(&with(Role::Member, "one")).await;
+    assert_eq!((count(&node).await, node.is_host()), (1, false));
+    close(vec![node, host]).await;
 }
 
 #[tokio::test]

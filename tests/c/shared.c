@@ -1,6 +1,7 @@
 /* A process that shares a member, for tests/shared_members.rs. Its arguments are options, such as
  * `data=DIR`. It replies to each line of its input with a numbered line, and closes its node at the
  * end of the input. Log output goes to stderr. */
+#include <fcntl.h>
 #include <inttypes.h>
 #include <poll.h>
 #include <sys/wait.h>
@@ -12,6 +13,13 @@
 static void print_log(void *arg, int32_t level, ring_bytes_t line) {
   (void)arg;
   fprintf(stderr, "log %d: %.*s\n", (int)level, (int)line.len, (const char *)line.ptr);
+}
+
+/* Puts a new pseudo-terminal in place of the standard input. */
+static void attach_terminal(void) {
+  int master = posix_openpt(O_RDWR | O_NOCTTY);
+  CHECK(master >= 0 && grantpt(master) == 0 && unlockpt(master) == 0);
+  CHECK(dup2(open(ptsname(master), O_RDWR | O_NOCTTY), STDIN_FILENO) == STDIN_FILENO);
 }
 
 static void set_option(ring_options_t *options, const char *name, const char *value) {
@@ -30,6 +38,10 @@ static void set_option(ring_options_t *options, const char *name, const char *va
     options->expect = (uint32_t)atoi(value);
   } else if (!strcmp(name, "shards")) {
     options->shards = (uint32_t)atoi(value);
+  } else if (!strcmp(name, "role") && !strcmp(value, "terminal")) {
+    attach_terminal();
+  } else if (!strcmp(name, "role") && !strcmp(value, "client")) {
+    options->flags |= RING_CLIENT;
   } else if (!strcmp(name, "user")) {
     /* The library is loaded already, so this user need not be able to read it. */
     CHECK(setgid((gid_t)atoi(value)) == 0 && setuid((uid_t)atoi(value)) == 0);
@@ -97,6 +109,8 @@ static uint64_t run(ring_node_t *node, const char *command) {
 }
 
 int main(int argc, char **argv) {
+  FILE *input = fdopen(dup(STDIN_FILENO), "r");
+  CHECK(input);
   ring_options_t options;
   ring_options_init(&options, sizeof options);
   options.flags = RING_SHARED_MEMBER;
@@ -113,7 +127,7 @@ int main(int argc, char **argv) {
   /* The first line opens the node, so that many processes can do so at once. */
   ring_node_t *node = NULL;
   char command[32];
-  for (int number = 1; fgets(command, sizeof command, stdin); number++) {
+  for (int number = 1; fgets(command, sizeof command, input); number++) {
     ring_error_t err;
     if (!node && libring_open(&options, &node, &err) != RING_OK) {
       fprintf(stderr, "the open failed: %s\n", ring_error_message(&err));

@@ -1,6 +1,8 @@
 //! Real processes share a member: other users, forks, a failing disk, growth, and the command.
 
+mod containers;
 mod processes;
+mod terminals;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, Permissions};

@@ -13,6 +13,8 @@ use std::path::Path;
 
 use ring_core::ids::len_u64;
 
+use crate::options::address::unix_path;
+
 /// What the last host has published.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct HostFile {
@@ -27,6 +29,10 @@ pub(crate) struct HostFile {
     pub(crate) settings: u32,
     /// The number of consecutive failures with these settings.
     pub(crate) failures: u32,
+    /// Whether the host has a terminal, and therefore hands the member over on request.
+    pub(crate) has_terminal: bool,
+    /// Whether the host has the option `metrics`.
+    pub(crate) has_metrics: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -78,10 +84,16 @@ impl HostFile {
             HostState::Waiting => {
                 format!("{HOST}, process {process} at {address}, is waiting: {problem}")
             }
-            HostState::Up => format!(
-                "{HOST}, process {process}, does not answer at {address}: check that it runs and \
-                 is not stopped"
-            ),
+            HostState::Up => {
+                let network = match unix_path(address) {
+                    Some(_) => "",
+                    None => ", and that this process shares its network",
+                };
+                format!(
+                    "{HOST}, process {process}, does not answer at {address}: check that it runs \
+                     and is not stopped{network}"
+                )
+            }
             HostState::Failed => format!("{HOST} cannot run the member: {problem}"),
             HostState::Stopped => format!(
                 "{HOST} is missing: if another member uses {}, stop it or give it the address \
@@ -89,6 +101,21 @@ impl HostFile {
                 dir.display()
             ),
         }
+    }
+
+    /// The message for a process with `client` that finds the lock of `dir` free.
+    pub(crate) fn explain_absence(&self, dir: &Path) -> String {
+        let remedy = match self.state {
+            HostState::Failed => format!("the last host could not run it: {}", self.problem),
+            HostState::Starting | HostState::Waiting | HostState::Up | HostState::Stopped => {
+                String::from("start the service, or remove `client`")
+            }
+        };
+        let dir = dir.display();
+        format!(
+            "no process hosts the shared member of {dir}, and one with `client` never does: \
+             {remedy}"
+        )
     }
 
     pub(crate) fn write(&self, dir: &Path, is_synced: bool) -> io::Result<()> {
@@ -126,6 +153,8 @@ impl HostFile {
         line("problem", &self.problem);
         line("settings", &self.settings.to_string());
         line("failures", &self.failures.to_string());
+        line("terminal", &self.has_terminal.to_string());
+        line("metrics", &self.has_metrics.to_string());
         format!("{text}checksum {:08x}\n", crc32fast::hash(text.as_bytes()))
     }
 
@@ -150,6 +179,8 @@ impl HostFile {
             problem: value("problem").unwrap_or_default().into(),
             settings: number("settings"),
             failures: number("failures"),
+            has_terminal: value("terminal") == Some("true"),
+            has_metrics: value("metrics") == Some("true"),
         })
     }
 }
@@ -185,6 +216,8 @@ mod tests {
             problem: "the disk is full".into(),
             settings: 7,
             failures: 2,
+            has_terminal: true,
+            has_metrics: true,
         }
     }
 

@@ -55,6 +55,10 @@ pub(crate) fn listen_hint(error: &io::Error) -> &'static str {
          an IP address or on 0.0.0.0"
     } else if kind == ErrorKind::AddrInUse {
         "stop the process that listens there or choose another address"
+    } else if kind == ErrorKind::AlreadyExists {
+        "move that file away"
+    } else if kind == ErrorKind::InvalidFilename {
+        "choose a shorter path"
     } else if kind == ErrorKind::AddrNotAvailable {
         "this machine does not have that address: correct the address or its DNS record, or listen \
          on 0.0.0.0"

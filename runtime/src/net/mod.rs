@@ -25,7 +25,7 @@ pub(crate) mod socket;
 pub(crate) mod stream;
 pub(crate) mod surplus;
 pub(crate) mod udp;
-mod unix;
+pub(crate) mod unix;
 pub(crate) mod users;
 
 pub use self::counters::Connections;

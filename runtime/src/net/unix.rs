@@ -4,7 +4,7 @@
 //! always subscribe to that event, which wakes an idle thread for every message sent. A connection
 //! here subscribes to it only while a write is blocked.
 
-use std::fs::{self, Metadata, Permissions};
+use std::fs::{self, Permissions};
 use std::io::{self, ErrorKind, IoSlice};
 use std::net::Shutdown;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
@@ -30,10 +30,14 @@ use crate::sys::time::sleep;
 /// A listening socket. Dropping it removes its file.
 pub(crate) struct Listener {
     path: PathBuf,
-    /// The device and the inode of the file. Another socket may have replaced it since.
-    file: (u64, u64),
+    /// Another file may have replaced this one since.
+    file: FileId,
     socket: UnixListener,
 }
+
+/// The device and the inode of a file. No other file gets those of a bound socket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct FileId(u64, u64);
 
 /// A connection. tokio's ends of a pipe serve it, because each subscribes to one kind of event.
 pub(crate) struct Connection {
@@ -59,13 +63,14 @@ struct ShortPath {
 
 impl Listener {
     /// Listens at `path`, and replaces a file that a killed process has left there. Only its owner
-    /// can connect to the socket of a shared member.
-    pub(crate) async fn bind(path: &Path) -> io::Result<Self> {
+    /// can connect to the socket of a shared member. It needs a tokio runtime.
+    pub(crate) fn bind(path: &Path) -> io::Result<Self> {
         let short = ShortPath::of(path)?;
         let address = SockAddr::unix(&short.path)?;
         let socket = socket2::Socket::new(Domain::UNIX, Type::STREAM, None)?;
         match socket.bind(&address) {
-            Err(error) if error.kind() == ErrorKind::AddrInUse && is_abandoned(path).await => {
+            Err(error) if error.kind() == ErrorKind::AddrInUse => {
+                check_abandoned(path, error)?;
                 fs::remove_file(path)?;
                 socket.bind(&address)?;
             }
@@ -78,7 +83,15 @@ impl Listener {
         socket.listen(BACKLOG)?;
         socket.set_nonblocking(true)?;
         let socket = UnixListener::from_std(OwnedFd::from(socket).into())?;
-        Ok(Self { path: path.to_owned(), file: identify(&fs::symlink_metadata(path)?), socket })
+        Ok(Self {
+            path: path.to_owned(),
+            file: FileId::of(path).ok_or(ErrorKind::NotFound)?,
+            socket,
+        })
+    }
+
+    pub(crate) fn file(&self) -> FileId {
+        self.file
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -99,11 +112,17 @@ impl AsRawFd for Listener {
 /// The file is removed before the socket closes, because another process may then reuse the path.
 impl Drop for Listener {
     fn drop(&mut self) {
-        if fs::symlink_metadata(&self.path).is_ok_and(|file| identify(&file) == self.file)
+        if FileId::of(&self.path) == Some(self.file)
             && let Err(error) = fs::remove_file(&self.path)
         {
             tracing::debug!(path = %self.path.display(), %error, "cannot remove a socket");
         }
+    }
+}
+
+impl FileId {
+    pub(crate) fn of(path: &Path) -> Option<Self> {
+        fs::symlink_metadata(path).ok().map(|file| Self(file.dev(), file.ino()))
     }
 }
 
@@ -215,15 +234,31 @@ impl ShortPath {
     }
 }
 
-/// Whether a file is a socket without a listener.
-async fn is_abandoned(path: &Path) -> bool {
-    let is_refused = |error: io::Error| error.kind() == ErrorKind::ConnectionRefused;
-    fs::symlink_metadata(path).is_ok_and(|file| file.file_type().is_socket())
-        && Connection::open(path).await.is_err_and(is_refused)
+/// Fails if this system cannot fit `path` into a socket's address.
+pub(crate) fn check_length(path: &Path) -> io::Result<()> {
+    ShortPath::of(path).map(drop)
 }
 
-fn identify(file: &Metadata) -> (u64, u64) {
-    (file.dev(), file.ino())
+/// Connects to a socket without blocking, and closes the connection.
+pub(crate) fn probe(path: &Path) -> io::Result<()> {
+    let short = ShortPath::of(path)?;
+    let socket = socket2::Socket::new(Domain::UNIX, Type::STREAM, None)?;
+    socket.set_nonblocking(true)?;
+    socket.connect(&SockAddr::unix(&short.path)?)
+}
+
+/// Fails unless a file is a socket without a listener, or the empty file that some programs make of
+/// a shared member's socket when they copy its directory.
+fn check_abandoned(path: &Path, in_use: io::Error) -> io::Result<()> {
+    let file = fs::symlink_metadata(path)?;
+    if file.file_type().is_socket() {
+        let is_refused = probe(path).is_err_and(|it| it.kind() == ErrorKind::ConnectionRefused);
+        if is_refused { Ok(()) } else { Err(in_use) }
+    } else if path.ends_with(SOCKET) && file.is_file() && file.len() == 0 {
+        Ok(())
+    } else {
+        Err(io::Error::new(ErrorKind::AlreadyExists, "a file that is not a socket has that name"))
+    }
 }
 
 /// The kernel lowers this to its own limit.
@@ -241,7 +276,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let dir = root.path().join("d".repeat(200)).join("e".repeat(200));
         fs::create_dir_all(&dir).unwrap();
-        let listener = Listener::bind(&dir.join(SOCKET)).await.unwrap();
+        let listener = Listener::bind(&dir.join(SOCKET)).unwrap();
         assert_eq!(fs::metadata(listener.path()).unwrap().mode() & 0o777, 0o600);
         let mut writer = Connection::open(listener.path()).await.unwrap();
         let mut accepted = listener.accept().await.unwrap();
@@ -263,15 +298,18 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a.sock");
         drop(std::os::unix::net::UnixListener::bind(&path).unwrap());
-        let first = Listener::bind(&path).await.unwrap();
-        let refused = Listener::bind(&path).await.map(drop).unwrap_err();
+        let first = Listener::bind(&path).unwrap();
+        let refused = Listener::bind(&path).map(drop).unwrap_err();
         assert_eq!(refused.kind(), ErrorKind::AddrInUse);
 
         fs::remove_file(&path).unwrap();
-        let second = Listener::bind(&path).await.unwrap();
+        let second = Listener::bind(&path).unwrap();
         drop(first);
         assert!(path.exists());
         drop(second);
         assert!(!path.exists());
+
+        fs::write(&path, "").unwrap();
+        assert_eq!(Listener::bind(&path).map(drop).unwrap_err().kind(), ErrorKind::AlreadyExists);
     }
 }

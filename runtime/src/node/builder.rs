@@ -79,6 +79,14 @@ impl NodeBuilder {
         self
     }
 
+    /// Sets whether a shared node counts as having a terminal. Only for tests, whose nodes stand
+    /// for several processes.
+    #[doc(hidden)]
+    pub fn terminal(mut self, has_terminal: bool) -> Self {
+        self.startup.has_terminal = Some(has_terminal);
+        self
+    }
+
     /// Starts the node and resolves when it is up, as [`Node::open`] does.
     ///
     /// # Errors

@@ -12,7 +12,9 @@ mod resources;
 mod simulated;
 mod startup;
 
+use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
 use std::sync::{Arc, OnceLock, Weak, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -23,11 +25,15 @@ use tokio::task::AbortHandle;
 
 use self::resources::Resources;
 pub(crate) use self::startup::{Role, Startup, start, validate};
+use super::connection::Net;
 use super::hosting::Hosting;
+use super::inquiry::Inquiry;
 use super::leaving;
 use super::stopped::{StopGuard, Stopped};
 use crate::error::open::OpenError;
 use crate::logger::{self, Logger};
+use crate::net::Entrance;
+use crate::net::unix::{self, FileId};
 use crate::request::Requests;
 use crate::state::Shared;
 use crate::state::events::{Events, Listener};
@@ -35,7 +41,7 @@ use crate::sys::locks::Mutex;
 use crate::sys::mailbox::Mailbox;
 use crate::sys::node_thread::{is_node_thread, mark_node_thread};
 use crate::sys::panics::panic_text;
-use crate::sys::task::Task;
+use crate::sys::task::{Task, boxed};
 use crate::sys::time::{self, block, disconnected};
 use crate::wal::WalTask;
 
@@ -54,6 +60,9 @@ pub(crate) struct Threads {
     /// first use.
     handlers: OnceLock<Runtime>,
     listening: Option<AbortHandle>,
+    /// The listener of [`Threads::listen_at_socket`].
+    socket: Mutex<Option<AbortHandle>>,
+    net: Weak<Net>,
     /// Closes when all connections have ended.
     connections: tokio::sync::mpsc::Receiver<()>,
     /// How long a clean shutdown waits for the running handlers.
@@ -83,6 +92,8 @@ impl Threads {
             handles: Mutex::default(),
             handlers: OnceLock::new(),
             listening: None,
+            socket: Mutex::default(),
+            net: Weak::new(),
             connections,
             drain_time: DRAIN_TIME,
             resources,
@@ -135,6 +146,25 @@ impl Threads {
                 }
             }
         });
+    }
+
+    /// Also accepts connections at a Unix socket, in place of the one from the previous call.
+    /// Returns `None` if the node has stopped.
+    pub(super) fn listen_at_socket(&self, path: &Path) -> Option<io::Result<FileId>> {
+        let net = self.net.upgrade()?;
+        let executor = net.tasks.clone();
+        let _entered = executor.enter();
+        Some(unix::Listener::bind(path).map(|listener| {
+            let file = listener.file();
+            let entrance = Entrance::Unix(listener);
+            let exclusive = entrance.make_exclusive();
+            let task = executor.spawn(boxed(async move {
+                let _exclusive = exclusive;
+                net.listen(entrance).await;
+            }));
+            self.socket.lock().replace(task.abort_handle()).inspect(AbortHandle::abort);
+            file
+        }))
     }
 
     /// Runs a task on the sockets' runtime.
@@ -233,7 +263,7 @@ impl Threads {
             self.shared.shutdown.seal();
         }
         self.shared.inbox.close();
-        if let Some(listening) = self.listening.take() {
+        for listening in self.listening.take().into_iter().chain(self.socket.get_mut().take()) {
             listening.abort();
         }
         // The core thread closes the mailboxes after queuing its last tasks, but that thread may
@@ -307,6 +337,7 @@ async fn watch_core(shared: Weak<Shared>, requests: Weak<Requests>) {
     };
     let mut is_idle = true;
     let mut checked = ring_core::time::Instant(0);
+    let mut inquiry = Inquiry::default();
     loop {
         if is_idle {
             began.notified().await;
@@ -317,6 +348,7 @@ async fn watch_core(shared: Weak<Shared>, requests: Weak<Requests>) {
         };
         shared.calls.fail_overdue(checked);
         requests.fail_overdue(checked);
+        inquiry.run(&shared, &requests, checked).await;
         checked = shared.clock.instant();
         is_idle = shared.calls.is_empty() && requests.is_empty();
     }

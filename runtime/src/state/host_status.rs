@@ -21,6 +21,10 @@ pub(crate) struct HostStatus {
     advertised: Option<(String, String)>,
     /// The address of the socket in the directory.
     socket: String,
+    /// Whether this process may use that socket for a member with `listen` too.
+    has_socket: bool,
+    /// The member's address in the registry.
+    registered: Mutex<Option<String>>,
     /// Why the member is not reachable, if it is not.
     obstacle: Mutex<Option<String>>,
     is_decided: Watched<bool>,
@@ -32,6 +36,7 @@ impl HostStatus {
         address: String,
         advertised: Option<(String, String)>,
         socket: String,
+        has_socket: bool,
     ) -> Self {
         Self {
             is_host: AtomicBool::new(false),
@@ -39,6 +44,8 @@ impl HostStatus {
             address: Mutex::new(address),
             advertised,
             socket,
+            has_socket,
+            registered: Mutex::new(None),
             obstacle: Mutex::new(None),
             is_decided: Watched::new(false),
             failure: Mutex::new(None),
@@ -68,6 +75,22 @@ impl HostStatus {
         } else {
             address.into()
         }
+    }
+
+    pub(crate) fn has_socket(&self) -> bool {
+        self.has_socket
+    }
+
+    pub(crate) fn set_registered(&self, address: Option<String>) {
+        *self.registered.lock() = address;
+    }
+
+    /// The socket to try before `target`, if that is the `listen` address of this machine's member.
+    /// The host may be in another network, but not every host or file system offers the socket.
+    pub(crate) fn shortcut(&self, target: &str) -> Option<&str> {
+        let is_own = *self.address.lock() == target;
+        let is_own = is_own || self.registered.lock().as_deref() == Some(target);
+        (self.has_socket && is_own && target != self.socket).then_some(&self.socket)
     }
 
     pub(crate) fn obstacle(&self) -> Option<String> {

@@ -34,6 +34,10 @@ async fn open(sim: &Sim, machine: &str, options: Options) -> Node {
     try_open(sim, machine, options).await.unwrap()
 }
 
+async fn open_in_terminal(sim: &Sim, options: Options) -> Node {
+    sim.on("a", Node::builder(options).shared(true).terminal(true).open()).await.unwrap()
+}
+
 async fn open_three(sim: &Sim) -> [Node; 3] {
     let [a, b, c] = MACHINES.map(|machine| open(sim, machine, of_three(machine)));
     tokio::join!(biased; a, b, c).into()
@@ -239,6 +243,135 @@ fn another_name_fails_the_open_whether_or_not_a_process_hosts() {
         sim.on("a", a.close()).await.unwrap();
         assert!(refusal().await.contains("belongs to member \"a\""));
         assert!(open(&sim, "a", of_three("a")).await.is_host());
+    });
+}
+
+/// Invariant 8. The handover applies each write once, and keeps the leases of both processes.
+#[test]
+fn a_terminal_hands_the_member_over_once_and_continues_as_a_client() {
+    quick().seeds(6).run(async |sim| {
+        let log = LogCapture::default();
+        let (options, _peers) = match sim.seed() % 2 {
+            1 => (alone(), Vec::new()),
+            _ => (of_three("a"), open_three(&sim).await.into_iter().skip(1).collect()),
+        };
+        let options = Options { logger: Some(log.dispatch()), ..options };
+        let shell = open_in_terminal(&sim, options.clone()).await;
+        let other_shell = open_in_terminal(&sim, options.clone()).await;
+        let lease = shell.lock("turn").exclusive().await.unwrap();
+        sleep(seconds(5)).await;
+        assert!(shell.is_host(), "terminals do not take the member from each other");
+
+        let mut count = 0;
+        let workers = [open(&sim, "a", options.clone()).await, open(&sim, "a", options).await];
+        let began = sim.now();
+        while sim.now() - began < seconds(3) {
+            for node in [&shell, &workers[0]] {
+                count += 1;
+                assert_eq!(node.partition("counts").increment("n", 1).await.unwrap(), count);
+            }
+            sleep(Duration::from_millis(1 + sim.random() % 20)).await;
+        }
+        assert!(workers.iter().any(Node::is_host));
+
+        sleep(seconds(30)).await;
+        assert_eq!(log.lines("this process hosts").len(), 2);
+        assert!(!shell.is_host() && !other_shell.is_host() && !lease.left().is_zero());
+    });
+}
+
+#[test]
+fn a_terminal_wins_a_takeover_only_if_no_other_candidate_remains() {
+    quick().seeds(4).run(async |sim| {
+        let log = LogCapture::default();
+        let mut workers = vec![open(&sim, "a", alone()).await];
+        let shell =
+            open_in_terminal(&sim, Options { logger: Some(log.dispatch()), ..alone() }).await;
+        workers.push(open(&sim, "a", alone()).await);
+        for round in 1..=6 {
+            replace_host(&sim, &mut workers, alone(), round % 2 == 0).await;
+            assert_eq!(shell.partition("counts").increment("n", 1).await.unwrap(), round);
+        }
+        assert_eq!(log.lines("this process hosts").len(), 0);
+
+        sim.on("a", async { drop(workers) }).await;
+        assert_eq!(shell.partition("counts").increment("n", 1).await.unwrap(), 7);
+        assert!(shell.is_host());
+    });
+}
+
+/// Either process is killed at a moment around the request, the stop or the next start.
+#[test]
+fn a_crash_during_a_handover_leaves_the_member_to_the_survivor() {
+    quick().seeds(24).run(async |sim| {
+        let shell = open_in_terminal(&sim, alone()).await;
+        let worker = open(&sim, "a", alone()).await;
+        let (victim, survivor) =
+            if sim.seed() % 2 == 0 { (shell, worker) } else { (worker, shell) };
+        let end = sim.now() + seconds(3);
+        let crash = async {
+            sleep(Duration::from_millis(950 + sim.random() % 400)).await;
+            sim.on("a", async { drop(victim) }).await;
+        };
+        let count = async {
+            for expected in (1..).take_while(|_| sim.now() < end) {
+                assert_eq!(survivor.partition("n").increment("n", 1).await.unwrap(), expected);
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::join!(biased; count, crash);
+        assert!(survivor.is_host());
+    });
+}
+
+#[test]
+fn a_candidate_that_cannot_run_the_member_rarely_interrupts_a_terminal() {
+    quick().run(async |sim| {
+        let log = LogCapture::default();
+        let listening = || Options { listen: Some("a:7000".into()), ..alone() };
+        let stranger = Options { data: Data::Memory, cluster: "other".into(), ..listening() };
+        let shell =
+            open_in_terminal(&sim, Options { logger: Some(log.dispatch()), ..alone() }).await;
+        let _worker = open(&sim, "a", listening()).await;
+        let _stranger = sim.on("a", Node::open(stranger)).await.unwrap();
+
+        sleep(seconds(150)).await;
+        assert_eq!(log.lines("this process has a terminal").len(), 2);
+        assert!(shell.is_host());
+    });
+}
+
+#[test]
+fn a_client_follows_takeovers_and_never_hosts() {
+    quick().seeds(2).run(async |sim| {
+        let client = || Options { client: true, ..alone() };
+        let error = try_open(&sim, "a", client()).await.unwrap_err();
+        assert!(matches!(error, OpenError::Host { .. }), "{error}");
+
+        let shell = open_in_terminal(&sim, alone()).await;
+        let node = open(&sim, "a", client()).await;
+        sleep(seconds(5)).await;
+        assert!(shell.is_host(), "a client does not request the member");
+        sim.on("a", shell.close()).await.unwrap();
+        let later = async {
+            sleep(seconds(5)).await;
+            open(&sim, "a", alone()).await
+        };
+        let counts = node.partition("counts");
+        let (count, worker) = tokio::join!(biased; counts.increment("n", 1), later);
+        assert_eq!((count.unwrap(), worker.is_host(), node.is_host()), (1, true, false));
+    });
+}
+
+#[test]
+fn a_client_of_a_member_with_peers_may_have_the_options_of_the_service() {
+    quick().run(async |sim| {
+        let [a, _b, _c] = open_three(&sim).await;
+        let node = open(&sim, "a", Options { client: true, ..of_three("a") }).await;
+        sim.on("a", a.close()).await.unwrap();
+        sleep(seconds(5)).await;
+        node.partition("fruit").put("apple", "red").await.unwrap();
+        assert!(!node.is_host());
     });
 }
 

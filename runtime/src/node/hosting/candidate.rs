@@ -5,16 +5,18 @@ use std::io::ErrorKind;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use ring_core::ConfigError;
 use ring_core::event::Halt;
 use tokio::sync::oneshot;
 
 use super::Stop;
+use super::handover::{HEAD_START, Handover, STAMP_INTERVAL};
 use super::place::{Lock, Place};
 use super::roles::{Conditions, Roles, has_peers_error};
-use super::takeover::{AfterFailure, Cause, Held, LINKED_INTERVAL, Settings, Takeover};
+use super::takeover::{
+    AfterFailure, Cause, Held, LINKED_INTERVAL, Settings, Takeover, UNHOSTED_MAX,
+};
 use super::tenure::Tenure;
 use crate::data_dir::host_file::{HostFile, HostState, HostedMember};
 use crate::error::open::{OpenError, UnreachableCause};
@@ -35,6 +37,7 @@ pub(super) struct Candidate {
     place: Place,
     roles: Roles,
     takeover: Takeover,
+    handover: Handover,
     mailbox: Arc<Mailbox<Stop>>,
     has_previous_format: bool,
     /// The last content of the file `HOST` that this process has read or written.
@@ -51,12 +54,13 @@ impl Candidate {
         client: Arc<Shared>,
         place: Place,
         roles: Roles,
+        handover: Handover,
         mailbox: Arc<Mailbox<Stop>>,
         has_previous_format: bool,
     ) -> Self {
         let (options, file) = (roles.options(), place.host_file());
         let settings = Settings {
-            hash: roles.hash(),
+            hash: roles.hash(handover.has_terminal()),
             has_peers: has_peers(options),
             timeout: options.deadline,
         };
@@ -66,6 +70,7 @@ impl Candidate {
             client,
             place,
             roles,
+            handover,
             mailbox,
             has_previous_format,
             has_found_peers: false,
@@ -92,8 +97,12 @@ impl Candidate {
     /// # Errors
     /// The open fails. The member is not running then.
     async fn step(&mut self) -> Result<Instant, OpenError> {
-        let is_linked = self.is_linked();
+        let is_linked = self.check_link();
         self.takeover.set_linked(time::now(), is_linked);
+        self.read_stamp();
+        if self.hosted.is_some() && self.handover.must_yield() {
+            self.hand_over().await;
+        }
         if self.hosted.is_none() && self.takeover.next_check() <= time::now() {
             self.try_hosting()?;
         }
@@ -107,23 +116,48 @@ impl Candidate {
             self.status().decide(Ok(()));
         }
         Ok(match self.hosted {
+            Some(_) if self.handover.has_terminal() => time::now() + STAMP_INTERVAL,
             Some(_) => time::now() + LINKED_INTERVAL,
             None => self.takeover.next_check(),
         })
     }
 
+    fn read_stamp(&mut self) {
+        if self.handover.has_terminal()
+            && let Some(stamp) = self.place.stamp()
+        {
+            self.handover.on_stamp(stamp);
+        }
+    }
+
+    /// Stops the member as a close does, and releases the lock. The client continues.
+    async fn hand_over(&mut self) {
+        tracing::info!(
+            dir = %self.place.path().display(),
+            "this process has a terminal, and hands the shared member over to one without"
+        );
+        if let Some(lock) = self.stop_member(Stop::Cleanly).await {
+            self.publish(&lock, HostState::Stopped, String::new());
+        }
+        // A request that was repeated during the stop must not count as a new one.
+        self.read_stamp();
+    }
+
     fn try_hosting(&mut self) -> Result<(), OpenError> {
         match self.try_lock() {
             Ok(Attempt::Held) => self.on_held(),
+            Ok(Attempt::Lost) => self.on_held().map(|()| self.request_member()),
+            Ok(Attempt::Deferred) => Ok(()),
             Ok(Attempt::Unhosted(reason)) => match self.takeover.on_unhosted(time::now()) {
-                true => Err(OpenError::Config(reason)),
+                true => Err(reason),
                 false => Ok(()),
             },
             Ok(Attempt::Locked(lock)) => {
-                match self.takeover.on_locked(time::now(), Some(&self.file)) {
-                    true => self.start_member(lock),
-                    false => Ok(()),
+                if self.takeover.on_locked(time::now(), Some(&self.file)) {
+                    return self.start_member(lock);
                 }
+                self.handover.on_failed(time::now());
+                Ok(())
             }
             Err(error) => self.on_failed(None, error),
         }
@@ -136,10 +170,40 @@ impl Candidate {
             let is_held = self.place.is_locked()?;
             return Ok(if is_held { Attempt::Held } else { Attempt::Unhosted(reason) });
         }
-        let Some(lock) = self.place.lock()? else { return Ok(Attempt::Held) };
+        if self.handover.gives_head_start(&self.file)
+            && let Some(attempt) = self.leave_lock_to_others(HEAD_START)?
+        {
+            return Ok(attempt);
+        }
+        let lock = match self.place.lock() {
+            Ok(Some(lock)) => lock,
+            Ok(None) => return Ok(Attempt::Lost),
+            // Other processes may have a writable mount.
+            Err(error) if is_read_only(&error) => {
+                return self.leave_lock_to_others(UNHOSTED_MAX)?.ok_or(error);
+            }
+            Err(error) => return Err(error),
+        };
         // Another host may have come and gone since the first read.
         self.read_host_file();
         Ok(self.reason_not_to_host()?.map_or(Attempt::Locked(lock), Attempt::Unhosted))
+    }
+
+    /// Only looks at the lock. Returns `None` once it has been free for `time`.
+    fn leave_lock_to_others(&mut self, time: Duration) -> Result<Option<Attempt>, OpenError> {
+        if self.place.is_locked()? {
+            return Ok(Some(Attempt::Held));
+        }
+        Ok(self.takeover.waits_for_others(time::now(), time).then_some(Attempt::Deferred))
+    }
+
+    /// Requests the member from a host with a terminal. A process whose open may still fail does
+    /// not, because a supervisor would restart it, and it would interrupt the member each time.
+    fn request_member(&mut self) {
+        let is_able = self.takeover.is_served() && self.roles.can_replace(&self.file);
+        if is_able && self.handover.requests(time::now(), &self.file) {
+            self.place.change_stamp();
+        }
     }
 
     fn read_host_file(&mut self) {
@@ -149,21 +213,26 @@ impl Candidate {
         }
     }
 
-    fn reason_not_to_host(&mut self) -> Result<Option<ConfigError>, OpenError> {
+    fn reason_not_to_host(&mut self) -> Result<Option<OpenError>, OpenError> {
+        if !self.roles.may_host() {
+            let problem = self.file.explain_absence(self.place.path());
+            return Ok(Some(OpenError::Host { problem }));
+        }
         if let Some(removal) = self.place.check_presence(self.takeover.may_start_empty()) {
             if !std::mem::replace(&mut self.is_removal_logged, true) {
                 tracing::error!(target: "libring::health", "{}", removal.problem);
             }
-            return Ok(Some(removal));
+            return Ok(Some(OpenError::Config(removal)));
         }
         // A member that waits for its peers has none in its WAL.
         let awaits_peers = self.file.member.as_ref().is_some_and(|member| member.has_peers);
         let has_peers = awaits_peers || self.has_found_peers || self.client.registered().len() > 1;
         let by_peers = (self.roles.is_local() && has_peers).then(has_peers_error);
-        Ok(self.place.check_owner()?.or(by_peers))
+        Ok(self.place.check_owner()?.or(by_peers).map(OpenError::Config))
     }
 
     fn on_held(&mut self) -> Result<(), OpenError> {
+        self.handover.on_held();
         let is_running = matches!(self.file.state, HostState::Waiting | HostState::Up);
         if let Some(hosted) = self.file.member.as_ref().filter(|_| is_running) {
             if self.takeover.is_opening() {
@@ -191,6 +260,7 @@ impl Candidate {
     }
 
     fn start_member(&mut self, lock: Lock) -> Result<(), OpenError> {
+        self.handover.on_starting();
         let last = self.file.member.as_ref();
         let member = self.roles.describe(last);
         let conditions =
@@ -203,7 +273,7 @@ impl Candidate {
         if self.status().is_decided() {
             self.takeover.on_opened();
         }
-        let tenure = match started {
+        let mut tenure = match started {
             Ok(tenure) => tenure,
             Err(OpenError::HasPeers(_)) => {
                 self.has_found_peers = true;
@@ -217,6 +287,9 @@ impl Candidate {
             Err(error) => return self.on_failed(Some(&lock), error),
         };
         tracing::info!(dir = %self.place.path().display(), "this process hosts the shared member");
+        if self.roles.address_of(&member) == self.place.socket() {
+            tenure.adopt_socket(&self.place);
+        }
         self.follow(&member);
         if self.file.member.as_ref() != Some(&member) {
             // After a power cut, only this says that a new member awaits its peers.
@@ -241,19 +314,26 @@ impl Candidate {
         })
     }
 
-    /// Publishes the changes of a member that runs here.
+    /// Publishes the changes of a member that runs here, and restores the files that lead to it.
     ///
     /// # Errors
     /// It has halted.
     fn check_member(&mut self) -> Result<(), OpenError> {
+        let has_socket = self.status().has_socket();
         let Some((tenure, lock)) = &mut self.hosted else { return Ok(()) };
-        let before = self.file.clone();
         tenure.describe(&mut self.file)?;
-        if self.file != before {
-            self.place.publish(lock, &self.file, false);
-        }
         let has_lost_lock = tenure.check_lock(lock, &self.place);
-        tenure.record_leave(&self.place);
+        // Without the lock, the files may be those of another member.
+        if !has_lost_lock {
+            if has_socket {
+                tenure.check_socket(&self.place);
+            }
+            let found = self.place.host_file();
+            if found.as_ref().map(HostFile::encode) != Some(self.file.encode()) {
+                self.place.publish(lock, &self.file, found.is_none());
+            }
+            tenure.record_leave(&self.place);
+        }
         self.client.health.set_lost_lock(has_lost_lock);
         Ok(())
     }
@@ -261,7 +341,9 @@ impl Candidate {
     /// Returns the lock, if the member ran here and its threads have ended.
     async fn stop_member(&mut self, stop: Stop) -> Option<Lock> {
         let (mut tenure, lock) = self.hosted.take()?;
-        tenure.record_leave(&self.place);
+        if !lock.is_lost() {
+            tenure.record_leave(&self.place);
+        }
         let has_ended = tenure.stop(stop).await;
         self.status().is_host.store(false, Ordering::Relaxed);
         self.client.health.set_lost_lock(false);
@@ -274,6 +356,7 @@ impl Candidate {
     }
 
     fn on_failed(&mut self, lock: Option<&Lock>, error: OpenError) -> Result<(), OpenError> {
+        self.handover.on_failed(time::now());
         let after = self.takeover.on_failed(time::now(), &process_name(), cause_of(&error));
         let AfterFailure::Report { failures, pause } = after else {
             lock.inspect(|lock| self.publish(lock, HostState::Stopped, String::new()));
@@ -290,8 +373,10 @@ impl Candidate {
     }
 
     fn publish(&mut self, lock: &Lock, state: HostState, problem: String) {
-        let (process, settings) = (process_name(), self.roles.hash());
+        let (process, settings) = (process_name(), self.roles.hash(self.handover.has_terminal()));
         self.file = HostFile { process, state, problem, settings, ..self.file.clone() };
+        self.file.has_terminal = self.handover.has_terminal();
+        self.file.has_metrics = self.roles.options().metrics.is_some();
         self.place.publish(lock, &self.file, false);
     }
 
@@ -304,11 +389,13 @@ impl Candidate {
         }
     }
 
-    /// Whether the client is connected to this machine's member.
-    fn is_linked(&self) -> bool {
+    /// Whether the client is connected to this machine's member. Also notes its address.
+    fn check_link(&self) -> bool {
         let name = self.roles.describe(self.file.member.as_ref()).name;
-        let connected = self.client.events.connected();
-        self.client.registered().iter().any(|it| it.name == name && connected.contains(&it.id))
+        let (connected, registered) = (self.client.events.connected(), self.client.registered());
+        let own = || registered.iter().filter(|it| it.name == name);
+        self.status().set_registered(own().next_back().map(|it| it.address.clone()));
+        own().any(|it| connected.contains(&it.id))
     }
 
     /// The member's recent rejection of the client, if any.
@@ -355,10 +442,19 @@ impl Drop for Candidate {
 /// The result of a look at the lock.
 enum Attempt {
     Locked(Lock),
-    /// Another process has it.
+    /// Another process has it, and this one has not tried to take it.
     Held,
+    /// Another process has it, and this one would have taken it.
+    Lost,
+    /// It is free, and left to other processes for now.
+    Deferred,
     /// It is free, but this process may not host.
-    Unhosted(ConfigError),
+    Unhosted(OpenError),
+}
+
+fn is_read_only(error: &OpenError) -> bool {
+    let OpenError::Directory { source, .. } = error else { return false };
+    source.kind() == ErrorKind::ReadOnlyFilesystem
 }
 
 fn cause_of(error: &OpenError) -> Cause {

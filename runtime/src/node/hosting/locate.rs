@@ -1,5 +1,6 @@
 //! Finds a shared member by its directory, for a client that never hosts.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -9,6 +10,7 @@ use super::takeover::UNHOSTED_MAX;
 use crate::data_dir::host_file::{HostFile, HostState};
 use crate::data_dir::{self, LOCK, SOCKET};
 use crate::error::open::OpenError;
+use crate::net::unix;
 use crate::options::address::UNIX;
 
 /// A running shared member. Only for the command.
@@ -52,7 +54,11 @@ impl Located {
 
     fn of(dir: &Path, file: HostFile, is_locked: bool) -> Result<Option<Self>, OpenError> {
         let socket = || format!("{UNIX}{}", dir.join(SOCKET).display());
-        let address = file.member.as_ref().and_then(|it| it.address.clone()).unwrap_or_else(socket);
+        // The socket also works from another network. Any user could replace one in an open folder.
+        let is_private = dir.metadata().is_ok_and(|dir| dir.mode() & 0o002 == 0);
+        let has_socket = || is_private && unix::probe(&dir.join(SOCKET)).is_ok();
+        let address = file.member.as_ref().and_then(|it| it.address.clone());
+        let address = address.filter(|_| !has_socket()).unwrap_or_else(socket);
         let silence = file.explain_silence(&address, dir);
         match file.member {
             Some(member) if is_locked => {

@@ -6,14 +6,16 @@
 //! 2. A takeover is an ordinary restart of the member.
 //! 3. The program's node is always the client. Its leases, workers and mirrors outlast a
 //!    takeover as they outlast any restart of a member.
-//! 4. While a process has the node open, it hosts or keeps trying to.
+//! 4. While a process has the node open, it hosts or keeps trying to, unless it has `client`.
 //! 5. Without `listen`, only the directory's owner can connect, through a socket inside it.
 //! 6. Only a process whose effective user owns the directory hosts.
 //! 7. A process without `listen` never hosts a member that has peers.
+//! 8. A process with a terminal hosts only until a candidate without one requests the member.
 //!
 //! | module | contents |
 //! |---|---|
 //! | `takeover` | the decisions, without I/O |
+//! | `handover` | those that keep the member away from a terminal |
 //! | `candidate` | the thread `ring-host`, which carries them out |
 //! | `tenure` | the member, while this process runs it |
 //! | `roles` | the options of the client and of the member |
@@ -21,12 +23,14 @@
 //! | `locate` | finds a member by its directory, for the command |
 
 mod candidate;
+mod handover;
 pub(crate) mod locate;
 mod place;
 mod roles;
 mod takeover;
 mod tenure;
 
+use std::io::{self, IsTerminal};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
@@ -35,6 +39,7 @@ use std::time::Duration;
 use ring_core::event::Event;
 
 use self::candidate::Candidate;
+use self::handover::Handover;
 use self::place::Place;
 pub(crate) use self::roles::Conditions;
 use self::roles::Roles;
@@ -48,6 +53,7 @@ use crate::state::events::Events;
 use crate::state::host_status::HostStatus;
 use crate::sys::mailbox::{Closed, Mailbox};
 use crate::sys::time::{block, disconnected};
+use crate::sys::world;
 
 /// A client's handle to its thread `ring-host`.
 pub(crate) struct Hosting {
@@ -85,33 +91,52 @@ impl Node {
 pub(super) fn start(options: Options, startup: Startup) -> Result<Node, OpenError> {
     let mut options = options.without_blanks();
     Roles::check(&options).map_err(OpenError::Config)?;
-    // A process must fail for a wrong option now, and not at its first takeover.
-    validate(&Options { single_connection: false, ..options.clone() })?;
+    let may_host = !options.client;
+    if may_host {
+        // A process must fail for a wrong option now, and not at its first takeover.
+        validate(&Options { single_connection: false, ..options.clone() })?;
+    }
     let Data::Dir(path) = &mut options.data else { unreachable!("`Roles::check` refuses memory") };
-    let place = Logger::new(options.logger.clone()).run(|| Place::find(path))?;
+    let place = Logger::new(options.logger.clone()).run(|| Place::find(path, may_host))?;
     place.path().clone_into(path);
     let file = place.host_file();
     let last = file.as_ref().and_then(|file| file.member.as_ref());
     let roles = Roles::new(options, place.socket(), last);
     let own = roles.describe(last);
     let expected = last.filter(|_| roles.is_local()).unwrap_or(&own);
-    if roles.is_local() {
-        place.check_socket()?;
-    }
+    let needs_socket = roles.is_local() && (may_host || expected.address.is_none());
+    let has_socket = match place.check_socket() {
+        Err(error) if needs_socket => return Err(error),
+        checked => checked.is_ok() && !world::is_active(),
+    };
     let address = roles.address_of(expected);
     let advertised = roles.options().reached_at().map(|it| (it.into(), roles.address_of(&own)));
     let options = roles.client(&address);
-    let role = Role::SharedClient(Box::new(HostStatus::new(address, advertised, place.socket())));
+    let status = HostStatus::new(address, advertised, place.socket(), has_socket);
+    let role = Role::SharedClient(Box::new(status));
+    let handover = Handover::new(startup.has_terminal.unwrap_or_else(has_terminal));
     let has_previous_format = startup.has_previous_format;
     let client = Node::start(options, Startup { role, ..startup })?;
 
     let (shared, mailbox) = (&client.inner.shared, Arc::new(Mailbox::new()));
-    let candidate =
-        Candidate::new(Arc::clone(shared), place, roles, Arc::clone(&mailbox), has_previous_format);
+    let candidate = Candidate::new(
+        Arc::clone(shared),
+        place,
+        roles,
+        handover,
+        Arc::clone(&mailbox),
+        has_previous_format,
+    );
     if let Some(threads) = &mut *client.inner.threads.lock() {
         threads.hosting = Some(Hosting::begin(threads, shared, mailbox, candidate)?);
     }
     Ok(client)
+}
+
+/// Whether a standard stream is a terminal. A simulation must not depend on that.
+fn has_terminal() -> bool {
+    !world::is_active()
+        && (io::stdin().is_terminal() || io::stdout().is_terminal() || io::stderr().is_terminal())
 }
 
 impl Hosting {

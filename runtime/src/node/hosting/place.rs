@@ -7,10 +7,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ring_core::ConfigError;
+use rustix::fs::{Timespec, Timestamps, UTIME_NOW, futimens};
 
+use super::handover::Stamp;
 use crate::data_dir::host_file::HostFile;
 use crate::data_dir::{self, Directory, LOCK, MARKER, SOCKET, is_displaced, is_gone};
 use crate::error::open::OpenError;
+use crate::net::unix;
 use crate::options::address::UNIX;
 use crate::sys::world::{self, Process};
 
@@ -28,12 +31,15 @@ pub(super) struct Place {
 pub(super) struct Lock(pub(super) Option<Arc<Directory>>);
 
 impl Place {
-    /// Creates the directory if it is missing.
-    pub(super) fn find(path: &Path) -> Result<Self, OpenError> {
+    /// Creates the directory if it is missing, and this process may host.
+    pub(super) fn find(path: &Path, may_host: bool) -> Result<Self, OpenError> {
         if let simulated @ Some(_) = world::current() {
             return Ok(Self { path: path.into(), simulated, originals: Vec::new() });
         }
-        let path = data_dir::create(path)?;
+        let path = match may_host {
+            true => data_dir::create(path)?,
+            false => path.canonicalize().map_err(OpenError::directory(path, "find"))?,
+        };
         let dir = File::open(&path).map_err(OpenError::read(&path))?;
         Ok(Self { originals: vec![(dir, path.clone())], path, simulated: None })
     }
@@ -42,9 +48,13 @@ impl Place {
         &self.path
     }
 
+    pub(super) fn socket_path(&self) -> PathBuf {
+        self.path.join(SOCKET)
+    }
+
     /// The address of the socket in the directory.
     pub(super) fn socket(&self) -> String {
-        let socket = self.path.join(SOCKET);
+        let socket = self.socket_path();
         match &self.simulated {
             // Other hosts may use the same path.
             Some(process) => format!("{UNIX}/{}/{}", process.host, socket.display()),
@@ -63,7 +73,9 @@ impl Place {
             format!("every user may write to {path} (mode {mode:o}): run `chmod 700` on it")
         } else if ![0, dir.uid()].contains(&effective_user()) {
             let denied = io::Error::from(ErrorKind::PermissionDenied);
-            return Err(OpenError::directory(&self.path.join(SOCKET), "connect to")(denied));
+            return Err(OpenError::directory(&self.socket_path(), "connect to")(denied));
+        } else if let Err(error) = unix::check_length(&self.socket_path()) {
+            format!("{path}: {error}; choose a shorter path")
         } else {
             return Ok(());
         };
@@ -123,6 +135,28 @@ impl Place {
         }
     }
 
+    /// The time of the last change of `LOCK`, which nothing but a request changes. It needs no
+    /// room on the disk, and no file that another release would not know.
+    pub(super) fn stamp(&self) -> Option<Stamp> {
+        if let Some(process) = &self.simulated {
+            return Some(Stamp(process.with_volume(&self.path, |it| it.requests).into()));
+        }
+        let lock = self.lock_file()?.metadata().ok()?;
+        Some(Stamp(i128::from(lock.mtime()) << 32 | i128::from(lock.mtime_nsec())))
+    }
+
+    pub(super) fn change_stamp(&self) {
+        let now = Timespec { tv_sec: 0, tv_nsec: UTIME_NOW };
+        if let Some(process) = &self.simulated {
+            process.with_volume(&self.path, |volume| volume.requests += 1);
+        } else if let Some(lock) = self.lock_file()
+            && let Err(error) =
+                futimens(lock, &Timestamps { last_access: now, last_modification: now })
+        {
+            tracing::debug!(dir = %self.path.display(), %error, "cannot request the member");
+        }
+    }
+
     pub(super) fn host_file(&self) -> Option<HostFile> {
         match &self.simulated {
             Some(process) => process.with_volume(&self.path, |it| HostFile::decode(&it.host_file)),
@@ -156,6 +190,10 @@ impl Place {
             None => fs::remove_file(self.path.join(LEFT))?,
         }
         if self.simulated.is_some() { Ok(()) } else { data_dir::sync_directory(&self.path) }
+    }
+
+    fn lock_file(&self) -> Option<&File> {
+        self.originals.get(1).map(|(file, _)| file)
     }
 
     /// `None` on a simulated host, which has no users.

@@ -7,7 +7,7 @@ use ring_core::ConfigError;
 use ring_core::registry::Standing;
 use ring_core::wal::Recovered;
 
-use crate::data_dir::host_file::HostedMember;
+use crate::data_dir::host_file::{HostFile, HostedMember};
 use crate::error::open::{LEAVES_WHILE_SHARED, OpenError};
 use crate::node::opening::has_peers;
 use crate::options::address::{UNIX, host_without_port};
@@ -15,7 +15,9 @@ use crate::options::{Data, Options};
 
 /// The options of a shared node, as the program has given them.
 pub(super) struct Roles {
+    /// Those of the member, so without `client`.
     options: Options,
+    may_host: bool,
     /// The address of the socket in the directory.
     socket: String,
 }
@@ -37,9 +39,7 @@ impl Roles {
             return Err(ConfigError { field: "leave_on_close", problem });
         }
         let listen = options.listen_address();
-        let problem = if options.client {
-            "conflicts with `client`: a shared node already is a client. Remove one of them"
-        } else if options.data == Data::Memory {
+        let problem = if options.data == Data::Memory {
             "conflicts with `memory`: the next host restarts the member from its data directory. \
              Set `data`"
         } else if options.transport.is_some() {
@@ -61,7 +61,20 @@ impl Roles {
         {
             options.cluster.clone_from(&last.cluster);
         }
-        Self { options, socket }
+        let may_host = !std::mem::take(&mut options.client);
+        Self { options, may_host, socket }
+    }
+
+    /// False with the option `client`.
+    pub(super) fn may_host(&self) -> bool {
+        self.may_host
+    }
+
+    /// Whether this process would listen for all that `host` does. A script must not take a port
+    /// from the other machines or from a health check.
+    pub(super) fn can_replace(&self, host: &HostFile) -> bool {
+        let has_address = host.member.as_ref().is_some_and(|member| member.address.is_some());
+        (!has_address || !self.is_local()) && (!host.has_metrics || self.options.metrics.is_some())
     }
 
     pub(super) fn options(&self) -> &Options {
@@ -149,10 +162,11 @@ impl Roles {
         options
     }
 
-    /// A hash of this release and of the options that can prevent a start.
-    pub(super) fn hash(&self) -> u32 {
+    /// A hash of this release and of the options that can prevent a start. It includes the
+    /// terminal, so that a host that has handed over never waits for a successor that fails.
+    pub(super) fn hash(&self, has_terminal: bool) -> u32 {
         let Options { listen, metrics, insecure, keys, secret, .. } = &self.options;
-        let rest = (listen, metrics, insecure, keys.is_some(), secret.is_some());
+        let rest = (listen, metrics, insecure, keys.is_some(), secret.is_some(), has_terminal);
         let settings = (env!("CARGO_PKG_VERSION"), self.options.config(None), rest);
         crc32fast::hash(format!("{settings:?}").as_bytes())
     }
@@ -244,6 +258,27 @@ mod tests {
         assert_eq!(compare(named).unwrap_err().field, "name");
         let listening = Options { listen: Some("a:1".into()), ..Options::default() };
         assert_eq!(compare(listening).unwrap_err().field, "cluster");
+    }
+
+    #[test]
+    fn a_process_replaces_only_a_host_whose_ports_it_would_serve() {
+        let port = || Some(String::from("127.0.0.1:4701"));
+        let host = |address, has_metrics| {
+            let member = Some(HostedMember { address, ..HostedMember::default() });
+            HostFile { member, has_metrics, ..HostFile::default() }
+        };
+        let hosts = [host(None, false), host(port(), false), host(None, true)];
+        let replaces = |options| {
+            hosts.each_ref().map({
+                let roles = roles(options);
+                move |host| roles.can_replace(host)
+            })
+        };
+        assert_eq!(replaces(Options::default()), [true, false, false]);
+        assert_eq!(
+            replaces(Options { listen: port(), metrics: port(), ..Options::default() }),
+            [true; 3]
+        );
     }
 
     #[test]

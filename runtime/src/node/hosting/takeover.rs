@@ -28,6 +28,8 @@ pub(super) struct Takeover {
     /// The process and the count of the last published failure whose pause has begun here.
     known_failure: Option<(String, u32)>,
     silence: Option<Silence>,
+    /// Since when this process has left a free lock to others.
+    free_since: Option<Instant>,
 }
 
 /// A time during which another host has stayed in one state, and has not been reachable.
@@ -103,6 +105,7 @@ impl Takeover {
             interval: INTERVAL_MIN,
             failures: None,
             silence: None,
+            free_since: None,
         }
     }
 
@@ -144,6 +147,7 @@ impl Takeover {
     /// Another process holds the lock. `state` is what it has published.
     pub(super) fn on_held(&mut self, now: Instant, state: HostState) -> Held {
         self.schedule(now);
+        self.free_since = None;
         let is_running = state != HostState::Starting;
         if let Some(open) = &mut self.open {
             open.unhosted_since = None;
@@ -177,10 +181,23 @@ impl Takeover {
         since.is_some_and(|since| now - since >= UNHOSTED_MAX)
     }
 
+    /// No process holds the lock, and another one should take it. Returns false once that has not
+    /// happened for `time`.
+    pub(super) fn waits_for_others(&mut self, now: Instant, time: Duration) -> bool {
+        self.schedule(now);
+        self.silence = None;
+        now - *self.free_since.get_or_insert(now) < time
+    }
+
+    /// Whether the open has succeeded, and the client is connected to this machine's member.
+    pub(super) fn is_served(&self) -> bool {
+        self.is_linked && self.open.is_none()
+    }
+
     /// This process has taken the lock. Returns false if it must release the lock again, because
     /// another one with the same settings has just failed.
     pub(super) fn on_locked(&mut self, now: Instant, file: Option<&HostFile>) -> bool {
-        self.silence = None;
+        (self.silence, self.free_since) = (None, None);
         let is_ours = |file: &&HostFile| file.settings == self.settings.hash;
         let failed = file.filter(|file| file.state == HostState::Failed).filter(is_ours);
         let failure = failed.map(|file| (file.process.clone(), file.failures));

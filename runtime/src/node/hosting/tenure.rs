@@ -12,6 +12,7 @@ use super::roles::Conditions;
 use super::{Stop, nudge_on_changes};
 use crate::data_dir::host_file::{HostFile, HostState};
 use crate::error::open::OpenError;
+use crate::net::unix::FileId;
 use crate::node::Node;
 use crate::node::opening::reason_of_wait;
 use crate::node::threads::{Role, Startup};
@@ -25,9 +26,14 @@ pub(super) struct Tenure {
     member: Node,
     /// Whether the member has emitted [`Event::Left`].
     has_left: Arc<AtomicBool>,
-    /// Whether the directory has the file `LEFT`.
+    /// Whether the directory should have the file `LEFT`.
     is_leave_recorded: bool,
     has_lost_lock: bool,
+    /// The file of the socket in the directory, as the member has last bound it.
+    socket: Option<FileId>,
+    /// Whether that socket is the member's only address.
+    needs_socket: bool,
+    is_socket_failure_logged: bool,
 }
 
 impl Tenure {
@@ -48,7 +54,52 @@ impl Tenure {
         let member =
             Node::start(options, Startup { listener: Some(Box::new(listener)), role, ..startup })?;
         member.warn_while_waiting(None);
-        Ok(Self { member, has_left, is_leave_recorded: conditions.has_left, has_lost_lock: false })
+        Ok(Self {
+            member,
+            has_left,
+            is_leave_recorded: conditions.has_left,
+            has_lost_lock: false,
+            socket: None,
+            needs_socket: false,
+            is_socket_failure_logged: false,
+        })
+    }
+
+    /// Notes that the start has bound the socket in the directory, as the member's address.
+    pub(super) fn adopt_socket(&mut self, place: &Place) {
+        (self.socket, self.needs_socket) = (FileId::of(&place.socket_path()), true);
+    }
+
+    /// Binds the socket in the directory, unless its file is in place. A member with `listen` has
+    /// it too, for the processes that share the directory but not the network.
+    pub(super) fn check_socket(&mut self, place: &Place) {
+        let path = place.socket_path();
+        if self.socket.is_some() && FileId::of(&path) == self.socket {
+            return;
+        }
+        let threads = self.member.inner.threads.lock();
+        let Some(bound) = threads.as_ref().and_then(|it| it.listen_at_socket(&path)) else {
+            return;
+        };
+        let path = path.display();
+        match bound {
+            Ok(file) => {
+                self.is_socket_failure_logged = false;
+                if self.socket.replace(file).is_some() {
+                    tracing::warn!(
+                        "the socket {path} was removed or replaced, and is restored: exclude the \
+                         data directory from programs that clean up files"
+                    );
+                }
+            }
+            Err(_) if std::mem::replace(&mut self.is_socket_failure_logged, true) => {}
+            Err(source) if self.needs_socket => {
+                let error = OpenError::Listen { address: place.socket(), source };
+                tracing::error!(target: "libring::health", "no new process can connect: {error}");
+            }
+            // Some file systems have no sockets.
+            Err(error) => tracing::debug!(%path, %error, "cannot bind the socket"),
+        }
     }
 
     /// Updates the state and the problem in `file`.
@@ -77,7 +128,8 @@ impl Tenure {
             Some(Standing::Active) => false,
             Some(Standing::Lost) | None => self.is_leave_recorded,
         };
-        if leaves == self.is_leave_recorded || self.has_lost_lock {
+        if leaves == place.has_left() {
+            self.is_leave_recorded = leaves;
             return;
         }
         match place.set_left(leaves) {

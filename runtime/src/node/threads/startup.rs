@@ -45,6 +45,8 @@ pub(crate) struct Startup {
     pub(crate) has_previous_format: bool,
     /// Whether the member may create a cluster beside one that still dials its address.
     pub(crate) starts_alone: bool,
+    /// Overrides whether a shared node counts as having a terminal.
+    pub(crate) has_terminal: Option<bool>,
     pub(crate) role: Role,
     pub(crate) on_check: Option<OnCheck>,
 }
@@ -252,6 +254,7 @@ impl Threads {
         self.begin("ring-store", store(Arc::clone(&shared)))?;
         self.begin("ring-core", Box::pin(engine.run()))?;
         let executor = net.tasks.clone();
+        self.net = Arc::downgrade(&net);
         self.listening = entrance.map(|it| executor.spawn(boxed(net.listen(it))).abort_handle());
         self.spawn(watch_core(Arc::downgrade(&shared), Arc::downgrade(&self.requests)));
         Ok(())
