@@ -118,8 +118,9 @@ export interface OpenOptions extends Omit<Options, 'join'> {
   join?: string | readonly string[] | undefined;
   /**
    * All processes and threads that open `data` with this option share one member. Each gets a
-   * client, and one of them also runs the member; when that one ends, another takes over. It
-   * conflicts with `client`, `memory`, `transport`, `leaveOnClose` and request handlers.
+   * client, and one of them also runs the member; when that one ends, another takes over. With
+   * `client`, the process never runs it, and `open` fails if no other one does. The option
+   * conflicts with `memory`, `transport`, `leaveOnClose` and request handlers.
    */
   shared?: boolean | undefined;
   /**

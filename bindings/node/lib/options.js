@@ -165,16 +165,17 @@ function read(given) {
     if (of(field, check.flag) === when) flags |= flag;
   if (options.replaceIfDamaged === false) flags |= RING_NO_REPLACE_IF_DAMAGED;
   if (options.weight === 0) flags |= RING_ZERO_WEIGHT;
-  if (options.client && options.name === undefined)
+  const isPlainClient = options.client && !options.shared;
+  if (isPlainClient && options.name === undefined)
     options.name = simulated.current()?.label ?? `${hostname()}:${process.pid}`;
   const log = toLog(options.log);
   const numbers = Object.entries(NUMBERS).map(([field, test]) => of(field, test) ?? 0);
   if (numbers[numbers.length - 1] === 0 || !log.write) numbers[numbers.length - 1] = log.level;
   if (options.memory && options.data !== undefined)
     throw check.invalid('data: cannot be combined with `memory`');
-  if (options.client && !options.shared && options.data !== undefined)
+  if (isPlainClient && options.data !== undefined)
     throw check.invalid('data: cannot be combined with `client`, which stores nothing');
-  if (!options.client && !options.memory && options.data === undefined) options.data = 'ring-data';
+  if (!isPlainClient && !options.memory && options.data === undefined) options.data = 'ring-data';
   const texts = Object.entries(TEXTS).map(([field, test]) => of(field, test) ?? '');
   return {
     name: /** @type {string | undefined} */ (options.name),

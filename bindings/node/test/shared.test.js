@@ -33,6 +33,19 @@ test('a node takes over from a host that closes, and keeps its lease', async (t)
   await second.close();
 });
 
+test('with `client`, a node follows takeovers and never hosts', async (t) => {
+  const options = sharedOptions(t);
+  await assert.rejects(open({ ...options, client: true }), { message: /no process hosts/ });
+  const first = await open(options);
+  const client = await open({ ...options, client: true });
+  await first.close();
+  const second = await open(options);
+  assert.equal(await visit(client), 1);
+  assert.deepEqual([client.isHost, second.isHost], [false, true]);
+  await client.close();
+  await second.close();
+});
+
 test('a member that is not shared is no host', async (t) => {
   const node = await open({ data: makeFolder(t), shards: 1 });
   assert.equal(node.isHost, false);
@@ -42,8 +55,6 @@ test('a member that is not shared is no host', async (t) => {
 test('conflicting options and request handlers are refused with the reason', async (t) => {
   const options = sharedOptions(t);
   for (const [conflict, message] of /** @type {[object, RegExp][]} */ ([
-    [{ client: true, data: undefined }, /shared: conflicts with `client`/],
-    [{ client: true }, /shared: conflicts with `client`/],
     [{ client: true, shared: false }, /data: cannot be combined with `client`/],
     [{ memory: true, data: undefined }, /shared: conflicts with `memory`/],
     [{ transport: unusedTransport() }, /shared: conflicts with `transport`/],

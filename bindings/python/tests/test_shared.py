@@ -48,12 +48,44 @@ with libring.sync.open(data="ring-data", shared=True) as node:
     assert (beside.stdout + alone.stdout, beside.stderr + alone.stderr) == ("1 False\n2 True\n", "")
 
 
+def test_a_client_follows_takeovers_and_never_hosts(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    first = sync.open(shared=True, shards=1)
+    with sync.open(shared=True, client=True) as client:
+        first.close()
+        with pytest.raises(libring.RingError, match="no process hosts"):
+            sync.open(shared=True, client=True)
+        with sync.open(shared=True, shards=1) as second:
+            assert client.partition("visits").increment("home", 1) == 1
+            assert (client.is_host, second.is_host) == (False, True)
+
+
+@pytest.mark.parametrize("stream", [0, 1, 2])
+def test_a_terminal_on_any_stream_makes_a_host_hand_over(stream: int, tmp_path: Path) -> None:
+    script = f"""
+import os, subprocess, sys, time, libring.sync
+service = '''
+import sys, time, libring.sync
+with libring.sync.open(data=sys.argv[1], shared=True) as node:
+    while not node.is_host:
+        time.sleep(0.02)
+'''
+os.dup2(os.openpty()[1], {stream})
+with libring.sync.open(data={str(tmp_path)!r}, shared=True, shards=1) as node:
+    assert node.is_host
+    command = [sys.executable, "-c", service, {str(tmp_path)!r}]
+    subprocess.run(command, input="", capture_output=True, check=True, timeout=30)
+    assert node.partition("visits").increment("home", 1) == 1
+"""
+    assert run_python(script).returncode == 0
+
+
 @pytest.mark.parametrize(
     ("options", "reason"),
     [
         ({"memory": True}, "shared: conflicts with `memory`: the next host"),
-        ({"client": True}, "shared: conflicts with `client`: a shared node"),
-        ({"client": True, "data": "ring-data"}, "shared: conflicts with `client`"),
         (
             {"transport": libring.Transport(lambda _: socket())},
             "shared: conflicts with `transport`",

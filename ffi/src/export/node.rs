@@ -681,7 +681,8 @@ pub(super) unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option
 /// Decides where a node keeps its data. Flags of operations have the values of RING_MEMORY and
 /// RING_CLIENT, so a contradiction may come from one of those.
 fn read_data(flags: u32, dir: String) -> Result<Data, Fault> {
-    let stores_nothing = flags & (RING_MEMORY | RING_CLIENT) != 0;
+    let is_plain_client = flags & (RING_CLIENT | RING_SHARED_MEMBER) == RING_CLIENT;
+    let stores_nothing = flags & RING_MEMORY != 0 || is_plain_client;
     if dir.is_empty() {
         let missing = || Fault::invalid("data_dir: empty; name a directory, or set RING_MEMORY");
         return stores_nothing.then_some(Data::Memory).ok_or_else(missing);
@@ -692,8 +693,7 @@ fn read_data(flags: u32, dir: String) -> Result<Data, Fault> {
              the same value; to share a member, set RING_SHARED_MEMBER",
         ));
     }
-    // The runtime names the conflict of a shared member with a client.
-    if flags & (RING_CLIENT | RING_SHARED_MEMBER) == RING_CLIENT {
+    if is_plain_client {
         return Err(Fault::invalid(
             "data_dir: conflicts with RING_CLIENT, which stores nothing: remove one. \
              RING_EXCLUSIVE and RING_REPLACE have the same value, and are no flags of a node",

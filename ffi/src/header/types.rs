@@ -423,7 +423,8 @@ pub const RING_REFUSAL_CAUSES: u32 = 1024;
 pub const RING_PREVIOUS_FORMAT: u32 = 2048;
 /// All processes that open `data_dir` with this flag share one member, and each gets a client. The
 /// one that holds the directory's lock runs the member; when it ends, another takes over. Without
-/// `listen`, only the directory's owner can connect. It conflicts with RING_CLIENT, RING_MEMORY,
+/// `listen`, only the directory's owner can connect. With RING_CLIENT, the process never runs the
+/// member, and its open fails if no other one does. The flag conflicts with RING_MEMORY,
 /// `transport`, `leave_on_close_ns` and RING_OP_HANDLE.
 pub const RING_SHARED_MEMBER: u32 = 4096;
 /// A member that cannot start on its damaged files replaces itself, at most once a day: if every

@@ -226,7 +226,9 @@ pub(crate) fn read_keys(options: &mut Options, dir: Option<String>) -> Result<()
 
 /// On a client, warns about each configured limit that only members apply.
 fn warn_of_unused(options: &Options) {
-    for limit in LIMITS.iter().filter(|limit| options.client && limit.scope == Scope::Member) {
+    // A shared node has the options of its member.
+    let is_client = options.client && !options.shared;
+    for limit in LIMITS.iter().filter(|limit| is_client && limit.scope == Scope::Member) {
         if limit.value(&options.limits, &options.timers) != limit.default_value() {
             tracing::warn!("limits.{} has no effect on a client: set it on members", limit.name);
         }

@@ -45,7 +45,8 @@ class Options(TypedDict, total=False):
     """Opens a client, which makes calls but stores no data and owns no keys."""
     shared: bool
     """Shares one member among all processes that open `data`. Each of them gets a client, and one
-    at a time, the host, also runs the member. A shared node has no request handlers."""
+    at a time, the host, also runs the member. With `client`, the process never hosts, and opening
+    fails if no other one does. A shared node has no request handlers."""
     replace_if_damaged: bool
     """Lets a member that cannot start on its damaged files replace itself, at most once a day, if
     every shard commits without it. Default: the value of `shared`."""
@@ -135,7 +136,7 @@ class NodeOptions:
         lib.ring_options_init(self.c, ffi.sizeof("ring_options_t"))
         self._given = given
         self._kept: list[Any] = []
-        if given.get("client") and "name" not in given:
+        if given.get("client") and not given.get("shared") and "name" not in given:
             given = self._given = {**given, "name": process_name()}
         # With `shared`, the option names the member, and this node is its client.
         self.name = process_name() if given.get("shared") else given.get("name", "one")
@@ -194,10 +195,11 @@ class NodeOptions:
             raise InvalidArgument(
                 "data: a member in memory has no directory", code=lib.RING_INVALID
             )
-        if self._given.get("client") and "data" in self._given and not self._given.get("shared"):
+        is_plain_client = self._given.get("client") and not self._given.get("shared")
+        if is_plain_client and "data" in self._given:
             text = "data: a client stores nothing; to use the member of a directory, set `shared`"
             raise InvalidArgument(text, code=lib.RING_INVALID)
-        if not self._given.get("memory") and not self._given.get("client"):
+        if not self._given.get("memory") and not is_plain_client:
             self._path("data", self.c.data_dir, "ring-data")
         if "keys" in self._given:
             self._path("keys", self.c.keys_dir, "")
