@@ -359,7 +359,7 @@ pub use transaction::Transaction;
 
 // Items for the command and the C library.
 #[doc(hidden)]
-pub use data_dir::is_system_file;
+pub use data_dir::other_tools::{ignore_in_git, is_placeholder};
 #[doc(hidden)]
 pub use logger::is_hidden;
 #[doc(hidden)]

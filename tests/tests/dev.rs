@@ -114,14 +114,33 @@ fn a_data_directory_keeps_the_shape_that_it_was_made_with() {
 }
 
 #[test]
-fn a_folder_with_only_a_file_of_the_finder_counts_as_empty() {
+fn a_folder_with_only_placeholders_counts_as_empty_and_keeps_them() {
     let user = User::new();
-    for folder in ["data", "keys"].map(|name| user.home.path().join(name)) {
-        fs::create_dir(&folder).expect("the directory is writable");
-        fs::write(folder.join(".DS_Store"), "").expect("the directory is writable");
+    let paths = ["data/.DS_Store", "data/.gitignore", "keys/.DS_Store", "keys/.gitignore"];
+    let paths = paths.map(|path| user.home.path().join(path));
+    for path in &paths {
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, "own").unwrap();
     }
     drop(user.dev(&["-n", "1", "--data", "data"]).wait_line("ready."));
     user.run(&["keys", "new", "keys", "--member", "a"]).ok();
+    assert!(paths.iter().all(|path| fs::read(path).unwrap() == b"own"));
+}
+
+#[test]
+fn a_new_or_older_folder_ignores_itself() {
+    let user = User::new();
+    let data = user.home.path().join("data");
+    fs::create_dir(&data).unwrap();
+    fs::write(data.join("ring-dev.json.new"), "{").unwrap(); // A crash leaves this file.
+    for _ in 0..2 {
+        let dev = user.dev(&["-n", "1", "--data", "data"]);
+        drop(dev.wait_line("ready."));
+        dev.terminate();
+        dev.wait_exit().ok();
+        assert!(fs::read_to_string(data.join(".gitignore")).unwrap().ends_with("\n*\n"));
+        fs::remove_file(data.join(".gitignore")).unwrap();
+    }
 }
 
 #[test]

@@ -201,6 +201,7 @@ impl Plan {
                 Stop::new(Code::Member, format!("cannot write {}: {e}", data.display()))
             })?;
         }
+        libring::ignore_in_git(&data);
         let keys = if args.tls { Some(shape.keys(&data)?) } else { None };
         Ok(Self { shape, data: Some(data), keys, secret, insecure: args.insecure })
     }
@@ -324,7 +325,7 @@ impl Shape {
     fn write(&self, data: &Path) -> io::Result<()> {
         fs::create_dir_all(data)?;
         let path = data.join(SHAPE_FILE);
-        let aside = path.with_extension("json.new");
+        let aside = data.join(SHAPE_ASIDE);
         let file = fs::File::create(&aside)?;
         serde_json::to_writer(&file, self)?;
         file.sync_all()?;
@@ -415,7 +416,7 @@ impl Shape {
 fn foreign_entry(dir: &Path) -> io::Result<Option<String>> {
     for entry in fs::read_dir(dir)? {
         let name = entry?.file_name();
-        if !libring::is_system_file(&name) {
+        if name != SHAPE_ASIDE && !libring::is_placeholder(&name) {
             return Ok(Some(name.to_string_lossy().into_owned()));
         }
     }
@@ -583,3 +584,4 @@ const CLIENT: &str = "dev";
 /// certificates are used only on this machine.
 const DEV_DAYS: u32 = 3650;
 const SHAPE_FILE: &str = "ring-dev.json";
+const SHAPE_ASIDE: &str = "ring-dev.json.new";

@@ -6,6 +6,7 @@ use std::io::{self, ErrorKind};
 use std::ops::Deref;
 use std::path::Path;
 
+use super::other_tools::ignore_in_git;
 use super::{
     Directory, MARKER, create, foreign_entry, mark_finalized, sync_above, sync_directory, take_lock,
 };
@@ -34,6 +35,7 @@ impl Unfinished {
             sync_directory(&path)
         };
         begin().map_err(OpenError::directory(&path, "write to"))?;
+        ignore_in_git(&path);
         sync_above(&path).map(|()| Some(directory))
     }
 

@@ -4,6 +4,7 @@
 //
 //     DIRECTORY/0/member.json    name, port, current generation, and state of its cluster moves
 //     DIRECTORY/0/data-N/        the node's data; each move to another cluster increments N
+//     DIRECTORY/0/.gitignore     hides the seat from git, as the node hides its own data
 //
 // N is the *generation*. `member.json` records a new generation before `data-N` is created. It also
 // holds the data to be restored in the new cluster. A member that crashes during a move therefore
@@ -51,6 +52,7 @@ class Seat {
       if (!lock) continue;
       try {
         await fs.mkdir(folder, { recursive: true });
+        await ignoreInGit(folder);
         return new Seat(folder, lock, await readSaved(folder));
       } catch (error) {
         await lock.close();
@@ -96,6 +98,23 @@ class Seat {
   /** @param {number} generation */
   #data(generation) {
     return path.join(this.folder, `data-${generation}`);
+  }
+}
+
+/**
+ * A clone with `member.json` but without the node's data would start as a member that has lost it.
+ * @param {string} folder
+ * @returns {Promise<void>}
+ */
+async function ignoreInGit(folder) {
+  const file = path.join(folder, '.gitignore');
+  if ((await fs.readdir(folder)).includes('.gitignore')) return;
+  try {
+    await fs.writeFile(`${file}.new`, '# Created by libring.\n*\n');
+    await sync(`${file}.new`);
+    await fs.rename(`${file}.new`, file);
+  } catch {
+    // No data depends on the file, and the next start tries again.
   }
 }
 

@@ -245,7 +245,7 @@ describe('meeting', { concurrency: 6, timeout: 120_000 }, () => {
     assert.deepEqual(await again[0].keys(), ['kept']);
     const files = (/** @type {string} */ seat) => fs.readdirSync(path.join(root, 'restart', seat));
     assert.deepEqual(files('.'), ['0', '1']);
-    assert.deepEqual(files('1'), ['data-1', 'member.json']);
+    assert.deepEqual(files('1'), ['.gitignore', 'data-1', 'member.json']);
   });
 
   test('a member on disk whose last port is taken restarts on another', async (t) => {
@@ -268,7 +268,7 @@ describe('meeting', { concurrency: 6, timeout: 120_000 }, () => {
     await assert.rejects(start(), { code: 'RING_IO', message: /member\.json is damaged/ });
     fs.rmSync(file);
     await assert.rejects(start(), { code: 'RING_IO', message: /member\.json is missing/ });
-    assert.deepEqual(fs.readdirSync(path.dirname(file)), ['data-0']);
+    assert.deepEqual(fs.readdirSync(path.dirname(file)), ['.gitignore', 'data-0']);
   });
 
   test('all members move to disk at once with their data', async (t) => {

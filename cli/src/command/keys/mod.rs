@@ -16,7 +16,7 @@
 mod issued;
 mod revoke;
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, DirBuilder, DirEntry, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
@@ -222,27 +222,32 @@ pub(crate) fn make(dir: &Path, cluster: &str, names: &Names) -> Result<(), Stop>
     check_name("--cluster", cluster)?;
     names.check()?;
     let stop = |e: &io::Error| Stop::io(dir.display().to_string(), e);
-    let finder_file = dir.join(".DS_Store");
-    match fs::read_dir(dir).map(Iterator::count) {
-        Ok(0) => {}
-        // The rename below replaces only a directory without any entry.
-        Ok(1) if finder_file.is_file() => fs::remove_file(finder_file).map_err(|e| stop(&e))?,
-        Ok(_) => {
-            return Err(usage(&format!(
-                "{} is not empty, and keys are never overwritten: choose a new directory, or \
-                 `ring keys add`",
-                dir.display()
-            )));
-        }
-        Err(e) if e.kind() == ErrorKind::NotFound => {}
-        Err(e) => return Err(stop(&e)),
+    let entries: Vec<_> = match fs::read_dir(dir).and_then(Iterator::collect) {
+        Err(e) if e.kind() == ErrorKind::NotFound => Vec::new(),
+        listed => listed.map_err(|e| stop(&e))?,
+    };
+    let is_kept = |it: &DirEntry| libring::is_placeholder(&it.file_name()) && it.path().is_file();
+    if !entries.iter().all(is_kept) {
+        return Err(usage(&format!(
+            "{} is not empty, and keys are never overwritten: choose a new directory, or \
+             `ring keys add`",
+            dir.display()
+        )));
     }
     let mut name = dir.file_name().unwrap_or_default().to_os_string();
     name.push(format!(".new-{}", process::id()));
     let aside = dir.with_file_name(name);
-    let made = make_aside(&aside, cluster, names)
-        .and_then(|()| fs::rename(&aside, dir).map_err(|e| stop(&e)));
+    let made = make_aside(&aside, cluster, names).and_then(|()| {
+        // A rename replaces only a directory without any entry.
+        let take = |entry: &DirEntry| fs::rename(entry.path(), aside.join(entry.file_name()));
+        let taken = entries.iter().try_for_each(take);
+        taken.and_then(|()| fs::rename(&aside, dir)).map_err(|e| stop(&e))
+    });
     if made.is_err() {
+        for entry in &entries {
+            // It may not have been moved.
+            let _: io::Result<()> = fs::rename(aside.join(entry.file_name()), entry.path());
+        }
         // The partial directory is useless, and contains private keys.
         let _: io::Result<()> = fs::remove_dir_all(&aside);
     }
