@@ -3,7 +3,7 @@
 //! same.
 
 use std::fs;
-use std::os::unix::fs::{PermissionsExt, chown};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -14,7 +14,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tests::disks::copy_directory;
 use tests::ports::Ports;
-use tests::program::{Exit, Program, install, ring};
+use tests::program::{Exit, Program, install, ring, run_ring};
 use tests::skip::skip;
 use tests::{native, one};
 use tokio::runtime::Runtime;
@@ -105,6 +105,122 @@ impl One {
 fn files(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).expect("the path exists").map(|entry| entry.expect("readable"));
     entries.map(|entry| entry.path()).filter(|path| path.is_file()).collect()
+}
+
+#[test]
+fn a_new_or_older_directory_ignores_itself_and_the_users_own_rules_are_kept() {
+    let one = One::new();
+    let path = one.data().join(".gitignore");
+    for _ in 0..2 {
+        one.stop(&one.start());
+        assert!(fs::read_to_string(&path).unwrap().ends_with("\n*\n"));
+        fs::remove_file(&path).unwrap();
+    }
+    for own in ["", "log\n"] {
+        fs::write(&path, own).unwrap();
+        one.stop(&one.start());
+        assert_eq!(fs::read_to_string(&path).unwrap(), own);
+    }
+}
+
+#[test]
+fn placeholders_prevent_no_start_restore_or_recovery_and_are_kept() {
+    const NAMES: [&str; 4] = [".gitignore", ".gitkeep", ".keep", ".keep_dev-db_ring-0"];
+    let [started, restored, recovered] = [(); 3].map(|()| {
+        let one = One::new();
+        fs::create_dir(one.data()).unwrap();
+        NAMES.iter().for_each(|name| fs::write(one.data().join(name), "own").unwrap());
+        one
+    });
+    let (member, backup) = (started.start(), started.dir.path().join("saved"));
+    started.kv(&["put", "k", "v"]).ok();
+    run_ring(&["--connect", &started.ports.address(0), "backup", backup.to_str().unwrap()]).ok();
+    started.stop(&member);
+    let bare = One::new();
+    for (verb, from, to) in [
+        ("restore", &backup, &restored),
+        ("recover", &started.data(), &recovered),
+        ("restore", &backup, &bare),
+    ] {
+        let mut command = ring();
+        command.arg(verb).arg(from).args(["--name", "a", "--data"]).arg(to.data());
+        Program::spawn(command).wait_exit().ok();
+    }
+    assert!(bare.data().join(".gitignore").exists());
+    for one in [started, restored, recovered] {
+        one.fsck(&[]).ok();
+        assert!(NAMES.iter().all(|name| fs::read(one.data().join(name)).unwrap() == b"own"));
+    }
+}
+
+/// 0.7.0 refuses a directory that has no marker, and any file but these.
+#[test]
+fn a_crash_in_the_first_start_leaves_no_file_that_the_previous_release_refuses() {
+    let Some(faults) = native::faults() else {
+        return skip("a_crash_in_the_first_start", "needs Linux and a C compiler");
+    };
+    for call in 1.. {
+        let one = One::new();
+        let mut command = one.serve();
+        command.env("LD_PRELOAD", &faults).env("RING_FAULT", format!("kill@{call}"));
+        command.env("RING_FAULT_DIR", one.dir.path().canonicalize().unwrap());
+        assert!(!Program::spawn(command).prints_before_exit(" is up: "), "no .gitignore");
+        let has = |name: &str| one.data().join(name).exists();
+        if has(".gitignore") {
+            assert!(fs::read_to_string(one.data().join(".gitignore")).unwrap().contains('*'));
+            assert!(has("LIBRING"));
+            break;
+        } else if has("") && !has("LIBRING") {
+            let left = files(&one.data());
+            assert!(left.iter().all(|it| it.ends_with("LOCK") || it.ends_with("LIBRING.new")));
+        }
+    }
+}
+
+#[test]
+fn a_bad_sector_in_a_hint_prevents_no_start_and_any_other_is_named() {
+    let Some(library) = native::bad_sector() else {
+        return skip("a_bad_sector_in_a_hint", "needs Linux and a C compiler");
+    };
+    let one = One::with_tables();
+    let spoiled = |mut command: Command, name: &str| {
+        // The link keeps a later file from getting the inode.
+        let link = one.dir.path().join(name);
+        drop(fs::hard_link(one.data().join(name), &link));
+        command.env("LD_PRELOAD", &library).env("RING_BAD_OFFSET", "0").env("RING_LOG", "warn");
+        command.env("RING_BAD_INODE", link.metadata().unwrap().ino().to_string());
+        Program::spawn(command)
+    };
+    fs::write(one.data().join("HEALTH"), "due 7\n").unwrap();
+    fs::write(one.data().join("REPLACED"), "7\n").unwrap();
+    for (name, warns) in
+        [("CLOSED", true), ("NEWEST", true), ("HEALTH", false), ("REPLACED", false)]
+    {
+        let warning = format!("{name} cannot be read (Input/output error");
+        let mut fsck = ring();
+        fsck.arg("fsck").arg(one.data());
+        let checked = spoiled(fsck, name).wait_exit();
+        assert_eq!(
+            [checked.ok(), &checked.stderr].concat().contains(&warning),
+            warns,
+            "{checked:?}"
+        );
+
+        let member = spoiled(one.serve(), name);
+        drop(member.wait_line(" is up: "));
+        assert_eq!(one.kv(&["get", "key 0"]).ok(), "round 3\n");
+        one.stop(&member);
+        assert_eq!(member.output().contains(&warning), warns, "{}", member.output());
+    }
+
+    fs::write(one.data().join("FORGOTTEN"), "1 1 813 815\n").unwrap();
+    for name in ["FORGOTTEN", "LIBRING"] {
+        let exit = spoiled(one.serve(), name).wait_exit();
+        assert!(
+            exit.code == Some(6) && exit.stderr.contains(&format!("{name}: Input/output")),
+            "{exit:?}"
+        );
+    }
 }
 
 /// `mke2fs` makes `lost+found` in the root of each volume. A container's data directory often is

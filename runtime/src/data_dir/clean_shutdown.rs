@@ -4,43 +4,58 @@
 //! own disk has lost data (see `ring_core::raft`). The marker records the last WAL segment and its
 //! length, so the marker no longer matches if the WAL has since grown or lost its tail.
 
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
+use std::fs;
+use std::io;
 use std::path::Path;
 
 use ring_core::ids::SegmentId;
 use ring_core::wal::{self, Tail};
 
-use super::{segment_ids, sync_directory};
+use super::hint::Hint;
+use super::{segment_ids, sync_directory, write_synced};
+use crate::error::open::OpenError;
+
+/// How the marker compares with the recovered end of the WAL.
+#[derive(Debug)]
+pub(crate) enum Mark {
+    Missing,
+    Matches,
+    Differs,
+    /// The file has a bad sector. The text names it.
+    Unreadable(String),
+}
 
 const MARK: &str = "CLOSED";
 
 /// Writes the marker. The WAL at `log` must be complete and durable.
 pub(crate) fn mark(dir: &Path, log: &Path) -> io::Result<()> {
     let Some(text) = end_of(log)? else { return Ok(()) };
-    let mut file = File::create(dir.join(MARK))?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
+    write_synced(&dir.join(MARK), text.as_bytes())?;
     sync_directory(dir)
 }
 
 /// Durably removes the marker, before any other write. Returns true if the marker existed and
 /// matched the recovered end of the WAL.
-pub(crate) fn take(dir: &Path, log: &Tail) -> io::Result<bool> {
-    let Some(is_true) = fits(dir, log)? else { return Ok(false) };
-    fs::remove_file(dir.join(MARK))?;
-    sync_directory(dir)?;
-    Ok(is_true)
+pub(crate) fn take(dir: &Path, log: &Tail) -> Result<bool, OpenError> {
+    let (found, path) = (compare(dir, log)?, dir.join(MARK));
+    if !matches!(found, Mark::Missing) {
+        fs::remove_file(&path).map_err(OpenError::directory(&path, "remove"))?;
+        sync_directory(dir).map_err(OpenError::directory(dir, "sync"))?;
+    }
+    Ok(matches!(found, Mark::Matches))
 }
 
-/// Whether the marker matches the recovered end of the WAL, or `None` without a marker.
-pub(crate) fn fits(dir: &Path, log: &Tail) -> io::Result<Option<bool>> {
-    let text = match fs::read(dir.join(MARK)) {
-        Ok(text) => text,
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(error),
-    };
-    Ok(Some(log.last.is_some_and(|last| text_of(last, log.last_len).as_bytes() == text)))
+/// Reads the marker, and leaves it in place.
+pub(crate) fn compare(dir: &Path, log: &Tail) -> Result<Mark, OpenError> {
+    let (path, end) = (dir.join(MARK), log.last.map(|last| text_of(last, log.last_len)));
+    Ok(match Hint::read(&path)? {
+        Hint::Missing => Mark::Missing,
+        Hint::Text(text) if end.is_some_and(|end| end.as_bytes() == text) => Mark::Matches,
+        Hint::Text(_) => Mark::Differs,
+        Hint::Unreadable(error) => {
+            Mark::Unreadable(format!("{} cannot be read ({error})", path.display()))
+        }
+    })
 }
 
 /// The last segment and its length, or `None` for an empty WAL.

@@ -1,31 +1,33 @@
 //! The file that names the WAL's newest segment; see [`wal::check_newest`].
 //!
 //! It has one line: the segment's name, and the CRC-32 of that name. The file holds no data, and
-//! each start rewrites it, so a missing or damaged one does not prevent a start.
+//! each start rewrites it, so a missing, damaged or unreadable one does not prevent a start.
 
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
+use std::fs;
+use std::io;
 use std::path::Path;
 
 use ring_core::ids::SegmentId;
 use ring_core::wal::{self, Tail};
 
-use super::sync_directory;
+use super::hint::Hint;
+use super::{sync_directory, write_synced};
 use crate::error::open::OpenError;
 
 /// Durably and atomically records a segment, which must itself be durable.
 pub(crate) fn record(dir: &Path, segment: SegmentId) -> io::Result<()> {
-    let mut file = File::create(dir.join(ASIDE))?;
-    file.write_all(text_of(segment).as_bytes())?;
-    file.sync_all()?;
-    drop(file);
+    write_synced(&dir.join(ASIDE), text_of(segment).as_bytes())?;
     fs::rename(dir.join(ASIDE), dir.join(FILE))?;
     sync_directory(dir)
 }
 
 /// Fails with [`OpenError::Torn`] if the WAL ends before the recorded segment.
 pub(crate) fn check(dir: &Path, tail: &Tail) -> Result<(), OpenError> {
-    wal::check_newest(tail, read(dir)?.as_deref().and_then(parse)).map_err(|lost| {
+    let newest = match Hint::read(&dir.join(FILE))? {
+        Hint::Text(text) => parse(&text),
+        Hint::Missing | Hint::Unreadable(_) => None,
+    };
+    wal::check_newest(tail, newest).map_err(|lost| {
         let extent = if tail.last.is_some() { "the end of its WAL" } else { "its WAL" };
         OpenError::torn(dir, format!("{extent} is gone: {lost}"))
     })
@@ -33,19 +35,16 @@ pub(crate) fn check(dir: &Path, tail: &Tail) -> Result<(), OpenError> {
 
 /// The warning for a damaged file, with which [`check`] detects nothing.
 pub(crate) fn warning(dir: &Path) -> Result<Option<String>, OpenError> {
-    Ok(read(dir)?.filter(|text| parse(text).is_none()).map(|_| {
-        format!(
-            "{} is damaged, so a loss of the newest WAL file would go unnoticed: check the disk",
-            dir.join(FILE).display()
-        )
-    }))
-}
-
-fn read(dir: &Path) -> Result<Option<Vec<u8>>, OpenError> {
-    match fs::read(dir.join(FILE)) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        read => read.map(Some).map_err(OpenError::read(&dir.join(FILE))),
-    }
+    let path = dir.join(FILE);
+    let state = match Hint::read(&path)? {
+        Hint::Unreadable(error) => format!("cannot be read ({error})"),
+        Hint::Text(text) if parse(&text).is_none() => "is damaged".into(),
+        Hint::Text(_) | Hint::Missing => return Ok(None),
+    };
+    Ok(Some(format!(
+        "{} {state}, so a loss of the newest WAL file would go unnoticed: check the disk",
+        path.display()
+    )))
 }
 
 fn parse(text: &[u8]) -> Option<SegmentId> {

@@ -8,7 +8,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use ring_core::ids::{GroupId, LogIndex, ReplicaId};
 use ring_core::raft::Loss;
@@ -33,18 +33,23 @@ pub(crate) fn add(dir: &Path, group: GroupId, loss: Loss) -> io::Result<()> {
         }
     }
     file.sync_all()?;
-    fs::rename(dir.join(ASIDE), dir.join(FILE))?;
+    fs::rename(dir.join(ASIDE), path(dir))?;
     sync_directory(dir)
+}
+
+/// The file of the list.
+pub(crate) fn path(dir: &Path) -> PathBuf {
+    dir.join(FILE)
 }
 
 /// Whether the list exists, or cannot be looked up.
 pub(crate) fn may_exist(dir: &Path) -> bool {
-    !is_gone(&dir.join(FILE))
+    !is_gone(&path(dir))
 }
 
 /// Reads the list.
 pub(crate) fn read(dir: &Path) -> io::Result<Vec<(GroupId, Loss)>> {
-    let text = match fs::read_to_string(dir.join(FILE)) {
+    let text = match fs::read_to_string(path(dir)) {
         Ok(text) => text,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         Err(error) => return Err(error),

@@ -10,7 +10,8 @@ use std::path::Path;
 
 use ring_core::wal::{self, Tail};
 
-use crate::data_dir::{clean_shutdown, newest};
+use crate::data_dir::clean_shutdown::{self, Mark};
+use crate::data_dir::newest;
 use crate::error::open::OpenError;
 
 /// Logs the [`warnings`] of a data directory.
@@ -38,12 +39,16 @@ pub(crate) fn warnings(dir: &Path, tail: &Tail) -> Result<Vec<String>, OpenError
             ));
         }
     }
-    if clean_shutdown::fits(dir, tail).map_err(OpenError::read(dir))? == Some(false) {
-        warnings.push(format!(
+    match clean_shutdown::compare(dir, tail)? {
+        Mark::Missing | Mark::Matches => {}
+        Mark::Differs => warnings.push(format!(
             "{}: the WAL does not end where the last clean shutdown recorded its end: \
              {CONSEQUENCE}",
             log.display()
-        ));
+        )),
+        Mark::Unreadable(problem) => warnings.push(format!(
+            "{problem}, so a loss of the end of the WAL would go unnoticed: check the disk"
+        )),
     }
     warnings.extend(newest::warning(dir)?);
     Ok(warnings)

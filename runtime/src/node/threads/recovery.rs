@@ -108,9 +108,9 @@ impl Recovery<'_> {
         let root = directory.path().to_path_buf();
         wal::space::check_room(&root, &log, &states)?;
         wal::torn_end::warn(&root, &log.tail)?;
-        let closed =
-            clean_shutdown::take(&root, &log.tail).map_err(OpenError::directory(&root, "write"))?;
-        let forgotten = quarantine::read(&root).map_err(OpenError::read(&root))?;
+        let closed = clean_shutdown::take(&root, &log.tail)?;
+        let forgotten =
+            quarantine::read(&root).map_err(OpenError::read(&quarantine::path(&root)))?;
         let disk = Disk { root: root.clone(), store: control, replaced: Mutex::default() };
         let appends = Arc::clone(self.appends);
         let write: Body = Box::new(move |shared| {
