@@ -22,6 +22,14 @@ pub fn bad_sector() -> Option<PathBuf> {
     BUILT.get_or_init(|| compile("bad_sector", "libbad_sector.so", &["-shared", "-fPIC"])).clone()
 }
 
+/// The library under which the names of a replacement ignore case. `None` without Linux and a C
+/// compiler.
+#[must_use]
+pub fn caseless() -> Option<PathBuf> {
+    static BUILT: OnceLock<Option<PathBuf>> = OnceLock::new();
+    BUILT.get_or_init(|| compile("caseless", "libcaseless.so", &["-shared", "-fPIC"])).clone()
+}
+
 /// The library that makes reads and syncs hang. `None` without Linux and a C compiler.
 #[must_use]
 pub fn hang() -> Option<PathBuf> {

@@ -14,6 +14,9 @@ use std::time::Duration;
 use std::{env, fs};
 
 use libring::{Node, Options};
+use ring_core::registry::Registered;
+use ring_core::wal::record::Record;
+use ring_core::wal::{decode_batch, parse_segment_name};
 use serde_json::Value;
 use tests::disks::copy_directory;
 use tests::members::Members;
@@ -40,7 +43,10 @@ fn a_replacement_is_reported_and_happens_once_a_day() {
     let status = cluster.run(&["status"]);
     assert!(status.ok().contains("\nmember-1 replaced itself "), "{status:?}");
     assert!(status.ok().contains("current is gone); its old files are deleted\n"), "{status:?}");
-    assert_eq!(names_in(&dir), ["LIBRING", "LOCK", "NEWEST", "REPLACED", "log", "store"]);
+    assert_eq!(
+        names_in(&dir),
+        [".gitignore", "LIBRING", "LOCK", "NEWEST", "REPLACED", "log", "store"]
+    );
 
     // A crash during the deletion leaves this folder.
     cluster.members.stop(0);
@@ -102,6 +108,13 @@ fn only_damage_counts() {
     std::os::unix::fs::symlink(&elsewhere, dir.join("store")).unwrap();
     assert_refused(&mut cluster.members, &[0], "is a link or a mount point");
 
+    fs::remove_file(dir.join("store")).unwrap();
+    fs::create_dir(dir.join("store")).unwrap();
+    fs::write(dir.join("store/.keep"), "").unwrap();
+    assert_refused(&mut cluster.members, &[0], "is a volume not mounted?");
+    fs::remove_dir_all(dir.join("store")).unwrap();
+    fs::rename(&elsewhere, dir.join("store")).unwrap();
+
     cluster.members.set_env("RING_REPLACE_IF_DAMAGED", "false");
     let exit = Program::spawn(cluster.members.command(0)).wait_exit();
     assert!(!exit.refused(6, &["is gone", "`join`"]).contains("replaced itself"));
@@ -125,6 +138,89 @@ fn a_bad_sector_in_the_wal_is_damage() {
     drop(member.wait_line(" is up: "));
     cluster.check_sound();
     assert!(fs::read_to_string(dir.join("REPLACED")).unwrap().contains("Input/output error"));
+}
+
+#[test]
+fn a_replacement_completes_where_names_ignore_case() {
+    let Some(caseless) = native::caseless() else {
+        return skip("a_replacement_completes_where_names", "needs Linux and a C compiler");
+    };
+    let mut cluster = Cluster::start(Setup::List);
+    let dir = cluster.members.data(0);
+    let replace = |cluster: &mut Cluster| {
+        cluster.members.start_all();
+        until("the old files are deleted", || {
+            cluster.run(&["status"]).stdout.contains("its old files are deleted")
+        });
+        cluster.check_sound();
+        cluster.stop_and_damage(0);
+    };
+    cluster.stop_and_damage(0);
+    replace(&mut cluster);
+
+    // The directory moves to such a file system, where its record counts, and is no folder.
+    cluster.members.set_env("LD_PRELOAD", caseless);
+    assert_refused(&mut cluster.members, &[0], "/REPLACED to allow another");
+    // The time of a damaged record is that of its file.
+    let record = fs::File::create(dir.join("REPLACED")).unwrap();
+    record.set_modified(std::time::UNIX_EPOCH).unwrap();
+    replace(&mut cluster);
+    assert_refused(&mut cluster.members, &[0], "/REPLACED.last to allow another");
+    fs::remove_file(dir.join("REPLACED.last")).unwrap();
+    cluster.members.start_all();
+    until("the old files are deleted", || !dir.join("replaced").exists());
+    cluster.check_sound();
+
+    // 0.7.0 has stopped before the last step there.
+    cluster.members.stop(0);
+    fs::rename(dir.join("REPLACED.last"), dir.join("REPLACING")).unwrap();
+    fs::create_dir(dir.join("replaced")).unwrap();
+    fs::copy(dir.join("LIBRING"), dir.join("replaced/LIBRING")).unwrap();
+    replace(&mut cluster);
+    assert!(dir.join("REPLACED.last").exists() && !dir.join("replaced").exists());
+}
+
+#[test]
+fn a_member_that_was_forgotten_as_lost_replaces_itself_and_a_removed_one_stays_out() {
+    let members = Members::expecting(5, 3, 2).replaced_after("3s");
+    let mut members = members.with_args(&["--replace-if-damaged"]);
+    members.start_all();
+    let is_listed =
+        |members: &Members, k| members.run(&["members"]).stdout.contains(&members.name(k));
+    until("all members have joined", || (0..5).all(|k| is_listed(&members, k)));
+    members.wait_led();
+    members.run(&["kv", "put", "k", "v"]).ok();
+
+    members.run(&["leave", &members.name(4)]).ok();
+    members.take(4).wait_exit().ok();
+    members.kill(0);
+    until("the registry has forgotten both", || {
+        is_listed(&members, 1) && !is_listed(&members, 0) && !is_listed(&members, 4)
+    });
+    // The damage precedes the record of the removal.
+    for k in [0, 4] {
+        let (name, mut bytes) = files(&members.data(k).join("log")).pop_last().unwrap();
+        let (segment, mut offset) = (parse_segment_name(name.to_str().unwrap()).unwrap(), 0);
+        let mut is_admitted = false;
+        while !is_admitted {
+            let batch = decode_batch(&bytes, segment, offset).unwrap();
+            let is_own = |it: &Registered| it.name == members.name(k);
+            let lists =
+                |it: &Record| matches!(it, Record::Table(it) if it.members.iter().any(is_own));
+            (offset, is_admitted) = (offset + batch.len, batch.records.iter().any(lists));
+        }
+        bytes[usize::try_from(offset).unwrap()] ^= 1;
+        fs::write(members.data(k).join("log").join(name), bytes).unwrap();
+        fs::remove_file(members.data(k).join("store/current")).unwrap();
+    }
+
+    assert!(!members.start(4).prints_before_exit(" is up: "));
+    members.take(4).wait_exit().refused(6, &["not replaced itself", "removed"]);
+    members.start(0);
+    members.wait_up(0);
+    until("the old files are deleted", || !members.data(0).join("replaced").exists());
+    assert!(members.data(0).join("REPLACED").exists() && is_listed(&members, 0));
+    assert_eq!(members.run(&["kv", "get", "k"]).ok(), "v\n");
 }
 
 #[test]

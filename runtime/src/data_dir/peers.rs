@@ -1,7 +1,9 @@
-//! Whether a member has peers, as far as its possibly damaged WAL shows.
+//! The members of a cluster, as far as a member's possibly damaged WAL shows them.
 
 use std::path::Path;
 
+use ring_core::registry::Registered;
+use ring_core::registry::genesis::Genesis;
 use ring_core::wal::SegmentSource;
 use ring_core::wal::record::Record;
 
@@ -10,20 +12,23 @@ use super::{Segments, WAL_DIR};
 /// Whether the newest readable list of members in a data directory has more than one. Returns
 /// `None` if no list is readable.
 pub(crate) fn are_listed(dir: &Path) -> Option<bool> {
-    let mut source = Segments::of(&dir.join(WAL_DIR)).ok()?;
-    let mut newest_first = source.segments().into_iter().rev();
-    let count = newest_first.find_map(|id| source.intact_records(id).filter_map(members).last())?;
-    Some(count > 1)
+    Some(newest_list(&Segments::of(&dir.join(WAL_DIR)).ok()?)?.len() > 1)
 }
 
-fn members(record: Record) -> Option<usize> {
+/// The newest readable list of members. It may follow the damage.
+pub(crate) fn newest_list(wal: &Segments) -> Option<Vec<Registered>> {
+    let mut newest_first = wal.segments().into_iter().rev();
+    newest_first.find_map(|id| wal.surviving_records(id).filter_map(members).last())
+}
+
+fn members(record: Record) -> Option<Vec<Registered>> {
+    let initial = |genesis: Genesis| Registered::founders(&genesis).collect();
     if let Record::Table(table) = record {
-        Some(table.members.len())
+        Some(table.members)
     } else if let Record::Genesis(genesis) = record {
-        Some(genesis.members.len())
+        Some(initial(genesis))
     } else if let Record::Checkpoint(checkpoint) = record {
-        let initial = checkpoint.genesis.map(|genesis| genesis.members.len());
-        checkpoint.table.map(|table| table.members.len()).or(initial)
+        checkpoint.table.map(|table| table.members).or_else(|| checkpoint.genesis.map(initial))
     } else {
         None
     }

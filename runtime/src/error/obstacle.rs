@@ -21,10 +21,12 @@ pub enum ReplacementObstacle {
     Recent {
         /// The time since then.
         age_ms: u64,
+        /// The file whose removal allows another replacement.
+        record: PathBuf,
     },
     /// This folder still holds the files of an earlier replacement.
     Folder(PathBuf),
-    /// This part of its directory is a link or a mount point.
+    /// This part of its directory is a link or a mount point, or is write-protected.
     Immovable(PathBuf),
     /// Its folder `store` is empty, as if a volume were not mounted.
     EmptyStore,
@@ -37,7 +39,7 @@ pub enum ReplacementObstacle {
     Unreachable(String),
     /// Its directory belongs to another cluster of the same name.
     OtherCluster,
-    /// The cluster lists no member of its name.
+    /// The cluster lists no member of its name, and its WAL does not show it as one.
     Unlisted,
     /// The cluster knows its name from another directory.
     OtherDirectory,
@@ -80,10 +82,11 @@ impl fmt::Display for ReplacementObstacle {
             Self::Transport => "it has a custom transport".into(),
             Self::Left => "it was removed from its cluster".into(),
             Self::Forgotten => "the file FORGOTTEN lists writes that only this member has".into(),
-            Self::Recent { age_ms } => format!(
+            Self::Recent { age_ms, record } => format!(
                 "it last did so {} min ago, and does so at most once a day: check its disk, and \
-                 delete the file REPLACED to allow another replacement",
-                age_ms / 60_000
+                 delete the file {} to allow another replacement",
+                age_ms / 60_000,
+                record.display()
             ),
             Self::Folder(path) => format!(
                 "{} holds the files of an earlier replacement, which may be the last copy of some \
@@ -91,7 +94,9 @@ impl fmt::Display for ReplacementObstacle {
                  work",
                 path.display()
             ),
-            Self::Immovable(path) => format!("{} is a link or a mount point", path.display()),
+            Self::Immovable(path) => {
+                format!("{} is a link or a mount point, or is write-protected", path.display())
+            }
             Self::EmptyStore => "its folder `store` is empty: is a volume not mounted?".into(),
             Self::NoRoom { missing_bytes } => format!(
                 "its disk has no room for a second copy of its data: free {} MiB",
@@ -99,7 +104,9 @@ impl fmt::Display for ReplacementObstacle {
             ),
             Self::Unreachable(why) => format!("it cannot check its cluster ({why})"),
             Self::OtherCluster => "its directory belongs to another cluster of that name".into(),
-            Self::Unlisted => "the cluster lists no member of its name".into(),
+            Self::Unlisted => "the cluster lists no member of its name, and its WAL does not show \
+                 it as one: it may have been removed"
+                .into(),
             Self::OtherDirectory => "the cluster knows its name from another directory".into(),
             Self::Running => "a member of its name runs elsewhere: this may be a copy".into(),
             Self::Full => "the cluster has reached `limits.members`".into(),

@@ -6,24 +6,28 @@
 //! 2. Whenever the marker exists, the WAL is the old one or names the old cluster, so no start
 //!    bootstraps a cluster.
 //! 3. `LOCK` stays, and so do a shared member's `HOST` and socket.
+//! 4. Where names ignore case, `REPLACED` is the folder `replaced`, so the record has another name.
 
 mod record;
 mod steps;
 
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
+use std::fs;
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use ring_core::registry::genesis::Genesis;
 use ring_core::wal::record::Checkpoint;
 use ring_core::wal::{self, Log, Tail};
+use rustix::fs::{Access, AtFlags, CWD, accessat};
+use rustix::io::Errno;
 
 pub(crate) use self::record::Record;
 use self::steps::{Layout, Step};
+use super::other_tools::is_placeholder;
 use super::{
-    Directory, MARKER, MARKER_TEXT, STORE, Segments, WAL_DIR, create_private, newest,
-    sync_directory, write_marker,
+    Directory, MARKER, MARKER_TEXT, STORE, Segments, WAL_DIR, create_private, is_gone, newest,
+    sync_directory, write_marker, write_synced,
 };
 use crate::error::open::OpenError;
 use crate::sys::platform;
@@ -42,6 +46,10 @@ pub(crate) fn begin(
     let (batch, mut bytes) = (log.seal().expect("the batch holds a checkpoint"), Vec::new());
     wal::encode_batch(&batch, &mut bytes);
     let write = || -> io::Result<()> {
+        if is_folder_the_record(dir) {
+            fs::rename(dir.join(RECORD), dir.join(RECORD_CASELESS))?;
+            sync_directory(dir)?;
+        }
         let staged = dir.join(STAGED_WAL);
         create_private(&staged)?;
         write_synced(&staged.join(wal::segment_name(batch.segment)), &bytes)?;
@@ -74,10 +82,7 @@ pub(crate) fn resume(
             }
             Step::MakeStore => directory.make_store(make_store)?,
             Step::WriteMarker => mark(directory)?,
-            Step::Conclude => {
-                let renamed = fs::rename(dir.join(INTENT), dir.join(RECORD));
-                renamed.and_then(|()| sync_directory(dir)).map_err(failed())?;
-            }
+            Step::Conclude => conclude(dir).map_err(failed())?,
         }
     }
     Ok(())
@@ -90,7 +95,13 @@ pub(super) fn is_unfinished(dir: &Path) -> bool {
 
 /// The last replacement in this directory, if any.
 pub(crate) fn last(dir: &Path) -> Option<Record> {
-    Record::read(&dir.join(RECORD))
+    Record::read(&record_path(dir))
+}
+
+/// The file of the last replacement, which may not exist.
+pub(crate) fn record_path(dir: &Path) -> PathBuf {
+    let usual = dir.join(RECORD);
+    if usual.is_file() { usual } else { dir.join(RECORD_CASELESS) }
 }
 
 /// The folder of the old files.
@@ -98,19 +109,32 @@ pub(crate) fn folder(dir: &Path) -> PathBuf {
     dir.join(FOLDER)
 }
 
-/// Returns a data file that a rename would not move: a symbolic link or a mount point.
+/// Whether the name of that folder is taken, or cannot be looked up.
+pub(crate) fn has_folder(dir: &Path) -> bool {
+    !is_gone(&folder(dir)) && !is_folder_the_record(dir)
+}
+
+/// Returns a data file that a rename would not move: a symbolic link, a mount point, an immutable
+/// file, or a directory whose entry `..` this process may not change.
 pub(crate) fn find_immovable(dir: &Path) -> Option<PathBuf> {
     let device = dir.metadata().ok()?.dev();
+    let is_protected = |path: &Path| match accessat(CWD, path, Access::WRITE_OK, AtFlags::EACCESS) {
+        Err(Errno::PERM) => true,
+        checked => checked == Err(Errno::ACCESS) && path.is_dir(),
+    };
     let is_immovable = |path: &PathBuf| {
         path.symlink_metadata().is_ok_and(|it| it.is_symlink() || it.dev() != device)
             || platform::is_mount_point(path)
+            || is_protected(path)
     };
     DATA_FILES.iter().map(|name| dir.join(name)).find(is_immovable)
 }
 
 /// Whether the store's directory exists and is empty, as one is whose volume is not mounted.
 pub(crate) fn has_empty_store(dir: &Path) -> bool {
-    fs::read_dir(dir.join(STORE)).is_ok_and(|mut entries| entries.next().is_none())
+    fs::read_dir(dir.join(STORE)).is_ok_and(|mut entries| {
+        entries.all(|entry| entry.is_ok_and(|entry| is_placeholder(&entry.file_name())))
+    })
 }
 
 /// The total size of the data files, as far as they can be listed.
@@ -150,6 +174,23 @@ fn layout(dir: &Path) -> io::Result<Layout> {
     })
 }
 
+/// Whether the folder's name leads to the file `REPLACED`. It does in a directory that was copied
+/// to a file system that ignores case.
+fn is_folder_the_record(dir: &Path) -> bool {
+    folder(dir).is_file()
+        && fs::read_dir(dir).is_ok_and(|mut entries| {
+            entries.all(|entry| entry.is_ok_and(|entry| entry.file_name() != FOLDER))
+        })
+}
+
+/// Turns the intent into the only record. It has the name that 0.7.0 reads, unless that is taken.
+fn conclude(dir: &Path) -> io::Result<()> {
+    unless_gone(fs::remove_file(dir.join(RECORD_CASELESS)))?;
+    let name = if dir.join(RECORD).is_dir() { RECORD_CASELESS } else { RECORD };
+    fs::rename(dir.join(INTENT), dir.join(name))?;
+    sync_directory(dir)
+}
+
 /// The staged WAL goes last, so that a crash leaves a reason to repeat this.
 fn abandon(dir: &Path) -> io::Result<()> {
     unless_gone(fs::remove_file(dir.join(INTENT)))?;
@@ -187,12 +228,6 @@ fn mark(directory: &Directory) -> Result<(), OpenError> {
     write_marker(dir, MARKER_TEXT)
 }
 
-fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = File::create(path)?;
-    file.write_all(bytes)?;
-    file.sync_all()
-}
-
 fn size_of_tree(path: &Path) -> u64 {
     match path.symlink_metadata() {
         Ok(found) if found.is_dir() => {
@@ -209,6 +244,7 @@ fn unless_gone(removed: io::Result<()>) -> io::Result<()> {
 
 /// The file whose removal resets the daily limit.
 const RECORD: &str = "REPLACED";
+const RECORD_CASELESS: &str = "REPLACED.last";
 const INTENT: &str = "REPLACING";
 /// This name and the last are removed without a check, so they are none that a person would choose.
 const STAGED_WAL: &str = "REPLACING.log";

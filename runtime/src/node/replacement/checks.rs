@@ -8,7 +8,7 @@ use ring_core::disk::DiskSpace;
 use ring_core::ids::{ClusterId, GroupId, LogIndex, MemberId, Term, len_usize};
 use ring_core::ordered::OrdMap;
 use ring_core::raft::message::{Replica, Role};
-use ring_core::registry::{Assignment, Standing, Table};
+use ring_core::registry::{Assignment, Registered, Standing, Table};
 use ring_core::wire::message::{GroupStatus, MemberStatus};
 
 use crate::error::obstacle::ReplacementObstacle as Obstacle;
@@ -22,6 +22,8 @@ pub(super) struct Local {
     pub(super) has_forgotten: bool,
     /// The time between now and the last replacement.
     pub(super) last_age_ms: Option<u64>,
+    /// The file that records the last replacement.
+    pub(super) record: PathBuf,
     /// The folder of an earlier replacement, if it exists.
     pub(super) folder: Option<PathBuf>,
     pub(super) immovable: Option<PathBuf>,
@@ -36,6 +38,8 @@ pub(super) struct Damaged {
     pub(super) name: String,
     pub(super) birth: Option<u64>,
     pub(super) cluster: Option<ClusterId>,
+    /// Its entry in the newest list of members in its WAL.
+    pub(super) registration: Option<Registered>,
     pub(super) members_max: usize,
 }
 
@@ -67,6 +71,7 @@ impl Local {
         let missing = self
             .space
             .map(|disk| (self.data_bytes + disk.reserve_bytes()).saturating_sub(disk.free_bytes));
+        let recent = |age_ms| Obstacle::Recent { age_ms, record: self.record };
         let obstacles = [
             self.has_forgotten.then_some(Obstacle::Forgotten),
             (!self.has_seeds).then_some(Obstacle::NoSeeds),
@@ -74,7 +79,7 @@ impl Local {
             self.has_left.then_some(Obstacle::Left),
             // Without the record, which `Recent` advises to delete, the folder would be forgotten.
             self.folder.map(Obstacle::Folder),
-            self.last_age_ms.filter(|age| *age < DAY_MS).map(|age_ms| Obstacle::Recent { age_ms }),
+            self.last_age_ms.filter(|age| *age < DAY_MS).map(recent),
             self.immovable.map(Obstacle::Immovable),
             self.has_empty_store.then_some(Obstacle::EmptyStore),
             missing.filter(|it| *it > 0).map(|missing_bytes| Obstacle::NoRoom { missing_bytes }),
@@ -91,7 +96,7 @@ impl Survey {
             return Err(Obstacle::OtherCluster);
         }
         let listed = self.table.members.iter().find(|it| it.name == damaged.name);
-        let old = listed.ok_or(Obstacle::Unlisted)?;
+        let old = listed.or_else(|| self.find_forgotten(damaged)).ok_or(Obstacle::Unlisted)?;
         if damaged.birth.is_some_and(|birth| birth != old.birth) {
             return Err(Obstacle::OtherDirectory);
         } else if old.standing == Standing::Leaving {
@@ -140,6 +145,15 @@ impl Survey {
         self.table.member(old).is_none()
             && self.table.active().any(|(id, _)| id == new)
             && self.table.groups.iter().all(is_whole)
+    }
+
+    /// The last registration of a member that the registry has forgotten. The registry forgets lost
+    /// and removed members alike, so only the member's own WAL can show a removal.
+    fn find_forgotten<'a>(&self, damaged: &'a Damaged) -> Option<&'a Registered> {
+        let last = damaged.registration.as_ref()?;
+        let is_its_own = damaged.cluster == Some(self.cluster) && last.name == damaged.name;
+        // A member whose name was taken stays listed under another.
+        (is_its_own && self.table.member(last.id).is_none()).then_some(last)
     }
 
     /// Whether any member is connected to this one.

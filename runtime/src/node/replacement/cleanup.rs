@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use super::checks::Marks;
 use super::survey;
-use crate::data_dir::is_gone;
 use crate::data_dir::replacement::{self, Record};
 use crate::request::Requests;
 use crate::state::Shared;
@@ -23,7 +22,7 @@ pub(super) async fn run(
 ) {
     let folder = replacement::folder(&dir);
     let (mut marks, mut pause, mut old_files) = (Marks::default(), PAUSE_MIN, OldFiles::Needed);
-    while !matches!(on_disk(&folder, |folder| Ok(is_gone(folder))).await, Ok(true)) {
+    while on_disk(&dir, |dir| Ok(replacement::has_folder(dir))).await.unwrap_or(true) {
         if old_files == OldFiles::Needed
             && is_complete(&shared, &requests, &record, &mut marks).await
         {

@@ -6,10 +6,11 @@ use ring_core::wal::SegmentSource;
 use ring_core::wal::record::Record;
 
 use super::checks::Damaged;
-use crate::data_dir::Segments;
+use crate::data_dir::{Segments, peers};
 use crate::options::Options;
 
-/// Reads the ids of the member and its cluster from the intact start of any segment.
+/// Reads the ids of the member and its cluster from the intact start of any segment, and its
+/// registration from the newest readable list of members.
 pub(super) fn identify(log: &Path, options: &Options) -> Damaged {
     let (name, members_max) = (options.name.clone(), options.limits.members);
     let mut damaged = Damaged { name, members_max, ..Damaged::default() };
@@ -28,7 +29,9 @@ pub(super) fn identify(log: &Path, options: &Options) -> Damaged {
                 proposed = Some(genesis.cluster);
             }
             if is_bootstrapped {
-                return Damaged { cluster: proposed, ..damaged };
+                let mut members = peers::newest_list(&source).into_iter().flatten();
+                let registration = members.find(|it| Some(it.birth) == damaged.birth);
+                return Damaged { cluster: proposed, registration, ..damaged };
             }
         }
     }

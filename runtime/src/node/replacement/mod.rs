@@ -34,7 +34,7 @@ use super::opening::reason_of_wait;
 use super::report::{Code, Replacement};
 use super::threads::{Startup, Threads};
 use crate::data_dir::replacement::{self, Record};
-use crate::data_dir::{Directory, is_gone, peers, quarantine};
+use crate::data_dir::{Directory, peers, quarantine};
 use crate::error::obstacle::ReplacementObstacle as Obstacle;
 use crate::error::open::OpenError;
 use crate::options::{Data, Options};
@@ -118,7 +118,8 @@ impl Attempt<'_> {
             has_left: self.has_left,
             has_forgotten: quarantine::may_exist(dir),
             last_age_ms: replacement::last(dir).map(|last| last.at_ms.abs_diff(now_ms)),
-            folder: Some(replacement::folder(dir)).filter(|folder| !is_gone(folder)),
+            record: replacement::record_path(dir),
+            folder: replacement::has_folder(dir).then(|| replacement::folder(dir)),
             immovable: replacement::find_immovable(dir),
             has_empty_store: replacement::has_empty_store(dir),
             data_bytes: replacement::data_bytes(dir),
@@ -153,7 +154,7 @@ pub(super) fn suit_remedy(options: &Options) -> impl FnOnce(OpenError) -> OpenEr
 pub(super) fn follow(threads: &Threads, shared: &Arc<Shared>, directory: &Directory) {
     let dir = directory.path();
     let (Some(disk), Some(record)) = (&shared.disk, replacement::last(dir)) else { return };
-    let has_files = !is_gone(&replacement::folder(dir));
+    let has_files = replacement::has_folder(dir);
     let old_files = if has_files { OldFiles::Needed } else { OldFiles::Deleted };
     *disk.replaced.lock() = Some(Replaced { record: record.clone(), old_files });
     let requests = Arc::clone(&threads.requests);

@@ -1,5 +1,4 @@
 use ring_core::ids::{Boot, ReplicaId};
-use ring_core::registry::Registered;
 
 use super::*;
 
@@ -54,7 +53,8 @@ fn report(member: MemberId) -> Report {
 }
 
 fn damaged() -> Damaged {
-    Damaged { name: "m1".into(), birth: Some(1), cluster: Some(ClusterId(7)), members_max: 255 }
+    let (cluster, registration) = (Some(ClusterId(7)), Some(survey(1).table.members[0].clone()));
+    Damaged { name: "m1".into(), birth: Some(1), cluster, registration, members_max: 255 }
 }
 
 fn report_of(survey: &mut Survey, member: u64) -> &mut Report {
@@ -132,6 +132,30 @@ fn the_cluster_must_list_this_member_and_not_see_it() {
 }
 
 #[test]
+fn a_forgotten_member_passes_if_its_wal_shows_it_as_a_member_of_this_cluster() {
+    let check = |change: fn(&mut Survey, &mut Damaged)| {
+        let (mut survey, mut damaged) = (survey(4), damaged());
+        table_of(&mut survey).members.remove(0);
+        table_of(&mut survey).groups[0].voters.remove(0);
+        change(&mut survey, &mut damaged);
+        survey.check(&damaged, &mut Marks::default())
+    };
+    assert_eq!(check(|_, _| {}), Ok(OLD));
+    assert_eq!(check(|_, it| it.registration.as_mut().unwrap().standing = Standing::Lost), Ok(OLD));
+
+    let left = check(|_, it| it.registration.as_mut().unwrap().standing = Standing::Leaving);
+    assert_eq!(left, Err(Obstacle::Left));
+    assert_eq!(check(|_, it| it.registration = None), Err(Obstacle::Unlisted));
+    assert_eq!(check(|_, it| it.cluster = None), Err(Obstacle::Unlisted));
+    assert_eq!(check(|_, it| it.name.push('x')), Err(Obstacle::Unlisted));
+    assert_eq!(check(|_, it| it.cluster = Some(ClusterId(8))), Err(Obstacle::OtherCluster));
+    assert_eq!(check(|_, it| it.members_max = 3), Err(Obstacle::Full));
+    assert_eq!(check(|it, _| report_of(it, 3).status.connected.push(OLD)), Err(Obstacle::Running));
+    let minority = check(|it, _| it.reports.retain(|id, _| id.0 == 2));
+    assert_eq!(minority, Err(Obstacle::NoMajority(SHARD)));
+}
+
+#[test]
 fn the_old_files_are_needed_until_every_voter_has_caught_up() {
     let is_complete = |change: fn(&mut Survey)| {
         let mut survey = survey(4);
@@ -154,7 +178,8 @@ fn the_old_files_are_needed_until_every_voter_has_caught_up() {
 fn a_replacement_needs_a_day_since_the_last_and_room_for_two_copies() {
     let local = || Local { has_seeds: true, data_bytes: 50, ..Local::default() };
     let after = |age| Local { last_age_ms: Some(age), ..local() }.check();
-    assert_eq!((after(5), after(DAY_MS)), (Err(Obstacle::Recent { age_ms: 5 }), Ok(())));
+    let recent = Obstacle::Recent { age_ms: 5, record: PathBuf::new() };
+    assert_eq!((after(5), after(DAY_MS)), (Err(recent), Ok(())));
 
     let with = |free| Local { space: Some(DiskSpace::new(free, 600)), ..local() }.check();
     assert_eq!((with(149), with(150)), (Err(Obstacle::NoRoom { missing_bytes: 1 }), Ok(())));
