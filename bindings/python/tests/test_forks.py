@@ -31,6 +31,10 @@ def in_child(work):
 # Forks as a server in C does, without Python's hooks. As uWSGI's master, it releases the GIL.
 FROM_C = "import ctypes; fork = ctypes.CDLL(None).fork\n"
 FORKS = pytest.mark.parametrize("fork", ["", FROM_C], ids=["os.fork", "from C"])
+# uWSGI without a master keeps the GIL, which works only without further threads.
+ALL_FORKS = pytest.mark.parametrize(
+    "fork", ["", FROM_C, FROM_C.replace("CDLL", "PyDLL")], ids=["os.fork", "from C", "with the GIL"]
+)
 
 
 def environment() -> dict[str, str]:
@@ -119,7 +123,7 @@ node.close(timeout=0.01)
     assert printed(OPEN + fork + program) == "a True\n"
 
 
-@FORKS
+@ALL_FORKS
 @pytest.mark.parametrize("before", ["", "ring.close()"])
 def test_a_child_opens_its_own_process_node(fork: str, before: str, tmp_path: Path) -> None:
     program = f"""
@@ -153,7 +157,7 @@ signal.raise_signal(signal.SIGTERM)
     assert printed(OPEN + fork + program) == "True\nhandled\n"
 
 
-@FORKS
+@ALL_FORKS
 def test_a_fork_waits_while_the_loop_holds_a_lock(fork: str) -> None:
     program = """
 lock, holding = threading.Lock(), threading.Event()

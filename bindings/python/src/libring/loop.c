@@ -1,10 +1,12 @@
 /* The wait of the internal event loop of `libring.sync`, and its pause for a fork().
  *
  * A child lacks the loop's thread, and so must not inherit a lock that this thread holds: that of
- * `sys.stderr`, or the GIL, which uWSGI releases before it forks. A fork therefore waits until the
- * loop is in `py_loop_poll`, where it holds none, and keeps it there.
+ * `sys.stderr`, or the GIL. Even a thread that waits for the GIL leaves it unusable in the child.
+ * A fork therefore waits until the loop is in `py_loop_poll`, and keeps it there.
  *
- * Limits: a fork from C that keeps the GIL cannot wait for the loop, which needs the GIL. */
+ * Limits: a fork from C that holds the GIL does not wait if there are further Python threads. */
+#include <Python.h>
+
 #include <poll.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -32,7 +34,7 @@ static void wait_for_zero(atomic_int *value, int64_t deadline_ms) {
   while (*value && monotonic_ms() < deadline_ms) nanosleep(&interval, NULL);
 }
 
-/* As poll(), but writes the indexes of the ready descriptors to `ready`, and returns their count. */
+/* As poll(), but writes the indexes of ready descriptors to `ready`, and returns their count. */
 static int py_loop_poll(struct pollfd *fds, int count, int timeout_ms, int *ready) {
   is_loop_thread = 1;
   is_loop_busy = 0;
@@ -62,8 +64,33 @@ static void py_loop_resume(void) {
   loop_pauses--;
 }
 
+/* Whether the loop's thread is the only one that Python has started. Needs the GIL. */
+static int is_loop_only_thread(void) {
+  PyObject *modules = PySys_GetObject("modules");
+  PyObject *module = modules ? PyDict_GetItemString(modules, "_thread") : NULL;
+  PyObject *count = module ? PyObject_CallMethod(module, "_count", NULL) : NULL;
+  int is_only = count && PyLong_AsLong(count) == 1;
+  Py_XDECREF(count);
+  PyErr_Clear();
+  return is_only;
+}
+
 static void pause_loop_for_fork(void) {
-  py_loop_pause(PyGILState_Check && !PyGILState_Check() ? PAUSE_MAX_MS : 0);
+  int was_paused = loop_pauses++; /* as by the hook of `os.fork`, which has waited already */
+  if (!is_loop_busy || is_loop_thread || !PyGILState_Check || !Py_IsInitialized()) return;
+  if (!PyGILState_Check()) {
+    wait_for_zero(&is_loop_busy, monotonic_ms() + PAUSE_MAX_MS);
+  } else if (!was_paused) {
+    /* The loop needs the GIL to reach its wait. Another thread could take the GIL instead, and
+     * keep it while its own fork waits for this one. */
+    PyGILState_STATE state = PyGILState_Ensure();
+    if (!PyErr_Occurred() && is_loop_only_thread()) {
+      PyThreadState *thread = PyEval_SaveThread();
+      wait_for_zero(&is_loop_busy, monotonic_ms() + PAUSE_MAX_MS);
+      PyEval_RestoreThread(thread);
+    }
+    PyGILState_Release(state);
+  }
 }
 
 static void forget_loop(void) {

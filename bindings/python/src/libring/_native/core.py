@@ -16,6 +16,7 @@ from collections.abc import Callable, Coroutine
 from contextlib import nullcontext, suppress
 from contextvars import Context
 from functools import partial
+from threading import Thread
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from libring._errors import RingError, RingForked, error_of
@@ -470,7 +471,10 @@ async def in_thread(
 
 async def in_native_thread(loop: AbstractEventLoop, work: Callable[[], None]) -> None:
     """As `in_thread`, for a call that blocks in the library."""
-    await in_thread(loop, work, lambda _: None, start_native_thread)
+    threads: list[Thread | None] = []
+    await in_thread(loop, work, lambda _: None, lambda it: threads.append(start_native_thread(it)))
+    if not isinstance(loop, SimulatedLoop) and threads[0]:
+        threads[0].join()  # it still needs the GIL, so a fork from C must not come first
 
 
 async def call_in_thread(work: Callable[[], T]) -> T:

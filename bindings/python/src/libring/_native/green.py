@@ -121,12 +121,16 @@ def is_application_thread() -> bool:
     return native_thread_id() == IMPORTER
 
 
-def start_native_thread(work: Callable[[], object], name: str = "libring") -> None:
-    """Starts a daemon thread that may block in native code."""
+def start_native_thread(
+    work: Callable[[], object], name: str = "libring"
+) -> threading.Thread | None:
+    """Starts a daemon thread that may block. Returns it, unless `threading` is patched."""
     if has_green_threads() and (library := green_library()):
         library.original("_thread", "start_new_thread")(work, ())
-    else:
-        threading.Thread(target=work, name=name, daemon=True).start()
+        return None
+    thread = threading.Thread(target=work, name=name, daemon=True)
+    thread.start()
+    return thread
 
 
 def start_thread(work: Callable[[], object]) -> None:
