@@ -17,6 +17,7 @@
 //! | `condition` | the log output about a full disk, a sick member or a restarted transfer |
 //! | `load`, `transfers` | each shard's size and calls; the replicas that are catching up |
 //! | `integrity`, `repairs` | reports on damage, and verification; the engine's part in repairs |
+//! | `inquiry` | a client's query for the damage that makes its calls late |
 //! | `report` | the JSON of a member's monitoring routes |
 //! | `placements` | the placements of the hash ring that clients share |
 //! | `fetch` | the call in flight of a scan, a watch or another reader |
@@ -41,6 +42,7 @@ mod engine;
 pub(crate) mod fetch;
 pub(crate) mod hosting;
 mod http;
+mod inquiry;
 pub(crate) mod integrity;
 mod leaving;
 pub(crate) mod load;
