@@ -31,8 +31,8 @@ pub(crate) struct HostFile {
     pub(crate) failures: u32,
     /// Whether the host has a terminal, and therefore hands the member over on request.
     pub(crate) has_terminal: bool,
-    /// Whether the host has the option `metrics`.
-    pub(crate) has_metrics: bool,
+    /// The host's option `metrics`.
+    pub(crate) metrics: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -154,7 +154,7 @@ impl HostFile {
         line("settings", &self.settings.to_string());
         line("failures", &self.failures.to_string());
         line("terminal", &self.has_terminal.to_string());
-        line("metrics", &self.has_metrics.to_string());
+        self.metrics.iter().for_each(|address| line("metrics", address));
         format!("{text}checksum {:08x}\n", crc32fast::hash(text.as_bytes()))
     }
 
@@ -180,7 +180,7 @@ impl HostFile {
             settings: number("settings"),
             failures: number("failures"),
             has_terminal: value("terminal") == Some("true"),
-            has_metrics: value("metrics") == Some("true"),
+            metrics: value("metrics").map(String::from),
         })
     }
 }
@@ -217,7 +217,7 @@ mod tests {
             settings: 7,
             failures: 2,
             has_terminal: true,
-            has_metrics: true,
+            metrics: Some("127.0.0.1:9701".into()),
         }
     }
 

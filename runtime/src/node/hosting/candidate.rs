@@ -329,7 +329,9 @@ impl Candidate {
                 tenure.check_socket(&self.place);
             }
             let found = self.place.host_file();
-            if found.as_ref().map(HostFile::encode) != Some(self.file.encode()) {
+            // In a directory that is being emptied, the file would prevent the next start.
+            let is_emptied = found.is_none() && self.place.has_lost_marker();
+            if !is_emptied && found.as_ref().map(HostFile::encode) != Some(self.file.encode()) {
                 self.place.publish(lock, &self.file, found.is_none());
             }
             tenure.record_leave(&self.place);
@@ -376,7 +378,7 @@ impl Candidate {
         let (process, settings) = (process_name(), self.roles.hash(self.handover.has_terminal()));
         self.file = HostFile { process, state, problem, settings, ..self.file.clone() };
         self.file.has_terminal = self.handover.has_terminal();
-        self.file.has_metrics = self.roles.options().metrics.is_some();
+        self.file.metrics.clone_from(&self.roles.options().metrics);
         self.place.publish(lock, &self.file, false);
     }
 

@@ -48,6 +48,10 @@ impl Place {
         &self.path
     }
 
+    pub(super) fn has_lost_marker(&self) -> bool {
+        self.simulated.is_none() && !self.path.join(MARKER).exists()
+    }
+
     pub(super) fn socket_path(&self) -> PathBuf {
         self.path.join(SOCKET)
     }

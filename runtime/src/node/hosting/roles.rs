@@ -73,8 +73,9 @@ impl Roles {
     /// Whether this process would listen for all that `host` does. A script must not take a port
     /// from the other machines or from a health check.
     pub(super) fn can_replace(&self, host: &HostFile) -> bool {
-        let has_address = host.member.as_ref().is_some_and(|member| member.address.is_some());
-        (!has_address || !self.is_local()) && (!host.has_metrics || self.options.metrics.is_some())
+        let address = host.member.as_ref().and_then(|member| member.address.clone());
+        (address.is_none() || address == self.describe(None).address)
+            && (host.metrics.is_none() || host.metrics == self.options.metrics)
     }
 
     pub(super) fn options(&self) -> &Options {
@@ -263,11 +264,11 @@ mod tests {
     #[test]
     fn a_process_replaces_only_a_host_whose_ports_it_would_serve() {
         let port = || Some(String::from("127.0.0.1:4701"));
-        let host = |address, has_metrics| {
+        let host = |address, metrics| {
             let member = Some(HostedMember { address, ..HostedMember::default() });
-            HostFile { member, has_metrics, ..HostFile::default() }
+            HostFile { member, metrics, ..HostFile::default() }
         };
-        let hosts = [host(None, false), host(port(), false), host(None, true)];
+        let hosts = [host(None, None), host(port(), None), host(None, port())];
         let replaces = |options| {
             hosts.each_ref().map({
                 let roles = roles(options);
@@ -278,6 +279,11 @@ mod tests {
         assert_eq!(
             replaces(Options { listen: port(), metrics: port(), ..Options::default() }),
             [true; 3]
+        );
+        let other = || Some(String::from("127.0.0.1:4702"));
+        assert_eq!(
+            replaces(Options { listen: other(), metrics: other(), ..Options::default() }),
+            [true, false, false]
         );
     }
 
