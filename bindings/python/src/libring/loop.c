@@ -22,6 +22,7 @@ enum { PAUSE_MAX_MS = 1000 };
 static atomic_int loop_pauses;
 static atomic_int is_loop_busy;
 static _Thread_local int is_loop_thread;
+static _Thread_local int has_paused_loop;
 
 static int64_t monotonic_ms(void) {
   struct timespec now;
@@ -56,11 +57,18 @@ static int py_loop_poll(struct pollfd *fds, int count, int timeout_ms, int *read
 }
 
 static void py_loop_pause(int timeout_ms) {
+  has_paused_loop = 1;
   loop_pauses++;
   if (!is_loop_thread) wait_for_zero(&is_loop_busy, monotonic_ms() + timeout_ms);
 }
 
+/* Python calls it even if a signal has interrupted the hook that pauses. */
 static void py_loop_resume(void) {
+  loop_pauses -= has_paused_loop;
+  has_paused_loop = 0;
+}
+
+static void resume_loop_after_fork(void) {
   loop_pauses--;
 }
 
@@ -97,8 +105,9 @@ static void forget_loop(void) {
   loop_pauses = 0;
   is_loop_busy = 0;
   is_loop_thread = 0;
+  has_paused_loop = 0;
 }
 
 __attribute__((constructor)) static void register_loop_pause(void) {
-  pthread_atfork(pause_loop_for_fork, py_loop_resume, forget_loop);
+  pthread_atfork(pause_loop_for_fork, resume_loop_after_fork, forget_loop);
 }
