@@ -35,7 +35,7 @@ static void wait_for_zero(atomic_int *value, int64_t deadline_ms) {
   while (*value && monotonic_ms() < deadline_ms) nanosleep(&interval, NULL);
 }
 
-/* As poll(), but writes the indexes of ready descriptors to `ready`, and returns their count. */
+/* As poll(), but writes the indexes of ready descriptors to `ready`. Returns their count. */
 static int py_loop_poll(struct pollfd *fds, int count, int timeout_ms, int *ready) {
   is_loop_thread = 1;
   is_loop_busy = 0;
