@@ -7,11 +7,11 @@
 //! Not measured: replication, overwrites, and single puts, of whose CPU time the store takes a much
 //! smaller share. The kernel counts no written bytes on a tmpfs.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use libring::{Change, Data, Node, Options, Partition};
+use libring::{Change, Node, Partition};
 use ring_core::ids::{len_u64, len_usize};
 use ring_core::rng::Rng;
 use serde_json::json;
@@ -31,12 +31,6 @@ pub(crate) struct Arguments {
     /// Load random bytes instead of JSON.
     #[arg(long)]
     random: bool,
-    /// Also measure a cluster of format 8, whose tables are not compressed.
-    #[arg(long)]
-    compare: bool,
-    /// Run this `ring` in that comparison, such as the one of release 0.5.0.
-    #[arg(long, value_name = "FILE", requires = "compare")]
-    baseline: Option<PathBuf>,
 }
 
 pub(crate) fn run(
@@ -48,30 +42,10 @@ pub(crate) fn run(
     let batches = (given.mb.unwrap_or(default_mb) * 1_000_000).div_ceil(BATCH_KEYS * PAIR_BYTES);
     let load = Load { batches, is_random: given.random };
     let reference = load.reference();
-    let mut stores = vec![("libring", ring, false)];
-    if given.compare {
-        stores.push(("format 8", given.baseline.as_deref().unwrap_or(ring), true));
-    }
-    let mut rows = Vec::new();
-    for (name, ring, has_previous_format) in stores {
-        let dir = Directory::new(data, "disk")?;
-        let figures = Runtime::new().map_err(|e| e.to_string())?.block_on(async {
-            if has_previous_format {
-                bootstrap_with_previous_format(dir.path()).await?;
-            }
-            measure(ring, dir.path(), load, reference).await
-        });
-        rows.push((name, figures.map_err(|e| format!("{name}: {e}"))?));
-    }
-    Ok(section(load, reference, &rows))
-}
-
-/// Creates the data directory of a [`Rig`]. `ring serve` has no flag for the format, but keeps it.
-async fn bootstrap_with_previous_format(dir: &Path) -> Outcome<()> {
-    let data = Data::Dir(dir.join("data"));
-    let options = Options { name: String::from("first"), data, ..Options::default() };
-    let node = Node::builder(options).previous_format(true).open().await?;
-    Ok(node.close().await?)
+    let dir = Directory::new(data, "disk")?;
+    let runtime = Runtime::new().map_err(|e| e.to_string())?;
+    let figures = runtime.block_on(measure(ring, dir.path(), load, reference));
+    Ok(section(load, reference, &[("libring", figures.map_err(|e| e.to_string())?)]))
 }
 
 async fn measure(ring: &Path, dir: &Path, load: Load, reference: Reference) -> Outcome<Figures> {
@@ -130,10 +104,6 @@ fn section(load: Load, reference: Reference, rows: &[(&str, Figures)]) -> Sectio
     for &(name, ref figures) in rows {
         let cells = figures.iter().map(|&(_, figure)| show(figure));
         table.rows.push([String::from(name)].into_iter().chain(cells).collect());
-    }
-    if let [(_, new), (_, old)] = rows {
-        let cells = new.iter().zip(old).map(|(new, old)| show(new.1 / old.1));
-        table.rows.push([String::from("ratio")].into_iter().chain(cells).collect());
     }
     let Reference { bytes, lz4_bytes } = reference;
     Section {

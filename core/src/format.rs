@@ -6,14 +6,18 @@
 //! - When proposing a command, the cluster version, so that every member can apply it.
 //! - When sending a message that a supported release lacks, the peer's version (`Peers::decodes`).
 //!
-//! Formats and protocol versions share their numbers. The value of a released gate never changes.
+//! Formats and protocol versions share their numbers, but see [`of_protocol`]. The value of a
+//! released gate never changes.
 
 /// The oldest format of new entries, which an existing cluster adopts without a finalization. It is
 /// the format before the newest, so that the members can return to the release that brought it.
-pub const AUTOMATIC: u8 = 8;
-/// The newest format that added or changed a stored row, including the outcomes in sessions. Backup
-/// files hold only rows, so they have this format, and the release that introduced it reads them.
-pub const ROWS: u8 = 8;
+pub const AUTOMATIC: u8 = 9;
+/// The oldest format of a running cluster. One that only members of 0.7.0 lead may keep it.
+pub const OLDEST_RUNNING: u8 = 8;
+/// The newest format that added or changed a stored row, including the outcomes in sessions.
+pub const ROWS: u8 = 11;
+/// What a cluster at [`AUTOMATIC`] lacks, for the notices of a pending finalization.
+pub const NEWEST_FEATURES: &str = "eviction, TTLs in real time and increments with an expiry";
 
 // Format 1, of release 0.1.0.
 
@@ -148,5 +152,46 @@ pub const REPAIRS: u8 = 9;
 /// `Item::Verify` and `Message::Comparison`.
 pub const COMPARISONS: u8 = 9;
 
-// Protocol version 10, of release 0.7.0. It is no format: it adds no command, query, message or
-// row.
+// Protocol version 10, of release 0.7.0.
+
+/// No format has this number: the release added no command, query, message or row.
+pub const SKIPPED: u8 = 10;
+
+// Format 11, of release 0.8.0.
+
+/// The TTLs of keys and the deduplication windows count the time that their shard has missed.
+pub const REAL_TIME: u8 = 11;
+/// `Expiry::Evictable`, and the values of its expiry rows.
+pub const EVICTION: u8 = 11;
+/// `Op::IncrementWith`.
+pub const EXPIRING_INCREMENTS: u8 = 11;
+/// Gets, and the pages and changes of a mirror, carry the key's expiry.
+pub const READS_EXPIRY: u8 = 11;
+/// The files of a sans-IO member have a marker too, and that of a directory names this format.
+pub const MARKS_FILES: u8 = 11;
+
+/// Whether `format` exists, and is not newer than `newest`.
+#[must_use]
+pub const fn is_known(format: u8, newest: u8) -> bool {
+    BASE <= format && format <= newest && format != SKIPPED
+}
+
+/// The newest format of a node that speaks a protocol version.
+#[must_use]
+pub fn of_protocol(version: u16) -> u8 {
+    match u8::try_from(version) {
+        Ok(SKIPPED) => SKIPPED - 1,
+        Ok(format) => format,
+        Err(_) => u8::MAX,
+    }
+}
+
+/// The format of a shard's rows, given its version. A backup holds only rows, so it has this
+/// format, and the release that introduced it reads the file.
+#[must_use]
+pub fn of_rows(version: u8) -> u8 {
+    if version >= ROWS { ROWS } else { version.min(PREVIOUS_ROWS) }
+}
+
+/// The last format before [`ROWS`] that changed a row.
+const PREVIOUS_ROWS: u8 = 8;

@@ -480,7 +480,7 @@ impl Node {
     }
 
     /// Makes this node count itself as a member of an earlier release, whose newest format is
-    /// `format`, and admit peers that offer only [`format::AUTOMATIC`] as their protocol version.
+    /// `format`. Below [`format::AUTOMATIC`], it also admits peers of that release.
     /// This is for the simulator, which also lowers the version in the node's handshakes.
     #[doc(hidden)]
     pub fn limit_format(&mut self, format: u8) {

@@ -254,6 +254,13 @@ impl<'a> View<'a> {
         self.0.cluster.version()
     }
 
+    /// Whether the cluster lacks the newest format, although this node does not ask for the
+    /// previous one. A restarted member knows that only once it has caught up.
+    #[must_use]
+    pub fn is_finalization_due(&self) -> bool {
+        self.0.cluster.is_finalization_due()
+    }
+
     /// The newest format that this node and all registered members are known to support.
     #[must_use]
     pub fn format_available(&self) -> u8 {
@@ -278,6 +285,12 @@ impl<'a> View<'a> {
             decided: all.decided.saturating_add(one.decided),
             turned_away: all.turned_away + one.turned_away,
         })
+    }
+
+    /// The number of keys that this member's replicas have evicted since they were loaded.
+    #[must_use]
+    pub fn evictions(&self) -> u64 {
+        self.0.replicas.values().map(|group| group.news().evictions).sum()
     }
 
     /// Counters of the procs in the shards that this member leads.

@@ -571,4 +571,4 @@ pub struct GroupStatus {
 /// The lowest protocol version that this library supports: that of release 0.7.0.
 pub const VERSION_MIN: u16 = 10;
 /// The highest protocol version that this library supports.
-pub const VERSION_MAX: u16 = 10;
+pub const VERSION_MAX: u16 = 11;

@@ -1,6 +1,17 @@
 use super::*;
 
 #[test]
+fn the_marker_names_the_newest_format_that_was_marked() {
+    let dir = tempfile::tempdir().unwrap();
+    for (format, named) in [(8, "1\n"), (9, "9, "), (11, "11, "), (9, "11, "), (1, "11, ")] {
+        mark_format(dir.path(), format).unwrap();
+        let text = fs::read_to_string(dir.path().join(MARKER)).unwrap();
+        assert!(text.starts_with(&format!("libring data directory, format {named}")), "{text}");
+        check_marker(&dir.path().join(MARKER)).unwrap();
+    }
+}
+
+#[test]
 fn a_new_directory_is_created_and_can_be_reopened() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("deep").join("data");

@@ -6,9 +6,11 @@ use std::io::{self, ErrorKind};
 use std::ops::Deref;
 use std::path::Path;
 
+use ring_core::shard::PAYLOAD_VERSION;
+
 use super::other_tools::ignore_in_git;
 use super::{
-    Directory, MARKER, create, foreign_entry, mark_finalized, sync_above, sync_directory, take_lock,
+    Directory, MARKER, create, foreign_entry, mark_format, sync_above, sync_directory, take_lock,
 };
 use crate::error::open::OpenError;
 
@@ -41,7 +43,7 @@ impl Unfinished {
 
     /// Marks the directory as complete. The WAL and the store must be complete and durable.
     pub(crate) fn finish(self) -> Result<(), OpenError> {
-        mark_finalized(&self.path)?;
+        mark_format(&self.path, PAYLOAD_VERSION)?;
         let removed = fs::remove_file(self.path.join(UNFINISHED));
         removed
             .and_then(|()| sync_directory(&self.path))

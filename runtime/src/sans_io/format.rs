@@ -18,7 +18,8 @@
 //!
 //! Of a file of the kind [`Kind::Newest`], only the number matters. Release 0.5.0 refuses unknown
 //! kinds, so that number lies in the upper half of the quarantines: it takes the file for a torn
-//! one, and deletes it.
+//! one, and deletes it. A file of the kind [`Kind::Marker`] has no content either. All releases
+//! before 0.8.0 refuse its kind.
 
 use std::fmt;
 
@@ -44,6 +45,8 @@ pub(super) enum Kind {
     Quarantine,
     /// Records that the segment with the same index is durable.
     Newest,
+    /// Its index is a format that the member has applied.
+    Marker,
 }
 
 /// The place of a chunk or a trailer.
@@ -65,7 +68,7 @@ impl FileId {
         if number >> NEWEST_BITS == NEWEST_BASE >> NEWEST_BITS {
             return Some(Kind::Newest.file(number - NEWEST_BASE));
         }
-        let kinds = [Kind::Segment, Kind::Delta, Kind::Image, Kind::Quarantine];
+        let kinds = [Kind::Segment, Kind::Delta, Kind::Image, Kind::Quarantine, Kind::Marker];
         let index = number & ((1 << INDEX_BITS) - 1);
         let file = kinds.into_iter().map(|kind| kind.file(index)).find(|it| it.number() == number);
         // Half of the range stays free, so that later indexes cannot reach the top byte.
@@ -78,6 +81,7 @@ impl FileId {
             Kind::Delta => 1,
             Kind::Image => 2,
             Kind::Quarantine => 3,
+            Kind::Marker => 4,
             Kind::Newest => return NEWEST_BASE | self.index,
         };
         kind << INDEX_BITS | self.index
@@ -92,7 +96,7 @@ impl fmt::Display for FileId {
 
 impl Kind {
     pub(super) fn has_trailer(self) -> bool {
-        !matches!(self, Self::Segment | Self::Newest)
+        !matches!(self, Self::Segment | Self::Newest | Self::Marker)
     }
 
     pub(super) fn file(self, index: u64) -> FileId {

@@ -43,8 +43,8 @@ pub(super) struct Upkeep {
     /// The keys deleted before the last compaction for lack of space, and the earliest time of the
     /// next one.
     compacted: Option<(u64, Instant)>,
-    /// Whether this process has tried to mark the data directory as finalized.
-    has_marked: bool,
+    /// The newest format with which this process has tried to mark the data directory.
+    marked: u8,
 }
 
 impl Upkeep {
@@ -54,7 +54,7 @@ impl Upkeep {
             next: Some(now + PERIOD),
             seen: (0, 0, SyncNumber(0)),
             compacted: None,
-            has_marked: false,
+            marked: format::BASE,
         }
     }
 
@@ -92,13 +92,15 @@ impl Upkeep {
         done.extend(stepped.err().map(|error| StoreDone::Failed { error }));
     }
 
-    /// Marks the directory before core learns of the first entry of format 9. A failure is no
+    /// Marks the directory before core learns of the first entry of a format. A failure is no
     /// reason to halt: an earlier release would still stop at that entry, only less clearly.
     fn mark_directory(&mut self, format: u8, shared: &Shared) {
-        if format >= format::MARKS_DIRECTORY
-            && !std::mem::replace(&mut self.has_marked, true)
-            && let Some(disk) = &shared.disk
-            && let Err(error) = crate::data_dir::mark_finalized(&disk.root)
+        if format <= self.marked {
+            return;
+        }
+        self.marked = format;
+        if let Some(disk) = &shared.disk
+            && let Err(error) = crate::data_dir::mark_format(&disk.root, format)
         {
             tracing::warn!(%error, "cannot mark the directory's format: the next start tries again");
         }
@@ -207,6 +209,7 @@ fn period(store: &DiskStore) -> Duration {
 /// an entry proves that no member can return to a release without them.
 pub(super) fn learn_format(store: &DiskStore, format: u8) {
     let tables = &store.flusher().tables;
+    tables.note_format(format);
     if format >= format::VALUE_TABLES && !tables.separates() {
         tables.allow_separation();
     }

@@ -77,7 +77,7 @@ impl Finalizations {
         format: u8,
         supported: u8,
     ) -> Result<(), Refused> {
-        if !(format::BASE..=supported).contains(&format) {
+        if !format::is_known(format, supported) {
             let what = "a format that this release does not know: `ring status` shows the number";
             return Err(Refused::Invalid { what });
         }
@@ -101,7 +101,8 @@ impl Finalizations {
         }
         let now = cx.now;
         for (request, mut call) in mem::take(&mut self.pending) {
-            // A leader of an earlier release cannot respond, so the caller looks for it too.
+            // A leader of an earlier release takes every member to be older, so the caller's own
+            // view comes first.
             let older = cx.cluster.older_member(call.format, cx.peers);
             call.obstacle = older.map(Obstacle::Older).or(call.obstacle);
             if cx.cluster.version() >= call.format {

@@ -84,18 +84,27 @@ impl Cluster {
 
     /// Adopts a greater version that this node supports, and returns whether it did.
     pub(in crate::node) fn raise_version(&mut self, version: u8, peers: &Peers) -> bool {
-        let is_new = version > self.versions.cluster && version <= peers.version_of(self.me);
+        let supported = peers.version_of(self.me);
+        let is_new = version > self.versions.cluster && format::is_known(version, supported);
         if is_new {
             self.versions.cluster = version;
         }
         is_new
     }
 
-    /// Whether only a finalization can raise the version. After a restart, the Raft logs may hold a
-    /// finalization that the store has not applied yet.
+    /// Whether the version may stay as it is until a finalization. Leaders of the previous release
+    /// do not raise it to the floor. After a restart, the Raft logs may hold a finalization that
+    /// the store has not applied yet.
     pub(in crate::node) fn awaits_finalization(&self, replicas: &Replicas) -> bool {
         let Versions { cluster, floor, .. } = self.versions;
-        cluster >= floor && replicas.values().all(|group| group.logged_version() <= cluster)
+        cluster >= floor.min(format::OLDEST_RUNNING)
+            && replicas.values().all(|group| group.logged_version() <= cluster)
+    }
+
+    /// See [`View::is_finalization_due`](crate::node::View::is_finalization_due).
+    pub(in crate::node) fn is_finalization_due(&self) -> bool {
+        let Versions { cluster, floor, initial_max } = self.versions;
+        (floor..initial_max).contains(&cluster)
     }
 
     /// False until this member of a new cluster has the first entry, which alone records the
@@ -115,12 +124,11 @@ impl Cluster {
     /// about to store the genesis. Later, the members may have been upgraded with their data.
     pub(in crate::node) fn initial_version(&self, genesis: &Genesis, peers: &Peers) -> u8 {
         let others = genesis.members.iter().filter(|founder| founder.id != self.me);
-        let spoken = others.map(|other| {
-            peers.handshake_of(other.id).map_or(u16::from(format::BASE), |peer| peer.version)
+        let formats = others.map(|other| {
+            let peer = peers.handshake_of(other.id);
+            peer.map_or(format::BASE, |peer| format::of_protocol(peer.version))
         });
-        let common = spoken.min().and_then(|version| u8::try_from(version).ok());
-        let own = peers.version_of(self.me).min(self.versions.initial_max);
-        common.unwrap_or(PAYLOAD_VERSION).min(own)
+        formats.fold(peers.version_of(self.me).min(self.versions.initial_max), u8::min)
     }
 
     /// Sends the cluster version to a node. An older client receives the newest version that it

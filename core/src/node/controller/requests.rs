@@ -112,6 +112,10 @@ impl Controller {
             cx.peer_fault(Some(from), "an unknown or malformed field in a finalization");
             return None;
         };
+        if request.format == format::SKIPPED {
+            cx.peer_fault(Some(from), "a finalization of a format that does not exist");
+            return None;
+        }
         if cx.cluster.version() >= request.format {
             cx.cluster.send_version(from, cx.peers, cx.out);
             return None;
@@ -146,8 +150,8 @@ impl Controller {
 fn is_too_old_to_register(cx: &Context<'_>, member: MemberId) -> bool {
     let written =
         cx.replicas.get(&GroupId::DIRECTORY).map_or(format::BASE, |group| group.version());
-    let version = u16::from(written.max(cx.cluster.entry_version()));
-    cx.peers.handshake_of(member).is_some_and(|peer| peer.version < version)
+    let version = written.max(cx.cluster.entry_version());
+    cx.peers.handshake_of(member).is_some_and(|peer| format::of_protocol(peer.version) < version)
 }
 
 /// Builds a member's registration from its handshake. Returns `None` if the member is unknown,

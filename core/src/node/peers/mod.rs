@@ -186,16 +186,18 @@ impl Peers {
     /// See [`Node::limit_format`](super::Node::limit_format).
     pub(super) fn limit_format(&mut self, format: u8) {
         self.own_version = format.min(PAYLOAD_VERSION);
-        self.links.admit_version(format.min(format::AUTOMATIC));
+        if format < format::AUTOMATIC {
+            self.links.admit_version(format);
+        }
     }
 
-    /// The newest version that a node is known to understand.
+    /// The newest format that a node is known to understand.
     pub(super) fn version_of(&self, member: MemberId) -> u8 {
         if member == self.me {
             return self.own_version;
         }
         let speaks = self.links.speaks_of(member).unwrap_or(u16::from(format::BASE));
-        u8::try_from(speaks).unwrap_or(u8::MAX).min(PAYLOAD_VERSION)
+        format::of_protocol(speaks).min(PAYLOAD_VERSION)
     }
 
     /// Whether a peer can decode the messages of a version, and so can any gateway on the way.

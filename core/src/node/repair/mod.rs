@@ -322,7 +322,7 @@ impl fmt::Display for RepairObstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::NotFinalized => {
-                "repairs need a finalized upgrade: finalize it, or replace the member"
+                "repairs need format 9: upgrade the other members, or replace this one"
             }
             Self::OnlyCopy => {
                 "there is no other copy: stop the member, and save its readable data with \

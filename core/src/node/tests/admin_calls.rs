@@ -48,12 +48,12 @@ fn a_finalization_and_a_refill_are_noted() {
     cluster.run(Duration::from_secs(10));
     let (now, caller) = (cluster.now, cluster.members[client].node.me());
 
-    cluster.members[0].node.refill_replica_for(now.instant, caller, GroupId(1)).unwrap_err();
+    cluster.members[0].node.refill_replica_for(now.instant, caller, GroupId(1)).unwrap();
     cluster.run(Duration::from_millis(100));
     assert_eq!(noted(&mut cluster), ["client: refill the replica of shard 1"]);
 
     let deadline = now.instant + Duration::from_secs(5);
-    cluster.members[client].node.finalize_upgrade(now, RequestId(1), 9, deadline).unwrap();
+    cluster.members[client].node.finalize_upgrade(now, RequestId(1), 11, deadline).unwrap();
     cluster.run(Duration::from_secs(5));
-    assert_eq!(noted(&mut cluster), ["client: finalize the upgrade to format 9"]);
+    assert_eq!(noted(&mut cluster), ["client: finalize the upgrade to format 11"]);
 }

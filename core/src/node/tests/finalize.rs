@@ -3,8 +3,9 @@
 use super::*;
 use crate::error::Refused;
 use crate::extensions::Field;
+use crate::format::SKIPPED;
 use crate::shard::PAYLOAD_VERSION;
-use crate::wire::finalize::FinalizeRequest;
+use crate::wire::finalize::{FinalizeRequest, Obstacle};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -47,10 +48,12 @@ fn any_member_finalizes_and_a_repeated_call_succeeds() {
         let mut cluster = Cluster::upgraded();
         cluster.assert_format(AUTOMATIC);
         assert_eq!(cluster.members[caller].node.view().format_available(), PAYLOAD_VERSION);
+        assert!(cluster.members[caller].node.view().is_finalization_due());
 
         assert_eq!(cluster.finalize(caller), Ok(()));
 
         cluster.assert_format(PAYLOAD_VERSION);
+        assert!(!cluster.members[caller].node.view().is_finalization_due());
         cluster.cut_off(caller);
         assert_eq!(cluster.finalize(caller), Ok(()));
     }
@@ -140,6 +143,7 @@ fn a_new_cluster_can_start_with_the_previous_format() {
     cluster.members[0].node.bootstrap_with_previous_format();
     cluster.run(SECOND * 3);
     cluster.assert_format(AUTOMATIC);
+    assert!(!cluster.members[0].node.view().is_finalization_due());
 
     assert_eq!(cluster.finalize(0), Ok(()));
 }
@@ -155,13 +159,37 @@ fn a_timeout_after_a_commit_has_an_unknown_outcome() {
     assert_eq!(cluster.finalize(0), Ok(()));
 }
 
+/// An earlier request to switch may still be under way.
+#[test]
+fn an_obstacle_after_a_commit_leaves_the_outcome_unknown() {
+    let mut cluster = Cluster::upgraded();
+    let leader = cluster.leaders(GroupId::DIRECTORY)[0];
+    let (caller, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    cluster.net.loses = Some(|message| {
+        let Message::Finalize(request) = message else { return false };
+        request.extensions.get(&FinalizeRequest::COMMITS) == Some(true)
+    });
+    let deadline = cluster.now.instant + SECOND * 20;
+    let node = &mut cluster.members[caller].node;
+    node.finalize_upgrade(cluster.now, RequestId(1), PAYLOAD_VERSION, deadline).unwrap();
+    cluster.run(SECOND);
+
+    cluster.run_with_older(&[other]);
+    assert_eq!(cluster.members[caller].finalizations, []);
+    cluster.run(SECOND * 10);
+
+    let [Err(error)] = &cluster.members[caller].finalizations[..] else { panic!("no failure") };
+    let older = Obstacle::Older(cluster.members[other].node.me());
+    assert_eq!((&error.failure, error.obstacle), (&Failure::OutcomeUnknown, Some(older)));
+}
+
 #[test]
 fn unknown_formats_and_fields_change_nothing() {
     let mut cluster = Cluster::upgraded();
     let leader = cluster.leaders(GroupId::DIRECTORY)[0];
     let now = cluster.now;
     let node = &mut cluster.members[leader].node;
-    for format in [0, PAYLOAD_VERSION + 1] {
+    for format in [0, SKIPPED, PAYLOAD_VERSION + 1] {
         let refused = node.finalize_upgrade(now, RequestId(1), format, now.instant + SECOND);
         assert!(matches!(refused, Err(Refused::Invalid { .. })), "{refused:?}");
         node.on_finalize(now.instant, MemberId(1), &FinalizeRequest::new(1, format, true));
@@ -169,7 +197,7 @@ fn unknown_formats_and_fields_change_nothing() {
     let mut request = FinalizeRequest::new(1, PAYLOAD_VERSION, true);
     request.extensions = request.extensions.with(&Field::new(2, PAYLOAD_VERSION + 1), &true);
     node.on_finalize(now.instant, MemberId(1), &request);
-    assert_eq!(node.peers.faults(), 1);
+    assert_eq!(node.peers.faults(), 2);
 
     cluster.run(SECOND * 3);
     cluster.assert_format(AUTOMATIC);
@@ -178,18 +206,18 @@ fn unknown_formats_and_fields_change_nothing() {
 #[test]
 fn a_call_that_needs_the_finalization_fails_at_once() {
     let mut cluster = Cluster::upgraded();
-    assert_eq!(cluster.call(0, newest_jobs()), Err(Failure::Older));
+    assert_eq!(cluster.call(0, expiring_increment()), Err(Failure::Older));
 
     // This client makes its call before it knows the format.
     cluster.net.loses = Some(|message| matches!(message, Message::Version(_)));
     let client = cluster.client("m0", Config::default());
     cluster.run(SECOND);
-    let early = cluster.submit(client, "p", newest_jobs());
+    let early = cluster.submit(client, "p", expiring_increment());
     cluster.net.loses = None;
     cluster.break_links(|from, to| from == client || to == client);
     cluster.run(SECOND * 3);
     assert_eq!(cluster.members[client].replies.get(&early), Some(&Err(Failure::Older)));
 
     assert_eq!(cluster.finalize(0), Ok(()));
-    assert!(cluster.call(0, newest_jobs()).is_ok());
+    assert!(cluster.call(0, expiring_increment()).is_ok());
 }

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::call::SemaphoreAction;
+use crate::format::{OLDEST_RUNNING, SKIPPED};
 use crate::shard::PAYLOAD_VERSION;
 use crate::wire::message::{Refusal, VERSION_MAX, VERSION_MIN};
 
@@ -25,7 +26,7 @@ fn refusals_by(cluster: &Cluster, member: usize) -> Vec<(Refusal, Option<String>
 
 #[test]
 fn a_member_or_client_of_an_unsupported_release_is_refused_by_name() {
-    for (older, name) in [(2, "m2"), (3, "client")] {
+    for (older, name, min) in [(2, "m2", PAYLOAD_VERSION.into()), (3, "client", VERSION_MIN)] {
         let mut cluster = Cluster::start(3);
         cluster.run(SECOND * 3);
         cluster.client("m0", Config::default());
@@ -33,7 +34,7 @@ fn a_member_or_client_of_an_unsupported_release_is_refused_by_name() {
         cluster.break_links(|from, _| from == older);
         cluster.run(SECOND * 5);
 
-        let reason = Refusal::Version { min: VERSION_MIN, max: VERSION_MAX };
+        let reason = Refusal::Version { min, max: VERSION_MAX };
         assert_eq!(refusals_by(&cluster, 0), [(reason, Some(name.to_string()))]);
         assert!(!cluster.members[0].node.peers.is_linked(cluster.members[older].node.me()));
         assert!(matches!(cluster.call(0, put("a", "1")), Ok(Reply::Written { .. })));
@@ -52,6 +53,51 @@ fn a_member_without_the_clusters_format_stays_out() {
     assert_eq!(refusals_by(&cluster, 0), [(reason, Some("m1".to_string()))]);
     assert!(!cluster.members[0].node.peers.is_linked(MemberId(2)));
     assert!(matches!(cluster.call(0, put("a", "2")), Ok(Reply::Written { .. })));
+}
+
+/// The previous release speaks a protocol version that is no format.
+#[test]
+fn a_mixed_bootstrap_has_the_previous_format() {
+    let mut cluster = Cluster::start(3);
+    cluster.set_older(&[2]);
+    cluster.run(SECOND * 5);
+
+    for member in 0..3 {
+        let now = cluster.now.instant;
+        cluster.members[member].node.learn_version(now, SKIPPED);
+        assert!(matches!(cluster.call(member, put("a", "1")), Ok(Reply::Written { .. })));
+        let view = cluster.members[member].node.view();
+        assert_eq!((view.format(), view.format_available()), (AUTOMATIC, AUTOMATIC));
+    }
+}
+
+#[test]
+fn an_older_client_of_a_finalized_cluster_learns_the_previous_format() {
+    let mut cluster = Cluster::start(3);
+    cluster.run(SECOND * 3);
+    let client = cluster.client("m0", Config::default());
+    cluster.set_older(&[client]);
+    cluster.run(SECOND * 3);
+
+    assert_eq!(cluster.members[0].node.view().format(), PAYLOAD_VERSION);
+    assert_eq!(cluster.members[client].node.view().format(), AUTOMATIC);
+    assert!(matches!(cluster.call(client, create()), Ok(Reply::Semaphore(_))));
+}
+
+/// Members of the previous release keep that format until a finalization.
+#[test]
+fn a_client_holds_no_call_for_a_cluster_below_the_floor() {
+    let mut cluster = Cluster::start(3);
+    cluster.net.old = ([0, 1, 2].into(), VERSION_MIN);
+    cluster.members.iter_mut().for_each(|member| member.node.limit_format(OLDEST_RUNNING));
+    cluster.run(SECOND * 3);
+    let client = cluster.client("m0", Config::default());
+    cluster.run(SECOND);
+
+    assert!(matches!(cluster.call(client, create()), Ok(Reply::Semaphore(_))));
+    assert_eq!(cluster.call(client, newest_jobs()), Err(Failure::Older));
+    assert_eq!(cluster.call(client, expiring_increment()), Err(Failure::Older));
+    assert_eq!(cluster.members[client].node.view().format(), OLDEST_RUNNING);
 }
 
 /// A call that arrives before the members have agreed on the version waits, but only until its
@@ -74,7 +120,7 @@ fn a_waiting_call_fails_as_soon_as_an_older_member_connects() {
     let mut cluster = Cluster::start(3);
     cluster.set_older(&[2]);
     cluster.net.isolated.extend([1, 2]);
-    let request = cluster.submit(0, "p", newest_jobs());
+    let request = cluster.submit(0, "p", expiring_increment());
     cluster.run(SECOND);
     assert_eq!(cluster.members[0].replies.get(&request), None);
 

@@ -98,13 +98,13 @@ fn a_damaged_manifest_is_rewritten() {
 
 #[test]
 fn a_damaged_marker_of_the_directory_is_rewritten_with_its_format() {
-    for is_finalized in [false, true] {
+    for format in [8, 9, 11] {
         let site = Site::new();
         let (root, (tables, scrub)) = (site.0.path(), start(&site, 1000));
-        tables.files.compresses.store(is_finalized, Ordering::Relaxed);
+        tables.note_format(format);
         let (durable, compact) = (Arc::default(), Box::new(|| ()));
         assert!(scrub.wal.set(ScrubbedWal { dir: root.join("log"), durable, compact }).is_ok());
-        crate::data_dir::rewrite_marker(root, is_finalized).unwrap();
+        crate::data_dir::mark_format(root, format).unwrap();
         let (path, sound) = (root.join("LIBRING"), fs::read(root.join("LIBRING")).unwrap());
         flip(&path, 3);
         for _ in 0..2 {

@@ -447,7 +447,7 @@ impl JobQuery {
 
     /// The cluster version that this query needs.
     pub(crate) fn since(&self) -> u8 {
-        let Self::Newest { extensions, .. } = self else { return format::AUTOMATIC };
+        let Self::Newest { extensions, .. } = self else { return format::OLDEST_RUNNING };
         extensions.since(&[]).max(format::NEWEST_JOBS)
     }
 
