@@ -2,7 +2,7 @@ import { EventEmitter } from 'node:events';
 import type { BackupOptions, BackupSummary, Path } from './backups.js';
 import type { ConnectedClient, Events, Health, Member, MemberStatus } from './members.js';
 import type { OpenOptions } from './options.js';
-import type { Partition, PartitionsOptions } from './partitions.js';
+import type { Partition, PartitionOptions, PartitionsOptions } from './partitions.js';
 import type { Queue, QueueHandleOptions, QueueStatus } from './queues.js';
 import type { Body, Handler, Pattern, PendingResponse, RequestOptions } from './requests.js';
 import type { Election, Holders, Lock, Semaphore } from './semaphores.js';
@@ -119,7 +119,7 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
    */
   replica(key: Bytes, options?: { signal?: AbortSignal | undefined }): Promise<void>;
   /** Returns a handle to a partition. It performs no I/O. */
-  partition(name: string): Partition;
+  partition(name: string, options?: PartitionOptions): Partition;
   /** Lists the partitions that have keys. The order is stable, but not alphabetical. */
   partitions(options?: PartitionsOptions): Promise<string[]>;
   /**

@@ -28,8 +28,8 @@ export interface Item extends Found {
 /** When a key expires. At most one option may be set. */
 export interface Expiry {
   /**
-   * The key expires after this many milliseconds, unless it is written again. Up to ten years. Time
-   * in which the shard has no leader does not count.
+   * The key expires after this many milliseconds, unless it is written again. Up to ten years. From
+   * data format 11, time in which the cluster is stopped counts too.
    */
   ttl?: number | undefined;
   /**
@@ -57,6 +57,20 @@ export interface Lifetime {
   left: number;
   /** Whether the key is ephemeral. */
   whileUp: boolean;
+}
+
+/** The options of a handle to a partition. */
+export interface PartitionOptions {
+  /**
+   * Makes this handle's writes with `ttl` or `expiresAt` evictable. While the partition's evictable
+   * keys exceed this many bytes, those that were written longest ago are deleted. Other keys are
+   * never evicted, and do not count. Default: Infinity, with which no write is evictable.
+   *
+   * A key counts as its size with its value, and at least 1 KiB. A write that alone exceeds the
+   * budget fails with `RING_TOO_LARGE`. The budget of the latest evictable write holds. Keys that
+   * are written before the cluster has data format 11 are not evictable.
+   */
+  maxBytes?: number | undefined;
 }
 
 /** Selects the names that `node.partitions` returns. */

@@ -28,7 +28,10 @@ export class Transaction {
     partition: string,
     options?: TransactionScanOptions,
   ): Promise<(Omit<Item, 'revision'> & Decodable)[]>;
-  /** Sets a key. The last change of a key wins. A TTL counts from the commit. */
+  /**
+   * Sets a key. The last change of a key wins. A TTL counts from the commit, and does not make the
+   * key evictable.
+   */
   put(partition: string, key: Bytes, value: Bytes, options?: Expiry): void;
   /** Removes a key as part of the commit, if it exists. */
   delete(partition: string, key: Bytes): void;
@@ -36,7 +39,12 @@ export class Transaction {
    * Adds `by` (default: 1) to a counter, as `partition.increment` does. Concurrent increments do
    * not conflict. The commit fails with `RING_OUT_OF_BOUNDS` if the sum is outside the bounds.
    */
-  increment(partition: string, key: Bytes, by?: number | bigint, bounds?: IncrementBounds): void;
+  increment(
+    partition: string,
+    key: Bytes,
+    by?: number | bigint,
+    options?: TransactionIncrementOptions,
+  ): void;
   /**
    * Adds a condition on the key's state before this transaction's changes. If it does not hold, the
    * commit fails with `RING_CONFLICT`, and `transact` does not retry.
@@ -81,3 +89,9 @@ export interface IncrementBounds {
   min?: number | bigint | undefined;
   max?: number | bigint | undefined;
 }
+
+/**
+ * The bounds of a transaction's increment, and the expiry of a key that it creates. An expiry needs
+ * data format 11: until then, the commit fails with `RING_OLD_CLUSTER`.
+ */
+export type TransactionIncrementOptions = IncrementBounds & Omit<Expiry, 'keepTtl'>;

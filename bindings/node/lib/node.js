@@ -18,6 +18,7 @@ const { CONTENDED, Election, Lock, Semaphore } = require('./semaphore.js');
 const { Topics } = require('./topics.js');
 const { Transaction } = require('./transaction.js');
 const { Connections } = require('./transport.js');
+const { budgetOf } = require('./writes.js');
 
 const { RING_OK, RING_INVALID, RING_CLOSED, RING_EV_CLOSED } = addon.constants;
 const { RING_OUTCOME_UNKNOWN } = addon.constants;
@@ -494,10 +495,12 @@ class RingNode extends Topics {
     );
   }
 
-  /** @param {string} name @param {unknown[]} surplus */
-  partition(name, ...surplus) {
+  /** @param {string} name @param {any[]} rest the options, or the other arguments of `map` */
+  partition(name, ...rest) {
+    const [options, ...surplus] = check.isFromIteration(rest) ? [] : rest;
     check.noSurplus('node.partition', surplus);
-    return new Partition(this.#calls, name);
+    check.writeOptions('node.partition', options, ['maxBytes']);
+    return new Partition(this.#calls, name, budgetOf(options?.maxBytes));
   }
 
   /**

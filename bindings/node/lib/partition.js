@@ -18,7 +18,7 @@ const { RING_OP_GET, RING_OP_PUT, RING_OP_DELETE, RING_OP_CAS, RING_OP_BATCH, RI
 const { RING_OP_SCAN, RING_OP_WATCH } = addon.constants;
 const { RING_REVERSE, RING_LOCAL, RING_IF_VALUE, RING_REMOVE, RING_AFTER } = addon.constants;
 const { RING_OP_TTL, RING_OP_INCREMENT, RING_OP_GET_MANY } = addon.constants;
-const { RING_OP_DELETE_RANGE, RING_OP_PARTITIONS } = addon.constants;
+const { RING_OP_DELETE_RANGE, RING_OP_PARTITIONS, RING_ARG_MAX_BYTES } = addon.constants;
 
 /** @typedef {import('./calls.js').Calls} Calls */
 /** @typedef {import('./calls.js').CallOptions} CallOptions */
@@ -112,13 +112,20 @@ const NO_EXPIRY = 'a key that is deleted cannot have `ttl`, `expiresAt`, `whileU
 /** A named, ordered map of bytes to bytes, replicated. */
 class Partition {
   #calls;
+  /**
+   * The argument that makes writes evictable. It has no effect on those without a TTL or a time.
+   * @type {import('./args.js').Arg[] | undefined}
+   */
+  #budget;
 
   /**
    * @param {Calls} calls
    * @param {string} name
+   * @param {number} [maxBytes]
    */
-  constructor(calls, name) {
+  constructor(calls, name, maxBytes) {
     this.#calls = calls;
+    if (maxBytes !== undefined) this.#budget = [[RING_ARG_MAX_BYTES, maxBytes]];
     this.name = check.name('name', name);
   }
 
@@ -178,7 +185,7 @@ class Partition {
       this.name,
       check.bytes('key', key),
       check.bytes('value', value),
-      expiry && flattenExpiry(expiry),
+      expiry && flattenExpiry(expiry, this.#budget),
     );
   }
 
@@ -195,7 +202,7 @@ class Partition {
     const amount = check.int64('by', by);
     const expiry = expiryOf({ ttl, expiresAt, whileUp });
     const operation = { op: RING_OP_INCREMENT, flags: (expiry?.flags ?? 0) << 16, read: sumOf };
-    const [name, more] = [this.name, { amount, ...flattenExpiry(expiry) }];
+    const [name, more] = [this.name, { amount, ...flattenExpiry(expiry, this.#budget) }];
     const sum = await this.#calls.run(operation, rest, name, check.bytes('key', key), '', more);
     // An error would hide that the increment has taken effect.
     return typeof by === 'number' && Number.isSafeInteger(Number(sum)) ? Number(sum) : sum;
@@ -243,7 +250,7 @@ class Partition {
   async compareAndSet(key, expect, value, options) {
     const expiry = expiryOf(options);
     if (expiry && value === undefined) throw check.invalid(`options: ${NO_EXPIRY}`);
-    const more = { ...check.expectation(expect), ...flattenExpiry(expiry) };
+    const more = { ...check.expectation(expect), ...flattenExpiry(expiry, this.#budget) };
     const flags =
       (more.compare === undefined ? 0 : RING_IF_VALUE) | (value === undefined ? RING_REMOVE : 0);
     const operation = { ...CAS, flags: flags | ((expiry?.flags ?? 0) << 16) };
@@ -272,7 +279,7 @@ class Partition {
       if (change.type === 'delete') return [key, undefined];
       throw check.wrong(`${field}.type`, "'put' or 'delete'", /** @type {any} */ (change).type);
     });
-    const more = { changes: flat, writes: flattenWrites(expiries) };
+    const more = { changes: flat, writes: flattenWrites(expiries), args: this.#budget };
     return this.#calls.run(BATCH, options, this.name, undefined, undefined, more);
   }
 

@@ -219,15 +219,17 @@ class Transaction {
   }
 
   /**
-   * Adds to a counter. The shard computes the sum, so concurrent increments do not conflict.
+   * Adds to a counter. The shard computes the sum, so concurrent increments do not conflict. An
+   * expiry applies only to a new key.
    * @param {string} partition
    * @param {Bytes} key
    * @param {number | bigint} [by]
-   * @param {import('../index.js').IncrementBounds} [options]
+   * @param {import('../index.js').TransactionIncrementOptions} [options]
    */
   increment(partition, key, by = 1, options = undefined) {
-    const { min, max } = check.options(options, ['min', 'max']);
+    const { min, max } = check.options(options, ['min', 'max', 'ttl', 'expiresAt', 'whileUp']);
     const step = this.#step(RING_STEP_INCREMENT, partition, key);
+    step.write = expiryOf(options);
     step.args = [
       [RING_ARG_AMOUNT, check.int64('by', by)],
       [RING_ARG_MIN, min === undefined ? min : check.int64('min', min)],

@@ -51,6 +51,17 @@ function expiryOf(options, path = '') {
 }
 
 /**
+ * Checks the budget of a partition's evictable keys.
+ * @param {any} maxBytes
+ * @returns {number | undefined} undefined if there is no budget
+ */
+function budgetOf(maxBytes) {
+  if (maxBytes === undefined || maxBytes === Infinity) return undefined;
+  if (Number.isSafeInteger(maxBytes) && maxBytes > 0) return maxBytes;
+  throw check.wrong('maxBytes', 'a number of bytes above 0, or Infinity', maxBytes);
+}
+
+/**
  * Checks the headers and the due time of a record.
  * @param {import('../index.js').RecordOptions | undefined} options
  * @returns {Write | undefined} undefined if no headers, `delay` or `at` are given
@@ -104,10 +115,11 @@ function timeOf(field, given, relative) {
 /**
  * Encodes the time at which the key of a single write expires. Its flags belong to the operation.
  * @param {Write | undefined} expiry
+ * @param {import('./args.js').Arg[] | undefined} args the tagged arguments of the operation
  * @returns {import('./calls.js').More}
  */
-function flattenExpiry(expiry) {
-  return expiry?.at ? { writes: flattenWrites([expiry]) } : { lease: expiry?.ttl };
+function flattenExpiry(expiry, args) {
+  return expiry?.at ? { writes: flattenWrites([expiry]), args } : { lease: expiry?.ttl, args };
 }
 
 /**
@@ -144,6 +156,7 @@ function flattenLogs(given) {
 
 exports.DELIVERY = DELIVERY;
 exports.EXPIRY = EXPIRY;
+exports.budgetOf = budgetOf;
 exports.dedupeOf = dedupeOf;
 exports.deliveryOf = deliveryOf;
 exports.expiryOf = expiryOf;

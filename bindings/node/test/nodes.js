@@ -12,7 +12,7 @@ const timers = require('node:timers/promises');
 const { open, RingError } = require('../index.js');
 
 /** @typedef {import('node:test').TestContext} TestContext */
-/** @typedef {import('../index.js').Options} Options */
+/** @typedef {import('../index.js').OpenOptions} Options */
 
 /** The options of a test that needs /proc, `LD_PRELOAD` or `LD_LIBRARY_PATH`. */
 const LINUX = { skip: process.platform !== 'linux' && 'needs Linux' };
@@ -131,6 +131,14 @@ async function persist(call) {
 }
 
 /**
+ * Returns the keys of a partition, as text.
+ * @param {import('../index.js').Partition} partition
+ */
+async function keysOf(partition) {
+  return (await partition.scan().toArray()).map(({ key }) => String(key));
+}
+
+/**
  * Collects the package's warnings during a test.
  * @param {TestContext} t
  * @returns {() => string[]} a function that returns the warnings since its previous call
@@ -146,6 +154,7 @@ function warnings(t) {
 
 exports.LINUX = LINUX;
 exports.findBuilt = findBuilt;
+exports.keysOf = keysOf;
 exports.makeFolder = makeFolder;
 exports.neighbours = neighbours;
 exports.lonely = lonely;

@@ -213,3 +213,27 @@ test('an increment that fails names its key', async () => {
   const key = Buffer.from('pens');
   await assert.rejects(sale, { code: 'RING_OUT_OF_BOUNDS', partition: 'stock', key });
 });
+
+test('the expiry of an increment applies only to a key that it creates', async () => {
+  const hour = 3_600_000;
+  const quotas = node.partition('quotas');
+  await quotas.put('old', '1');
+  const count = (/** @type {number} */ hours) =>
+    node.transact((it) => {
+      it.increment('quotas', 'ttl', 1, { max: 2, ttl: hours * hour });
+      it.increment('quotas', 'time', 1, { expiresAt: Date.now() + hours * hour });
+      it.increment('quotas', 'up', 1, { whileUp: true });
+      it.increment('quotas', 'old', 1, { ttl: hour });
+    });
+  await count(2);
+  await count(5);
+  await assert.rejects(count(5), { code: 'RING_OUT_OF_BOUNDS' });
+  const lives = await Promise.all(['ttl', 'time', 'up', 'old'].map((key) => quotas.ttl(key)));
+  const hours = lives.map((life) => (life?.whileUp ? 'up' : Math.round(Number(life?.left) / hour)));
+  assert.deepEqual([hours, await stored('quotas', 'ttl')], [[2, 2, 'up', Infinity], '2']);
+
+  const refuse = (/** @type {object} */ options) => () =>
+    node.transaction().increment('quotas', 'k', 1, options);
+  assert.throws(refuse({ keepTtl: true }), /options.keepTtl: unknown/);
+  assert.throws(refuse({ ttl: 1, whileUp: true }), /ttl: cannot be combined/);
+});

@@ -410,8 +410,8 @@ test('a new cluster has the format that members of the previous release can join
   const node = await new Opener({}).resume(t.signal);
   t.after(() => node.close());
   await node.partition('p').put('k', 'v');
-  assert.match(await node.metrics(), /^ring_format 8$/m);
+  assert.match(await node.metrics(), /^ring_format 9$/m);
 
-  await node.finalizeUpgrade(9);
+  await node.finalizeUpgrade(11);
   assert.match(await node.metrics(), /^ring_format 9$/m);
 });

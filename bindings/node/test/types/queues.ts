@@ -22,7 +22,10 @@ export async function queues(node: RingNode, key: string | undefined): Promise<u
 }
 
 export async function keys(node: RingNode): Promise<unknown[]> {
-  const partition = node.partition('p');
+  const partition = node.partition('p', { maxBytes: 256 << 20 });
+  node.transaction().increment('p', 'n', 1, { max: 5, ttl: 1000 });
+  // @ts-expect-error: an increment always keeps the expiry
+  node.transaction().increment('p', 'n', 1, { keepTtl: true });
   const small: number = await partition.increment('n');
   const large: bigint = await partition.increment('n', 1n);
   await partition.batch([{ type: 'put', key: 'k', value: 'v', keepTtl: true }]);
