@@ -1,6 +1,7 @@
 // @ts-check
 'use strict';
-// A store for express-rate-limit. A client's window is a counter that expires.
+// A store for express-rate-limit. A client's window is a counter with a TTL, so that only the
+// shard's clock times it.
 //
 // Every hit is counted in the cluster. A process cannot remember that a client is over its limit,
 // because a decrement or a `limit` function may admit that client again.
@@ -10,7 +11,7 @@
 
 const check = require('../lib/check.js');
 const { keyOf } = require('../lib/once.js');
-const { expiryAfter, numberOf, ttlOf } = require('./lifetime.js');
+const { numberOf, relativeExpiry } = require('./lifetime.js');
 const { Source, isNode } = require('./source.js');
 const { encodeText } = require('./text.js');
 
@@ -73,18 +74,8 @@ class RingStore {
     const node = await this.#source.node();
     this.#refuseSharing(node);
     const counters = node.partition(this.prefix);
-    const expiresAt = expiryAfter(window);
-    let totalHits = await counters.increment(counter, 1, { expiresAt });
-    let lifetime = await counters.ttl(counter);
-
-    if (totalHits === 1 && (!lifetime || Date.now() >= expiresAt)) {
-      // A failover has delayed the hit beyond its own window, so its counter expired at once. All
-      // such hits would count as the first. A `ttl` begins only when the write is applied.
-      totalHits = await counters.increment(counter, 1, { ttl: ttlOf(window) });
-      lifetime = await counters.ttl(counter);
-    }
-
-    const resetTime = endOf(lifetime);
+    const totalHits = await counters.increment(counter, 1, relativeExpiry(window));
+    const resetTime = endOf(await counters.ttl(counter));
     this.#ends.delete(client);
     this.#ends.set(client, resetTime.getTime());
     if (this.#ends.size > ENDS_MAX) this.#ends.delete(String(this.#ends.keys().next().value));

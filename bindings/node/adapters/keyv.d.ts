@@ -11,11 +11,16 @@ import type { NodeSource } from './types.js';
 export interface RingStoreOptions {
   /** The start of the partition's name, which the namespace completes. Default: `keyv:`. */
   prefix?: string | undefined;
+  /**
+   * The budget of the namespace's entries that have a TTL. Beyond it, those that were written
+   * longest ago are evicted. With Infinity, no new entry is evictable. Default: 256 MiB.
+   */
+  maxBytes?: number | undefined;
 }
 
 /**
  * Stores a namespace of Keyv in a partition. Each `Keyv` needs its own store, and makes the calls.
- * Nothing is evicted, so give entries a TTL. Calls with many keys are split, and are not atomic.
+ * Only entries with a TTL are evicted. Calls with many keys are split, and are not atomic.
  *
  * Keyv 5 and 6 declare different results for some methods, which therefore have the type `any`.
  */
@@ -29,9 +34,12 @@ export class RingStore extends EventEmitter<{ [event: string | symbol]: any[] }>
   get(key: string): Promise<any>;
   /** Returns the serialized values, in the order of the keys. */
   getMany(keys: string[]): Promise<any[]>;
-  /** Stores a serialized value, for `ttl` milliseconds if that is given. */
+  /**
+   * Stores a serialized value, for `ttl` milliseconds if that is given. A value that is too large
+   * removes the old one. The call then returns false, or without `ttl` rejects.
+   */
   set(key: string, value: unknown, ttl?: number | string): Promise<boolean>;
-  /** Stores several values, and returns `true` for each. */
+  /** Stores several values, and returns the result of `set` for each. */
   setMany(entries: { key: string; value: unknown; ttl?: number | undefined }[]): Promise<any>;
   /** Returns whether a key exists. */
   has(key: string): Promise<boolean>;

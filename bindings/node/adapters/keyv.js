@@ -1,18 +1,22 @@
 // @ts-check
 'use strict';
-// A store for Keyv. A namespace is a partition.
+// A store for Keyv. A namespace is a partition, whose keys with a TTL are evictable.
 //
 // The store has the interface of Keyv 5, with relative TTLs, which Keyv 6 also accepts.
 
 const { EventEmitter } = require('node:events');
 const check = require('../lib/check.js');
+const { warnOnce } = require('../lib/warn.js');
+const { budgetOf } = require('../lib/writes.js');
 const { expiryAfter, numberOf } = require('./lifetime.js');
 const { Source } = require('./source.js');
 const { decodeText, encodeText } = require('./text.js');
 
 /** @typedef {import('../index.js').Partition} Partition */
 /** @typedef {{ key: string, value: unknown, ttl?: number | string }} Entry */
+/** @typedef {ReturnType<typeof toPut>} Put */
 
+const DEFAULT_MAX_BYTES = 256 << 20;
 /** The size of the parts of a call with many keys, well within the limits of a node. */
 const PART_KEYS_MAX = 1024;
 const PART_BYTES_MAX = 4 << 20;
@@ -22,6 +26,7 @@ class RingStore extends EventEmitter {
   opts = { dialect: 'redis' };
   #source;
   #prefix;
+  #maxBytes;
   /** @type {string | undefined} */
   #namespace;
   /** The number of instances of Keyv 6 that have taken this store. */
@@ -34,8 +39,10 @@ class RingStore extends EventEmitter {
   constructor(source, options) {
     super();
     this.#source = new Source(source);
-    const { prefix = 'keyv:' } = check.options(options, ['prefix']);
+    const given = check.options(options, ['prefix', 'maxBytes']);
+    const { prefix = 'keyv:', maxBytes = DEFAULT_MAX_BYTES } = given;
     this.#prefix = check.name('prefix', prefix);
+    this.#maxBytes = budgetOf(maxBytes);
   }
 
   /** Only Keyv 6 reads this, when it takes a store. It expects other results than Keyv 5. */
@@ -76,17 +83,17 @@ class RingStore extends EventEmitter {
   /** @param {string} key @param {unknown} value @param {number | string} [ttl] */
   async set(key, value, ttl) {
     const put = toPut({ key, value, ttl });
-    await (await this.#partition()).put(put.key, put.value, { expiresAt: put.expiresAt });
-    return true;
+    const [isStored] = await write(await this.#partition(), [put]);
+    return isStored;
   }
 
   /** @param {Entry[]} entries */
   async setMany(entries) {
-    const sizeOf = (/** @type {ReturnType<typeof toPut>} */ { key, value }) =>
+    const sizeOf = (/** @type {Put} */ { key, value }) =>
       Buffer.byteLength(key) + Buffer.byteLength(value);
     const parts = split(entries.map(toPut), sizeOf);
     const partition = await this.#partition();
-    return inParts(parts, (part) => partition.batch(part).then(() => part.map(() => true)));
+    return inParts(parts, (part) => write(partition, part));
   }
 
   /** @param {string} key */
@@ -143,7 +150,7 @@ class RingStore extends EventEmitter {
 
   async #partition() {
     const name = check.name('prefix and namespace', this.#prefix + (this.namespace ?? ''));
-    return (await this.#source.node()).partition(name);
+    return (await this.#source.node()).partition(name, { maxBytes: this.#maxBytes });
   }
 }
 
@@ -175,9 +182,40 @@ async function read(partition, keys) {
     return all.map((found) => found && decodeText(found.value));
   } catch (error) {
     if (Object(error).code !== 'RING_TOO_LARGE' || keys.length === 1) throw error;
-    const half = keys.length >> 1;
-    return inParts([keys.slice(0, half), keys.slice(half)], (part) => read(partition, part));
+    return inParts(halve(keys), (part) => read(partition, part));
   }
+}
+
+/**
+ * Writes keys, in halves if they are too large. Deletes the key of a value that alone is too large,
+ * because its old value is stale.
+ * @param {Partition} partition
+ * @param {Put[]} puts
+ * @returns {Promise<boolean[]>} whether each value was stored
+ */
+async function write(partition, puts) {
+  const [{ key, value, expiresAt }] = puts;
+  try {
+    await (puts.length === 1 ? partition.put(key, value, { expiresAt }) : partition.batch(puts));
+    return puts.map(() => true);
+  } catch (error) {
+    // The first code is for the budget, and the second for the node's limits. If the key is at
+    // fault, the deletion fails too.
+    if (!['RING_TOO_LARGE', 'RING_INVALID'].includes(Object(error).code)) throw error;
+    if (puts.length > 1) return inParts(halve(puts), (part) => write(partition, part));
+    await partition.delete(key);
+    // A value without a TTL may be lasting data, whose loss is an error.
+    if (expiresAt === undefined) throw error;
+    const cause = "it exceeds the store's `maxBytes` or the node's `limits.valueBytes`";
+    warnOnce(`a value was not cached in "${partition.name}": ${cause}`);
+    return [false];
+  }
+}
+
+/** @template T @param {T[]} items */
+function halve(items) {
+  const half = items.length >> 1;
+  return [items.slice(0, half), items.slice(half)];
 }
 
 /**

@@ -27,6 +27,17 @@ function ttlOf(lifetime) {
   return Math.min(lifetime, TTL_MAX);
 }
 
+/**
+ * Returns an expiry that does not depend on this process's clock, unless the lifetime is too long
+ * for a `ttl`.
+ * @param {number} lifetime in milliseconds
+ * @returns {{ ttl: number } | { expiresAt: number }}
+ */
+function relativeExpiry(lifetime) {
+  return lifetime <= TTL_MAX ? { ttl: lifetime } : { expiresAt: expiryAfter(lifetime) };
+}
+
 exports.expiryAfter = expiryAfter;
 exports.numberOf = numberOf;
+exports.relativeExpiry = relativeExpiry;
 exports.ttlOf = ttlOf;

@@ -51,6 +51,9 @@ class Source {
     } else if (typeof given === 'object' && given !== null && !Array.isArray(given)) {
       if (isNode(given.client))
         throw check.invalid('source: pass the node as the first argument, not as `client`');
+      // A handle would pass for options with a `name`, and a new cluster would be opened.
+      if (typeof given.compareAndSet === 'function')
+        throw check.invalid('source: pass the node, not a partition; `prefix` names the partition');
       keyOf(given); // validates the options
       this.#options = { ...given };
     } else {

@@ -82,6 +82,20 @@ test('a window begins with its first hit, and a decrement creates none', async (
   assert.equal(await store.get('alan'), undefined);
 });
 
+for (const hours of [-2, -0.5, 0.5, 2])
+  test(`a worker's clock that is off by ${hours} h does not change a window`, async (t) => {
+    const node = await openOne(t);
+    const store = storeOn(node);
+    t.mock.method(Date, 'now', () => new Date().getTime() + hours * HOUR);
+    const hits = await Promise.all([1, 2, 3].map(() => store.increment('ada')));
+    assert.deepEqual(hits.map((hit) => hit.totalHits), [1, 2, 3]);
+    const stored = Number((await node.partition('rl:').ttl('ada'))?.left);
+    const reported = +hits[0].resetTime - Date.now();
+    assert.deepEqual([stored, reported].map((left) => Math.round(left / 60_000)), [60, 60]);
+    await store.decrement('ada');
+    assert.equal((await store.get('ada'))?.totalHits, 2);
+  });
+
 test('hits that are delayed beyond their window do not all count as the first', async (t) => {
   const store = storeOn(await openOne(t));
   // The hits read the clock two windows before the node applies them.

@@ -5,13 +5,14 @@
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
 const { RingStore } = require('../../adapters/keyv.js');
-const { openOne } = require('../nodes.js');
+const { keysOf, openOne, warnings } = require('../nodes.js');
 const { openFragile } = require('./web.js');
 
 const { RING_KEYV } = process.env;
 /** @type {typeof import('keyv')} */
 const { Keyv } = require(require.resolve('keyv', { paths: [RING_KEYV ?? __dirname] }));
 const IS_5 = 'useKeyPrefix' in Keyv.prototype;
+const HOUR = 3_600_000;
 
 /** @param {import('../../index.js').RingNode} node */
 const cacheOn = (node, namespace = 'cache') => new Keyv({ store: new RingStore(node), namespace });
@@ -98,6 +99,55 @@ test('calls with more than 12 MiB are split', async (t) => {
   await store.setMany(keys.map((key) => ({ key, value: key.repeat(4_300_000) })));
   const found = (await store.getMany(keys)).map((value) => [value[0], value.length]);
   assert.deepEqual(found, keys.map((key) => [key, 4_300_000]));
+});
+
+test('the oldest entries with a TTL are evicted, and no others', async (t) => {
+  const node = await openOne(t);
+  const cache = new Keyv({ store: new RingStore(node, { maxBytes: 2048 }) });
+  const unbounded = new Keyv({ store: new RingStore(node, { maxBytes: Infinity }) });
+  await cache.set('lasting', 'x'.repeat(4096));
+  await unbounded.set('session', 1, HOUR);
+  await cache.set('a', 1, HOUR);
+  await cache.setMany([{ key: 'b', value: 1, ttl: HOUR }, { key: 'plain', value: 1 }]);
+  await cache.set('c', 1, HOUR);
+  await cache.set('d', 1, HOUR);
+  const keys = (await entriesOf(cache)).map(([key]) => key);
+  assert.deepEqual(keys, ['c', 'd', 'lasting', 'plain', 'session']);
+});
+
+test('the default budget is 256 MiB', async (t) => {
+  const node = await openOne(t);
+  const { mock } = t.mock.method(node, 'partition');
+  await new RingStore(node).set('a', '', HOUR);
+  assert.deepEqual(mock.calls[0].arguments, ['keyv:', { maxBytes: 256 << 20 }]);
+  assert.throws(() => new RingStore(node, { maxBytes: 0 }), /^TypeError: maxBytes: expected/);
+});
+
+for (const [limit, options, limits, length] of /** @type {const} */ ([
+  ['the budget', { maxBytes: 4096 }, {}, 4096],
+  ['a lowered value limit', {}, { valueBytes: 4096 }, 4097],
+  ['the limit of all calls in flight', {}, {}, 65 << 20],
+]))
+  test(`a value above ${limit} is not cached, and removes the old one`, async (t) => {
+    const node = await openOne(t, { limits });
+    const seen = warnings(t);
+    const store = new RingStore(node, { ...options, prefix: limit });
+    const entry = (/** @type {string} */ key, value = 'small') => ({ key, value, ttl: HOUR });
+    const large = 'x'.repeat(length);
+    await store.setMany([entry('a'), entry('c')]);
+    assert.equal(await store.set('a', large, HOUR), false);
+    const results = await store.setMany([entry('b'), entry('c', large), entry('d')]);
+    assert.deepEqual(results, [true, false, true]);
+    assert.deepEqual(await keysOf(node.partition(limit)), ['b', 'd']);
+    assert.match(seen().join('\n'), /^a value was not cached in .*`maxBytes`.*$/);
+  });
+
+test('a value without a TTL that is too large is an error, and so is such a key', async (t) => {
+  const store = new RingStore(await openOne(t, { limits: { valueBytes: 4096 } }));
+  await store.set('a', 'old');
+  await assert.rejects(store.set('a', 'x'.repeat(4097)), { code: 'RING_INVALID' });
+  assert.equal(await store.has('a'), false);
+  await assert.rejects(store.set('k'.repeat(1 << 17), '', HOUR), { code: 'RING_INVALID' });
 });
 
 test('an outage is one `error` event for each call, and a miss', async (t) => {

@@ -80,6 +80,12 @@ test('an invalid source is refused', async () => {
   await assert.rejects(create(Promise.resolve({})).node(), /expected a promise of a node/);
 });
 
+test('a partition is refused, so no adapter takes over its budget', async (t) => {
+  const handle = (await openOne(t)).partition('cache', { maxBytes: 4096 });
+  assert.throws(() => new Source(handle), /^TypeError: source: pass the node, not a partition/);
+  await assert.rejects(new Source(Object(Promise.resolve(handle))).node(), /a promise of a node/);
+});
+
 test('a node in the place of a Redis client is refused with advice', async (t) => {
   const node = /** @type {any} */ (await openOne(t));
   const options = /** @type {any} */ ({ client: node, prefix: 'a' });

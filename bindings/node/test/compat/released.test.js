@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Meetings between today's modules and those of 0.7.0, which come from the repository's history.
+// Today's modules and adapters beside those of 0.7.0, which come from the repository's history.
 
 const assert = require('node:assert/strict');
 const { spawnSync } = require('node:child_process');
@@ -10,23 +10,25 @@ const os = require('node:os');
 const path = require('node:path');
 const { after, describe, test } = require('node:test');
 const { promisify } = require('node:util');
+const { openOne } = require('../nodes.js');
 const { until } = require('./processes.js');
 
 const PACKAGE = path.resolve(__dirname, '../..');
 const root = fs.mkdtempSync(path.join(os.tmpdir(), 'libring-'));
 after(() => fs.rmSync(root, { recursive: true }));
 
-const archive = spawnSync('git', ['archive', '80d95064', 'compat'], { cwd: PACKAGE });
+const archive = spawnSync('git', ['archive', '80d95064', 'compat', 'adapters'], { cwd: PACKAGE });
 const skip = archive.status !== 0 && 'the checkout lacks the commit of 0.7.0';
 if (skip && process.env.RING_SKIPS)
   fs.appendFileSync(process.env.RING_SKIPS, `meetings with 0.7.0: ${skip}\n`);
 spawnSync('tar', ['-x'], { cwd: root, input: archive.stdout });
 const index = JSON.stringify(path.join(PACKAGE, 'index.js'));
 fs.writeFileSync(path.join(root, 'index.js'), `module.exports = require(${index});`);
+fs.symlinkSync(path.join(PACKAGE, 'lib'), path.join(root, 'lib'));
 
-/** @type {(release: string, name: string) => any} */
-const load = (release, name) =>
-  require(path.join(release === 'old' ? root : PACKAGE, 'compat', name));
+/** @type {(release: string, name: string, folder?: string) => any} */
+const load = (release, name, folder = 'compat') =>
+  require(path.join(release === 'old' ? root : PACKAGE, folder, name));
 /** @type {(target: any, method: string, ...args: unknown[]) => Promise<any>} */
 const call = (target, method, ...args) => promisify(target[method]).apply(target, args);
 
@@ -96,5 +98,31 @@ describe('meetings with 0.7.0', { concurrency: 2, timeout: 120_000, skip }, () =
       ])
         assert.equal((await node.lock(name, 'late'))?.code, 'RING_TAKEN');
     });
+  }
+});
+
+test('the stores of both releases share data, through a finalization', { skip }, async (t) => {
+  const node = await openOne(t, { previousFormat: true });
+  const hour = 3_600_000;
+  const releases = ['old', 'new'].map((release) => {
+    const [cache, sessions, limiter] = ['keyv', 'express-session', 'express-rate-limit'].map(
+      (name) => new (load(release, name, 'adapters').RingStore)(node),
+    );
+    limiter.init({ windowMs: hour });
+    return { cache, sessions, limiter };
+  });
+  let hits = 0;
+  for (const format of [9, 11]) {
+    await node.finalizeUpgrade(format);
+    for (const [writer, reader] of [releases, releases.toReversed()]) {
+      const id = `id${hits}`;
+      await writer.cache.set('page', id, hour);
+      await writer.sessions.set(id, { user: 'ada' });
+      await writer.limiter.increment(id);
+      assert.equal(await reader.cache.get('page'), id);
+      assert.deepEqual(await reader.sessions.get(id), { user: 'ada' });
+      assert.equal((await reader.limiter.increment(id)).totalHits, 2);
+      assert.equal((await reader.limiter.increment('ada')).totalHits, ++hits);
+    }
   }
 });

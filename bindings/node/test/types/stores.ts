@@ -10,7 +10,7 @@ import { open } from '../../index.js';
 
 session({ store: new SessionStore(open(), { ttl: () => 60 }), secret: 'secret' });
 rateLimit({ store: new RateStore({ data: 'ring-data', shared: true }, { prefix: 'logins' }) });
-const store: KeyvStoreAdapter = new KeyvStore({ memory: true });
+const store: KeyvStoreAdapter = new KeyvStore({ memory: true }, { maxBytes: Infinity });
 new Keyv({ store });
 
 // @ts-expect-error: a source is not a URL
