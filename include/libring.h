@@ -154,7 +154,8 @@ typedef enum libring_int_option_t {
    */
   LIBRING_MAX_AGE_MS = 27,
   /**
-   * Removes the oldest records beyond this size. For a mirror: the size at which it ends.
+   * Removes the oldest records, or evictable keys, beyond this size. For a mirror: the size at
+   * which it ends.
    */
   LIBRING_MAX_BYTES = 28,
   /**
@@ -1343,8 +1344,8 @@ struct libring_op_t *libring_op_get_many(const char *partition,
 
 /**
  * Sets a key.
- * Options: LIBRING_TTL_MS, LIBRING_EXPIRES_AT_MS, LIBRING_EPHEMERAL, LIBRING_KEEP_TTL,
- * LIBRING_TIMEOUT_MS.
+ * Options: LIBRING_TTL_MS, LIBRING_EXPIRES_AT_MS, LIBRING_EPHEMERAL, LIBRING_MAX_BYTES,
+ * LIBRING_KEEP_TTL, LIBRING_TIMEOUT_MS.
  * Result: revision; also a step.
  */
 RING_API
@@ -1362,8 +1363,8 @@ RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_delete(const char *par
 
 /**
  * Sets a key that has this revision (0: is missing), or fails with RING_CONFLICT.
- * Options: LIBRING_TTL_MS, LIBRING_EXPIRES_AT_MS, LIBRING_EPHEMERAL, LIBRING_KEEP_TTL,
- * LIBRING_TIMEOUT_MS.
+ * Options: LIBRING_TTL_MS, LIBRING_EXPIRES_AT_MS, LIBRING_EPHEMERAL, LIBRING_MAX_BYTES,
+ * LIBRING_KEEP_TTL, LIBRING_TIMEOUT_MS.
  * Result: revision.
  */
 RING_API
@@ -1375,8 +1376,8 @@ struct libring_op_t *libring_op_compare_and_set(const char *partition,
 
 /**
  * Sets a key that has the expected value.
- * Options: LIBRING_TTL_MS, LIBRING_EXPIRES_AT_MS, LIBRING_EPHEMERAL, LIBRING_KEEP_TTL,
- * LIBRING_TIMEOUT_MS.
+ * Options: LIBRING_TTL_MS, LIBRING_EXPIRES_AT_MS, LIBRING_EPHEMERAL, LIBRING_MAX_BYTES,
+ * LIBRING_KEEP_TTL, LIBRING_TIMEOUT_MS.
  * Result: revision.
  */
 RING_API
@@ -1407,7 +1408,7 @@ struct libring_op_t *libring_op_compare_value_and_delete(const char *partition,
                                                          ring_bytes_t expected);
 
 /**
- * Applies puts and deletes of one partition atomically.
+ * Applies puts and deletes of one partition atomically. Its puts share one budget.
  * Options: LIBRING_TIMEOUT_MS.
  * Result: revision.
  */
@@ -1417,9 +1418,9 @@ struct libring_op_t *libring_op_batch(struct libring_op_t *const *owned,
                                       size_t count);
 
 /**
- * Adds to a decimal counter. Bounds apply only in a transaction, and an expiry only outside.
- * Options: LIBRING_TTL_MS, LIBRING_EXPIRES_AT_MS, LIBRING_EPHEMERAL, LIBRING_MIN, LIBRING_MAX,
- * LIBRING_TIMEOUT_MS.
+ * Adds to a decimal counter. Bounds apply only in a transaction.
+ * Options: LIBRING_TTL_MS, LIBRING_EXPIRES_AT_MS, LIBRING_EPHEMERAL, LIBRING_MAX_BYTES,
+ * LIBRING_MIN, LIBRING_MAX, LIBRING_TIMEOUT_MS.
  * Result: sum, revision; also a step.
  */
 RING_API

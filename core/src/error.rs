@@ -34,6 +34,13 @@ pub enum Refused {
     },
     /// The node has halted.
     Halted,
+    /// An evictable write alone exceeds the budget of its partition.
+    OverBudget {
+        /// The size that the key and its value count as.
+        len: u64,
+        /// The budget.
+        max_bytes: u64,
+    },
 }
 
 impl fmt::Display for Refused {
@@ -64,6 +71,11 @@ impl fmt::Display for Refused {
             }
             Self::Invalid { what } => write!(f, "invalid: {what}"),
             Self::Halted => write!(f, "this member has halted; its log output says why"),
+            Self::OverBudget { len, max_bytes } => write!(
+                f,
+                "the key and its value count as {len} bytes, which exceeds the partition's budget \
+                 of {max_bytes}: make them smaller, or raise the budget"
+            ),
         }
     }
 }

@@ -91,6 +91,79 @@ static void batch(ring_node_t *node) {
   give_back(call(node, new_op(RING_OP_GET, 13, "b2", ""), RING_OK));
 }
 
+static void refused(ring_node_t *node, ring_op_t op, ring_status_t status, const char *part) {
+  ring_event_t ev;
+  ring_error_t err = {sizeof err, RING_OK, 0, ""};
+  CHECK_STATUS(ring_call(node, &op, &ev, &err), status);
+  CHECK(strstr(err.text, part));
+  give_back(ev);
+}
+
+static void expect_key(ring_node_t *node, const char *key, ring_status_t status) {
+  give_back(call(node, new_op(RING_OP_GET, 14, key, ""), status));
+}
+
+/* The budget of an operation applies to its writes with a TTL, and leaves the others. */
+static void budget_of_an_operation(ring_node_t *node) {
+  ring_arg_t budget = ring_arg(RING_ARG_MAX_BYTES, 1024);
+  ring_op_t put = new_op(RING_OP_PUT, 14, "lasting", "");
+  put.args = &budget;
+  put.n_args = 1;
+  give_back(call(node, put, RING_OK));
+
+  ring_change_t changes[] = {{RING_OP_PUT, 0, ring_text("old"), none()},
+                             {RING_OP_PUT, 0, ring_text("lasting too"), none()}};
+  ring_write_options_t options[2];
+  memset(options, 0, sizeof options);
+  options[0].ttl_ns = 3600 * SECONDS;
+  ring_op_t op = new_op(RING_OP_BATCH, 14, "", "");
+  op.changes = changes;
+  op.write_options = options;
+  op.n_changes = op.n_write_options = 2;
+  op.args = &budget;
+  op.n_args = 1;
+  give_back(call(node, op, RING_OK));
+  expect_key(node, "old", RING_OK);
+
+  put.key = ring_text("new");
+  put.lease_ns = 3600 * SECONDS;
+  give_back(call(node, put, RING_OK));
+  expect_key(node, "old", RING_NOT_FOUND);
+  expect_key(node, "lasting", RING_OK);
+  expect_key(node, "lasting too", RING_OK);
+
+  budget.number = 1023, refused(node, put, RING_TOO_LARGE, "budget of 1023");
+  budget.number = 0, refused(node, put, RING_INVALID, "at least 1");
+  budget.number = -1, refused(node, put, RING_INVALID, "negative");
+  put.op = RING_OP_DELETE;
+  put.lease_ns = 0;
+  budget.number = 1024, refused(node, put, RING_INVALID, "only with RING_OP_PUT");
+  expect_key(node, "new", RING_OK);
+}
+
+/* The budget of a step is its own, so the step must use it. */
+static void budget_of_a_step(ring_node_t *node) {
+  ring_arg_t budget = ring_arg(RING_ARG_MAX_BYTES, 1024);
+  ring_step_t step = {.kind = RING_STEP_INCREMENT, .partition = ring_text("test")};
+  step.key = ring_text("hits");
+  ring_write_options_t options = {.flags = RING_KEEP_TTL};
+  ring_op_t op = ring_op(RING_OP_TRANSACT);
+  op.steps = &step;
+  op.write_options = &options;
+  op.n_steps = op.n_write_options = 1;
+  refused(node, op, RING_INVALID, "RING_KEEP_TTL");
+  op.args = &budget;
+  op.n_args = 1;
+  options.flags = 0, refused(node, op, RING_INVALID, "only with a TTL");
+  step.kind = RING_STEP_DELETE, refused(node, op, RING_INVALID, "takes no such argument");
+  step.kind = RING_STEP_INCREMENT;
+  options.at_ms = 1700000000, refused(node, op, RING_INVALID, "before 1973");
+  options.at_ms = 4102444800000;
+  give_back(call(node, op, RING_OK));
+  expect_key(node, "hits", RING_OK);
+  expect_key(node, "new", RING_NOT_FOUND);
+}
+
 /* Scans more than a page of keys: forwards, backwards, and with a limit. */
 static void scan(ring_node_t *node, ring_cq_t *cq) {
   enum { N = 2500 };
@@ -174,6 +247,8 @@ int main(int argc, char **argv) {
       keys(node);
       ring(node);
       batch(node);
+      budget_of_an_operation(node);
+      budget_of_a_step(node);
       packed(node, cq);
       scan(node, cq);
     } else {

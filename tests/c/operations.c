@@ -632,6 +632,22 @@ static void counter(void) {
   must(succeed(on_key(RING_OP_TTL, "sold", "")) != UINT64_MAX, "the counter has a TTL");
 }
 
+/* A cache with room for two small keys, which count as 1 KiB each. The oldest key is evicted. */
+static void cache(void) {
+  const char *pages[] = {"/home", "/shop", "/about"};
+  ring_arg_t budget = ring_arg(RING_ARG_MAX_BYTES, 2048);
+  for (size_t i = 0; i < 3; i++) {
+    ring_op_t op = on_key(RING_OP_PUT, pages[i], "<html>");
+    op.lease_ns = 3600 * 1000000000LL;
+    op.args = &budget;
+    op.n_args = 1;
+    succeed(op);
+  }
+  ring_event_t done = call(on_key(RING_OP_GET, "/home", NULL));
+  must(done.status == RING_NOT_FOUND, "the oldest page is evicted");
+  release(done);
+}
+
 /* A copy of a range in memory. Its reads are direct functions. */
 static void mirror(void) {
   ring_mirror_t *fruit;
@@ -719,6 +735,7 @@ int main(void) {
   job_results();
   recurring_job();
   counter();
+  cache();
   many_keys();
   mirror();
   replication();

@@ -133,7 +133,7 @@ static void wrong_expiries_are_refused(void) {
   ring_write_options_t ttl = {.ttl_ns = SECONDS}, delay = {.delay_ns = SECONDS};
   ring_change_t change = {RING_OP_DELETE, 0, ring_text("k"), none()};
   op = new_op(RING_OP_BATCH, 0, "", ""), op.changes = &change, op.n_changes = 1;
-  refused(with(op, &ttl, 1), "only a put or a record");
+  refused(with(op, &ttl, 1), "only a put, an increment or a record");
   change.op = RING_OP_PUT, refused(with(op, &delay, 1), "no due time");
   ring_step_t step = ring_step(RING_STEP_EXPECT, op.partition, change.key);
   op = ring_op(RING_OP_TRANSACT), op.steps = &step, op.n_steps = 1;

@@ -126,6 +126,14 @@ static void wrong_options_are_refused(ring_node_t *node) {
   libring_op_t *op = with_int(put("refused", ""), LIBRING_TTL_MS, 60000);
   REFUSED(node, with_int(op, LIBRING_EPHEMERAL, 1), "not both");
 
+  REFUSED(node, with_int(put("refused", ""), LIBRING_MAX_BYTES, 4096), "needs LIBRING_TTL_MS");
+  op = with_int(put("refused", ""), LIBRING_TTL_MS, 60000);
+  REFUSED(node, with_int(op, LIBRING_MAX_BYTES, 0), "LIBRING_MAX_BYTES must be at least 1");
+  libring_op_t *page = with_int(put("refused", ""), LIBRING_MAX_BYTES, 4096);
+  libring_op_t *mixed[] = {with_int(put("session", ""), LIBRING_TTL_MS, 60000),
+                           with_int(page, LIBRING_TTL_MS, 60000)};
+  REFUSED(node, libring_op_batch(mixed, COUNT(mixed)), "differ in LIBRING_MAX_BYTES");
+
   op = put("refused", "");
   libring_set_header(op, "name", none());
   libring_set_int(op, LIBRING_LIMIT, 1);

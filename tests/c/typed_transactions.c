@@ -67,6 +67,24 @@ static void a_refused_or_failed_step_commits_nothing(ring_node_t *node, commit_t
   }
 }
 
+static libring_op_t *evictable(libring_op_t *op, int64_t max_bytes) {
+  return with_int(with_int(op, LIBRING_TTL_MS, 600000), LIBRING_MAX_BYTES, max_bytes);
+}
+
+static void a_step_has_an_expiry_and_a_budget(ring_node_t *node, commit_t *commit) {
+  ring_error_t err;
+  libring_op_t *step = evictable(libring_op_increment("test", ring_text("hits"), 1), 1024);
+  CHECK_ERROR(commit(node, "lasting", step, &err), err, RING_OK, "");
+  libring_result_t *expiry = CALL(node, libring_op_ttl("test", ring_text("hits")));
+  CHECK(expiry->ttl_ms > 0 && expiry->ttl_ms <= 600000);
+  libring_result_free(expiry);
+
+  step = evictable(put("page", ""), 1023);
+  CHECK_ERROR(commit(node, "lasting", step, &err), err, RING_TOO_LARGE, "budget");
+  CHECK_ERROR(commit(node, "other", evictable(put("page", ""), 1024), &err), err, RING_OK, "");
+  CHECK(is_missing(node, "hits") && has_value(node, "lasting", "written"));
+}
+
 static void a_lease_fences_a_commit(ring_node_t *node, commit_t *commit) {
   ring_error_t err;
   RUN(node, libring_op_clear("test"));
@@ -194,6 +212,7 @@ int main(void) {
     a_refused_or_failed_step_commits_nothing(node, commits[i]);
     only_a_commit_completes_a_job(node, commits[i]);
     a_lease_fences_a_commit(node, commits[i]);
+    a_step_has_an_expiry_and_a_budget(node, commits[i]);
   }
   any_status_of_the_body_aborts(node);
   a_body_reads_its_own_writes(node);

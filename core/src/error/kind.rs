@@ -57,7 +57,7 @@ pub enum ErrorKind {
     Overflow,
     /// The sum of an increment is outside its bounds.
     OutOfBounds,
-    /// The requested values, or a mirror, exceed their size limit.
+    /// The requested values, an evictable write or a mirror exceed their size limit.
     TooLarge,
     /// A scan has lost its snapshot.
     Interrupted,

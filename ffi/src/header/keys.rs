@@ -9,18 +9,18 @@ use super::types::ring_pair_t;
 #[repr(C)]
 #[derive(Clone, Copy, Default)]
 pub struct ring_write_options_t {
-    /// For a put: RING_WHILE_UP or RING_KEEP_TTL. For a record: RING_DELAYED.
+    /// For a put: RING_WHILE_UP or RING_KEEP_TTL. For an increment: RING_WHILE_UP. For a record:
+    /// RING_DELAYED.
     pub flags: u32,
     /// Must be 0.
     pub reserved: u32,
-    /// For a put: the key's TTL; 0: none.
+    /// For a put or an increment: the key's TTL; 0: none.
     pub ttl_ns: i64,
     /// For a record: the delay after which the record is appended, at most 10 years. The delay is
     /// rounded up to milliseconds. 0: the record is not scheduled, unless RING_DELAYED is set.
     pub delay_ns: i64,
-    /// A time in milliseconds since 1970, by the clock of the shard's leader; 0: none. A put's key
-    /// expires then, and can have no other expiry. A record is scheduled for then, and can have no
-    /// delay.
+    /// A time in milliseconds since 1970, by the clock of the shard's leader; 0: none. A key expires
+    /// then, and can have no other expiry. A record is scheduled for then, and can have no delay.
     pub at_ms: u64,
     /// For a record: its headers, at most 8 KiB. Names are UTF-8, distinct and not empty.
     pub headers: *const ring_pair_t,

@@ -124,7 +124,7 @@ pub const RING_NOT_INTEGER: ring_status_t = -40;
 /// The sum does not fit in a signed 64-bit integer. Nothing happened.
 pub const RING_OVERFLOW: ring_status_t = -41;
 /// The requested values are too large for one response: get fewer keys. Or a mirror has outgrown
-/// its maximum size.
+/// its maximum size. Or an evictable write exceeds its partition's budget, and nothing happened.
 pub const RING_TOO_LARGE: ring_status_t = -42;
 /// The sum of an increment is outside its bounds. Nothing happened.
 pub const RING_OUT_OF_BOUNDS: ring_status_t = -43;

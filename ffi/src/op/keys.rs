@@ -10,9 +10,11 @@ use ring_core::ids::len_u64;
 use ring_core::shard::kv::query::MANY_KEYS_MAX;
 use ring_core::time::nanos;
 
-use super::options::WriteOptions;
+use super::args::Args;
+use super::options::{Budget, WriteOptions};
 use crate::error::Fault;
 use crate::header::keys::{RING_OP_DELETE_RANGE, RING_OP_GET_MANY, RING_OP_INCREMENT, RING_OP_TTL};
+use crate::header::mirror::RING_ARG_MAX_BYTES;
 use crate::header::status;
 use crate::header::types::{
     RING_IF_VALUE, RING_OP_BATCH, RING_OP_CAS, RING_OP_DELETE, RING_OP_PUT, RING_REMOVE, ring_op_t,
@@ -24,12 +26,16 @@ use crate::sys::raw;
 ///
 /// # Safety
 /// Every view and array in `op` is readable, as is every view in those arrays.
-pub(crate) unsafe fn read(op: &ring_op_t) -> Result<Action, Fault> {
+pub(crate) unsafe fn read(op: &ring_op_t, args: &Args<'_>) -> Result<Action, Fault> {
     // SAFETY: it reads only the caller's views, which are readable.
     let copy = |view, what| unsafe { raw::bytes(view, what) }.map(Bytes::copy_from_slice);
     let (key, value) = (|| copy(op.key, "key"), || copy(op.value, "value"));
-    // SAFETY: the caller passes readable views and arrays in `op`.
-    let expiry = |ttl_ns| unsafe { WriteOptions::read(op, 1) }?.of_single(op, ttl_ns);
+    let budget = Budget::new(args.number(RING_ARG_MAX_BYTES))?;
+    let expiry = |ttl_ns| {
+        // SAFETY: the caller passes readable views and arrays in `op`.
+        let options = unsafe { WriteOptions::read(op, 1) }?;
+        options.of_single(op, ttl_ns).map(|expiry| budget.apply(expiry))
+    };
     Ok(match op.op {
         RING_OP_PUT => put_action(key()?, value()?, expiry(op.lease_ns)?),
         RING_OP_DELETE => Action::Delete { key: key()? },
@@ -48,7 +54,7 @@ pub(crate) unsafe fn read(op: &ring_op_t) -> Result<Action, Fault> {
             }
         }
         // SAFETY: the caller passes readable views and arrays in `op`.
-        RING_OP_BATCH => batch(unsafe { read_changes(op)? }),
+        RING_OP_BATCH => batch(unsafe { read_changes(op, budget)? }),
         RING_OP_TTL => Action::Key(KeyAction::Ttl { key: key()? }),
         RING_OP_INCREMENT => {
             let expiry = expiry(op.lease_ns)?;
@@ -123,7 +129,7 @@ fn write(command: KeyCommand<Bytes>) -> Action {
 
 /// # Safety
 /// As for [`read`].
-unsafe fn read_changes(op: &ring_op_t) -> Result<Vec<Write<Bytes>>, Fault> {
+unsafe fn read_changes(op: &ring_op_t, budget: Budget) -> Result<Vec<Write<Bytes>>, Fault> {
     // SAFETY: the caller guarantees that the array is readable.
     let changes = unsafe { raw::array(op.changes, op.n_changes, CHANGES_MAX, "changes")? };
     // SAFETY: the caller passes readable views and arrays in `op`.
@@ -135,7 +141,7 @@ unsafe fn read_changes(op: &ring_op_t) -> Result<Vec<Write<Bytes>>, Fault> {
         match u16::try_from(change.op) {
             Ok(RING_OP_PUT) => {
                 let value = copy(change.value, "a change's value")?;
-                Ok(Write::Put { key, value, expiry: options.of_put(place)? })
+                Ok(Write::Put { key, value, expiry: budget.apply(options.of_put(place)?) })
             }
             Ok(RING_OP_DELETE) => options.check_none(place).map(|()| Write::Delete { key }),
             _ => Err(Fault::invalid(format!("a change has the unknown op {}", change.op))),

@@ -376,7 +376,7 @@ unsafe fn read_command(op: &ring_op_t, args: Args<'_>) -> Result<Command, Fault>
         RING_OP_GET => Action::Get { key: copy(op.key, "key")?, consistency },
         RING_OP_PUT..=RING_OP_BATCH | RING_OP_TTL..=RING_OP_GET_MANY => {
             // SAFETY: the caller passes readable views and arrays in `op`.
-            unsafe { keys::read(op)? }
+            unsafe { keys::read(op, &args)? }
         }
         RING_OP_DELETE_RANGE => {
             let (from, to) = range(op.flags, copy(op.key, "key")?, copy(op.value, "value")?)?;

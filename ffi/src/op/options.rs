@@ -39,11 +39,11 @@ impl WriteOptions<'_> {
         Ok(Self(all))
     }
 
-    /// The expiry of the put at index `place`.
+    /// The expiry of the put or increment at index `place`.
     pub(crate) fn of_put(self, place: usize) -> Result<Expiry, Fault> {
         let Some(options) = self.at(place) else { return Ok(Expiry::Never) };
         if has_record_options(options) {
-            return Err(Fault::invalid("write_options: a put has no headers and no due time"));
+            return Err(Fault::invalid("write_options: a key has no headers and no due time"));
         }
         match (expiry(options.flags, options.ttl_ns)?, options.at_ms) {
             (expiry, 0) => Ok(expiry),
@@ -84,19 +84,47 @@ impl WriteOptions<'_> {
         Ok((Headers::new(pairs).map_err(Error::Refused)?, due))
     }
 
-    /// Fails if the element at index `place` has options. Only puts and records may have them.
+    /// Fails if the element at index `place` has options.
     pub(crate) fn check_none(self, place: usize) -> Result<(), Fault> {
         if self
             .at(place)
             .is_some_and(|it| has_key_options(it) || has_record_options(it) || it.at_ms != 0)
         {
-            return Err(Fault::invalid("write_options: only a put or a record has options"));
+            return Err(Fault::invalid(
+                "write_options: only a put, an increment or a record has options",
+            ));
         }
         Ok(())
     }
 
     fn at(&self, place: usize) -> Option<&ring_write_options_t> {
         self.0.get(place).or(self.0.first())
+    }
+}
+
+/// The value of RING_ARG_MAX_BYTES for a write, if it is given.
+#[derive(Clone, Copy)]
+pub(crate) struct Budget(Option<u64>);
+
+impl Budget {
+    pub(crate) fn new(argument: Option<i64>) -> Result<Self, Fault> {
+        match argument {
+            Some(..1) => Err(Fault::invalid("RING_ARG_MAX_BYTES: a budget must be at least 1")),
+            given => Ok(Self(given.map(i64::unsigned_abs))),
+        }
+    }
+
+    /// Makes a TTL or a time evictable, and leaves any other expiry as it is.
+    pub(crate) fn apply(self, expiry: Expiry) -> Expiry {
+        self.0.map_or(expiry, |max_bytes| expiry.evictable(max_bytes))
+    }
+
+    /// Like [`Self::apply`], for a step. Its budget is its own, and so must have an effect.
+    pub(crate) fn apply_to_step(self, expiry: Expiry) -> Result<Expiry, Fault> {
+        if self.0.is_some() && !matches!(expiry, Expiry::After(_) | Expiry::At(_)) {
+            return Err(Fault::invalid("RING_ARG_MAX_BYTES: only with a TTL or `at_ms`"));
+        }
+        Ok(self.apply(expiry))
     }
 }
 

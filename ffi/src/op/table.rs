@@ -145,6 +145,7 @@ macro_rules! row {
 }
 
 const BY_ANY: u32 = RING_BY_AGE | RING_BY_BYTES | RING_BY_COUNT;
+const BUDGET: &[u32] = &[RING_ARG_MAX_BYTES];
 const ONE_JOB: &[u32] = &[RING_ARG_PROC, RING_ARG_REF];
 
 /// In the order of the codes.
@@ -152,13 +153,15 @@ const ROWS: &[Row] = &[
     row!(RING_OP_GET, "get", "in", RING_RESULT_BYTES).flags(RING_LOCAL),
     row!(RING_OP_PUT, "put", "in", RING_RESULT_NUMBERS)
         .more_flags(KEY_FLAGS)
-        .fields(&[Lease, WriteOptions]),
+        .fields(&[Lease, WriteOptions])
+        .args(BUDGET),
     row!(RING_OP_DELETE, "delete", "in", RING_RESULT_NUMBERS),
     row!(RING_OP_CAS, "compare-and-set", "in", RING_RESULT_NUMBERS)
         .flags(RING_IF_VALUE | RING_REMOVE)
         .more_flags(KEY_FLAGS)
-        .fields(&[Lease, WriteOptions]),
-    row!(RING_OP_BATCH, "batch", "in", RING_RESULT_NUMBERS).fields(&[WriteOptions]),
+        .fields(&[Lease, WriteOptions])
+        .args(BUDGET),
+    row!(RING_OP_BATCH, "batch", "in", RING_RESULT_NUMBERS).fields(&[WriteOptions]).args(BUDGET),
     row!(RING_OP_SCAN, "scan", "of", RING_RESULT_EVENTS)
         .flags(RING_PREFIX | RING_REVERSE | RING_LOCAL),
     row!(RING_OP_STATUS, "status", "", RING_RESULT_JSON),
@@ -193,6 +196,7 @@ const ROWS: &[Row] = &[
             RING_ARG_AMOUNT,
             RING_ARG_MIN,
             RING_ARG_MAX,
+            RING_ARG_MAX_BYTES,
             RING_ARG_KEY,
             RING_ARG_PRIORITY,
             RING_ARG_PROC,
@@ -246,7 +250,8 @@ const ROWS: &[Row] = &[
     row!(RING_OP_TTL, "ttl", "in", RING_RESULT_NUMBERS),
     row!(RING_OP_INCREMENT, "increment", "in", RING_RESULT_BYTES)
         .more_flags(RING_WHILE_UP)
-        .fields(&[Lease, WriteOptions, Amount]),
+        .fields(&[Lease, WriteOptions, Amount])
+        .args(BUDGET),
     row!(RING_OP_GET_MANY, "get of many keys", "in", RING_RESULT_PACKED).fields(&[Keys]),
     row!(RING_OP_DELETE_RANGE, "delete of a range", "in", RING_RESULT_NUMBERS).flags(RING_PREFIX),
     row!(RING_OP_PARTITIONS, "list of partitions", "with prefix", RING_RESULT_JSON),

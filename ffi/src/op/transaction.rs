@@ -11,7 +11,7 @@ use ring_core::shard::transaction::command::OPS_MAX;
 
 use super::args::Args;
 use super::job::read::{KEY_IS_AN_ARGUMENT, take_job, take_proc};
-use super::options::WriteOptions;
+use super::options::{Budget, WriteOptions};
 use super::table::Row;
 use super::topic::commit::RECORDS_MAX;
 use super::topic::read::ack;
@@ -20,6 +20,7 @@ use super::{Command, range};
 use crate::error::Fault;
 use crate::header::args::{RING_ARG_AMOUNT, RING_ARG_MAX, RING_ARG_MIN, RING_ARG_PROC};
 use crate::header::job::{RING_ARG_CHILDREN, RING_STEP_ADD};
+use crate::header::mirror::RING_ARG_MAX_BYTES;
 use crate::header::topic::{RING_STEP_ACK, RING_STEP_APPEND};
 use crate::header::types::{
     RING_IF_VALUE, RING_OP_TRANSACT, RING_PREFIX, RING_STEP_DELETE, RING_STEP_EXPECT,
@@ -97,7 +98,8 @@ unsafe fn read_step<'a>(
     let (partition, key) = (copy(step.partition, "partition")?, copy(step.key, "key")?);
     let value = || copy(step.value, "value");
     let (revision, place) = (Revision(step.expect), len_usize(index.into()));
-    if !matches!(step.kind, RING_STEP_PUT | RING_STEP_APPEND | RING_STEP_ADD) {
+    if !matches!(step.kind, RING_STEP_PUT | RING_STEP_INCREMENT | RING_STEP_APPEND | RING_STEP_ADD)
+    {
         options.check_none(place)?;
     }
     if matches!(step.kind, RING_STEP_PUT | RING_STEP_DELETE | RING_STEP_INCREMENT)
@@ -114,20 +116,15 @@ unsafe fn read_step<'a>(
             let (from, to) = range(step.flags, key, value()?)?;
             Op::ExpectRange { partition, from, to, keys: step.keys, revision }
         }
-        (RING_STEP_PUT, 0) => match options.of_put(place)? {
-            Expiry::Never => Op::Put { partition, key, value: value()? },
-            expiry @ (Expiry::After(_)
-            | Expiry::At(_)
-            | Expiry::WhileUp
-            | Expiry::Keep
-            | Expiry::Lease(_)) => Op::PutWith { partition, key, value: value()?, expiry },
-        },
-        (RING_STEP_DELETE, 0) => Op::Delete { partition, key },
-        (RING_STEP_INCREMENT, 0) => {
-            let [by, min, max] =
-                [RING_ARG_AMOUNT, RING_ARG_MIN, RING_ARG_MAX].map(|name| args.take(index, name));
-            Op::Increment { partition, key, by: by.unwrap_or(1), min, max }
+        (RING_STEP_PUT, 0) => {
+            let (expiry, value) = (take_expiry(options, args, index)?, value()?);
+            match expiry == Expiry::Never {
+                true => Op::Put { partition, key, value },
+                false => Op::PutWith { partition, key, value, expiry },
+            }
         }
+        (RING_STEP_DELETE, 0) => Op::Delete { partition, key },
+        (RING_STEP_INCREMENT, 0) => take_increment((partition, key), (options, args, index))?,
         (RING_STEP_RELEASE | RING_STEP_EXPECT_HELD, 0) if step.expect == 0 => {
             return Err(Fault::invalid("expect: a step on a lease needs the holder's token"));
         }
@@ -152,6 +149,29 @@ unsafe fn read_step<'a>(
             return Err(Fault::invalid(format!("unknown kind {kind} with flags {flags:#x}")));
         }
     }))
+}
+
+/// The expiry of the put or increment at `index`.
+fn take_expiry(
+    options: WriteOptions<'_>,
+    args: &mut Args<'_>,
+    index: u32,
+) -> Result<Expiry, Fault> {
+    let budget = Budget::new(args.take(index, RING_ARG_MAX_BYTES))?;
+    budget.apply_to_step(options.of_put(len_usize(index.into()))?)
+}
+
+fn take_increment(
+    place: (Bytes, Bytes),
+    (options, args, index): (WriteOptions<'_>, &mut Args<'_>, u32),
+) -> Result<Op<Bytes>, Fault> {
+    let [by, min, max] =
+        [RING_ARG_AMOUNT, RING_ARG_MIN, RING_ARG_MAX].map(|name| args.take(index, name));
+    let (by, expiry) = (by.unwrap_or(1), take_expiry(options, args, index)?);
+    if expiry == Expiry::Keep {
+        return Err(Fault::invalid("RING_KEEP_TTL: omit it; an increment always keeps an expiry"));
+    }
+    Ok(Op::increment(place, by, (min, max), expiry))
 }
 
 /// # Safety

@@ -17,6 +17,7 @@ use crate::error::Fault;
 use crate::header::args::{RING_ARG_AMOUNT, RING_ARG_CANCELLED, ring_arg_t};
 use crate::header::job::{RING_ARG_CHILDREN, RING_OP_JOB_ADD, RING_STEP_ADD};
 use crate::header::keys::{RING_OP_DELETE_RANGE, RING_OP_GET_MANY, RING_OP_INCREMENT};
+use crate::header::mirror::RING_ARG_MAX_BYTES;
 use crate::header::topic::*;
 use crate::header::types::*;
 use crate::op::{Op, transaction};
@@ -196,6 +197,31 @@ impl libring_op_t {
         self.constructor.step == Some(RING_STEP_ADD)
     }
 
+    fn is_timed(&self) -> bool {
+        self.has(TTL_MS) || self.has(EXPIRES_AT_MS)
+    }
+
+    /// LIBRING_MAX_BYTES, if this is a write of a key.
+    fn budget(&self) -> Option<i64> {
+        let is_write =
+            matches!(self.constructor.code, RING_OP_PUT | RING_OP_CAS | RING_OP_INCREMENT);
+        let given = self.draft.args.iter().find(|arg| is_write && arg.name == RING_ARG_MAX_BYTES);
+        given.map(|arg| arg.number)
+    }
+
+    /// The budget of a batch, which `ring.h` applies to each of its puts with a TTL or a time.
+    fn batch_budget(&self) -> Result<Option<ring_arg_t>, Fault> {
+        let mut budgets = self.parts.iter().filter(|part| part.is_timed()).map(Self::budget);
+        let first = budgets.next().flatten();
+        if budgets.any(|budget| budget != first) {
+            return Err(self.invalid(
+                "its puts with a TTL or a time differ in LIBRING_MAX_BYTES: use libring_op_atomic",
+            ));
+        }
+        let arg = |number| ring_arg_t { name: RING_ARG_MAX_BYTES, number, ..ring_arg_t::default() };
+        Ok(first.map(arg))
+    }
+
     fn takes(&self, kind: Kind) -> bool {
         self.constructor.parameters.iter().any(|parameter| parameter.kind == kind)
     }
@@ -240,6 +266,14 @@ impl libring_op_t {
                 return Some(format!("{} needs {}", setting.name, needed.name));
             }
         }
+        match self.budget() {
+            Some(0) => return Some("LIBRING_MAX_BYTES must be at least 1, not 0".into()),
+            Some(_) if !self.is_timed() => {
+                let text = "LIBRING_MAX_BYTES needs LIBRING_TTL_MS or LIBRING_EXPIRES_AT_MS";
+                return Some(text.into());
+            }
+            Some(_) | None => {}
+        }
         let Draft { op, proc_options, .. } = &self.draft;
         if (proc_options.backoff_min_ns > 0) != (proc_options.backoff_max_ns > 0) {
             let text =
@@ -264,6 +298,8 @@ impl libring_op_t {
                 args.extend(
                     (0..).zip(self.elements()).flat_map(|(index, part)| part.args_at(index)),
                 );
+            } else if op.op == RING_OP_BATCH {
+                args.extend(self.batch_budget()?);
             }
         } else {
             self.attach_arrays(&mut op);
@@ -346,9 +382,6 @@ impl libring_op_t {
             self.check_parts()?;
         }
         let context = "inside another operation or a transaction";
-        if code == RING_OP_INCREMENT {
-            self.refuse(&[TTL_MS, EXPIRES_AT_MS, EPHEMERAL], context)?;
-        }
         if whole == RING_OP_JOB_ADD {
             self.refuse(&[PROC], context)?;
         }

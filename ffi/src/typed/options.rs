@@ -187,7 +187,8 @@ settings! {
     WITH_SCHEDULED: Switch = 26;
     /// Removes the records of at least this age.
     MAX_AGE_MS: Time = 27;
-    /// Removes the oldest records beyond this size. For a mirror: the size at which it ends.
+    /// Removes the oldest records, or evictable keys, beyond this size. For a mirror: the size at
+    /// which it ends.
     MAX_BYTES: Natural = 28;
     /// Removes the oldest records beyond this number.
     MAX_RECORDS: Natural = 29;

@@ -34,7 +34,7 @@ pub(crate) fn check(action: &Action) -> Result<(), Error> {
 #[expect(clippy::wildcard_enum_match_arm, reason = "no other operation has such a time")]
 fn has_early_time(op: &Op<Bytes>) -> bool {
     match op {
-        Op::PutWith { expiry, .. } => expires_early(*expiry),
+        Op::PutWith { expiry, .. } | Op::IncrementWith { expiry, .. } => expires_early(*expiry),
         Op::Topic { op: TopicOp::Publish { records, .. }, .. } => is_due_early(records.due),
         Op::Topic { op: TopicOp::Add { jobs, .. }, .. } => {
             jobs.iter().any(|job| is_due_early(job.due))
@@ -44,7 +44,7 @@ fn has_early_time(op: &Op<Bytes>) -> bool {
 }
 
 fn expires_early(expiry: Expiry) -> bool {
-    matches!(expiry, Expiry::At(FIRST_MS..END_MS))
+    matches!(expiry.plain(), Expiry::At(FIRST_MS..END_MS))
 }
 
 fn is_due_early(due: Option<Due>) -> bool {

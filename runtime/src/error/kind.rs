@@ -42,6 +42,7 @@ fn of_refused(refused: &Refused) -> ErrorKind {
         Refused::Full { .. } => ErrorKind::Busy,
         Refused::TooLarge { .. } | Refused::Invalid { .. } => ErrorKind::Invalid,
         Refused::Halted => ErrorKind::Halted,
+        Refused::OverBudget { .. } => ErrorKind::TooLarge,
     }
 }
 

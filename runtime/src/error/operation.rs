@@ -76,6 +76,7 @@ impl Operation {
                 KeyAction::Write(KeyCommand::Increment { .. }) => "increment in",
                 KeyAction::Ttl { .. } => "read of a TTL in",
                 KeyAction::GetMany { .. } => "get of many keys in",
+                KeyAction::GetExpiring { .. } => "read of expiries in",
                 KeyAction::Keys { .. } => "list of keys in",
                 KeyAction::Partitions { .. } => return Self::new("list of partitions"),
             },
@@ -243,6 +244,7 @@ impl Operation {
             | Op::Put { partition, .. }
             | Op::PutWith { partition, .. }
             | Op::Increment { partition, .. }
+            | Op::IncrementWith { partition, .. }
             | Op::Delete { partition, .. } => partition,
             Op::Release { name, .. } | Op::ExpectHeld { name, .. } => name,
             Op::Topic { topic, .. } => topic,

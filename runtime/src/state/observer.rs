@@ -239,7 +239,11 @@ fn is_poll(action: &Action) -> bool {
 fn writes_data(action: &Action) -> bool {
     if let Action::Transaction(TransactionAction::Commit { ops }) = action {
         return ops.iter().any(|op| match op {
-            Op::Put { .. } | Op::PutWith { .. } | Op::Delete { .. } | Op::Increment { .. } => true,
+            Op::Put { .. }
+            | Op::PutWith { .. }
+            | Op::Delete { .. }
+            | Op::Increment { .. }
+            | Op::IncrementWith { .. } => true,
             Op::Topic { .. } => op.is_append(),
             Op::Expect { .. }
             | Op::ExpectRange { .. }

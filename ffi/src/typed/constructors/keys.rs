@@ -3,6 +3,7 @@
 use super::{START, call, condition, lasting};
 use crate::header::args::{RING_ARG_MAX, RING_ARG_MIN};
 use crate::header::keys::*;
+use crate::header::mirror::RING_ARG_MAX_BYTES;
 use crate::header::types::*;
 use crate::typed::decode::Shape;
 use crate::typed::draft::Place::*;
@@ -46,11 +47,11 @@ constructors! {
         partition: Text = Partition, key: Data = Key, expected: Data = Compare
     ) => call(RING_OP_CAS, Shape::Nothing).flags(&[Flag(RING_IF_VALUE), Flag(RING_REMOVE)]);
 
-    /// Applies puts and deletes of one partition atomically.
+    /// Applies puts and deletes of one partition atomically. Its puts share one budget.
     libring_op_batch(owned: Ops = Several, count: Length = Several)
         => call(RING_OP_BATCH, Shape::Revision);
 
-    /// Adds to a decimal counter. Bounds apply only in a transaction, and an expiry only outside.
+    /// Adds to a decimal counter. Bounds apply only in a transaction.
     libring_op_increment(partition: Text = Partition, key: Data = Key, amount: Integer = Amount)
         => call(RING_OP_INCREMENT, Shape::Sum)
             .step(RING_STEP_INCREMENT)
@@ -104,8 +105,12 @@ constructors! {
     ) => condition(RING_STEP_EXPECT_RANGE).options(&[RANGE]);
 }
 
-pub(in crate::typed) const EXPIRY: &[Accepted] =
-    &[TTL_MS.at(TtlNs), EXPIRES_AT_MS.at(AtMs), EPHEMERAL.at(WriteFlag(RING_WHILE_UP))];
+pub(in crate::typed) const EXPIRY: &[Accepted] = &[
+    TTL_MS.at(TtlNs),
+    EXPIRES_AT_MS.at(AtMs),
+    EPHEMERAL.at(WriteFlag(RING_WHILE_UP)),
+    MAX_BYTES.at(Arg(RING_ARG_MAX_BYTES)),
+];
 const KEEP: &[Accepted] = &[KEEP_TTL.at(WriteFlag(RING_KEEP_TTL))];
 pub(super) const RANGE: &[Accepted] =
     &[PREFIX.at(Key).with(Flag(RING_PREFIX)), FROM.at(Key), TO.at(Value)];

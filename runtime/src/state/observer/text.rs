@@ -141,7 +141,9 @@ fn step(op: &Op<Bytes>) -> String {
             (change(key, Some(value)) + " in", partition)
         }
         Op::Delete { partition, key } => (change(key, None) + " in", partition),
-        Op::Increment { partition, key, by, .. } => (increment(key, *by) + " in", partition),
+        Op::Increment { partition, key, by, .. } | Op::IncrementWith { partition, key, by, .. } => {
+            (increment(key, *by) + " in", partition)
+        }
         Op::Release { name, .. } => ("release".into(), name),
         Op::ExpectHeld { name, .. } => ("check the lease on".into(), name),
         Op::Topic { topic, op } => match op {
