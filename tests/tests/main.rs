@@ -12,6 +12,7 @@ mod conformance;
 mod crash_points;
 mod data_dir;
 mod dev;
+mod eviction;
 mod expect;
 mod files;
 mod formats;

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser};
+use libring::units::parse_size;
 use libring::{CommitOptions, Expiry, Headers, Refused};
 
 use crate::flags::time::{parse_date, parse_ttl, parse_wait};
@@ -21,6 +22,29 @@ pub(crate) struct TtlFlags {
     /// Keep the expiry that the key has
     #[arg(long, conflicts_with_all = ["ttl", "expires_at"])]
     keep_ttl: bool,
+    #[command(flatten)]
+    budget: BudgetFlag,
+}
+
+/// The expiry of a key that an increment creates.
+#[derive(Debug, Args)]
+pub(crate) struct CounterFlags {
+    /// Remove a new key after this time. An existing key keeps its expiry
+    #[arg(long, value_name = "TIME", value_parser = parse_ttl)]
+    ttl: Option<Duration>,
+    /// Remove a new key at a date with a time zone, like 2030-01-31T08:00:00Z
+    #[arg(long, value_name = "DATE", value_parser = parse_date, conflicts_with = "ttl")]
+    expires_at: Option<SystemTime>,
+    #[command(flatten)]
+    budget: BudgetFlag,
+}
+
+#[derive(Debug, Args)]
+struct BudgetFlag {
+    /// With --ttl or --expires-at: make the key evictable, and evict the partition's oldest
+    /// evictable keys beyond this size, like 256MiB
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    max_bytes: Option<u64>,
 }
 
 /// The headers and the due time of records.
@@ -39,13 +63,30 @@ pub(crate) struct RecordFlags {
 }
 
 impl TtlFlags {
-    pub(crate) fn expiry(&self) -> Expiry {
-        if self.keep_ttl { Expiry::Keep } else { timed_expiry(self.ttl, self.expires_at) }
+    pub(crate) fn expiry(&self) -> Result<Expiry, &'static str> {
+        let timed = timed_expiry(self.ttl, self.expires_at);
+        self.budget.apply(if self.keep_ttl { Expiry::Keep } else { timed })
+    }
+}
+
+impl CounterFlags {
+    pub(crate) fn expiry(&self) -> Result<Expiry, &'static str> {
+        self.budget.apply(timed_expiry(self.ttl, self.expires_at))
+    }
+}
+
+impl BudgetFlag {
+    fn apply(&self, expiry: Expiry) -> Result<Expiry, &'static str> {
+        let Some(max_bytes) = self.max_bytes else { return Ok(expiry) };
+        if !matches!(expiry, Expiry::After(_) | Expiry::At(_)) {
+            return Err("--max-bytes needs --ttl or --expires-at: other keys are never evicted");
+        }
+        Ok(expiry.evictable(max_bytes))
     }
 }
 
 /// The expiry that `--ttl` or `--expires-at` sets.
-pub(crate) fn timed_expiry(ttl: Option<Duration>, at: Option<SystemTime>) -> Expiry {
+fn timed_expiry(ttl: Option<Duration>, at: Option<SystemTime>) -> Expiry {
     ttl.map(Expiry::After).or(at.map(libring::expires_at)).unwrap_or(Expiry::Never)
 }
 

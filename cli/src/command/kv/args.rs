@@ -1,14 +1,12 @@
 //! The arguments of `ring kv`.
 
 use std::ffi::OsString;
-use std::time::{Duration, SystemTime};
 
 use clap::{ArgGroup, Args, Subcommand};
 use libring::Expiry;
 
 use crate::flags::lenient::Leniency;
-use crate::flags::time::{parse_date, parse_ttl};
-use crate::flags::write::{TtlFlags, timed_expiry};
+use crate::flags::write::{CounterFlags, TtlFlags};
 
 /// `ring kv`.
 #[derive(Debug, Args)]
@@ -64,12 +62,8 @@ pub(crate) enum KvVerb {
         /// The amount, which may be negative
         #[arg(allow_negative_numbers = true, default_value_t = 1)]
         by: i64,
-        /// Remove a new key after this time. An existing key keeps its expiry
-        #[arg(long, value_name = "TIME", value_parser = parse_ttl)]
-        ttl: Option<Duration>,
-        /// Remove a new key at a date with a time zone, like 2030-01-31T08:00:00Z
-        #[arg(long, value_name = "DATE", value_parser = parse_date, conflicts_with = "ttl")]
-        expires_at: Option<SystemTime>,
+        #[command(flatten)]
+        expiry: CounterFlags,
         /// Make a new key ephemeral, and keep it until this command is interrupted
         #[arg(long, conflicts_with_all = ["ttl", "expires_at"])]
         while_up: bool,
@@ -182,7 +176,7 @@ pub(crate) struct KvCas {
     )]
     pub(crate) value: Option<OsString>,
     /// Remove the key instead of setting it
-    #[arg(long, conflicts_with_all = ["ttl", "expires_at", "keep_ttl", "while_up"])]
+    #[arg(long, conflicts_with_all = ["ttl", "expires_at", "keep_ttl", "max_bytes", "while_up"])]
     pub(crate) delete: bool,
     #[command(flatten)]
     pub(crate) expect: KvExpect,
@@ -219,16 +213,12 @@ pub(crate) struct KvExpiry {
 
 impl KvVerb {
     /// The expiry of the keys that the subcommand sets.
-    pub(super) fn expiry(&self) -> Expiry {
-        match self {
+    pub(super) fn expiry(&self) -> Result<Expiry, &'static str> {
+        let (expiry, while_up) = match self {
             Self::Put { expiry, .. }
             | Self::Cas(KvCas { expiry, .. })
-            | Self::Batch(KvBatch { expiry, .. }) => match expiry.while_up {
-                true => Expiry::WhileUp,
-                false => expiry.ttl.expiry(),
-            },
-            Self::Increment { while_up: true, .. } => Expiry::WhileUp,
-            Self::Increment { ttl, expires_at, .. } => timed_expiry(*ttl, *expires_at),
+            | Self::Batch(KvBatch { expiry, .. }) => (expiry.ttl.expiry()?, expiry.while_up),
+            Self::Increment { expiry, while_up, .. } => (expiry.expiry()?, *while_up),
             Self::Get { .. }
             | Self::GetMany { .. }
             | Self::Ttl { .. }
@@ -238,8 +228,9 @@ impl KvVerb {
             | Self::Scan(_)
             | Self::Watch(_)
             | Self::Info
-            | Self::Partitions { .. } => Expiry::Never,
-        }
+            | Self::Partitions { .. } => (Expiry::Never, false),
+        };
+        Ok(if while_up { Expiry::WhileUp } else { expiry })
     }
 }
 

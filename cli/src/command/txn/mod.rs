@@ -3,6 +3,7 @@
 mod script;
 
 use std::io::{self, IsTerminal, Read};
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 use clap::{Args, Command};
@@ -16,16 +17,16 @@ use crate::command::txn::script::Statement;
 use crate::connect::connect;
 use crate::exit::{self, Code, Stop};
 use crate::flags::lenient::{Leniency, broken_json};
-use crate::flags::write::{RecordFlags, TtlFlags};
+use crate::flags::write::{CounterFlags, RecordFlags, TtlFlags};
 use crate::flags::{Common, DEADLINE};
 use crate::{output, text};
 
 /// `ring txn`.
 #[derive(Debug, Args)]
 #[command(after_help = format!(
-    "Script lines, quoted as in a shell:\n  {}\n`put` may end with --ttl TIME, \
-     --expires-at DATE or --keep-ttl, `increment` with --min N or --max N, and \
-     `append` with --header NAME=VALUE, --delay TIME or --at DATE.",
+    "Script lines, quoted as in a shell:\n  {}\n`put` and `increment` may end with --ttl TIME or \
+     --expires-at DATE, and then --max-bytes SIZE. `put` also takes --keep-ttl, `increment` \
+     --min N and --max N, and `append` --header NAME=VALUE, --delay TIME or --at DATE.",
     FORMS.join("\n  ")
 ))]
 pub(crate) struct Txn {
@@ -71,7 +72,7 @@ enum Verb {
     Put(Bytes, Expiry),
     Delete,
     Expect(Expect<Bytes>),
-    Increment(i64, Bounds),
+    Increment(i64, RangeInclusive<i64>, Expiry),
     Release(Token),
     ExpectHeld(Token),
     Append(CommitOptions),
@@ -79,12 +80,14 @@ enum Verb {
 }
 
 /// The flags of `increment`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Args)]
-struct Bounds {
+#[derive(Debug, Args)]
+struct IncrementFlags {
     #[arg(long, allow_negative_numbers = true)]
     min: Option<i64>,
     #[arg(long, allow_negative_numbers = true)]
     max: Option<i64>,
+    #[command(flatten)]
+    expiry: CounterFlags,
 }
 
 /// Commits the script and prints the values that it read.
@@ -129,8 +132,8 @@ async fn carry_out(t: &Transaction, lines: &[Line]) -> Result<Vec<Option<Bytes>>
             Verb::Put(value, expiry) => t.put_with(name, key, value.clone(), *expiry),
             Verb::Delete => t.delete(name, key),
             Verb::Expect(expect) => t.expect(name, key, expect.clone()),
-            &Verb::Increment(by, Bounds { min, max }) => {
-                t.increment(name, key, by, min.unwrap_or(i64::MIN)..=max.unwrap_or(i64::MAX));
+            Verb::Increment(by, bounds, expiry) => {
+                t.increment_with(name, key, *by, bounds.clone(), *expiry);
             }
             Verb::ExpectHeld(token) => t.expect_held_as(name, key, *token),
             Verb::Release(token) => t.release_as(name, key, *token),
@@ -201,7 +204,7 @@ fn parse_line(words: &[String]) -> Result<Option<Line>, String> {
         [] => return Ok(None),
         ["get", name, key] => (name, key, Verb::Get),
         ["put", name, key, value, ref rest @ ..] if are_flags(rest) => {
-            (name, key, Verb::Put(bytes(value), parse_flags::<TtlFlags>(rest)?.expiry()))
+            (name, key, Verb::Put(bytes(value), parse_flags::<TtlFlags>(rest)?.expiry()?))
         }
         ["del", name, key] => (name, key, Verb::Delete),
         ["expect", name, key, value] => {
@@ -214,7 +217,9 @@ fn parse_line(words: &[String]) -> Result<Option<Line>, String> {
         }
         ["increment", name, key, by, ref rest @ ..] if are_flags(rest) => {
             let by = by.parse().map_err(|_| format!("{by:?} is not a 64-bit integer"))?;
-            (name, key, Verb::Increment(by, parse_flags(rest)?))
+            let IncrementFlags { min, max, expiry } = parse_flags(rest)?;
+            let bounds = min.unwrap_or(i64::MIN)..=max.unwrap_or(i64::MAX);
+            (name, key, Verb::Increment(by, bounds, expiry.expiry()?))
         }
         ["expect-held", name, token, holder] => {
             (name, holder, Verb::ExpectHeld(Token(number(token)?)))
@@ -325,6 +330,9 @@ mod tests {
             ("\nset p k v", "line 2: \"set\" is unknown"),
             ("release s me 1", "line 1: \"me\" is not a number"),
             ("put p k v --ttl 0", "line 1: invalid value '0' for '--ttl <TIME>'"),
+            ("put p k v --max-bytes 1MiB", "line 1: --max-bytes needs --ttl or --expires-at"),
+            ("increment p k 1 --max-bytes 1MiB", "line 1: --max-bytes needs --ttl"),
+            ("increment p k 1 --keep-ttl", "line 1: unexpected argument '--keep-ttl'"),
             ("append t b --dedupe k", "line 1: unexpected argument '--dedupe'"),
             ("# nothing", "the script is empty"),
         ] {
