@@ -8,6 +8,7 @@
 
 use arbitrary::{Result, Unstructured};
 use bytes::Bytes;
+use ring_core::format;
 use ring_core::ids::{
     GroupId, LogIndex, MemberId, ReadId, ReplicaId, Revision, Seq, SessionId, Term,
 };
@@ -111,6 +112,7 @@ fn ask(worker: &mut Worker<MemoryStore>, queries: &[Query]) -> Vec<Answer> {
         peer: None,
         query,
         wall_ms: 0,
+        stamp: 0,
     };
     let mut done = Vec::new();
     worker.run((1..).zip(queries.iter().cloned()).map(task), &mut done);
@@ -178,10 +180,16 @@ fn payload(u: &mut Unstructured<'_>) -> Result<Bytes> {
             }
         });
     }
-    let version = if u.ratio(1, 32)? { u.arbitrary()? } else { PAYLOAD_VERSION };
+    let version = match u.int_in_range(0..=31)? {
+        0 => u.arbitrary()?,
+        1..=3 => format::AUTOMATIC,
+        _ => PAYLOAD_VERSION,
+    };
     let stamp = number(u, 1 << 40)?;
     let payload: Payload<Bytes> = Payload { version, stamp, items };
-    Ok(payload.encode(number(u, 8)?))
+    // The wall clock of a new leader may be days ahead, or behind.
+    let wall_ms = if u.ratio(1, 4)? { number(u, 1 << 29)? } else { number(u, 8)? };
+    Ok(payload.encode(wall_ms))
 }
 
 /// Generates a number that is usually at most `max`, and sometimes arbitrary.
@@ -244,8 +252,8 @@ fn step(
             0 => Op::Put { partition, key, value },
             1 => Op::Delete { partition, key },
             2 => Op::Expect { partition, key, expect: Expect::Revision(revision) },
-            3..=8 => topics::op(u)?,
-            9 => keys::op(u)?,
+            3..=7 => topics::op(u)?,
+            8 | 9 => keys::op(u)?,
             _ => {
                 let (to, keys) = (u.arbitrary::<bool>()?.then_some(value), u.int_in_range(0..=2)?);
                 Op::ExpectRange { partition, from: key, to, keys, revision }

@@ -100,7 +100,14 @@ impl Play {
                 } else {
                     Query::Info { partition: scan.partition }
                 };
-                StoreTask::Read { read: ReadId(1), group: GROUP, peer: None, query, wall_ms: 0 }
+                StoreTask::Read {
+                    read: ReadId(1),
+                    group: GROUP,
+                    peer: None,
+                    query,
+                    wall_ms: 0,
+                    stamp: 0,
+                }
             }
             3 if u.ratio(1, 8)? => {
                 self.carry_out(StoreTask::Drop { group: GROUP });

@@ -5,6 +5,7 @@ static libring_op_t *with_expiry(libring_op_t *op) {
   int_option(op, LIBRING_EXPIRES_AT_MS, "at_ms");
   int_option(op, LIBRING_EPHEMERAL, "while_up");
   int_option(op, LIBRING_KEEP_TTL, "keep_ttl");
+  int_option(op, LIBRING_MAX_BYTES, "max_bytes");
   return op;
 }
 

@@ -22,6 +22,13 @@ const expiryOf = (args) => ({
   ...(args.has('keep_ttl') ? { keepTtl: true } : {}),
 });
 
+/**
+ * @param {RingNode} node
+ * @param {Args} args
+ */
+const partitionOf = (node, args) =>
+  node.partition(args.text('in'), { maxBytes: args.number('max_bytes') });
+
 /** @type {{ [call: string]: [string, (host: { node: RingNode }, args: Args) => any] }} */
 const KEY_CALLS = {
   ttl: [
@@ -36,7 +43,7 @@ const KEY_CALLS = {
   increment: [
     'partition.increment',
     async ({ node }, args) => {
-      const [partition, by] = [node.partition(args.text('in')), BigInt(args.text('by'))];
+      const [partition, by] = [partitionOf(node, args), BigInt(args.text('by'))];
       return [['value', await partition.increment(args.bytes('key'), by, expiryOf(args))]];
     },
   ],
@@ -68,4 +75,5 @@ const KEY_CALLS = {
 
 exports.KEY_CALLS = KEY_CALLS;
 exports.expiryOf = expiryOf;
+exports.partitionOf = partitionOf;
 exports.rangeOf = rangeOf;

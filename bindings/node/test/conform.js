@@ -8,7 +8,7 @@ const readline = require('node:readline');
 const { HandlerError, open } = require('../index.js');
 const { BACKUP_CALLS } = require('./conform-backups.js');
 const { JOB_CALLS } = require('./conform-jobs.js');
-const { KEY_CALLS, expiryOf, rangeOf } = require('./conform-keys.js');
+const { KEY_CALLS, expiryOf, partitionOf, rangeOf } = require('./conform-keys.js');
 const { TOPIC_CALLS, recordOf } = require('./conform-topics.js');
 
 /** @typedef {import('../index.js').RingNode} RingNode */
@@ -362,7 +362,7 @@ const CALLS = {
     'partition.put',
     async ({ node }, args) => {
       const [key, value] = [args.bytes('key'), args.bytes('value')];
-      return [['revision', await node.partition(args.text('in')).put(key, value, expiryOf(args))]];
+      return [['revision', await partitionOf(node, args).put(key, value, expiryOf(args))]];
     },
   ],
   get: [
@@ -383,7 +383,7 @@ const CALLS = {
   compare_and_set: [
     'partition.compareAndSet',
     async ({ node }, args) => {
-      const partition = node.partition(args.text('in'));
+      const partition = partitionOf(node, args);
       const [key, value] = [args.bytes('key'), args.optional('value')];
       const swap = await partition.compareAndSet(key, expectOf(args), value, expiryOf(args));
       return Object.entries(swap);
@@ -398,7 +398,7 @@ const CALLS = {
         ...args.all('put').map(([key, value]) => ({ ...put, key, value })),
         ...args.all('delete').map(([key]) => ({ type: /** @type {const} */ ('delete'), key })),
       ];
-      return [['revision', await node.partition(args.text('in')).batch(changes)]];
+      return [['revision', await partitionOf(node, args).batch(changes)]];
     },
   ],
   scan: [
@@ -572,7 +572,7 @@ const CALLS = {
     ({ t }, args) => {
       const texts = ['by', 'min', 'max'].map((name) => args.text(name));
       const [by, min, max] = texts.map((text) => (text ? BigInt(text) : undefined));
-      t.increment(args.text('in'), args.bytes('key'), by, { min, max });
+      t.increment(args.text('in'), args.bytes('key'), by, { min, max, ...expiryOf(args) });
     },
   ],
   txn_expect_held: [

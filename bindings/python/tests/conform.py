@@ -103,7 +103,7 @@ class Host:
         self.observers: dict[str, libring.Observer] = {}
 
     def partition(self, args: Args) -> libring.Partition:
-        return self.node.partition(args.text("in"))
+        return self.node.partition(args.text("in"), max_bytes=args.number("max_bytes"))
 
     def semaphore(self, args: Args) -> libring.Semaphore:
         lease, wait = args.seconds("lease_ms"), args.seconds("wait_ms")
@@ -569,7 +569,8 @@ async def txn_release_as(host: Host, args: Args) -> None:
 
 async def txn_increment(host: Host, args: Args) -> None:
     low, high = args.number("min"), args.number("max")
-    host.transaction.increment(args.text("in"), args.data("key"), args.id("by"), min=low, max=high)
+    name, key, by = args.text("in"), args.data("key"), args.id("by")
+    host.transaction.increment(name, key, by, min=low, max=high, **args.expiry())
 
 
 async def txn_expect_held(host: Host, args: Args) -> None:

@@ -438,7 +438,7 @@ impl Open {
 
     async fn partition(&mut self, call: &Call) -> Result<Answer, Failed> {
         let (done, key) = (Answer::default(), call.bytes("key"));
-        let partition = self.node.partition(&call.text("in"));
+        let partition = keys::partition(&self.node, call);
         let expiry = keys::expiry(call);
         match &*call.name {
             "put" if expiry != Expiry::Never => Ok(done

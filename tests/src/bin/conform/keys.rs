@@ -1,6 +1,6 @@
 //! Counters, TTLs and operations on many keys.
 
-use libring::{Bytes, Error, Expiry, Node, Ttl};
+use libring::{Bytes, Error, Expiry, Node, Partition, Ttl};
 
 use crate::topic::time;
 use crate::{Answer, Call, range};
@@ -17,7 +17,7 @@ pub(crate) const CALLS: &[(&str, &str)] = &[
 
 pub(crate) async fn call(node: &Node, call: &Call) -> Result<Answer, Error> {
     let (done, key) = (Answer::default(), call.bytes("key"));
-    let partition = node.partition(&call.text("in"));
+    let partition = partition(node, call);
     Ok(match &*call.name {
         "ttl" => match partition.ttl(key).await? {
             None => done,
@@ -49,6 +49,14 @@ pub(crate) async fn call(node: &Node, call: &Call) -> Result<Answer, Error> {
             names.iter().fold(done, |answer, name| answer.bytes("name", &[name.as_bytes()]))
         }
     })
+}
+
+pub(crate) fn partition(node: &Node, call: &Call) -> Partition {
+    let partition = node.partition(&call.text("in"));
+    match call.number("max_bytes") {
+        Some(max_bytes) => partition.with_max_bytes(max_bytes),
+        None => partition,
+    }
 }
 
 pub(crate) fn expiry(call: &Call) -> Expiry {

@@ -60,7 +60,13 @@ impl Open {
             "txn_increment" => {
                 let number = |name, default| call.text(name).parse().unwrap_or(default);
                 let bounds = number("min", i64::MIN)..=number("max", i64::MAX);
-                begun().increment(&partition, key, number("by", 1), bounds);
+                begun().increment_with(
+                    &partition,
+                    key,
+                    number("by", 1),
+                    bounds,
+                    keys::expiry(call),
+                );
             }
             "txn_expect_held" => begun().expect_held(&self.held.leases[&call.text("as")]),
             "txn_expect_held_as" => {
