@@ -428,8 +428,8 @@ static void check_files_are_bounded(void) {
   run_idle(1000 * MS);
   for (struct member *member = world.members; member < world.members + MEMBERS; member++) {
     ring_file_t files[FILES_MAX];
-    size_t counts[QUARANTINE + 1] = {0};
-    size_t bytes[QUARANTINE + 1] = {0};
+    size_t counts[MARKER + 1] = {0};
+    size_t bytes[MARKER + 1] = {0};
     for (size_t i = disk_list(&member->disk, files); i-- > 0;) {
       counts[kind_of(files[i].number)]++;
       bytes[kind_of(files[i].number)] += files[i].data.len;

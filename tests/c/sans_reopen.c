@@ -134,6 +134,13 @@ static void add_items(struct member *member, const char *name) {
 /* Makes the fixture's image larger than its deltas. */
 static const uint8_t padding[2000] = {1, 2, 3};
 
+/* The number of files, without the markers of formats, which have no content. */
+static size_t count_with_data(const struct disk *disk) {
+  size_t count = 0;
+  for (size_t i = 0; i < disk->count; i++) count += kind_of(disk->files[i].number) != MARKER;
+  return count;
+}
+
 /* Creates an image, two deltas and a WAL, each with data that no other file has. */
 static void populate(struct disk *disk) {
   struct member member = start(disk);
@@ -152,7 +159,7 @@ static void populate(struct disk *disk) {
 
   add_items(&member, "wal");
   ring_core_free(member.core);
-  CHECK(disk->count == 4);
+  CHECK(count_with_data(disk) == 4 && disk->count == 5);
 }
 
 static void check_contents(struct member *member) {
@@ -210,7 +217,7 @@ static void load_fixture(struct disk *disk) {
     fclose(stream);
   }
   closedir(directory);
-  CHECK(disk->count == 4);
+  CHECK(count_with_data(disk) == 4);
 }
 
 /* Checks that opening fails with `cause`, and names the file `number` unless that is 0. */
@@ -234,6 +241,7 @@ static void check_files_refused(const struct disk *disk, uint64_t number, const 
 
 static void flipped_bits_are_refused(struct disk *disk) {
   for (struct file *file = disk->files; file < disk->files + disk->count; file++) {
+    if (kind_of(file->number) == MARKER) continue;
     /* Damage to the last batches of a WAL is indistinguishable from a torn end. */
     size_t end = kind_of(file->number) == SEGMENT ? file->len / 2 : file->len;
     for (size_t at = 0; at < end; at++) {
@@ -247,7 +255,7 @@ static void flipped_bits_are_refused(struct disk *disk) {
 
 static void truncated_files_are_refused(struct disk *disk) {
   for (struct file *file = disk->files; file < disk->files + disk->count; file++) {
-    if (kind_of(file->number) == SEGMENT) continue;
+    if (kind_of(file->number) == SEGMENT || kind_of(file->number) == MARKER) continue;
     file->len -= TRAILER_BYTES;
     check_files_refused(disk, file->number, "is damaged");
     file->len += TRAILER_BYTES;
@@ -257,6 +265,7 @@ static void truncated_files_are_refused(struct disk *disk) {
 static void missing_files_are_refused(struct disk *disk) {
   for (struct file *file = disk->files; file < disk->files + disk->count; file++) {
     enum file_kind kind = kind_of(file->number);
+    if (kind == MARKER) continue;
     const char *cause = kind == SEGMENT ? "the WAL is missing" : "is missing";
     file->exists = false;
     check_files_refused(disk, kind == DELTA ? file->number : 0, cause);
@@ -361,7 +370,7 @@ static void a_large_compaction_survives_a_kill_after_each_effect(struct disk *di
   compact(&member);
   ring_core_free(member.core);
   CHECK(kills > 20);
-  CHECK(disk->count == 2 && newest(disk, IMAGE)->len > 3 * sizeof large_value);
+  CHECK(count_with_data(disk) == 2 && newest(disk, IMAGE)->len > 3 * sizeof large_value);
 }
 
 int main(int argc, char **argv) {

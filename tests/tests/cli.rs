@@ -414,7 +414,9 @@ fn a_shard_without_a_leader_makes_status_fail() {
     assert!(status().ok().starts_with("healthy: 3 members, 4 shards, nothing on the move\n"));
     assert!(!status().ok().contains("LEADER"), "healthy shards are not listed");
     assert!(status().ok().contains("\ndata format 11\n"));
-    assert!(run_ring(&["--connect", &addresses, "--json", "status"]).ok().contains("\"format\":9"));
+    assert!(
+        run_ring(&["--connect", &addresses, "--json", "status"]).ok().contains("\"format\":11")
+    );
     assert!(run_ring(&["--connect", &addresses, "status", "--all"]).ok().contains("LEADER"));
 
     members.kill(0);
