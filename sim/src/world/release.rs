@@ -2,12 +2,12 @@
 //! supports.
 //!
 //! A node of an earlier release runs the current code with a lower format: it offers and accepts
-//! at most that format in handshakes, and never raises the cluster's format above it.
+//! at most its release's protocol version in handshakes, and never raises the cluster's format
+//! above its own. The previous release speaks protocol version 10, and has format 9.
 //!
 //! # Limits
 //!
-//! All nodes admit the previous format as a protocol version, although no real node does. Only the
-//! tests in `tests/tests/rollback` run the code of an earlier release.
+//! Only the tests in `tests/tests/rollback` run the code of an earlier release.
 
 use std::fmt;
 
@@ -15,14 +15,14 @@ use ring_core::ids::MemberId;
 use ring_core::raft::message::{Entry, EntryBody};
 use ring_core::shard::PAYLOAD_VERSION;
 use ring_core::wire::Message;
-use ring_core::wire::message::Hello;
+use ring_core::wire::message::{Hello, VERSION_MIN};
 use ring_core::wire::tunnel::Tunneled;
 use serde::{Deserialize, Serialize};
 
 /// The format of the current release.
 pub const CURRENT_FORMAT: u8 = PAYLOAD_VERSION;
 /// The format of the previous release, to which members can return until a finalization.
-pub const PREVIOUS_FORMAT: u8 = 8;
+pub const PREVIOUS_FORMAT: u8 = 9;
 
 /// The release with which each machine starts. Plans upgrade the members one by one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,7 +70,8 @@ pub(super) fn limit_handshake(
     if format == CURRENT_FORMAT {
         return;
     }
-    let limit = |hello: &mut Hello| hello.version_max = hello.version_max.min(u16::from(format));
+    let speaks = if format == PREVIOUS_FORMAT { VERSION_MIN } else { format.into() };
+    let limit = |hello: &mut Hello| hello.version_max = hello.version_max.min(speaks);
     if let Message::Hello(hello) = message {
         limit(hello);
     } else if let Message::Tunnel { item: Tunneled::Open { to, hello }, .. } = message

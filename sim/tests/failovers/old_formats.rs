@@ -11,7 +11,7 @@ use super::*;
 #[madsim::test]
 async fn two_members_of_an_old_cluster_serve_every_call() {
     let seed = madsim::runtime::Handle::current().seed();
-    let format = u8::try_from(seed % 3).unwrap() + 5;
+    let format = u8::try_from(seed % 4).unwrap() + 5;
     let mut cluster = start(3, |plan| plan.releases.members = vec![format; 3]).await;
     cluster.on(1).call("p", put(), secs(5)).await;
     assert_eq!(cluster.sim().oracle(|oracle| oracle.cluster_format()), format);

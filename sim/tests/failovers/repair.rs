@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ring_core::call::{Action, Consistency, Reply};
+use ring_core::format::OLDEST_RUNNING;
 use ring_core::ids::GroupId;
 use ring_core::ring::shard_of;
 use ring_core::shard::command::Change;
@@ -13,7 +14,7 @@ use sim::world::Sim;
 use sim::world::call::Ask;
 use sim::world::message_kind::MessageKind;
 use sim::world::net::MessageDrop;
-use sim::world::release::{CURRENT_FORMAT, PREVIOUS_FORMAT};
+use sim::world::release::CURRENT_FORMAT;
 use sim::world::store::Extent;
 
 use super::{PAUSE_MAX, SHARD, add_client, is_ready, leads, put, start, state, with_fewer_seeds};
@@ -363,12 +364,11 @@ fn a_single_member_starts_without_a_state_that_cannot_be_loaded() {
 }
 
 #[test]
-fn a_replica_stays_stopped_until_the_upgrade_is_finalized() {
+fn a_replica_stays_stopped_under_format_8() {
     async fn run(can_load: bool) {
         let (mut cluster, _) =
-            start_filled(3, |plan| plan.releases.members = vec![PREVIOUS_FORMAT; 3]).await;
+            start_filled(3, |plan| plan.releases.members = vec![OLDEST_RUNNING; 3]).await;
         for member in 1..=3 {
-            *cluster.sim().machines[member - 1].format.lock().unwrap() = CURRENT_FORMAT;
             restart_cleanly(&mut cluster, member).await;
         }
         stop_shard(&mut cluster, 1).await;
@@ -379,7 +379,10 @@ fn a_replica_stays_stopped_until_the_upgrade_is_finalized() {
         cluster.on(1).call("p", put(), secs(5)).await;
         assert!(is_stopped(&cluster, 1) && cluster.repairs(1).refills == 0);
 
-        cluster.finalize(1, 5_000_000_000);
+        for member in 1..=3 {
+            cluster.shut_down(member).await;
+            *cluster.sim().machines[member - 1].format.lock().unwrap() = CURRENT_FORMAT;
+        }
         end_sound(&mut cluster).await;
     }
     with_fewer_seeds(|| run(true));

@@ -51,6 +51,7 @@ fn an_upgrade_is_reversible_until_it_is_finalized() {
         CoveragePoint::Finalized,
         CoveragePoint::FinalizationRefused,
         CoveragePoint::FinalizationUnknown,
+        CoveragePoint::FinalizationObstructed,
         CoveragePoint::OlderMemberRefused,
     ];
     pass_until_reached((0..60).map(Plan::rollbacks), 8, &required);
