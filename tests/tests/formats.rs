@@ -6,6 +6,7 @@
 //! is a backup written by that commit. `9.tar.gz` holds the directories of three members.
 //! [`releases`] opens a whole cluster of each release.
 
+mod format_11;
 mod format_7;
 mod format_8;
 mod format_9;
@@ -215,7 +216,7 @@ async fn replicas_of_released_data_match() {
         let old = Options { listen: Some(ports.address(0)), ..options(dir.path()) };
         let old_name = old.name.clone();
         let mut nodes = vec![Node::open(old).await.unwrap()];
-        nodes[0].finalize_upgrade(9).await.unwrap();
+        nodes[0].finalize_upgrade(11).await.unwrap();
         let mut names = [old_name.as_str(), "second", "third"];
         for (k, name) in names.into_iter().enumerate().skip(1) {
             let new = Options {

@@ -174,7 +174,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// The clients read only the leaders. A comparison of the replicas needs the newest format.
+    /// The clients read only the leaders, so the replicas are compared, in the newest format.
     async fn check_replicas(&self, client: &Node) {
         let Release { cluster, shards, .. } = self.release;
         wait_recovered(client, shards, &NAMES).await;

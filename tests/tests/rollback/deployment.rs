@@ -27,7 +27,7 @@ pub(crate) enum Kind {
     Serve,
     /// `embedded.c`.
     Embedded,
-    /// `embedded.c`, which creates its cluster with format 8.
+    /// `embedded.c`, which creates its cluster with the format before its release's newest.
     PreviousFormat,
     /// The example `sans_io_host.c`.
     SansIo,
@@ -91,10 +91,15 @@ impl Deployment {
 
     /// Starts these members, and waits until they are up.
     pub(crate) fn start(&mut self, members: &[usize], release: Release) {
-        for &k in members {
+        self.start_each(&members.iter().map(|&k| (k, release)).collect::<Vec<_>>());
+    }
+
+    /// Like [`Deployment::start`], with a release for each member.
+    pub(crate) fn start_each(&mut self, members: &[(usize, Release)]) {
+        for &(k, release) in members {
             self.running.insert(k, self.spawn(k, release));
         }
-        for &k in members {
+        for &(k, release) in members {
             let program = self.program(k);
             if self.kind == Kind::Serve {
                 drop(program.wait_line(" is up: "));
@@ -185,6 +190,14 @@ impl Release {
             Self::V0_6 => "0.6.0",
             Self::V0_7 => "0.7.0",
             Self::Current => env!("CARGO_PKG_VERSION"),
+        }
+    }
+
+    /// The newest format that it supports.
+    pub(crate) fn format(self) -> u8 {
+        match self {
+            Self::V0_6 | Self::V0_7 => 9,
+            Self::Current => 11,
         }
     }
 

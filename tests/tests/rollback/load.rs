@@ -67,10 +67,12 @@ impl Load {
         }
     }
 
-    /// Writes another set of [`samples`].
-    pub(crate) fn write_samples(&mut self) {
+    /// Writes another set of [`samples`] to a cluster of this format.
+    pub(crate) fn write_samples(&mut self, format: u8) {
         let name = format!("samples-{}", self.samples.len());
         self.runtime.block_on(samples::write(&self.client, &name)).expect("all members are up");
+        let features = samples::check_features(&self.client, &name, format);
+        self.runtime.block_on(features).expect("all members are up");
         self.samples.push(name);
     }
 

@@ -1,6 +1,6 @@
 //! Real members go from the previous release to this code, back, and forward again, under load.
 //!
-//! This code has no newer format than 0.7.0, so a cluster can return to that release at any time.
+//! A cluster can return to 0.7.0 until it is finalized, and has format 9 until then.
 //! `.ci/run rollback` builds the releases, and names the folder that contains them in
 //! `RING_PREVIOUS`.
 
@@ -9,8 +9,9 @@ mod load;
 mod refusal;
 mod samples;
 
+use std::collections::BTreeMap;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use tests::program::Program;
 
@@ -30,98 +31,203 @@ fn each_command_is_of_its_release() {
 }
 
 #[test]
-fn three_members_upgrade_and_roll_back() {
-    let (cluster, load) = upgrade_and_roll_back(Kind::Serve, 3);
+fn three_members_upgrade_roll_back_and_finalize() {
+    let (mut cluster, mut load) = upgrade_and_roll_back(Kind::Serve, 3);
     check_previous_clients(&cluster);
+    finalize(&mut cluster, &mut load);
+}
+
+#[test]
+fn an_embedded_member_upgrades_rolls_back_and_finalizes() {
+    let (mut cluster, mut load) = upgrade_and_roll_back(Kind::Embedded, 1);
+    finalize(&mut cluster, &mut load);
+}
+
+#[test]
+fn a_sans_io_member_upgrades_rolls_back_and_finalizes() {
+    let (mut cluster, mut load) = upgrade_and_roll_back(Kind::SansIo, 1);
+    check_previous_clients(&cluster);
+    finalize(&mut cluster, &mut load);
+}
+
+#[test]
+fn shared_members_upgrade_roll_back_and_finalize() {
+    let (mut cluster, mut load) = upgrade_and_roll_back(Kind::Shared, 3);
+    finalize(&mut cluster, &mut load);
+}
+
+#[test]
+fn a_shared_member_without_an_address_upgrades_rolls_back_and_finalizes() {
+    let (mut cluster, mut load) = upgrade_and_roll_back(Kind::SharedOnSocket, 1);
+    finalize(&mut cluster, &mut load);
+}
+
+/// The process cannot become the host, and must not keep another from that.
+#[test]
+fn a_previous_process_of_a_finalized_shared_member_remains_a_client() {
+    let (mut cluster, mut load) = create(Kind::SharedOnSocket, 1, Current, 11);
+    load.write_bulk();
+    let previous = cluster.spawn(0, V0_7);
+    drop(previous.wait_line("open with 0.7.0"));
+
+    cluster.kill_all();
+    cluster.start(&[0], Current);
+    check_and_write(&cluster, &mut load, Current, 11);
+    load.finish();
+    previous.terminate();
+    previous.wait_exit().ok();
+}
+
+#[test]
+fn the_previous_release_reads_backups_until_the_finalization() {
+    let (mut cluster, mut load) = create(Kind::Serve, 3, V0_7, 9);
+    roll(&mut cluster, &load, Current);
+    load.write_bulk();
+    load.finish();
     for (writer, reader) in [(Current, V0_7), (V0_7, Current)] {
         check_backup(&cluster, &load, writer, reader);
     }
+
+    cluster.run(Current, &["upgrade", "finalize", "11"]).ok();
+    cluster.wait_formats(11, 11);
+    cluster.run(Current, &["backup", "finalized"]).ok();
+    let mut fsck = V0_7.command();
+    fsck.arg("fsck").arg(cluster.members.dir().join("finalized"));
+    let read = Program::spawn(fsck).wait_exit();
+    assert!(read.code != Some(0) && format!("{read:?}").contains("has format 11"), "{read:?}");
+    let backup = cluster.run(V0_7, &["backup", "previous"]);
+    assert!(backup.code != Some(0), "{backup:?}");
+    assert!(!cluster.members.dir().join("previous").exists());
 }
 
 #[test]
-fn an_embedded_member_upgrades_and_rolls_back() {
-    upgrade_and_roll_back(Kind::Embedded, 1);
-}
-
-#[test]
-fn a_sans_io_member_upgrades_and_rolls_back() {
-    let (cluster, _load) = upgrade_and_roll_back(Kind::SansIo, 1);
-    check_previous_clients(&cluster);
-}
-
-#[test]
-fn shared_members_upgrade_and_roll_back() {
-    upgrade_and_roll_back(Kind::Shared, 3);
-}
-
-#[test]
-fn a_shared_member_without_an_address_upgrades_and_rolls_back() {
-    upgrade_and_roll_back(Kind::SharedOnSocket, 1);
-}
-
-#[test]
-fn a_new_cluster_returns_to_the_previous_release() {
-    let (mut cluster, mut load) = create(Kind::Serve, 3, Current);
-    return_and_upgrade(&mut cluster, &mut load, 9);
+fn a_new_cluster_of_the_previous_format_returns_to_the_previous_release() {
+    let (mut cluster, mut load) = create(Kind::PreviousFormat, 3, Current, 9);
+    return_and_upgrade(&mut cluster, &mut load);
     load.finish();
 }
 
 #[test]
-fn a_pending_finalization_stays_pending_and_succeeds_in_a_mixed_cluster() {
-    let (mut cluster, mut load) = create(Kind::PreviousFormat, 3, V0_7);
-    cluster.kind = Kind::Serve;
-    roll(&mut cluster, &load, Current);
-    return_and_upgrade(&mut cluster, &mut load, 8);
+fn a_mixed_bootstrap_has_the_previous_format() {
+    for releases in [[V0_7, Current, Current], [Current, V0_7, V0_7]] {
+        let mut cluster = Deployment::new(Kind::Serve, 3);
+        cluster.start_each(&[0, 1, 2].map(|k| (k, releases[k])));
+        let mut load = Load::start(&cluster);
+        load.write_bulk();
+        check_and_write(&cluster, &mut load, V0_7, 9);
+        load.finish();
+    }
+}
 
-    let finalize = ["--timeout", "3s", "upgrade", "finalize", "9"];
+/// The load is a client of this code throughout.
+#[test]
+fn format_8_serves_new_clients_and_rises_with_the_members() {
+    let (mut cluster, mut load) = create(Kind::PreviousFormat, 3, V0_7, 8);
+    cluster.kind = Kind::Serve;
+    load.write_bulk();
+    check_and_write(&cluster, &mut load, V0_7, 8);
+
+    cluster.replace(0, Current);
+    load.check();
+    cluster.replace(0, V0_7);
+    load.check();
+
+    roll(&mut cluster, &load, Current);
+    return_and_upgrade(&mut cluster, &mut load);
+    load.finish();
+}
+
+#[test]
+fn a_finalization_waits_for_the_last_member() {
+    let (mut cluster, mut load) = create(Kind::Serve, 3, V0_7, 9);
+    load.write_bulk();
+    roll(&mut cluster, &load, Current);
+    let warning = cluster.program(0).wait_line("`ring upgrade finalize 11`");
+    assert!(warning.contains("WARN") && warning.contains("eviction"), "{warning}");
+
+    let finalize = ["--timeout", "3s", "upgrade", "finalize", "11"];
     cluster.stop(1);
     cluster.run(Current, &finalize).refused(3, &["no effect", "\"member-2\" is unreachable"]);
     cluster.start(&[1], V0_7);
+    cluster.wait_formats(9, 9);
+    let refused = cluster.run(Current, &finalize);
+    assert!(refused.code != Some(0) && refused.stderr.contains("\"member-2\""), "{refused:?}");
+    cluster.replace(1, Current);
     cluster.run(Current, &["upgrade", "finalize", "10"]).refused(5, &["does not know"]);
-    cluster.wait_formats(8, 9);
-    drop(cluster.program(0).wait_line("until `ring upgrade finalize 9`"));
-    assert!(cluster.run(Current, &["status"]).ok().contains("`ring upgrade finalize 9`"));
+    cluster.wait_formats(9, 11);
+    let status = cluster.run(Current, &["status"]);
+    assert!(status.ok().contains("`ring upgrade finalize 11`\neviction"), "{status:?}");
 
-    cluster.run(Current, &["--single-connection", "upgrade", "finalize", "9"]).ok();
-    check_and_write(&cluster, &mut load, Current, 9);
+    cluster.run(Current, &["--single-connection", "upgrade", "finalize", "11"]).ok();
+    check_and_write(&cluster, &mut load, Current, 11);
+    drop(cluster.program(0).wait_line("the upgrade is finalized"));
+    assert_eq!(cluster.program(0).output().matches("is not finalized").count(), 1);
     load.finish();
 }
 
-#[test]
-fn an_embedded_member_rolls_back_after_its_finalization() {
-    let (mut cluster, mut load) = create(Kind::PreviousFormat, 1, V0_7);
-    roll(&mut cluster, &load, Current);
-    cluster.wait_formats(8, 9);
-    cluster.program(0).interrupt();
-    drop(cluster.program(0).wait_line("finalized"));
-    return_and_upgrade(&mut cluster, &mut load, 9);
-    load.finish();
-}
-
-/// Returns upgraded members, and their finished load.
+/// Returns upgraded members, and their load.
 fn upgrade_and_roll_back(kind: Kind, members: u16) -> (Deployment, Load) {
-    let (mut cluster, mut load) = create(kind, members, V0_7);
+    let (mut cluster, mut load) = create(kind, members, V0_7, 9);
     roll(&mut cluster, &load, Current);
-    return_and_upgrade(&mut cluster, &mut load, 9);
-    load.finish();
+    return_and_upgrade(&mut cluster, &mut load);
     (cluster, load)
 }
 
-fn create(kind: Kind, members: u16, release: Release) -> (Deployment, Load) {
+/// `format` is the one that the new cluster must have.
+fn create(kind: Kind, members: u16, release: Release, format: u8) -> (Deployment, Load) {
     let mut cluster = Deployment::new(kind, members);
     cluster.start(&cluster.all(), release);
     let mut load = Load::start(&cluster);
-    load.write_samples();
+    load.write_samples(format);
     (cluster, load)
 }
 
+/// Finalizes the upgrade. 0.7.0 must then refuse the files unchanged, but still work as a client.
+fn finalize(cluster: &mut Deployment, load: &mut Load) {
+    if matches!(cluster.kind, Kind::Serve | Kind::SansIo) {
+        cluster.run(Current, &["upgrade", "finalize", "11"]).ok();
+    } else {
+        cluster.program(0).interrupt();
+        drop(cluster.program(0).wait_line("finalized"));
+    }
+    check_and_write(cluster, load, Current, 11);
+    check_previous_clients(cluster);
+
+    cluster.kill_all();
+    let cause =
+        if cluster.kind == Kind::SansIo { "unknown kind" } else { "libring 0.8.0 or later" };
+    for k in cluster.all() {
+        let before = contents(&cluster.members.data(k));
+        let exit = cluster.spawn(k, V0_7).wait_exit();
+        assert!(exit.code != Some(0) && exit.stderr.contains(cause), "{exit:?}");
+        assert!(exit.stderr.contains("the version that wrote it"), "{exit:?}");
+        assert!(contents(&cluster.members.data(k)) == before, "0.7.0 has changed a file");
+    }
+    cluster.start(&cluster.all(), Current);
+    check_and_write(cluster, load, Current, 11);
+    load.finish();
+}
+
+/// The regular files below a directory.
+fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut files = BTreeMap::new();
+    for path in fs::read_dir(dir).expect("the directory exists").flatten().map(|it| it.path()) {
+        if path.is_dir() {
+            files.extend(contents(&path));
+        } else if path.is_file() {
+            files.insert(path.clone(), fs::read(path).expect("the file can be read"));
+        }
+    }
+    files
+}
+
 /// Takes members of this code to 0.7.0 and forward again. In each direction they go once after a
-/// kill, and once one by one. The cluster must keep `format` throughout.
-fn return_and_upgrade(cluster: &mut Deployment, load: &mut Load, format: u8) {
+/// kill, and once one by one. The cluster must keep format 9 throughout.
+fn return_and_upgrade(cluster: &mut Deployment, load: &mut Load) {
     // The earlier samples are then in the store's tables, and the next ones only in the WAL.
-    cluster.wait_formats(format, 9);
+    cluster.wait_formats(9, 11);
     compact(cluster, load);
-    check_and_write(cluster, load, Current, format);
+    check_and_write(cluster, load, Current, 9);
 
     for (release, is_killed) in [(V0_7, true), (Current, false), (V0_7, false), (Current, true)] {
         if is_killed {
@@ -130,7 +236,7 @@ fn return_and_upgrade(cluster: &mut Deployment, load: &mut Load, format: u8) {
         } else {
             roll(cluster, load, release);
         }
-        check_and_write(cluster, load, release, format);
+        check_and_write(cluster, load, release, 9);
     }
 }
 
@@ -166,19 +272,23 @@ fn compact(cluster: &Deployment, load: &Load) {
 /// Checks all data and every member, and then leaves new samples for the next release.
 fn check_and_write(cluster: &Deployment, load: &mut Load, release: Release, format: u8) {
     load.check();
-    cluster.wait_formats(format, 9);
+    cluster.wait_formats(format, release.format());
     if cluster.kind != Kind::SansIo {
-        // Under format 9 this compares the replicas, of which the load reads only the leader.
+        // From format 9 on, this compares the replicas, of which the load reads only the leader.
         let verify = cluster.run(release, &["verify"]);
         assert_eq!(verify.ok().contains("compared no replicas"), format == 8, "{verify:?}");
     }
-    load.write_samples();
+    load.write_samples(format);
 }
 
 fn check_previous_clients(cluster: &Deployment) {
     for line in ["status", "kv put old yes", "lock old -- true", "queue add old job"] {
         cluster.run(V0_7, &line.split(' ').collect::<Vec<_>>()).ok();
     }
+    cluster
+        .run(Current, &["kv", "put", "page", "cached", "--ttl", "1h", "--max-bytes", "1MiB"])
+        .ok();
+    assert_eq!(cluster.run(V0_7, &["kv", "get", "page"]).ok().trim_end(), "cached");
     let work = ["queue", "work", "old", "--until-done", "--", "cat"];
     assert!(cluster.run(V0_7, &work).ok().contains("job"));
 }

@@ -58,4 +58,4 @@ fn a_client_of_0_6_is_named() {
 const TOO_OLD: &str = "runs a release before 0.7.0: upgrade it to 0.7.0 first, or stop all members \
                        and upgrade them together";
 /// The refusal in the words of 0.6.0.
-const OLD_TEXT: &str = "it speaks versions 10 to 10 of the protocol";
+const OLD_TEXT: &str = "it speaks versions 10 to 11 of the protocol";

@@ -1,10 +1,10 @@
-//! A sample of each kind of data that the load lacks. Format 8 can store them all.
+//! A sample of each kind of data that the load lacks. Format 8 accepts them all.
 
 use std::time::Duration;
 
 use libring::{
-    Bytes, CommitOptions, Error, Headers, Job, JobError, JobInfo, JobOptions, JobState, Node,
-    ProcSettings, Queue, QueueSettings, Schedule, Ttl, WorkerOptions,
+    Bytes, CommitOptions, Error, Expiry, Failure, Headers, Job, JobError, JobFilter, JobInfo,
+    JobOptions, JobState, Node, ProcSettings, Queue, QueueSettings, Schedule, Ttl, WorkerOptions,
 };
 use tests::WAIT_TIMEOUT;
 
@@ -12,6 +12,7 @@ use tests::WAIT_TIMEOUT;
 pub(crate) async fn write(client: &Node, name: &str) -> Result<(), Error> {
     let keys = client.partition(name);
     keys.put_with_ttl("expiring", "value", DAY).await?;
+    keys.with_max_bytes(1 << 20).put_with_ttl("evictable", "value", DAY).await?;
     keys.increment("counter", 7).await?;
     keys.put("deleted", "value").await?;
     keys.delete("deleted").await?;
@@ -32,8 +33,10 @@ pub(crate) async fn write(client: &Node, name: &str) -> Result<(), Error> {
 /// Checks a set of samples, and leaves it unchanged. A restore removes the holders of leases.
 pub(crate) async fn check(client: &Node, name: &str, is_restored: bool) -> Result<(), Error> {
     let keys = client.partition(name);
-    let ttl = keys.ttl("expiring").await?;
-    assert!(matches!(ttl, Some(Ttl::Left(left)) if left > DAY / 2), "{name}: {ttl:?}");
+    for key in ["expiring", "evictable"] {
+        let ttl = keys.ttl(key).await?;
+        assert!(matches!(ttl, Some(Ttl::Left(left)) if left > DAY / 2), "{name}: {ttl:?}");
+    }
     assert_eq!(keys.increment("counter", 0).await?, 7, "{name}");
     assert_eq!(keys.get("deleted").await?, None, "{name}");
 
@@ -51,6 +54,24 @@ pub(crate) async fn check(client: &Node, name: &str, is_restored: bool) -> Resul
     assert_eq!(topic.existing_proc(name).status().await?.info.lag, 1, "{name}");
 
     check_jobs(&queue(client, name)).await
+}
+
+/// Checks that the calls of each format work exactly if the cluster has it.
+pub(crate) async fn check_features(client: &Node, name: &str, format: u8) -> Result<(), Error> {
+    let cache = client.partition(&format!("{name}-cache")).with_max_bytes(2 << 10);
+    for key in ["first", "second", "third"] {
+        cache.put_with_ttl(key, "value", DAY).await?;
+    }
+    assert_eq!(cache.get("first").await?.is_none(), format >= 11, "{name}");
+    assert!(cache.get("second").await?.is_some(), "{name}");
+
+    let expected = |since| if format >= since { Ok(()) } else { Err(Failure::Older.into()) };
+    let transaction = client.transaction();
+    transaction.increment_with(name, "window", 1, .., Expiry::After(DAY));
+    assert_eq!(transaction.commit().await, expected(11), "{name}");
+    let newest = JobFilter::new().state(JobState::Dead).newest_first();
+    assert_eq!(queue(client, name).jobs(newest).next().await.map(drop), expected(9), "{name}");
+    Ok(())
 }
 
 async fn write_jobs(queue: &Queue<String>) -> Result<(), Error> {
