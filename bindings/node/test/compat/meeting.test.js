@@ -413,5 +413,5 @@ test('a new cluster has the format that members of the previous release can join
   assert.match(await node.metrics(), /^ring_format 9$/m);
 
   await node.finalizeUpgrade(11);
-  assert.match(await node.metrics(), /^ring_format 9$/m);
+  assert.match(await node.metrics(), /^ring_format 11$/m);
 });
