@@ -108,12 +108,12 @@ fn count_mirrors() -> Result<(), Problem> {
             let call = reader.poll(now).ok_or("the mirror makes no call")?;
             Ok(reader.on_reply(now, call.id, reply).map_err(|end| format!("{end:?}"))?)
         };
-        let opened = Reply::Changes { changes: Vec::new(), upto: Revision(0) };
+        let opened = Reply::Changes { changes: Vec::new(), upto: Revision(0), expiries: None };
         answer(&mut reader, opened.clone())?;
         let watch = reader.poll(now).ok_or("the mirror does not watch")?;
         let items = (0..keys).map(|number| (key(number), VALUE, Revision(0))).collect();
         let page = Page { items, more: false, revision: Revision(0) };
-        answer(&mut reader, Reply::Page { page, cursor: None, age: None })?;
+        answer(&mut reader, Reply::Page { page, cursor: None, age: None, expiries: None })?;
         reader.on_reply(now, watch.id, opened).map_err(|end| format!("{end:?}"))?;
 
         count_alone(&format!("change-in-mirror-of-{keys}"), || {
@@ -121,7 +121,7 @@ fn count_mirrors() -> Result<(), Problem> {
                 let _iteration = reader.copy();
                 let (revision, key) = (Revision(number.into()), key(number * 7919 % keys));
                 let changes = vec![Changed { revision, key, value: Some(VALUE) }];
-                answer(&mut reader, Reply::Changes { changes, upto: revision })?;
+                answer(&mut reader, Reply::Changes { changes, upto: revision, expiries: None })?;
             }
             Ok(())
         })?;

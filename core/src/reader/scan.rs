@@ -107,7 +107,7 @@ impl ScanReader {
     /// # Errors
     /// The reply, if it is of another kind.
     pub fn on_reply(&mut self, reply: Reply) -> Result<Vec<(Bytes, Bytes, Revision)>, Box<Reply>> {
-        let Reply::Page { page, cursor, age } = reply else { return Err(reply.into()) };
+        let Reply::Page { page, cursor, age, .. } = reply else { return Err(reply.into()) };
         if self.cursor.is_none() {
             self.staleness = age;
         }

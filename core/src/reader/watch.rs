@@ -44,7 +44,7 @@ impl WatchReader {
     /// # Errors
     /// The reply, if it is [`Reply::Compacted`] or of another kind.
     pub fn on_reply(&mut self, reply: Reply) -> Result<Vec<Changed>, Box<Reply>> {
-        let Reply::Changes { changes, upto } = reply else { return Err(reply.into()) };
+        let Reply::Changes { changes, upto, .. } = reply else { return Err(reply.into()) };
         self.after = Some(upto);
         self.is_open = true;
         Ok(changes)

@@ -6,9 +6,11 @@ use core::time::Duration;
 
 use super::{At, Lane, PAUSE, Reach, Route, Router, choose_replica, leader_of};
 use crate::call::{Failure, Reply};
+use crate::format;
 use crate::ids::{CursorId, GroupId, MemberId, RequestId, Revision};
 use crate::io::Output;
 use crate::shard::command::{Answer, Description, Page, Query, WATCH_WAIT};
+use crate::shard::expiries::{ExpiringAnswer, ExpiringKeys};
 use crate::shard::kv::command::KeyError;
 use crate::shard::kv::query::KeyAnswer;
 use crate::shard::topic::command::TopicOutcome;
@@ -190,7 +192,10 @@ impl Router {
                     } else if is_backup {
                         wait *= 4; // On a slow link a second large response adds congestion.
                     }
-                    let (query, linearizable, group) = (query.clone(), *linearizable, *group);
+                    let older = query.without_expiries();
+                    let older = older.filter(|_| !reach.decodes(target, format::READS_EXPIRY));
+                    let query = older.unwrap_or_else(|| query.clone());
+                    let (linearizable, group) = (*linearizable, *group);
                     let message = Message::Ask { call: id, group, query, linearizable };
                     send.push((target, message));
                 } else {
@@ -301,7 +306,10 @@ impl Router {
                 let replicas = describe(info.group).replicas;
                 Ok(Reply::Info { info, replicas, voters, leader })
             }
-            Answer::Changes { changes, upto } => Ok(Reply::Changes { changes, upto }),
+            Answer::Changes { changes, upto } => {
+                Ok(Reply::Changes { changes, upto, expiries: None })
+            }
+            Answer::Expiring(answer) => Ok(self.on_expiring(now, from, &pending.kind, *answer)),
             Answer::Compacted { first } => Ok(Reply::Compacted { first }),
             Answer::NoCursor => Err(Failure::Interrupted),
             Answer::Pairs { pairs, more } => {
@@ -320,10 +328,30 @@ impl Router {
             }),
             Answer::Page(page) => {
                 let cursor = self.note_cursor(now, from, &pending.kind, &page);
-                Ok(Reply::Page { page, cursor, age: None })
+                Ok(Reply::Page { page, cursor, age: None, expiries: None })
             }
         };
         self.end_call(pending.request, result, out);
+    }
+
+    fn on_expiring(
+        &mut self,
+        now: Instant,
+        from: MemberId,
+        kind: &QueryKind,
+        answer: ExpiringAnswer,
+    ) -> Reply {
+        let expiries = Box::new(answer.expiries);
+        match answer.keys {
+            ExpiringKeys::Values(values) => Reply::Expiring { values, expiries },
+            ExpiringKeys::Page(page) => {
+                let cursor = self.note_cursor(now, from, kind, &page);
+                Reply::Page { page, cursor, age: None, expiries: Some(expiries) }
+            }
+            ExpiringKeys::Changes { changes, upto } => {
+                Reply::Changes { changes, upto, expiries: Some(expiries) }
+            }
+        }
     }
 
     /// Retries a failed query at another replica after a pause, or at once at the leader that the
@@ -372,7 +400,7 @@ impl Router {
             Ok(Reply::Local { found, age })
         } else if let Answer::Page(page) = answer {
             let cursor = self.note_cursor(now, from, &pending.kind, &page);
-            Ok(Reply::Page { page, cursor, age })
+            Ok(Reply::Page { page, cursor, age, expiries: None })
         } else {
             // Only gets and scans are sent as local reads.
             Err(Failure::Malformed)

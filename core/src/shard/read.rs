@@ -6,6 +6,7 @@
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+use core::ops::Bound;
 use core::ops::ControlFlow::{self, Break, Continue};
 
 use bytes::Bytes;
@@ -19,6 +20,7 @@ use super::partition::damaged;
 use super::pending::Pending;
 use super::semaphore::command::{SemaphoreAnswer, SemaphoreQuery};
 use super::state::State;
+use super::transaction::{Span, is_name};
 use super::transfer::Filling;
 use super::{kv, semaphore, topic};
 use crate::bounded::FULL_PAGE_KEYS;
@@ -83,6 +85,17 @@ struct Cursor<V> {
     revision: Revision,
     /// The number of the next page.
     page: u32,
+    /// The partition, if the range had expiring keys when the scan began.
+    expiring: Option<Bytes>,
+}
+
+/// A long read that has ended.
+pub(super) struct Finished {
+    pub(super) read: ReadId,
+    pub(super) peer: Peer,
+    pub(super) result: Result<Answer, StoreError>,
+    /// The group and the partition, if the response is a page that needs expiries.
+    pub(super) expiring: Option<(GroupId, Bytes)>,
 }
 
 /// The remaining range of a scan.
@@ -169,6 +182,17 @@ impl<S: Store> Reader<S> {
         })
     }
 
+    /// The partition, if the query is for a page of a range that had expiring keys at its snapshot.
+    pub(super) fn expiring(&mut self, state: &State, query: &Query) -> Option<Bytes> {
+        if let Query::Scan(scan) = query {
+            expiring_partition(state, scan)
+        } else if let Query::ScanNext { cursor, .. } = query {
+            self.cursors.get_mut(*cursor)?.expiring.clone()
+        } else {
+            None
+        }
+    }
+
     /// Returns the index of the next job whose peer has room for another unsent response. The flag
     /// passed to `has_room` says whether the response may be large.
     pub(super) fn next_job(&self, has_room: impl Fn(Peer, bool) -> bool) -> Option<usize> {
@@ -179,17 +203,21 @@ impl<S: Store> Reader<S> {
 
     /// Runs one step of the job that [`Reader::next_job`] selects. Returns the response if the job
     /// has finished.
-    pub(super) fn step(
-        &mut self,
-        has_room: impl Fn(Peer, bool) -> bool,
-    ) -> Option<(ReadId, Peer, Result<Answer, StoreError>)> {
+    pub(super) fn step(&mut self, has_room: impl Fn(Peer, bool) -> bool) -> Option<Finished> {
         let (read, peer, job) = self.jobs.remove(self.next_job(has_room)?)?;
-        match self.advance(job) {
-            Ok(Continue(job)) => self.jobs.push_back((read, peer, job)),
-            Ok(Break(answer)) => return Some((read, peer, Ok(answer))),
-            Err(error) => return Some((read, peer, Err(error))),
-        }
-        None
+        let expiring = match &job {
+            Job::Page { cursor, .. } => cursor.expiring.clone().map(|name| (cursor.group, name)),
+            Job::Count { .. } | Job::Backup { .. } => None,
+        };
+        let result = match self.advance(job) {
+            Ok(Continue(job)) => {
+                self.jobs.push_back((read, peer, job));
+                return None;
+            }
+            Ok(Break(answer)) => Ok(answer),
+            Err(error) => Err(error),
+        };
+        Some(Finished { read, peer, result, expiring })
     }
 
     /// Cancels a job. Returns whether the read had a job.
@@ -207,9 +235,10 @@ impl<S: Store> Reader<S> {
                 }
             }
             Job::Page { id, cursor, limit } => {
-                let Cursor { group, snapshot, rest, revision, page } = cursor;
+                let Cursor { group, snapshot, rest, revision, page, expiring } = cursor;
                 let (items, rest) = self.page(&snapshot, rest, limit)?;
-                let cursor = rest.map(|rest| Cursor { group, snapshot, rest, revision, page });
+                let cursor =
+                    rest.map(|rest| Cursor { group, snapshot, rest, revision, page, expiring });
                 self.end_step(id, (items, revision), cursor, limit)
             }
             Job::Backup { of, mut pairs } => {
@@ -244,7 +273,8 @@ impl<S: Store> Reader<S> {
         let cursor = rest.map(|rest| {
             // Nothing was written since the page was read, so the snapshot matches the page.
             let snapshot = store.snapshot_range(&rest.from, &rest.to);
-            Cursor { group: state.meta.group, snapshot, rest, revision, page: 0 }
+            let expiring = expiring_partition(state, scan);
+            Cursor { group: state.meta.group, snapshot, rest, revision, page: 0, expiring }
         });
         Ok(self.end_step(scan.cursor, (items, revision), cursor, scan.limit))
     }
@@ -404,6 +434,17 @@ impl Range {
             Self { from: key::next(last), ..self }
         }
     }
+}
+
+/// The partition of a scan, if its range has expiring keys.
+fn expiring_partition(state: &State, scan: &Scan) -> Option<Bytes> {
+    if state.endings.is_empty() || !is_name(&scan.partition) {
+        return None;
+    }
+    let Span { from, to } = Span::new(&scan.partition, &scan.from, scan.to.as_deref());
+    let first = state.endings.within((Bound::Included(&from), Bound::Excluded(&to))).next();
+    // A slice would keep the query's whole message in memory.
+    first.map(|_| Bytes::copy_from_slice(&scan.partition))
 }
 
 /// Returns the length of a key's value, or 0 if the key is absent.

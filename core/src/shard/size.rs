@@ -2,10 +2,12 @@
 
 use bytes::Bytes;
 
-use super::command::Answer;
+use super::command::{Answer, Changed, Page};
+use super::expiries::{ExpiringAnswer, ExpiringKeys};
 use super::kv::query::KeyAnswer;
 use super::semaphore::command::{Holder, SemaphoreAnswer, SemaphoreInfo};
 use super::topic::query::{Offer, ProcInfo, RecordPage, TopicAnswer, size_of_records};
+use crate::ids::Revision;
 
 impl Answer {
     /// Estimates the memory that the response holds, without reading keys or values.
@@ -13,13 +15,9 @@ impl Answer {
     pub fn size(&self) -> usize {
         match self {
             Self::Value(value) => value.as_ref().map_or(0, |(value, _)| value.len()),
-            Self::Page(page) => {
-                page.items.iter().map(|item| size_of_val(item) + item.0.len() + item.1.len()).sum()
-            }
-            Self::Changes { changes, .. } => {
-                let value = |value: &Option<Bytes>| value.as_ref().map_or(0, Bytes::len);
-                changes.iter().map(|c| size_of_val(c) + c.key.len() + value(&c.value)).sum()
-            }
+            Self::Page(page) => size_of_page(page),
+            Self::Changes { changes, .. } => size_of_changes(changes),
+            Self::Expiring(answer) => expiring(answer),
             Self::Transactions(open) => {
                 let keys =
                     open.locked.iter().map(|l| size_of_val(l) + l.partition.len() + l.key.len());
@@ -52,11 +50,31 @@ impl Answer {
     }
 }
 
+fn size_of_page(page: &Page) -> usize {
+    page.items.iter().map(|item| size_of_val(item) + item.0.len() + item.1.len()).sum()
+}
+
+fn size_of_changes(changes: &[Changed]) -> usize {
+    let value = |value: &Option<Bytes>| value.as_ref().map_or(0, Bytes::len);
+    changes.iter().map(|c| size_of_val(c) + c.key.len() + value(&c.value)).sum()
+}
+
+fn size_of_values(values: &[Option<(Bytes, Revision)>]) -> usize {
+    size_of_val(values) + values.iter().flatten().map(|(v, _)| v.len()).sum::<usize>()
+}
+
+fn expiring(answer: &ExpiringAnswer) -> usize {
+    let keys = match &answer.keys {
+        ExpiringKeys::Values(values) => size_of_values(values),
+        ExpiringKeys::Page(page) => size_of_page(page),
+        ExpiringKeys::Changes { changes, .. } => size_of_changes(changes),
+    };
+    keys + size_of_val(&*answer.expiries.ends) + answer.extensions.weight()
+}
+
 fn keys(answer: &KeyAnswer) -> usize {
     match answer {
-        KeyAnswer::Values(values) => {
-            size_of_val(&**values) + values.iter().flatten().map(|(v, _)| v.len()).sum::<usize>()
-        }
+        KeyAnswer::Values(values) => size_of_values(values),
         KeyAnswer::Names { names, next } => {
             size_of_val(&**names) + names.iter().chain(next).map(Bytes::len).sum::<usize>()
         }

@@ -107,6 +107,7 @@ pub(crate) fn done(tag: u64, id: u64, answer: Result<Reply, Error>) -> Event {
             Reply::Page { .. }
             | Reply::Held { .. }
             | Reply::Changes { .. }
+            | Reply::Expiring { .. }
             | Reply::Compacted { .. }
             | Reply::Transactions(_)
             | Reply::Placed { .. }

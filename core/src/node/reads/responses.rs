@@ -17,11 +17,13 @@ use core::mem;
 
 use super::pending::PendingRead;
 use super::{Context, Reads};
+use crate::format;
 use crate::ids::{ConnId, MemberId, ReadId};
 use crate::io::Output;
 use crate::ordered::{OrdMap, OrdSet};
 use crate::outstanding::Outstanding;
 use crate::shard::command::{Answer, Description, WATCH_WAIT};
+use crate::shard::expiries::StoredExpiries;
 use crate::shard::is_large;
 use crate::shard::task::StoreTask;
 use crate::shard::topic::job::query::JobAnswer;
@@ -53,6 +55,7 @@ impl Reads {
         cx: &mut Context<'_>,
         id: ReadId,
         mut answer: Answer,
+        expiries: Option<Box<StoredExpiries>>,
     ) {
         let now = cx.now;
         let Some(read) = self.pending.remove(id) else { return };
@@ -76,6 +79,14 @@ impl Reads {
             self.count_workers(cx, &read, answer);
         }
         self.cursors.on_page(now, &read, &answer, &cx.config.timers);
+        if let Some(expiries) = expiries
+            && !read.is_local
+            && cx.peers.decodes(caller, format::READS_EXPIRY)
+        {
+            let led = cx.replicas.get(&read.group).filter(|group| group.raft.is_leader());
+            let leading = led.map(|group| (group.raft.term(), group.stamp_now(now)));
+            answer = expiries.join(answer, cx.wall_ms, leading);
+        }
         if caller != cx.peers.me() && is_large(answer.size(), cx.config.limits.response_bytes) {
             self.responses.by_peer.entry(caller).or_default().later.insert(call);
             if !read.is_deferred {

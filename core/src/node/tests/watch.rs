@@ -15,7 +15,7 @@ fn answer(
     request: RequestId,
 ) -> Option<(Vec<Changed>, Revision)> {
     match cluster.members[member].replies.remove(&request)? {
-        Ok(Reply::Changes { changes, upto }) => Some((changes, upto)),
+        Ok(Reply::Changes { changes, upto, .. }) => Some((changes, upto)),
         other => panic!("{other:?}"),
     }
 }

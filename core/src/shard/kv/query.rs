@@ -9,6 +9,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::bounded::{self, PAGE_KEYS_MAX};
+use crate::extensions::Extensions;
 use crate::ids::Revision;
 use crate::shard::{key, transaction};
 
@@ -47,6 +48,15 @@ pub enum KeyQuery {
         /// The maximum number of names; 0 counts as 1.
         limit: u32,
     },
+    /// As `Many`, with the keys' expiries and the shard's clocks. Only the leader responds, with
+    /// [`Answer::Expiring`](crate::shard::command::Answer::Expiring). Since version 11.
+    Expiring {
+        /// The keys. Without any, the query reads only the clocks.
+        #[serde(deserialize_with = "bounded::list::<MANY_KEYS_MAX, _, _>")]
+        keys: Vec<Bytes>,
+        /// Later fields.
+        extensions: Extensions,
+    },
 }
 
 impl KeyQuery {
@@ -55,7 +65,7 @@ impl KeyQuery {
     pub fn keys(&self) -> &[Bytes] {
         match self {
             Self::Ttl { key } => slice::from_ref(key),
-            Self::Many { keys } => keys,
+            Self::Many { keys } | Self::Expiring { keys, .. } => keys,
             Self::Keys { .. } | Self::Partitions { .. } => &[],
         }
     }
@@ -65,6 +75,9 @@ impl KeyQuery {
     pub fn weight(&self) -> usize {
         match self {
             Self::Ttl { .. } | Self::Many { .. } => self.keys().iter().map(Bytes::len).sum(),
+            Self::Expiring { keys, extensions } => {
+                keys.iter().map(Bytes::len).sum::<usize>() + extensions.weight()
+            }
             Self::Keys { from, to, .. } => from.len() + to.as_ref().map_or(0, Bytes::len),
             Self::Partitions { from, .. } => from.len(),
         }

@@ -11,6 +11,7 @@
 //! | the read is too long for one step | the next step | `read.rs` |
 //! | a watch or a semaphore has nothing to report | a change | `watches.rs`, `waits.rs` |
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use super::{Stop, Worker, state_of, tolerate};
@@ -18,8 +19,11 @@ use crate::caps::Cap;
 use crate::ids::{CursorId, GroupId, ReadId};
 use crate::shard::admission::{Peer, Read};
 use crate::shard::command::{Answer, Query};
+use crate::shard::expiries::StoredExpiries;
 use crate::shard::kv;
-use crate::shard::read::{Progress, value_len};
+use crate::shard::kv::query::{KeyAnswer, KeyQuery};
+use crate::shard::read::{Finished, Progress, value_len};
+use crate::shard::state::State;
 use crate::shard::task::StoreDone;
 use crate::shard::topic::job::awaited_job;
 use crate::shard::watches::Watches;
@@ -118,7 +122,7 @@ impl<S: Store> Worker<S> {
             }
             Query::Watch(watch) => {
                 let watches = self.watches.entry(read.group).or_default();
-                watches.poll((read.id, read.peer), watch, state, &self.memory).size()
+                watches.poll((read.id, read.peer), watch, state, &self.memory).0.size()
             }
             Query::Key { partition, query } => {
                 let size =
@@ -146,7 +150,7 @@ impl<S: Store> Worker<S> {
         let state = state_of(&mut self.groups, read.group);
         if let Query::Watch(watch) = &read.query {
             let watches = self.watches.entry(read.group).or_default();
-            let answer = watches.poll((read.id, read.peer), watch, state, &self.memory);
+            let (answer, ends) = watches.poll((read.id, read.peer), watch, state, &self.memory);
             if let Answer::Changes { changes, upto } = &answer {
                 if watch.wait && watch.after.is_some() && changes.is_empty() {
                     watches.wait(read);
@@ -154,10 +158,12 @@ impl<S: Store> Worker<S> {
                 }
                 watches.finish(read.id, Some(*upto));
             }
-            self.respond(read.id, read.peer, answer);
+            let expiries = StoredExpiries::of_changes(state, ends);
+            self.respond(read.id, read.peer, answer, expiries);
             self.bound_backlogs(read.group);
             return Ok(());
         }
+        let expiring = self.reader.expiring(state, &read.query);
         let progress = self.reader.answer(state, &self.store, &mut self.pending, &read)?;
         if let Query::Scan(scan) = &read.query
             && progress.has_further_steps()
@@ -179,16 +185,28 @@ impl<S: Store> Worker<S> {
                         &answer,
                     );
                 if !waits {
-                    self.respond(read.id, read.peer, answer);
+                    let expiries = match (&answer, expiring) {
+                        (Answer::Page(page), Some(partition)) => {
+                            StoredExpiries::of_page(state, &partition, page)
+                        }
+                        _ => expiries_of_get(state, &read.query, &answer),
+                    };
+                    self.respond(read.id, read.peer, answer, expiries);
                 }
             }
         }
         Ok(())
     }
 
-    fn respond(&mut self, read: ReadId, peer: Peer, answer: Answer) {
-        self.admission.charge(peer, answer.size());
-        self.answers.push(StoreDone::Read { read, answer });
+    fn respond(
+        &mut self,
+        read: ReadId,
+        peer: Peer,
+        answer: Answer,
+        expiries: Option<Box<StoredExpiries>>,
+    ) {
+        self.admission.charge(peer, answer.size() + expiries.as_ref().map_or(0, |it| it.size()));
+        self.answers.push(StoreDone::Read { read, answer, expiries });
     }
 
     /// Releases the snapshot of a scan, and the changes that were retained for it.
@@ -212,10 +230,22 @@ impl<S: Store> Worker<S> {
     /// One step of a long read.
     pub(super) fn step_read(&mut self) -> Result<(), Stop> {
         let has_room = |peer, is_large| self.admission.has_room_for(peer, is_large);
-        match self.reader.step(has_room) {
-            Some((read, peer, Ok(answer))) => self.respond(read, peer, answer),
-            Some((read, _, Err(error))) => self.fail_read(read, error.into())?,
-            None => {}
+        let Some(Finished { read, peer, result, expiring }) = self.reader.step(has_room) else {
+            return Ok(());
+        };
+        match (result, expiring) {
+            (Ok(Answer::Page(page)), Some((group, partition))) => {
+                match self.groups.get(&group).and_then(|group| group.state.as_ref()) {
+                    Some(state) => {
+                        let expiries = StoredExpiries::of_page(state, &partition, &page);
+                        self.respond(read, peer, Answer::Page(page), expiries);
+                    }
+                    // The snapshot has outlived its replica, and so the expiries of its keys.
+                    None => self.answers.push(StoreDone::Cancelled { read }),
+                }
+            }
+            (Ok(answer), _) => self.respond(read, peer, answer, None),
+            (Err(error), _) => self.fail_read(read, error.into())?,
         }
         Ok(())
     }
@@ -324,7 +354,7 @@ impl<S: Store> Worker<S> {
         let state = self.groups.get(&group).and_then(|group| group.state.as_ref());
         let answer = self.watches.get_mut(&group).and_then(|watches| watches.close(read));
         match answer.or_else(|| self.waits.get_mut(&group)?.close(read, state)) {
-            Some(answer) => self.answers.push(StoreDone::Read { read, answer }),
+            Some(answer) => self.answers.push(StoreDone::Read { read, answer, expiries: None }),
             None => self.admission.close(read),
         }
     }
@@ -353,6 +383,17 @@ impl<S: Store> Worker<S> {
         let deferred = self.admission.cancel_group(group);
         self.answers.extend(deferred.into_iter().map(|read| StoreDone::Cancelled { read }));
     }
+}
+
+/// The expiries of the values in a response, if its query requests them.
+fn expiries_of_get(state: &State, query: &Query, answer: &Answer) -> Option<Box<StoredExpiries>> {
+    let (Query::Key { partition, query }, Answer::Key(answer)) = (query, answer) else {
+        return None;
+    };
+    let (KeyQuery::Expiring { keys, .. }, KeyAnswer::Values(values)) = (&**query, &**answer) else {
+        return None;
+    };
+    Some(StoredExpiries::of_values(state, (partition, keys), values))
 }
 
 /// The maximum number of groups whose history may exceed `history_bytes` because of its newest

@@ -346,7 +346,7 @@ fn answer() -> impl Strategy<Value = Answer> {
             .prop_map(|(changes, upto)| Answer::Changes { changes, upto }),
         revision().prop_map(|first| Answer::Compacted { first }),
         semaphore::answer(),
-        prop_oneof![topic::answer(), kv::answer()].boxed(),
+        prop_oneof![topic::answer(), kv::answer(), kv::expiring()].boxed(),
         (number(), number(), revision(), index(), term(), group()).prop_map(
             |(keys, bytes, revision, applied, applied_term, group)| Answer::Info(PartitionInfo {
                 keys,

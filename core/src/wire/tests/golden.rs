@@ -6,6 +6,7 @@ mod semaphore;
 mod topic;
 mod transaction;
 mod tunnel;
+mod version_11;
 mod version_7;
 mod version_8;
 mod version_9;
@@ -579,6 +580,7 @@ fn all() -> Vec<Golden> {
         version_7::all(),
         version_8::all(),
         version_9::all(),
+        version_11::all(),
     ];
     [handshakes(), raft_logs(), raft_rest(), sessions(), questions()]
         .concat()

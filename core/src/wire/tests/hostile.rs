@@ -285,6 +285,7 @@ fn elements_are_small_against_their_encoding() {
     check::<(Bytes, Bytes, Revision)>(3);
     check::<Change<Bytes>>(2);
     check::<Changed>(3);
+    check::<(u64, crate::shard::expiries::KeyEnd)>(2);
     check::<Log>(3);
     check::<LogId>(2);
     check::<TopicInfo>(6);

@@ -1,4 +1,4 @@
-//! Strategies for the key-value messages of version 6. Each builds all variants and picks one.
+//! Strategies for the key-value messages since version 6. Each builds all variants and picks one.
 
 use core::time::Duration;
 
@@ -7,8 +7,10 @@ use proptest::option;
 use proptest::prelude::*;
 
 use super::topic::one_of;
-use super::{data, number, revision};
-use crate::shard::command::{Answer, Outcome, Query};
+use super::{changed, data, number, revision, term};
+use crate::extensions::Extensions;
+use crate::shard::command::{Answer, Outcome, Page, Query};
+use crate::shard::expiries::{Expiries, ExpiringAnswer, ExpiringKeys, KeyEnd, ShardClocks};
 use crate::shard::kv::command::KeyError;
 use crate::shard::kv::query::{KeyAnswer, KeyQuery, Ttl};
 
@@ -28,7 +30,8 @@ pub(super) fn query() -> BoxedStrategy<Query> {
     one_of(parts.prop_map(|(partition, from, to, keys, limit)| {
         [
             KeyQuery::Ttl { key: from.clone() },
-            KeyQuery::Many { keys },
+            KeyQuery::Many { keys: keys.clone() },
+            KeyQuery::Expiring { keys, extensions: Extensions::default() },
             KeyQuery::Keys { from: from.clone(), to, limit },
             KeyQuery::Partitions { from, limit },
         ]
@@ -50,4 +53,36 @@ pub(super) fn answer() -> BoxedStrategy<Answer> {
         ]
         .map(|answer| Answer::Key(answer.into()))
     }))
+}
+
+pub(super) fn expiring() -> BoxedStrategy<Answer> {
+    let values = vec(option::of((data(), revision())), 0..3);
+    let (items, changes) = (vec((data(), data(), revision()), 0..3), vec(changed(), 0..3));
+    let parts = (values, items, changes, any::<bool>(), revision(), expiries());
+    one_of(parts.prop_map(|(values, items, changes, more, revision, expiries)| {
+        [
+            ExpiringKeys::Values(values),
+            ExpiringKeys::Page(Page { items, more, revision }),
+            ExpiringKeys::Changes { changes, upto: revision },
+        ]
+        .map(|keys| {
+            let (expiries, extensions) = (expiries.clone(), Extensions::default());
+            Answer::Expiring(ExpiringAnswer { keys, expiries, extensions }.into())
+        })
+    }))
+}
+
+fn expiries() -> BoxedStrategy<Expiries> {
+    let end = |time| [KeyEnd::RealTime(time), KeyEnd::WallClock(time), KeyEnd::Ephemeral];
+    let clocks = (term(), number(), number(), any::<[bool; 2]>()).prop_map(
+        |(term, real_time, wall_ms, [is_leader, lacks_missed_time])| ShardClocks {
+            term,
+            real_time,
+            wall_ms,
+            is_leader,
+            lacks_missed_time,
+        },
+    );
+    let parts = (vec((number(), one_of(number().prop_map(end))), 0..3), revision(), clocks);
+    parts.prop_map(|(ends, revision, clocks)| Expiries { ends, revision, clocks }).boxed()
 }
