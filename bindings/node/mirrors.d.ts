@@ -14,8 +14,8 @@ export interface MirrorOptions extends RangeOptions {
   /**
    * `get`, `scan` and `size` fail with `RING_TIMEOUT` while `staleness` exceeds this many
    * milliseconds, at least 1,000. Set it for data that must not outlive its removal, such as
-   * tokens: an expired key stays in a mirror until its shard has removed it. Default: no bound, so
-   * the mirror serves through an outage.
+   * tokens that can be revoked. Default: no bound, so the mirror serves through an outage, and
+   * hides only the keys that expire.
    */
   maxStaleness?: number | undefined;
 }

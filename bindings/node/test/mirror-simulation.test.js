@@ -19,7 +19,7 @@ test('a mirror serves through an outage, unless it has `maxStaleness`', () =>
     const join = sim.cluster(3, { shards: 1 });
     const node = await sim.on('app', () => open({ client: true, join }));
     const tokens = node.partition('tokens');
-    await tokens.put('ada', 'valid', { ttl: 15_000 });
+    await tokens.put('ada', 'valid');
     const lenient = await tokens.mirror();
     const strict = await tokens.mirror({ maxStaleness: 3000 });
     for (let step = 0; step < 20; step++) {
@@ -29,18 +29,40 @@ test('a mirror serves through an outage, unless it has `maxStaleness`', () =>
 
     sim.partition('app', ['m1', 'm2', 'm3']);
     await sleep(10_000);
-    assert.equal(lenient.get('ada')?.text(), 'valid'); // the key has expired in its shard
+    assert.equal(lenient.get('ada')?.text(), 'valid');
     assert.ok(strict.staleness >= 10_000 && strict.staleness < 12_000, `${strict.staleness} ms`);
     assert.throws(() => strict.get('ada'), STALE);
     assert.throws(() => strict.scan(), STALE);
     assert.throws(() => strict.size, STALE);
     await assert.rejects(lenient.refresh({ timeout: 1000 }), { code: 'RING_TIMEOUT' });
 
+    await (await open({ client: true, join })).partition('tokens').delete('ada');
     sim.heal();
     for (const mirror of [lenient, strict]) {
       await persist(() => mirror.refresh());
       assert.equal(mirror.get('ada'), undefined);
     }
+  }));
+
+test('a mirror hides expired keys during an outage', () =>
+  simulate({ seeds: 1 }, async (sim) => {
+    const join = sim.cluster(3, { shards: 1 });
+    const tokens = (await sim.on('app', () => open({ client: true, join }))).partition('tokens');
+    await tokens.put('lasting', 'valid');
+    await tokens.put('up', 'valid', { whileUp: true });
+    await tokens.put('ttl', 'valid', { ttl: 10_000 });
+    const mirror = await tokens.mirror();
+    await tokens.put('at', 'valid', { expiresAt: new Date(Date.now() + 20_000) });
+    await mirror.refresh();
+    const keys = () => [...mirror].map((item) => `${item.key}`);
+
+    sim.partition('app', ['m1', 'm2', 'm3']);
+    await sleep(8000);
+    assert.deepEqual(keys(), ['at', 'lasting', 'ttl', 'up']);
+    await sleep(4000);
+    assert.deepEqual([mirror.get('ttl'), mirror.size], [undefined, 3]);
+    await sleep(10_000);
+    assert.deepEqual([mirror.get('at'), keys()], [undefined, ['lasting', 'up']]);
   }));
 
 test("a host's mirror keeps it alive, and is loaded again after a crash", () =>

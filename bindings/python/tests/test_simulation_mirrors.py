@@ -50,6 +50,31 @@ def test_only_a_mirror_with_max_staleness_fails_during_an_outage() -> None:
     simulate(scenario, limit=600)
 
 
+def test_a_mirror_hides_expired_keys_during_an_outage() -> None:
+    async def scenario(sim: Sim) -> None:
+        join = sim.cluster(3, shards=1)
+        async with await sim.on("app", lambda: libring.open(client=True, join=join)) as node:
+            tokens = node.partition("tokens")
+            await tokens.put("lasting", "valid")
+            await tokens.put("up", "valid", while_up=True)
+            await tokens.put("ttl", "valid", ttl=10)
+            mirror = await tokens.mirror()
+            await tokens.put("at", "valid", expires_at=time.time() + 20)
+            await mirror.refresh()
+
+            sim.partition("app", MEMBERS)
+            await asyncio.sleep(8)
+            assert [item.key for item in mirror] == [b"at", b"lasting", b"ttl", b"up"]
+            await asyncio.sleep(4)
+            assert "ttl" not in mirror and len(mirror) == 3
+            await asyncio.sleep(10)
+            assert mirror.get("at") is None
+            assert [item.key for item in mirror] == [b"lasting", b"up"]
+            sim.heal()
+
+    simulate(scenario, limit=600)
+
+
 def test_a_mirror_ends_when_another_cluster_replaces_its_own() -> None:
     async def serve() -> None:
         async with libring.open(memory=True, shards=1, listen="server:7000"):

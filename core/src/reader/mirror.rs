@@ -11,6 +11,10 @@
 //!    no transaction.
 //! 3. It fetches the changes up to that revision, unless the copy has them.
 //!
+//! Pages and changes carry the expiries of their keys, and reads of the copy omit a key whose time
+//! has come. Only the leader knows that time (`clock.rs`). While any key expires, a third sequence
+//! of calls therefore reads the leader's clocks.
+//!
 //! Invariants:
 //! 1. The copy is the range as of `State::upto`. Pages of changes hold whole revisions, and a load
 //!    replaces the copy only when it is complete.
@@ -18,25 +22,35 @@
 //!    linearizably.
 //! 3. The copy has every write that was acknowledged before the read in `State::confirmed` began.
 //! 4. The watch opens before the scan, so it never passes a change that the copy lacks.
+//! 5. Each key that is shown has its own expiry. A later page has those of a later state than its
+//!    snapshot, so a load is shown only once it has the changes up to that state.
 //!
 //! # Limits
 //! During a reload, the old copy, the new copy and the changes in between may each take
-//! `max_bytes`.
+//! `max_bytes`. The index of expiries does not count towards that limit, so that a range fits with
+//! members of any release.
+//!
+//! Until the leader has responded once, the time is that of a follower's last entry, so a key may
+//! be hidden late. A key that a member of 0.7.0 has delivered is not hidden.
 
+mod clock;
 mod copy;
 
+use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
 
+use self::clock::Clock;
 pub use self::copy::MirrorCopy;
 use self::copy::{Keys, size};
 use super::{Reader, ScanReader, WatchReader, close_abandoned};
 use crate::call::{Action, Consistency, Failure, KeyAction, Reply};
 use crate::ids::Revision;
 use crate::shard::command::{Changed, WatchLimit};
+use crate::shard::expiries::{Expiries, KeyEnd, ShardClocks};
 use crate::time::Instant;
 
 /// The state of a mirror.
@@ -51,6 +65,10 @@ pub struct MirrorReader {
     /// The time between the starts of two confirmations.
     interval: Duration,
     copy: Option<State>,
+    /// What is shown in place of a new `copy`, until that is complete.
+    previous: Option<State>,
+    clock: Option<Clock>,
+    timing: Slot,
     watch: WatchReader,
     watching: Slot,
     task: Task,
@@ -94,6 +112,8 @@ struct State {
     /// The range has not changed between `revision` and this revision.
     upto: Revision,
     confirmed: Start,
+    /// Whether invariant 5 holds.
+    is_complete: bool,
 }
 
 /// The moment at which a linearizable read began.
@@ -122,8 +142,10 @@ struct Load {
     scan: ScanReader,
     start: Start,
     keys: Keys,
+    /// The latest revision from which a page has its expiries.
+    expiries_revision: Revision,
     /// The changes that the watch has delivered meanwhile, and their size.
-    changes: Vec<Changed>,
+    changes: Vec<(Changed, Option<KeyEnd>)>,
     changes_bytes: u64,
 }
 
@@ -132,7 +154,9 @@ struct Load {
 struct Slot {
     /// The call's id, and `State::upto` or the watch's position when it began.
     call: Option<(u64, Revision)>,
-    /// The end of the pause after a failure.
+    /// When the last call began.
+    sent: Instant,
+    /// The end of the pause before the next call.
     pause: Option<Instant>,
 }
 
@@ -150,6 +174,9 @@ impl MirrorReader {
             max_bytes,
             interval: max_staleness.map_or(INTERVAL_MAX, |max| (max / 3).min(INTERVAL_MAX)),
             copy: None,
+            previous: None,
+            clock: None,
+            timing: Slot::default(),
             watch: WatchReader::new(from.clone(), to.clone(), None),
             watching: Slot::default(),
             task: Task::Load(Load::new(&from, to.as_ref())),
@@ -166,16 +193,16 @@ impl MirrorReader {
     /// The current copy, once the first load is complete. This takes constant time.
     #[must_use]
     pub fn copy(&self) -> Option<MirrorCopy> {
-        let State { keys, revision, confirmed, upto: _ } = self.copy.clone()?;
+        let State { keys, revision, confirmed, .. } = self.shown()?.clone();
         let (confirmed, refreshes) = (confirmed.at, confirmed.refreshes);
-        Some(MirrorCopy { keys, revision, confirmed, refreshes })
+        Some(MirrorCopy { keys, clock: self.clock, revision, confirmed, refreshes })
     }
 
     /// Whether the mirror waits through outages, which it does once it has a copy. Otherwise the
     /// driver ends it at the first failed call.
     #[must_use]
     pub fn resumes(&self) -> bool {
-        self.copy.is_some()
+        self.shown().is_some()
     }
 
     /// Sets the number of refreshes that callers have requested so far. Each is complete once
@@ -190,11 +217,14 @@ impl MirrorReader {
         let (action, wait) = if let Some(close) = self.closes.pop_front() {
             (close, Duration::ZERO)
         } else if self.watching.is_free(now) && self.has_room_for_changes() {
-            self.watching.call = Some((id, self.watch.revision().unwrap_or_default()));
+            self.watching.begin(now, id, self.watch.revision().unwrap_or_default());
             (self.watch.action(), self.watch.wait())
+        } else if self.timing.is_free(now) && self.has_expiring() {
+            self.timing.begin(now, id, self.upto());
+            (Action::Key(KeyAction::GetExpiring { keys: Vec::new() }), Duration::ZERO)
         } else if self.reading.is_free(now) {
             let action = self.next_read(now)?;
-            self.reading.call = Some((id, self.upto()));
+            self.reading.begin(now, id, self.upto());
             (action, Duration::ZERO)
         } else {
             return None;
@@ -209,18 +239,23 @@ impl MirrorReader {
         let is_idle = matches!(self.task, Task::Idle);
         let confirmation = self.copy.as_ref().filter(|_| is_idle);
         let confirmation = confirmation.map(|copy| copy.confirmed.at + self.interval);
-        [self.watching.pause, self.reading.pause.or(confirmation)].into_iter().flatten().min()
+        let reading = self.reading.pause.or(confirmation);
+        [self.watching.pause, self.timing.pause, reading].into_iter().flatten().min()
     }
 
     /// Handles the reply to a call.
     ///
     /// # Errors
     /// The mirror has ended, and the driver closes it.
-    pub fn on_reply(&mut self, now: Instant, id: u64, reply: Reply) -> Result<(), MirrorEnd> {
+    pub fn on_reply(&mut self, now: Instant, id: u64, mut reply: Reply) -> Result<(), MirrorEnd> {
         if let Some(after) = self.watching.finish(id) {
-            self.on_watched(now, after, reply)?;
+            let expiries = self.take_expiries(&mut reply, self.watching.sent, now);
+            self.on_watched(now, after, reply, expiries.as_deref())?;
         } else if let Some(after) = self.reading.finish(id) {
-            self.on_read(now, after, reply)?;
+            let expiries = self.take_expiries(&mut reply, self.reading.sent, now);
+            self.on_read(now, after, reply, expiries.as_deref())?;
+        } else if self.timing.finish(id).is_some() {
+            self.on_timed(now, &reply)?;
         } else {
             self.closes.extend(close_abandoned(&reply));
         }
@@ -235,6 +270,8 @@ impl MirrorReader {
     pub fn on_failure(&mut self, now: Instant, id: u64) -> Result<(), MirrorEnd> {
         if self.watching.finish(id).is_some() {
             self.watching.pause = Some(now + RETRY_PAUSE);
+        } else if self.timing.finish(id).is_some() {
+            self.timing.pause = Some(now + RETRY_PAUSE);
         } else if self.reading.finish(id).is_some() {
             match self.task {
                 // The page may have been read, so the snapshot cannot be continued.
@@ -251,6 +288,14 @@ impl MirrorReader {
     pub fn close(mut self) -> impl Iterator<Item = Action> {
         self.close_load();
         self.closes.into_iter()
+    }
+
+    fn shown(&self) -> Option<&State> {
+        self.copy.as_ref().filter(|copy| copy.is_complete).or(self.previous.as_ref())
+    }
+
+    fn has_expiring(&self) -> bool {
+        self.shown().is_some_and(|copy| copy.keys.has_expiring())
     }
 
     fn upto(&self) -> Revision {
@@ -294,7 +339,46 @@ impl MirrorReader {
         }
     }
 
-    fn on_watched(&mut self, now: Instant, after: Revision, reply: Reply) -> Result<(), MirrorEnd> {
+    /// Takes the expiries of a page or of changes, and notes their reading of the clocks.
+    fn take_expiries(
+        &mut self,
+        reply: &mut Reply,
+        sent: Instant,
+        now: Instant,
+    ) -> Option<Box<Expiries>> {
+        let (Reply::Page { expiries, .. } | Reply::Changes { expiries, .. }) = reply else {
+            return None;
+        };
+        expiries.take().inspect(|expiries| self.on_clocks(expiries.clocks, sent, now))
+    }
+
+    fn on_clocks(&mut self, reading: ShardClocks, sent: Instant, now: Instant) {
+        if !reading.is_leader && self.clock.is_none_or(|clock| clock.term() < reading.term) {
+            self.timing.pause = None;
+        }
+        self.clock.get_or_insert(Clock::new(reading, now)).on_reading(reading, sent, now);
+    }
+
+    fn on_timed(&mut self, now: Instant, reply: &Reply) -> Result<(), MirrorEnd> {
+        if let Reply::Expiring { expiries, .. } = reply {
+            self.on_clocks(expiries.clocks, self.timing.sent, now);
+        } else if matches!(reply, Reply::Values(_)) {
+            // A member of an older release could never correct an estimate that is ahead.
+            self.clock = None;
+        } else {
+            return Err(MALFORMED);
+        }
+        self.timing.pause = Some(now + INTERVAL_MAX);
+        Ok(())
+    }
+
+    fn on_watched(
+        &mut self,
+        now: Instant,
+        after: Revision,
+        reply: Reply,
+        expiries: Option<&Expiries>,
+    ) -> Result<(), MirrorEnd> {
         let is_loading = matches!(self.task, Task::Load(_));
         if matches!(reply, Reply::Compacted { .. }) {
             if is_loading || self.upto() <= after {
@@ -308,18 +392,26 @@ impl MirrorReader {
         if let Task::Load(load) = &mut self.task {
             let sizes = changes.iter().map(|it| size(&it.key, it.value.as_deref().unwrap_or(&[])));
             load.changes_bytes += sizes.sum::<u64>();
-            load.changes.extend(changes);
+            load.changes.extend(with_ends(changes, expiries));
             return Ok(());
         }
-        self.apply(&changes, self.watch.revision().unwrap_or_default())
+        self.apply(with_ends(changes, expiries), self.watch.revision().unwrap_or_default())
     }
 
-    fn on_read(&mut self, now: Instant, after: Revision, reply: Reply) -> Result<(), MirrorEnd> {
+    fn on_read(
+        &mut self,
+        now: Instant,
+        after: Revision,
+        reply: Reply,
+        expiries: Option<&Expiries>,
+    ) -> Result<(), MirrorEnd> {
         match (&mut self.task, reply) {
             (Task::Load(load), reply) => {
-                for (key, value, revision) in load.scan.on_reply(reply).map_err(|_| MALFORMED)? {
-                    load.keys.set(&key, Some(&value), revision);
+                let items = load.scan.on_reply(reply).map_err(|_| MALFORMED)?;
+                for ((key, value, revision), end) in with_ends(items, expiries) {
+                    load.keys.set(&key, Some(&value), revision, end);
                 }
+                load.expiries_revision = expiries.map_or(load.expiries_revision, |it| it.revision);
                 if load.keys.bytes() > self.max_bytes {
                     return Err(MirrorEnd::TooLarge);
                 }
@@ -333,7 +425,9 @@ impl MirrorReader {
                 self.task = Task::CatchUp(start, page.revision);
                 Ok(())
             }
-            (Task::CatchUp(..), Reply::Changes { changes, upto }) => self.apply(&changes, upto),
+            (Task::CatchUp(..), Reply::Changes { changes, upto, .. }) => {
+                self.apply(with_ends(changes, expiries), upto)
+            }
             // The watch has fetched the missing changes, so the replica has dropped them.
             (Task::CatchUp(..), Reply::Compacted { .. })
                 if self.copy.as_ref().is_some_and(|copy| copy.upto > after) =>
@@ -347,24 +441,29 @@ impl MirrorReader {
         }
     }
 
-    /// Replaces the copy if the scan is complete.
+    /// Replaces the copy if the scan is complete. [`Self::end_confirmation`] then shows it.
     fn end_load(&mut self) -> Result<(), MirrorEnd> {
         let Task::Load(load) = &mut self.task else { return Ok(()) };
         let Some(revision) = load.scan.revision().filter(|_| load.scan.is_done()) else {
             return Ok(());
         };
         let (keys, changes) = (load.keys.clone(), core::mem::take(&mut load.changes));
-        self.copy = Some(State { keys, revision, upto: revision, confirmed: load.start });
-        self.task = Task::Idle;
-        self.restarts = 0;
-        self.apply(&changes, self.watch.revision().unwrap_or_default())
+        let confirmed = load.start;
+        self.task = Task::CatchUp(confirmed, load.expiries_revision);
+        self.previous = self.shown().cloned();
+        self.copy = Some(State { keys, revision, upto: revision, confirmed, is_complete: false });
+        self.apply(changes.into_iter(), self.watch.revision().unwrap_or_default())
     }
 
     /// Applies the changes up to `upto`, which must begin at or before the copy's position.
-    fn apply(&mut self, changes: &[Changed], upto: Revision) -> Result<(), MirrorEnd> {
+    fn apply(
+        &mut self,
+        changes: impl Iterator<Item = (Changed, Option<KeyEnd>)>,
+        upto: Revision,
+    ) -> Result<(), MirrorEnd> {
         let Some(copy) = &mut self.copy else { return Ok(()) };
-        for changed in changes.iter().filter(|changed| changed.revision > copy.upto) {
-            copy.keys.set(&changed.key, changed.value.as_deref(), changed.revision);
+        for (changed, end) in changes.filter(|(changed, _)| changed.revision > copy.upto) {
+            copy.keys.set(&changed.key, changed.value.as_deref(), changed.revision, end);
             copy.revision = changed.revision;
         }
         copy.upto = copy.upto.max(upto);
@@ -377,9 +476,13 @@ impl MirrorReader {
             && let Some(copy) = &mut self.copy
             && copy.upto >= revision
         {
-            copy.confirmed = start;
+            (copy.confirmed, copy.is_complete) = (start, true);
+            // The estimate would drift, because no call corrects it.
+            self.clock.take_if(|_| !copy.keys.has_expiring());
+            self.previous = None;
             self.task = Task::Idle;
             self.reading = Slot::default();
+            self.restarts = 0;
         }
     }
 
@@ -388,13 +491,13 @@ impl MirrorReader {
         // Each load reads the whole range, so repeated ones back off.
         let pause = (RETRY_PAUSE * ((1 << self.restarts.min(8)) - 1)).min(INTERVAL_MAX);
         self.restarts = self.restarts.saturating_add(1);
-        if self.copy.is_none() && self.restarts > FIRST_LOAD_RESTARTS_MAX {
+        if !self.resumes() && self.restarts > FIRST_LOAD_RESTARTS_MAX {
             return Err(MirrorEnd::Failed(Failure::Interrupted));
         }
         self.close_load();
         self.task = Task::Load(Load::new(&self.from, self.to.as_ref()));
         self.watch = WatchReader::new(self.from.clone(), self.to.clone(), None);
-        self.watching = Slot { call: None, pause: Some(now + pause) };
+        self.watching = Slot { pause: Some(now + pause), ..Slot::default() };
         self.reading = Slot::default();
         Ok(())
     }
@@ -413,6 +516,7 @@ impl Load {
             scan: ScanReader::new(from, to, false, None, consistency, PAGE_KEYS),
             start: Start::default(),
             keys: Keys::default(),
+            expiries_revision: Revision(0),
             changes: Vec::new(),
             changes_bytes: 0,
         }
@@ -426,10 +530,22 @@ impl Slot {
         self.call.is_none() && self.pause.is_none()
     }
 
+    fn begin(&mut self, now: Instant, id: u64, after: Revision) {
+        (self.call, self.sent) = (Some((id, after)), now);
+    }
+
     /// Ends the call with this id, if it is in flight. Returns the position at its start.
     fn finish(&mut self, id: u64) -> Option<Revision> {
         self.call.take_if(|(call, _)| *call == id).map(|(_, after)| after)
     }
+}
+
+/// Pairs the keys of a reply with their expiries.
+fn with_ends<T>(
+    keys: Vec<T>,
+    expiries: Option<&Expiries>,
+) -> impl Iterator<Item = (T, Option<KeyEnd>)> {
+    keys.into_iter().enumerate().map(move |(at, key)| (key, expiries.and_then(|it| it.of(at))))
 }
 
 const MALFORMED: MirrorEnd = MirrorEnd::Failed(Failure::Malformed);

@@ -11,7 +11,7 @@
 //! |---|---|
 //! | `scan.rs` | the keys of a range, from one snapshot |
 //! | `watch.rs` | the changes to a range of keys |
-//! | `mirror.rs` | a copy of a range of keys, with two calls in flight and its own contract |
+//! | `mirror.rs` | a copy of a range of keys, with several calls in flight and its own contract |
 //! | `leader.rs` | the leaders of an election |
 //! | `records.rs` | ranges and tails of a topic |
 

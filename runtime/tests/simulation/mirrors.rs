@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use libring::simulation::Sim;
 use libring::{
-    Bytes, Change, Data, Error, Failure, Limits, Mirror, MirrorError, MirrorOptions, Node, Options,
-    Partition, Range, Refused, WatchError,
+    Bytes, Change, Data, Error, Expiry, Failure, Limits, Mirror, MirrorError, MirrorOptions, Node,
+    Options, Partition, Range, Refused, WatchError,
 };
 use tokio::time::{sleep, timeout};
 
@@ -101,6 +101,31 @@ fn an_outage_fails_only_the_reads_of_a_mirror_with_a_bound() {
             mirror.with_deadline(seconds(60)).refresh().await.unwrap();
             assert_eq!(mirror.len(), Ok(49), "the mirror has reloaded");
         }
+    });
+}
+
+#[test]
+fn expired_keys_are_hidden_during_an_outage() {
+    quick().run(async |sim| {
+        let (member, client) = start(&sim, Limits { scan_keys: 2, ..Limits::default() }).await;
+        let partition = member.partition("p");
+        partition.put("lasting", "v").await.unwrap();
+        partition.put_with("up", "v", Expiry::WhileUp).await.unwrap();
+        partition.put_with_ttl("loaded", "v", seconds(10)).await.unwrap();
+        let mirror = client.partition("p").mirror(Range::all()).await.unwrap();
+        partition.put_with_ttl("counter", "1", seconds(20)).await.unwrap();
+        partition.increment("counter", 1).await.unwrap();
+        mirror.refresh().await.unwrap();
+
+        sim.partition(&["c"], &["m"]);
+        sleep(seconds(9)).await;
+        let begun = mirror.scan(Range::all()).unwrap();
+        assert_eq!((mirror.len(), mirror.get("loaded").unwrap().is_some()), (Ok(4), true));
+        sleep(seconds(2)).await;
+        assert_eq!((mirror.len(), mirror.get("loaded"), begun.count()), (Ok(3), Ok(None), 4));
+        sleep(seconds(10)).await;
+        assert_eq!(keys(&mirror, Range::all()), ["lasting", "up"]);
+        assert_eq!(keys(&mirror, Range::all().limit(1)), ["lasting"]);
     });
 }
 

@@ -5,6 +5,7 @@ use std::{fmt, vec};
 use bytes::Bytes;
 use ring_core::ids::{Revision, len_u64, len_usize};
 use ring_core::reader::MirrorCopy;
+use ring_core::time::Instant;
 
 use crate::partition::scan::{Item, Range};
 
@@ -13,6 +14,8 @@ use crate::partition::scan::{Item, Range};
 #[derive(Clone)]
 pub struct MirrorItems {
     copy: MirrorCopy,
+    /// The start of the iteration. A later time could show part of a batch whose keys expire.
+    began: Instant,
     /// The keys that follow `page`.
     rest: Range,
     /// The map's own iterator borrows it, so the keys are taken a few at a time.
@@ -20,8 +23,8 @@ pub struct MirrorItems {
 }
 
 impl MirrorItems {
-    pub(super) fn new(copy: MirrorCopy, rest: Range) -> Self {
-        Self { copy, rest, page: Vec::new().into_iter() }
+    pub(super) fn new(copy: MirrorCopy, rest: Range, began: Instant) -> Self {
+        Self { copy, began, rest, page: Vec::new().into_iter() }
     }
 
     /// The revision of the state.
@@ -33,7 +36,7 @@ impl MirrorItems {
     fn take_page(&mut self) {
         let Range { from, to, reverse, limit, .. } = &mut self.rest;
         let count = len_usize(limit.unwrap_or(PAGE_KEYS).min(PAGE_KEYS));
-        let page = self.copy.page((from, to.as_deref()), *reverse, count);
+        let page = self.copy.page((from, to.as_deref()), *reverse, count, self.began);
         match page.last() {
             Some((last, ..)) if *reverse => *to = Some(last.clone()),
             Some((last, ..)) => *from = [&last[..], &[0]].concat().into(),

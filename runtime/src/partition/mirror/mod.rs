@@ -18,6 +18,7 @@ use ring_core::call::Failure;
 use ring_core::error::Refused;
 use ring_core::ids::Revision;
 use ring_core::reader::{MirrorCopy, MirrorReader};
+use ring_core::time::Instant;
 
 use self::follow::{Follower, Published};
 pub use self::items::MirrorItems;
@@ -31,6 +32,8 @@ use crate::error::mirror::MirrorError;
 /// A mirror is always one committed state of its range. It never shows part of a batch or of a
 /// transaction, and never returns to an earlier state. It lags behind the partition, also behind
 /// this program's own writes: see [`Mirror::refresh`] and [`Mirror::staleness`].
+///
+/// Reads omit a key whose TTL or time has passed, also in an outage. Ephemeral keys stay.
 ///
 /// Clones share the copy. It is released by [`Mirror::close`], or when the last clone is dropped.
 ///
@@ -135,7 +138,7 @@ impl Mirror {
         if *key < from[..] || to.as_ref().is_some_and(|to| *key >= to[..]) {
             return Err(MirrorError::OutOfRange);
         }
-        self.read(|copy| read(copy.get(key)))
+        self.read(|copy| read(copy.get(key, || self.now())))
     }
 
     /// Iterates over the mirrored keys within `range`, in order. The iteration sees the present
@@ -150,7 +153,7 @@ impl Mirror {
         if ends_before || to.as_ref().is_some_and(|to| range.from >= to) {
             return Err(MirrorError::OutOfRange);
         }
-        Ok(MirrorItems::new(self.read(MirrorCopy::clone)?, range))
+        Ok(MirrorItems::new(self.read(MirrorCopy::clone)?, range, self.now()))
     }
 
     /// Returns the number of keys.
@@ -158,7 +161,8 @@ impl Mirror {
     /// # Errors
     /// [`MirrorError::Stale`], or the error that has ended the mirror.
     pub fn len(&self) -> Result<usize, MirrorError> {
-        self.read(MirrorCopy::count)
+        // Counting many expired keys takes time, for which no change may wait.
+        Ok(self.read(MirrorCopy::clone)?.count(self.now()))
     }
 
     /// Returns whether the range has no keys.
@@ -253,7 +257,11 @@ impl Mirror {
     }
 
     fn staleness_of(&self, copy: &MirrorCopy) -> Duration {
-        self.inner.partition.shared().clock.instant().since(copy.confirmed)
+        self.now().since(copy.confirmed)
+    }
+
+    fn now(&self) -> Instant {
+        self.inner.partition.shared().clock.instant()
     }
 }
 
@@ -294,8 +302,8 @@ impl MirrorOptions {
     }
 
     /// Fails reads with [`MirrorError::Stale`] while [`Mirror::staleness`] exceeds this bound,
-    /// which is at least 1 s. Set it for data that must not outlive its removal, such as tokens: an
-    /// expired key stays in a mirror until its shard has removed it.
+    /// which is at least 1 s. Set it for data that must not outlive its removal, such as tokens
+    /// that can be revoked.
     #[must_use]
     pub fn max_staleness(self, max_staleness: Duration) -> Self {
         Self { max_staleness: Some(max_staleness), ..self }
