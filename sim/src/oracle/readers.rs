@@ -4,7 +4,8 @@
 //! 1. A scan delivers the first keys of its range at one revision. It ends only at its limit or at
 //!    the end of the range, and its resume key is where the rest begins.
 //! 2. A watch begins in the present, and delivers exactly the changes between its positions.
-//! 3. Each copy of a mirror is its range at one revision, which never decreases.
+//! 3. Each copy of a mirror is its range at one revision, which never decreases. It hides
+//!    exactly the keys that have a TTL or a time, and a key with a TTL neither early nor late.
 //! 4. A scan and a copy have every write that was acknowledged before the read began, before its
 //!    staleness bound, or before a completed refresh was requested.
 //! 5. A reader of records delivers its records in order and once. It skips only pruned records, and
@@ -22,6 +23,7 @@ use ring_core::ids::{Revision, len_u64, len_usize};
 use ring_core::ordered::Order as _;
 use ring_core::reader::RecordBatch;
 use ring_core::shard::command::Changed;
+use ring_core::shard::expiries::KeyEnd;
 use ring_core::shard::topic::id::{LogId, Offset, Position};
 
 use super::answers::fresh_since;
@@ -77,6 +79,17 @@ impl Oracle {
             .into_iter()
             .map(|(key, value, at)| (key.clone(), value.clone(), Revision(at)))
             .collect()
+    }
+
+    /// Whether the write of an item has left its key with a TTL or a time, if the model knows.
+    pub(crate) fn is_timed(&self, range: &KeyRange, (key, _, revision): &Item) -> Option<bool> {
+        let end = self.shard_of(range).end_at((range.name(), key), revision.0)?;
+        Some(end.is_some_and(|end| end != KeyEnd::Ephemeral))
+    }
+
+    /// The most by which wrong wall clocks can have shortened a TTL in a range.
+    pub(crate) fn missed_time(&self, range: &KeyRange) -> Nanos {
+        self.shard_of(range).missed_time()
     }
 
     /// The changes to a range after one revision and up to another, by revision and key.

@@ -357,7 +357,7 @@ impl Client {
             }
             Reply::Value(found) if !is_local(op) => self.found(found),
             Reply::Local { found, .. } if is_local(op) => self.found(found),
-            Reply::Page { page, cursor, age } if is_local(op) || age.is_none() => {
+            Reply::Page { page, cursor, age, .. } if is_local(op) || age.is_none() => {
                 self.rest_of_scan(machine, op, page, cursor).await
             }
             Reply::Value(_)
@@ -383,6 +383,7 @@ impl Client {
             | Reply::Incremented { .. }
             | Reply::Ttl(_)
             | Reply::Values(_)
+            | Reply::Expiring { .. }
             | Reply::Names { .. }
             | Reply::KeyRefused(_)
             | Reply::Pairs { .. }

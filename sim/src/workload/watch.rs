@@ -94,7 +94,7 @@ impl Watcher {
         let reply = self.ask(action).await?;
         let revision = if let Reply::Page { page, .. } = reply {
             page.revision
-        } else if let Reply::Changes { changes, upto } = reply {
+        } else if let Reply::Changes { changes, upto, .. } = reply {
             if let Some(changed) = changes.first() {
                 let problem =
                     format!("a new watch reports a change from before its start: {changed:?}");
@@ -122,7 +122,7 @@ impl Watcher {
             });
             return Some(None);
         }
-        let Reply::Changes { changes, upto } = reply else {
+        let Reply::Changes { changes, upto, .. } = reply else {
             self.is_wrong(&reply);
             return None;
         };

@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use ring_core::call::{Action, Failure};
 use ring_core::ids::{Revision, len_u64, len_usize};
-use ring_core::reader::{MirrorEnd, MirrorReader, close_abandoned};
+use ring_core::reader::{MirrorCopy, MirrorEnd, MirrorReader, close_abandoned};
 use ring_core::time::Instant;
 
 use super::ReaderDriver;
 use super::connection::{Connection, Outcome};
+use super::writes::ttl_of;
 use crate::coverage::CoveragePoint;
-use crate::oracle::KeyRange;
+use crate::oracle::{KeyRange, RangeItem};
 use crate::workload::pick;
 use crate::world::call::Pending;
 use crate::world::clock::Nanos;
@@ -18,6 +19,7 @@ use crate::world::clock::Nanos;
 /// A mirror, whose clock is the true time.
 struct Mirror {
     range: KeyRange,
+    began: Nanos,
     reader: MirrorReader,
     connection: Connection,
     calls: Vec<(u64, Pending)>,
@@ -37,6 +39,7 @@ impl ReaderDriver {
             reader: MirrorReader::new(from, to, u64::MAX, max_staleness),
             connection: self.connect(&range.partition)?,
             range,
+            began: self.sim.now(),
             calls: Vec::new(),
             refreshes: Vec::new(),
             shown: Default::default(),
@@ -116,8 +119,11 @@ impl ReaderDriver {
     fn check_copy(&self, mirror: &mut Mirror) {
         let Some(copy) = mirror.reader.copy() else { return };
         let (range, (revision, refreshes)) = (&mirror.range, mirror.shown);
-        let items = copy.page((&[], None), false, usize::MAX);
-        let due = self.sim.oracle(|oracle| oracle.items_at(range, false, copy.revision));
+        let now = Instant(self.sim.now());
+        let items = copy.page((&[], None), false, usize::MAX, now);
+        let mut due = self.sim.oracle(|oracle| oracle.items_at(range, false, copy.revision));
+        due.retain(|item| self.check_expiry(mirror, &copy, item));
+        self.require(copy.count(now) == items.len(), || format!("{items:?} are miscounted"));
         let is_right = items == due && copy.revision >= revision && copy.refreshes >= refreshes;
         self.require(is_right, || {
             let (at, before) = ((copy.revision, copy.refreshes), mirror.shown);
@@ -130,6 +136,31 @@ impl ReaderDriver {
         self.sim.check(|oracle| oracle.check_fresh(range, copy.revision, time));
         self.reach_if(CoveragePoint::MirrorRefreshed, copy.refreshes > refreshes);
         mirror.shown = (copy.revision, copy.refreshes);
+    }
+
+    /// Checks when a copy hides an item of its revision, if no further reply arrives. Returns
+    /// whether the item must be shown now.
+    fn check_expiry(&self, mirror: &Mirror, copy: &MirrorCopy, item: &RangeItem) -> bool {
+        let (range, now) = (&mirror.range, self.sim.now());
+        let is_hidden = |at: Nanos| copy.get(&item.0, || Instant(at)).is_none();
+        let require = |holds, problem: &str| {
+            self.require(holds, || format!("the mirror of {range:?} {problem}: {item:?}"));
+        };
+        let (is_timed, missed) =
+            self.sim.oracle(|oracle| (oracle.is_timed(range, item), oracle.missed_time(range)));
+        match is_timed {
+            Some(true) => require(self.has_older || is_hidden(Nanos::MAX), "never hides"),
+            Some(false) => require(!is_hidden(Nanos::MAX), "lacks or will hide"),
+            None => {}
+        }
+        if let Some((submitted, ttl)) = ttl_of(&item.1) {
+            let drift = (now - mirror.began.min(submitted) + ttl) / 50;
+            let earliest = (submitted + ttl).saturating_sub(drift + missed);
+            require(earliest <= now || !is_hidden(earliest), "hides early");
+            require(self.has_older || is_hidden(now + ttl + drift), "hides late");
+        }
+        self.reach_if(CoveragePoint::MirrorHidKey, is_hidden(now));
+        !is_hidden(now)
     }
 }
 

@@ -3,38 +3,77 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ring_core::call::{Action, Reply, TopicAction};
+use ring_core::call::{Action, KeyAction, Reply, TopicAction};
 use ring_core::shard::command::Change;
+use ring_core::shard::kv::command::{Expiry, KeyCommand, Write};
 use ring_core::shard::topic::command::{Excess, TopicCommand};
 
 use super::ReaderDriver;
 use super::connection::{Connection, Outcome};
 use crate::check::history::Done;
 use crate::lock;
+use crate::world::clock::Nanos;
+use crate::world::net::nanos;
 
 /// The partition that only the drivers write.
 pub(super) const PARTITION: &str = "readers";
 
 impl ReaderDriver {
-    /// Makes a few batches, each of which sets one key, and sets or removes another.
+    /// Makes a few batches, each of which sets one key, and sets or removes another. Reads the
+    /// expiries of some, for check REPLY.
     pub(super) async fn write_keys(&mut self) -> Option<()> {
         let mut connection = self.connect(PARTITION)?;
         for _ in 0..8 {
             let first = self.rng.below(KEYS);
             let second = (first + 1 + self.rng.below(KEYS - 1)) % KEYS;
             let values = [Some(self.unique()), self.rng.chance(2, 3).then(|| self.unique())];
-            let change = |(key, value)| Change { key: Bytes::from(format!("k{key}")), value };
-            let changes = [first, second].into_iter().zip(values).map(change).collect();
+            let keys = [first, second].map(|key| Bytes::from(format!("k{key}")));
+            let changes = keys.iter().cloned().zip(values);
+            let action = if self.has_expiries && self.rng.chance(2, 3) {
+                let writes = changes.map(|(key, value)| self.expiring(&connection, key, value));
+                Action::Key(KeyAction::Write(KeyCommand::Batch { writes: writes.collect() }))
+            } else {
+                Action::Batch {
+                    changes: changes.map(|(key, value)| Change { key, value }).collect(),
+                }
+            };
             let question = self.sim.oracle(|oracle| oracle.on_question(PARTITION, self.sim.now()));
-            let ended = connection.submit(Action::Batch { changes }, Duration::ZERO)?.await;
+            let ended = connection.submit(action, Duration::ZERO)?.await;
             let Outcome::Reply(Reply::Written { revision }) = connection.on_ended(ended) else {
                 return None;
             };
             let done = Done::Written { revision: Some(revision.0) };
             self.sim.oracle(|oracle| oracle.on_acknowledged(question, &done, self.sim.now()));
             self.pause(Duration::from_millis(100)).await;
+            if self.has_expiries && self.rng.chance(1, 4) {
+                let get = Action::Key(KeyAction::GetExpiring { keys: keys.into() });
+                connection.submit(get, Duration::ZERO)?.await;
+            }
         }
         Some(())
+    }
+
+    /// A write with a random expiry. The value of one with a TTL ends with what [`ttl_of`] reads.
+    fn expiring(
+        &mut self,
+        connection: &Connection,
+        key: Bytes,
+        value: Option<Bytes>,
+    ) -> Write<Bytes> {
+        let Some(value) = value else { return Write::Delete { key } };
+        let ttl = self.rng.duration(Duration::from_millis(50), Duration::from_secs(3));
+        let (now, ttl_ns) = (self.sim.now(), nanos(ttl));
+        match self.rng.below(4) {
+            0 => Write::Put { key, value, expiry: Expiry::Keep },
+            1 => {
+                let wall_ms = lock(&self.sim.machines[connection.machine].clock).now(now).wall_ms;
+                Write::Put { key, value, expiry: Expiry::At(wall_ms + ttl_ns / 1_000_000) }
+            }
+            _ => {
+                let value = [&value[..], format!("@{now}+{ttl_ns}").as_bytes()].concat().into();
+                Write::Put { key, value, expiry: Expiry::After(ttl) }
+            }
+        }
     }
 
     /// The topic that only this driver writes.
@@ -73,6 +112,13 @@ impl ReaderDriver {
         self.values += 1;
         format!("read{}.{}", self.number, self.values).into()
     }
+}
+
+/// The true time at which a driver has submitted this value, and its TTL.
+pub(super) fn ttl_of(value: &[u8]) -> Option<(Nanos, Nanos)> {
+    let (_, times) = str::from_utf8(value).ok()?.strip_prefix("read")?.split_once('@')?;
+    let (submitted, ttl) = times.split_once('+')?;
+    Some((submitted.parse().ok()?, ttl.parse().ok()?))
 }
 
 const KEYS: u64 = 8;
