@@ -36,7 +36,7 @@ export class RingStore extends EventEmitter<{ [event: string | symbol]: any[] }>
   getMany(keys: string[]): Promise<any[]>;
   /**
    * Stores a serialized value, for `ttl` milliseconds if that is given. A value that is too large
-   * removes the old one. The call then returns false, or without `ttl` rejects.
+   * removes the old one, and the call returns false. Without `ttl`, the call rejects instead.
    */
   set(key: string, value: unknown, ttl?: number | string): Promise<boolean>;
   /** Stores several values, and returns the result of `set` for each. */

@@ -203,9 +203,9 @@ async function write(partition, puts) {
     // fault, the deletion fails too.
     if (!['RING_TOO_LARGE', 'RING_INVALID'].includes(Object(error).code)) throw error;
     if (puts.length > 1) return inParts(halve(puts), (part) => write(partition, part));
-    await partition.delete(key);
-    // A value without a TTL may be lasting data, whose loss is an error.
+    // A value without a TTL may be lasting data, so its write fails without an effect.
     if (expiresAt === undefined) throw error;
+    await partition.delete(key);
     const cause = "it exceeds the store's `maxBytes` or the node's `limits.valueBytes`";
     warnOnce(`a value was not cached in "${partition.name}": ${cause}`);
     return [false];

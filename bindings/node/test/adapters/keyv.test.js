@@ -146,7 +146,7 @@ test('a value without a TTL that is too large is an error, and so is such a key'
   const store = new RingStore(await openOne(t, { limits: { valueBytes: 4096 } }));
   await store.set('a', 'old');
   await assert.rejects(store.set('a', 'x'.repeat(4097)), { code: 'RING_INVALID' });
-  assert.equal(await store.has('a'), false);
+  assert.equal(await store.get('a'), 'old');
   await assert.rejects(store.set('k'.repeat(1 << 17), '', HOUR), { code: 'RING_INVALID' });
 });
 
