@@ -108,8 +108,8 @@ export interface RecoveredShard {
 /** Data of one shard that damage has made unreadable or uncertain. */
 export interface RecoveryLoss {
   /**
-   * One of `keys`, `expiries`, `topic`, `queue`, `last_changes`, `proc_name`, `semaphore` and
-   * `transaction`. Later releases may add kinds.
+   * One of `keys`, `expiries`, `topic`, `queue`, `last_changes`, `proc_name`, `semaphore`,
+   * `deduplication` and `transaction`. Later releases may add kinds.
    */
   kind: string;
   /** The partition, or the other thing's name. Absent for any whose name was lost with it. */

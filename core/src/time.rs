@@ -48,7 +48,7 @@ pub fn nanos(time: Duration) -> u64 {
 pub struct Now {
     /// Monotonic time: deadlines, elections, heartbeats.
     pub instant: Instant,
-    /// Wall-clock time in milliseconds since 1970. It may jump in either direction. Only topic
-    /// records use it, for their ids and due times.
+    /// Wall-clock time in milliseconds since 1970. It may jump in either direction. No
+    /// lease or timeout depends on it.
     pub wall_ms: u64,
 }

@@ -26,6 +26,12 @@ pub enum KeyAction {
         /// The keys.
         keys: Vec<Bytes>,
     },
+    /// As `GetMany`, from the leader. Returns `Reply::Expiring`, or `Reply::Values` if the member
+    /// or a gateway runs a release that reports no expiries.
+    GetExpiring {
+        /// The keys. Without any, the call reads only the shard's clocks.
+        keys: Vec<Bytes>,
+    },
     /// Lists the first keys of a range, without their values. Returns `Reply::Names`.
     Keys {
         /// First key (inclusive), or the `next` of the previous page.
@@ -67,7 +73,9 @@ impl KeyAction {
                 expected + sizes.sum::<usize>()
             }
             Self::Ttl { key } | Self::Partitions { from: key, .. } => key.len(),
-            Self::GetMany { keys } => keys.iter().map(Bytes::len).sum(),
+            Self::GetMany { keys } | Self::GetExpiring { keys } => {
+                keys.iter().map(Bytes::len).sum()
+            }
             Self::Keys { from, to, .. } => from.len() + to.as_ref().map_or(0, Bytes::len),
         }
     }
@@ -80,7 +88,7 @@ pub fn put_action(key: Bytes, value: Bytes, expiry: Expiry) -> Action {
         Expiry::Never => Action::Put { key, value },
         Expiry::After(time) => Action::PutLiving { key, value, life: KeyLife::For(time) },
         Expiry::WhileUp => Action::PutLiving { key, value, life: KeyLife::WithNode },
-        Expiry::Keep | Expiry::At(_) | Expiry::Lease(_) => {
+        Expiry::Keep | Expiry::At(_) | Expiry::Lease(_) | Expiry::Evictable(_) => {
             Action::Key(KeyAction::Write(KeyCommand::Put { key, value, expiry }))
         }
     }

@@ -23,6 +23,7 @@ use crate::format;
 use crate::ids::{CursorId, GroupId, MemberId, RequestId, Revision, Token};
 use crate::shard::backup::command::BackupStep;
 use crate::shard::command::{Change, Changed, Expect, Page, PartitionInfo, WatchLimit};
+use crate::shard::expiries::Expiries;
 use crate::shard::kv::command::KeyError;
 use crate::shard::kv::query::Ttl;
 use crate::shard::semaphore::command::{SemaphoreAnswer, SemaphoreOutcome, Want};
@@ -382,6 +383,8 @@ pub enum Reply {
         cursor: Option<CursorId>,
         /// The staleness bound, as in `Local`. Set only on the first page of a local scan.
         age: Option<Duration>,
+        /// When the keys expire. `None` if none does, or if the member does not report it.
+        expiries: Option<Box<Expiries>>,
     },
     /// The result of a watch: changes in commit order. A revision is never split across replies.
     Changes {
@@ -389,6 +392,8 @@ pub enum Reply {
         changes: Vec<Changed>,
         /// All changes up to this revision have been reported.
         upto: Revision,
+        /// When the written keys expire, as in `Page`.
+        expiries: Option<Box<Expiries>>,
     },
     /// The result of a watch if some of the requested changes have been dropped from the history.
     /// Read the data again, and watch from the revision of that read.
@@ -478,6 +483,14 @@ pub enum Reply {
     KeyRefused(KeyError),
     /// The records that a `TopicAction::ClaimWith` has claimed.
     Delivered(Box<Delivery>),
+    /// The result of a `KeyAction::GetExpiring`.
+    Expiring {
+        /// As in `Values`.
+        values: Vec<Option<(Bytes, Revision)>>,
+        /// When the keys expire. The time that their clocks leave a key is a lower bound, if it is
+        /// counted from the submission of the call, and the clocks are the leader's and complete.
+        expiries: Box<Expiries>,
+    },
 }
 
 impl Reply {
@@ -587,9 +600,10 @@ impl Action {
             | Self::Leave { .. }
             | Self::Semaphore(SemaphoreAction::ReleaseAll | SemaphoreAction::Cancel(_))
             | Self::Topic(TopicAction::Cancel(_) | TopicAction::Close) => return format::BASE,
-            Self::Key(KeyAction::Write(command)) => command.since(),
             Self::Transaction(TransactionAction::Commit { ops }) => {
-                ops.iter().map(Op::since).fold(format::BASE, u8::max)
+                // An evictable put needs no format, because it can be sent as a plain one.
+                let others = ops.iter().filter(|op| !matches!(op, Op::PutWith { .. }));
+                others.map(Op::since).fold(format::BASE, u8::max)
             }
             Self::Topic(action) => action.since(),
             Self::Key(_)
@@ -599,7 +613,7 @@ impl Action {
             | Self::Backup { .. }
             | Self::SetReplication { .. } => format::BASE,
         };
-        own.max(format::AUTOMATIC)
+        own.max(format::OLDEST_RUNNING)
     }
 
     /// Whether the action changes state, so that a lost response leaves its outcome unknown.

@@ -313,7 +313,10 @@ impl Node {
                 let version = self.cluster.entry_version();
                 self.with_group(now, id, |group, fx| {
                     group.raft.on_beat_due(now, fx);
-                    if group.wants_tick(now, version) || group.wants_expiry_tick(clocks.wall_ms) {
+                    if group.wants_tick(now, version)
+                        || group.wants_expiry_tick(clocks.wall_ms)
+                        || group.wants_clock_tick(clocks)
+                    {
                         group.tick(clocks, version, fx);
                     }
                 });

@@ -15,17 +15,20 @@
 //! | `02 group:4 epoch:4 06 kind:1 key` | a [`TopicRecord`](super::topic::TopicRecord) |
 //! | `02 group:4 epoch:4 07 len:1 topic:len seq:8` | a block of records; `seq` of its last record |
 //! | `02 group:4 epoch:4 08 00 id` | a [`Backup`](super::backup::Backup) in progress |
-//! | `02 group:4 epoch:4 09 end:8 len:1 name:len key` | empty: the key expires at this shard time |
+//! | `02 group:4 epoch:4 09 end:8 len:1 name:len key` | the key expires at this real time |
 //! | `02 group:4 epoch:4 0a token:8 len:1 name:len key` | empty: the key expires with this lease |
 //! | `02 group:4 epoch:4 0b len:1 topic:len generation:8 due:8 number:8` | a scheduled record |
 //! | `02 group:4 epoch:4 0c len:1 topic:len generation:8 00 key` | a deduplication key's receipt |
 //! | `02 group:4 epoch:4 0c len:1 topic:len generation:8 01 end:8 key` | empty: that key's expiry |
-//! | `02 group:4 epoch:4 0d ms:8 len:1 name:len key` | empty: the key expires at this wall time |
+//! | `02 group:4 epoch:4 0d ms:8 len:1 name:len key` | the key expires at this wall time |
 //! | `02 group:4 epoch:4 0e` | the group's [`LastChanges`](super::last_changes::LastChanges) |
 //! | `02 group:4 epoch:4 0f topic` | the head of a dormant topic |
 //! | `02 group:4 epoch:4 10 len:1 topic:len seq:8` | the attributes of a job that is not plain |
 //! | `02 group:4 epoch:4 11 len:1 topic:len space:8 round:8 …` | a row of a queue |
 //! | `02 group:4 epoch:4 index:8` | a block of a spool, whose epoch is never current |
+//!
+//! The rows `09` and `0d` are empty, or hold the [`Usage`](super::eviction::Usage) of an evictable
+//! key.
 //!
 //! An *epoch* numbers one copy of a group's state; each installed snapshot gets a new epoch. The
 //! keys of an epoch form one contiguous range, and so do the keys of each partition in that epoch.
@@ -209,6 +212,15 @@ pub(super) fn holder_token(suffix: &[u8]) -> Option<Token> {
 pub(super) fn name(partition: &[u8], key: &[u8]) -> Vec<u8> {
     let len = u8::try_from(partition.len()).expect("the name was checked");
     [&[len], partition, key].concat()
+}
+
+/// As [`name`], in a buffer. Returns `None` if that is too short.
+pub(super) fn name_in<'b>(buffer: &'b mut [u8], partition: &[u8], key: &[u8]) -> Option<&'b [u8]> {
+    let name = buffer.get_mut(..1 + partition.len() + key.len())?;
+    name[0] = u8::try_from(partition.len()).expect("the name was checked");
+    name[1..=partition.len()].copy_from_slice(partition);
+    name[1 + partition.len()..].copy_from_slice(key);
+    Some(name)
 }
 
 /// Splits the output of [`name`].

@@ -30,6 +30,9 @@
 //! | `partition` | the commands of partitions |
 //! | [`kv`] | writes with an expiry, increments, and queries for keys and partitions |
 //! | [`ttl`] | keys with a TTL, and ephemeral keys |
+//! | [`expiries`] | the expiries that responses carry |
+//! | `clock` | real time, which TTLs and deduplication windows count |
+//! | `eviction` | keeps a partition's evictable keys within their budget |
 //! | [`semaphore`] | semaphores, locks and elections |
 //! | [`transaction`] | prepared participants, their locks, decisions, and blocked reads |
 //! | [`topic`] | topics and their procs |
@@ -75,6 +78,7 @@
 
 pub mod backup;
 pub mod command;
+pub mod expiries;
 pub mod kv;
 mod lru;
 pub mod semaphore;
@@ -86,6 +90,8 @@ pub mod ttl;
 mod admission;
 mod allowance;
 mod apply;
+mod clock;
+mod eviction;
 mod growth;
 mod hashing;
 mod history;

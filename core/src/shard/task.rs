@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::allowance::SpaceNews;
 use super::command::{Answer, ItemOutcome, Query};
+use super::expiries::StoredExpiries;
 use super::hashing::HashProgress;
 use super::topic::ProcCounts;
 use super::topic::job::JobNews;
@@ -58,6 +59,8 @@ pub enum StoreTask {
         /// This member's wall clock in milliseconds since 1970. The read waits for the removal of
         /// the keys that expire by this time. 0 for a read that may be stale.
         wall_ms: u64,
+        /// The current shard time. 0 on a follower, and for a read that may be stale.
+        stamp: u64,
     },
     /// Cancels a read. Answered with [`StoreDone::Cancelled`] if the read is still deferred.
     /// Nothing happens otherwise.
@@ -214,6 +217,8 @@ pub enum StoreDone {
         read: ReadId,
         /// The response.
         answer: Answer,
+        /// When the keys of the response expire, if the response reports that.
+        expiries: Option<Box<StoredExpiries>>,
     },
     /// A read waits for room in its peer's response budget, or takes several steps. It will be
     /// answered or cancelled.
@@ -367,8 +372,11 @@ pub struct News {
     /// or the next key expires by the wall clock. The leader must propose an entry then.
     pub schedule_due: Option<u64>,
     /// Whether anything has expired but is not yet removed: keys, consumers' claims on records, or
-    /// deduplication keys. If so, the next entry should follow at once.
+    /// deduplication keys. If so, the next entry should follow at once. The same holds while keys
+    /// await their eviction, or TTLs the first entry of a new leader.
     pub is_expiring: bool,
+    /// The number of keys that were evicted since the replica's state was loaded.
+    pub evictions: u64,
     /// The statistics of transactions, and the tasks needed to resolve prepared ones.
     pub transactions: TransactionNews,
     /// A topic whose record timestamps are ahead of the leader's wall clock, and the difference in

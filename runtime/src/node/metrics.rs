@@ -67,6 +67,8 @@ pub struct Metrics {
     pub certificate_expires: Option<u64>,
     /// The transactions that are open in this member's replicas.
     pub transactions: TransactionCounts,
+    /// The number of keys that this member's replicas have evicted.
+    pub evictions: u64,
     /// The procs of the shards that this member leads.
     pub procs: ProcCounts,
     /// The name and value of each limit that can be configured by name. Times are in milliseconds.
@@ -86,6 +88,7 @@ struct Measured {
     peer_faults: u64,
     batches_stored: u64,
     transactions: TransactionCounts,
+    evictions: u64,
     procs: ProcCounts,
     space: Option<(DiskSpace, DiskLevel)>,
 }
@@ -101,6 +104,7 @@ impl Measured {
             peer_faults: view.peer_faults(),
             batches_stored: view.stored().0,
             transactions: view.transactions(),
+            evictions: view.evictions(),
             procs: view.procs(),
             space: disk_space(view),
         }
@@ -216,6 +220,7 @@ pub(crate) async fn measure(shared: &Shared) -> Result<Metrics, Error> {
         peer_faults,
         batches_stored,
         transactions,
+        evictions,
         procs,
         space,
     } = measured;
@@ -235,6 +240,7 @@ pub(crate) async fn measure(shared: &Shared) -> Result<Metrics, Error> {
         batches_stored,
         certificate_expires: shared.access.keys().map(|keys| keys.expires_at()),
         transactions,
+        evictions,
         procs,
         limits: LIMITS.iter().map(|limit| (limit.name, value_of(limit, &shared.options))).collect(),
     })
@@ -318,6 +324,7 @@ impl Metrics {
         text.gauge("ring_apply_lag_entries_max", "Apply lag of the worst shard", most);
         let applied = groups.iter().map(|group| group.applied.0).sum();
         text.gauge("ring_applied_entries", "Applied entries, all shards", applied);
+        text.counter("ring_evictions_total", "Keys evicted from these replicas", self.evictions);
     }
 
     fn transactions(&self, text: &mut Text) {
@@ -546,6 +553,7 @@ mod tests {
             batches_stored: 5,
             certificate_expires: Some(9),
             transactions: TransactionCounts::default(),
+            evictions: 0,
             procs: ProcCounts::default(),
             limits: vec![("clients", 1024)],
         };

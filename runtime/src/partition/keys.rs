@@ -30,11 +30,11 @@ impl Partition {
         value: impl Into<Bytes>,
         expiry: Expiry,
     ) -> Result<Revision, Error> {
-        self.write(put_action(key.into_key(), value.into(), expiry)).await
+        self.write(put_action(key.into_key(), value.into(), self.with_budget(expiry))).await
     }
 
-    /// Sets a key that expires at `time`, by the wall clock of the shard's leader. Unlike a TTL,
-    /// this also counts the time for which the cluster was stopped. See [`expires_at`].
+    /// Sets a key that expires at `time`, by the wall clock of the shard's leader. See
+    /// [`expires_at`].
     ///
     /// # Errors
     /// The same as [`Partition::put_with`].
@@ -62,7 +62,7 @@ impl Partition {
     ) -> Result<Compared, Error> {
         let (key, value) = (key.into_key(), value.into());
         let command = KeyCommand::CompareAndSet { key, expect, value, expiry };
-        let reply = accepted(self.call(action(command)).await?)?;
+        let reply = accepted(self.call(self.action(command)).await?)?;
         let Reply::Compared { swapped, revision } = reply else { return wrong(&reply) };
         Ok(Compared { swapped, revision })
     }
@@ -72,7 +72,7 @@ impl Partition {
     /// # Errors
     /// The same as [`Partition::put_with`].
     pub async fn batch_with(&self, writes: Vec<Write<Bytes>>) -> Result<Revision, Error> {
-        self.write(action(KeyCommand::Batch { writes })).await
+        self.write(self.action(KeyCommand::Batch { writes })).await
     }
 
     /// Returns the remaining lifetime of a key, or `None` if the key does not exist. The shard's
@@ -108,7 +108,7 @@ impl Partition {
         expiry: Expiry,
     ) -> Result<i64, Error> {
         let command = KeyCommand::Increment { key: key.into_key(), by, expiry };
-        let reply = accepted(self.call(action(command)).await?)?;
+        let reply = accepted(self.call(self.action(command)).await?)?;
         let Reply::Incremented { value, .. } = reply else { return wrong(&reply) };
         Ok(value)
     }
@@ -173,6 +173,15 @@ impl Partition {
         self.delete_range(Range::all()).await
     }
 
+    fn action(&self, mut command: KeyCommand<Bytes>) -> Action {
+        command.change_expiries(|expiry| *expiry = self.with_budget(*expiry));
+        Action::Key(KeyAction::Write(command))
+    }
+
+    fn with_budget(&self, expiry: Expiry) -> Expiry {
+        self.max_bytes.map_or(expiry, |max_bytes| expiry.evictable(max_bytes))
+    }
+
     async fn write(&self, action: Action) -> Result<Revision, Error> {
         let reply = accepted(self.call(action).await?)?;
         let Reply::Written { revision } = reply else { return wrong(&reply) };
@@ -185,10 +194,6 @@ impl Partition {
 pub fn expires_at(time: SystemTime) -> Expiry {
     let nanos = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
     Expiry::At(u64::try_from(nanos.div_ceil(1_000_000)).unwrap_or(u64::MAX))
-}
-
-fn action(command: KeyCommand<Bytes>) -> Action {
-    Action::Key(KeyAction::Write(command))
 }
 
 /// Converts a shard's refusal of an expiry, an increment or a large read into an error.

@@ -55,6 +55,8 @@ pub struct Partition {
     node: Arc<Inner>,
     name: Arc<str>,
     deadline: Duration,
+    /// The budget of the writes that have a TTL or a time, if they are evictable.
+    max_bytes: Option<u64>,
 }
 
 /// A key's value.
@@ -128,13 +130,37 @@ impl Value {
 impl Partition {
     pub(crate) fn new(node: Arc<Inner>, name: &str) -> Self {
         let deadline = node.shared().options.deadline;
-        Self { node, name: name.into(), deadline }
+        Self { node, name: name.into(), deadline, max_bytes: None }
     }
 
     /// Returns a handle to the same partition whose calls use `deadline`.
     #[must_use]
     pub fn with_deadline(&self, deadline: Duration) -> Self {
         Self { deadline, ..self.clone() }
+    }
+
+    /// Returns a handle to the same partition whose writes with a TTL or a time are *evictable*.
+    /// Once the evictable keys exceed `max_bytes`, those that were written longest ago are deleted.
+    /// No other key counts, or is ever evicted.
+    ///
+    /// A key counts as its size with its value, and as at least 1 KiB. A write that alone exceeds
+    /// the budget fails with [`Refused::OverBudget`](crate::Refused::OverBudget). The budget of the
+    /// newest key holds. Until an upgrade to format 11 is finalized, no write is evictable.
+    ///
+    /// ```
+    /// # async fn cache(node: &libring::Node) -> Result<(), libring::Error> {
+    /// let pages = node.partition("pages").with_max_bytes(256 << 20);
+    /// pages.put_with_ttl("/about", "<p>Rings", std::time::Duration::from_secs(60)).await?;
+    /// # Ok(()) }
+    /// ```
+    #[doc(alias("evict", "cache", "maxmemory"))]
+    #[must_use]
+    pub fn with_max_bytes(&self, max_bytes: u64) -> Self {
+        Self { max_bytes: Some(max_bytes), ..self.clone() }
+    }
+
+    pub(crate) fn without_budget(&self) -> Self {
+        Self { max_bytes: None, ..self.clone() }
     }
 
     pub(crate) fn deadline(&self) -> Duration {
@@ -173,7 +199,8 @@ impl Partition {
     }
 
     /// Sets a key with a time to live. Unless it is written again, the key expires shortly after
-    /// the TTL has elapsed, and never before. A watch reports the expiry as a deletion.
+    /// the TTL has elapsed, also if the cluster was stopped. A watch reports the expiry as a
+    /// deletion.
     ///
     /// # Errors
     /// See [`Partition`].

@@ -182,7 +182,7 @@ impl Scan {
     }
 
     async fn fetch_page(&mut self) -> Result<(), ScanError> {
-        let Partition { node, name, deadline } = &self.partition;
+        let Partition { node, name, deadline, .. } = &self.partition;
         match self.fetch.reply(node, name, *deadline, &self.reader).await {
             Ok(reply) => {
                 let items = self.reader.on_reply(reply).or_else(|other| wrong(&other));

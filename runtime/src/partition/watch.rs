@@ -112,7 +112,7 @@ impl Watch {
     }
 
     async fn fetch_page(&mut self) -> Result<(), WatchError> {
-        let Partition { node, name, deadline } = &self.partition;
+        let Partition { node, name, deadline, .. } = &self.partition;
         let reply = self.fetch.reply(node, name, *deadline, &self.reader).await;
         match self.reader.on_reply(reply.map_err(WatchError::Call)?).map_err(|other| *other) {
             Ok(changes) if changes.is_empty() => self.on_page_end(),

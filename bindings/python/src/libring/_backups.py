@@ -83,8 +83,8 @@ class RecoveryLoss:
     """Data of one shard that damage has made unreadable or uncertain."""
 
     kind: str
-    """One of `keys`, `expiries`, `topic`, `queue`, `last_changes`, `proc_name`, `semaphore` and
-    `transaction`. Later releases may add kinds."""
+    """One of `keys`, `expiries`, `topic`, `queue`, `last_changes`, `proc_name`, `semaphore`,
+    `deduplication` and `transaction`. Later releases may add kinds."""
     name: str | None
     """The partition, or the other thing's name. `None` for any whose name was lost with it."""
     start_hex: str

@@ -11,6 +11,8 @@ use super::{Caller, Context, semaphore};
 use crate::call::{KeyAction, KeyLife};
 use crate::config::Limits;
 use crate::error::Refused;
+use crate::extensions::Extensions;
+use crate::format;
 use crate::ids::{GroupId, RequestId, Token};
 use crate::ring::shard_of;
 use crate::semaphore::Ephemeral;
@@ -31,16 +33,20 @@ impl Caller {
         action: KeyAction,
     ) {
         let (group, query) = match action {
-            KeyAction::Write(command) if command.is_ephemeral() => {
-                let write = Ephemeral::Command { partition, command };
-                return self.await_lease(cx, (request, deadline, group), write);
-            }
-            KeyAction::Write(command) => {
+            KeyAction::Write(mut command) => {
+                command.change_expiries(|expiry| fit_to_format(expiry, cx.cluster.version()));
+                if command.is_ephemeral() {
+                    let write = Ephemeral::Command { partition, command };
+                    return self.await_lease(cx, (request, deadline, group), write);
+                }
                 let command = Command::Key { partition, command };
                 return self.router.write(cx.now, request, deadline, group, &command);
             }
             KeyAction::Ttl { key } => (group, KeyQuery::Ttl { key }),
             KeyAction::GetMany { keys } => (group, KeyQuery::Many { keys }),
+            KeyAction::GetExpiring { keys } => {
+                (group, KeyQuery::Expiring { keys, extensions: Extensions::default() })
+            }
             KeyAction::Keys { from, to, limit } => (group, KeyQuery::Keys { from, to, limit }),
             KeyAction::Partitions { shard, from, limit } => {
                 (shard, KeyQuery::Partitions { from, limit })
@@ -75,12 +81,13 @@ impl Caller {
                 Command::PutLiving { partition, key, value, life: Life::While(token) }
             }
             Ephemeral::Command { partition, mut command } => {
-                command.bind(token);
+                command.change_expiries(|expiry| expiry.bind(token));
                 Command::Key { partition, command }
             }
             Ephemeral::Transaction(mut ops) => {
                 for op in &mut ops {
-                    if let Op::PutWith { partition, expiry, .. } = op
+                    if let Op::PutWith { partition, expiry, .. }
+                    | Op::IncrementWith { partition, expiry, .. } = op
                         && shard_of(partition, cx.cluster.shards()) == group
                     {
                         expiry.bind(token);
@@ -103,7 +110,7 @@ pub(super) fn check(action: &KeyAction, limits: &Limits) -> Result<usize, Refuse
             for (key, value, expiry) in command.writes() {
                 check_key(key)?;
                 value.map(check_value).transpose()?;
-                check_expiry(expiry)?;
+                check_expiry(expiry, key, value)?;
             }
             match command {
                 KeyCommand::Put { .. } | KeyCommand::Increment { .. } => Ok(bytes),
@@ -120,7 +127,7 @@ pub(super) fn check(action: &KeyAction, limits: &Limits) -> Result<usize, Refuse
             }
         }
         KeyAction::Ttl { key } => check_key(key),
-        KeyAction::GetMany { keys } => {
+        KeyAction::GetMany { keys } | KeyAction::GetExpiring { keys } => {
             within("get of many keys (keys)", keys.len(), MANY_KEYS_MAX)?;
             keys.iter().try_for_each(|key| check_key(key).map(drop))?;
             within("batch", bytes, limits.batch_bytes)
@@ -135,8 +142,24 @@ pub(super) fn check(action: &KeyAction, limits: &Limits) -> Result<usize, Refuse
     }
 }
 
-pub(super) fn check_expiry(expiry: Expiry) -> Result<(), Refused> {
+/// Until the cluster's format has eviction, a write is sent without its budget.
+pub(super) fn fit_to_format(expiry: &mut Expiry, version: u8) {
+    if version < format::EVICTION {
+        *expiry = expiry.plain();
+    }
+}
+
+/// Validates the expiry of a write. An increment has no value.
+pub(super) fn check_expiry(
+    expiry: Expiry,
+    key: &Bytes,
+    value: Option<&Bytes>,
+) -> Result<(), Refused> {
     match expiry {
+        Expiry::Evictable(evictable) => {
+            check_expiry(expiry.plain(), key, value)?;
+            evictable.check_size(key, value.map(AsRef::as_ref))
+        }
         Expiry::After(time) => semaphore::check_life(KeyLife::For(time)),
         Expiry::Lease(_) => Err(Refused::Invalid { what: "an expiry with a lease: use WhileUp" }),
         Expiry::At(YEAR_3000_MS..) => Err(Refused::Invalid {

@@ -46,7 +46,12 @@ impl Caller {
         deadline: Instant,
         mut ops: Vec<Op<Bytes>>,
     ) {
-        ops.iter_mut().for_each(topic::convert_ending);
+        for op in &mut ops {
+            topic::convert_ending(op);
+            if let Op::PutWith { expiry, .. } = op {
+                kv::fit_to_format(expiry, cx.cluster.version());
+            }
+        }
         let shards = cx.cluster.shards();
         if let Some(partition) = ops.iter().find_map(Op::ephemeral_in) {
             let group = shard_of(partition, shards);
@@ -155,7 +160,7 @@ pub(super) fn check(ops: &[Op<Bytes>], limits: &Limits) -> Result<usize, Refused
             }
             Op::PutWith { value, expiry, .. } => {
                 within("value", value.len(), limits.value_bytes)?;
-                kv::check_expiry(*expiry)?;
+                kv::check_expiry(*expiry, key, Some(value))?;
             }
             Op::ExpectRange { to, keys, .. } => {
                 // Allow one extra byte, because the exclusive end of a range that includes a key of
@@ -163,9 +168,13 @@ pub(super) fn check(ops: &[Op<Bytes>], limits: &Limits) -> Result<usize, Refused
                 within("key", to.as_ref().map_or(0, Bytes::len), limits.key_bytes + 1)?;
                 range_keys = range_keys.saturating_add(len_usize(u64::from(*keys)));
             }
-            Op::Increment { min: Some(min), max: Some(max), .. } if min > max => {
+            Op::Increment { min: Some(min), max: Some(max), .. }
+            | Op::IncrementWith { min: Some(min), max: Some(max), .. }
+                if min > max =>
+            {
                 return Err(Refused::Invalid { what: "an increment whose min is above its max" });
             }
+            Op::IncrementWith { expiry, .. } => kv::check_expiry(*expiry, key, None)?,
             Op::Expect { .. }
             | Op::Delete { .. }
             | Op::Release { .. }

@@ -158,13 +158,16 @@ impl Reads {
         group: GroupId,
         query: Query,
     ) {
+        let mut stamp = 0;
         if let Some(replica) = cx.replicas.get_mut(&group) {
             replica.count_read();
+            stamp = if replica.raft.is_leader() { replica.stamp_now(cx.now) } else { 0 };
         }
         let pending = self.pending.get(read);
         let peer = pending.map(|read| read.caller).filter(|&caller| caller != cx.peers.me());
-        let wall_ms = if pending.is_some_and(|read| read.is_local) { 0 } else { cx.wall_ms };
-        cx.out.push(Output::Store(StoreTask::Read { read, group, peer, query, wall_ms }));
+        let is_local = pending.is_some_and(|read| read.is_local);
+        let (wall_ms, stamp) = if is_local { (0, 0) } else { (cx.wall_ms, stamp) };
+        cx.out.push(Output::Store(StoreTask::Read { read, group, peer, query, wall_ms, stamp }));
     }
 
     /// Handles the read index that a read must wait for.

@@ -96,3 +96,15 @@ fn a_planned_transfer_does_not_prolong_a_ttl() {
     let Reply::Ttl(Some(Ttl::Left(left))) = ttl(&mut cluster, leader) else { panic!("no TTL") };
     assert!(left < SECOND * 59 + SECOND / 5, "{left:?}");
 }
+
+#[test]
+fn a_corrected_clock_is_not_taken_for_a_stop_by_the_next_leader() {
+    let (mut cluster, leader) = start();
+    let (key, value, life) = (Bytes::from("k"), Bytes::from("v"), KeyLife::For(SECOND * 3600));
+    call_now(&mut cluster, leader, Action::PutLiving { key, value, life });
+    set_clocks(&mut cluster, START_MS + 7_200_000);
+    cluster.run(SECOND);
+    cluster.cut_off(leader);
+    cluster.run(SECOND * 6);
+    assert!(has(&mut cluster, (leader + 1) % 3, "k"));
+}

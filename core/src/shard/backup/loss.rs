@@ -45,6 +45,8 @@ pub enum LossKind {
     /// A transaction over several shards may be only partly applied. Its keys may then have their
     /// earlier values.
     Transaction,
+    /// Deduplication keys were dropped, so a repeated commit or job may be added again.
+    Deduplication,
 }
 
 impl Loss {
@@ -92,6 +94,7 @@ impl fmt::Display for Loss {
                 LossKind::ProcName => "procs may not be found by name until they are created again",
                 LossKind::Semaphore => "semaphores whose names are unreadable may be missing",
                 LossKind::Transaction => "transactions that were open may be only partly applied",
+                LossKind::Deduplication => "deduplication keys were dropped",
             });
         };
         match self.kind {
@@ -107,6 +110,7 @@ impl fmt::Display for Loss {
             }
             LossKind::Semaphore => write!(f, "semaphore {name} was dropped"),
             LossKind::Transaction => write!(f, "transaction {name} may be only partly applied"),
+            LossKind::Deduplication => write!(f, "topic {name} has lost its deduplication keys"),
         }
     }
 }

@@ -13,6 +13,7 @@ use core::time::Duration;
 use bytes::{Bytes, BytesMut};
 
 use crate::ids::{Epoch, GroupId, Revision};
+use crate::shard::eviction::Usage;
 use crate::shard::key::{self, Pointer};
 use crate::shard::semaphore;
 use crate::shard::state::State;
@@ -30,6 +31,8 @@ pub struct Piece {
     pub(super) shard: GroupId,
     /// The reading of the shard's replicated clock when the snapshot was taken, in nanoseconds.
     pub(super) stamp: u64,
+    /// The shard's real time at that moment.
+    pub(super) real_time: u64,
     pub(super) pairs: Bytes,
 }
 
@@ -128,8 +131,8 @@ impl Intake {
             Some(checker) => checker,
             none @ None => none.insert(Checker::begin(shard, &pairs)?),
         };
-        let stamp = checker.meta.stamp;
-        checker.accept(&pairs, |suffix, value| match Found::of(suffix, value, stamp) {
+        let (stamp, real_time) = (checker.meta.stamp, checker.meta.real_time());
+        checker.accept(&pairs, |suffix, value| match Found::of(suffix, value, real_time) {
             Some(Found::Key { partition, .. }) => {
                 contents.keys += 1;
                 if partition != self.partition {
@@ -145,7 +148,12 @@ impl Intake {
             Some(Found::Proc { .. }) => contents.procs += 1,
             Some(Found::End { .. } | Found::ExpiresAt { .. }) | None => {}
         })?;
-        Ok(Piece { shard, stamp, pairs })
+        Ok(Piece { shard, stamp, real_time, pairs })
+    }
+
+    /// The format of the shard's rows, once its first pairs are accepted.
+    pub(crate) fn format(&self) -> Option<u8> {
+        self.checker.as_ref().map(|checker| checker.meta.version)
     }
 
     /// Returns the suffix of the last pair accepted, or an empty slice if there is none yet.
@@ -181,7 +189,7 @@ impl Piece {
 
     /// Iterates over the user-visible contents.
     pub fn found(&self) -> impl Iterator<Item = Found<'_>> {
-        self.pairs().filter_map(|(suffix, value)| Found::of(suffix, value, self.stamp))
+        self.pairs().filter_map(|(suffix, value)| Found::of(suffix, value, self.real_time))
     }
 
     /// Iterates over the topics that have scheduled records, each with its count of such records.
@@ -192,6 +200,14 @@ impl Piece {
     /// Iterates over the queues, each as its topic and its proc.
     pub fn queues(&self) -> impl Iterator<Item = (Bytes, Bytes)> {
         self.topic_records().filter_map(TopicRecord::queue)
+    }
+
+    /// Iterates over the evictable keys, each with its partition before it.
+    pub fn evictables(&self) -> impl Iterator<Item = (&[u8], &[u8], Usage)> {
+        self.pairs().filter_map(|(suffix, value)| {
+            let (partition, key) = key::split_name(key::split_end(suffix)?.1)?;
+            Some((partition, key, Usage::decode(value)??))
+        })
     }
 
     fn topic_records(&self) -> impl Iterator<Item = TopicRecord> {
@@ -221,7 +237,7 @@ impl Piece {
 }
 
 impl<'a> Found<'a> {
-    fn of(suffix: &'a [u8], value: &'a [u8], stamp: u64) -> Option<Self> {
+    fn of(suffix: &'a [u8], value: &'a [u8], real_time: u64) -> Option<Self> {
         match suffix.split_first()? {
             (&key::DATA, joined) => {
                 let ((partition, key), (revision, value)) =
@@ -236,7 +252,7 @@ impl<'a> Found<'a> {
                 let (end, joined) = key::split_end(suffix)?;
                 let (partition, key) = key::split_name(joined)?;
                 let left = match end {
-                    End::At(at) => at.saturating_sub(stamp),
+                    End::At(at) => at.saturating_sub(real_time),
                     End::With(_) => 0,
                     End::Wall(ms) => return Some(Self::ExpiresAt { partition, key, ms }),
                 };

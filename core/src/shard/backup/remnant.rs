@@ -18,7 +18,7 @@ use core::{mem, slice};
 use bytes::Bytes;
 
 use super::loss::{Loss, LossKind};
-use crate::format::ROWS;
+use crate::format::{self, ROWS};
 use crate::ids::{Epoch, GroupId, LogIndex};
 use crate::ordered::{OrdMap, OrdSet};
 use crate::raft::message::Entry;
@@ -169,13 +169,18 @@ impl Remnant {
         let rest = &tail[self.replay(view, tail)?..];
         let entries = log.map_or(&[][..], |log| &log.entries);
         let clocks = unapplied::clocks(entries).max(unapplied::clocks(rest));
-        let knows_time = self.is_exact
-            || clocks.is_some()
-            || log.is_some_and(|log| self.meta.index >= log.cut_index);
+        // Each entry carries the shard time, but the missed time is a sum over all entries.
+        let has_history = self.is_exact || log.is_some_and(|log| self.meta.index >= log.cut_index);
+        let knows_time = has_history || clocks.is_some();
         let (stamp, wall_ms) = clocks.unwrap_or_default();
+        unapplied::advance(&mut self.meta, entries, rest);
+        let knows_real_time = has_history || (knows_time && self.meta.version < format::REAL_TIME);
         self.meta.stamp = self.meta.stamp.max(stamp);
-        let partitions = self.survey(view, knows_time)?;
+        let partitions = self.survey(view, knows_real_time)?;
         self.note_gaps(view, &partitions);
+        if knows_time && !knows_real_time {
+            self.drop_deduplication(view)?;
+        }
         if !knows_time || (self.is_torn && log.is_none()) {
             self.drop_topics(self.inventory.all());
         } else if self.is_torn && !rest.is_empty() {
@@ -246,7 +251,7 @@ impl Remnant {
     ) -> Result<Bytes, StoreError> {
         let (mut pairs, mut failure) = (Vec::new(), None);
         if after.is_empty() {
-            let version = if self.is_exact { self.meta.version.min(ROWS) } else { ROWS };
+            let version = if self.is_exact { format::of_rows(self.meta.version) } else { ROWS };
             let meta = Meta { version, ..self.meta.clone() };
             transfer::encode_pair(&mut pairs, &[key::META], &meta.encode());
         }
@@ -280,7 +285,7 @@ impl Remnant {
     fn survey(
         &mut self,
         view: &dyn DamagedView,
-        knows_time: bool,
+        knows_real_time: bool,
     ) -> Result<OrdSet<Vec<u8>>, StoreError> {
         let (mut partitions, mut inventory) = (OrdSet::new(), Inventory::default());
         let (mut revision, mut expiring, mut semaphores) =
@@ -293,7 +298,7 @@ impl Remnant {
                 revision = revision.max(key::split_value(value).map_or(revision, |it| it.0));
             } else if let Some((end, name)) = key::split_end(suffix) {
                 // Such a key may have expired.
-                let is_in_doubt = !is_newest || (!knows_time && matches!(end, End::At(_)));
+                let is_in_doubt = !is_newest || (!knows_real_time && matches!(end, End::At(_)));
                 expiring.extend(is_in_doubt.then(|| name.to_vec()));
             } else if let ([key::SEMAPHORE, name @ ..], false) = (suffix, is_newest) {
                 semaphores.extend((!name.is_empty()).then(|| name.to_vec()));
@@ -348,6 +353,19 @@ impl Remnant {
             self.changes.insert([&begin, partition, key].concat(), None);
             self.losses.insert(Loss::keys(partition, key, Some(&key::next(key.to_vec()))));
         }
+    }
+
+    /// A window of unknown length could discard new records for weeks.
+    fn drop_deduplication(&mut self, view: &dyn DamagedView) -> Result<(), StoreError> {
+        let mut rows = Vec::new();
+        self.scan(view, &[key::DEDUPE], &mut |suffix, _, _| {
+            let is_row = suffix[0] == key::DEDUPE;
+            rows.extend(is_row.then(|| (suffix.to_vec(), None)));
+            is_row
+        })?;
+        self.losses.extend((!rows.is_empty()).then(|| Loss::unnamed(LossKind::Deduplication)));
+        self.changes.extend(rows);
+        Ok(())
     }
 
     fn drop_semaphore(&mut self, name: &[u8]) {

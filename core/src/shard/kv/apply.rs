@@ -72,6 +72,6 @@ pub(in crate::shard) fn is_within_limits(partition: &[u8], command: &KeyCommand<
         && command.writes().all(|(key, value, expiry)| {
             key.len() <= KEY_BYTES_MAX
                 && value.is_none_or(|value| value.len() <= VALUE_BYTES_MAX)
-                && ttl::is_expiry(expiry)
+                && ttl::is_expiry(expiry, key, value.copied())
         })
 }

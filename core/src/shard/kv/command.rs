@@ -8,9 +8,11 @@ use serde::{Deserialize, Serialize};
 
 use super::query::MANY_BYTES_MAX;
 use crate::bounded::{self, CHANGES_MAX};
+use crate::error::Refused;
 use crate::format;
-use crate::ids::Token;
+use crate::ids::{Token, len_u64};
 use crate::shard::command::Expect;
+use crate::time::nanos;
 
 /// When a written key expires. Add variants only at the end.
 #[doc(alias("TTL", "ephemeral", "keep_ttl"))]
@@ -20,7 +22,7 @@ pub enum Expiry {
     #[default]
     Never,
     /// A TTL, above zero and at most ten years. The key expires shortly after the TTL has elapsed,
-    /// never earlier.
+    /// which includes any time for which the cluster was stopped.
     After(Duration),
     /// An ephemeral key. It expires when this node closes, or after the node has been dead or
     /// unreachable for 10 s.
@@ -32,16 +34,66 @@ pub enum Expiry {
     #[doc(hidden)]
     Lease(Token),
     /// The key expires when the wall clock of its shard's leader reaches this time, in milliseconds
-    /// since 1970. Unlike a TTL, this also counts the time for which the cluster was stopped. A key
-    /// with a time in the past expires at once. Needs format 7.
+    /// since 1970. A key with a time in the past expires at once.
     #[doc(alias = "expires_at")]
+    At(u64),
+    /// The result of [`Expiry::evictable`].
+    #[doc(hidden)]
+    Evictable(Evictable),
+}
+
+/// The expiry of a key that may be evicted before it. Since entry version 11.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Evictable {
+    /// When the key expires.
+    pub end: Deadline,
+    /// The budget for all evictable keys of the partition.
+    pub max_bytes: u64,
+}
+
+/// The expiries that an evictable key can have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Deadline {
+    /// As [`Expiry::After`], in nanoseconds.
+    After(u64),
+    /// As [`Expiry::At`].
     At(u64),
 }
 
 impl Expiry {
+    /// Makes a key with a TTL or a time evictable: once such keys of its partition exceed
+    /// `max_bytes`, those that were written longest ago are deleted. Any other expiry is returned
+    /// unchanged.
+    #[must_use]
+    pub fn evictable(self, max_bytes: u64) -> Self {
+        let end = match self {
+            Self::After(time) => Deadline::After(nanos(time)),
+            Self::At(ms) => Deadline::At(ms),
+            Self::Evictable(Evictable { end, .. }) => end,
+            Self::Never | Self::WhileUp | Self::Keep | Self::Lease(_) => return self,
+        };
+        Self::Evictable(Evictable { end, max_bytes })
+    }
+
+    /// Undoes [`Expiry::evictable`].
+    #[must_use]
+    pub fn plain(self) -> Self {
+        let Self::Evictable(Evictable { end, .. }) = self else { return self };
+        match end {
+            Deadline::After(time) => Self::After(Duration::from_nanos(time)),
+            Deadline::At(ms) => Self::At(ms),
+        }
+    }
+
     /// The entry version that a write with this expiry needs.
     pub(crate) fn since(self) -> u8 {
-        if matches!(self, Self::At(_)) { format::EXPIRES_AT } else { format::KEY_COMMANDS }
+        match self {
+            Self::Never | Self::After(_) | Self::WhileUp | Self::Keep | Self::Lease(_) => {
+                format::KEY_COMMANDS
+            }
+            Self::At(_) => format::EXPIRES_AT,
+            Self::Evictable(_) => format::EVICTION,
+        }
     }
 
     /// Replaces `WhileUp` with the node's lease.
@@ -50,6 +102,22 @@ impl Expiry {
             *self = Self::Lease(token);
         }
     }
+}
+
+impl Evictable {
+    /// Refuses a write that alone exceeds the budget. An increment has no value.
+    pub(crate) fn check_size(self, key: &[u8], value: Option<&[u8]>) -> Result<(), Refused> {
+        let len = counted_bytes(key.len() + value.map_or(INTEGER_BYTES_MAX, <[u8]>::len));
+        if len > self.max_bytes {
+            return Err(Refused::OverBudget { len, max_bytes: self.max_bytes });
+        }
+        Ok(())
+    }
+}
+
+/// What an evictable key counts towards its budget, given the size of the key and its value.
+pub(in crate::shard) fn counted_bytes(bytes: usize) -> u64 {
+    len_u64(bytes).max(KEY_BYTES_MIN)
 }
 
 /// A write to one partition. Add variants only at the end.
@@ -142,16 +210,16 @@ impl<B> KeyCommand<B> {
         self.writes().any(|(.., expiry)| expiry == Expiry::WhileUp)
     }
 
-    /// Binds the command's ephemeral keys to the node's lease.
-    pub(crate) fn bind(&mut self, token: Token) {
+    /// Calls `change` with each expiry of the command.
+    pub fn change_expiries(&mut self, change: impl Fn(&mut Expiry)) {
         match self {
             Self::Put { expiry, .. }
             | Self::CompareAndSet { expiry, .. }
-            | Self::Increment { expiry, .. } => expiry.bind(token),
+            | Self::Increment { expiry, .. } => change(expiry),
             Self::Batch { writes } => {
                 for write in writes {
                     if let Write::Put { expiry, .. } = write {
-                        expiry.bind(token);
+                        change(expiry);
                     }
                 }
             }
@@ -202,3 +270,8 @@ impl fmt::Display for KeyError {
 }
 
 impl core::error::Error for KeyError {}
+
+/// The least size that an evictable key counts as, which bounds the memory of its index. Frozen.
+pub const KEY_BYTES_MIN: u64 = 1024;
+/// The length of the longest 64-bit integer.
+const INTEGER_BYTES_MAX: usize = 20;

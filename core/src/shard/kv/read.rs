@@ -29,7 +29,9 @@ pub(in crate::shard) fn answer(
     let most = |limit: u32| len_usize(limit.into()).clamp(1, PAGE_KEYS_MAX);
     match query {
         KeyQuery::Ttl { key } => ttl(state, store, pending, (partition, key), wall_ms),
-        KeyQuery::Many { keys } => many(state, store, pending, partition, keys),
+        KeyQuery::Many { keys } | KeyQuery::Expiring { keys, .. } => {
+            many(state, store, pending, partition, keys)
+        }
         KeyQuery::Keys { from, to, limit } => {
             let Some(begin) = key::data(&state.prefix, partition, &[]) else {
                 return Ok(KeyAnswer::Names { names: Vec::new(), next: None });
@@ -51,13 +53,16 @@ pub(in crate::shard) fn size_bound(
 ) -> Result<Option<usize>, StoreError> {
     match query {
         KeyQuery::Ttl { .. } => Ok(Some(0)),
-        KeyQuery::Many { keys }
+        KeyQuery::Many { keys } | KeyQuery::Expiring { keys, .. }
             if !state.caps.is_exceeded(Cap::MeasuredKeys, keys.len(), MEASURED_KEYS_MAX) =>
         {
             let lengths = keys.iter().map(|key| value_len(state, store, pending, partition, key));
             lengths.sum::<Result<usize, StoreError>>().map(Some)
         }
-        KeyQuery::Many { .. } | KeyQuery::Keys { .. } | KeyQuery::Partitions { .. } => Ok(None),
+        KeyQuery::Many { .. }
+        | KeyQuery::Expiring { .. }
+        | KeyQuery::Keys { .. }
+        | KeyQuery::Partitions { .. } => Ok(None),
     }
 }
 
@@ -73,7 +78,9 @@ fn ttl(
         return Ok(KeyAnswer::Ttl { ttl: None, stamp });
     };
     let ttl = match state.endings.of(&full[key::PREFIX + 1..]) {
-        Some(End::At(at)) => Some(Ttl::Left(Duration::from_nanos(at.saturating_sub(stamp)))),
+        Some(End::At(at)) => {
+            Some(Ttl::Left(Duration::from_nanos(at.saturating_sub(state.real_time()))))
+        }
         Some(End::With(_)) => Some(Ttl::WhileUp),
         Some(End::Wall(at)) => {
             let left = Duration::from_millis(at.saturating_sub(wall_ms));

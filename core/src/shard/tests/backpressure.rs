@@ -20,7 +20,7 @@ fn shard() -> Shard {
 
 fn get_for(peer: Option<MemberId>, read: u64, key: &str) -> StoreTask {
     let query = Query::Get { partition: bytes("p"), key: bytes(key) };
-    StoreTask::Read { read: ReadId(read), group: GROUP, peer, query, wall_ms: 0 }
+    StoreTask::Read { read: ReadId(read), group: GROUP, peer, query, wall_ms: 0, stamp: 0 }
 }
 
 fn gets(reads: core::ops::Range<u64>, key: &str) -> Vec<StoreTask> {
@@ -111,7 +111,14 @@ fn a_change_reaches_many_watches_within_the_budget() {
     let mut shard = Shard::with_limits(&limits);
     let watch = |read| {
         let query = super::watch::watch(Some(0), true);
-        StoreTask::Read { read: ReadId(read), group: GROUP, peer: Some(PEER), query, wall_ms: 0 }
+        StoreTask::Read {
+            read: ReadId(read),
+            group: GROUP,
+            peer: Some(PEER),
+            query,
+            wall_ms: 0,
+            stamp: 0,
+        }
     };
     assert_eq!(run(&mut shard.worker, (0..50).map(watch)), []);
     let mut count =

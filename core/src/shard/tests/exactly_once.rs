@@ -275,9 +275,9 @@ fn membership_is_stored_with_the_applied_state() {
 
 #[test]
 fn a_newer_payload_stops_the_worker_permanently() {
-    for payload in
-        [&[crate::shard::PAYLOAD_VERSION + 1, 0, 0][..], &[], &[1, 0, 1, 9], &[1, 0, 0, 0]]
-    {
+    let newer = [crate::shard::PAYLOAD_VERSION + 1, 0, 0, 0];
+    let skipped = [crate::format::SKIPPED, 0, 0, 0];
+    for payload in [&newer[..], &skipped, &[], &[1, 0, 1, 9], &[1, 0, 0, 0]] {
         let mut shard = Shard::with_session();
         let before = shard.worker.store().clone();
         let good = entry(2, data(0, vec![item(1, 1, 1, &put("k", "a"))]));
@@ -304,6 +304,7 @@ fn answers_come_in_the_order_of_the_tasks() {
     let get = |n| StoreTask::Read {
         peer: None,
         wall_ms: 0,
+        stamp: 0,
         read: ReadId(n),
         group: GROUP,
         query: Query::Get { partition: bytes("p"), key: bytes("k") },
@@ -318,6 +319,7 @@ fn answers_come_in_the_order_of_the_tasks() {
     let value = |n, value: Option<(&str, u64)>| StoreDone::Read {
         read: ReadId(n),
         answer: Answer::Value(value.map(|(value, revision)| (bytes(value), Revision(revision)))),
+        expiries: None,
     };
     assert_eq!(done.len(), 6);
     assert_eq!(done[0], value(1, None));

@@ -77,8 +77,10 @@ fn the_state_is_frozen() {
 
     bytes[0] = 2;
     assert_eq!(Meta::decode(&bytes).map(|meta| meta.version), Ok(2));
-    bytes[0] = crate::shard::PAYLOAD_VERSION + 1;
-    assert!(Meta::decode(&bytes).is_err(), "another version");
+    for unknown in [0, crate::format::SKIPPED, crate::shard::PAYLOAD_VERSION + 1] {
+        bytes[0] = unknown;
+        assert!(Meta::decode(&bytes).is_err(), "version {unknown}");
+    }
     bytes[0] = 1;
     bytes.push(0);
     assert!(Meta::decode(&bytes).is_err(), "trailing bytes");

@@ -6,16 +6,19 @@
 mod backpressure;
 mod comparison;
 mod crash;
+mod eviction;
 mod exactly_once;
 mod expiry;
 mod golden;
 mod install;
 mod kv;
 mod model;
+mod real_time;
 mod scan;
 mod semaphore;
 mod spool;
 mod steps;
+mod timed;
 mod topic;
 mod transaction;
 mod watch;
@@ -109,12 +112,12 @@ fn run<S: Store>(
 }
 
 fn read(read: u64, query: Query) -> StoreTask {
-    StoreTask::Read { read: ReadId(read), group: GROUP, peer: None, query, wall_ms: 0 }
+    StoreTask::Read { read: ReadId(read), group: GROUP, peer: None, query, wall_ms: 0, stamp: 0 }
 }
 
 fn reported(done: &[StoreDone]) -> Vec<(u64, Answer)> {
     let answer = |done: &StoreDone| match done {
-        StoreDone::Read { read, answer } => Some((read.0, answer.clone())),
+        StoreDone::Read { read, answer, .. } => Some((read.0, answer.clone())),
         _ => None,
     };
     done.iter().filter_map(answer).collect()
@@ -126,7 +129,7 @@ fn ask<S: Store>(worker: &mut Worker<S>, query: Query) -> Answer {
         done = run(worker, [StoreTask::Step]);
     }
     match done.pop() {
-        Some(StoreDone::Read { read: ReadId(1), answer }) => answer,
+        Some(StoreDone::Read { read: ReadId(1), answer, .. }) => answer,
         other => panic!("{other:?}"),
     }
 }

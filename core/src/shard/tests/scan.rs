@@ -115,9 +115,13 @@ fn cursors_are_bounded_belong_to_a_group_and_can_be_closed() {
     assert_eq!(page(worker, next(1, 1, 3, 1)), None, "only two cursors are kept");
 
     let query = next(2, 1, 3, 1);
-    let stolen = StoreTask::Read { read: ReadId(1), group: other, peer: None, query, wall_ms: 0 };
+    let stolen =
+        StoreTask::Read { read: ReadId(1), group: other, peer: None, query, wall_ms: 0, stamp: 0 };
     let answer = Answer::NoCursor;
-    assert_eq!(run(worker, [stolen]), vec![StoreDone::Read { read: ReadId(1), answer }]);
+    assert_eq!(
+        run(worker, [stolen]),
+        vec![StoreDone::Read { read: ReadId(1), answer, expiries: None }]
+    );
     assert_eq!(keys(&page(worker, next(2, 1, 3, 1)).unwrap()), ["k02"]);
 
     let closed = page(worker, Query::ScanClose { cursor: CursorId(2) }).unwrap();

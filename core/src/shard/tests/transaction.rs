@@ -63,7 +63,7 @@ impl Bench {
         let read = ReadId(7);
         let done = run(
             &mut self.shard.worker,
-            [StoreTask::Read { read, group: GROUP, peer: None, query, wall_ms: 0 }],
+            [StoreTask::Read { read, group: GROUP, peer: None, query, wall_ms: 0, stamp: 0 }],
         );
         assert_eq!(done, [StoreDone::Locked { read }]);
     }
@@ -196,7 +196,7 @@ fn a_get_waits_for_one_participant_only() {
     assert_eq!(bench.reads, []);
     bench.all(&[resolve(1), prepare(2, set("k", "next"))].map(Command::Transaction));
     let answer = Answer::Value(Some((bytes("first"), Revision(1))));
-    assert_eq!(bench.reads, [StoreDone::Read { read: ReadId(7), answer }]);
+    assert_eq!(bench.reads, [StoreDone::Read { read: ReadId(7), answer, expiries: None }]);
 }
 
 #[test]

@@ -202,7 +202,7 @@ fn a_watch_keeps_its_position_when_others_begin_there() {
             let (read, query) = (ReadId(2 + after), Query::Watch(other));
             run(
                 &mut shard.worker,
-                [StoreTask::Read { read, group: GROUP, peer, query, wall_ms: 0 }],
+                [StoreTask::Read { read, group: GROUP, peer, query, wall_ms: 0, stamp: 0 }],
             );
             shard.done(0, vec![item(1, after + 1, 1, &put("k", "v"))]);
         }

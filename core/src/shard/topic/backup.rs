@@ -48,14 +48,18 @@ impl TopicRecord {
     }
 
     /// Returns the encoded value with its shard times (readings of the shard's clock) mapped
-    /// through `moved`. The times of procs and claims are unchanged, because [`Topics::end_claims`]
-    /// removes them.
-    pub(in crate::shard) fn moved(&self, moved: impl Fn(u64) -> u64) -> Vec<u8> {
+    /// through `moved`, and its real times through `moved_real`. The times of procs and claims are
+    /// unchanged, because [`Topics::end_claims`] removes them.
+    pub(in crate::shard) fn moved(
+        &self,
+        moved: impl Fn(u64) -> u64,
+        moved_real: impl Fn(u64) -> u64,
+    ) -> Vec<u8> {
         match self {
             Self::Head(_, head) => encode(&Head {
                 due: head.due.map(&moved),
                 extras: Extras {
-                    first_dedupe: head.extras.first_dedupe.map(&moved),
+                    first_dedupe: head.extras.first_dedupe.map(moved_real),
                     ..head.extras
                 },
                 ..*head

@@ -26,7 +26,7 @@ use crate::store::{StoreError, View};
 /// The value of a key's row.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 struct Seen {
-    /// The end of the key's window.
+    /// The end of the key's window, in real time.
     ends: u64,
     /// The result of its commit.
     receipt: Receipt,
@@ -43,7 +43,7 @@ impl Applier<'_> {
         let key = [&begin[..], &[BY_KEY], name].concat();
         let Some(row) = self.pending.get(self.view, &key)? else { return Ok(None) };
         let Seen { ends, receipt, .. } = decode(&row).ok_or_else(|| damaged(&key))?;
-        if ends > self.state.meta.stamp {
+        if ends > self.state.real_time() {
             return Ok(Some(Receipt { is_duplicate: true, ..receipt }));
         }
         self.forget_key(&begin, ends, name);
@@ -53,7 +53,7 @@ impl Applier<'_> {
     /// Stores a key with the result of its commit.
     pub(super) fn remember(&mut self, topic: &[u8], dedupe: &Dedupe<&[u8]>, receipt: Receipt) {
         let begin = self.dedupe_begin(topic);
-        let ends = self.state.meta.stamp.saturating_add(dedupe.window);
+        let ends = self.state.real_time().saturating_add(dedupe.window);
         let seen = Seen { ends, receipt, is_cancelled: false };
         self.pending.put(&[&begin, &[BY_KEY], dedupe.key], Some(&[&encode(&seen)]));
         self.pending.put(&[&begin, &[BY_END], &ends.to_be_bytes(), dedupe.key], Some(&[]));
@@ -91,7 +91,7 @@ impl Applier<'_> {
     /// Removes a bounded number of the keys whose windows have ended, oldest first.
     pub(in crate::shard) fn expire_dedupe_keys(&mut self) -> Result<(), Stop> {
         let (now, mut left) =
-            (self.state.meta.stamp, self.state.caps.get(Cap::DedupeKeys, REMOVED_MAX));
+            (self.state.real_time(), self.state.caps.get(Cap::DedupeKeys, REMOVED_MAX));
         while left > 0 {
             let due = self.state.topics.dedupes_due.first().filter(|&&(at, _)| at <= now);
             let Some((_, topic)) = due.cloned() else { break };
@@ -143,7 +143,7 @@ pub(super) fn was_cancelled(
     let key = [&dedupe_begin(state, topic)[..], &[BY_KEY], name].concat();
     let Some(row) = Pending::default().get(view, &key)? else { return Ok(false) };
     let seen: Seen = decode(&row).ok_or_else(|| damaged(&key))?;
-    Ok(seen.is_cancelled && seen.ends > state.meta.stamp)
+    Ok(seen.is_cancelled && seen.ends > state.real_time())
 }
 
 /// The prefix of all deduplication rows of a topic.

@@ -77,8 +77,9 @@ fn fit(ops: &[Op<&[u8]>]) -> bool {
             Op::Topic { topic, op } => topic::fits(topic, op),
             Op::Put { value, .. } => value.len() <= VALUE_BYTES_MAX,
             Op::PutWith { value, expiry, .. } => {
-                value.len() <= VALUE_BYTES_MAX && ttl::is_expiry(*expiry)
+                value.len() <= VALUE_BYTES_MAX && ttl::is_expiry(*expiry, key, Some(value))
             }
+            Op::IncrementWith { expiry, .. } => ttl::is_expiry(*expiry, key, None),
             Op::Expect { .. }
             | Op::Delete { .. }
             | Op::Release { .. }
@@ -240,7 +241,8 @@ impl Applier<'_> {
         if claims.iter().any(|claim| self.reads_ended_key(claim)) {
             return Ok(TransactionOutcome::Locked);
         }
-        if let Some(refusal) = self.expiry_refusal(ops) {
+        let puts = sums.as_puts(ops);
+        if let Some(refusal) = self.expiry_refusal(puts.as_deref().unwrap_or(ops)) {
             return Ok(refusal);
         }
         // Remove expired keys before locking them. A locked key does not count as expired, so the
@@ -251,7 +253,7 @@ impl Applier<'_> {
             }
         }
         // Store each sum as a put, so that `Resolve` computes nothing and cannot fail.
-        let evaluated = sums.as_puts(ops).map(|ops| {
+        let evaluated = puts.map(|ops| {
             let prepare = TransactionCommand::Prepare { txn, patience: timeout, ops };
             Bytes::from(encode(&Command::Transaction(prepare)))
         });
@@ -334,7 +336,7 @@ impl Applier<'_> {
             }
         };
         self.state.endings.within(names).any(|end| match end {
-            End::At(at) => at <= self.state.meta.stamp,
+            End::At(at) => at <= self.state.real_time(),
             End::With(token) => !self.state.semaphores.is_held(token),
             End::Wall(at) => at.max(1) <= self.wall_ms,
         })
@@ -364,6 +366,7 @@ impl Applier<'_> {
                 | Op::PutWith { .. }
                 | Op::Delete { .. }
                 | Op::Increment { .. }
+                | Op::IncrementWith { .. }
                 | Op::Topic { .. } => true,
             };
             if !holds {
@@ -415,7 +418,7 @@ impl Applier<'_> {
                 }
                 Op::Expect { .. } | Op::ExpectRange { .. } | Op::ExpectHeld { .. } => continue,
                 // Only a faulty snapshot has a participant with an increment.
-                Op::Increment { .. } => continue,
+                Op::Increment { .. } | Op::IncrementWith { .. } => continue,
             };
             let revision = *revision.get_or_insert_with(|| self.next_revision());
             self.write_expiring(partition, key, value, expiry, revision);

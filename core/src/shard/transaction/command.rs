@@ -12,6 +12,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::bounded;
+use crate::extensions::Extensions;
 use crate::format;
 use crate::ids::{GroupId, Revision, SessionId, Token};
 use crate::shard::command::Expect;
@@ -116,9 +117,47 @@ pub enum Op<B> {
         /// The holder's token.
         token: Token,
     },
+    /// As `Increment`, with an expiry for a key that the operation creates. Since version 11.
+    IncrementWith {
+        /// The partition.
+        partition: B,
+        /// The key.
+        key: B,
+        /// The amount to add.
+        by: i64,
+        /// The lowest sum allowed.
+        min: Option<i64>,
+        /// The highest sum allowed.
+        max: Option<i64>,
+        /// When a new key expires.
+        expiry: Expiry,
+        /// The tagged fields: none yet.
+        extensions: Extensions,
+    },
 }
 
 impl<B> Op<B> {
+    /// The simplest form of increment that gives a new key this expiry.
+    #[must_use]
+    pub fn increment(
+        (partition, key): (B, B),
+        by: i64,
+        (min, max): (Option<i64>, Option<i64>),
+        expiry: Expiry,
+    ) -> Self {
+        if matches!(expiry, Expiry::Never | Expiry::Keep) {
+            return Self::Increment { partition, key, by, min, max };
+        }
+        let extensions = Extensions::default();
+        Self::IncrementWith { partition, key, by, min, max, expiry, extensions }
+    }
+
+    /// Whether the operation is an increment of either form.
+    #[must_use]
+    pub fn is_increment(&self) -> bool {
+        matches!(self, Self::Increment { .. } | Self::IncrementWith { .. })
+    }
+
     /// Returns the number of records that the operation appends or schedules.
     #[must_use]
     pub fn logs(&self) -> usize {
@@ -135,7 +174,11 @@ impl<B> Op<B> {
 
     /// Returns the partition of an ephemeral key that is not yet bound to a lease.
     pub(crate) fn ephemeral_in(&self) -> Option<&B> {
-        let Self::PutWith { partition, expiry: Expiry::WhileUp, .. } = self else { return None };
+        let (Self::PutWith { partition, expiry: Expiry::WhileUp, .. }
+        | Self::IncrementWith { partition, expiry: Expiry::WhileUp, .. }) = self
+        else {
+            return None;
+        };
         Some(partition)
     }
 
@@ -166,6 +209,9 @@ impl<B: AsRef<[u8]>> Op<B> {
             Self::PutWith { expiry, .. } => expiry.since(),
             Self::Increment { .. } => format::TRANSACTION_INCREMENTS,
             Self::ExpectHeld { .. } => format::EXPECT_HELD,
+            Self::IncrementWith { extensions, .. } => {
+                extensions.since(&[]).max(format::EXPIRING_INCREMENTS)
+            }
         }
     }
 
@@ -180,6 +226,7 @@ impl<B: AsRef<[u8]>> Op<B> {
             | Self::Put { partition, key, .. }
             | Self::PutWith { partition, key, .. }
             | Self::Increment { partition, key, .. }
+            | Self::IncrementWith { partition, key, .. }
             | Self::Delete { partition, key } => (partition, key),
             Self::Release { name, holder, .. } | Self::ExpectHeld { name, holder, .. } => {
                 (name, holder)
@@ -211,6 +258,7 @@ impl<B: AsRef<[u8]>> Op<B> {
             | Self::Delete { .. }
             | Self::Release { .. }
             | Self::Increment { .. }
+            | Self::IncrementWith { .. }
             | Self::ExpectHeld { .. }
             | Self::Topic { .. } => None,
         };

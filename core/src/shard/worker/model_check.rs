@@ -84,7 +84,7 @@ impl Worker<MemoryStore> {
         let state = self.state(group).expect("the group was created");
         let query = Query::Get { partition: partition.into(), key: key.into() };
         if LockedReads::default()
-            .keep(&Read { id: ReadId(0), group, peer: None, query, wall_ms: 0 }, state)
+            .keep(&Read { id: ReadId(0), group, peer: None, query, wall_ms: 0, stamp: 0 }, state)
         {
             return None;
         }
@@ -104,7 +104,7 @@ impl Worker<MemoryStore> {
         let (state, topic) = (self.state(group).expect("the group was created"), topic.into());
         let answer = topic::answer(state, &self.store, (&topic, &query), (u32::MAX, usize::MAX));
         let query = Query::Topic { topic, query: query.into() };
-        let read = Read { id: ReadId(0), group, peer: None, query, wall_ms: 0 };
+        let read = Read { id: ReadId(0), group, peer: None, query, wall_ms: 0, stamp: 0 };
         (answer.unwrap(), LockedReads::default().keep(&read, state))
     }
 

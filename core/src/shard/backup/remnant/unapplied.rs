@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::{DamagedView, Remnant};
 use crate::encoding;
+use crate::format;
 use crate::ids::LogIndex;
 use crate::ordered::OrdMap;
 use crate::raft::message::{Entry, EntryBody};
@@ -15,6 +16,7 @@ use crate::shard::backup::loss::{Loss, LossKind};
 use crate::shard::command::{Command, Item, Payload};
 use crate::shard::key;
 use crate::shard::semaphore::command::{Acquire, SemaphoreCommand, Want};
+use crate::shard::state::Meta;
 use crate::shard::topic::command::TopicOp;
 use crate::shard::topic::proc_name_row;
 use crate::shard::transaction::Record;
@@ -125,6 +127,7 @@ impl Remnant {
                 Op::Put { partition, key, .. }
                 | Op::PutWith { partition, key, .. }
                 | Op::Increment { partition, key, .. }
+                | Op::IncrementWith { partition, key, .. }
                 | Op::Delete { partition, key } => self.drop_key(partition, key),
                 Op::Topic { op: TopicOp::Register(name) | TopicOp::Unregister(name), .. } => {
                     self.changes.insert(proc_name_row(name), None);
@@ -187,6 +190,19 @@ pub(super) fn clocks(entries: &[Entry]) -> Option<(u64, u64)> {
     all.reduce(|a, b| (a.0.max(b.0), a.1.max(b.1)))
 }
 
+/// Advances the clocks of `meta` through the later entries of `log`, and then of `rest`.
+pub(super) fn advance(meta: &mut Meta, log: &[Entry], rest: &[Entry]) {
+    let end = rest.first().map_or(LogIndex(u64::MAX), |first| first.index);
+    for entry in log.iter().take_while(|entry| entry.index < end).chain(rest) {
+        if let EntryBody::Data(data) = &entry.body
+            && entry.index > meta.index
+            && let Some((payload, wall_ms)) = Payload::decode(data)
+        {
+            meta.advance(entry.term, &payload, wall_ms);
+        }
+    }
+}
+
 /// The command of each `Prepare` that no `Resolve` follows.
 fn unresolved(entries: &[Entry]) -> OrdMap<TxnId, Bytes> {
     let mut open = OrdMap::new();
@@ -227,7 +243,7 @@ fn payloads(entries: &[Entry]) -> impl Iterator<Item = (Payload<&[u8]>, u64)> {
 pub(super) fn check_decodable(entries: &[Entry]) -> Result<(), StoreError> {
     let is_unknown = |entry: &&Entry| {
         let EntryBody::Data(data) = &entry.body else { return false };
-        Payload::decode(data).is_none_or(|(it, _)| it.version > PAYLOAD_VERSION)
+        Payload::decode(data).is_none_or(|(it, _)| !format::is_known(it.version, PAYLOAD_VERSION))
     };
     entries.iter().find(is_unknown).map_or(Ok(()), |entry| {
         let index = entry.index;

@@ -204,7 +204,7 @@ fn drop_garbage(worker: &mut Worker<MemoryStore>) {
 
 fn question(topic: &str, query: TopicQuery) -> StoreTask {
     let query = Query::Topic { topic: bytes(topic), query: query.into() };
-    StoreTask::Read { read: ReadId(1), group: GROUP, peer: None, query, wall_ms: 0 }
+    StoreTask::Read { read: ReadId(1), group: GROUP, peer: None, query, wall_ms: 0, stamp: 0 }
 }
 
 fn answer_in(done: StoreDone) -> TopicAnswer {

@@ -21,11 +21,12 @@ fn long_poll(read: u64, node: u64) -> StoreTask {
         peer: Some(MemberId(node)),
         query,
         wall_ms: 0,
+        stamp: 0,
     }
 }
 
 fn ready(read: u64) -> StoreDone {
-    StoreDone::Read { read: ReadId(read), answer: Answer::Topic(READY.into()) }
+    StoreDone::Read { read: ReadId(read), answer: Answer::Topic(READY.into()), expiries: None }
 }
 
 #[test]
