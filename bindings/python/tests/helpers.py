@@ -8,12 +8,15 @@ import random
 import socket
 import subprocess
 import sys
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 from typing import Any, TypeVar
+from unittest.mock import patch
 
 import libring
+from libring._options import NodeOptions
+from libring._ring import lib
 
 T = TypeVar("T")
 
@@ -30,6 +33,19 @@ async def member_and_client() -> AsyncIterator[tuple[libring.Node, libring.Node]
     client = libring.open(client=True, join=address, name="client")
     async with one(listen=address) as member, client as opened:
         yield member, opened
+
+
+@contextmanager
+def previous_format() -> Iterator[None]:
+    """Gives the clusters that the block creates the format of the previous release."""
+    set_flags = NodeOptions._set_flags
+
+    def add_flag(options: NodeOptions) -> None:
+        set_flags(options)
+        options.c.flags |= lib.RING_PREVIOUS_FORMAT
+
+    with patch.object(NodeOptions, "_set_flags", add_flag):
+        yield
 
 
 async def until(is_so: Callable[[], object]) -> None:

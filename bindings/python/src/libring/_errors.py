@@ -182,7 +182,7 @@ class DiskFull(RingError):
 
 
 class TooLarge(RingError):
-    """The requested values are too large for one response: get fewer keys."""
+    """The values of `get_many` exceed one response, or a key and its value exceed `max_bytes`."""
 
 
 class Denied(RingError):

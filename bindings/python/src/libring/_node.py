@@ -484,9 +484,14 @@ class Node(Topics, Queues):
 
     # Partitions and requests
 
-    def partition(self, name: str) -> Partition:
-        """Returns a handle to a partition. It performs no I/O."""
-        return Partition(self, self.core, name)
+    def partition(self, name: str, *, max_bytes: int | None = None) -> Partition:
+        """Returns a handle to a partition. It performs no I/O.
+
+        With `max_bytes`, the handle's writes with a `ttl` or `expires_at` are evictable: while the
+        partition's evictable keys exceed that budget, the one written longest ago is deleted. A key
+        counts with its value, and as at least 1 KiB. Nothing is evicted before format 11.
+        """
+        return Partition(self, self.core, name, max_bytes)
 
     async def partitions(
         self,

@@ -171,14 +171,19 @@ class Partition:
     them, through any member. `timeout` is in seconds and defaults to the node's.
 
     A write returns once it is durable on a majority of the replicas. After `libring.OutcomeUnknown`
-    it may have taken effect, or still may.
+    it may have taken effect, or still may. With `max_bytes`, a write raises `libring.TooLarge` if
+    it has a `ttl` or `expires_at`, and its key and value exceed that budget.
     """
 
-    def __init__(self, node: Node, calls: Calls, name: str) -> None:
+    def __init__(self, node: Node, calls: Calls, name: str, max_bytes: int | None = None) -> None:
         self._node = node
         self._calls = calls
         self._name = to_text(name, "partition")
         self.name = name
+        if max_bytes is not None:
+            to_count(max_bytes, "max_bytes", least=1, most=2**63 - 1)
+        self.max_bytes: Final = max_bytes
+        """The budget that this handle's writes with an expiry carry. None: they are not evicted."""
 
     def __repr__(self) -> str:
         return f"<libring.Partition {self.name!r}>"
@@ -208,6 +213,12 @@ class Partition:
     def _new(self, code: int, flags: int, timeout: Duration | None) -> Op:
         op = Op(code, flags, to_nanos(timeout))
         op.view(op.c.partition, self._name)
+        return op
+
+    def _new_write(self, code: int, timeout: Duration | None) -> Op:
+        op = self._new(code, 0, timeout)
+        if self.max_bytes is not None:
+            op.args(Arg(lib.RING_ARG_MAX_BYTES, self.max_bytes))
         return op
 
     async def _perform(self, op: Op) -> Answer:
@@ -272,11 +283,11 @@ class Partition:
     ) -> int:
         """Sets a key; returns the revision of the change.
 
-        With `ttl` the key expires after that many seconds in which its shard had a leader, unless
-        it is written again. With `expires_at` it expires at that time, by the leader's clock. With
-        `while_up` the key is ephemeral: it is deleted when this node closes, or has been dead or
-        disconnected for ten seconds. With `keep_ttl` the key keeps its current expiry. At most one
-        of these four may be given.
+        With `ttl` the key expires after that many seconds, unless it is written again. With
+        `expires_at` it expires at that time, by the leader's clock. With `while_up` the key is
+        ephemeral: it is deleted when this node closes, or has been dead or disconnected for ten
+        seconds. With `keep_ttl` the key keeps its current expiry, and stays evictable if it is. At
+        most one of these four may be given.
 
         A key has at most 64 KiB, and a value by default 8 MiB. After `OutcomeUnknown` the key may
         have the new value, and a retry may overwrite another caller's later write.
@@ -284,7 +295,7 @@ class Partition:
         if ttl is None and expires_at is None and not while_up and not keep_ttl:
             answer = await self._op(lib_put, 0, key, value, timeout)
         else:
-            op = self._new(lib_put, 0, timeout)
+            op = self._new_write(lib_put, timeout)
             op.view(op.c.key, to_view(key, "key"))
             op.view(op.c.value, to_view(value, "value"))
             op.expiry(to_expiry("put", ttl, expires_at, while_up, keep_ttl))
@@ -310,7 +321,7 @@ class Partition:
         key keeps its expiry. Raises `NotInteger` or `Overflow`. After `OutcomeUnknown` a retry may
         add twice.
         """
-        op = self._new(lib.RING_OP_INCREMENT, 0, timeout)
+        op = self._new_write(lib.RING_OP_INCREMENT, timeout)
         op.view(op.c.key, to_view(key, "key"))
         op.c.amount = to_count(by, "by", -(2**63), 2**63 - 1)
         op.expiry(to_expiry("increment", ttl, expires_at, while_up, False))
@@ -371,7 +382,7 @@ class Partition:
         """
         if (revision is None) == (expect is None):
             raise TypeError("compare_and_set: give either `revision` or `expect`")
-        op = self._new(lib.RING_OP_CAS, 0, timeout)
+        op = self._new_write(lib.RING_OP_CAS, timeout)
         op.view(op.c.key, to_view(key, "key"))
         op.expiry(expiry := to_expiry("compare_and_set", ttl, expires_at, while_up, keep_ttl))
         if value is None:
@@ -405,7 +416,7 @@ class Partition:
         A change is a key and its new value; None deletes the key. The last change of a key wins.
         The expiry is given as for `put`, and applies to each key that is set.
         """
-        op = self._new(lib.RING_OP_BATCH, 0, timeout)
+        op = self._new_write(lib.RING_OP_BATCH, timeout)
         expiry = to_expiry("batch", ttl, expires_at, while_up, keep_ttl)
         op.changes(changes.items() if isinstance(changes, Mapping) else changes, expiry)
         return (await self._perform(op))[1]

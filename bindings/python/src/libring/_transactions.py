@@ -201,12 +201,17 @@ class Transaction:
         *,
         min: int | None = None,
         max: int | None = None,
+        ttl: Duration | None = None,
+        expires_at: Moment | None = None,
+        while_up: bool = False,
     ) -> None:
         """Adds to a counter. The shard computes the sum, so concurrent increments do not conflict.
 
-        The commit raises `OutOfBounds` if the sum is below `min` or above `max`.
+        The commit raises `OutOfBounds` if the sum is below `min` or above `max`. An expiry applies
+        only if the increment creates the key, and needs format 11.
         """
         place, limits = self._place(partition, key), (-(2**63), 2**63 - 1)
+        expiry = to_expiry("increment", ttl, expires_at, while_up, False)
         args = (
             Arg(lib.RING_ARG_AMOUNT, to_count(by, "by", *limits)),
             Arg(lib.RING_ARG_MIN, None if min is None else to_count(min, "min", *limits)),
@@ -215,7 +220,7 @@ class Transaction:
         if place in self._changes:
             self._stated.append(self._change(place))
             del self._changes[place], self._expiries[place]
-        self._stated.append(Step(lib.RING_STEP_INCREMENT, *place, args=args))
+        self._stated.append(Step(lib.RING_STEP_INCREMENT, *place, options=expiry, args=args))
         self._incremented.add(place)
 
     def expect(

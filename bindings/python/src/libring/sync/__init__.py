@@ -265,9 +265,9 @@ class Node(Topics, Queues):
         """Runs `work` in a transaction, perhaps several times. See `libring.Node.transact`."""
         return transact(self._node, self._calls, work, timeout)
 
-    def partition(self, name: str) -> Partition:
-        """Returns a handle to a partition."""
-        return Partition(self, name)
+    def partition(self, name: str, *, max_bytes: int | None = None) -> Partition:
+        """Returns a handle to a partition. See `libring.Node.partition`."""
+        return Partition(self, name, max_bytes)
 
     def partitions(
         self,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import libring
 from libring._backups import partition_job
@@ -103,10 +103,11 @@ def load(opening: libring.MirrorOpening) -> Mirror:
 class Partition:
     """A named, replicated map. See `libring.Partition`."""
 
-    def __init__(self, node: Node, name: str) -> None:
+    def __init__(self, node: Node, name: str, max_bytes: int | None = None) -> None:
         self._node = node
-        self._inner = libring.Partition(node._node, node._calls, name)
+        self._inner = libring.Partition(node._node, node._calls, name, max_bytes)
         self.name = name
+        self.max_bytes: Final = max_bytes
 
     def __repr__(self) -> str:
         return f"<libring.sync.Partition {self.name!r}>"
