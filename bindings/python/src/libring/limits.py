@@ -1,6 +1,10 @@
 """Storages for the package `limits`, and so for Flask-Limiter and SlowAPI.
 
 Importing this module registers the URIs `libring://` and `async+libring://`.
+
+A window is timed by its key's TTL, and so by the shard. A moving or sliding window stores times,
+which start from the clock of its first hit. They also determine the time at which the key expires,
+so that time minus the remaining TTL is the window's present, whatever the clock of the reader.
 """
 
 from __future__ import annotations
@@ -35,8 +39,10 @@ from libring.sync import Node, Partition
 
 __all__ = ["AsyncRingStorage", "RingStorage"]
 
-Admit: TypeAlias = Callable[[bytes, float], tuple[bytes, float] | None]
-"""From a window and the time, the window with one more hit, and its expiry. None rejects it."""
+Admit: TypeAlias = Callable[[bytes, float], bytes | None]
+"""From a window and its time, the window with one more hit. None rejects the hit."""
+End: TypeAlias = Callable[[bytes, float], float]
+"""From a window and its length, the window's time at which its key expires."""
 
 
 class RingStorage(
@@ -84,19 +90,12 @@ class RingStorage(
     def incr(self, key: str, expiry: int, amount: int = 1) -> int:
         """Counts a hit in a fixed window, which begins at its first hit. Returns the count."""
         seconds, amount = to_seconds(expiry, "expiry"), to_amount(amount)
-        partition, retries = self._partition, attempts(self.node, "a hit")
-        while True:
-            next(retries)
-            end = to_expiry(time.time() + seconds)
-            count = partition.increment(self._key(FIXED, key), amount, expires_at=end)
-            # Calls that have waited through a failover may each create a window that has already
-            # ended. All of them would be its first hit.
-            if count != amount or time.time() < end:
-                return count
+        return self._partition.increment(self._key(FIXED, key), amount, **expiry_in(seconds))
 
     def get(self, key: str) -> int:
         """Returns the count of a fixed window."""
-        return int(self._read(FIXED, key) or 0)
+        found = self._partition.get(self._key(FIXED, key))
+        return 0 if found is None else int(found.value)
 
     def get_expiry(self, key: str) -> float:
         """Returns the end of a fixed window, in seconds since 1970."""
@@ -107,22 +106,25 @@ class RingStorage(
         """Records a hit in a moving window, unless it would exceed the limit."""
         seconds, amount = to_seconds(expiry, "expiry"), to_amount(amount)
 
-        def admit(stored: bytes, now: float) -> tuple[bytes, float] | None:
+        def admit(stored: bytes, now: float) -> bytes | None:
             hits = hits_since(stored, now - seconds)
             if sum(cost for _, cost in hits) + amount > to_amount(limit):
                 return None
-            if amount:
-                hits.append((now, amount))
-            end = max((at for at, _ in hits), default=now) + seconds
-            return b"".join(HIT.pack(*hit) for hit in hits), end
+            # A new TTL counts from its commit, so the window's time loses the delay of that write.
+            # A last entry without a cost lets the hits until its time keep the TTL.
+            last = moving_end(stored, 0)
+            hits += [(now, amount), (last if now <= last else now + RENEWAL_INTERVAL, 0)]
+            return b"".join(HIT.pack(*hit) for hit in hits)
 
-        return self._acquire(MOVING, key, admit)
+        return self._acquire(self._key(MOVING, key), seconds, moving_end, admit)
 
     def get_moving_window(self, key: str, limit: int, expiry: int) -> tuple[float, int]:
         """Returns the time of the oldest hit in a moving window, and the count."""
-        stored, now = self._read(MOVING, key), time.time()
-        hits = hits_since(stored, now - to_seconds(expiry, "expiry"))
-        return min((at for at, _ in hits), default=now), sum(cost for _, cost in hits)
+        seconds = to_seconds(expiry, "expiry")
+        stored, _, now = self._read_window(self._key(MOVING, key), seconds, moving_end)
+        hits = hits_since(stored, now - seconds)
+        age = now - min((at for at, _ in hits), default=now)
+        return time.time() - age, sum(cost for _, cost in hits)
 
     def acquire_sliding_window_entry(
         self, key: str, limit: int, expiry: int, amount: int = 1
@@ -130,19 +132,19 @@ class RingStorage(
         """Counts a hit in a sliding window, unless the weighted count would exceed the limit."""
         seconds, amount = to_seconds(expiry, "expiry"), to_amount(amount)
 
-        def admit(stored: bytes, now: float) -> tuple[bytes, float] | None:
+        def admit(stored: bytes, now: float) -> bytes | None:
             end, previous, current = counters_at(stored, now, seconds)
             weight = min(1, (end - now) / seconds)
             if math.floor(previous * weight) + current + amount > to_amount(limit):
                 return None
-            return COUNTERS.pack(end, previous, current + amount), end + seconds
+            return COUNTERS.pack(end, previous, current + amount)
 
-        return self._acquire(SLIDING, key, admit)
+        return self._acquire(self._key(SLIDING, key), seconds, sliding_end, admit)
 
     def get_sliding_window(self, key: str, expiry: int) -> tuple[int, float, int, float]:
         """Returns the previous count and its remaining seconds, and the same of the current one."""
-        stored, now = self._read(SLIDING, key), time.time()
         seconds = to_seconds(expiry, "expiry")
+        stored, _, now = self._read_window(self._key(SLIDING, key), seconds, sliding_end)
         end, previous, current = counters_at(stored, now, seconds)
         if not previous and not current:
             return 0, 0.0, 0, 0.0
@@ -163,7 +165,7 @@ class RingStorage(
     def check(self) -> bool:
         """Returns whether the partition can be read within the timeout."""
         try:
-            self._read(FIXED, "")
+            self._partition.get(self._key(FIXED, ""))
         except RingError:
             return False
         return True
@@ -176,21 +178,29 @@ class RingStorage(
         """Each strategy has its own keys, so a deployment can change the strategy."""
         return f"{self.key_prefix}:{kind}:{key}"
 
-    def _read(self, kind: str, key: str) -> bytes:
-        found = self._partition.get(self._key(kind, key))
-        return b"" if found is None else found.value
+    def _read_window(self, key: str, seconds: float, end: End) -> Window:
+        partition, retries = self._partition, attempts(self.node, "a read of a window")
+        found = partition.get(key)
+        while found is not None:
+            next(retries)
+            before, ttl = end(found.value, seconds), partition.ttl(key)
+            # A write between the reads may have renewed the TTL, which then has another end.
+            found = partition.get(key)
+            if found and ttl and end(found.value, seconds) == before:
+                return Window(*found, time.time() if ttl.left is None else before - ttl.left)
+        return Window(b"", 0, time.time())
 
-    def _acquire(self, kind: str, key: str, admit: Admit) -> bool:
-        partition, key = self._partition, self._key(kind, key)
-        retries = attempts(self.node, "a hit")
+    def _acquire(self, key: str, seconds: float, end: End, admit: Admit) -> bool:
+        partition, retries = self._partition, attempts(self.node, "a hit")
         while True:
             next(retries)
-            stored, revision = partition.get(key) or (b"", 0)
-            if (admitted := admit(stored, time.time())) is None:
+            stored, revision, now = self._read_window(key, seconds, end)
+            if (window := admit(stored, now)) is None:
                 return False
-            window, end = admitted[0], to_expiry(admitted[1])
-            result = partition.compare_and_set(key, window, revision=revision, expires_at=end)
-            if result.swapped and time.time() < end:  # as in `incr`
+            until = end(window, seconds)
+            is_kept = stored and end(stored, seconds) == until
+            expiry: dict[str, Any] = {"keep_ttl": True} if is_kept else expiry_in(until - now)
+            if partition.compare_and_set(key, window, revision=revision, **expiry):
                 return True
 
 
@@ -246,11 +256,20 @@ class AsyncRingStorage(aio.Storage, aio.MovingWindowSupport, aio.SlidingWindowCo
         return await asyncio.to_thread(self._storage.check)
 
 
+class Window(NamedTuple):
+    """A moving or a sliding window, as it was read."""
+
+    stored: bytes
+    revision: int
+    now: float
+    """The window's own time."""
+
+
 class Counters(NamedTuple):
     """A sliding window counter."""
 
     end: float
-    """When the current window ends, in seconds since 1970."""
+    """When the current window ends."""
     previous: int
     current: int
 
@@ -267,12 +286,30 @@ def counters_at(stored: bytes, now: float, expiry: float) -> Counters:
 
 
 def hits_since(stored: bytes, start: float) -> list[tuple[float, int]]:
-    return [(at, cost) for at, cost in HIT.iter_unpack(stored) if at >= start]
+    return [(at, cost) for at, cost in HIT.iter_unpack(stored) if cost and at >= start]
+
+
+def moving_end(stored: bytes, expiry: float) -> float:
+    latest: float = max((at for at, _ in HIT.iter_unpack(stored)), default=0)
+    return latest + expiry
+
+
+def sliding_end(stored: bytes, expiry: float) -> float:
+    return Counters(*COUNTERS.unpack(stored)).end + expiry
+
+
+def expiry_in(seconds: float) -> dict[str, Any]:
+    """The option of a write. Beyond the longest TTL, the error of a clock does not matter."""
+    if seconds > TTL_MAX:
+        return {"expires_at": to_expiry(time.time() + seconds)}
+    return {"ttl": seconds}
 
 
 FIXED: Final = "fixed"
 MOVING: Final = "moving"
 SLIDING: Final = "sliding"
+TTL_MAX: Final = 10 * 365 * 24 * 3600  # seconds
+RENEWAL_INTERVAL: Final = 1  # seconds
 # The stored forms: a moving window is a sequence of times and costs.
 HIT: Final = struct.Struct("<dq")
 COUNTERS: Final = struct.Struct("<dqq")
