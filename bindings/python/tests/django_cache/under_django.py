@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import pickle
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -14,31 +15,39 @@ from typing import Any
 import django
 import pytest
 from django.conf import settings
-from django.contrib.sessions.backends.base import UpdateError
+from django.contrib.sessions.backends import cache as cache_sessions
+from django.contrib.sessions.backends import cached_db
+from django.contrib.sessions.backends.base import SessionBase, UpdateError
 from django.core.cache import caches
+from django.core.cache.backends.base import BaseCache
 from django.core.exceptions import ImproperlyConfigured
+from django.db import connection
 from django.http import HttpRequest, HttpResponse
 from django.test import Client, RequestFactory, override_settings
 from django.urls import path
 from django.views.debug import ExceptionReporter
 from django.views.decorators.cache import cache_page
 from failover import CALLS, three_members
-from helpers import find_ports
+from helpers import find_ports, previous_format
 
 import libring.sync
 from libring._adapters import close_clients
 from libring.django.cache import RingCache
 from libring.django.sessions import SessionStore
 from libring.limits import RingStorage
+from libring.simulation import Sim, simulate
 from libring.sync import Partition
 
 BACKEND = "libring.django.cache.RingCache"
 OPTIONS: dict[str, Any] = {"memory": True, "shards": 1}
 LIFETIME = 10_000  # seconds
+BUDGET = 4096  # bytes, for four small entries
 
 settings.configure(
     ALLOWED_HOSTS=["testserver"],
     CACHES={"default": {"BACKEND": BACKEND, "OPTIONS": OPTIONS}},
+    DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}},
+    INSTALLED_APPS=["django.contrib.sessions"],
     MIDDLEWARE=["django.contrib.sessions.middleware.SessionMiddleware"],
     ROOT_URLCONF=__name__,
     SECRET_KEY="test",
@@ -54,6 +63,17 @@ def me(request: HttpRequest) -> HttpResponse:
 
 
 urlpatterns = [path("", me)]
+
+
+class RenamedStore(cache_sessions.SessionStore):
+    cache_key_prefix = "visitor-"
+
+
+class RenamedRingStore(SessionStore):
+    cache_key_prefix = "member-"
+
+
+ENGINES = [SessionStore, cache_sessions.SessionStore, RenamedStore, RenamedRingStore]
 
 
 @pytest.fixture
@@ -73,6 +93,14 @@ def stored(cache: RingCache) -> Partition:
 def nodes() -> Iterator[None]:
     yield
     close_clients()
+
+
+@pytest.fixture(scope="module", autouse=True)
+def database() -> Iterator[None]:
+    with connection.schema_editor() as editor:
+        editor.create_model(cached_db.SessionStore.get_model_class())
+    yield
+    connection.connection.close()  # Django keeps a database in memory open
 
 
 def test_values_keep_their_types(cache: RingCache) -> None:
@@ -127,6 +155,203 @@ def test_a_value_that_is_too_large_is_not_cached(caplog: pytest.LogCaptureFixtur
     assert not cache.add("added", large) and cache.get_or_set("added", large) == large
     assert cache.get_many(["set", "many", "added", "small"]) == {"small": 1}
     assert "exceed the limit of 4096 (limits.value_bytes)" in caplog.text
+
+
+def test_the_budget_is_256_mib_unless_it_is_changed(
+    cache: RingCache, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    budgets: list[int | None] = []
+    monkeypatch.setattr(Partition, "put", lambda it, *_, **__: budgets.append(it.max_bytes))
+    for one in (cache, cache_with(max_bytes=BUDGET), cache_with(max_bytes=None)):
+        one.set("key", 1)
+    assert budgets == [256 << 20, BUDGET, None]
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_each_write_makes_an_entry_the_newest(stored: Partition, is_async: bool) -> None:
+    cache = cache_with(max_bytes=BUDGET)
+
+    def write(method: str, *arguments: object) -> str:
+        result = getattr(cache, "a" * is_async + method)(*arguments)
+        if is_async:
+            asyncio.run(result)
+        return "".join(item.key.decode()[3:] for item in stored.scan())
+
+    assert write("set", "Z", 1, None) == "Z"
+    assert write("set_many", dict.fromkeys("abcd", 1)) == "Zabcd"
+    assert write("touch", "a") == write("incr", "b") == "Zabcd"
+    assert write("set", "x", 1, 0) == "Zabcd"
+    assert write("set", "e", 1) == "Zabde"
+    assert write("add", "f", 1) == "Zabef"
+    assert write("set_many", dict.fromkeys("ghij", 1)) == "Zghij"
+
+
+def test_a_value_above_the_budget_is_not_cached(
+    stored: Partition, caplog: pytest.LogCaptureFixture
+) -> None:
+    cache, large = cache_with(max_bytes=BUDGET), bytes(BUDGET)
+    cache.set_many({"set": 1, "many": 1})
+    cache.set_many({"touched": large, "lasting": large}, None)
+    cache.set("set", large)
+    assert cache.set_many({"many": large, "small": 1}) == ["many"]
+    assert not cache.add("added", large) and not cache.touch("touched")
+    assert [item.key for item in stored.scan()] == [b":1:lasting", b":1:small"]
+    assert caplog.text.count("a value was not cached") == 4
+
+
+def test_an_entry_may_fill_the_budget(stored: Partition) -> None:
+    cache = cache_with(max_bytes=BUDGET, serializer=json)
+    for excess in (0, 1):
+        cache.set("key", "x" * (BUDGET - len(':1:key""') + excess))
+        assert ("key" in cache) == (excess == 0)
+
+
+@pytest.mark.parametrize("engine", [*ENGINES, cached_db.SessionStore])
+@pytest.mark.parametrize("key_function", [None, lambda *parts: repr(parts)[::-1].replace(" ", "")])
+def test_a_flood_evicts_no_session(
+    stored: Partition, engine: type[SessionBase], key_function: object
+) -> None:
+    config = {"KEY_FUNCTION": key_function, "KEY_PREFIX": "shop", "VERSION": 7}
+    with override_settings(CACHES=caches_with({**OPTIONS, "max_bytes": BUDGET}, **config)):
+        cache = caches["default"]
+        sessions: list[Any] = [log_in(engine) for _ in range(5)]
+        sessions[0]["file"] = "x" * 2 * BUDGET
+        sessions[0].save()
+        if engine is not cached_db.SessionStore:  # another thread would have another database
+            sessions[1]["cart"] = []
+            asyncio.run(sessions[1].asave())
+        cache.touch(sessions[2].cache_key, LIFETIME)
+        cache.set_many({sessions[3].cache_key: {"user": "ada"}, "page": 1}, LIFETIME)
+
+        flood(cache)
+        assert stored.info().keys == len(sessions) + 4
+        assert [cache.get(it.cache_key)["user"] for it in sessions] == ["ada"] * 5
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        ("cache_key", property(lambda it: it._get_or_create_session_key()[::-1])),
+        ("cache_key_prefix", property(lambda _: "tenant-")),
+        ("cache_key_prefix", ""),
+    ],
+)
+def test_an_engine_without_a_known_prefix_turns_eviction_off_in_its_cache(
+    cache: RingCache, monkeypatch: pytest.MonkeyPatch, name: str, value: object
+) -> None:
+    monkeypatch.setattr(RenamedStore, name, value)
+    with override_settings(CACHES=caches_with({**OPTIONS, "max_bytes": BUDGET})):
+        session = log_in(RenamedStore)
+        flood(caches["default"])
+        assert RenamedStore(session.session_key)["user"] == "ada"
+        flood(RingCache("pages", {"OPTIONS": {**OPTIONS, "max_bytes": BUDGET}}))
+        assert cache.node.partition("pages").info().keys == 4
+
+
+def test_the_cache_and_sessions_work_before_and_after_a_finalization() -> None:
+    with (
+        previous_format(),
+        libring.sync.open(**OPTIONS) as node,
+        override_settings(CACHES=caches_with({"node": node, "max_bytes": BUDGET})),
+    ):
+        cache = caches["default"]
+        assert isinstance(cache, RingCache)
+        sessions = {engine: log_in(engine) for engine in ENGINES}
+        old = {f"old-{number}": number for number in range(10)}
+        cache.set_many(old)
+        assert cache.add("count", 1) and cache.touch("count") and cache.incr("count") == 2
+
+        cache.node.finalize_upgrade(11)
+        cache.touch("count")
+        flood(cache)
+        assert cache.get_many([*old, "count"]) == old
+        for engine, session in sessions.items():
+            assert engine(session.session_key)["user"] == "ada"
+
+
+@pytest.mark.parametrize("is_open", [False, True])
+def test_an_ignored_outage_delays_only_the_first_call(is_open: bool) -> None:
+    async def scenario(sim: Sim) -> None:
+        join = sim.cluster(1, shards=1)
+
+        def new_cache() -> RingCache:  # as each of Django's threads has one
+            return RingCache("", {"OPTIONS": {"join": join, "IGNORE_EXCEPTIONS": True}})
+
+        def use() -> list[object]:
+            cache = new_cache()
+            cache.set("key", 2)
+            cache.delete_many(["key"])
+            cache.clear()
+            return [
+                [cache.get("key", 7), cache.get_or_set("key", 8), "key" in cache],
+                [cache.add("new", 1), cache.incr("key"), cache.touch("key"), cache.delete("key")],
+                [cache.get_many(["key"]), cache.set_many({"key": 3})],
+            ]
+
+        async with libring.open(client=True, join=join) as other:
+            await other.partition("django-cache").put(":1:key", "1")
+            if is_open:
+                assert await asyncio.to_thread(new_cache().get, "key") == 1
+
+            sim.crash("m1")
+            begin = sim.now()
+            for pause in (0, 0, 60):
+                await asyncio.sleep(pause)
+                results = await asyncio.to_thread(use)
+                assert results == [[7, 8, False], [None] * 4, [{}, ["key"]]]
+                assert sim.now() - begin == pytest.approx(10 + pause, abs=0.5)
+
+            sim.restart("m1")
+            await other.partition("django-cache").get(":1:key")
+            await asyncio.sleep(2)
+            assert await asyncio.to_thread(new_cache().get, "key") == 1
+
+    simulate(scenario, threads=True)
+
+
+def test_an_ignored_outage_hides_no_session_and_no_mistake(tmp_path: Path) -> None:
+    address = f"127.0.0.1:{find_ports(1)}"
+    with libring.sync.open(data=tmp_path, listen=address, shards=1) as member:
+        with override_settings(CACHES=caches_on(member)):
+            copied = log_in(cached_db.SessionStore).session_key
+        client = libring.sync.open(client=True, join=address, timeout=0.1, open_timeout=60)
+
+    with client, override_settings(CACHES=caches_with({"node": client, "IGNORE_EXCEPTIONS": True})):
+        cache = caches["default"]
+        assert cache.get("key") is None
+        with pytest.raises(TypeError, match="pickle"):
+            cache.set("key", (number for number in range(1)))
+        with pytest.raises(ValueError, match="timeout: expected a number"):
+            cache.add("key", 1, "soon")  # type: ignore[arg-type]
+        for engine in ENGINES:
+            with pytest.raises(libring.RingError):
+                log_in(engine)
+            with pytest.raises(libring.RingError):
+                engine().delete("a-session-key")
+
+        session = cached_db.SessionStore(copied)
+        assert session["user"] == "ada"
+        with pytest.raises(libring.RingError):
+            session.flush()
+
+
+def test_only_outages_are_ignored(stored: Partition, monkeypatch: pytest.MonkeyPatch) -> None:
+    cache = cache_with(IGNORE_EXCEPTIONS=True)
+    cache.set("text", "one")
+    stored.put(":1:broken", b"no pickle")
+    with pytest.raises(ValueError, match="not found"):
+        cache.incr("absent")
+    with pytest.raises(libring.NotInteger):
+        cache.incr("text")
+    with pytest.raises(pickle.UnpicklingError):
+        cache.get("broken")
+
+    def refuse() -> None:
+        raise libring.DiskFull("the disk is full")
+
+    interleave(monkeypatch, "put", refuse)
+    cache.set("new", 1)
+    assert cache.get_many(["new", "text"]) == {"text": "one"}, "reads continue on a full disk"
 
 
 def test_a_page_that_is_too_large_is_served(cache: RingCache) -> None:
@@ -206,7 +431,11 @@ def test_equal_options_share_a_node(cache: RingCache) -> None:
     ("location", "options", "message"),
     [
         ("redis://cache", OPTIONS, "LOCATION is a partition's name"),
-        ("", {**OPTIONS, "MAX_ENTRIES": 9}, "MAX_ENTRIES: it never evicts"),
+        ("", {**OPTIONS, "MAX_ENTRIES": 9}, "MAX_ENTRIES: it evicts by size"),
+        ("", {**OPTIONS, "max_bytes": 0}, "max_bytes: 0 is not between 1,024 and"),
+        ("", {**OPTIONS, "max_bytes": "1GB"}, "max_bytes: expected int"),
+        ("", {**OPTIONS, "IGNORE_EXCEPTIONS": "False"}, "IGNORE_EXCEPTIONS: expected True or"),
+        ("", {**OPTIONS, "IGNORE_EXCEPTIONS": True, "db": 1}, "no option 'db'"),
         ("", {**OPTIONS, "db": 1}, "no option 'db'"),
         ("", {"data": "ring-data"}, "set `shared` and `data`"),
         ("", {"node": "ring"}, "node: expected a libring.sync.Node"),
@@ -351,8 +580,8 @@ def test_sessions_work_on_the_cache_of_a_test() -> None:
         assert browser_of(log_in()).get("/").content == b"ada"
 
 
-def log_in() -> SessionStore:
-    session = SessionStore()
+def log_in(engine: type[SessionBase] = SessionStore) -> Any:
+    session = engine()
     session["user"] = "ada"
     session.save()
     return session
@@ -366,7 +595,21 @@ def browser_of(session: SessionStore) -> Client:
 
 
 def caches_on(node: libring.sync.Node) -> dict[str, Any]:
-    return {"default": {"BACKEND": BACKEND, "OPTIONS": {"node": node}}}
+    return caches_with({"node": node})
+
+
+def caches_with(options: dict[str, Any], **config: object) -> dict[str, Any]:
+    return {"default": {"BACKEND": BACKEND, "OPTIONS": options, **config}}
+
+
+def cache_with(**options: object) -> RingCache:
+    """Another cache on the default one's partition."""
+    return RingCache("", {"OPTIONS": {**OPTIONS, **options}})
+
+
+def flood(cache: BaseCache) -> None:
+    for number in range(20):
+        cache.set(f"page-{number}", number)
 
 
 def seconds_left(partition: Partition, key: str) -> float | None:

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import cached_property
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from asgiref.sync import sync_to_async
 from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
@@ -17,22 +17,35 @@ from django.views.decorators.debug import sensitive_variables
 import libring.sync
 from libring._adapters import attempts, opened, select_node, to_amount, to_expiry, to_seconds
 from libring._native.reports import logger
+from libring._native.values import to_count, to_flag
+from libring.django._outages import TIMEOUTS, outages
+from libring.django._session_keys import LOCATION, SessionKeys
+from libring.sync import Partition
 
 __all__ = ["RingCache"]
 
+T = TypeVar("T")
+
 
 class RingCache(BaseCache):
-    """Stores a cache in the partition `LOCATION`, by default "django-cache". It never evicts.
+    """Stores a cache in the partition `LOCATION`, by default "django-cache".
 
-    `OPTIONS` holds `node`, or the options of `libring.open`, and optionally a `serializer`. The
-    default one unpickles what any writer has stored. An outage raises a `libring.RingError`.
+    `OPTIONS` holds `node`, or the options of `libring.open`, and optionally these:
+
+    - `max_bytes`: the budget of the entries with a timeout, by default 256 MiB. Beyond it, the
+      oldest are evicted, but never a session. None turns eviction off.
+    - `IGNORE_EXCEPTIONS`: an outage is a miss, and does not raise a `libring.RingError`.
+    - `serializer`: the default one unpickles what any writer has stored.
+
     As in Memcached, a value that is too large is not cached.
     """
 
     def __init__(self, location: str, params: dict[str, Any]) -> None:
         super().__init__(params)
-        self._location = location or "django-cache"
+        self._location = location or LOCATION
         self._options = dict(params.get("OPTIONS", {}))
+        self._max_bytes = self._options.pop("max_bytes", BUDGET)
+        self._ignores_outages = self._options.pop("IGNORE_EXCEPTIONS", False)
         serializer = self._options.pop("serializer", None) or RedisSerializer
         if isinstance(serializer, str):
             serializer = import_string(serializer)
@@ -46,81 +59,132 @@ class RingCache(BaseCache):
 
     def get(self, key: Any, default: Any = None, version: int | None = None) -> Any:
         """Returns the key's value, or `default` if there is no such key."""
-        found = self._partition.get(self.make_and_validate_key(key, version))
+        name = self.make_and_validate_key(key, version)
+        found = self._call([key], lambda: self._partition.get(name))
         return default if found is None else self._decode(found.value)
 
     def has_key(self, key: Any, version: int | None = None) -> bool:
         """Returns whether the key exists, without transferring its value."""
-        return self._partition.ttl(self.make_and_validate_key(key, version)) is not None
+        name = self.make_and_validate_key(key, version)
+        return self._call([key], lambda: self._partition.ttl(name)) is not None
 
     def set(
         self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> None:
         """Sets a key for `timeout` seconds. With None it never expires, and 0 removes it."""
-        key = self.make_and_validate_key(key, version)
-        node, data = self.node, self._encode(value)
-        partition = node.partition(self._location)
-        if self._fits(node, data):
-            partition.put(key, data, expires_at=self._expiry(timeout))
-        else:
-            partition.delete(key)  # the old value is stale
+        name, data = self.make_and_validate_key(key, version), self._encode(value)
+        seconds = self._seconds(timeout)
+
+        def write() -> None:
+            partition = self._partition_for(seconds, key in SessionKeys(self._location))
+            if fits(partition, name, data):
+                partition.put(name, data, expires_at=expiry_in(seconds))
+            else:
+                partition.delete(name)  # the old value is stale
+
+        self._call([key], write)
 
     def add(
         self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> bool:
         """Sets a key atomically if it does not exist. Returns whether it was set."""
-        key, data = self.make_and_validate_key(key, version), self._encode(value)
-        return self._fits(self.node, data) and self._create(key, data, timeout)
+        name, data = self.make_and_validate_key(key, version), self._encode(value)
+        seconds = self._seconds(timeout)
+
+        def write() -> bool:
+            partition = self._partition_for(seconds, key in SessionKeys(self._location))
+            return fits(partition, name, data) and create(partition, name, data, seconds)
+
+        return self._call([key], write)
 
     def touch(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         """Sets a key's expiry, and returns whether it exists. It undoes no concurrent change."""
-        return self._rewrite(self.make_and_validate_key(key, version), None, timeout)
+        name, seconds = self.make_and_validate_key(key, version), self._seconds(timeout)
+
+        def write() -> bool:
+            partition = self._partition_for(seconds, key in SessionKeys(self._location))
+            try:
+                return rewrite(partition, name, None, seconds)
+            except libring.TooLarge as error:  # it was stored without this budget
+                logger.warning(NOT_CACHED, self._location, error)
+                partition.delete(name)
+                return False
+
+        return self._call([key], write)
 
     def incr(self, key: Any, delta: int = 1, version: int | None = None) -> int:
         """Adds to a 64-bit integer atomically. Raises `ValueError` if there is no such key."""
-        partition, key = self._partition, self.make_and_validate_key(key, version)
-        if partition.ttl(key) is None:
-            raise ValueError(f"Key '{key}' not found.")
-        # The expiry applies only if the key has just vanished, and then nothing is created.
-        return partition.increment(key, to_amount(delta), expires_at=PAST)
+        name, amount = self.make_and_validate_key(key, version), to_amount(delta)
+
+        def write() -> int:
+            if (partition := self._partition).ttl(name) is None:
+                raise ValueError(f"Key '{name}' not found.")
+            # The expiry applies only if the key has just vanished, and then nothing is created. An
+            # evictable key stays so, without a budget in this call.
+            return partition.increment(name, amount, expires_at=PAST)
+
+        return self._call([key], write)
 
     def delete(self, key: Any, version: int | None = None) -> bool:
         """Removes a key, and returns whether it existed."""
-        return self._partition.delete(self.make_and_validate_key(key, version))
+        name = self.make_and_validate_key(key, version)
+        return self._call([key], lambda: self._partition.delete(name), is_deletion=True)
 
     def get_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
         """Returns the values of those keys that exist."""
         given = {self.make_and_validate_key(key, version): key for key in keys}
-        return {
-            given[key]: self._decode(found.value)
-            for batch in split(dict.fromkeys(given))
-            for key, found in zip(batch, self._read(list(batch)), strict=True)
-            if found is not None
-        }
+
+        def read() -> dict[Any, bytes]:
+            return {
+                given[name]: found.value
+                for batch in split(dict.fromkeys(given))
+                for name, found in zip(batch, self._read(list(batch)), strict=True)
+                if found is not None
+            }
+
+        stored = self._call(given.values(), read) or {}
+        return {key: self._decode(data) for key, data in stored.items()}
 
     def set_many(
         self, data: Mapping[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> list[Any]:
-        """Sets keys in batches. Returns those whose values are too large. Other failures raise."""
-        changes: dict[str, bytes | None] = {}
-        failed = []
-        for given, value in data.items():
-            key, encoded = self.make_and_validate_key(given, version), self._encode(value)
-            changes[key] = encoded if self._fits(self.node, encoded) else None
-            if changes[key] is None:
-                failed.append(given)
-        for batch in split(changes):
-            self._partition.batch(batch, expires_at=self._expiry(timeout))
-        return failed
+        """Sets keys in batches. Returns those that are too large, or all in an ignored outage."""
+        seconds = self._seconds(timeout)
+        entries = [
+            (key, self.make_and_validate_key(key, version), self._encode(value))
+            for key, value in data.items()
+        ]
+
+        def write() -> list[Any]:
+            failed, sessions = [], SessionKeys(self._location)
+            for is_session in (False, True):
+                partition = self._partition_for(seconds, is_session)
+                changes: dict[str, bytes | None] = {}
+                for key, name, encoded in entries:
+                    if (key in sessions) == is_session:
+                        changes[name] = encoded if fits(partition, name, encoded) else None
+                        if changes[name] is None:
+                            failed.append(key)
+                for batch in split(changes):
+                    partition.batch(batch, expires_at=expiry_in(seconds))
+            return failed
+
+        failed: list[Any] | None = self._call(data, write)
+        return list(data) if failed is None else failed
 
     def delete_many(self, keys: Iterable[Any], version: int | None = None) -> None:
         """Removes keys in batches."""
-        for batch in split({self.make_and_validate_key(key, version): None for key in keys}):
-            self._partition.batch(batch)
+        given = {self.make_and_validate_key(key, version): key for key in keys}
+
+        def write() -> None:
+            for batch in split(dict.fromkeys(given)):
+                self._partition.batch(batch)
+
+        self._call(given.values(), write, is_deletion=True)
 
     def clear(self) -> None:
         """Removes all keys of the partition, whatever their `KEY_PREFIX`. It is not atomic."""
-        self._partition.clear()
+        self._call([], lambda: self._partition.clear())
 
     # The inherited versions of these make a call for each key, and `aincr` would not be atomic.
 
@@ -142,21 +206,55 @@ class RingCache(BaseCache):
         await sync_to_async(self.delete_many)(keys, version)
 
     @cached_property
+    @sensitive_variables()
     def _handle(self) -> libring.sync.Node:
         if not isinstance(self._location, str) or "://" in self._location:
             remedy = "give the addresses of members as 'join' in OPTIONS"
             raise ImproperlyConfigured(f"RingCache: LOCATION is a partition's name; {remedy}")
         if culling := self._options.keys() & {"MAX_ENTRIES", "CULL_FREQUENCY"}:
-            remedy = "remove it, and bound the size with TIMEOUT"
-            raise ImproperlyConfigured(f"RingCache: {min(culling)}: it never evicts; {remedy}")
+            remedy = "remove it, and set 'max_bytes' in OPTIONS"
+            raise ImproperlyConfigured(f"RingCache: {min(culling)}: it evicts by size; {remedy}")
         try:
+            if self._max_bytes is not None:
+                to_count(self._max_bytes, "max_bytes", least=BUDGET_MIN, most=2**63 - 1)
+            to_flag(self._ignores_outages, "IGNORE_EXCEPTIONS")
             return select_node(self._options)
         except (TypeError, ValueError) as error:
             raise ImproperlyConfigured(f"RingCache: OPTIONS: {error}") from None
 
     @property
-    def _partition(self) -> libring.sync.Partition:
+    def _partition(self) -> Partition:
+        """A handle whose writes are not evictable."""
         return self.node.partition(self._location)
+
+    def _partition_for(self, seconds: float | None, is_session: bool) -> Partition:
+        """The handle for a write with this timeout."""
+        is_evictable = not is_session and seconds is not None and seconds > 0
+        max_bytes = self._max_bytes if is_evictable else None
+        return self.node.partition(self._location, max_bytes=max_bytes)
+
+    def _call(self, keys: Iterable[Any], work: Callable[[], T], is_deletion: bool = False) -> T:
+        """Performs a call on these keys. As in django-redis, an ignored failure returns None."""
+        if not self._ignores_outages:
+            return work()
+        place = self._handle, self._location
+        if place in outages() and self._may_ignore(keys, is_deletion):
+            return None  # type: ignore[return-value]
+        try:
+            return work()
+        except (*TIMEOUTS, *UNAVAILABLE) as error:
+            if not self._may_ignore(keys, is_deletion):
+                raise
+            if isinstance(error, TIMEOUTS):
+                outages().begin(place, error)
+            else:
+                logger.warning('a call of the cache "%s" was ignored: %s', self._location, error)
+            return None  # type: ignore[return-value]
+
+    def _may_ignore(self, keys: Iterable[Any], is_deletion: bool) -> bool:
+        """A session must not be lost, and even a copy of one must not outlive its logout."""
+        sessions = SessionKeys(self._location)
+        return all(not is_deletion and sessions.is_copy(key) for key in keys if key in sessions)
 
     def _encode(self, value: Any) -> bytes:
         data = self._serializer.dumps(value)
@@ -165,41 +263,10 @@ class RingCache(BaseCache):
     def _decode(self, data: bytes) -> Any:
         return self._serializer.loads(data)
 
-    def _expiry(self, timeout: Any) -> float | None:
-        """A date, unlike a TTL, also passes while the cluster is stopped."""
+    def _seconds(self, timeout: Any) -> float | None:
         if timeout is DEFAULT_TIMEOUT:
             timeout = self.default_timeout
-        if timeout is None:
-            return None
-        seconds = to_seconds(timeout, "timeout")
-        return PAST if seconds <= 0 else to_expiry(time.time() + seconds)
-
-    def _fits(self, node: libring.sync.Node, data: bytes) -> bool:
-        """Whether a value is small enough. Logs a warning otherwise."""
-        if len(data) <= (most := node._node._value_bytes):
-            return True
-        cause = f"{len(data)} bytes exceed the limit of {most} (limits.value_bytes)"
-        logger.warning('a value was not cached in "%s": %s', self._location, cause)
-        return False
-
-    def _create(self, key: str, data: bytes, timeout: Any) -> bool:
-        """Writes a key only if it does not exist, and returns whether it was written."""
-        expiry = self._expiry(timeout)
-        return self._partition.compare_and_set(key, data, revision=0, expires_at=expiry).swapped
-
-    def _rewrite(self, key: str, data: bytes | None, timeout: Any) -> bool:
-        """Writes a key only if it exists, and returns whether it does. None keeps its value."""
-        partition = self._partition
-        retries = attempts(self.node, f'a write to "{self._location}"')
-        while True:
-            next(retries)
-            if (found := partition.get(key)) is None:
-                return False
-            value, expiry = found.value if data is None else data, self._expiry(timeout)
-            if partition.compare_and_set(
-                key, value, revision=found.revision, expires_at=expiry
-            ).swapped:
-                return True
+        return None if timeout is None else to_seconds(timeout, "timeout")
 
     def _read(self, keys: list[str]) -> list[libring.Value | None]:
         try:
@@ -208,6 +275,42 @@ class RingCache(BaseCache):
             if (half := len(keys) // 2) == 0:
                 raise
         return self._read(keys[:half]) + self._read(keys[half:])
+
+
+def expiry_in(seconds: float | None) -> float | None:
+    """A date, unlike a TTL, may be far away, and passes during a stop in every format."""
+    if seconds is None:
+        return None
+    return PAST if seconds <= 0 else to_expiry(time.time() + seconds)
+
+
+def fits(partition: Partition, key: str, data: bytes) -> bool:
+    """Whether a value is small enough. Logs a warning otherwise."""
+    if len(data) > (most := partition._node._node._value_bytes):
+        cause = f"{len(data)} bytes exceed the limit of {most} (limits.value_bytes)"
+    elif partition.max_bytes and (size := len(key.encode()) + len(data)) > partition.max_bytes:
+        cause = f"{size} bytes exceed the budget of {partition.max_bytes} (max_bytes)"
+    else:
+        return True
+    logger.warning(NOT_CACHED, partition.name, cause)
+    return False
+
+
+def create(partition: Partition, key: str, data: bytes, seconds: float | None) -> bool:
+    """Writes a key only if it does not exist, and returns whether it was written."""
+    return partition.compare_and_set(key, data, revision=0, expires_at=expiry_in(seconds)).swapped
+
+
+def rewrite(partition: Partition, key: str, data: bytes | None, seconds: float | None) -> bool:
+    """Writes a key only if it exists, and returns whether it does. None keeps its value."""
+    retries = attempts(partition._node, f'a write to "{partition.name}"')
+    while True:
+        next(retries)
+        if (found := partition.get(key)) is None:
+            return False
+        value, expiry = found.value if data is None else data, expiry_in(seconds)
+        if partition.compare_and_set(key, value, revision=found.revision, expires_at=expiry):
+            return True
 
 
 def split(changes: Mapping[str, bytes | None]) -> Iterator[dict[str, bytes | None]]:
@@ -225,6 +328,17 @@ def split(changes: Mapping[str, bytes | None]) -> Iterator[dict[str, bytes | Non
         yield batch
 
 
+BUDGET: Final = 256 << 20
+BUDGET_MIN: Final = 1024  # what the smallest entry counts as
+# The errors besides timeouts that `IGNORE_EXCEPTIONS` covers. Others are faults of the program.
+UNAVAILABLE: Final = (
+    libring.DirectoryLost,
+    libring.DiskFull,
+    libring.Locked,
+    libring.RingBusy,
+    libring.RingHalted,
+)
+NOT_CACHED: Final = 'a value was not cached in "%s": %s'
 PAST: Final = 0  # as `expires_at`
 BATCH_KEYS_MAX: Final = 4096
 BATCH_BYTES_MAX: Final = 4 << 20

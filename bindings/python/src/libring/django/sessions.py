@@ -13,7 +13,7 @@ from django.core.cache.backends.base import BaseCache
 
 from libring import RingError
 from libring._adapters import expiry_of, to_expiry, to_seconds
-from libring.django.cache import RingCache
+from libring.django.cache import RingCache, create, rewrite
 
 __all__ = ["SessionStore"]
 
@@ -55,7 +55,7 @@ class SessionStore(cache_sessions.SessionStore):
         if must_create:
             # Unlike `add`, this raises for a session that is too large.
             data = cache._encode(self._get_session(no_load=True))  # type: ignore[attr-defined]
-            if not cache._create(key, data, self.get_expiry_age()):
+            if not create(cache._partition, key, data, cache._seconds(self.get_expiry_age())):
                 raise CreateError
             self._stored = data
             return
@@ -64,7 +64,8 @@ class SessionStore(cache_sessions.SessionStore):
         if not is_changed and is_recent(cache, key, lifetime):
             return
         # Unchanged data must not replace what a concurrent request has saved.
-        if not cache._rewrite(key, data if is_changed else None, lifetime):
+        changed = data if is_changed else None
+        if not rewrite(cache._partition, key, changed, cache._seconds(lifetime)):
             raise UpdateError
         self._stored = data
 
