@@ -88,6 +88,8 @@ pub(crate) enum RngStream {
     DamagePlan = 960,
     Drills = 961,
     MajorityDamage = 962,
+    CachesPlan = 1250,
+    CacheUsers = 1251,
     Weights = 13886,
 }
 

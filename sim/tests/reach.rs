@@ -22,6 +22,8 @@ const CONSTANT_SETTINGS: Exemptions =
 
 const UNUSED_VARIANTS: Exemptions = &[
     ("Expiry::Lease", "the node puts it in place of `Expiry::WhileUp`"),
+    ("Expiry::Evictable", "clients build it with `Expiry::evictable`"),
+    ("Op::IncrementWith", "clients build it with `Op::increment`"),
     ("Want::Life", "the node acquires it for ephemeral keys"),
     ("JobCommand::Complete", "workers build it with `Attempt::complete`"),
     ("JobCommand::Fail", "workers build it with `Attempt::fail`"),

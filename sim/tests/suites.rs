@@ -21,6 +21,7 @@ macro_rules! suites {
 suites! {
     any: Any,
     backups: Backups,
+    caches: Caches,
     churn: Churn,
     damage: Damage,
     deployments: Deployments,

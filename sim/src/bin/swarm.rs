@@ -134,6 +134,9 @@ struct SuiteFlags {
     /// Run plans in which the first member loses its disk, and restarts without `join`
     #[arg(long, group = "suite", conflicts_with = "small_limits")]
     first_member: bool,
+    /// Run plans with evictable keys, and with TTLs that must count stops and takeovers
+    #[arg(long, group = "suite")]
+    caches: bool,
 }
 
 impl SuiteFlags {
@@ -156,6 +159,7 @@ impl SuiteFlags {
             (self.deployments, Suite::Deployments),
             (self.shrinkage, Suite::Shrinkage),
             (self.first_member, Suite::FirstMember),
+            (self.caches, Suite::Caches),
         ];
         flags.into_iter().find_map(|(is_set, suite)| is_set.then_some(suite)).unwrap_or(Suite::Any)
     }

@@ -67,7 +67,10 @@ impl Oracle {
         reached.add_all(self.transactions.reached());
         self.count_increments(reached);
         self.count_replies(reached);
+        reached.add_all(&self.ttls.reached);
+        reached.add_all(&self.evictions.reached);
         for shard in self.groups.keys().filter_map(|group| self.answers.shard(*group)) {
+            shard.count_evictions(reached);
             reached.add_all(&shard.parts().reached);
             reached.add_times(CoveragePoint::WriteStuck, shard.parts().writes_failed);
         }

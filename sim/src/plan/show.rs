@@ -63,6 +63,9 @@ impl fmt::Display for Plan {
             let (queues, keys) = (w.queue_users, w.key_users);
             writeln!(f, "  {queues} use shared procs, {keys} use new key operations")?;
         }
+        if w.cache_users > 0 {
+            writeln!(f, "  {} write evictable keys", w.cache_users)?;
+        }
         if w.job_users > 0 {
             writeln!(f, "  {} use job queues, with the load {:?}", w.job_users, w.job_load)?;
         }

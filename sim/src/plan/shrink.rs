@@ -159,6 +159,7 @@ impl<F: FnMut(&Plan) -> bool> Search<F> {
         while self.attempt(|plan| plan.workload.topic_users /= 2) {}
         while self.attempt(|plan| plan.workload.queue_users /= 2) {}
         self.attempt(|plan| plan.workload.key_users = 0);
+        while self.attempt(|plan| plan.workload.cache_users /= 2) {}
         self.attempt(|plan| plan.workload.job_load = JobLoad::Light);
         while self.attempt(|plan| plan.workload.job_users /= 2) {}
         while self.attempt(|plan| plan.workload.operators /= 2) {}

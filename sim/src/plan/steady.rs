@@ -341,6 +341,7 @@ fn workload(rng: &mut Rng) -> WorkloadSpec {
         topic_users: 0,
         queue_users: 0,
         key_users: 0,
+        cache_users: 0,
         job_users: 0,
         job_load: JobLoad::Light,
         operators: 0,

@@ -41,11 +41,13 @@ pub enum Suite {
     Shrinkage,
     /// [`Plan::first_member`].
     FirstMember,
+    /// [`Plan::caches`].
+    Caches,
 }
 
 impl Suite {
     /// The `swarm` flag of each suite.
-    pub(super) const FLAGS: [(Self, &str); 17] = [
+    pub(super) const FLAGS: [(Self, &str); 18] = [
         (Self::Any, ""),
         (Self::Churn, " --churn"),
         (Self::Replicas, " --replicas"),
@@ -63,6 +65,7 @@ impl Suite {
         (Self::Deployments, " --deployments"),
         (Self::Shrinkage, " --shrinkage"),
         (Self::FirstMember, " --first-member"),
+        (Self::Caches, " --caches"),
     ];
 
     /// Every suite.
@@ -99,6 +102,7 @@ impl Suite {
             Self::Production => Plan::production(seed).with_weights(),
             Self::Rollbacks => Plan::rollbacks(seed),
             Self::Damage => Plan::damage(seed),
+            Self::Caches => Plan::caches(seed),
             // Drops and small limits would exempt these plans from their main check.
             Self::Sick => return Plan::sick(seed),
             Self::Deployments => return Plan::deployment(seed),

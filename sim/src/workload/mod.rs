@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`kv`] | key-value operations, one at a time |
 //! | `keys` | writes with an expiry, increments, TTL queries and listings |
+//! | `cache` | evictable writes, beside keys that must stay |
 //! | `stale_read` | local reads from replicas, in bursts |
 //! | `watch` | watches of key ranges |
 //! | `reader` | drivers of core's readers: scans, watches, mirrors, records and leaders |
@@ -21,6 +22,7 @@ use ring_core::ids::{len_u64, len_usize};
 use ring_core::rng::Rng;
 
 pub(crate) mod backup;
+pub(crate) mod cache;
 pub(crate) mod inspector;
 pub(crate) mod jobs;
 pub(crate) mod keys;

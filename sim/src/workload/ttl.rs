@@ -1,5 +1,5 @@
-//! Logical clients that put expiring keys and read them back, to check that no key expires early.
-//! `oracle/semaphore.rs` checks that they expire in time.
+//! Logical clients that put expiring keys and read them back, to check that no key expires earlier
+//! than the clocks excuse. `oracle/semaphore.rs` and `oracle/ttl.rs` check that none is late.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -84,8 +84,9 @@ impl TtlClient {
                 }
                 let now = self.sim.now();
                 let is_early = match life {
-                    // The shard's clock may run 1% fast.
-                    KeyLife::For(time) => now < begun + nanos(time) / 100 * 99,
+                    KeyLife::For(time) => !self.sim.oracle(|oracle| {
+                        oracle.may_have_ended(&self.partition, begun, nanos(time), now)
+                    }),
                     KeyLife::WithNode => {
                         let is_bound =
                             self.sim.oracle(|oracle| oracle.leases.life_of(machine)) == bound;

@@ -359,6 +359,7 @@ impl Process {
         let (node, times) = ((self.world.me, &self.node), (now.instant, self.world.now));
         self.world.sim.oracle(|oracle| oracle.on_outputs(node, self.outbox.outputs(), times));
         self.record_leads();
+        self.record_proposals(now.wall_ms);
         self.record_plan();
         self.record_shortage();
         self.node.check();
@@ -416,6 +417,19 @@ impl Process {
             let led = self.node.view().groups().filter(|(_, group)| group.raft().is_leader());
             let leads: Vec<_> = led.map(|(id, group)| (id, group.raft().term())).collect();
             timeline.on_leads(self.world.me, &leads);
+        });
+    }
+
+    /// Records the true time of the entries that this turn has proposed, and the wall clock.
+    fn record_proposals(&self, wall_ms: u64) {
+        self.world.sim.oracle(|oracle| {
+            for (group, replica) in self.node.view().touched() {
+                let (log, now) = (replica.raft().log(), self.world.now);
+                oracle.ttls.on_clock(wall_ms, now);
+                if let Some(term) = log.term_at(log.last_index()) {
+                    oracle.ttls.on_logged(group, term, log.last_index(), now);
+                }
+            }
         });
     }
 
@@ -764,7 +778,7 @@ impl Process {
             limit_handshake(message, format, |to| to == self.node.view().me());
         }
         if format < CURRENT_FORMAT {
-            self.world.sim.oracle(|oracle| oracle.on_received_by_older(&messages));
+            self.world.sim.oracle(|oracle| oracle.on_received_by_older(format, &messages));
         }
         self.note_handshakes(conn, &messages);
         self.note_raft_messages(&messages);

@@ -7,6 +7,7 @@ mod common {
 }
 
 mod backups;
+mod caches;
 mod chaos;
 mod churn;
 mod damage;

@@ -212,7 +212,7 @@ fn file_name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-const SUITES: [(&str, Suite); 22] = [
+const SUITES: [(&str, Suite); 23] = [
     ("steady", Suite::Swarm("--steady")),
     ("churn", Suite::Swarm("--churn")),
     ("replicas", Suite::Swarm("--replicas")),
@@ -229,6 +229,7 @@ const SUITES: [(&str, Suite); 22] = [
     ("deployments", Suite::Swarm("--deployments")),
     ("shrinkage", Suite::Swarm("--shrinkage")),
     ("first-member", Suite::Swarm("--first-member")),
+    ("caches", Suite::Swarm("--caches")),
     ("limits", Suite::Swarm("--mixed --small-limits")),
     ("queues", Suite::Swarm("--production --queues --calm")),
     ("gossip", Suite::Gossip),

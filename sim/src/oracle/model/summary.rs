@@ -6,7 +6,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ring_core::ids::{LogIndex, len_u64, len_usize};
 use ring_core::shard::command::Query;
-use ring_core::shard::kv::query::KeyQuery;
 use ring_core::shard::task::News;
 use ring_core::shard::topic::ProcCounts;
 use ring_core::shard::transaction::command::{InDoubt, LockedKey, Op, OpenTransactions, TxnId};
@@ -18,16 +17,20 @@ use super::{End, Found, Shard};
 #[derive(Debug, Default)]
 pub(super) struct Summary {
     stamp: u64,
-    version: u8,
+    pub(super) real_time: u64,
+    pub(super) version: u8,
     /// The shard time of the next expiry or timeout, apart from those of transactions.
     due: Option<u64>,
     schedule_due: Option<u64>,
     /// The unlocked keys that expire by the wall clock: their times, partitions and names.
     wall_keys: Vec<(u64, Bytes, Bytes)>,
-    has_expired_keys: bool,
+    /// Whether the next entry must follow at once, for expired keys, evictions or the missed time.
+    is_urgent: bool,
+    /// Whether it may follow at once although nothing is due. A replica may ignore a locked TTL.
+    may_be_urgent: bool,
     procs: ProcCounts,
     /// The prepared participants, oldest first, each with its prepare time and its operations.
-    prepared: Vec<(u64, TxnId, Vec<Op<Bytes>>)>,
+    pub(super) prepared: Vec<(u64, TxnId, Vec<Op<Bytes>>)>,
     decided: Vec<TxnId>,
     pub(super) endings: Arc<Vec<(End, Bytes, Bytes)>>,
 }
@@ -36,7 +39,10 @@ impl Shard {
     /// Summarizes the current state.
     pub(super) fn summarize(&mut self) -> Summary {
         let has_transactions = self.parts().counts() != (0, 0);
-        let jobs = self.content.jobs.as_mut().map(|jobs| jobs.news(has_transactions));
+        let is_evicting = self.is_evicting();
+        let may_be_urgent = is_evicting || self.awaits_missed_time(|_, _| true);
+        let jobs = self.content.jobs.as_mut();
+        let jobs = jobs.map(|jobs| jobs.news(has_transactions, may_be_urgent));
         let jobs = jobs.unwrap_or_default();
         let (stamp, parts, topics) = (self.stamp(), self.parts(), self.topics());
         let places = self.queues().open().filter_map(|(_, place)| place.stage().ends());
@@ -57,6 +63,7 @@ impl Shard {
         let endings = before.filter(|before| ***before == self.content.endings).cloned();
         Summary {
             stamp,
+            real_time: self.real_time(),
             version: self.version.max(1),
             due: places.chain(keys).chain(backups).chain(timeouts).chain(jobs.due).min(),
             schedule_due: scheduled
@@ -65,7 +72,10 @@ impl Shard {
                 .chain(jobs.schedule_due)
                 .min(),
             wall_keys,
-            has_expired_keys: self.endings().any(|(_, _, at)| at <= stamp),
+            is_urgent: self.endings().any(|(_, _, at)| at <= stamp)
+                || is_evicting
+                || self.awaits_missed_time(|of, key| parts.locked_since(of, key).is_none()),
+            may_be_urgent,
             procs: topics.proc_counts(jobs.procs),
             prepared: parts.by_age(),
             decided: parts.decided().collect(),
@@ -103,9 +113,7 @@ impl Summary {
         let mut due = self.wall_keys.iter().filter(|(at, ..)| *at.max(&1) <= wall_ms);
         due.any(|(_, of, name)| {
             if let Query::Key { partition, query } = query {
-                let is_read = matches!(&**query, KeyQuery::Ttl { key } if key == name)
-                    || matches!(&**query, KeyQuery::Many { keys } if keys.contains(name));
-                return partition == of && is_read;
+                return partition == of && query.keys().contains(name);
             }
             matches!(query, Query::Get { partition, key } if (partition, key) == (of, name))
         })
@@ -135,13 +143,14 @@ impl Summary {
     }
 
     fn fits_news(&self, news: &News, is_unreadable: bool) -> bool {
-        // `topic_ahead`, `freed` and `turned_away` depend on how long the replica has been running.
-        // `topics` counts rows in memory, which the model does not have.
+        // `topic_ahead`, `evictions`, `freed` and `turned_away` depend on how long the replica has
+        // been running. `topics` counts rows in memory, which the model does not have.
         let News {
             version,
             due,
             schedule_due,
             is_expiring,
+            evictions: _,
             transactions,
             topic_ahead: _,
             jobs: _,
@@ -159,13 +168,15 @@ impl Summary {
             _ => due.is_some_and(|due| expected.is_none_or(|expected| due <= expected)),
         };
         let fits_expiring = match is_expiring {
-            true => expected == Some(self.stamp),
-            false => !self.has_expired_keys,
+            true => expected == Some(self.stamp) || self.may_be_urgent,
+            false => !self.is_urgent,
         };
         let is_needed = |chore: &Chore| match chore {
             Chore::Deliver { txn, others: _ } => self.decided.contains(txn),
             Chore::Inquire { txn, is_late: _ } => self.prepared.iter().any(|it| it.1 == *txn),
-            Chore::Reserve { partition: _, time: _ } => true,
+            Chore::Reserve { partition: _, time: _ } | Chore::Expire { partition: _, keys: _ } => {
+                true
+            }
         };
         // The age of the oldest record omits a topic whose record is unreadable.
         let mut procs = *procs;

@@ -1,11 +1,13 @@
-//! Identifies the commands that need format version 6 or 7. They must not be applied from an entry
-//! of an earlier version, because its members would not understand them.
+//! Identifies the commands that need format version 6, 7 or 11. They must not be applied from an
+//! entry of an earlier version, because its members would not understand them.
 
 use ring_core::shard::command::Command;
 use ring_core::shard::kv::command::Expiry;
 use ring_core::shard::semaphore::command::SemaphoreCommand;
 use ring_core::shard::topic::command::{OnMaxReclaims, ProcOp, TopicCommand, TopicOp};
 use ring_core::shard::transaction::command::{Op, TransactionCommand};
+
+use super::kv::expiring_writes;
 
 /// Whether a command uses a key operation, a topic operation or a form of topic name that was
 /// introduced in version 6.
@@ -54,6 +56,14 @@ pub(super) fn needs_7(command: &Command<&[u8]>) -> bool {
                 ..
             }
     )
+}
+
+/// Whether a command has an evictable write, or a transaction's increment with an expiry.
+pub(super) fn needs_11(command: &Command<&[u8]>) -> bool {
+    let is_transaction = matches!(command, Command::Transaction(_));
+    expiring_writes(command).iter().any(|write| {
+        matches!(write.expiry, Expiry::Evictable(_)) || (is_transaction && write.value.is_none())
+    })
 }
 
 fn is_new_op(op: &Op<&[u8]>) -> bool {

@@ -7,6 +7,7 @@ use ring_core::call::{
     Action, BackupAction, Call, ClaimRequest, Consistency, KeyAction, KeyLife, Reply,
     SemaphoreAction, TopicAction, TransactionAction,
 };
+use ring_core::extensions::Extensions;
 use ring_core::ids::{CursorId, GroupId, MemberId, Token};
 use ring_core::shard::command::{Command, Query, Scan, Watch};
 use ring_core::shard::kv::query::KeyQuery;
@@ -23,12 +24,13 @@ use ring_core::shard::ttl::Life;
 use super::Oracle;
 use super::jobs::without_details;
 use crate::coverage::CoveragePoint;
+use crate::oracle::transaction::without_budget;
 use crate::world::net::nanos;
 
 /// The work that a call requires.
 #[derive(Debug)]
 pub(super) enum Expected {
-    /// One command. The lease of an ephemeral key is not filled in.
+    /// One command, without budgets. The lease of an ephemeral key is not filled in.
     Write(Command<Bytes>),
     /// One query. The cursor of a scan is not filled in.
     Read {
@@ -103,7 +105,7 @@ impl Oracle {
             Action::Semaphore(action) => of_semaphore(partition, action),
             Action::Topic(action) => of_topic(partition, action),
             Action::Transaction(TransactionAction::Commit { ops }) => {
-                (None, Expected::Transaction(ops))
+                (None, Expected::Transaction(ops.into_iter().map(without_budget).collect()))
             }
             Action::Transaction(TransactionAction::Open { shard }) => {
                 query(Some(shard), Query::Transactions)
@@ -221,9 +223,15 @@ fn life_of(life: KeyLife) -> Life {
 
 fn of_key(partition: Bytes, action: KeyAction) -> Addressed {
     let (shard, asked) = match action {
-        KeyAction::Write(command) => return write(Command::Key { partition, command }),
+        KeyAction::Write(mut command) => {
+            command.change_expiries(|expiry| *expiry = expiry.plain());
+            return write(Command::Key { partition, command });
+        }
         KeyAction::Ttl { key } => (None, KeyQuery::Ttl { key }),
         KeyAction::GetMany { keys } => (None, KeyQuery::Many { keys }),
+        KeyAction::GetExpiring { keys } => {
+            (None, KeyQuery::Expiring { keys, extensions: Extensions::default() })
+        }
         KeyAction::Keys { from, to, limit } => (None, KeyQuery::Keys { from, to, limit }),
         KeyAction::Partitions { shard, from, limit } => {
             (Some(shard), KeyQuery::Partitions { from, limit })

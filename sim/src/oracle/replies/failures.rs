@@ -6,7 +6,7 @@ use ring_core::ids::GroupId;
 use ring_core::shard::command::Command;
 use ring_core::shard::topic::command::TopicCommand;
 use ring_core::shard::topic::job::command::JobCommand;
-use ring_core::shard::transaction::command::TransactionOutcome;
+use ring_core::shard::transaction::command::{Op, TransactionOutcome};
 
 use super::{Expected, Found, OpenCall, Oracle, require};
 use crate::coverage::CoveragePoint;
@@ -36,8 +36,12 @@ impl Oracle {
                 (has_cause && open.expected.changes_state(), false)
             }
             Failure::Interrupted => (is_page || open.is_cancelled, false),
-            // No call of the workloads needs a finalization.
-            Failure::Older => (false, true),
+            // Only this operation needs a finalization. Its client checks that one is pending.
+            Failure::Older => {
+                let has_cause = matches!(&open.expected, Expected::Transaction(ops)
+                    if ops.iter().any(|op| matches!(op, Op::IncrementWith { .. })));
+                (has_cause, true)
+            }
             // Simulated files do not vanish.
             Failure::DirectoryLost(_) => (false, true),
             Failure::DiskFull(full) => {

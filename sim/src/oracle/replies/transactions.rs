@@ -142,7 +142,7 @@ impl Replies {
                 ) if error == its => op,
                 _ => return false,
             };
-            open.owns(it.ops()) && it.ops()[len_usize((*op).into())] == *condition
+            open.owns(it.ops()) && as_given(it.ops()[len_usize((*op).into())].clone()) == *condition
         };
         let subject = condition.subject();
         *subject.0 == *partition && subject.1 == key && self.during(open).iter().any(failed)

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use ring_core::call::{Failure, Reply};
 use ring_core::ids::{GroupId, LogIndex, Token};
 use ring_core::shard::command::{Command, Outcome};
-use ring_core::shard::kv::command::{Expiry, KeyCommand, Write};
+use ring_core::shard::kv::command::Expiry;
 use ring_core::shard::semaphore::command::{SemaphoreCommand, SemaphoreOutcome};
 use ring_core::shard::topic::command::ProcStep;
 use ring_core::shard::topic::id::ClaimToken;
@@ -159,28 +159,15 @@ fn result_of(outcome: Outcome) -> Result<Reply, Failure> {
     })
 }
 
-/// Removes the lease to which the node has bound a write's ephemeral keys.
+/// Removes the lease to which the node has bound a write's ephemeral keys. Also removes the
+/// budgets, which the check EVICT covers.
 fn without_lease(mut command: Command<Bytes>) -> Command<Bytes> {
-    let unbind = |expiry: &mut Expiry| {
-        if let Expiry::Lease(_) = expiry {
-            *expiry = Expiry::WhileUp;
-        }
-    };
     if let Command::PutLiving { life: Life::While(token), .. } = &mut command {
         *token = Token(0);
     } else if let Command::Key { command, .. } = &mut command {
-        match command {
-            KeyCommand::Put { expiry, .. }
-            | KeyCommand::CompareAndSet { expiry, .. }
-            | KeyCommand::Increment { expiry, .. } => unbind(expiry),
-            KeyCommand::Batch { writes } => {
-                for write in writes {
-                    if let Write::Put { expiry, .. } = write {
-                        unbind(expiry);
-                    }
-                }
-            }
-        }
+        command.change_expiries(|expiry| {
+            *expiry = if let Expiry::Lease(_) = expiry { Expiry::WhileUp } else { expiry.plain() };
+        });
     }
     command
 }

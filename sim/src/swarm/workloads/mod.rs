@@ -12,7 +12,7 @@
 //! | `time_limits` | the oracle's periodic checks |
 //! | `semaphore` | holders of leases, and clients of expiring keys |
 //! | `availability` | callers that must succeed beside a sick minority |
-//! | `transaction`, `topic`, `jobs`, `backup` | the clients of these features |
+//! | `transaction`, `topic`, `jobs`, `backup`, `cache` | the clients of these features |
 //! | `readers` | drivers of core's readers |
 //! | `wait` | the waits that workloads share |
 
@@ -32,6 +32,7 @@ use crate::world::clock::Nanos;
 
 mod availability;
 mod backup;
+mod cache;
 mod jobs;
 mod key_count;
 mod kv;
@@ -64,6 +65,7 @@ const WORKLOADS: &[(Round, Start)] = &[
     (Round::Second, start::<jobs::JobUsers>),
     (Round::Second, start::<backup::Operators>),
     (Round::Second, start::<readers::ReaderDrivers>),
+    (Round::Second, start::<cache::CacheUsers>),
 ];
 
 /// The clients of one feature. A run calls the methods in the order of their declaration, each for

@@ -20,19 +20,20 @@ impl Topics {
     }
 
     /// Copies the topics and proc names that `is_here` selects. `moved` converts their shard times
-    /// to the new shard's clock.
+    /// to the new shard's clock, and `moved_real` their real times.
     pub(in crate::oracle) fn adopt(
         &mut self,
         from: &Self,
         is_here: impl Fn(&[u8]) -> bool,
         moved: impl Fn(u64) -> u64,
+        moved_real: impl Fn(u64) -> u64,
     ) {
         self.stamp = self.stamp.max(moved(from.stamp));
         for (name, topic) in from.now.topics.iter().filter(|(name, _)| is_here(name)) {
-            let [collected_at, swept_at] =
-                [topic.collected_at, topic.swept_at].map(|at| at.map(&moved));
+            let collected_at = topic.collected_at.map(&moved);
+            let swept_at = topic.swept_at.map(&moved_real);
             let mut topic = Topic { collected_at, swept_at, ..topic.clone() };
-            topic.seen.values_mut().for_each(|(ends, _)| *ends = moved(*ends));
+            topic.seen.values_mut().for_each(|(ends, _)| *ends = moved_real(*ends));
             *self.topic(name) = topic;
         }
         for (name, logs) in from.logs.iter().filter(|(name, _)| is_here(name)) {
@@ -87,6 +88,6 @@ impl Topics {
         for name in Arc::clone(&self.now).topics.keys() {
             self.on_changed(name);
         }
-        (self.stamp, self.past) = (stamp, vec![(Arc::default(), 0)]);
+        (self.stamp, self.past) = (stamp, vec![(Arc::default(), 0, 0)]);
     }
 }

@@ -1,0 +1,26 @@
+//! Evictions, and TTLs that count stops. `swarm --caches` runs more seeds.
+
+use sim::coverage::CoveragePoint;
+use sim::plan::Plan;
+
+use crate::reach::pass_until_reached;
+
+#[test]
+fn evictions_and_missed_time_meet_every_rule() {
+    let required = [
+        CoveragePoint::IncrementExpires,
+        CoveragePoint::DueKeyRemovedFirst,
+        CoveragePoint::StopCounted,
+        CoveragePoint::WrongClockCredited,
+        CoveragePoint::WrongClockReturned,
+        CoveragePoint::Evicted,
+        CoveragePoint::EvictionSkippedLock,
+        CoveragePoint::EvictionDeferred,
+        CoveragePoint::EvictableKept,
+        CoveragePoint::EvictableOutgrown,
+        CoveragePoint::EvictableDowngraded,
+        CoveragePoint::OverBudgetRefused,
+        CoveragePoint::HeirEvictable,
+    ];
+    pass_until_reached((0..100).map(Plan::caches), 8, &required);
+}
