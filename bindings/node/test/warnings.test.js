@@ -34,6 +34,24 @@ test('a normal start, a failed call and a stop are silent', async (t) => {
   assert.equal(output, '');
 });
 
+test('a pending finalization is shown once, with a call that ends it', async (t) => {
+  const data = makeFolder(t);
+  /** @param {string} options @param {string} [then] */
+  const run = (options, then = '') =>
+    runAlone(`${PRINT}
+      const warned = new Promise((resolve) => process.once('warning', resolve));
+      const node = await open({ data: ${JSON.stringify(data)}, shared: true, ${options} });
+      await node.waitUntilReady();
+      ${then}
+      await node.close();`);
+  assert.equal(await run('previousFormat: true'), '');
+  assert.match(
+    await run('', 'node.ref(); await warned; await node.finalizeUpgrade(11);'),
+    /^.* eviction, .*`node\.finalizeUpgrade\(11\)`.*\n?$/,
+  );
+  assert.equal(await run(''), '');
+});
+
 test('a damaged end of the WAL is shown, also by a drop-in module', async (t) => {
   const pipeproc = JSON.stringify(require.resolve('../compat/pipeproc/index.js'));
   const starts = [
