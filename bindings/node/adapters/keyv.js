@@ -43,6 +43,8 @@ class RingStore extends EventEmitter {
     const { prefix = 'keyv:', maxBytes = DEFAULT_MAX_BYTES } = given;
     this.#prefix = check.name('prefix', prefix);
     this.#maxBytes = budgetOf(maxBytes);
+    // Each key counts as 1 KiB, so a smaller budget would cache nothing.
+    if (Number(maxBytes) < 1024) throw check.wrong('maxBytes', 'at least 1024 bytes', maxBytes);
   }
 
   /** Only Keyv 6 reads this, when it takes a store. It expects other results than Keyv 5. */

@@ -58,7 +58,7 @@ function expiryOf(options, path = '') {
 function budgetOf(maxBytes) {
   if (maxBytes === undefined || maxBytes === Infinity) return undefined;
   if (Number.isSafeInteger(maxBytes) && maxBytes > 0) return maxBytes;
-  throw check.wrong('maxBytes', 'a number of bytes above 0, or Infinity', maxBytes);
+  throw check.wrong('maxBytes', 'a whole number of bytes above 0, or Infinity', maxBytes);
 }
 
 /**

@@ -120,7 +120,8 @@ test('the default budget is 256 MiB', async (t) => {
   const { mock } = t.mock.method(node, 'partition');
   await new RingStore(node).set('a', '', HOUR);
   assert.deepEqual(mock.calls[0].arguments, ['keyv:', { maxBytes: 256 << 20 }]);
-  assert.throws(() => new RingStore(node, { maxBytes: 0 }), /^TypeError: maxBytes: expected/);
+  for (const maxBytes of [0, 256])
+    assert.throws(() => new RingStore(node, { maxBytes }), /^TypeError: maxBytes: expected/);
 });
 
 for (const [limit, options, limits, length] of /** @type {const} */ ([
