@@ -560,7 +560,8 @@ impl fmt::Display for Failure {
             }
             Self::Older => {
                 "the cluster's data format lacks this call: upgrade or remove any members of an \
-                 older release, and then run `ring upgrade finalize` if `ring status` shows it"
+                 older release, and then run `ring upgrade finalize 11`, or call \
+                 `finalize_upgrade(11)`"
             }
             Self::Locked => {
                 "a transaction keeps a key locked; the call had no effect: try again, and see \
