@@ -19,8 +19,8 @@ pub struct ring_write_options_t {
     /// For a record: the delay after which the record is appended, at most 10 years. The delay is
     /// rounded up to milliseconds. 0: the record is not scheduled, unless RING_DELAYED is set.
     pub delay_ns: i64,
-    /// A time in milliseconds since 1970, by the clock of the shard's leader; 0: none. A key expires
-    /// then, and can have no other expiry. A record is scheduled for then, and can have no delay.
+    /// A time in milliseconds since 1970, by the clock of the shard's leader; 0: none. A key
+    /// expires then, and can have no other expiry. A record is due then, and can have no delay.
     pub at_ms: u64,
     /// For a record: its headers, at most 8 KiB. Names are UTF-8, distinct and not empty.
     pub headers: *const ring_pair_t,

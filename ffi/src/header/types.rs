@@ -486,8 +486,8 @@ pub const RING_STEP_DELETE: u16 = 4;
 /// must still have the lease.
 pub const RING_STEP_RELEASE: u16 = 5;
 /// Adds RING_ARG_AMOUNT to `key`, as RING_OP_INCREMENT does. The shard computes the sum, so that
-/// concurrent increments do not conflict. RING_ARG_MIN and RING_ARG_MAX bound the sum. A missing key
-/// gets the expiry in `write_options`. Errors, with the step in `a`: RING_OUT_OF_BOUNDS,
+/// concurrent increments do not conflict. RING_ARG_MIN and RING_ARG_MAX bound the sum. A missing
+/// key gets the expiry in `write_options`. Errors, with the step in `a`: RING_OUT_OF_BOUNDS,
 /// RING_NOT_INTEGER, RING_OVERFLOW.
 pub const RING_STEP_INCREMENT: u16 = 8;
 /// A condition: holder `key` still has the lease with token `expect`, and keeps it.

@@ -59,16 +59,7 @@ impl fmt::Display for Plan {
             w.local,
             w.timeout
         )?;
-        if w.queue_users + w.key_users > 0 {
-            let (queues, keys) = (w.queue_users, w.key_users);
-            writeln!(f, "  {queues} use shared procs, {keys} use new key operations")?;
-        }
-        if w.cache_users > 0 {
-            writeln!(f, "  {} write evictable keys", w.cache_users)?;
-        }
-        if w.job_users > 0 {
-            writeln!(f, "  {} use job queues, with the load {:?}", w.job_users, w.job_load)?;
-        }
+        self.show_users(f)?;
         if self.pace.polls_readiness {
             writeln!(f, "  processes poll readiness")?;
         }
@@ -95,6 +86,21 @@ impl fmt::Display for Plan {
 }
 
 impl Plan {
+    fn show_users(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let w = &self.workload;
+        if w.queue_users + w.key_users > 0 {
+            let (queues, keys) = (w.queue_users, w.key_users);
+            writeln!(f, "  {queues} use shared procs, {keys} use new key operations")?;
+        }
+        if w.cache_users > 0 {
+            writeln!(f, "  {} write evictable keys", w.cache_users)?;
+        }
+        if w.job_users > 0 {
+            writeln!(f, "  {} use job queues, with the load {:?}", w.job_users, w.job_load)?;
+        }
+        Ok(())
+    }
+
     fn show_limits(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if !self.zones.is_empty() {
             writeln!(f, "  zones, starting with n1: {:?}", self.zones)?;
