@@ -205,9 +205,12 @@ test('a client recovers from an earlier offset only if its own session had it', 
 });
 
 test('a new session does not recover from the offset of the previous one', async (t) => {
-  const { a, client } = await start(t);
+  const { a, b, client } = await start(t);
   client.socket.disconnect();
   a.emit('message', 'between the sessions');
+  // If `a` had not yet delivered that message, the new session would get it, and with it an offset.
+  await settle(a, b);
+  await settle(b, a);
   const peer = await client.connect(a);
   assert.equal(peer.recovered, false);
   await client.drop(peer);
