@@ -132,7 +132,15 @@ def stop(master: subprocess.Popen[bytes], folder: Path) -> None:
 def workers(folder: Path) -> set[int]:
     """The running processes that have served a request."""
     served = {int(file.name.removeprefix("served-")) for file in folder.glob("served-*")}
-    return set(filter(psutil.pid_exists, served))
+    return set(filter(is_running, served))
+
+
+def is_running(pid: int) -> bool:
+    """A worker that was killed with its master stays a zombie until init reaps it."""
+    try:
+        return bool(psutil.Process(pid).status() != psutil.STATUS_ZOMBIE)
+    except psutil.NoSuchProcess:
+        return False
 
 
 def find_host(folder: Path) -> int:
