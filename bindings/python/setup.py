@@ -130,7 +130,7 @@ def build_library() -> Path:
     cargo = shutil.which("cargo")
     if cargo is None:
         fail(
-            "the library must be compiled, but `cargo` was not found. Install Rust 1.95 or later,"
+            "the library must be compiled, but `cargo` was not found. Install Rust 1.100 or later,"
             f" or name the folder of a compiled {SYSTEM.library} in RING_LIB_DIR."
         )
     command = [cargo, "build", "--release", "--locked", "-p", "ring-ffi"]

@@ -99,16 +99,17 @@ pub(crate) fn reserve<T>(count: usize) -> usize {
 mod tests {
 
     use super::*;
+    use crate::encoding::Undecodable;
     use alloc::vec;
 
-    fn decode<const MAX: usize>(bytes: &[u8]) -> Result<Vec<u64>, postcard::Error> {
-        list::<MAX, u64, _>(&mut postcard::Deserializer::from_bytes(bytes))
+    fn decode<const MAX: usize>(bytes: &[u8]) -> Result<Vec<u64>, Undecodable> {
+        Ok(list::<MAX, u64, _>(&mut postcard::Deserializer::from_bytes(bytes))?)
     }
 
     #[test]
     fn a_list_at_its_bound_is_decoded_and_one_beyond_is_not() {
         assert_eq!(decode::<3>(&[3, 7, 8, 9]).unwrap(), vec![7, 8, 9]);
-        assert_eq!(decode::<2>(&[3, 7, 8, 9]), Err(postcard::Error::SerdeDeCustom));
+        assert_eq!(decode::<2>(&[3, 7, 8, 9]), Err(Undecodable::Refused));
         assert_eq!(decode::<0>(&[0]).unwrap(), Vec::<u64>::new());
     }
 
@@ -116,8 +117,8 @@ mod tests {
     #[test]
     fn a_list_longer_than_what_follows_is_refused_before_its_first_element() {
         let bytes = [0xff, 0xff, 0xff, 0xff, 0x0f, 1, 2, 3];
-        assert_eq!(decode::<{ usize::MAX }>(&bytes), Err(postcard::Error::SerdeDeCustom));
-        assert_eq!(decode::<{ usize::MAX }>(&[3, 7, 8]), Err(postcard::Error::SerdeDeCustom));
+        assert_eq!(decode::<{ usize::MAX }>(&bytes), Err(Undecodable::Refused));
+        assert_eq!(decode::<{ usize::MAX }>(&[3, 7, 8]), Err(Undecodable::Refused));
     }
 
     #[test]

@@ -226,7 +226,7 @@ pub fn command(u: &mut Unstructured<'_>) -> Result<Bytes> {
         25.. => keys::command(u)?,
         _ => Command::Transaction(step(u, partition, key, value)?),
     };
-    Ok(Bytes::from(postcard::to_allocvec(&command).expect("encoding succeeds")))
+    Ok(Bytes::from(postcard::to_vec(&command).expect("encoding succeeds")))
 }
 
 /// Generates a backup step.

@@ -160,7 +160,7 @@ fn duration(u: &mut Unstructured<'_>) -> Result<Duration> {
 
 /// Builds a struct from the encoding of its fields, as a peer can, although they are private.
 fn from_fields<T: DeserializeOwned>(fields: &impl Serialize) -> T {
-    let encoded = postcard::to_allocvec(fields).expect("encoding into memory succeeds");
+    let encoded = postcard::to_vec(fields).expect("encoding into memory succeeds");
     postcard::from_bytes(&encoded).expect("the fields are those of the struct")
 }
 

@@ -258,9 +258,9 @@ fn encode(
     let numbers = [cluster.0, sender, incarnation.0, seq].map(u64::to_le_bytes);
     let mut bytes = numbers.concat();
     bytes.push(version);
-    bytes.extend(postcard::to_allocvec(body).expect("a body always encodes"));
+    bytes.extend(postcard::to_vec(body).expect("a body always encodes"));
     for update in updates {
-        bytes.extend(postcard::to_allocvec(update).expect("an update always encodes"));
+        bytes.extend(postcard::to_vec(update).expect("an update always encodes"));
     }
     bytes
 }

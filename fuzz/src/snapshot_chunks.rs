@@ -185,13 +185,13 @@ impl Play {
                 Bytes::from(data)
             }
             2 => {
-                let mut data = postcard::to_allocvec(&self.head).expect("encoding succeeds");
+                let mut data = postcard::to_vec(&self.head).expect("encoding succeeds");
                 if number == 0 {
                     data = honest.to_vec();
                 }
                 for _ in 0..u.int_in_range(0..=3)? {
                     let pair = (suffix(u)?, value(u)?);
-                    data = postcard::to_extend(&pair, data).expect("encoding succeeds");
+                    postcard::to_extend(&pair, &mut data).expect("encoding succeeds");
                 }
                 Bytes::from(data)
             }

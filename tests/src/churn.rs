@@ -82,7 +82,7 @@ pub fn value(number: u64) -> Vec<u8> {
 
 async fn write(client: &Node, exists: &mut BTreeMap<u64, bool>) {
     let partition = client.partition(PARTITION);
-    for number in 0_u64.. {
+    for number in 0..u64::MAX {
         if partition.put(number.to_string(), value(number)).await.is_ok() {
             exists.insert(number, true);
         }

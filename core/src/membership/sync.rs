@@ -13,6 +13,7 @@ use super::queries::Why;
 use super::table::{Entry, bucket_of};
 use super::wire::{BUCKETS, Body, Claim, SyncMessage, Update};
 use super::{Membership, Phase};
+use crate::encoding;
 use crate::ids::MemberId;
 use crate::time::Instant;
 
@@ -122,8 +123,7 @@ impl Membership {
                 continue;
             }
             for update in records(id, entry).map(Claim::to_update) {
-                let size = postcard::ser_flavors::Size::default();
-                bytes += postcard::serialize_with_flavor(&update, size).unwrap_or(0);
+                bytes += encoding::encoded_len(&update);
                 updates.push(update);
             }
             if bytes >= self.config.sync_bytes {

@@ -2,9 +2,10 @@
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+use core::convert::Infallible;
 
 use bytes::{Buf, Bytes};
-use postcard::ser_flavors::Flavor;
+use postcard::ser_flavors::{BufferFull, Flavor};
 
 use super::frame::{
     self, BODY_BYTES_MAX, Chunk, FRAME_MESSAGES_MAX, HEADER_BYTES, Kind, Lane, MESSAGE_BYTES_MAX,
@@ -13,7 +14,7 @@ use super::frame::{
 use super::message::Message;
 use super::payloads::long_payloads;
 use super::tunnel::Tunneled;
-use crate::encoding::{LONG_BYTES, extend};
+use crate::encoding::LONG_BYTES;
 use crate::ids::len_usize;
 use crate::raft::message::Body;
 
@@ -337,28 +338,34 @@ struct Tail<'a> {
 
 impl Flavor for Tail<'_> {
     type Output = Vec<usize>;
+    type PushError = BufferFull;
+    type FinalizeError = Infallible;
 
     #[inline]
-    fn try_extend(&mut self, data: &[u8]) -> postcard::Result<()> {
+    fn try_extend(&mut self, data: &[u8]) -> Result<(), BufferFull> {
         if data.len() > self.end - self.bytes.len() {
-            return Err(postcard::Error::SerializeBufferFull);
+            return Err(BufferFull);
         }
         let is_data = |payload: &&Bytes| core::ptr::eq(&payload[..], data);
         if data.len() >= LONG_BYTES && self.omitted.get(self.offsets.len()).is_some_and(is_data) {
             self.end -= data.len();
             self.offsets.push(self.bytes.len());
         } else {
-            extend(self.bytes, data);
+            self.bytes.extend_from_slice(data);
         }
         Ok(())
     }
 
     #[inline]
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
-        self.try_extend(&[byte])
+    fn try_push(&mut self, byte: u8) -> Result<(), BufferFull> {
+        if self.bytes.len() == self.end {
+            return Err(BufferFull);
+        }
+        self.bytes.push(byte);
+        Ok(())
     }
 
-    fn finalize(self) -> postcard::Result<Vec<usize>> {
+    fn finalize(self) -> Result<Vec<usize>, Infallible> {
         Ok(self.offsets)
     }
 }

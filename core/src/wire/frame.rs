@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 use core::fmt;
 
+use crate::encoding::Undecodable;
 use crate::ids::len_usize;
 
 /// The maximum length of a frame in bytes, including the header.
@@ -222,7 +223,7 @@ pub enum WireError {
     /// too long, or is known only to a later release.
     Malformed {
         /// The decoder's error.
-        error: postcard::Error,
+        error: Undecodable,
     },
     /// The reassembled chunks have trailing bytes after the end of the message.
     Trailing {

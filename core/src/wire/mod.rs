@@ -73,6 +73,7 @@ mod payloads;
 #[cfg(test)]
 mod tests;
 
+pub use crate::encoding::Undecodable;
 pub use assembler::Assembler;
 pub use decoder::{Decoder, decode_frame};
 pub use encoder::Encoder;

@@ -120,7 +120,7 @@ mod tests {
         let node = Node::open(Options { data: Data::Memory, ..Options::default() }).await.unwrap();
         node.semaphore("pool", 2).create().await.unwrap();
         let _lease = node.lock("lock").exclusive().await.unwrap();
-        let encoded = postcard::to_allocvec(&("a", DiskSpace::new(0, 1))).unwrap();
+        let encoded = postcard::to_vec(&("a", DiskSpace::new(0, 1))).unwrap();
         let full: DiskFull = postcard::from_bytes(&encoded).unwrap();
         let refused = Err(Failure::DiskFull(full.into()).into());
         let created = Ok(Reply::Semaphore(SemaphoreOutcome::Created));

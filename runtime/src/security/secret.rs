@@ -150,7 +150,7 @@ impl Secret {
     /// Refuses a secret that can be guessed. The main secret of a client is exempt: it connects
     /// only to members that have the same one, and those have decided.
     pub(crate) fn check_strength(&self, is_client: bool) -> Result<(), ConfigError> {
-        let main = Some(self).filter(|_| !is_client);
+        let main = (!is_client).then_some(self);
         for (field, secret, remedy) in [
             ("secret", main, GENERATE),
             ("accept_secret", self.accepted.as_deref(), "leave it out to accept no second secret"),

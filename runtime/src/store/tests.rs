@@ -532,7 +532,7 @@ fn write_until_killed(dir: &Path) {
     let mut store = open(dir);
     store.set_room(20_000);
     let mut syncing = None;
-    for number in count(&store) + 1.. {
+    for number in count(&store) + 1..u64::MAX {
         store.write(batch(number)).unwrap();
         compact(&store);
         match syncing {

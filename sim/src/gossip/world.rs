@@ -376,7 +376,7 @@ impl World {
             self.send(place, to, bytes);
         }
         for (to, message) in effects.syncs.drain(..) {
-            let bytes = postcard::to_allocvec(&message).expect("a message always encodes");
+            let bytes = postcard::to_vec(&message).expect("a message always encodes");
             self.sent.sync_bytes += len_u64(bytes.len());
             let peer = self.hosts.get(place_of(to));
             let same = peer.is_some_and(|peer| peer.cluster == self.hosts[place].cluster);

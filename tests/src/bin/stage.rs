@@ -26,7 +26,7 @@ async fn main() {
             .push(node.processor_with(from, options, copy).await.expect("a majority is running"));
     }
     let mut done = node.topic("three").tail(Offset::Live).await.expect("a majority is running");
-    for round in 1_u64.. {
+    for round in 1..u64::MAX {
         let bodies = [0, 1, 2, 3].map(|place| format!("{name}/{round}/{place}"));
         // A commit with an unknown outcome is not retried, so all bodies differ.
         let Ok(ids) = node.topic("one").commit_all(bodies.clone()).await else { continue };

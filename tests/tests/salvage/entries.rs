@@ -198,7 +198,7 @@ fn entries(first: u64, commands: Vec<Command<Bytes>>) -> Vec<Entry> {
         session: SessionId(first),
         seq: Seq(seq),
         first: Seq(1),
-        command: Bytes::from(postcard::to_allocvec(command).expect("a command can be encoded")),
+        command: Bytes::from(postcard::to_vec(command).expect("a command can be encoded")),
     });
     let items = std::iter::once(Item::Open { member: MemberId(1), nonce: 1 }).chain(commands);
     let entry = |(item, index)| {

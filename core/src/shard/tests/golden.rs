@@ -7,7 +7,7 @@ use crate::shard::session::{RULES, Session, Sessions};
 use crate::shard::state::{Meta, State};
 
 fn encoded(what: &impl serde::Serialize) -> Vec<u8> {
-    postcard::to_allocvec(what).unwrap()
+    postcard::to_vec(what).unwrap()
 }
 
 #[test]

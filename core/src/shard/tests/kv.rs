@@ -104,7 +104,7 @@ fn left(seconds: u64) -> Option<Ttl> {
 }
 
 fn encoded(what: &impl serde::Serialize) -> Vec<u8> {
-    postcard::to_allocvec(what).unwrap()
+    postcard::to_vec(what).unwrap()
 }
 
 #[test]
@@ -157,8 +157,8 @@ fn the_write_permission_covers_the_commands_but_no_unknown_one() {
     for variant in 0..32 {
         // A known variant either decodes or fails because its fields are missing. An unknown
         // variant gives a different error.
-        let decoded = postcard::from_bytes::<Command<Bytes>>(&[variant]);
-        let is_known = matches!(decoded, Ok(_) | Err(postcard::Error::DeserializeUnexpectedEnd));
+        let decoded = crate::encoding::from_bytes::<Command<Bytes>>(&[variant]);
+        let is_known = matches!(decoded, Ok(_) | Err(crate::wire::Undecodable::Truncated));
         let expected = if is_known && variant != 9 { Right::Write } else { Right::Admin };
         assert_eq!(needs(variant), expected, "variant {variant}");
     }

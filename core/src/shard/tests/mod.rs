@@ -78,7 +78,7 @@ fn open() -> Item<Bytes> {
 }
 
 fn item(session: u64, seq: u64, first: u64, command: &Command<Bytes>) -> Item<Bytes> {
-    let command = Bytes::from(postcard::to_allocvec(command).unwrap());
+    let command = Bytes::from(postcard::to_vec(command).unwrap());
     Item::Command { session: SessionId(session), seq: Seq(seq), first: Seq(first), command }
 }
 

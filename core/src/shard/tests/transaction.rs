@@ -346,13 +346,13 @@ fn the_bytes_of_steps_and_outcomes_are_frozen() {
         (Reserve { partition: bytes("p"), time: 5 }, b"\x07\x01p\x05"),
     ];
     for (step, frozen) in steps {
-        let encoded = postcard::to_allocvec(&Command::Transaction(step)).unwrap();
+        let encoded = postcard::to_vec(&Command::Transaction(step)).unwrap();
         assert_eq!(encoded, [&[7], frozen].concat());
         assert_eq!(crate::shard::command::version_of(&encoded), 3);
     }
     let here = Here { session: SessionId(9) };
     let outcomes = [Committed, Prepared, Conflict { op: 9 }, Locked, Aborted, here, Done];
-    let encoded = postcard::to_allocvec(&outcomes.map(Outcome::Transaction)).unwrap();
+    let encoded = postcard::to_vec(&outcomes.map(Outcome::Transaction)).unwrap();
     assert_eq!(encoded, [6, 0, 6, 1, 6, 2, 9, 6, 3, 6, 4, 6, 5, 9, 6, 6]);
 }
 

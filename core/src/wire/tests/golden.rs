@@ -21,6 +21,7 @@ use bytes::Bytes;
 
 use super::{frames_of, trusting};
 use crate::disk::{DiskFull, DiskLevel, DiskSpace};
+use crate::encoding::{self, Undecodable};
 use crate::ids::{
     Boot, ClusterId, CursorId, GroupId, LogIndex, MemberId, ReplicaId, Revision, Seq, SessionId,
     SnapshotId, Term,
@@ -592,7 +593,7 @@ fn all() -> Vec<Golden> {
 #[test]
 fn every_message_round_trips_through_its_golden_bytes() {
     for (name, message, golden) in all() {
-        let bytes = postcard::to_allocvec(&message).unwrap();
+        let bytes = postcard::to_vec(&message).unwrap();
         assert_eq!(hex(&bytes), golden, "{name}");
         assert_eq!(postcard::from_bytes::<Message>(&bytes), Ok(message), "{name}");
     }
@@ -601,22 +602,22 @@ fn every_message_round_trips_through_its_golden_bytes() {
 /// Every message variant has golden bytes. The test fails if a variant is added without them.
 #[test]
 fn every_variant_has_golden_bytes() {
-    let unknown = Err(postcard::Error::SerdeDeCustom);
+    let unknown = Err(Undecodable::Refused);
     let mut tags: Vec<u8> = Vec::new();
     let mut raft_tags: Vec<u8> = Vec::new();
     for (_, message, _) in all() {
-        let bytes = postcard::to_allocvec(&message).unwrap();
+        let bytes = postcard::to_vec(&message).unwrap();
         tags.push(bytes[0]);
         if let Message::Raft(raft) = message {
-            raft_tags.push(postcard::to_allocvec(&raft.body).unwrap()[0]);
+            raft_tags.push(postcard::to_vec(&raft.body).unwrap()[0]);
         }
     }
     tags.sort_unstable();
     tags.dedup();
     assert_eq!(tags, (0..=49).collect::<Vec<u8>>());
-    assert_eq!(postcard::from_bytes::<Message>(&[50]), unknown);
+    assert_eq!(encoding::from_bytes::<Message>(&[50]), unknown);
     assert_eq!(raft_tags, (0..=16).collect::<Vec<u8>>());
-    assert_eq!(postcard::from_bytes::<Message>(&[4, 1, 1, 1, 1, 17]), unknown);
+    assert_eq!(encoding::from_bytes::<Message>(&[4, 1, 1, 1, 1, 17]), unknown);
 }
 
 #[test]

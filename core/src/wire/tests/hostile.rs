@@ -12,6 +12,7 @@ use proptest::prelude::*;
 use super::any::message_of_any_size;
 use super::{bulk, decode, drain, forge, frames_of, trusting};
 use crate::bounded::{ENTRIES_MAX, GROUPS_MAX};
+use crate::encoding::{self, Undecodable};
 use crate::ids::{Boot, MemberId, Revision, Seq};
 use crate::membership::{State, Update};
 use crate::raft::message::{Beat, BeatAnswer, Entry, Replica};
@@ -41,7 +42,7 @@ fn refused(frame: &[u8], error: &WireError) {
     assert_eq!(out, [Message::Pong]);
 }
 
-fn malformed(error: postcard::Error) -> WireError {
+fn malformed(error: Undecodable) -> WireError {
     WireError::Malformed { error }
 }
 
@@ -209,7 +210,7 @@ fn lists_over_their_bound_are_refused() {
         // `Append`, `prev_index`, `prev_term` and the commit index. The number of entries follows.
         // Each entry consists of an index, a term and the tag `Noop`.
         let mut body = vec![4, 1, 1, 1, 1, 4, 0, 0, 0];
-        body.extend(postcard::to_allocvec(&count).unwrap());
+        body.extend(postcard::to_vec(&count).unwrap());
         body.resize(body.len() + 3 * count, 0);
         body
     };
@@ -232,14 +233,14 @@ fn lists_over_their_bound_are_refused() {
         Ok(out.len())
     };
     assert_eq!(whole(&append(ENTRIES_MAX)), Ok(1));
-    assert_eq!(whole(&append(ENTRIES_MAX + 1)), Err(malformed(postcard::Error::SerdeDeCustom)));
+    assert_eq!(whole(&append(ENTRIES_MAX + 1)), Err(malformed(Undecodable::Refused)));
 
     // This list of heartbeats declares more elements than the frame has bytes.
     let mut body = vec![5];
-    body.extend(postcard::to_allocvec(&GROUPS_MAX).unwrap());
+    body.extend(postcard::to_vec(&GROUPS_MAX).unwrap());
     body.resize(1000, 0);
     let frame = forge(VERSION, MESSAGES, 0, &body);
-    refused(&frame, &malformed(postcard::Error::SerdeDeCustom));
+    refused(&frame, &malformed(Undecodable::Refused));
 }
 
 /// The lists in topic messages are refused above their bounds. Each list's length is followed by
@@ -255,11 +256,11 @@ fn lists_about_topics_over_their_bound_are_refused() {
     ];
     for (head, bound) in lists {
         let error = |count: usize| {
-            let length = postcard::to_allocvec(&count).unwrap();
-            postcard::from_bytes::<Message>(&[head, &length, &vec![0; 16 * count]].concat()).err()
+            let length = postcard::to_vec(&count).unwrap();
+            encoding::from_bytes::<Message>(&[head, &length, &vec![0; 16 * count]].concat()).err()
         };
         assert_eq!(error(bound), None, "{head:?}");
-        assert_eq!(error(bound + 1), Some(postcard::Error::SerdeDeCustom), "{head:?}");
+        assert_eq!(error(bound + 1), Some(Undecodable::Refused), "{head:?}");
     }
 }
 
@@ -319,7 +320,7 @@ fn invalid_frames_are_refused() {
 fn bytes_after_a_message_must_be_another_message() {
     let mut out = Vec::new();
     let frame = forge(VERSION, MESSAGES, 0, &[17, 18, 99]);
-    let unknown = malformed(postcard::Error::SerdeDeCustom);
+    let unknown = malformed(Undecodable::Refused);
     assert_eq!(decode_frame(&frame, &mut Assembler::new(), &mut out), Err(unknown.clone()));
     assert!(out.is_empty());
 

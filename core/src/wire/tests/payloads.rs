@@ -48,7 +48,7 @@ fn answer(header: usize, body: usize) -> Message {
 fn long_payloads_are_slices_of_the_received_message() {
     let direct = [(propose(&LENS), 3), (append(&LENS), 3), (answer(1, LONG_BYTES), 1)];
     for (message, long) in direct.into_iter().chain([(propose(&LENS).through(2), 3)]) {
-        let bytes = Bytes::from(postcard::to_allocvec(&message).unwrap());
+        let bytes = Bytes::from(postcard::to_vec(&message).unwrap());
         let decoded = decode_sharing(&bytes).unwrap();
         assert_eq!(decoded, message);
         let is_slice = |payload: &&Bytes| bytes.as_ptr_range().contains(&payload.as_ptr());

@@ -39,7 +39,7 @@ pub struct LeaseTable {
 /// The hash is fast and has no seed. Names that collide would slow only this node's own calls.
 type Map<K, V> = HashMap<K, V, FxBuildHasher>;
 /// A list that seldom has more than one item.
-type Few<T> = SmallVec<[T; 1]>;
+type Few<T> = SmallVec<T, 1>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Key {

@@ -37,7 +37,7 @@ fn swap(name: &str, old: &str, new: u64) -> Command<Bytes> {
 
 /// Command `seq` of a session whose caller has received all replies before `first`.
 fn item(session: u64, seq: u64, first: u64, command: &Command<Bytes>) -> Item<Bytes> {
-    let command = Bytes::from(postcard::to_allocvec(command).expect("plain data always encodes"));
+    let command = Bytes::from(postcard::to_vec(command).expect("plain data always encodes"));
     Item::Command { session: SessionId(session), seq: Seq(seq), first: Seq(first), command }
 }
 
@@ -48,7 +48,7 @@ fn open() -> Item<Bytes> {
 /// An entry with these items, whose timestamp is `seconds`.
 fn entry(index: u64, seconds: u64, items: Vec<Item<Bytes>>) -> Entry {
     let payload = Payload { version: 1, stamp: seconds * SECOND, items };
-    let data = Bytes::from(postcard::to_allocvec(&payload).expect("plain data always encodes"));
+    let data = Bytes::from(postcard::to_vec(&payload).expect("plain data always encodes"));
     Entry { index: LogIndex(index), term: Term(1), body: EntryBody::Data(data) }
 }
 

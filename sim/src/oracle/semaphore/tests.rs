@@ -31,7 +31,7 @@ impl World {
     fn apply(&mut self, seconds: u64, items: Vec<Item<Bytes>>) {
         self.index += 1;
         let payload = Payload { version: 2, stamp: seconds * SECOND, items };
-        let data = Bytes::from(postcard::to_allocvec(&payload).expect("plain data always encodes"));
+        let data = Bytes::from(postcard::to_vec(&payload).expect("plain data always encodes"));
         let body = EntryBody::Data(data);
         let entry = Entry { index: LogIndex(self.index), term: Term(1), body };
         self.oracle.apply_to_model(G, &entry);
@@ -39,8 +39,7 @@ impl World {
 
     fn command(&mut self, seconds: u64, command: SemaphoreCommand<Bytes>) {
         let command = Command::Semaphore(command);
-        let command =
-            Bytes::from(postcard::to_allocvec(&command).expect("plain data always encodes"));
+        let command = Bytes::from(postcard::to_vec(&command).expect("plain data always encodes"));
         let (session, seq) = (SessionId(1), Seq(self.index));
         self.apply(seconds, vec![Item::Command { session, seq, first: seq, command }]);
     }

@@ -159,7 +159,7 @@ impl TopicUser {
                 let (rules, other) = (self.rules(), self.options(proc));
                 let options = GivenOptions {
                     max_reclaims: Some(rules.max_reclaims),
-                    on_max_reclaims: Some(rules.on_max_reclaims).filter(|_| self.rng.chance(1, 2)),
+                    on_max_reclaims: self.rng.chance(1, 2).then_some(rules.on_max_reclaims),
                     max_pending: self.rng.chance(1, 3).then_some(2),
                     backoff: other.backoff,
                     ..GivenOptions::default()
@@ -268,7 +268,8 @@ impl TopicUser {
             let headers = Headers::new(all.into_iter().take(len_usize(self.rng.below(3))));
             headers.expect("the headers are valid").encoded().clone()
         });
-        let headers = Some(headers.collect()).filter(|_| self.rng.chance(1, 2)).unwrap_or_default();
+        let headers = headers.collect();
+        let headers = if self.rng.chance(1, 2) { headers } else { Vec::new() };
         let wall_ms = lock(&self.sim.machines[self.home].clock).now(self.sim.now()).wall_ms;
         let soon = self.rng.below(1 + 6 * nanos(self.scene.round_trip) / MS);
         let due = match self.rng.below(12) {

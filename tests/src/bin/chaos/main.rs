@@ -15,8 +15,6 @@
 //! | `mirrors` | the run of mirrors, and its checks |
 //! | `steady` | the checks of a worker's attempts and slots, in a phase without faults |
 
-#![expect(clippy::unwrap_used, reason = "a panic fails the run")]
-
 mod checker;
 mod journal;
 mod mirrors;

@@ -164,7 +164,7 @@ impl Editor<'_, '_> {
         let Some(place) = self.locate(id.seq)? else { return Ok(None) };
         let first = self.applier.state.topics.head(self.topic).first;
         let (log, _) = self.rows().record(id.seq, first)?;
-        Ok(Some(place).filter(|_| log.id == id))
+        Ok((log.id == id).then_some(place))
     }
 }
 

@@ -18,6 +18,6 @@ pub(super) fn backups() -> Vec<Golden> {
 fn the_steps_of_a_backup_are_frozen() {
     for (number, step) in (0..).zip([Keep, Hold, Pin, End]) {
         let command = Command::<&[u8]>::Backup { id: 4, step };
-        assert_eq!(postcard::to_allocvec(&command).unwrap(), [9, 4, number]);
+        assert_eq!(postcard::to_vec(&command).unwrap(), [9, 4, number]);
     }
 }

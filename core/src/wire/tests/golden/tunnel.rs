@@ -4,6 +4,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use super::Golden;
+use crate::encoding::{self, Undecodable};
 use crate::wire::message::Message;
 use crate::wire::tunnel::Tunneled;
 
@@ -24,15 +25,15 @@ fn an_open_is_its_member_followed_by_a_hello() {
     let (_, message, golden) = super::handshakes().remove(0);
     let Message::Hello(hello) = message else { panic!("{message:?}") };
     let item = Tunneled::Open { to: crate::ids::MemberId(5), hello };
-    let bytes = postcard::to_allocvec(&Message::Tunnel { channel: 300, item }).unwrap();
+    let bytes = postcard::to_vec(&Message::Tunnel { channel: 300, item }).unwrap();
     assert_eq!(super::hex(&bytes), alloc::format!("232c010000000000000005{}", &golden[2..]));
 }
 
 #[test]
 fn nested_tunnels_are_rejected_without_recursion() {
-    let level = &postcard::to_allocvec(&Message::Ping.through(1)).unwrap()[..10];
+    let level = &postcard::to_vec(&Message::Ping.through(1)).unwrap()[..10];
     for depth in [2, 1_000_000] {
-        let bytes = [level.repeat(depth), postcard::to_allocvec(&Message::Ping).unwrap()].concat();
-        assert_eq!(postcard::from_bytes::<Message>(&bytes), Err(postcard::Error::SerdeDeCustom));
+        let bytes = [level.repeat(depth), postcard::to_vec(&Message::Ping).unwrap()].concat();
+        assert_eq!(encoding::from_bytes::<Message>(&bytes), Err(Undecodable::Refused));
     }
 }

@@ -27,11 +27,11 @@ pub(super) fn all() -> Vec<Golden> {
 fn states_and_levels_are_frozen() {
     use JobState::{Completed, Dead, Delayed, Retrying, Running, Waiting};
     let states = [Delayed, Waiting, Running, Retrying, Dead, Completed];
-    assert_eq!(postcard::to_allocvec(&states).unwrap(), [0, 1, 2, 3, 4, 5]);
+    assert_eq!(postcard::to_vec(&states).unwrap(), [0, 1, 2, 3, 4, 5]);
     let levels = [DiskLevel::Normal, DiskLevel::Full, DiskLevel::Critical, DiskLevel::Exhausted];
-    assert_eq!(postcard::to_allocvec(&levels).unwrap(), [0, 1, 2, 3]);
+    assert_eq!(postcard::to_vec(&levels).unwrap(), [0, 1, 2, 3]);
     let fitness = [Fitness::Ready, Fitness::Behind, Fitness::Unable, Fitness::Stopping];
-    assert_eq!(postcard::to_allocvec(&fitness).unwrap(), [0, 1, 2, 3]);
+    assert_eq!(postcard::to_vec(&fitness).unwrap(), [0, 1, 2, 3]);
 }
 
 fn queries() -> Vec<Golden> {

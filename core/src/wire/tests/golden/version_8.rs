@@ -20,7 +20,7 @@ pub(super) fn all() -> Vec<Golden> {
 fn the_outcomes_of_children_are_frozen() {
     use ChildOutcome::{Cancelled, Completed, Dead, Pending, Removed};
     let outcomes = [Pending, Completed, Dead, Cancelled, Removed];
-    assert_eq!(postcard::to_allocvec(&outcomes).unwrap(), [0, 1, 2, 3, 4]);
+    assert_eq!(postcard::to_vec(&outcomes).unwrap(), [0, 1, 2, 3, 4]);
 }
 
 #[test]
