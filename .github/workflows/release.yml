@@ -13,7 +13,7 @@ jobs:
   build:
     runs-on: ubuntu-24.04
     # The image is Debian because `make dist-check` unpacks Debian's Node.js package for arm64.
-    container: rust:1.95.0-bookworm
+    container: rust:1.100.1-bookworm
     timeout-minutes: 240
     defaults:
       run:
@@ -24,7 +24,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: 22
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba

@@ -36,7 +36,7 @@ function hasExactInteger(text) {
 }
 
 /**
- * The reviver of Node.js 20 receives a number only after it is rounded. So this function first
+ * A reviver cannot see the character after a number. So this function first
  * turns each unsafe integer into a string, with a prefix that the text cannot contain.
  * @param {string} text valid JSON
  * @param {boolean} [isForced] whether that includes one before a tab, as `toJson` writes a number

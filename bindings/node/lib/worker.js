@@ -25,8 +25,8 @@ const runs = new AsyncLocalStorage();
 const CREATOR = Symbol('creator');
 /** @typedef {{ [CREATOR]?: { hasEnded: boolean } }} Resource */
 
-// Marks each promise with the run that creates it. Since Node.js 24, the store of an unhandled
-// rejection is that of the code that rejects.
+// Marks each promise with the run that creates it. The store of an unhandled rejection is
+// that of the code that rejects.
 const creators = createHook({
   init(_id, type, _trigger, /** @type {Resource} */ resource) {
     if (type === 'PROMISE') resource[CREATOR] = runs.getStore();

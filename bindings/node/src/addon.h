@@ -9,7 +9,7 @@
 #ifndef LIBRING_ADDON_H
 #define LIBRING_ADDON_H
 
-#define NAPI_VERSION 8
+#define NAPI_VERSION 10
 #include <node_api.h>
 #include <pthread.h>
 #include <ring.h>

@@ -13,7 +13,7 @@ const { STUB, checkResource } = require('./refusals.js');
 /** @typedef {import('../addon.js').Addon} Addon */
 /** @typedef {import('./run.js').Run} Run */
 
-/** The process of a promise. From Node.js 24, a rejection has the context of its cause instead. */
+/** The process of a promise. A rejection has the context of its cause instead. */
 const CREATOR = Symbol('creator');
 /** Jest gives a test only a copy of `process`, which gets no events. @type {NodeJS.Process} */
 const realProcess = runInThisContext('process');

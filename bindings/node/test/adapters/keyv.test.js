@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// The store for Keyv. RING_KEYV names the folder of another release than Keyv 5.
+// The store for Keyv. RING_KEYV names another release than Keyv 6.
 
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
@@ -10,7 +10,7 @@ const { openFragile } = require('./web.js');
 
 const { RING_KEYV } = process.env;
 /** @type {typeof import('keyv')} */
-const { Keyv } = require(require.resolve('keyv', { paths: [RING_KEYV ?? __dirname] }));
+const { Keyv } = require(RING_KEYV ?? 'keyv');
 const IS_5 = 'useKeyPrefix' in Keyv.prototype;
 const HOUR = 3_600_000;
 
@@ -24,7 +24,7 @@ async function entriesOf(cache) {
   return entries;
 }
 
-test('the expected release of Keyv is tested', () => assert.equal(IS_5, !RING_KEYV));
+test('the expected release of Keyv is tested', () => assert.equal(IS_5, RING_KEYV === 'keyv-5'));
 
 test('values are shared, and namespaces are separate', async (t) => {
   const node = await openOne(t);
