@@ -774,6 +774,12 @@ ring_status_t ring_run_set_result(ring_node_t *n,
                                   ring_id_t run,
                                   ring_bytes_t result,
                                   ring_error_t *err);
+ring_status_t ring_cached(ring_node_t *n,
+                          uint16_t op,
+                          ring_bytes_t partition,
+                          const ring_bytes_t *keys,
+                          size_t n_keys,
+                          ring_event_t *out);
 ring_status_t ring_mirror_new(ring_node_t *n, ring_mirror_t **out, ring_error_t *err);
 ring_id_t ring_mirror_id(const ring_mirror_t *m);
 int64_t ring_mirror_get(const ring_mirror_t *m,

@@ -13,6 +13,8 @@ export interface Limits {
   calls?: number | undefined;
   /** Maximum bytes of keys and values in calls in flight. Default: 64 MiB. */
   callsBytes?: number | undefined;
+  /** Maximum bytes in the read cache; 0 turns it off. Default: 32 MiB. */
+  cacheBytes?: number | undefined;
   /** Maximum requests awaiting a response. Default: 65,536. */
   requests?: number | undefined;
   /** Maximum bytes in requests awaiting a response. Default: 64 MiB. */

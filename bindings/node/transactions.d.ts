@@ -20,6 +20,8 @@ export class Transaction {
    * that has not changed. Reading a key after its `increment` fails with `RING_INVALID`.
    */
   get(partition: string, key: Bytes): Promise<(Buffer & Decodable) | undefined>;
+  /** As `get`, for up to 4,096 keys of a partition in one call. The values have their order. */
+  getMany(partition: string, keys: Bytes[]): Promise<((Buffer & Decodable) | undefined)[]>;
   /**
    * Reads a range of at most 4,096 keys. The transaction commits only if no key in the part that
    * was read has since been changed, added or deleted.

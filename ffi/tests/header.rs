@@ -85,6 +85,7 @@ fn header() -> String {
         "export/cq",
         "export/node",
         "export/run",
+        "export/read_cache",
         "export/mirror",
         "export/backup",
         "header/transport",

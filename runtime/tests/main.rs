@@ -29,6 +29,7 @@ mod must_use;
 mod opening;
 mod operator;
 mod outage;
+mod read_cache;
 mod readers;
 mod requests;
 mod reshard;

@@ -219,6 +219,27 @@ function submit(queue, operation, tag, timeout, partition, key, value, more) {
   return new RingError(code, text, isNamed ? undefined : call);
 }
 
+/**
+ * @param {Operation} operation
+ * @param {CallOptions} options
+ */
+function checkNames(operation, options) {
+  const checkOptions = READS.has(operation.op) ? check.readOptions : check.writeOptions;
+  checkOptions(nameOf(operation.op), options, operation.options ?? OPTIONS);
+}
+
+/**
+ * Checks the options of a call, and returns false if its signal has aborted.
+ * @param {Operation} operation
+ * @param {CallOptions} options
+ */
+function mayStart(operation, options) {
+  checkNames(operation, options);
+  if (options?.signal !== undefined && check.signal('signal', options.signal).aborted) return false;
+  if (options?.timeout !== undefined) check.milliseconds('timeout', options.timeout);
+  return true;
+}
+
 class Calls {
   /**
    * The calls in flight, by tag. Tag 0 is reserved for the node's own events.
@@ -371,12 +392,31 @@ class Calls {
    */
   run(operation, options, partition, key, value, more) {
     return new Promise((resolve, reject) => {
-      if (options !== undefined) {
-        const checkOptions = READS.has(operation.op) ? check.readOptions : check.writeOptions;
-        checkOptions(nameOf(operation.op), options, operation.options ?? OPTIONS);
-      }
+      if (options !== undefined) checkNames(operation, options);
       this.begin(new Call(resolve, reject, operation), options, partition, key, value, more);
     });
+  }
+
+  /**
+   * Performs a read of one key, or of a list of keys. The result of a hit in the read cache is
+   * returned at once, and any other in a promise.
+   * @param {Operation} operation
+   * @param {CallOptions | undefined} options
+   * @param {string} partition
+   * @param {string | Uint8Array | (string | Uint8Array)[]} keys
+   */
+  read(operation, options, partition, keys) {
+    if (options === undefined || mayStart(operation, options)) {
+      const record = new Record();
+      words[0] = operation.op;
+      if (addon.cached(this.queue, partition, keys, record.bodies)) {
+        record.at = ASKED;
+        return operation.read(record);
+      }
+    }
+    return Array.isArray(keys)
+      ? this.run(operation, options, partition, undefined, undefined, { keys })
+      : this.run(operation, options, partition, keys);
   }
 
   /**

@@ -135,7 +135,7 @@ class Partition {
    * @returns {Promise<{ value: Buffer, revision: number } | undefined>}
    */
   async get(key, options) {
-    return this.#calls.run(GET, options, this.name, check.bytes('key', key));
+    return this.#calls.read(GET, options, this.name, check.bytes('key', key));
   }
 
   /**
@@ -157,17 +157,18 @@ class Partition {
   async getMany(keys, options) {
     check.callOptions(options);
     if (!Array.isArray(keys)) throw check.wrong('keys', 'an array', keys);
-    const more = { keys: Array.from(keys, (key, place) => check.bytes(`keys[${place}]`, key)) };
-    return this.#calls.run(GET_MANY, options, this.name, undefined, undefined, more);
+    const checked = Array.from(keys, (key, place) => check.bytes(`keys[${place}]`, key));
+    return this.#calls.read(GET_MANY, options, this.name, checked);
   }
 
   /**
    * Returns a key's remaining lifetime, or undefined if the key does not exist.
    * @param {Bytes} key
    * @param {CallOptions} [options]
+   * @returns {Promise<any>}
    */
   async ttl(key, options) {
-    return this.#calls.run(TTL, check.callOptions(options), this.name, check.bytes('key', key));
+    return this.#calls.read(TTL, check.callOptions(options), this.name, check.bytes('key', key));
   }
 
   /**

@@ -146,6 +146,39 @@ class Transaction {
   }
 
   /**
+   * Reads up to 4,096 keys of a partition with one call. Each counts as read by `get`.
+   * @param {string} partition
+   * @param {Bytes[]} keys
+   * @param {unknown[]} surplus
+   * @returns {Promise<(Buffer | undefined)[]>}
+   */
+  async getMany(partition, keys, ...surplus) {
+    check.noSurplus('transaction.getMany', surplus);
+    this.#mustBeOpen();
+    const stored = new Partition(this.#calls, check.name('partition', partition));
+    if (!Array.isArray(keys)) throw check.wrong('keys', 'an array', keys);
+    const all = Array.from(keys, (key) => {
+      const step = this.#step(RING_STEP_EXPECT, partition, key);
+      const place = placeOf(step);
+      return { step, place, own: this.#changes.get(place) };
+    });
+    if (all.some(({ place, own }) => !own && this.#increments.has(place))) throw unknownSum();
+    const unread = all.filter(({ place, own }) => !own && !this.#reads.has(place));
+    this.#reading++;
+    try {
+      const unreadKeys = unread.map(({ step }) => step.key);
+      const found = unread.length > 0 ? await stored.getMany(unreadKeys, this.#options) : [];
+      unread.forEach(({ step, place }, at) => {
+        step.expect = found[at]?.revision;
+        if (!this.#reads.has(place)) this.#reads.set(place, { step, value: found[at]?.value });
+      });
+    } finally {
+      this.#reading--;
+    }
+    return all.map(({ place, own }) => copyOf((own ?? this.#reads.get(place))?.value));
+  }
+
+  /**
    * Reads a range. The transaction commits only if no key in the part that was read has since been
    * changed, added or deleted.
    * @param {string} partition

@@ -258,6 +258,34 @@ napi_value op_ask(napi_env env, napi_callback_info info) {
   return make_number(env, status);
 }
 
+/* (queue, partition, key or keys, bodies) => whether the read cache has answered the read whose code
+ * is in the slate. If so, its completion event is packed as by `ask`. */
+napi_value op_cached(napi_env env, napi_callback_info info) {
+  size_t argc = 4, n_keys = 1;
+  napi_value args[4], is_hit;
+  ring_bytes_t partition, key, *keys = &key;
+  ring_event_t event;
+  uint32_t n_bodies = 0;
+  napi_get_cb_info(env, info, &argc, args, NULL, NULL);
+  queue_t *queue = to_queue(env, args[0]);
+  ring_status_t status = RING_AGAIN;
+  if (queue && queue->node->handle) {
+    host_t *host = queue->node->host;
+    uint16_t op = (uint16_t)host->slate->op;
+    if (read_bytes(env, &host->scratch, args[1], &partition) &&
+        (op == RING_OP_GET_MANY ? read_list(env, &host->scratch, args[2], &keys, &n_keys)
+                                : read_bytes(env, &host->scratch, args[2], &key)))
+      status = ring_cached(queue->node->handle, op, partition, keys, n_keys, &event);
+    arena_clear(&host->scratch);
+    if (status == RING_OK) {
+      pack(env, &event, host->records + RECORDS_SIZE, args[3], &n_bodies);
+      ring_events_release(&event, 1);
+    }
+  }
+  napi_get_boolean(env, status == RING_OK, &is_hit);
+  return is_hit;
+}
+
 /* Reads the arguments (queue, id) of the functions below. Returns the queue's node, or NULL. */
 static ring_node_t *read_id(napi_env env, const napi_value *args, ring_id_t *id) {
   bool is_whole;

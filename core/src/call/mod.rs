@@ -1,10 +1,12 @@
 //! The calls that an application submits to a node, and their replies and errors.
 
 mod finalize;
+mod keys;
 mod kv;
 mod topic;
 
 pub use finalize::NotFinalized;
+pub use keys::{KeyRead, WrittenKeys};
 pub use kv::{KeyAction, put_action};
 pub use topic::{AHEAD_RUN_TIME, ClaimRequest, Claimed, Delivery, Source, TopicAction};
 

@@ -189,6 +189,7 @@ pub static LIMITS: &[Limit] = table! {
     limits.calls: Count, 1, COUNT_MAX, Caller,
         ["the call table", "the lease and open-call table"];
     limits.calls_bytes: Bytes, KIB, MEMORY_MAX, Caller, ["the call buffer"];
+    limits.cache_bytes: Bytes, 0, MEMORY_MAX, Caller, [];
     limits.requests: Count, 1, COUNT_MAX, Caller, ["the request table"];
     limits.requests_bytes: Bytes, KIB, MEMORY_MAX, Caller, ["the request buffer"];
     limits.tracks: Count, 1, COUNT_MAX, Caller, ["the handler and track table"];

@@ -249,6 +249,8 @@ pub struct Limits {
     pub calls: usize,
     /// Maximum total bytes of the application calls in flight on this member.
     pub calls_bytes: usize,
+    /// Maximum bytes in this node's [read cache](crate::read_cache). 0 turns the cache off.
+    pub cache_bytes: usize,
     /// Maximum number of commands in flight in one session.
     pub session_window: u64,
     /// Maximum bytes of unapplied proposals on a member, over all groups that it leads. A group
@@ -384,6 +386,7 @@ impl Default for Limits {
             scan_keys: 4096,
             scan_bytes: 1 << 20,
             calls: 65_536,
+            cache_bytes: 32 << 20,
             calls_bytes: 64 << 20,
             session_window: 4096,
             proposal_bytes: 32 << 20,

@@ -42,6 +42,12 @@ impl Node {
         self.with_caller(now.instant, |caller, cx| caller.submit(cx, request, call))
     }
 
+    /// Makes each linearizable get, get of many keys and read of a TTL wait until this node's
+    /// earlier writes of its keys have ended. Call it before the first call.
+    pub fn keep_program_order(&mut self) {
+        self.caller.keep_program_order();
+    }
+
     /// Whether another cluster of the same name answers at the addresses of a majority of the
     /// members, or has answered at a configured address for 20 s while no member was reachable. A
     /// caller should then stop repeating its failed calls.
@@ -313,6 +319,7 @@ impl Node {
     /// members, so that they need not detect a failure. The node's next start overrides the
     /// announcement.
     pub fn stop(&mut self, now: Now) {
+        self.solitude.end();
         if !self.halted {
             self.liveness.announce_departure(now.instant);
             self.send_requests_end();
@@ -403,6 +410,7 @@ impl Node {
     /// member then counts as full, and compacts nothing.
     pub fn note_lost_directory(&mut self, now: Instant) {
         self.health.on_directory_lost(now);
+        self.solitude.end();
         self.space.refuse_data();
     }
 

@@ -92,10 +92,17 @@ impl Node {
             self.run_timers(now);
             self.start_work(now);
             self.settle(now);
+            while self.caller.has_held_reads() && self.with_caller(now, Caller::start_held_reads) {
+                self.settle(now);
+            }
             self.report(now);
         }
         if !self.halted && !self.config.client {
             self.write(now);
+            self.solitude.review(&self.replicas, self.cluster.shards());
+        }
+        if self.caller.has_ordered_writes() {
+            self.with_caller(now, Caller::start_held_reads);
         }
         // Last, because any earlier step may send on a tunnel.
         self.peers.wrap_tunnelled(&mut self.outputs.0);

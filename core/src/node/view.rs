@@ -248,6 +248,13 @@ impl<'a> View<'a> {
         self.0.space.owed_bytes(&self.0.wal)
     }
 
+    /// The generation of the [read cache](crate::read_cache), as of the last turn. It is 0 unless
+    /// this member leads the only replica of every group.
+    #[must_use]
+    pub fn cache_generation(&self) -> u64 {
+        self.0.solitude.generation()
+    }
+
     /// The cluster's data format, as far as this node knows it.
     #[must_use]
     pub fn format(&self) -> u8 {

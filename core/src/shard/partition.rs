@@ -10,6 +10,7 @@ use super::command::{Change, Command, Expect, Outcome};
 use super::topic::job::command::problem_of_names;
 use super::{key, kv, semaphore, topic, transaction, ttl};
 use crate::ids::Revision;
+use crate::key_hash::KeyHash;
 use crate::store::StoreError;
 
 /// The maximum key length in bytes. A longer key makes a command malformed on every replica.
@@ -127,6 +128,7 @@ impl Applier<'_> {
         if let Some(last_changes) = &mut self.state.last_changes {
             last_changes.note(partition, revision);
         }
+        self.pending.changed.push(KeyHash::of(partition, key));
         let begin = key::data_begin(partition).expect("the name was checked");
         let key = [&self.state.prefix[..], &begin, partition, key];
         let revision = key::value_begin(revision);

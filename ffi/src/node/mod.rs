@@ -36,6 +36,7 @@ use bytes::Bytes;
 use libring::raw::{Action, Reply, RequestId, SemaphoreAction, TransactionAction};
 use libring::simulation::embedding::{self, Task};
 use libring::{Error, Event as NodeEvent, Member, MirrorError, Node, Options, Refused};
+use ring_core::call::KeyRead;
 use tokio::sync::Notify;
 use tracing::Dispatch;
 use tracing::dispatcher::with_default;
@@ -184,6 +185,14 @@ impl Handle {
             self.begin(op, Sink { target, operation }).inspect_err(|_| self.end_one())
         });
         begun.map_err(|fault| fault.of(&operation))
+    }
+
+    /// The DONE of a read, if the read cache has it. An operation reports why the node has ended.
+    pub(crate) fn cached(&self, partition: &[u8], read: &KeyRead<'_, &[u8]>) -> Option<Event> {
+        if self.closing.load(Ordering::SeqCst) || self.node.defect().is_some() {
+            return None;
+        }
+        self.node.cached(partition, read).map(|reply| done(0, 0, Ok(reply)))
     }
 
     /// Runs an operation to completion. Returns its event, and its failure if any.

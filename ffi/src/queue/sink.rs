@@ -1,5 +1,6 @@
 //! The destination of an operation's completion event (DONE).
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 
 use libring::raw::Operation;
@@ -28,6 +29,8 @@ pub(crate) enum Target {
 pub(crate) struct OneEvent {
     event: Mutex<Option<Event>>,
     came: Condvar,
+    /// Set under the lock of `event`. A notification is a system call, which a hit must not make.
+    is_awaited: AtomicBool,
 }
 
 impl Sink {
@@ -47,7 +50,9 @@ impl Sink {
             Target::Queue(queue) => queue.push(event),
             Target::Call(one) => {
                 *lock(&one.event) = Some(event);
-                one.came.notify_one();
+                if one.is_awaited.load(Ordering::Relaxed) {
+                    one.came.notify_one();
+                }
             }
         }
     }
@@ -64,6 +69,7 @@ impl OneEvent {
             if let Some(event) = event.take() {
                 return event;
             }
+            self.is_awaited.store(true, Ordering::Relaxed);
             event = wait(&self.came, event);
         }
     }

@@ -18,6 +18,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit};
 use super::backlog::OVERTAKING_BYTES_MAX;
 use super::outlet::{Outlet, Sent};
 use super::size::size;
+use super::unix::Passed;
 use crate::security::{Fault, Proof};
 use crate::sys::locks::Mutex;
 use crate::sys::time::sleep;
@@ -52,6 +53,8 @@ pub(crate) struct Link {
     pub(crate) proven: OnceLock<Box<(Identity, Proof)>>,
     /// The name in the peer's certificate. A client may give another in its handshake.
     pub(crate) certified_name: OnceLock<String>,
+    /// Set if the peer may pass the table of the read cache.
+    pub(crate) passed: OnceLock<Passed>,
     /// The permit that counts this connection against the limit on handshakes in progress. It is
     /// released at the `Welcome` message.
     stranger: Mutex<Option<OwnedSemaphorePermit>>,
@@ -135,6 +138,7 @@ impl Link {
             welcome: AtomicBool::new(false),
             proven: OnceLock::new(),
             certified_name: OnceLock::new(),
+            passed: OnceLock::new(),
             stranger: Mutex::new(stranger),
         }
     }

@@ -12,6 +12,7 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::os::unix::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ use tokio::time::Sleep;
 
 use crate::data_dir::SOCKET;
 use crate::sys::fork::Exclusive;
+use crate::sys::locks::Mutex;
 use crate::sys::platform::{self, DirectoryAlias};
 use crate::sys::time::sleep;
 
@@ -45,7 +47,14 @@ pub(crate) struct Connection {
     blocked: Option<Blocked>,
     /// A write may come from any thread.
     runtime: Handle,
+    /// A file that accompanies the first bytes written.
+    to_pass: Option<Arc<OwnedFd>>,
+    /// Receives a file that accompanies the first bytes read. Otherwise the system closes it.
+    expected: Option<Passed>,
 }
+
+/// The file that a peer has passed, once its first bytes have arrived.
+pub(crate) type Passed = Arc<Mutex<Option<OwnedFd>>>;
 
 /// What wakes a write that has found no room.
 enum Blocked {
@@ -134,7 +143,23 @@ impl Connection {
 
     fn new(socket: UnixStream) -> io::Result<Self> {
         let socket = pipe::Receiver::from_owned_fd_unchecked(socket.into_std()?.into())?;
-        Ok(Self { socket, blocked: None, runtime: Handle::current() })
+        Ok(Self {
+            socket,
+            blocked: None,
+            runtime: Handle::current(),
+            to_pass: None,
+            expected: None,
+        })
+    }
+
+    /// Passes a file to the peer. Call it before the first write.
+    pub(crate) fn pass(&mut self, file: Arc<OwnedFd>) {
+        self.to_pass = Some(file);
+    }
+
+    /// Accepts a file from the peer. Call it before the first read.
+    pub(crate) fn expect_file(&mut self) -> Passed {
+        Arc::clone(self.expected.insert(Passed::default()))
     }
 
     fn wait_for_room(&mut self) -> io::Result<()> {
@@ -162,7 +187,22 @@ impl AsyncRead for Connection {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.get_mut().socket).poll_read(cx, buffer)
+        let this = self.get_mut();
+        while let Some(passed) = &this.expected {
+            ready!(this.socket.poll_read_ready(cx))?;
+            let room = buffer.initialize_unfilled();
+            match this.socket.try_io(|| platform::receive_with_file(&this.socket, room)) {
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+                received => {
+                    let (len, file) = received?;
+                    buffer.advance(len);
+                    *passed.lock() = file;
+                    this.expected = None;
+                    return Poll::Ready(Ok(()));
+                }
+            }
+        }
+        Pin::new(&mut this.socket).poll_read(cx, buffer)
     }
 }
 
@@ -181,6 +221,12 @@ impl AsyncWrite for Connection {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
+        // The system limits the files in transit. The connection works without this one.
+        if let Some(file) = this.to_pass.take()
+            && let Ok(sent) = platform::send_with_file(&this.socket, slices, file.as_fd())
+        {
+            return Poll::Ready(Ok(sent));
+        }
         loop {
             let send = || platform::send_slices(&this.socket, slices);
             let sent = match &mut this.blocked {
@@ -291,6 +337,29 @@ mod tests {
         let ((), read) = tokio::join!(write, accepted.read_to_end(&mut received));
         read.unwrap();
         assert!(received == sent);
+    }
+
+    #[tokio::test]
+    #[cfg(target_os = "linux")]
+    async fn a_file_arrives_with_the_first_bytes_and_is_ignored_unless_expected() {
+        let dir = tempfile::tempdir().unwrap();
+        let listener = Listener::bind(&dir.path().join(SOCKET)).unwrap();
+        let file = Arc::new(OwnedFd::from(tempfile::tempfile().unwrap()));
+        for expects in [true, false] {
+            let mut dialled = Connection::open(listener.path()).await.unwrap();
+            let passed = expects.then(|| dialled.expect_file());
+            let mut accepted = listener.accept().await.unwrap();
+            accepted.pass(Arc::clone(&file));
+            accepted.write_all(b"first ").await.unwrap();
+            accepted.write_all(b"second").await.unwrap();
+            drop(accepted);
+            let mut text = String::new();
+            dialled.read_to_string(&mut text).await.unwrap();
+            assert_eq!(text, "first second");
+            let inode = |file: &OwnedFd| rustix::fs::fstat(file).unwrap().st_ino;
+            let received = passed.and_then(|passed| passed.lock().as_ref().map(inode));
+            assert_eq!(received, expects.then(|| inode(&file)));
+        }
     }
 
     #[tokio::test]

@@ -289,6 +289,7 @@ impl Metrics {
         text.gauge("ring_calls_open", "Calls in flight", calls.open);
         text.gauge("ring_calls_open_bytes", "Bytes of calls in flight", calls.open_bytes);
         text.counter("ring_calls_answered_total", "Calls that were answered", calls.answered);
+        text.counter("ring_cache_hits_total", "Reads that needed no message", calls.cache_hits);
         text.counter("ring_calls_failed_total", "Calls that ended with an error", calls.failed);
         text.gauge("ring_requests_waiting", "Unanswered outgoing requests", self.requests_waiting);
         text.gauge("ring_requests_handled", "Requests being handled", self.requests_handled);

@@ -6,7 +6,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ring_core::call::{Action, Failure, Reply, TransactionAction};
+use ring_core::call::{Action, Failure, KeyRead, Reply, TransactionAction};
 use ring_core::event::{Event, Halt};
 use ring_core::ids::{RequestId, Token};
 use ring_core::shard::topic::command::TopicOutcome;
@@ -48,6 +48,13 @@ impl Node {
         let shared = &self.inner.shared;
         let deadline = deadline.unwrap_or(shared.options.deadline);
         shared.calls.begin(partition, action, deadline, Box::new(done))
+    }
+
+    /// The reply to a read, if the read cache has it. Otherwise [submit](Node::submit) the read.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn cached(&self, partition: &[u8], read: &KeyRead<'_, &[u8]>) -> Option<Reply> {
+        self.inner.shared.calls.cache.as_ref()?.lookup(partition, read)
     }
 
     /// Like [`Node::submit`], for a transaction. It publishes the results of the jobs that it acks.

@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use ring_core::call::{Action, Call, Failure, KeyAction, Reply, SemaphoreAction, TopicAction};
+use ring_core::call::{
+    Action, Call, Failure, KeyAction, KeyRead, Reply, SemaphoreAction, TopicAction, WrittenKeys,
+};
 use ring_core::config::Limits;
 use ring_core::error::Refused;
 use ring_core::ids::{RequestId, len_u64};
@@ -26,6 +28,7 @@ use super::inbox::{Inbox, Item};
 use super::leases::Leases;
 use super::meters::Histogram;
 use super::observer::{Observed, Observer};
+use super::read_cache::Cache;
 use crate::error::operation::Operation;
 use crate::error::{Error, SemaphoreError, early_time};
 use crate::sys::clock::Clock;
@@ -43,6 +46,9 @@ pub(crate) struct Calls {
     /// The maximum total size of the keys and values of the calls in flight, in bytes.
     bytes_max: usize,
     table: Mutex<Table>,
+    /// The number of request ids that were given out.
+    requests: AtomicU64,
+    pub(crate) cache: Option<Arc<Cache>>,
     pub(crate) leases: Leases,
     /// Whether any call may have acquired a lease or a claim.
     holds: AtomicBool,
@@ -71,7 +77,6 @@ struct Table {
     /// The number of waiting *quick* calls. A quick call is one of the common kinds of call that
     /// complete in one round trip.
     quick: usize,
-    last: RequestId,
     /// The numbers of calls that have succeeded and failed since startup.
     answered: u64,
     failed: u64,
@@ -105,6 +110,8 @@ struct Waiting {
     awaits_job: bool,
     /// Set on a simulated host, while the program waits for the call.
     observed: Option<Box<Observed>>,
+    /// The keys that do not hit in the read cache until the call ends.
+    written: WrittenKeys,
 }
 
 /// The receiver of a call's result.
@@ -134,6 +141,8 @@ pub struct CallCounts {
     pub open_bytes: u64,
     /// Calls that received a response.
     pub answered: u64,
+    /// Those of them that the read cache has answered.
+    pub cache_hits: u64,
     /// Calls that failed: rejected, timed out, or with an unknown outcome.
     pub failed: u64,
 }
@@ -144,6 +153,7 @@ impl Calls {
         clock: Clock,
         limits: &Limits,
         observer: Option<Arc<Observer>>,
+        cache: Option<Arc<Cache>>,
     ) -> Self {
         let (calls_max, bytes_max) = (limits.calls, limits.calls_bytes);
         Self {
@@ -153,6 +163,8 @@ impl Calls {
             calls_max,
             bytes_max,
             table: Mutex::default(),
+            requests: AtomicU64::new(0),
+            cache,
             holds: AtomicBool::new(false),
             rounds: AtomicU64::new(0),
             began: Arc::default(),
@@ -180,6 +192,9 @@ impl Calls {
         action: Action,
         deadline: Duration,
     ) -> Result<Reply, Error> {
+        if let Some(reply) = self.cached(partition, &action) {
+            return Ok(reply);
+        }
         let (clock, (sender, mut answer)) = (self.clock.clone(), oneshot::channel());
         let done: Completion = Box::new(move |_, result| {
             let has_time = matches!(result, Ok(Reply::Local { .. } | Reply::Ttl(_)));
@@ -244,10 +259,34 @@ impl Calls {
         deadline: Duration,
         answer: Completion,
     ) -> Result<RequestId, Error> {
+        if let Some(reply) = self.cached(partition, &action) {
+            let request = self.new_request();
+            answer(request, Ok(reply));
+            return Ok(request);
+        }
         let (request, item, concurrency) =
             self.enter(origin, partition, action, deadline, answer)?;
         self.hand_over(item, concurrency);
         Ok(request)
+    }
+
+    /// The reply to a read that hits in the read cache.
+    fn cached(&self, partition: &str, action: &Action) -> Option<Reply> {
+        self.cache.as_ref()?.lookup(partition.as_bytes(), &KeyRead::of(action)?)
+    }
+
+    /// Makes a read that has missed fill the read cache. That may change its action.
+    fn filling(&self, partition: &str, action: &mut Action, answer: Completion) -> Completion {
+        let Some(cache) = &self.cache else { return answer };
+        let Some(miss) = cache.begin_read(partition, action) else { return answer };
+        let cache = Arc::clone(cache);
+        Box::new(move |request, result| {
+            answer(request, result.map(|reply| cache.end_read(miss, reply)));
+        })
+    }
+
+    fn new_request(&self) -> RequestId {
+        RequestId(self.requests.fetch_add(1, Ordering::Relaxed) + 1)
     }
 
     /// Runs a lone call on the caller's thread. Concurrent calls are queued for the core thread,
@@ -265,7 +304,7 @@ impl Calls {
         &self,
         origin: Origin,
         partition: &str,
-        action: Action,
+        mut action: Action,
         deadline: Duration,
         answer: Completion,
     ) -> Result<(RequestId, Item, Concurrency), Error> {
@@ -291,15 +330,15 @@ impl Calls {
         let operation = Operation::of(partition, &action);
         let observer = self.observer.as_ref().filter(|_| origin == Origin::Program);
         let observed = observer.and_then(|observer| observer.on_call(partition, &action));
+        let answer = Some(self.filling(partition, &mut action, answer));
         let mut table = self.table.lock();
         early_time::check(&action)
             .and_then(|()| self.admit(&table, &action, bytes))
             .inspect_err(|error| observed.iter().for_each(|observed| observed.fail(error)))?;
-        table.last = table.last.next();
         table.bytes += bytes;
-        let request = table.last;
+        let request = self.new_request();
+        let written = self.cache.as_ref().map(|cache| cache.begin_write(partition, &action));
         let guard = deadline + GUARD;
-        let answer = Some(answer);
         let concurrency = match (table.waiting.len(), table.quick) {
             (0, _) => Concurrency::None,
             (_, 0) => Concurrency::Some,
@@ -319,6 +358,7 @@ impl Calls {
             is_lookup: is_lookup(&action),
             awaits_job: awaits_job(&action),
             observed,
+            written: written.unwrap_or_default(),
         };
         table.waiting.insert(request, waiting);
         drop(table);
@@ -424,7 +464,7 @@ impl Calls {
         let mut ready = Vec::with_capacity(answers.len());
         for (request, mut answer) in answers.drain(..) {
             if let Some(waiting) = table.waiting.remove(&request) {
-                table.on_ended(&waiting, now);
+                self.on_ended(&mut table, &waiting, now);
                 if let Some(observed) = &waiting.observed {
                     answer = observed.end(request, answer);
                 }
@@ -458,19 +498,26 @@ impl Calls {
     }
 
     pub(crate) fn counts(&self) -> CallCounts {
-        let table = self.table.lock();
+        let (table, cache_hits) = (self.table.lock(), self.cache_hits());
         CallCounts {
             open: len_u64(table.waiting.len()),
             open_bytes: len_u64(table.bytes),
-            answered: table.answered,
+            answered: table.answered + cache_hits,
+            cache_hits,
             failed: table.failed,
         }
     }
 
-    /// The durations of the timed reads, and of the timed writes.
+    fn cache_hits(&self) -> u64 {
+        self.cache.as_ref().map_or(0, |cache| cache.hits())
+    }
+
+    /// The durations of the timed reads, and of the timed writes. A hit counts as taking no time.
     pub(crate) fn latencies(&self) -> (Histogram, Histogram) {
         let table = self.table.lock();
-        (table.reads, table.writes)
+        let mut reads = table.reads;
+        reads.counts[0] += self.cache_hits();
+        (reads, table.writes)
     }
 
     pub(crate) fn fenced_at(&self) -> Option<Instant> {
@@ -497,7 +544,7 @@ impl Calls {
         late.order_by_key(|(request, _)| *request);
         table.failed += len_u64(late.len());
         for (_, waiting) in &late {
-            table.on_ended(waiting, now);
+            self.on_ended(&mut table, waiting, now);
         }
         drop(table);
         if !late.is_empty() {
@@ -514,6 +561,7 @@ impl Calls {
 
     /// Ends all calls in flight, and rejects future calls with the error `later`.
     pub(crate) fn end(&self, later: Error) {
+        self.cache.iter().for_each(|cache| cache.detach_if(|_| true));
         let mut table = self.table.lock();
         table.ended.get_or_insert(later);
         (table.bytes, table.quick) = (0, 0);
@@ -527,15 +575,14 @@ impl Calls {
             }
         }
     }
-}
 
-impl Table {
-    /// Accounts for a call that was removed from `waiting`.
-    fn on_ended(&mut self, call: &Waiting, now: Instant) {
-        self.bytes -= call.bytes;
-        self.quick -= usize::from(call.quick);
+    /// Accounts for a call that was removed from the table.
+    fn on_ended(&self, table: &mut Table, call: &Waiting, now: Instant) {
+        table.bytes -= call.bytes;
+        table.quick -= usize::from(call.quick);
+        self.cache.iter().for_each(|cache| cache.end_write(&call.written));
         if let Some(began) = call.began {
-            let durations = if call.write { &mut self.writes } else { &mut self.reads };
+            let durations = if call.write { &mut table.writes } else { &mut table.reads };
             durations.record(now.since(began));
         }
     }

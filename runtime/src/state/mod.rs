@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `inbox` | core's input queue, and the core lock |
 //! | `calls` | calls in flight |
+//! | `read_cache` | the results of reads that need no message |
 //! | `observer` | on a simulated host: the timeline of the calls, and lost responses |
 //! | `events` | events, and the node state derived from them |
 //! | `obstacles` | why a node is not up yet |
@@ -35,6 +36,7 @@ pub(crate) mod leases;
 pub(crate) mod meters;
 pub(crate) mod observer;
 mod obstacles;
+pub(crate) mod read_cache;
 pub(crate) mod rejections;
 pub(crate) mod replaced;
 pub(crate) mod request_command;
@@ -67,6 +69,7 @@ use self::last_turn::LastTurn;
 use self::leases::holders::Holders;
 use self::meters::Meters;
 use self::observer::{IS_DISABLED, Observer};
+use self::read_cache::Cache;
 use self::rejections::Rejections;
 use self::shard_sizes::ShardSizes;
 use self::shutdown::Shutdown;
@@ -79,6 +82,7 @@ use crate::options::Options;
 use crate::security::Notices;
 use crate::sys::clock::Clock;
 use crate::sys::mailbox::Mailbox;
+use crate::sys::shared_table::TableWriter;
 use crate::sys::world::{self, lane::Lane};
 
 /// The state shared by the threads of one node. It is built once the node has bound its sockets and
@@ -101,6 +105,8 @@ pub(crate) struct Shared {
     pub(crate) host: Option<HostStatus>,
     /// The node's lane, on a simulated host.
     pub(crate) lane: Option<Arc<Lane>>,
+    /// The table of the read cache, on a real member.
+    pub(crate) table: Option<TableWriter>,
 
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) calls: Calls,
@@ -140,6 +146,7 @@ pub(crate) struct Setup {
     pub(crate) disk: Option<Disk>,
     pub(crate) host: Option<HostStatus>,
     pub(crate) lane: Option<Arc<Lane>>,
+    pub(crate) table: Option<TableWriter>,
 }
 
 /// The rate limits of repeated log output.
@@ -174,11 +181,16 @@ impl Base {
 impl Shared {
     pub(crate) fn new(base: Base, setup: Setup) -> Self {
         let Base { options, logger, clock, inbox, tasks, health, shutdown, start } = base;
-        let Setup { me, advertised, metrics_address, datagrams, disk, host, lane } = setup;
+        let Setup { me, advertised, metrics_address, datagrams, disk, host, lane, table } = setup;
         let observed = lane.clone().filter(|_| !IS_DISABLED.load(Ordering::Relaxed));
         let observer = observed.map(|lane| Observer::new(lane, clock.clone()));
+        // On a simulated host every read is a call, which takes time and appears on the timeline.
+        let cache = Cache::new(&options.limits, clock.clone()).filter(|_| lane.is_none());
+        if let (Some(cache), Some(table)) = (&cache, &table) {
+            cache.attach(table.reader(), None);
+        }
         Self {
-            calls: Calls::new(Arc::clone(&inbox), clock.clone(), &options.limits, observer),
+            calls: Calls::new(Arc::clone(&inbox), clock.clone(), &options.limits, observer, cache),
             holders: Holders::new(&options.name, start),
             events: Publisher::new(Arc::clone(&health)),
             last_turn: LastTurn::new(),
@@ -199,6 +211,7 @@ impl Shared {
             disk,
             host,
             lane,
+            table,
             inbox,
             health,
             shutdown,

@@ -165,6 +165,9 @@ fn run_tasks<S: Upkept>(
             if rest.as_slice().is_empty() || time::now() >= end? { None } else { rest.next() }
         });
         worker.run(first.into_iter().chain(timely), done);
+        if let Some(table) = &shared.table {
+            table.count_changes(worker.changed_keys());
+        }
         if let Some(upkeep) = upkeep {
             upkeep.after_run(worker, done, shared);
         }

@@ -14,6 +14,7 @@
 //! | `node_thread` | the marker of threads that belong to a node |
 //! | `panics` | containment of panics |
 //! | `platform` | everything that differs between operating systems |
+//! | `shared_table` | the memory that a member shares with its readers; the only `unsafe` code |
 //! | `fork` | the descriptors that a forked child must close |
 //! | `fd_limit` | the file descriptor limit, divided between clients, members and files |
 //! | `fd_retry` | retries of operations that fail for lack of file descriptors |
@@ -28,6 +29,7 @@ pub(crate) mod mailbox;
 pub(crate) mod node_thread;
 pub(crate) mod panics;
 pub(crate) mod platform;
+pub(crate) mod shared_table;
 pub(crate) mod stream;
 pub(crate) mod task;
 pub(crate) mod time;

@@ -26,6 +26,8 @@ class Limits(TypedDict, total=False):
     """Maximum calls in flight, and maximum leases and claims held. Default: 65,536."""
     calls_bytes: int
     """Maximum bytes of keys and values in calls in flight. Default: 64 MiB."""
+    cache_bytes: int
+    """Maximum bytes in the read cache; 0 turns it off. Default: 32 MiB."""
     requests: int
     """Maximum requests awaiting a response. Default: 65,536."""
     requests_bytes: int

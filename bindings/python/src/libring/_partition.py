@@ -14,6 +14,7 @@ from libring._backups import partition_job
 from libring._errors import Compacted, Interrupted, error_of
 from libring._native.backups import OnProgress, Path
 from libring._native.core import REFUSED, Answer, Calls, Feed, RawEvent
+from libring._native.lookup import cached_get, cached_get_many, cached_ttl
 from libring._native.subjects import describe
 from libring._native.values import (
     NO_OPTIONS,
@@ -178,6 +179,7 @@ class Partition:
     def __init__(self, node: Node, calls: Calls, name: str, max_bytes: int | None = None) -> None:
         self._node = node
         self._calls = calls
+        self._address: int = node.core.address
         self._name = to_text(name, "partition")
         self.name = name
         if max_bytes is not None:
@@ -187,6 +189,12 @@ class Partition:
 
     def __repr__(self) -> str:
         return f"<libring.Partition {self.name!r}>"
+
+    def _check_hit(self, timeout: Duration | None) -> None:
+        """A wrong call fails whether or not the read cache has its result."""
+        if timeout is not None:
+            to_nanos(timeout)
+        self._calls.check_caller()
 
     def _op(
         self, code: int, flags: int, key: Data, value: Data, timeout: Duration | None
@@ -229,6 +237,9 @@ class Partition:
 
     async def get(self, key: Data, *, timeout: Duration | None = None) -> Value | None:
         """The value of a key, with its revision; None if there is no such key."""
+        if (found := cached_get(self._address, self._name, key, Value)) is not NotImplemented:
+            self._check_hit(timeout)
+            return found
         status, revision, _, value, _ = await self._op(lib_get, 0, key, b"", timeout)
         if status:
             if status == not_found:
@@ -253,6 +264,10 @@ class Partition:
         """Reads up to 4,096 keys from one snapshot. Returns one `get` result per key, in order."""
         if isinstance(keys, (str, bytes, bytearray, memoryview)) or not isinstance(keys, Iterable):
             raise TypeError(f"keys: expected a list, not {type(keys).__name__}")
+        keys = tuple(keys)
+        if (found := cached_get_many(self._address, self._name, keys, Value)) is not NotImplemented:
+            self._check_hit(timeout)
+            return found
         op = self._new(lib.RING_OP_GET_MANY, 0, timeout)
         op.keys(list(keys))
         data, at = (await self._perform(op))[3], 0
@@ -265,6 +280,9 @@ class Partition:
 
     async def ttl(self, key: Data, *, timeout: Duration | None = None) -> Ttl | None:
         """The remaining lifetime of a key; None if there is no such key."""
+        if (nanos := cached_ttl(self._address, self._name, key)) is not NotImplemented:
+            self._check_hit(timeout)
+            return None if nanos is None else Ttl(from_nanos(nanos), False)
         status, left, is_ephemeral, text, _ = await self._op(lib.RING_OP_TTL, 0, key, b"", timeout)
         if status not in (0, not_found):
             raise error_of(status, text)

@@ -126,6 +126,28 @@ class Transaction:
         found = self._reads[place]
         return None if found is None else Decodable(found.value)
 
+    async def get_many(self, partition: str, keys: Iterable[Data]) -> list[Decodable | None]:
+        """As `get`, for up to 4,096 keys of a partition in one call, in the order of `keys`."""
+        self._must_be_open()
+        if isinstance(keys, (str, bytes, bytearray, memoryview)) or not isinstance(keys, Iterable):
+            raise TypeError(f"keys: expected a list, not {type(keys).__name__}")
+        name = to_text(partition, "partition")
+        places = [(name, to_bytes(key, "keys: a key")) for key in keys]
+        self._must_be_known(places)
+        own = {place: self._changes[place] for place in places if place in self._changes}
+        if unread := [place for place in places if place not in own and place not in self._reads]:
+            with self._read(partition) as stored:
+                values = await stored.get_many([key for _, key in unread], timeout=self._timeout)
+            for place, found in zip(unread, values, strict=True):
+                self._reads.setdefault(place, found)
+
+        def known(place: Place) -> Decodable | None:
+            if place in own:
+                return None if (value := own[place]) is None else Decodable(value)
+            return None if (found := self._reads[place]) is None else Decodable(found.value)
+
+        return [known(place) for place in places]
+
     async def scan(
         self,
         partition: str,

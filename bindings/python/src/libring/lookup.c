@@ -1,5 +1,6 @@
-/* The module `libring._lookup`, which shares its file with `libring._ring`. It has `mirror_get`,
- * the one function that uses Python's API instead of cffi.
+/* The module `libring._lookup`, which shares its file with `libring._ring`. It has the
+ * lookups in mirrors and in the read cache, which use Python's API instead of cffi. It is compiled
+ * together with native.c.
  *
  * cffi would convert each argument, and release the GIL. That costs more than the lookup, and
  * beside a busy thread each get would wait 5 ms for the GIL. Keeping the GIL is safe, because a
@@ -66,6 +67,96 @@ static PyObject *mirror_get(PyObject *module, PyObject *const *args, Py_ssize_t 
   return new_value(args[2], value, revision);
 }
 
+/* Looks in the read cache of the `py_node_t` at the address `args[0]`, in the partition `args[1]`.
+ * Sets no exception. After a hit, the event must be released. */
+static int hits(PyObject *const *args, uint16_t op, const ring_bytes_t *keys, size_t n_keys,
+                ring_event_t *event) {
+  py_node_t *n = PyLong_AsVoidPtr(args[0]);
+  Py_ssize_t len = 0;
+  const char *name = key_bytes(args[1], &len);
+  if (!n) PyErr_Clear();
+  /* A wait for the lock would keep the GIL from the other threads. */
+  if (!n || !name || n->forks != forks || pthread_rwlock_tryrdlock(&n->lock) != 0) return 0;
+  ring_bytes_t partition = {(const uint8_t *)name, (size_t)len};
+  int is_hit = n->node && ring_cached(n->node, op, partition, keys, n_keys, event) == RING_OK;
+  pthread_rwlock_unlock(&n->lock);
+  return is_hit;
+}
+
+static int read_key(PyObject *key, ring_bytes_t *out) {
+  Py_ssize_t len = 0;
+  out->ptr = (const uint8_t *)key_bytes(key, &len);
+  out->len = (size_t)len;
+  return out->ptr != NULL;
+}
+
+/* A value of `type`, or only its bytes if `type` is None. A revision of 0 gives None. */
+static PyObject *found_value(PyObject *type, ring_bytes_t data, uint64_t revision) {
+  if (revision == 0) return Py_NewRef(Py_None);
+  PyObject *value = PyBytes_FromStringAndSize((const char *)data.ptr, (Py_ssize_t)data.len);
+  return type == Py_None ? value : new_value(type, value, revision);
+}
+
+/* cached_get(address, partition, key, value_class) returns a value or None after a hit in the read
+ * cache. As the next two, it returns NotImplemented in every other case. */
+static PyObject *cached_get(PyObject *module, PyObject *const *args, Py_ssize_t count) {
+  (void)module;
+  if (count != 4) return PyErr_Format(PyExc_TypeError, "cached_get: expected 4 arguments");
+  ring_bytes_t key;
+  ring_event_t event;
+  if (!read_key(args[2], &key) || !hits(args, RING_OP_GET, &key, 1, &event))
+    return Py_NewRef(Py_NotImplemented);
+  PyObject *result = found_value(args[3], event.data, event.a);
+  ring_events_release(&event, 1);
+  return result;
+}
+
+/* cached_ttl(address, partition, key) returns the `a` of RING_OP_TTL, or None. */
+static PyObject *cached_ttl(PyObject *module, PyObject *const *args, Py_ssize_t count) {
+  (void)module;
+  if (count != 3) return PyErr_Format(PyExc_TypeError, "cached_ttl: expected 3 arguments");
+  ring_bytes_t key;
+  ring_event_t event;
+  if (!read_key(args[2], &key) || !hits(args, RING_OP_TTL, &key, 1, &event))
+    return Py_NewRef(Py_NotImplemented);
+  PyObject *result = event.status ? Py_NewRef(Py_None) : PyLong_FromUnsignedLongLong(event.a);
+  ring_events_release(&event, 1);
+  return result;
+}
+
+/* The list of the values in the DONE of RING_OP_GET_MANY. */
+static PyObject *found_values(PyObject *type, const ring_event_t *event) {
+  PyObject *values = PyList_New((Py_ssize_t)event->a);
+  const uint8_t *at = event->data.ptr;
+  for (Py_ssize_t i = 0; values && i < (Py_ssize_t)event->a; i++) {
+    uint64_t head[2]; /* the revision and the length */
+    memcpy(head, at, sizeof head);
+    ring_bytes_t data = {at + sizeof head, (size_t)head[1]};
+    at = data.ptr + data.len;
+    PyObject *value = found_value(type, data, head[0]);
+    if (!value || PyList_SetItem(values, i, value) != 0) Py_CLEAR(values);
+  }
+  return values;
+}
+
+/* cached_get_many(address, partition, keys, value_class) takes a tuple, and returns a list. */
+static PyObject *cached_get_many(PyObject *module, PyObject *const *args, Py_ssize_t count) {
+  (void)module;
+  if (count != 4 || !PyTuple_Check(args[2]))
+    return PyErr_Format(PyExc_TypeError, "cached_get_many: expected 4 arguments, and a tuple");
+  Py_ssize_t n_keys = PyTuple_Size(args[2]), n_read = 0;
+  ring_bytes_t *keys = PyMem_Calloc((size_t)n_keys + 1, sizeof *keys);
+  if (!keys) return PyErr_NoMemory();
+  while (n_read < n_keys && read_key(PyTuple_GetItem(args[2], n_read), keys + n_read)) n_read++;
+  ring_event_t event;
+  int is_hit = n_read == n_keys && hits(args, RING_OP_GET_MANY, keys, (size_t)n_keys, &event);
+  PyMem_Free(keys);
+  if (!is_hit) return Py_NewRef(Py_NotImplemented);
+  PyObject *result = found_values(args[3], &event);
+  ring_events_release(&event, 1);
+  return result;
+}
+
 static PyObject *is_subinterpreter(PyObject *module, PyObject *unused) {
   (void)module;
   (void)unused;
@@ -77,6 +168,9 @@ static PyObject *is_subinterpreter(PyObject *module, PyObject *unused) {
 PyMODINIT_FUNC PyInit__lookup(void) {
   static PyMethodDef functions[] = {
       {"mirror_get", (PyCFunction)(void (*)(void))mirror_get, METH_FASTCALL, NULL},
+      {"cached_get", (PyCFunction)(void (*)(void))cached_get, METH_FASTCALL, NULL},
+      {"cached_ttl", (PyCFunction)(void (*)(void))cached_ttl, METH_FASTCALL, NULL},
+      {"cached_get_many", (PyCFunction)(void (*)(void))cached_get_many, METH_FASTCALL, NULL},
       {"is_subinterpreter", is_subinterpreter, METH_NOARGS, NULL},
       {NULL, NULL, 0, NULL},
   };

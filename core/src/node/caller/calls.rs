@@ -35,7 +35,8 @@ impl Caller {
             + self.coordinator.len()
             + self.consumer.len()
             + self.replications.len()
-            + self.early.len();
+            + self.early.len()
+            + self.order.held_reads();
         if needs_room && open >= cx.config.limits.calls {
             let limit = crate::ids::len_u64(cx.config.limits.calls);
             return Err(Refused::Full { what: "the lease and open-call table", limit });
@@ -59,6 +60,14 @@ impl Caller {
         {
             return Err(Refused::Invalid { what: "a shard that the cluster does not have" });
         }
+        if let Some(call) = self.order.admit(request, call) {
+            self.start(cx, request, call);
+        }
+        Ok(())
+    }
+
+    /// Routes an accepted call, or holds it until that is possible.
+    pub(super) fn start(&mut self, cx: &mut Context<'_>, request: RequestId, call: Call) {
         if call.action.since() > cx.cluster.version() {
             self.wait_for_version(cx, request, call);
         } else if !cx.cluster.knows_shards() && needs_shards(&call.action) {
@@ -66,7 +75,6 @@ impl Caller {
         } else {
             self.route(cx, request, call);
         }
-        Ok(())
     }
 
     /// Routes an accepted call to its shard.

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `calls.rs` | checks the application's calls against limits, and finds their shards |
 //! | `early.rs` | calls that wait for a cluster version, or for the number of shards |
+//! | `order.rs` | reads that wait for this node's earlier writes of their keys |
 //! | `own.rs` | the internal calls, and their purposes |
 //! | `responses.rs` | passes the members' responses to the router |
 //! | `kv.rs` | writes with an expiry, counters, and reads of many keys |
@@ -26,6 +27,7 @@ mod early;
 mod finalize;
 mod job;
 mod kv;
+mod order;
 mod own;
 mod registry;
 mod removal;
@@ -42,6 +44,7 @@ use alloc::vec::Vec;
 
 use self::early::EarlyCalls;
 use self::finalize::Finalizations;
+use self::order::ProgramOrder;
 use self::own::{OwnCalls, Purpose};
 use self::removal::Removals;
 use self::replaced::Replacement;
@@ -80,6 +83,7 @@ pub(super) struct Caller {
     router: Router,
     own: OwnCalls,
     early: EarlyCalls,
+    order: ProgramOrder,
     leases: Leases,
     coordinator: Coordinator,
     resolver: Resolver,
@@ -109,6 +113,7 @@ impl Caller {
         Self {
             router,
             early: EarlyCalls::default(),
+            order: ProgramOrder::default(),
             leases: Leases::default(),
             coordinator: Coordinator::new(rng.fork(COORDINATOR_RNG)),
             resolver: Resolver::default(),
@@ -177,6 +182,7 @@ impl Caller {
     pub(super) fn drive_waiting(&mut self, cx: &mut Context<'_>, role: Role) {
         self.replications.drive(cx);
         self.early.fail(Failure::Deadline, |call| call.deadline <= cx.now, cx.out);
+        self.order.fail(cx.now, &Failure::Deadline, cx.out);
         self.finalizations.drive(cx, role);
     }
 
@@ -253,6 +259,7 @@ impl Caller {
         let all = [
             self.router.deadline(),
             self.early.deadline(),
+            self.order.deadline(),
             self.coordinator.deadline(),
             self.resolver.deadline(),
             self.consumer.deadline(),
@@ -274,6 +281,7 @@ impl Caller {
         let all = [
             self.router.expires(),
             self.early.deadline(),
+            self.order.deadline(),
             self.coordinator.deadline(),
             self.consumer.deadline(),
             self.leases.deadline(),
@@ -290,6 +298,7 @@ impl Caller {
         self.finalizations.close(cluster, peers, out);
         self.close_leases(out);
         self.early.fail(Failure::Closed { maybe: false }, |_| true, out);
+        self.order.fail(Instant::NEVER, &Failure::Closed { maybe: false }, out);
         self.close_transactions(out);
         self.close_topics(out);
     }
@@ -301,6 +310,7 @@ impl Caller {
 
     pub(super) fn count_outstanding(&self, all: &mut Outstanding) {
         all.add("internal calls", self.own.len());
+        all.add("ordered calls", self.order.open_writes() + self.order.held_reads());
         all.add("removals", self.removals.len());
         all.add("finalizations", self.finalizations.len());
         self.router.count_outstanding(all);

@@ -431,6 +431,11 @@ impl Replicas {
         self.touched.iter().filter_map(|id| Some((id, self.groups.get(&id)?)))
     }
 
+    /// The groups that have run a step in this turn.
+    pub(super) fn changed(&self) -> impl Iterator<Item = &Group> {
+        self.touched.iter().chain(self.dirty.iter()).filter_map(|id| self.groups.get(&id))
+    }
+
     /// Hands a group's committed entries to the store.
     pub(super) fn apply_committed(
         &mut self,

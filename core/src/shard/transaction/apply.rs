@@ -20,6 +20,7 @@ use super::records::{Decision, Part, RESERVED_BYTES};
 use crate::caps::Cap;
 use crate::encoding::encode;
 use crate::ids::{Revision, SessionId, len_u64};
+use crate::key_hash::KeyHash;
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::command::{Command, Outcome};
 use crate::shard::kv::command::Expiry;
@@ -250,6 +251,9 @@ impl Applier<'_> {
         for claim in &claims {
             if let Claim::Write(name) = claim {
                 self.expire_key(name);
+                // The transaction may be acknowledged before this shard learns of the decision.
+                let written = key::split_name(name).map(|(of, key)| KeyHash::of(of, key));
+                self.pending.changed.extend(written);
             }
         }
         // Store each sum as a put, so that `Resolve` computes nothing and cannot fail.

@@ -34,6 +34,7 @@ use crate::state::host_status::HostStatus;
 use crate::state::{Base, Setup, Shared};
 use crate::sys::clock::Clock;
 use crate::sys::mailbox::Mailbox;
+use crate::sys::shared_table::TableWriter;
 use crate::sys::task::boxed;
 use crate::topic::job::calendar::{Zones, zone_files_warning};
 
@@ -115,7 +116,9 @@ fn start_logged(base: Base, startup: Startup) -> Result<Started, OpenError> {
 
     let (datagrams, gossip) = datagrams.map(|bound| Gossip::new(bound, options, &node)).unzip();
     let (me, lane) = (node.view().me(), resources.lane.clone());
-    let setup = Setup { me, advertised, metrics_address, datagrams, disk, host, lane };
+    let has_table = !options.client && lane.is_none();
+    let table = has_table.then(|| new_table(conditions.is_some())).transpose()?;
+    let setup = Setup { me, advertised, metrics_address, datagrams, disk, host, lane, table };
     let shared = Arc::new(Shared::new(base, setup));
     endpoint.attach(&shared);
     configure_core(&mut node, &shared);
@@ -176,10 +179,21 @@ fn new_core(
     Ok(Node::new(config, restored, seed, base.clock.now())?)
 }
 
+/// Creates the table of the read cache.
+fn new_table(is_shared: bool) -> Result<TableWriter, OpenError> {
+    match is_shared.then(TableWriter::shared) {
+        Some(Ok(table)) => return Ok(table),
+        Some(Err(error)) => tracing::info!(%error, "this system offers no read cache"),
+        None => {}
+    }
+    TableWriter::private().map_err(OpenError::System)
+}
+
 fn configure_core(node: &mut Node, shared: &Shared) {
     // Make core deliver every request to the runtime. The runtime rejects those that have no
     // handler.
     node.serve_requests();
+    node.keep_program_order();
     node.set_calendar(Zones::of(shared).calendar());
     // Only a store on disk has a handle. A spool in any other store would fill the memory.
     if shared.store().is_some() {

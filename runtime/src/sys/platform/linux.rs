@@ -1,15 +1,16 @@
 //! The Linux implementation of the platform functions.
 
 use std::fs::{self, File};
-use std::io::{self, IoSlice};
+use std::io::{self, IoSlice, IoSliceMut};
+use std::mem::MaybeUninit;
 use std::net::SocketAddr;
-use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
 use rustix::net::sockopt::set_socket_reuseaddr;
 use rustix::net::{
-    AddressFamily, SendAncillaryBuffer, SendFlags, SocketFlags, SocketType, bind, sendmsg,
-    socket_with,
+    AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
+    SendAncillaryMessage, SendFlags, SocketFlags, SocketType, bind, recvmsg, sendmsg, socket_with,
 };
 use rustix::time::ClockId;
 
@@ -97,6 +98,34 @@ pub(crate) fn memory() -> Option<Memory> {
 pub(crate) fn send_slices(socket: impl AsFd, slices: &[IoSlice<'_>]) -> io::Result<usize> {
     let slices = &slices[..slices.len().min(SLICES_MAX)];
     Ok(sendmsg(socket, slices, &mut SendAncillaryBuffer::default(), SendFlags::NOSIGNAL)?)
+}
+
+/// Like [`send_slices`], and passes a file with the bytes.
+pub(crate) fn send_with_file(
+    socket: impl AsFd,
+    slices: &[IoSlice<'_>],
+    file: BorrowedFd<'_>,
+) -> io::Result<usize> {
+    let (mut space, files) = ([MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))], [file]);
+    let mut control = SendAncillaryBuffer::new(&mut space);
+    control.push(SendAncillaryMessage::ScmRights(&files));
+    let slices = &slices[..slices.len().min(SLICES_MAX)];
+    Ok(sendmsg(socket, slices, &mut control, SendFlags::NOSIGNAL)?)
+}
+
+/// Reads from a Unix socket, and returns the number of bytes, and a file that came with them.
+pub(crate) fn receive_with_file(
+    socket: impl AsFd,
+    buffer: &mut [u8],
+) -> io::Result<(usize, Option<OwnedFd>)> {
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    let mut control = RecvAncillaryBuffer::new(&mut space);
+    let slices = &mut [IoSliceMut::new(buffer)];
+    let received = recvmsg(socket, slices, &mut control, RecvFlags::CMSG_CLOEXEC)?;
+    let file = control.drain().find_map(|message| {
+        if let RecvAncillaryMessage::ScmRights(mut files) = message { files.next() } else { None }
+    });
+    Ok((received.bytes, file))
 }
 
 /// Limits the number of unsent bytes in a TCP socket's buffer.

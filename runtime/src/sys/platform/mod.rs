@@ -6,6 +6,7 @@
 //! Limits: with `portable`, the WAL goes through the page cache, urgent messages wait behind a full
 //! socket buffer, and the ports of a closed node stay taken while a forked child holds the node's
 //! sockets. The owner of a TCP connection is unknown, so every user of the machine is admitted.
+//! No file is passed over a socket, so the processes of a shared member have no read cache.
 
 mod link;
 #[cfg(target_os = "linux")]

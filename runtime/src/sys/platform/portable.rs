@@ -38,6 +38,21 @@ pub(crate) fn send_slices(socket: impl AsFd, slices: &[IoSlice<'_>]) -> io::Resu
     Ok(rustix::io::writev(socket, &slices[..slices.len().min(super::SLICES_MAX)])?)
 }
 
+pub(crate) fn send_with_file(
+    _: impl AsFd,
+    _: &[IoSlice<'_>],
+    _: std::os::fd::BorrowedFd<'_>,
+) -> io::Result<usize> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+pub(crate) fn receive_with_file(
+    socket: impl AsFd,
+    buffer: &mut [u8],
+) -> io::Result<(usize, Option<OwnedFd>)> {
+    Ok((rustix::io::read(socket, buffer)?, None))
+}
+
 pub(crate) fn limit_unsent(_: &impl AsFd, _: u32) -> io::Result<()> {
     Ok(())
 }

@@ -68,6 +68,7 @@ class Calls(Protocol):
 
     node: Any
 
+    def check_caller(self) -> None: ...
     def begin(self, split: int = 0) -> tuple[int, Any, Any]: ...
     async def end(self, tag: int, pending: Any, id: int) -> Answer: ...
     def refused(self, tag: int, id: int, op: Op | None = None) -> RingError: ...
@@ -184,6 +185,7 @@ class Core:
         self._loop = loop
         self._forks: int = forks[0]
         self.node = ffi.new("py_node_t *")
+        self.address = int(ffi.cast("uintptr_t", self.node))
         lib.py_node_init(self.node)
         self.queue = open_queue()
         self.fd = lib.ring_cq_fd(self.queue)
@@ -233,6 +235,11 @@ class Core:
             if lib.py_node_withdraw(self.node, queue, tag) == lib.RING_OK:
                 answer = await withdrawn
         return answer
+
+    def check_caller(self) -> None:
+        """Raises on another event loop, as an operation does."""
+        if get_running_loop() is not self._loop:
+            raise self.misplaced()
 
     def begin(self, split: int = 0) -> tuple[int, Any, Any]:
         """Returns the tag, the queue and the future for a new operation."""

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import pickle
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import cached_property
 from typing import Any, Final, TypeVar
 
 from asgiref.sync import sync_to_async
-from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
+from django.core.cache.backends.base import DEFAULT_TIMEOUT, MEMCACHE_MAX_KEY_LENGTH, BaseCache
 from django.core.cache.backends.redis import RedisSerializer
 from django.core.exceptions import ImproperlyConfigured
 from django.utils.module_loading import import_string
@@ -16,7 +17,9 @@ from django.views.decorators.debug import sensitive_variables
 
 import libring.sync
 from libring._adapters import attempts, opened, select_node, to_amount, to_expiry, to_seconds
+from libring._native.lookup import cached_get
 from libring._native.reports import logger
+from libring._native.simulated import processes
 from libring._native.values import to_count, to_flag
 from libring.django._outages import TIMEOUTS, outages
 from libring.django._session_keys import LOCATION, SessionKeys
@@ -50,6 +53,8 @@ class RingCache(BaseCache):
         if isinstance(serializer, str):
             serializer = import_string(serializer)
         self._serializer = serializer() if callable(serializer) else serializer
+        self._is_pickled = type(self._serializer) is RedisSerializer
+        self._last_read: libring.Partition | None = None
 
     @property
     @sensitive_variables()  # keeps the secret out of Django's error reports
@@ -60,8 +65,25 @@ class RingCache(BaseCache):
     def get(self, key: Any, default: Any = None, version: int | None = None) -> Any:
         """Returns the key's value, or `default` if there is no such key."""
         name = self.make_and_validate_key(key, version)
-        found = self._call([key], lambda: self._partition.get(name))
+        # A new handle would take longer than a hit in the read cache. The last one misses if its
+        # node has closed or belongs to a parent process, but must not serve a simulated process.
+        if (last := self._last_read) is not None and not processes:
+            data = cached_get(last._address, last._name, name, None)
+            if data is not NotImplemented:
+                return default if data is None else self._decode(data)
+
+        def read() -> libring.Value | None:
+            partition = self._partition
+            self._last_read = None if processes else partition._inner
+            return partition.get(name)
+
+        found = self._call([key], read)
         return default if found is None else self._decode(found.value)
+
+    def validate_key(self, key: Any) -> None:
+        """Warns of a key that Memcached would refuse. Django's own check is slow."""
+        if len(key) > MEMCACHE_MAX_KEY_LENGTH or " " in key or not key.isprintable():
+            super().validate_key(key)
 
     def has_key(self, key: Any, version: int | None = None) -> bool:
         """Returns whether the key exists, without transferring its value."""
@@ -261,6 +283,8 @@ class RingCache(BaseCache):
         return str(data).encode() if isinstance(data, (int, str)) else bytes(data)
 
     def _decode(self, data: bytes) -> Any:
+        if self._is_pickled and data.startswith(pickle.PROTO):  # it would first try `int`, slowly
+            return pickle.loads(data)
         return self._serializer.loads(data)
 
     def _seconds(self, timeout: Any) -> float | None:

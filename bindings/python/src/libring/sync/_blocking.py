@@ -83,6 +83,9 @@ class Blocking:
             # The queues hold descriptors, and a global variable may keep the node after the run.
             process.cleanup.callback(self._spare.clear)
 
+    def check_caller(self) -> None:
+        """Any thread may call."""
+
     def begin(self, split: int = 0) -> tuple[int, Any, Turn]:
         try:
             turn = self._spare.pop()
@@ -123,6 +126,9 @@ class Relayed:
     def __init__(self, core: Core) -> None:
         self.node = core.node
         self._core = core
+
+    def check_caller(self) -> None:
+        """Any thread may call."""
 
     def begin(self, split: int = 0) -> tuple[int, Any, Pending]:
         tag = next(self._core.tags) + split

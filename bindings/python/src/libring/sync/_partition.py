@@ -9,8 +9,9 @@ import libring
 from libring._backups import partition_job
 from libring._mirror import MirrorReads
 from libring._native.backups import OnProgress, Path
+from libring._native.lookup import cached_get
 from libring._native.values import Data, Duration
-from libring._partition import Change, Item
+from libring._partition import Change, Item, Value
 from libring._ring import lib
 from libring.sync._blocking import now, step, waiting, wrapping
 
@@ -112,7 +113,15 @@ class Partition:
     def __repr__(self) -> str:
         return f"<libring.sync.Partition {self.name!r}>"
 
-    get = waiting(libring.Partition.get)
+    def get(self, key: Data, *, timeout: Duration | None = None) -> Value | None:
+        """The value of a key, with its revision; None if there is no such key."""
+        inner = self._inner
+        if timeout is None:  # a coroutine would take longer than a hit in the read cache
+            found = cached_get(inner._address, inner._name, key, Value)
+            if found is not NotImplemented:
+                return found
+        return now(inner.get(key, timeout=timeout))
+
     get_local = waiting(libring.Partition.get_local)
     get_many = waiting(libring.Partition.get_many)
     ttl = waiting(libring.Partition.ttl)

@@ -35,6 +35,10 @@ class Transaction:
         """The value of a key; None if there is no such key."""
         return now(self._inner.get(partition, key))
 
+    def get_many(self, partition: str, keys: Iterable[Data]) -> list[libring.Decodable | None]:
+        """As `get`, for up to 4,096 keys of a partition in one call, in the order of `keys`."""
+        return now(self._inner.get_many(partition, keys))
+
     def scan(
         self,
         partition: str,
