@@ -90,6 +90,8 @@ pub(crate) enum RngStream {
     MajorityDamage = 962,
     CachesPlan = 1250,
     CacheUsers = 1251,
+    ReadCachePlan = 1260,
+    Pollers = 1261,
     Weights = 13886,
 }
 

@@ -29,6 +29,7 @@ suites! {
     leases: Leases,
     mixed: Mixed,
     production: Production,
+    read_cache: ReadCache,
     replicas: Replicas,
     rollbacks: Rollbacks,
     shrinkage: Shrinkage,

@@ -137,6 +137,9 @@ struct SuiteFlags {
     /// Run plans with evictable keys, and with TTLs that must count stops and takeovers
     #[arg(long, group = "suite")]
     caches: bool,
+    /// Run plans with read caches, in which a cluster grows from one member and shrinks again
+    #[arg(long, group = "suite", conflicts_with = "small_limits")]
+    read_cache: bool,
 }
 
 impl SuiteFlags {
@@ -160,6 +163,7 @@ impl SuiteFlags {
             (self.shrinkage, Suite::Shrinkage),
             (self.first_member, Suite::FirstMember),
             (self.caches, Suite::Caches),
+            (self.read_cache, Suite::ReadCache),
         ];
         flags.into_iter().find_map(|(is_set, suite)| is_set.then_some(suite)).unwrap_or(Suite::Any)
     }

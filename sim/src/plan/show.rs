@@ -95,6 +95,9 @@ impl Plan {
         if w.cache_users > 0 {
             writeln!(f, "  {} write evictable keys", w.cache_users)?;
         }
+        if self.pace.caches_reads {
+            writeln!(f, "  reads go through read caches")?;
+        }
         if w.job_users > 0 {
             writeln!(f, "  {} use job queues, with the load {:?}", w.job_users, w.job_load)?;
         }

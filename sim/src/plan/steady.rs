@@ -292,6 +292,7 @@ fn pace(rng: &mut Rng) -> Pace {
         requests: *pick(&mut rng.fork(substream::REQUEST_PACE), &[0, 30 * MS, 300 * MS]),
         compactions: *pick(&mut rng.fork(substream::COMPACTION_PACE), &[0, 0, 300 * MS, 3000 * MS]),
         polls_readiness: false,
+        caches_reads: false,
         spools: true,
     }
 }

@@ -43,11 +43,13 @@ pub enum Suite {
     FirstMember,
     /// [`Plan::caches`].
     Caches,
+    /// [`Plan::read_cache`].
+    ReadCache,
 }
 
 impl Suite {
     /// The `swarm` flag of each suite.
-    pub(super) const FLAGS: [(Self, &str); 18] = [
+    pub(super) const FLAGS: [(Self, &str); 19] = [
         (Self::Any, ""),
         (Self::Churn, " --churn"),
         (Self::Replicas, " --replicas"),
@@ -66,6 +68,7 @@ impl Suite {
         (Self::Shrinkage, " --shrinkage"),
         (Self::FirstMember, " --first-member"),
         (Self::Caches, " --caches"),
+        (Self::ReadCache, " --read-cache"),
     ];
 
     /// Every suite.
@@ -108,6 +111,7 @@ impl Suite {
             Self::Deployments => return Plan::deployment(seed),
             Self::Shrinkage => return Plan::shrinkage(seed),
             Self::FirstMember => return Plan::first_member(seed),
+            Self::ReadCache => return Plan::read_cache(seed),
         };
         let plan = plan.with_drops();
         let has_queues = options.queues || (seed % 2 == 1 && !options.small_limits);

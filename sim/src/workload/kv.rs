@@ -333,6 +333,9 @@ impl Client {
 
     async fn ask(&self, machine: usize, partition: String, action: Action) -> Ended {
         let ask = Ask { timeout: self.timeout, partition, action };
+        if self.sim.pace.caches_reads {
+            return self.sim.call_cached(machine, ask, true).await;
+        }
         self.sim.machines[machine].inbox.call_unrecorded(ask).await
     }
 

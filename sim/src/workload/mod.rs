@@ -9,6 +9,7 @@
 //! | `watch` | watches of key ranges |
 //! | `reader` | drivers of core's readers: scans, watches, mirrors, records and leaders |
 //! | `ttl` | keys with a TTL, and ephemeral keys |
+//! | `poller` | repeated reads through read caches |
 //! | `semaphore` | holders of semaphores, locks and leaderships |
 //! | `named_holder` | named holders that repeat calls, use old tokens and take long leases |
 //! | `shared_holder` | callers that share one holder name and its tokens, in overlapping calls |
@@ -28,6 +29,7 @@ pub(crate) mod jobs;
 pub(crate) mod keys;
 pub mod kv;
 pub(crate) mod named_holder;
+pub(crate) mod poller;
 pub(crate) mod reader;
 pub(crate) mod semaphore;
 pub(crate) mod shared_holder;

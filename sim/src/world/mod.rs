@@ -9,6 +9,7 @@
 //! | [`wal`] | group commit of the WAL on the simulated disk |
 //! | `host` | the implementation of core's `World` |
 //! | `reads`, `requests` | checks of store reads; requests between nodes |
+//! | `read_cache` | the table and the reader of a machine's read cache |
 //! | [`message_kind`] | the kinds of message that a fault can drop |
 //! | `limits` | the lowered limits of a run |
 //! | `leaks` | the unfinished work of each node at the end of a run |
@@ -31,6 +32,7 @@ pub mod message_kind;
 pub mod net;
 pub mod process;
 pub(crate) mod progress;
+pub(crate) mod read_cache;
 pub(crate) mod reads;
 pub mod release;
 pub(crate) mod requests;
@@ -107,6 +109,9 @@ pub struct Pace {
     /// Whether leaders keep spools, as members on disk do.
     #[serde(default)]
     pub spools: bool,
+    /// Whether nodes keep the program order, and key-value clients use read caches.
+    #[serde(default)]
+    pub caches_reads: bool,
 }
 
 impl Pace {

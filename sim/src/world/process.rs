@@ -224,6 +224,10 @@ impl Process {
         node.set_caps(&sim.caps());
         node.place_with(crate::oracle::model::ring::placement_of);
         node.limit_format(format);
+        if sim.pace.caches_reads {
+            node.keep_program_order();
+            machine.cache.on_process_started();
+        }
         if sim.pace.spools {
             node.enable_spools();
         }
@@ -363,6 +367,7 @@ impl Process {
         self.record_plan();
         self.record_shortage();
         self.node.check();
+        self.machine().cache.set_generation(self.node.view().cache_generation());
         carry_out(&mut self.outbox, &mut self.world);
         self.record_repairs();
         self.excise();
@@ -670,6 +675,12 @@ impl Process {
             Due::StoreRun(tasks) => self.run_store(tasks),
             Due::StoreDone(done) => {
                 self.world.store_busy = false;
+                // As late as is allowed: readers look between the store's run and this moment.
+                if let Some(worker) =
+                    self.worker.as_ref().filter(|_| self.world.sim.pace.caches_reads)
+                {
+                    self.machine().cache.count_changes(worker.changed_keys());
+                }
                 self.scratch.inputs.extend(done.into_iter().map(Input::Store));
             }
             Due::Delivery(delivery) => self.on_delivery(delivery),

@@ -16,6 +16,7 @@ mod leases;
 mod limits;
 mod mixed;
 mod reach;
+mod read_cache;
 mod restarts;
 mod sharing;
 mod topics;

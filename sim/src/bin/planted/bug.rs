@@ -212,7 +212,7 @@ fn file_name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-const SUITES: [(&str, Suite); 23] = [
+const SUITES: [(&str, Suite); 24] = [
     ("steady", Suite::Swarm("--steady")),
     ("churn", Suite::Swarm("--churn")),
     ("replicas", Suite::Swarm("--replicas")),
@@ -230,6 +230,7 @@ const SUITES: [(&str, Suite); 23] = [
     ("shrinkage", Suite::Swarm("--shrinkage")),
     ("first-member", Suite::Swarm("--first-member")),
     ("caches", Suite::Swarm("--caches")),
+    ("read-cache", Suite::Swarm("--read-cache")),
     ("limits", Suite::Swarm("--mixed --small-limits")),
     ("queues", Suite::Swarm("--production --queues --calm")),
     ("gossip", Suite::Gossip),

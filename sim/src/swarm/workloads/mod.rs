@@ -14,6 +14,7 @@
 //! | `availability` | callers that must succeed beside a sick minority |
 //! | `transaction`, `topic`, `jobs`, `backup`, `cache` | the clients of these features |
 //! | `readers` | drivers of core's readers |
+//! | `pollers` | clients that read through read caches |
 //! | `wait` | the waits that workloads share |
 
 use std::pin::Pin;
@@ -37,6 +38,7 @@ mod jobs;
 mod key_count;
 mod kv;
 mod limits;
+mod pollers;
 mod readers;
 mod semaphore;
 mod stale_read;
@@ -66,6 +68,7 @@ const WORKLOADS: &[(Round, Start)] = &[
     (Round::Second, start::<backup::Operators>),
     (Round::Second, start::<readers::ReaderDrivers>),
     (Round::Second, start::<cache::CacheUsers>),
+    (Round::Second, start::<pollers::Pollers>),
 ];
 
 /// The clients of one feature. A run calls the methods in the order of their declaration, each for
