@@ -18,6 +18,7 @@
 //! | [`answers`] | code shared by the conformance suite |
 //! | [`callers`] | clients whose requests must be answered |
 //! | [`followers`] | watching clients, which must see every acknowledged write |
+//! | [`fresh_reads`] | readers whose caches must never be stale |
 //! | [`handled`] | the record that request handlers keep |
 //! | [`one`] | a cluster of one with a tiny log, and a fixed workload |
 //! | [`journal`] | the history of the clients' operations |
@@ -32,6 +33,7 @@ pub mod callers;
 pub mod churn;
 pub mod disks;
 pub mod followers;
+pub mod fresh_reads;
 pub mod handled;
 mod inherited;
 pub mod journal;

@@ -37,6 +37,15 @@ fn sixty_four_processes_open_a_new_directory_and_get_one_cluster() {
 }
 
 #[test]
+fn no_cached_read_is_stale_through_kills_and_pauses() {
+    let test = "no_cached_read_is_stale_through_kills_and_pauses";
+    if Fixture::new(test).is_none() || cfg!(not(target_os = "linux")) {
+        return skip(test, "it needs Linux and a C compiler");
+    }
+    assert!(tests::fresh_reads::check(&[tests::library::libraries()], 0) > 0, "no read has hit");
+}
+
+#[test]
 fn three_languages_share_a_directory_with_a_long_path() {
     let test = "three_languages_share_a_directory_with_a_long_path";
     let (Some(fixture), true, Some(python)) = (Fixture::new(test), has_node(test), python(test))

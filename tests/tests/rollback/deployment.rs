@@ -208,7 +208,7 @@ impl Release {
     }
 
     /// The folder with `ring` and `libring.so`.
-    fn folder(self) -> PathBuf {
+    pub(crate) fn folder(self) -> PathBuf {
         if self == Self::Current {
             return libraries();
         }

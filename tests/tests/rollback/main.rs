@@ -62,6 +62,13 @@ fn a_shared_member_without_an_address_upgrades_rolls_back_and_finalizes() {
     finalize(&mut cluster, &mut load);
 }
 
+/// A host of the previous release has no table, so the table of an earlier host must be dead.
+#[test]
+fn no_cached_read_is_stale_while_the_previous_release_takes_turns_as_the_host() {
+    let hosts = [V0_7, Current, Current].map(Release::folder);
+    assert!(tests::fresh_reads::check(&hosts, 1_000_000) > 0, "no read has hit");
+}
+
 /// The process cannot become the host, and must not keep another from that.
 #[test]
 fn a_previous_process_of_a_finalized_shared_member_remains_a_client() {
