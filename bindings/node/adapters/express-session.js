@@ -31,6 +31,8 @@ class RingStore extends Store {
   #disableTTL;
   #disableTouch;
   #serializer;
+  /** The partitions that were used. @type {import('../index.js').Partition[]} */
+  #handles = [];
   /** The cookie as each session was last read or written. @type {WeakMap<object, Settings>} */
   #known = new WeakMap();
 
@@ -177,7 +179,8 @@ class RingStore extends Store {
   /** @param {string} id */
   async #partitionOf(id) {
     const node = await this.#source.node();
-    return node.partition(this.#prefix + SUFFIXES[node.slot(encodeText(id)) % SUFFIXES.length]);
+    const place = node.slot(encodeText(id)) % SUFFIXES.length;
+    return (this.#handles[place] ??= node.partition(this.#prefix + SUFFIXES[place]));
   }
 
   async #partitions() {

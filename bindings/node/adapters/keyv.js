@@ -27,6 +27,11 @@ class RingStore extends EventEmitter {
   #source;
   #prefix;
   #maxBytes;
+  /**
+   * A new handle would take as long as a hit in the read cache.
+   * @type {import('../index.js').Partition | undefined}
+   */
+  #lastPartition;
   /** @type {string | undefined} */
   #namespace;
   /** The number of instances of Keyv 6 that have taken this store. */
@@ -151,8 +156,11 @@ class RingStore extends EventEmitter {
   }
 
   async #partition() {
-    const name = check.name('prefix and namespace', this.#prefix + (this.namespace ?? ''));
-    return (await this.#source.node()).partition(name, { maxBytes: this.#maxBytes });
+    const [name, last] = [this.#prefix + (this.namespace ?? ''), this.#lastPartition];
+    if (name !== last?.name) check.name('prefix and namespace', name);
+    const node = await this.#source.node();
+    if (name === last?.name) return last;
+    return (this.#lastPartition = node.partition(name, { maxBytes: this.#maxBytes }));
   }
 }
 

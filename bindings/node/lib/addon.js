@@ -62,8 +62,10 @@ const { PLATFORM } = require('./platform.js');
  * @property {(queue: Handle, ...args: unknown[]) =>
  *   number | [status: number, text: string, isNamed?: number]} submit
  * @property {(queue: Handle, key: string | Uint8Array | undefined, bodies: Buffer[]) => number} ask
- * @property {(queue: Handle, partition: string, keys: string | Uint8Array | (string | Uint8Array)[],
- *   bodies: Buffer[]) => boolean} cached
+ * @property {(queue: Handle, partition: string, key: string | Uint8Array, bodies: Buffer[]) =>
+ *   boolean} cached
+ * @property {(queue: Handle, partition: string, keys: (string | Uint8Array)[]) =>
+ *   Buffer | undefined} cachedMany
  * @property {(queue: Handle, id: bigint) => number} cancel
  * @property {(queue: Handle, holder: string) => number} leaseLeft
  * @property {(queue: Handle, run: bigint, json: string, isResult: boolean) => Outcome} report

@@ -398,25 +398,35 @@ class Calls {
   }
 
   /**
-   * Performs a read of one key, or of a list of keys. The result of a hit in the read cache is
-   * returned at once, and any other in a promise.
+   * Performs a read of one key. The result of a hit in the read cache is returned at once, and any
+   * other in a promise.
    * @param {Operation} operation
    * @param {CallOptions | undefined} options
    * @param {string} partition
-   * @param {string | Uint8Array | (string | Uint8Array)[]} keys
+   * @param {string | Uint8Array} key
    */
-  read(operation, options, partition, keys) {
+  read(operation, options, partition, key) {
     if (options === undefined || mayStart(operation, options)) {
       const record = new Record();
       words[0] = operation.op;
-      if (addon.cached(this.queue, partition, keys, record.bodies)) {
+      if (addon.cached(this.queue, partition, key, record.bodies)) {
         record.at = ASKED;
         return operation.read(record);
       }
     }
-    return Array.isArray(keys)
-      ? this.run(operation, options, partition, undefined, undefined, { keys })
-      : this.run(operation, options, partition, keys);
+    return this.run(operation, options, partition, key);
+  }
+
+  /**
+   * Returns the data of a get of many keys, if the read cache has it.
+   * @param {Operation} operation
+   * @param {CallOptions | undefined} options
+   * @param {string} partition
+   * @param {(string | Uint8Array)[]} keys
+   */
+  cachedMany(operation, options, partition, keys) {
+    const mayHit = options === undefined || mayStart(operation, options);
+    return mayHit ? addon.cachedMany(this.queue, partition, keys) : undefined;
   }
 
   /**

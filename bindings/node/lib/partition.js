@@ -53,7 +53,7 @@ const GET_LOCAL = {
   read: (record) => Object.assign(GET.read(record) ?? {}, { staleness: timeOf(record.bId) }),
 };
 /** @type {Operation} */
-const GET_MANY = { op: RING_OP_GET_MANY, flags: 0, read: valuesOf };
+const GET_MANY = { op: RING_OP_GET_MANY, flags: 0, read: (record) => valuesOf(record.bytes()) };
 /** @type {Operation} */
 const TTL = {
   op: RING_OP_TTL,
@@ -158,7 +158,9 @@ class Partition {
     check.callOptions(options);
     if (!Array.isArray(keys)) throw check.wrong('keys', 'an array', keys);
     const checked = Array.from(keys, (key, place) => check.bytes(`keys[${place}]`, key));
-    return this.#calls.read(GET_MANY, options, this.name, checked);
+    const hit = this.#calls.cachedMany(GET_MANY, options, this.name, checked);
+    if (hit) return valuesOf(hit);
+    return this.#calls.run(GET_MANY, options, this.name, undefined, undefined, { keys: checked });
   }
 
   /**
@@ -377,9 +379,9 @@ class Partition {
   }
 }
 
-/** Reads the result of `getMany`, as ring_value_next() of ring.h does. @param {Record} record */
-function valuesOf(record) {
-  const [data, values] = [record.bytes(), /** @type {unknown[]} */ ([])];
+/** Reads the result of `getMany`, as ring_value_next() of ring.h does. @param {Buffer} data */
+function valuesOf(data) {
+  const values = [];
   for (let at = 0; at < data.length;) {
     const [revision, begin] = [readWord(data, at), at + 2 * WORD];
     at = begin + readWord(data, at + WORD);

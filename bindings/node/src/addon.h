@@ -147,6 +147,7 @@ napi_value queue_drain(napi_env env, napi_callback_info info);
 napi_value op_submit(napi_env env, napi_callback_info info);
 napi_value op_ask(napi_env env, napi_callback_info info);
 napi_value op_cached(napi_env env, napi_callback_info info);
+napi_value op_cached_many(napi_env env, napi_callback_info info);
 napi_value op_cancel(napi_env env, napi_callback_info info);
 napi_value node_health(napi_env env, napi_callback_info info);
 napi_value node_is_host(napi_env env, napi_callback_info info);

@@ -258,12 +258,12 @@ napi_value op_ask(napi_env env, napi_callback_info info) {
   return make_number(env, status);
 }
 
-/* (queue, partition, key or keys, bodies) => whether the read cache has answered the read whose code
- * is in the slate. If so, its completion event is packed as by `ask`. */
+/* (queue, partition, key, bodies) => whether the read cache has answered the read whose code is in
+ * the slate. If so, its completion event is packed as by `ask`. */
 napi_value op_cached(napi_env env, napi_callback_info info) {
-  size_t argc = 4, n_keys = 1;
+  size_t argc = 4;
   napi_value args[4], is_hit;
-  ring_bytes_t partition, key, *keys = &key;
+  ring_bytes_t partition, key;
   ring_event_t event;
   uint32_t n_bodies = 0;
   napi_get_cb_info(env, info, &argc, args, NULL, NULL);
@@ -271,11 +271,9 @@ napi_value op_cached(napi_env env, napi_callback_info info) {
   ring_status_t status = RING_AGAIN;
   if (queue && queue->node->handle) {
     host_t *host = queue->node->host;
-    uint16_t op = (uint16_t)host->slate->op;
     if (read_bytes(env, &host->scratch, args[1], &partition) &&
-        (op == RING_OP_GET_MANY ? read_list(env, &host->scratch, args[2], &keys, &n_keys)
-                                : read_bytes(env, &host->scratch, args[2], &key)))
-      status = ring_cached(queue->node->handle, op, partition, keys, n_keys, &event);
+        read_bytes(env, &host->scratch, args[2], &key))
+      status = ring_cached(queue->node->handle, (uint16_t)host->slate->op, partition, &key, 1, &event);
     arena_clear(&host->scratch);
     if (status == RING_OK) {
       pack(env, &event, host->records + RECORDS_SIZE, args[3], &n_bodies);
@@ -284,6 +282,44 @@ napi_value op_cached(napi_env env, napi_callback_info info) {
   }
   napi_get_boolean(env, status == RING_OK, &is_hit);
   return is_hit;
+}
+
+/* The results of gets in one buffer, as the data of RING_OP_GET_MANY. NULL if out of memory. */
+static napi_value join_values(napi_env env, const ring_event_t *events, size_t count) {
+  napi_value buffer;
+  void *bytes;
+  size_t size = 0;
+  for (size_t i = 0; i < count; i++) size += 2 * sizeof(uint64_t) + events[i].data.len;
+  if (napi_create_buffer(env, size, &bytes, &buffer) != napi_ok) return NULL;
+  unsigned char *to = bytes;
+  for (size_t i = 0; i < count; i++) {
+    uint64_t head[] = {events[i].a, events[i].data.len};
+    memcpy(to, head, sizeof head);
+    if (head[1] != 0) memcpy(to + sizeof head, events[i].data.ptr, head[1]);
+    to += sizeof head + head[1];
+  }
+  return buffer;
+}
+
+/* (queue, partition, keys) => the data of RING_OP_GET_MANY if the read cache has it, or undefined */
+napi_value op_cached_many(napi_env env, napi_callback_info info) {
+  size_t argc = 3, n_keys;
+  napi_value args[3], values = NULL;
+  ring_bytes_t partition, *keys;
+  ring_event_t *events;
+  napi_get_cb_info(env, info, &argc, args, NULL, NULL);
+  queue_t *queue = to_queue(env, args[0]);
+  if (!queue || !queue->node->handle) return NULL;
+  arena_t *scratch = &queue->node->host->scratch;
+  if (read_bytes(env, scratch, args[1], &partition) &&
+      read_list(env, scratch, args[2], &keys, &n_keys) &&
+      (events = arena_take(scratch, (n_keys + 1) * sizeof *events)) &&
+      ring_cached(queue->node->handle, RING_OP_GET_MANY, partition, keys, n_keys, events) == RING_OK) {
+    values = join_values(env, events, n_keys);
+    ring_events_release(events, n_keys);
+  }
+  arena_clear(scratch);
+  return values;
 }
 
 /* Reads the arguments (queue, id) of the functions below. Returns the queue's node, or NULL. */

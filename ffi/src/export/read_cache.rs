@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use ring_core::call::KeyRead;
+use ring_core::call::{KeyRead, Reply};
 use ring_core::shard::kv::query::MANY_KEYS_MAX;
 
 use super::cq::lend;
@@ -14,12 +14,15 @@ use crate::header::keys::{RING_OP_GET_MANY, RING_OP_TTL};
 use crate::header::status::{RING_AGAIN, RING_OK, ring_status_t};
 use crate::header::types::{RING_OP_GET, ring_bytes_t, ring_event_t};
 use crate::node::Handle;
+use crate::node::event::done;
 use crate::sys::raw;
 
 /// Answers a linearizable RING_OP_GET or RING_OP_TTL of one key, or a RING_OP_GET_MANY, if the
-/// node's read cache can. *out then receives its RING_EV_DONE, whose status may be RING_NOT_FOUND.
-/// Operations use the cache too; this call saves an event loop the way through its queue.
-/// Ownership: after RING_OK, pass *out to ring_events_release(). Otherwise it is unchanged.
+/// node's read cache can. `out` then receives a RING_EV_DONE for each key, as from RING_OP_GET or
+/// RING_OP_TTL, whose status may be RING_NOT_FOUND. Operations use the cache too; this call saves
+/// an event loop the way through its queue, and copies no value.
+/// Ownership: `out` has room for `n_keys` events. After RING_OK, pass them to
+/// ring_events_release(). Otherwise they are unchanged.
 /// Threads: any number at once, but not in callbacks; never waits for I/O.
 /// Returns: RING_OK; RING_AGAIN (submit the operation); RING_CLOSED, RING_INVALID, RING_FORKED,
 /// RING_MISUSE.
@@ -50,10 +53,18 @@ pub unsafe extern "C" fn ring_cached(
             }
             _ => return Err(Fault::invalid("op, n_keys: not a read of single keys")),
         };
-        let Some(mut event) = found else { return Ok(()) };
-        is_hit = true;
-        // SAFETY: `out` is not NULL, and the caller guarantees that it is writable.
-        unsafe { raw::write(out, lend(&mut event), "out") }
+        let write = |(place, reply)| {
+            // SAFETY: `out` is not NULL, and has room for an event for each key.
+            unsafe { raw::write(out.add(place), lend(&mut done(0, 0, Ok(reply))), "out") }
+        };
+        is_hit = found.is_some();
+        match found {
+            Some(Reply::Values(all)) => {
+                all.into_iter().map(Reply::Value).enumerate().try_for_each(write)
+            }
+            Some(reply) => write((0, reply)),
+            None => Ok(()),
+        }
     };
     // SAFETY: the caller passes a valid handle or NULL.
     let status = unsafe { on_node(n, std::ptr::null_mut(), look) };

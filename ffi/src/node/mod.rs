@@ -187,12 +187,12 @@ impl Handle {
         begun.map_err(|fault| fault.of(&operation))
     }
 
-    /// The DONE of a read, if the read cache has it. An operation reports why the node has ended.
-    pub(crate) fn cached(&self, partition: &[u8], read: &KeyRead<'_, &[u8]>) -> Option<Event> {
+    /// The reply to a read, if the read cache has it. An operation reports why the node has ended.
+    pub(crate) fn cached(&self, partition: &[u8], read: &KeyRead<'_, &[u8]>) -> Option<Reply> {
         if self.closing.load(Ordering::SeqCst) || self.node.defect().is_some() {
             return None;
         }
-        self.node.cached(partition, read).map(|reply| done(0, 0, Ok(reply)))
+        self.node.cached(partition, read)
     }
 
     /// Runs an operation to completion. Returns its event, and its failure if any.

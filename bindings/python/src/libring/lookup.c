@@ -68,7 +68,7 @@ static PyObject *mirror_get(PyObject *module, PyObject *const *args, Py_ssize_t 
 }
 
 /* Looks in the read cache of the `py_node_t` at the address `args[0]`, in the partition `args[1]`.
- * Sets no exception. After a hit, the event must be released. */
+ * Sets no exception. After a hit, the event of each key must be released. */
 static int hits(PyObject *const *args, uint16_t op, const ring_bytes_t *keys, size_t n_keys,
                 ring_event_t *event) {
   py_node_t *n = PyLong_AsVoidPtr(args[0]);
@@ -90,11 +90,12 @@ static int read_key(PyObject *key, ring_bytes_t *out) {
   return out->ptr != NULL;
 }
 
-/* A value of `type`, or only its bytes if `type` is None. A revision of 0 gives None. */
-static PyObject *found_value(PyObject *type, ring_bytes_t data, uint64_t revision) {
-  if (revision == 0) return Py_NewRef(Py_None);
+/* The result of a get: None, or a value of `type`, or only its bytes if `type` is None. */
+static PyObject *found_value(PyObject *type, const ring_event_t *event) {
+  if (event->status == RING_NOT_FOUND) return Py_NewRef(Py_None);
+  ring_bytes_t data = event->data;
   PyObject *value = PyBytes_FromStringAndSize((const char *)data.ptr, (Py_ssize_t)data.len);
-  return type == Py_None ? value : new_value(type, value, revision);
+  return type == Py_None ? value : new_value(type, value, event->a);
 }
 
 /* cached_get(address, partition, key, value_class) returns a value or None after a hit in the read
@@ -106,7 +107,7 @@ static PyObject *cached_get(PyObject *module, PyObject *const *args, Py_ssize_t 
   ring_event_t event;
   if (!read_key(args[2], &key) || !hits(args, RING_OP_GET, &key, 1, &event))
     return Py_NewRef(Py_NotImplemented);
-  PyObject *result = found_value(args[3], event.data, event.a);
+  PyObject *result = found_value(args[3], &event);
   ring_events_release(&event, 1);
   return result;
 }
@@ -124,18 +125,14 @@ static PyObject *cached_ttl(PyObject *module, PyObject *const *args, Py_ssize_t 
   return result;
 }
 
-/* The list of the values in the DONE of RING_OP_GET_MANY. */
-static PyObject *found_values(PyObject *type, const ring_event_t *event) {
-  PyObject *values = PyList_New((Py_ssize_t)event->a);
-  const uint8_t *at = event->data.ptr;
-  for (Py_ssize_t i = 0; values && i < (Py_ssize_t)event->a; i++) {
-    uint64_t head[2]; /* the revision and the length */
-    memcpy(head, at, sizeof head);
-    ring_bytes_t data = {at + sizeof head, (size_t)head[1]};
-    at = data.ptr + data.len;
-    PyObject *value = found_value(type, data, head[0]);
+/* Returns the list of the values in the events of a hit, and releases those. */
+static PyObject *found_values(PyObject *type, ring_event_t *events, Py_ssize_t count) {
+  PyObject *values = PyList_New(count);
+  for (Py_ssize_t i = 0; values && i < count; i++) {
+    PyObject *value = found_value(type, events + i);
     if (!value || PyList_SetItem(values, i, value) != 0) Py_CLEAR(values);
   }
+  ring_events_release(events, (size_t)count);
   return values;
 }
 
@@ -146,14 +143,14 @@ static PyObject *cached_get_many(PyObject *module, PyObject *const *args, Py_ssi
     return PyErr_Format(PyExc_TypeError, "cached_get_many: expected 4 arguments, and a tuple");
   Py_ssize_t n_keys = PyTuple_Size(args[2]), n_read = 0;
   ring_bytes_t *keys = PyMem_Calloc((size_t)n_keys + 1, sizeof *keys);
-  if (!keys) return PyErr_NoMemory();
-  while (n_read < n_keys && read_key(PyTuple_GetItem(args[2], n_read), keys + n_read)) n_read++;
-  ring_event_t event;
-  int is_hit = n_read == n_keys && hits(args, RING_OP_GET_MANY, keys, (size_t)n_keys, &event);
+  ring_event_t *events = PyMem_Calloc((size_t)n_keys + 1, sizeof *events);
+  while (keys && n_read < n_keys && read_key(PyTuple_GetItem(args[2], n_read), keys + n_read))
+    n_read++;
+  int is_hit = keys && events && n_read == n_keys &&
+               hits(args, RING_OP_GET_MANY, keys, (size_t)n_keys, events);
+  PyObject *result = is_hit ? found_values(args[3], events, n_keys) : Py_NewRef(Py_NotImplemented);
+  PyMem_Free(events);
   PyMem_Free(keys);
-  if (!is_hit) return Py_NewRef(Py_NotImplemented);
-  PyObject *result = found_values(args[3], &event);
-  ring_events_release(&event, 1);
   return result;
 }
 
