@@ -73,7 +73,7 @@ def time_command(ring: list[str | Path], size: int, seconds: float) -> dict[str,
     for name, words in calls.items():
         began, count = time.perf_counter(), 0
         while time.perf_counter() - began < seconds:
-            subprocess.run([*ring, *words], check=True, stdout=subprocess.DEVNULL)
+            subprocess.run([*ring, *words], check=True, capture_output=True)
             count += 1
         times[name] = (time.perf_counter() - began) * 1e6 / count
     return times

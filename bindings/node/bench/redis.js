@@ -4,7 +4,7 @@
 // with its official client, and on SQLite. It needs `redis-server`, and a release build of the library.
 //
 //     npm ci --prefix bench/peers
-//     node bench/redis.js [--rounds 9] [--calls 1000] [--data DIR]
+//     node bench/redis.js [--rounds 9] [--ms 200] [--data DIR]
 //
 // Another process hosts the member, as for most workers of a web server. Redis is reached over
 // loopback, once with its default persistence and once with a sync of every write. SQLite has
@@ -180,8 +180,8 @@ async function startWorkers(place) {
   return workers;
 }
 
-/** @param {string} folder @param {number} rounds @param {number} count */
-async function compare(folder, rounds, count) {
+/** @param {string} folder @param {number} rounds @param {number} time of a measurement */
+async function compare(folder, rounds, time) {
   const always = ['--appendonly', 'yes', '--appendfsync', 'always'];
   const places = Object.entries({
     libring: await startRing(path.join(folder, 'ring')),
@@ -193,8 +193,10 @@ async function compare(folder, rounds, count) {
   for (const [name, place] of places) systems.push([name, await connect(place)]);
   for (const [name, call] of Object.entries(CASES)) {
     await alternate([name, 'µs'], systems, rounds, async (calls) => {
+      let count = 0;
       const began = performance.now();
-      for (let index = 0; index < count; index++) await call(calls, index);
+      while (performance.now() - began < time)
+        for (let index = 0; index < KEYS; index++) await call(calls, count++);
       return ((performance.now() - began) * 1000) / count;
     });
   }
@@ -213,7 +215,7 @@ async function main() {
   const { values } = parseArgs({
     options: {
       rounds: { type: 'string', default: '9' },
-      calls: { type: 'string', default: '1000' },
+      ms: { type: 'string', default: '200' },
       data: { type: 'string', default: os.tmpdir() },
       host: { type: 'string' },
       worker: { type: 'string' },
@@ -227,7 +229,7 @@ async function main() {
   }
   const folder = fs.mkdtempSync(path.join(String(values.data), 'libring-bench-'));
   try {
-    await compare(folder, Number(values.rounds), Number(values.calls));
+    await compare(folder, Number(values.rounds), Number(values.ms));
   } finally {
     for (const cleanup of cleanups.reverse()) await cleanup();
     fs.rmSync(folder, { recursive: true });
