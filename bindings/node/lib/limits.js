@@ -20,12 +20,12 @@ const NAMES = TABLE.map(({ name }) => name);
 /**
  * Validates the option `limits`.
  * @param {unknown} given
- * @returns {Float64Array} a value for each limit in `TABLE`; 0 if it is not set
+ * @returns {Float64Array} a value for each limit in `TABLE`; -1 if it is not set
  */
 function read(given = {}) {
   if (typeof given !== 'object' || given === null || Array.isArray(given))
     throw check.wrong('limits', 'an object', given);
-  const values = new Float64Array(TABLE.length);
+  const values = new Float64Array(TABLE.length).fill(-1);
   for (const [name, value] of check.entries(given)) {
     const index = NAMES.indexOf(name);
     if (index < 0) throw check.invalid(`limits.${name}: unknown; use one of ${NAMES.join(', ')}`);

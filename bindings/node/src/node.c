@@ -52,7 +52,7 @@ enum {
 /* Positions in the argument `texts` of `openNode`. */
 enum { NAME, CLUSTER, LISTEN, DATA, KEYS, ADVERTISE, METRICS, ZONE, SECRET, ACCEPT_SECRET, TEXTS };
 
-/* `list` has a value for each limit, in the order of ring_limit_info(). 0 means not set. */
+/* `list` has a value for each limit, in the order of ring_limit_info(). -1 means not set. */
 static bool read_limits(napi_env env, arena_t *arena, napi_value list, ring_options_t *o) {
   size_t count;
   void *data;
@@ -64,7 +64,7 @@ static bool read_limits(napi_env env, arena_t *arena, napi_value list, ring_opti
   const double *values = data;
   ring_limit_info_t info;
   for (uint32_t i = 0; i < count && ring_limit_info(i, &info) == RING_OK; i++)
-    if (values[i] > 0)
+    if (values[i] >= 0)
       limits[o->n_limits++] = (ring_limit_t){info.name, (uint64_t)values[i]};
   o->limits = limits;
   return true;

@@ -51,6 +51,12 @@ test('a wrong or cancelled call fails although it could hit', async (t) => {
   await assert.rejects(partition.get('k'), { code: 'RING_CLOSED' });
 });
 
+test('a limit of 0 turns the cache off', async (t) => {
+  const node = await openOne(t, { limits: { cacheBytes: 0 } });
+  assert.match(await node.metrics(), /^ring_limit\{name="cache_bytes"\} 0$/m);
+  for (let read = 0; read < 20; read++) assert.ok(!(await hits(node.partition('p').get('k'))));
+});
+
 test('a loop that polls a key lets a timer write it', async (t) => {
   const partition = (await openOne(t)).partition('p');
   await warm(() => partition.get('done'));
