@@ -20,9 +20,19 @@ pub fn libraries() -> PathBuf {
     BUILT.get_or_init(build_libraries).clone()
 }
 
-fn build_libraries() -> PathBuf {
+/// The folder `target/PROFILE` of the running test.
+///
+/// # Panics
+/// When cargo has not built this program as a test.
+#[must_use]
+pub fn profile_folder() -> PathBuf {
     let test = env::current_exe().expect("the test binary has a path");
-    let built = test.ancestors().nth(2).expect("tests are in target/PROFILE/deps");
+    let build = test.ancestors().find(|folder| folder.ends_with("build"));
+    build.and_then(Path::parent).expect("tests are below target/PROFILE/build").into()
+}
+
+fn build_libraries() -> PathBuf {
+    let built = profile_folder();
     let profile = match built.file_name().and_then(|name| name.to_str()) {
         Some("debug") | None => "dev",
         Some(profile) => profile,
@@ -37,7 +47,7 @@ fn build_libraries() -> PathBuf {
         .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
     let status = cargo.status().expect("cargo can be started");
     assert!(status.success(), "the libraries or the command cannot be built");
-    built.to_path_buf()
+    built
 }
 
 /// Compiles a C program with all warnings, and links it with `library` from the directory

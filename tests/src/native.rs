@@ -1,7 +1,6 @@
 //! Test support that safe Rust cannot provide. The C sources in `native/` are compiled on demand,
 //! by the compiler that links Rust programs.
 
-use std::env;
 use std::fs;
 use std::path::PathBuf;
 use std::process::{self, Command, Stdio};
@@ -48,8 +47,7 @@ fn compile(source: &str, name: &str, flags: &[&str]) -> Option<PathBuf> {
     if !cfg!(target_os = "linux") {
         return None;
     }
-    let test = env::current_exe().expect("the test binary has a path");
-    let dir = test.ancestors().nth(2).expect("tests are in target/PROFILE/deps").join("native");
+    let dir = crate::library::profile_folder().join("native");
     fs::create_dir_all(&dir).expect("the target directory can be written");
     let source = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("native").join(source);
     // Compile under a temporary name: other tests may compile or use the file at the same time.

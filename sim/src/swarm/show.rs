@@ -64,9 +64,11 @@ pub fn commands(arguments: &str, seed: u64) -> String {
     format!("replay: {command}\ntimeline: {command} --timeline seed-{seed}.html")
 }
 
-/// Cargo's flag for the profile of a program in `target/PROFILE`, or of a test in `deps` below it.
+/// Cargo's flag for the profile of a program in `target/PROFILE`, or of a test, which is in
+/// `build/PACKAGE/HASH/out` below that.
 fn profile_flag(executable: &Path) -> &'static str {
-    let folder = executable.iter().rev().skip(1).find(|name| *name != "deps");
+    let is_test = executable.parent().is_some_and(|folder| folder.ends_with("out"));
+    let folder = executable.iter().nth_back(if is_test { 5 } else { 1 });
     match folder.and_then(|name| name.to_str()) {
         Some("release") => " --release",
         Some("dist") => " --profile dist",
@@ -120,9 +122,9 @@ mod tests {
     #[test]
     fn a_replay_uses_the_profile_of_the_failed_run() {
         for (executable, flag) in [
-            ("release/target/debug/deps/simulation-0f", ""),
+            ("release/target/debug/build/sim/0f/out/simulation-0f", ""),
             ("target/debug/swarm", ""),
-            ("target/release/deps/simulation-0f", " --release"),
+            ("target/release/build/sim/0f/out/simulation-0f", " --release"),
             ("target/release/swarm", " --release"),
             ("target/dist/swarm", " --profile dist"),
             ("", ""),

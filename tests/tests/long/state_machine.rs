@@ -99,8 +99,7 @@ impl Replica {
 
 /// `cargo test` builds the example only as a test. Selecting the workspace shares its build.
 fn build_example() -> PathBuf {
-    let test = std::env::current_exe().expect("the test binary has a path");
-    let built = test.ancestors().nth(2).expect("tests are in target/PROFILE/deps");
+    let built = tests::library::profile_folder();
     let profile = match built.file_name().and_then(|name| name.to_str()) {
         Some("debug") | None => "dev",
         Some(profile) => profile,
