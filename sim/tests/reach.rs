@@ -17,8 +17,10 @@ use source::{File, files, variants, words};
 /// Names that are not reached, each with the reason.
 type Exemptions = &'static [(&'static str, &'static str)];
 
-const CONSTANT_SETTINGS: Exemptions =
-    &[("cluster", "it is only compared; the trials of `gossip` meet another cluster")];
+const CONSTANT_SETTINGS: Exemptions = &[
+    ("limits.cache_bytes", "the runtime applies it"),
+    ("cluster", "it is only compared; the trials of `gossip` meet another cluster"),
+];
 
 const UNUSED_VARIANTS: Exemptions = &[
     ("Expiry::Lease", "the node puts it in place of `Expiry::WhileUp`"),

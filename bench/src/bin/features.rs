@@ -1,4 +1,5 @@
-//! The Rust calls of `bench/features/run.py`, which describes them: `features DIRECTORY SIZE SECONDS`.
+//! The Rust calls of `bench/features/run.py`, which describes them:
+//! `features DIRECTORY SIZE SECONDS`.
 
 use std::time::{Duration, Instant};
 

@@ -1,7 +1,8 @@
 // @ts-check
 'use strict';
 // Measures the time of a get, a set and an increment from one caller: on a shared member, on Redis
-// with its official client, and on SQLite. It needs `redis-server`, and a release build of the library.
+// with its official client, and on SQLite. It needs `redis-server`, and a release build of the
+// library.
 //
 //     npm ci --prefix bench/peers
 //     node bench/redis.js [--rounds 9] [--ms 200] [--data DIR]
@@ -9,8 +10,8 @@
 // Another process hosts the member, as for most workers of a web server. Redis is reached over
 // loopback, once with its default persistence and once with a sync of every write. SQLite has
 // a write-ahead log, and does not sync a write. The systems alternate. A figure is the median over
-// the rounds of a round's mean call. A hit reads one of 100 keys in turn, and a miss reads an absent
-// key for the first time.
+// the rounds of a round's mean call. A hit reads one of 100 keys in turn, and a miss reads an
+// absent key for the first time.
 //
 // Then four processes make one call at a time: 95 % gets and 5 % sets, of 100,000 keys with a Zipf
 // distribution.

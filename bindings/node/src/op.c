@@ -301,7 +301,7 @@ static napi_value join_values(napi_env env, const ring_event_t *events, size_t c
   return buffer;
 }
 
-/* (queue, partition, keys) => the data of RING_OP_GET_MANY if the read cache has it, or undefined */
+/* (queue, partition, keys) => the data of RING_OP_GET_MANY after a hit, or else undefined */
 napi_value op_cached_many(napi_env env, napi_callback_info info) {
   size_t argc = 3, n_keys;
   napi_value args[3], values = NULL;

@@ -9,7 +9,7 @@ async function main() {
   await users.put('ada', 'countess');
   const found = await users.get('ada');
   process.send?.(found?.value.toString());
-  process.disconnect();
+  process.disconnect?.();
 }
 
 main();

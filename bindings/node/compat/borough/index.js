@@ -218,7 +218,7 @@ class Node extends EventEmitter {
       if (response.writableEnded || response.destroyed) this.emit('warning', handlerError(thrown));
       else reply(handlerError(thrown));
     };
-    const listeners = this.rawListeners('request');
+    const listeners = /** @type {Function[]} */ (this.rawListeners('request'));
     try {
       if (listeners.length === 0) throw new Error('no request listener');
       const partition = this.#callable(String(request.partition?.name));

@@ -95,7 +95,7 @@ class Peer {
 
   /** Waits for an event, and ignores `error` events. @param {keyof Replicator.Events} name */
   next(name) {
-    return new Promise((resolve) => this.replicator.once(name, resolve));
+    return new Promise((resolve) => this.replicator.once(/** @type {any} */ (name), resolve));
   }
 
   /** Calls the database with a callback. @param {string} method @param {unknown[]} args */

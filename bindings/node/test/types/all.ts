@@ -246,8 +246,8 @@ async function life(): Promise<void> {
     console.log(error.code, error.outcomeUnknown, error.handlerCode),
   );
   node.on('leaseLost', ({ name, holder, token }) => console.log(name, holder, token));
-  // @ts-expect-error there is no such event
-  node.on('nonsense', () => {});
+  // @ts-expect-error the event has no such field
+  node.on('leaseLost', ({ nonsense }) => console.log(nonsense));
   await node.join(['127.0.0.1:4702']);
   const { uptime, groups } = await node.status();
   await node.status(node.whoami(), { timeout: 100 });

@@ -20,5 +20,5 @@ replicator.on('error', (error) => error.message);
 
 // @ts-expect-error: a peer needs a port
 Replicator(db, { peers: [{ host: 'localhost' }] });
-// @ts-expect-error: the event is `notready`
-replicator.on('notReady', () => {});
+// @ts-expect-error: `notready` has no argument
+replicator.on('notready', (reason: string) => reason);
