@@ -136,8 +136,8 @@ fn members_find_each_other_over_their_links() {
 fn a_member_that_is_cut_off_fails_and_returns() {
     let mut cluster = Cluster::start(3);
     cluster.run(SECOND * 10);
-    for member in 0..3 {
-        cluster.members[member].events.clear();
+    for member in &mut cluster.members[..3] {
+        member.events.clear();
     }
     let version = cluster.members[0].node.view().alive_version();
     cluster.net.isolated.insert(2);
@@ -308,8 +308,8 @@ fn gossip_outlives_links() {
 fn links_vouch_where_datagrams_do_not_pass() {
     let mut cluster = Cluster::start(3);
     cluster.run(SECOND * 10);
-    for member in 0..3 {
-        cluster.members[member].events.clear();
+    for member in &mut cluster.members[..3] {
+        member.events.clear();
     }
     cluster.net.no_datagrams = true;
     cluster.run(SECOND * 120);
