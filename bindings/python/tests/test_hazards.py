@@ -64,7 +64,8 @@ async def test_closing_twice_and_calls_on_a_closed_node() -> None:
 async def test_a_cancelled_call_is_cancelled_in_the_library() -> None:
     async with one() as node:
         users = node.partition("users")
-        calls = [asyncio.create_task(users.get("ada")) for _ in range(1000)]
+        # A repeated get would end at once, from the read cache.
+        calls = [asyncio.create_task(users.get(f"user-{n}")) for n in range(1000)]
         await asyncio.sleep(0)
         for call in calls:
             call.cancel()
