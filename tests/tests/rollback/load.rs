@@ -126,7 +126,7 @@ impl Call {
     async fn repeat(self, client: Node, acknowledged: watch::Sender<Acknowledged>) {
         let mut pace = interval(Duration::from_millis(30));
         pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        for number in 0.. {
+        for number in 0..=u64::MAX {
             pace.tick().await;
             if let Ok(number) = self.make(&client, number).await {
                 acknowledged.send_modify(|all| all.entry(self).or_default().push(number));
