@@ -1,4 +1,4 @@
-//! Leadership transfers before a clean shutdown.
+//! What a member gives up before a clean shutdown.
 
 use super::*;
 use crate::raft::message::Body;
@@ -141,5 +141,22 @@ fn a_new_cluster_records_its_format_before_it_stops() {
             let logged = member.node.replicas.values().map(|group| group.logged_version()).max();
             assert_eq!(logged, Some(crate::shard::PAYLOAD_VERSION), "{count} members");
         }
+    }
+}
+
+/// A simulated process is always killed before its successor starts, so no seed checks this.
+#[test]
+fn a_member_that_stops_or_halts_withdraws_its_cache_generation() {
+    let ends: [fn(&mut Member, Now); 3] = [
+        |member, now| member.node.stop(now),
+        |member, now| member.node.note_lost_directory(now.instant),
+        |member, _| member.inputs.push_back(Input::LogFailed { problem: "full".into() }),
+    ];
+    for end in ends {
+        let mut cluster = Cluster::alone();
+        assert_eq!(cluster.members[0].node.view().cache_generation(), 1);
+        end(&mut cluster.members[0], cluster.now);
+        cluster.run(Duration::from_secs(1));
+        assert_eq!(cluster.members[0].node.view().cache_generation(), 0);
     }
 }
