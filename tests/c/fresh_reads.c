@@ -10,7 +10,7 @@
 #include "check.h"
 #include "libring.h"
 
-enum { READERS_MAX = 4, READS_PER_SUM = 100, READS_PER_REPORT = 5000 };
+enum { READERS_MAX = 4, READS_PER_SUM = 100, MISSES_PER_REPORT = 200 };
 
 static void write_sums(ring_node_t *node, int n_fifos, char **paths) {
   int fifos[READERS_MAX];
@@ -49,10 +49,11 @@ static uint64_t get(ring_node_t *node, uint64_t *hits) {
   return strtoull(text, NULL, 10);
 }
 
+/* Reports are paced by misses, so that they also come often while a host has no read cache. */
 static void check_sums(ring_node_t *node, const char *path) {
   static uint64_t sums[8192];
   int fifo = open(path, O_RDWR);
-  for (uint64_t reads = 0, hits = 0, least = 0;;) {
+  for (uint64_t reads = 0, hits = 0, reports = 0, least = 0;;) {
     ssize_t length = read(fifo, sums, sizeof sums);
     CHECK(length >= (ssize_t)sizeof *sums);
     uint64_t signalled = sums[(size_t)length / sizeof *sums - 1];
@@ -64,8 +65,8 @@ static void check_sums(ring_node_t *node, const char *path) {
         exit(1);
       }
       least = found;
-      if (++reads % READS_PER_REPORT != 0) continue;
-      printf("after %" PRIu64 " reads: %" PRIu64 "\n", reads, hits);
+      if ((++reads - hits) / MISSES_PER_REPORT == reports) continue;
+      printf("report %" PRIu64 ": %" PRIu64 " %" PRIu64 "\n", ++reports, reads, hits);
       fflush(stdout);
     }
   }

@@ -57,28 +57,37 @@ pub fn check(hosts: &[PathBuf], reads: u64) -> u64 {
         await_progress(&running);
         paused.thaw();
         await_progress(&paused);
-        if turn >= 2 * hosts.len() && progress(&paused).0 + progress(&running).0 >= reads {
+        if turn >= 2 * hosts.len() && progress(&paused).reads + progress(&running).reads >= reads {
             break;
         }
     }
     [&writer, &paused, &running, &host].into_iter().for_each(Program::kill);
-    progress(&paused).1 + progress(&running).1
+    progress(&paused).hits + progress(&running).hits
 }
 
-/// The reads and the hits that a reader has last reported.
-fn progress(reader: &Program) -> (u64, u64) {
-    let parse = |line: &str| {
-        let (reads, hits) = line.strip_prefix("after ")?.split_once(" reads: ")?;
-        reads.parse().ok().zip(hits.parse().ok())
-    };
-    reader.output().lines().rev().find_map(parse).unwrap_or_default()
+/// A line of a reader: `report NUMBER: READS HITS`.
+#[derive(Default)]
+struct Report {
+    number: u64,
+    reads: u64,
+    hits: u64,
+}
+
+impl Report {
+    fn parse(line: &str) -> Option<Self> {
+        let (number, counts) = line.strip_prefix("report ")?.split_once(": ")?;
+        let (reads, hits) = counts.split_once(' ')?;
+        let [number, reads, hits] = [number, reads, hits].map(|text| text.parse().ok());
+        Some(Self { number: number?, reads: reads?, hits: hits? })
+    }
+}
+
+/// The last report of a reader.
+fn progress(reader: &Program) -> Report {
+    reader.output().lines().rev().find_map(Report::parse).unwrap_or_default()
 }
 
 /// Waits for a whole report of reads that begin after this call.
 fn await_progress(reader: &Program) {
-    let reads = progress(reader).0 + 2 * READS_PER_REPORT;
-    drop(reader.wait_line(&format!("after {reads} reads: ")));
+    drop(reader.wait_line(&format!("report {}: ", progress(reader).number + 2)));
 }
-
-/// As in `fresh_reads.c`.
-const READS_PER_REPORT: u64 = 5000;
