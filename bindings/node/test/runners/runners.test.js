@@ -13,6 +13,8 @@ const PACKAGE = path.resolve(__dirname, '../..');
 const RUNNERS = {
   jest: {
     command: 'npx jest --runInBand',
+    // Fastify requires an ES module, which Jest loads only with this flag.
+    nodeOptions: '--experimental-vm-modules',
     extension: 'js',
     imports: `const { simulate } = require('libring/simulation');
       const { placeOrders } = require('./shop.js');
@@ -21,6 +23,7 @@ const RUNNERS = {
   },
   vitest: {
     command: 'npx vitest run',
+    nodeOptions: '',
     extension: 'mjs',
     imports: `import { simulate } from 'libring/simulation';
       import { placeOrders } from './shop.js';
@@ -51,7 +54,7 @@ function makeProject(t) {
   return folder;
 }
 
-for (const [name, { command, extension, imports }] of Object.entries(RUNNERS)) {
+for (const [name, { command, nodeOptions, extension, imports }] of Object.entries(RUNNERS)) {
   test(`under ${name}, Fastify runs under chaos, and replays in another process`, (t) => {
     const folder = makeProject(t);
     // Jest loads the package again for the second file, in the same process.
@@ -65,7 +68,7 @@ for (const [name, { command, extension, imports }] of Object.entries(RUNNERS)) {
       fs.writeFileSync(path.join(folder, `${title}.test.${extension}`), program);
     }
     const digests = [command, `RING_SEED=2 ${command} seeded`].map((line) => {
-      const { status, output } = shell(folder, line);
+      const { status, output } = shell(folder, `NODE_OPTIONS=${nodeOptions} ${line}`);
       assert.equal(status, 0, output);
       return /digest 2 \d+/.exec(output)?.[0] ?? assert.fail(output);
     });
