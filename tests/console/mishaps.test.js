@@ -326,6 +326,8 @@ async function aValueOpensInView(page) {
     assert.ok(await page.evaluate(() => scrollY > 0), 'the list keeps its position');
     await press(page, 'link', 'Close');
     await page.getByRole('region', { name: 'Value' }).waitFor({ state: 'detached' });
+    // The console drops a second click on the same link that comes sooner.
+    await page.clock.runFor(1000);
   }
 }
 
