@@ -44,7 +44,8 @@ async function startService(t) {
 
   const lines = readline.createInterface({ input: primary.stdout })[Symbol.asyncIterator]();
   async function nextWorker() {
-    const [, pid, url] = /^worker (\d+) serves (.*)/.exec((await lines.next()).value) ?? [];
+    const { value: line = '' } = await lines.next();
+    const [, pid, url] = /^worker (\d+) serves (.*)/.exec(line) ?? [];
     assert.ok(url, 'the service has exited');
     return { pid, url };
   }
