@@ -67,6 +67,7 @@ typedef enum libring_int_option_t {
   LIBRING_OVERLAP = 63,
   LIBRING_SKIP_TRANSIENT = 64,
   LIBRING_MAX_STALENESS_MS = 65,
+  LIBRING_BRIDGE = 66,
 } libring_int_option_t;
 typedef enum libring_bytes_option_t {
   LIBRING_PREFIX = 1001,
@@ -274,6 +275,9 @@ ring_status_t libring_iter_next(struct libring_iter_t *iter,
                                 struct libring_result_t **out,
                                 ring_error_t *err);
 void libring_iter_stop(struct libring_iter_t *iter);
+ring_status_t libring_iter_set_concurrency(struct libring_iter_t *iter,
+                                           uint32_t concurrency,
+                                           ring_error_t *err);
 void libring_iter_free(struct libring_iter_t *owned);
 ring_status_t libring_transact(ring_node_t *node,
                                ring_status_t (*body)(struct libring_txn_t *txn, void *arg),
@@ -289,6 +293,10 @@ ring_id_t libring_loop_start(struct libring_loop_t *event_loop,
                              libring_callback_t *callback,
                              void *arg);
 void libring_loop_stop(struct libring_loop_t *event_loop, ring_id_t id);
+ring_status_t libring_loop_set_concurrency(struct libring_loop_t *event_loop,
+                                           ring_id_t id,
+                                           uint32_t concurrency,
+                                           ring_error_t *err);
 int32_t libring_loop_dispatch(struct libring_loop_t *event_loop);
 void libring_loop_free(struct libring_loop_t *owned);
 ring_bytes_t libring_bytes(const void *data, size_t len);

@@ -306,6 +306,10 @@ typedef enum libring_int_option_t {
    * The staleness beyond which the reads of a mirror fail, at least 1 s.
    */
   LIBRING_MAX_STALENESS_MS = 65,
+  /**
+   * The jobs go on to another scheduler: none runs alone, and an outage cancels none.
+   */
+  LIBRING_BRIDGE = 66,
 } libring_int_option_t;
 
 /**
@@ -1106,6 +1110,15 @@ ring_status_t libring_iter_next(struct libring_iter_t *iter,
 RING_API void libring_iter_stop(struct libring_iter_t *iter);
 
 /**
+ * Changes the concurrency of libring_op_queue_work(), 0 to 4,096. Jobs that were delivered are not
+ * affected. Does not block. Any thread may call it, but not a signal handler.
+ */
+RING_API
+ring_status_t libring_iter_set_concurrency(struct libring_iter_t *iter,
+                                           uint32_t concurrency,
+                                           ring_error_t *err);
+
+/**
  * Frees an iterator. It cancels running jobs, and fails unanswered requests. NULL is ignored.
  */
 RING_API void libring_iter_free(struct libring_iter_t *owned);
@@ -1159,6 +1172,15 @@ ring_id_t libring_loop_start(struct libring_loop_t *event_loop,
  * last callback follows. An operation that has ended is ignored.
  */
 RING_API void libring_loop_stop(struct libring_loop_t *event_loop, ring_id_t id);
+
+/**
+ * As libring_iter_set_concurrency(). An operation that has ended is ignored.
+ */
+RING_API
+ring_status_t libring_loop_set_concurrency(struct libring_loop_t *event_loop,
+                                           ring_id_t id,
+                                           uint32_t concurrency,
+                                           ring_error_t *err);
 
 /**
  * Runs up to 256 callbacks that are due, without blocking. Returns their number, or a negative
@@ -2122,7 +2144,7 @@ struct libring_op_t *libring_op_job_add_many(struct libring_op_t *const *owned,
 /**
  * Runs a worker, which has at most `concurrency` unanswered jobs.
  * Options: LIBRING_MAX_RUN_TIME_MS, LIBRING_WAIT_FOR_CANCELLED, LIBRING_STOP_WITHIN_MS,
- * LIBRING_REPORT_START, LIBRING_PROC.
+ * LIBRING_BRIDGE, LIBRING_REPORT_START, LIBRING_PROC.
  * Result: many: job.
  */
 RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_queue_work(const char *queue, uint32_t concurrency);

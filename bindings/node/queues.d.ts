@@ -329,6 +329,11 @@ export interface WorkerOptions<T = any> {
   /** The number of jobs after which a worker thread is replaced. Default: never. */
   restartAfter?: number | undefined;
   /**
+   * For a handler that passes its job on to another scheduler, and waits for it. No job then runs
+   * alone, and an outage cancels no handler. Default: false.
+   */
+  bridge?: boolean | undefined;
+  /**
    * Called with each failure. `job.data` is undefined if the payload cannot be decoded. Default:
    * failures are written to stderr.
    */
@@ -340,6 +345,8 @@ export interface WorkerOptions<T = any> {
 export interface Worker extends AsyncDisposable {
   /** Resolves when the worker has stopped, with the error if one caused the stop. */
   readonly ended: Promise<RingError | undefined>;
+  /** Changes the most handlers that run at once, 0 to 4,096. Running handlers continue. */
+  setConcurrency(concurrency: number): void;
   /**
    * Starts no more jobs, and waits for the running ones. After `timeout` milliseconds, it cancels
    * them without counting an attempt. If one of the worker's own handlers awaits the call, it does

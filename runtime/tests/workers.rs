@@ -1,6 +1,7 @@
 //! The worker loop on a whole node, and the rules that protect jobs from their workers.
 
 mod attempts;
+mod bridges;
 mod fixture;
 mod slots;
 

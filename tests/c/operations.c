@@ -529,6 +529,9 @@ static void fail_one_job(void) {
       op.target = event.id;
       ring_event_t begun = call(op);
       if (begun.status == RING_OK) {
+        ring_op_t idle = ring_op(RING_OP_QUEUE_WORK_CONCURRENCY);
+        idle.target = stop.target;
+        succeed(idle);
         succeed(stop);
         op.op = RING_OP_RUN_FINISH;
         op.args = failure;

@@ -1,6 +1,8 @@
 /* libring.h: the life of a delivered job, and the ways in which a worker ends. */
 #include "typed_check.h"
 
+#include <poll.h>
+
 #define JOBS 40
 #define THREADS 4
 
@@ -124,6 +126,49 @@ static void a_stop_lets_the_running_job_finish(ring_node_t *node) {
   CHECK(count_jobs(node, "stop", "waiting") == 1);
 }
 
+static void the_concurrency_changes(ring_node_t *node) {
+  libring_op_t *op = with_int(prepare_queue(node, "slots"), LIBRING_BRIDGE, 1);
+  RUN(node, libring_op_job_add("slots", ring_text("second")));
+  libring_iter_t *worker = ITERATE(node, op);
+  libring_result_t *first = NEXT(worker);
+  ring_error_t err;
+  CHECK(libring_iter_set_concurrency(worker, 4097, &err) == RING_INVALID);
+  CHECK(libring_iter_set_concurrency(worker, 2, &err) == RING_OK);
+  libring_result_t *second = NEXT(worker);
+
+  CHECK(libring_iter_set_concurrency(worker, 0, NULL) == RING_OK);
+  complete(node, first);
+  complete(node, second);
+  RUN(node, libring_op_job_add("slots", ring_text("third")));
+  IS_IDLE(worker);
+  CHECK(libring_iter_set_concurrency(worker, 1, NULL) == RING_OK);
+  complete(node, NEXT(worker));
+  libring_iter_free(worker);
+}
+
+static void keep_job(void *arg, libring_result_t *owned, const ring_error_t *end) {
+  (void)end;
+  libring_result_t **jobs = arg;
+  if (owned) jobs[jobs[0] != NULL] = owned;
+}
+
+static void the_concurrency_changes_before_the_start(ring_node_t *node) {
+  libring_op_t *op = prepare_queue(node, "early");
+  RUN(node, libring_op_job_add("early", ring_text("second")));
+  libring_loop_t *loop;
+  CHECK(libring_loop_open(node, &loop, NULL) == RING_OK);
+  libring_result_t *jobs[2] = {NULL, NULL};
+  ring_id_t id = libring_loop_start(loop, op, keep_job, jobs);
+  CHECK(libring_loop_set_concurrency(loop, id, 2, NULL) == RING_OK);
+  while (!jobs[1]) {
+    struct pollfd ready = {libring_loop_fd(loop), POLLIN, 0};
+    CHECK(poll(&ready, 1, 60000) == 1 && libring_loop_dispatch(loop) >= 0);
+  }
+  complete(node, jobs[0]);
+  complete(node, jobs[1]);
+  libring_loop_free(loop);
+}
+
 static void a_stop_with_a_limit_cancels_the_running_job(ring_node_t *node) {
   libring_op_t *op = with_int(prepare_queue(node, "limit"), LIBRING_STOP_WITHIN_MS, 10);
   libring_iter_t *worker = ITERATE(node, op);
@@ -223,6 +268,8 @@ int main(void) {
   a_job_fails_with_its_last_reference(node);
   only_a_failure_is_counted(node);
   a_stop_lets_the_running_job_finish(node);
+  the_concurrency_changes(node);
+  the_concurrency_changes_before_the_start(node);
   a_stop_with_a_limit_cancels_the_running_job(node);
   a_free_cancels_the_running_job(node);
   a_cancellation_needs_no_further_read(node);

@@ -44,6 +44,7 @@ const isJobCancelled = (/** @type {Record} */ record) => record.b === 1;
 
 const WORK = { flags: 0, answer: RING_CANCELLED, read: nothing };
 const STOP = { op: constants.RING_OP_WORK_STOP, flags: 0, read: nothing };
+const RESIZE = { op: constants.RING_OP_QUEUE_WORK_CONCURRENCY, flags: 0, read: nothing };
 const BEGIN = { op: constants.RING_OP_RUN_BEGIN, flags: 0, read: nothing };
 const FINISH = { op: constants.RING_OP_RUN_FINISH, ...WORK, read: isJobCancelled };
 
@@ -141,6 +142,16 @@ class Loop {
     // The call fails only if the node has stopped, which ends the loop too.
     await this.#calls.run(STOP, undefined, undefined, undefined, undefined, more).catch(nothing);
     if (!isAwaitedBy(this.#wait)) await this.ended;
+  }
+
+  /**
+   * @param {Loop} self the loop of a queue
+   * @param {number} limit
+   */
+  static setConcurrency(self, limit) {
+    const more = { target: self.#id, limit };
+    // The call fails only if the node has stopped, which ends the loop too.
+    self.#calls.run(RESIZE, undefined, undefined, undefined, undefined, more).catch(nothing);
   }
 
   [Symbol.asyncDispose]() {

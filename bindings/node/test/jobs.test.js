@@ -393,3 +393,22 @@ test('failures go to stderr by default, and a stopped worker lets the process ex
     await worker.stop();`);
   assert.equal(output, 'libring: queue q, job ID: no route\n');
 });
+
+test('the concurrency of a worker changes while its handlers run', async (t) => {
+  const queue = (await openOne(t)).queue('slots');
+  await queue.addMany([{ data: 1 }, { data: 2 }]);
+  const events = new EventEmitter();
+  const starts = on(events, 'start');
+  const hold = () => (events.emit('start'), once(events, 'end'));
+  const worker = await queue.work(hold, { concurrency: 1, bridge: true });
+  await starts.next();
+  assert.throws(() => worker.setConcurrency(4097), /concurrency: .*0 to 4096/);
+
+  worker.setConcurrency(2);
+  await starts.next();
+  worker.setConcurrency(0);
+  events.emit('end');
+  await queue.waitUntilDone();
+  await worker.stop();
+  worker.setConcurrency(1);
+});

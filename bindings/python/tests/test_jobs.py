@@ -502,3 +502,25 @@ def test_the_blocking_api() -> None:
         with queue.work(handle) as worker:
             assert queue.destroy() and queue.status() is None
             assert isinstance(worker.ended(), libring.NoProc)
+
+
+def test_the_concurrency_of_a_worker_changes_while_its_handlers_run() -> None:
+    started, end = threading.Semaphore(0), threading.Event()
+
+    def hold(job: Job[int]) -> None:
+        started.release()
+        end.wait()
+
+    with sync.open(memory=True, shards=1) as node:
+        queue = node.queue("slots")
+        queue.add_many([1, 2])
+        with queue.work(hold, concurrency=1, bridge=True) as worker:
+            assert started.acquire(timeout=60)
+            with pytest.raises(ValueError, match="concurrency: "):
+                worker.set_concurrency(4097)
+            worker.set_concurrency(2)
+            assert started.acquire(timeout=60)
+            worker.set_concurrency(0)
+            end.set()
+            queue.wait_until_done()
+        worker.set_concurrency(1)

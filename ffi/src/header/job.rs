@@ -61,8 +61,15 @@ pub const RING_OP_QUEUE_CLEAR: u16 = 80;
 pub const RING_OP_QUEUE_DESTROY: u16 = 81;
 /// Starts a worker loop on the job queue `partition`. Its events, its DONE and the operations on
 /// its runs are those of RING_OP_WORK. Each RING_EV_RUN has one record, which ring_job() reads.
-/// Arguments: RING_ARG_CONCURRENCY, RING_ARG_MAX_RUN_TIME, RING_ARG_WAIT_FOR_CANCELLED.
+/// Arguments: RING_ARG_CONCURRENCY, RING_ARG_MAX_RUN_TIME, RING_ARG_WAIT_FOR_CANCELLED,
+/// RING_ARG_BRIDGE.
 pub const RING_OP_QUEUE_WORK: u16 = 82;
+/// RING_OP_QUEUE_WORK, a switch for hosts that pass their jobs on to another scheduler: no job runs
+/// alone, an outage cancels no run, and runs that are not begun in time cause no warning.
+pub const RING_ARG_BRIDGE: u32 = 52;
+/// Sets the concurrency of the queue's worker loop `target` to `limit`, 0 to 4,096. Runs that are
+/// offered or have begun continue. DONE: at once, also if the loop has ended.
+pub const RING_OP_QUEUE_WORK_CONCURRENCY: u16 = 101;
 /// Reads one page of the keys that have unfinished jobs other than delayed ones, overrides, or a
 /// pause. `key`, `limit` and DONE are as for RING_OP_JOB_LIST. Each record has only the fields
 /// RING_FIELD_KEY and RING_FIELD_JSON: waiting, running, retrying, paused, limits (concurrency,

@@ -71,7 +71,9 @@ use self::semaphore::Hold;
 use self::table::Row;
 use self::topic::work::WorkOp;
 use crate::error::Fault;
-use crate::header::job::{RING_OP_JOB_ADD, RING_OP_JOB_STAGE_RESULT};
+use crate::header::job::{
+    RING_OP_JOB_ADD, RING_OP_JOB_STAGE_RESULT, RING_OP_QUEUE_WORK_CONCURRENCY,
+};
 use crate::header::keys::*;
 use crate::header::mirror::{RING_OP_MIRROR_CHANGED, RING_OP_MIRROR_OPEN};
 use crate::header::topic::{
@@ -390,7 +392,7 @@ unsafe fn read_command(op: &ring_op_t, args: Args<'_>) -> Result<Command, Fault>
         }
         // SAFETY: the caller passes readable views and arrays in `op`.
         RING_OP_TRANSACT => return unsafe { transaction::read(op, args) },
-        RING_OP_WORK_STOP..=RING_OP_RUN_FINISH => {
+        RING_OP_WORK_STOP..=RING_OP_RUN_FINISH | RING_OP_QUEUE_WORK_CONCURRENCY => {
             return WorkOp::read(op, &args).map(Command::Work);
         }
         RING_OP_COMMIT..=RING_OP_WAIT_FOR_PROCS

@@ -322,6 +322,7 @@ const ROWS: &[Row] = &[
         RING_ARG_CONCURRENCY,
         RING_ARG_MAX_RUN_TIME,
         RING_ARG_WAIT_FOR_CANCELLED,
+        RING_ARG_BRIDGE,
     ]),
     row!(RING_OP_QUEUE_KEYS, "list of keys", "in queue", RING_RESULT_PACKED).args(&[RING_ARG_PROC]),
     row!(RING_OP_QUEUE_KEY_CONFIGURE, "configuration of a key", "in queue", RING_RESULT_NUMBERS)
@@ -366,6 +367,7 @@ const ROWS: &[Row] = &[
     row!(RING_OP_MIRROR_CHANGED, "wait for a change of a mirror", "", RING_RESULT_NUMBERS)
         .flags(RING_AFTER),
     row!(RING_OP_WAIT_UNTIL_READY, "wait until the node is ready", "", RING_RESULT_NUMBERS),
+    row!(RING_OP_QUEUE_WORK_CONCURRENCY, "change of a concurrency", "", RING_RESULT_NUMBERS),
 ];
 
 #[cfg(test)]

@@ -73,6 +73,10 @@ impl libring_iter_t {
         lock(&self.state).running.stop();
     }
 
+    pub(super) fn set_concurrency(&self, runs: u32) -> Result<(), Fault> {
+        lock(&self.state).running.set_concurrency(runs)
+    }
+
     /// Cancels the operation and its jobs, and wakes the threads that wait.
     pub(super) fn close(&self) {
         let mut state = lock(&self.state);

@@ -264,6 +264,8 @@ settings! {
     SKIP_TRANSIENT: Switch = 64;
     /// The staleness beyond which the reads of a mirror fail, at least 1 s.
     MAX_STALENESS_MS: Period = 65;
+    /// The jobs go on to another scheduler: none runs alone, and an outage cancels none.
+    BRIDGE: Switch = 66;
 }
 
 settings! {

@@ -164,6 +164,17 @@ impl Running {
         }
     }
 
+    pub(super) fn set_concurrency(&self, runs: u32) -> Result<(), Fault> {
+        if self.shape() != Shape::JobRuns {
+            return Err(Fault::invalid("only libring_op_queue_work() can change its concurrency"));
+        }
+        let change = WorkOp::concurrency(self.id, runs.into())?;
+        if let Some(handle) = self.owner.handle() {
+            submit_detached(&handle, Command::Work(change));
+        }
+        Ok(())
+    }
+
     pub(super) fn cancel(&mut self) {
         self.is_stopped = true;
         if let Some(handle) = self.owner.handle().filter(|_| self.id != 0) {

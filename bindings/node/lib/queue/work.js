@@ -16,15 +16,21 @@ const { ActiveJob } = require('./active.js');
 const { readItems } = require('./items.js');
 
 const { RING_OP_QUEUE_WORK, RING_ARG_ERROR, RING_ARG_PERMANENT } = addon.constants;
-const { RING_ARG_POSTPONE, RING_ARG_DISK_FULL } = addon.constants;
+const { RING_ARG_POSTPONE, RING_ARG_DISK_FULL, RING_ARG_BRIDGE } = addon.constants;
 const { RING_ARG_ERROR_TYPE, RING_ARG_STACK, RING_OK, RING_CLOSED } = addon.constants;
 
 /** @typedef {import('../args.js').Arg} Arg */
 /** @typedef {import('./queue.js').Target} Target */
 
-const OPTIONS = ['concurrency', 'maxRunTime', 'restartAfter', 'onError'];
+const OPTIONS = ['concurrency', 'maxRunTime', 'restartAfter', 'bridge', 'onError'];
 
-class Worker extends Loop {}
+class Worker extends Loop {
+  /** @param {number} concurrency */
+  setConcurrency(concurrency) {
+    check.count('concurrency', concurrency, SHARED_CONCURRENCY_MAX);
+    Loop.setConcurrency(this, concurrency);
+  }
+}
 
 /** One attempt of a job. */
 class Job extends ActiveJob {
@@ -114,10 +120,12 @@ async function work(target, handler, options) {
   const { calls, name } = target;
   const warn = (/** @type {unknown} */ error, /** @type {Job | undefined} */ job) =>
     console.error('libring: queue %s:', job ? `${name}, job ${job.id}` : name, error);
-  const { concurrency, maxRunTime, restartAfter, onError } = check.options(options, OPTIONS);
+  const given = check.options(options, OPTIONS);
+  const { concurrency, maxRunTime, restartAfter, bridge = false, onError } = given;
   const runners = runnersOf(handler, false, restartAfter);
   if (concurrency !== undefined) check.positive('concurrency', concurrency, SHARED_CONCURRENCY_MAX);
   const args = [...target.args, ...loopArgs(handler, concurrency, maxRunTime)];
+  args.push([RING_ARG_BRIDGE, Number(check.flag('bridge', bridge))]);
   /** @type {import('../loop.js').Role} */
   const role = {
     op: RING_OP_QUEUE_WORK,

@@ -24,7 +24,7 @@ constructors! {
     /// Runs a worker, which has at most `concurrency` unanswered jobs.
     libring_op_queue_work(
         queue: Name = Partition, concurrency: Positive = Arg(RING_ARG_CONCURRENCY)
-    ) => untimed(RING_OP_QUEUE_WORK, Shape::JobRuns).options(&[WORKER, START, QUEUE]);
+    ) => untimed(RING_OP_QUEUE_WORK, Shape::JobRuns).options(&[WORKER, BRIDGING, START, QUEUE]);
 
     /// Completes a running job.
     libring_op_job_complete(job: Job = Several)
@@ -167,6 +167,7 @@ pub(super) const WORKER: &[Accepted] = &[
     WAIT_FOR_CANCELLED.at(Arg(RING_ARG_WAIT_FOR_CANCELLED)),
     STOP_WITHIN_MS.at(StopWithinNs),
 ];
+const BRIDGING: &[Accepted] = &[BRIDGE.at(Arg(RING_ARG_BRIDGE))];
 const SETTINGS: &[Accepted] = &[
     ATTEMPTS.at(Arg(RING_ARG_ATTEMPTS)),
     BACKOFF_MIN_MS.at(Arg(RING_ARG_BACKOFF_MIN)),

@@ -94,6 +94,21 @@ pub unsafe extern "C" fn libring_iter_stop(iter: *mut libring_iter_t) {
     guard::run_or(drop, || unsafe { iterator(iter) }.map(|iter| iter.stop()));
 }
 
+/// Changes the concurrency of libring_op_queue_work(), 0 to 4,096. Jobs that were delivered are not
+/// affected. Does not block. Any thread may call it, but not a signal handler.
+// SAFETY: the prefix `libring_` keeps the symbol unique.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn libring_iter_set_concurrency(
+    iter: *mut libring_iter_t,
+    concurrency: u32,
+    err: *mut ring_error_t,
+) -> ring_status_t {
+    // SAFETY: the caller passes a writable `err` or NULL.
+    unsafe { raw::offer(err, no_error()) };
+    // SAFETY: the caller passes a valid iterator or NULL.
+    guard::run(err, |_| {}, || unsafe { iterator(iter) }?.set_concurrency(concurrency))
+}
+
 /// Frees an iterator. It cancels running jobs, and fails unanswered requests. NULL is ignored.
 // SAFETY: the prefix `libring_` keeps the symbol unique.
 #[unsafe(no_mangle)]

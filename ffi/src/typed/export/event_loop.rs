@@ -106,6 +106,21 @@ pub unsafe extern "C" fn libring_loop_stop(event_loop: *mut libring_loop_t, id: 
     guard::run_or(drop, || unsafe { shared(event_loop) }.map(|shared| shared.stop(id)));
 }
 
+/// As libring_iter_set_concurrency(). An operation that has ended is ignored.
+// SAFETY: the prefix `libring_` keeps the symbol unique.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn libring_loop_set_concurrency(
+    event_loop: *mut libring_loop_t,
+    id: ring_id_t,
+    concurrency: u32,
+    err: *mut ring_error_t,
+) -> ring_status_t {
+    // SAFETY: the caller passes a writable `err` or NULL.
+    unsafe { raw::offer(err, no_error()) };
+    // SAFETY: the caller passes a valid loop or NULL.
+    guard::run(err, |_| {}, || unsafe { shared(event_loop) }?.set_concurrency(id, concurrency))
+}
+
 /// Runs up to 256 callbacks that are due, without blocking. Returns their number, or a negative
 /// status: RING_MISUSE if the loop is dispatching already.
 // SAFETY: the prefix `libring_` keeps the symbol unique.

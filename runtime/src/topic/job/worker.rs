@@ -80,6 +80,7 @@ pub struct JobError {
 pub struct WorkerOptions {
     concurrency: Option<usize>,
     max_run_time: Option<Duration>,
+    is_bridge: bool,
     on_error: Option<OnError>,
 }
 
@@ -183,7 +184,7 @@ impl<T: Payload> Queue<T> {
         settings.check_runs()?;
         self.topic.node.wait_to_start(Operation::on("worker of queue", self.name())).await?;
         self.create_with(QueueSettings::new(), None).await?;
-        Ok(Prepared::of_queue(self.proc(), &settings))
+        Ok(Prepared::of_queue(self.proc(), &settings, options.is_bridge))
     }
 }
 
@@ -335,6 +336,13 @@ impl WorkerOptions {
         Self { max_run_time: Some(time), ..self }
     }
 
+    /// Makes the worker a *bridge*, whose handlers pass their jobs on to another scheduler, and
+    /// wait for it. No job then runs alone, an outage cancels no handler, and a late start of
+    /// handlers causes no warning.
+    pub fn bridge(self) -> Self {
+        Self { is_bridge: true, ..self }
+    }
+
     /// Reports the id and the error of each attempt that fails in this worker, instead of a warning
     /// in the log output. `on_error` must not block.
     pub fn on_error(self, on_error: impl Fn(LogId, &str) + Send + Sync + 'static) -> Self {
@@ -343,6 +351,15 @@ impl WorkerOptions {
 }
 
 impl Worker {
+    /// Changes the most handlers that run at once. Running handlers continue, and with 0 the worker
+    /// takes no jobs.
+    ///
+    /// # Errors
+    /// [`Refused::Invalid`](crate::Refused::Invalid) for a value above 4,096.
+    pub fn set_concurrency(&self, runs: usize) -> Result<(), Error> {
+        self.processor.set_concurrency(runs)
+    }
+
     /// As [`Processor::stop`]. Dropping the future drops the worker.
     pub async fn stop(self) {
         self.stop_after(None).await;
@@ -377,7 +394,7 @@ impl fmt::Debug for WorkerOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut options = f.debug_struct("WorkerOptions");
         options.field("concurrency", &self.concurrency).field("max_run_time", &self.max_run_time);
-        options.finish_non_exhaustive()
+        options.field("is_bridge", &self.is_bridge).finish_non_exhaustive()
     }
 }
 

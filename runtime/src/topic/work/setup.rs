@@ -90,6 +90,7 @@ impl Node {
             is_shared: settings.is_shared(),
             max_run_time: settings.run_time(),
             outlasts_cancellation: false,
+            is_bridge: false,
             timeout: self.inner.shared.options.deadline,
         }
     }
@@ -126,9 +127,13 @@ impl Node {
 }
 
 impl Prepared {
-    pub(in crate::topic) fn of_queue(proc: Proc, settings: &ProcessorSettings) -> Self {
+    pub(in crate::topic) fn of_queue(
+        proc: Proc,
+        settings: &ProcessorSettings,
+        is_bridge: bool,
+    ) -> Self {
         let (node, name) = (proc.topic.node.clone(), proc.topic.name().to_owned());
-        let plan = node.plan(settings, settings.slots());
+        let plan = Plan { is_bridge, ..node.plan(settings, settings.slots()) };
         Self {
             node,
             name,
@@ -150,6 +155,13 @@ impl Prepared {
     #[must_use]
     pub fn concurrency(&self) -> usize {
         self.lanes.len() * self.plan.slots
+    }
+
+    /// Replaces the concurrency of a queue's worker with one that
+    /// [`WorkLoop::check_concurrency`](super::WorkLoop::check_concurrency) has accepted.
+    pub fn with_concurrency(mut self, runs: usize) -> Self {
+        self.plan.slots = runs;
+        self
     }
 
     /// Keeps the claim of a run that exceeds `max_run_time` open until the host finishes the run,

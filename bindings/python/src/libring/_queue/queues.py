@@ -140,6 +140,7 @@ class Queue(Generic[T]):
         on_error: OnError | None = None,
         processes: bool = False,
         restart_after: int | None = None,
+        bridge: bool = False,
     ) -> Worker:
         """Runs `handler` on the queue's jobs, 16 at once by default.
 
@@ -153,6 +154,9 @@ class Queue(Generic[T]):
 
         `on_error(error, job)` replaces the log output for failed attempts. It may be an
         `async def`. It runs on the event loop, so it must not block.
+
+        `bridge` is for a handler that passes its job on to another scheduler, and waits for it. No
+        job then runs alone, and an outage cancels no handler.
         """
         if on_error is not None and not callable(on_error):
             raise TypeError(f"on_error: expected a function, not {type(on_error).__name__}")
@@ -161,6 +165,7 @@ class Queue(Generic[T]):
             Arg(lib.RING_ARG_CONCURRENCY, most),
             Arg(lib.RING_ARG_MAX_RUN_TIME, to_run_time(max_run_time)),
             Arg(lib.RING_ARG_WAIT_FOR_CANCELLED, to_flag(processes, "processes")),
+            Arg(lib.RING_ARG_BRIDGE, to_flag(bridge, "bridge")),
         )
         op, node = self._new(lib.RING_OP_QUEUE_WORK, None, b"", *args), self._link.node
         pool = new_pool(handler, False, processes, restart_after)

@@ -11,14 +11,14 @@ from typing import Any, NamedTuple, TypeAlias
 from libring._errors import error_of
 from libring._native.core import RawEvent
 from libring._native.reports import logger, stops_program
-from libring._native.values import Arg, Op, to_nanos_or_zero
+from libring._native.values import Arg, Op, to_count, to_nanos_or_zero
 from libring._queue.jobs import Codec, Details, Job, decode
 from libring._ring import lib
 from libring._topic.failures import Failed, trace_of, unwrap
 from libring._topic.procs import Link, split_records
 from libring._topic.reporters import LocalReporter, reporters
 from libring._topic.runners import Pool
-from libring._topic.work import JOB_CANCELLED, Run, Work
+from libring._topic.work import CONCURRENCY_MAX, JOB_CANCELLED, Run, Work
 
 OnError: TypeAlias = Callable[[BaseException, Job[Any]], object]
 """Receives each failed attempt of a worker. It runs on the event loop, and must not block."""
@@ -54,6 +54,18 @@ class Worker(Work[Offer]):
 
     def __repr__(self) -> str:
         return f"<libring.Worker of {self._queue!r}>"
+
+    def set_concurrency(self, concurrency: int) -> None:
+        """Changes the most handlers that run at once, 0 to 4,096. Running handlers continue."""
+        self._must_be_here()
+        op = Op(lib.RING_OP_QUEUE_WORK_CONCURRENCY)
+        op.c.target = self._id
+        op.c.limit = to_count(concurrency, "concurrency", most=CONCURRENCY_MAX)
+        if not self._is_working:
+            raise error_of(lib.RING_MISUSE, "set_concurrency: await the worker first")
+        if self._supervisor is not None and not self._supervisor.done():
+            self._pool.grow(concurrency)
+            self._link.submit_detached(op)
 
     def _on_event(self, working: asyncio.Future[None], event: RawEvent) -> None:
         if event.kind == lib.RING_EV_RUN_CANCELLED and event.b == JOB_CANCELLED:

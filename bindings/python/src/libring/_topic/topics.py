@@ -54,7 +54,7 @@ from libring._topic.records import (
 )
 from libring._topic.runners import BatchHandler, new_pool
 from libring._topic.subscriptions import Subscription
-from libring._topic.work import to_run_time
+from libring._topic.work import CONCURRENCY_MAX, to_run_time
 
 Exclusive: TypeAlias = bool | Literal["start", "end"]
 """True excludes the records at both bounds of a range; "start" or "end" excludes only one."""
@@ -551,8 +551,6 @@ def to_topic_info(found: dict[str, Any]) -> TopicInfo:
     return TopicInfo(found["topic"], *sizes, last, retention, found.get("scheduled"))
 
 
-# The maximum `concurrency` of a shared processor.
-CONCURRENCY_MAX: Final = 4096
 SKIPS: Final = {
     False: 0,
     "start": lib.RING_SKIP_START,

@@ -281,6 +281,8 @@ def to_run_time(given: Duration | str | None) -> int | None:
 
 # Set in the task of a handler, and inherited by the tasks that it starts.
 current_run: Final[ContextVar[Run[Any]]] = ContextVar("current_run")
+# The maximum `concurrency` of a worker or a shared processor.
+CONCURRENCY_MAX: Final = 4096
 # The field `b` of a run's events if its job was cancelled, which is no failure of the worker.
 JOB_CANCELLED: Final = 1
 # Seconds after which `stop` warns that it may wait for its own caller.

@@ -9,7 +9,7 @@ from typing import Any, Generic, Literal, Self, TypeVar, overload
 import libring
 from libring._native.values import Data, Duration, Moment
 from libring._queue.workers import OnError
-from libring.sync._blocking import now, waiting, wrapping
+from libring.sync._blocking import background, now, waiting, wrapping
 from libring.sync._topics import Linked, Work
 
 T = TypeVar("T")
@@ -17,6 +17,17 @@ T = TypeVar("T")
 
 class Worker(Work):
     """A background handler of jobs. Leaving its `with` block stops it. See `libring.Worker`."""
+
+    _inner: libring.Worker
+
+    def set_concurrency(self, concurrency: int) -> None:
+        """Changes the most handlers that run at once. See `libring.Worker.set_concurrency`."""
+
+        async def change() -> None:
+            self._inner.set_concurrency(concurrency)
+
+        self._inner._must_be_here()
+        background.run(change())
 
 
 class QueueKey:
@@ -126,6 +137,7 @@ class Queue(Generic[T]):
         on_error: OnError | None = None,
         processes: bool = False,
         restart_after: int | None = None,
+        bridge: bool = False,
     ) -> Worker:
         """Starts to run `handler` on the queue's jobs. See `libring.Queue.work`."""
         worker = self._inner.work(
@@ -135,6 +147,7 @@ class Queue(Generic[T]):
             on_error=on_error,
             processes=processes,
             restart_after=restart_after,
+            bridge=bridge,
         )
         return Worker(worker)
 

@@ -220,7 +220,8 @@ impl<C> Run<C> {
             Handler::Offered { withdraws_at, .. } => Some(withdraws_at),
             Handler::Withdrawn { warns_at, .. } => warns_at,
             Handler::Running { since, .. } => {
-                earliest(plan.max_run_time.map(|limit| since + limit), self.until())
+                let until = self.until().filter(|_| !plan.is_bridge);
+                earliest(plan.max_run_time.map(|limit| since + limit), until)
             }
             Handler::Overdue { abandons_at, .. } | Handler::Cancelled { abandons_at } => {
                 Some(abandons_at)
@@ -459,7 +460,7 @@ impl<C> Run<C> {
                 }
             }
             &mut Handler::Offered { since, withdraws_at } if withdraws_at <= now => {
-                let warns_at = Some(since + period(&self.terms));
+                let warns_at = (!context.plan.is_bridge).then(|| since + period(&self.terms));
                 self.handler = Handler::Withdrawn { since, warns_at };
                 self.end(context, Ending::Release);
                 self.advance_handler(context);
@@ -474,7 +475,8 @@ impl<C> Run<C> {
                 Some(limit) if since + limit <= now => {
                     self.cancel(context, Cancellation::TooLong(limit));
                 }
-                Some(_) if has_timed_out => {
+                // A claim's time stands still while its shard is down, so it may still be open.
+                Some(_) if has_timed_out && !context.plan.is_bridge => {
                     let last = if let Claim::Open { last_error, .. } = &self.claim {
                         last_error.clone()
                     } else {

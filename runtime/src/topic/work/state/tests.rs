@@ -1,5 +1,6 @@
 //! The rules of the worker loop. Times are in milliseconds, and a claim times out after 900 ms.
 
+mod bridge;
 mod job;
 mod random;
 
@@ -15,6 +16,7 @@ const SHARED: Plan = Plan {
     is_shared: true,
     max_run_time: Some(Duration::from_secs(3600)),
     outlasts_cancellation: false,
+    is_bridge: false,
     timeout: Duration::from_secs(10),
 };
 const SERIAL: Plan = Plan { is_shared: false, max_run_time: None, ..SHARED };
