@@ -271,7 +271,7 @@ def test_an_outage_is_an_error(storage: RingStorage) -> None:
 @pytest.mark.parametrize(
     ("uri", "options", "message"),
     [
-        ("libring://ring-data", {"memory": True}, "the URI must end after ://"),
+        ("libring://ring-data", {"memory": True}, "URL: expected libring:///absolute/directory"),
         ("libring://", {}, "set `shared` and `data`"),
         ("libring://", {"memory": True, "partition": 7}, "partition: "),
         ("async+libring://", {"memory": True, "db": 1}, "no option 'db'"),

@@ -4,20 +4,29 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import timedelta
+from pathlib import PurePath
 from typing import Any, Final
 
+from libring import _errors as errors
 from libring._errors import error_of
 from libring._native.simulated import randomness
-from libring._native.values import YEAR_3000
-from libring._partition import Ttl
+from libring._native.values import YEAR_3000, Data
+from libring._partition import Ttl, Value
 from libring._ring import lib
 from libring._transactions import PAUSE_FIRST, PAUSE_MAX
-from libring.sync import Node, ProcessNode
+from libring._url import FORMS, parse_url
+from libring.sync import Node, Partition, ProcessNode
+from libring.sync._process_node import this_process
 
 
 def select_node(options: Mapping[str, Any]) -> Node:
-    """Returns the option `node`, or the handle for these options of `open`. It opens nothing."""
+    """Returns the option `node`, or the handle for `url` and the options of `open`.
+
+    It opens nothing.
+    """
+    options = with_url(options)
     if "node" in options:
         if not isinstance(node := options["node"], Node):
             kind = f"{type(node).__module__}.{type(node).__name__}"
@@ -30,23 +39,66 @@ def select_node(options: Mapping[str, Any]) -> Node:
     if "data" in options or not (options.get("join") or options.get("members")):
         raise ValueError(
             "set `shared` and `data` for a member that the processes share, only `join` for a"
-            " cluster that runs elsewhere, or `node`"
+            f" cluster that runs elsewhere, or `node`; as a URL, these are {FORMS}"
         )
     return process_node({**options, "client": True})
 
 
+def with_url(options: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Replaces the option `url` with the options that it sets."""
+    if "url" not in options:
+        return options
+    parsed = parse_url(options["url"])
+    if both := parsed.keys() & options.keys():
+        raise ValueError(f"{min(both)}: it is set both in the URL and beside it")
+    return parsed | {name: it for name, it in options.items() if name != "url"}
+
+
 def process_node(options: Mapping[str, Any]) -> ProcessNode:
     """Returns one handle for equal options. Django creates its backends once for each thread."""
-    plain = {
-        name: os.fspath(it) if isinstance(it, os.PathLike) else it for name, it in options.items()
-    }
-    key = repr(sorted(plain.items()))
+    key = repr(sorted((name, normalized(name, it)) for name, it in options.items()))
     return handles.get(key) or handles.setdefault(key, ProcessNode(**options))
+
+
+def normalized(name: str, value: Any) -> Any:
+    """One form for the spellings of an option, in a URL or in Python."""
+    if name in ("data", "keys") and isinstance(value, (str, os.PathLike)):
+        return str(PurePath(value))
+    if name == "join" and isinstance(value, (str, list, tuple)):
+        return sorted(map(str, [value] if isinstance(value, str) else value))
+    if isinstance(value, Mapping):
+        return sorted((str(key), normalized("", it)) for key, it in value.items())
+    if isinstance(value, timedelta):
+        value = value.total_seconds()
+    if isinstance(value, float) and value.is_integer():
+        return int(value)
+    return value.decode(errors="surrogateescape") if isinstance(value, bytes) else value
 
 
 def opened(node: Node) -> Node:
     """Opens a `ProcessNode` if necessary, but does not keep a request waiting for its peers."""
     return node._open_within_timeout() if isinstance(node, ProcessNode) else node
+
+
+def if_open(node: Node) -> Node | None:
+    """As `opened`, but returns None instead of waiting."""
+    return this_process().slot(node).node if isinstance(node, ProcessNode) else node
+
+
+def read_many(
+    partition: Partition, keys: Sequence[Data], timeout: float | None = None
+) -> list[Value | None]:
+    """As `get_many`, in as many calls as its limits need."""
+    if not keys:
+        return []
+    if len(keys) <= BATCH_KEYS_MAX:
+        try:
+            return partition.get_many(keys, timeout=timeout)
+        except errors.TooLarge:
+            if len(keys) == 1:
+                raise
+    halves = keys[: len(keys) // 2], keys[len(keys) // 2 :]
+    return [found for half in halves for found in read_many(partition, half, timeout)]
 
 
 def close_clients() -> None:
@@ -91,5 +143,15 @@ def attempts(node: Node, call: str) -> Iterator[None]:
         longest = min(PAUSE_MAX, longest * 2)
 
 
+BATCH_KEYS_MAX: Final = 4096
+# The errors of an outage or an overload, after which a call may succeed.
+TRANSIENT: Final = (
+    errors.DiskFull,
+    errors.Interrupted,
+    errors.Locked,
+    errors.OutcomeUnknown,
+    errors.RingBusy,
+    errors.RingTimeout,
+)
 NEVER: Final = YEAR_3000 - 1  # the last expiry
 handles: Final[dict[str, ProcessNode]] = {}  # by their options

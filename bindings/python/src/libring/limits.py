@@ -50,9 +50,9 @@ class RingStorage(
 ):
     """Stores rate limits in a partition, under keys that begin with `key_prefix`.
 
-    `options` holds `node`, or the options of `libring.open`. The node opens at its first use in
-    each process. An outage raises a `libring.RingError`, or with `wrap_exceptions` a
-    `limits.errors.StorageError`.
+    `uri` names the node, or `options` holds `node` or the options of `libring.open`. The node opens
+    at its first use in each process. An outage raises a `libring.RingError`, or with
+    `wrap_exceptions` a `limits.errors.StorageError`.
     """
 
     STORAGE_SCHEME = ["libring"]
@@ -67,9 +67,8 @@ class RingStorage(
         **options: Any,
     ) -> None:
         super().__init__(uri, wrap_exceptions=wrap_exceptions)
-        if uri and uri.partition("://")[2]:
-            remedy = "give `data`, `join` and others as the storage's options"
-            raise ConfigurationError(f"libring: the URI must end after ://; {remedy}")
+        if uri:
+            options = {"url": uri.strip().removeprefix("async+"), **options}
         try:
             to_text(partition, "partition")
             self._handle = select_node(options)

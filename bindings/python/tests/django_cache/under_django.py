@@ -430,6 +430,9 @@ def test_equal_options_share_a_node(cache: RingCache) -> None:
 @pytest.mark.parametrize(
     ("location", "options", "message"),
     [
+        ("/var/ring", {}, "LOCATION is a partition's name"),
+        ("libring://ring", {}, "LOCATION or OPTIONS: URL: expected"),
+        ("libring:///ring", {"CLIENT_CLASS": ""}, "CLIENT_CLASS: an option for Redis"),
         ("redis://cache", OPTIONS, "LOCATION is a partition's name"),
         ("", {**OPTIONS, "MAX_ENTRIES": 9}, "MAX_ENTRIES: it evicts by size"),
         ("", {**OPTIONS, "max_bytes": 0}, "max_bytes: 0 is not between 1,024 and"),

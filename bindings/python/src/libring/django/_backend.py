@@ -17,7 +17,7 @@ from django.utils import timezone
 from django.views.decorators.debug import sensitive_variables
 
 import libring.sync
-from libring._adapters import process_node, to_expiry
+from libring._adapters import process_node, to_expiry, with_url
 from libring.django._results import from_payload, new_result, to_payload, with_state
 
 P = ParamSpec("P")
@@ -27,7 +27,7 @@ R = TypeVar("R")
 class RingBackend(BaseTaskBackend):
     """Stores each task as a job in the queue of its `queue_name`.
 
-    `OPTIONS` holds those of `libring.open` for a client or a shared node, and those of
+    `OPTIONS` holds `url` or those of `libring.open`, for a client or a shared node, and those of
     `Queue.configure`, which `ring_worker` applies when it starts.
     """
 
@@ -40,8 +40,9 @@ class RingBackend(BaseTaskBackend):
     @sensitive_variables()  # keeps the secret out of Django's error reports
     def node(self) -> libring.sync.Node:
         """This process's node, which opens at its first use. Do not close it."""
-        options = {name: it for name, it in self.options.items() if name not in QUEUE_OPTIONS}
-        if not options.get("shared"):
+        given = with_url(self.options)
+        options = {name: it for name, it in given.items() if name not in QUEUE_OPTIONS}
+        if not (options.get("shared") or options.get("memory")):
             options["client"] = True
         return process_node(options).open()
 
@@ -87,18 +88,22 @@ class RingBackend(BaseTaskBackend):
 
     def check(self, **kwargs: Any) -> list[checks.Error]:
         """Checks the settings, without connecting to the cluster."""
-        unknown = self.options.keys() - QUEUE_OPTIONS - libring.Options.__annotations__.keys()
+        place = f"TASKS[{self.alias!r}]"
+        try:
+            options = with_url(self.options)
+        except ValueError as error:
+            return [checks.Error(f"OPTIONS: {error}", obj=place, id="libring.E004")]
+        unknown = options.keys() - QUEUE_OPTIONS - libring.Options.__annotations__.keys()
         problems = [
             ("E001", f"OPTIONS: {name!r} is not an option of libring.open or Queue.configure")
             for name in sorted(unknown)
         ]
-        if not any(self.options.get(name) for name in ("join", "members", "shared")):
+        if not any(options.get(name) for name in ("join", "members", "shared", "memory")):
             remedy = "set 'join' to the addresses of the members, or set 'shared' and 'data'"
             problems.append(("E002", f"OPTIONS: {remedy}"))
         for name in sorted(self.queues):
             if not re.fullmatch(QUEUE_NAME, name):
                 problems.append(("E003", f"QUEUES: {name!r} {QUEUE_NAME_RULE}"))
-        place = f"TASKS[{self.alias!r}]"
         return [checks.Error(text, obj=place, id=f"libring.{id}") for id, text in problems]
 
 

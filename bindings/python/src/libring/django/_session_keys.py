@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import Final
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
 
 from django.conf import settings
 from django.contrib.sessions.backends.base import SessionBase
 from django.contrib.sessions.backends.cache import SessionStore
+
+from libring._url import is_url
 
 
 class SessionKeys:
@@ -47,7 +49,13 @@ def prefix_of(engine: type) -> str:
 
 
 def location_of_sessions() -> object:
-    return settings.CACHES.get(settings.SESSION_CACHE_ALIAS, {}).get("LOCATION") or LOCATION
+    cache = settings.CACHES.get(settings.SESSION_CACHE_ALIAS, {})
+    return partition_of(cache.get("LOCATION", ""), cache.get("OPTIONS", {}))
+
+
+def partition_of(location: str, options: Mapping[str, Any]) -> str:
+    """The partition that the settings of a cache name."""
+    return (options.get("partition") if is_url(location) else location) or LOCATION
 
 
 LOCATION: Final = "django-cache"  # the default

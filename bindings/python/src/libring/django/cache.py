@@ -16,13 +16,23 @@ from django.utils.module_loading import import_string
 from django.views.decorators.debug import sensitive_variables
 
 import libring.sync
-from libring._adapters import attempts, opened, select_node, to_amount, to_expiry, to_seconds
+from libring._adapters import (
+    BATCH_KEYS_MAX,
+    attempts,
+    opened,
+    read_many,
+    select_node,
+    to_amount,
+    to_expiry,
+    to_seconds,
+)
 from libring._native.lookup import cached_get
 from libring._native.reports import logger
 from libring._native.simulated import processes
 from libring._native.values import to_count, to_flag
+from libring._url import FORMS, is_url
 from libring.django._outages import TIMEOUTS, outages
-from libring.django._session_keys import LOCATION, SessionKeys
+from libring.django._session_keys import SessionKeys, partition_of
 from libring.sync import Partition
 
 __all__ = ["RingCache"]
@@ -31,10 +41,12 @@ T = TypeVar("T")
 
 
 class RingCache(BaseCache):
-    """Stores a cache in the partition `LOCATION`, by default "django-cache".
+    """Stores a cache in a partition, by default "django-cache".
 
-    `OPTIONS` holds `node`, or the options of `libring.open`, and optionally these:
+    `LOCATION` is the URL of a node, or the partition's name. `OPTIONS` holds `node`, `url` or the
+    options of `libring.open`, and optionally these:
 
+    - `partition`: the partition's name, if `LOCATION` is a URL.
     - `max_bytes`: the budget of the entries with a timeout, by default 256 MiB. Beyond it, the
       oldest are evicted, but never a session. None turns eviction off.
     - `IGNORE_EXCEPTIONS`: an outage is a miss, and does not raise a `libring.RingError`.
@@ -45,8 +57,12 @@ class RingCache(BaseCache):
 
     def __init__(self, location: str, params: dict[str, Any]) -> None:
         super().__init__(params)
-        self._location = location or LOCATION
         self._options = dict(params.get("OPTIONS", {}))
+        self._location = partition_of(location, self._options)
+        self._setting = "LOCATION or OPTIONS" if is_url(location) else "OPTIONS"
+        if is_url(location):
+            self._options["url"] = location
+            self._options.pop("partition", None)
         self._max_bytes = self._options.pop("max_bytes", BUDGET)
         self._ignores_outages = self._options.pop("IGNORE_EXCEPTIONS", False)
         serializer = self._options.pop("serializer", None) or RedisSerializer
@@ -160,7 +176,7 @@ class RingCache(BaseCache):
             return {
                 given[name]: found.value
                 for batch in split(dict.fromkeys(given))
-                for name, found in zip(batch, self._read(list(batch)), strict=True)
+                for name, found in zip(batch, read_many(self._partition, list(batch)), strict=True)
                 if found is not None
             }
 
@@ -230,19 +246,21 @@ class RingCache(BaseCache):
     @cached_property
     @sensitive_variables()
     def _handle(self) -> libring.sync.Node:
-        if not isinstance(self._location, str) or "://" in self._location:
-            remedy = "give the addresses of members as 'join' in OPTIONS"
-            raise ImproperlyConfigured(f"RingCache: LOCATION is a partition's name; {remedy}")
+        is_place = not isinstance(self._location, str) or "://" in self._location
+        if is_place or (not self._options and "/" in self._location):
+            raise ImproperlyConfigured(f"RingCache: LOCATION is a partition's name, or {FORMS}")
         if culling := self._options.keys() & {"MAX_ENTRIES", "CULL_FREQUENCY"}:
             remedy = "remove it, and set 'max_bytes' in OPTIONS"
             raise ImproperlyConfigured(f"RingCache: {min(culling)}: it evicts by size; {remedy}")
+        if foreign := [name for name in self._options if name.isupper()]:
+            raise ImproperlyConfigured(f"RingCache: {foreign[0]}: an option for Redis; remove it")
         try:
             if self._max_bytes is not None:
                 to_count(self._max_bytes, "max_bytes", least=BUDGET_MIN, most=2**63 - 1)
             to_flag(self._ignores_outages, "IGNORE_EXCEPTIONS")
             return select_node(self._options)
         except (TypeError, ValueError) as error:
-            raise ImproperlyConfigured(f"RingCache: OPTIONS: {error}") from None
+            raise ImproperlyConfigured(f"RingCache: {self._setting}: {error}") from None
 
     @property
     def _partition(self) -> Partition:
@@ -291,14 +309,6 @@ class RingCache(BaseCache):
         if timeout is DEFAULT_TIMEOUT:
             timeout = self.default_timeout
         return None if timeout is None else to_seconds(timeout, "timeout")
-
-    def _read(self, keys: list[str]) -> list[libring.Value | None]:
-        try:
-            return self._partition.get_many(keys)
-        except libring.TooLarge:
-            if (half := len(keys) // 2) == 0:
-                raise
-        return self._read(keys[:half]) + self._read(keys[half:])
 
 
 def expiry_in(seconds: float | None) -> float | None:
@@ -364,5 +374,4 @@ UNAVAILABLE: Final = (
 )
 NOT_CACHED: Final = 'a value was not cached in "%s": %s'
 PAST: Final = 0  # as `expires_at`
-BATCH_KEYS_MAX: Final = 4096
 BATCH_BYTES_MAX: Final = 4 << 20
