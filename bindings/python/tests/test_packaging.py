@@ -24,7 +24,7 @@ def test_importing_the_package_imports_no_framework() -> None:
     ended = run_python(
         "import sys, libring.simulation, libring.sync\n"
         "from libring import *\n"
-        "print({'django', 'asgiref', 'limits'} & set(sys.modules))"
+        "print({'django', 'asgiref', 'limits', 'celery', 'channels'} & set(sys.modules))"
     )
     assert (ended.stdout, ended.stderr) == ("set()\n", "")
 
@@ -33,6 +33,8 @@ def test_importing_the_package_imports_no_framework() -> None:
     ("missing", "program", "message"),
     [
         ("django", "import libring.django", "libring.django needs Django 5.2 or later"),
+        ("celery", "import libring.celery", "libring.celery needs Celery 5.5 or later"),
+        ("channels", "import libring.channels", "libring.channels needs Channels 4.2.1 or later"),
         ("limits", "import libring.limits", "libring.limits needs limits 5 or later"),
         (
             "django.tasks",

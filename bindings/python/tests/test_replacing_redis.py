@@ -21,7 +21,8 @@ import pytest
 from helpers import CHECKOUT, run_python
 
 GUIDE: Final = (CHECKOUT / "docs/guide/replacing-redis.md").read_text()
-SETTINGS, URLS, FLASK = re.findall(r"^```python\n(.*?)^```", GUIDE, re.MULTILINE | re.DOTALL)
+BLOCKS: Final = re.findall(r"^```python\n(.*?)^```", GUIDE, re.MULTILINE | re.DOTALL)
+SETTINGS, URLS, CELERY, CHANNELS, FLASK = BLOCKS
 
 # Records which worker has received which request.
 HOOKS: Final = """
@@ -129,6 +130,35 @@ def test_the_flask_application_limits_requests(
     monkeypatch.chdir(tmp_path)
     ended = run_python(f"{FLASK}\nprint([app.test_client().get('/').status_code for _ in 'abc'])")
     assert (ended.stdout, ended.stderr) == ("[200, 200, 429]\n", "")
+
+
+def test_the_celery_application_runs_a_task(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "tasks.py").write_text(CELERY)
+    with subprocess.Popen([sys.executable, "-m", "celery", "-A", "tasks", "worker"]) as worker:
+        ended = run_python("from tasks import add; print(add.delay(2, 3).get())")
+        worker.terminate()
+    assert (ended.stdout, ended.stderr, worker.returncode) == ("5\n", "", 0)
+
+
+def test_the_channel_layer_shares_the_node_of_the_caches(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "settings")
+    monkeypatch.setenv("SECRET_KEY", "trial")
+    (tmp_path / "settings.py").write_text(SETTINGS + CHANNELS)
+    ended = run_python(
+        "from asgiref.sync import async_to_sync\n"
+        "from channels.layers import get_channel_layer\n"
+        "from django.core.cache import cache\n"
+        "layer = get_channel_layer()\n"
+        "async_to_sync(layer.send)('mails', {'type': 'send'})\n"
+        "print(async_to_sync(layer.receive)('mails'), layer.node is cache.node)"
+    )
+    assert (ended.stdout, ended.stderr) == ("{'type': 'send'} True\n", "")
 
 
 REQUESTS: Final = 160

@@ -24,6 +24,8 @@ MODULES = [
     "libring",
     "libring.sync",
     "libring.simulation",
+    "libring.celery",
+    "libring.channels",
     "libring.django",
     "libring.django.cache",
     "libring.django.sessions",

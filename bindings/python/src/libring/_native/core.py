@@ -101,6 +101,9 @@ class Inbox:
 
     def drain(self) -> list[RawEvent]:
         """Returns up to one batch of events. Sets `is_drained` if none remain."""
+        return [event for _, event in self.drain_tagged()]
+
+    def drain_tagged(self) -> list[tuple[int, RawEvent]]:
         events = Events(BATCH)  # not kept, because thousands of queues may be idle
         count = lib.ring_cq_drain(self.queue, events.array, events.most)
         if count == lib.RING_FORKED:
@@ -110,8 +113,8 @@ class Inbox:
         headers = events.bytes[: count * EVENT.size]
         try:
             return [
-                RawEvent(kind, id, status, a, b, *cut(at, size, 0 if status else a))
-                for _, id, kind, status, a, b, at, size, _ in unpack(headers)
+                (tag, RawEvent(kind, id, status, a, b, *cut(at, size, 0 if status else a)))
+                for tag, id, kind, status, a, b, at, size, _ in unpack(headers)
             ]
         finally:
             lib.ring_events_release(events.array, count)

@@ -12,6 +12,7 @@ import sys
 import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable
+from contextlib import suppress
 from importlib import import_module
 from typing import Any, ClassVar, Final
 
@@ -33,7 +34,11 @@ class Library(ABC):
         """Whether the caller, such as a signal handler, runs on the scheduler's own greenlet."""
 
     @abstractmethod
-    def wait_readable(self, fd: int) -> None: ...
+    def wait_readable(self, fd: int, timeout: float | None) -> None: ...
+
+
+class WaitOver(Exception):
+    """Ends a wait at its own timeout, as opposed to one of the application."""
 
 
 class Gevent(Library):
@@ -48,8 +53,9 @@ class Gevent(Library):
         gevent = sys.modules["gevent"]
         return gevent.getcurrent() is gevent.get_hub()
 
-    def wait_readable(self, fd: int) -> None:
-        import_module("gevent.socket").wait_read(fd)
+    def wait_readable(self, fd: int, timeout: float | None) -> None:
+        with suppress(WaitOver):
+            import_module("gevent.socket").wait_read(fd, timeout, WaitOver)
 
 
 class Eventlet(Library):
@@ -64,8 +70,10 @@ class Eventlet(Library):
         hub = import_module("eventlet.hubs").get_hub()
         return sys.modules["greenlet"].getcurrent() is hub.greenlet
 
-    def wait_readable(self, fd: int) -> None:
-        import_module("eventlet.hubs").trampoline(fd, read=True)
+    def wait_readable(self, fd: int, timeout: float | None) -> None:
+        trampoline = import_module("eventlet.hubs").trampoline
+        with suppress(WaitOver):
+            trampoline(fd, read=True, timeout=timeout, timeout_exc=WaitOver)
 
 
 class Spawner(ABC):
@@ -92,14 +100,15 @@ class Readable:
         self._fd = fd
         self._poll: select.poll | None = None
 
-    def wait(self) -> None:
+    def wait(self, timeout: float | None = None) -> None:
+        timeout = None if timeout is None else max(0, min(timeout, WAIT_MAX))
         library = green_library()
         if library and not library.is_in_hub():
-            return library.wait_readable(self._fd)
+            return library.wait_readable(self._fd, timeout)
         if self._poll is None:
             self._poll = library.original("select", "poll")() if library else select.poll()
             self._poll.register(self._fd, POLLIN)
-        wait_for_input(self._poll)
+        wait_for_input(self._poll, timeout)
 
 
 def green_library() -> Library | None:
@@ -160,6 +169,7 @@ LIBRARIES: Final = (Gevent(), Eventlet())
 IMPORTER: Final = native_thread_id()
 # Further log lines are dropped, as they are when the loop does not read them in time.
 LOG_BACKLOG_MAX: Final = 10_000
+WAIT_MAX: Final = 86_400  # seconds; `poll` takes a C int of milliseconds
 # eventlet removes these from `select`.
 POLLIN: Final = 1
 POLLOUT: Final = 4

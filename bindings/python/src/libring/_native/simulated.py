@@ -87,11 +87,11 @@ def refuse_on_real_thread() -> None:
         process.refuse_real_node()
 
 
-def wait_for_input(poll: select.poll) -> None:
+def wait_for_input(poll: select.poll, timeout: float | None = None) -> None:
     if process := simulated_process():
-        process.wait(lambda: poll.poll(0))
+        process.wait(lambda: poll.poll(0), timeout)
     else:
-        poll.poll()
+        poll.poll(None if timeout is None else timeout * 1000)
 
 
 def randomness() -> random.Random:

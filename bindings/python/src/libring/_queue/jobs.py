@@ -252,6 +252,11 @@ class Details:
     def key(self) -> str | None:
         return self._text(lib.RING_FIELD_KEY, "surrogateescape")
 
+    @property
+    def failed_attempts(self) -> int:
+        attempts: int = NUMBERS.unpack_from(self._fields[lib.RING_FIELD_JOB])[0]
+        return attempts
+
     def json(self) -> Any:
         return json.loads(self._fields[lib.RING_FIELD_JSON])
 

@@ -1,0 +1,232 @@
+"""The layer's API. It passes each call from the caller's event loop to that of the node."""
+
+from __future__ import annotations
+
+import asyncio
+import uuid
+from collections import deque
+from collections.abc import Coroutine, Mapping, Sequence
+from concurrent.futures import Future
+from contextlib import suppress
+from functools import partial
+from typing import Any, Final, TypeAlias, TypeVar
+
+from channels.exceptions import ChannelFull, InvalidChannelLayerError
+from channels.layers import BaseChannelLayer
+from django.views.decorators.debug import sensitive_variables
+
+import libring
+import libring.sync
+from libring._adapters import if_open, opened, select_node
+from libring._native.forks import forks
+from libring._native.values import to_count, to_nanos, to_text
+from libring.channels._keys import Message, decode, encode, members_of, process_of
+from libring.channels._mailbox import Mailbox
+from libring.channels._store import Store
+
+T = TypeVar("T")
+Taken: TypeAlias = tuple[Future[bool], bytes]
+"""The deletion of a message, and the message."""
+
+
+class RingChannelLayer(BaseChannelLayer):
+    """Stores messages and groups in the partition "channels.PREFIX".
+
+    `hosts` is a list with the URL of one node. Instead, `options` may hold `node`, or the options
+    of `libring.open`. The other arguments are those of channels_redis, and `capacity` applies to
+    each channel. Any event loop may use the layer. A message is delivered at most once.
+    """
+
+    extensions = ["groups", "flush"]
+
+    @sensitive_variables()  # keeps the secret out of Django's error reports
+    def __init__(
+        self,
+        hosts: Sequence[str] | None = None,
+        prefix: str = "asgi",
+        expiry: float = 60,
+        group_expiry: float = 86_400,
+        capacity: int = 100,
+        channel_capacity: Mapping[Any, int] | None = None,
+        **options: Any,
+    ) -> None:
+        super().__init__(expiry=expiry, capacity=capacity)
+        self.channel_capacity = self.compile_capacities(channel_capacity or {})
+        self.group_expiry = group_expiry
+        self.prefix = prefix
+        try:
+            if hosts is not None:
+                if not isinstance(hosts, (list, tuple)) or len(hosts) != 1 or "url" in options:
+                    raise ValueError("hosts: expected a list of one URL, which names all members")
+                options["url"] = hosts[0]
+            to_text(f"channels.{prefix}", "prefix")
+            to_count(capacity, "capacity")
+            for name, seconds in (("expiry", expiry), ("group_expiry", group_expiry)):
+                if not to_nanos(seconds, name):
+                    raise ValueError(f"{name}: expected a number of seconds")
+            self._handle = select_node(options)
+        except (TypeError, ValueError) as error:
+            raise InvalidChannelLayerError(f"RingChannelLayer: {error}") from None
+        self._processes: dict[int, Process] = {}
+
+    @property
+    @sensitive_variables()
+    def node(self) -> libring.sync.Node:
+        """This process's node, which opens at its first use. It blocks. Do not close it."""
+        return opened(self._handle)
+
+    async def new_channel(self, prefix: str = "specific") -> str:
+        """Returns a new channel, from which only this process can receive."""
+        return f"{prefix}.{self._process.token}!{uuid.uuid4().hex}"
+
+    async def send(self, channel: str, message: Message) -> None:
+        """Returns once the message is stored. Raises `ChannelFull` at the channel's capacity."""
+        self.require_valid_channel_name(channel)
+        payload, node = encode(message), await self._node()
+        if not await run(node, self._process.store.send(node, channel, payload)):
+            raise ChannelFull(channel)
+
+    async def receive(self, channel: str) -> Message:
+        """Waits for a channel's next message, also through an outage."""
+        self.require_valid_channel_name(channel)
+        if (process := process_of(channel)) is None:
+            return decode(await self._receive_named(channel))
+        if not process.endswith(f".{self._process.token}!"):
+            raise ValueError(f"channel: {channel!r} belongs to another process or layer")
+        return decode(await self._receive_own(process, channel))
+
+    async def group_add(self, group: str, channel: str) -> None:
+        """Adds a channel to a group, for `group_expiry` seconds."""
+        key, node = self._member(group, channel), await self._node()
+        partition = node.partition(self._process.store.name)
+        await run(node, partition.put(key, b"", ttl=self.group_expiry))
+
+    async def group_discard(self, group: str, channel: str) -> None:
+        """Removes a channel from a group, if it is a member."""
+        key, node = self._member(group, channel), await self._node()
+        await run(node, node.partition(self._process.store.name).delete(key))
+
+    async def group_send(self, group: str, message: Message) -> None:
+        """Sends a message to each member of a group that is not full."""
+        self.require_valid_group_name(group)
+        payload, node = encode(message), await self._node()
+        await run(node, self._process.store.group_send(node, group, payload))
+
+    async def flush(self) -> None:
+        """Removes all messages and groups."""
+        node, process = await self._node(), self._process
+        await run(node, node.partition(process.store.name).clear())
+        process.taken.clear()
+        for mailbox in list(process.mailboxes.values()):
+            mailbox.clear()
+
+    async def close(self) -> None:
+        """Does nothing, because the node belongs to the process."""
+
+    @property
+    def _process(self) -> Process:
+        """A server may create the layer before it forks its workers."""
+        if (process := self._processes.get(forks[0])) is None:
+            store = Store(f"channels.{self.prefix}", self.expiry, self.get_capacity)
+            process = self._processes.setdefault(forks[0], Process(store))
+        return process
+
+    async def _node(self) -> libring.Node:
+        return (if_open(self._handle) or await asyncio.to_thread(lambda: self.node))._node
+
+    def _member(self, group: str, channel: str) -> str:
+        self.require_valid_group_name(group)
+        self.require_valid_channel_name(channel)
+        return members_of(group) + channel
+
+    async def _receive_own(self, name: str, channel: str) -> bytes:
+        process = self._process
+        if (mailbox := process.mailboxes.get(name)) is None:
+            mailbox = process.mailboxes.setdefault(name, Mailbox(name, self.get_capacity))
+        while True:
+            node = await self._node()
+            waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+            if taken := mailbox.take(channel, waiter):
+                key, payload = taken
+                if not mailbox.is_shared(key):
+                    loop_of(node).call_soon_threadsafe(process.store.delete_later, node, key)
+                return payload
+            try:
+                if not mailbox.is_following:
+                    partition = node.partition(process.store.name)
+                    loop_of(node).call_soon_threadsafe(mailbox.start, partition)
+                await waiter
+            finally:
+                mailbox.stop_waiting(channel, waiter)
+
+    async def _receive_named(self, channel: str) -> bytes:
+        process = self._process
+        while True:
+            # A receiver that is cancelled during the deletion leaves the message to the next one.
+            if (taken := process.pop_taken(channel)) is None:
+                node = await self._node()
+                key, payload, _ = await run(node, process.store.first(node, channel))
+                deletion = asyncio.run_coroutine_threadsafe(
+                    process.store.take(node, key), loop_of(node)
+                )
+                taken = deletion, payload
+            try:
+                if await asyncio.shield(asyncio.wrap_future(taken[0])):
+                    return taken[1]
+            except asyncio.CancelledError:
+                process.taken.setdefault(channel, deque()).appendleft(taken)
+                raise
+
+
+class Process:
+    """The state of a layer in one process."""
+
+    def __init__(self, store: Store) -> None:
+        self.store: Final = store
+        self.token: Final = uuid.uuid4().hex
+        self.mailboxes: Final[dict[str, Mailbox]] = {}
+        self.taken: Final[dict[str, deque[Taken]]] = {}
+        """By channel, the messages whose receivers were cancelled."""
+
+    def pop_taken(self, channel: str) -> Taken | None:
+        if (waiting := self.taken.pop(channel, None)) is None:
+            return None
+        first = waiting.popleft()
+        if waiting:
+            self.taken.setdefault(channel, deque()).extendleft(reversed(waiting))
+        return first
+
+
+async def run(node: libring.Node, work: Coroutine[Any, Any, T]) -> T:
+    """Runs a coroutine on the node's loop. It uses no lock, which gevent would have patched."""
+    home, here = loop_of(node), asyncio.get_running_loop()
+    ended: asyncio.Future[asyncio.Task[T]] = here.create_future()
+    tasks: list[asyncio.Task[T]] = []
+
+    def start() -> None:
+        tasks.append(home.create_task(work))
+        tasks[0].add_done_callback(partial(notify, here, ended))
+
+    home.call_soon_threadsafe(start)
+    try:
+        return (await ended).result()
+    except asyncio.CancelledError:
+        home.call_soon_threadsafe(lambda: tasks[0].cancel())
+        raise
+
+
+def notify(loop: asyncio.AbstractEventLoop, ended: asyncio.Future[T], task: Any) -> None:
+    def complete() -> None:
+        if not ended.done():
+            ended.set_result(task)
+
+    if not task.cancelled():
+        task.exception()  # a cancelled caller does not retrieve it
+    with suppress(RuntimeError):  # the caller's loop is closed
+        loop.call_soon_threadsafe(complete)
+
+
+def loop_of(node: libring.Node) -> asyncio.AbstractEventLoop:
+    if (loop := node.core.loop) is None:
+        raise node.core.misplaced()
+    return loop

@@ -1,0 +1,150 @@
+"""The messages that wait in this process for its own channels.
+
+One watch copies them from the partition, on the node's event loop. A receiver takes a message on
+its own loop without awaiting anything, so a cancellation loses none. A message leaves the mailbox
+when it is received, or when its key expires.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections import OrderedDict
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+import libring
+from libring._adapters import TRANSIENT
+from libring._native.reports import logger
+from libring.channels._keys import MESSAGES
+
+
+class Mailbox:
+    def __init__(self, process: str, capacity: Callable[[str], int]) -> None:
+        self._prefix = MESSAGES + process
+        self._capacity = capacity
+        self._lock = threading.Lock()
+        # By channel, and then by key in the order of the writes.
+        self._messages: dict[str, OrderedDict[bytes, bytes]] = {}
+        self._channels: dict[bytes, list[str]] = {}  # by key, until it is removed
+        self._waiters: dict[str, set[asyncio.Future[None]]] = {}
+        self._woken: list[asyncio.Future[None]] = []
+        self._follower: asyncio.Task[None] | None = None
+
+    @property
+    def is_following(self) -> bool:
+        return self._follower is not None
+
+    def take(self, channel: str, waiter: asyncio.Future[None]) -> tuple[bytes, bytes] | None:
+        """Returns a channel's first key and message. Otherwise `waiter` completes at the next."""
+        with self._lock:
+            if (messages := self._messages.get(channel)) is None:
+                self._waiters.setdefault(channel, set()).add(waiter)
+                return None
+            first = messages.popitem(last=False)
+            if not messages:
+                del self._messages[channel]
+            return first
+
+    def stop_waiting(self, channel: str, waiter: asyncio.Future[None]) -> None:
+        with self._lock:
+            (waiters := self._waiters.get(channel, set())).discard(waiter)
+            if not waiters:
+                self._waiters.pop(channel, None)
+
+    def clear(self) -> None:
+        with self._lock:
+            self._messages.clear()
+
+    def is_shared(self, key: bytes) -> bool:
+        """Whether a key has a group's message, which no receiver deletes."""
+        return key.startswith(f"{self._prefix}/group/".encode())
+
+    def start(self, partition: libring.Partition) -> None:
+        """Follows the partition, unless it does already. Call it on the node's loop."""
+        self._follower = self._follower or asyncio.create_task(self._follow(partition))
+
+    async def _follow(self, partition: libring.Partition) -> None:
+        """Runs until the node stops, which fails the waiters."""
+        try:
+            while True:
+                try:
+                    await self._watch(partition, await self._load(partition))
+                except libring.Compacted:
+                    pass
+                except TRANSIENT:
+                    await asyncio.sleep(RETRY_PAUSE)
+        except Exception as error:
+            self._follower = None
+            with self._lock:
+                self._woken += (it for waiters in self._waiters.values() for it in waiters)
+            self._wake(error)
+
+    async def _load(self, partition: libring.Partition) -> int | None:
+        scan = partition.scan(prefix=self._prefix)
+        items = await scan.to_list()
+        with self._lock:
+            for key in self._channels.keys() - {item.key for item in items}:
+                self._remove(key)
+            for item in sorted(items, key=lambda item: item.revision):
+                self._add(item.key, item.value)
+        self._wake()
+        return scan.revision
+
+    async def _watch(self, partition: libring.Partition, after: int | None) -> None:
+        async for key, value, _ in partition.watch(prefix=self._prefix, after=after):
+            with self._lock:
+                if value is None:
+                    self._remove(key)
+                else:
+                    self._add(key, value)
+            self._wake()
+
+    def _add(self, key: bytes, value: bytes) -> None:
+        if key in self._channels:
+            return
+        channels = [key.decode().split("/")[1]]
+        if self.is_shared(key):
+            names, _, value = value.partition(b"\n")
+            members = [channels[0] + local for local in names.decode().split(" ")]
+            channels = [it for it in members if self._has_room(it)]
+            if full := len(members) - len(channels):
+                logger.info("%d of %d channels of a group are over capacity", full, len(members))
+        self._channels[key] = channels
+        for channel in channels:
+            self._messages.setdefault(channel, OrderedDict())[key] = value
+            self._woken += self._waiters.pop(channel, ())
+
+    def _has_room(self, channel: str) -> bool:
+        return len(self._messages.get(channel, ())) < self._capacity(channel)
+
+    def _remove(self, key: bytes) -> None:
+        for channel in self._channels.pop(key, ()):
+            if (messages := self._messages.get(channel)) is not None:
+                messages.pop(key, None)
+                if not messages:
+                    del self._messages[channel]
+
+    def _wake(self, error: Exception | None = None) -> None:
+        """Wakes each event loop once, however many of its sockets have a message."""
+        by_loop: dict[asyncio.AbstractEventLoop, list[asyncio.Future[None]]] = {}
+        for waiter in self._woken:
+            by_loop.setdefault(waiter.get_loop(), []).append(waiter)
+        self._woken.clear()
+        for loop, waiters in by_loop.items():
+            with suppress(RuntimeError):  # the loop is closed
+                loop.call_soon_threadsafe(complete, waiters, error)
+
+
+def complete(waiters: list[asyncio.Future[None]], error: Exception | None) -> None:
+    for waiter in waiters:
+        if waiter.done():
+            continue
+        if error is None:
+            waiter.set_result(None)
+        else:
+            waiter.set_exception(error)
+
+
+RETRY_PAUSE: Final = 0.1  # seconds

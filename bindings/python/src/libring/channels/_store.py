@@ -1,0 +1,107 @@
+"""The calls of a layer on its partition. They run on the event loop of the node."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+import libring
+from libring._adapters import TRANSIENT
+from libring._native.reports import logger
+from libring.channels._keys import Stamps, members_of, messages_of, process_of
+
+
+class Store:
+    def __init__(self, name: str, expiry: float, capacity: Callable[[str], int]) -> None:
+        self.name: Final = name
+        self._expiry = expiry
+        self._capacity = capacity
+        self._stamps = Stamps()
+        self._deletions: set[asyncio.Task[None]] = set()
+
+    async def send(self, node: libring.Node, channel: str, payload: bytes) -> bool:
+        """Returns False if the channel is full. Concurrent senders may exceed its capacity."""
+        partition = node.partition(self.name)
+        key = messages_of(channel) + self._stamps.next()
+        if await self._is_full(partition, channel):
+            if self._deletions:  # they may be of this channel's received messages
+                await asyncio.wait(self._deletions)
+            if await self._is_full(partition, channel):
+                return False
+        await partition.put(key, payload, ttl=self._expiry)
+        return True
+
+    async def group_send(self, node: libring.Node, group: str, payload: bytes) -> None:
+        """Writes one key for each process that has members, which applies their capacities."""
+        prefix, stamp = members_of(group), self._stamps.next()
+        by_process: dict[str, list[str]] = {}
+        named = []
+        for key in await self._keys(node.partition(self.name), prefix, None):
+            channel = key[len(prefix) :].decode()
+            if process := process_of(channel):
+                by_process.setdefault(process, []).append(channel[len(process) :])
+            else:
+                named.append(channel)
+        evictable = node.partition(self.name, max_bytes=GROUP_BYTES_MAX)
+        puts = [
+            evictable.put(
+                f"{messages_of(process)}group/{stamp}",
+                f"{' '.join(names)}\n".encode() + payload,
+                ttl=self._expiry,
+            )
+            for process, names in by_process.items()
+        ]
+        sent = await asyncio.gather(*(self.send(node, it, payload) for it in named), *puts)
+        if full := sent[: len(named)].count(False):
+            logger.info("%d of %d channels of a group are over capacity", full, len(named))
+
+    async def first(self, node: libring.Node, channel: str) -> libring.Item:
+        """Waits for a message of a channel that any process may receive from."""
+        partition, prefix = node.partition(self.name), messages_of(channel)
+        while True:
+            try:
+                scan = partition.scan(prefix=prefix, limit=1)
+                if items := await scan.to_list():
+                    return items[0]
+                async with partition.watch(prefix=prefix, after=scan.revision) as watch:
+                    await anext(watch)
+            except libring.Compacted:
+                pass
+            except TRANSIENT:
+                await asyncio.sleep(RETRY_PAUSE)
+
+    async def take(self, node: libring.Node, key: bytes) -> bool:
+        """Returns whether this call has deleted a message, which no other receiver then gets."""
+        try:
+            return await node.partition(self.name).delete(key)
+        except TRANSIENT as error:
+            logger.warning("the channel layer may have lost a message: %s", error)
+            await asyncio.sleep(RETRY_PAUSE)
+            return False
+
+    def delete_later(self, node: libring.Node, key: bytes) -> None:
+        async def delete() -> None:
+            with suppress(libring.RingError):  # the key then expires
+                await node.partition(self.name).delete(key)
+
+        self._deletions.add(task := asyncio.create_task(delete()))
+        task.add_done_callback(self._deletions.discard)
+
+    async def _is_full(self, partition: libring.Partition, channel: str) -> bool:
+        if (capacity := self._capacity(channel)) < 1:
+            return True
+        return len(await self._keys(partition, messages_of(channel), capacity)) == capacity
+
+    async def _keys(
+        self, partition: libring.Partition, prefix: str, limit: int | None
+    ) -> list[bytes]:
+        while True:
+            with suppress(libring.Interrupted):  # by a takeover
+                return [item.key async for item in partition.scan(prefix=prefix, limit=limit)]
+
+
+# The messages of groups stay until they expire. Beyond this budget, the oldest are evicted.
+GROUP_BYTES_MAX: Final = 256 << 20
+RETRY_PAUSE: Final = 0.1  # seconds

@@ -1,0 +1,1 @@
+"""A Celery application, and the means to run its workers."""

@@ -1,0 +1,124 @@
+"""The URL that names a node for all adapters."""
+
+from __future__ import annotations
+
+import traceback
+from datetime import timedelta
+from pathlib import Path
+from typing import Any
+
+import pytest
+from celery import Celery
+from celery.exceptions import ImproperlyConfigured
+
+import libring.celery
+from libring._adapters import select_node
+from libring._url import CONVERTERS, parse_url, redact_url
+from libring.channels import RingChannelLayer
+from libring.limits import RingStorage
+
+SHARED = {"data": "/var/ring", "shared": True}
+
+
+@pytest.mark.parametrize(
+    ("url", "options"),
+    [
+        ("libring:///var/ring", SHARED),
+        (" libring:///var/ring\r\n", SHARED),
+        ("libring:///my%20ring+1/a@b", {**SHARED, "data": "/my ring+1/a@b"}),
+        ("libring://a:1, b.c:2,[::1]:3/", {"join": ["a:1", "b.c:2", "[::1]:3"]}),
+        ("libring://:a+b%2F=@a:1", {"secret": "a+b/=", "join": ["a:1"]}),
+        ("libring://:s@/var/ring?", {**SHARED, "secret": "s"}),
+        ("libring://?memory=True&secret=a+b/=", {"memory": True, "secret": "a+b/="}),
+        (
+            "libring:///var/ring?join=a:1,b:2&expect=3&timeout=2.5&client=0&name=7",
+            SHARED | dict(join=["a:1", "b:2"], expect=3, timeout=2.5, client=False, name="7"),
+        ),
+        (
+            "libring://?limits.cache_bytes=0&limits.cursor_ttl=.5&members.a=a:1&tags.x=y",
+            dict(limits=dict(cache_bytes=0, cursor_ttl=0.5), members={"a": "a:1"}, tags={"x": "y"}),
+        ),
+    ],
+)
+def test_a_url_gives_the_options_of_open(url: str, options: dict[str, Any]) -> None:
+    assert parse_url(url) == options
+
+
+def test_the_query_takes_every_option_that_is_text() -> None:
+    others = {"data", "transport", "log", "limits", "members", "tags"}
+    assert CONVERTERS.keys() == libring.Options.__annotations__.keys() - others
+
+
+@pytest.mark.parametrize(
+    ("url", "message"),
+    [
+        ("redis://localhost:6379", "expected libring:///absolute/directory, or libring://HOST"),
+        ("libring://ring-data", "expected libring:///absolute/directory"),
+        ("libring://a:4701/0", "without a database number"),
+        ("libring:///var/ring/2?timeout=1", "remove the database number"),
+        ("libring:///", "the directory is missing"),
+        ("libring://a:1;libring://b:2", "it has a #, a ;"),
+        ("libring://a:1?db=2", "option 'db' is unknown"),
+        ("libring://a:1?insecure", "option number 1 is not written as NAME=VALUE"),
+        ("libring://a:1?timeout=5s", "option 'timeout': expected a number of seconds"),
+        ("libring://a:1?insecure=yes", "option 'insecure': expected true or false"),
+        ("libring://a:1?join=b:2", "option 'join' is already set"),
+    ],
+)
+def test_a_mistake_is_named(url: str, message: str) -> None:
+    with pytest.raises(ValueError, match=message):
+        parse_url(url)
+
+
+@pytest.mark.parametrize(
+    "form", ["libring://:{}@a:1", "libring://:{}@/r", "libring://a:1?secret={}"]
+)
+@pytest.mark.parametrize("middle", ["", "/", "?", "#", "@", "@/", "&", "&x", ";", ":", "%ff", ","])
+@pytest.mark.parametrize("rest", ["", "=", "&db=1"])
+def test_no_secret_reaches_an_error_or_a_display(form: str, middle: str, rest: str) -> None:
+    url = form.format(f"hidden{middle}hidden{rest}")
+    assert "hidden" not in redact_url(url)
+    try:
+        assert parse_url(url)["secret"].count("hidden") == 2
+    except ValueError as error:
+        assert "hidden" not in "".join(traceback.format_exception_only(error))
+        assert error.__cause__ is None
+
+
+@pytest.mark.parametrize("url", ["libring://hidden@a:1", "libring://user:hidden@a:1"])
+def test_a_secret_in_a_place_that_others_do_not_mask_is_refused(url: str) -> None:
+    with pytest.raises(ValueError, match="^URL: a secret is written as libring://:SECRET@"):
+        parse_url(url)
+
+
+@pytest.mark.parametrize("url", ["libring://:hidden@a:1,b:2", "libring://a:1,b:2?secret=hidden"])
+def test_celery_shows_no_secret(url: str) -> None:
+    app = Celery(broker=url, backend=url, set_as_current=False)
+    connection = app.connection().clone()
+    stats = {name: it for name, it in connection.info().items() if name != "password"}
+    shown = [connection, connection.host, stats, app.backend.as_uri(), app.backend.__reduce__()]
+    assert "hidden" not in repr(shown) and "a:1,b:2" in repr(connection)
+    assert connection.as_uri(include_password=True) == url
+
+
+def test_celery_names_the_setting_with_the_mistake() -> None:
+    app = Celery(broker="libring://ring-data", backend="libring://a:1/0", set_as_current=False)
+    with pytest.raises(ImproperlyConfigured, match="broker_url: URL: expected"):
+        app.connection().connect()
+    with pytest.raises(ImproperlyConfigured, match="result_backend: URL: expected"):
+        app.AsyncResult("id").ready()
+
+
+def test_equal_settings_share_one_node(tmp_path: Path) -> None:
+    url = f"libring://{tmp_path}/ring/?timeout=30&shards=1"
+    options = {"shared": True, "data": tmp_path / "ring", "timeout": timedelta(seconds=30)}
+    app = Celery(broker=url, backend=url, set_as_current=False)
+    with select_node({**options, "shards": 1}) as handle:
+        assert isinstance(handle, libring.sync.ProcessNode)
+        adapters = [app.backend, app.connection().transport, RingChannelLayer([url])]
+        assert {it.node for it in (*adapters, RingStorage(url))} == {handle.open()}
+
+
+def test_an_option_is_given_once() -> None:
+    with pytest.raises(ValueError, match="timeout: it is set both in the URL and beside it"):
+        select_node({"url": "libring://a:1?timeout=1", "timeout": 2})
