@@ -47,10 +47,12 @@ typedef enum libring_int_option_t {
   /**
    * The time limit of a call. For a watch, a tail or an observer: the longest outage to
    * tolerate.
+   * May be LIBRING_FOREVER.
    */
   LIBRING_TIMEOUT_MS = 1,
   /**
    * How long to wait for a lease or for records.
+   * May be LIBRING_FOREVER.
    */
   LIBRING_WAIT_MS = 2,
   /**
@@ -63,14 +65,17 @@ typedef enum libring_int_option_t {
   LIBRING_EXPIRES_AT_MS = 4,
   /**
    * The key ends with this node.
+   * 0 or 1.
    */
   LIBRING_EPHEMERAL = 5,
   /**
    * The key keeps its expiry.
+   * 0 or 1.
    */
   LIBRING_KEEP_TTL = 6,
   /**
    * Reads from any replica, so the result may be stale.
+   * 0 or 1.
    */
   LIBRING_LOCAL = 7,
   /**
@@ -79,6 +84,7 @@ typedef enum libring_int_option_t {
   LIBRING_LIMIT = 8,
   /**
    * Reads from the end to the start.
+   * 0 or 1.
    */
   LIBRING_REVERSE = 9,
   /**
@@ -87,6 +93,7 @@ typedef enum libring_int_option_t {
   LIBRING_AFTER_REVISION = 10,
   /**
    * The first result has `started`, and a watch's `revision`.
+   * 0 or 1.
    */
   LIBRING_REPORT_START = 11,
   /**
@@ -103,14 +110,17 @@ typedef enum libring_int_option_t {
   LIBRING_PERMITS = 14,
   /**
    * The program renews and releases the lease, not the node.
+   * 0 or 1.
    */
   LIBRING_MANUAL_RENEWAL = 15,
   /**
    * The request is handled at most once.
+   * 0 or 1.
    */
   LIBRING_ONCE = 16,
   /**
    * The request is handled at most once, and has no response.
+   * 0 or 1.
    */
   LIBRING_ONE_WAY = 17,
   /**
@@ -119,14 +129,17 @@ typedef enum libring_int_option_t {
   LIBRING_BACKLOG = 18,
   /**
    * Also lists the clients that are connected to this node.
+   * 0 or 1.
    */
   LIBRING_WITH_CLIENTS = 19,
   /**
    * Also reports the member that is next in line, and each change of it.
+   * 0 or 1.
    */
   LIBRING_WITH_SUCCESSOR = 20,
   /**
    * Leaves even if no majority remains, or deletes a topic with its procs.
+   * 0 or 1.
    */
   LIBRING_FORCE = 21,
   /**
@@ -143,10 +156,12 @@ typedef enum libring_int_option_t {
   LIBRING_DEDUPE_WINDOW_MS = 24,
   /**
    * Also frees the record's deduplication key.
+   * 0 or 1.
    */
   LIBRING_FREE_DEDUPE_KEY = 25,
   /**
    * Includes scheduled records.
+   * 0 or 1.
    */
   LIBRING_WITH_SCHEDULED = 26,
   /**
@@ -168,18 +183,22 @@ typedef enum libring_int_option_t {
   LIBRING_INTERVAL_MS = 30,
   /**
    * Removes only records that procs have finished.
+   * 0 or 1.
    */
   LIBRING_ONLY_FINISHED = 31,
   /**
    * The proc has many open claims.
+   * 0 or 1.
    */
   LIBRING_SHARED = 32,
   /**
    * The proc has one open claim at a time.
+   * 0 or 1.
    */
   LIBRING_SERIAL = 33,
   /**
    * Does not create a missing proc.
+   * 0 or 1.
    */
   LIBRING_MUST_EXIST = 34,
   /**
@@ -188,14 +207,17 @@ typedef enum libring_int_option_t {
   LIBRING_MAX_RECLAIMS = 35,
   /**
    * The policy: the proc delivers the records again.
+   * 0 or 1.
    */
   LIBRING_CONTINUE_ON_FAILURE = 36,
   /**
    * The policy: the proc is disabled.
+   * 0 or 1.
    */
   LIBRING_DISABLE_ON_FAILURE = 37,
   /**
    * The time after which an open claim fails.
+   * May be LIBRING_FOREVER.
    */
   LIBRING_RECLAIM_TIMEOUT_MS = 38,
   /**
@@ -212,6 +234,7 @@ typedef enum libring_int_option_t {
   LIBRING_BACKOFF_MAX_MS = 41,
   /**
    * Treats a disabled proc as empty.
+   * 0 or 1.
    */
   LIBRING_SKIP_DISABLED = 42,
   /**
@@ -220,6 +243,7 @@ typedef enum libring_int_option_t {
   LIBRING_PREFETCH = 43,
   /**
    * The time after which a running job is cancelled.
+   * May be LIBRING_FOREVER.
    */
   LIBRING_MAX_RUN_TIME_MS = 44,
   /**
@@ -228,10 +252,12 @@ typedef enum libring_int_option_t {
   LIBRING_STOP_WITHIN_MS = 45,
   /**
    * The next attempt waits up to 1 minute for the outcome of one that ran too long.
+   * 0 or 1.
    */
   LIBRING_WAIT_FOR_CANCELLED = 46,
   /**
    * The job is dead at once.
+   * 0 or 1.
    */
   LIBRING_PERMANENT = 47,
   /**
@@ -240,6 +266,7 @@ typedef enum libring_int_option_t {
   LIBRING_PRIORITY = 48,
   /**
    * The number of failures after which a job is dead.
+   * May be LIBRING_FOREVER.
    */
   LIBRING_ATTEMPTS = 49,
   /**
@@ -256,6 +283,7 @@ typedef enum libring_int_option_t {
   LIBRING_MAX_RUNNING = 52,
   /**
    * The maximum number of starts in a period.
+   * May be LIBRING_FOREVER.
    */
   LIBRING_RATE_LIMIT = 53,
   /**
@@ -272,6 +300,7 @@ typedef enum libring_int_option_t {
   LIBRING_KEY_CONCURRENCY = 56,
   /**
    * As LIBRING_RATE_LIMIT, for the jobs of a key.
+   * May be LIBRING_FOREVER.
    */
   LIBRING_KEY_RATE_LIMIT = 57,
   /**
@@ -296,10 +325,12 @@ typedef enum libring_int_option_t {
   LIBRING_EVERY_MS = 62,
   /**
    * The schedule adds a job even if its last job is unfinished.
+   * 0 or 1.
    */
   LIBRING_OVERLAP = 63,
   /**
    * A transient error, such as an outage, becomes RING_NOT_FOUND after 100 ms.
+   * 0 or 1.
    */
   LIBRING_SKIP_TRANSIENT = 64,
   /**
@@ -308,6 +339,7 @@ typedef enum libring_int_option_t {
   LIBRING_MAX_STALENESS_MS = 65,
   /**
    * The jobs go on to another scheduler: none runs alone, and an outage cancels none.
+   * 0 or 1.
    */
   LIBRING_BRIDGE = 66,
 } libring_int_option_t;
@@ -1346,6 +1378,8 @@ bool libring_core_lease_held(ring_core_t *core,
                              uint64_t now_ns,
                              const struct libring_lease_t *lease);
 
+/* Keys and transactions */
+
 /**
  * Reads a key, or fails with RING_NOT_FOUND.
  * Options: LIBRING_LOCAL, LIBRING_TIMEOUT_MS.
@@ -1543,6 +1577,8 @@ struct libring_op_t *libring_op_expect_range(const char *partition,
                                              uint32_t count,
                                              uint64_t revision);
 
+/* Mirrored ranges */
+
 /**
  * Loads a range of keys into memory, and keeps it current until the result is freed.
  * Options: LIBRING_PREFIX, LIBRING_FROM, LIBRING_TO, LIBRING_MAX_BYTES,
@@ -1564,6 +1600,8 @@ RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_mirror_refresh(const r
  * Result: revision.
  */
 RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_mirror_changed(const ring_mirror_t *mirror);
+
+/* Leases */
 
 /**
  * Acquires an exclusive lock, or fails with RING_TAKEN after the wait.
@@ -1683,6 +1721,8 @@ RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_holders(const char *na
  * Result: json.
  */
 RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_contended(void);
+
+/* The cluster and requests */
 
 /**
  * Lists the members. `member_id` is this node.
@@ -1854,6 +1894,8 @@ RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_serve(void);
  * Leaves the ring before a close, so that new requests go to other members.
  */
 RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_drain(void);
+
+/* Topics and procs */
 
 /**
  * Appends or schedules a record.
@@ -2121,6 +2163,8 @@ LIBRING_MUST_USE
 struct libring_op_t *libring_op_topic_work(const char *topic,
                                            const char *name,
                                            uint32_t concurrency);
+
+/* Job queues */
 
 /**
  * Adds a job, and those of libring_set_children().

@@ -11,6 +11,7 @@ hooks:
   - hooks/repository.py
   - hooks/references.py
   - hooks/navigation.py
+  - hooks/tables.py
   - hooks/tabs.py
 
 validation:

@@ -2,7 +2,7 @@
 
 mod sans_io;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::env;
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use libring::{Data, HandlerError, Incoming, Node, Options};
 use tests::WAIT_TIMEOUT;
-use tests::answers::{decode, upper, upper_stream};
+use tests::answers::{upper, upper_stream};
 use tests::library::{compile, libraries};
 use tests::packages::{self, library_path_without_cargo};
 use tests::ports::Ports;
@@ -73,53 +73,22 @@ fn python_answers_as_all_do() {
     all_calls("Python", driver);
 }
 
-/// `docs/reference/calls.md` matches the calls that the drivers report, and no language lacks a
-/// call.
 #[test]
-fn the_table_of_calls_has_no_hole() {
-    let name = "the_table_of_calls_has_no_hole";
+fn no_language_lacks_a_call() {
+    let name = "no_language_lacks_a_call";
     let Some((_dir, c)) = c(name, "blocking") else { return };
     let (Some((_package, node)), Some(python)) = (node(name), python(name)) else { return };
-    let rust = Command::new(env!("CARGO_BIN_EXE_conform"));
-    let languages = [("Rust", rust), ("C", c), ("Node.js", node), ("Python", python)];
-    let spellings: Vec<(&str, Vec<(String, String)>)> = languages
-        .into_iter()
-        .map(|(language, command)| {
-            let answer = Driver::start(command).call("calls");
-            let pairs = answer.split(' ').skip(1).filter_map(|word| word.split_once('='));
-            (
-                language,
-                pairs
-                    .map(|(name, spelled)| {
-                        (name.into(), String::from_utf8_lossy(&decode(spelled)).into_owned())
-                    })
-                    .collect(),
-            )
-        })
-        .collect();
-    let mut table = String::from(TABLE);
-    let (_, calls) = spellings.first().expect("there are four languages");
-    for (call, _) in calls {
-        table.push_str(&format!("| `{call}` |"));
-        for (language, spelled) in &spellings {
-            let found = spelled.iter().find(|(name, _)| name == call);
-            let (_, spelled) = found.unwrap_or_else(|| panic!("{language} lacks {call}"));
-            table.push_str(&format!(" `{spelled}` |"));
-        }
-        table.push('\n');
+    let calls = |driver: Command| -> BTreeSet<String> {
+        let answer = Driver::start(driver).call("calls");
+        answer.split(' ').filter_map(|word| Some(word.split_once('=')?.0.to_owned())).collect()
+    };
+    let rust = calls(Command::new(env!("CARGO_BIN_EXE_conform")));
+    assert!(!rust.is_empty(), "the Rust driver lists no calls");
+    for (language, driver) in [("C", c), ("Node.js", node), ("Python", python)] {
+        let other = calls(driver);
+        let unmatched: Vec<&String> = rust.symmetric_difference(&other).collect();
+        assert!(unmatched.is_empty(), "only one of Rust and {language} has {unmatched:?}");
     }
-    for (language, spelled) in &spellings {
-        assert_eq!(spelled.len(), calls.len(), "{language} and Rust have different calls");
-    }
-    let place = root().join("docs/reference/calls.md");
-    let found = fs::read_to_string(&place).unwrap_or_default();
-    // The sections after the table are not generated.
-    table.extend(found.find("\n## ").map(|start| &found[start..]));
-    if env::var_os("RING_WRITE_CALLS").is_some() {
-        return fs::write(&place, &table).expect("the table can be written");
-    }
-    let how = "run RING_WRITE_CALLS=1 cargo test --workspace --test processes conformance::";
-    assert!(found == table, "docs/reference/calls.md does not match the drivers: {how}");
 }
 
 fn all_calls(language: &str, driver: Command) {
@@ -341,6 +310,3 @@ fn root() -> &'static Path {
 /// The delay before retrying a call that had an unexpected response.
 const AGAIN: Duration = Duration::from_millis(20);
 const CALLS: &str = include_str!("../conformance/calls.txt");
-const TABLE: &str = "# All calls, by language\n\nThis table is generated from the suite in \
-    `tests/conformance`, which checks that each call\ngives the same result in every \
-    language.\n\n| call | Rust | C | Node.js | Python |\n|---|---|---|---|---|\n";

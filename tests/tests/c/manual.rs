@@ -82,13 +82,13 @@ fn each_block_comes_from_a_header_or_an_example() {
     }
 }
 
-/// The manual must suffice without the header. Its tables of constructors are generated.
+/// The manual must suffice without the header. The site generates its tables of constructors.
 #[test]
 fn the_manual_has_every_function_and_field() {
     let symbols = include_str!("../../../ffi/exports.txt").lines();
     for name in symbols.filter_map(|symbol| symbol.strip_prefix("libring_")) {
         let is_listed = MANUAL.contains(&format!(" libring_{name}("))
-            || name.strip_prefix("op_").is_some_and(|name| MANUAL.contains(&format!("| `{name}(")));
+            || TYPED_HEADER.contains(&format!("libring_op_t *libring_{name}("));
         assert!(is_listed, "the manual lacks libring_{name}");
     }
 

@@ -105,7 +105,7 @@ constructors! {
     ) => condition(RING_STEP_EXPECT_RANGE).options(&[RANGE]);
 }
 
-pub(in crate::typed) const EXPIRY: &[Accepted] = &[
+const EXPIRY: &[Accepted] = &[
     TTL_MS.at(TtlNs),
     EXPIRES_AT_MS.at(AtMs),
     EPHEMERAL.at(WriteFlag(RING_WHILE_UP)),

@@ -189,7 +189,7 @@ const EXCESS: &[Accepted] = &[
     MAX_RECORDS.at(Limit).with(MoreFlag(RING_BY_COUNT)),
 ];
 const NEW_PROC: &[Accepted] = &[OFFSET.at(ProcOffset)];
-pub(in crate::typed) const PROC_OPTIONS: &[Accepted] = &[
+const PROC_OPTIONS: &[Accepted] = &[
     SHARED.at(ProcFlag(RING_PROC_SHARED)),
     SERIAL.at(ProcFlag(RING_PROC_SERIAL)),
     MAX_RECLAIMS.at(MaxReclaims),

@@ -3,7 +3,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `generate` | what the generators of both headers share |
-//! | `header` | checks that `libring.h` and the manual's tables match the sources |
+//! | `header` | checks that `libring.h` matches the sources |
 //! | `completeness` | checks that all of `ring.h` has a typed form, and that no option is ignored |
 
 mod completeness;
@@ -13,7 +13,7 @@ mod header;
 
 use super::constructors::{Constructor, cluster, jobs, keys, leases, mirrors, topics};
 
-/// The constructors, by the headings of the manual.
+/// The constructors, by their headings in `libring.h`.
 const GROUPS: [(&str, &[&Constructor]); 6] = [
     ("Keys and transactions", keys::ROWS),
     ("Mirrored ranges", mirrors::ROWS),
