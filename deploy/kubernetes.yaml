@@ -57,7 +57,7 @@ spec:
                 matchLabels: {app.kubernetes.io/name: ring}
       containers:
         - name: ring
-          image: registry.example.com/ring:0.7.0
+          image: registry.example.com/ring:0.8.0
           args: ["serve", "--json"]
           env:
             - name: POD_IP
