@@ -7,7 +7,6 @@ use super::Node;
 use super::formation::Formation;
 use super::link::{DuplicateCheck, Handshake};
 use super::peers::TunnelEvent;
-use crate::config::TEXT_MAX;
 use crate::event::{Event, Halt};
 use crate::ids::{Boot, ConnId, MemberId};
 use crate::io::{Dial, Output};
@@ -120,7 +119,10 @@ impl Node {
             }
             Some(Handshake::Refused { peer, reason }) => {
                 let by_us = !matches!(message, Message::Refuse(_));
-                self.on_refused(now, conn, (peer, older_peer(message, &reason)), reason, by_us);
+                self.on_refused(now, conn, (peer, None), reason, by_us);
+            }
+            Some(Handshake::TooOld { peer, name, reason }) => {
+                self.on_refused(now, conn, (Some(peer), Some(name)), reason, true);
             }
             Some(Handshake::Accepted(accepted)) => {
                 if !self.passes_duplicate_check(now, conn, accepted.peer.member, accepted.peer.boot)
@@ -308,17 +310,4 @@ impl Node {
             stays: self.lifecycle.refusal(),
         }
     }
-}
-
-/// The name in a handshake that is refused because the peer's release is too old.
-fn older_peer(message: &Message, reason: &Refusal) -> Option<String> {
-    let Refusal::Version { min, .. } = reason else { return None };
-    let (peer, version) = if let Message::Hello(hello) = message {
-        (&hello.who, hello.version_max)
-    } else if let Message::Welcome(welcome) = message {
-        (&welcome.who, welcome.version)
-    } else {
-        return None;
-    };
-    (version < *min).then(|| peer.name.chars().take(TEXT_MAX).collect())
 }

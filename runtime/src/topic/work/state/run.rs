@@ -540,7 +540,7 @@ impl<C> Run<C> {
                             timeout,
                         },
                         &mut Ending::Defer(delay) => {
-                            // In an older cluster the call may wait, and a release must follow.
+                            // If the call fails, a release must still follow before the claim ends.
                             let left = left(&self.terms, context.now).unwrap_or(timeout);
                             Effect::Defer { id, token, delay, timeout: timeout.min(left / 3) }
                         }
