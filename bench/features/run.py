@@ -14,14 +14,12 @@ Not measured: concurrent callers, consumers and workers (see `bench topics` and 
 from __future__ import annotations
 
 import argparse
-import socket
 import subprocess
 import sys
 import tempfile
 import time
 from collections import defaultdict
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from statistics import median
@@ -29,28 +27,16 @@ from typing import Final, TypeAlias
 
 import libring.sync
 
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+
+from redis_server import HOST, redis_server  # noqa: E402
+
 Interface: TypeAlias = Callable[[int, float], dict[str, float]]
 """Takes the size of a value and the seconds of a measurement, and returns each call's time."""
 
 HERE: Final = Path(__file__).parent
 SIZES: Final = (100, 62_000)
 KEYS: Final = [f"k{number}" for number in range(20)]
-
-
-@contextmanager
-def redis_server(folder: str) -> Iterator[str]:
-    """Runs Redis, and yields its URL."""
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        port = listener.getsockname()[1]
-    command = ["redis-server", "--bind", "127.0.0.1", "--port", str(port)]
-    with subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE, text=True) as server:
-        try:
-            assert server.stdout is not None
-            if not any("Ready to accept" in line for line in server.stdout):
-                raise SystemExit("redis-server has exited before it was ready")
-            yield f"redis://127.0.0.1:{port}"
-        finally:
-            server.kill()
 
 
 def time_program(command: list[str | Path], size: int, seconds: float) -> dict[str, float]:
@@ -126,11 +112,11 @@ def main() -> None:
     for size in SIZES:
         with (
             tempfile.TemporaryDirectory() as folder,
-            redis_server(folder) as redis,
+            redis_server() as port,
             libring.sync.open(data=(data := f"{folder}/data"), shared=True) as host,
         ):
             host.partition(f"stored-{size}").batch(dict.fromkeys(KEYS, b"x" * size))
-            interfaces = interfaces_of(args.built.resolve(), folder, data, redis)
+            interfaces = interfaces_of(args.built.resolve(), folder, data, f"redis://{HOST}:{port}")
             report(interfaces, size, args.rounds, args.seconds)
 
 

@@ -14,12 +14,10 @@ import argparse
 import json
 import os
 import platform
-import socket
 import subprocess
-import tempfile
+import sys
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from importlib.metadata import version
 from pathlib import Path
 from statistics import median
@@ -29,35 +27,15 @@ import libring.sync
 import redis
 from redis.cache import CacheConfig
 
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+
+from redis_server import HOST, free_port, redis_server  # noqa: E402
+
 Times: TypeAlias = dict[str, list[float]]
 """For each system, the nanoseconds of a get in each round."""
 
-HOST: Final = "127.0.0.1"
 KEYS: Final = [f"key-{number:04}" for number in range(1000)]
 VALUE: Final = b"x" * 64
-
-
-def free_port() -> int:
-    with socket.create_server((HOST, 0)) as listener:
-        return int(listener.getsockname()[1])
-
-
-@contextmanager
-def redis_server() -> Iterator[int]:
-    """Runs Redis without persistence, and yields its port."""
-    port = free_port()
-    command = ["redis-server", "--bind", HOST, "--port", str(port), "--save", ""]
-    with (
-        tempfile.TemporaryDirectory() as folder,
-        subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE, text=True) as server,
-    ):
-        try:
-            assert server.stdout is not None
-            if not any("Ready to accept" in line for line in server.stdout):
-                raise SystemExit("redis-server has exited before it was ready")
-            yield port
-        finally:
-            server.kill()
 
 
 def measure(get: Callable[[str], object], seconds: float) -> float:
@@ -127,7 +105,7 @@ def main() -> None:
     address = f"{HOST}:{free_port()}"
     with (
         libring.sync.open(memory=True, shards=1, listen=address) as member,
-        redis_server() as port,
+        redis_server("--save", "") as port,
         redis.Redis(HOST, port) as client,
     ):
         member.partition("bench").batch(dict.fromkeys(KEYS, VALUE))

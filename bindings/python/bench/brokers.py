@@ -1,6 +1,6 @@
 """Compares Celery and Channels on a shared member with both on Redis, in alternating rounds.
 
-python bench/brokers.py [--rounds 5] [--tasks 3000] [--death-wait 30]
+python bench/brokers.py [--rounds 3] [--tasks 2000] [--death-wait 15]
 
 It needs redis-server, and the packages celery[redis], channels and channels-redis.
 """
@@ -9,14 +9,12 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-import socket
 import statistics
-import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable
+from contextlib import ExitStack
 from functools import partial
 from importlib import import_module
 from pathlib import Path
@@ -24,24 +22,11 @@ from typing import Any, Final
 
 from libring.channels import RingChannelLayer
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
+CHECKOUT: Final = Path(__file__).resolve().parents[3]
+sys.path += [str(CHECKOUT / "bench"), str(CHECKOUT / "bindings/python/tests")]
 
 from celery_shop.workers import Shop, kill, open_shop, runs, until  # noqa: E402
-
-
-@contextmanager
-def redis_server(folder: Path, *options: str) -> Iterator[str]:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        port = listener.getsockname()[1]
-    command = ["redis-server", "--bind", "127.0.0.1", "--port", str(port), *options]
-    with subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE, text=True) as server:
-        try:
-            assert server.stdout is not None
-            if not any("Ready to accept" in line for line in server.stdout):
-                raise SystemExit("redis-server has exited before it was ready")
-            yield f"redis://127.0.0.1:{port}"
-        finally:
-            server.kill()
+from redis_server import HOST, redis_server  # noqa: E402
 
 
 def send(shop: Shop, count: int, queue: str, has_results: bool) -> None:
@@ -62,9 +47,11 @@ def flow(shop: Shop, count: int) -> float:
 
 
 def backlog(shop: Shop, count: int, has_results: bool) -> float:
+    first = shop.app.send_task("add", (0, 0), queue="backlog")
     send(shop, count, "backlog", has_results)
-    start = time.perf_counter()
     shop.app.control.add_consumer("backlog", reply=True, limit=1)
+    first.get()  # a worker on Redis takes up to 1 s to notice a further queue
+    start = time.perf_counter()
     finish(shop, "backlog")
     rate = count / (time.perf_counter() - start)
     shop.app.control.cancel_consumer("backlog", reply=True, limit=1)
@@ -115,9 +102,9 @@ def time_layer(shop: Shop, sockets: int) -> float:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--tasks", type=int, default=3000)
-    parser.add_argument("--death-wait", type=float, default=30)
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--tasks", type=int, default=2000)
+    parser.add_argument("--death-wait", type=float, default=15)
     given = parser.parse_args()
     rows: dict[str, Callable[[Shop], float]] = {
         "tasks a second, while one process sends them": partial(flow, count=given.tasks),
@@ -134,7 +121,7 @@ def main() -> None:
             folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
             url = f"libring://{folder}/ring"
             if options is not None:
-                url = stack.enter_context(redis_server(folder, *options))
+                url = f"redis://{HOST}:{stack.enter_context(redis_server(*options))}"
             shops.append(stack.enter_context(open_shop(folder, url, task_acks_late=True)))
             shops[-1].worker()
         print(f"| | {' | '.join(SYSTEMS)} |\n|---|---|---|---|")
