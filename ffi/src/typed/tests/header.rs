@@ -64,10 +64,12 @@ fn enumeration(kind: &str, settings: &[&Setting]) -> String {
 }
 
 fn variant(setting: &Setting) -> String {
-    let values = match setting.kind {
-        Kind::Switch => "/// 0 or 1.\n",
-        Kind::Limit | Kind::Timeout | Kind::Wait => "/// May be LIBRING_FOREVER.\n",
-        _ => "",
+    let values = if matches!(setting.kind, Kind::Switch) {
+        "/// 0 or 1.\n"
+    } else if matches!(setting.kind, Kind::Limit | Kind::Timeout | Kind::Wait) {
+        "/// May be LIBRING_FOREVER.\n"
+    } else {
+        ""
     };
     format!("{}{values}{} = {},\n", comment(setting.doc), setting.name, setting.number)
 }
