@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import os
 import random
 import socket
@@ -24,6 +25,11 @@ T = TypeVar("T")
 def one(**options: Any) -> libring.Opening:
     """Opens a single-member cluster in memory, with few shards so that it opens faster."""
     return libring.open(**{"memory": True, "shards": 4, **options})
+
+
+def count_objects(kind: type) -> int:
+    """Avoids `isinstance`, which would make a lazy object load, such as Django's settings."""
+    return sum(issubclass(type(it), kind) for it in gc.get_objects())
 
 
 @asynccontextmanager

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
-from helpers import one, run_python
+from helpers import count_objects, one, run_python
 
 import libring
 import libring.sync
@@ -29,10 +29,6 @@ def run_limited(program: str) -> None:
     """Runs a program under a hard limit of 1,024 descriptors."""
     ended = run_python(LIMITED + textwrap.dedent(program), warnings="ignore::DeprecationWarning")
     assert (ended.returncode, ended.stderr) == (0, "")
-
-
-def count_feeds() -> int:
-    return sum(isinstance(it, Feed) for it in gc.get_objects())
 
 
 def test_10000_watches_run_while_one_is_not_read() -> None:
@@ -189,13 +185,13 @@ async def test_a_watch_frees_its_queue_when_its_block_is_cancelled() -> None:
 
     async with one() as node:
         gc.collect()
-        before = count_feeds()
+        before = count_objects(Feed)
         task = asyncio.create_task(read(node.partition("keys")))
         await is_ready.wait()
-        assert count_feeds() == before + 1
+        assert count_objects(Feed) == before + 1
         task.cancel()
         await asyncio.wait([task])
-        assert task.cancelled() and count_feeds() == before
+        assert task.cancelled() and count_objects(Feed) == before
 
 
 async def test_tasks_share_a_watch_although_one_of_them_is_cancelled() -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import gc
 import sys
 import threading
 from collections.abc import Callable
@@ -11,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any, assert_type
 
 import pytest
-from helpers import member_and_client, one, run_python
+from helpers import count_objects, member_and_client, one, run_python
 
 import libring
 import libring.sync
@@ -41,10 +40,6 @@ async def assert_ended(mirror: libring.Mirror, kind: type[libring.RingError], te
     for wait in (mirror.refresh, mirror.changed):
         with pytest.raises(kind, match=text):
             await wait()
-
-
-def count_objects(kind: type) -> int:
-    return sum(type(found) is kind for found in gc.get_objects())
 
 
 async def test_a_get_returns_what_the_partition_does() -> None:

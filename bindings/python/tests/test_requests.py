@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any
 
 import pytest
-from helpers import member_and_client, one, until
+from helpers import count_objects, member_and_client, one, until
 
 import libring
 from libring import HandlerError, Misuse, NoHandler, Request, Response, RingTimeout, StreamBroken
@@ -388,10 +388,10 @@ async def test_a_closing_member_finishes_its_handlers_and_begins_no_others() -> 
 
 async def test_a_request_with_an_invalid_argument_leaves_no_future_behind() -> None:
     async with one() as node:
-        before = sum(isinstance(it, asyncio.Future) for it in gc.get_objects())
+        before = count_objects(asyncio.Future)
         wrong: Any = 7
         for _ in range(100):
             with pytest.raises(TypeError, match="route"):
                 await node.request("k", wrong)
         gc.collect()
-        assert sum(isinstance(it, asyncio.Future) for it in gc.get_objects()) < before + 50
+        assert count_objects(asyncio.Future) < before + 50
