@@ -3,6 +3,7 @@
 SEED ?= 1
 N ?= 100
 MINUTES ?= 60
+TARGET := $(abspath $(or $(CARGO_TARGET_DIR),target))
 
 .PHONY: verify quick fix sim swarm planted soak header docs install packages dist dist-check
 
@@ -38,15 +39,18 @@ swarm:
 # Selecting a test enables the dev-dependencies, so that the build of `cargo test` is reused.
 planted:
 	cargo build --workspace --bin planted --test public_paths
-	$(or $(CARGO_TARGET_DIR),target)/debug/planted $(BUGS)
+	$(TARGET)/debug/planted $(BUGS)
 
 # Runs five members under load and faults, without an operator: make soak SEED=42 MINUTES=60
 soak:
 	cargo build --release
 	cargo build --release -p ring-ffi
 	cargo build --workspace --bin soak --test public_paths
-	$(or $(CARGO_TARGET_DIR),target)/debug/soak --seed $(SEED) --minutes $(MINUTES) \
-		--ring $(or $(CARGO_TARGET_DIR),target)/release/ring $(SOAK_FLAGS)
+	python3 -m venv $(TARGET)/soak
+	RING_LIB_DIR=$(TARGET)/release RING_INCLUDE_DIR=$(CURDIR)/include \
+		$(TARGET)/soak/bin/pip install --quiet --disable-pip-version-check celery ./bindings/python
+	$(TARGET)/debug/soak --seed $(SEED) --minutes $(MINUTES) --ring $(TARGET)/release/ring \
+		--python $(TARGET)/soak/bin/python $(SOAK_FLAGS)
 
 # Generates include/ring.h and include/ring.cdef.h from the sources of ffi.
 header:

@@ -20,15 +20,16 @@ pub fn libraries() -> PathBuf {
     BUILT.get_or_init(build_libraries).clone()
 }
 
-/// The folder `target/PROFILE` of the running test.
+/// The folder `target/PROFILE` of the running test or program.
 ///
 /// # Panics
-/// When cargo has not built this program as a test.
+/// When the program's path is unknown.
 #[must_use]
 pub fn profile_folder() -> PathBuf {
-    let test = env::current_exe().expect("the test binary has a path");
-    let build = test.ancestors().find(|folder| folder.ends_with("build"));
-    build.and_then(Path::parent).expect("tests are below target/PROFILE/build").into()
+    let program = env::current_exe().expect("the program has a path");
+    let folder = program.parent().expect("a file is in a folder");
+    // A test is in `target/PROFILE/build/PACKAGE/HASH/out`.
+    folder.ancestors().nth(4).filter(|_| folder.ends_with("out")).unwrap_or(folder).into()
 }
 
 fn build_libraries() -> PathBuf {

@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-import os
 import random
-import re
 import time
 from pathlib import Path
 from typing import Any
 
 import pytest
 from celery import chord
-from celery_shop.workers import TIMEOUT, Process, Shop, kill, open_shop, runs, until
+from celery_shop.workers import TIMEOUT, Shop, kill, open_shop, runs, until
 from helpers import find_ports
 
 LATE = {"task_acks_late": True, "task_reject_on_worker_lost": True}
@@ -32,15 +30,6 @@ def check_chords(results: list[Any], size: int) -> None:
     assert [it.get(3 * TIMEOUT) for it in results] == [size * (size + 1) // 2] * len(results)
 
 
-def host_of(shop: Shop) -> Process | None:
-    found = re.search(r"^process .*?(\d+)$", (shop.folder / "ring/HOST").read_text(), re.M)
-    try:
-        group = os.getpgid(int(found[1])) if found else None
-    except ProcessLookupError:
-        return None
-    return next((it for it in shop.processes if it.pid == group and it.poll() is None), None)
-
-
 def test_10000_tasks_complete_through_kills_of_workers_and_hosts(tmp_path: Path) -> None:
     url = f"libring://{tmp_path}/ring"
     with open_shop(tmp_path, f"{url}?client=true", **LATE) as shop:
@@ -48,8 +37,8 @@ def test_10000_tasks_complete_through_kills_of_workers_and_hosts(tmp_path: Path)
         results = []
         for round in range(10):
             results += send_chords(shop, 10, 99)
-            until(lambda: host_of(shop))
-            victim = (host_of(shop) if round % 2 == 0 else None) or random.choice(workers)
+            until(shop.host)
+            victim = (shop.host() if round % 2 == 0 else None) or random.choice(workers)
             kill(victim)
             workers[workers.index(victim)] = shop.worker(url=url, waits=False)
         check_chords(results, 99)

@@ -12,7 +12,7 @@ from typing import Any
 from celery import Celery, group
 from celery.signals import worker_ready
 
-import libring.celery  # noqa: F401
+import libring.celery
 
 app = Celery("shop", set_as_current=False)
 app.conf.update(json.loads(os.environ.get("SHOP", "{}")))
@@ -62,9 +62,19 @@ def expand(self: Any, count: int) -> Any:
     return self.replace(group(self.app.signature("add", (it, 0)) for it in range(count)))
 
 
+def read_version(self: Any) -> int:
+    """Reads a key twice, so that a sole member's read cache has it when it next changes."""
+    try:
+        versions = self.app.backend.node.partition("versions")
+        return min(int(versions.get("version").value) for _ in range(2))
+    except libring.RingTimeout as error:
+        raise self.retry(countdown=1, max_retries=1000) from error
+
+
 def register(to: Any) -> Any:
-    for function in (add, total, echo, fail, note, hang_once, report, expand):
-        to.task(function, name=function.__name__, bind=function in (report, expand), shared=False)
+    bound = report, expand, read_version
+    for function in (add, total, echo, fail, note, hang_once, *bound):
+        to.task(function, name=function.__name__, bind=function in bound, shared=False)
     return to
 
 

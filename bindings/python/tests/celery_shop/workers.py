@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -49,12 +50,22 @@ class Shop:
         until(lambda: not waits or (self.folder / f"{name}.ready").exists())
         return process
 
+    def host(self) -> Process | None:
+        """The worker that hosts the member in the folder "ring", or whose pool does."""
+        found = re.search(r"^process .*?(\d+)$", (self.folder / "ring/HOST").read_text(), re.M)
+        try:
+            group = os.getpgid(int(found[1])) if found else None
+        except ProcessLookupError:
+            return None
+        return next((it for it in self.processes if it.pid == group and it.poll() is None), None)
+
     def call(self, name: str, *arguments: Any) -> Any:
         return self.app.signature(name, arguments)
 
 
 @contextmanager
 def open_shop(folder: Path, url: str | None = None, **settings: Any) -> Iterator[Shop]:
+    """Its end closes all nodes of this process's adapters."""
     shop = Shop(folder, url or f"libring://{folder}/ring?shards=2&timeout={TIMEOUT}", settings)
     try:
         yield shop

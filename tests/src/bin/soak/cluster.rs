@@ -227,7 +227,7 @@ impl Cluster {
         self.processes.borrow().get(&unit).map(|Process(child)| child.id())
     }
 
-    fn addresses(&self) -> Vec<String> {
+    pub(crate) fn addresses(&self) -> Vec<String> {
         (0..MEMBERS).map(|member| self.ports.address(member)).collect()
     }
 

@@ -1,7 +1,7 @@
 //! Runs five real members under load and faults, without an operator. docs/internals/testing.md
 //! describes the run and its report.
 //!
-//! `soak --ring PATH [--seed N] [--minutes N] [--megabytes N] [--lose-write]`
+//! `soak --ring PATH --python PATH [--seed N] [--minutes N] [--megabytes N] [--lose-write]`
 //!
 //! | module | contents |
 //! |---|---|
@@ -10,6 +10,7 @@
 //! | `workers` | the program whose processes share a member, and the channels to them |
 //! | `health` | `ring status` and `ring verify` |
 //! | `workloads` | the callers, and the checks of their results |
+//! | `celery` | the program that checks Celery and the read cache |
 //! | `calls` | the counts and times of their calls |
 //! | `faults`, `flip` | the schedule of faults; the choice of a bit to flip |
 //! | `self_replacement` | the damage that prevents a start, and the checks of the replacement |
@@ -19,6 +20,7 @@
 //! All of it runs on the main thread. A member is killed when the thread that started it ends.
 
 mod calls;
+mod celery;
 mod cluster;
 mod faults;
 mod flip;
@@ -41,6 +43,7 @@ use tokio::task::LocalSet;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::calls::Calls;
+use crate::celery::Celery;
 use crate::cluster::Cluster;
 use crate::faults::Faults;
 use crate::output::{note, print};
@@ -93,13 +96,18 @@ async fn run(settings: &Settings, cluster: &Cluster) -> Checked {
     let faults = Faults::new(cluster, &workloads, settings.duration);
     let mut usage = Usage::new();
     let mut callers = workloads.start(&rng.fork(1));
+    let mut celery = Celery::start(&settings.python, cluster, settings.seed)?;
     let mut result = tokio::select! {
         result = faults.run(rng.fork(2)) => result,
         problem = callers.failure() => Err(problem),
+        problem = celery.failure() => Err(problem),
         never = sample(cluster, &faults, &calls, &mut usage) => match never {},
     };
     if result.is_ok() {
         result = callers.stop().await;
+    }
+    if result.is_ok() {
+        result = celery.stop().await;
     }
     if result.is_ok() {
         result = check_end(settings, cluster, &workloads).await;

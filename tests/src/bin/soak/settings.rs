@@ -9,6 +9,8 @@ use crate::Checked;
 pub(crate) struct Settings {
     /// The command that runs the members. The C library for the shared members lies beside it.
     pub(crate) ring: PathBuf,
+    /// A Python that has Celery and the package.
+    pub(crate) python: PathBuf,
     pub(crate) seed: u64,
     /// The time after which no new fault begins, once every kind has occurred. With zero, there are
     /// no faults.
@@ -22,10 +24,12 @@ pub(crate) struct Settings {
 impl Settings {
     pub(crate) fn parse(mut words: impl Iterator<Item = String>) -> Checked<Self> {
         let (mut ring, mut loses_write) = (PathBuf::new(), false);
+        let mut python = None;
         let (mut seed, mut minutes, mut megabytes) = (1, 60_u32, 2000);
         while let Some(flag) = words.next() {
             match flag.as_str() {
                 "--ring" => ring = value(&flag, words.next())?,
+                "--python" => python = Some(value(&flag, words.next())?),
                 "--seed" => seed = value(&flag, words.next())?,
                 "--minutes" => minutes = value(&flag, words.next())?,
                 "--megabytes" => megabytes = value(&flag, words.next())?,
@@ -43,8 +47,9 @@ impl Settings {
         if !(100..=1_000_000).contains(&megabytes) {
             return Err(String::from("--megabytes must be between 100 and 1000000"));
         }
+        let python = python.ok_or_else(|| format!("--python is missing\n{USAGE}"))?;
         let duration = Duration::from_secs(60) * minutes;
-        Ok(Self { ring, seed, duration, megabytes, loses_write })
+        Ok(Self { ring, python, seed, duration, megabytes, loses_write })
     }
 }
 
@@ -61,4 +66,4 @@ fn value<T: std::str::FromStr>(flag: &str, word: Option<String>) -> Checked<T> {
 }
 
 const USAGE: &str =
-    "usage: soak --ring PATH [--seed N] [--minutes N] [--megabytes N] [--lose-write]";
+    "usage: soak --ring PATH --python PATH [--seed N] [--minutes N] [--megabytes N] [--lose-write]";

@@ -8,10 +8,12 @@
 //! | `locks` | a lock has one holder, and fencing tokens increase |
 //! | `jobs` | every acknowledged job is completed exactly once |
 //! | `mirrors` | a mirror shows a committed state, never goes back, and converges |
+//! | `evictions` | a cache evicts its oldest keys, and only as its budget requires |
 //! | `counters` | no increment by a worker of a shared member is lost or repeated |
 
 mod bank;
 pub(crate) mod counters;
+mod evictions;
 mod jobs;
 pub(crate) mod keys;
 mod locks;
@@ -29,6 +31,7 @@ use tokio::time::{sleep, timeout};
 
 use self::bank::Bank;
 use self::counters::Counters;
+use self::evictions::Evictions;
 use self::jobs::Jobs;
 use self::keys::Keys;
 use self::locks::Locks;
@@ -45,6 +48,7 @@ pub(crate) struct Workloads {
     locks: Rc<Locks>,
     jobs: Rc<Jobs>,
     mirrors: Rc<Mirrors>,
+    evictions: Rc<Evictions>,
     counters: Rc<Counters>,
 }
 
@@ -62,6 +66,7 @@ impl Workloads {
             locks: Rc::new(Locks::new(&nodes, calls)),
             jobs: Rc::new(Jobs::start(first, second, calls).await?),
             mirrors: Rc::new(Mirrors::open(first, second, calls).await?),
+            evictions: Rc::new(Evictions::start(second, calls).await?),
             counters: Rc::new(Counters::new(first, calls, cluster.channels())),
         })
     }
@@ -97,6 +102,7 @@ impl Workloads {
         callers.spawn(&self.mirrors, 250, async |mirrors, rng| mirrors.write(rng).await);
         callers.spawn(&self.mirrors, 100, async |mirrors, _| mirrors.read());
         callers.spawn(&self.mirrors, 20_000, async |mirrors, _| mirrors.open_another().await);
+        callers.spawn(&self.evictions, 100, async |evictions, _| evictions.write().await);
         for unit in Unit::of_workers() {
             callers.spawn(&self.counters, 200, async move |it, rng| it.increment(unit, rng).await);
         }
@@ -109,6 +115,8 @@ impl Workloads {
         self.bank.check_end().await?;
         let jobs = self.jobs.check_end().await?;
         note(&format!("the mirror has converged, the total is conserved, {jobs} jobs completed"));
+        let evicted = self.evictions.check_end().await?;
+        note(&format!("the cache has evicted its {evicted} oldest keys, and no others"));
         let increments = self.counters.check_end().await?;
         note(&format!("the workers' counters have all {increments} increments"));
         let keys = self.small.check_end().await? + self.bulk.check_end().await?;
