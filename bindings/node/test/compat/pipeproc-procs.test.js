@@ -288,8 +288,10 @@ test('waitForProcs goes on waiting beside a disabled and a missing proc', async 
 
 test('a range and a proc skip the logs that were removed after their start', async (t) => {
   const client = await spawned(t, { gc: { minPruneTime: 1, interval: 100 } });
+  const claim = () => client.proc('t', { ...P, name: 'keeps', count: 2 });
+  await claim(); // a topic without a proc would lose its logs at once
   const ids = await fill(client, 't', [0, 1, 2, 3]);
-  await client.proc('t', { ...P, name: 'keeps', count: 2 });
+  await claim();
   await client.ack('keeps');
   await until('two logs remain', async () => (await client.length('t')) === 2);
   assert.deepEqual(numbers(await client.range('t', { start: ids[0], exclusive: true })), [2, 3]);
