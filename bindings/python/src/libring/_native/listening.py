@@ -24,8 +24,7 @@ class Listening(Inbox):
         """Readable while events are queued, and after `wake`."""
         self._readable = Readable(self.fd)
         self._tags = itertools.count(1)
-        self._listeners: dict[int, Listener] = {}
-        self._ids: dict[int, int] = {}  # by tag
+        self._listeners: dict[int, tuple[int, Listener]] = {}  # by tag, with the operation's id
 
     def __len__(self) -> int:
         """The number of operations in flight that have a listener."""
@@ -38,7 +37,7 @@ class Listening(Inbox):
         if id >= REFUSED:
             raise refusal(id, op)
         if listener is not None:
-            self._listeners[tag], self._ids[tag] = listener, id
+            self._listeners[tag] = id, listener
         return id
 
     def cancel(self, id: int) -> None:
@@ -55,15 +54,15 @@ class Listening(Inbox):
     def dispatch(self) -> None:
         """Dispatches up to one batch of events. A listener must not raise."""
         for tag, event in self.drain_tagged():
-            if (listener := self._listeners.get(tag)) is not None:
+            if tag in self._listeners:
+                _, listener = self._listeners[tag]
                 if event.kind == DONE:
-                    del self._listeners[tag], self._ids[tag]
+                    del self._listeners[tag]
                 listener(event)
 
     def close(self) -> None:
         """Cancels the operations that have a listener, and frees the queue."""
-        for id in self._ids.values():
+        for id, _ in self._listeners.values():
             self.cancel(id)
-        self._ids.clear()
         self._listeners.clear()
         super().close()

@@ -116,15 +116,15 @@ class Prefetch:
     def _on_event(self, consumer: Consumer, event: RawEvent) -> None:
         if event.kind == lib.RING_EV_RUN:
             self._offers.append((consumer, event))
-        elif event.kind == lib.RING_EV_RUN_CANCELLED and event.status != lib.RING_CANCELLED:
+        elif event.kind == lib.RING_EV_RUN_CANCELLED and event.status == lib.RING_CANCELLED:
+            logger.info("a task of %s continues: %s", consumer.queue, event.data.decode())
+        elif event.kind == lib.RING_EV_RUN_CANCELLED:
             text = "a task of %s was purged, or has gone to another worker, and may run twice: %s"
             logger.warning(text, consumer.queue, event.data.decode())
         elif event.kind == DONE and consumer.loop is not None:
             consumer.loop = None
             if event.status != lib.RING_NO_PROC:  # `_advance` creates a destroyed queue again
                 self._receiver.fail(error_of(event.status, event.data))
-        elif event.kind == lib.RING_EV_RUN_CANCELLED:
-            logger.info("a task of %s continues: %s", consumer.queue, event.data.decode())
 
     def _advance(self) -> None:
         while self._offers and self._room():

@@ -39,6 +39,10 @@ def messages_of(channel: str) -> str:
     return f"{MESSAGES}{channel}/"
 
 
+def group_messages_of(process: str) -> str:
+    return f"{messages_of(process)}group/"
+
+
 def process_of(channel: str) -> str | None:
     """The part of a process-specific name up to and including its `!`."""
     process, is_specific, _ = channel.partition("!")

@@ -17,12 +17,13 @@ from typing import Final
 import libring
 from libring._adapters import TRANSIENT
 from libring._native.reports import logger
-from libring.channels._keys import MESSAGES
+from libring.channels._keys import MESSAGES, group_messages_of
 
 
 class Mailbox:
     def __init__(self, process: str, capacity: Callable[[str], int]) -> None:
         self._prefix = MESSAGES + process
+        self._group_prefix = group_messages_of(process).encode()
         self._capacity = capacity
         self._lock = threading.Lock()
         # By channel, and then by key in the order of the writes.
@@ -59,7 +60,7 @@ class Mailbox:
 
     def is_shared(self, key: bytes) -> bool:
         """Whether a key has a group's message, which no receiver deletes."""
-        return key.startswith(f"{self._prefix}/group/".encode())
+        return key.startswith(self._group_prefix)
 
     def start(self, partition: libring.Partition) -> None:
         """Follows the partition, unless it does already. Call it on the node's loop."""

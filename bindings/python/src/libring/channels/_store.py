@@ -10,7 +10,7 @@ from typing import Final
 import libring
 from libring._adapters import TRANSIENT
 from libring._native.reports import logger
-from libring.channels._keys import Stamps, members_of, messages_of, process_of
+from libring.channels._keys import Stamps, group_messages_of, members_of, messages_of, process_of
 
 
 class Store:
@@ -47,7 +47,7 @@ class Store:
         evictable = node.partition(self.name, max_bytes=GROUP_BYTES_MAX)
         puts = [
             evictable.put(
-                f"{messages_of(process)}group/{stamp}",
+                group_messages_of(process) + stamp,
                 f"{' '.join(names)}\n".encode() + payload,
                 ttl=self._expiry,
             )
