@@ -51,6 +51,7 @@ releases! {
     v0_5: Release { archive: "0.5.0.tar.xz", ..USUAL },
     v0_6: Release { archive: "0.6.0.tar.xz", ..USUAL },
     v0_7: Release { archive: "0.7.0.tar.xz", ..USUAL },
+    v0_8: Release { archive: "0.8.0.tar.xz", ..USUAL },
 }
 
 /// An archive, and the options with which its cluster ran.
