@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import signal
@@ -45,7 +46,7 @@ GUNICORN: Final = (
 )
 UWSGI: Final = (
     "{bin}/uwsgi --master --processes=2 --die-on-term --need-app --disable-logging"
-    " --virtualenv={prefix}"
+    " --virtualenv={prefix} --stats=./stats.sock"
     " --reload-mercy=90 --worker-reload-mercy=90 --http-socket=fd://{fd} --module=app"
 )
 SERVERS: Final = {
@@ -122,11 +123,21 @@ def serve(command: str, folder: Path) -> Iterator[tuple[Server, subprocess.Popen
 
 
 def stop(master: subprocess.Popen[bytes], folder: Path) -> None:
+    # A worker of uWSGI is still busy just after its response, and would run no exit handlers.
+    for _ in attempts(lambda: "--stats" in str(master.args) and has_busy_worker(folder)):
+        time.sleep(0.05)
     master.terminate()
     assert master.wait(STOP_TIMEOUT) == 0
     assert not workers(folder)
     if "--gevent=16" not in str(master.args):  # uWSGI runs no exit handlers in that mode
         assert "state stopped" in read_host(folder)
+
+
+def has_busy_worker(folder: Path) -> bool:
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.connect(str(folder / "stats.sock"))
+        with connection.makefile("rb") as stats:
+            return any(worker["status"] == "busy" for worker in json.load(stats)["workers"])
 
 
 def workers(folder: Path) -> set[int]:
