@@ -46,6 +46,7 @@ fn topics() {
 /// - 141, 435: a replica with a full disk applies an old entry with a large allowance.
 /// - 239: the commit of a prepared transaction fills a disk.
 /// - 71019: a job's progress is refused for lack of headroom, although no disk is full.
+/// - `restored`: a recovery commits a transaction whose job fell due while it was prepared.
 #[test]
 fn queues() {
     every_plan_passes("queues");
