@@ -174,6 +174,26 @@ with one() as node, node.processor("p", hold, source="in"):
     assert printed(OPEN + fork + program) == "False\n"
 
 
+def test_the_idle_loop_is_silent_when_a_server_closes_its_descriptors_before_an_exec() -> None:
+    program = """
+import asyncio
+one().close()
+loop = libring.sync._blocking.background.loop()
+woken = threading.Event()
+async def reload():
+    woken.wait()
+    for _ in range(2):
+        await asyncio.sleep(0)  # the loop reads the byte that woke it
+    os.closerange(3, 1024)
+    await asyncio.sleep(0.01)
+    os.execvp("echo", ["echo", "reloaded"])
+asyncio.run_coroutine_threadsafe(reload(), loop)
+woken.set()
+signal.pause()
+"""
+    assert printed(OPEN + program) == "reloaded\n"
+
+
 @pytest.mark.parametrize(
     "program",
     [

@@ -173,4 +173,5 @@ WAIT_MAX: Final = 86_400  # seconds; `poll` takes a C int of milliseconds
 # eventlet removes these from `select`.
 POLLIN: Final = 1
 POLLOUT: Final = 4
+POLLNVAL: Final = 32
 reset_after_fork(Spawner.forget)

@@ -12,7 +12,7 @@ from functools import partial
 from typing import Any, Final, TypeVar, TypeVarTuple
 
 from libring._native.core import call_in_thread
-from libring._native.green import POLLIN, POLLOUT, green_library
+from libring._native.green import POLLIN, POLLNVAL, POLLOUT, green_library
 from libring._ring import ffi, lib
 
 T = TypeVar("T")
@@ -55,7 +55,10 @@ class Selector(selectors.SelectSelector):
         found = []
         for at in range(lib.py_loop_poll(polled, len(polled), millis, ready)):
             entry = polled[ready[at]]
-            if key := keys.get(entry.fd):
+            if entry.revents & POLLNVAL:
+                # uWSGI's master closes all descriptors in a reload. As epoll, stop watching them.
+                entry.fd = -1
+            elif key := keys.get(entry.fd):
                 # An error or a hangup counts as both events.
                 events = selectors.EVENT_READ if entry.revents & ~POLLOUT else 0
                 events |= selectors.EVENT_WRITE if entry.revents & ~POLLIN else 0
