@@ -6,18 +6,17 @@
 //! - When proposing a command, the cluster version, so that every member can apply it.
 //! - When sending a message that a supported release lacks, the peer's version (`Peers::decodes`).
 //!
-//! Formats and protocol versions share their numbers, but see [`of_protocol`]. The value of a
-//! released gate never changes.
+//! Formats and protocol versions share their numbers. The value of a released gate never changes.
 
-/// The oldest format of new entries, which an existing cluster adopts without a finalization. It is
-/// the format before the newest, so that the members can return to the release that brought it.
+/// The oldest format of new entries, which an existing cluster adopts without a finalization. The
+/// previous release has the same floor.
 pub const AUTOMATIC: u8 = 9;
+/// The newest format of the previous release, to which members can return until a finalization.
+pub const PREVIOUS: u8 = 11;
 /// The oldest format of a running cluster. One that only members of 0.7.0 lead may keep it.
 pub const OLDEST_RUNNING: u8 = 8;
 /// The newest format that added or changed a stored row, including the outcomes in sessions.
-pub const ROWS: u8 = 11;
-/// What a cluster at [`AUTOMATIC`] lacks, for the notices of a pending finalization.
-pub const NEWEST_FEATURES: &str = "eviction, TTLs in real time and increments with an expiry";
+pub const ROWS: u8 = 12;
 
 // Format 1, of release 0.1.0.
 
@@ -170,6 +169,11 @@ pub const READS_EXPIRY: u8 = 11;
 /// The files of a sans-IO member have a marker too, and that of a directory names this format.
 pub const MARKS_FILES: u8 = 11;
 
+// Format 12, of release 0.9.0. It is not frozen yet.
+
+/// The markers name this format, so that 0.8.0 refuses the files unopened.
+pub const MARKS_FORMAT_12: u8 = 12;
+
 /// Whether `format` exists, and is not newer than `newest`.
 #[must_use]
 pub const fn is_known(format: u8, newest: u8) -> bool {
@@ -179,19 +183,25 @@ pub const fn is_known(format: u8, newest: u8) -> bool {
 /// The newest format of a node that speaks a protocol version.
 #[must_use]
 pub fn of_protocol(version: u16) -> u8 {
-    match u8::try_from(version) {
-        Ok(SKIPPED) => SKIPPED - 1,
-        Ok(format) => format,
-        Err(_) => u8::MAX,
-    }
+    u8::try_from(version).unwrap_or(u8::MAX)
 }
 
 /// The format of a shard's rows, given its version. A backup holds only rows, so it has this
 /// format, and the release that introduced it reads the file.
 #[must_use]
 pub fn of_rows(version: u8) -> u8 {
-    if version >= ROWS { ROWS } else { version.min(PREVIOUS_ROWS) }
+    if version == WITHOUT_ROWS { WITHOUT_ROWS - 1 } else { version }
 }
 
-/// The last format before [`ROWS`] that changed a row.
-const PREVIOUS_ROWS: u8 = 8;
+/// What a cluster of `format` lacks, for the notices of a pending finalization.
+#[must_use]
+pub const fn features_after(format: u8) -> &'static str {
+    if format < PREVIOUS {
+        "eviction, TTLs in real time and increments with an expiry"
+    } else {
+        "the newest safeguards against wrong clocks"
+    }
+}
+
+/// The only format that changed no row.
+const WITHOUT_ROWS: u8 = 9;

@@ -62,8 +62,8 @@ async fn metrics_are_served_over_http() {
     assert_eq!(sample(&text, "ring_shards_under_replicated"), 0);
     let version = concat!("ring_build_info{version=\"", env!("CARGO_PKG_VERSION"), "\"}");
     assert_eq!(sample(&text, version), 1);
-    assert_eq!((sample(&text, "ring_format"), node.format()), (11, 11));
-    assert_eq!(sample(&text, "ring_format_supported"), 11);
+    assert_eq!((sample(&text, "ring_format"), node.format()), (12, 12));
+    assert_eq!(sample(&text, "ring_format_supported"), 12);
     let timeout = alone(dir.path()).timers.election_min.as_secs_f64();
     assert!(text.contains(&format!("\nring_election_timeout_seconds {timeout}\n")), "{text}");
     let metrics = node.metrics().await.unwrap();

@@ -413,9 +413,9 @@ fn a_shard_without_a_leader_makes_status_fail() {
     let status = || run_ring(&["--connect", &addresses, "status"]);
     assert!(status().ok().starts_with("healthy: 3 members, 4 shards, nothing on the move\n"));
     assert!(!status().ok().contains("LEADER"), "healthy shards are not listed");
-    assert!(status().ok().contains("\ndata format 11\n"));
+    assert!(status().ok().contains("\ndata format 12\n"));
     assert!(
-        run_ring(&["--connect", &addresses, "--json", "status"]).ok().contains("\"format\":11")
+        run_ring(&["--connect", &addresses, "--json", "status"]).ok().contains("\"format\":12")
     );
     assert!(run_ring(&["--connect", &addresses, "status", "--all"]).ok().contains("LEADER"));
 

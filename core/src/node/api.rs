@@ -245,8 +245,8 @@ impl Node {
         self.liveness.set_address(now.instant, address, &self.config);
     }
 
-    /// Makes a cluster that this node creates start with the previous release's format, so that
-    /// members of that release can join it. Call it on every initial member, before the first turn.
+    /// Makes a cluster that this node creates start with [`format::AUTOMATIC`], so that members of
+    /// the previous release can join it. Call it on every initial member, before the first turn.
     pub fn bootstrap_with_previous_format(&mut self) {
         self.cluster.bootstrap_with_previous_format();
     }
@@ -488,7 +488,7 @@ impl Node {
     }
 
     /// Makes this node count itself as a member of an earlier release, whose newest format is
-    /// `format`. Below [`format::AUTOMATIC`], it also admits peers of that release.
+    /// `format`. Below [`format::PREVIOUS`], it also admits peers of that release.
     /// This is for the simulator, which also lowers the version in the node's handshakes.
     #[doc(hidden)]
     pub fn limit_format(&mut self, format: u8) {

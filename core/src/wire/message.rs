@@ -568,7 +568,7 @@ pub struct GroupStatus {
     pub applied: LogIndex,
 }
 
-/// The lowest protocol version that this library supports: that of release 0.7.0.
-pub const VERSION_MIN: u16 = 10;
+/// The lowest protocol version that this library supports: that of release 0.8.0.
+pub const VERSION_MIN: u16 = 11;
 /// The highest protocol version that this library supports.
-pub const VERSION_MAX: u16 = 11;
+pub const VERSION_MAX: u16 = 12;

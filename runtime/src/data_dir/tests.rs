@@ -3,7 +3,8 @@ use super::*;
 #[test]
 fn the_marker_names_the_newest_format_that_was_marked() {
     let dir = tempfile::tempdir().unwrap();
-    for (format, named) in [(8, "1\n"), (9, "9, "), (11, "11, "), (9, "11, "), (1, "11, ")] {
+    let rising = [(8, "1\n"), (9, "9, "), (11, "11, "), (9, "11, "), (12, "12, ")];
+    for (format, named) in rising.into_iter().chain([(11, "12, "), (1, "12, ")]) {
         mark_format(dir.path(), format).unwrap();
         let text = fs::read_to_string(dir.path().join(MARKER)).unwrap();
         assert!(text.starts_with(&format!("libring data directory, format {named}")), "{text}");

@@ -85,7 +85,7 @@ pub fn explain_refused(refusal: &Refusal, older: Option<&str>) -> String {
 }
 
 /// The cause and the remedy for a node below [`VERSION_MIN`].
-const TOO_OLD: &str = "runs a release before 0.7.0: upgrade it to 0.7.0 first, or stop all members \
+const TOO_OLD: &str = "runs a release before 0.8.0: upgrade it to 0.8.0 first, or stop all members \
                        and upgrade them together";
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ring_core::call::{Action, Consistency, Failure, KeyAction, Reply, TransactionAction};
 use ring_core::error::Refused;
+use ring_core::format::EVICTION;
 use ring_core::ids::{Revision, len_u64, len_usize};
 use ring_core::rng::Rng;
 use ring_core::shard::command::{Command, Expect};
@@ -29,7 +30,6 @@ use crate::world::Sim;
 use crate::world::call::{Ask, Ended, Pending};
 use crate::world::clock::Nanos;
 use crate::world::net::nanos;
-use crate::world::release::CURRENT_FORMAT;
 
 /// A client that calls any running node of the current release.
 pub(crate) struct CacheUser {
@@ -70,7 +70,8 @@ impl CacheUser {
             number: plan.workload.first_value + user * 10_000,
             sessions: Vec::new(),
             is_quiet,
-            is_finalized: !plan.releases.has_older_members() || format == CURRENT_FORMAT,
+            is_finalized: !plan.releases.has_older_members()
+                || format >= EVICTION,
         }
     }
 
@@ -112,10 +113,9 @@ impl CacheUser {
         }
     }
 
-    /// Moves to a node of the current release. Returns false if none runs.
+    /// Moves to another node. Returns false if none runs.
     fn roam(&mut self) -> bool {
-        let mut homes = self.sim.serving();
-        homes.retain(|home| *lock(&self.sim.machines[*home].format) == CURRENT_FORMAT);
+        let homes = self.sim.serving();
         if !homes.is_empty() {
             self.home = pick(&mut self.rng, &homes);
         }

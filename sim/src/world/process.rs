@@ -224,6 +224,9 @@ impl Process {
         node.set_caps(&sim.caps());
         node.place_with(crate::oracle::model::ring::placement_of);
         node.limit_format(format);
+        if sim.releases.bootstraps_at_floor() {
+            node.bootstrap_with_previous_format();
+        }
         if sim.pace.caches_reads {
             node.keep_program_order();
             machine.cache.on_process_started();

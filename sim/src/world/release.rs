@@ -3,7 +3,7 @@
 //!
 //! A node of an earlier release runs the current code with a lower format: it offers and accepts
 //! at most its release's protocol version in handshakes, and never raises the cluster's format
-//! above its own. The previous release speaks protocol version 10, and has format 9.
+//! above its own. A cluster of the previous release has format 9 or 11.
 //!
 //! # Limits
 //!
@@ -11,18 +11,19 @@
 
 use std::fmt;
 
+use ring_core::format;
 use ring_core::ids::MemberId;
 use ring_core::raft::message::{Entry, EntryBody};
 use ring_core::shard::PAYLOAD_VERSION;
 use ring_core::wire::Message;
-use ring_core::wire::message::{Hello, VERSION_MIN};
+use ring_core::wire::message::Hello;
 use ring_core::wire::tunnel::Tunneled;
 use serde::{Deserialize, Serialize};
 
 /// The format of the current release.
 pub const CURRENT_FORMAT: u8 = PAYLOAD_VERSION;
 /// The format of the previous release, to which members can return until a finalization.
-pub const PREVIOUS_FORMAT: u8 = 9;
+pub const PREVIOUS_FORMAT: u8 = format::PREVIOUS;
 
 /// The release with which each machine starts. Plans upgrade the members one by one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,9 +33,24 @@ pub struct Releases {
     pub members: Vec<u8>,
     /// The format of all client nodes, if they stay on an earlier release.
     pub clients: Option<u8>,
+    /// Whether a cluster with older members starts with format 9, like one whose upgrade to the
+    /// previous release was never finalized.
+    #[serde(default)]
+    pub starts_at_floor: bool,
 }
 
 impl Releases {
+    /// Sets the members' formats. Half of the seeds start at the floor, whatever their remainder.
+    pub(crate) fn start_members_with(&mut self, formats: Vec<u8>, seed: u64) {
+        self.members = formats;
+        self.starts_at_floor = seed.count_ones() % 2 == 1;
+    }
+
+    /// Whether the members create the cluster with format 9.
+    pub(crate) fn bootstraps_at_floor(&self) -> bool {
+        self.starts_at_floor && self.has_older_members()
+    }
+
     /// Whether any member starts with an earlier release.
     #[must_use]
     pub fn has_older_members(&self) -> bool {
@@ -56,7 +72,11 @@ impl Releases {
 impl fmt::Display for Releases {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let clients = self.clients.unwrap_or(CURRENT_FORMAT);
-        write!(f, "initial formats, starting with n1: {:?}; of clients: {clients}", self.members)
+        write!(f, "initial formats, starting with n1: {:?}; of clients: {clients}", self.members)?;
+        if self.bootstraps_at_floor() {
+            f.write_str("; the cluster starts at the floor")?;
+        }
+        Ok(())
     }
 }
 
@@ -70,8 +90,7 @@ pub(super) fn limit_handshake(
     if format == CURRENT_FORMAT {
         return;
     }
-    let speaks = if format == PREVIOUS_FORMAT { VERSION_MIN } else { format.into() };
-    let limit = |hello: &mut Hello| hello.version_max = hello.version_max.min(speaks);
+    let limit = |hello: &mut Hello| hello.version_max = hello.version_max.min(format.into());
     if let Message::Hello(hello) = message {
         limit(hello);
     } else if let Message::Tunnel { item: Tunneled::Open { to, hello }, .. } = message

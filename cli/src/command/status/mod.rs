@@ -17,7 +17,7 @@ use clap::Args;
 use libring::diagnostics::{Assignment, DiskUsage, GroupId, Replica, Sickness, Standing};
 use libring::{MemberId, SLOTS};
 use ring_cli_bulk::escape::escape_lines;
-use ring_core::format::{AUTOMATIC, NEWEST_FEATURES};
+use ring_core::format::{PREVIOUS, features_after};
 use serde_json::{Value, json};
 
 use crate::command::members::await_registry;
@@ -106,11 +106,12 @@ impl Report {
         }
         text.extend(self.zone_summary().map(|summary| summary + "\n"));
         text.push_str(&format!("data format {}\n", self.format));
-        if self.format_available > self.format.max(AUTOMATIC) {
+        if self.format_available > self.format.max(PREVIOUS) {
+            let features = features_after(self.format);
             let command = format!("ring upgrade finalize {}", self.format_available);
             text.push_str(&format!(
                 "all members are upgraded, and can be rolled back until `{command}`\n\
-                 {NEWEST_FEATURES} are off until then\n"
+                 {features} are off until then\n"
             ));
         }
         text.extend(self.scrub_summary());

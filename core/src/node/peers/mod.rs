@@ -186,7 +186,7 @@ impl Peers {
     /// See [`Node::limit_format`](super::Node::limit_format).
     pub(super) fn limit_format(&mut self, format: u8) {
         self.own_version = format.min(PAYLOAD_VERSION);
-        if format < format::AUTOMATIC {
+        if format < format::PREVIOUS {
             self.links.admit_version(format);
         }
     }

@@ -12,9 +12,18 @@ const SECOND: Duration = Duration::from_secs(1);
 impl Cluster {
     /// A cluster that the previous release has created, and whose three members are upgraded.
     fn upgraded() -> Self {
+        Self::upgraded_at(PREVIOUS)
+    }
+
+    /// The same, with either of the formats that such a cluster can have.
+    fn upgraded_at(format: u8) -> Self {
         let mut cluster = Self::start(3);
+        if format == AUTOMATIC {
+            cluster.members.iter_mut().for_each(|it| it.node.bootstrap_with_previous_format());
+        }
         cluster.run_with_older(&[0, 1, 2]);
         cluster.run_with_older(&[]);
+        cluster.assert_format(format);
         cluster
     }
 
@@ -27,10 +36,14 @@ impl Cluster {
 
     /// Returns a failure with the name of the member in the way.
     fn finalize(&mut self, caller: usize) -> Result<(), (Failure, Option<String>)> {
+        self.finalize_to(caller, PAYLOAD_VERSION)
+    }
+
+    fn finalize_to(&mut self, caller: usize, format: u8) -> Result<(), (Failure, Option<String>)> {
         let request = RequestId(self.now.instant.0);
         let deadline = self.now.instant + SECOND * 3;
         let node = &mut self.members[caller].node;
-        node.finalize_upgrade(self.now, request, PAYLOAD_VERSION, deadline).unwrap();
+        node.finalize_upgrade(self.now, request, format, deadline).unwrap();
         self.run(SECOND * 4);
         let [result] = core::mem::take(&mut self.members[caller].finalizations).try_into().unwrap();
         result.map_err(|error| (error.failure, error.member))
@@ -46,7 +59,6 @@ impl Cluster {
 fn any_member_finalizes_and_a_repeated_call_succeeds() {
     for caller in 0..3 {
         let mut cluster = Cluster::upgraded();
-        cluster.assert_format(AUTOMATIC);
         assert_eq!(cluster.members[caller].node.view().format_available(), PAYLOAD_VERSION);
         assert!(cluster.members[caller].node.view().is_finalization_due());
 
@@ -57,6 +69,32 @@ fn any_member_finalizes_and_a_repeated_call_succeeds() {
         cluster.cut_off(caller);
         assert_eq!(cluster.finalize(caller), Ok(()));
     }
+}
+
+#[test]
+fn a_cluster_at_the_floor_goes_directly_to_the_newest_format() {
+    let mut cluster = Cluster::upgraded_at(AUTOMATIC);
+    cluster.net.loses = Some(|message| {
+        assert_ne!(*message, Message::Version(PREVIOUS));
+        false
+    });
+
+    assert_eq!(cluster.finalize(0), Ok(()));
+
+    cluster.assert_format(PAYLOAD_VERSION);
+}
+
+/// A program that was written for the previous release passes that release's format.
+#[test]
+fn the_previous_format_can_still_be_finalized_and_allows_a_rollback() {
+    let mut cluster = Cluster::upgraded_at(AUTOMATIC);
+    cluster.run_with_older(&[2]);
+
+    assert_eq!(cluster.finalize_to(0, PREVIOUS), Ok(()));
+
+    cluster.run_with_older(&[0, 1, 2]);
+    assert!(cluster.call(0, expiring_increment()).is_ok());
+    cluster.assert_format(PREVIOUS);
 }
 
 #[test]
@@ -81,10 +119,10 @@ fn an_older_member_is_named_and_the_refusal_is_final() {
         let caller = (older + 1) % 3;
         let name = alloc::format!("m{older}");
         assert_eq!(cluster.finalize(caller), Err((Failure::Older, Some(name))));
-        assert_eq!(cluster.members[caller].node.view().format_available(), AUTOMATIC);
+        assert_eq!(cluster.members[caller].node.view().format_available(), PREVIOUS);
 
         cluster.run_with_older(&[]);
-        cluster.assert_format(AUTOMATIC);
+        cluster.assert_format(PREVIOUS);
     }
 }
 
@@ -103,7 +141,7 @@ fn an_unreachable_member_is_named_and_a_late_check_has_no_effect() {
     }
     cluster.run(SECOND * 3);
 
-    cluster.assert_format(AUTOMATIC);
+    cluster.assert_format(PREVIOUS);
 }
 
 /// It still holds replicas, and may return with the previous release.
@@ -118,7 +156,7 @@ fn a_lost_member_prevents_the_finalization() {
     cluster.run(SECOND * 5);
 
     assert_eq!(cluster.finalize(0), Err((Failure::Deadline, Some("m2".into()))));
-    cluster.assert_format(AUTOMATIC);
+    cluster.assert_format(PREVIOUS);
 }
 
 #[test]
@@ -134,7 +172,7 @@ fn a_cancelled_call_does_not_proceed_when_its_obstacle_is_gone() {
     cluster.net.isolated.clear();
     cluster.run(SECOND * 10);
 
-    cluster.assert_format(AUTOMATIC);
+    cluster.assert_format(PREVIOUS);
 }
 
 #[test]
@@ -200,12 +238,12 @@ fn unknown_formats_and_fields_change_nothing() {
     assert_eq!(node.peers.faults(), 2);
 
     cluster.run(SECOND * 3);
-    cluster.assert_format(AUTOMATIC);
+    cluster.assert_format(PREVIOUS);
 }
 
 #[test]
 fn a_call_that_needs_the_finalization_fails_at_once() {
-    let mut cluster = Cluster::upgraded();
+    let mut cluster = Cluster::upgraded_at(AUTOMATIC);
     assert_eq!(cluster.call(0, expiring_increment()), Err(Failure::Older));
 
     // This client makes its call before it knows the format.

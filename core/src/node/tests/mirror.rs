@@ -124,24 +124,6 @@ fn a_mirror_on_a_follower_knows_when_the_keys_of_an_idle_shard_expire() {
 }
 
 #[test]
-fn a_mirror_hides_nothing_if_it_or_the_members_run_the_previous_release() {
-    for older in [&[CALLER][..], &[0, 1, 2]] {
-        let mut cluster = Cluster::start(3);
-        cluster.client("m0", Config { shards: 4, ..Config::default() });
-        cluster.set_older(older);
-        cluster.run(SECOND * 3);
-        write(&mut cluster, "k", Expiry::After(SECOND * 60));
-        let copy = Mirror::load(&mut cluster).run(&mut cluster, MOMENT);
-        assert_eq!(keys_at(&copy, Instant::NEVER), ["k"]);
-
-        let get = Action::Key(KeyAction::GetExpiring { keys: vec!["k".into()] });
-        assert!(
-            matches!(ask(&mut cluster, CALLER, get), Reply::Values(found) if found[0].is_some())
-        );
-    }
-}
-
-#[test]
 fn a_get_reports_expiries_by_the_leaders_current_time() {
     let mut cluster = Cluster::with_caller();
     let end = cluster.now.instant + SECOND * 3600;

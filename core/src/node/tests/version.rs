@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::call::SemaphoreAction;
-use crate::format::{OLDEST_RUNNING, SKIPPED};
 use crate::shard::PAYLOAD_VERSION;
 use crate::wire::message::{Refusal, VERSION_MAX, VERSION_MIN};
 
@@ -55,7 +54,6 @@ fn a_member_without_the_clusters_format_stays_out() {
     assert!(matches!(cluster.call(0, put("a", "2")), Ok(Reply::Written { .. })));
 }
 
-/// The previous release speaks a protocol version that is no format.
 #[test]
 fn a_mixed_bootstrap_has_the_previous_format() {
     let mut cluster = Cluster::start(3);
@@ -63,11 +61,9 @@ fn a_mixed_bootstrap_has_the_previous_format() {
     cluster.run(SECOND * 5);
 
     for member in 0..3 {
-        let now = cluster.now.instant;
-        cluster.members[member].node.learn_version(now, SKIPPED);
         assert!(matches!(cluster.call(member, put("a", "1")), Ok(Reply::Written { .. })));
         let view = cluster.members[member].node.view();
-        assert_eq!((view.format(), view.format_available()), (AUTOMATIC, AUTOMATIC));
+        assert_eq!((view.format(), view.format_available()), (PREVIOUS, PREVIOUS));
     }
 }
 
@@ -80,24 +76,8 @@ fn an_older_client_of_a_finalized_cluster_learns_the_previous_format() {
     cluster.run(SECOND * 3);
 
     assert_eq!(cluster.members[0].node.view().format(), PAYLOAD_VERSION);
-    assert_eq!(cluster.members[client].node.view().format(), AUTOMATIC);
+    assert_eq!(cluster.members[client].node.view().format(), PREVIOUS);
     assert!(matches!(cluster.call(client, create()), Ok(Reply::Semaphore(_))));
-}
-
-/// Members of the previous release keep that format until a finalization.
-#[test]
-fn a_client_holds_no_call_for_a_cluster_below_the_floor() {
-    let mut cluster = Cluster::start(3);
-    cluster.net.old = ([0, 1, 2].into(), VERSION_MIN);
-    cluster.members.iter_mut().for_each(|member| member.node.limit_format(OLDEST_RUNNING));
-    cluster.run(SECOND * 3);
-    let client = cluster.client("m0", Config::default());
-    cluster.run(SECOND);
-
-    assert!(matches!(cluster.call(client, create()), Ok(Reply::Semaphore(_))));
-    assert_eq!(cluster.call(client, newest_jobs()), Err(Failure::Older));
-    assert_eq!(cluster.call(client, expiring_increment()), Err(Failure::Older));
-    assert_eq!(cluster.members[client].node.view().format(), OLDEST_RUNNING);
 }
 
 /// A call that arrives before the members have agreed on the version waits, but only until its
@@ -116,9 +96,9 @@ fn a_call_waits_for_the_version_until_its_deadline() {
 }
 
 #[test]
-fn a_waiting_call_fails_as_soon_as_an_older_member_connects() {
+fn a_waiting_call_fails_as_soon_as_the_cluster_turns_out_to_be_older() {
     let mut cluster = Cluster::start(3);
-    cluster.set_older(&[2]);
+    cluster.members.iter_mut().for_each(|member| member.node.bootstrap_with_previous_format());
     cluster.net.isolated.extend([1, 2]);
     let request = cluster.submit(0, "p", expiring_increment());
     cluster.run(SECOND);

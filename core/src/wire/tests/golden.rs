@@ -7,6 +7,7 @@ mod topic;
 mod transaction;
 mod tunnel;
 mod version_11;
+mod version_12;
 mod version_7;
 mod version_8;
 mod version_9;
@@ -582,6 +583,7 @@ fn all() -> Vec<Golden> {
         version_8::all(),
         version_9::all(),
         version_11::all(),
+        version_12::all(),
     ];
     [handshakes(), raft_logs(), raft_rest(), sessions(), questions()]
         .concat()

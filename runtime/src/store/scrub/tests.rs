@@ -98,7 +98,7 @@ fn a_damaged_manifest_is_rewritten() {
 
 #[test]
 fn a_damaged_marker_of_the_directory_is_rewritten_with_its_format() {
-    for format in [8, 9, 11] {
+    for format in [8, 9, 11, 12] {
         let site = Site::new();
         let (root, (tables, scrub)) = (site.0.path(), start(&site, 1000));
         tables.note_format(format);

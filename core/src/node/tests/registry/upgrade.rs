@@ -68,7 +68,7 @@ fn a_queued_registration_prevents_the_upgrade() {
     cluster.commit_finalization_at(leader);
     cluster.run(SECOND * 3);
 
-    assert_eq!(cluster.upgrade_outcome(leader), (AUTOMATIC, true));
+    assert_eq!(cluster.upgrade_outcome(leader), (PREVIOUS, true));
 }
 
 #[test]
@@ -95,6 +95,6 @@ fn an_overwritten_upgrade_is_not_resumed_in_a_later_term() {
     }
     cluster.run_until(first, |node| node.replicas[&GroupId::DIRECTORY].raft.is_leader());
 
-    assert_eq!(cluster.members[first].node.replicas[&GroupId::DIRECTORY].version(), AUTOMATIC);
-    assert_eq!(cluster.upgrade_outcome(first), (AUTOMATIC, true));
+    assert_eq!(cluster.members[first].node.replicas[&GroupId::DIRECTORY].version(), PREVIOUS);
+    assert_eq!(cluster.upgrade_outcome(first), (PREVIOUS, true));
 }
