@@ -61,8 +61,8 @@ use std::process::ExitCode;
 use crate::args::{Cli, Command};
 use crate::child::guard;
 use crate::command::{
-    backup, bench, compact, dev, elect, fsck, keys, kv, lock, members, owner, queue, replicas,
-    request, sem, serve, status, topic, txn, ui, upgrade, verify,
+    accept_loss, backup, bench, compact, dev, elect, fsck, keys, kv, lock, members, owner, queue,
+    replicas, request, sem, serve, status, topic, txn, ui, upgrade, verify,
 };
 use crate::exit::{Code, Stop};
 use crate::flags::limits;
@@ -114,6 +114,10 @@ fn run(cli: Cli) -> Result<(), Stop> {
         Command::Backup(args) => on_tokio(backup::run(&common, &args)),
         Command::Restore(args) => on_tokio(backup::restore::restore(&common, &args)),
         Command::Recover(args) => on_tokio(backup::restore::recover(&common, &args)),
+        Command::AcceptLoss(args) => match &args.dir {
+            Some(dir) => accept_loss::run_on_directory(&common, dir),
+            None => on_tokio(accept_loss::run(&common)),
+        },
         Command::Fsck(args) if backup::is_file(&args.dir) => {
             on_tokio(backup::check(&common, &args.dir))
         }

@@ -173,6 +173,8 @@ pub const MARKS_FILES: u8 = 11;
 
 /// The markers name this format, so that 0.8.0 refuses the files unopened.
 pub const MARKS_FORMAT_12: u8 = 12;
+/// `Message::RollCall` and its response.
+pub const ROLL_CALLS: u8 = 12;
 
 /// Whether `format` exists, and is not newer than `newest`.
 #[must_use]

@@ -193,6 +193,9 @@ pub enum Output {
         /// Its group.
         group: GroupId,
     },
+    /// The member has all that its WAL may have lost, so its next start needs no
+    /// [`Restored::is_in_doubt`](crate::Restored::is_in_doubt).
+    DoubtEnded,
 }
 
 /// An administrative or destructive call that this member has received as its leader.
@@ -244,6 +247,8 @@ pub trait World {
     fn admin_call(&mut self, _call: AdminCall) {}
     /// See [`Output::Refilled`].
     fn refilled(&mut self, _group: GroupId) {}
+    /// See [`Output::DoubtEnded`].
+    fn doubt_ended(&mut self) {}
 }
 
 /// The outputs of one turn. The world reuses the outbox to avoid an allocation in each turn.
@@ -285,6 +290,7 @@ pub fn carry_out(outbox: &mut Outbox, world: &mut impl World) {
             Output::Finalization { request, result } => world.finalization(request, result),
             Output::AdminCall(call) => world.admin_call(*call),
             Output::Refilled { group } => world.refilled(group),
+            Output::DoubtEnded => world.doubt_ended(),
         }
     }
 }

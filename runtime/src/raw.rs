@@ -31,7 +31,7 @@ pub use ring_core::shard::topic::query::{RecordPage, TopicAnswer, TopicQuery};
 pub use ring_core::shard::transaction::command::Op;
 
 #[doc(hidden)]
-pub use crate::data_dir::{holds_member, stray::check_path};
+pub use crate::data_dir::{holds_member, stray::check_path, wal_end::accept_lost_end};
 #[doc(hidden)]
 pub use crate::error::open::HANDLES_WHILE_SHARED;
 pub use crate::error::operation::Operation;

@@ -92,6 +92,7 @@ pub(crate) enum RngStream {
     CacheUsers = 1251,
     ReadCachePlan = 1260,
     Pollers = 1261,
+    TailsPlan = 1351,
     Weights = 13886,
 }
 

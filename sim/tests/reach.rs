@@ -51,6 +51,7 @@ const FOR_SCHEDULES: &str = "a leader sends it itself, for the schedules of `Set
 const FOR_PROCS: &str = "the node sends it itself, for the claims and procs of its callers";
 
 const UNUSED_METHODS: Exemptions = &[
+    ("accept_loss", "no plan may lose a write; `node/tests/doubt.rs` calls it"),
     ("cancel_finalization", "it only drops a result; `node/tests/finalize.rs` calls it"),
     ("expect_former_peers", "all simulated members listen; `node/tests/lone.rs` calls it"),
     ("is_replaced", "a run has one cluster at a time; `runtime/tests/outage.rs` replaces one"),

@@ -35,6 +35,7 @@ suites! {
     shrinkage: Shrinkage,
     sick: Sick,
     steady: Steady,
+    tails: Tails,
     topics: Topics,
     torn: Torn,
     transactions: Transactions,

@@ -23,6 +23,7 @@
 //! | [`one`] | a cluster of one with a tiny log, and a fixed workload |
 //! | [`journal`] | the history of the clients' operations |
 //! | [`recovery`] | waits until a cluster has recovered |
+//! | [`wait`] | waits for any other condition |
 //! | [`skip`] | tests that this machine cannot run |
 //!
 //! No test sleeps. Every wait is for a condition, has a deadline, and names the condition if it
@@ -49,6 +50,7 @@ pub mod program;
 pub mod recovery;
 pub mod sans_io_hosts;
 pub mod skip;
+pub mod wait;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

@@ -172,6 +172,12 @@ fn a_member_with_a_corrupt_wal_refuses_to_start_and_the_others_continue() {
     kv(&["put", "at last", "v"]);
 }
 
+/// Damage after the last valid batch loses nothing, although it is a sign of loss.
+fn ungarbled(mut log: Recovered) -> Recovered {
+    log.tail.is_garbled = false;
+    log
+}
+
 /// A WAL, and the result of its recovery before any damage.
 struct Log {
     files: Files,
@@ -255,7 +261,7 @@ impl Log {
         let found = self.recover_with(segment, Some(rotten));
         let place = u64::try_from(place).expect("small");
         let Some(batch) = self.batch_at(segment, place) else {
-            assert_eq!(found.as_ref(), Ok(&self.whole), "{what}: no valid byte was damaged");
+            assert_eq!(found.map(ungarbled).as_ref(), Ok(&self.whole), "{what}: nothing is lost");
             tally.harmless += 1;
             return;
         };

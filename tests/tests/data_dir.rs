@@ -16,6 +16,7 @@ use tests::disks::copy_directory;
 use tests::ports::Ports;
 use tests::program::{Exit, Program, install, ring, run_ring};
 use tests::skip::skip;
+use tests::wait::until;
 use tests::{native, one};
 use tokio::runtime::Runtime;
 
@@ -194,7 +195,7 @@ fn a_bad_sector_in_a_hint_prevents_no_start_and_any_other_is_named() {
     fs::write(one.data().join("HEALTH"), "due 7\n").unwrap();
     fs::write(one.data().join("REPLACED"), "7\n").unwrap();
     for (name, warns) in
-        [("CLOSED", true), ("NEWEST", true), ("HEALTH", false), ("REPLACED", false)]
+        [("CLOSED", true), ("NEWEST", true), ("END", false), ("HEALTH", false), ("REPLACED", false)]
     {
         let warning = format!("{name} cannot be read (Input/output error");
         let mut fsck = ring();
@@ -299,7 +300,7 @@ fn store_corruption_is_reported_and_no_old_value_is_served() {
     one.goes_on();
 }
 
-/// Damage to the end of the WAL looks like a torn write, so the member starts, but reports the
+/// Without the mark of its end, a sole member starts on a WAL whose end is damaged, but reports the
 /// damage.
 #[test]
 fn a_damaged_end_of_the_wal_is_mentioned_by_a_check_and_a_start() {
@@ -322,6 +323,7 @@ fn a_damaged_end_of_the_wal_is_mentioned_by_a_check_and_a_start() {
         let end = bytes.iter().rposition(|&byte| byte != 0).expect("the segment has a batch");
         bytes[end - 8..=end].fill(filler);
         fs::write(&segment, bytes).expect("the directory is writable");
+        fs::remove_file(one.data().join("END")).expect("the member has created the file");
 
         let checked = one.fsck(&[]);
         assert!(checked.ok().contains(sign), "{checked:?}");
@@ -335,6 +337,7 @@ fn a_damaged_end_of_the_wal_is_mentioned_by_a_check_and_a_start() {
         serve.env("RING_LOG", "warn");
         let member = Program::spawn(serve);
         drop((member.wait_line(sign), member.wait_line(" is up: ")));
+        until("the doubt has ended", || !one.data().join("DOUBT").exists());
         one.stop(&member);
         assert!(!one.fsck(&[]).ok().contains("warning"), "the WAL has a new end");
     }

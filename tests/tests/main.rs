@@ -22,6 +22,7 @@ mod kill_leader;
 mod kill_workers;
 mod limits;
 mod lost;
+mod lost_end;
 mod other_user;
 mod power_cut;
 mod queue_command;

@@ -22,9 +22,10 @@ use tests::disks::copy_directory;
 use tests::members::Members;
 use tests::program::{Exit, Program, ring, run_ring};
 use tests::skip::skip;
+use tests::wait::until;
 use tests::{WAIT_TIMEOUT, native};
 
-use self::cluster::{Cluster, NAMES, Setup, files, until};
+use self::cluster::{Cluster, NAMES, Setup, files};
 
 #[test]
 fn a_replacement_is_reported_and_happens_once_a_day() {
@@ -45,7 +46,7 @@ fn a_replacement_is_reported_and_happens_once_a_day() {
     assert!(status.ok().contains("current is gone); its old files are deleted\n"), "{status:?}");
     assert_eq!(
         names_in(&dir),
-        [".gitignore", "LIBRING", "LOCK", "NEWEST", "REPLACED", "log", "store"]
+        [".gitignore", "END", "LIBRING", "LOCK", "NEWEST", "REPLACED", "log", "store"]
     );
 
     // A crash during the deletion leaves this folder.

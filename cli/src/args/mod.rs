@@ -14,8 +14,8 @@ use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand}
 use self::misread::Merged;
 use self::variables::Variables;
 use crate::command::{
-    backup, bench, compact, dev, elect, fsck, keys, kv, lock, members, owner, queue, replicas,
-    request, sem, serve, status, topic, txn, ui, upgrade, verify,
+    accept_loss, backup, bench, compact, dev, elect, fsck, keys, kv, lock, members, owner, queue,
+    replicas, request, sem, serve, status, topic, txn, ui, upgrade, verify,
 };
 use crate::exit::{Code, Stop};
 use crate::flags::Common;
@@ -89,6 +89,8 @@ pub(crate) enum Command {
     Restore(backup::restore::Restore),
     /// Create a new cluster from the surviving data directories after the loss of a majority
     Recover(backup::restore::Recover),
+    /// Continue without the last writes of a damaged WAL, if no running member has them
+    AcceptLoss(accept_loss::AcceptLoss),
     /// Check a data directory or a backup without changing it
     Fsck(fsck::Fsck),
     /// Manage the TLS keys and certificates of a cluster, its members and its clients
@@ -104,6 +106,9 @@ impl Command {
     pub(crate) fn is_client(&self) -> bool {
         if let Self::Restore(restore) = self {
             return restore.partition.is_some();
+        }
+        if let Self::AcceptLoss(args) = self {
+            return args.dir.is_none();
         }
         let runs_members = matches!(self, Self::Dev(_) | Self::Serve(_) | Self::Recover(_));
         let is_local =

@@ -6,7 +6,7 @@
 //! | `status`, `members` | `status`; `members`, `leave` |
 //! | `ui` | `ui`, and the console of `dev` |
 //! | `replicas`, `compact`, `upgrade` | `replicas`, `compact`, `upgrade` |
-//! | `verify` | `verify` |
+//! | `verify`, `accept_loss` | `verify`, `accept-loss` |
 //! | `majority` | none: the majority check of `leave` and `replicas` |
 //! | `kv`, `txn`, `queue`, `topic` | `kv`, `txn`, `queue`, `topic` |
 //! | `sem`, `lock`, `elect` | `sem`; `lock`; `elect`, `leader` |
@@ -14,6 +14,7 @@
 //! | `backup`, `fsck` | `backup`, `restore`, `recover`; `fsck` |
 //! | `keys`, `bench` | `keys`, `bench` |
 
+pub(crate) mod accept_loss;
 pub(crate) mod backup;
 pub(crate) mod bench;
 pub(crate) mod compact;

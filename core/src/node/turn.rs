@@ -252,6 +252,12 @@ impl Node {
                     let read = self.on_registry_read(now, result).ok();
                     self.controller.on_read(read, &self.cluster);
                 }
+                Some(RegistryReply::ReadForDoubt(result)) => {
+                    let has_succeeded = self.on_registry_read(now, result).is_ok();
+                    if let Some(doubt) = &mut self.doubt {
+                        doubt.on_table_read(has_succeeded);
+                    }
+                }
                 Some(RegistryReply::Written(revision)) => {
                     if let Some(stored) = self.controller.on_written(revision) {
                         self.adopt_stored(now, stored);
@@ -283,6 +289,7 @@ impl Node {
     fn member_tick(&mut self, now: Instant) {
         self.clock.next_tick = now + self.config.timers.heartbeat;
         self.leader_tick(now);
+        self.doubt_tick(now);
         let known = (&self.peers, &self.replicas);
         self.losses.report(now, known, &self.config.timers, &mut self.outputs.0);
         self.form(now, Formation::drive_wait);

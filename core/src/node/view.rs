@@ -206,6 +206,13 @@ impl<'a> View<'a> {
         self.0.repairs.diverged()
     }
 
+    /// `None` unless this member's WAL may have lost acknowledged writes. Lists the replicas that
+    /// may still lack some, each with the absent members that it waits for.
+    #[must_use]
+    pub fn doubt(&self) -> Option<Vec<(GroupId, Vec<MemberId>)>> {
+        Some(self.0.doubt.as_ref()?.waits(&self.0.replicas, &self.0.peers))
+    }
+
     /// The number of comparisons that this member has queued or is running.
     #[must_use]
     pub fn pending_comparisons(&self) -> usize {
@@ -373,6 +380,7 @@ impl<'a> View<'a> {
         let (node, mut outstanding) = (self.0, Outstanding::default());
         let all = &mut outstanding;
         all.add("comparisons", node.comparisons.pending());
+        all.add("doubts about the WAL", node.doubt.iter().count());
         node.wal.count_outstanding(all);
         node.caller.count_outstanding(all);
         node.reads.count_outstanding(all);

@@ -27,8 +27,10 @@
 //!
 //!    The quarantine survives a restart: the node restores it at startup ([`Raft::rest`]).
 //!
-//! Limits: a write held only by the leader and the damaged replica is lost undetectably if the
-//! leader never returns. Rule 5 detects nothing if the differing entries have been compacted.
+//! These rules need no sign of the loss. With one, those of `doubt.rs` apply too.
+//!
+//! Limits: without a sign, a write held only by the leader and the damaged replica is lost if the
+//! leader does not return in time. Rule 5 detects nothing if the differing entries are compacted.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -52,10 +54,10 @@ pub enum Loss {
         /// The last index at which the follower's log may agree with the leader's.
         has: LogIndex,
     },
-    /// No leader can be elected until the last leader returns, because no other replica has all
-    /// committed entries.
+    /// No leader can be elected until a member returns, because no other may have all committed
+    /// entries.
     Waits {
-        /// The member that reported the latest commit index.
+        /// That member.
         holder: MemberId,
     },
     /// The group's log conflicts with entries that this replica has committed.
@@ -192,12 +194,19 @@ impl Raft {
         self.data_loss.ahead = self.data_loss.ahead.filter(|&(index, _)| index > self.commit);
     }
 
+    /// Ends rule 3 if this replica has no leader, and the one that reported the commit index is
+    /// absent. Returns whether that rule kept it from campaigning.
+    pub(crate) fn forget_absent_commit(&mut self, is_present: impl Fn(MemberId) -> bool) -> bool {
+        let waits = self.leader.is_none() && self.lacks_committed(self.log.last_index());
+        self.data_loss.ahead.take_if(|(_, leader)| waits && !is_present(leader.member)).is_some()
+    }
+
     /// Rule 3: whether a log that ends at `last_index` lacks entries known to be committed.
     fn lacks_committed(&self, last_index: LogIndex) -> bool {
         last_index < self.data_loss.ahead.map_or(self.commit, |(index, _)| index)
     }
 
-    /// Whether rules 3 and 4 allow granting a vote or pre-vote.
+    /// Whether rules 3 and 4, and a doubt, allow granting a vote or pre-vote.
     pub(super) fn may_elect(&mut self, now: Instant, last: (Term, LogIndex)) -> bool {
         self.data_loss.shown = match now < self.data_loss.restricts_votes_until {
             true => self.data_loss.shown.max(last),
@@ -206,9 +215,10 @@ impl Raft {
         now >= self.data_loss.quiet_until
             && last >= self.data_loss.shown
             && !self.lacks_committed(last.1)
+            && self.doubt.admits(last)
     }
 
-    /// Whether rules 3 and 4 allow this replica to campaign.
+    /// Whether rules 3 and 4, and a doubt, allow this replica to campaign.
     pub(super) fn may_campaign(&self, now: Instant, fx: &mut Effects) -> bool {
         if self.lacks_committed(self.log.last_index())
             && let Some((_, leader)) = self.data_loss.ahead
@@ -216,7 +226,7 @@ impl Raft {
             fx.losses.push(Loss::Waits { holder: leader.member });
             return false;
         }
-        now >= self.data_loss.quiet_until
+        now >= self.data_loss.quiet_until && !self.is_in_doubt()
     }
 
     /// Rule 4: the time before which this replica neither votes nor campaigns.
@@ -325,9 +335,9 @@ impl Loss {
                 had.0, has.0
             ),
             Self::Waits { .. } => format!(
-                "{shards}: no leader without {name}, since no reachable member has the last \
-                 writes: start {name}; if it is permanently lost, restart the other members to \
-                 continue without these writes"
+                "{shards}: no leader without {name}, since it alone may have the last writes: \
+                 start {name}; if it is permanently lost, `ring accept-loss` continues without \
+                 these writes"
             ),
             Self::Forgotten { first, last, .. } => format!(
                 "{shards}: the other members have lost committed entries {} to {}; only this \

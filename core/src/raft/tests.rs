@@ -3,6 +3,7 @@
 
 mod catch_up;
 mod data_loss;
+mod doubt;
 mod failover;
 mod guards;
 mod lost;

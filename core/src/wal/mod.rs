@@ -9,6 +9,7 @@
 //! | `replay` | rebuilds a member's state from WAL records |
 //! | [`recovery`] | reads and validates the WAL after a crash |
 //! | `newest` | [`check_newest`]: detects the loss of the newest segments |
+//! | `end` | [`check_end`]: detects the loss of the last batches |
 //! | [`mod@inspect`] | a human-readable report on a WAL |
 //!
 //! The WAL is a chain of *segments*, one file each. A segment consists of *batches*, each written
@@ -39,11 +40,9 @@
 //!
 //! # Limits
 //!
-//! - Corruption of batches that no later batch records as durable is indistinguishable from a torn
-//!   tail. This affects the last batch, and the batches that were in flight at the same time.
-//!   Corruption also looks like a torn tail if it destroys all later batches too. For example, the
-//!   last 4 KiB block can hold about 30 small writes. A last segment that is missing, or whose
-//!   opening batch is corrupted in this way, is detected only by [`check_newest`].
+//! - Recovery drops corrupt batches that no intact batch records as durable, like a torn tail. For
+//!   example, the last 4 KiB block can hold about 30 small writes. Only [`check_end`] detects that,
+//!   and only [`check_newest`] a last segment that is missing, or has lost its opening batch.
 //! - After a failed sync the kernel may return bytes that are not on disk, and mark them clean. The
 //!   member halts. If the member is restarted without a reboot, recovery trusts the bytes that it
 //!   reads. So at startup the caller must rewrite and sync the data that no batch records as
@@ -54,6 +53,7 @@
 //!   harm this way.
 
 pub mod codec;
+mod end;
 pub mod extent;
 pub mod inspect;
 pub mod log;
@@ -72,6 +72,7 @@ use crate::registry::Table;
 use crate::registry::genesis::Genesis;
 
 pub use codec::{BatchError, Flaw, decode_batch, encode_batch};
+pub use end::{EndMark, LostEnd, MarkSchedule, check_end};
 pub use extent::Extent;
 pub use inspect::{Report, inspect};
 pub use log::Log;
@@ -151,6 +152,8 @@ pub struct Tail {
     pub last: Option<SegmentId>,
     /// The valid length of that segment in bytes.
     pub last_len: u64,
+    /// Whether bytes follow the valid ones that an interrupted write does not explain.
+    pub is_garbled: bool,
     /// Every valid segment with its length, and every ignored file with length 0.
     pub segments: Vec<(SegmentId, u64)>,
     /// For each group, the entries that the WAL holds and their segments.

@@ -182,6 +182,15 @@ pub struct Batch {
     pub records: Vec<Record>,
 }
 
+impl Batch {
+    /// The id of the data directory, if the batch opens a segment.
+    #[must_use]
+    pub fn birth(&self) -> Option<u64> {
+        let Some(Record::Checkpoint(checkpoint)) = self.records.first() else { return None };
+        Some(checkpoint.birth)
+    }
+}
+
 /// The link from a segment's first batch to the previous segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Opening {

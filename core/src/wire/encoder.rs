@@ -270,6 +270,8 @@ impl Message {
             | Self::Disk { .. }
             | Self::Health(_)
             | Self::Comparison(_)
+            | Self::RollCall(_)
+            | Self::RollCallResponse(_)
             | Self::DiskFull { .. }
             | Self::Ping
             | Self::Pong => true,

@@ -21,6 +21,7 @@ use crate::registry::{ChangeRefused, Replication, Table, Zones};
 use crate::shard::command::{Answer, ItemOutcome, Query};
 use crate::wire::finalize::{FinalizeRequest, FinalizeResponse};
 use crate::wire::request::{Part, StreamOf};
+use crate::wire::roll_call::{RollCall, RollCallResponse};
 use crate::wire::tunnel::Tunneled;
 
 /// One message between two connected nodes. Add variants only at the end. Large, infrequent
@@ -304,6 +305,10 @@ pub enum Message {
     Health(HealthReport),
     /// A step in the comparison of a group's replicas. Since version 9.
     Comparison(Box<ComparisonMessage>),
+    /// A member whose WAL may have lost its end asks for the state of replicas. Since version 12.
+    RollCall(Box<RollCall>),
+    /// The response to a `RollCall`. Since version 12.
+    RollCallResponse(Box<RollCallResponse>),
 }
 
 /// Whether a member could take over the leadership of a group. Add variants only at the end.

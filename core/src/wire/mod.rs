@@ -7,6 +7,7 @@
 //! | [`finalize`] | the messages that finalize an upgrade |
 //! | [`health`] | a member's report of its health |
 //! | [`comparison`] | the messages that compare replicas |
+//! | [`roll_call`] | the messages of a member in doubt about its WAL |
 //! | [`message`] | all messages between nodes |
 //! | [`frame`] | the frame format, its limits, and decoding errors |
 //! | [`Assembler`] | reassembles messages that arrive in chunks |
@@ -64,6 +65,7 @@ pub mod frame;
 pub mod health;
 pub mod message;
 pub mod request;
+pub mod roll_call;
 pub mod tunnel;
 
 mod assembler;

@@ -56,6 +56,8 @@ pub(super) fn size(message: &Message) -> usize {
             Message::Request { part, .. } => len_usize(part.weight()),
             Message::Finalize(request) => request.extensions.weight(),
             Message::Health(report) => report.weight(),
+            Message::RollCall(call) => call.weight(),
+            Message::RollCallResponse(response) => response.weight(),
             Message::Comparison(message) => message.extensions.weight(),
             Message::FinalizeResponse(response) => response.extensions.weight(),
             Message::Refuse(_)

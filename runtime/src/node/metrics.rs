@@ -22,6 +22,7 @@ use super::activity::Activity;
 use super::compaction::DiskUsage;
 use super::condition::disk_space;
 use super::integrity::Integrity;
+use super::report::DoubtReport;
 use crate::error::Error;
 use crate::net::{Connections, DatagramCounts};
 use crate::options::Options;
@@ -137,6 +138,7 @@ pub(super) async fn scrape(shared: &Shared) -> Result<String, Error> {
     let mut text = Text(metrics.to_prometheus());
     let integrity = Integrity::of(shared).await?;
     text.integrity(&integrity);
+    text.doubt(integrity.doubt.as_ref());
     if let Some(disk) = &shared.disk {
         let age = integrity.scrub_age_ms.map_or(metrics.status.uptime / NANOS, |ms| ms / 1000);
         let help = "Time since the last scrub ended; the uptime before the first";
@@ -450,6 +452,17 @@ impl Text {
         self.gauge("ring_damage_unresolved", help, len_u64(store.problems.len()));
         let refills = store.recent_refills.iter().map(|(_, count)| *count).max().unwrap_or(0);
         self.gauge("ring_shard_refills_max", "Refills in 24 hours, worst replica", refills.into());
+    }
+
+    fn doubt(&mut self, doubt: Option<&DoubtReport>) {
+        let help = "1 while this member may lack writes that the end of its WAL has lost";
+        self.gauge("ring_wal_doubt", help, doubt.is_some().into());
+        let name = "ring_replicas_waiting";
+        self.head(name, "gauge", "Replicas that wait for an absent member because of that");
+        for member in doubt.iter().flat_map(|doubt| &doubt.awaited) {
+            let label = format!("{{{}}}", jobs::label("member", &member.name));
+            self.sample(name, &label, member.shard_ids.len());
+        }
     }
 
     /// Writes the samples of a histogram. `label` is empty, or one label with its value.

@@ -17,7 +17,8 @@
 //! | `condition` | the log output about a full disk, a sick member or a restarted transfer |
 //! | `load`, `transfers` | each shard's size and calls; the replicas that are catching up |
 //! | `integrity`, `repairs` | reports on damage, and verification; the engine's part in repairs |
-//! | `inquiry` | a client's query for the damage that makes its calls late |
+//! | `doubt` | the report on a WAL that may have lost its end |
+//! | `inquiry` | a node's query for the damage that makes its calls late |
 //! | `report` | the JSON of a member's monitoring routes |
 //! | `placements` | the placements of the hash ring that clients share |
 //! | `fetch` | the call in flight of a scan, a watch or another reader |
@@ -38,6 +39,7 @@ mod condition;
 mod connection;
 mod datagrams;
 pub(crate) mod diagnostics;
+mod doubt;
 mod engine;
 pub(crate) mod fetch;
 pub(crate) mod hosting;

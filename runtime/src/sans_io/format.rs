@@ -16,10 +16,11 @@
 //! A file is *complete* if it ends with a trailer. The trailer is written after the chunks are
 //! durable, so a bad chunk in a complete file is damage, and never a torn write.
 //!
-//! Of a file of the kind [`Kind::Newest`], only the number matters. Release 0.5.0 refuses unknown
-//! kinds, so that number lies in the upper half of the quarantines: it takes the file for a torn
-//! one, and deletes it. A file of the kind [`Kind::Marker`] has no content either. All releases
-//! before 0.8.0 refuse its kind.
+//! A file of the kind [`Kind::Newest`] may hold the [`EndMark`](ring_core::wal::EndMark), which
+//! releases before 0.9.0 ignore. Release 0.5.0 refuses unknown kinds, so its number lies in the
+//! upper half of the quarantines: it takes the file for a torn one, and deletes it. Files of the
+//! kinds [`Kind::Marker`] and [`Kind::Doubt`] have no content. Releases before 0.8.0 refuse the
+//! first kind, and those before 0.9.0 the second.
 
 use std::fmt;
 
@@ -47,6 +48,8 @@ pub(super) enum Kind {
     Newest,
     /// Its index is a format that the member has applied.
     Marker,
+    /// Exists while the WAL may have lost its end. Its index is 1.
+    Doubt,
 }
 
 /// The place of a chunk or a trailer.
@@ -68,7 +71,8 @@ impl FileId {
         if number >> NEWEST_BITS == NEWEST_BASE >> NEWEST_BITS {
             return Some(Kind::Newest.file(number - NEWEST_BASE));
         }
-        let kinds = [Kind::Segment, Kind::Delta, Kind::Image, Kind::Quarantine, Kind::Marker];
+        let kinds =
+            [Kind::Segment, Kind::Delta, Kind::Image, Kind::Quarantine, Kind::Marker, Kind::Doubt];
         let index = number & ((1 << INDEX_BITS) - 1);
         let file = kinds.into_iter().map(|kind| kind.file(index)).find(|it| it.number() == number);
         // Half of the range stays free, so that later indexes cannot reach the top byte.
@@ -82,6 +86,7 @@ impl FileId {
             Kind::Image => 2,
             Kind::Quarantine => 3,
             Kind::Marker => 4,
+            Kind::Doubt => 5,
             Kind::Newest => return NEWEST_BASE | self.index,
         };
         kind << INDEX_BITS | self.index
@@ -96,7 +101,7 @@ impl fmt::Display for FileId {
 
 impl Kind {
     pub(super) fn has_trailer(self) -> bool {
-        !matches!(self, Self::Segment | Self::Newest | Self::Marker)
+        !matches!(self, Self::Segment | Self::Newest | Self::Marker | Self::Doubt)
     }
 
     pub(super) fn file(self, index: u64) -> FileId {

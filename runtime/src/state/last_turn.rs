@@ -19,6 +19,8 @@ pub(crate) struct LastTurn {
     pub(crate) lasting_damage: Mutex<Option<String>>,
     /// The same for a client, whose inquiry writes it, with the time at which it becomes stale.
     pub(crate) reported_damage: Mutex<Option<(String, Instant)>>,
+    /// A member that waits for an absent one, with the time at which that text becomes stale.
+    pub(crate) doubt: Mutex<Option<(String, Instant)>>,
     pub(crate) zones: Mutex<Arc<Zones>>,
 }
 
@@ -33,6 +35,7 @@ impl LastTurn {
             blocking_disk: Mutex::default(),
             lasting_damage: Mutex::default(),
             reported_damage: Mutex::default(),
+            doubt: Mutex::default(),
             zones: Mutex::default(),
         }
     }

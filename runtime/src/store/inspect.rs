@@ -12,7 +12,7 @@ use super::manifest::{self, List, Problem, ProblemKind, TABLES};
 use super::read_only::Aside;
 use super::store_error;
 use super::uncached::is_eio;
-use crate::data_dir::{Segments, check_marker, newest, peers};
+use crate::data_dir::{Segments, check_marker, newest, peers, wal_end};
 use crate::error::hint::hint;
 use crate::error::open::OpenError;
 use crate::options::preflight::{fits, has_store};
@@ -30,7 +30,7 @@ pub struct DirectoryReport {
     /// Why the consistency of the store and the WAL could not be checked, if that check was
     /// skipped.
     pub unchecked: Option<String>,
-    /// Signs that the WAL has lost its tail. A member logs these warnings and still starts.
+    /// Signs that the WAL has lost its tail. A member logs these warnings when it starts.
     pub warnings: Vec<String>,
     /// Whether the WAL has lost its newest file. `problems` then names the file.
     pub lacks_newest_segment: bool,
@@ -149,7 +149,7 @@ impl DirectoryReport {
         let checked = newest::check(dir, &log.tail);
         self.lacks_newest_segment = matches!(checked, Err(OpenError::Torn { .. }));
         self.refuse(dir, checked);
-        let warned = torn_end::warnings(dir, &log.tail).map(|warnings| self.warnings = warnings);
+        let warned = torn_end::warnings(dir, &log).map(|warnings| self.warnings = warnings);
         self.refuse(dir, warned);
         Some(log)
     }
@@ -217,7 +217,8 @@ impl DirectoryReport {
         for state in states.iter().filter(|state| state.is_damaged) {
             self.note_unrepaired(store, format!("has a damaged replica of shard {}", state.group));
         }
-        fits(log, &states).map_err(|problem| OpenError::torn(dir, problem))
+        fits(log, &states).map_err(|problem| OpenError::torn(dir, problem))?;
+        wal_end::check(dir, log, &states).map(drop)
     }
 
     fn note_unrepaired(&mut self, store: &Path, problem: String) {

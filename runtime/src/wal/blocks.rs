@@ -18,7 +18,7 @@
 //!
 //! A disk that corrupts the last block loses all batches in that block (about 30 small writes). The
 //! loss includes the later batches, which would have proven that the earlier batches were durable.
-//! Recovery treats such a loss as a torn write, and [`super::torn_end`] logs a warning.
+//! The member then starts in doubt: see [`ring_core::wal::check_end`].
 //!
 //! Zeros are not a valid batch, so recovery stops when it reaches them, as it does at a torn write
 //! ([`ring_core::storage`]).

@@ -2,7 +2,8 @@
 //!
 //! All queued batches are written together and made durable by one sync (group commit); the next
 //! batches accumulate during that sync. A batch that opens a segment waits until the previous
-//! segment is durable, and is reported only once the file `NEWEST` names its own.
+//! segment is durable, and is reported only once the file `NEWEST` names its own. The [`marker`]
+//! follows the syncs.
 //!
 //! Writes consist of whole [`blocks`] and bypass the page cache where possible ([`direct`]). The
 //! open segment therefore ends with zeros. They are truncated when the segment is closed, but
@@ -16,6 +17,7 @@
 mod blocks;
 mod direct;
 mod durable;
+mod marker;
 mod presence;
 pub(crate) mod space;
 pub(crate) mod torn_end;
@@ -33,9 +35,11 @@ use ring_core::disk::DiskSpace;
 use ring_core::ids::{LogSeq, SegmentId};
 use ring_core::io::Input;
 use ring_core::wal::record::Batch;
-use ring_core::wal::{self, Tail};
+use ring_core::wal::{self, EndMark, Tail};
 
-use crate::data_dir::{MARKER, is_displaced, is_gone, newest, segment_ids, sync_directory};
+use crate::data_dir::{
+    MARKER, is_displaced, is_gone, newest, segment_ids, sync_directory, wal_end,
+};
 use crate::error::hint::OTHER_LIMITS;
 use crate::error::open::OpenError;
 use crate::state::Shared;
@@ -48,6 +52,7 @@ use crate::sys::time;
 use blocks::Blocks;
 use direct::DirectFile;
 pub(crate) use durable::Durable;
+pub(crate) use marker::Marker;
 use presence::Presence;
 use space::Gauge;
 use unlinked::Unlinked;
@@ -56,6 +61,7 @@ use unlinked::Unlinked;
 pub(crate) enum WalTask {
     Append(Batch),
     Discard { below: SegmentId },
+    EndDoubt,
 }
 
 /// Runs the WAL thread until the mailbox is closed and empty, or the WAL fails. Nothing is written
@@ -78,7 +84,8 @@ pub(crate) async fn run(
                 presence.check(shared, || writer.find_lost());
             }
             let free_at = writer.disk.free_removed();
-            let deadlines = [keep_until, gauge.deadline(), presence.deadline(), free_at];
+            let mark_at = writer.marker.as_mut().and_then(|it| it.drive(&shared.clock));
+            let deadlines = [keep_until, gauge.deadline(), presence.deadline(), free_at, mark_at];
             let until = deadlines.into_iter().flatten().min();
             if tasks.next(&mut taken, until).await == Taken::Closed {
                 break;
@@ -92,12 +99,16 @@ pub(crate) async fn run(
                 shared.meters.sync.lock().record(shared.clock.instant().since(began));
                 // The node may have stopped in the meantime.
                 let _: Result<(), Closed> = shared.inbox.put_here(Item::Stored { upto }, 0);
+                if let Some((mark, marker)) = writer.end_mark().zip(writer.marker.as_mut()) {
+                    marker.on_synced(&shared.clock, mark);
+                }
             }
             keep_until = writer.keep_buffer(keep_until);
         }
         if !shared.shutdown.is_sealed() {
             presence.check(shared, || writer.find_lost());
             writer.close_segment()?;
+            writer.marker.take().into_iter().for_each(Marker::close);
         }
         Ok(!shared.shutdown.is_sealed() && !presence.is_lost())
     }));
@@ -135,6 +146,11 @@ pub(crate) trait Disk: Send {
         Ok(())
     }
 
+    /// Removes the record of a doubt about the WAL's end, if this disk can have one.
+    fn end_doubt(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+
     /// Notes a segment's durable length.
     fn note_durable(&mut self, _: SegmentId, _: u64) {}
 
@@ -159,11 +175,14 @@ pub(crate) trait Disk: Send {
 pub(crate) struct Writer<D: Disk> {
     disk: D,
     open: Option<Segment<D::File>>,
+    marker: Option<Marker>,
 }
 
 #[derive(Debug)]
 struct Segment<F> {
     id: SegmentId,
+    /// The id of the data directory.
+    birth: u64,
     file: F,
     blocks: Blocks,
     /// Whether some bytes of the segment are not durable.
@@ -172,7 +191,11 @@ struct Segment<F> {
 
 impl<D: Disk> Writer<D> {
     pub(crate) fn new(disk: D) -> Self {
-        Self { disk, open: None }
+        Self { disk, open: None, marker: None }
+    }
+
+    pub(crate) fn with_marker(self, marker: Marker) -> Self {
+        Self { marker: Some(marker), ..self }
     }
 
     /// Runs tasks in order. Returns the sequence number of the last batch, which is now durable.
@@ -189,12 +212,23 @@ impl<D: Disk> Writer<D> {
                     let removed = self.disk.remove(below).and_then(|()| self.disk.sync_names());
                     removed.map_err(|e| self.problem("remove old segments in", None, &e))?;
                 }
+                WalTask::EndDoubt => {
+                    if let Err(error) = self.disk.end_doubt() {
+                        tracing::warn!(%error, "cannot remove DOUBT: the next start is in doubt too");
+                    }
+                }
             }
         }
         if last.is_some() {
             self.settle(false)?;
         }
         Ok(last)
+    }
+
+    /// The end of the open segment, which [`Self::work_off`] has made durable.
+    fn end_mark(&self) -> Option<EndMark> {
+        let open = self.open.as_ref()?;
+        Some(EndMark { birth: open.birth, segment: open.id, len: open.blocks.len() })
     }
 
     fn find_lost(&self) -> Option<PathBuf> {
@@ -214,13 +248,13 @@ impl<D: Disk> Writer<D> {
     }
 
     fn append(&mut self, batch: &Batch) -> Result<(), String> {
-        if batch.opens.is_some() {
+        if let Some(birth) = batch.birth() {
             self.close_segment()?;
             let file = self.disk.create(batch.segment);
             let file = file.map_err(|e| self.problem("create", Some(batch.segment), &e))?;
             tracing::debug!(segment = batch.segment.0, "WAL segment opened");
-            self.open =
-                Some(Segment { id: batch.segment, file, blocks: Blocks::default(), dirty: false });
+            let blocks = Blocks::default();
+            self.open = Some(Segment { id: batch.segment, birth, file, blocks, dirty: false });
         }
         let segment = self.open.as_mut().expect("a run's first batch opens a segment");
         assert_eq!(segment.id, batch.segment, "batches come in the order of their segments");
@@ -408,6 +442,12 @@ impl Disk for Files {
     fn record_newest(&mut self, segment: SegmentId) -> io::Result<()> {
         let Some(root) = self.home.as_ref().map(|(root, _)| root.clone()) else { return Ok(()) };
         self.with_descriptor(|_| newest::record(&root, segment))
+    }
+
+    fn end_doubt(&mut self) -> io::Result<()> {
+        // The path of a displaced directory may belong to another member.
+        let home = self.home.as_ref().filter(|_| !self.is_displaced());
+        home.map_or(Ok(()), |(root, _)| wal_end::end_doubt(root))
     }
 
     fn note_durable(&mut self, segment: SegmentId, len: u64) {

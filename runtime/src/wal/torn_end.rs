@@ -1,31 +1,36 @@
 //! Signs that the WAL once contained more than recovery has read.
 //!
-//! A batch is proven durable only by later batches, which often share its block. Damage to the last
-//! block therefore looks like a write torn by a power cut. A member must be able to start after a
-//! power cut, so these signs cause warnings and never errors.
+//! They are warnings for the operator and for a recovery. [`wal::check_end`] decides what a
+//! starting member does.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Seek, SeekFrom};
 use std::path::Path;
 
-use ring_core::wal::{self, Tail};
+use ring_core::wal::{self, Recovered};
 
 use crate::data_dir::clean_shutdown::{self, Mark};
-use crate::data_dir::newest;
+use crate::data_dir::{newest, wal_end};
 use crate::error::open::OpenError;
 
 /// Logs the [`warnings`] of a data directory.
-pub(crate) fn warn(dir: &Path, tail: &Tail) -> Result<(), OpenError> {
-    for warning in warnings(dir, tail)? {
+pub(crate) fn warn(dir: &Path, recovered: &Recovered) -> Result<(), OpenError> {
+    for warning in warnings(dir, recovered)? {
         tracing::warn!("{warning}");
     }
     Ok(())
 }
 
-/// Returns one warning for each sign of a lost WAL tail in the data directory `dir`. `tail` is
-/// where recovery ended.
-pub(crate) fn warnings(dir: &Path, tail: &Tail) -> Result<Vec<String>, OpenError> {
-    let (log, mut warnings) = (dir.join("log"), Vec::new());
+/// Returns one warning for each sign of a lost WAL tail in the data directory `dir`.
+pub(crate) fn warnings(dir: &Path, recovered: &Recovered) -> Result<Vec<String>, OpenError> {
+    let (log, tail, mut warnings) = (dir.join("log"), &recovered.tail, Vec::new());
+    let cause = match tail.is_garbled {
+        true => "No interrupted write explains them",
+        false => {
+            "A crash during a write leaves such bytes, and loses nothing that was acknowledged. \
+             Otherwise the last block is damaged"
+        }
+    };
     // Segments after `tail.last` have no valid first batch, so their valid length is 0.
     for &(segment, len) in tail.segments.iter().filter(|(id, _)| Some(*id) >= tail.last) {
         let path = log.join(wal::segment_name(segment));
@@ -33,8 +38,7 @@ pub(crate) fn warnings(dir: &Path, tail: &Tail) -> Result<Vec<String>, OpenError
         if count > 0 {
             warnings.push(format!(
                 "{}: {count} non-zero bytes follow the end of the WAL at byte {len}, and are \
-                 ignored. A crash during a write leaves such bytes, and loses nothing that was \
-                 acknowledged. Otherwise the last block is damaged: {CONSEQUENCE}",
+                 ignored. {cause}: {CONSEQUENCE}",
                 path.display()
             ));
         }
@@ -49,6 +53,16 @@ pub(crate) fn warnings(dir: &Path, tail: &Tail) -> Result<Vec<String>, OpenError
         Mark::Unreadable(problem) => warnings.push(format!(
             "{problem}, so a loss of the end of the WAL would go unnoticed: check the disk"
         )),
+    }
+    if let Some(lost) = wal_end::find_loss(dir, recovered)? {
+        warnings.push(format!("{}: {lost}: {CONSEQUENCE}", log.display()));
+    }
+    if wal_end::is_in_doubt(dir) {
+        warnings.push(format!(
+            "{}: the WAL may have lost its end earlier, and the member has not caught up since: \
+             {CONSEQUENCE}",
+            log.display()
+        ));
     }
     warnings.extend(newest::warning(dir)?);
     Ok(warnings)
@@ -77,6 +91,7 @@ mod tests {
     use std::fs;
 
     use ring_core::ids::SegmentId;
+    use ring_core::wal::Tail;
 
     use super::*;
 
@@ -94,7 +109,11 @@ mod tests {
             let (_, text) = text.rsplit_once("/000000000000000").unwrap();
             text.split_once(", and").unwrap().0.to_owned()
         };
-        warnings(dir.path(), &tail).unwrap().iter().map(short).collect()
+        warnings(dir.path(), &Recovered { tail, ..Recovered::default() })
+            .unwrap()
+            .iter()
+            .map(short)
+            .collect()
     }
 
     #[test]

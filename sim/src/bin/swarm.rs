@@ -98,6 +98,9 @@ struct SuiteFlags {
     /// Make disks lose acknowledged writes in every plan
     #[arg(long, group = "suite")]
     torn: bool,
+    /// Garble, zero and cut the ends of WALs while other members are down
+    #[arg(long, group = "suite")]
+    tails: bool,
     /// Run plans with semaphores, locks, elections and expiring keys
     #[arg(long, group = "suite")]
     leases: bool,
@@ -150,6 +153,7 @@ impl SuiteFlags {
             (self.churn, Suite::Churn),
             (self.steady, Suite::Steady),
             (self.torn, Suite::Torn),
+            (self.tails, Suite::Tails),
             (self.leases, Suite::Leases),
             (self.transactions, Suite::Transactions),
             (self.topics, Suite::Topics),

@@ -65,6 +65,8 @@ impl Oracle {
             | Message::Disk { .. }
             | Message::Health(_)
             | Message::Comparison(_)
+            | Message::RollCall(_)
+            | Message::RollCallResponse(_)
             | Message::DiskFull { .. }
             | Message::Receiving { .. }
             | Message::Ping

@@ -184,6 +184,9 @@ impl fmt::Display for Fault {
                     s(down)
                 )
             }
+            Self::Tear(target, tear, down) => {
+                write!(f, "WAL of {target} is torn ({tear:?}), back after {}", s(down))
+            }
             Self::Blackout(long) => write!(f, "power cut of all for {}", s(long)),
             Self::Pause(target, long) => write!(f, "pause {target} for {}", s(long)),
             Self::Split(side, long) => {

@@ -17,6 +17,8 @@ pub enum Suite {
     Replicas,
     /// [`Plan::torn`].
     Torn,
+    /// [`Plan::tails`].
+    Tails,
     /// [`Plan::leases`].
     Leases,
     /// [`Plan::transactions`].
@@ -49,12 +51,13 @@ pub enum Suite {
 
 impl Suite {
     /// The `swarm` flag of each suite.
-    pub(super) const FLAGS: [(Self, &str); 19] = [
+    pub(super) const FLAGS: [(Self, &str); 20] = [
         (Self::Any, ""),
         (Self::Churn, " --churn"),
         (Self::Replicas, " --replicas"),
         (Self::Steady, " --steady"),
         (Self::Torn, " --torn"),
+        (Self::Tails, " --tails"),
         (Self::Leases, " --leases"),
         (Self::Transactions, " --transactions"),
         (Self::Topics, " --topics"),
@@ -97,6 +100,7 @@ impl Suite {
             Self::Churn => Plan::churning(seed).with_weights(),
             Self::Replicas => Plan::replicas(seed).with_weights(),
             Self::Torn => Plan::torn(seed),
+            Self::Tails => Plan::tails(seed),
             Self::Leases => Plan::leases(seed),
             Self::Transactions => Plan::transactions(seed),
             Self::Topics => Plan::topics(seed),

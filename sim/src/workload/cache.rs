@@ -70,8 +70,7 @@ impl CacheUser {
             number: plan.workload.first_value + user * 10_000,
             sessions: Vec::new(),
             is_quiet,
-            is_finalized: !plan.releases.has_older_members()
-                || format >= EVICTION,
+            is_finalized: !plan.releases.has_older_members() || format >= EVICTION,
         }
     }
 

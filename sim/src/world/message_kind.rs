@@ -44,7 +44,11 @@ message_kinds! {
     Query: Message::Ask { .. },
     QueryResult: Message::Answer { result: Ok(_), .. } | Message::LocalAnswer { .. },
     QueryError: Message::Answer { result: Err(_), .. },
-    Status: Message::AskStatus { .. } | Message::Status { .. } | Message::Comparison(_),
+    Status: Message::AskStatus { .. }
+        | Message::Status { .. }
+        | Message::Comparison(_)
+        | Message::RollCall(_)
+        | Message::RollCallResponse(_),
     Ping: Message::Ping | Message::Pong | Message::Receiving { .. },
     Table: Message::Table(_),
     TableVersion: Message::TableVersion(_),

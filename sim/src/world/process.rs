@@ -44,7 +44,7 @@ use crate::world::release::{CURRENT_FORMAT, limit_handshake};
 use crate::world::requests::{RequestTask, Traffic};
 use crate::world::store::SimStore;
 use crate::world::trace::{Brief, LineKind};
-use crate::world::wal::{WalResponse, recover_disk, settle_disk};
+use crate::world::wal::{WalResponse, judge_end, recover_disk, settle_disk};
 use crate::world::{Sim, member_id, net};
 
 mod catch_up;
@@ -168,6 +168,8 @@ async fn boot(
     match Worker::new(machine.store.open(), &machine.config.limits) {
         Ok((mut worker, store)) => {
             worker.set_caps(&sim.caps());
+            let judged = judge_end(sim, me, &log, &store);
+            let is_in_doubt = judged.map_err(|lost| give_up(sim, me, lost)).ok()?;
             let torn = log.tail.last.is_some_and(|last| {
                 let len = lock(&machine.disk).len(&segment_name(last));
                 len.is_some_and(|len| len > log.tail.last_len)
@@ -185,7 +187,7 @@ async fn boot(
             if closed {
                 sim.tracker(|tracker| tracker.reach(CoveragePoint::CleanStart));
             }
-            Some((Restored { log, store, forgotten, closed }, Some(worker)))
+            Some((Restored { log, store, forgotten, closed, is_in_doubt }, Some(worker)))
         }
         Err(error) => {
             give_up(sim, me, error.to_string());

@@ -9,11 +9,14 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use ring_core::ids::{LogSeq, SegmentId, len_u64};
 use ring_core::rng::Rng;
+use ring_core::store::StoreState;
 use ring_core::wal::record::Batch;
 use ring_core::wal::{
-    Recovered, SegmentSource, check_newest, encode_batch, parse_segment_name, recover, segment_name,
+    EndMark, Recovered, SegmentSource, check_end, check_newest, encode_batch, parse_segment_name,
+    recover, segment_name,
 };
 
+use crate::coverage::CoveragePoint;
 use crate::lock;
 use crate::world::Sim;
 use crate::world::disk::{Disk, DiskError, Mark};
@@ -24,6 +27,8 @@ use crate::world::host::SimWorld;
 #[derive(Default)]
 pub(crate) struct WalWriter {
     queue: VecDeque<Batch>,
+    /// The end of the last batch that was written.
+    end: Option<EndMark>,
     busy: bool,
     failed: bool,
 }
@@ -92,6 +97,9 @@ impl WalWriter {
             encode_batch(&batch, &mut bytes);
             assert_eq!(len_u64(bytes.len()), batch.len, "core predicts the length");
             disk.write(&name, batch.offset, Bytes::from(bytes))?;
+            let birth = batch.birth().or(self.end.map(|end| end.birth));
+            let (segment, len) = (batch.segment, batch.offset + batch.len);
+            self.end = birth.map(|birth| EndMark { birth, segment, len });
             let was_new = round.is_some_and(|(_, _, new)| new);
             round = Some((batch.segment, batch.seq, new || was_new));
         }
@@ -143,6 +151,7 @@ impl SimWorld {
             Ok(None) => WalResponse::Nothing,
             Ok(Some(upto)) => {
                 sim.oracle(|oracle| oracle.on_stored(self.me, upto));
+                disk.end.on_synced(self.now, self.log.end.expect("a batch was written"));
                 // Each check recovers the whole WAL, so only some segments get one.
                 if let Some(segment) = opened.filter(|segment| segment.0.is_power_of_two()) {
                     lose_segment(&sim, self.me, &mut disk.clone(), segment);
@@ -165,6 +174,7 @@ impl SimWorld {
         }
         let mut copy = lock(&self.sim.machines[self.me].disk).clone();
         *copy.faults() = crate::world::disk::DiskFaults::default();
+        copy.has_whole_sectors = false;
         copy.power_cut(&mut self.rng);
         let found = recover_disk(&copy);
         self.sim.oracle(|oracle| match found {
@@ -216,6 +226,32 @@ pub(crate) fn recover_disk(disk: &Disk) -> Result<Recovered, String> {
     let log = recover(&mut Source(disk)).map_err(|error| error.to_string())?;
     check_newest(&log.tail, disk.newest).map_err(|lost| lost.to_string())?;
     Ok(log)
+}
+
+/// Looks for signs of a lost end as the runtime does, and returns whether the member is in doubt.
+/// There must be no sign without a `Tear`, or an ordinary crash could make a shard wait (check TAIL).
+pub(crate) fn judge_end(
+    sim: &Sim,
+    me: usize,
+    log: &Recovered,
+    store: &[StoreState],
+) -> Result<bool, String> {
+    let is_lost = sim.machines[me].state().lost;
+    let end = &mut lock(&sim.machines[me].disk).end;
+    let checked = check_end(log, store, end.mark);
+    if checked != Ok(false) && !end.is_torn && !is_lost {
+        let problem = format!("{}: a sound WAL gives {checked:?}", crate::world::member_id(me));
+        sim.oracle(|oracle| oracle.fail("TAIL", problem));
+    }
+    let point = match checked.map_err(|lost| lost.to_string())? {
+        true if log.tail.is_garbled => CoveragePoint::WalGarbled,
+        true => CoveragePoint::WalCutBeforeMark,
+        false if end.is_in_doubt => CoveragePoint::DoubtOutlastedStart,
+        false => return Ok(false),
+    };
+    sim.tracker(|tracker| tracker.reach(point));
+    (end.is_in_doubt, end.mark) = (true, None);
+    Ok(true)
 }
 
 /// Syncs everything that recovery has read, so that nothing depends on data that is only cached.

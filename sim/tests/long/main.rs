@@ -19,6 +19,7 @@ mod reach;
 mod read_cache;
 mod restarts;
 mod sharing;
+mod tails;
 mod topics;
 mod torn;
 mod transactions;

@@ -5,13 +5,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use libring::{Data, Node, Options, Range, Secret};
-use tests::WAIT_TIMEOUT;
 use tests::members::Members;
 use tests::program::Exit;
 use tests::recovery::wait_recovered;
+use tests::wait::until;
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 
@@ -185,16 +185,6 @@ pub(super) fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
         }
     }
     all
-}
-
-/// Polls a condition for which there is no event.
-#[track_caller]
-pub(super) fn until(what: &str, mut is_met: impl FnMut() -> bool) {
-    let deadline = Instant::now() + WAIT_TIMEOUT;
-    while !is_met() {
-        assert!(Instant::now() < deadline, "timed out waiting until {what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
 }
 
 pub(super) const NAMES: [&str; 3] = ["member-1", "member-2", "member-3"];

@@ -5,7 +5,9 @@ use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
-use super::cluster::{Cluster, Setup, files, until};
+use tests::wait::until;
+
+use super::cluster::{Cluster, Setup, files};
 
 #[test]
 fn random_damage_heals_with_a_member_list() {

@@ -30,7 +30,17 @@ fn frequent_refills(integrity: &IntegrityReport) -> Option<MemberProblem<'_>> {
 impl Report {
     pub(super) fn integrity_problems(&self) -> impl Iterator<Item = Problem<'_>> {
         self.integrity.iter().flat_map(|(member, integrity)| {
-            damage(integrity).chain(frequent_refills(integrity)).map(|it| self.at(*member, it))
+            let doubt = integrity.wal_doubt.iter().map(MemberProblem::Doubt);
+            let all = damage(integrity).chain(doubt).chain(frequent_refills(integrity));
+            all.map(|it| self.at(*member, it))
+        })
+    }
+
+    /// A member that waits for an absent one, because its WAL may have lost its end.
+    pub(super) fn waiting_doubt(&self) -> Option<Problem<'_>> {
+        self.integrity.iter().find_map(|(member, integrity)| {
+            let doubt = integrity.wal_doubt.as_ref().filter(|it| !it.awaited.is_empty())?;
+            Some(self.at(*member, MemberProblem::Doubt(doubt)))
         })
     }
 
@@ -90,6 +100,7 @@ pub(super) const FREQUENT_REFILLS: u32 = 4;
 mod tests {
     use libring::diagnostics::Standing;
     use libring::diagnostics::Transfer;
+    use libring::report::{AwaitedMember, DoubtReport};
     use ring_core::node::RepairObstacle;
 
     use super::*;
@@ -132,6 +143,24 @@ mod tests {
             let is_named = report.problems().iter().any(|it| it.contains("(2): writes wait"));
             assert_eq!(report.summary().contains("1 of 2 shards cannot be used"), reached == 2);
             assert_eq!((report.verdict().is_err(), is_named), (reached == 2, reached == 2));
+        }
+    }
+
+    #[test]
+    fn a_doubt_about_a_wal_is_a_problem_that_names_the_awaited_member() {
+        let mut whole = report(&[1, 2, 3], Standing::Active);
+        whole.integrity.entry(MemberId(2)).or_default().wal_doubt = Some(DoubtReport::default());
+        assert_eq!(whole.state(), State::AtRisk);
+        assert!(whole.summary().ends_with("wait until it has caught up, and check its disk"));
+
+        let mut report = report(&[1, 2], Standing::Active);
+        let shard_ids = vec![GroupId(1)];
+        let peer = AwaitedMember { id: MemberId(3), name: "m3".into(), shard_ids };
+        let doubt = DoubtReport { shard_ids: vec![GroupId(1)], awaited: vec![peer] };
+        report.integrity.entry(MemberId(2)).or_default().wal_doubt = Some(doubt);
+        report.shards[0].leader = None;
+        for text in [report.summary(), format!("{:?}", report.verdict())] {
+            assert!(text.contains("m3") && text.contains("`ring accept-loss`"), "{text}");
         }
     }
 

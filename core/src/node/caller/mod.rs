@@ -222,6 +222,7 @@ impl Caller {
         match self.own.end(request)? {
             Purpose::ReadTable => return Some(RegistryReply::Read(result)),
             Purpose::WriteTable => return Some(RegistryReply::of_write(&result)),
+            Purpose::ReadForDoubt => return Some(RegistryReply::ReadForDoubt(result)),
             Purpose::Replication(call) => return Some(RegistryReply::Replication(call, result)),
             Purpose::Lease(what) => self.leases.on_answer(now, what, result),
             Purpose::Transaction(what) => self.coordinator.on_reply(now, what, result),

@@ -55,6 +55,8 @@ pub(super) enum Purpose {
     ReadTable,
     /// The registry controller writes a table.
     WriteTable,
+    /// A member in doubt about its WAL reads the table.
+    ReadForDoubt,
     /// A read of the registry on behalf of this application call, which reads or sets the
     /// replication factor.
     Replication(RequestId),

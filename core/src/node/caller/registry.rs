@@ -31,6 +31,13 @@ impl Caller {
         self.router.exempt(request);
     }
 
+    /// Reads the registry for a member in doubt about its WAL. This counts against no limit either.
+    pub(in crate::node) fn read_table_for_doubt(&mut self, cx: &mut Context<'_>) {
+        let deadline = cx.now + cx.config.timers.retry * CONTROLLER_RETRIES;
+        let request = self.read_registry(cx.now, Purpose::ReadForDoubt, deadline);
+        self.router.exempt(request);
+    }
+
     /// Starts a call that reads or sets the replication factor.
     pub(super) fn route_replication(
         &mut self,
@@ -71,6 +78,8 @@ impl Caller {
 pub(in crate::node) enum RegistryReply {
     /// The controller has read the record.
     Read(Result<Reply, Failure>),
+    /// A member in doubt about its WAL has read it.
+    ReadForDoubt(Result<Reply, Failure>),
     /// The controller's write has ended, with the new revision if it is known to have succeeded.
     Written(Option<Revision>),
     /// The record was read for this call on the replication factor.

@@ -13,7 +13,8 @@
 //!    ready only when it is nearly up to date.
 //! 3. *The replica does not fall behind by more than [`LAG_MAX`].* The periodic read index requests
 //!    prove this, so a ready member sends no additional messages.
-//! 4. *The replica may vote.* After a crash it does not vote for one election timeout.
+//! 4. *The replica may vote.* After a crash it does not vote for one election timeout, and it may
+//!    be in doubt about its WAL.
 //!
 //! Until a member is ready for the first time, it also waits for the replicas that the registry has
 //! assigned to it to catch up. It does not wait for their promotion to voters, which may depend on
@@ -129,7 +130,7 @@ impl Lifecycle {
             return verdict(Err(Unready::NoLeader { group: id }));
         };
         let is_current = now < group.note_applied(rejoined, LAG_MAX);
-        if is_current && now >= group.raft.quiet_until() {
+        if is_current && now >= group.raft.quiet_until() && !group.raft.is_in_doubt() {
             return verdict(Ok(()));
         }
         let needs_read_index = !is_current && !group.is_applying_read_index();

@@ -218,6 +218,10 @@ impl Replicas {
         self.dropping.contains(&id)
     }
 
+    pub(super) fn is_dropping_any(&self) -> bool {
+        !self.dropping.is_empty()
+    }
+
     pub(super) fn on_dropped(&mut self, id: GroupId) {
         self.dropping.remove(&id);
     }

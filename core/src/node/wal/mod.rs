@@ -223,6 +223,11 @@ impl Wal {
         self.log.next_seq()
     }
 
+    /// The batch of the latest record.
+    pub(super) fn last_seq(&self) -> LogSeq {
+        if self.records.is_empty() { self.next_seq().prev() } else { self.next_seq() }
+    }
+
     /// The last durable batch.
     pub(super) fn stored(&self) -> LogSeq {
         self.log.stored()

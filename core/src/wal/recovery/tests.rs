@@ -176,6 +176,7 @@ fn everything_durable_is_found() {
             next_segment: SegmentId(4),
             last: Some(SegmentId(3)),
             last_len: lens[2].1,
+            is_garbled: false,
             segments: lens,
             extents: [(G, extent)].into(),
         },

@@ -251,4 +251,5 @@ const STAGED_WAL: &str = "REPLACING.log";
 const FOLDER: &str = "replaced";
 const DISCARDED: &str = "REPLACED.deleting";
 /// The entries that belong to the old member, apart from the marker.
-const DATA_FILES: [&str; 5] = [WAL_DIR, STORE, "NEWEST", "CLOSED", "HEALTH"];
+const DATA_FILES: [&str; 7] =
+    [WAL_DIR, STORE, "NEWEST", super::wal_end::MARK, super::wal_end::DOUBT, "CLOSED", "HEALTH"];

@@ -24,6 +24,29 @@ pub struct IntegrityReport {
     pub refills: Vec<(GroupId, u32)>,
     /// The replicas that are not sound.
     pub defects: Vec<Defects>,
+    /// Present while the WAL may have lost acknowledged writes that the member does not have again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wal_doubt: Option<DoubtReport>,
+}
+
+/// A member's doubt about the end of its WAL.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DoubtReport {
+    /// The shards in which its replica may still lack acknowledged writes.
+    pub shard_ids: Vec<GroupId>,
+    /// The absent members that those replicas wait for.
+    pub awaited: Vec<AwaitedMember>,
+}
+
+/// An absent member that may have the writes that a WAL has lost.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AwaitedMember {
+    /// Its id.
+    pub id: MemberId,
+    /// Its name.
+    pub name: String,
+    /// The shards that wait for it.
+    pub shard_ids: Vec<GroupId>,
 }
 
 /// The replicas of one member that are in the same condition. One block can span every shard.
@@ -52,7 +75,7 @@ impl Defects {
 pub struct VerifyReport {
     /// A random number that changes when the member restarts.
     pub start: u32,
-    /// The groups whose comparison this request has queued.
+    /// The groups whose comparison this request has queued, or whose loss it has accepted.
     pub queued: Vec<GroupId>,
     /// The cluster's data format.
     pub format: u8,

@@ -23,7 +23,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 pub use self::code::Code;
-pub use self::integrity::{ComparisonReport, Defects, IntegrityReport, VerifyReport};
+pub use self::integrity::{
+    AwaitedMember, ComparisonReport, Defects, DoubtReport, IntegrityReport, VerifyReport,
+};
 use super::Node;
 use super::activity::Activity;
 use super::compaction::DiskUsage;
@@ -110,6 +112,7 @@ impl MemberReport {
         };
         self.integrity.findings.is_empty()
             && self.integrity.defects.is_empty()
+            && self.integrity.wal_doubt.is_none()
             && self.activity.sickness.as_ref().is_none_or(is_harmless)
     }
 }

@@ -8,7 +8,7 @@ use ring_core::shard::Worker;
 use ring_core::wal::Recovered;
 
 use super::resources::Resources;
-use crate::data_dir::{self, Directory, Segments, clean_shutdown, newest, quarantine};
+use crate::data_dir::{self, Directory, Segments, clean_shutdown, newest, quarantine, wal_end};
 use crate::error::open::OpenError;
 use crate::node::hosting::Conditions;
 use crate::node::replacement::{Attempt, OnCheck};
@@ -21,7 +21,7 @@ use crate::sys::fd_retry::FdRetry;
 use crate::sys::locks::Mutex;
 use crate::sys::mailbox::Mailbox;
 use crate::sys::task::Task;
-use crate::wal::{self, Files, WalTask, Writer};
+use crate::wal::{self, Files, Marker, WalTask, Writer};
 
 pub(super) struct Recovery<'a> {
     pub(super) base: &'a Base,
@@ -106,8 +106,14 @@ impl Recovery<'_> {
             Worker::new(store, &self.base.options.limits).map_err(store_error(&path))?;
         fits(&log, &states).map_err(torn)?;
         let root = directory.path().to_path_buf();
+        let has_sign = wal_end::check(&root, &log, &states)?;
         wal::space::check_room(&root, &log, &states)?;
-        wal::torn_end::warn(&root, &log.tail)?;
+        wal::torn_end::warn(&root, &log)?;
+        if has_sign {
+            wal_end::begin_doubt(&root)?;
+        }
+        let is_in_doubt = wal_end::is_in_doubt(&root);
+        let marker = Marker::start(wal_end::open_mark(&root)?, self.base.logger.clone())?;
         let closed = clean_shutdown::take(&root, &log.tail)?;
         let forgotten =
             quarantine::read(&root).map_err(OpenError::read(&quarantine::path(&root)))?;
@@ -115,7 +121,7 @@ impl Recovery<'_> {
         let appends = Arc::clone(self.appends);
         let write: Body = Box::new(move |shared| {
             Box::pin(async move {
-                if wal::run(Writer::new(files), &appends, &shared).await
+                if wal::run(Writer::new(files).with_marker(marker), &appends, &shared).await
                     && shared.shutdown.is_sure()
                     && let Err(error) = clean_shutdown::mark(&root, &dir)
                 {
@@ -127,7 +133,7 @@ impl Recovery<'_> {
             })
         });
         Ok(Prepared {
-            restored: Restored { log, store: states, closed, forgotten },
+            restored: Restored { log, store: states, closed, forgotten, is_in_doubt },
             disk: Some(disk),
             log: Some(write),
             store: self.store_thread(worker, path),

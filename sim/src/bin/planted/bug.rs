@@ -212,11 +212,12 @@ fn file_name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-const SUITES: [(&str, Suite); 24] = [
+const SUITES: [(&str, Suite); 25] = [
     ("steady", Suite::Swarm("--steady")),
     ("churn", Suite::Swarm("--churn")),
     ("replicas", Suite::Swarm("--replicas")),
     ("torn", Suite::Swarm("--torn")),
+    ("tails", Suite::Swarm("--tails")),
     ("leases", Suite::Swarm("--leases")),
     ("transactions", Suite::Swarm("--transactions")),
     ("topics", Suite::Swarm("--topics")),

@@ -45,6 +45,8 @@ impl Report {
         }
         let reason = if let Some(rejection) = self.first_rejection() {
             Leaderless::Rejection(rejection)
+        } else if let Some(problem) = self.waiting_doubt() {
+            Leaderless::Doubt(problem)
         } else if self.is_client_cut_off() {
             Leaderless::ClientCutOff
         } else if self.silent().count() * 2 >= self.storing().count() {
@@ -58,6 +60,9 @@ impl Report {
     pub(super) fn cause(&self) -> Option<Cause<'_>> {
         if let Some(rejection) = self.first_rejection() {
             return Some(Cause::Rejection(rejection));
+        }
+        if let Some(problem) = self.waiting_doubt() {
+            return Some(Cause::Other(problem));
         }
         let names = |is_lost: bool| {
             let of = self.silent().filter(|member| (member.standing == Standing::Lost) == is_lost);

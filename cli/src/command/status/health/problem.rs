@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use libring::MemberId;
 use libring::diagnostics::{DiskSpace, GroupId, ProcStatus, Sickness, Table, Transfer};
-use libring::report::Defects;
+use libring::report::{Defects, DoubtReport};
 use ring_core::registry::StuckLeave;
 
 use super::Absence;
@@ -45,6 +45,8 @@ pub(crate) enum MemberProblem<'a> {
     /// These members do not consider it alive, although it answers.
     Suspected(Vec<String>),
     Sick(Sickness),
+    /// Its WAL may have lost its end.
+    Doubt(&'a DoubtReport),
     Defects(&'a Defects),
     /// A damaged place in its files. The advice for a defect replaces that for a finding.
     Finding {
@@ -115,6 +117,8 @@ pub(super) enum Outage<'a> {
 /// Why this client finds shards without a leader.
 pub(super) enum Leaderless<'a> {
     Rejection(Rejection<'a>),
+    /// A member whose WAL may have lost its end waits for an absent one.
+    Doubt(Problem<'a>),
     /// The members reach each other, but this client does not reach them all.
     ClientCutOff,
     /// At least half of the storing members do not answer.

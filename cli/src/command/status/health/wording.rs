@@ -85,6 +85,7 @@ fn describe_outage(outage: &Outage<'_>) -> String {
             let line = format!("{shards} without a leader: start the members that are missing");
             match reason {
                 Leaderless::Rejection(it) => format!("{shards} without a known leader: {it}"),
+                Leaderless::Doubt(problem) => format!("{shards} without a leader: {problem}"),
                 Leaderless::ClientCutOff => format!("{line}; {ONLY_THIS_CLIENT}"),
                 Leaderless::MajorityAbsent => format!("{line}; {RECOVER}"),
                 Leaderless::MembersAbsent => line,
@@ -160,6 +161,7 @@ fn describe_member(name: &str, problem: &MemberProblem<'_>) -> String {
             peers.join(", ")
         ),
         MemberProblem::Sick(sickness) => format!("{name} is sick: {sickness}"),
+        MemberProblem::Doubt(doubt) => doubt.describe(name),
         MemberProblem::Defects(Defects { shard_ids, defect, advice, .. }) => {
             format!("the data of {name} is {defect} in {}: {advice}", shards(shard_ids))
         }

@@ -1,7 +1,32 @@
 //! The messages of version 12.
 
 use super::*;
+use crate::extensions::Extensions;
+use crate::wire::roll_call::{ReplicaReport, RollCall, RollCallResponse};
 
 pub(super) fn all() -> Vec<Golden> {
-    vec![]
+    roll_calls()
+}
+
+fn roll_calls() -> Vec<Golden> {
+    let (boot, number, group, none) = (Boot(7), 300, GroupId(3), Extensions::default);
+    let voters = vec![Replica { id: ReplicaId(10), member: MemberId(1) }];
+    let report = ReplicaReport {
+        group,
+        replica: ReplicaId(10),
+        term: Term(4),
+        last: (Term(2), LogIndex(9)),
+        membership: Membership { voters, outgoing: vec![], learners: vec![], order: 5 },
+        is_in_doubt: true,
+    };
+    let call = RollCall { boot, number, groups: vec![group], extensions: none() };
+    let response = RollCallResponse { boot, number, replicas: vec![report], extensions: none() };
+    vec![
+        ("roll call", Message::RollCall(call.into()), "3207ac02010300"),
+        (
+            "roll call response",
+            Message::RollCallResponse(response.into()),
+            "3307ac0201030a040209010a010000050100",
+        ),
+    ]
 }
