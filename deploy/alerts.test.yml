@@ -513,6 +513,10 @@ tests:
         values: 1x60
       - series: 'ring_replicas_unsound{job="ring", instance="b", defect="diverged"}'
         values: 0x60
+      - series: 'ring_wal_doubt{job="ring", instance="a"}'
+        values: 1x60
+      - series: 'ring_wal_doubt{job="ring", instance="b"}'
+        values: 0x60
       - series: 'ring_damage_unresolved{job="ring", instance="a"}'
         values: 1x60
       - series: 'ring_damage_unresolved{job="ring", instance="b"}'
@@ -544,6 +548,13 @@ tests:
           - exp_labels: {severity: critical, job: ring, instance: a, defect: diverged}
             exp_annotations:
               summary: A replica differs from the others. Run `ring verify`.
+      - {eval_time: 0m, alertname: RingWalDoubt, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingWalDoubt
+        exp_alerts:
+          - exp_labels: {severity: critical, job: ring, instance: a}
+            exp_annotations:
+              summary: This member's WAL may have lost its end, and shards may wait for another member. See `ring status`.
       - {eval_time: 0m, alertname: RingDamageUnresolved, exp_alerts: []}
       - eval_time: 30m
         alertname: RingDamageUnresolved

@@ -102,6 +102,13 @@ groups:
         annotations:
           summary: A replica differs from the others. Run `ring verify`.
 
+      - alert: RingWalDoubt
+        expr: ring_wal_doubt == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: This member's WAL may have lost its end, and shards may wait for another member. See `ring status`.
+
       - alert: RingDamageUnresolved
         expr: ring_damage_unresolved > 0
         for: 15m
