@@ -279,11 +279,22 @@ pub enum Halt {
     /// A peer is connected to another running instance of this member. One of the two data
     /// directories is a copy.
     Twin,
-    /// This member bootstraps or runs a cluster alone, but a member of another cluster with the
-    /// same name has dialled it. It has probably lost the data with which it belonged to that one.
+    /// This member bootstraps a cluster, or runs one that no member has joined, but a member of
+    /// another cluster with the same name has dialled it. It may have lost the data with which it
+    /// belonged to that one.
     OtherCluster {
         /// The peer's cluster.
         theirs: ClusterId,
+        /// The cluster of this member's data directory, if it has one yet.
+        own: Option<ClusterId>,
+    },
+    /// The data directory of this shared node was new, and its member has joined another cluster
+    /// of the same name than the node's client.
+    WrongCluster {
+        /// The directory's cluster.
+        expected: ClusterId,
+        /// The client's cluster.
+        found: ClusterId,
     },
     /// The configurations of the initial members differ.
     Agreement,
@@ -325,12 +336,28 @@ impl fmt::Display for Halt {
                  never start a copy; start this member under another name on an empty directory, \
                  with `join` in place of any `members`"
             ),
-            Self::OtherCluster { theirs } => write!(
+            Self::OtherCluster { theirs, own: None } => write!(
                 f,
                 "a running cluster of this name ({theirs}) expects a member at this address, and \
-                 this one would serve a second cluster beside it: if this member has lost its \
-                 data, start it on an empty directory with `join` (the address of another member); \
-                 if its data is the right one, stop the old members, or correct their `join`"
+                 this one, which has no data, would serve a second cluster beside it: to replace \
+                 the lost member, start this one on an empty directory with `join` (the address of \
+                 another member) in place of any `members`; for a new cluster, stop the old members"
+            ),
+            Self::OtherCluster { theirs, own: Some(own) } => write!(
+                f,
+                "this data directory holds the data of {own}, but a running cluster of this name \
+                 ({theirs}) expects a member at this address, and this one would serve a second \
+                 cluster beside it. Both keep their data: list that of the other with \
+                 `ring --connect ADDRESS kv partitions`. If yours is missing there, it is in this \
+                 directory: stop the other members, and start them on empty directories with \
+                 `join`. Otherwise start this member on an empty directory with `join` (the \
+                 address of another member) in place of any `members`"
+            ),
+            Self::WrongCluster { expected, found } => write!(
+                f,
+                "the member of this data directory has joined {expected}, but this process has \
+                 reached another cluster of the same name ({found}): remove the addresses of one \
+                 of them from `join`, and open the node again"
             ),
             Self::Agreement => write!(
                 f,

@@ -180,7 +180,7 @@ fn cause_of_open(error: &OpenError) -> u64 {
 pub(crate) fn cause_of_halt(halt: &Halt) -> u64 {
     if matches!(halt, Halt::RolledBack { .. }) {
         status::RING_CAUSE_ROLLED_BACK
-    } else if matches!(halt, Halt::OtherCluster { .. }) {
+    } else if matches!(halt, Halt::OtherCluster { .. } | Halt::WrongCluster { .. }) {
         status::RING_CAUSE_OTHER_CLUSTER
     } else {
         0

@@ -14,8 +14,9 @@ use crate::call::Call;
 use crate::caps::Caps;
 use crate::disk::DiskSpace;
 use crate::error::Refused;
+use crate::event::Halt;
 use crate::format;
-use crate::ids::{GroupId, MemberId, RequestId};
+use crate::ids::{ClusterId, GroupId, MemberId, RequestId};
 use crate::io::Output;
 use crate::raft::ProposeRefused;
 use crate::request::{Half, HandleId, Request, Response, StreamId};
@@ -256,10 +257,20 @@ impl Node {
     /// `timers.redial_max`, and halts with [`Halt::OtherCluster`] if one dials it before another
     /// member has joined. The default is true if the configuration has an address of this member.
     /// Call it before the first turn.
-    ///
-    /// [`Halt::OtherCluster`]: crate::event::Halt::OtherCluster
     pub fn expect_former_peers(&mut self, is_expected: bool) {
         self.formation.expect_former_peers(is_expected);
+    }
+
+    /// Restricts this client to one cluster, so that the members of others refuse it. It halts with
+    /// [`Halt::WrongCluster`] if another has already admitted it. Does nothing on a member.
+    pub fn expect_cluster(&mut self, expected: ClusterId) {
+        if !self.config.client {
+            return;
+        }
+        match self.cluster.genesis().map(|genesis| genesis.cluster) {
+            Some(found) if found != expected => self.halt(Halt::WrongCluster { expected, found }),
+            Some(_) | None => self.formation.expect_cluster(expected),
+        }
     }
 
     /// Requests that this member leave the cluster. It keeps serving while its replicas move to

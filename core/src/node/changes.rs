@@ -51,7 +51,10 @@ impl Node {
                 self.come_up();
             }
             Milestone::Welcomed | Milestone::Resumed => self.come_up(),
-            Milestone::Superfluous { theirs } => self.halt(Halt::OtherCluster { theirs }),
+            Milestone::Superfluous { theirs } => {
+                let own = self.cluster.confirmed_genesis().map(|genesis| genesis.cluster);
+                self.halt(Halt::OtherCluster { theirs, own });
+            }
         }
     }
 

@@ -11,7 +11,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use ring_core::ids::len_u64;
+use ring_core::ids::{ClusterId, len_u64};
 
 use crate::options::address::unix_path;
 
@@ -23,6 +23,8 @@ pub(crate) struct HostFile {
     pub(crate) state: HostState,
     /// The member that has last started in this directory.
     pub(crate) member: Option<HostedMember>,
+    /// The directory's cluster, for the processes that cannot read it from the WAL.
+    pub(crate) cluster_id: Option<ClusterId>,
     /// Why the member waits, or has failed.
     pub(crate) problem: String,
     /// A hash of the host's release and options.
@@ -150,6 +152,7 @@ impl HostFile {
             address.iter().for_each(|address| line("address", address));
             line("peers", &has_peers.to_string());
         }
+        self.cluster_id.iter().for_each(|id| line("id", &id.0.to_string()));
         line("problem", &self.problem);
         line("settings", &self.settings.to_string());
         line("failures", &self.failures.to_string());
@@ -176,6 +179,7 @@ impl HostFile {
             process: value("process")?.into(),
             state: state.map_or(HostState::Starting, |it| it.0),
             member,
+            cluster_id: value("id").and_then(|it| it.parse().ok()).map(ClusterId),
             problem: value("problem").unwrap_or_default().into(),
             settings: number("settings"),
             failures: number("failures"),
@@ -213,6 +217,7 @@ mod tests {
             process: "web-3:4711".into(),
             state: HostState::Failed,
             member: Some(member),
+            cluster_id: Some(ClusterId(u64::MAX)),
             problem: "the disk is full".into(),
             settings: 7,
             failures: 2,

@@ -15,8 +15,9 @@ pub fn explain(refusal: &Refusal) -> String {
             format!("its cluster is called \"{expected}\": correct the name or the address")
         }
         Refusal::Cluster { expected } => format!(
-            "it belongs to another cluster of the same name ({expected}): correct the address, or \
-             empty the data directory that is wrong"
+            "it belongs to another cluster of the same name ({expected}), and the two never \
+             merge: correct the address. Before you empty any data directory, find the cluster \
+             that has your data with `ring --connect ADDRESS kv partitions`"
         ),
         Refusal::Agreement => {
             "it was configured with other members, shards or replication: give all members the \
@@ -64,8 +65,9 @@ pub fn explain(refusal: &Refusal) -> String {
                 .into()
         }
         Refusal::Certificate => {
-            "the certificate presented to it names another node: give each member its own keys, \
-             and give clients client keys (`ring keys add`)"
+            "the certificate presented to it names another node: with a secret, correct this \
+             node's name or its list of members; with keys, give each member its own keys, and \
+             give clients client keys (`ring keys add`)"
                 .into()
         }
     }

@@ -158,6 +158,7 @@ async fn info(incoming: Incoming) -> Result<Response, HandlerError> {
         shards,
         integrity,
         replacement: replacement::report(&shared),
+        other_cluster: shared.events.other_cluster.recent(crate::sys::time::now()),
     })
 }
 

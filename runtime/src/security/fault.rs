@@ -113,6 +113,14 @@ impl Fault {
                 "refused this node's certificate",
                 "give all nodes the same secret and the same cluster name".into(),
             ),
+            Self::OtherName { claim, .. } => (
+                "has the place of another member",
+                format!(
+                    "the cluster knows that place as {:?}: correct its name, its list of members, \
+                     or the address",
+                    claim.name
+                ),
+            ),
             Self::NoCertificate | Self::NotTls | Self::TooSlow | Self::Cut => {
                 (self.what(), "does it have the secret, as this node does?".into())
             }
@@ -121,7 +129,6 @@ impl Fault {
             | Self::Revoked
             | Self::BadCertificate { .. }
             | Self::NotAMember { .. }
-            | Self::OtherName { .. }
             | Self::WantsTls
             | Self::TooMuch
             | Self::RefusedExpired

@@ -16,6 +16,7 @@ use tokio::sync::broadcast;
 
 use super::health::Health;
 use super::obstacles::Obstacles;
+use super::other_cluster::OtherCluster;
 use crate::error::refusal::explain_refused;
 use crate::logger::log_event;
 use crate::security::{NoticeSource, Notices};
@@ -33,6 +34,7 @@ pub(crate) struct Publisher {
     notices: Notices,
     health: Arc<Health>,
     obstacles: Mutex<Obstacles>,
+    pub(crate) other_cluster: OtherCluster,
     /// The cluster's bootstrap record, set when the node is up.
     genesis: OnceLock<Genesis>,
     /// The latest registry table: the members and the placement of shards.
@@ -70,6 +72,7 @@ impl Publisher {
             notices: Notices::default(),
             health,
             obstacles: Mutex::default(),
+            other_cluster: OtherCluster::default(),
             genesis: OnceLock::new(),
             table: Mutex::new(None),
             replication: Mutex::new(None),
@@ -151,6 +154,9 @@ impl Publisher {
             }
             Event::PeerConnected { member, .. } => {
                 self.connected.lock().insert(*member);
+                if !member.is_client() {
+                    self.other_cluster.forget();
+                }
             }
             Event::PeerDisconnected { member, .. } => {
                 self.connected.lock().remove(member);

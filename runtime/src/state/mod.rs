@@ -36,6 +36,7 @@ pub(crate) mod leases;
 pub(crate) mod meters;
 pub(crate) mod observer;
 mod obstacles;
+pub(crate) mod other_cluster;
 pub(crate) mod read_cache;
 pub(crate) mod rejections;
 pub(crate) mod replaced;
@@ -246,7 +247,7 @@ impl Shared {
         };
         // A member in memory is wiped by each restart, which a scenario may intend.
         if let (Some(lane), Some(halt)) = (self.lane.as_ref(), halt.as_ref())
-            && !matches!(halt, Halt::Wiped | Halt::OtherCluster { .. })
+            && !matches!(halt, Halt::Wiped | Halt::OtherCluster { .. } | Halt::WrongCluster { .. })
         {
             lane.process.fail(format!("the node {:?} has halted: {halt}", self.options.name));
         }

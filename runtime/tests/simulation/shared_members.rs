@@ -375,4 +375,69 @@ fn a_client_of_a_member_with_peers_may_have_the_options_of_the_service() {
     });
 }
 
+/// Starts a cluster on `b` and `c`, which dials `a` if `is_dialling`.
+async fn other_cluster(sim: &Sim, is_dialling: bool) -> [Node; 2] {
+    let first = Options { join: Vec::new(), expect: None, ..of_three("b") };
+    let b = open(sim, "b", first).await;
+    let join = ["b:7000", "a:7000"][..1 + usize::from(is_dialling)].iter();
+    let join = join.map(ToString::to_string).collect();
+    [b, open(sim, "c", Options { join, expect: None, ..of_three("c") }).await]
+}
+
+/// Invariant 9, whether the directory's member runs or halts, and also for a script.
+#[test]
+fn the_processes_of_a_directory_never_use_another_cluster() {
+    quick().seeds(6).run(async |sim| {
+        let first = open(&sim, "a", alone()).await;
+        first.partition("fruit").put("apple", "red").await.unwrap();
+        sim.on("a", first.close()).await.unwrap();
+        let is_dialling = sim.seed().is_multiple_of(2);
+        let _others = other_cluster(&sim, is_dialling).await;
+
+        let grown = Options { name: "one".into(), expect: None, ..of_three("a") };
+        let (mut nodes, mut failures) = (Vec::new(), 0);
+        for client in [false, false, true] {
+            let call = match try_open(&sim, "a", Options { client, ..grown.clone() }).await {
+                Ok(node) => {
+                    let apple = node.partition("fruit").get("apple").await;
+                    nodes.push(node);
+                    apple.map_err(drop)
+                }
+                Err(error) => {
+                    assert!(error.to_string().contains("holds the data of cluster-"), "{error}");
+                    Err(())
+                }
+            };
+            assert_ne!(call, Ok(None));
+            failures += usize::from(call.is_err());
+            sleep(seconds(3)).await;
+        }
+        assert_eq!(failures > 0, is_dialling);
+    });
+}
+
+/// The client and the member of a new directory may each reach another cluster first.
+#[test]
+fn a_new_directory_between_two_clusters_opens_only_with_that_of_its_member() {
+    quick().seeds(8).run(async |sim| {
+        let mut clusters = Vec::new();
+        for machine in ["b", "c"] {
+            let options = Options { join: Vec::new(), expect: None, ..of_three(machine) };
+            clusters.push(open(&sim, machine, options).await);
+        }
+        let between = Options { expect: None, ..of_three("a") };
+        let node = match try_open(&sim, "a", between.clone()).await {
+            Ok(node) => node,
+            Err(OpenError::Halted(libring::Halt::WrongCluster { .. })) => {
+                open(&sim, "a", between).await
+            }
+            Err(error) => panic!("{error}"),
+        };
+        until("the client's cluster lists the member", seconds(10), async || {
+            node.members().iter().any(|member| member.name == "a")
+        })
+        .await;
+    });
+}
+
 const MACHINES: [&str; 3] = ["a", "b", "c"];

@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::{Context, Formation, Milestone};
-use crate::ids::{Boot, ConnId, MemberId};
+use crate::ids::{Boot, ClusterId, ConnId, MemberId};
 use crate::io::Dial;
 use crate::node::cluster::Cluster;
 use crate::node::link::{Accepted, Handshake, common_version};
@@ -15,6 +15,11 @@ use crate::registry::genesis::{Genesis, agreement, discovery_agreement};
 use crate::wire::message::{Identity, Message, VERSION_MIN, Welcome};
 
 impl Formation {
+    /// See [`Node::expect_cluster`](crate::Node::expect_cluster).
+    pub(in crate::node) fn expect_cluster(&mut self, cluster: ClusterId) {
+        self.expected_cluster = Some(cluster);
+    }
+
     pub(in crate::node) fn on_connected(
         &self,
         cx: &mut Context<'_>,
@@ -132,7 +137,7 @@ impl Formation {
         let cluster = &cx.config.cluster;
         Identity {
             cluster_name: cluster.clone(),
-            cluster: cx.cluster.genesis().map(|genesis| genesis.cluster),
+            cluster: cx.cluster.genesis().map(|genesis| genesis.cluster).or(self.expected_cluster),
             member: cx.peers.me(),
             name: cx.config.name.clone(),
             boot: if client { Boot(0) } else { self.own.boot },

@@ -64,6 +64,8 @@ pub(super) struct Formation {
     /// Addresses learned from peers.
     introduced: OrdSet<String>,
     names: Names,
+    /// The only cluster that this client accepts, if that is known before the genesis.
+    expected_cluster: Option<ClusterId>,
     lone: Lone,
     /// The progress last reported to the application.
     reported: Option<Progress>,
@@ -132,6 +134,7 @@ impl Formation {
             initial_version: 0,
             introduced: OrdSet::new(),
             names: Names::default(),
+            expected_cluster: None,
             lone: Lone::new(origin, config, recovered),
             reported: None,
         }

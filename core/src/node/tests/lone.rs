@@ -60,7 +60,8 @@ impl Cluster {
 
     fn halt_for_old_cluster(&self) -> Option<Halt> {
         let theirs = self.members[1].node.cluster.genesis()?.cluster;
-        Some(Halt::OtherCluster { theirs })
+        let own = self.members[0].node.cluster.confirmed_genesis().map(|it| it.cluster);
+        Some(Halt::OtherCluster { theirs, own })
     }
 }
 
@@ -234,4 +235,23 @@ fn a_stray_join_of_another_sole_member_stops_nothing() {
         assert_eq!(cluster.members[0].halt, None);
         cluster.assert_reads(0, "old");
     }
+}
+
+#[test]
+fn a_client_that_expects_a_cluster_accepts_no_other() {
+    let mut cluster = Cluster::alone();
+    let found = cluster.members[0].node.cluster.genesis().unwrap().cluster;
+    let expected = crate::ids::ClusterId(found.0 ^ 1);
+    let client = cluster.client("m0", settings());
+    cluster.members[client].node.expect_cluster(expected);
+    cluster.run(Duration::from_secs(5));
+    assert!(!cluster.has_come_up(client));
+
+    cluster.members[client].node.expect_cluster(found);
+    cluster.run(Duration::from_secs(2));
+    assert!(cluster.has_come_up(client));
+
+    cluster.members[client].node.expect_cluster(expected);
+    cluster.settle();
+    assert_eq!(cluster.members[client].halt, Some(Halt::WrongCluster { expected, found }));
 }

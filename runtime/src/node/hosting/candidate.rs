@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use ring_core::event::Halt;
+use ring_core::ids::ClusterId;
 use tokio::sync::oneshot;
 
 use super::Stop;
@@ -18,6 +19,7 @@ use super::takeover::{
     AfterFailure, Cause, Held, LINKED_INTERVAL, Settings, Takeover, UNHOSTED_MAX,
 };
 use super::tenure::Tenure;
+use crate::data_dir::affiliation::Affiliation;
 use crate::data_dir::host_file::{HostFile, HostState, HostedMember};
 use crate::error::open::{OpenError, UnreachableCause};
 use crate::node::opening::has_peers;
@@ -40,6 +42,8 @@ pub(super) struct Candidate {
     handover: Handover,
     mailbox: Arc<Mailbox<Stop>>,
     has_previous_format: bool,
+    /// The directory's cluster, once it is known. The client is restricted to it.
+    cluster: Option<ClusterId>,
     /// The last content of the file `HOST` that this process has read or written.
     file: HostFile,
     /// Whether a start has found peers in the WAL, although the options have no `listen`.
@@ -57,6 +61,7 @@ impl Candidate {
         handover: Handover,
         mailbox: Arc<Mailbox<Stop>>,
         has_previous_format: bool,
+        cluster: Option<ClusterId>,
     ) -> Self {
         let (options, file) = (roles.options(), place.host_file());
         let settings = Settings {
@@ -73,6 +78,7 @@ impl Candidate {
             handover,
             mailbox,
             has_previous_format,
+            cluster,
             has_found_peers: false,
             is_removal_logged: false,
             hosted: None,
@@ -106,20 +112,48 @@ impl Candidate {
         if self.hosted.is_none() && self.takeover.next_check() <= time::now() {
             self.try_hosting()?;
         }
+        let is_new = self.follow_affiliation() == Affiliation::New;
         if let Err(error) = self.check_member() {
             let lock = self.stop_member(Stop::AtOnce).await;
             self.on_failed(lock.as_ref(), error)?;
         }
         self.status().set_obstacle((!is_linked).then(|| self.describe_obstacle()));
         let is_client_up = *self.client.events.phase().borrow() == Phase::Up;
+        self.takeover.set_awaits_cluster(is_new && self.file.state != HostState::Failed);
         if self.takeover.ends_open(time::now(), is_client_up) {
-            self.status().decide(Ok(()));
+            self.status().decide(self.check_cluster());
         }
         Ok(match self.hosted {
             Some(_) if self.handover.has_terminal() => time::now() + STAMP_INTERVAL,
             Some(_) => time::now() + LINKED_INTERVAL,
             None => self.takeover.next_check(),
         })
+    }
+
+    /// Restricts the client to the directory's cluster, as soon as that is known.
+    fn follow_affiliation(&mut self) -> Affiliation {
+        if let Some(cluster) = self.cluster {
+            return Affiliation::Cluster(cluster);
+        }
+        let affiliation = self.place.affiliation();
+        self.cluster = affiliation.cluster();
+        if let Some(cluster) = self.cluster {
+            let visit = move |node: &mut ring_core::Node, _| node.expect_cluster(cluster);
+            // The client may be closing.
+            let _: Result<(), Closed> = self.client.inbox.put(Item::Visit(Box::new(visit)), 0);
+        }
+        affiliation
+    }
+
+    /// Fails the open of a client that is about to halt, because it has adopted another cluster.
+    fn check_cluster(&self) -> Result<(), OpenError> {
+        let found = self.client.events.genesis().map(|genesis| genesis.cluster);
+        match self.cluster.zip(found) {
+            Some((expected, found)) if expected != found => {
+                Err(OpenError::Halted(Halt::WrongCluster { expected, found }))
+            }
+            Some(_) | None => Ok(()),
+        }
     }
 
     fn read_stamp(&mut self) {
@@ -322,6 +356,7 @@ impl Candidate {
         let has_socket = self.status().has_socket();
         let Some((tenure, lock)) = &mut self.hosted else { return Ok(()) };
         tenure.describe(&mut self.file)?;
+        self.file.cluster_id = self.cluster;
         let has_lost_lock = tenure.check_lock(lock, &self.place);
         // Without the lock, the files may be those of another member.
         if !has_lost_lock {
@@ -361,7 +396,13 @@ impl Candidate {
         self.handover.on_failed(time::now());
         let after = self.takeover.on_failed(time::now(), &process_name(), cause_of(&error));
         let AfterFailure::Report { failures, pause } = after else {
-            lock.inspect(|lock| self.publish(lock, HostState::Stopped, String::new()));
+            // Another cluster concerns every process of the directory, whatever its options.
+            let (state, problem) =
+                match matches!(error, OpenError::Halted(Halt::OtherCluster { own: Some(_), .. })) {
+                    true => (HostState::Failed, error.to_string()),
+                    false => (HostState::Stopped, String::new()),
+                };
+            lock.inspect(|lock| self.publish(lock, state, problem));
             return if after == AfterFailure::FailOpen { Err(error) } else { Ok(()) };
         };
         tracing::error!(
@@ -378,6 +419,7 @@ impl Candidate {
         let (process, settings) = (process_name(), self.roles.hash(self.handover.has_terminal()));
         self.file = HostFile { process, state, problem, settings, ..self.file.clone() };
         self.file.has_terminal = self.handover.has_terminal();
+        self.file.cluster_id = self.cluster;
         self.file.metrics.clone_from(&self.roles.options().metrics);
         self.place.publish(lock, &self.file, false);
     }

@@ -11,6 +11,8 @@
 //! 6. Only a process whose effective user owns the directory hosts.
 //! 7. A process without `listen` never hosts a member that has peers.
 //! 8. A process with a terminal hosts only until a candidate without one requests the member.
+//! 9. The client uses only the directory's cluster. While a new directory has none, the client
+//!    accepts any, and halts if the member then joins another.
 //!
 //! | module | contents |
 //! |---|---|
@@ -116,7 +118,8 @@ pub(super) fn start(options: Options, startup: Startup) -> Result<Node, OpenErro
     let role = Role::SharedClient(Box::new(status));
     let handover = Handover::new(startup.has_terminal.unwrap_or_else(has_terminal));
     let has_previous_format = startup.has_previous_format;
-    let client = Node::start(options, Startup { role, ..startup })?;
+    let cluster = place.affiliation().cluster();
+    let client = Node::start(options, Startup { role, cluster, ..startup })?;
 
     let (shared, mailbox) = (&client.inner.shared, Arc::new(Mailbox::new()));
     let candidate = Candidate::new(
@@ -126,6 +129,7 @@ pub(super) fn start(options: Options, startup: Startup) -> Result<Node, OpenErro
         handover,
         Arc::clone(&mailbox),
         has_previous_format,
+        cluster,
     );
     if let Some(threads) = &mut *client.inner.threads.lock() {
         threads.hosting = Some(Hosting::begin(threads, shared, mailbox, candidate)?);

@@ -10,6 +10,7 @@ use ring_core::ConfigError;
 use rustix::fs::{Timespec, Timestamps, UTIME_NOW, futimens};
 
 use super::handover::Stamp;
+use crate::data_dir::affiliation::Affiliation;
 use crate::data_dir::host_file::HostFile;
 use crate::data_dir::{self, Directory, LOCK, MARKER, SOCKET, is_displaced, is_gone};
 use crate::error::open::OpenError;
@@ -166,6 +167,23 @@ impl Place {
             Some(process) => process.with_volume(&self.path, |it| HostFile::decode(&it.host_file)),
             None => HostFile::read(&self.path),
         }
+    }
+
+    /// The directory's cluster. The file `HOST` counts only where the WAL does not show it.
+    pub(super) fn affiliation(&self) -> Affiliation {
+        let in_wal = match &self.simulated {
+            Some(process) => process.with_volume(&self.path, |volume| {
+                let segments = volume.segments.iter();
+                Affiliation::of_segments(
+                    segments.map(|(id, bytes)| Affiliation::of_segment(bytes, *id).0),
+                )
+            }),
+            None => Affiliation::of_directory(&self.path),
+        };
+        if in_wal != Affiliation::Unknown {
+            return in_wal;
+        }
+        self.host_file().and_then(|file| file.cluster_id).map_or(in_wal, Affiliation::Cluster)
     }
 
     /// Writes the file `HOST`. It is only a hint, so the member runs even if this fails.

@@ -8,6 +8,8 @@
 //! 3. An open succeeds only after the process has started the member, or has compared its options
 //!    with the host's, or has tried for [`GRACE`]. A wrong option therefore fails the open,
 //!    although other machines could serve the client.
+//! 4. In a new directory, an open also waits that long for the member to have a cluster, with which
+//!    the client's is compared.
 
 use std::time::{Duration, Instant};
 
@@ -55,6 +57,7 @@ struct Open {
     /// Whether the member has started here, or has failed for a cause that the open tolerates.
     has_tried: bool,
     has_compared: bool,
+    awaits_cluster: bool,
     client_up_since: Option<Instant>,
     /// Since when no process has hosted, while this one may not.
     unhosted_since: Option<Instant>,
@@ -134,12 +137,18 @@ impl Takeover {
         }
     }
 
+    /// Notes whether the directory has no cluster yet, and its member may still get one.
+    pub(super) fn set_awaits_cluster(&mut self, awaits_cluster: bool) {
+        self.open.iter_mut().for_each(|open| open.awaits_cluster = awaits_cluster);
+    }
+
     /// Returns true once, when the open succeeds.
     pub(super) fn ends_open(&mut self, now: Instant, is_client_up: bool) -> bool {
         let is_linked = self.is_linked;
         let is_over = |open: &mut Open| {
             let is_late = now - *open.client_up_since.get_or_insert(now) >= GRACE;
-            open.has_tried || (open.has_compared && is_linked) || is_late
+            let is_checked = open.has_tried || (open.has_compared && is_linked);
+            (is_checked && !open.awaits_cluster) || is_late
         };
         is_client_up && self.open.take_if(is_over).is_some()
     }

@@ -56,6 +56,9 @@ pub struct MemberReport {
     pub integrity: IntegrityReport,
     /// The last time that the member replaced itself.
     pub replacement: Option<Replacement>,
+    /// Another cluster of the same name with which the member has recently had contact.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub other_cluster: Option<String>,
 }
 
 impl Node {

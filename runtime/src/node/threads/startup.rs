@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use ring_core::Config;
+use ring_core::ids::ClusterId;
 use ring_core::node::{Node, Restored};
 use tokio::sync::mpsc;
 use tracing::field::display;
@@ -49,6 +50,8 @@ pub(crate) struct Startup {
     /// Overrides whether a shared node counts as having a terminal.
     pub(crate) has_terminal: Option<bool>,
     pub(crate) role: Role,
+    /// The only cluster that a client may use.
+    pub(crate) cluster: Option<ClusterId>,
     pub(crate) on_check: Option<OnCheck>,
 }
 
@@ -128,6 +131,9 @@ fn start_logged(base: Base, startup: Startup) -> Result<Started, OpenError> {
     }
     if startup.has_previous_format {
         node.bootstrap_with_previous_format();
+    }
+    if let Some(cluster) = startup.cluster {
+        node.expect_cluster(cluster);
     }
     let is_alone = startup.starts_alone || conditions.is_some_and(|it| it.is_local);
     node.expect_former_peers(!is_alone && shared.options.has_fixed_address());

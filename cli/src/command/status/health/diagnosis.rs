@@ -112,6 +112,8 @@ impl Report {
             let problem = self.connection_problem(member, status);
             problems.extend(problem.map(|it| Problem::Member(member.name.clone(), it)));
         }
+        let other = self.other_clusters.iter().next();
+        problems.extend(other.map(|(&id, other)| self.at(id, MemberProblem::OtherCluster(other))));
         problems.extend(self.stuck_leaves());
         for (&member, activity) in &self.activity {
             problems.extend(activity.sickness.map(|it| self.at(member, MemberProblem::Sick(it))));

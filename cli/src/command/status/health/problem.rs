@@ -44,6 +44,8 @@ pub(crate) enum MemberProblem<'a> {
     Disconnected(Vec<&'a str>),
     /// These members do not consider it alive, although it answers.
     Suspected(Vec<String>),
+    /// It has had contact with this other cluster of the same name.
+    OtherCluster(&'a str),
     Sick(Sickness),
     /// Its WAL may have lost its end.
     Doubt(&'a DoubtReport),

@@ -76,6 +76,7 @@ impl Report {
             activity: OrdMap::new(),
             integrity: OrdMap::new(),
             replacements: OrdMap::new(),
+            other_clusters: OrdMap::new(),
             load: None,
             zones: node.zones(),
             format: node.format(),
@@ -101,6 +102,7 @@ impl Report {
             self.activity.insert(id, info.activity());
             self.integrity.insert(id, info.integrity);
             self.replacements.extend(info.replacement.map(|replacement| (id, replacement)));
+            self.other_clusters.extend(info.other_cluster.map(|other| (id, other)));
         }
     }
 }

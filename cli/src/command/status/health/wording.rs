@@ -160,6 +160,10 @@ fn describe_member(name: &str, problem: &MemberProblem<'_>) -> String {
              between them",
             peers.join(", ")
         ),
+        MemberProblem::OtherCluster(other) => format!(
+            "{name} has met another cluster of the same name ({other}), which may have your data: \
+             check this one with `ring kv partitions`, and stop the members of the wrong one"
+        ),
         MemberProblem::Sick(sickness) => format!("{name} is sick: {sickness}"),
         MemberProblem::Doubt(doubt) => doubt.describe(name),
         MemberProblem::Defects(Defects { shard_ids, defect, advice, .. }) => {
