@@ -53,8 +53,7 @@ const FOR_PROCS: &str = "the node sends it itself, for the claims and procs of i
 const UNUSED_METHODS: Exemptions = &[
     ("accept_loss", "no plan may lose a write; `node/tests/doubt.rs` calls it"),
     ("cancel_finalization", "it only drops a result; `node/tests/finalize.rs` calls it"),
-    ("expect_cluster", "a run has one cluster at a time; `node/tests/lone.rs` calls it"),
-    ("expect_former_peers", "all simulated members listen; `node/tests/lone.rs` calls it"),
+    ("expect_cluster", "a run has one cluster at a time; `node/tests/former_peers.rs` calls it"),
     ("is_replaced", "a run has one cluster at a time; `runtime/tests/outage.rs` replaces one"),
     ("note_diverged", "it restores an item of the status, which the runtime's store keeps"),
     ("note_lost_directory", "simulated files do not vanish; `tests/tests/files.rs` removes some"),

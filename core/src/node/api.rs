@@ -252,11 +252,11 @@ impl Node {
         self.cluster.bootstrap_with_previous_format();
     }
 
-    /// Sets whether members of an earlier cluster may know this member's address. If so, a member
-    /// that bootstraps alone first waits for their dials, for a little longer than
-    /// `timers.redial_max`, and halts with [`Halt::OtherCluster`] if one dials it before another
-    /// member has joined. The default is true if the configuration has an address of this member.
-    /// Call it before the first turn.
+    /// Sets whether members of an earlier cluster may know this member's address. If so, a
+    /// bootstrap waits until one initial member has listened for their dials for a little longer
+    /// than `timers.redial_max`. After such a dial, the member halts with [`Halt::OtherCluster`],
+    /// or joins that cluster if it has `expect`. The default is true if the configuration has an
+    /// address of this member. Call it before the first turn.
     pub fn expect_former_peers(&mut self, is_expected: bool) {
         self.formation.expect_former_peers(is_expected);
     }

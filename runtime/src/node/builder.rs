@@ -72,7 +72,7 @@ impl NodeBuilder {
     }
 
     /// Lets the member create a cluster beside one that still dials its address. Only for the C
-    /// library.
+    /// library and `ring dev`.
     #[doc(hidden)]
     pub fn start_alone(mut self, starts_alone: bool) -> Self {
         self.startup.starts_alone = starts_alone;

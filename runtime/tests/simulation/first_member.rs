@@ -2,7 +2,7 @@
 
 use libring::simulation::Sim;
 use libring::{Data, Halt, Node, OpenError, Options};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::quick;
 use crate::common::hosts::{seconds, small};
@@ -70,6 +70,46 @@ fn late_peers_halt_the_second_cluster_which_keeps_its_data() {
         sim.crash("c");
         let second = sim.on("a", Node::open(on_disk("new"))).await.unwrap();
         assert!(second.partition("orders").get("17").await.unwrap().is_some());
+    });
+}
+
+/// A list halts, and members that discover each other join, whenever their former peers dial.
+#[test]
+fn two_initial_members_without_their_data_start_no_second_cluster() {
+    quick().seeds(6).run(async |sim| {
+        let addresses = ["a", "b"].map(|host| format!("{host}:7000"));
+        let discovers = sim.seed().is_multiple_of(2);
+        let start = async |host: &str, directory: &str| {
+            let mut options = member(host, Data::Dir(directory.into()));
+            if discovers {
+                (options.join, options.expect) = (addresses.clone().into(), Some(2));
+            } else {
+                options.members = ["a", "b"].map(String::from).into_iter().zip(addresses.clone()).collect();
+            }
+            timeout(seconds(30), sim.on(host, Node::open(options))).await
+        };
+        let first = tokio::join!(biased; start("a", "lost"), start("b", "lost"));
+        let mut others = Vec::new();
+        for host in ["c", "d", "e"] {
+            let options = Options { join: addresses.clone().into(), ..member(host, Data::Memory) };
+            others.push(sim.on(host, Node::open(options)).await.unwrap());
+        }
+        others[0].set_replication(5).await.unwrap();
+        sleep(seconds(20)).await;
+        others[0].partition("accounts").put("balance", "100").await.unwrap();
+        sim.crash("a");
+        sim.crash("b");
+        drop(first);
+        sleep(seconds(10 + sim.random() % 10)).await;
+
+        let opened: [_; 2] = tokio::join!(biased; start("a", "new"), start("b", "new")).into();
+        let is_halt = |it: &_| matches!(it, Ok(Err(OpenError::Halted(Halt::OtherCluster { .. }))));
+        assert_eq!(opened.iter().any(is_halt), !discovers);
+        let nodes: Vec<Node> = opened.into_iter().flatten().flatten().collect();
+        assert_eq!(nodes.len(), if discovers { 2 } else { 0 });
+        for node in nodes {
+            assert!(node.partition("accounts").get("balance").await.unwrap().is_some());
+        }
     });
 }
 

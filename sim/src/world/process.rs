@@ -240,6 +240,13 @@ impl Process {
         if machine.config.timers.redial_max > Timers::default().redial_max {
             node.dial_one_at_a_time();
         }
+        // Several initial members wait only in a plan with quick redials. The wait would otherwise
+        // absorb the early faults, which are meant for the bootstrap.
+        if (machine.config.members.len() > 1 || machine.config.expect > Some(1))
+            && machine.config.timers.redial_max >= Timers::default().redial_max
+        {
+            node.expect_former_peers(false);
+        }
         node.set_calendar(CALENDARS[me % CALENDARS.len()]);
         let votes_from = now.instant + machine.config.timers.election_max;
         sim.oracle(|oracle| oracle.on_process_started(me, node.view(), is_clean, votes_from));

@@ -50,10 +50,9 @@ impl Formation {
     /// Advances peer discovery. Runs on each tick.
     pub(in crate::node) fn drive_discovery(&mut self, cx: &mut Context<'_>) -> Option<Milestone> {
         self.follow_names(cx);
-        if self.awaits_former_peers() {
-            return None;
-        }
-        let step = self.discovery.as_mut()?.drive();
+        let may_propose = !self.awaits_former_peers();
+        let discovery = self.discovery.as_mut()?;
+        let step = if may_propose { discovery.drive() } else { Step::Wait };
         if let Some(milestone) = self.on_discovery_step(cx, step) {
             return Some(milestone);
         }
@@ -178,7 +177,7 @@ impl Formation {
     /// Ends peer discovery because the cluster exists.
     fn end_discovery(&mut self, cx: &mut Context<'_>, genesis: Genesis) -> Milestone {
         self.discovery = None;
-        self.lone.on_joined();
+        self.former_peers.end_wait();
         self.step_at = None;
         for address in core::mem::take(&mut self.introduced) {
             cx.peers.forget_seed(&address);

@@ -27,6 +27,9 @@ impl Formation {
         from: MemberId,
         report: &BootstrapReport,
     ) -> Option<Milestone> {
+        if report.holds.is_some() && cx.cluster.genesis().is_none() {
+            self.former_peers.end_wait();
+        }
         let step = self.fixed.on_report(from, report);
         self.on_step(cx, step)
     }
@@ -48,7 +51,11 @@ impl Formation {
     fn on_step(&mut self, cx: &mut Context<'_>, step: Step) -> Option<Milestone> {
         match step {
             Step::Wait => None,
+            Step::Hold(_) if let Some(theirs) = self.former_peers.objection(cx.now) => {
+                Some(Milestone::Superfluous { theirs })
+            }
             Step::Hold(genesis) => {
+                self.former_peers.on_genesis(cx.now);
                 let version = cx.cluster.initial_version(&genesis, cx.peers);
                 cx.cluster.set_genesis(genesis.clone());
                 cx.wal.append(Record::Genesis(genesis));

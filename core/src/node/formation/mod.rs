@@ -8,14 +8,14 @@
 //! | `handshake.rs` | what this node presents to its peers, and learns from them |
 //! | `fixed.rs` | runs the bootstrap from a fixed list |
 //! | `discovery.rs` | runs the bootstrap by peer discovery, and the joining of a cluster |
-//! | `lone.rs` | keeps a member that has lost its data from serving a second cluster |
+//! | `former_peers.rs` | keeps members that have lost their data from serving a second cluster |
 //! | `names.rs` | maps host names in `join` to members |
 
 mod discovery;
 mod fixed;
+mod former_peers;
 mod handshake;
 mod identity;
-mod lone;
 mod names;
 
 use alloc::boxed::Box;
@@ -23,8 +23,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use self::former_peers::FormerPeers;
 pub(super) use self::identity::Origin;
-use self::lone::Lone;
 use self::names::Names;
 use super::cluster::Cluster;
 use super::peers::Peers;
@@ -66,7 +66,7 @@ pub(super) struct Formation {
     names: Names,
     /// The only cluster that this client accepts, if that is known before the genesis.
     expected_cluster: Option<ClusterId>,
-    lone: Lone,
+    former_peers: FormerPeers,
     /// The progress last reported to the application.
     reported: Option<Progress>,
 }
@@ -108,7 +108,7 @@ pub(super) enum Milestone {
     Welcomed,
     /// A restarted member has waited for former peers, and none has dialled it.
     Resumed,
-    /// A member that bootstraps alone has been dialled by a member of this existing cluster.
+    /// An initial member has been dialled by a member of this existing cluster.
     Superfluous { theirs: ClusterId },
 }
 
@@ -135,7 +135,7 @@ impl Formation {
             introduced: OrdSet::new(),
             names: Names::default(),
             expected_cluster: None,
-            lone: Lone::new(origin, config, recovered),
+            former_peers: FormerPeers::new(origin, config, recovered),
             reported: None,
         }
     }
@@ -166,7 +166,7 @@ impl Formation {
     pub(super) fn dial_seeds(&mut self, cx: &mut Context<'_>) {
         let config = cx.config;
         let mut addresses =
-            if lone::may_dial_join(cx.cluster) { config.join.clone() } else { Vec::new() };
+            if former_peers::may_dial_join(cx.cluster) { config.join.clone() } else { Vec::new() };
         // If all initial members changed address while they were down, every address in the
         // registry is stale. A member therefore dials the configured addresses too.
         let is_known = |at: &String| cx.peers.addresses().values().any(|(_, known)| known == at);

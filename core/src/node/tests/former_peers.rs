@@ -1,4 +1,4 @@
-//! A member that bootstraps alone, and the former peers that dial it after it has lost its data.
+//! Initial members, and the former peers that dial them after they have lost their data.
 
 use super::registry::settings;
 use super::*;
@@ -254,4 +254,134 @@ fn a_client_that_expects_a_cluster_accepts_no_other() {
     cluster.members[client].node.expect_cluster(expected);
     cluster.settle();
     assert_eq!(cluster.members[client].halt, Some(Halt::WrongCluster { expected, found }));
+}
+
+/// The settings of one of the initial members `m0` and `m1`, by a list or by peer discovery.
+fn of_two(place: usize, discovers: bool) -> Config {
+    let names = ["m0", "m1"].map(String::from);
+    let listed = Config { timers: settings().timers, ..config(&names, &names[place]) };
+    if !discovers {
+        return listed;
+    }
+    let (address, join) = (names[place].clone(), names.into());
+    Config { members: Vec::new(), address, join, expect: Some(2), ..listed }
+}
+
+impl Cluster {
+    /// Starts one of two initial members without data.
+    fn start_of_two(&mut self, place: usize, discovers: bool) {
+        let mut member = self.restored_member(of_two(place, discovers), Recovered::default());
+        member.node.expect_former_peers(true);
+        match place < self.members.len() {
+            true => self.replace(place, member),
+            false => self.members.push(member),
+        }
+    }
+
+    /// A cluster that has grown from two members to five, and holds the key `k`.
+    fn grown_from_two(discovers: bool) -> Self {
+        let mut cluster = Self::start(0);
+        (0..2).for_each(|place| cluster.start_of_two(place, discovers));
+        cluster.run(Duration::from_secs(3));
+        for name in ["m2", "m3", "m4"] {
+            cluster.join(name);
+        }
+        cluster.run(Duration::from_secs(5));
+        cluster.call(2, Action::SetReplication { replicas: 5 }).unwrap();
+        cluster.call(2, put("k", "old")).unwrap();
+        cluster
+    }
+
+    fn has_yielded(&self, member: usize) -> bool {
+        matches!(self.members[member].halt, Some(Halt::OtherCluster { .. }))
+    }
+}
+
+#[test]
+fn a_wiped_list_of_two_bootstraps_nothing_beside_its_former_peers() {
+    for delay in [0, 700, 5000] {
+        let mut cluster = Cluster::grown_from_two(false);
+        cluster.cut_off(1);
+        cluster.start_of_two(0, false);
+        cluster.run(Duration::from_millis(delay));
+        cluster.net.isolated.clear();
+        cluster.start_of_two(1, false);
+        cluster.run(Duration::from_secs(5));
+
+        assert!(cluster.has_yielded(0), "{:?}", cluster.members[0].halt);
+        assert!(!cluster.has_come_up(0) && !cluster.has_come_up(1));
+        cluster.assert_reads(2, "old");
+    }
+}
+
+#[test]
+fn one_wiped_member_of_a_list_is_still_refused_as_wiped() {
+    for place in 0..2 {
+        let mut cluster = Cluster::grown_from_two(false);
+        cluster.start_of_two(place, false);
+        cluster.run(Duration::from_secs(5));
+        assert_eq!(cluster.members[place].halt, Some(Halt::Wiped));
+    }
+}
+
+#[test]
+fn wiped_members_that_discover_each_other_join_their_old_cluster() {
+    let mut cluster = Cluster::grown_from_two(true);
+    (0..2).for_each(|place| cluster.cut_off(place));
+    cluster.run(Duration::from_secs(10));
+    cluster.net.isolated.clear();
+    for place in 0..2 {
+        // `replace` would break the other links too, and so end the former peers' backoff.
+        let mut member = cluster.restored_member(of_two(place, true), Recovered::default());
+        member.node.expect_former_peers(true);
+        cluster.members[place] = member;
+    }
+    cluster.run(Duration::from_secs(10));
+
+    (0..2).for_each(|place| cluster.assert_reads(place, "old"));
+}
+
+#[test]
+fn late_former_peers_halt_the_cluster_of_a_list_only_while_it_is_new() {
+    for (seconds, yields) in [(5, true), (610, false)] {
+        let mut cluster = Cluster::grown_from_two(false);
+        cluster.net.aside.extend([0, 1]);
+        (0..2).for_each(|place| cluster.start_of_two(place, false));
+        cluster.run(Duration::from_secs(seconds));
+        assert!(cluster.has_come_up(0) && cluster.has_come_up(1));
+
+        cluster.net.aside.clear();
+        cluster.run(Duration::from_secs(3));
+        assert_eq!([0, 1].map(|place| cluster.has_yielded(place)), [yields; 2]);
+    }
+}
+
+#[test]
+fn a_list_bootstraps_once_the_former_peers_have_stopped() {
+    let mut cluster = Cluster::grown_from_two(false);
+    cluster.cut_off(1);
+    cluster.start_of_two(0, false);
+    cluster.run(Duration::from_secs(3));
+
+    cluster.net.isolated = [2, 3, 4].into();
+    cluster.cut_off(1);
+    cluster.run(Duration::from_secs(3));
+    cluster.net.isolated.remove(&1);
+    cluster.start_of_two(1, false);
+    cluster.run(Duration::from_secs(3));
+    assert!(cluster.has_come_up(0) && cluster.has_come_up(1));
+}
+
+#[test]
+fn the_last_member_of_a_list_does_not_wait_again() {
+    let mut cluster = Cluster::start(0);
+    cluster.start_of_two(0, false);
+    cluster.run(Duration::from_secs(5));
+
+    cluster.start_of_two(1, false);
+    while !cluster.members[1].node.peers.is_linked(MemberId(1)) {
+        cluster.run(Duration::from_millis(10));
+    }
+    cluster.run(Duration::from_millis(10));
+    assert!(cluster.has_come_up(0) && cluster.has_come_up(1));
 }
