@@ -55,7 +55,7 @@ const UNUSED_METHODS: Exemptions = &[
     ("cancel_finalization", "it only drops a result; `node/tests/finalize.rs` calls it"),
     ("expect_cluster", "a run has one cluster at a time; `node/tests/former_peers.rs` calls it"),
     ("is_replaced", "a run has one cluster at a time; `runtime/tests/outage.rs` replaces one"),
-    ("note_diverged", "it restores an item of the status, which the runtime's store keeps"),
+    ("note_diverged", "the runtime's store keeps the mark; `tests/tests/repair.rs` restarts one"),
     ("note_lost_directory", "simulated files do not vanish; `tests/tests/files.rs` removes some"),
     ("on_resolved", "the simulated network has no host names; `node/tests/names.rs` has"),
     ("refill_replica_for", "it is `refill_replica` with a line of log output"),

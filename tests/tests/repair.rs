@@ -221,6 +221,7 @@ fn a_removed_row_is_reported_until_its_replica_is_refilled() {
     cluster.settle();
     let status = cluster.members.run(&["status"]);
     assert!(status.stdout.contains("member-2 is diverged in 1 shard (3)"), "{status:?}");
+    cluster.check_data();
 
     for (shard, name) in [("3", "shard 3"), ("registry", "the registry")] {
         let exit = cluster.members.run(&["verify", "--refill", NAMES[1], "--shard", shard]);

@@ -471,9 +471,10 @@ impl Node {
         self.refill_replica(now, group)
     }
 
-    /// Restores an item of [`View::diverged`](super::View::diverged) after a restart.
+    /// Restores an item of [`View::diverged`](super::View::diverged) after a restart, so that the
+    /// replica still serves no call. Call it before the first turn.
     pub fn note_diverged(&mut self, group: GroupId) {
-        self.repairs.set_diverged(group, self.replicas.contains_key(&group));
+        self.set_diverged(group, true);
     }
 
     /// Queues a comparison of a group's replicas, whose result replaces the last one in

@@ -170,8 +170,35 @@ impl Node {
         self.replicas.set_job_timer(id);
     }
 
+    /// Takes a replica out of service because its rows differ, or returns it to service.
+    pub(super) fn set_diverged(&mut self, id: GroupId, is_diverged: bool) {
+        let Some(group) = self.replicas.get_mut(&id) else { return };
+        group.is_diverged = is_diverged;
+        self.repairs.set_diverged(id, is_diverged);
+    }
+
+    /// Sends the callers of a replica whose rows differ to the other replicas.
+    fn on_diverged(&mut self, now: Instant, id: GroupId) {
+        self.set_diverged(id, true);
+        self.solitude.interrupt();
+        self.with_reads(now, |reads, cx| reads.on_diverged(cx, id));
+        let Some(group) = self.replicas.get_mut(&id) else { return };
+        group.forget_reads();
+        // The outcomes of their commands would come from these rows too.
+        for member in group.drop_waiters() {
+            self.send(member, Message::NotLeader { group: id, hint: None });
+        }
+        self.replicas.mark_dirty(id);
+    }
+
     pub(super) fn repair_tick(&mut self, now: Instant) {
         let delayed = now + self.config.timers.election_max * repair::CAMPAIGN_DELAY;
+        for id in self.repairs.diverged() {
+            let raft = self.replicas.get_mut(&id).map(|group| &mut group.raft);
+            if let Some(raft) = raft.filter(|it| it.leader().is_some() && !it.is_leader()) {
+                raft.delay_campaigns(delayed);
+            }
+        }
         for id in self.repairs.damaged().collect::<Vec<GroupId>>() {
             let may_request = self.repairs.may_request_refill(id, &self.sources(now));
             self.with_group(now, id, |group, fx| {
@@ -275,12 +302,14 @@ impl Node {
         match self.with_comparisons(now, |it, cx| it.on_message(cx, from, message, can_hash)) {
             None => {}
             Some(Outcome::Advance) => self.advance_comparisons(now),
-            Some(Outcome::Verdict { is_diverged }) => self.repairs.set_diverged(group, is_diverged),
+            Some(Outcome::Verdict { is_diverged: true }) => self.on_diverged(now, group),
+            Some(Outcome::Verdict { is_diverged: false }) => self.set_diverged(group, false),
         }
     }
 
     pub(super) fn comparison_tick(&mut self, now: Instant) {
         self.comparisons.expire_pins(now, &mut self.outputs.0);
+        self.with_comparisons(now, Comparisons::repeat_verdicts);
         self.advance_comparisons(now);
     }
 

@@ -195,7 +195,7 @@ impl<'a> View<'a> {
         self.0.repairs.defects().into_iter()
     }
 
-    /// Why this member's damaged or unreadable replica of a group is not being repaired.
+    /// Why this member's unsound replica of a group is not being repaired.
     #[must_use]
     pub fn repair_obstacle(&self, now: Instant, group: GroupId) -> Option<super::RepairObstacle> {
         self.0.repairs.obstacle(group, &self.0.sources(now))

@@ -23,8 +23,6 @@ use crate::time::Instant;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Soundness {
     Sound,
-    /// A refill would spread a divergence, and another voter could send it instead.
-    Diverged,
     /// A snapshot would fail, or spread a divergence.
     Suspect,
     Damaged,

@@ -93,7 +93,7 @@ impl Raft {
 
     pub(super) fn begin_snapshot(&mut self, replica: ReplicaId, fx: &mut Effects) {
         let (id, commit) = (SnapshotId(self.rng.next()), self.commit);
-        let is_sound = matches!(self.soundness, Soundness::Sound | Soundness::Diverged);
+        let is_sound = self.soundness == Soundness::Sound;
         let Some(progress) = self.follower_mut(replica) else { return };
         progress.end_snapshot(fx);
         if !is_sound {

@@ -36,7 +36,7 @@ pub enum Defect {
     Damaged,
     /// Some of its data cannot be read. It serves the rest until it can safely be refilled.
     Unreadable,
-    /// Its rows differ from those of other replicas.
+    /// Its rows differ from those of other replicas. It keeps them, but serves no call.
     Diverged,
 }
 

@@ -84,7 +84,8 @@ fn two_initial_members_without_their_data_start_no_second_cluster() {
             if discovers {
                 (options.join, options.expect) = (addresses.clone().into(), Some(2));
             } else {
-                options.members = ["a", "b"].map(String::from).into_iter().zip(addresses.clone()).collect();
+                options.members =
+                    ["a", "b"].map(String::from).into_iter().zip(addresses.clone()).collect();
             }
             timeout(seconds(30), sim.on(host, Node::open(options))).await
         };

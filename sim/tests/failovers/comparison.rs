@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ring_core::call::{Action, Consistency, Reply};
 use ring_core::ids::GroupId;
 use sim::cluster::secs;
 use sim::coverage::{CoveragePoint, Table};
@@ -11,7 +12,7 @@ use sim::world::member_id;
 use sim::world::net::nanos;
 
 use super::repair::{end_sound, start_filled, submit};
-use super::{SHARD, put, state, with_fewer_seeds};
+use super::{SHARD, leads, put, state, with_fewer_seeds};
 
 #[test]
 fn a_lost_row_is_reported_with_its_member_and_cured_by_a_refill() {
@@ -34,6 +35,47 @@ fn a_lost_row_is_reported_with_its_member_and_cured_by_a_refill() {
             cluster.verify().await;
             end_sound(&mut cluster).await;
         }
+    });
+}
+
+#[test]
+fn an_outvoted_replica_serves_no_read_and_no_write() {
+    with_fewer_seeds(|| async {
+        let (mut cluster, [leader, ..]) = start_filled(3, |_| ()).await;
+        cluster.lose_key(leader, "p", "1");
+        cluster.compare(SHARD).await;
+
+        for member in 1..=3 {
+            for consistency in [Consistency::Linearizable, Consistency::Local] {
+                let get = Action::Get { key: "1".into(), consistency };
+                let reply = cluster.on(member).call("p", get, secs(5)).await;
+                assert!(matches!(reply, Reply::Value(Some(_))), "{reply:?}");
+            }
+        }
+        cluster.on(leader).call("p", put(), secs(5)).await;
+        cluster.run(secs(10)).await;
+        assert!(!leads(cluster.sim(), leader));
+    });
+}
+
+/// Either of two replicas may be the wrong one.
+#[test]
+fn a_tie_stops_its_shard_until_one_replica_is_refilled() {
+    with_fewer_seeds(|| async {
+        let (mut cluster, [leader, follower, _]) = start_filled(2, |_| ()).await;
+        let wrong = if madsim::rand::random::<bool>() { leader } else { follower };
+        cluster.lose_key(wrong, "p", "1");
+        assert_eq!(cluster.compare(SHARD).await.differing.len(), 2);
+        cluster.run(secs(1)).await;
+
+        assert_eq!(cluster.on(wrong).get("p", "absent").await, None);
+
+        cluster.refill(wrong, SHARD);
+        let get = Action::Get { key: "1".into(), consistency: Consistency::Linearizable };
+        let reply = cluster.on(wrong).call("p", get, secs(15)).await;
+        assert!(matches!(reply, Reply::Value(Some(_))), "{reply:?}");
+        cluster.verify().await;
+        end_sound(&mut cluster).await;
     });
 }
 

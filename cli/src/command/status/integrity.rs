@@ -44,9 +44,12 @@ impl Report {
         })
     }
 
-    /// The shards that serve nothing, because each of their reachable replicas is damaged.
+    /// The shards that serve nothing, because each of their reachable replicas is damaged or has
+    /// diverged.
     pub(super) fn wholly_damaged(&self) -> Vec<GroupId> {
-        let is_damaged = |member: &MemberId, group| self.damage_of(*member, group).is_some();
+        let is_damaged = |member: &MemberId, group| {
+            self.damage_of(*member, group).is_some() || self.has_diverged(*member, group)
+        };
         let shards = self.shards.iter().filter(|shard| {
             !shard.lag.is_empty() && shard.lag.keys().all(|member| is_damaged(member, shard.group))
         });
@@ -75,9 +78,16 @@ impl Report {
     }
 
     pub(super) fn damage_of(&self, member: MemberId, group: GroupId) -> Option<&Defects> {
+        self.find_defect(member, group, Defect::Damaged)
+    }
+
+    pub(super) fn has_diverged(&self, member: MemberId, group: GroupId) -> bool {
+        self.find_defect(member, group, Defect::Diverged).is_some()
+    }
+
+    fn find_defect(&self, member: MemberId, group: GroupId, defect: Defect) -> Option<&Defects> {
         let mut defects = self.integrity.get(&member)?.defects.iter();
-        defects
-            .find(|it| it.defect == Code::Known(Defect::Damaged) && it.shard_ids.contains(&group))
+        defects.find(|it| it.defect == Code::Known(defect) && it.shard_ids.contains(&group))
     }
 
     /// A line about the member whose last scrub is the oldest. `None` before the first scrub.
@@ -122,6 +132,21 @@ mod tests {
             assert_eq!((report.state(), report.verdict().is_ok()), (state, member < 3));
             assert!(report.summary().ends_with("the data of m1 is damaged in 1 shard (2): wait"));
         }
+    }
+
+    #[test]
+    fn a_shard_works_until_all_its_replicas_have_diverged() {
+        let mut report = report(&[1, 2, 3], Standing::Active);
+        for member in 1..=3 {
+            report.integrity.entry(MemberId(member)).or_default().defects.push(Defects {
+                shard_ids: vec![GroupId(2)],
+                defect: Code::Known(Defect::Diverged),
+                obstacle: None,
+                advice: "choose".into(),
+            });
+            assert_eq!(report.state() == State::NotWorking, member == 3);
+        }
+        assert!(format!("{:?}", report.verdict()).contains("ring verify --refill"));
     }
 
     #[test]

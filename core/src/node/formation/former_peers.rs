@@ -109,7 +109,8 @@ impl Formation {
         }
         match self.former_peers.stage {
             Stage::Starting => {
-                self.former_peers.stage = Stage::Waiting { until: cx.now + wait_time(&cx.config.timers) };
+                self.former_peers.stage =
+                    Stage::Waiting { until: cx.now + wait_time(&cx.config.timers) };
                 None
             }
             Stage::Waiting { until } if until <= cx.now => {

@@ -230,7 +230,8 @@ impl Handover {
         (own, is_behind): (Condition, bool),
         (members, replicas): (Members<'_>, &Replicas),
     ) -> Fitness {
-        let could_win = replicas.get(&offer.group).map(|group| &group.raft).is_some_and(|raft| {
+        let group = replicas.get(&offer.group).filter(|group| !group.is_diverged);
+        let could_win = group.map(|group| &group.raft).is_some_and(|raft| {
             let is_reached =
                 |it: &Replica| it.member == members.me() || members.is_linked(it.member);
             raft.term() == offer.term
@@ -269,7 +270,7 @@ impl Reason {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Causes {
     pub(super) condition: Condition,
-    /// Whether the replica needs a refill, or would spread a divergence.
+    /// Whether the replica needs a refill, or has diverged.
     pub(super) is_yielding: bool,
     pub(super) is_full: bool,
     pub(super) preferred: Option<MemberId>,

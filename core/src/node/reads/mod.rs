@@ -109,8 +109,9 @@ impl Reads {
         if !is_too_sick && self.absorb_repeat(cx, caller, call) {
             return None;
         }
-        // The scan's snapshot was lost with the replica's state, and no other replica has it.
-        if request.continues() && cx.replicas.get(&id).is_some_and(|it| it.raft.is_damaged()) {
+        // The scan's snapshot is lost or wrong, and no other replica has it.
+        let is_unsound = |group: &Group| group.raft.is_damaged() || group.is_diverged;
+        if request.continues() && cx.replicas.get(&id).is_some_and(is_unsound) {
             cx.respond(caller, call, Ok(Answer::NoCursor));
         } else if let Some(error) =
             admission::refusal(cx, &request, &self.pending, (is_too_sick, space))
@@ -262,6 +263,20 @@ impl Reads {
         for id in self.pending.select(|read| read.group == group) {
             self.on_unreadable(cx, id);
         }
+    }
+
+    /// Ends all reads of a replica whose rows differ. Its store keeps working, so the reads that
+    /// wait there are released.
+    pub(super) fn on_diverged(&mut self, cx: &mut Context<'_>, group: GroupId) {
+        self.close_waits(|read| read.group == group, cx.out);
+        for (&read, pending) in self.pending.iter().filter(|(_, it)| it.group == group) {
+            if pending.is_locked {
+                cx.out.push(Output::Store(StoreTask::CloseLocked { read, group, answers: false }));
+            } else if pending.is_deferred {
+                cx.out.push(Output::Store(StoreTask::CancelRead { read, group }));
+            }
+        }
+        self.on_damaged(cx, group);
     }
 
     /// Ends the reads of a dropped replica. The store still answers those that it has received.

@@ -6,12 +6,13 @@
 //! 2. If only a scrub has found the damage, the other undamaged voters must also form a majority,
 //!    and the snapshot must fit on the disk. The refill could otherwise stop a serving shard.
 //! 3. Both must hold for a while, in which the reports of simultaneous findings arrive.
-//! 4. A damaged replica campaigns 3 T late.
+//! 4. A damaged or diverged replica campaigns 3 T late.
 //! 5. A change of voters needs an undamaged majority of the new voters, one of them readable. If a
 //!    present voter has no defect, so must a new one. Their predecessors keep their data until that
 //!    holds.
 //! 6. A replica that cannot be read *yields* to a voter without a defect: it sends no snapshot, and
-//!    hands over its leadership. So does a diverged replica while another needs a refill.
+//!    hands over its leadership. So does a diverged replica. Only if every other voter has a defect
+//!    too, it refills the replicas that an operator or their damage has given up.
 //! 7. After its fourth refill, a replica waits 2 T before it requests the next, and then twice as
 //!    long each time, up to 1,024 T. It does not wait while the majority needs it.
 //!
@@ -63,6 +64,8 @@ pub enum RepairObstacle {
     OtherShard,
     /// The replica was refilled several times, so its next refill waits.
     TooFrequent,
+    /// All voters have diverged, so no majority shows which rows are right.
+    Tied,
 }
 
 /// The defects of this member's replicas.
@@ -173,6 +176,15 @@ impl Repairs {
                 .or(is_held_up.then_some(RepairObstacle::OtherShard))
                 .or(self.is_paused(id, sources).then_some(RepairObstacle::TooFrequent));
         }
+        if self.diverged.contains(&id) && self.flaws_of(id).next().is_none() {
+            let Sources { members, replicas, .. } = *sources;
+            let mut voters = replicas.get(&id)?.raft.membership().voters.iter();
+            let is_tied = voters.all(|it| {
+                it.member == members.me()
+                    || members.defect_of(it.member, id) == Some(Defect::Diverged)
+            });
+            return is_tied.then_some(RepairObstacle::Tied);
+        }
         self.flaws_of(id).find_map(|flaw| sources.check_flaw(flaw).err())
     }
 
@@ -192,19 +204,18 @@ impl Repairs {
             let Some(membership) = replicas.get(&id).map(|it| it.raft.membership()) else {
                 continue;
             };
-            let has_sound_voter = members.sound_voters(id, membership).next().is_some();
-            let is_outvoted = self.diverged.contains(&id) && has_sound_voter;
-            let needs_refill = |voter: &Replica| !members.is_readable_on(voter.member, id);
-            let would_spread = is_outvoted && membership.voters.iter().any(needs_refill);
-            let yields = would_spread || self.flaws_of(id).any(|flaw| flaw.is_blocking);
+            // An absent voter counts: it could otherwise get a snapshot as soon as it returns.
+            let is_other = |it: &Replica| it.member != members.me();
+            let is_sound =
+                |it: &Replica| is_other(it) && members.defect_of(it.member, id).is_none();
+            let needs_refill =
+                |it: &Replica| is_other(it) && !members.is_readable_on(it.member, id);
+            let is_last_source = !membership.voters.iter().any(is_sound)
+                && membership.replicas().iter().any(needs_refill);
+            let yields = (self.diverged.contains(&id) && !is_last_source)
+                || self.flaws_of(id).any(|flaw| flaw.is_blocking);
             self.yielding.extend(yields.then_some(id));
-            // A request for a refill may arrive before the report of the damage.
-            let soundness = match (yields, is_outvoted) {
-                (true, _) => Soundness::Suspect,
-                (false, true) => Soundness::Diverged,
-                (false, false) => Soundness::Sound,
-            };
-            assessed.push((id, soundness));
+            assessed.push((id, if yields { Soundness::Suspect } else { Soundness::Sound }));
         }
         assessed
     }
@@ -299,6 +310,7 @@ impl RepairObstacle {
         Self::NoReplica,
         Self::OtherShard,
         Self::TooFrequent,
+        Self::Tied,
     ];
 
     /// A stable name for the obstacle, such as `only_copy`.
@@ -314,6 +326,7 @@ impl RepairObstacle {
             Self::NoReplica => "no_replica",
             Self::OtherShard => "other_shard",
             Self::TooFrequent => "too_frequent",
+            Self::Tied => "tied",
         }
     }
 }
@@ -350,6 +363,10 @@ impl fmt::Display for RepairObstacle {
             Self::TooFrequent => {
                 "it is damaged again and again, so its refills pause: replace the member's disk, \
                  or end the pause with `ring verify --refill`"
+            }
+            Self::Tied => {
+                "no replica is in the majority, so the shard serves no calls: check the data, and \
+                 then run `ring verify --refill MEMBER --shard N` for each wrong replica"
             }
         })
     }

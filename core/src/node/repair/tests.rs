@@ -102,9 +102,11 @@ fn frequent_refills_pause_unless_the_majority_needs_the_replica() {
 }
 
 #[test]
-fn a_diverged_replica_yields_while_another_needs_a_refill() {
+fn a_diverged_replica_yields_unless_it_is_the_last_source_of_a_refill() {
     let table = [
-        ([Sound, Sound], Soundness::Diverged),
+        ([Sound, Sound], Soundness::Suspect),
+        ([Absent, DAMAGED], Soundness::Suspect),
+        ([DIVERGED, DIVERGED], Soundness::Suspect),
         ([Sound, DAMAGED], Soundness::Suspect),
         ([DIVERGED, DAMAGED], Soundness::Sound),
     ];
@@ -114,6 +116,19 @@ fn a_diverged_replica_yields_while_another_needs_a_refill() {
         repairs.set_diverged(SHARD, true);
         assert_eq!(repairs.assess(fixture.members(), &fixture.replicas), [(SHARD, expected)]);
         assert_eq!(repairs.is_yielding(SHARD), expected == Soundness::Suspect);
+    }
+}
+
+#[test]
+fn a_divergence_is_tied_only_if_it_includes_all_voters() {
+    let table = [(DIVERGED, Some(RepairObstacle::Tied)), (Sound, None), (Absent, None)];
+    for (third, expected) in table {
+        let (fixture, mut repairs) =
+            (Fixture::leader([DIVERGED, DIVERGED, third]), Repairs::default());
+        repairs.set_diverged(SHARD, true);
+        let (now, members, replicas) = (fixture.now, fixture.members(), &fixture.replicas);
+        let sources = Sources { now, members, replicas, format: format::REPAIRS, headroom: 0 };
+        assert_eq!(repairs.obstacle(SHARD, &sources), expected, "{third:?}");
     }
 }
 

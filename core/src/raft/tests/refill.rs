@@ -103,7 +103,7 @@ fn a_damaged_leader_does_not_transfer_to_a_silent_voter() {
 
 #[test]
 fn only_a_sound_leader_sends_a_refill() {
-    for soundness in [Soundness::Diverged, Soundness::Suspect, Soundness::Damaged] {
+    for soundness in [Soundness::Suspect, Soundness::Damaged] {
         let mut raft = leader(membership(&[1, 2, 3], &[]), &[1, 1]);
         step(&mut raft, at(0), from(2, 2, accepted(3)));
         raft.take_committed(usize::MAX);

@@ -25,9 +25,14 @@ impl Report {
 
     /// `None` if a member has responded and every shard takes writes.
     pub(super) fn outage(&self) -> Option<Outage<'_>> {
-        let damaged = self.wholly_damaged();
+        let has_diverged =
+            |group: &GroupId| self.answering().any(|it| self.has_diverged(it, *group));
+        let (diverged, damaged): (Vec<_>, Vec<_>) =
+            self.wholly_damaged().into_iter().partition(has_diverged);
         if !damaged.is_empty() {
             return Some(Outage::WhollyDamaged(damaged));
+        } else if !diverged.is_empty() {
+            return Some(Outage::Diverged(diverged));
         }
         let mut waiting = self.awaiting_replicas();
         waiting.retain(|group| *group != GroupId::DIRECTORY);

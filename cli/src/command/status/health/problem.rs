@@ -111,6 +111,8 @@ pub(super) enum Cause<'a> {
 /// Why `ring status` fails.
 pub(super) enum Outage<'a> {
     WhollyDamaged(Vec<GroupId>),
+    /// Their only readable replicas have diverged.
+    Diverged(Vec<GroupId>),
     WritesWait(Vec<GroupId>),
     NoResponse,
     Leaderless(Vec<GroupId>, Leaderless<'a>),

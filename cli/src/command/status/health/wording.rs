@@ -78,6 +78,11 @@ fn describe_outage(outage: &Outage<'_>) -> String {
              data with `ring recover DIR… --data NEW`, or restore a backup",
             shards(groups)
         ),
+        Outage::Diverged(groups) => format!(
+            "{} with only diverged replicas: start a member with a sound replica, or check the \
+             data and run `ring verify --refill MEMBER --shard N` for each wrong one",
+            shards(groups)
+        ),
         Outage::WritesWait(groups) => format!("{}: {WRITES_WAIT}", shards(groups)),
         Outage::NoResponse => String::from("no member responded"),
         Outage::Leaderless(groups, reason) => {
