@@ -175,6 +175,8 @@ pub const MARKS_FILES: u8 = 11;
 pub const MARKS_FORMAT_12: u8 = 12;
 /// `Message::RollCall` and its response.
 pub const ROLL_CALLS: u8 = 12;
+/// `Message::Isolation`.
+pub const ISOLATION_REPORTS: u8 = 12;
 
 /// Whether `format` exists, and is not newer than `newest`.
 #[must_use]

@@ -33,6 +33,7 @@ impl Node {
             self.with_reads(now, |reads, cx| reads.on_disconnected(cx, member));
             self.lose_leader(now, member);
             self.liveness.on_disconnected(now, member);
+            self.isolation.on_disconnected(member);
             self.formation.on_disconnected(member);
             self.lifecycle.on_members_changed();
             let address = self.peers.address_of(member);
@@ -208,6 +209,7 @@ impl Node {
             }
             self.cluster.send_version(member, &mut self.peers, &mut self.outputs.0);
             self.introduce_disk(member);
+            self.isolation.on_connected(member, &mut self.peers, &mut self.outputs.0);
             if !member.is_client() {
                 self.caller.fail_calls_above(self.peers.version_of(member), &mut self.outputs.0);
             }

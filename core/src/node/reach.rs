@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 
 use super::cluster::Cluster;
+use super::isolation::Isolation;
 use super::peers::Peers;
 use super::replica::Group;
 use super::replicas::Replicas;
@@ -46,6 +47,7 @@ pub(super) struct Responsible<'a> {
     pub(super) reach: Reachable<'a>,
     pub(super) ring: &'a RingView,
     pub(super) router: &'a Router,
+    pub(super) isolation: &'a Isolation,
 }
 
 impl request::Reach for Responsible<'_> {
@@ -58,6 +60,11 @@ impl request::Reach for Responsible<'_> {
 
     fn was_reached(&self, member: MemberId) -> bool {
         self.reach.peers.links().was_up(member)
+    }
+
+    fn is_bypassed(&self, member: MemberId) -> bool {
+        let storing = || self.reach.cluster.storing().into_iter().map(|(id, _)| id).collect();
+        self.isolation.is_bypassed(member, self.reach.peers, storing)
     }
 
     fn owners(&self, key: &[u8], count: usize) -> Vec<MemberId> {

@@ -138,6 +138,7 @@ impl Node {
             return;
         }
         self.keep_alive(now);
+        self.isolation.expire(now);
         self.with_caller(now, Caller::on_tick);
         match self.config.client {
             true => self.client_tick(now),
@@ -298,6 +299,10 @@ impl Node {
             self.advance_bootstrap(now);
         }
         self.registry_tick(now);
+        if self.lifecycle.is_up() {
+            let own = (self.lifecycle.has_majority(), &self.config.timers);
+            self.isolation.review(now, own, &mut self.peers, &mut self.outputs.0);
+        }
         // Health goes first, because it publishes the sickness and the defects that the others
         // read.
         self.health_tick(now);

@@ -27,9 +27,10 @@
 //! 6. *The receiver checks that it is the owner*, using its own view of the hash ring. The
 //!    *candidates* for a key are the members in the key's preference order, and the receiver must
 //!    be the first candidate that the caller has not skipped. The caller skips members whose
-//!    connection it has lost, members to which it cannot connect within 500 ms, and members that
-//!    are closing. While two members' rings differ, both may handle requests for a key. Likewise,
-//!    a handler may outlast the leadership of its partition. Routing provides no mutual exclusion.
+//!    connection it has lost, members to which it cannot connect within 500 ms, members that
+//!    are closing, and members that have lost a majority which the caller reaches. While two
+//!    members' rings differ, both may handle requests for a key. Likewise, a handler may outlast
+//!    the leadership of its partition. Routing provides no mutual exclusion.
 //! 7. *A stream neither loses nor repeats bytes.* Data carries its offset, and a gap ends the
 //!    stream with an error. The streams of a rejected request never start: a stream sends nothing
 //!    without flow-control credit, which is first granted when the request is accepted.
@@ -110,6 +111,8 @@ pub(crate) trait Reach {
     fn via(&self, member: MemberId) -> Option<Via>;
     /// Whether there has been a connection to this node before.
     fn was_reached(&self, member: MemberId) -> bool;
+    /// Whether a member has lost a majority that this node still reaches.
+    fn is_bypassed(&self, member: MemberId) -> bool;
     /// The first `count` members of a key's preference order.
     fn owners(&self, key: &[u8], count: usize) -> Vec<MemberId>;
     /// The candidates for leader of a partition's shard: the known leader, then the other replicas.

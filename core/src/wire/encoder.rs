@@ -272,6 +272,7 @@ impl Message {
             | Self::Comparison(_)
             | Self::RollCall(_)
             | Self::RollCallResponse(_)
+            | Self::Isolation { .. }
             | Self::DiskFull { .. }
             | Self::Ping
             | Self::Pong => true,

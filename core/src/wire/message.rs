@@ -12,6 +12,7 @@ use super::comparison::ComparisonMessage;
 use super::health::HealthReport;
 use crate::bounded::{self, COMMANDS_MAX, GROUPS_MAX, MEMBERS_MAX};
 use crate::disk::{DiskFull, DiskLevel, DiskSpace};
+use crate::extensions::Extensions;
 use crate::ids::{Boot, ClusterId, GroupId, LogIndex, MemberId, ReplicaId, Seq, SessionId, Term};
 use crate::membership::{State, SyncMessage, TAGS_MAX};
 use crate::raft;
@@ -309,6 +310,14 @@ pub enum Message {
     RollCall(Box<RollCall>),
     /// The response to a `RollCall`. Since version 12.
     RollCallResponse(Box<RollCallResponse>),
+    /// A member reports to a linked node that it has lost or regained its majority. Since
+    /// version 12.
+    Isolation {
+        /// Whether the sender lacks a connected majority.
+        is_isolated: bool,
+        /// Later fields.
+        extensions: Extensions,
+    },
 }
 
 /// Whether a member could take over the leadership of a group. Add variants only at the end.

@@ -13,12 +13,13 @@ use ring_core::wal::record::Record;
 use super::{WAL_DIR, segment_ids};
 
 /// What is known about the cluster of a data directory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Affiliation {
     Cluster(ClusterId),
     /// Its member has neither bootstrapped nor joined a cluster yet.
     New,
     /// This process may not read the WAL, or the start of every segment is damaged.
+    #[default]
     Unknown,
 }
 

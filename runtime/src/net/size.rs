@@ -59,6 +59,7 @@ pub(super) fn size(message: &Message) -> usize {
             Message::RollCall(call) => call.weight(),
             Message::RollCallResponse(response) => response.weight(),
             Message::Comparison(message) => message.extensions.weight(),
+            Message::Isolation { extensions, .. } => extensions.weight(),
             Message::FinalizeResponse(response) => response.extensions.weight(),
             Message::Refuse(_)
             | Message::Open { .. }

@@ -67,6 +67,7 @@ impl Oracle {
             | Message::Comparison(_)
             | Message::RollCall(_)
             | Message::RollCallResponse(_)
+            | Message::Isolation { .. }
             | Message::DiskFull { .. }
             | Message::Receiving { .. }
             | Message::Ping

@@ -213,6 +213,9 @@ impl Brief {
             Message::Comparison(_) => plain("comparison", none, 0, 0),
             Message::RollCall(_) => plain("roll call", none, 0, 0),
             Message::RollCallResponse(_) => plain("roll call response", none, 0, 0),
+            Message::Isolation { is_isolated, .. } => {
+                plain("isolation", none, (*is_isolated).into(), 0)
+            }
             Message::Health(_) => plain("health", none, 0, 0),
             Message::Disk { disk, .. } => plain("disk", none, disk.free_bytes, disk.total_bytes),
             Message::DiskFull { group, session, .. } => plain("disk full", *group, session.0, 0),

@@ -208,3 +208,106 @@ fn a_closing_owner_finishes_its_requests_and_passes_on_the_others() {
         assert_eq!(answers, [running, unbegun, late].map(|it| (it, Ok(Bytes::from("body")))));
     }
 }
+
+/// Three members and a client, which is the node 3.
+fn with_client() -> Cluster {
+    let mut cluster = start();
+    cluster.client("m0", Config::default());
+    cluster.run(Duration::from_secs(3));
+    cluster
+}
+
+/// Breaks the links of these pairs of members, but lets their datagrams pass.
+fn sever(cluster: &mut Cluster, pairs: &[(usize, usize)]) {
+    cluster.net.severed.extend(pairs.iter().copied());
+    cluster.break_links(|from, to| pairs.contains(&(from, to)));
+    cluster.run(Duration::from_secs(2));
+}
+
+/// The members that handle a new request.
+fn handlers(cluster: &mut Cluster, caller: usize, target: Target, kind: Kind) -> Vec<usize> {
+    ask(cluster, caller, target, kind);
+    (0..cluster.members.len()).filter(|&member| !handles(cluster, member).is_empty()).collect()
+}
+
+#[test]
+fn a_client_bypasses_an_owner_without_a_majority_until_it_has_one_again() {
+    for has_datagrams in [true, false] {
+        let mut cluster = with_client();
+        let (key, owner) = (Target::Key(key_of(&mut cluster, 2)), me(&cluster, 2));
+        cluster.net.no_datagrams = !has_datagrams;
+        sever(&mut cluster, &[(0, 2), (1, 2)]);
+
+        for seconds in [0, 20] {
+            cluster.run(Duration::from_secs(seconds));
+            for kind in [Kind::Retried, Kind::OneWay] {
+                let found = handlers(&mut cluster, 3, key.clone(), kind);
+                assert!(found == [0] || found == [1], "{kind:?} after {seconds} s: {found:?}");
+            }
+        }
+        assert_eq!(handlers(&mut cluster, 3, Target::Member(owner), Kind::Retried), [2]);
+        assert_eq!(handlers(&mut cluster, 2, key.clone(), Kind::Retried), [2]);
+
+        cluster.net.severed.clear();
+        cluster.run(Duration::from_secs(3));
+        assert_eq!(handlers(&mut cluster, 3, key, Kind::Retried), [2]);
+    }
+}
+
+#[test]
+fn a_new_client_bypasses_an_isolated_owner_at_once() {
+    let mut cluster = start();
+    let key = Target::Key(key_of(&mut cluster, 2));
+    sever(&mut cluster, &[(0, 2), (1, 2)]);
+
+    let client = cluster.client("m0", Config::default());
+    cluster.settle();
+    assert!(cluster.members[client].node.peers.is_linked(me(&cluster, 2)));
+    assert!(matches!(handlers(&mut cluster, client, key, Kind::Retried)[..], [0 | 1]));
+}
+
+#[test]
+fn an_isolated_owner_keeps_its_keys_if_the_caller_reaches_no_majority() {
+    for pairs in [[(0, 2), (1, 2), (0, 1)], [(0, 2), (1, 2), (0, 3)]] {
+        let mut cluster = with_client();
+        let key = Target::Key(key_of(&mut cluster, 2));
+        sever(&mut cluster, &pairs);
+        // The client's ring may have lost the member 0, but none of the owner's keys.
+        assert_eq!(handlers(&mut cluster, 3, key, Kind::Retried), [2], "{pairs:?}");
+    }
+}
+
+#[test]
+fn a_member_bypasses_an_owner_that_only_it_reaches() {
+    let mut cluster = Cluster::start(5);
+    cluster.members.iter_mut().for_each(|member| member.node.serve_requests());
+    cluster.run(Duration::from_secs(3));
+    let key = Target::Key(key_of(&mut cluster, 4));
+    sever(&mut cluster, &[(1, 4), (2, 4), (3, 4)]);
+
+    assert!(matches!(handlers(&mut cluster, 0, key, Kind::Retried)[..], [0..=3]));
+}
+
+#[test]
+fn a_report_of_isolation_expires_if_its_end_is_lost() {
+    let mut cluster = with_client();
+    let key = Target::Key(key_of(&mut cluster, 2));
+    sever(&mut cluster, &[(0, 2), (1, 2)]);
+
+    cluster.net.loses = Some(|message| matches!(message, Message::Isolation { .. }));
+    cluster.net.severed.clear();
+    cluster.run(Duration::from_secs(4));
+    assert_eq!(handlers(&mut cluster, 3, key, Kind::Retried), [2]);
+}
+
+#[test]
+fn a_client_of_the_previous_release_gets_no_report_of_isolation() {
+    let mut cluster = start();
+    let key = Target::Key(key_of(&mut cluster, 2));
+    let client = cluster.client("m0", Config::default());
+    cluster.net.old = ([client].into(), crate::wire::message::VERSION_MIN);
+    cluster.run(Duration::from_secs(3));
+    sever(&mut cluster, &[(0, 2), (1, 2)]);
+
+    assert_eq!(handlers(&mut cluster, client, key, Kind::Retried), [2]);
+}

@@ -5,7 +5,12 @@ use crate::extensions::Extensions;
 use crate::wire::roll_call::{ReplicaReport, RollCall, RollCallResponse};
 
 pub(super) fn all() -> Vec<Golden> {
-    roll_calls()
+    [roll_calls(), isolation()].concat()
+}
+
+fn isolation() -> Vec<Golden> {
+    let isolation = Message::Isolation { is_isolated: true, extensions: Extensions::default() };
+    vec![("isolation", isolation, "340100")]
 }
 
 fn roll_calls() -> Vec<Golden> {
