@@ -119,7 +119,9 @@ impl Candidate {
         }
         self.status().set_obstacle((!is_linked).then(|| self.describe_obstacle()));
         let is_client_up = *self.client.events.phase().borrow() == Phase::Up;
-        self.takeover.set_awaits_cluster(is_new && self.file.state != HostState::Failed);
+        // A link to the member shows its cluster too, and may precede the write of its WAL.
+        let awaits_cluster = is_new && !is_linked && self.file.state != HostState::Failed;
+        self.takeover.set_awaits_cluster(awaits_cluster);
         if self.takeover.ends_open(time::now(), is_client_up) {
             self.status().decide(self.check_cluster());
         }
