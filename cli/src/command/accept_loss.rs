@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use libring::diagnostics::MemberStatus;
 use libring::raw::{accept_lost_end, holds_member};
-use libring::report::DoubtReport;
-use libring::{Member, Node};
+use libring::{ErrorKind, Node};
 use ring_cli_bulk::escape::escape;
 use ring_core::ordered::Order as _;
 use serde_json::json;
@@ -48,13 +48,13 @@ pub(crate) fn run_on_directory(common: &Common, dir: &Path) -> Result<(), Stop> 
 pub(crate) async fn run(common: &Common) -> Result<(), Stop> {
     let node = connect_and_learn(common).await?;
     let running = survey(&node).await;
-    refuse_if_awaited_member_runs(&running)?;
+    refuse_if_split(&running)?;
     let mut rows = Vec::new();
-    for (member, doubt) in &running {
-        let groups = match node.verify_step(member.id, "accept-loss").await {
+    for member in &running {
+        let groups = match node.verify_step(member.member, "accept-loss").await {
             Ok(report) => report.queued,
             // A member of 0.8.0 lacks the step, and is never in doubt.
-            Err(_) if doubt.is_none() => continue,
+            Err(error) if error.kind() == ErrorKind::HandlerError => continue,
             Err(error) => return Err(Stop::call(&format!("member {:?}", member.name), &error)),
         };
         if groups.is_empty() {
@@ -64,7 +64,7 @@ pub(crate) async fn run(common: &Common) -> Result<(), Stop> {
             let (name, groups) = (escape(&member.name), shards(&groups));
             output::line(format!("{name}: continues without the absent members in {groups}"))?;
         }
-        rows.push(json!({ "name": member.name, "id": member.id.0, "shard_ids": groups }));
+        rows.push(json!({ "name": member.name, "id": member.member.0, "shard_ids": groups }));
     }
     if common.json {
         output::json(&json!({ "members": rows }))?;
@@ -75,28 +75,27 @@ pub(crate) async fn run(common: &Common) -> Result<(), Stop> {
     Ok(())
 }
 
-/// The members that answer, each with its doubt.
-async fn survey(node: &Node) -> Vec<(Member, Option<DoubtReport>)> {
+/// The statuses of the members that answer.
+async fn survey(node: &Node) -> Vec<MemberStatus> {
     let mut queries = JoinSet::new();
     for member in node.members() {
         let node = node.clone();
-        queries.spawn(async move {
-            let report = node.member_report(member.id).await.ok()?;
-            Some((member, report.integrity.wal_doubt))
-        });
+        queries.spawn(async move { node.status(member.id).await });
     }
     let mut running: Vec<_> = queries.join_all().await.into_iter().flatten().collect();
-    running.order_by_key(|(member, _)| member.id);
+    running.order_by_key(|status| status.member);
     running
 }
 
-fn refuse_if_awaited_member_runs(running: &[(Member, Option<DoubtReport>)]) -> Result<(), Stop> {
-    for (member, doubt) in running {
-        let mut awaited = doubt.iter().flat_map(|doubt| &doubt.awaited);
-        if let Some(peer) = awaited.find(|peer| running.iter().any(|(it, _)| it.id == peer.id)) {
+/// A member that runs may have the writes, although the waiting one considers it absent.
+fn refuse_if_split(running: &[MemberStatus]) -> Result<(), Stop> {
+    for status in running {
+        let mut others = running.iter().filter(|other| other.member != status.member);
+        if let Some(peer) = others.find(|other| !status.connected.contains(&other.member)) {
             let line = format!(
-                "{:?} waits for {:?}, which runs: repair the network between them, or stop {1:?}",
-                member.name, peer.name
+                "{:?} is not connected to {:?}, which runs and may have the writes: repair the \
+                 network between them",
+                status.name, peer.name
             );
             return Err(Stop::new(Code::Refused, line));
         }

@@ -41,9 +41,9 @@ impl Raft {
         !self.doubt.admits(self.last_entry())
     }
 
-    /// Call it before the first step. A sole voter is exempt, because no replica could help it.
+    /// Call it before the first step. A group's only replica is exempt, because none could help it.
     pub(crate) fn begin_doubt(&mut self) {
-        if !self.is_sole_voter() {
+        if !self.is_sole_voter() || !self.membership().learners.is_empty() {
             self.doubt = Doubt::Unbounded;
         }
     }

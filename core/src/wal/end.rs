@@ -130,7 +130,8 @@ fn is_sole_voter(log: &Recovered, store: &[StoreState]) -> bool {
     });
     // The lost end may have created a replica whose state has reached the store.
     let mut orphans = store.iter().filter(|state| !log.groups.contains_key(&state.group));
-    in_wal || orphans.any(|state| state.membership.all_voters().count() == 1)
+    let me = genesis.member_of(log.birth);
+    in_wal || orphans.any(|state| state.membership.all_voters().map(|it| it.member).eq([me]))
 }
 
 /// The membership with which a replica starts.

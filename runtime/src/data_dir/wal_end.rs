@@ -56,7 +56,7 @@ pub(crate) fn open_mark(dir: &Path) -> Result<File, OpenError> {
 }
 
 /// Lets a stopped member start although its WAL ends before the mark. Returns that loss, if there
-/// is one. Replicas with other voters still catch up from those.
+/// is one. It starts in doubt, so it still catches up from any other replica.
 ///
 /// # Errors
 /// The member runs, or its directory cannot be read or written.

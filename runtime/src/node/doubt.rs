@@ -33,7 +33,7 @@ impl DoubtReport {
         match self.awaited.is_empty() {
             true => format!(
                 "the WAL of member {name:?} may have lost its end: wait until it has caught up, \
-                 and check its disk"
+                 and check its disk; if a shard stays without a leader, run `ring accept-loss`"
             ),
             false => format!(
                 "member {name:?} waits for {names}, because its WAL may have lost its end: start \

@@ -41,7 +41,8 @@ impl Inquiry {
             true => (explain_wait, &shared.last_turn.doubt),
             false => (explain_damage, &shared.last_turn.reported_damage),
         };
-        let members = registered.iter().filter(|member| connected.contains(&member.id));
+        let members =
+            registered.iter().filter(|it| it.id == shared.me || connected.contains(&it.id));
         let cause = timeout(ANSWER_TIME, find_cause(requests, members.collect(), explain)).await;
         *found.lock() = cause.ok().flatten().map(|text| (text, now + PAUSE * 2));
     }

@@ -14,7 +14,8 @@
 //!
 //! The durable bytes of the last block are rewritten unchanged. They survive if a power cut leaves
 //! each byte of a sector either old or new. Sector writes need not be atomic or ordered. A buffered
-//! append depends on the same assumption, because the kernel rewrites the last page.
+//! append depends on the same assumption, because the kernel rewrites the last page. A sector that
+//! is written only in part loses nothing, but looks like corruption.
 //!
 //! A disk that corrupts the last block loses all batches in that block (about 30 small writes). The
 //! loss includes the later batches, which would have proven that the earlier batches were durable.

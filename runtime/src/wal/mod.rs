@@ -214,7 +214,7 @@ impl<D: Disk> Writer<D> {
                 }
                 WalTask::EndDoubt => {
                     if let Err(error) = self.disk.end_doubt() {
-                        tracing::warn!(%error, "cannot remove DOUBT: the next start is in doubt too");
+                        tracing::warn!(%error, "cannot remove DOUBT, so the next start is in doubt");
                     }
                 }
             }

@@ -15,8 +15,8 @@ use crate::world::disk::Tear;
 use crate::world::net::nanos;
 
 impl Plan {
-    /// A plan in which the ends of WALs are garbled, zeroed and cut. A third of the seeds change the
-    /// voters directly, and another third by joins and leaves. Half have short Raft logs.
+    /// A plan in which the ends of WALs are garbled, zeroed and cut. A third of the seeds change
+    /// the voters directly, and another third by joins and leaves. Half have short Raft logs.
     #[must_use]
     pub fn tails(seed: u64) -> Self {
         let rng = &mut RngStream::TailsPlan.of(seed);

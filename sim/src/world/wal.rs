@@ -229,7 +229,7 @@ pub(crate) fn recover_disk(disk: &Disk) -> Result<Recovered, String> {
 }
 
 /// Looks for signs of a lost end as the runtime does, and returns whether the member is in doubt.
-/// There must be no sign without a `Tear`, or an ordinary crash could make a shard wait (check TAIL).
+/// Check TAIL: only a `Tear` leaves a sign, or an ordinary crash could make a shard wait.
 pub(crate) fn judge_end(
     sim: &Sim,
     me: usize,

@@ -176,7 +176,7 @@ mod tests {
         let mut whole = report(&[1, 2, 3], Standing::Active);
         whole.integrity.entry(MemberId(2)).or_default().wal_doubt = Some(DoubtReport::default());
         assert_eq!(whole.state(), State::AtRisk);
-        assert!(whole.summary().ends_with("wait until it has caught up, and check its disk"));
+        assert!(whole.summary().contains("wait until it has caught up, and check its disk"));
 
         let mut report = report(&[1, 2], Standing::Active);
         let shard_ids = vec![GroupId(1)];

@@ -1,8 +1,8 @@
 //! Keeps a member whose WAL [may have lost its end](crate::wal::check_end) from outvoting the
 //! replicas that have the lost writes.
 //!
-//! 1. While the member is in *doubt*, so is each replica from its start or creation. `raft/doubt.rs`
-//!    has the rules for such a replica.
+//! 1. While the member is in *doubt*, so is each replica from its start or creation.
+//!    `raft/doubt.rs` has the rules for such a replica.
 //! 2. On each tick the member sends a *roll call* to all members, which report their replicas. Once
 //!    enough of a group's voters have, the replica gets its floor.
 //! 3. The lost end may also have held a table, and the creation of a replica. The member therefore
@@ -193,8 +193,8 @@ impl Doubt {
         if raft.leader().is_some() {
             return Vec::new();
         }
-        let voters = self.roll(id).other_voters(raft).into_iter().map(|voter| voter.member);
-        voters.filter(|&member| !peers.is_reached(member)).collect()
+        let asked = self.roll(id).asked(raft).into_iter().map(|replica| replica.member);
+        asked.filter(|&member| !peers.is_reached(member)).collect()
     }
 
     fn roll(&self, id: GroupId) -> &Roll {

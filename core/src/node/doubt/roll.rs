@@ -9,6 +9,7 @@
 //!    lacks.
 //! 2. **For a late call, so does a majority without doubt.** It shares a voter with every commit
 //!    and every election.
+//! 3. **A sole voter asks its learners,** because the lost end may have promoted them.
 //!
 //! Only a voter's latest report counts. One that has since lost its own end is no longer part of
 //! such a majority.
@@ -68,7 +69,7 @@ impl Roll {
         }
     }
 
-    /// Applies both rules. An exempt member counts as having reported an empty log.
+    /// Applies the rules. An exempt member counts as having reported an empty log.
     pub(super) fn judge(
         &self,
         raft: &Raft,
@@ -76,6 +77,11 @@ impl Roll {
         is_exempt: impl Fn(MemberId) -> bool,
     ) -> Option<Verdict> {
         let voters = self.other_voters(raft);
+        if voters.is_empty() && raft.is_sole_voter() {
+            let has_reported = |it: &Replica| is_exempt(it.member) || self.answer_of(it).is_some();
+            let verdict = Verdict { term: self.highest_term(), floor: (Term(0), LogIndex(0)) };
+            return self.asked(raft).iter().all(has_reported).then_some(verdict);
+        }
         if voters.is_empty() {
             // This replica has lost the entries that made it the only voter.
             let floor = self.best(raft).map_or_default(|best| best.last);
@@ -104,7 +110,14 @@ impl Roll {
         Verdict { term: self.highest_term(), floor: floor.unwrap_or_default() }
     }
 
-    pub(super) fn other_voters(&self, raft: &Raft) -> Vec<Replica> {
+    /// The replicas whose reports are needed.
+    pub(super) fn asked(&self, raft: &Raft) -> Vec<Replica> {
+        let voters = self.other_voters(raft);
+        let is_alone = voters.is_empty() && raft.is_sole_voter();
+        if is_alone { raft.membership().learners.clone() } else { voters }
+    }
+
+    fn other_voters(&self, raft: &Raft) -> Vec<Replica> {
         let all = self.membership(raft).all_voters().copied();
         let mut voters: Vec<Replica> = all.filter(|voter| voter.id != raft.id()).collect();
         voters.order();

@@ -78,8 +78,10 @@ fn the_lowest_floor_counts() {
 }
 
 #[test]
-fn a_sole_voter_is_never_in_doubt() {
-    let mut raft = with_log(membership(&[1], &[2]), 1, &[1]);
-    raft.begin_doubt();
-    assert!(!raft.is_in_doubt());
+fn a_sole_voter_is_in_doubt_only_if_it_may_have_promoted_learners() {
+    for learners in [&[][..], &[2]] {
+        let mut raft = with_log(membership(&[1], learners), 1, &[1]);
+        raft.begin_doubt();
+        assert_eq!(raft.is_in_doubt(), !learners.is_empty());
+    }
 }

@@ -16,9 +16,13 @@ fn membership(voters: &[u64]) -> Membership {
     Membership { voters: voters.collect(), ..Membership::default() }
 }
 
-/// Replica 1, with an empty log.
 fn raft(voters: &[u64]) -> Raft {
-    let (index, term, membership) = (LogIndex(0), Term(0), membership(voters));
+    raft_of(membership(voters))
+}
+
+/// Replica 1, with an empty log.
+fn raft_of(membership: Membership) -> Raft {
+    let (index, term) = (LogIndex(0), Term(0));
     let timeout = Duration::from_secs(1);
     let settings = Settings {
         election_min: timeout / 2,
@@ -142,6 +146,21 @@ fn a_replica_that_has_become_the_only_voter_waits_for_the_best_log() {
     let mut roll = Roll::new();
     answer(&mut roll, &[1], &[report(2, 7, &[1])]);
     assert_eq!(floor(&roll, &[1, 2, 3], None), Some(7));
+}
+
+#[test]
+fn a_sole_voter_asks_the_learners_that_it_may_have_promoted() {
+    let raft = raft_of(Membership { learners: membership(&[2, 3]).voters, ..membership(&[1]) });
+    let floor = |roll: &Roll| roll.judge(&raft, Some(1), |_| false).map(|it| it.floor.1.0);
+    for (voters, expected) in [(&[1][..], 0), (&[1, 2, 3], 4)] {
+        let mut roll = Roll::new();
+        answer(&mut roll, &[1, 2], &[report(2, 0, &[1])]);
+        assert_eq!(floor(&roll), None);
+
+        answer(&mut roll, &[3, 4], &[report(3, 4, voters), report(2, 0, &[1])]);
+        answer(&mut roll, &[5], &[report(3, 4, voters), report(2, 0, &[1])]);
+        assert_eq!(floor(&roll), Some(expected));
+    }
 }
 
 #[test]
