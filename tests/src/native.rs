@@ -29,6 +29,13 @@ pub fn caseless() -> Option<PathBuf> {
     BUILT.get_or_init(|| compile("caseless", "libcaseless.so", &["-shared", "-fPIC"])).clone()
 }
 
+/// The library that forbids netlink sockets. `None` without Linux and a C compiler.
+#[must_use]
+pub fn no_netlink() -> Option<PathBuf> {
+    static BUILT: OnceLock<Option<PathBuf>> = OnceLock::new();
+    BUILT.get_or_init(|| compile("no_netlink", "libno_netlink.so", &["-shared", "-fPIC"])).clone()
+}
+
 /// The library that makes reads and syncs hang. `None` without Linux and a C compiler.
 #[must_use]
 pub fn hang() -> Option<PathBuf> {

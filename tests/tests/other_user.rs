@@ -6,6 +6,7 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 use tempfile::TempDir;
+use tests::native;
 use tests::ports::Ports;
 use tests::program::{Exit, Program, install, ring};
 use tests::skip::skip;
@@ -14,6 +15,7 @@ const ROOT: u32 = 0;
 const OWNER: u32 = 65533;
 const OTHER: u32 = 65534;
 const REFUSAL: [&str; 3] = ["admits only its own user and root", "secret", "`insecure`"];
+const WITHOUT_NETLINK: &str = "LD_PRELOAD=./no_netlink.so";
 
 /// A copy of the command that every user can run.
 struct Machine {
@@ -33,18 +35,58 @@ impl Machine {
         Some(Self { dir, ports: Ports::reserve(2) })
     }
 
+    /// A machine with the library of `WITHOUT_NETLINK`, on which `user` can enter `sandbox`.
+    fn with_sandbox(test: &str, user: u32, sandbox: &[&str]) -> Option<Self> {
+        let machine = Self::new(test)?;
+        let Some(library) = native::no_netlink() else {
+            skip(test, "needs Linux and a C compiler");
+            return None;
+        };
+        install(library, &machine.dir.path().join("no_netlink.so"));
+        if machine.start_in(user, sandbox, "--version").wait_exit().code != Some(0) {
+            skip(test, "needs user and mount namespaces");
+            return None;
+        }
+        Some(machine)
+    }
+
     fn start(&self, user: u32, line: &str) -> Program {
-        let mut command = Command::new(self.dir.path().join("ring"));
+        self.start_in(user, &[], line)
+    }
+
+    /// `sandbox` is a command that runs its arguments.
+    fn start_in(&self, user: u32, sandbox: &[&str], line: &str) -> Program {
+        let mut command = Command::new("/usr/bin/env");
+        command.args(sandbox).arg(self.dir.path().join("ring"));
         command.args(line.split_whitespace()).current_dir(self.dir.path()).uid(user).gid(user);
         command.env_clear().env("XDG_STATE_HOME", self.dir.path());
         Program::spawn(command)
     }
 
-    /// Starts a member of `OWNER` at the first address.
-    fn serve(&self, flags: &str) -> Program {
+    /// Starts a member at the first address, without waiting for it.
+    fn serve_in(&self, user: u32, sandbox: &[&str], flags: &str) -> Program {
         let address = self.ports.address(0);
         let line = format!("serve --name a --memory --shards 1 --listen {address} {flags}");
-        let member = self.start(OWNER, &line);
+        self.start_in(user, sandbox, &line)
+    }
+
+    /// Checks that a member refuses to listen, unless it has one of the options that it names.
+    fn assert_needs_an_option(&self, user: u32, sandbox: &[&str], cause: &str) {
+        self.serve_in(user, sandbox, "").wait_exit().refused(2, &[cause, "secret", "insecure"]);
+        let secret = self.dir.path().join("secret");
+        fs::write(&secret, "correct horse battery").expect("the directory is writable");
+        fs::set_permissions(secret, Permissions::from_mode(0o644)).expect("permitted for root");
+        for flags in ["--insecure", "--secret-file secret"] {
+            let member = self.serve_in(user, sandbox, flags);
+            drop(member.wait_line(" is up: "));
+            self.put(OTHER, flags.trim_start_matches("--insecure")).ok();
+            member.kill();
+        }
+    }
+
+    /// Starts a member of `OWNER` at the first address.
+    fn serve(&self, flags: &str) -> Program {
+        let member = self.serve_in(OWNER, &[], flags);
         drop(member.wait_line(" is up: "));
         member
     }
@@ -121,4 +163,76 @@ fn a_dev_cluster_admits_another_user_only_with_insecure() {
     let dev = machine.start(OWNER, &format!("{line} --insecure"));
     drop(dev.wait_line("ready."));
     machine.put(OTHER, "").ok();
+}
+
+#[test]
+fn a_member_without_netlink_still_distinguishes_users() {
+    const NAME: &str = "a_member_without_netlink_still_distinguishes_users";
+    let sandbox = &[WITHOUT_NETLINK];
+    let Some(machine) = Machine::with_sandbox(NAME, OWNER, sandbox) else { return };
+    let member = machine.serve_in(OWNER, sandbox, "");
+    drop(member.wait_line(" is up: "));
+    machine.put(OTHER, "").refused(3, &REFUSAL);
+    machine.put(OWNER, "").ok();
+    machine.put(ROOT, "").ok();
+    member.kill();
+
+    let _first = machine.serve("--insecure");
+    let (seed, own) = (machine.ports.address(0), machine.ports.address(1));
+    let join = format!("serve --name b --memory --listen {own} --join {seed}");
+    for (user, line) in [(OTHER, "user 65533 listens there"), (OWNER, " is up: ")] {
+        let second = machine.start_in(user, sandbox, &join);
+        drop(second.wait_line(line));
+        second.kill();
+    }
+}
+
+#[test]
+fn a_member_without_netlink_and_proc_refuses_to_listen() {
+    const NAME: &str = "a_member_without_netlink_and_proc_refuses_to_listen";
+    let hide = "mount -t tmpfs none /proc && exec \"$0\" \"$@\"";
+    let sandbox = &[WITHOUT_NETLINK, "unshare", "--mount", "sh", "-c", hide];
+    let Some(machine) = Machine::with_sandbox(NAME, ROOT, sandbox) else { return };
+    machine.assert_needs_an_option(ROOT, sandbox, "neither netlink nor /proc/net/tcp");
+
+    let with_netlink = machine.serve_in(ROOT, &sandbox[1..], "");
+    drop(with_netlink.wait_line(" is up: "));
+    machine.put(OTHER, "").refused(3, &REFUSAL);
+    machine.put(ROOT, "").ok();
+}
+
+#[test]
+fn a_member_in_a_user_namespace_admits_no_user_outside_it() {
+    const NAME: &str = "a_member_in_a_user_namespace_admits_no_user_outside_it";
+    let sandbox = [WITHOUT_NETLINK, "unshare", "--map-root-user"];
+    let Some(machine) = Machine::with_sandbox(NAME, OWNER, &sandbox) else { return };
+    for sandbox in [&sandbox[..], &sandbox[1..]] {
+        let member = machine.serve_in(OWNER, sandbox, "");
+        drop(member.wait_line(" is up: "));
+        machine.put(OWNER, "").ok();
+        for user in [OTHER, ROOT] {
+            machine.put(user, "").refused(3, &REFUSAL);
+        }
+        drop(member.wait_line("a user outside this member's user namespace"));
+        member.kill();
+    }
+}
+
+/// The kernel reports all users outside a namespace as 65534.
+#[test]
+fn a_member_with_the_id_of_unmapped_users_listens_only_if_there_are_none() {
+    const NAME: &str = "a_member_with_the_id_of_unmapped_users_listens_only_if_there_are_none";
+    let mapped = &["unshare", "--map-user=65534"];
+    let Some(machine) = Machine::with_sandbox(NAME, OWNER, mapped) else { return };
+    for sandbox in [&mapped[..], &["unshare", "--user"], &[WITHOUT_NETLINK, mapped[0], mapped[1]]] {
+        machine.assert_needs_an_option(OWNER, sandbox, "user namespace");
+    }
+
+    if !fs::read_to_string("/proc/self/uid_map").unwrap().contains("4294967295") {
+        return skip(NAME, "its last part needs the initial user namespace");
+    }
+    let member = machine.serve_in(OTHER, &[], "");
+    drop(member.wait_line(" is up: "));
+    machine.put(OTHER, "").ok();
+    machine.put(OWNER, "").refused(3, &REFUSAL);
 }

@@ -22,12 +22,20 @@ impl Net {
                 let problem = format!("user {user} listens there: {REMEDY}");
                 self.note_unreached(peer.address.clone(), problem);
             }
+            Ok(Admission::Unidentified(obscurity)) if peer.dialled => {
+                let problem = format!("the process there {}: {REMEDY}", obscurity.of_peer());
+                self.note_unreached(peer.address.clone(), problem);
+            }
             Ok(Admission::NoUser) if peer.dialled => {
                 let problem = "no process of this machine has the other end".to_owned();
                 self.note_unreached(peer.address.clone(), problem);
             }
             Ok(Admission::OtherUser(user)) => {
-                self.report_user(user, peer);
+                self.report_user(Some(user), "runs as another user", peer);
+                send_refusal(socket).await;
+            }
+            Ok(Admission::Unidentified(obscurity)) => {
+                self.report_user(None, obscurity.of_peer(), peer);
                 send_refusal(socket).await;
             }
             // This is usually a probe of the port, so it is not reported.
@@ -37,8 +45,7 @@ impl Net {
         false
     }
 
-    fn report_user(&self, user: u32, peer: &Peer) {
-        let what = "runs as another user";
+    fn report_user(&self, user: Option<u32>, what: &'static str, peer: &Peer) {
         self.shared.counters.unsecured.fetch_add(1, Ordering::Relaxed);
         if let Some(before) = self.shared.events.notice(peer.source(), what) {
             tracing::warn!(peer = peer.address, user, before, "not connected: it {what}: {REMEDY}");

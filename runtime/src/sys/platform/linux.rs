@@ -15,11 +15,14 @@ use rustix::net::{
 use rustix::time::ClockId;
 
 use super::link::DirectoryLink;
-pub(crate) use super::sock_diag::peer_owner;
+pub(crate) use super::owners::{listener_owner, peer_owner};
 use super::{Memory, SLICES_MAX};
 
 /// A monotonic clock that keeps running while the machine sleeps.
 pub(crate) const CLOCK: ClockId = ClockId::Boottime;
+
+/// Whether the platform has a way to tell who owns a TCP socket.
+pub(crate) const REPORTS_OWNERS: bool = true;
 
 /// A short path to a directory, valid until it is dropped.
 pub(crate) enum DirectoryAlias {

@@ -11,10 +11,16 @@
 mod link;
 #[cfg(target_os = "linux")]
 mod linux;
+#[cfg(target_os = "linux")]
+mod owners;
 #[cfg(any(test, not(target_os = "linux")))]
 mod portable;
 #[cfg(target_os = "linux")]
+mod proc_net;
+#[cfg(target_os = "linux")]
 mod sock_diag;
+#[cfg(target_os = "linux")]
+mod socket_table;
 
 #[cfg(target_os = "linux")]
 pub(crate) use linux::*;
@@ -29,6 +35,8 @@ const SLICES_MAX: usize = 1024;
 #[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only Linux knows the owner"))]
 pub(crate) enum Owner {
     User(u32),
+    /// Possibly a user who has no id in the user namespace of this process.
+    Unmapped,
     /// No process of this machine has that end: it is closed, or its address was translated.
     Nobody,
     /// The system cannot tell.

@@ -65,6 +65,12 @@ pub(crate) fn bind_beside(_: SocketAddr) -> io::Result<Option<OwnedFd>> {
     Ok(None)
 }
 
+pub(crate) const REPORTS_OWNERS: bool = false;
+
+pub(crate) fn listener_owner(_: SocketAddr) -> io::Result<super::Owner> {
+    Ok(super::Owner::Unknown)
+}
+
 pub(crate) fn peer_owner(_: SocketAddr, _: SocketAddr, _: bool) -> io::Result<super::Owner> {
     Ok(super::Owner::Unknown)
 }
