@@ -10,7 +10,7 @@ use croner::parser::{CronParser, FixedTimeRule, Year};
 use jiff::Timestamp;
 use jiff::tz::{self, Offset, TimeZone, TimeZoneDatabase};
 use ring_core::shard::topic::job::cron::{Calendar, Moment};
-use ring_core::shard::topic::job::expression::{has_step_in_time, unwrap_ranges};
+use ring_core::shard::topic::job::expression::{has_step_in_time, normalize};
 
 use crate::error::input::InvalidInput;
 use crate::state::Shared;
@@ -56,7 +56,7 @@ impl Zones {
         };
         let parser = CronParser::builder().year(Year::Disallowed).sloppy_ranges(true);
         let parser = parser.fixed_time_rule(FixedTimeRule::NoWildcard).build();
-        let parsed = parser.parse(unwrap_ranges(expression).as_deref().unwrap_or(expression));
+        let parsed = parser.parse(normalize(expression).as_deref().unwrap_or(expression));
         let mut cron = parsed.map_err(|error| match has_year(expression) {
             true => invalid("a year, as in AWS and Quartz, is not supported".into()),
             false => invalid(error.to_string()),
@@ -145,6 +145,9 @@ fn start_of_search(after: Moment, zone: &TimeZone, is_fixed: bool) -> Option<Tim
     let local = Offset::from_seconds(offset).ok()?.to_datetime(start);
     Some(zone.to_ambiguous_timestamp(local).earlier().ok()?.max(start))
 }
+
+#[cfg(test)]
+mod golden;
 
 #[cfg(test)]
 mod tests {

@@ -1,28 +1,29 @@
-//! What libring adds to a calendar's reading of a cron expression: ranges that wrap, and warnings.
-//! Malformed text passes through, so that the calendar reports it. `docs/reference/cron.md`
-//! describes the dialect.
+//! What libring adds to a calendar's reading of a cron expression: ranges that wrap, the end of a
+//! step over weekdays, and warnings. Malformed text passes through, so that the calendar reports
+//! it. `docs/reference/cron.md` describes the dialect.
 
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-/// Replaces each range that wraps, such as `22-2`, with a list. Returns `None` if there is none.
+/// Rewrites what calendars read differently. A range that wraps, such as `22-2`, becomes a list,
+/// and the weekdays `1/2` become `1-7/2`. Returns `None` if there is neither.
 #[must_use]
-pub fn unwrap_ranges(expression: &str) -> Option<String> {
-    let mut wraps = false;
+pub fn normalize(expression: &str) -> Option<String> {
+    let mut is_changed = false;
     let mut texts = Vec::new();
     for (field, text) in fields(expression) {
         let list = text.trim_start_matches('+');
         let items = list.split(',').map(|item| {
-            let values = field.unwrap_range(item);
-            wraps |= values.is_some();
+            let values = field.unwrap_range(item).or_else(|| field.close_step(item));
+            is_changed |= values.is_some();
             values.unwrap_or_else(|| item.into())
         });
         texts.push(
             String::from(&text[..text.len() - list.len()]) + &items.collect::<Vec<_>>().join(","),
         );
     }
-    wraps.then(|| texts.join(" "))
+    is_changed.then(|| texts.join(" "))
 }
 
 /// Whether the second, the minute or the hour has a step.
@@ -110,6 +111,12 @@ impl Field {
         Some(values.collect::<Vec<_>>().join(","))
     }
 
+    /// Gives a step from a value its end, in the field whose last number repeats its first.
+    fn close_step(&self, item: &str) -> Option<String> {
+        let (start, step) = item.split_once('/').filter(|_| self.min + self.period == self.max)?;
+        self.value(start).map(|_| format!("{start}-{}/{step}", self.max))
+    }
+
     fn width(&self, range: &str) -> usize {
         match self.range(range) {
             Some((first, last)) if first <= last => last - first + 1,
@@ -159,16 +166,16 @@ mod tests {
             ("0 0 30-2 nov-Feb +FRI-MON", "0 0 30,31,1,2 11,12,1,2 +5,6,0,1"),
             ("0 0 * * SAT-WED/2,7-1,6-0", "0 0 * * 6,1,3,0,1,6,0"),
         ] {
-            assert_eq!(unwrap_ranges(expression).as_deref(), Some(expected));
+            assert_eq!(normalize(expression).as_deref(), Some(expected));
         }
         for malformed in ["0 24-2 * * *", "0 22-2/0 * * *", "0 0 5-0 * *", "22-2", "é-1 - * * +"] {
-            assert_eq!(unwrap_ranges(malformed), None, "{malformed}");
+            assert_eq!(normalize(malformed), None, "{malformed}");
         }
     }
 
     #[test]
     fn only_a_range_that_wraps_is_replaced() {
-        let wraps = |weekday| unwrap_ranges(&format!("0 9-17 * * {weekday}")).is_some();
+        let wraps = |weekday| normalize(&format!("0 9-17 * * {weekday}")).is_some();
         let found = ["FRI-SUN", "SUN-SUN", "5-7", "FRI-MON", "5-0"].map(wraps);
         assert_eq!(found, [false, false, false, true, true]);
     }
