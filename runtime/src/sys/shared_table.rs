@@ -6,7 +6,8 @@
 //! process, and so before another process can lock the data directory.
 //!
 //! # Limits
-//! Only Linux shares a table.
+//! Only Linux shares a table. Where the kernel keeps no list of a thread's robust mutexes, as under
+//! QEMU's user mode or a seccomp filter, a shared table never becomes alive.
 
 #![allow(unsafe_code, reason = "shared memory and a robust mutex have no safe interface")]
 
@@ -229,8 +230,27 @@ mod system {
             check(libc::pthread_mutexattr_setpshared(attributes, libc::PTHREAD_PROCESS_SHARED))?;
             check(libc::pthread_mutexattr_setrobust(attributes, libc::PTHREAD_MUTEX_ROBUST))?;
             check(libc::pthread_mutex_init(mutex_of(layout), attributes))?;
-            check(libc::pthread_mutex_lock(mutex_of(layout)))
+            check(libc::pthread_mutex_lock(mutex_of(layout)))?;
         }
+        // musl registers the list with a thread's first lock. The generation is still 0, so no
+        // reader trusts the table yet.
+        if has_robust_list() {
+            return Ok(());
+        }
+        unlock(layout)?;
+        Err(io::Error::new(io::ErrorKind::Unsupported, "the kernel has no list of robust mutexes"))
+    }
+
+    /// Whether the kernel will release this thread's robust mutexes. glibc ignores a failure of
+    /// `set_robust_list`, and still creates such mutexes.
+    fn has_robust_list() -> bool {
+        let (mut head, mut len) = (std::ptr::null_mut::<libc::c_void>(), 0_usize);
+        let this_thread: libc::c_long = 0;
+        // SAFETY: The kernel writes a pointer and a size to these two variables.
+        let status = unsafe {
+            libc::syscall(libc::SYS_get_robust_list, this_thread, &raw mut head, &raw mut len)
+        };
+        status == 0 && !head.is_null()
     }
 
     pub(super) fn unlock(layout: &Layout) -> io::Result<()> {
@@ -317,6 +337,40 @@ mod tests {
         let owner = std::thread::spawn(move || writer.own().unwrap()).join().unwrap();
         assert!(!reader.is_alive());
         drop(owner);
+    }
+
+    /// Makes a system call return this error, or 0, in this thread and those that it starts.
+    fn filter(call: libc::c_long, errno: libc::c_int) {
+        let rule =
+            |code: u32, jf, k| libc::sock_filter { code: code.try_into().unwrap(), jt: 0, jf, k };
+        let mut rules = [
+            rule(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, 0, 0),
+            rule(libc::BPF_JMP | libc::BPF_JEQ, 1, call.try_into().unwrap()),
+            rule(libc::BPF_RET, 0, libc::SECCOMP_RET_ERRNO | errno.cast_unsigned()),
+            rule(libc::BPF_RET, 0, libc::SECCOMP_RET_ALLOW),
+        ];
+        let program = libc::sock_fprog { len: 4, filter: rules.as_mut_ptr() };
+        let [off, on, mode]: [libc::c_ulong; 3] = [0, 1, libc::SECCOMP_MODE_FILTER.into()];
+        // SAFETY: The kernel only reads the program, which outlives the calls.
+        unsafe {
+            assert_eq!(libc::prctl(libc::PR_SET_NO_NEW_PRIVS, on, off, off, off), 0);
+            assert_eq!(libc::prctl(libc::PR_SET_SECCOMP, mode, &raw const program), 0);
+        }
+    }
+
+    #[test]
+    fn a_table_that_would_outlive_its_thread_is_never_alive() {
+        for call in [libc::SYS_set_robust_list, libc::SYS_get_robust_list] {
+            for errno in [libc::ENOSYS, libc::EPERM, 0] {
+                let (writer, reader) = pair();
+                let sandbox = std::thread::spawn(move || {
+                    filter(call, errno);
+                    std::thread::spawn(move || writer.own().is_ok()).join().unwrap()
+                });
+                assert!(!sandbox.join().unwrap(), "{call} {errno}");
+                assert!(!reader.is_alive(), "{call} {errno}");
+            }
+        }
     }
 
     #[test]
