@@ -5,6 +5,7 @@
 //! which then gets the directory after each kill.
 
 mod cluster;
+mod overlay;
 mod random;
 
 use std::collections::BTreeSet;

@@ -8,6 +8,7 @@
 //! 3. `LOCK` stays, and so do a shared member's `HOST` and socket.
 //! 4. Where names ignore case, `REPLACED` is the folder `replaced`, so the record has another name.
 
+mod folders;
 mod record;
 mod steps;
 
@@ -78,7 +79,7 @@ pub(crate) fn resume(
             Step::Abandon => abandon(dir).map_err(failed())?,
             Step::Move(name) => move_aside(dir, name).map_err(failed())?,
             Step::InstallWal => {
-                fs::rename(dir.join(STAGED_WAL), directory.log()).map_err(failed())?;
+                folders::rename(&dir.join(STAGED_WAL), &directory.log()).map_err(failed())?;
             }
             Step::MakeStore => directory.make_store(make_store)?,
             Step::WriteMarker => mark(directory)?,
@@ -145,7 +146,15 @@ pub(crate) fn data_bytes(dir: &Path) -> u64 {
 /// Makes the old files unusable in one step, so that no recovery reads a part of them.
 pub(crate) fn discard(dir: &Path) -> io::Result<()> {
     remove_discarded(dir)?;
-    fs::rename(folder(dir), dir.join(DISCARDED))?;
+    match fs::rename(folder(dir), dir.join(DISCARDED)) {
+        // A folder in a lower layer of an overlay. A recovery refuses it without its marker.
+        Err(error) if error.kind() == ErrorKind::CrossesDevices => {
+            unless_gone(fs::remove_file(folder(dir).join(MARKER)))?;
+            sync_directory(&folder(dir))?;
+            fs::remove_dir_all(folder(dir))?;
+        }
+        renamed => renamed?,
+    }
     sync_directory(dir)
 }
 
@@ -209,7 +218,7 @@ fn move_aside(dir: &Path, name: &str) -> io::Result<()> {
         let problem = format!("{name} exists both there and in its folder {FOLDER}");
         return Err(io::Error::new(ErrorKind::AlreadyExists, problem));
     }
-    fs::rename(dir.join(name), place)
+    folders::rename(&dir.join(name), &place)
 }
 
 /// Writes the marker, if the new WAL is intact. `NEWEST` keeps a later loss of that WAL from making
