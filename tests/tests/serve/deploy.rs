@@ -48,6 +48,14 @@ fn the_unit_forms_a_cluster() {
     stop(&members);
 }
 
+/// A stop counts towards TTLs only if the clock is right when the member starts.
+#[test]
+fn the_unit_starts_after_the_clock_is_set() {
+    let mut earlier = after(UNIT, "After=").flat_map(str::split_whitespace);
+    assert!(earlier.any(|unit| unit == "time-sync.target"));
+    assert!(GUIDE.contains("systemctl enable systemd-time-wait-sync"));
+}
+
 #[test]
 fn the_stateful_set_forms_a_cluster_and_passes_its_probes() {
     let site = Site::new();
