@@ -286,10 +286,16 @@ fn a_foreign_table_of_an_earlier_release_is_refused_until_the_original_returns()
     drop_identities(dir.path());
     let original = copy_peer_table(dir.path());
     assert!(crate::store::ReadOnlyStore::open(dir.path()).is_err());
+    assert!(read_all(dir.path()).unwrap_err().contains(REPLACED));
 
-    // A flush must not record the identity of a file that was never verified.
-    open(dir.path()).add(&crate::store::tables::Recent::new()).unwrap();
-    assert!(open(dir.path()).verify_some().unwrap_err().to_string().contains(REPLACED));
+    // A flush must not record the identity of a file that is replaced after the start.
+    let foreign = fs::read(dir.path().join("tables/1")).unwrap();
+    fs::write(dir.path().join("tables/1"), &original).unwrap();
+    let tables = open(dir.path());
+    fs::write(dir.path().join("tables/1"), foreign).unwrap();
+    tables.add(&crate::store::tables::Recent::new()).unwrap();
+    assert!(tables.verify_some().unwrap_err().to_string().contains(REPLACED));
+    drop(tables);
     assert!(read_all(dir.path()).unwrap_err().contains(REPLACED));
 
     fs::write(dir.path().join("tables/1"), original).unwrap();

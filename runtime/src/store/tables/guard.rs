@@ -6,7 +6,7 @@
 //!
 //! # Limits
 //!
-//! - A table without a recorded identity serves reads until the merge thread has verified it.
+//! - Each start reads all tables without a recorded identity, until the merge thread records it.
 //! - A table that is replaced while the store is open is detected by its next merge or start.
 
 use std::path::{Path, PathBuf};
@@ -103,10 +103,18 @@ impl Tables {
     }
 }
 
-/// Checks the tables whose identities differ from the recorded ones, before a store is used.
+/// Checks the tables whose identities are not the recorded ones, before a store is used.
 pub(super) fn check_identities(dir: &Path, version: &Version) -> Result<(), Problem> {
-    let differs = |table: &&Table| matches!(version.unverified.get(&table.id()), Some(Some(_)));
-    version.tables().filter(differs).try_for_each(|table| verify_checksum(dir, table))
+    for table in version.tables() {
+        let Some(recorded) = version.unverified.get(&table.id()) else { continue };
+        let Err(problem) = verify_checksum(dir, table) else { continue };
+        // Nothing else suggests that a table of an earlier release is foreign. Its bad blocks fail
+        // only the reads that need them.
+        if recorded.is_some() || matches!(problem.what, ProblemKind::Replaced) {
+            return Err(problem);
+        }
+    }
+    Ok(())
 }
 
 fn verify_checksum(dir: &Path, table: &Table) -> Result<(), Problem> {
