@@ -23,6 +23,11 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
    * time, so use an election for work that must run in one process.
    */
   readonly isHost: boolean;
+  /**
+   * The cluster's data format, as far as this node knows it, or 0 once the node is closed. It may
+   * be 1 for a moment after the node has opened.
+   */
+  readonly format: number;
   /** Returns this node's own id. */
   whoami(): MemberId;
   /** Returns the cluster's id as a decimal number. It distinguishes clusters with the same name. */

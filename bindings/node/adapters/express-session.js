@@ -4,7 +4,7 @@
 
 const check = require('../lib/check.js');
 const { requirePeer } = require('../lib/peer.js');
-const { expiryAfter, numberOf } = require('./lifetime.js');
+const { clamp, expiryAfter, numberOf } = require('./lifetime.js');
 const { Source } = require('./source.js');
 const { decodeText, encodeText } = require('./text.js');
 
@@ -84,10 +84,10 @@ class RingStore extends Store {
       const key = encodeText(id);
       const value = encodeText(this.#serializer.stringify(session));
       const settings = settingsOf(session);
-      const expiresAt = this.#expiryOf(session);
+      const lifetime = this.#lifetimeOf(session);
       const partition = await this.#partitionOf(id);
-      if (expiresAt <= Date.now()) await partition.delete(key);
-      else await partition.put(key, value, { expiresAt: this.#disableTTL ? undefined : expiresAt });
+      if (lifetime <= 0) await partition.delete(key);
+      else await partition.put(key, value, this.#disableTTL ? {} : await this.#expiry(lifetime));
       this.#known.set(session, settings);
     });
   }
@@ -97,7 +97,7 @@ class RingStore extends Store {
     return respond(callback, async () => {
       if (this.#disableTouch || this.#disableTTL) return;
       const partition = await this.#partitionOf(id);
-      const lifetime = Math.max(this.#expiryOf(session) - Date.now(), 0);
+      const lifetime = Math.max(this.#lifetimeOf(session), 0);
       const key = encodeText(id);
       const stored = await partition.ttl(key);
       if (!stored || Math.abs(lifetime - stored.left) < lifetime * TOUCH_SHARE) return;
@@ -109,9 +109,9 @@ class RingStore extends Store {
       if (!isSame(settingsOf(current), this.#known.get(session) ?? settingsOf(session))) return;
       const extended = { ...current, cookie: session.cookie };
       const value = encodeText(this.#serializer.stringify(extended));
-      const expiresAt = this.#expiryOf(extended);
+      const expiry = await this.#expiry(this.#lifetimeOf(extended));
       // A put would undo a logout, or another change, that has happened since the get.
-      await partition.compareAndSet(key, { revision: found.revision }, value, { expiresAt });
+      await partition.compareAndSet(key, { revision: found.revision }, value, expiry);
       this.#known.set(session, settingsOf(extended));
     });
   }
@@ -166,14 +166,23 @@ class RingStore extends Store {
     return results;
   }
 
-  /** @param {SessionData} session @returns {number} */
-  #expiryOf(session) {
+  /**
+   * express-session computes a cookie's date from `maxAge`, so this clock's error cancels out.
+   * @param {SessionData} session
+   * @returns {number} milliseconds
+   */
+  #lifetimeOf(session) {
     const expires = session.cookie?.expires;
     if (typeof this.#ttl !== 'function')
-      return expiryAfter(expires ? new Date(expires).getTime() - Date.now() : this.#ttl * 1000);
+      return clamp(expires ? new Date(expires).getTime() - Date.now() : this.#ttl * 1000);
     const seconds = this.#ttl(session);
-    if (!Number.isNaN(numberOf(seconds))) return expiryAfter(numberOf(seconds) * 1000);
+    if (!Number.isNaN(numberOf(seconds))) return clamp(numberOf(seconds) * 1000);
     throw check.wrong('ttl', 'a function that returns a number of seconds', seconds);
+  }
+
+  /** @param {number} lifetime */
+  async #expiry(lifetime) {
+    return expiryAfter(await this.#source.node(), lifetime);
   }
 
   /** @param {string} id */

@@ -90,7 +90,7 @@ class RingStore extends EventEmitter {
   /** @param {string} key @param {unknown} value @param {number | string} [ttl] */
   async set(key, value, ttl) {
     const put = toPut({ key, value, ttl });
-    const [isStored] = await write(await this.#partition(), [put]);
+    const [isStored] = await write(await this.#target(), [put]);
     return isStored;
   }
 
@@ -99,8 +99,8 @@ class RingStore extends EventEmitter {
     const sizeOf = (/** @type {Put} */ { key, value }) =>
       Buffer.byteLength(key) + Buffer.byteLength(value);
     const parts = split(entries.map(toPut), sizeOf);
-    const partition = await this.#partition();
-    return inParts(parts, (part) => write(partition, part));
+    const target = await this.#target();
+    return inParts(parts, (part) => write(target, part));
   }
 
   /** @param {string} key */
@@ -155,6 +155,10 @@ class RingStore extends EventEmitter {
     return this.#owners > 0;
   }
 
+  async #target() {
+    return { partition: await this.#partition(), node: await this.#source.node() };
+  }
+
   async #partition() {
     const [name, last] = [this.#prefix + (this.namespace ?? ''), this.#lastPartition];
     if (name !== last?.name) check.name('prefix and namespace', name);
@@ -170,9 +174,8 @@ function toPut({ key, value, ttl }) {
     throw check.wrong('value', "a string, which Keyv's default serialization produces", value);
   const lifetime = numberOf(ttl ?? 0);
   if (Number.isNaN(lifetime)) throw check.wrong('ttl', 'a number of milliseconds', ttl);
-  const expiresAt = lifetime === 0 || lifetime === Infinity ? undefined : expiryAfter(lifetime);
-  const type = /** @type {const} */ ('put');
-  return { type, key: encodeText(key), value: encodeText(value), expiresAt };
+  const isEndless = lifetime === 0 || lifetime === Infinity;
+  return { key: encodeText(key), value: encodeText(value), ttl: isEndless ? undefined : lifetime };
 }
 
 /** @param {Partition} partition @param {string} key */
@@ -199,22 +202,28 @@ async function read(partition, keys) {
 /**
  * Writes keys, in halves if they are too large. Deletes the key of a value that alone is too large,
  * because its old value is stale.
- * @param {Partition} partition
+ * @param {{ partition: Partition, node: import('../index.js').RingNode }} target
  * @param {Put[]} puts
  * @returns {Promise<boolean[]>} whether each value was stored
  */
-async function write(partition, puts) {
-  const [{ key, value, expiresAt }] = puts;
+async function write(target, puts) {
+  const { partition, node } = target;
+  const expiryOf = (/** @type {Put} */ { ttl }) => (ttl ? expiryAfter(node, ttl) : {});
+  const [{ key, value, ttl }] = puts;
   try {
-    await (puts.length === 1 ? partition.put(key, value, { expiresAt }) : partition.batch(puts));
+    if (puts.length === 1) await partition.put(key, value, expiryOf(puts[0]));
+    else
+      await partition.batch(
+        puts.map((put) => ({ type: 'put', key: put.key, value: put.value, ...expiryOf(put) })),
+      );
     return puts.map(() => true);
   } catch (error) {
     // The first code is for the budget, and the second for the node's limits. If the key is at
     // fault, the deletion fails too.
     if (!['RING_TOO_LARGE', 'RING_INVALID'].includes(Object(error).code)) throw error;
-    if (puts.length > 1) return inParts(halve(puts), (part) => write(partition, part));
+    if (puts.length > 1) return inParts(halve(puts), (part) => write(target, part));
     // A value without a TTL may be lasting data, so its write fails without an effect.
-    if (expiresAt === undefined) throw error;
+    if (ttl === undefined) throw error;
     await partition.delete(key);
     const cause = "it exceeds the store's `maxBytes` or the node's `limits.valueBytes`";
     warnOnce(`a value was not cached in "${partition.name}": ${cause}`);

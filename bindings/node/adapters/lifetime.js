@@ -7,6 +7,10 @@ const YEAR = 365 * 86_400_000;
 /** A node reports the remaining time of a key only up to a few centuries. */
 const LIFETIME_MAX = 100 * YEAR;
 const TTL_MAX = 10 * YEAR;
+/** As `expiresAt`, whatever the clocks say. */
+const PAST = 0;
+/** The formats of a running cluster in which a TTL stands still while its shard has no leader. */
+const PAUSING_FORMATS = [8, 9];
 
 /**
  * Returns a number, or the number in a text. Anything else gives NaN.
@@ -17,9 +21,9 @@ function numberOf(value) {
   return typeof value === 'number' ? value : NaN;
 }
 
-/** Returns a valid `expiresAt`. @param {number} lifetime in milliseconds, possibly negative */
-function expiryAfter(lifetime) {
-  return Date.now() + Math.min(Math.max(lifetime, -1000), LIFETIME_MAX);
+/** Returns a lifetime whose rest a node reports. @param {number} lifetime in milliseconds */
+function clamp(lifetime) {
+  return Math.min(lifetime, LIFETIME_MAX);
 }
 
 /** Returns a `ttl` that is not too long for a node. @param {number} lifetime in milliseconds */
@@ -34,9 +38,26 @@ function ttlOf(lifetime) {
  * @returns {{ ttl: number } | { expiresAt: number }}
  */
 function relativeExpiry(lifetime) {
-  return lifetime <= TTL_MAX ? { ttl: lifetime } : { expiresAt: expiryAfter(lifetime) };
+  return lifetime <= TTL_MAX ? { ttl: lifetime } : dateAfter(lifetime);
 }
 
+/**
+ * As `relativeExpiry`, for any lifetime, which also passes while the cluster is stopped.
+ * @param {import('../index.js').RingNode} node
+ * @param {number} lifetime in milliseconds, possibly negative
+ * @returns {{ ttl: number } | { expiresAt: number }}
+ */
+function expiryAfter(node, lifetime) {
+  if (lifetime <= 0) return { expiresAt: PAST };
+  return PAUSING_FORMATS.includes(node.format) ? dateAfter(lifetime) : relativeExpiry(lifetime);
+}
+
+/** @param {number} lifetime */
+function dateAfter(lifetime) {
+  return { expiresAt: Date.now() + clamp(lifetime) };
+}
+
+exports.clamp = clamp;
 exports.expiryAfter = expiryAfter;
 exports.numberOf = numberOf;
 exports.relativeExpiry = relativeExpiry;

@@ -71,6 +71,7 @@ const { PLATFORM } = require('./platform.js');
  * @property {(queue: Handle, run: bigint, json: string, isResult: boolean) => Outcome} report
  * @property {(queue: Handle, isReadiness: boolean) => [number, string] | undefined} health
  * @property {(queue: Handle) => boolean} isHost
+ * @property {(queue: Handle) => number} format
  * @property {(queue: Handle, id: bigint, chunk: Uint8Array, fin: boolean) => number} write
  * @property {(queue: Handle, id: bigint, bytes: number) => number} credit
  * @property {(queue: Handle, id: bigint, ways: number) => number} reset

@@ -252,6 +252,11 @@ class RingNode extends Topics {
     return addon.isHost(this.#calls.queue);
   }
 
+  /** The cluster's data format, as far as this node knows it. */
+  get format() {
+    return addon.format(this.#calls.queue);
+  }
+
   /** The cluster's id, which distinguishes clusters with the same name. */
   clusterId() {
     return this.#calls.ask(CLUSTER_ID);

@@ -213,6 +213,18 @@ napi_value node_is_host(napi_env env, napi_callback_info info) {
   return result;
 }
 
+/* (queue) => the cluster's data format, or 0 if the node is closed. */
+napi_value node_format(napi_env env, napi_callback_info info) {
+  size_t argc = 1;
+  napi_value args[1], result;
+  napi_get_cb_info(env, info, &argc, args, NULL, NULL);
+  queue_t *queue = to_queue(env, args[0]);
+  ring_node_t *node = queue ? queue->node->handle : NULL;
+  int32_t format = node ? ring_node_format(node) : 0;
+  napi_create_int32(env, format > 0 ? format : 0, &result);
+  return result;
+}
+
 /* (queue, isReadiness) => undefined if the check passes, else [RING_UNREADY_*, text]. */
 napi_value node_health(napi_env env, napi_callback_info info) {
   size_t argc = 2;

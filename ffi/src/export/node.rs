@@ -488,6 +488,25 @@ pub unsafe extern "C" fn ring_node_is_host(n: *mut ring_node_t) -> i32 {
     if status == status::RING_OK { is_host.into() } else { status }
 }
 
+/// Returns the data format of the cluster, as far as this node knows it. It may be 1 for a moment
+/// after the node has opened.
+/// Ownership: none.
+/// Threads: any, but not in callbacks; does not block.
+/// Returns: the format, or a negative code: RING_CLOSED (the node is not up), RING_INVALID,
+/// RING_FORKED, RING_MISUSE.
+// SAFETY: the prefix `ring_` keeps the symbol unique.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ring_node_format(n: *mut ring_node_t) -> i32 {
+    let mut format = 0;
+    let look = |handle: &Arc<Handle>| {
+        format = handle.node.format();
+        Ok(())
+    };
+    // SAFETY: the caller passes a valid handle or NULL.
+    let status = unsafe { on_node(n, std::ptr::null_mut(), look) };
+    if status == status::RING_OK { format.into() } else { status }
+}
+
 /// Runs an operation synchronously, and stores its RING_EV_DONE in *out. Operations that emit other
 /// events need a queue, and are RING_INVALID here: RING_OP_SCAN, RING_OP_WATCH, RING_OP_HANDLE,
 /// RING_OP_TRACK, RING_OP_REPLICA, RING_OP_RANGE, RING_OP_TAIL, and requests and responses with

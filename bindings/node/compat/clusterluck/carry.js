@@ -65,18 +65,21 @@ async function save(node, warn) {
 async function saveItem(store, name, entries, at, warn) {
   const found = await store.node.semaphore(name).read();
   if (!found?.permits) return [];
-  const holders = found.holders.map(({ holder, token, left }) => {
+  const holders = await inBatches(found.holders, async ({ holder, token, left }) => {
     const entry = entries.get(token);
     const isLong = entry?.key.toString().startsWith(LONG);
-    return { holder, ends: entry && isLong ? entry.ends : at + left };
+    return { holder, ends: at + (entry && isLong ? await store.timeLeft(entry) : left) };
   });
   if (found.active > holders.length) {
     const last = found.holders[holders.length - 1].token;
     const unlisted = [...entries.values()].filter(({ token }) => token > last);
     // `read` did not list these holders. Only a renewal shows whether they still hold a lease.
-    const held = await inBatches(unlisted, (entry) => store.renew(entry));
-    for (const [index, { holder, ends }] of unlisted.entries())
-      if (held[index]) holders.push({ holder, ends });
+    const held = await inBatches(unlisted, async (entry) =>
+      (await store.renew(entry))
+        ? [{ holder: entry.holder, ends: at + (await store.timeLeft(entry)) }]
+        : [],
+    );
+    for (const holder of held.flat()) holders.push(holder);
     if (found.active > holders.length)
       warn(`${found.active - holders.length} holders of ${name} are not carried over`);
   }

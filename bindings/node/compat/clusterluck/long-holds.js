@@ -23,8 +23,8 @@ function keepLongHolds(host) {
   const report = (error) => {
     if (!host.isStopped) host.warn('cannot maintain holders of more than 24 hours', error);
   };
-  /** @param {Entry} entry */
-  const endInTime = (entry) => {
+  /** @param {Entry} entry @param {number} left */
+  const endInTime = (entry, left) => {
     const [cluster, revision] = [host.node?.clusterId(), entry.revision];
     const end = () => {
       timers.delete(timer);
@@ -38,7 +38,7 @@ function keepLongHolds(host) {
       });
       ended.catch(report);
     };
-    const timer = setTimeout(end, Math.max(entry.ends - Date.now(), 0)).unref();
+    const timer = setTimeout(end, Math.max(left, 0)).unref();
     timers.add(timer);
   };
   /** @param {import('../../index.js').RingNode} node */
@@ -46,9 +46,10 @@ function keepLongHolds(host) {
     const store = storeOf(node);
     for (const entry of await store.entries(LONG)) {
       if (!node.isMine(entry.key)) continue;
-      if (!(await store.renew(entry)))
-        await store.catalog.compareAndSet(entry.key, { revision: entry.revision });
-      else if (entry.ends < Date.now() + SWEEP_INTERVAL) endInTime(entry);
+      if (await store.renew(entry)) {
+        const left = await store.timeLeft(entry);
+        if (left < SWEEP_INTERVAL) endInTime(entry, left);
+      } else await store.catalog.compareAndSet(entry.key, { revision: entry.revision });
     }
   };
   timers.add(setInterval(() => host.use(sweep).catch(report), SWEEP_INTERVAL).unref());

@@ -11,14 +11,15 @@
 //   long/NAME\nHOLDER   each holder whose time exceeds the longest lease
 //
 // An entry is written before the call is acknowledged. The entry may outlive its holder, so only
-// the lease shows whether the holder still exists.
+// the lease shows whether the holder still exists. Its TTL times the holder, because the clocks of
+// its writer and its readers may differ.
 
 const { codeOf, shorten } = require('./limits.js');
 
 /** @typedef {import('../../index.js').RingNode} RingNode */
 /** @typedef {{ name: string, holder: string }} Hold */
 /**
- * `ends` is in milliseconds since 1970.
+ * `ends` is in milliseconds since 1970, by the clock of the entry's writer.
  * @typedef {Hold & { token: number, ends: number, key: Buffer, revision: number }} Entry
  */
 /**
@@ -39,11 +40,13 @@ const LISTED_MAX = 256;
 const CACHED_MAX = 16_384;
 /** The fraction that libring subtracts from a lease's remaining time to allow for clock drift. */
 const DRIFT = 0.02;
-/** The next four constants are in milliseconds. */
+/** The next five constants are in milliseconds. */
 const LISTING_TTL = 1000;
 const LEASE_MIN = 100;
 const LEASE_MAX = 24 * 3600 * 1000;
-const TIME_MAX = 3650 * LEASE_MAX;
+/** How long the entry of a long holder outlasts its time, so that a sweep can still end it. */
+const GRACE = 30 * LEASE_MAX;
+const TIME_MAX = 3650 * LEASE_MAX - GRACE;
 
 /**
  * @param {'dsm' | 'dlm'} kind
@@ -183,9 +186,10 @@ class Store {
     const key = keyOf(LONG, hold);
     const before = JSON.parse((await this.catalog.get(key))?.value.toString() ?? '{}');
     if (time <= LEASE_MAX * (1 - DRIFT) && before.token !== token) return false;
-    const earlier = before.token === token ? before.ends : 0;
-    const ends = Math.max(earlier, Date.now() + Math.min(time, TIME_MAX));
-    await this.catalog.put(key, JSON.stringify({ token, ends }));
+    const earlier = before.token === token ? await this.timeLeft({ key, ends: before.ends }) : 0;
+    const left = Math.min(Math.max(earlier, time), TIME_MAX);
+    const value = JSON.stringify({ token, ends: Date.now() + left });
+    await this.catalog.put(key, value, { ttl: left + GRACE });
     return true;
   }
 
@@ -227,6 +231,17 @@ class Store {
       if (isOver(error)) return false;
       throw error;
     }
+  }
+
+  /**
+   * The milliseconds that the holder of a catalog entry has left, possibly negative.
+   * @param {{ key: Buffer | string, ends: number }} entry
+   */
+  async timeLeft({ key, ends }) {
+    const left = (await this.catalog.ttl(key))?.left ?? 0;
+    // 0.8.0 and earlier have stored long holders without a TTL.
+    if (left === Infinity) return ends - Date.now();
+    return key.toString().startsWith(LONG) ? left - GRACE : left;
   }
 
   /** @returns {Promise<string[]>} the names of all semaphores, possibly including destroyed ones */

@@ -9,6 +9,7 @@ const os = require('node:os');
 const path = require('node:path');
 const { describe, test } = require('node:test');
 const cl = require('../../compat/clusterluck/index.js');
+const { save } = require('../../compat/clusterluck/carry.js');
 const { Holds } = require('../../compat/clusterluck/holds.js');
 const { keepLongHolds } = require('../../compat/clusterluck/long-holds.js');
 const { LONG, storeOf } = require('../../compat/clusterluck/store.js');
@@ -336,6 +337,16 @@ test('a holder of more than 24 hours is renewed, and released at its end', async
   const store = storeOf(node);
   const [hold, closed] = ['ada', 'bob'].map((holder) => ({ name: 'jobs', holder }));
   t.mock.timers.enable({ apis: ['setInterval', 'setTimeout', 'Date'] });
+  // The catalog's TTLs follow the mocked time.
+  const [put, ends] = [store.catalog.put.bind(store.catalog), new Map()];
+  const now = Date.now;
+  t.mock.method(store.catalog, 'put', (/** @type {Parameters<typeof put>} */ ...args) => {
+    ends.set(String(args[0]), now() + (args[2]?.ttl ?? Infinity));
+    return put(...args);
+  });
+  t.mock.method(store.catalog, 'ttl', async (/** @type {unknown} */ key) => ({
+    left: ends.get(String(key)) - now(),
+  }));
   await store.create('jobs', 2);
   await Promise.all([store.acquire(hold, 30 * HOUR), store.acquire(closed, 30 * HOUR)]);
   await store.release(closed);
@@ -361,6 +372,32 @@ test('a holder of more than 24 hours is renewed, and released at its end', async
   assert.equal(await pass(sweep - 1000), 1);
   assert.equal(await pass(999), 1);
   assert.equal(await pass(1), 0);
+});
+
+test('the clock of a member does not end a long holder, or shorten it in a move', async (t) => {
+  const node = await openOne(t, { shards: 1 });
+  const store = storeOf(node);
+  t.mock.timers.enable({ apis: ['setInterval', 'setTimeout', 'Date'], now: Date.now() });
+  await store.create('jobs', 1);
+  await store.acquire({ name: 'jobs', holder: 'ada' }, 30 * HOUR);
+  t.mock.timers.tick(100 * HOUR);
+  /** @type {Promise<unknown>[]} */
+  const calls = [];
+  const use = (/** @type {Function} */ work) => calls[calls.push(work(node)) - 1];
+  t.after(keepLongHolds(/** @type {any} */ ({ node, use, write: use, warn: assert.fail })));
+  for (const time of [5 * 60 * 1000, 1]) {
+    t.mock.timers.tick(time);
+    await Promise.all(calls);
+  }
+  assert.equal(calls.length, 1);
+  assert.equal((await store.read('jobs'))?.active, 1);
+  const { at, items } = await save(node, assert.fail);
+  assert.equal(Math.round((items[0].holders[0].ends - at) / HOUR), 30);
+
+  // Earlier releases have stored only a date.
+  const key = `${LONG}jobs\nbob`;
+  await store.catalog.put(key, '');
+  assert.equal(await store.timeLeft({ key, ends: Date.now() + HOUR }), HOUR);
 });
 
 test('a lock whose lease ends while the catalog is written is not reported as held', async (t) => {

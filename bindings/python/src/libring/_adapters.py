@@ -120,6 +120,27 @@ def to_expiry(at: float) -> float:
     return min(at, NEVER)
 
 
+def expiry_in(seconds: float) -> dict[str, Any]:
+    """The option of a write that lasts for a positive time, whatever the clock of this process.
+
+    Beyond the longest TTL, the error of a clock does not matter.
+    """
+    return {"ttl": seconds} if seconds <= TTL_MAX else date_in(seconds)
+
+
+def lifetime_in(node: Node, seconds: float | None) -> dict[str, Any]:
+    """As `expiry_in`, for any time, which also passes during a stop. None is no expiry."""
+    if seconds is None:
+        return {}
+    if seconds <= 0:
+        return {"expires_at": PAST}
+    return date_in(seconds) if node.format in PAUSING_FORMATS else expiry_in(seconds)
+
+
+def date_in(seconds: float) -> dict[str, Any]:
+    return {"expires_at": to_expiry(time.time() + seconds)}
+
+
 def expiry_of(ttl: Ttl, now: float) -> float:
     """The time at which a key expires. The library reports no TTL beyond 584 years."""
     return NEVER if ttl.left is None else now + ttl.left
@@ -154,4 +175,8 @@ TRANSIENT: Final = (
     errors.RingTimeout,
 )
 NEVER: Final = YEAR_3000 - 1  # the last expiry
+PAST: Final = 0  # as `expires_at`
+TTL_MAX: Final = 10 * 365 * 24 * 3600  # seconds; also the longest delay
+# The formats of a running cluster in which a TTL stands still while its shard has no leader.
+PAUSING_FORMATS: Final = (8, 9)
 handles: Final[dict[str, ProcessNode]] = {}  # by their options

@@ -323,6 +323,16 @@ class Node(Topics, Queues):
             raise self.core.misplaced()
         return lib.py_is_host(self.core.node) == 1
 
+    @property
+    def format(self) -> int:
+        """The cluster's data format, as far as this node knows it, or 0 once the node is closed.
+
+        It may be 1 for a moment after the node has opened.
+        """
+        if self.core.loop is None:
+            raise self.core.misplaced()
+        return max(lib.py_format(self.core.node), 0)
+
     def cluster_id(self) -> int:
         """The cluster's id, which distinguishes clusters with the same name."""
         return self._ask(Op(lib.RING_OP_CLUSTER_ID))[0]

@@ -26,11 +26,11 @@ from limits.errors import ConfigurationError
 
 from libring._adapters import (
     attempts,
+    expiry_in,
     expiry_of,
     opened,
     select_node,
     to_amount,
-    to_expiry,
     to_seconds,
 )
 from libring._errors import RingError
@@ -297,17 +297,9 @@ def sliding_end(stored: bytes, expiry: float) -> float:
     return Counters(*COUNTERS.unpack(stored)).end + expiry
 
 
-def expiry_in(seconds: float) -> dict[str, Any]:
-    """The option of a write. Beyond the longest TTL, the error of a clock does not matter."""
-    if seconds > TTL_MAX:
-        return {"expires_at": to_expiry(time.time() + seconds)}
-    return {"ttl": seconds}
-
-
 FIXED: Final = "fixed"
 MOVING: Final = "moving"
 SLIDING: Final = "sliding"
-TTL_MAX: Final = 10 * 365 * 24 * 3600  # seconds
 RENEWAL_INTERVAL: Final = 1  # seconds
 # The stored forms: a moving window is a sequence of times and costs.
 HIT: Final = struct.Struct("<dq")

@@ -154,6 +154,12 @@ static int32_t py_is_host(py_node_t *n) {
   return status;
 }
 
+/* The format or a status. */
+static int32_t py_format(py_node_t *n) {
+  CALL(n, ring_node_format(n->node));
+  return status;
+}
+
 /* Nanoseconds; 0 if the lease or the node has ended. */
 static int64_t py_lease_left(py_node_t *n, const char *holder, size_t len) {
   int64_t left = 0;

@@ -23,6 +23,7 @@ ring_status_t py_run_set_result(py_node_t *n, ring_id_t run, const char *result,
                                 ring_error_t *err);
 ring_status_t py_health(py_node_t *n, int is_readiness, ring_error_t *err);
 int32_t py_is_host(py_node_t *n);
+int32_t py_format(py_node_t *n);
 int64_t py_lease_left(py_node_t *n, const char *holder, size_t len);
 ring_status_t py_mirror_new(py_node_t *n, ring_mirror_t **out, ring_error_t *err);
 uint64_t py_op(py_node_t *n, ring_cq_t *cq, uint64_t tag, uint16_t code, uint16_t flags,

@@ -14,6 +14,7 @@ from typing import Any
 
 import django
 import pytest
+import time_machine
 from django.conf import settings
 from django.contrib.sessions.backends import cache as cache_sessions
 from django.contrib.sessions.backends import cached_db
@@ -267,6 +268,62 @@ def test_the_cache_and_sessions_work_before_and_after_a_finalization() -> None:
         assert cache.get_many([*old, "count"]) == old
         for engine, session in sessions.items():
             assert engine(session.session_key)["user"] == "ada"
+
+
+@pytest.mark.parametrize("error", [-20 * 365 * 86_400, -90, 90, 20 * 365 * 86_400])
+@pytest.mark.parametrize("tick", [True, False])
+def test_the_clock_of_this_process_does_not_decide_a_lifetime(
+    cache: RingCache, stored: Partition, error: int, tick: bool
+) -> None:
+    with time_machine.travel(time.time() + error, tick=tick):
+        assert [cache.add("add", caller, 60) for caller in range(3)] == [True, False, False]
+        cache.set("set", 1, 60)
+        cache.set_many({"many": 1}, 60)
+        cache.set("touch", 1, None)
+        assert cache.touch("touch", 60) and cache.get_or_set("get_or_set", 1, 60) == 1
+        cache.set("removed", 1, 0)
+        sessions = [log_in(engine) for engine in ENGINES]
+        for session in sessions:
+            session["user"] = "alan"
+            session.save()
+    for key in ("add", "set", "many", "touch", "get_or_set"):
+        assert seconds_left(stored, f":1:{key}") == pytest.approx(55, abs=6)
+    for session in sessions:
+        assert seconds_left(stored, f":1:{session.cache_key}") == pytest.approx(LIFETIME, abs=10)
+    assert "removed" not in cache
+
+
+@pytest.mark.parametrize("is_finalized", [False, True])
+def test_a_timeout_passes_during_a_stop_in_every_format(is_finalized: bool) -> None:
+    async def scenario(sim: Sim) -> None:
+        join = "m1:7000"
+
+        async def member() -> None:
+            async with await libring.open(data="ring-data", listen=join, shards=1):
+                await asyncio.Event().wait()
+
+        def write() -> None:
+            cache = RingCache("", {"OPTIONS": {"join": join}})
+            cache.get("short")
+            assert cache.node.format == 9
+            if is_finalized:
+                cache.node.finalize_upgrade(11)
+            assert cache.node.format == (11 if is_finalized else 9)
+            cache.set("short", 1, 60)
+            cache.set("long", 2, 600)
+
+        def read() -> dict[str, int]:
+            return RingCache("", {"OPTIONS": {"join": join}}).get_many(["short", "long"])
+
+        sim.host("m1", member)
+        await asyncio.to_thread(write)
+        sim.crash("m1")
+        await asyncio.sleep(120)
+        sim.restart("m1")
+        assert await asyncio.to_thread(read) == {"long": 2}
+
+    with previous_format():
+        simulate(scenario, seeds=1, threads=True)
 
 
 @pytest.mark.parametrize("is_open", [False, True])

@@ -21,6 +21,7 @@ from typing import Any
 
 import django
 import pytest
+import time_machine
 from django.conf import settings
 from django.core.management import CommandError, call_command
 from django.tasks import TaskResult, task, task_backends
@@ -149,9 +150,21 @@ def test_run_after(tasks: Any, member: libring.sync.Node, use_tz: bool, is_relat
     assert timedelta() <= info.due_at - result.task.run_after.astimezone() < timedelta(seconds=1)
 
 
+@pytest.mark.parametrize("error", [timedelta(days=-2), timedelta(days=2)])
+def test_the_clock_of_this_process_does_not_decide_a_delay(
+    tasks: Any, member: libring.sync.Node, error: timedelta
+) -> None:
+    hour, before = timedelta(hours=1), timezone.now()
+    with time_machine.travel(before + error):
+        result = tasks.echo.using(run_after=hour).enqueue()
+    info = member.queue("default").get(job_id(result))
+    assert info and info.due_at and abs(info.due_at - before - hour) < timedelta(minutes=1)
+
+
 def test_a_far_run_after_is_clamped(tasks: Any) -> None:
-    result = tasks.echo.using(run_after=timezone.now().replace(year=9996)).enqueue()
-    assert tasks.echo.get_result(result.id) == result
+    for run_after in (timezone.now().replace(year=9996), timedelta(days=2000 * 365)):
+        result = tasks.echo.using(run_after=run_after).enqueue()
+        assert tasks.echo.get_result(result.id) == result
 
 
 def test_a_deferred_task_runs_when_it_is_due(tasks: Any) -> None:

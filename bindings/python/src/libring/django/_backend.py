@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import math
 import re
+import time
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Any, Final, ParamSpec, TypeVar
 
 from django.core import checks
@@ -17,7 +18,7 @@ from django.utils import timezone
 from django.views.decorators.debug import sensitive_variables
 
 import libring.sync
-from libring._adapters import process_node, to_expiry, with_url
+from libring._adapters import TTL_MAX, process_node, to_expiry, with_url
 from libring.django._results import from_payload, new_result, to_payload, with_state
 
 P = ParamSpec("P")
@@ -63,11 +64,10 @@ class RingBackend(BaseTaskBackend):
     ) -> TaskResult[P, R]:
         """Adds the task as a job, and returns its result. `run_after` sets when it is due."""
         self.validate_task(task)
-        task = with_absolute_time(task)
+        due, task = due_of(task.run_after), with_absolute_time(task)
         payload = to_payload(task, args, kwargs)
         priority = int(math.copysign(math.ceil(abs(task.priority) / 20), task.priority))
-        at = to_expiry(task.run_after.timestamp()) if task.run_after else None
-        id = self.node.queue(task.queue_name).add(payload, priority=priority, at=at)
+        id = self.node.queue(task.queue_name).add(payload, priority=priority, **due)
         result = new_result(self.alias, task, id, payload)
         task_enqueued.send(type(self), task_result=result)
         return result
@@ -105,6 +105,15 @@ class RingBackend(BaseTaskBackend):
             if not re.fullmatch(QUEUE_NAME, name):
                 problems.append(("E003", f"QUEUES: {name!r} {QUEUE_NAME_RULE}"))
         return [checks.Error(text, obj=place, id=f"libring.{id}") for id, text in problems]
+
+
+def due_of(run_after: datetime | timedelta | None) -> dict[str, Any]:
+    """The option of `Queue.add`. A duration stays one, so this process's clock does not matter."""
+    if isinstance(run_after, datetime):
+        return {"at": to_expiry(run_after.timestamp())}
+    if run_after is None or (seconds := run_after.total_seconds()) <= 0:
+        return {}
+    return {"delay": seconds} if seconds <= TTL_MAX else {"at": to_expiry(time.time() + seconds)}
 
 
 def with_absolute_time(task: Task[P, R]) -> Task[P, R]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pickle
-import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import cached_property
 from typing import Any, Final, TypeVar
@@ -18,12 +17,13 @@ from django.views.decorators.debug import sensitive_variables
 import libring.sync
 from libring._adapters import (
     BATCH_KEYS_MAX,
+    PAST,
     attempts,
+    lifetime_in,
     opened,
     read_many,
     select_node,
     to_amount,
-    to_expiry,
     to_seconds,
 )
 from libring._native.lookup import cached_get
@@ -116,7 +116,7 @@ class RingCache(BaseCache):
         def write() -> None:
             partition = self._partition_for(seconds, key in SessionKeys(self._location))
             if fits(partition, name, data):
-                partition.put(name, data, expires_at=expiry_in(seconds))
+                partition.put(name, data, **lifetime_in(partition._node, seconds))
             else:
                 partition.delete(name)  # the old value is stale
 
@@ -204,7 +204,7 @@ class RingCache(BaseCache):
                         if changes[name] is None:
                             failed.append(key)
                 for batch in split(changes):
-                    partition.batch(batch, expires_at=expiry_in(seconds))
+                    partition.batch(batch, **lifetime_in(partition._node, seconds))
             return failed
 
         failed: list[Any] | None = self._call(data, write)
@@ -311,13 +311,6 @@ class RingCache(BaseCache):
         return None if timeout is None else to_seconds(timeout, "timeout")
 
 
-def expiry_in(seconds: float | None) -> float | None:
-    """A date, unlike a TTL, may be far away, and passes during a stop in every format."""
-    if seconds is None:
-        return None
-    return PAST if seconds <= 0 else to_expiry(time.time() + seconds)
-
-
 def fits(partition: Partition, key: str, data: bytes) -> bool:
     """Whether a value is small enough. Logs a warning otherwise."""
     if len(data) > (most := partition._node._node._value_bytes):
@@ -332,7 +325,8 @@ def fits(partition: Partition, key: str, data: bytes) -> bool:
 
 def create(partition: Partition, key: str, data: bytes, seconds: float | None) -> bool:
     """Writes a key only if it does not exist, and returns whether it was written."""
-    return partition.compare_and_set(key, data, revision=0, expires_at=expiry_in(seconds)).swapped
+    expiry = lifetime_in(partition._node, seconds)
+    return partition.compare_and_set(key, data, revision=0, **expiry).swapped
 
 
 def rewrite(partition: Partition, key: str, data: bytes | None, seconds: float | None) -> bool:
@@ -342,8 +336,8 @@ def rewrite(partition: Partition, key: str, data: bytes | None, seconds: float |
         next(retries)
         if (found := partition.get(key)) is None:
             return False
-        value, expiry = found.value if data is None else data, expiry_in(seconds)
-        if partition.compare_and_set(key, value, revision=found.revision, expires_at=expiry):
+        value, expiry = found.value if data is None else data, lifetime_in(partition._node, seconds)
+        if partition.compare_and_set(key, value, revision=found.revision, **expiry):
             return True
 
 
@@ -373,5 +367,4 @@ UNAVAILABLE: Final = (
     libring.RingHalted,
 )
 NOT_CACHED: Final = 'a value was not cached in "%s": %s'
-PAST: Final = 0  # as `expires_at`
 BATCH_BYTES_MAX: Final = 4 << 20

@@ -163,6 +163,11 @@ class Node(Topics, Queues):
         """Whether this process currently runs a shared member. See `libring.Node.is_host`."""
         return self._node.is_host
 
+    @property
+    def format(self) -> int:
+        """The cluster's data format. See `libring.Node.format`."""
+        return self._node.format
+
     def cluster_id(self) -> int:
         """The cluster's id, which distinguishes clusters with the same name."""
         return self._node.cluster_id()
