@@ -13,8 +13,6 @@
 pub const AUTOMATIC: u8 = 9;
 /// The newest format of the previous release, to which members can return until a finalization.
 pub const PREVIOUS: u8 = 11;
-/// The oldest format of a running cluster. One that only members of 0.7.0 lead may keep it.
-pub const OLDEST_RUNNING: u8 = 8;
 /// The newest format that added or changed a stored row, including the outcomes in sessions.
 pub const ROWS: u8 = 12;
 
@@ -140,8 +138,6 @@ pub const EXTENSIONS: u8 = 9;
 pub const FINALIZATION: u8 = 9;
 /// A data directory's marker names the format, so that earlier releases refuse it unopened.
 pub const MARKS_DIRECTORY: u8 = 9;
-/// `JobQuery::Newest`.
-pub const NEWEST_JOBS: u8 = 9;
 /// An unfinished job reserves its ref in all queues of its topic.
 pub const TOPIC_WIDE_REFS: u8 = 9;
 /// The store may compress its tables.
@@ -164,8 +160,6 @@ pub const REAL_TIME: u8 = 11;
 pub const EVICTION: u8 = 11;
 /// `Op::IncrementWith`.
 pub const EXPIRING_INCREMENTS: u8 = 11;
-/// Gets, and the pages and changes of a mirror, carry the key's expiry.
-pub const READS_EXPIRY: u8 = 11;
 /// The files of a sans-IO member have a marker too, and that of a directory names this format.
 pub const MARKS_FILES: u8 = 11;
 
@@ -182,12 +176,6 @@ pub const ISOLATION_REPORTS: u8 = 12;
 #[must_use]
 pub const fn is_known(format: u8, newest: u8) -> bool {
     BASE <= format && format <= newest && format != SKIPPED
-}
-
-/// The newest format of a node that speaks a protocol version.
-#[must_use]
-pub fn of_protocol(version: u16) -> u8 {
-    u8::try_from(version).unwrap_or(u8::MAX)
 }
 
 /// The format of a shard's rows, given its version. A backup holds only rows, so it has this

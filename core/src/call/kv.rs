@@ -26,8 +26,7 @@ pub enum KeyAction {
         /// The keys.
         keys: Vec<Bytes>,
     },
-    /// As `GetMany`, from the leader. Returns `Reply::Expiring`, or `Reply::Values` if the member
-    /// or a gateway runs a release that reports no expiries.
+    /// As `GetMany`, from the leader. Returns `Reply::Expiring` in place of `Reply::Values`.
     GetExpiring {
         /// The keys. Without any, the call reads only the shard's clocks.
         keys: Vec<Bytes>,

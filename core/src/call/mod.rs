@@ -616,7 +616,7 @@ impl Action {
             | Self::Backup { .. }
             | Self::SetReplication { .. } => format::BASE,
         };
-        own.max(format::OLDEST_RUNNING)
+        own.max(format::AUTOMATIC)
     }
 
     /// Whether the action changes state, so that a lost response leaves its outcome unknown.

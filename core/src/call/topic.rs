@@ -185,7 +185,7 @@ impl TopicAction {
             | Self::Fail { .. }
             | Self::Extend { .. }
             | Self::Cancel(_)
-            | Self::Close => format::OLDEST_RUNNING,
+            | Self::Close => format::AUTOMATIC,
         }
     }
 

@@ -24,10 +24,6 @@ impl router::Reach for Reachable<'_> {
         (member == self.peers.me() && !member.is_client()) || self.peers.is_linked(member)
     }
 
-    fn decodes(&self, member: MemberId, version: u8) -> bool {
-        self.peers.decodes(member, version)
-    }
-
     fn replicas(&self, group: GroupId) -> Vec<MemberId> {
         self.cluster.holders(group)
     }

@@ -76,8 +76,6 @@ impl<T: Table> Miss<T> {
                 add(stamp, state, Life::of_get(expiries.of(position), &expiries.clocks, sent));
             }
             values
-        } else if let Reply::Values(values) = reply {
-            values
         } else {
             if let (Reply::Ttl(ttl), Some(stamp)) = (&reply, stamps.into_iter().next()) {
                 let state = if ttl.is_some() { KeyState::Present } else { KeyState::Absent };

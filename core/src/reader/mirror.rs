@@ -31,7 +31,7 @@
 //! members of any release.
 //!
 //! Until the leader has responded once, the time is that of a follower's last entry, so a key may
-//! be hidden late. A key that a member of 0.7.0 has delivered is not hidden.
+//! be hidden late.
 
 mod clock;
 mod copy;
@@ -360,14 +360,8 @@ impl MirrorReader {
     }
 
     fn on_timed(&mut self, now: Instant, reply: &Reply) -> Result<(), MirrorEnd> {
-        if let Reply::Expiring { expiries, .. } = reply {
-            self.on_clocks(expiries.clocks, self.timing.sent, now);
-        } else if matches!(reply, Reply::Values(_)) {
-            // A member of an older release could never correct an estimate that is ahead.
-            self.clock = None;
-        } else {
-            return Err(MALFORMED);
-        }
+        let Reply::Expiring { expiries, .. } = reply else { return Err(MALFORMED) };
+        self.on_clocks(expiries.clocks, self.timing.sent, now);
         self.timing.pause = Some(now + INTERVAL_MAX);
         Ok(())
     }

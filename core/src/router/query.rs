@@ -6,7 +6,6 @@ use core::time::Duration;
 
 use super::{At, Lane, PAUSE, Reach, Route, Router, choose_replica, leader_of};
 use crate::call::{Failure, Reply};
-use crate::format;
 use crate::ids::{CursorId, GroupId, MemberId, RequestId, Revision};
 use crate::io::Output;
 use crate::shard::command::{Answer, Description, Page, Query, WATCH_WAIT};
@@ -52,12 +51,6 @@ pub(super) enum QueryKind {
         member: MemberId,
         /// Whether the member is also requested to leave.
         leave: Leave,
-    },
-    /// Completes the reply to an `Info` query with the leader from the responder's status. A member
-    /// of 0.7.0 names no leader in its response until it has learned the cluster version.
-    Leader {
-        member: MemberId,
-        reply: Box<Reply>,
     },
 }
 
@@ -192,9 +185,7 @@ impl Router {
                     } else if is_backup {
                         wait *= 4; // On a slow link a second large response adds congestion.
                     }
-                    let older = query.without_expiries();
-                    let older = older.filter(|_| !reach.decodes(target, format::READS_EXPIRY));
-                    let query = older.unwrap_or_else(|| query.clone());
+                    let query = query.clone();
                     let (linearizable, group) = (*linearizable, *group);
                     let message = Message::Ask { call: id, group, query, linearizable };
                     send.push((target, message));
@@ -228,17 +219,6 @@ impl Router {
                 } else {
                     wait = PAUSE;
                 }
-            }
-            QueryKind::Leader { member, .. }
-                if pending.target.is_none() && reach.is_connected(*member) =>
-            {
-                pending.target = Some(*member);
-                send.push((*member, Message::AskStatus { call: id, leave: Leave::No }));
-            }
-            QueryKind::Leader { reply, .. } => {
-                let (request, reply) = (pending.request, Reply::clone(reply));
-                self.queries.remove(&id);
-                return self.end_call(request, Ok(reply), out);
             }
         }
         pending.due = now + wait;
@@ -291,15 +271,7 @@ impl Router {
             Answer::Info(info) => {
                 let KnownGroup { replicas, is_settled, leader } = describe(info.group);
                 let voters = if is_settled { replicas.clone() } else { Vec::new() };
-                let reply = Reply::Info { info, replicas, voters, leader };
-                if leader.is_none() {
-                    let kind = QueryKind::Leader { member: from, reply: Box::new(reply) };
-                    self.queries
-                        .insert(id, PendingQuery { kind, target: None, due: now, ..pending });
-                    self.query_due.insert((now, id));
-                    return;
-                }
-                Ok(reply)
+                Ok(Reply::Info { info, replicas, voters, leader })
             }
             Answer::Described(description) => {
                 let Description { info, leader, voters } = *description;
@@ -432,7 +404,7 @@ impl Router {
                 self.cursors.remove(cursor);
                 None
             }
-            QueryKind::Query { .. } | QueryKind::Status { .. } | QueryKind::Leader { .. } => None,
+            QueryKind::Query { .. } | QueryKind::Status { .. } => None,
         }
     }
 
@@ -440,19 +412,7 @@ impl Router {
     pub(crate) fn on_status(&mut self, id: u64, status: Box<MemberStatus>, out: &mut Vec<Output>) {
         if let Some(pending) = self.queries.remove(&id) {
             self.query_due.remove(&(pending.due, id));
-            let reply = match pending.kind {
-                QueryKind::Leader { mut reply, .. } => {
-                    if let Reply::Info { info, leader, .. } = &mut *reply {
-                        let group = status.groups.iter().find(|it| it.group == info.group);
-                        *leader = group.and_then(|group| group.leader);
-                    }
-                    *reply
-                }
-                QueryKind::Query { .. } | QueryKind::Page { .. } | QueryKind::Status { .. } => {
-                    Reply::Status(status)
-                }
-            };
-            self.end_call(pending.request, Ok(reply), out);
+            self.end_call(pending.request, Ok(Reply::Status(status)), out);
         }
     }
 }

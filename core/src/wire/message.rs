@@ -436,7 +436,7 @@ pub enum Refusal {
     /// The node dialled one of its own addresses.
     Itself,
     /// The refusing side has no keys or secret, and the refused node runs as another user of the
-    /// machine. A node of 0.7.0 cannot decode this, and only closes the connection.
+    /// machine.
     OtherUser,
 }
 

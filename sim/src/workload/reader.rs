@@ -46,8 +46,6 @@ pub(crate) struct ReaderDriver {
     elections: Vec<String>,
     has_topics: bool,
     has_expiries: bool,
-    /// Whether any node starts with an earlier release, whose responses have no expiries.
-    has_older: bool,
     /// The number of values and records that this driver has written.
     values: u64,
 }
@@ -69,7 +67,6 @@ impl ReaderDriver {
             elections,
             has_topics: spec.topic_users > 0,
             has_expiries: spec.keepers > 0,
-            has_older: plan.releases.has_older(),
             values: 0,
         }
     }

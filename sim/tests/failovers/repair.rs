@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use ring_core::call::{Action, Consistency, Reply};
-use ring_core::format::OLDEST_RUNNING;
 use ring_core::ids::GroupId;
 use ring_core::ring::shard_of;
 use ring_core::shard::command::Change;
@@ -366,8 +365,7 @@ fn a_single_member_starts_without_a_state_that_cannot_be_loaded() {
 #[test]
 fn a_replica_stays_stopped_under_format_8() {
     async fn run(can_load: bool) {
-        let (mut cluster, _) =
-            start_filled(3, |plan| plan.releases.members = vec![OLDEST_RUNNING; 3]).await;
+        let (mut cluster, _) = start_filled(3, |plan| plan.releases.members = vec![8; 3]).await;
         for member in 1..=3 {
             restart_cleanly(&mut cluster, member).await;
         }

@@ -3,7 +3,6 @@
 use libring::diagnostics::ScheduleStatus;
 use libring::raw::{Action, Reply, TopicAction, TopicAnswer, TopicQuery};
 use libring::{Bytes, Error, Failure, JobCursor, JobFilter, JobInfo, LogId, Node, Refused};
-use ring_core::format;
 use ring_core::ids::len_usize;
 use ring_core::shard::topic::job::attempt::RESULT_BYTES_MAX;
 use ring_core::shard::topic::job::query::{JobAnswer, JobQuery};
@@ -38,13 +37,10 @@ pub(super) fn list(report: &Report, prefix: &str, from: usize) -> Result<Value, 
 /// The status of a queue, or null if it does not exist.
 pub(super) async fn status(node: &Node, name: Name) -> Result<Value, Stop> {
     let status = name.handle(node).status().await.map_err(name.failed("status of"))?;
-    let Some(mut queue) = status.as_ref().map(show::json_of_queue) else { return Ok(Value::Null) };
-    queue["supports_newest_first"] = (node.format() >= format::NEWEST_JOBS).into();
-    Ok(queue)
+    Ok(status.as_ref().map_or(Value::Null, show::json_of_queue))
 }
 
-/// One page of the jobs in a state. The browser chooses the order, because its cursors are valid
-/// only in that order, and an upgrade may be finalized between two pages.
+/// One page of the jobs in a state. A cursor is valid only in the order of its page.
 pub(super) async fn jobs(
     node: &Node,
     name: Name,

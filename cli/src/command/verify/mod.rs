@@ -14,7 +14,6 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use libring::Node;
 use libring::diagnostics::GroupId;
-use ring_core::format;
 
 use self::members::Members;
 use self::outcome::Outcome;
@@ -53,10 +52,6 @@ pub(crate) async fn run(common: &Common, args: &Verify) -> Result<(), Stop> {
         steps::scrub(&mut members, &bar).await;
     }
     steps::await_repairs(&mut members, &bar).await;
-    let format = members.states.values().map(|state| state.format).fold(node.format(), u8::max);
-    if format < format::COMPARISONS {
-        groups.clear();
-    }
     let comparisons = steps::compare(&mut members, &groups, &bar).await;
     // The comparisons read every row, so they too can find damage.
     members.send(members::FOLLOW).await;

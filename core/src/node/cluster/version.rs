@@ -92,13 +92,11 @@ impl Cluster {
         is_new
     }
 
-    /// Whether the version may stay as it is until a finalization. Leaders of the previous release
-    /// do not raise it to the floor. After a restart, the Raft logs may hold a finalization that
-    /// the store has not applied yet.
+    /// Whether the version may stay as it is until a finalization. After a restart, the Raft logs
+    /// may hold a finalization that the store has not applied yet.
     pub(in crate::node) fn awaits_finalization(&self, replicas: &Replicas) -> bool {
         let Versions { cluster, floor, .. } = self.versions;
-        cluster >= floor.min(format::OLDEST_RUNNING)
-            && replicas.values().all(|group| group.logged_version() <= cluster)
+        cluster >= floor && replicas.values().all(|group| group.logged_version() <= cluster)
     }
 
     /// See [`View::is_finalization_due`](crate::node::View::is_finalization_due).
@@ -126,7 +124,7 @@ impl Cluster {
         let others = genesis.members.iter().filter(|founder| founder.id != self.me);
         let formats = others.map(|other| {
             let peer = peers.handshake_of(other.id);
-            peer.map_or(format::BASE, |peer| format::of_protocol(peer.version))
+            peer.map_or(format::BASE, |peer| u8::try_from(peer.version).unwrap_or(u8::MAX))
         });
         formats.fold(peers.version_of(self.me).min(self.versions.initial_max), u8::min)
     }

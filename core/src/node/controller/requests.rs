@@ -151,7 +151,7 @@ fn is_too_old_to_register(cx: &Context<'_>, member: MemberId) -> bool {
     let written =
         cx.replicas.get(&GroupId::DIRECTORY).map_or(format::BASE, |group| group.version());
     let version = written.max(cx.cluster.entry_version());
-    cx.peers.handshake_of(member).is_some_and(|peer| format::of_protocol(peer.version) < version)
+    cx.peers.handshake_of(member).is_some_and(|peer| peer.version < version.into())
 }
 
 /// Builds a member's registration from its handshake. Returns `None` if the member is unknown,

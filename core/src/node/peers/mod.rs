@@ -197,7 +197,7 @@ impl Peers {
             return self.own_version;
         }
         let speaks = self.links.speaks_of(member).unwrap_or(u16::from(format::BASE));
-        format::of_protocol(speaks).min(PAYLOAD_VERSION)
+        u8::try_from(speaks).unwrap_or(u8::MAX).min(PAYLOAD_VERSION)
     }
 
     /// Whether a peer can decode the messages of a version, and so can any gateway on the way.

@@ -17,7 +17,6 @@ use core::mem;
 
 use super::pending::PendingRead;
 use super::{Context, Reads};
-use crate::format;
 use crate::ids::{ConnId, MemberId, ReadId};
 use crate::io::Output;
 use crate::ordered::{OrdMap, OrdSet};
@@ -81,7 +80,6 @@ impl Reads {
         self.cursors.on_page(now, &read, &answer, &cx.config.timers);
         if let Some(expiries) = expiries
             && !read.is_local
-            && cx.peers.decodes(caller, format::READS_EXPIRY)
         {
             let led = cx.replicas.get(&read.group).filter(|group| group.raft.is_leader());
             let leading = led.map(|group| (group.raft.term(), group.stamp_now(now)));

@@ -149,7 +149,7 @@ impl ReaderDriver {
         let (is_timed, missed) =
             self.sim.oracle(|oracle| (oracle.is_timed(range, item), oracle.missed_time(range)));
         match is_timed {
-            Some(true) => require(self.has_older || is_hidden(Nanos::MAX), "never hides"),
+            Some(true) => require(is_hidden(Nanos::MAX), "never hides"),
             Some(false) => require(!is_hidden(Nanos::MAX), "lacks or will hide"),
             None => {}
         }
@@ -157,7 +157,7 @@ impl ReaderDriver {
             let drift = (now - mirror.began.min(submitted) + ttl) / 50;
             let earliest = (submitted + ttl).saturating_sub(drift + missed);
             require(earliest <= now || !is_hidden(earliest), "hides early");
-            require(self.has_older || is_hidden(now + ttl + drift), "hides late");
+            require(is_hidden(now + ttl + drift), "hides late");
         }
         self.reach_if(CoveragePoint::MirrorHidKey, is_hidden(now));
         !is_hidden(now)

@@ -73,11 +73,10 @@
  */
 
 /**
- * @typedef {Queue & {supports_newest_first: boolean}} OneQueue
  * @typedef {{overview: Overview, partitions: Page<string>, keys: Page<KeyRow>, key: Key,
  *   topics: Page<Topic>, procs: Page<Proc>, worst_procs: Page<Proc> & {total: number},
  *   records: Page<TopicRecord> & {topic: Topic | null, dead_letters?: number | null},
- *   queues: Page<Queue>, queue: OneQueue | null, jobs: Page<Job>, job: Page<Job>,
+ *   queues: Page<Queue>, queue: Queue | null, jobs: Page<Job>, job: Page<Job>,
  *   children: Page<ChildJob>, queue_keys: Page<QueueKey>, schedules: Page<Schedule>,
  *   locks: Page<Lock>, lock: Lock | null,
  *   load: {shards: ShardLoad[], unanswered_members: string[]},

@@ -10,7 +10,7 @@ import {
 } from './parts.js';
 
 /**
- * @import {JobState, OneQueue, Queue, Target} from './api.js'
+ * @import {JobState, Queue, Target} from './api.js'
  * @import {Child} from './dom.js'
  */
 
@@ -124,7 +124,7 @@ function summary(queue) {
   ]);
 }
 
-/** @param {Target} target @param {OneQueue} queue */
+/** @param {Target} target @param {Queue} queue */
 function contents(target, queue) {
   const { id = '', tab: given } = route().params;
   const names = [...STATES, 'keys', 'schedules'];
@@ -142,9 +142,9 @@ function contents(target, queue) {
   return h('section.card', {}, h('header', {}, tabs, search('id', 'Job id or ref')), list());
 }
 
-/** @param {Target} target @param {string} state @param {OneQueue} queue */
+/** @param {Target} target @param {string} state @param {Queue} queue */
 function jobs(target, state, queue) {
-  const hasOrders = queue.supports_newest_first && ['dead', 'completed'].includes(state);
+  const hasOrders = ['dead', 'completed'].includes(state);
   const order = hasOrders && route().params.order !== 'oldest' ? 'newest' : 'oldest';
   const subject = { target, state, newest_first: order === 'newest' };
   const positions = pages('jobs', subject);

@@ -447,8 +447,8 @@ impl JobQuery {
 
     /// The cluster version that this query needs.
     pub(crate) fn since(&self) -> u8 {
-        let Self::Newest { extensions, .. } = self else { return format::OLDEST_RUNNING };
-        extensions.since(&[]).max(format::NEWEST_JOBS)
+        let Self::Newest { extensions, .. } = self else { return format::AUTOMATIC };
+        extensions.since(&[]).max(format::AUTOMATIC)
     }
 
     /// Describes why an application may not send the query.
