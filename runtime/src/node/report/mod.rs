@@ -1,10 +1,8 @@
 //! The JSON responses of the routes `monitoring/info`, `monitoring/compact` and
 //! `monitoring/verify`. Public only for the command.
 //!
-//! Release 0.7.0 searches these responses for substrings, and takes a peer for sound if it finds
-//! none of those that indicate a fault. Therefore:
-//! 1. The keys keep their names and their order, and no whitespace surrounds them.
-//! 2. A new key differs from all others, even from those of other objects.
+//! The previous release reads these responses too, so a key that it requires keeps its name and its
+//! type. A new key must be optional, because that release does not send it.
 //!
 //! | module | contents |
 //! |---|---|
