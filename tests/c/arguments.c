@@ -39,10 +39,10 @@ static void options(void) {
   ring_error_t err;
   err.size = sizeof err;
 
-  ring_options_init(&o.known, offsetof(ring_options_t, transport)); /* the size of no release */
+  ring_options_init(&o.known, offsetof(ring_options_t, accept_secret)); /* the size in 0.5.0 */
   o.known.flags = RING_MEMORY;
   CHECK_STATUS(ring_node_open(&o.known, NULL, &node, &err), RING_INVALID);
-  CHECK(strstr(err.text, "too small"));
+  CHECK(strstr(err.text, "too small") && strstr(err.text, "recompile"));
 
   ring_options_init(&o.known, sizeof o); /* a host of a later version */
   o.known.flags = RING_MEMORY;
@@ -55,13 +55,9 @@ static void options(void) {
   ring_node_free(node);
 
   ring_options_init(&o.known, sizeof o.known);
-  o.known.size = offsetof(ring_options_t, tags); /* an earlier version's shorter struct */
   o.known.n_tags = SIZE_MAX;
   o.known.flags = RING_MEMORY;
-  CHECK_STATUS(ring_node_open(&o.known, NULL, &node, &err), RING_OK);
-  ring_node_free(node);
   node = NULL;
-  o.known.size = sizeof o.known;
   CHECK_STATUS(ring_node_open(&o.known, NULL, &node, &err), RING_INVALID);
   ring_pair_t tags[2] = {{ring_text("t"), ring_text("1")}, {ring_text("t"), ring_text("2")}};
   o.known.tags = tags;
@@ -209,15 +205,10 @@ static void operations(void) {
   ring_events_release(&ev, 1);
   CHECK_STATUS(ring_call(node, &op, NULL, NULL), RING_INVALID);
   bad = op;
-  bad.size = offsetof(ring_op_t, route) - 8;
+  bad.size = offsetof(ring_op_t, args);
   CHECK_STATUS(ring_submit(node, cq, &bad, &id), RING_INVALID);
   requests(node, cq, &id);
   CHECK(id == 0);
-  bad = op;
-  bad.size = offsetof(ring_op_t, route); /* an earlier version's shorter struct */
-  bad.n_headers = SIZE_MAX;
-  CHECK_STATUS(ring_call(node, &bad, &ev, NULL), RING_OK);
-  ring_events_release(&ev, 1);
 
   /* A limit that only the member checks is reported in the completion event. */
   size_t len = 100 << 10;

@@ -63,8 +63,6 @@ static void bad_input(ring_node_t *node, ring_cq_t *cq) {
   CHECK(refused(cq, ring_backup(RING_BACKUP_RESTORE, job.file), "data_dir"));
   job.shards = 2;
   CHECK(refused(cq, job, "shards"));
-  job.size = offsetof(ring_backup_t, shards); /* a program of release 0.2.0 has no such field */
-  CHECK_STATUS(end(cq, start(NULL, cq, job)), RING_OK);
   job = new_job(RING_BACKUP_CHECK, "saved");
   job.flags = RING_REPLACE;
   CHECK(refused(cq, job, "flags"));

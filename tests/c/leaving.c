@@ -19,8 +19,6 @@ int main(int argc, char **argv) {
   options.timeout_ns = options.leave_on_close_ns = 60 * SECONDS;
   CHECK_STATUS(libring_open(&options, &first, &err), RING_OK);
 
-  /* The second member has the options of release 0.5.0. */
-  options.size = offsetof(ring_options_t, accept_secret);
   options.name = ring_text("second");
   options.listen = ring_text(argv[2]);
   options.join = &seed;

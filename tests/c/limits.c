@@ -85,22 +85,10 @@ static void a_raised_and_a_lowered_limit_take_effect(void) {
   free(value);
 }
 
-/* The struct of release 0.2.0 ends before `limits`. */
-static void a_shorter_struct_has_no_limits(void) {
-  ring_options_t options;
-  ring_node_t *node;
-  ring_options_init(&options, offsetof(ring_options_t, limits));
-  options.flags = RING_MEMORY;
-  options.shards = 1;
-  options.n_limits = SIZE_MAX;
-  CHECK_STATUS(ring_node_open(&options, NULL, &node, &err), RING_OK);
-  ring_node_free(node);
-}
-
-static ring_status_t open_and_free(size_t size, int64_t election_timeout_ns) {
+static ring_status_t open_and_free(int64_t election_timeout_ns) {
   ring_options_t options;
   ring_node_t *node = NULL;
-  ring_options_init(&options, (uint32_t)size);
+  ring_options_init(&options, sizeof options);
   options.flags = RING_MEMORY;
   options.shards = 1;
   options.election_timeout_ns = election_timeout_ns;
@@ -110,21 +98,17 @@ static ring_status_t open_and_free(size_t size, int64_t election_timeout_ns) {
 }
 
 static void the_election_timeout_has_a_range(void) {
-  const size_t size = sizeof(ring_options_t);
-  CHECK_STATUS(open_and_free(size, SECONDS / 10), RING_OK);
-  CHECK_STATUS(open_and_free(size, 99 * SECONDS / 1000), RING_INVALID);
+  CHECK_STATUS(open_and_free(SECONDS / 10), RING_OK);
+  CHECK_STATUS(open_and_free(99 * SECONDS / 1000), RING_INVALID);
   CHECK(strstr(err.text, "election_timeout: 99ms; 100ms to 5s are allowed"));
-  CHECK_STATUS(open_and_free(size, INT64_MAX), RING_INVALID);
+  CHECK_STATUS(open_and_free(INT64_MAX), RING_INVALID);
   CHECK(strstr(err.text, "election_timeout: "));
-  /* The struct of release 0.3.0 ends before the field. */
-  CHECK_STATUS(open_and_free(offsetof(ring_options_t, election_timeout_ns), 1), RING_OK);
 }
 
 int main(void) {
   every_listed_limit_is_accepted_at_both_ends();
   wrong_limits_are_named();
   a_raised_and_a_lowered_limit_take_effect();
-  a_shorter_struct_has_no_limits();
   the_election_timeout_has_a_range();
   return 0;
 }

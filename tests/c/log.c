@@ -135,17 +135,6 @@ static void opens_that_fail(const char *dir) {
   CHECK(strstr(seen.warning, "/a\\nb/key.pem") && strstr(seen.warning, "chmod 600"));
 }
 
-/* A host built for an earlier version has no log callback, whatever bytes follow its struct. */
-static void former_host(void) {
-  struct seen seen;
-  ring_node_t *node = NULL;
-  ring_options_t o = new_options(&seen);
-  o.size = offsetof(ring_options_t, log);
-  CHECK_STATUS(ring_node_open(&o, NULL, &node, NULL), RING_OK);
-  ring_node_free(node);
-  CHECK(seen.frees == 0 && seen.lines == 0);
-}
-
 /* Two nodes each get only their own output. The nodes are freed, with or without a close. */
 static void ends(void) {
   struct seen one, two, quiet;
@@ -266,7 +255,6 @@ int main(int argc, char **argv) {
   CHECK(argc == 3);
   queue = new_queue();
   opens_that_fail(argv[1]);
-  former_host();
   ends();
   free_in_flight();
   refused_peer(argv[2]);

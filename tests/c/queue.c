@@ -61,8 +61,6 @@ static void fields_of_other_operations_are_refused(void) {
   op = get, op.ahead = 1, refused(op, "ahead: only");
   op = get, op.reserved3 = 1, refused(op, "reserved");
   op = get, op.more_flags = RING_WITH_HEADERS, refused(op, "more_flags");
-  op = get, op.amount = 1, op.size = offsetof(ring_op_t, write_options); /* the struct of 0.2.0 */
-  call(op, RING_NOT_FOUND);
 }
 
 static void wrong_records_are_refused(void) {
@@ -98,8 +96,6 @@ static void wrong_records_are_refused(void) {
   refused(op, "one topic");
   op.op = RING_OP_ACK, refused(op, "dedupe: only");
   call(new_op(RING_OP_TOPICS, 0, "", ""), RING_NO_TOPIC);
-  op = commit, op.headers = twice, op.n_headers = 1, op.size = offsetof(ring_op_t, write_options);
-  call(op, RING_OK); /* the headers are ignored, as in 0.2.0 */
 }
 
 static void ignored_conditions_are_refused(void) {

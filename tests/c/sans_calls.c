@@ -530,13 +530,10 @@ static void shorten(void *whole, size_t whole_size, uint32_t size) {
   memcpy(whole, &size, sizeof size);
 }
 
-static void the_sizes_of_release_0_4_are_accepted(void) {
+static void shorter_structs_are_refused(void) {
   CHECK(sizeof(ring_effect_t) == offsetof(ring_effect_t, event) + sizeof(ring_event_t));
   ring_core_options_t options = core_options(0);
   shorten(&options, sizeof options, offsetof(ring_core_options_t, now_ns) + sizeof(uint64_t));
-  open_core(m3, options);
-  SUCCEEDS(m3, put("a", "1"));
-  options.size -= 8;
   check_bad_options(options, "size");
 
   ring_input_t input = {.kind = RING_IN_WAKEUP};
@@ -596,7 +593,7 @@ static const struct {
     TEST(a_refusal_names_the_call_and_the_cause, FULL),
     TEST(bad_inputs_change_nothing, FULL),
     TEST(bad_options_are_named, FULL),
-    TEST(the_sizes_of_release_0_4_are_accepted, 0),
+    TEST(shorter_structs_are_refused, 0),
     TEST(features_need_their_flag, 0),
 };
 

@@ -42,8 +42,6 @@ static void wrong_fields_are_refused(void) {
   op = new_op(RING_OP_PUT, 0, "k", "v");
   op.n_logs = 1;
   call(op, RING_INVALID);
-  op.size = offsetof(ring_op_t, logs); /* the struct of a release without topics */
-  call(op, RING_OK);
 }
 
 static void drop_with_its_queue(ring_op_t op) {

@@ -103,15 +103,10 @@ static void bad_steps_change_nothing(void) {
   CHECK_STATUS(call(op), RING_INVALID);
   CHECK(revision_of("test", "never") == 0);
 
-  /* Other operations have no steps. In earlier versions of ring.h, the struct ends before the
-   * fields for steps. */
+  /* Other operations have no steps. */
   op = new_op(RING_OP_PUT, 0, "k", "v");
   op.n_steps = 1;
   CHECK_STATUS(call(op), RING_INVALID);
-  op.size = offsetof(ring_op_t, steps);
-  CHECK_STATUS(call(op), RING_OK);
-  op.size = offsetof(ring_op_t, more_flags);
-  CHECK_STATUS(call(op), RING_OK);
 }
 
 /* Drives a sans-IO cluster of one until an operation has ended. */

@@ -60,8 +60,6 @@ static void wrong_arguments_are_refused(void) {
   ring_op_t finish = on(RING_OP_RUN_FINISH, 0, args, 1), op = new_op(RING_OP_GET, 0, "k", "");
   op.args = args, op.n_args = 1;
   call(op, RING_INVALID, "RING_ARG_RELEASE: only with RING_OP_RUN_FINISH");
-  op.size = offsetof(ring_op_t, args); /* the struct of 0.3.0 */
-  call(op, RING_NOT_FOUND, "");
   call(finish, RING_INVALID, "target");
   call(on(RING_OP_RUN_FINISH, 0, args, 2), RING_INVALID, "twice");
   call(on(RING_OP_RUN_FINISH, 0, NULL, 1), RING_INVALID, "args");

@@ -841,15 +841,15 @@ pub(crate) const EMPTY: ring_event_t = ring_event_t {
 
 #[cfg(test)]
 mod tests {
-    use std::mem::{MaybeUninit, offset_of};
+    use std::mem::MaybeUninit;
 
     use super::*;
 
-    /// Reads options of `size` bytes, and returns the election timers in milliseconds.
-    fn election_timers(size: usize, election_timeout_ns: i64) -> [u128; 3] {
+    /// Reads options, and returns the election timers in milliseconds.
+    fn election_timers(election_timeout_ns: i64) -> [u128; 3] {
         // SAFETY: the struct is valid for every bit pattern.
         let zeroed: ring_options_t = unsafe { MaybeUninit::zeroed().assume_init() };
-        let size = u32::try_from(size).unwrap();
+        let size = u32::try_from(size_of::<ring_options_t>()).unwrap();
         let given = ring_options_t { size, flags: RING_MEMORY, election_timeout_ns, ..zeroed };
         // SAFETY: `given` has at least `size` bytes.
         let given = unsafe { raw::read(&raw const given, "ring_options_t") }.unwrap();
@@ -859,12 +859,9 @@ mod tests {
     }
 
     #[test]
-    fn the_election_timeout_sets_the_timers_unless_the_struct_ends_before_it() {
-        let size = size_of::<ring_options_t>();
-        assert_eq!(election_timers(size, 150_000_000), [150, 300, 30]);
-        assert_eq!(election_timers(size, 0), [500, 1000, 100]);
-        let former = offset_of!(ring_options_t, election_timeout_ns);
-        assert_eq!(election_timers(former, 150_000_000), [500, 1000, 100]);
+    fn the_election_timeout_sets_the_timers() {
+        assert_eq!(election_timers(150_000_000), [150, 300, 30]);
+        assert_eq!(election_timers(0), [500, 1000, 100]);
     }
 
     #[test]

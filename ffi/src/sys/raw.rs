@@ -26,39 +26,19 @@ use crate::header::types::{
 /// # Safety
 /// The type must be `repr(C)`, start with its size as a `u32`, and be valid for every bit pattern.
 pub(crate) unsafe trait Sized32: Copy {
-    /// The struct's sizes in earlier releases. Hosts that were compiled against those releases
-    /// still pass them. Each size falls on a field boundary.
+    /// The struct's smaller sizes in supported releases. Hosts that were compiled against those
+    /// releases still pass them. Each size falls on a field boundary.
     const FORMER: &'static [usize] = &[];
 }
 
 // SAFETY: `size` comes first, and the integers and nullable pointers accept any bits.
 unsafe impl Sized32 for ring_cq_options_t {}
 // SAFETY: `size` comes first, and the integers and nullable pointers accept any bits.
-unsafe impl Sized32 for ring_options_t {
-    const FORMER: &'static [usize] = &[
-        offset_of!(ring_options_t, tags),
-        offset_of!(ring_options_t, expect),
-        offset_of!(ring_options_t, log),
-        offset_of!(ring_options_t, limits),
-        offset_of!(ring_options_t, election_timeout_ns),
-        offset_of!(ring_options_t, accept_secret),
-    ];
-}
+unsafe impl Sized32 for ring_options_t {}
 // SAFETY: `size` comes first, and the integers and nullable pointers accept any bits.
-unsafe impl Sized32 for ring_op_t {
-    const FORMER: &'static [usize] = &[
-        offset_of!(ring_op_t, route),
-        offset_of!(ring_op_t, more_flags),
-        offset_of!(ring_op_t, steps),
-        offset_of!(ring_op_t, logs),
-        offset_of!(ring_op_t, write_options),
-        offset_of!(ring_op_t, args),
-    ];
-}
+unsafe impl Sized32 for ring_op_t {}
 // SAFETY: `size` comes first, and the integers and nullable pointers accept any bits.
-unsafe impl Sized32 for ring_core_options_t {
-    const FORMER: &'static [usize] = &[offset_of!(ring_core_options_t, address)];
-}
+unsafe impl Sized32 for ring_core_options_t {}
 // SAFETY: `size` comes first, and the integers and nullable pointers accept any bits.
 unsafe impl Sized32 for ring_input_t {}
 // SAFETY: `size` comes first, and the integers and nullable pointers accept any bits.
@@ -66,9 +46,7 @@ unsafe impl Sized32 for ring_fault_t {}
 // SAFETY: `size` comes first, and the integers and nullable pointers accept any bits.
 unsafe impl Sized32 for ring_sim_options_t {}
 // SAFETY: `size` comes first, and the integers and nullable pointers accept any bits.
-unsafe impl Sized32 for ring_backup_t {
-    const FORMER: &'static [usize] = &[offset_of!(ring_backup_t, shards)];
-}
+unsafe impl Sized32 for ring_backup_t {}
 
 /// Reads a struct that the host filled. In a longer struct of a later version, the unknown fields
 /// must be zero. In a shorter struct of an earlier version, the missing fields read as zero.
@@ -85,7 +63,8 @@ pub(crate) unsafe fn read<T: Sized32>(from: *const T, what: &'static str) -> Res
         if !T::FORMER.contains(&size) {
             let least = T::FORMER.first().copied().unwrap_or(size_of::<T>());
             return Err(Fault::invalid(format!(
-                "{what}: its size, {size}, is too small: set it to sizeof({what}), at least {least}"
+                "{what}: its size, {size}, is too small: set it to sizeof({what}), at least \
+                 {least}, or recompile the program with this release's header"
             )));
         }
         let mut value = MaybeUninit::<T>::zeroed();

@@ -3,7 +3,6 @@
 
 #![expect(unsafe_code, reason = "reads the host's views")]
 
-use std::mem::offset_of;
 use std::ops::Bound;
 use std::str::FromStr;
 use std::time::Duration;
@@ -15,7 +14,6 @@ use libring::raw::{
     TopicQuery,
 };
 use libring::{ClaimToken, Error, OnMaxReclaims, Prune, Refused};
-use ring_core::ids::len_usize;
 use ring_core::shard::semaphore::command::countable;
 use ring_core::shard::topic::id::is_subscription;
 use ring_core::shard::topic::options::Backoff;
@@ -41,15 +39,12 @@ type Procs = Vec<(Source, GivenOptions)>;
 /// Returns an error if the topic-related fields contradict each other.
 pub(crate) fn check_fields(op: &ring_op_t) -> Result<(), Fault> {
     let commits = matches!(op.op, RING_OP_COMMIT | RING_OP_ACK | RING_OP_JOB_ADD);
-    // Release 0.2.0 ignored `headers` on a commit, so hosts built against it may still set that
-    // field.
-    let has_write_options = len_usize(op.size.into()) > offset_of!(ring_op_t, write_options);
     let prunes = matches!(op.op, RING_OP_GC | RING_OP_RETAIN);
     let text = if op.n_proc_options != 0 && op.n_proc_options != op.n_procs {
         "proc_options: none, or one for each of `procs`"
     } else if op.dedupe_window_ns < 0 || (op.dedupe_window_ns != 0 && op.dedupe.len == 0) {
         "dedupe_window_ns: must not be negative, and requires `dedupe`"
-    } else if op.n_headers != 0 && commits && has_write_options {
+    } else if op.n_headers != 0 && commits {
         "headers: only for requests; put a record's headers in `write_options`"
     } else if op.age_ns < 0 || (op.age_ns != 0 && op.more_flags & RING_BY_AGE == 0) {
         "age_ns: must not be negative, and requires RING_BY_AGE"
