@@ -79,15 +79,15 @@ pub fn query(u: &mut Unstructured<'_>) -> Result<JobQuery> {
             let from = from_fields(&(number(u, 1)?, number(u, 3)?));
             JobQuery::list(u.arbitrary::<bool>()?.then_some(Delayed), None, from, count(u)?)
         }
-        _ => JobQuery::Jobs {
-            state: rarely(u, |u| {
-                u.choose(&[Delayed, Waiting, Running, Retrying, Dead, Completed]).copied()
-            })?,
-            key: rarely(u, name)?,
-            from: from_fields(&(number(u, 1)?, number(u, 3)?)),
-            until: optional(u, TIME)?,
-            limit: count(u)?,
-        },
+        _ => {
+            let states = [Delayed, Waiting, Running, Retrying, Dead, Completed];
+            let (state, key) = (rarely(u, |u| u.choose(&states).copied())?, rarely(u, name)?);
+            let from = from_fields(&(number(u, 1)?, number(u, 3)?));
+            match optional(u, TIME)? {
+                None => JobQuery::list(state, key, from, count(u)?),
+                until => JobQuery::dead(from, until),
+            }
+        }
     })
 }
 

@@ -56,8 +56,7 @@ pub fn action(u: &mut Unstructured<'_>) -> Result<TopicAction> {
         2 => TopicAction::Proc { name: name(u)?, op: proc_op(u)? },
         3 if u.ratio(1, 4)? => TopicAction::Close,
         3 => TopicAction::Cancel(RequestId(number(u, 8)?)),
-        4 => TopicAction::Claim(claim_request(u)?),
-        5 => {
+        4 | 5 => {
             let request = claim_request(u)?;
             let given = request.procs.iter().map(|_| options(u)).collect::<Result<_>>()?;
             TopicAction::ClaimWith { wish: request, given, ahead: count(u)? }
@@ -186,7 +185,7 @@ fn question(u: &mut Unstructured<'_>) -> Result<TopicQuery> {
         3 => TopicQuery::Next { name: name(u)?, count: count(u)?, known },
         4 => TopicQuery::Proc { name: name(u)?, waits: u.arbitrary()? },
         5 => TopicQuery::Find,
-        6 => TopicQuery::Topics,
+        6 => u.choose(&[TopicQuery::Topics, TopicQuery::DescribeAll])?.clone(),
         7 => TopicQuery::Procs { after: name(u)? },
         8 => TopicQuery::Page {
             from: bound(u)?,
@@ -202,7 +201,7 @@ fn question(u: &mut Unstructured<'_>) -> Result<TopicQuery> {
         10 => TopicQuery::Poll { name: name(u)?, count: count(u)?, known },
         11 => TopicQuery::Inspect { name: name(u)? },
         12 => TopicQuery::InspectAll { after: name(u)? },
-        13 => TopicQuery::Claims { name: name(u)?, first: claim(u)?, claims: count(u)? },
+        13 => TopicQuery::Granted { name: name(u)?, first: claim(u)?, claims: count(u)? },
         14 => TopicQuery::LastAttempt { name: name(u)?, id: claim(u)? },
         15 => TopicQuery::Schedule,
         _ => TopicQuery::Job { name: name(u)?, query: jobs::query(u)? },

@@ -20,7 +20,7 @@ use ring_core::shard::topic::command::{
     Due, Ending, ProcOp, ProcStep, TopicCommand, TopicError, TopicOp, TopicOutcome,
 };
 use ring_core::shard::topic::id::{ClaimId, LogId, Offset};
-use ring_core::shard::topic::job::command::{JobCommand, JobFailure, NewJob};
+use ring_core::shard::topic::job::command::{JobCommand, JobFailure, JobTarget, NewJob};
 use ring_core::shard::topic::job::cron::{CronSpec, Recurrence};
 use ring_core::shard::topic::job::options::{KeySettings, QueueSettings, Rate};
 use ring_core::shard::topic::job::query::{JobAnswer, JobQuery, JobState};
@@ -529,9 +529,9 @@ impl Queue {
     }
 
     fn state(&mut self, id: LogId) -> Option<JobState> {
-        let answer = self.0.shard.leader.job_query(QUEUE, JobQuery::Get(id))?;
-        let JobAnswer::Jobs { jobs, .. } = answer else { return None };
-        jobs.first().map(|job| job.state)
+        let answer = self.0.shard.leader.job_query(QUEUE, JobQuery::Inspect(JobTarget::Id(id)))?;
+        let JobAnswer::Views { jobs, .. } = answer else { return None };
+        jobs.first().map(|job| job.record.state)
     }
 
     fn schedule(&mut self, second: &str) {

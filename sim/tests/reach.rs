@@ -45,8 +45,18 @@ const UNUSED_VARIANTS: Exemptions = &[
     ("TopicOp::Register", FOR_PROCS),
     ("TopicOp::Unregister", FOR_PROCS),
     ("TopicQuery::LastAttempt", FOR_PROCS),
-    ("TopicQuery::Claims", "only a node of 0.7.0 sends it, before format 7"),
+    ("TopicQuery::Range", RETIRED),
+    ("TopicQuery::Tail", RETIRED),
+    ("TopicQuery::Next", RETIRED),
+    ("TopicQuery::Claims", RETIRED),
+    ("TopicQuery::Topics", RETIRED),
+    ("TopicQuery::Procs", RETIRED),
+    ("JobQuery::Status", RETIRED),
+    ("JobQuery::Queues", RETIRED),
+    ("JobQuery::Get", RETIRED),
+    ("JobQuery::Jobs", RETIRED),
 ];
+const RETIRED: &str = "it is retired; `shard/tests/topic/logs.rs` sees it refused";
 const FOR_SCHEDULES: &str = "a leader sends it itself, for the schedules of `SetCron`";
 const FOR_PROCS: &str = "the node sends it itself, for the claims and procs of its callers";
 

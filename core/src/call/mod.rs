@@ -452,8 +452,8 @@ pub enum Reply {
     Topic(TopicOutcome),
     /// The result of a query about a topic or a proc.
     TopicAnswer(Box<TopicAnswer>),
-    /// The records that the caller has claimed, or `None` if none became available in time.
-    Claimed(Option<Box<Claimed>>),
+    /// No record became available in time for a claim.
+    Unclaimed,
     /// Part of a backup's snapshot.
     Pairs {
         /// The encoded keys, without the shard's key prefix, and their values.
@@ -499,10 +499,7 @@ impl Reply {
     /// The claim that this reply hands to the caller, if any.
     #[must_use]
     pub fn claimed(&self) -> Option<&Claimed> {
-        if let Self::Delivered(delivery) = self {
-            return Some(&delivery.claimed);
-        }
-        if let Self::Claimed(claimed) = self { claimed.as_deref() } else { None }
+        if let Self::Delivered(delivery) = self { Some(&delivery.claimed) } else { None }
     }
 
     /// Whether this reply reports a committed transaction.
@@ -682,11 +679,7 @@ impl Action {
             self,
             Self::PutLiving { life: KeyLife::WithNode, .. }
                 | Self::Semaphore(SemaphoreAction::Acquire { .. })
-                | Self::Topic(
-                    TopicAction::Claim(_)
-                        | TopicAction::ClaimWith { .. }
-                        | TopicAction::Proc { .. }
-                )
+                | Self::Topic(TopicAction::ClaimWith { .. } | TopicAction::Proc { .. })
         )
     }
 

@@ -42,19 +42,16 @@ pub enum TopicAction {
         /// Any operation except `Claim`, `Bury` and `Keep`.
         op: ProcOp<Bytes>,
     },
-    /// Claims the next records from one of several procs. Returns `Reply::Claimed`. The call's
-    /// partition is ignored.
-    Claim(ClaimRequest),
-    /// Ends a pending `Claim` call with `Interrupted`. Returns `Reply::Committed`. The call's
+    /// Ends a pending `ClaimWith` call with `Interrupted`. Returns `Reply::Committed`. The call's
     /// partition is ignored.
     Cancel(RequestId),
-    /// Ends the node's `Claim` calls and subscriptions before it closes. Releases the claims that
+    /// Ends the node's `ClaimWith` calls and subscriptions before it closes. Releases the claims that
     /// were granted but never delivered to a caller. Returns `Reply::Committed` when that is done,
     /// or at the deadline.
     Close,
-    /// Like `Claim`, but the options in `given` also apply to existing procs. The node writes the
-    /// options to each proc before it first claims from that proc. Returns `Reply::Delivered`, or
-    /// `Reply::Claimed(None)` if there are no records.
+    /// Claims the next records from one of several procs. The node writes the options in `given` to
+    /// each proc before it first claims from that proc. Returns `Reply::Delivered`, or
+    /// `Reply::Unclaimed` if there are no records. The call's partition is ignored.
     ClaimWith {
         /// The claim.
         wish: ClaimRequest,
@@ -166,7 +163,7 @@ impl TopicAction {
     /// The claim request, if this action is a claim.
     #[must_use]
     pub fn claim_request(&self) -> Option<&ClaimRequest> {
-        let (Self::Claim(request) | Self::ClaimWith { wish: request, .. }) = self else {
+        let Self::ClaimWith { wish: request, .. } = self else {
             return None;
         };
         Some(request)
@@ -180,7 +177,6 @@ impl TopicAction {
             Self::Ask { query: TopicQuery::Job { query, .. }, .. } => query.since(),
             Self::Proc { op, .. } => op.since(),
             Self::Ask { .. }
-            | Self::Claim(_)
             | Self::ClaimWith { .. }
             | Self::Fail { .. }
             | Self::Extend { .. }
@@ -198,7 +194,6 @@ impl TopicAction {
             Self::Write(TopicCommand::Publish { records, .. }) => records.weight(),
             Self::Job { command, .. } => command.weight(),
             Self::Fail { error, .. } => error.as_ref().map_or(0, String::len),
-            Self::Claim(request) => size_of_val(&*request.procs),
             Self::ClaimWith { wish: request, given, .. } => {
                 size_of_val(&*request.procs) + size_of_val(&**given)
             }

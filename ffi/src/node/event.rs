@@ -94,7 +94,7 @@ pub(crate) fn done(tag: u64, id: u64, answer: Result<Reply, Error>) -> Event {
         Ok(Reply::Appended(ids)) => encode::appended(event, &ids),
         Ok(Reply::Topic(outcome)) => encode::done(event, outcome),
         Ok(Reply::TopicAnswer(answer)) => encode::found(event, *answer),
-        Ok(Reply::Claimed(None)) => encode::unclaimed(tag, id),
+        Ok(Reply::Unclaimed) => encode::unclaimed(tag, id),
         Ok(Reply::Conflict(conflict)) => transaction::conflict(tag, id, conflict),
         Ok(Reply::Incremented { value, revision }) => {
             let data = value.to_string().into();
@@ -113,7 +113,6 @@ pub(crate) fn done(tag: u64, id: u64, answer: Result<Reply, Error>) -> Event {
             | Reply::Placed { .. }
             | Reply::Names { .. }
             | Reply::Pairs { .. }
-            | Reply::Claimed(Some(_))
             | Reply::Delivered(_)
             | Reply::Step(_),
         ) => {

@@ -206,7 +206,7 @@ impl Operation {
             }
             TopicAction::Job { .. } => Self::on("change of queue", topic),
             TopicAction::Extend { name, .. } => Self::on("extend for proc", name),
-            TopicAction::Claim(request) | TopicAction::ClaimWith { wish: request, .. } => {
+            TopicAction::ClaimWith { wish: request, .. } => {
                 Self::on_all("claim from proc", request.procs.iter().map(|proc| &proc.name))
             }
             TopicAction::Cancel(_) | TopicAction::Close => Self::new("cancel of claims"),

@@ -226,8 +226,7 @@ fn is_poll(action: &Action) -> bool {
         Action::Watch { after: Some(_), .. }
             | Action::Semaphore(SemaphoreAction::Leader { known: Some(_) })
             | Action::Topic(TopicAction::Ask {
-                query: TopicQuery::Tail { .. }
-                    | TopicQuery::Follow { .. }
+                query: TopicQuery::Follow { .. }
                     | TopicQuery::Job { query: JobQuery::Wait(_), .. }
                     | TopicQuery::Proc { waits: true, .. },
                 ..

@@ -745,7 +745,7 @@ pub(super) fn claim_action(
 
 pub(super) fn delivery_in(reply: Reply) -> Result<Option<Box<Delivery>>, Error> {
     let reply = accepted(reply)?;
-    if matches!(reply, Reply::Claimed(None)) {
+    if matches!(reply, Reply::Unclaimed) {
         return Ok(None);
     }
     if let Reply::Delivered(delivery) = reply { Ok(Some(delivery)) } else { wrong(&reply) }

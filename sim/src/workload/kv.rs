@@ -381,7 +381,7 @@ impl Client {
             | Reply::Topic(_)
             | Reply::TopicAnswer(_)
             | Reply::Replication(_)
-            | Reply::Claimed(_)
+            | Reply::Unclaimed
             | Reply::Delivered(_)
             | Reply::Incremented { .. }
             | Reply::Ttl(_)

@@ -259,12 +259,12 @@ impl TopicUser {
                 let end =
                     self.sim.oracle(|oracle| oracle.last_record(topic)).map_or(0, |id| id.seq + 1);
                 let from = if self.rng.chance(1, 3) { end } else { self.rng.below(end + 1) };
-                TopicQuery::Tail { from, limit }
+                TopicQuery::Follow { from, limit, generation: Some(0) }
             }
             3 => {
                 let query = pick(
                     &mut self.rng,
-                    &[TopicQuery::Topics, TopicQuery::Procs { after: Bytes::new() }],
+                    &[TopicQuery::DescribeAll, TopicQuery::InspectAll { after: Bytes::new() }],
                 );
                 let partition = pick(&mut self.rng, &self.scene.partitions);
                 let shard = Some(self.sim.oracle(|oracle| oracle.home_of(&partition)));
@@ -272,7 +272,7 @@ impl TopicUser {
                 self.call(&after, TopicAction::Ask { query, shard }).await;
                 return;
             }
-            _ => TopicQuery::Range {
+            _ => TopicQuery::Page {
                 from: self.a_bound(topic),
                 to: self.a_bound(topic),
                 reverse: self.rng.chance(1, 2),

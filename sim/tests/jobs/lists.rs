@@ -44,7 +44,7 @@ fn listed(queue: &mut Queue, state: JobState, key: Option<&'static str>) -> Vec<
     let mut next = Some(JobCursor::default());
     while let Some(from) = next {
         let key = key.map(Bytes::from);
-        let query = JobQuery::Jobs { state: Some(state), key, from, until: None, limit: 5 };
+        let query = JobQuery::list(Some(state), key, from, 5);
         let (jobs, rest) = page(queue, query);
         assert!(!jobs.is_empty(), "the page at {from} is empty");
         ids.extend(jobs.iter().map(|job| job.id));
@@ -54,7 +54,7 @@ fn listed(queue: &mut Queue, state: JobState, key: Option<&'static str>) -> Vec<
 }
 
 fn page(queue: &mut Queue, query: JobQuery) -> (Vec<JobRecord>, Option<JobCursor>) {
-    let answer = queue.0.shard.leader.job_query(QUEUE, query);
-    let Some(JobAnswer::Jobs { jobs, next, .. }) = answer else { panic!("{answer:?}") };
-    (jobs, next)
+    let answer = queue.0.shard.leader.job_query(QUEUE, query).map(JobAnswer::into_views);
+    let Some(JobAnswer::Views { jobs, next, .. }) = answer else { panic!("{answer:?}") };
+    (jobs.into_iter().map(|view| view.record).collect(), next)
 }

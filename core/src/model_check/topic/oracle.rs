@@ -68,9 +68,10 @@ impl Rules {
             return same.clone();
         }
         let peek = |name, query| group.worker.peek_topic(home(topic.as_bytes()), name, query);
-        let all = TopicQuery::Range { from: Unbounded, to: Unbounded, reverse: false, limit: 9 };
+        let all = TopicQuery::Page { from: Unbounded, to: Unbounded, reverse: false, limit: 9 };
         let (logs, is_end_locked) = peek(topic, all);
-        let logs = if let TopicAnswer::Logs { logs, .. } = logs { logs } else { Vec::new() };
+        let logs =
+            if let TopicAnswer::Records { page, .. } = logs { page.logs } else { Vec::new() };
         let (proc, is_proc_locked) =
             peek(topic, TopicQuery::Proc { name: PROC.into(), waits: false });
         let proc = if let TopicAnswer::Proc(proc) = proc { Some(proc) } else { None };
@@ -113,9 +114,9 @@ impl Rules {
             let is_refused = |error| *reply == Reply::Topic(TopicOutcome::Refused(error));
             let is_true = match (act, reply) {
                 (Act::Sleep(_), _) => true,
-                (Act::Claim(_), Reply::Claimed(Some(claimed))) => claimed.logs == input.logs,
-                (Act::Claim(PATIENT), Reply::Claimed(None)) => !output.logs.is_empty(),
-                (Act::Claim(_), Reply::Claimed(None)) => {
+                (Act::Claim(_), Reply::Delivered(delivery)) => delivery.claimed.logs == input.logs,
+                (Act::Claim(PATIENT), Reply::Unclaimed) => !output.logs.is_empty(),
+                (Act::Claim(_), Reply::Unclaimed) => {
                     situations.insert(NOTHING);
                     input.proc.as_ref().is_some_and(|proc| proc.claimed_ms.is_some())
                 }

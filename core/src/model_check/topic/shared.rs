@@ -133,14 +133,14 @@ impl Shown {
             cluster.groups[group.0 as usize - 1].actor.worker.peek_topic(group, topic, query)
         };
         let first = ClaimId { proc: 1 << 63 | 1, number: 1 };
-        let open = TopicQuery::Claims { name: PROC.into(), first, claims: CLAIMS_MAX };
-        let (TopicAnswer::Claims { claims, .. }, _) = peek(IN, open) else { panic!("no proc") };
+        let open = TopicQuery::Granted { name: PROC.into(), first, claims: CLAIMS_MAX };
+        let (claims, _) = peek(IN, open).0.into_granted();
         let (status, is_locked) = peek(IN, TopicQuery::Inspect { name: PROC.into() });
         let TopicAnswer::Status(status) = status else { panic!("{status:?}") };
         assert_eq!(status.pending, claims.len() as u64, "TOLD: the number of pending records");
-        let all = TopicQuery::Range { from: Unbounded, to: Unbounded, reverse: false, limit: 9 };
-        let outputs = if let (TopicAnswer::Logs { logs, .. }, _) = peek(OUT, all) {
-            logs
+        let all = TopicQuery::Page { from: Unbounded, to: Unbounded, reverse: false, limit: 9 };
+        let outputs = if let (TopicAnswer::Records { page, .. }, _) = peek(OUT, all) {
+            page.logs
         } else {
             Vec::new()
         };
@@ -178,8 +178,8 @@ impl Shown {
         let output = || self.outputs.iter().find(|log| log.body == caller.output());
         for (&act, reply) in caller.script.iter().zip(&caller.replies) {
             let is_true = match (act, reply) {
-                (Act::Sleep(_), _) | (Act::Claim(_), Reply::Claimed(Some(_))) => true,
-                (Act::Claim(wait), Reply::Claimed(None)) => {
+                (Act::Sleep(_), _) | (Act::Claim(_), Reply::Delivered(_)) => true,
+                (Act::Claim(wait), Reply::Unclaimed) => {
                     situations.insert(NOTHING);
                     wait != PATIENT || self.outputs.len() as u64 == records
                 }

@@ -88,11 +88,8 @@ impl Caller {
                 let command = Command::Job { topic, name, command };
                 self.router.write(now, request, deadline, group, &command);
             }
-            TopicAction::Claim(spec) => {
-                self.consumer.claim(now, request, deadline, spec, (Vec::new(), None));
-            }
             TopicAction::ClaimWith { wish: spec, given, ahead } => {
-                self.consumer.claim(now, request, deadline, spec, (given, Some(ahead)));
+                self.consumer.claim(now, request, deadline, spec, (given, ahead));
             }
             TopicAction::Close => {
                 self.consumer.begin_closing(request, deadline);
@@ -216,7 +213,6 @@ pub(super) fn convert_ending(op: &mut Op<Bytes>) {
 /// Validates a topic call.
 pub(super) fn check(topic: &[u8], action: &TopicAction, limits: &Limits) -> Result<(), Refused> {
     match action {
-        TopicAction::Claim(spec) => return check_claim(spec),
         TopicAction::ClaimWith { wish: spec, given, .. } => {
             demand(given.len() == spec.procs.len(), "a claim without options for each proc")?;
             check_claim(spec)?;

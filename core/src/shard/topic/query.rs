@@ -20,9 +20,12 @@ use crate::bounded;
 ///
 /// A long poll is answered when an applied entry satisfies it, or with `Again` after a few seconds.
 /// A long poll does not wait for prepared transactions, so it may miss a very recent commit.
+///
+/// No supported release sends a *retired* query. It only keeps its position, and is refused with
+/// `WrongKind`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum TopicQuery {
-    /// One page of a range. Answered with `Logs`.
+    /// Retired for `Page`.
     Range {
         /// The bound on the side of older records.
         from: Bound<Position>,
@@ -33,8 +36,7 @@ pub enum TopicQuery {
         /// The maximum number of records on the page. A replica may return fewer.
         limit: u32,
     },
-    /// Reads records starting at `from`. Waits until the first of them is appended, even if the
-    /// topic does not exist yet. Answered with `Logs`.
+    /// Retired for `Follow`.
     Tail {
         /// The `seq` of the first record to return.
         from: u64,
@@ -43,7 +45,7 @@ pub enum TopicQuery {
     },
     /// The statistics of the topic. Answered with `Topic`.
     Info,
-    /// The next records of a proc. Answered with `Offer` or `Idle`.
+    /// Retired for `Poll`.
     Next {
         /// The name of the proc.
         name: Bytes,
@@ -63,16 +65,14 @@ pub enum TopicQuery {
     /// Finds the topic of a proc. The query's `topic` field holds the proc's name. Answered with
     /// `Found`.
     Find,
-    /// Lists the shard's topics whose names sort after the topic named in the query. An empty name
-    /// starts at the first topic. Answered with `Topics`.
+    /// Retired for `DescribeAll`.
     Topics,
-    /// Lists the shard's procs, starting after the proc `after` of the topic named in the query.
-    /// Answered with `Procs`.
+    /// Retired for `InspectAll`.
     Procs {
         /// The name of the last proc received; empty to start at the topic's first proc.
         after: Bytes,
     },
-    /// As `Range`. Answered with `Records`.
+    /// One page of a range. Answered with `Records`.
     Page {
         /// The bound on the side of older records.
         from: Bound<Position>,
@@ -83,7 +83,8 @@ pub enum TopicQuery {
         /// The maximum number of records on the page.
         limit: u32,
     },
-    /// As `Tail`. Answered with `Records`, or refused with `Deleted`.
+    /// Reads records starting at `from`. Waits until the first of them is appended, even if the
+    /// topic does not exist yet. Answered with `Records`, or refused with `Deleted`.
     Follow {
         /// The `seq` of the first record to return.
         from: u64,
@@ -92,7 +93,8 @@ pub enum TopicQuery {
         /// The `generation` from the previous response. If it is `None`, the query does not wait.
         generation: Option<u64>,
     },
-    /// As `Next`. A serial proc answers with `Offered` or `Idle`, and a shared proc with `Shared`.
+    /// The next records of a proc. A serial proc answers with `Offered` or `Idle`, and a shared
+    /// proc with `Shared`.
     Poll {
         /// The name of the proc.
         name: Bytes,
@@ -106,12 +108,13 @@ pub enum TopicQuery {
         /// The name of the proc.
         name: Bytes,
     },
-    /// As `Procs`. Answered with `Statuses`.
+    /// Lists the shard's procs, starting after the proc `after` of the topic named in the query.
+    /// Answered with `Statuses`.
     InspectAll {
         /// The name of the last proc received; empty to start at the topic's first proc.
         after: Bytes,
     },
-    /// The records of the claims that a `Take` granted. Answered with `Claims`.
+    /// Retired for `Granted`.
     Claims {
         /// The name of the proc.
         name: Bytes,
@@ -130,7 +133,7 @@ pub enum TopicQuery {
     },
     /// The statistics of the topic's schedule. Answered with `Schedule`.
     Schedule,
-    /// As `Claims`. Answered with `Granted`.
+    /// The records of the claims that a `Take` granted. Answered with `Granted`.
     Granted {
         /// The name of the proc.
         name: Bytes,
@@ -146,8 +149,8 @@ pub enum TopicQuery {
     },
     /// As `Info`, also for a topic that has only scheduled records. Answered with `Described`.
     Describe,
-    /// As `Topics`, including the topics that have only scheduled records. Answered with
-    /// `Described`.
+    /// Lists the shard's topics whose names sort after the topic named in the query, including
+    /// those that have only scheduled records. Answered with `Described`.
     DescribeAll,
     /// Whether a record of the commit that holds a deduplication key was cancelled. Answered with
     /// `WasCancelled`.
@@ -172,7 +175,7 @@ pub enum TopicQuery {
 /// The response to a query about a topic or a proc.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum TopicAnswer {
-    /// One page of records.
+    /// The response to a retired query.
     Logs {
         /// The records, in the requested order.
         #[serde(deserialize_with = "bounded::list::<LOGS_MAX, _, _>")]
@@ -182,7 +185,7 @@ pub enum TopicAnswer {
     },
     /// Statistics of a topic.
     Topic(TopicInfo),
-    /// Records that can be claimed.
+    /// The response to a retired query.
     Offer(Offer),
     /// Why no records can be claimed.
     Idle(Idle),
@@ -190,9 +193,9 @@ pub enum TopicAnswer {
     Proc(ProcInfo),
     /// The topic of a proc.
     Found(Bytes),
-    /// Up to [`LISTED_MAX`] topics.
+    /// The response to a retired query.
     Topics(#[serde(deserialize_with = "bounded::list::<LISTED_MAX, _, _>")] Vec<TopicInfo>),
-    /// Up to [`LISTED_MAX`] procs, grouped by topic.
+    /// The response to a retired query.
     Procs(#[serde(deserialize_with = "bounded::list::<LISTED_MAX, _, _>")] Vec<ProcInfo>),
     /// The long poll timed out.
     Again,
@@ -432,13 +435,9 @@ impl TopicQuery {
     pub(crate) fn reads_logs(&self) -> bool {
         matches!(
             self,
-            Self::Range { .. }
-                | Self::Tail { .. }
-                | Self::Next { .. }
-                | Self::Page { .. }
+            Self::Page { .. }
                 | Self::Follow { .. }
                 | Self::Poll { .. }
-                | Self::Claims { .. }
                 | Self::LastAttempt { .. }
                 | Self::Granted { .. }
         ) || matches!(self, Self::Job { query, .. } if query.reads_payloads())
@@ -449,9 +448,7 @@ impl TopicQuery {
     pub fn may_wait(&self) -> bool {
         matches!(
             self,
-            Self::Tail { .. }
-                | Self::Follow { .. }
-                | Self::Next { known: Some(_), .. }
+            Self::Follow { .. }
                 | Self::Poll { known: Some(_), .. }
                 | Self::Proc { waits: true, .. }
                 | Self::Job { query: JobQuery::Wait(_), .. }
@@ -552,3 +549,16 @@ pub(crate) fn size_of_records(logs: &[Log], headers: &[Headers]) -> usize {
 
 /// The maximum number of topics or procs in one response.
 pub const LISTED_MAX: usize = 256;
+
+#[cfg(test)]
+impl TopicAnswer {
+    /// The claims in either form of the response to `Granted`, and the number of the next one.
+    pub(crate) fn into_granted(self) -> (Vec<OpenClaim>, u64) {
+        if let Self::Granted { claims, next } = self {
+            return (claims.into_iter().map(|it| it.0).collect(), next);
+        }
+        let Self::Job(answer) = self else { panic!("{self:?}") };
+        let JobAnswer::Granted { claims, next, .. } = *answer else { panic!("{answer:?}") };
+        (claims.into_iter().map(|it| it.0).collect(), next)
+    }
+}

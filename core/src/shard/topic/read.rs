@@ -41,22 +41,27 @@ pub(in crate::shard) fn answer(
     let mut blocks =
         Blocks { prefix: &state.prefix, topic, view, pending: &mut Pending::default() };
     let most = |limit: u32| (u64::from(limit.min(logs_max).max(1)), bytes_max);
-    let with_headers = matches!(query, TopicQuery::Page { .. } | TopicQuery::Follow { .. });
-    let records = |(page, rest): (RecordPage, Range<u64>)| match with_headers {
-        true => TopicAnswer::Records { page, rest, generation: head.extras.generation },
-        false => TopicAnswer::Logs { logs: page.logs, rest },
+    let records = |(page, rest): (RecordPage, Range<u64>)| TopicAnswer::Records {
+        page,
+        rest,
+        generation: head.extras.generation,
     };
 
     Ok(match *query {
-        TopicQuery::Range { .. } | TopicQuery::Page { .. } | TopicQuery::Info if !head.exists() => {
+        TopicQuery::Range { .. }
+        | TopicQuery::Tail { .. }
+        | TopicQuery::Next { .. }
+        | TopicQuery::Topics
+        | TopicQuery::Procs { .. }
+        | TopicQuery::Claims { .. } => TopicAnswer::Refused(TopicError::WrongKind),
+        TopicQuery::Page { .. } | TopicQuery::Info if !head.exists() => {
             TopicAnswer::Refused(TopicError::NoTopic)
         }
         TopicQuery::Describe if !head.is_listed() => TopicAnswer::Refused(TopicError::NoTopic),
         TopicQuery::Follow { generation: Some(seen), .. } if seen != head.extras.generation => {
             TopicAnswer::Refused(TopicError::Deleted)
         }
-        TopicQuery::Range { from, to, reverse, limit }
-        | TopicQuery::Page { from, to, reverse, limit } => {
+        TopicQuery::Page { from, to, reverse, limit } => {
             let mut seek = |bound, is_end, otherwise| match bound {
                 Bound::Included(position) => blocks.seek(head.kept(), position, is_end),
                 Bound::Excluded(position) => blocks.seek(head.kept(), position, !is_end),
@@ -65,7 +70,7 @@ pub(in crate::shard) fn answer(
             let seqs = seek(from, false, head.first)?..seek(to, true, head.next)?;
             records(page(&mut blocks, seqs, reverse, most(limit))?)
         }
-        TopicQuery::Tail { from, limit } | TopicQuery::Follow { from, limit, .. } => {
+        TopicQuery::Follow { from, limit, .. } => {
             records(page(&mut blocks, from.max(head.first)..head.next, false, most(limit))?)
         }
         TopicQuery::Info => TopicAnswer::Topic(head.info(topic)),
@@ -93,27 +98,14 @@ pub(in crate::shard) fn answer(
             job::answer(state, view, (topic, name), query, bytes_max)?
         }
         TopicQuery::Find => topics.find(topic),
-        TopicQuery::Topics => {
-            let later = topics.heads.range::<Bytes, _>((Bound::Excluded(topic), Bound::Unbounded));
-            let born = later.filter(|(_, head)| head.exists());
-            let born = state.caps.take(Cap::ListedTopics, born, LISTED_MAX);
-            TopicAnswer::Topics(born.map(|(topic, head)| head.info(topic)).collect())
-        }
-        TopicQuery::Procs { ref after } => {
-            let procs = topics.procs_after(topic, after);
-            TopicAnswer::Procs(procs.map(|(proc_key, proc)| topics.info(proc_key, proc)).collect())
-        }
         TopicQuery::InspectAll { ref after } => {
             let procs = topics.procs_after(topic, after);
             let all = procs.map(|(proc_key, proc)| status(state, view, proc_key, proc));
             TopicAnswer::Statuses(all.collect::<Result<_, _>>()?)
         }
-        TopicQuery::Next { count, .. } | TopicQuery::Poll { count, .. } => {
-            answer_proc(state, &mut blocks, query, most(count))?
-        }
+        TopicQuery::Poll { count, .. } => answer_proc(state, &mut blocks, query, most(count))?,
         TopicQuery::Proc { .. }
         | TopicQuery::Inspect { .. }
-        | TopicQuery::Claims { .. }
         | TopicQuery::LastAttempt { .. }
         | TopicQuery::Granted { .. }
         | TopicQuery::Diagnose { .. } => answer_proc(state, &mut blocks, query, most(u32::MAX))?,
@@ -131,22 +123,15 @@ fn answer_proc(
     let Some((proc_key, proc)) = topics.asked_proc(blocks.topic, query) else {
         return Ok(TopicAnswer::Refused(TopicError::NoProc));
     };
-    let is_poll = matches!(query, TopicQuery::Poll { .. });
-    if let TopicQuery::Claims { first, claims, .. } | TopicQuery::Granted { first, claims, .. } =
-        *query
-    {
+    if let TopicQuery::Granted { first, claims, .. } = *query {
         let (claims, next) =
             topics.read_claims(blocks, (proc_key, proc), (first, claims), limits)?;
-        if matches!(query, TopicQuery::Granted { .. }) {
-            return match topics.jobs.queue(proc_key) {
-                Some(queue) => {
-                    job::granted(state, blocks.view, (proc_key, proc, queue), (claims, next))
-                }
-                None => Ok(granted(proc, claims, next)),
-            };
-        }
-        let claims = claims.into_iter().map(|(claim, _)| claim).collect();
-        return Ok(TopicAnswer::Claims { claims, next });
+        return match topics.jobs.queue(proc_key) {
+            Some(queue) => {
+                job::granted(state, blocks.view, (proc_key, proc, queue), (claims, next))
+            }
+            None => Ok(granted(proc, claims, next)),
+        };
     }
     if let TopicQuery::LastAttempt { id, .. } = *query {
         return topics.read_last_attempt(blocks, (proc_key, proc), id);
@@ -160,10 +145,9 @@ fn answer_proc(
         (TopicQuery::Diagnose { .. }, _) => {
             TopicAnswer::Diagnosis(status(state, blocks.view, proc_key, proc)?, proc.last_failure())
         }
-        _ if proc.is_shared() && is_poll => TopicAnswer::Shared(idle),
-        _ if proc.is_shared() => TopicAnswer::Refused(TopicError::NameTaken),
+        _ if proc.is_shared() => TopicAnswer::Shared(idle),
         (_, Some(idle)) => TopicAnswer::Idle(idle),
-        (_, None) => offer(blocks, proc, end, limits, is_poll)?,
+        (_, None) => offer(blocks, proc, end, limits)?,
     })
 }
 
@@ -177,9 +161,10 @@ pub(in crate::shard) fn locks_of(state: &State, topic: &[u8], query: &TopicQuery
     let shared = proc.filter(|(_, proc)| proc.is_shared());
     match query {
         TopicQuery::Job { query, .. } if query.is_of_shard() => Vec::new(),
-        TopicQuery::Tail { .. }
+        TopicQuery::Range { .. }
+        | TopicQuery::Tail { .. }
         | TopicQuery::Follow { .. }
-        | TopicQuery::Next { known: Some(_), .. }
+        | TopicQuery::Next { .. }
         | TopicQuery::Poll { known: Some(_), .. }
         | TopicQuery::Proc { waits: true, .. }
         | TopicQuery::Topics
@@ -191,14 +176,10 @@ pub(in crate::shard) fn locks_of(state: &State, topic: &[u8], query: &TopicQuery
         | TopicQuery::DescribeAll
         | TopicQuery::WorstProcs { .. }
         | TopicQuery::WasCancelled { .. } => Vec::new(),
-        TopicQuery::Range { to: Bound::Included(Position::Seq(last)), .. }
-        | TopicQuery::Page { to: Bound::Included(Position::Seq(last)), .. }
-            if *last < end =>
-        {
+        TopicQuery::Page { to: Bound::Included(Position::Seq(last)), .. } if *last < end => {
             Vec::new()
         }
-        TopicQuery::Range { .. }
-        | TopicQuery::Page { .. }
+        TopicQuery::Page { .. }
         | TopicQuery::Info
         | TopicQuery::Describe
         | TopicQuery::Schedule => Vec::from([end_lock(topic)]),
@@ -217,11 +198,8 @@ pub(in crate::shard) fn locks_of(state: &State, topic: &[u8], query: &TopicQuery
                 Some(_) => Vec::from([end_lock(topic)]),
             }
         }
-        TopicQuery::Next { name, .. } | TopicQuery::Poll { name, .. } if has_logs => {
-            Vec::from([proc_lock(topic, name)])
-        }
-        TopicQuery::Next { name, .. }
-        | TopicQuery::Poll { name, .. }
+        TopicQuery::Poll { name, .. } if has_logs => Vec::from([proc_lock(topic, name)]),
+        TopicQuery::Poll { name, .. }
         | TopicQuery::Proc { name, .. }
         | TopicQuery::Inspect { name }
         | TopicQuery::Job { name, .. }
@@ -242,15 +220,12 @@ impl Topics {
     ) -> bool {
         let end = head.next;
         match (query, self.asked_proc(topic, query)) {
-            (TopicQuery::Tail { from, .. }, _) => *from >= end,
             (TopicQuery::Follow { from, generation, .. }, _) => {
                 *from >= end && *generation == Some(head.extras.generation)
             }
-            (TopicQuery::Next { .. }, Some((_, proc))) if proc.is_shared() => false,
-            (
-                TopicQuery::Next { known, .. } | TopicQuery::Poll { known, .. },
-                Some((proc_key, proc)),
-            ) => known.is_some() && self.idle(proc_key, proc, end, now) == *known,
+            (TopicQuery::Poll { known, .. }, Some((proc_key, proc))) => {
+                known.is_some() && self.idle(proc_key, proc, end, now) == *known
+            }
             (TopicQuery::Proc { waits: true, .. }, Some((proc_key, proc))) => {
                 !self.info(proc_key, proc).is_done()
             }
@@ -365,7 +340,6 @@ fn offer(
     proc: &Proc,
     end: u64,
     (logs_max, bytes_max): PageLimits,
-    with_headers: bool,
 ) -> Result<TopicAnswer, StoreError> {
     let count = if proc.is_suspect() { 1 } else { logs_max };
     let RecordPage { logs, headers } =
@@ -377,8 +351,5 @@ fn offer(
         timeout: proc.rules.reclaim_timeout,
         dead_letter: proc.dead_letter().cloned(),
     };
-    Ok(match with_headers {
-        true => TopicAnswer::Offered { offer, headers, has_backoff: proc.backoff().max > 0 },
-        false => TopicAnswer::Offer(offer),
-    })
+    Ok(TopicAnswer::Offered { offer, headers, has_backoff: proc.backoff().max > 0 })
 }

@@ -92,7 +92,7 @@ impl Handle {
         let this = Arc::clone(self);
         self.spawn(async move {
             embedding::sleep(Diagnostics::RETRY_PAUSE).await;
-            this.hand_over(this.event_of(tag, id, Ok(Reply::Claimed(None))), None);
+            this.hand_over(this.event_of(tag, id, Ok(Reply::Unclaimed)), None);
         });
     }
 

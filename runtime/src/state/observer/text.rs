@@ -118,7 +118,7 @@ pub(super) fn outcome(reply: &Reply) -> (Verdict, String) {
             list(changes.iter().map(|it| change(&it.key, it.value.as_ref())))
         }
         Reply::Held { token, .. } => format!("token {}", token.0),
-        Reply::Claimed(None) => "no record".into(),
+        Reply::Unclaimed => "no record".into(),
         Reply::Appended(ids) if !ids.is_empty() => list(ids.iter().map(ToString::to_string)),
         Reply::Topic(TopicOutcome::Appended(id)) => id.to_string(),
         Reply::Topic(TopicOutcome::Published(receipt)) if receipt.is_duplicate => {

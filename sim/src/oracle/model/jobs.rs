@@ -49,13 +49,7 @@ impl Content {
         (topic, query): (&Bytes, &TopicQuery),
         answer: &TopicAnswer,
     ) -> bool {
-        let is_list = matches!(
-            query,
-            TopicQuery::Topics
-                | TopicQuery::DescribeAll
-                | TopicQuery::Procs { .. }
-                | TopicQuery::InspectAll { .. }
-        );
+        let is_list = matches!(query, TopicQuery::DescribeAll | TopicQuery::InspectAll { .. });
         // Two replicas may break the ties among the worst procs differently.
         if matches!(query, TopicQuery::WorstProcs { .. }) {
             return self.topics.fits(index, (topic, query), answer);

@@ -294,8 +294,7 @@ fn of_topic(topic: Bytes, action: TopicAction) -> Addressed {
             let op = ProcOp::End { id, ending: Ending::Fail { delay: delay.map(nanos) } };
             (None, Expected::ProcChange { topic, name, op })
         }
-        TopicAction::Claim(request)
-        | TopicAction::ClaimWith { wish: request, given: _, ahead: _ } => {
+        TopicAction::ClaimWith { wish: request, given: _, ahead: _ } => {
             (None, Expected::Claim(request))
         }
         TopicAction::Cancel(_) | TopicAction::Close => (None, Expected::Constant(Reply::Committed)),

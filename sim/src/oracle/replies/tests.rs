@@ -55,7 +55,7 @@ fn an_outcome_serves_one_call() {
 #[test]
 fn a_reply_that_no_check_accepts_fails() {
     let placed = Reply::Placed { wall_ms: 0, ids: Vec::new() };
-    for reply in [placed, Reply::Committed, Reply::Replication(3), Reply::Claimed(None)] {
+    for reply in [placed, Reply::Committed, Reply::Replication(3), Reply::Unclaimed] {
         let mut oracle = with_calls(&[delete()]);
         apply_delete(&mut oracle, true);
         assert!(!accepts(&mut oracle, 0, Ok(reply)));

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use ring_core::call::{Reply, Source, TopicAction};
 use ring_core::shard::topic::command::{ProcOp, TopicCommand};
 use ring_core::shard::topic::id::{LogId, Offset};
-use ring_core::shard::topic::job::command::JobCommand;
+use ring_core::shard::topic::job::command::{JobCommand, JobTarget};
 use ring_core::shard::topic::job::cron::{CronSpec, Recurrence};
 use ring_core::shard::topic::job::options::{KeySettings, QueueSettings, Rate};
 use ring_core::shard::topic::job::query::{JobAnswer, JobCursor, JobQuery, JobState};
@@ -122,9 +122,9 @@ impl JobUser {
 
     async fn inspect(&mut self, queue: &Source) {
         let query = match self.rng.below(7) {
-            0 => pick(&mut self.rng, &[JobQuery::Status, JobQuery::Measure, JobQuery::Remains]),
-            1 => pick(&mut self.rng, &[JobQuery::Queues, JobQuery::MeasureAll]),
-            2 => JobQuery::Get(self.any_job(queue)),
+            0 => pick(&mut self.rng, &[JobQuery::Measure, JobQuery::Remains]),
+            1 => JobQuery::MeasureAll,
+            2 => JobQuery::Inspect(JobTarget::Id(self.any_job(queue))),
             3 => JobQuery::Keys { from: Bytes::new(), limit: 2 },
             4 => JobQuery::Schedules { from: Bytes::new() },
             _ => {
@@ -144,7 +144,7 @@ impl JobUser {
 
     fn list(&mut self, state: Option<JobState>) -> JobQuery {
         let key = self.rng.chance(1, 4).then(|| self.key());
-        JobQuery::Jobs { state, key, from: JobCursor::default(), until: None, limit: 20 }
+        JobQuery::list(state, key, JobCursor::default(), 20)
     }
 
     pub(super) fn any_job(&mut self, queue: &Source) -> LogId {

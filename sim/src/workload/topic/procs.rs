@@ -11,6 +11,7 @@ use ring_core::shard::topic::id::{ClaimToken, Offset};
 use ring_core::shard::topic::query::{TopicAnswer, TopicQuery};
 use ring_core::shard::transaction::command::Op;
 
+use super::workers::without_options;
 use super::{TopicUser, append};
 use crate::coverage::CoveragePoint;
 use crate::lock;
@@ -53,7 +54,7 @@ impl TopicUser {
             self.roam_members();
             let is_done = |answer| matches!(answer, TopicAnswer::Proc(info) if info.lag == 0);
             while !self.ask(&source.topic, query.clone()).await.is_some_and(is_done) {
-                let ended = self.call(&Bytes::new(), TopicAction::Claim(request.clone())).await;
+                let ended = self.call(&Bytes::new(), without_options(request.clone())).await;
                 match claim_in(ended) {
                     Some(claimed) => drop(self.ack(&claimed).await),
                     None => self.sim.time.sleep(Duration::from_millis(10)).await,
@@ -143,7 +144,7 @@ impl TopicUser {
     async fn claim(&mut self, procs: Vec<Source>, wait: Duration) -> Option<Box<Claimed>> {
         let (count, skips_disabled) = (pick(&mut self.rng, &[1, 3, 5, 8]), self.rng.chance(1, 2));
         let request = ClaimRequest { procs, count, wait, skips_disabled };
-        self.try_claim(TopicAction::Claim(request)).await
+        self.try_claim(without_options(request)).await
     }
 
     /// Asks for a claim, and now and then cancels the call.

@@ -100,7 +100,6 @@ impl TopicUser {
         let (from, to, reverse) = (self.a_bound(topic), self.a_bound(topic), self.rng.chance(1, 2));
         let query = match self.rng.below(11) {
             0 => TopicQuery::Page { from, to, reverse, limit },
-            1 if reverse => TopicQuery::Next { name, count: limit, known: None },
             1 => TopicQuery::Poll { name, count: limit, known: None },
             2 => TopicQuery::Inspect { name },
             3 if reverse => TopicQuery::WorstProcs { limit },

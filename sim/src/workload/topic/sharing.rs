@@ -9,7 +9,7 @@ use ring_core::ids::len_usize;
 use ring_core::shard::topic::command::{Dedupe, ProcOp, TopicCommand};
 
 use super::TopicUser;
-use super::workers::{claim_request, source, with};
+use super::workers::{claim_request, source, with, without_options};
 use crate::workload::pick;
 use crate::world::clock::Nanos;
 
@@ -68,7 +68,7 @@ impl TopicUser {
         } else {
             let (source, _) = self.scene.stages[0].clone();
             self.commit_plainly(&source.topic).await;
-            TopicAction::Claim(claim_request(vec![source], 1, wait))
+            without_options(claim_request(vec![source], 1, wait))
         };
         if let Some(claimed) = self.try_claim(action).await {
             self.overlap(|user| user.use_claim(Claimed::clone(&claimed))).await;

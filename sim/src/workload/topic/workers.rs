@@ -123,10 +123,9 @@ impl TopicUser {
         let (mut source, given) = self.scene.jobs.clone();
         let wait = Duration::from_millis(2_500);
         let action = if self.rng.chance(1, 6) {
-            // Do not create the proc, because this call belongs to protocol version 4 and would
-            // create a serial proc.
+            // Do not create the proc, because without options it would be serial.
             source.create = None;
-            Call::Claim(claim_request(vec![source], count, wait))
+            without_options(claim_request(vec![source], count, wait))
         } else {
             with(claim_request(vec![source], count, wait), vec![given], ahead)
         };
@@ -202,6 +201,11 @@ pub(super) fn source(topic: &Bytes, name: String) -> Source {
 
 pub(super) fn claim_request(procs: Vec<Source>, count: u32, wait: Duration) -> ClaimRequest {
     ClaimRequest { procs, count, wait, skips_disabled: false }
+}
+
+pub(super) fn without_options(request: ClaimRequest) -> Call {
+    let given = vec![GivenOptions::default(); request.procs.len()];
+    with(request, given, 0)
 }
 
 pub(super) fn with(request: ClaimRequest, given: Vec<GivenOptions>, ahead: u32) -> Call {

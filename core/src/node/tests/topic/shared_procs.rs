@@ -39,7 +39,7 @@ impl Cluster {
     fn with_queue(bodies: &[&'static str]) -> Self {
         let mut cluster = Self::with_caller();
         cluster.run(SECOND * 10);
-        assert_eq!(cluster.on_topic(CALLER, 1, claim_shared(ZERO, 0)), Reply::Claimed(None));
+        assert_eq!(cluster.on_topic(CALLER, 1, claim_shared(ZERO, 0)), Reply::Unclaimed);
         if !bodies.is_empty() {
             cluster.on_topic(0, 1, logs(bodies));
         }

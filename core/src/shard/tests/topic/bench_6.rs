@@ -64,8 +64,8 @@ impl Bench {
     pub(super) fn claims_from(&mut self, mut first: ClaimId) -> Vec<String> {
         let mut all = Vec::new();
         loop {
-            let answer = self.ask(TopicQuery::Claims { name: bytes("p"), first, claims: 99 });
-            let TopicAnswer::Claims { claims, next } = answer else { panic!("{answer:?}") };
+            let answer = self.ask(TopicQuery::Granted { name: bytes("p"), first, claims: 99 });
+            let (claims, next) = answer.into_granted();
             if claims.is_empty() {
                 return all;
             }

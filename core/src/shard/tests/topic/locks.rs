@@ -28,7 +28,9 @@ fn a_prepared_ack_pins_its_claim_until_the_decision() {
         if !commits {
             bench.tick(bench.now + SECOND);
         }
-        let [TopicAnswer::Offer(offer)] = &bench.woken[..] else { panic!("{:?}", bench.woken) };
+        let [TopicAnswer::Offered { offer, .. }] = &bench.woken[..] else {
+            panic!("{:?}", bench.woken)
+        };
         assert_eq!((bodies(&offer.logs), offer.reclaims), (vec![bytes(body)], reclaims));
     }
 }
@@ -70,7 +72,7 @@ fn prepared_records_lock_the_end_of_their_topic_and_keep_their_ids() {
 #[test]
 fn queries_about_the_end_wait_for_earlier_participants_only() {
     let (from, to) = (Bound::Unbounded, Bound::Unbounded);
-    let range = TopicQuery::Range { from, to, reverse: true, limit: 1 };
+    let range = TopicQuery::Page { from, to, reverse: true, limit: 1 };
     for query in [range, TopicQuery::Info, next("p", 1, None), inspect("p", false)] {
         let mut bench = Bench::new();
         bench.change(make(Offset::All)).unwrap();

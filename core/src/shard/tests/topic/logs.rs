@@ -4,6 +4,7 @@ use alloc::format;
 
 use super::*;
 use crate::shard::VALUE_BYTES_MAX;
+use crate::shard::topic::job::query::{JobCursor, JobQuery};
 
 const YEARS_MS: u64 = 10 * 365 * 86_400_000;
 
@@ -108,18 +109,19 @@ fn a_retention_waits_without_ticks_for_a_disabled_proc() {
 fn a_tail_waits_for_its_record_even_if_it_arrives_in_a_snapshot() {
     let (mut bench, mut behind) = (Bench::new(), Bench::new());
     for replica in [&mut bench, &mut behind] {
-        assert!(!replica.begin(TopicQuery::Tail { from: 1, limit: 1 }));
+        assert!(!replica.begin(follow(1, 1)));
     }
     bench.commit(&["a"]);
     assert_eq!(bench.woken, []);
     bench.commit(&["b", "c"]);
     let logs = vec![Log { id: id(100, 1), body: bytes("b") }];
-    assert_eq!(bench.woken, [TopicAnswer::Logs { logs, rest: 2..3 }]);
+    let page = RecordPage { logs, headers: vec![] };
+    assert_eq!(bench.woken, [TopicAnswer::Records { page, rest: 2..3, generation: 0 }]);
 
     let whole = install(9, 0, &chunks(&mut bench.worker, 9)[0], true);
     assert_eq!(answer_in(run(&mut behind.worker, [whole]).remove(1)), bench.woken[0]);
 
-    bench.begin(TopicQuery::Tail { from: 3, limit: 1 });
+    bench.begin(follow(3, 1));
     let close = StoreTask::CloseWatch { read: ReadId(1), group: GROUP };
     assert_eq!(answer_in(run(&mut bench.worker, [close]).remove(0)), TopicAnswer::Again);
     bench.commit(&["d"]);
@@ -134,12 +136,12 @@ fn lists_of_topics_and_procs_come_in_pages() {
     bench.all(&names.iter().map(|name| both(name)).collect::<Vec<_>>());
 
     for (after, expected) in [("", &names[..LISTED_MAX]), ("n255", &names[LISTED_MAX..])] {
-        let topics = ask_topic(&mut bench.worker, after, TopicQuery::Topics);
-        let TopicAnswer::Topics(topics) = topics else { panic!("{topics:?}") };
-        assert!(topics.iter().map(|info| &info.topic).eq(expected), "t has no records");
-        let procs = bench.ask(TopicQuery::Procs { after: bytes(after) });
-        let TopicAnswer::Procs(procs) = procs else { panic!("{procs:?}") };
-        assert!(procs.iter().map(|info| &info.name).eq(expected));
+        let topics = ask_topic(&mut bench.worker, after, TopicQuery::DescribeAll);
+        let TopicAnswer::Described(topics) = topics else { panic!("{topics:?}") };
+        assert!(topics.iter().map(|it| &it.info.topic).eq(expected), "t has no records");
+        let procs = bench.ask(TopicQuery::InspectAll { after: bytes(after) });
+        let TopicAnswer::Statuses(procs) = procs else { panic!("{procs:?}") };
+        assert!(procs.iter().map(|it| &it.info.name).eq(expected));
     }
 }
 
@@ -154,8 +156,35 @@ fn queries_with_invalid_names_find_nothing() {
         }
     }
     assert_eq!(logs_of(&mut bench.worker, &long), []);
-    let procs = TopicQuery::Procs { after: bytes(&long) };
-    assert_eq!(ask_topic(&mut bench.worker, &long, procs), TopicAnswer::Procs(vec![]));
+    let procs = TopicQuery::InspectAll { after: bytes(&long) };
+    assert_eq!(ask_topic(&mut bench.worker, &long, procs), TopicAnswer::Statuses(vec![]));
+}
+
+#[test]
+fn retired_queries_are_refused_at_once() {
+    let mut bench = Bench::with_proc(ProcRules::default());
+    let (name, first) = (bytes("p"), ClaimId { proc: 1, number: 1 });
+    let (from, to) = (Bound::Unbounded, Bound::Unbounded);
+    let jobs = JobQuery::Jobs {
+        state: None,
+        key: None,
+        from: JobCursor::default(),
+        until: None,
+        limit: 1,
+    };
+    let of_queues = [JobQuery::Status, JobQuery::Queues, JobQuery::Get(id(100, 0)), jobs];
+    let of_queues = of_queues.map(|query| TopicQuery::Job { name: bytes("none"), query });
+    let of_topics = [
+        TopicQuery::Range { from, to, reverse: false, limit: 1 },
+        TopicQuery::Tail { from: 99, limit: 1 },
+        TopicQuery::Next { name: name.clone(), count: 1, known: Some(Idle::Nothing) },
+        TopicQuery::Claims { name, first, claims: 1 },
+        TopicQuery::Topics,
+        TopicQuery::Procs { after: Bytes::new() },
+    ];
+    for query in of_topics.into_iter().chain(of_queues) {
+        assert_eq!(bench.ask(query), TopicAnswer::Refused(TopicError::WrongKind));
+    }
 }
 
 #[test]

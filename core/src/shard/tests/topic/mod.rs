@@ -137,7 +137,7 @@ impl Bench {
 
     fn offer(&mut self, count: u32) -> Offer {
         match self.ask(next("p", count, None)) {
-            TopicAnswer::Offer(offer) => offer,
+            TopicAnswer::Offered { offer, .. } => offer,
             other => panic!("{other:?}"),
         }
     }
@@ -229,8 +229,8 @@ fn range_of(
 ) -> Vec<Log> {
     let mut all = Vec::new();
     loop {
-        let answer = ask_topic(worker, topic, TopicQuery::Range { from, to, reverse, limit });
-        let TopicAnswer::Logs { logs, rest } = answer else {
+        let answer = ask_topic(worker, topic, TopicQuery::Page { from, to, reverse, limit });
+        let TopicAnswer::Records { page: RecordPage { logs, .. }, rest, .. } = answer else {
             assert_eq!(answer, TopicAnswer::Refused(NoTopic));
             return all;
         };
@@ -309,7 +309,17 @@ fn rules(on_max_reclaims: OnMaxReclaims<Bytes>) -> ProcRules<Bytes> {
 }
 
 fn next(name: &str, count: u32, known: Option<Idle>) -> TopicQuery {
-    TopicQuery::Next { name: bytes(name), count, known }
+    TopicQuery::Poll { name: bytes(name), count, known }
+}
+
+/// A long poll for the records of a topic that was never deleted.
+fn follow(from: u64, limit: u32) -> TopicQuery {
+    TopicQuery::Follow { from, limit, generation: Some(0) }
+}
+
+/// The offer of a proc without a backoff, for records without headers.
+fn offered(offer: Offer) -> TopicAnswer {
+    TopicAnswer::Offered { offer, headers: vec![], has_backoff: false }
 }
 
 fn inspect(name: &str, waits: bool) -> TopicQuery {

@@ -90,7 +90,7 @@ fn a_claim_times_out_by_itself_and_wakes_the_next_caller() {
 
     bench.tick(SECOND);
     let again = Offer { id: ClaimId { proc: 1, number: 2 }, reclaims: 1, ..first.clone() };
-    assert_eq!(bench.woken, [TopicAnswer::Offer(again)]);
+    assert_eq!(bench.woken, [offered(again)]);
     assert_eq!(bench.news.due, None);
     assert_eq!(bench.change(Ack(first.id)), Err(Fenced));
 }
@@ -110,7 +110,7 @@ fn failures_in_a_row_disable_a_proc_until_it_is_resumed() {
 
     bench.begin(next("p", 1, Some(Idle::Disabled)));
     bench.change(Resume).unwrap();
-    assert_eq!(bench.woken, [TopicAnswer::Offer(again)]);
+    assert_eq!(bench.woken, [offered(again)]);
 }
 
 #[test]

@@ -174,7 +174,10 @@ fn a_deletion_removes_everything_and_reuses_no_id() {
     }
     assert_eq!(bench.write(TopicCommand::Delete), TopicOutcome::Refused(NoTopic));
     assert_eq!(bench.ask(TopicQuery::Info), TopicAnswer::Refused(NoTopic));
-    assert_eq!(ask_topic(&mut bench.worker, "", TopicQuery::Topics), TopicAnswer::Topics(vec![]));
+    assert_eq!(
+        ask_topic(&mut bench.worker, "", TopicQuery::DescribeAll),
+        TopicAnswer::Described(vec![])
+    );
 
     let new = bench.publish(once("k", records(&["new"], Some(Due::At(200)))));
     assert_eq!(new, Receipt { first: old.first.plus(1), ..old });

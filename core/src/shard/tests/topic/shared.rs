@@ -140,7 +140,10 @@ fn a_serial_proc_is_idle_during_its_backoff() {
     assert_eq!((bench.ask(next("p", 1, None)), bench.news.due), (NOTHING, Some(SECOND)));
     bench.begin(next("p", 1, Some(Idle::Nothing)));
     bench.tick(SECOND);
-    assert!(matches!(bench.woken[..], [TopicAnswer::Offer(Offer { reclaims: 1, .. })]));
+    assert!(matches!(
+        bench.woken[..],
+        [TopicAnswer::Offered { offer: Offer { reclaims: 1, .. }, .. }]
+    ));
 }
 
 #[test]
@@ -202,14 +205,11 @@ fn a_prepared_destroy_blocks_acks_grants_and_polls_but_no_release() {
 }
 
 #[test]
-fn released_commands_and_queries_get_released_responses_from_a_shared_proc() {
+fn released_commands_get_released_responses_from_a_shared_proc() {
     let mut bench = Bench::with_shared();
     let id = bench.grant(2, 1).first;
     bench.end(id, Ending::Ack).unwrap();
     let id = ClaimId { number: 2, ..id };
-    for known in [None, Some(Idle::Nothing)] {
-        assert_eq!(bench.ask(next("p", 1, known)), TopicAnswer::Refused(NameTaken));
-    }
     for op in [make(Offset::All), Claim { id, count: 1, holder: 0, timeout: None }, Bury(id)] {
         assert_eq!(bench.change(op), Err(NameTaken));
     }

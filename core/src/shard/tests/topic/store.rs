@@ -89,7 +89,7 @@ fn the_reads_of_a_claim_an_ack_and_a_commit_do_not_grow_with_the_topic() {
         bench.change(ProcOp::Ack(offer.id)).unwrap();
         bench.commit(&["c"]);
 
-        assert_eq!(ask_topic(&mut counted, "t", next("p", 3, None)), TopicAnswer::Offer(offer));
+        assert_eq!(ask_topic(&mut counted, "t", next("p", 3, None)), offered(offer));
         assert_eq!(counted.store().reads.take(), 3, "one scan of two blocks");
         run(&mut counted, [apply(&bench.entries[2..])]);
         assert_eq!(counted.states(), bench.worker.states());
@@ -188,9 +188,9 @@ fn a_missing_block_halts_the_member_and_is_never_skipped() {
     store.write(WriteBatch { writes: vec![(lost.into(), None)], whole: true }).unwrap();
     let mut worker = start(store);
 
-    let before = ask_topic(&mut worker, "t", TopicQuery::Tail { from: 0, limit: 9 });
-    assert!(matches!(before, TopicAnswer::Logs { rest, .. } if rest == (2..6)));
-    let done = run(&mut worker, [question("t", TopicQuery::Tail { from: 2, limit: 9 })]);
+    let before = ask_topic(&mut worker, "t", follow(0, 9));
+    assert!(matches!(before, TopicAnswer::Records { rest, .. } if rest == (2..6)));
+    let done = run(&mut worker, [question("t", follow(2, 9))]);
     let [StoreDone::Failed { error }] = &done[..] else { panic!("{done:?}") };
     assert!(error.cause().contains("missing or damaged"), "{error}");
 }
@@ -218,7 +218,7 @@ fn a_damaged_snapshot_is_refused_or_harmless() {
         Bytes::from(bad)
     });
     let (from, to) = (Bound::Included(Position::Ms(100)), Bound::Unbounded);
-    let range = TopicQuery::Range { from, to, reverse: true, limit: 9 };
+    let range = TopicQuery::Page { from, to, reverse: true, limit: 9 };
     let queries = [TopicQuery::Info, inspect("p", false), next("p", 9, None), range];
     let mut problems = Vec::new();
     for bad in flipped.chain((begin..good.len()).map(|len| good.slice(..len))) {

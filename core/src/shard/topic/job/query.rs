@@ -22,17 +22,17 @@ use crate::shard::topic::id::LogId;
 use crate::shard::topic::query::{LISTED_MAX, LastFailure, OpenClaim, Timeouts};
 
 /// A query about the queue that [`TopicQuery::Job`](crate::shard::topic::query::TopicQuery::Job)
-/// names.
+/// names. *Retired* queries are refused, like those of a topic.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum JobQuery {
-    /// Answered with `Queues`.
+    /// Retired for `Measure`.
     Status,
-    /// Lists the shard's queues that follow the named one. Answered with `Queues`.
+    /// Retired for `MeasureAll`.
     Queues,
-    /// One job. Answered with `Jobs`.
+    /// Retired for `Inspect`.
     Get(LogId),
-    /// One page of jobs. Answered with `Jobs`.
+    /// Retired for `List`.
     Jobs {
         /// Only jobs in this state.
         state: Option<JobState>,
@@ -65,25 +65,25 @@ pub enum JobQuery {
         /// Later occurrences, in milliseconds since 1970, are left out.
         until_ms: u64,
     },
-    /// As `Status`, but answered with `Measured`. This and the following queries exist since
+    /// The queue's status. Answered with `Measured`. This and the following queries exist since
     /// version 8.
     Measure,
-    /// As `Queues`, but answered with `Measured`.
+    /// Lists the shard's queues that follow the named one. Answered with `Measured`.
     MeasureAll,
-    /// As `Jobs` for the dead jobs, without their payloads.
+    /// One page of the dead jobs, without their payloads. Answered with `Jobs`.
     #[non_exhaustive]
     Dead {
         /// Where the page begins.
         from: JobCursor,
-        /// As in `Jobs`.
+        /// The `now` of an earlier response. Jobs that died after it are left out.
         until: Option<u64>,
     },
-    /// As `Status`, but answered with `LeftTopic` if that applies.
+    /// The queue's status. Answered with `Queues`, or with `LeftTopic` if that applies.
     Remains,
     /// One job. Answered with `Views`. While the queue is indexing, each query for a ref is
     /// answered with `TopicAnswer::Again`.
     Inspect(JobTarget<Bytes>),
-    /// As `Jobs`, but answered with `Views`.
+    /// One page of jobs. Answered with `Views`.
     #[non_exhaustive]
     List {
         /// Only jobs in this state.
@@ -458,9 +458,7 @@ impl JobQuery {
             Self::Newest { state, .. } if !state.is_finished() => {
                 Some("a list of the newest jobs without the state dead or completed: select one")
             }
-            Self::Jobs { key, .. } | Self::List { key, .. } | Self::Newest { key, .. } => {
-                problem_of_key(key.as_ref()?)
-            }
+            Self::List { key, .. } | Self::Newest { key, .. } => problem_of_key(key.as_ref()?),
             Self::Workers(_) => Some("a list of workers, which is reserved for internal use"),
             _ => self.target()?.problem(),
         }
@@ -482,19 +480,18 @@ impl JobQuery {
 
     /// Whether the response may carry payloads.
     pub(crate) fn reads_payloads(&self) -> bool {
-        matches!(
-            self,
-            Self::Get(_)
-                | Self::Jobs { .. }
-                | Self::List { .. }
-                | Self::Newest { .. }
-                | Self::Schedules { .. }
-        ) || self.target().is_some()
+        matches!(self, Self::List { .. } | Self::Newest { .. } | Self::Schedules { .. })
+            || self.target().is_some()
+    }
+
+    /// Whether no supported release sends the query.
+    pub(super) fn is_retired(&self) -> bool {
+        matches!(self, Self::Status | Self::Queues | Self::Get(_) | Self::Jobs { .. })
     }
 
     /// Whether the query is about all queues of a shard.
     pub(crate) fn is_of_shard(&self) -> bool {
-        matches!(self, Self::Queues | Self::MeasureAll | Self::Due { .. })
+        matches!(self, Self::MeasureAll | Self::Due { .. })
     }
 }
 

@@ -60,12 +60,9 @@ pub(in crate::shard::topic) fn answer(
         query,
         proc_key.as_ref().and_then(|proc_key| topics.procs.get_key_value(proc_key)),
     ) {
-        (JobQuery::Queues, _) => {
-            let (queues, has_more) = queues(state, view, proc_key, |reader| reader.status())?;
-            JobAnswer::Queues { queues, has_more }
-        }
+        _ if query.is_retired() => return Ok(TopicAnswer::Refused(TopicError::WrongKind)),
         (JobQuery::MeasureAll, _) => {
-            let (queues, has_more) = queues(state, view, proc_key, |reader| reader.measure())?;
+            let (queues, has_more) = queues(state, view, proc_key)?;
             JobAnswer::Measured { queues, has_more }
         }
         (JobQuery::Remains, None)
@@ -136,19 +133,18 @@ pub(in crate::shard::topic) fn read_copy(
 }
 
 /// Reads one page of queues, and returns whether more follow.
-fn queues<T>(
+fn queues(
     state: &State,
     view: &dyn View,
     after: Option<ProcKey>,
-    read: impl Fn(&mut Reader<'_>) -> Result<T, StoreError>,
-) -> Result<(Vec<T>, bool), StoreError> {
+) -> Result<(Vec<(QueueStatus, Usage)>, bool), StoreError> {
     let from = after.map_or(Bound::Unbounded, Bound::Excluded);
     let all = state.topics.jobs.queues.range((from, Bound::Unbounded));
     let mut all = all.filter_map(|(proc_key, queue)| {
         Some((proc_key, state.topics.procs.get(proc_key)?, &**queue))
     });
     let page = all.by_ref().take(state.caps.get(Cap::ListedTopics, LISTED_MAX));
-    let status = |queue| read(&mut Reader::new(state, (view, &mut Pending::default()), queue));
+    let status = |queue| Reader::new(state, (view, &mut Pending::default()), queue).measure();
     let queues = page.map(status).collect::<Result<_, _>>()?;
     Ok((queues, all.next().is_some()))
 }
@@ -217,12 +213,8 @@ impl<'a> Reader<'a> {
 
     fn answer(&mut self, query: &JobQuery, bytes_max: usize) -> Result<JobAnswer, StoreError> {
         Ok(match query {
-            JobQuery::Get(id) => {
-                let job = self.job(id.seq)?.filter(|job| job.id == *id);
-                JobAnswer::Jobs { jobs: job.into_iter().collect(), next: None, now: self.now() }
-            }
-            JobQuery::Jobs { state, key, from, until, limit } => {
-                self.list_jobs((*state, key.as_ref()), (*from, *until), (*limit, bytes_max))?
+            JobQuery::Status | JobQuery::Queues | JobQuery::Get(_) | JobQuery::Jobs { .. } => {
+                unreachable!("the function `answer` refuses it")
             }
             JobQuery::Keys { from, limit } => self.list_keys(from, *limit)?,
             JobQuery::Schedules { from } => self.schedules(from, bytes_max)?,
@@ -254,7 +246,7 @@ impl<'a> Reader<'a> {
             JobQuery::Measure | JobQuery::MeasureAll => {
                 JobAnswer::Measured { queues: Vec::from([self.measure()?]), has_more: false }
             }
-            JobQuery::Status | JobQuery::Remains | JobQuery::Queues | JobQuery::Due { .. } => {
+            JobQuery::Remains | JobQuery::Due { .. } => {
                 JobAnswer::Queues { queues: Vec::from([self.status()?]), has_more: false }
             }
         })
