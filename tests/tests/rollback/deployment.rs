@@ -27,7 +27,7 @@ pub(crate) enum Kind {
     Serve,
     /// `embedded.c`.
     Embedded,
-    /// `embedded.c`, which creates its cluster with the format before its release's newest.
+    /// `embedded.c`, which creates its cluster with format 9.
     PreviousFormat,
     /// The example `sans_io_host.c`.
     SansIo,
@@ -40,8 +40,8 @@ pub(crate) enum Kind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Release {
     /// It is refused.
-    V0_6,
     V0_7,
+    V0_8,
     Current,
 }
 
@@ -187,8 +187,8 @@ impl Kind {
 impl Release {
     pub(crate) fn version(self) -> &'static str {
         match self {
-            Self::V0_6 => "0.6.0",
             Self::V0_7 => "0.7.0",
+            Self::V0_8 => "0.8.0",
             Self::Current => env!("CARGO_PKG_VERSION"),
         }
     }
@@ -196,8 +196,9 @@ impl Release {
     /// The newest format that it supports.
     pub(crate) fn format(self) -> u8 {
         match self {
-            Self::V0_6 | Self::V0_7 => 9,
-            Self::Current => 11,
+            Self::V0_7 => 9,
+            Self::V0_8 => 11,
+            Self::Current => 12,
         }
     }
 

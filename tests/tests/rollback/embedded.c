@@ -41,7 +41,7 @@ int main(int argc, char **argv) {
   int received;
   while (sigwait(&signals, &received) == 0 && received == SIGINT) {
     ring_op_t op = ring_op(RING_OP_FINALIZE_UPGRADE);
-    op.limit = 11;
+    op.limit = 12;
     ring_event_t done;
     if (ring_call(node, &op, &done, &err)) return fail(&err);
     ring_events_release(&done, 1);

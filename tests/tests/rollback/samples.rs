@@ -1,10 +1,10 @@
-//! A sample of each kind of data that the load lacks. Format 8 accepts them all.
+//! A sample of each kind of data that the load lacks. Format 9 accepts them all.
 
 use std::time::Duration;
 
 use libring::{
-    Bytes, CommitOptions, Error, Expiry, Failure, Headers, Job, JobError, JobFilter, JobInfo,
-    JobOptions, JobState, Node, ProcSettings, Queue, QueueSettings, Schedule, Ttl, WorkerOptions,
+    Bytes, CommitOptions, Error, Expiry, Failure, Headers, Job, JobError, JobInfo, JobOptions,
+    JobState, Node, ProcSettings, Queue, QueueSettings, Schedule, Ttl, WorkerOptions,
 };
 use tests::WAIT_TIMEOUT;
 
@@ -65,12 +65,10 @@ pub(crate) async fn check_features(client: &Node, name: &str, format: u8) -> Res
     assert_eq!(cache.get("first").await?.is_none(), format >= 11, "{name}");
     assert!(cache.get("second").await?.is_some(), "{name}");
 
-    let expected = |since| if format >= since { Ok(()) } else { Err(Failure::Older.into()) };
+    let expected = if format >= 11 { Ok(()) } else { Err(Failure::Older.into()) };
     let transaction = client.transaction();
     transaction.increment_with(name, "window", 1, .., Expiry::After(DAY));
-    assert_eq!(transaction.commit().await, expected(11), "{name}");
-    let newest = JobFilter::new().state(JobState::Dead).newest_first();
-    assert_eq!(queue(client, name).jobs(newest).next().await.map(drop), expected(9), "{name}");
+    assert_eq!(transaction.commit().await, expected, "{name}");
     Ok(())
 }
 

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Today's modules and adapters beside those of 0.7.0, which come from the repository's history.
+// Today's modules and adapters beside those of 0.8.0, which come from the repository's history.
 
 const assert = require('node:assert/strict');
 const { spawnSync } = require('node:child_process');
@@ -17,10 +17,10 @@ const PACKAGE = path.resolve(__dirname, '../..');
 const root = fs.mkdtempSync(path.join(os.tmpdir(), 'libring-'));
 after(() => fs.rmSync(root, { recursive: true }));
 
-const archive = spawnSync('git', ['archive', '80d95064', 'compat', 'adapters'], { cwd: PACKAGE });
-const skip = archive.status !== 0 && 'the checkout lacks the commit of 0.7.0';
+const archive = spawnSync('git', ['archive', '46f69e47', 'compat', 'adapters'], { cwd: PACKAGE });
+const skip = archive.status !== 0 && 'the checkout lacks the commit of 0.8.0';
 if (skip && process.env.RING_SKIPS)
-  fs.appendFileSync(process.env.RING_SKIPS, `meetings with 0.7.0: ${skip}\n`);
+  fs.appendFileSync(process.env.RING_SKIPS, `meetings with 0.8.0: ${skip}\n`);
 spawnSync('tar', ['-x'], { cwd: root, input: archive.stdout });
 const index = JSON.stringify(path.join(PACKAGE, 'index.js'));
 fs.writeFileSync(path.join(root, 'index.js'), `module.exports = require(${index});`);
@@ -48,7 +48,7 @@ async function startLocks(t, release, id) {
   };
 }
 
-describe('meetings with 0.7.0', { concurrency: 2, timeout: 120_000, skip }, () => {
+describe('meetings with 0.8.0', { concurrency: 2, timeout: 120_000, skip }, () => {
   test('both releases give the cargo of a cluster the same id', async (t) => {
     const node = await require('../../index.js').open({ memory: true, shards: 1 });
     t.after(() => node.close());
@@ -112,7 +112,7 @@ test('the stores of both releases share data, through a finalization', { skip },
     return { cache, sessions, limiter };
   });
   let hits = 0;
-  for (const format of [9, 11]) {
+  for (const format of [9, 11, 12]) {
     await node.finalizeUpgrade(format);
     for (const [writer, reader] of [releases, releases.toReversed()]) {
       const id = `id${hits}`;
