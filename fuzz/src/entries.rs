@@ -183,6 +183,7 @@ fn payload(u: &mut Unstructured<'_>) -> Result<Bytes> {
     let version = match u.int_in_range(0..=31)? {
         0 => u.arbitrary()?,
         1..=3 => format::AUTOMATIC,
+        4..=6 => format::PREVIOUS,
         _ => PAYLOAD_VERSION,
     };
     let stamp = number(u, 1 << 40)?;

@@ -154,7 +154,7 @@ fn placeholders_prevent_no_start_restore_or_recovery_and_are_kept() {
     }
 }
 
-/// 0.7.0 refuses a directory that has no marker, and any file but these.
+/// That release refuses a directory that has no marker, and a file that it does not know.
 #[test]
 fn a_crash_in_the_first_start_leaves_no_file_that_the_previous_release_refuses() {
     let Some(faults) = native::faults() else {

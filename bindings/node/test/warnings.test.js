@@ -46,8 +46,8 @@ test('a pending finalization is shown once, with a call that ends it', async (t)
       await node.close();`);
   assert.equal(await run('previousFormat: true'), '');
   assert.match(
-    await run('', 'node.ref(); await warned; await node.finalizeUpgrade(11);'),
-    /^.* eviction, .*`node\.finalizeUpgrade\(11\)`.*\n?$/,
+    await run('', 'node.ref(); await warned; await node.finalizeUpgrade(12);'),
+    /^.* eviction, .*`node\.finalizeUpgrade\(12\)`.*\n?$/,
   );
   assert.equal(await run(''), '');
 });

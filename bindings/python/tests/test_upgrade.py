@@ -14,7 +14,7 @@ logged = threading.Event()
 logging.getLogger("libring").addFilter(lambda record: logged.set() or True)
 with libring.sync.open(data={data!r}, shared=True) as node:
     assert logged.wait(60)
-    node.finalize_upgrade(11)
+    node.finalize_upgrade(12)
 """
 
 
@@ -24,7 +24,7 @@ def test_the_default_log_output_names_the_call_once(tmp_path: Path) -> None:
 
     [warning] = run_python(PROGRAM.format(data=str(tmp_path))).stderr.splitlines()
     assert "eviction" in warning
-    assert "`node.finalize_upgrade(11)`" in warning
+    assert "`node.finalize_upgrade(12)`" in warning
     with sync.open(data=tmp_path, shared=True) as node:
         node.wait_until_ready()
-        assert "\nring_format 11\n" in node.metrics()
+        assert "\nring_format 12\n" in node.metrics()

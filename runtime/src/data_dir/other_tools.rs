@@ -23,8 +23,6 @@ pub(crate) fn is_finder_file(name: &OsStr) -> bool {
 
 /// Hides a directory from git, and from the bundlers that follow its rules, unless it has a
 /// `.gitignore`. A failure is left to the next start, because no data depends on the file.
-///
-/// The directory must already be marked as ours, or 0.7.0 would refuse it as not empty.
 pub fn ignore_in_git(dir: &Path) {
     let (aside, place) = (dir.join(IGNORE_ASIDE), dir.join(IGNORE));
     if place.is_symlink() || !is_gone(&place) {

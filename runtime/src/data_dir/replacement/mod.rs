@@ -192,7 +192,7 @@ fn is_folder_the_record(dir: &Path) -> bool {
         })
 }
 
-/// Turns the intent into the only record. It has the name that 0.7.0 reads, unless that is taken.
+/// Turns the intent into the only record. It has the usual name, unless that is taken.
 fn conclude(dir: &Path) -> io::Result<()> {
     unless_gone(fs::remove_file(dir.join(RECORD_CASELESS)))?;
     let name = if dir.join(RECORD).is_dir() { RECORD_CASELESS } else { RECORD };
