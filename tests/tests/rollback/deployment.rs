@@ -17,6 +17,8 @@ use tests::sans_io_hosts::compile_host;
 pub(crate) struct Deployment {
     running: BTreeMap<usize, Program>,
     pub(crate) kind: Kind,
+    /// Whether `embedded.c` creates its cluster with format 9, whatever the kind.
+    pub(crate) creates_format_9: bool,
     /// The names, addresses and directories.
     pub(crate) members: Members,
 }
@@ -58,7 +60,7 @@ impl Deployment {
             }
             Kind::SansIo => compile_host(&binary),
         }
-        Self { running: BTreeMap::new(), kind, members }
+        Self { running: BTreeMap::new(), kind, creates_format_9: false, members }
     }
 
     pub(crate) fn all(&self) -> Vec<usize> {
@@ -84,6 +86,9 @@ impl Deployment {
         if matches!(self.kind, Kind::Shared | Kind::PreviousFormat) {
             let member = |k| format!("{}={}", self.members.name(k), self.members.address(k));
             command.args(self.all().into_iter().map(member));
+        }
+        if self.creates_format_9 {
+            command.env("FORMAT_9", "1");
         }
         command.env("LD_LIBRARY_PATH", release.folder());
         Program::spawn(command)

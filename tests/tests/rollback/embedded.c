@@ -2,10 +2,13 @@
  * upgrade when it receives SIGINT. Only a shared member may have an empty address.
  *
  *   embedded NAME IP:PORT DIRECTORY [shared|previous-format [NAME=IP:PORT]...]
+ *
+ * The variable FORMAT_9 has the effect of `previous-format` on any kind of member.
  */
 #include <libring.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 enum { MEMBERS_MAX = 3 };
@@ -30,6 +33,7 @@ int main(int argc, char **argv) {
   /* A replacement would hide that the member cannot open its files. */
   const uint32_t shared = RING_SHARED_MEMBER | RING_NO_REPLACE_IF_DAMAGED;
   if (argc > 4) options.flags = strcmp(argv[4], "shared") == 0 ? shared : RING_PREVIOUS_FORMAT;
+  if (getenv("FORMAT_9")) options.flags |= RING_PREVIOUS_FORMAT;
   ring_bytes_t members[MEMBERS_MAX];
   options.members = members;
   for (int i = 5; i < argc; i++) members[options.n_members++] = ring_text(argv[i]);

@@ -190,14 +190,20 @@ fn finalize_after_the_last_member(format: u8) {
     load.finish();
 }
 
-/// A cluster that runs the previous release. It has format 9 if the release before has created it.
+/// A cluster that runs the previous release, with either of its formats.
 fn create_previous(kind: Kind, members: u16, format: u8) -> (Deployment, Load) {
-    let mut cluster = Deployment::new(kind, members);
-    if format == V0_7.format() {
-        cluster.start(&cluster.all(), V0_7);
-        cluster.run(V0_7, &["kv", "put", "created", "yes"]).ok();
-        cluster.kill_all();
+    if format == V0_8.format() {
+        return create(kind, members, V0_8, format);
     }
+    // Only the C library's nodes have an option for format 9. The release before had no later one.
+    let creator = if kind == Kind::Serve { Kind::PreviousFormat } else { kind };
+    let release = if kind == Kind::SansIo { V0_7 } else { V0_8 };
+    let mut cluster = Deployment::new(creator, members);
+    cluster.creates_format_9 = true;
+    cluster.start(&cluster.all(), release);
+    cluster.run(release, &["kv", "put", "created", "yes"]).ok();
+    cluster.kill_all();
+    (cluster.kind, cluster.creates_format_9) = (kind, false);
     start_with_load(cluster, V0_8, format)
 }
 
