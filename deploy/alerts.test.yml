@@ -356,6 +356,21 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'ring_clock_error_seconds{job="ring", instance="a"}'
+        values: -90x60
+      - series: 'ring_clock_error_seconds{job="ring", instance="b"}'
+        values: 0x60
+    alert_rule_test:
+      - {eval_time: 0m, alertname: RingClockWrong, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingClockWrong
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ring, instance: a}
+            exp_annotations:
+              summary: This member's clock differs from the others. Synchronize the clocks.
+
+  - interval: 1m
+    input_series:
       - series: 'ring_transfers_restarted{job="ring", instance="a"}'
         values: 1x60
       - series: 'ring_transfers_restarted{job="other", instance="b"}'

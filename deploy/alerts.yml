@@ -88,6 +88,13 @@ groups:
         annotations:
           summary: This member is slow. Reduce its load, or check its disk, CPU and memory.
 
+      - alert: RingClockWrong
+        expr: ring_clock_error_seconds != 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: This member's clock differs from the others. Synchronize the clocks.
+
       - alert: RingRepairBlocked
         expr: ring_repairs_blocked > 0
         for: 5m

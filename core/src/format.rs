@@ -171,6 +171,10 @@ pub const MARKS_FORMAT_12: u8 = 12;
 pub const ROLL_CALLS: u8 = 12;
 /// `Message::Isolation`.
 pub const ISOLATION_REPORTS: u8 = 12;
+/// `Message::Clock`. It needs only a peer that decodes it.
+pub const CLOCK_READINGS: u8 = 12;
+/// A shard stores how far its latest wall time was set back, and credits no return from that.
+pub const SETBACK: u8 = 12;
 
 /// Whether `format` exists, and is not newer than `newest`.
 #[must_use]

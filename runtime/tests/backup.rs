@@ -15,8 +15,8 @@ use libring::backup::{
 use libring::diagnostics::MemberStatus;
 use libring::errors::{Refusal, TopicError};
 use libring::{
-    Bytes, Data, Error, Event, Limits, Node, Offset, OpenError, Options, ProcOptions, ProcSettings,
-    Range,
+    Bytes, Data, Error, Event, JobOptions, Limits, Node, Offset, OpenError, Options, ProcOptions,
+    ProcSettings, Range, Ttl,
 };
 use tokio::sync::oneshot;
 
@@ -267,6 +267,44 @@ async fn the_data_of_a_start_a_restore_and_a_recovery_is_private() {
         assert_eq!(modes(name), [0o700; 3], "{name}");
     }
     assert_eq!((modes("given"), mode(&at("above"))), ([usual, 0o700, 0o700], usual));
+}
+
+#[tokio::test]
+async fn no_restore_or_recovery_revives_what_has_ended_since() {
+    let dir = tempfile::tempdir().unwrap();
+    let (at, brief) = (|name: &str| dir.path().join(name), Duration::from_secs(3));
+    let old = Node::open(alone(&at("old"))).await.unwrap();
+    let add = async |node: &Node| {
+        let options = JobOptions::new().dedupe("once").dedupe_window(brief);
+        node.queue::<String>("q").add_with(String::new(), options).await.unwrap()
+    };
+    let first = add(&old).await;
+    old.partition("p").put_with_ttl("hour", "x", HOUR).await.unwrap();
+    old.partition("p").put_with_ttl("token", "x", brief).await.unwrap();
+    let written = Instant::now();
+    old.backup(at("file"), Control::default()).await.unwrap();
+    close_caught_up(old).await;
+    tokio::time::sleep_until((written + brief + Duration::from_millis(50)).into()).await;
+
+    let check = async |node: &Node, partition: &str| {
+        let (keys, passed) = (node.partition(partition), written.elapsed());
+        assert_eq!(keys.get("token").await.unwrap(), None);
+        let Some(Ttl::Left(left)) = keys.ttl("hour").await.unwrap() else { panic!("no TTL") };
+        assert!((HOUR - WAIT_TIMEOUT..HOUR - passed + brief / 10).contains(&left), "{left:?}");
+    };
+    let (member, control) = (|name| NewMember::at(at(name)), Control::default);
+    backup::restore(at("file"), member("restored"), control()).await.unwrap();
+    backup::restore_with_shards(at("file"), member("resharded"), 3, control()).await.unwrap();
+    backup::recover([at("old")], member("recovered"), control()).await.unwrap();
+    for name in ["restored", "resharded", "recovered"] {
+        let new = Node::open(alone(&at(name))).await.unwrap();
+        check(&new, "p").await;
+        assert_ne!(add(&new).await, first, "{name} has a deduplication key");
+
+        let how = PartitionRestore { from: Some("p".into()), replace: false };
+        new.partition("copy").restore(at("file"), how, control()).await.unwrap();
+        check(&new, "copy").await;
+    }
 }
 
 #[tokio::test]

@@ -18,6 +18,8 @@ use ring_core::ring::shard_of;
 use crate::common::{alone, free_addresses, open_all, quick, until};
 
 const HOUR: Duration = Duration::from_secs(3600);
+/// Entries carry whole milliseconds, and a shard allows for drift.
+const ROUNDING: Duration = Duration::from_millis(50);
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The data of one partition, with a semaphore, a topic and a proc of its own.
@@ -111,13 +113,16 @@ async fn old_cluster() -> Node {
 async fn everything_moves_to(shards: u32) {
     let (dir, old, mut tenants) = (tempfile::tempdir().unwrap(), old_cluster().await, Vec::new());
     let (file, data) = (dir.path().join("file"), dir.path().join("new"));
+    let began = Instant::now();
     for number in 0..12 {
         tenants.push(Tenant::new(&old, number).await);
     }
     let (long, large) = (vec![b'k'; 65_000], vec![7; 300_000]);
     old.partition("large").put(long.clone(), large.clone()).await.unwrap();
     // On a slow machine the key may expire before the backup reads it, so retry with longer TTLs.
+    let mut end = Instant::now();
     for ttl in (0..).map(|tries| Duration::from_secs(1 << tries)) {
+        end = Instant::now() + ttl;
         old.partition("brief").put_with_ttl("brief", "x", ttl).await.unwrap();
         old.backup(&file, Control::default()).await.unwrap();
         if !remaining(&file, "brief").is_empty() {
@@ -126,12 +131,11 @@ async fn everything_moves_to(shards: u32) {
     }
 
     restore(&file, NewMember::at(&data), shards).await.unwrap();
-    let began = Instant::now();
     let new = Node::open(alone(&data)).await.unwrap();
     let brief = new.partition("brief");
     until("the key expires", WAIT_TIMEOUT, async || brief.get("brief").await.unwrap().is_none())
         .await;
-    assert!(began.elapsed() >= remaining(&file, "brief")[&b"brief"[..]], "it has expired early");
+    assert!(Instant::now() + ROUNDING >= end, "it has expired early");
     assert!(new.partition("large").get(long).await.unwrap().unwrap().value == large);
     for tenant in &tenants {
         tenant.goes_on_in(&new, shards).await;
@@ -139,7 +143,7 @@ async fn everything_moves_to(shards: u32) {
 
     let before = remaining(&file, "hour");
     new.backup(&file, Control::default()).await.unwrap();
-    let (after, passed) = (remaining(&file, "hour"), began.elapsed());
+    let (after, passed) = (remaining(&file, "hour"), began.elapsed() + ROUNDING);
     assert_eq!((before.len(), after.len()), (tenants.len(), tenants.len()));
     for (before, after) in before.into_values().zip(after.into_values()) {
         assert!((before - passed..=before).contains(&after), "{before:?} became {after:?}");

@@ -93,6 +93,7 @@ pub(crate) enum RngStream {
     ReadCachePlan = 1260,
     Pollers = 1261,
     TailsPlan = 1351,
+    ClocksPlan = 1352,
     Weights = 13886,
 }
 

@@ -23,6 +23,7 @@ suites! {
     backups: Backups,
     caches: Caches,
     churn: Churn,
+    clocks: Clocks,
     damage: Damage,
     deployments: Deployments,
     first_member: FirstMember,

@@ -247,7 +247,7 @@ impl Node {
     /// Writes the first entry of `format`. During a transfer of leadership, the caller's next
     /// request does that: a deferred write could follow the rollback of a member.
     fn write_format(&mut self, now: Instant, format: u8) {
-        let clocks = self.clock.at(now);
+        let Some(clocks) = self.entry_clocks(now, GroupId::DIRECTORY) else { return };
         self.with_group(now, GroupId::DIRECTORY, |group, fx| {
             if group.version() < format && group.raft.may_propose().is_ok() {
                 group.tick(clocks, format, fx);

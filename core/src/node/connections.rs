@@ -195,6 +195,9 @@ impl Node {
                 self.with_led_groups(now, |raft| raft.on_peer_linked(member));
                 self.introduce_defects(member);
             }
+            if !member.is_client() && !self.config.client {
+                self.with_wall_clock(|it, cx| it.on_linked(cx, member));
+            }
             self.lifecycle.on_members_changed();
             let address = self.peers.address_of(member);
             self.event(Event::PeerConnected { member, address });

@@ -43,11 +43,13 @@ impl Node {
         else {
             return;
         };
-        let clocks = self.clock.at(now);
+        let clocks = self.entry_clocks(now, id);
         let version = self.cluster.entry_version();
         let mut index = LogIndex(0);
         self.with_group(now, id, |group, fx| {
-            group.grant(clocks, version, allowance, fx);
+            if let Some(clocks) = clocks {
+                group.grant(clocks, version, allowance, fx);
+            }
             index = group.raft.log().last_index();
         });
         self.space.on_granted(now, (id, index), &self.config.timers);
@@ -316,12 +318,10 @@ impl Node {
     fn advance_comparisons(&mut self, now: Instant) {
         self.with_comparisons(now, Comparisons::advance);
         while let Some(next @ (id, _)) = self.comparisons.take_next() {
-            let (clocks, version) = (self.clock.at(now), self.cluster.entry_version());
+            let version = self.cluster.entry_version();
             let mut proposed = None;
-            if self
-                .replicas
-                .get(&id)
-                .is_some_and(|it| self.space.has_room_for_item(id, it, &self.wal))
+            if let Some(clocks) = self.entry_clocks(now, id)
+                && self.space.has_room_for_item(id, &self.replicas[&id], &self.wal)
             {
                 self.with_group(now, id, |it, fx| {
                     proposed = it.propose_verify(clocks, version, fx)
@@ -439,11 +439,11 @@ impl Node {
     /// Starts a leadership transfer, unless one is in progress or `to` is no longer a voter.
     pub(super) fn transfer_leadership(&mut self, now: Instant, id: GroupId, to: ReplicaId) {
         self.handover.on_transfer(now, id, &self.config.timers);
-        let (clocks, version) = (self.clock.at(now), self.cluster.entry_version());
+        let (clocks, version) = (self.entry_clocks(now, id), self.cluster.entry_version());
         self.with_group(now, id, |group, fx| {
             // The successor's shard time continues from the last entry. Without a new entry, each
             // transfer would prolong all leases and TTLs by the age of the last one.
-            if group.news().due.is_some() {
+            if let Some(clocks) = clocks.filter(|_| group.news().due.is_some()) {
                 group.tick(clocks, version, fx);
             }
             let _: Result<(), _> = group.raft.transfer(now, to, fx);

@@ -13,9 +13,10 @@ use super::formation::Formation;
 use super::lifecycle::Lifecycle;
 use super::liveness::Liveness;
 use super::reads::Reads;
+use super::wall_clock::WallClock;
 use crate::config::Timers;
 use crate::event::Event;
-use crate::ids::LogSeq;
+use crate::ids::{GroupId, LogSeq};
 use crate::io::{Outbox, Output, Timer, Wakeup};
 use crate::shard::task::StoreTask;
 use crate::time::{Instant, Now};
@@ -27,7 +28,7 @@ const SETTLE_MAX: usize = 10_000;
 /// The time of the current turn, and of the next periodic work.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Clock {
-    /// The wall-clock time of the current or the last turn. It stamps Raft entries and reads.
+    /// The corrected wall clock of the current or the last turn. It stamps Raft entries and reads.
     pub(super) wall_ms: u64,
     next_tick: Instant,
     next_slow_tick: Instant,
@@ -83,7 +84,7 @@ impl Node {
 
     /// Ends a turn, and appends all outputs that its inputs caused to `out`, in order.
     pub fn flush(&mut self, now: Now, out: &mut Outbox) {
-        self.clock.wall_ms = now.wall_ms;
+        self.set_clocks(now);
         let now = now.instant;
         self.replicas.begin_turn();
         if self.halted || self.wal.is_starting() {
@@ -113,6 +114,24 @@ impl Node {
         }
     }
 
+    pub(super) fn set_clocks(&mut self, now: Now) {
+        self.wall_clock.set(now);
+        self.correct_clock();
+    }
+
+    pub(super) fn correct_clock(&mut self) {
+        // A reader's cache notices only the jumps of the uncorrected clock.
+        if self.wall_clock.correct() {
+            self.solitude.interrupt();
+        }
+        self.clock.wall_ms = self.wall_clock.wall_ms();
+    }
+
+    /// The clocks of a group's next data entry, or `None` while it may not write one.
+    pub(super) fn entry_clocks(&self, now: Instant, id: GroupId) -> Option<Now> {
+        self.wall_clock.may_stamp(self.replicas.get(&id)?).then(|| self.clock.at(now))
+    }
+
     /// Replaces phases 1 to 4 while the node may not send. Its calls must still end on time.
     fn time_out_calls(&mut self, now: Instant) {
         self.caller.expire(now, &mut self.outputs.0);
@@ -125,8 +144,11 @@ impl Node {
         self.outputs.0.extend(self.requests.effects().map(Output::Request));
     }
 
-    /// Phase 1: dials, elections, and the tick.
+    /// Phase 1: readings of clocks, dials, elections, and the tick.
     fn run_timers(&mut self, now: Instant) {
+        if !self.config.client {
+            self.with_wall_clock(WallClock::drive);
+        }
         for (tunnel, dial) in self.peers.drive_dials(now, &mut self.outputs.0) {
             self.on_connected(now, tunnel, Some(dial));
         }
@@ -327,11 +349,14 @@ impl Node {
     fn leader_tick(&mut self, now: Instant) {
         for id in self.replicas.ids() {
             if let Some(group) = self.replicas.led(id) {
-                let clocks = self.clock.at(now);
-                self.caller.check_schedules(clocks, id, group);
+                let clocks = self.entry_clocks(now, id);
+                if let Some(clocks) = clocks {
+                    self.caller.check_schedules(clocks, id, group);
+                }
                 let version = self.cluster.entry_version();
                 self.with_group(now, id, |group, fx| {
                     group.raft.on_beat_due(now, fx);
+                    let Some(clocks) = clocks else { return };
                     if group.wants_tick(now, version)
                         || group.wants_expiry_tick(clocks.wall_ms)
                         || group.wants_clock_tick(clocks)

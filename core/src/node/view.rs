@@ -190,6 +190,13 @@ impl<'a> View<'a> {
         self.0.peers.own_health().sickness
     }
 
+    /// The milliseconds by which this member's wall clock is ahead of the other members' clocks, if
+    /// it is so far from them that it uses theirs. They are negative if it is behind.
+    #[must_use]
+    pub fn clock_error_ms(&self) -> Option<i64> {
+        self.0.wall_clock.error_ms()
+    }
+
     /// This member's replicas that are not sound, each with its most severe defect.
     pub fn defects(&self) -> impl Iterator<Item = (GroupId, super::Defect)> + use<> {
         self.0.repairs.defects().into_iter()

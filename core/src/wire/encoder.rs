@@ -268,6 +268,7 @@ impl Message {
             | Self::OfferResponse { .. }
             | Self::Receiving { .. }
             | Self::Disk { .. }
+            | Self::Clock(_)
             | Self::Health(_)
             | Self::Comparison(_)
             | Self::RollCall(_)

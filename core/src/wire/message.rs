@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::clock::ClockMessage;
 use super::comparison::ComparisonMessage;
 use super::health::HealthReport;
 use crate::bounded::{self, COMMANDS_MAX, GROUPS_MAX, MEMBERS_MAX};
@@ -318,6 +319,8 @@ pub enum Message {
         /// Later fields.
         extensions: Extensions,
     },
+    /// A member reads another's wall clock. Since version 12.
+    Clock(ClockMessage),
 }
 
 /// Whether a member could take over the leadership of a group. Add variants only at the end.

@@ -59,6 +59,7 @@
 //! The CRC detects accidental corruption; only TLS detects tampering. A bulk message of 16 MiB
 //! delays later bulk messages by its whole transfer time.
 
+pub mod clock;
 pub mod comparison;
 pub mod finalize;
 pub mod frame;

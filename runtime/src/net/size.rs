@@ -55,6 +55,7 @@ pub(super) fn size(message: &Message) -> usize {
             Message::Sync(sync) => comparison(sync),
             Message::Request { part, .. } => len_usize(part.weight()),
             Message::Finalize(request) => request.extensions.weight(),
+            Message::Clock(message) => message.extensions.weight(),
             Message::Health(report) => report.weight(),
             Message::RollCall(call) => call.weight(),
             Message::RollCallResponse(response) => response.weight(),

@@ -431,6 +431,11 @@ impl Text {
         self.counter("ring_leader_changes_total", help, activity.leader_changes);
         let help = "Shards that this member leads with too few connected voters";
         self.gauge("ring_shards_under_replicated", help, activity.under_replicated);
+        let name = "ring_clock_error_seconds";
+        self.head(name, "gauge", "How far this member's clock is ahead, while it is corrected");
+        let error_ms = activity.clock_error_ms.unwrap_or(0);
+        let seconds = Duration::from_millis(error_ms.unsigned_abs()).as_secs_f64();
+        self.sample(name, "", if error_ms < 0 { -seconds } else { seconds });
         self.head("ring_sick", "gauge", "1 while this member is sick, by cause");
         for &cause in Sickness::ALL {
             let label = format!("{{cause=\"{}\"}}", cause.code());

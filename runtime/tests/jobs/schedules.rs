@@ -202,11 +202,15 @@ fn the_next_leader_resumes_a_schedule_that_was_set_under_a_wrong_clock() {
         let queue: Texts = node.queue("mail");
         let mut worker = Manual::start(&queue).await;
         let first = leader(&node).await;
-        step_clocks(&sim, &[&first], DAY / 3);
+        // The members would outvote a single wrong clock.
+        let members = ["m1", "m2", "m3"];
+        step_clocks(&sim, &members, DAY / 3);
+        sleep(seconds(1)).await;
         queue.schedule("tick", Schedule::cron("30 * * * * *"), "a".into()).await.unwrap();
         sleep(seconds(1)).await;
 
         sim.crash(&first);
+        members.iter().for_each(|member| sim.step_clock(member, -8 * 3_600_000));
         assert_eq!(occurrence(&mut worker).await, seconds(30));
     });
 }

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use libring::simulation::Sim;
-use libring::{Data, Node, OpenError, Options};
+use libring::{Data, JobOptions, MemberId, Node, OpenError, Options};
 use tokio::time::{sleep, timeout};
 
 use super::{Outcome, client, client_options, quick, seconds, small};
@@ -151,6 +151,50 @@ fn a_clock_step_moves_one_wall_clock() {
         let theirs = sim.on("a", async { sim.wall_clock() }).await;
         assert_eq!(sim.wall_clock().duration_since(theirs).unwrap(), seconds(5));
     });
+}
+
+#[test]
+fn one_wrong_clock_ends_nothing_and_releases_nothing() {
+    const DAY: Duration = Duration::from_secs(86_400);
+    for error_ms in [-31_536_000_000, -120_000, 120_000, 172_800_000] {
+        quick().run(async |sim| -> Outcome {
+            let node = client(&sim.cluster_with(3, &Options { shards: 6, ..small() })).await;
+            let names = Vec::from_iter((0..12).map(|number| format!("p{number}")));
+            for name in &names {
+                node.partition(name).put_with_ttl("ttl", "x", seconds(100)).await?;
+                node.partition(name).put_until("date", "x", sim.wall_clock() + DAY).await?;
+            }
+
+            sim.crash("m3");
+            sim.step_clock("m3", error_ms);
+            sim.restart("m3");
+            sleep(seconds(20)).await;
+            let mut leaders = Vec::new();
+            for name in &names {
+                leaders.extend(node.partition(name).info().await?.leader);
+                let options = JobOptions::new().delay(seconds(100));
+                node.queue::<String>(name).add_with(String::new(), options).await?;
+            }
+            let error_of =
+                async |member| node.activity(MemberId(member)).await.unwrap().clock_error_ms;
+            assert_eq!((error_of(1).await, error_of(2).await), (None, None));
+            assert!(error_of(3).await.is_some_and(|found| found.abs_diff(error_ms) < 1000));
+            assert!(leaders.contains(&MemberId(3)), "{leaders:?}");
+
+            sim.step_clock("m3", -error_ms);
+            sleep(seconds(1)).await;
+            assert_eq!(error_of(3).await, None);
+            sim.crash("m3");
+            sleep(seconds(5)).await;
+            for name in &names {
+                let found = node.partition(name).get_many(["ttl", "date"]).await?;
+                assert!(found.iter().all(Option::is_some), "{name} has {found:?}");
+                let status = node.queue::<String>(name).status().await?.expect("it has a job");
+                assert_eq!(status.counts.delayed, 1, "{name}");
+            }
+            Ok(())
+        });
+    }
 }
 
 #[test]

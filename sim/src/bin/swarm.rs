@@ -143,6 +143,9 @@ struct SuiteFlags {
     /// Run plans with read caches, in which a cluster grows from one member and shrinks again
     #[arg(long, group = "suite", conflicts_with = "small_limits")]
     read_cache: bool,
+    /// Run plans in which one member's wall clock is minutes to years wrong
+    #[arg(long, group = "suite", conflicts_with_all = ["small_limits", "queues"])]
+    clocks: bool,
 }
 
 impl SuiteFlags {
@@ -168,6 +171,7 @@ impl SuiteFlags {
             (self.first_member, Suite::FirstMember),
             (self.caches, Suite::Caches),
             (self.read_cache, Suite::ReadCache),
+            (self.clocks, Suite::Clocks),
         ];
         flags.into_iter().find_map(|(is_set, suite)| is_set.then_some(suite)).unwrap_or(Suite::Any)
     }

@@ -63,6 +63,7 @@ impl Oracle {
             | Message::Remove { .. }
             | Message::RemovalRefused { .. }
             | Message::Disk { .. }
+            | Message::Clock(_)
             | Message::Health(_)
             | Message::Comparison(_)
             | Message::RollCall(_)

@@ -111,7 +111,7 @@ impl Hits {
         }
     }
 
-    /// Checks a hit on `machine`, whose clocks show `now`.
+    /// Checks a hit on `machine`, whose member's clocks show `now`.
     pub(crate) fn check(&mut self, machine: usize, ask: &Ask, hit: &Reply, now: Now) -> Checked {
         for (key, found) in keys_of(ask).iter().zip(results_of(hit)) {
             if let Some(why) = self.facts(&ask.partition, key).why_stale(machine, found, now) {

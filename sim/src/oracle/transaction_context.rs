@@ -68,6 +68,7 @@ impl Oracle {
         self.count_increments(reached);
         self.count_replies(reached);
         reached.add_all(&self.ttls.reached);
+        reached.add_all(&self.clocks.reached);
         reached.add_all(&self.evictions.reached);
         for shard in self.groups.keys().filter_map(|group| self.answers.shard(*group)) {
             shard.count_evictions(reached);

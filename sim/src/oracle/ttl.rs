@@ -1,13 +1,14 @@
 //! Checks the guarantee of TTLs and deduplication windows against true time (check TTL). It uses
 //! the real time that results from each entry, but none of the rules that compute it. A clock's
-//! *error* is the distance from true time to its wall time.
+//! *error* is the distance from true time to its corrected wall time, which `clocks.rs` bounds.
 //!
 //! Between any two entries of a shard, apart from drift:
 //!
 //! 1. Under one leader, real time advances as true time does, whatever the wall clock shows.
 //! 2. It gains at most the amount by which one later leader's error exceeds that of the first
-//!    entry, however often the leadership moves. Only clocks that differ by a day cost their
-//!    difference at each move.
+//!    entry, however often the leadership moves. A clock that is behind thus costs earlier TTLs
+//!    nothing. Only a move from one clock to a later one, both over a day behind a third, costs up
+//!    to a day. Before format 12, clocks that differ by a day cost their difference at each move.
 //! 3. From format 11 on, it loses at most the difference between the clocks that have led, and the
 //!    forward jumps of their wall times. With correct clocks it thus counts every stop.
 //!
@@ -46,6 +47,8 @@ struct History {
     /// The place in `moments` of the first entry of the last term.
     term_start: usize,
     errors: Errors,
+    /// The greatest error so far, plus the penalties since.
+    ceiling: Option<i128>,
 }
 
 /// The least and the greatest error of some clocks.
@@ -58,6 +61,9 @@ struct Moment {
     index: LogIndex,
     term: Term,
     counts_stops: bool,
+    keeps_setback: bool,
+    /// What this takeover may cost, because it has moved between two clocks that are far behind.
+    penalty: i128,
     true_time: i128,
     real_time: i128,
     shard_time: i128,
@@ -85,6 +91,14 @@ impl Ttls {
         self.errors.add(i128::from(wall_ms) * MS - i128::from(now));
     }
 
+    /// Records the wall time, in nanoseconds, with which a restored shard begins this run.
+    pub(super) fn on_restored(&mut self, group: GroupId, date: u64) {
+        let history = self.shards.entry(group).or_default();
+        history.errors.add(date.into());
+        history.ceiling = Some(date.into());
+        self.errors.add(date.into());
+    }
+
     /// Checks the real time that results from a committed entry.
     pub(super) fn on_entry(&mut self, group: GroupId, entry: &Entry, real_time: u64) -> Checked {
         let EntryBody::Data(data) = &entry.body else { return Ok(()) };
@@ -98,6 +112,8 @@ impl Ttls {
             index: entry.index,
             term: entry.term,
             counts_stops: payload.version >= 11,
+            keeps_setback: payload.version >= 12,
+            penalty: 0,
             true_time: true_time.into(),
             real_time: real_time.into(),
             shard_time: payload.stamp.into(),
@@ -153,9 +169,16 @@ impl Ttls {
 }
 
 impl History {
-    fn add(&mut self, moment: Moment, reached: &mut Reached) -> Result<(), String> {
+    fn add(&mut self, mut moment: Moment, reached: &mut Reached) -> Result<(), String> {
         self.errors.add(moment.error());
         let previous = self.moments.last().copied();
+        let ceiling = self.ceiling.unwrap_or(moment.error()).max(moment.error());
+        if let Some(previous) = previous.filter(|previous| previous.term != moment.term)
+            && moment.error() + DAY < ceiling + moment.true_time / 100 + CORRECT
+        {
+            moment.penalty = (moment.error() - previous.error()).clamp(0, DAY);
+        }
+        self.ceiling = Some(ceiling + moment.penalty);
         self.moments.push(moment);
         let Some(previous) = previous else { return Ok(()) };
         if previous.term == moment.term {
@@ -172,6 +195,8 @@ impl History {
             reached.add_if(CoveragePoint::StopCounted, is_stop && self.errors.spread() <= CORRECT);
             reached.add_if(CoveragePoint::WrongClockCredited, gain > LATE_MAX);
             reached.add_if(CoveragePoint::WrongClockReturned, is_ahead && gain < LATE_MAX / 2);
+            let is_regained = moment.error() - previous.error() > DAY && gain < LATE_MAX / 2;
+            reached.add_if(CoveragePoint::ClockBehindRegained, is_regained);
         }
         self.tolerances().try_for_each(|(earlier, tolerance)| moment.check(earlier, tolerance))
     }
@@ -184,7 +209,7 @@ impl History {
         let lead = if spread > CORRECT { end / 100 } else { 0 };
         let mut later: Option<&Moment> = None;
         let mut tolerance = Tolerance { gain: 0, loss: Some(0) };
-        let (mut worst, mut steps, mut jumps, mut takeovers) = (None, 0, 0, 0);
+        let (mut worst, mut steps, mut jumps, mut takeovers, mut penalties) = (None, 0, 0, 0, 0);
         self.moments.iter().rev().map(move |moment| {
             let Some(next) = later.replace(moment) else { return (moment, tolerance) };
             if !moment.counts_stops {
@@ -199,10 +224,15 @@ impl History {
                 worst = worst.max(Some(next.error()));
                 steps += (next.error() - moment.error()).max(0);
                 takeovers += 1;
+                penalties += next.penalty;
             }
             if let Some(worst) = worst {
                 let once = (worst - moment.error()).clamp(0, steps);
-                let gain = if spread + lead < DAY { once } else { steps };
+                let gain = match moment.keeps_setback {
+                    true => (once + penalties).min(steps),
+                    false if spread + lead < DAY => once,
+                    false => steps,
+                };
                 tolerance.gain = gain + (end - moment.true_time) / 990;
                 tolerance.loss = Some(spread + lead + jumps + takeovers * CORRECT);
             }
@@ -261,6 +291,8 @@ mod tests {
                 index: LogIndex(1),
                 term: Term(term),
                 counts_stops: true,
+                keeps_setback: true,
+                penalty: 0,
                 true_time,
                 real_time,
                 shard_time: true_time,
@@ -289,5 +321,17 @@ mod tests {
             |real| verdict(&[(1, 0, 0, 0), (2, 1, 60, 61), (3, 2, 0, 62), (4, 3, 60, real)]);
         assert_eq!(returns(63), Ok(()));
         assert!(returns(64).is_err());
+    }
+
+    #[test]
+    fn a_clock_that_is_far_behind_costs_nothing_and_a_second_one_a_day() {
+        let (day, year) = (86_400, 365 * 86_400);
+        let returns = |real| verdict(&[(1, 0, 0, 0), (2, 1, -year, 1), (3, 2, 0, real)]);
+        assert_eq!(returns(2), Ok(()));
+        assert!(returns(3).is_err());
+
+        let moves = |real| verdict(&[(1, 0, 0, 0), (2, 1, -2 * year, 1), (3, 2, -year, real)]);
+        assert_eq!(moves(2 + day), Ok(()));
+        assert!(moves(3 + day).is_err());
     }
 }

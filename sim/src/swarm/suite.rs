@@ -47,11 +47,13 @@ pub enum Suite {
     Caches,
     /// [`Plan::read_cache`].
     ReadCache,
+    /// [`Plan::clocks`].
+    Clocks,
 }
 
 impl Suite {
     /// The `swarm` flag of each suite.
-    pub(super) const FLAGS: [(Self, &str); 20] = [
+    pub(super) const FLAGS: [(Self, &str); 21] = [
         (Self::Any, ""),
         (Self::Churn, " --churn"),
         (Self::Replicas, " --replicas"),
@@ -72,6 +74,7 @@ impl Suite {
         (Self::FirstMember, " --first-member"),
         (Self::Caches, " --caches"),
         (Self::ReadCache, " --read-cache"),
+        (Self::Clocks, " --clocks"),
     ];
 
     /// Every suite.
@@ -90,6 +93,7 @@ impl Suite {
                 | Self::Production
                 | Self::Rollbacks
                 | Self::Damage
+                | Self::Clocks
         )
     }
 
@@ -116,6 +120,7 @@ impl Suite {
             Self::Shrinkage => return Plan::shrinkage(seed),
             Self::FirstMember => return Plan::first_member(seed),
             Self::ReadCache => return Plan::read_cache(seed),
+            Self::Clocks => return Plan::clocks(seed),
         };
         let plan = plan.with_drops();
         let has_queues = options.queues || (seed % 2 == 1 && !options.small_limits);

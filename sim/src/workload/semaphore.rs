@@ -278,7 +278,8 @@ pub(crate) async fn watch(sim: Arc<Sim>, election: Nanos) {
         sim.time.sleep(LOOK_EVERY).await;
         let health = Health { well: is_healthy(&sim), runs: sim.running(), election };
         let now = sim.now();
-        let wall_ms = |machine: usize| crate::lock(&sim.machines[machine].clock).now(now).wall_ms;
+        let wall_ms =
+            |machine: usize| crate::lock(&sim.machines[machine].clock).corrected(now).wall_ms;
         sim.oracle(|oracle| {
             oracle.watch_leases(now, &health);
             oracle.watch_transactions(now, &health);

@@ -15,6 +15,8 @@ pub struct Clock {
     drift_ppm: i64,
     /// The reading of the wall clock at true time 0, in milliseconds since 1970.
     wall_ms: u64,
+    /// The milliseconds that the machine's member last subtracted from the wall clock.
+    correction_ms: i64,
 }
 
 /// The initial reading of all wall clocks, before the run's plan adds an offset: 2025-01-01.
@@ -30,7 +32,7 @@ impl Clock {
     #[must_use]
     pub fn new(offset: u64, drift_ppm: i64, wall_ms: u64) -> Self {
         assert!(i128::from(drift_ppm).abs() < MILLION, "a clock must advance");
-        Self { offset, drift_ppm, wall_ms }
+        Self { offset, drift_ppm, wall_ms, correction_ms: 0 }
     }
 
     /// The machine's clock readings at true time `at`.
@@ -39,6 +41,16 @@ impl Clock {
         let run = i128::from(at) * (MILLION + i128::from(self.drift_ppm)) / MILLION;
         let run = u64::try_from(run).expect("drift is less than 100 %");
         Now { instant: Instant(self.offset + run), wall_ms: self.wall_ms + run / 1_000_000 }
+    }
+
+    /// As [`now`](Self::now), with the wall clock that the machine's member uses.
+    pub(crate) fn corrected(&self, at: Nanos) -> Now {
+        let now = self.now(at);
+        Now { wall_ms: now.wall_ms.saturating_add_signed(-self.correction_ms), ..now }
+    }
+
+    pub(crate) fn set_correction(&mut self, error_ms: Option<i64>) {
+        self.correction_ms = error_ms.unwrap_or(0);
     }
 
     /// The first true time at which the monotonic clock shows `instant`; 0 if it lies before the

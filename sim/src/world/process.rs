@@ -48,6 +48,7 @@ use crate::world::wal::{WalResponse, judge_end, recover_disk, settle_disk};
 use crate::world::{Sim, member_id, net};
 
 mod catch_up;
+mod clocks;
 mod finalize;
 mod lifecycle;
 mod repair;
@@ -110,6 +111,8 @@ pub(crate) async fn run(sim: Arc<Sim>, me: usize, seed: u64) {
     let endpoint = Endpoint::bind(net::address(me)).await;
     let endpoint = endpoint.expect("a machine's port is free when its process is dead");
     sim.machines[me].inbox.open();
+    let name = sim.machines[me].config(me).name;
+    sim.oracle(|oracle| oracle.clocks.on_started(me, &name));
     sim.timeline(|timeline| timeline.on_up(me));
     madsim::task::spawn(net::accept(Arc::clone(&sim), me, endpoint.clone()));
     let halt = match Process::new(&sim, me, endpoint, restored, worker, rng) {
@@ -360,6 +363,7 @@ impl Process {
             self.traffic.check_early(&self.node);
             if let Input::Message { conn, message } = &input {
                 self.traffic.on_message(&self.node, *conn, message.inner());
+                self.record_reading(now, *conn, message);
             }
             self.observe(now);
             self.node.handle(now, input);
@@ -375,7 +379,8 @@ impl Process {
         let (node, times) = ((self.world.me, &self.node), (now.instant, self.world.now));
         self.world.sim.oracle(|oracle| oracle.on_outputs(node, self.outbox.outputs(), times));
         self.record_leads();
-        self.record_proposals(now.wall_ms);
+        self.check_clock(now);
+        self.record_proposals();
         self.record_plan();
         self.record_shortage();
         self.node.check();
@@ -438,7 +443,8 @@ impl Process {
     }
 
     /// Records the true time of the entries that this turn has proposed, and the wall clock.
-    fn record_proposals(&self, wall_ms: u64) {
+    fn record_proposals(&self) {
+        let wall_ms = lock(&self.machine().clock).corrected(self.world.now).wall_ms;
         self.world.sim.oracle(|oracle| {
             for (group, replica) in self.node.view().touched() {
                 let (log, now) = (replica.raft().log(), self.world.now);

@@ -101,7 +101,8 @@ impl Sim {
     fn hit(&self, machine: usize, ask: &Ask) -> Option<Reply> {
         let (read, now) = (KeyRead::of(&ask.action)?, self.clocks_of(machine));
         let reply = self.reader_of(machine).lookup(ask.partition.as_bytes(), &read, || now)?;
-        self.check(|oracle| oracle.hits.check(machine, ask, &reply, now));
+        let corrected = lock(&self.machines[machine].clock).corrected(self.now());
+        self.check(|oracle| oracle.hits.check(machine, ask, &reply, corrected));
         let is_paused = self.machines[machine].inbox.is_paused();
         let generation = lock(&self.machines[machine].cache.table).generation();
         self.tracker(|tracker| {

@@ -216,6 +216,7 @@ impl Brief {
             Message::Isolation { is_isolated, .. } => {
                 plain("isolation", none, (*is_isolated).into(), 0)
             }
+            Message::Clock(_) => plain("clock", none, 0, 0),
             Message::Health(_) => plain("health", none, 0, 0),
             Message::Disk { disk, .. } => plain("disk", none, disk.free_bytes, disk.total_bytes),
             Message::DiskFull { group, session, .. } => plain("disk full", *group, session.0, 0),

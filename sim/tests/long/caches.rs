@@ -11,8 +11,6 @@ fn evictions_and_missed_time_meet_every_rule() {
         CoveragePoint::IncrementExpires,
         CoveragePoint::DueKeyRemovedFirst,
         CoveragePoint::StopCounted,
-        CoveragePoint::WrongClockCredited,
-        CoveragePoint::WrongClockReturned,
         CoveragePoint::Evicted,
         CoveragePoint::EvictionSkippedLock,
         CoveragePoint::EvictionDeferred,

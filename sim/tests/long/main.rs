@@ -10,6 +10,7 @@ mod backups;
 mod caches;
 mod chaos;
 mod churn;
+mod clocks;
 mod damage;
 mod jobs;
 mod leases;

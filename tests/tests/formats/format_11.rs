@@ -24,10 +24,10 @@ async fn format_11_opens_whole_and_its_backup_is_restored() -> Result<(), Error>
     let marker = fs::read_to_string(dir.path().join("data/LIBRING")).expect("the marker exists");
     assert_eq!(marker, "libring data directory, format 11, for libring 0.8.0 or later\n");
 
-    for (options, is_restored) in original_and_restored(11, dir.path()).await {
+    for (options, _) in original_and_restored(11, dir.path()).await {
         let node = Node::open(options).await.expect("the node opens");
         for name in COPIES {
-            check_ttls(&node.partition(name), is_restored).await?;
+            check_ttls(&node.partition(name)).await?;
             check_eviction(&node.partition(name)).await?;
         }
         node.close().await.expect("the node closes");
@@ -73,13 +73,12 @@ async fn write_cache(node: &Node, name: &str) -> Result<(), Error> {
     cache.increment("c", 1).await.map(drop)
 }
 
-/// A restore keeps what was left at the backup, which excludes the writer's stops.
-async fn check_ttls(keys: &Partition, is_restored: bool) -> Result<(), Error> {
+/// The time since the data was written counts, also after a restore.
+async fn check_ttls(keys: &Partition) -> Result<(), Error> {
     for (key, at_most) in [("before", TTL - STOP), ("after", TTL)] {
         let value = keys.get(key).await?.expect("the key has not expired").value;
         let end = String::from_utf8_lossy(&value).parse().expect("the value is a number");
-        let in_real_time = Duration::from_secs(end).saturating_sub(wall_time()).min(at_most);
-        let expected = if is_restored { at_most } else { in_real_time };
+        let expected = Duration::from_secs(end).saturating_sub(wall_time()).min(at_most);
         let Some(Ttl::Left(left)) = keys.ttl(key).await? else { panic!("{key} has no TTL") };
         assert!(left <= at_most && left.abs_diff(expected) < TOLERANCE, "{key}: {left:?}");
     }

@@ -265,6 +265,7 @@ impl Report {
                 "zone": self.zones.of(registered.id),
                 "up": true,
                 "sickness": self.activity.get(&registered.id).and_then(|it| it.sickness).map(Sickness::code),
+                "clock_error_ms": self.activity.get(&registered.id).and_then(|it| it.clock_error_ms),
                 "integrity": self.integrity.get(&registered.id),
                 "replacement": self.replacements.get(&registered.id),
                 "boot": status.boot.count(),

@@ -18,8 +18,10 @@ fn start() -> (Cluster, usize) {
     (cluster, leader)
 }
 
+/// Sets all clocks, and lets the members read each other's.
 fn set_clocks(cluster: &mut Cluster, wall_ms: u64) {
     cluster.members.iter_mut().for_each(|member| member.wall_ms = wall_ms);
+    cluster.settle();
 }
 
 fn put_until(key: &'static str, ms: u64) -> Action {

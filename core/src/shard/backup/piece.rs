@@ -13,14 +13,17 @@ use core::time::Duration;
 use bytes::{Bytes, BytesMut};
 
 use crate::ids::{Epoch, GroupId, Revision};
+use crate::shard::clock::NANOS_PER_MS;
 use crate::shard::eviction::Usage;
 use crate::shard::key::{self, Pointer};
+use crate::shard::kv::command::Expiry;
 use crate::shard::semaphore;
 use crate::shard::state::State;
 use crate::shard::topic::TopicRecord;
 use crate::shard::transfer::{self, Checker};
 use crate::shard::ttl::End;
 use crate::store::{StoreError, StoreState, View};
+use crate::time::nanos;
 
 /// The *epoch* (the generation of a shard's state in the store) of all shards of a new cluster.
 pub(super) const EPOCH: Epoch = Epoch(1);
@@ -33,6 +36,8 @@ pub struct Piece {
     pub(super) stamp: u64,
     /// The shard's real time at that moment.
     pub(super) real_time: u64,
+    /// The wall time of that real time in nanoseconds, if the shard knows it.
+    pub(super) date: Option<u64>,
     pub(super) pairs: Bytes,
 }
 
@@ -148,7 +153,7 @@ impl Intake {
             Some(Found::Proc { .. }) => contents.procs += 1,
             Some(Found::End { .. } | Found::ExpiresAt { .. }) | None => {}
         })?;
-        Ok(Piece { shard, stamp, real_time, pairs })
+        Ok(Piece { shard, stamp, real_time, date: checker.meta.clock.date(), pairs })
     }
 
     /// The format of the shard's rows, once its first pairs are accepted.
@@ -190,6 +195,16 @@ impl Piece {
     /// Iterates over the user-visible contents.
     pub fn found(&self) -> impl Iterator<Item = Found<'_>> {
         self.pairs().filter_map(|(suffix, value)| Found::of(suffix, value, self.real_time))
+    }
+
+    /// The expiry that restores a key with this much of its TTL [left](Found::End). It is a date,
+    /// so that the time since the backup counts, unless the shard knew no wall time.
+    #[must_use]
+    pub fn restored_expiry(&self, left: Duration) -> Expiry {
+        match self.date.filter(|_| !left.is_zero()) {
+            Some(date) => Expiry::At(date.saturating_add(nanos(left)).div_ceil(NANOS_PER_MS)),
+            None => Expiry::After(left),
+        }
     }
 
     /// Iterates over the topics that have scheduled records, each with its count of such records.

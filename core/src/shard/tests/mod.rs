@@ -14,6 +14,7 @@ mod install;
 mod kv;
 mod model;
 mod real_time;
+mod restored_time;
 mod scan;
 mod semaphore;
 mod spool;

@@ -12,6 +12,8 @@ use crate::shard::transaction::Chore;
 use crate::shard::transaction::command::{Op, TransactionCommand};
 
 const HOUR: u64 = 3600;
+const DAY: i64 = 86_400;
+const YEAR: i64 = 365 * DAY;
 const WAITS: [StoreDone; 1] = [StoreDone::Locked { read: ReadId(1) }];
 
 /// A shard whose key `k` has a TTL of an hour.
@@ -80,15 +82,74 @@ fn after_a_wrong_clock_stops_are_counted_beyond_its_error() {
 
 #[test]
 fn no_clock_leaves_later_ttls_without_room() {
-    let mut timed = with_key(11);
-    for _ in 0..80 {
-        for wall_ms in [u64::MAX, START_MS] {
-            timed.wall_ms = wall_ms;
-            left_after_election(&mut timed, 0);
+    for version in [11, 12] {
+        let mut timed = with_key(version);
+        for _ in 0..80 {
+            for wall_ms in [u64::MAX, START_MS] {
+                timed.wall_ms = wall_ms;
+                left_after_election(&mut timed, 0);
+            }
         }
+        timed.apply(put_with("k", 1, seconds(HOUR)));
+        assert_eq!(timed.left("k"), Some(HOUR));
     }
-    timed.apply(put_with("k", 1, seconds(HOUR)));
-    assert_eq!(timed.left("k"), Some(HOUR));
+}
+
+#[test]
+fn from_format_12_on_a_clock_that_is_behind_costs_nothing_however_often_it_leads() {
+    for error in [DAY / 2, DAY + 60, 2 * DAY, 50 * YEAR] {
+        let mut timed = with_key(12);
+        for _ in 0..3 {
+            assert_eq!(left_after_election(&mut timed, -error), Some(HOUR));
+            assert_eq!(left_after_election(&mut timed, error), Some(HOUR));
+        }
+        assert_eq!(left_after_election(&mut timed, 100), Some(HOUR - 100), "stops count again");
+    }
+    let mut timed = with_key(11);
+    left_after_election(&mut timed, -YEAR);
+    assert_eq!(left_after_election(&mut timed, YEAR), None, "format 11 is frozen");
+}
+
+#[test]
+fn a_jump_back_under_one_leader_costs_nothing_with_or_without_an_entry_after_it() {
+    for has_entry in [false, true] {
+        let mut timed = with_key(12);
+        timed.wall_ms -= YEAR.unsigned_abs() * 1000;
+        timed.tick();
+        timed.wall_ms = START_MS;
+        has_entry.then(|| timed.tick());
+        assert_eq!(left_after_election(&mut timed, 0), Some(HOUR));
+        assert_eq!(left_after_election(&mut timed, 100), Some(HOUR - 100));
+    }
+}
+
+#[test]
+fn a_stop_under_a_setback_counts_once_and_up_to_a_day() {
+    let mut timed = with_key(12);
+    left_after_election(&mut timed, -YEAR);
+    assert_eq!(left_after_election(&mut timed, 100), Some(HOUR - 100));
+    assert_eq!(left_after_election(&mut timed, YEAR - 50), Some(HOUR - 100));
+    assert_eq!(left_after_election(&mut timed, 60), Some(HOUR - 110));
+
+    let mut timed = Timed::new(12);
+    timed.wall_ms += 10 * YEAR.unsigned_abs() * 1000;
+    timed.tick();
+    timed.elect(-10 * YEAR);
+    timed.apply(put_with("k", 1, seconds(100 * HOUR)));
+    assert_eq!(left_after_election(&mut timed, 3600), Some(99 * HOUR));
+    assert_eq!(left_after_election(&mut timed, 3 * DAY), Some(75 * HOUR));
+}
+
+#[test]
+fn a_clock_that_returns_in_steps_ends_its_setback() {
+    let mut timed = with_key(12);
+    left_after_election(&mut timed, -YEAR);
+    for _ in 0..5 {
+        timed.wall_ms += YEAR.unsigned_abs() * 1000 / 5;
+        timed.tick();
+    }
+    timed.apply(put_with("k", 1, seconds(100 * HOUR)));
+    assert_eq!(left_after_election(&mut timed, 3 * DAY), Some(28 * HOUR));
 }
 
 #[test]
@@ -182,4 +243,19 @@ fn the_stored_clock_is_frozen() {
     assert_eq!(meta.encode(), [&[11], &before[1..], &clock].concat());
     assert_eq!(Meta::decode(&meta.encode()), Ok(meta));
     assert!(Meta::decode(&[&[11], &before[1..]].concat()).is_err(), "without the clock");
+}
+
+#[test]
+fn the_setback_follows_the_stored_clock() {
+    let mut meta = State::new(GroupId(2), Epoch(1), membership(1)).meta;
+    let before = meta.encode();
+    let payload = Payload::<Bytes> { version: 12, stamp: 0, items: Vec::new() };
+    meta.advance(Term(1), &payload, 100_000_001);
+    meta.advance(Term(3), &payload, 1);
+
+    let clock = [0, 0xc0, 0x84, 0x3d, 3]; // nothing missed, at 1 ms, in term 3
+    let setback = [0x80, 0x80, 0xe9, 0x83, 0xb1, 0xde, 0x16]; // 100,000 s
+    assert_eq!(meta.encode(), [&[12], &before[1..], &clock, &setback].concat());
+    assert_eq!(Meta::decode(&meta.encode()), Ok(meta));
+    assert!(Meta::decode(&[&[12], &before[1..], &clock].concat()).is_err(), "without it");
 }

@@ -28,6 +28,8 @@ use crate::registry::genesis::{Founder, Genesis};
 use crate::shard::command::{
     Answer, Changed, ItemOutcome, Outcome, Page, PartitionInfo, Query, Scan, Watch,
 };
+use crate::time::Instant;
+use crate::wire::clock::{ClockMessage, ClockResponse};
 use crate::wire::message::{
     AskError, BeatOf, Fitness, Founding, Gather, GroupStatus, Hello, Identity, Leave, MemberStatus,
     Message, Refusal, Welcome,
@@ -565,6 +567,12 @@ fn requests() -> BoxedStrategy<Message> {
         1 => number().prop_map(|upto| Message::RequestsEnd { upto }),
         1 => any::<(u64, u8, bool)>().prop_map(|(call, format, commits)| {
             Message::Finalize(crate::wire::finalize::FinalizeRequest::new(call, format, commits))
+        }),
+        1 => (option::of(number()), option::of((number(), number()))).prop_map(|(request, read)| {
+            let response =
+                read.map(|(at, wall_ms)| ClockResponse { requested_at: Instant(at), wall_ms });
+            let request = request.map(Instant);
+            Message::Clock(ClockMessage { request, response, ..ClockMessage::default() })
         }),
         1 => (of(), number()).prop_map(|(of, upto)| Message::StreamCredit { of, upto }),
     ]

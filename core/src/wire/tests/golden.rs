@@ -616,8 +616,8 @@ fn every_variant_has_golden_bytes() {
     }
     tags.sort_unstable();
     tags.dedup();
-    assert_eq!(tags, (0..=52).collect::<Vec<u8>>());
-    assert_eq!(encoding::from_bytes::<Message>(&[53]), unknown);
+    assert_eq!(tags, (0..=53).collect::<Vec<u8>>());
+    assert_eq!(encoding::from_bytes::<Message>(&[54]), unknown);
     assert_eq!(raft_tags, (0..=16).collect::<Vec<u8>>());
     assert_eq!(encoding::from_bytes::<Message>(&[4, 1, 1, 1, 1, 17]), unknown);
 }

@@ -182,6 +182,8 @@ pub(crate) struct ActivityReport {
     write_call_buckets: [u64; BUCKETS],
     write_call_micros: u64,
     transfers: Vec<TransferReport>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    clock_error_ms: Option<i64>,
 }
 
 impl From<&Activity> for ActivityReport {
@@ -193,6 +195,7 @@ impl From<&Activity> for ActivityReport {
             leader_changes: activity.leader_changes,
             under_replicated: activity.under_replicated,
             sickness: activity.sickness.map(Code::Known),
+            clock_error_ms: activity.clock_error_ms,
             sync_buckets: activity.sync.counts,
             sync_micros: micros(activity.sync),
             commit_buckets: activity.commit.counts,
@@ -219,6 +222,7 @@ impl From<&ActivityReport> for Activity {
             leader_changes: report.leader_changes,
             under_replicated: report.under_replicated,
             sickness: report.sickness.as_ref().and_then(Code::known),
+            clock_error_ms: report.clock_error_ms,
             transfers: report.transfers.iter().map(Transfer::from).collect(),
         }
     }

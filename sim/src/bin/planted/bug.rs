@@ -212,7 +212,7 @@ fn file_name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-const SUITES: [(&str, Suite); 25] = [
+const SUITES: [(&str, Suite); 26] = [
     ("steady", Suite::Swarm("--steady")),
     ("churn", Suite::Swarm("--churn")),
     ("replicas", Suite::Swarm("--replicas")),
@@ -232,6 +232,7 @@ const SUITES: [(&str, Suite); 25] = [
     ("first-member", Suite::Swarm("--first-member")),
     ("caches", Suite::Swarm("--caches")),
     ("read-cache", Suite::Swarm("--read-cache")),
+    ("clocks", Suite::Swarm("--clocks")),
     ("limits", Suite::Swarm("--mixed --small-limits")),
     ("queues", Suite::Swarm("--production --queues --calm")),
     ("gossip", Suite::Gossip),

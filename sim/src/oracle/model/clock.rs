@@ -13,11 +13,13 @@ pub(super) struct Clock {
     latest: Option<u64>,
     /// The term of the last data entry of format 11.
     term: Option<Term>,
+    /// From format 12 on, the wall time that a reset has given up, until a clock regains it.
+    given_up: Option<u64>,
 }
 
 impl Clock {
-    /// Accounts for a data entry of format 11. Returns whether it is the first of its term.
-    pub(super) fn advance(&mut self, term: Term, elapsed: u64, wall_ms: u64) -> bool {
+    /// Accounts for a data entry of format 11 or later. Returns whether it is the first of its term.
+    pub(super) fn advance(&mut self, version: u8, term: Term, elapsed: u64, wall_ms: u64) -> bool {
         let is_takeover = self.term.replace(term) != Some(term);
         let wall = (wall_ms > 0).then(|| wall_ms * 1_000_000);
         let expected = self.latest.map(|latest| latest + elapsed - elapsed / 1000);
@@ -25,15 +27,38 @@ impl Clock {
             (Some(expected), Some(wall)) if expected > wall + DAY => Some(wall),
             _ => expected.max(wall),
         };
-        if let (true, Some(expected), Some(wall)) = (is_takeover, expected, wall) {
-            let gap = wall.saturating_sub(expected).min(3650 * DAY);
-            self.missed = (self.missed + gap).min(1 << 63);
+        self.given_up = self.given_up.map(|time| time + elapsed - elapsed / 1000);
+        let (Some(expected), Some(wall)) = (expected, wall) else { return is_takeover };
+        let stop = if is_takeover { wall.saturating_sub(expected) } else { 0 };
+        let credit = match self.given_up {
+            None => stop.min(3650 * DAY),
+            Some(time) if wall + DAY >= time => {
+                (self.latest, self.given_up) = (Some(time.max(wall)), None);
+                0
+            }
+            Some(time) => {
+                self.given_up = Some(time + stop.min(DAY));
+                stop.min(DAY)
+            }
+        };
+        if version >= 12 && expected > wall + DAY {
+            self.given_up.get_or_insert(expected);
         }
+        self.missed = (self.missed + credit).min(1 << 63);
         is_takeover
     }
 
+    /// The clock of a shard that a resharding has made.
+    pub(super) fn at(date: Option<u64>) -> Self {
+        Self { latest: date, ..Self::default() }
+    }
+
     pub(super) fn restore(&mut self) {
-        (self.latest, self.term) = (None, None);
+        (self.latest, self.term, self.given_up) = (self.date(), None, None);
+    }
+
+    fn date(&self) -> Option<u64> {
+        self.latest.filter(|_| self.given_up.is_none())
     }
 }
 
@@ -41,6 +66,16 @@ impl Shard {
     /// The real time of the last entry.
     pub(in crate::oracle) fn real_time(&self) -> u64 {
         self.stamp() + self.clock.missed
+    }
+
+    /// The wall time of the last entry in nanoseconds, from which a restore counts.
+    pub(in crate::oracle) fn date(&self) -> Option<u64> {
+        self.clock.date()
+    }
+
+    /// The real time that a restore at this wall time finds.
+    pub(super) fn real_time_at(&self, wall: u64) -> u64 {
+        self.real_time() + self.date().map_or(0, |date| wall.saturating_sub(date).min(3650 * DAY))
     }
 
     /// The states from entry `first` on in which a get returns a key, each with the rest of the

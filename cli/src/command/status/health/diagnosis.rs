@@ -128,6 +128,10 @@ impl Report {
             let full = usage.space.filter(|&(_, level)| level != DiskLevel::Normal);
             problems.extend(full.map(|(disk, _)| self.at(member, MemberProblem::DiskFull(disk))));
         }
+        for (&member, activity) in &self.activity {
+            let problem = activity.clock_error_ms.map(MemberProblem::WrongClock);
+            problems.extend(problem.map(|it| self.at(member, it)));
+        }
         problems.extend(self.transfer_problems());
         let reached = self.storing().filter(|(_, status)| status.is_ok());
         problems.extend(reached.filter_map(|(member, _)| self.suspicion(member)));

@@ -49,6 +49,8 @@ pub(crate) enum MemberProblem<'a> {
     Sick(Sickness),
     /// Its WAL may have lost its end.
     Doubt(&'a DoubtReport),
+    /// Its clock is ahead by these milliseconds, or behind, and is corrected.
+    WrongClock(i64),
     Defects(&'a Defects),
     /// A damaged place in its files. The advice for a defect replaces that for a finding.
     Finding {

@@ -1,6 +1,7 @@
 //! The sentences of a diagnosis. Each gives the cause, and then the remedy.
 
 use std::fmt::{self, Display, Formatter};
+use std::time::Duration;
 
 use libring::MemberId;
 use libring::diagnostics::{ProcStatus, Table, explain_transfer};
@@ -171,6 +172,12 @@ fn describe_member(name: &str, problem: &MemberProblem<'_>) -> String {
         ),
         MemberProblem::Sick(sickness) => format!("{name} is sick: {sickness}"),
         MemberProblem::Doubt(doubt) => doubt.describe(name),
+        MemberProblem::WrongClock(error_ms) => format!(
+            "the clock of {name} is {} {} the other members' clocks, so it uses theirs: \
+             synchronize the clocks",
+            output::span(Duration::from_millis(error_ms.unsigned_abs())),
+            if *error_ms < 0 { "behind" } else { "ahead of" }
+        ),
         MemberProblem::Defects(Defects { shard_ids, defect, advice, .. }) => {
             format!("the data of {name} is {defect} in {}: {advice}", shards(shard_ids))
         }

@@ -2,10 +2,12 @@
 
 use super::*;
 use crate::extensions::Extensions;
+use crate::time::Instant;
+use crate::wire::clock::{ClockMessage, ClockResponse};
 use crate::wire::roll_call::{ReplicaReport, RollCall, RollCallResponse};
 
 pub(super) fn all() -> Vec<Golden> {
-    [roll_calls(), isolation()].concat()
+    [roll_calls(), isolation(), clock()].concat()
 }
 
 fn isolation() -> Vec<Golden> {
@@ -34,4 +36,10 @@ fn roll_calls() -> Vec<Golden> {
             "3307ac0201030a040209010a010000050100",
         ),
     ]
+}
+
+fn clock() -> Vec<Golden> {
+    let response = Some(ClockResponse { requested_at: Instant(7), wall_ms: 300 });
+    let clock = ClockMessage { request: Some(Instant(9)), response, ..ClockMessage::default() };
+    vec![("clock", Message::Clock(clock), "3501090107ac0200")]
 }

@@ -1,0 +1,111 @@
+//! One member whose wall clock is wrong.
+
+use super::*;
+use crate::call::{KeyAction, KeyLife};
+use crate::registry::Registered;
+use crate::ring::shard_of;
+use crate::shard::kv::command::{Expiry, KeyCommand};
+use crate::wire::clock::{ClockMessage, ClockResponse};
+
+const SECOND: Duration = Duration::from_secs(1);
+const START_MS: u64 = 1_800_000_000_000;
+const DAY_MS: u64 = 86_400_000;
+
+fn start() -> (Cluster, usize) {
+    let mut cluster = Cluster::start(3);
+    cluster.members.iter_mut().for_each(|member| member.wall_ms = START_MS);
+    cluster.run(SECOND * 6);
+    let leader = cluster.leaders(shard_of(b"p", 4))[0];
+    (cluster, leader)
+}
+
+fn put_until(key: &'static str, ms: u64) -> Action {
+    let (key, value) = (Bytes::from(key), Bytes::from("v"));
+    Action::Key(KeyAction::Write(KeyCommand::Put { key, value, expiry: Expiry::At(ms) }))
+}
+
+fn errors_in_days(cluster: &Cluster) -> Vec<Option<i64>> {
+    let days = |ms: i64| (ms + ms.signum() * 1000) / 86_400_000;
+    cluster.members.iter().map(|it| it.node.view().clock_error_ms().map(days)).collect()
+}
+
+#[test]
+fn a_leader_whose_clock_is_wrong_ends_no_key_and_reports_it_until_it_is_set() {
+    for (wall_ms, days) in [(START_MS + 2 * DAY_MS, 2), (START_MS - 2 * DAY_MS, -2)] {
+        let (mut cluster, leader) = start();
+        let (key, value, life) = (Bytes::from("ttl"), Bytes::from("v"), KeyLife::For(SECOND * 999));
+        cluster.call(leader, Action::PutLiving { key, value, life }).unwrap();
+        cluster.call(leader, put_until("date", START_MS + DAY_MS)).unwrap();
+
+        cluster.members[leader].wall_ms = wall_ms;
+        cluster.call(leader, put_until("past", START_MS - 1000)).unwrap();
+        let expected = Vec::from_iter((0..3).map(|at| (at == leader).then_some(days)));
+        assert_eq!(errors_in_days(&cluster), expected);
+        for (key, exists) in [("ttl", true), ("date", true), ("past", false)] {
+            assert_eq!(cluster.call(leader, get(key)) != Ok(Reply::Value(None)), exists, "{key}");
+        }
+
+        cluster.members[leader].wall_ms = START_MS;
+        cluster.settle();
+        assert_eq!(errors_in_days(&cluster), [None; 3]);
+    }
+}
+
+#[test]
+fn no_leader_writes_before_it_has_read_another_clock() {
+    let mut cluster = Cluster::start(3);
+    cluster.net.loses = Some(|message| matches!(message, Message::Clock(_)));
+    cluster.run(SECOND * 6);
+    assert_eq!(cluster.leaders(shard_of(b"p", 4)).len(), 1);
+    let request = cluster.submit(0, "p", put_until("k", START_MS));
+    cluster.run(SECOND * 3);
+    for group in cluster.members.iter().flat_map(|member| member.node.replicas.values()) {
+        assert!(group.logged_version() < AUTOMATIC, "{group:?} has a data entry");
+    }
+    assert!(!cluster.members[0].replies.contains_key(&request));
+
+    cluster.net.loses = None;
+    cluster.run(SECOND * 2);
+    assert!(matches!(cluster.members[0].replies[&request], Ok(Reply::Written { .. })));
+}
+
+#[test]
+fn members_of_the_previous_release_get_no_request_and_agree() {
+    let mut cluster = Cluster::start(3);
+    cluster.set_older(&[1, 2]);
+    cluster.net.loses = Some(|message| {
+        assert!(!matches!(message, Message::Clock(_)));
+        false
+    });
+    for (member, days) in cluster.members.iter_mut().zip([9, 0, 0]) {
+        member.wall_ms = START_MS + days * DAY_MS;
+    }
+    cluster.run(SECOND * 6);
+    assert!(cluster.call(0, put_until("k", u64::MAX)).is_ok());
+    assert_eq!(errors_in_days(&cluster), [None; 3]);
+}
+
+/// A member that has just registered is a witness before it gets a replica.
+#[test]
+fn a_changed_correction_changes_the_generation_of_the_read_cache() {
+    let mut cluster = Cluster::start(1);
+    cluster.members[0].wall_ms = START_MS;
+    cluster.run(SECOND * 6);
+    let now = Now { wall_ms: START_MS, ..cluster.now };
+    let node = &mut cluster.members[0].node;
+    let before = node.view().cache_generation();
+    let mut table = node.cluster.table().unwrap().clone();
+    let witness = MemberId::joiner(7);
+    table.members.push(Registered { id: witness, name: "m1".into(), ..table.members[0].clone() });
+    table.version += 1;
+
+    let response = Some(ClockResponse { requested_at: now.instant, wall_ms: START_MS - DAY_MS });
+    node.with_wall_clock(|clock, cx| {
+        let (replicas, peers, out) = (cx.replicas, &mut *cx.peers, &mut *cx.out);
+        let cx = &mut wall_clock::Context { table: Some(&table), replicas, peers, out };
+        clock.drive(cx);
+        clock.on_message(cx, witness, &ClockMessage { response, ..ClockMessage::default() });
+    });
+    node.flush(now, &mut Outbox::new());
+    assert!(before != 0 && node.view().cache_generation() > before);
+}
