@@ -8,7 +8,9 @@ use std::process::Command;
 use tests::native;
 use tests::skip::skip;
 
-use super::cluster::{Cluster, Setup, files, until};
+use tests::wait::until;
+
+use super::cluster::{Cluster, Setup, files};
 use super::{calls_without_the_option, kill_at};
 
 /// An overlay at the path of a directory, which has become its lower layer.
