@@ -4,7 +4,7 @@
 
 #![expect(unsafe_code, reason = "dereferences C pointers")]
 
-use std::mem::{MaybeUninit, align_of, offset_of, size_of};
+use std::mem::{align_of, offset_of, size_of};
 
 use super::error_text;
 use crate::error::Fault;
@@ -25,11 +25,7 @@ use crate::header::types::{
 ///
 /// # Safety
 /// The type must be `repr(C)`, start with its size as a `u32`, and be valid for every bit pattern.
-pub(crate) unsafe trait Sized32: Copy {
-    /// The struct's smaller sizes in supported releases. Hosts that were compiled against those
-    /// releases still pass them. Each size falls on a field boundary.
-    const FORMER: &'static [usize] = &[];
-}
+pub(crate) unsafe trait Sized32: Copy {}
 
 // SAFETY: `size` comes first, and the integers and nullable pointers accept any bits.
 unsafe impl Sized32 for ring_cq_options_t {}
@@ -49,7 +45,7 @@ unsafe impl Sized32 for ring_sim_options_t {}
 unsafe impl Sized32 for ring_backup_t {}
 
 /// Reads a struct that the host filled. In a longer struct of a later version, the unknown fields
-/// must be zero. In a shorter struct of an earlier version, the missing fields read as zero.
+/// must be zero.
 ///
 /// # Safety
 /// `from` is NULL, or points to at least four readable bytes, and to as many bytes as its `size`
@@ -60,21 +56,11 @@ pub(crate) unsafe fn read<T: Sized32>(from: *const T, what: &'static str) -> Res
     let size = unsafe { from.cast::<u32>().read() };
     let size = usize::try_from(size).unwrap_or(usize::MAX);
     if size < size_of::<T>() {
-        if !T::FORMER.contains(&size) {
-            let least = T::FORMER.first().copied().unwrap_or(size_of::<T>());
-            return Err(Fault::invalid(format!(
-                "{what}: its size, {size}, is too small: set it to sizeof({what}), at least \
-                 {least}, or recompile the program with this release's header"
-            )));
-        }
-        let mut value = MaybeUninit::<T>::zeroed();
-        // SAFETY: the caller guarantees `size` readable bytes, and they fit because a `T` is
-        // larger. The destination is local, so it does not overlap the source. Any bit pattern is
-        // valid.
-        return Ok(unsafe {
-            value.as_mut_ptr().cast::<u8>().copy_from_nonoverlapping(from.cast::<u8>(), size);
-            value.assume_init()
-        });
+        return Err(Fault::invalid(format!(
+            "{what}: its size, {size}, is too small: set it to sizeof({what}), at least {}, or \
+             recompile the program with this release's header",
+            size_of::<T>()
+        )));
     }
     if size > SIZE_MAX {
         return Err(Fault::invalid(format!("{what}: its size is not plausible")));
