@@ -45,9 +45,9 @@ pub enum TopicAction {
     /// Ends a pending `ClaimWith` call with `Interrupted`. Returns `Reply::Committed`. The call's
     /// partition is ignored.
     Cancel(RequestId),
-    /// Ends the node's `ClaimWith` calls and subscriptions before it closes. Releases the claims that
-    /// were granted but never delivered to a caller. Returns `Reply::Committed` when that is done,
-    /// or at the deadline.
+    /// Ends the node's `ClaimWith` calls and subscriptions before it closes. Releases the claims
+    /// that were granted but never delivered to a caller. Returns `Reply::Committed` when that is
+    /// done, or at the deadline.
     Close,
     /// Claims the next records from one of several procs. The node writes the options in `given` to
     /// each proc before it first claims from that proc. Returns `Reply::Delivered`, or
