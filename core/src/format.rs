@@ -193,7 +193,8 @@ pub fn of_rows(version: u8) -> u8 {
 #[must_use]
 pub const fn features_after(format: u8) -> &'static str {
     if format < PREVIOUS {
-        "eviction, TTLs in real time and increments with an expiry"
+        "eviction, TTLs in real time, increments with an expiry and the newest safeguards against \
+         wrong clocks"
     } else {
         "the newest safeguards against wrong clocks"
     }
