@@ -447,7 +447,7 @@ impl Node {
     /// # Errors
     /// No other replica could refill it now. Nothing changed.
     pub fn refill_replica(&mut self, now: Instant, group: GroupId) -> Result<(), RepairObstacle> {
-        self.sources(now).check(group, false)?;
+        self.sources(now).check_request(group)?;
         self.repairs.end_pause(group);
         if self.repairs.note_damaged(group) {
             self.outputs.0.push(Output::Store(StoreTask::MarkDamaged { group }));

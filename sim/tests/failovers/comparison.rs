@@ -8,8 +8,8 @@ use sim::cluster::secs;
 use sim::coverage::{CoveragePoint, Table};
 use sim::plan::{Fault, Integrity, Plan, Scheduled, Target};
 use sim::swarm::{Options, run_plan};
-use sim::world::member_id;
 use sim::world::net::nanos;
+use sim::world::{Sim, member_id};
 
 use super::repair::{end_sound, start_filled, submit};
 use super::{SHARD, leads, put, state, with_fewer_seeds};
@@ -49,7 +49,10 @@ fn an_outvoted_replica_serves_no_read_and_no_write() {
             for consistency in [Consistency::Linearizable, Consistency::Local] {
                 let get = Action::Get { key: "1".into(), consistency };
                 let reply = cluster.on(member).call("p", get, secs(5)).await;
-                assert!(matches!(reply, Reply::Value(Some(_))), "{reply:?}");
+                let (Reply::Value(found) | Reply::Local { found, .. }) = reply else {
+                    panic!("{reply:?}")
+                };
+                assert!(found.is_some(), "member {member}");
             }
         }
         cluster.on(leader).call("p", put(), secs(5)).await;
@@ -75,6 +78,29 @@ fn a_tie_stops_its_shard_until_one_replica_is_refilled() {
         let reply = cluster.on(wrong).call("p", get, secs(15)).await;
         assert!(matches!(reply, Reply::Value(Some(_))), "{reply:?}");
         cluster.verify().await;
+        end_sound(&mut cluster).await;
+    });
+}
+
+/// The leader may be one of the two wrong replicas.
+#[test]
+fn a_tie_of_three_is_refilled_from_the_replica_that_is_kept() {
+    with_fewer_seeds(|| async {
+        let (mut cluster, [leader, follower, right]) = start_filled(3, |_| ()).await;
+        cluster.lose_key(leader, "p", "1");
+        cluster.lose_key(follower, "p", "3");
+        assert_eq!(cluster.compare(SHARD).await.differing.len(), 3);
+        cluster.run(secs(1)).await;
+
+        cluster.refill(follower, SHARD);
+        cluster.run(secs(5)).await;
+        assert_eq!(cluster.repairs(follower).refills, 0);
+        cluster.refill(leader, SHARD);
+        let is_refilled = |sim: &Sim, m: usize| sim.machines[m - 1].state().repairs.refills == 1;
+        cluster.until(secs(20), |sim| is_refilled(sim, leader) && is_refilled(sim, follower)).await;
+
+        cluster.verify().await;
+        assert_eq!(cluster.repairs(right).refills, 0);
         end_sound(&mut cluster).await;
     });
 }

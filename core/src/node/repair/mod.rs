@@ -2,7 +2,7 @@
 //! then the replica serves its other keys. T is the longest election timeout.
 //!
 //! 1. A replica is given up only while it has a *source*: another voter that is connected, works,
-//!    has caught up, and reports no damage in the group.
+//!    has caught up, and reports no defect in the group.
 //! 2. If only a scrub has found the damage, the other undamaged voters must also form a majority,
 //!    and the snapshot must fit on the disk. The refill could otherwise stop a serving shard.
 //! 3. Both must hold for a while, in which the reports of simultaneous findings arrive.
@@ -11,8 +11,9 @@
 //!    present voter has no defect, so must a new one. Their predecessors keep their data until that
 //!    holds.
 //! 6. A replica that cannot be read *yields* to a voter without a defect: it sends no snapshot, and
-//!    hands over its leadership. So does a diverged replica. Only if every other voter has a defect
-//!    too, it refills the replicas that an operator or their damage has given up.
+//!    hands over its leadership. So does a diverged replica. It sends snapshots only while
+//!    another replica needs a refill and all other voters are damaged. An operator thus chooses
+//!    among diverged replicas by giving up all but one.
 //! 7. After its fourth refill, a replica waits 2 T before it requests the next, and then twice as
 //!    long each time, up to 1,024 T. It does not wait while the majority needs it.
 //!
@@ -34,7 +35,7 @@ use super::replicas::Replicas;
 use crate::config::Timers;
 use crate::disk::DiskLevel;
 use crate::format;
-use crate::ids::GroupId;
+use crate::ids::{GroupId, MemberId};
 use crate::ordered::{OrdMap, OrdSet};
 use crate::raft::Soundness;
 use crate::raft::message::{Membership, Replica};
@@ -64,7 +65,7 @@ pub enum RepairObstacle {
     OtherShard,
     /// The replica was refilled several times, so its next refill waits.
     TooFrequent,
-    /// All voters have diverged, so no majority shows which rows are right.
+    /// Voters have diverged and none is sound, so no majority shows which rows are right.
     Tied,
 }
 
@@ -172,7 +173,7 @@ impl Repairs {
         if self.damaged.contains(&id) {
             let mut holding = self.flaws.iter().filter(|(flaw, _)| flaw.holds_up.contains(&id));
             let is_held_up = holding.any(|(flaw, _)| sources.check_flaw(flaw).is_err());
-            return (sources.check(id, false).err())
+            return (sources.check_refill(id).err())
                 .or(is_held_up.then_some(RepairObstacle::OtherShard))
                 .or(self.is_paused(id, sources).then_some(RepairObstacle::TooFrequent));
         }
@@ -204,14 +205,10 @@ impl Repairs {
             let Some(membership) = replicas.get(&id).map(|it| it.raft.membership()) else {
                 continue;
             };
-            // An absent voter counts: it could otherwise get a snapshot as soon as it returns.
-            let is_other = |it: &Replica| it.member != members.me();
-            let is_sound =
-                |it: &Replica| is_other(it) && members.defect_of(it.member, id).is_none();
-            let needs_refill =
-                |it: &Replica| is_other(it) && !members.is_readable_on(it.member, id);
-            let is_last_source = !membership.voters.iter().any(is_sound)
-                && membership.replicas().iter().any(needs_refill);
+            let is_other = |it: &&Replica| it.member != members.me();
+            let is_damaged = |it: &Replica| members.is_damaged_on(it.member, id);
+            let is_last_source = membership.voters.iter().filter(is_other).all(is_damaged)
+                && membership.replicas().iter().filter(is_other).any(is_damaged);
             let yields = (self.diverged.contains(&id) && !is_last_source)
                 || self.flaws_of(id).any(|flaw| flaw.is_blocking);
             self.yielding.extend(yields.then_some(id));
@@ -249,7 +246,7 @@ impl Sources<'_> {
         let group = self.replicas.get(&id).ok_or(RepairObstacle::NoReplica)?;
         let raft = &group.raft;
         let others = || raft.membership().voters.iter().filter(|voter| voter.id != raft.id());
-        let is_sound = |voter: &&Replica| members.is_readable_on(voter.member, id);
+        let is_sound = |voter: &&Replica| members.defect_of(voter.member, id).is_none();
         let is_current = |voter: &Replica| {
             let is_near = raft.is_in_contact(now, voter.id) && group.has_caught_up(voter.id);
             members.level_of(voter.member).is_some_and(|level| level < DiskLevel::Critical)
@@ -268,6 +265,38 @@ impl Sources<'_> {
             Err(RepairObstacle::NoSource)
         } else if needs_majority && !has_majority(raft.membership(), counts) {
             Err(RepairObstacle::NoMajority)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Checks that an operator may give up a replica. Without a sound voter, a diverged one will
+    /// do.
+    pub(super) fn check_request(&self, id: GroupId) -> Result<(), RepairObstacle> {
+        match self.check_refill(id) {
+            Err(RepairObstacle::Tied) => Ok(()),
+            checked => checked,
+        }
+    }
+
+    /// Checks that a damaged replica has a source, which may be the last diverged one (rule 6).
+    fn check_refill(&self, id: GroupId) -> Result<(), RepairObstacle> {
+        let checked = self.check(id, false);
+        let members = self.members;
+        let (Err(RepairObstacle::NoSoundCopy), Some(group)) = (checked, self.replicas.get(&id))
+        else {
+            return checked;
+        };
+        let voters = group.raft.membership().voters.iter().map(|voter| voter.member);
+        let kept: Vec<MemberId> =
+            voters.filter(|&it| it != members.me() && !members.is_damaged_on(it, id)).collect();
+        let is_diverged = |it: &MemberId| members.defect_of(*it, id) == Some(Defect::Diverged);
+        if !kept.iter().any(is_diverged) {
+            checked
+        } else if !kept.iter().any(|it| is_diverged(it) && members.is_linked(*it)) {
+            Err(RepairObstacle::NoSource)
+        } else if kept.len() > 1 {
+            Err(RepairObstacle::Tied)
         } else {
             Ok(())
         }
@@ -366,7 +395,7 @@ impl fmt::Display for RepairObstacle {
             }
             Self::Tied => {
                 "no replica is in the majority, so the shard serves no calls: check the data, and \
-                 then run `ring verify --refill MEMBER --shard N` for each wrong replica"
+                 then run `ring verify --refill MEMBER --shard N` for all but one right replica"
             }
         })
     }

@@ -29,7 +29,8 @@ fn a_replica_is_given_up_only_with_a_source() {
         ([Sound, Absent], false, 1, Some(NoMajority)),
         ([Sound, Absent], true, 101, None),
         ([DAMAGED, UNREADABLE], true, 1, Some(NoSoundCopy)),
-        ([DAMAGED, DIVERGED], true, 1, None),
+        ([DAMAGED, DIVERGED], true, 1, Some(NoSoundCopy)),
+        ([DIVERGED, Absent], true, 1, Some(NoSource)),
         ([DAMAGED, Absent], true, 1, Some(NoSource)),
         ([Free(100), Sick(Sickness::StoreStalled)], true, 1, Some(NoSource)),
         ([Absent, Sick(Sickness::StoreSlow)], true, 1, None),
@@ -108,7 +109,9 @@ fn a_diverged_replica_yields_unless_it_is_the_last_source_of_a_refill() {
         ([Absent, DAMAGED], Soundness::Suspect),
         ([DIVERGED, DIVERGED], Soundness::Suspect),
         ([Sound, DAMAGED], Soundness::Suspect),
-        ([DIVERGED, DAMAGED], Soundness::Sound),
+        ([DIVERGED, DAMAGED], Soundness::Suspect),
+        ([UNREADABLE, DAMAGED], Soundness::Suspect),
+        ([DAMAGED, DAMAGED], Soundness::Sound),
     ];
     for ([second, third], expected) in table {
         let (fixture, mut repairs) =
@@ -129,6 +132,24 @@ fn a_divergence_is_tied_only_if_it_includes_all_voters() {
         let (now, members, replicas) = (fixture.now, fixture.members(), &fixture.replicas);
         let sources = Sources { now, members, replicas, format: format::REPAIRS, headroom: 0 };
         assert_eq!(repairs.obstacle(SHARD, &sources), expected, "{third:?}");
+    }
+}
+
+#[test]
+fn an_operator_chooses_a_diverged_source_by_giving_up_the_others() {
+    use RepairObstacle::{NoSoundCopy, NoSource, Tied};
+    // The other members, the obstacle to the request, and that to the refill.
+    let table = [
+        ([DIVERGED, DIVERGED], None, Some(Tied)),
+        ([DIVERGED, DAMAGED], None, None),
+        ([DIVERGED, Absent], Some(NoSource), Some(NoSource)),
+        ([DAMAGED, DAMAGED], Some(NoSoundCopy), Some(NoSoundCopy)),
+    ];
+    for ([second, third], to_request, to_refill) in table {
+        let fixture = Fixture::leader([Sound, second, third]);
+        let sources = sources(&fixture);
+        assert_eq!(sources.check_request(SHARD).err(), to_request, "{second:?} {third:?}");
+        assert_eq!(sources.check_refill(SHARD).err(), to_refill, "{second:?} {third:?}");
     }
 }
 

@@ -81,7 +81,7 @@ fn describe_outage(outage: &Outage<'_>) -> String {
         ),
         Outage::Diverged(groups) => format!(
             "{} with only diverged replicas: start a member with a sound replica, or check the \
-             data and run `ring verify --refill MEMBER --shard N` for each wrong one",
+             data and run `ring verify --refill MEMBER --shard N` for all but one right replica",
             shards(groups)
         ),
         Outage::WritesWait(groups) => format!("{}: {WRITES_WAIT}", shards(groups)),
