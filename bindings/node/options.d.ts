@@ -136,7 +136,7 @@ export interface OpenOptions extends Omit<Options, 'join'> {
    */
   previousFormat?: boolean | undefined;
   /**
-   * A member without `join` creates its cluster at once, and keeps serving it although members of
+   * An initial member creates its cluster at once, and keeps serving it although members of
    * another cluster of the same name dial its address. Only for a program that merges clusters
    * itself, as the drop-in modules do.
    */

@@ -433,7 +433,7 @@ pub const RING_SHARED_MEMBER: u32 = 4096;
 pub const RING_REPLACE_IF_DAMAGED: u32 = 8192;
 /// Turns RING_REPLACE_IF_DAMAGED off for a shared member. The two flags conflict.
 pub const RING_NO_REPLACE_IF_DAMAGED: u32 = 16384;
-/// A member without `join` creates its cluster at once, and keeps serving it although members of
+/// An initial member creates its cluster at once, and keeps serving it although members of
 /// another cluster of the same name dial its address. Only for a host that merges clusters itself.
 /// It conflicts with RING_SHARED_MEMBER.
 pub const RING_START_ALONE: u32 = 32768;

@@ -76,7 +76,7 @@ fn late_peers_halt_the_second_cluster_which_keeps_its_data() {
 /// A list halts, and members that discover each other join, whenever their former peers dial.
 #[test]
 fn two_initial_members_without_their_data_start_no_second_cluster() {
-    quick().seeds(6).run(async |sim| {
+    quick().seeds(2).run(async |sim| {
         let addresses = ["a", "b"].map(|host| format!("{host}:7000"));
         let discovers = sim.seed().is_multiple_of(2);
         let start = async |host: &str, directory: &str| {

@@ -111,7 +111,7 @@ impl Formation {
         &mut self,
         cx: &mut Context<'_>,
         from: MemberId,
-        report: Gather,
+        mut report: Gather,
     ) -> Option<Milestone> {
         let others = report.others.iter().map(|(_, address)| address);
         if others.chain([&report.address]).any(|address| !is_address(address)) {
@@ -127,6 +127,10 @@ impl Formation {
             for (_, address) in report.others.iter().filter(|(id, _)| *id != me) {
                 self.introduce(cx, address.clone());
             }
+        }
+        // The proposer repeats its proposal on each tick.
+        if self.awaits_former_peers() {
+            report.proposal = None;
         }
         let step = self.discovery.as_mut()?.on_report(from, report);
         self.on_discovery_step(cx, step)

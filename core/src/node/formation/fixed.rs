@@ -27,9 +27,6 @@ impl Formation {
         from: MemberId,
         report: &BootstrapReport,
     ) -> Option<Milestone> {
-        if report.holds.is_some() && cx.cluster.genesis().is_none() {
-            self.former_peers.end_wait();
-        }
         let step = self.fixed.on_report(from, report);
         self.on_step(cx, step)
     }

@@ -3,16 +3,16 @@
 //! If all of them have lost it, their first start looks like any later one on empty directories.
 //! Only their former peers can tell the two apart: they keep dialling the addresses.
 //!
-//! 1. Before a bootstrap, a member accepts connections for longer than the peers' backoff. One
-//!    member's wait is enough, and overlaps its wait for the other initial members. With peer
-//!    discovery that is the proposer, and with a fixed list the first to hold the genesis.
+//! 1. Before a bootstrap, a member accepts connections for longer than the peers' backoff. Each
+//!    initial member waits, because the peers may dial only one of them. The wait begins with the
+//!    member's start, so it overlaps those of the others, and the search for them.
 //! 2. If a member of another cluster of the same name dials it, it halts. With peer discovery it
 //!    joins that cluster instead, unless it has already bootstrapped its own. One of several listed
 //!    members halts only when it would bootstrap, because a peer may yet refuse it as wiped.
 //! 3. After the bootstrap, rule 2 holds until another member has joined. A restored cluster is
 //!    exempt, because it is meant to replace the cluster whose members may still run. For a list of
-//!    several members it ends after [`NEW_TIME`], and for several discovered ones at once. A stray
-//!    `join` could otherwise halt an established cluster, or two clusters each other.
+//!    several members it ends after [`NEW_TIME`] or a restart, and for several discovered ones at
+//!    once. A stray `join` could otherwise halt an established cluster, or two clusters each other.
 //! 4. A start that follows such a halt waits as in rule 1. A supervisor's restarts would otherwise
 //!    each serve the second cluster until the next dial.
 //! 5. A restored member does not dial `join` while it is alone. The trial of a backup with the
@@ -75,7 +75,7 @@ impl FormerPeers {
         Self { has_known_address, stage, objection: None, new_until: Instant(0) }
     }
 
-    /// The member has found a cluster, or another initial member has already waited.
+    /// The member has found a cluster, so it needs to wait no longer.
     pub(super) fn end_wait(&mut self) {
         self.stage = Stage::Running;
     }

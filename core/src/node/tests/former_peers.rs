@@ -372,16 +372,18 @@ fn a_list_bootstraps_once_the_former_peers_have_stopped() {
     assert!(cluster.has_come_up(0) && cluster.has_come_up(1));
 }
 
+/// The former peers may dial only the member that starts last.
 #[test]
-fn the_last_member_of_a_list_does_not_wait_again() {
-    let mut cluster = Cluster::start(0);
-    cluster.start_of_two(0, false);
-    cluster.run(Duration::from_secs(5));
+fn each_initial_member_waits_once_from_its_own_start() {
+    for discovers in [false, true] {
+        let mut cluster = Cluster::start(0);
+        cluster.start_of_two(0, discovers);
+        cluster.run(Duration::from_secs(5));
 
-    cluster.start_of_two(1, false);
-    while !cluster.members[1].node.peers.is_linked(MemberId(1)) {
-        cluster.run(Duration::from_millis(10));
+        cluster.start_of_two(1, discovers);
+        cluster.run(Duration::from_millis(1200));
+        assert!(!cluster.has_come_up(0) && !cluster.has_come_up(1));
+        cluster.run(Duration::from_millis(600));
+        assert!(cluster.has_come_up(0) && cluster.has_come_up(1));
     }
-    cluster.run(Duration::from_millis(10));
-    assert!(cluster.has_come_up(0) && cluster.has_come_up(1));
 }
