@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_wal_is_not_taken_for_a_new_one() {
+    fn a_garbled_wal_is_not_taken_for_a_blank_one() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(Affiliation::of_directory(dir.path()), New);
 

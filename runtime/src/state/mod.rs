@@ -18,6 +18,7 @@
 //! | `tracks` | tracked keys of the hash ring |
 //! | `resolved` | results of host name lookups |
 //! | `client_ids`, `rejections` | client ids bound to certificates; recent rejected connections |
+//! | `other_cluster` | the last contact with another cluster of the same name |
 //! | `meters` | latency histograms and throughput counters |
 //! | `disk`, `replaced` | the data directory; its last replacement |
 //! | `store_control` | the store's size and full compaction |

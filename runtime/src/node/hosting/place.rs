@@ -12,7 +12,7 @@ use rustix::fs::{Timespec, Timestamps, UTIME_NOW, futimens};
 use super::handover::Stamp;
 use crate::data_dir::affiliation::Affiliation;
 use crate::data_dir::host_file::HostFile;
-use crate::data_dir::{self, Directory, LOCK, MARKER, SOCKET, is_displaced, is_gone};
+use crate::data_dir::{self, Directory, LOCK, MARKER, SOCKET, STORE, is_displaced, is_gone};
 use crate::error::open::OpenError;
 use crate::net::unix;
 use crate::options::address::UNIX;
@@ -180,7 +180,9 @@ impl Place {
             }),
             None => Affiliation::of_directory(&self.path),
         };
-        if in_wal != Affiliation::Unknown {
+        // Beside a store, a WAL without a cluster may have been removed or zeroed.
+        let has_store = || self.simulated.is_none() && self.path.join(STORE).exists();
+        if in_wal.cluster().is_some() || (in_wal == Affiliation::New && !has_store()) {
             return in_wal;
         }
         self.host_file().and_then(|file| file.cluster_id).map_or(in_wal, Affiliation::Cluster)
@@ -237,3 +239,22 @@ fn effective_user() -> u32 {
 }
 
 const LEFT: &str = "LEFT";
+
+#[cfg(test)]
+mod tests {
+    use ring_core::ids::ClusterId;
+
+    use super::*;
+
+    #[test]
+    fn a_directory_that_has_lost_its_wal_keeps_its_cluster_until_the_store_is_gone_too() {
+        let (dir, cluster) = (tempfile::tempdir().unwrap(), ClusterId(7));
+        let file = HostFile { cluster_id: Some(cluster), ..HostFile::default() };
+        file.write(dir.path(), false).unwrap();
+        let place = Place::find(dir.path(), false).unwrap();
+        assert_eq!(place.affiliation(), Affiliation::New);
+
+        fs::create_dir(dir.path().join(STORE)).unwrap();
+        assert_eq!(place.affiliation(), Affiliation::Cluster(cluster));
+    }
+}

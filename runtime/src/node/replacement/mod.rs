@@ -33,6 +33,7 @@ use super::Node;
 use super::opening::reason_of_wait;
 use super::report::{Code, Replacement};
 use super::threads::{Startup, Threads};
+use crate::data_dir::host_file::HostFile;
 use crate::data_dir::replacement::{self, Record};
 use crate::data_dir::{Directory, peers, quarantine};
 use crate::error::obstacle::ReplacementObstacle as Obstacle;
@@ -86,7 +87,11 @@ impl Attempt<'_> {
         }
         tracing::warn!("{cause}: checking whether this member can replace itself");
         let damaged = damage::identify(&self.directory.log(), &self.base.options);
-        let client = Node::start(client_options(&self.base.options), Startup::default())?;
+        // If the WAL names no cluster, the checks could not tell another one from this member's.
+        let hosted = HostFile::read(self.directory.path()).and_then(|file| file.cluster_id);
+        let cluster = hosted.filter(|_| damaged.cluster.is_none());
+        let startup = Startup { cluster, ..Startup::default() };
+        let client = Node::start(client_options(&self.base.options), startup)?;
         let verdict = self.executor.block_on(async {
             tokio::select! {
                 biased;
