@@ -51,9 +51,11 @@ fn owner_of_peer(
     }
     Ok(match found {
         Some(user) => Owner::User(user),
+        None if table.connection(local, peer)?.is_some() => Owner::Nobody,
+        // A reset removes both ends, but leaves the listener.
+        None if table.listener(local)?.is_some() => Owner::Nobody,
         // A table that lacks this end says nothing about the other.
-        None if table.connection(local, peer)?.is_none() => Owner::Unknown,
-        None => Owner::Nobody,
+        None => Owner::Unknown,
     })
 }
 

@@ -90,7 +90,7 @@ fn a_reset_connection_has_no_user() {
     socket2::SockRef::from(&stream).set_linger(Some(Duration::ZERO)).unwrap();
     drop(stream);
     assert!(accepted.peek(&mut [0]).is_err());
-    assert_eq!(owner(server, client, false), Owner::Unknown);
+    assert_eq!(owner(server, client, false), Owner::Nobody);
 }
 
 #[test]
