@@ -110,7 +110,8 @@ pub(super) fn check_identities(dir: &Path, version: &Version) -> Result<(), Prob
         let Err(problem) = verify_checksum(dir, table) else { continue };
         // Nothing else suggests that a table of an earlier release is foreign. Its bad blocks fail
         // only the reads that need them.
-        if recorded.is_some() || matches!(problem.what, ProblemKind::Replaced) {
+        let is_replaced = matches!(problem.what, ProblemKind::Replaced);
+        if recorded.is_some() || is_replaced || problem.is_fd_exhausted() {
             return Err(problem);
         }
     }
