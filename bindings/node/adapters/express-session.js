@@ -4,7 +4,7 @@
 
 const check = require('../lib/check.js');
 const { requirePeer } = require('../lib/peer.js');
-const { clamp, expiryAfter, numberOf } = require('./lifetime.js');
+const { clamp, expiriesOf, numberOf } = require('./lifetime.js');
 const { Source } = require('./source.js');
 const { decodeText, encodeText } = require('./text.js');
 
@@ -87,7 +87,8 @@ class RingStore extends Store {
       const lifetime = this.#lifetimeOf(session);
       const partition = await this.#partitionOf(id);
       if (lifetime <= 0) await partition.delete(key);
-      else await partition.put(key, value, this.#disableTTL ? {} : await this.#expiry(lifetime));
+      else if (this.#disableTTL) await partition.put(key, value);
+      else await partition.put(key, value, await this.#expiry(partition, lifetime));
       this.#known.set(session, settings);
     });
   }
@@ -109,7 +110,7 @@ class RingStore extends Store {
       if (!isSame(settingsOf(current), this.#known.get(session) ?? settingsOf(session))) return;
       const extended = { ...current, cookie: session.cookie };
       const value = encodeText(this.#serializer.stringify(extended));
-      const expiry = await this.#expiry(this.#lifetimeOf(extended));
+      const expiry = await this.#expiry(partition, this.#lifetimeOf(extended));
       // A put would undo a logout, or another change, that has happened since the get.
       await partition.compareAndSet(key, { revision: found.revision }, value, expiry);
       this.#known.set(session, settingsOf(extended));
@@ -180,9 +181,10 @@ class RingStore extends Store {
     throw check.wrong('ttl', 'a function that returns a number of seconds', seconds);
   }
 
-  /** @param {number} lifetime */
-  async #expiry(lifetime) {
-    return expiryAfter(await this.#source.node(), lifetime);
+  /** @param {import('../index.js').Partition} partition @param {number} lifetime */
+  async #expiry(partition, lifetime) {
+    const expiryAfter = await expiriesOf(await this.#source.node(), partition);
+    return expiryAfter(lifetime);
   }
 
   /** @param {string} id */

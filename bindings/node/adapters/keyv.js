@@ -8,7 +8,7 @@ const { EventEmitter } = require('node:events');
 const check = require('../lib/check.js');
 const { warnOnce } = require('../lib/warn.js');
 const { budgetOf } = require('../lib/writes.js');
-const { expiryAfter, numberOf } = require('./lifetime.js');
+const { expiriesOf, numberOf } = require('./lifetime.js');
 const { Source } = require('./source.js');
 const { decodeText, encodeText } = require('./text.js');
 
@@ -156,7 +156,8 @@ class RingStore extends EventEmitter {
   }
 
   async #target() {
-    return { partition: await this.#partition(), node: await this.#source.node() };
+    const partition = await this.#partition();
+    return { partition, expiryAfter: await expiriesOf(await this.#source.node(), partition) };
   }
 
   async #partition() {
@@ -202,13 +203,13 @@ async function read(partition, keys) {
 /**
  * Writes keys, in halves if they are too large. Deletes the key of a value that alone is too large,
  * because its old value is stale.
- * @param {{ partition: Partition, node: import('../index.js').RingNode }} target
+ * @param {{ partition: Partition, expiryAfter: Awaited<ReturnType<typeof expiriesOf>> }} target
  * @param {Put[]} puts
  * @returns {Promise<boolean[]>} whether each value was stored
  */
 async function write(target, puts) {
-  const { partition, node } = target;
-  const expiryOf = (/** @type {Put} */ { ttl }) => (ttl ? expiryAfter(node, ttl) : {});
+  const { partition, expiryAfter } = target;
+  const expiryOf = (/** @type {Put} */ { ttl }) => (ttl ? expiryAfter(ttl) : {});
   const [{ key, value, ttl }] = puts;
   try {
     if (puts.length === 1) await partition.put(key, value, expiryOf(puts[0]));

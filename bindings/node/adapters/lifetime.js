@@ -9,8 +9,8 @@ const LIFETIME_MAX = 100 * YEAR;
 const TTL_MAX = 10 * YEAR;
 /** As `expiresAt`, whatever the clocks say. */
 const PAST = 0;
-/** The formats of a running cluster in which a TTL stands still while its shard has no leader. */
-const PAUSING_FORMATS = [8, 9];
+/** The oldest format of a running cluster. Its TTLs stand still while a shard has no leader. */
+const PAUSING_FORMAT = 9;
 
 /**
  * Returns a number, or the number in a text. Anything else gives NaN.
@@ -42,14 +42,17 @@ function relativeExpiry(lifetime) {
 }
 
 /**
- * As `relativeExpiry`, for any lifetime, which also passes while the cluster is stopped.
+ * Returns a function like `relativeExpiry` for any lifetime, even a negative one. Its expiries also
+ * pass while the cluster is stopped.
  * @param {import('../index.js').RingNode} node
- * @param {number} lifetime in milliseconds, possibly negative
- * @returns {{ ttl: number } | { expiresAt: number }}
+ * @param {import('../index.js').Partition} partition the one to which the caller will write
+ * @returns {Promise<typeof relativeExpiry>}
  */
-function expiryAfter(node, lifetime) {
-  if (lifetime <= 0) return { expiresAt: PAST };
-  return PAUSING_FORMATS.includes(node.format) ? dateAfter(lifetime) : relativeExpiry(lifetime);
+async function expiriesOf(node, partition) {
+  // This read waits until a node that has just opened knows the format.
+  if (node.format < PAUSING_FORMAT) await partition.ttl('format');
+  const expiryAfter = node.format === PAUSING_FORMAT ? dateAfter : relativeExpiry;
+  return (lifetime) => (lifetime <= 0 ? { expiresAt: PAST } : expiryAfter(lifetime));
 }
 
 /** @param {number} lifetime */
@@ -58,7 +61,7 @@ function dateAfter(lifetime) {
 }
 
 exports.clamp = clamp;
-exports.expiryAfter = expiryAfter;
+exports.expiriesOf = expiriesOf;
 exports.numberOf = numberOf;
 exports.relativeExpiry = relativeExpiry;
 exports.ttlOf = ttlOf;

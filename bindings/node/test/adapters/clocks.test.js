@@ -52,9 +52,10 @@ test('a duration reaches the shard as a duration', async (t) => {
 test('a date is sent only while a TTL would stand still during a stop', async (t) => {
   const node = await openOne(t, { previousFormat: true });
   warnings(t);
-  await node.partition('keyv:').put('first', 'v');
-  assert.equal(node.format, 9);
+  // As in the moment after an open.
+  t.mock.getter(node, 'format', () => 1, { times: 1 });
   assert.deepEqual(await lifetimes(t, node, 2 * MINUTE), Array(7).fill(3));
+  assert.equal(node.format, 9);
 
   await node.finalizeUpgrade(11);
   assert.equal(node.format, 11);

@@ -128,13 +128,16 @@ def expiry_in(seconds: float) -> dict[str, Any]:
     return {"ttl": seconds} if seconds <= TTL_MAX else date_in(seconds)
 
 
-def lifetime_in(node: Node, seconds: float | None) -> dict[str, Any]:
+def lifetime_in(partition: Partition, seconds: float | None) -> dict[str, Any]:
     """As `expiry_in`, for any time, which also passes during a stop. None is no expiry."""
     if seconds is None:
         return {}
     if seconds <= 0:
         return {"expires_at": PAST}
-    return date_in(seconds) if node.format in PAUSING_FORMATS else expiry_in(seconds)
+    if (format := partition._node.format) < PAUSING_FORMAT:
+        partition.ttl("format")  # waits until a node that has just opened knows the format
+        format = partition._node.format
+    return date_in(seconds) if format == PAUSING_FORMAT else expiry_in(seconds)
 
 
 def date_in(seconds: float) -> dict[str, Any]:
@@ -177,6 +180,6 @@ TRANSIENT: Final = (
 NEVER: Final = YEAR_3000 - 1  # the last expiry
 PAST: Final = 0  # as `expires_at`
 TTL_MAX: Final = 10 * 365 * 24 * 3600  # seconds; also the longest delay
-# The formats of a running cluster in which a TTL stands still while its shard has no leader.
-PAUSING_FORMATS: Final = (8, 9)
+# The oldest format of a running cluster. Its TTLs stand still while their shard has no leader.
+PAUSING_FORMAT: Final = 9
 handles: Final[dict[str, ProcessNode]] = {}  # by their options

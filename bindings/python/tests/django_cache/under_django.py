@@ -304,13 +304,11 @@ def test_a_timeout_passes_during_a_stop_in_every_format(is_finalized: bool) -> N
 
         def write() -> None:
             cache = RingCache("", {"OPTIONS": {"join": join}})
-            cache.get("short")
-            assert cache.node.format == 9
             if is_finalized:
                 cache.node.finalize_upgrade(11)
-            assert cache.node.format == (11 if is_finalized else 9)
             cache.set("short", 1, 60)
             cache.set("long", 2, 600)
+            assert cache.node.format == (11 if is_finalized else 9)
 
         def read() -> dict[str, int]:
             return RingCache("", {"OPTIONS": {"join": join}}).get_many(["short", "long"])

@@ -116,7 +116,7 @@ class RingCache(BaseCache):
         def write() -> None:
             partition = self._partition_for(seconds, key in SessionKeys(self._location))
             if fits(partition, name, data):
-                partition.put(name, data, **lifetime_in(partition._node, seconds))
+                partition.put(name, data, **lifetime_in(partition, seconds))
             else:
                 partition.delete(name)  # the old value is stale
 
@@ -204,7 +204,7 @@ class RingCache(BaseCache):
                         if changes[name] is None:
                             failed.append(key)
                 for batch in split(changes):
-                    partition.batch(batch, **lifetime_in(partition._node, seconds))
+                    partition.batch(batch, **lifetime_in(partition, seconds))
             return failed
 
         failed: list[Any] | None = self._call(data, write)
@@ -325,7 +325,7 @@ def fits(partition: Partition, key: str, data: bytes) -> bool:
 
 def create(partition: Partition, key: str, data: bytes, seconds: float | None) -> bool:
     """Writes a key only if it does not exist, and returns whether it was written."""
-    expiry = lifetime_in(partition._node, seconds)
+    expiry = lifetime_in(partition, seconds)
     return partition.compare_and_set(key, data, revision=0, **expiry).swapped
 
 
@@ -336,7 +336,7 @@ def rewrite(partition: Partition, key: str, data: bytes | None, seconds: float |
         next(retries)
         if (found := partition.get(key)) is None:
             return False
-        value, expiry = found.value if data is None else data, lifetime_in(partition._node, seconds)
+        value, expiry = found.value if data is None else data, lifetime_in(partition, seconds)
         if partition.compare_and_set(key, value, revision=found.revision, **expiry):
             return True
 
