@@ -79,7 +79,10 @@ export interface Sim {
   pause(host: string, time: number): void;
   /** Blocks a host's event loop for this time, while its nodes run on. */
   stall(host: string, time: number): void;
-  /** Moves a host's wall clock forwards, or with a negative time backwards. */
+  /**
+   * Moves a host's wall clock forwards, or with a negative time backwards. Members outvote one
+   * wrong clock, so step all of them to move a cluster's time.
+   */
   stepClock(host: string, time: number): void;
   /** Cuts the links between two sets of hosts, or with `oneWay` only from left to right. */
   partition(left: Hosts, right: Hosts, options?: { oneWay?: boolean }): void;

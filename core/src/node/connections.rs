@@ -7,6 +7,7 @@ use super::Node;
 use super::formation::Formation;
 use super::link::{DuplicateCheck, Handshake};
 use super::peers::TunnelEvent;
+use super::wall_clock::WallClock;
 use crate::event::{Event, Halt};
 use crate::ids::{Boot, ConnId, MemberId};
 use crate::io::{Dial, Output};
@@ -29,6 +30,9 @@ impl Node {
         self.requests.on_conn_lost(now, conn);
         if let Some(member) = self.peers.drop_conn(now, conn) {
             self.caller.on_disconnected(now, member);
+            if !member.is_client() {
+                self.with_wall_clock(WallClock::update_median);
+            }
             self.suspect_peer_data_loss(now, member);
             self.with_reads(now, |reads, cx| reads.on_disconnected(cx, member));
             self.lose_leader(now, member);

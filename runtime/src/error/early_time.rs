@@ -43,7 +43,8 @@ fn has_early_time(op: &Op<Bytes>) -> bool {
     }
 }
 
-fn expires_early(expiry: Expiry) -> bool {
+/// Whether [`check`] refuses this expiry.
+pub(crate) fn expires_early(expiry: Expiry) -> bool {
     matches!(expiry.plain(), Expiry::At(FIRST_MS..END_MS))
 }
 

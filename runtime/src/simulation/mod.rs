@@ -246,7 +246,8 @@ impl Sim {
         expect(self.0.inject(Fault::Stall(host, time)));
     }
 
-    /// Moves a host's wall clock by this number of milliseconds, forwards or backwards.
+    /// Moves a host's wall clock by this number of milliseconds, forwards or backwards. Members
+    /// outvote one wrong clock, so step all of them to move a cluster's time.
     #[track_caller]
     pub fn step_clock(&self, host: &str, milliseconds: i64) {
         expect(self.0.inject(Fault::StepClock(host, milliseconds)));

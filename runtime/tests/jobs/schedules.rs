@@ -205,7 +205,6 @@ fn the_next_leader_resumes_a_schedule_that_was_set_under_a_wrong_clock() {
         // The members would outvote a single wrong clock.
         let members = ["m1", "m2", "m3"];
         step_clocks(&sim, &members, DAY / 3);
-        sleep(seconds(1)).await;
         queue.schedule("tick", Schedule::cron("30 * * * * *"), "a".into()).await.unwrap();
         sleep(seconds(1)).await;
 

@@ -157,7 +157,7 @@ fn a_clock_step_moves_one_wall_clock() {
 fn one_wrong_clock_ends_nothing_and_releases_nothing() {
     const DAY: Duration = Duration::from_secs(86_400);
     for error_ms in [-31_536_000_000, -120_000, 120_000, 172_800_000] {
-        quick().run(async |sim| -> Outcome {
+        quick().seeds(2).run(async |sim| -> Outcome {
             let node = client(&sim.cluster_with(3, &Options { shards: 6, ..small() })).await;
             let names = Vec::from_iter((0..12).map(|number| format!("p{number}")));
             for name in &names {

@@ -28,10 +28,8 @@ use crate::world::clock::{Nanos, WALL_START_MS};
 /// What each member knows of the others' clocks, and the entries that were checked.
 #[derive(Debug, Default)]
 pub(crate) struct Clocks {
-    /// The only machine whose clock may be wrong. Without one, nothing is checked.
-    suspect: Option<usize>,
-    /// The name under which that machine has run.
-    suspect_name: Option<String>,
+    /// Whether all clocks but one are exact. Otherwise nothing is checked.
+    applies: bool,
     processes: OrdMap<usize, Process>,
     checked: OrdMap<(GroupId, Term), LogIndex>,
     pub(super) reached: Reached,
@@ -45,16 +43,12 @@ struct Process {
 }
 
 impl Clocks {
-    pub(crate) fn expect_one_wrong(&mut self, suspect: Option<usize>) {
-        self.suspect = suspect;
+    pub(crate) fn expect_one_wrong(&mut self, applies: bool) {
+        self.applies = applies;
     }
 
-    pub(crate) fn on_started(&mut self, machine: usize, name: &str) {
+    pub(crate) fn on_started(&mut self, machine: usize) {
         self.processes.remove(&machine);
-        // Under a second name, the machine is a second member with a wrong clock.
-        if self.suspect == Some(machine) && self.suspect_name.get_or_insert(name.into()) != name {
-            self.suspect = None;
-        }
     }
 
     pub(crate) fn on_response(
@@ -76,7 +70,7 @@ impl Clocks {
         now: Now,
         at: Nanos,
     ) -> Checked {
-        if self.suspect.is_none() {
+        if !self.applies {
             return Ok(());
         }
         let process = self.processes.entry(machine).or_default();

@@ -33,19 +33,18 @@ impl Plan {
         plan
     }
 
-    /// The only member whose clock may differ from true time, or any if all are exact. `None` if
-    /// there are several, or if some members run a release that corrects no clock.
-    pub(crate) fn only_wrong_clock(&self) -> Option<usize> {
+    /// Whether at most one member's clock differs from true time, and all members run a release
+    /// that corrects clocks.
+    pub(crate) fn has_one_wrong_clock(&self) -> bool {
         let count = self.members + self.spares;
         let jumps = |machine: usize| {
             self.faults.iter().any(|it| matches!(it.fault, Fault::Jump(of, _) if of == machine))
         };
-        let mut wrong = (0..count).filter(|&at| self.clocks[at].1 != 0 || jumps(at));
-        let (first, second) = (wrong.next().unwrap_or(0), wrong.next());
+        let wrong = (0..count).filter(|&at| self.clocks[at].1 != 0 || jumps(at)).count();
         let drifts = self.clocks[..count].iter().any(|(drift, _)| *drift != 0);
         let rolls_back = self.faults.iter().any(|it| matches!(it.fault, Fault::Downgrade(..)));
         let has_older = self.releases.has_older_members() || rolls_back;
-        (second.is_none() && !drifts && !has_older).then_some(first)
+        wrong <= 1 && !drifts && !has_older
     }
 
     /// A jump of all members' clocks, which none of them can notice as wrong.

@@ -49,7 +49,8 @@ message_kinds! {
         | Message::Comparison(_)
         | Message::RollCall(_)
         | Message::RollCallResponse(_),
-    Ping: Message::Ping | Message::Pong | Message::Receiving { .. } | Message::Isolation { .. } | Message::Clock(_),
+    Ping: Message::Ping | Message::Pong | Message::Receiving { .. } | Message::Isolation { .. }
+        | Message::Clock(_),
     Table: Message::Table(_),
     TableVersion: Message::TableVersion(_),
     Register: Message::Register { .. } | Message::RegisterInZone { .. },

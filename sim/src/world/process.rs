@@ -111,8 +111,7 @@ pub(crate) async fn run(sim: Arc<Sim>, me: usize, seed: u64) {
     let endpoint = Endpoint::bind(net::address(me)).await;
     let endpoint = endpoint.expect("a machine's port is free when its process is dead");
     sim.machines[me].inbox.open();
-    let name = sim.machines[me].config(me).name;
-    sim.oracle(|oracle| oracle.clocks.on_started(me, &name));
+    sim.oracle(|oracle| oracle.clocks.on_started(me));
     sim.timeline(|timeline| timeline.on_up(me));
     madsim::task::spawn(net::accept(Arc::clone(&sim), me, endpoint.clone()));
     let halt = match Process::new(&sim, me, endpoint, restored, worker, rng) {

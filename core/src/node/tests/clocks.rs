@@ -52,6 +52,15 @@ fn a_leader_whose_clock_is_wrong_ends_no_key_and_reports_it_until_it_is_set() {
 }
 
 #[test]
+fn a_write_that_follows_a_step_of_all_clocks_has_the_new_time() {
+    let (mut cluster, leader) = start();
+    cluster.call(leader, put_until("k", START_MS + DAY_MS)).unwrap();
+    cluster.members.iter_mut().for_each(|member| member.wall_ms -= 9 * DAY_MS);
+    cluster.call(leader, put_until("k", START_MS - DAY_MS)).unwrap();
+    assert_ne!(cluster.call(leader, get("k")), Ok(Reply::Value(None)));
+}
+
+#[test]
 fn no_leader_writes_before_it_has_read_another_clock() {
     let mut cluster = Cluster::start(3);
     cluster.net.loses = Some(|message| matches!(message, Message::Clock(_)));
@@ -81,11 +90,11 @@ fn members_of_the_previous_release_get_no_request_and_agree() {
         member.wall_ms = START_MS + days * DAY_MS;
     }
     cluster.run(SECOND * 6);
-    assert!(cluster.call(0, put_until("k", u64::MAX)).is_ok());
+    assert!(cluster.call(0, put_until("k", START_MS + 99 * DAY_MS)).is_ok());
     assert_eq!(errors_in_days(&cluster), [None; 3]);
 }
 
-/// A member that has just registered is a witness before it gets a replica.
+/// Members that have just registered are witnesses before they get a replica.
 #[test]
 fn a_changed_correction_changes_the_generation_of_the_read_cache() {
     let mut cluster = Cluster::start(1);
@@ -95,8 +104,10 @@ fn a_changed_correction_changes_the_generation_of_the_read_cache() {
     let node = &mut cluster.members[0].node;
     let before = node.view().cache_generation();
     let mut table = node.cluster.table().unwrap().clone();
-    let witness = MemberId::joiner(7);
-    table.members.push(Registered { id: witness, name: "m1".into(), ..table.members[0].clone() });
+    let witnesses = [MemberId(7), MemberId(8)];
+    for id in witnesses {
+        table.members.push(Registered { id, ..table.members[0].clone() });
+    }
     table.version += 1;
 
     let response = Some(ClockResponse { requested_at: now.instant, wall_ms: START_MS - DAY_MS });
@@ -104,8 +115,27 @@ fn a_changed_correction_changes_the_generation_of_the_read_cache() {
         let (replicas, peers, out) = (cx.replicas, &mut *cx.peers, &mut *cx.out);
         let cx = &mut wall_clock::Context { table: Some(&table), replicas, peers, out };
         clock.drive(cx);
-        clock.on_message(cx, witness, &ClockMessage { response, ..ClockMessage::default() });
+        for witness in witnesses {
+            clock.on_message(cx, witness, &ClockMessage { response, ..ClockMessage::default() });
+        }
     });
     node.flush(now, &mut Outbox::new());
     assert!(before != 0 && node.view().cache_generation() > before);
+}
+
+#[test]
+fn an_only_voter_with_a_witness_waits_for_a_reading_only_at_its_start() {
+    let mut cluster = Cluster::start(1);
+    cluster.run(SECOND * 6);
+    let (now, node) = (cluster.now, &mut cluster.members[0].node);
+    let mut table = node.cluster.table().unwrap().clone();
+    table.members.push(Registered { id: MemberId(7), ..table.members[0].clone() });
+
+    let mut clock = wall_clock::WallClock::new(now);
+    let (replicas, peers, out) = (&node.replicas, &mut node.peers, &mut Vec::new());
+    clock.drive(&mut wall_clock::Context { table: Some(&table), replicas, peers, out });
+    for (ms, may_stamp) in [(1999, false), (2000, true)] {
+        clock.set(Now { instant: now.instant + Duration::from_millis(ms), ..now });
+        assert_eq!(clock.may_stamp(&replicas[&GroupId(1)]), may_stamp, "after {ms} ms");
+    }
 }

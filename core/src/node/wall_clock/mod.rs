@@ -4,18 +4,24 @@
 //! 1. A member requests a peer's uncorrected clock when their link opens. It requests those of its
 //!    witnesses every second, and at once when its own clock has jumped.
 //! 2. The peer has read its clock between the request and the response, so a *reading* is an
-//!    interval. It advances by the monotonic clock, and is kept while the peer is down. A response
-//!    that took over [`ROUND_TRIP_MAX_MS`] moves it only as far as it must.
+//!    interval. It advances by the monotonic clock. A response that took over
+//!    [`ROUND_TRIP_MAX_MS`] moves it only as far as it must.
 //! 3. A clock that is certainly over [`TOLERANCE_MS`] from the lower median of itself and the
 //!    readings is replaced by that median. No delay of a message thus corrects a correct clock.
 //! 4. A peer that cannot send a reading, or has no clock, agrees with every clock.
-//! 5. A leader with other voters writes no data entry before it has a reading.
+//! 5. A leader with other voters writes no data entry before it has a reading. A group's only voter
+//!    waits for one during its first [`START_WAIT`], if it has witnesses.
+//! 6. The reading of a peer that is down counts while another clock confirms it, and is dropped
+//!    once two contradict it. A wrong clock would otherwise vote on after its machine was stopped.
+//! 7. All clocks may have been set together, so a member that its own jump has made wrong writes no
+//!    data entry until its connected witnesses have responded again, or their time is up.
 //!
 //! With two prompt readings and one wrong clock, the result is within a second of the others.
 //!
 //! # Limits
 //!
-//! Of two clocks, the earlier wins. The only voter of a group does not wait for a reading.
+//! Of two clocks, the earlier wins. Reads do not wait for a reading, so they are a round trip late
+//! after all clocks were set forward.
 
 mod reading;
 #[cfg(test)]
@@ -53,6 +59,9 @@ pub(super) struct WallClock {
     next_requests: Instant,
     /// This member's clock when it last sent its requests.
     requested_with: Offset,
+    started: Instant,
+    /// When that clock last jumped, and the witnesses that have not responded since.
+    jump: Option<(Instant, OrdSet<MemberId>)>,
 }
 
 /// The members, and the way to them.
@@ -74,6 +83,8 @@ impl WallClock {
             replacement: None,
             next_requests: now.instant,
             requested_with: offset_of(now),
+            started: now.instant,
+            jump: None,
         }
     }
 
@@ -99,14 +110,19 @@ impl WallClock {
         Some(i64::try_from(error).unwrap_or(if error < 0 { -i64::MAX } else { i64::MAX }))
     }
 
-    pub(super) fn has_reading(&self) -> bool {
-        self.median.is_some()
+    /// Whether every replica may write a data entry.
+    pub(super) fn is_checked(&self) -> bool {
+        self.median.is_some() && (self.replacement.is_none() || self.jump.is_none())
     }
 
-    /// Whether rule 5 lets a replica write a data entry.
+    /// Whether rules 5 and 7 let a replica write a data entry.
     pub(super) fn may_stamp(&self, group: &Group) -> bool {
-        self.has_reading()
-            || group.raft.membership().all_voters().all(|it| it.id == group.raft.id())
+        if self.median.is_some() {
+            return self.is_checked();
+        }
+        let has_waited = self.own.instant.since(self.started) >= START_WAIT;
+        (has_waited || self.witnesses.is_empty())
+            && group.raft.membership().all_voters().all(|it| it.id == group.raft.id())
     }
 
     pub(super) fn on_linked(&mut self, cx: &mut Context<'_>, peer: MemberId) {
@@ -115,7 +131,7 @@ impl WallClock {
             self.next_requests = self.next_requests.min(self.own.instant + RETRY);
         } else {
             self.readings.insert(peer, Reading::AGREES);
-            self.update_median();
+            self.update_median(cx);
         }
     }
 
@@ -125,7 +141,10 @@ impl WallClock {
             let new = Reading::of(response, now);
             let old = self.readings.get(&from).copied();
             self.readings.insert(from, old.map_or(new, |old| old.updated(new)));
-            self.update_median();
+            self.jump.take_if(|(at, awaited)| {
+                response.requested_at >= *at && awaited.remove(&from) && awaited.is_empty()
+            });
+            self.update_median(cx);
         }
         if let Some(requested_at) = it.request {
             // The peer has dropped this member's first request if its end of the link was not up.
@@ -141,23 +160,29 @@ impl WallClock {
 
     /// Chooses the witnesses and sends the requests, if that is due. Runs in each turn.
     pub(super) fn drive(&mut self, cx: &mut Context<'_>) {
+        let now = self.own.instant;
+        self.jump.take_if(|(at, _)| now.since(*at) >= JUMP_WAIT);
         let known = (cx.table.map_or(0, |table| table.version), cx.replicas.len());
         let has_jumped = (offset_of(self.own) - self.requested_with).abs() > TOLERANCE_MS / 2;
-        if self.own.instant < self.next_requests && known == self.chosen_for && !has_jumped {
+        if now < self.next_requests && known == self.chosen_for && !has_jumped {
             return;
         }
         (self.witnesses, self.chosen_for) = (cx.witnesses(), known);
         self.readings.retain(|peer, _| self.witnesses.contains(peer) || cx.peers.is_linked(*peer));
-        self.update_median();
+        self.update_median(cx);
 
-        let mut pause = INTERVAL;
+        let (mut pause, mut awaited) = (INTERVAL, OrdSet::new());
         for &peer in &self.witnesses {
             if cx.exchanges_clocks(peer) {
                 self.send_request(cx, peer);
+                awaited.extend(has_jumped.then_some(peer));
                 pause = if self.readings.contains_key(&peer) { pause } else { RETRY };
             }
         }
-        (self.next_requests, self.requested_with) = (self.own.instant + pause, offset_of(self.own));
+        if !awaited.is_empty() {
+            self.jump = Some((now, awaited));
+        }
+        (self.next_requests, self.requested_with) = (now + pause, offset_of(self.own));
     }
 
     fn send_request(&self, cx: &mut Context<'_>, to: MemberId) {
@@ -165,9 +190,27 @@ impl WallClock {
         cx.peers.send(to, Message::Clock(message), cx.out);
     }
 
-    fn update_median(&mut self) {
-        let readings = self.witnesses.iter().filter_map(|peer| self.readings.get(peer));
-        self.median = Median::of(readings.copied().collect());
+    /// Applies rule 6. It also runs when a link has closed.
+    pub(super) fn update_median(&mut self, cx: &mut Context<'_>) {
+        let read = |peer: &MemberId| Some((*peer, *self.readings.get(peer)?));
+        let all: Vec<(MemberId, Reading)> = self.witnesses.iter().filter_map(read).collect();
+        let own = Reading::exact(offset_of(self.own));
+        let mut counted = Vec::new();
+        for &(peer, reading) in &all {
+            if cx.peers.is_linked(peer) {
+                counted.push(reading);
+                continue;
+            }
+            let others = all.iter().filter(|it| it.0 != peer && it.1 != Reading::AGREES);
+            let (confirming, contradicting): (Vec<Reading>, Vec<Reading>) =
+                others.map(|it| it.1).chain([own]).partition(|other| reading.is_near(*other));
+            if contradicting.len() >= 2 {
+                self.readings.remove(&peer);
+            } else if !confirming.is_empty() {
+                counted.push(reading);
+            }
+        }
+        self.median = Median::of(counted);
     }
 }
 
@@ -199,6 +242,8 @@ impl Context<'_> {
 /// Together with [`ROUND_TRIP_MAX_MS`], it is the second of the guarantee.
 const TOLERANCE_MS: Offset = 500;
 const ROUND_TRIP_MAX_MS: Offset = 500;
+const JUMP_WAIT: Duration = Duration::from_millis(500);
+const START_WAIT: Duration = Duration::from_secs(2);
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The interval while a connected witness has no reading.
 const RETRY: Duration = Duration::from_millis(100);

@@ -30,6 +30,16 @@ impl Reading {
         }
     }
 
+    pub(super) fn exact(clock: Offset) -> Self {
+        Self { earliest: clock, latest: clock }
+    }
+
+    /// Whether the two clocks may be within the tolerance of each other.
+    pub(super) fn is_near(self, other: Self) -> bool {
+        self.earliest.max(other.earliest)
+            <= self.latest.min(other.latest).saturating_add(TOLERANCE_MS)
+    }
+
     /// What is known after a newer reading of the same clock.
     pub(super) fn updated(self, new: Self) -> Self {
         if !new.is_slow() {

@@ -186,6 +186,45 @@ fn a_reading_outlasts_its_link_but_not_the_replacement_of_its_member() {
 }
 
 #[test]
+fn the_wrong_clock_of_a_member_that_is_down_has_no_vote() {
+    let disconnect = |bench: &mut Bench| {
+        bench.fixture.peers.drop_conn(NOW, crate::ids::ConnId(3));
+        assert_eq!(bench.step(WallClock::update_median), []);
+    };
+    let mut bench = Bench::new(0);
+    bench.read(2, 0);
+    bench.read(3, HOUR);
+    disconnect(&mut bench);
+    bench.read(2, HOUR);
+    assert_eq!(bench.clock.error_ms(), None, "a second clock has the same error");
+
+    let mut bench = Bench::new(0);
+    bench.read(3, -HOUR);
+    assert_eq!(bench.clock.error_ms(), Some(HOUR));
+    disconnect(&mut bench);
+    assert_eq!(bench.clock.error_ms(), None, "it was the earlier of two");
+}
+
+#[test]
+fn after_its_own_jump_a_leader_awaits_new_readings_for_a_limited_time() {
+    for responds in [true, false] {
+        let mut bench = Bench::new(0);
+        [2, 3].into_iter().for_each(|peer| bench.read(peer, 0));
+        assert_eq!(bench.requests_after(0, HOUR), 2);
+        bench.read(2, 0);
+        bench.requests_after(499, HOUR);
+        assert!(!bench.clock.may_stamp(bench.fixture.group()));
+        if responds {
+            bench.read(3, 0);
+        } else {
+            bench.requests_after(500, HOUR);
+        }
+        assert!(bench.clock.may_stamp(bench.fixture.group()));
+        assert_eq!(bench.clock.error_ms().map(|ms| ms / 1000), Some(HOUR / 1000));
+    }
+}
+
+#[test]
 fn no_reading_overflows() {
     for (own_ms, other_ms) in [(0, u64::MAX), (u64::MAX, 1)] {
         let mut bench = Bench::new(0);

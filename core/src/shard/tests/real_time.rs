@@ -117,7 +117,9 @@ fn a_jump_back_under_one_leader_costs_nothing_with_or_without_an_entry_after_it(
         timed.wall_ms -= YEAR.unsigned_abs() * 1000;
         timed.tick();
         timed.wall_ms = START_MS;
-        has_entry.then(|| timed.tick());
+        if has_entry {
+            timed.tick();
+        }
         assert_eq!(left_after_election(&mut timed, 0), Some(HOUR));
         assert_eq!(left_after_election(&mut timed, 100), Some(HOUR - 100));
     }

@@ -18,7 +18,7 @@ pub(super) struct Clock {
 }
 
 impl Clock {
-    /// Accounts for a data entry of format 11 or later. Returns whether it is the first of its term.
+    /// Accounts for a data entry of format 11 or later. Returns whether it is its term's first.
     pub(super) fn advance(&mut self, version: u8, term: Term, elapsed: u64, wall_ms: u64) -> bool {
         let is_takeover = self.term.replace(term) != Some(term);
         let wall = (wall_ms > 0).then(|| wall_ms * 1_000_000);

@@ -103,7 +103,10 @@ class Sim:
         self._run.fault(lib.RING_FAULT_STALL, host, nanos=to_nanos_or_zero(time, "time"))
 
     def step_clock(self, host: str, seconds: float) -> None:
-        """Moves a host's wall clock forwards, or with a negative number backwards."""
+        """Moves a host's wall clock forwards, or with a negative number backwards.
+
+        Members outvote one wrong clock, so step all of them to move a cluster's time.
+        """
         self._run.fault(lib.RING_FAULT_STEP_CLOCK, host, nanos=round(seconds * 1e9))
 
     def partition(self, left: Hosts, right: Hosts, *, one_way: bool = False) -> None:

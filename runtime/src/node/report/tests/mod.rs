@@ -79,7 +79,7 @@ fn an_activity_keeps_each_value_in_a_report() {
         leader_changes: 7,
         under_replicated: 8,
         sickness: Some(Sickness::StoreSlow),
-        clock_error_ms: None,
+        clock_error_ms: Some(-15),
         transfers: vec![transfer],
     };
     let json = write(&MemberReport { activity: (&activity).into(), ..read(SOUND) });
