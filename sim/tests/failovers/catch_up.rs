@@ -186,7 +186,8 @@ fn a_slow_store_does_not_fill_the_memory_of_its_member() {
         shard.cluster.crash(shard.behind);
         shard.fill(SHARD_BYTES / 3).await;
 
-        state(&shard.cluster, shard.behind).slow_store = 2_000;
+        // With a slower sync, the applied entries alone can fill the log, and appends are dropped.
+        state(&shard.cluster, shard.behind).slow_store = 800;
         shard.restart_behind_slow_link();
         shard.write_until_caught_up(0).await;
         let received = shard.record(shard.behind);
