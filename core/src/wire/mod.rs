@@ -6,6 +6,7 @@
 //! | [`tunnel`] | the messages of connections that run through a gateway |
 //! | [`finalize`] | the messages that finalize an upgrade |
 //! | [`health`] | a member's report of its health |
+//! | [`clock`] | the message by which members read each other's wall clocks |
 //! | [`comparison`] | the messages that compare replicas |
 //! | [`roll_call`] | the messages of a member in doubt about its WAL |
 //! | [`message`] | all messages between nodes |
