@@ -40,6 +40,26 @@ fn the_record_ids_of_an_earlier_attempt_prepare_no_participant() {
     assert_eq!(calls(&mut coordinator, now), [coordinator::CallPurpose::Decide(RequestId(1))]);
 }
 
+#[test]
+fn the_pause_after_many_lock_conflicts_can_outlast_a_slow_attempt() {
+    let mut coordinator = Coordinator::new(Rng::new(1));
+    let put = Op::Put { partition: Bytes::new(), key: Bytes::new(), value: Bytes::new() };
+    let ops = [1, 2].map(|group| (GroupId(group), put.clone()));
+    let (start, attempt) = (Instant(1), Duration::from_millis(300));
+    coordinator.commit(start, RequestId(1), start + Duration::from_secs(60), ops.into_iter());
+    let mut pauses = Vec::new();
+    for _ in 0..30 {
+        let begun = coordinator.deadline().unwrap();
+        coordinator.drive(begun);
+        let (prepare, now) = (calls(&mut coordinator, begun)[0], begun + attempt);
+        coordinator.on_reply(now, prepare, Ok(Reply::Step(TransactionOutcome::Locked)));
+        pauses.push(coordinator.deadline().unwrap().since(now));
+    }
+    assert!(pauses[..8].iter().all(|pause| *pause < attempt), "{pauses:?}");
+    let longest = pauses.iter().max().unwrap();
+    assert!((attempt * 2..=Duration::from_secs(1)).contains(longest), "{pauses:?}");
+}
+
 /// Invariant 1 of the resolver.
 #[test]
 fn an_inquiry_without_an_outcome_resolves_nothing() {
