@@ -12,6 +12,8 @@
 #define DAY (86400000 * MS)
 #define FAULTS_END (10000 * MS)
 #define AUDIT_END (FAULTS_END + 30000 * MS)
+#define FIRST_MARK UINT64_C(0x0340000000000001)
+#define DOUBT_FILE UINT64_C(0x0500000000000001)
 
 /* The situations that a series of seeds must reach. */
 #define GOALS(X) \
@@ -428,8 +430,8 @@ static void check_files_are_bounded(void) {
   run_idle(1000 * MS);
   for (struct member *member = world.members; member < world.members + MEMBERS; member++) {
     ring_file_t files[FILES_MAX];
-    size_t counts[MARKER + 1] = {0};
-    size_t bytes[MARKER + 1] = {0};
+    size_t counts[DOUBT + 1] = {0};
+    size_t bytes[DOUBT + 1] = {0};
     for (size_t i = disk_list(&member->disk, files); i-- > 0;) {
       counts[kind_of(files[i].number)]++;
       bytes[kind_of(files[i].number)] += files[i].data.len;
@@ -485,8 +487,8 @@ static void check_that_skipped_syncs_are_detected(void) {
   printf("the control fails as expected: %s\n", violation);
 }
 
-/* A member with the only copy of a committed write reports that, also after it restarts alone. */
-static void check_that_a_quarantine_is_durable(void) {
+/* All members but the first lose a committed write, and restart while the first is cut off. */
+static void lose_a_write(bool loses_marks) {
   create_world((struct plan){.seed = 2}); /* with an even seed, each member has every shard */
   run_idle(3000 * MS);
   size_t wal_lengths[MEMBERS];
@@ -498,9 +500,25 @@ static void check_that_a_quarantine_is_durable(void) {
   for (size_t i = 1; i < MEMBERS; i++) {
     crash(&world.members[i], false);
     disk_find(&world.members[i].disk, 1)->len = wal_lengths[i];
+    if (loses_marks) disk_find(&world.members[i].disk, FIRST_MARK)->len = 0;
   }
   run_idle(3000 * MS);
   put_ballast(caller_on(&world.members[1]));
+}
+
+/* The marks show the loss, so the members wait for the first. */
+static void check_that_a_lost_end_is_restored(void) {
+  lose_a_write(false);
+  for (size_t i = 1; i < MEMBERS; i++) CHECK(disk_find(&world.members[i].disk, DOUBT_FILE));
+  run_idle(9000 * MS);
+  for (size_t i = 1; i < MEMBERS; i++) CHECK(!disk_find(&world.members[i].disk, DOUBT_FILE));
+  CHECK(!world.members[0].process.is_quarantined);
+  free_world();
+}
+
+/* A member with the only copy of a committed write reports that, also after it restarts alone. */
+static void check_that_a_quarantine_is_durable(void) {
+  lose_a_write(true);
   run_idle(9000 * MS);
   CHECK(world.members[0].process.is_quarantined);
 
@@ -535,6 +553,7 @@ int main(int argc, char **argv) {
   for (size_t goal = 0; goal < GOAL_COUNT; goal++) printf("%s: %u\n", names[goal], totals[goal]);
   for (size_t goal = 0; goal < GOAL_COUNT; goal++) CHECK(totals[goal] > 0);
   check_that_skipped_syncs_are_detected();
+  check_that_a_lost_end_is_restored();
   check_that_a_quarantine_is_durable();
   return 0;
 }

@@ -14,7 +14,7 @@
 enum { BLOCK = 128, FILES_MAX = 256 };
 
 /* The top byte of a file's number. */
-enum file_kind { SEGMENT, DELTA, IMAGE, QUARANTINE, MARKER };
+enum file_kind { SEGMENT, DELTA, IMAGE, QUARANTINE, MARKER, DOUBT };
 
 struct file {
   uint64_t number;

@@ -288,7 +288,7 @@ impl Log {
                 let len = u64::try_from(len).expect("small");
                 match found {
                     Ok(found) if self.counted[segment] <= len => {
-                        assert_eq!(found, self.whole, "{what}: no valid byte was damaged");
+                        assert_eq!(ungarbled(found), self.whole, "{what}: nothing is lost");
                         tally.harmless += 1;
                     }
                     // This looks like a power cut on a disk that reported a sync without performing
@@ -412,7 +412,8 @@ fn log_of_one() -> Log {
     torn.resize(torn.len().max(end + half), 0);
     torn.copy_within(begin..begin + half, end);
     *file = torn.into();
-    assert_eq!(recover(&mut log.files.clone()).as_ref(), Ok(&log.whole), "a torn batch is ignored");
+    let found = recover(&mut log.files.clone()).map(ungarbled);
+    assert_eq!(found.as_ref(), Ok(&log.whole), "a torn batch is ignored");
     log
 }
 
