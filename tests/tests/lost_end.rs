@@ -14,6 +14,7 @@ use tokio::runtime::Runtime;
 fn a_shard_waits_for_the_member_that_has_the_writes_and_names_it() {
     for damage in [garble, zero, cut] {
         let mut members = after_a_loss(damage);
+        members.start(LAGGING);
         // The next segment hides the signs, so the second start depends on the recorded doubt.
         for _ in 0..2 {
             members.start(DAMAGED);
@@ -22,7 +23,6 @@ fn a_shard_waits_for_the_member_that_has_the_writes_and_names_it() {
         }
         assert!(inspect_directory(&members.data(DAMAGED)).warnings[0].contains("lost its end"));
         members.start(DAMAGED);
-        members.start(LAGGING);
         until("the status names the absent member", || {
             members.run(&["status"]).stdout.contains(WAIT)
         });
@@ -57,6 +57,7 @@ fn a_kill_makes_no_shard_wait() {
     let mut members = after_a_loss(|_, _| {});
     members.start(DAMAGED);
     members.start(LAGGING);
+    members.wait_up(LAGGING);
     assert_eq!(members.run(&["kv", "get", "last"]).ok(), format!("{LAST}\n"));
     assert!(!members.data(DAMAGED).join("DOUBT").exists());
 }
