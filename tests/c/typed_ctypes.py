@@ -14,9 +14,9 @@ class Bytes(ctypes.Structure):
 
 
 class Options(ctypes.Structure):
-    """The first released version of ring_options_t, which has 176 bytes."""
+    """The ring_options_t of 0.8.0, which has 376 bytes."""
 
-    _fields_ = (("size", c_uint32), ("flags", c_uint32), ("others", c_uint64 * 21))
+    _fields_ = (("size", c_uint32), ("flags", c_uint32), ("others", c_uint64 * 46))
 
 
 class Error(ctypes.Structure):
