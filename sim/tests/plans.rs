@@ -42,7 +42,8 @@ fn topics() {
 
 /// - `delayed`: the copies of delayed jobs fill the disks, without any call.
 /// - `failing`: the errors of failed jobs use up the reserve.
-/// - 137: a follower that was paused accepts more entries in one turn than it has room for.
+/// - 137: a follower that was paused accepts more entries in one turn than it has room for, and
+///   copies a part of them into the room that its sync has used.
 /// - 141, 435: a replica with a full disk applies an old entry with a large allowance.
 /// - 239: the commit of a prepared transaction fills a disk.
 /// - 71019: a job's progress is refused for lack of headroom, although no disk is full.

@@ -66,7 +66,7 @@ pub(super) struct Space {
     syncing_unlogged_bytes: u64,
     /// The bytes that store syncs may have written for entries since the last measurement.
     unmeasured_bytes: u64,
-    /// Whether a compaction is repeated after the next measurement, for a damaged replica's log.
+    /// Whether a compaction is repeated after the next measurement, for the copies that it omitted.
     has_deferred_copies: bool,
     /// The size of each shard's prepared transactions, and their sum. A small entry commits them.
     prepared: OrdMap<GroupId, u64>,
@@ -228,12 +228,15 @@ impl Space {
     /// An unapplied entry's copy takes the room that is kept for its rows. A damaged replica also
     /// keeps applied entries, whose rows the sync has just written into that room. Their copy waits
     /// for a measurement, unless it fits whatever the sync has written. Until then their segments
-    /// stay, so other copies would only take room.
+    /// stay, so other copies would only take room. Segments also stay if only a part of the
+    /// unapplied entries can be copied, so nothing then makes up for the rows of the sync either.
     pub(super) fn plan_copies(&mut self, replicas: &Replicas) -> u64 {
         let (room, damaged) = (self.room_for_copies(replicas), replicas.damaged_log_bytes());
-        let unmeasured = if damaged == 0 { 0 } else { self.unmeasured_bytes };
+        let is_partial = !self.has_room_for_copies(replicas);
+        let unmeasured = if damaged == 0 && !is_partial { 0 } else { self.unmeasured_bytes };
         let certain = room.saturating_sub(unmeasured / 2);
-        self.has_deferred_copies = certain < damaged && damaged <= room;
+        self.has_deferred_copies =
+            (certain < damaged && damaged <= room) || (is_partial && certain < room / 2);
         if certain < damaged { 0 } else { certain }
     }
 
