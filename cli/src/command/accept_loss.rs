@@ -41,7 +41,7 @@ pub(crate) fn run_on_directory(common: &Common, dir: &Path) -> Result<(), Stop> 
     if common.json {
         return output::json(&json!({ "lost": lost.to_string() }));
     }
-    output::line(format!("{lost}: the member can now start without those writes"))
+    output::line(format!("{lost}: the member can now start without those writes; {REPEATS}"))
 }
 
 /// Asks each running member directly, because the registry may be waiting too.
@@ -72,7 +72,13 @@ pub(crate) async fn run(common: &Common) -> Result<(), Stop> {
     if rows.is_empty() {
         return Err(Stop::new(Code::No, "no member waits for lost writes: see `ring status`"));
     }
-    Ok(())
+    if common.json {
+        return Ok(());
+    }
+    output::line(format!(
+        "the writes that only absent members had are lost, and {REPEATS}. To read them, copy such \
+         a member's directory before it starts again, and run `ring recover` on the copy"
+    ))
 }
 
 /// The statuses of the members that answer.
@@ -102,3 +108,5 @@ fn refuse_if_split(running: &[MemberStatus]) -> Result<(), Stop> {
     }
     Ok(())
 }
+
+const REPEATS: &str = "counters and fencing tokens may repeat values";

@@ -190,6 +190,12 @@ impl<'a> View<'a> {
         self.0.peers.own_health().sickness
     }
 
+    /// The corrected wall clock, in milliseconds since 1970.
+    #[must_use]
+    pub fn wall_ms(&self) -> u64 {
+        self.0.wall_clock.wall_ms()
+    }
+
     /// The milliseconds by which this member's wall clock is ahead of the other members' clocks, if
     /// it is so far from them that it uses theirs. They are negative if it is behind.
     #[must_use]

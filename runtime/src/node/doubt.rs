@@ -29,15 +29,16 @@ impl DoubtReport {
     #[must_use]
     pub fn describe(&self, name: &str) -> String {
         let names: Vec<String> = self.awaited.iter().map(|it| format!("{:?}", it.name)).collect();
-        let (names, them) = (names.join(" and "), if names.len() == 1 { "it" } else { "them" });
+        let names = names.join(" and ");
         match self.awaited.is_empty() {
             true => format!(
                 "the WAL of member {name:?} may have lost its end: wait until it has caught up, \
-                 and check its disk; if a shard stays without a leader, run `ring accept-loss`"
+                 and check its disk; if a shard stays without a leader, `ring accept-loss` gives \
+                 those writes up"
             ),
             false => format!(
-                "member {name:?} waits for {names}, because its WAL may have lost its end: start \
-                 {them}, or else run `ring accept-loss`"
+                "member {name:?} waits for {names} to restore the lost end of its WAL: start \
+                 {names}; if that is impossible, `ring accept-loss` gives those writes up"
             ),
         }
     }

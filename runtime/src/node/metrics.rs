@@ -153,7 +153,8 @@ pub(super) async fn scrape(shared: &Shared) -> Result<String, Error> {
     let help = "Procs of the fullest shard that this member leads; 65,536 are allowed";
     text.gauge("ring_shard_procs_max", help, procs.into());
     let shards = look(shared, |view, _| view.led_queue_shards().collect()).await?;
-    text.queues(&jobs::list(shared, shards).await, shared.clock.wall_ms());
+    let queues = jobs::list(shared, shards).await;
+    text.queues(&queues, look(shared, |view, _| view.wall_ms()).await?);
     text.job_runs(&shared.meters);
     let help = "Members that are not alive, except those of weight 0 without replicas";
     text.gauge("ring_members_down", help, look(shared, |view, _| count_down(view)).await?);

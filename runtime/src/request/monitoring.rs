@@ -134,7 +134,8 @@ async fn verify(incoming: Incoming) -> Result<Response, HandlerError> {
 
 async fn backup(incoming: Incoming) -> Result<Response, HandlerError> {
     let shared = shared_of(&incoming)?;
-    shared.meters.last_backup_ms.store(shared.clock.wall_ms(), Ordering::Relaxed);
+    let now_ms = look(&shared, |view, _| view.wall_ms()).await?;
+    shared.meters.last_backup_ms.store(now_ms, Ordering::Relaxed);
     Ok(Response::new(String::from("{}")))
 }
 

@@ -174,7 +174,7 @@ fn describe_member(name: &str, problem: &MemberProblem<'_>) -> String {
         MemberProblem::Doubt(doubt) => doubt.describe(name),
         MemberProblem::WrongClock(error_ms) => format!(
             "the clock of {name} is {} {} the other members' clocks, so it uses theirs: \
-             synchronize the clocks",
+             synchronize the clocks; of only two, either may be the wrong one",
             output::span(Duration::from_millis(error_ms.unsigned_abs())),
             if *error_ms < 0 { "behind" } else { "ahead of" }
         ),
