@@ -6,19 +6,20 @@ use ring_core::wal::{Recovered, check_end};
 
 use crate::cluster::Cluster;
 use crate::lock;
-use crate::world::disk::{Disk, DiskFaults, Tear};
+use crate::world::disk::{Disk, Tear};
 use crate::world::machine::Machine;
 use crate::world::wal::recover_disk;
 
-/// Damages the WAL of a machine that has just lost its power, as far as the design tolerates. A
-/// longer loss that keeps the member from starting is one of the faults `Lose`.
+/// Cuts a machine's power, and damages its WAL as far as the design tolerates. A longer loss that
+/// keeps the member from starting is one of the faults `Lose`.
 pub(super) fn tear(cluster: &mut Cluster, m: usize, tear: Tear) {
+    cluster.kill(m, true);
     if !is_minority(cluster, m) {
         return;
     }
     let machine = &cluster.sim.machines[m];
     let mut whole = lock(&machine.disk).clone();
-    let faults = std::mem::replace(whole.faults(), DiskFaults::default());
+    let faults = std::mem::take(whole.faults());
     let Ok(Recovered { tail, .. }) = recover_disk(&whole) else { return };
     let rng = &mut cluster.rng.fork(cluster.sim.now());
     for tear in std::iter::successors(Some(tear), |tear| tear.halved()) {

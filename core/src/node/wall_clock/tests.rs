@@ -152,7 +152,7 @@ fn a_response_has_the_uncorrected_clock_and_requests_a_missing_reading_once() {
     bench.read(2, 0);
     let response = Some(ClockResponse { requested_at: Instant(7), wall_ms: own(HOUR).wall_ms });
     let plain = ClockMessage { response, ..ClockMessage::default() };
-    assert_eq!(bench.receive(2, &request(Instant(7))), [plain.clone()]);
+    assert_eq!(bench.receive(2, &request(Instant(7))), core::slice::from_ref(&plain));
     assert_eq!(bench.receive(3, &request(Instant(7))), [ClockMessage { response, ..request(NOW) }]);
 
     let from_the_future = Some(ClockResponse { requested_at: Instant::NEVER, wall_ms: 1 });

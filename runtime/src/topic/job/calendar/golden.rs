@@ -2,9 +2,8 @@
 //! moves the schedules of users. If an upgrade of the calendar fails these tests, make `normalize`
 //! restore the old meaning.
 
-use std::collections::BTreeSet;
-
 use jiff::civil::DateTime;
+use ring_core::ordered::OrdSet;
 
 use super::*;
 
@@ -21,13 +20,13 @@ struct Field {
 
 impl Field {
     /// The values that a text selects, or `None` if it is refused.
-    fn values(&self, text: &str) -> Option<BTreeSet<i8>> {
+    fn values(&self, text: &str) -> Option<OrdSet<i8>> {
         let all = occurrences(&self.expression.replace('_', text), self.period_ms)?;
         Some(all.into_iter().map(self.value_of).collect())
     }
 
     /// The reference model: every `step`th value from `first` to `last`, across the field's end.
-    fn model(&self, first: i8, last: i8, step: usize) -> BTreeSet<i8> {
+    fn model(&self, first: i8, last: i8, step: usize) -> OrdSet<i8> {
         let top = if self.max == SUNDAY { SUNDAY - 1 } else { self.max };
         let values: Vec<i8> = match first <= last {
             true => (first..=last).collect(),
@@ -36,7 +35,7 @@ impl Field {
         values.into_iter().step_by(step).map(|it| if it > top { self.min } else { it }).collect()
     }
 
-    fn check(&self, text: &str, expected: BTreeSet<i8>) {
+    fn check(&self, text: &str, expected: OrdSet<i8>) {
         assert_eq!(self.values(text), Some(expected), "{text} in {}", self.expression);
     }
 
