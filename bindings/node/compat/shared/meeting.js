@@ -309,7 +309,9 @@ class Meeting {
       return theirs.hasCargo ? 'they move' : 'met';
     }
     const hasLeft = knownFrom !== undefined && theirs.left.includes(knownFrom);
-    const verdict = compareRanks(rank, theirs);
+    // Members may have joined since the greeting was sent. Two growing clusters that each compared
+    // their former size with the other's present size would move into each other.
+    const verdict = compareRanks({ ...rank, addresses: this.#live(node) }, theirs);
     // A member that is still in a dissolved cluster acknowledges no write.
     if (hasLeft || verdict === 'conflict' || opener.notes.dissolved.includes(theirs.id)) found();
     if (hasLeft) this.#base.delete(address);
@@ -323,12 +325,20 @@ class Meeting {
     return addressesOf(this.#host.node()?.members().filter(isConnected) ?? []);
   }
 
+  /** The addresses that a rank counts. @param {RingNode} node */
+  #live(node) {
+    const peers = othersOf(node).filter((one) => one.connected && one.standing !== 'Lost');
+    return [this.#host.opener.address, ...addressesOf(peers)];
+  }
+
   /** @type {(node: RingNode, greeting: import('./probe.js').Greeting) => Promise<Rank>} */
   async #onGreeting(node, { rank: theirs, knownFrom }) {
     const ours = await this.#rank(node);
     if (this.#isLeaving || this.#host.signal.aborted) throw new Error('the node is leaving');
     if (!theirs || theirs.id === ours.id || (knownFrom && ours.left.includes(knownFrom)))
       return ours;
+    // A stateless cluster records no fate, so its rank could still win and draw the sender into it.
+    if (this.#mover.isMoving(node)) throw new Error('the node is moving');
     // The sender may be unreachable, so greet it in turn. It reports a lasting failure itself.
     const ended = () => (this.#yielding = undefined);
     if (compareRanks(ours, theirs) === 'we move' && !this.#yielding)
@@ -342,10 +352,10 @@ class Meeting {
     const { opener } = this.#host;
     const { address, notes } = opener;
     const others = othersOf(node).filter(({ standing }) => standing !== 'Lost');
-    const live = addressesOf(others.filter(isConnected));
+    const addresses = this.#live(node);
     // A cluster whose members are all connected must not rank lower merely for being slow.
     const [hasRegistry, fate] = await Promise.all([
-      live.length === others.length ||
+      others.every(isConnected) ||
         node.replication({ timeout: QUORUM_TIMEOUT }).then(Boolean, () => false),
       isStateless ? undefined : readFate(node).catch(() => /** @type {const} */ ('unreadable')),
     ]);
@@ -358,7 +368,7 @@ class Meeting {
     return {
       id: node.clusterId(),
       address,
-      addresses: [address, ...live],
+      addresses,
       data,
       hasMajority: hasRegistry && !isGone && typeof fate !== 'object',
       isUp: this.#host.isUp(),

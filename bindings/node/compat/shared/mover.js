@@ -37,6 +37,8 @@ class Mover {
   #lossCheck;
   /** @type {RingNode | undefined} */
   #following;
+  /** The latest node whose move was sent to its peers. @type {RingNode | undefined} */
+  #announced;
   /**
    * The number of failed joins. Each failure raises the number of unanswered probes that a join
    * tolerates, in case the machine is busy.
@@ -118,6 +120,11 @@ class Mover {
     await this.#host.replace(open);
   }
 
+  /** Whether `node` is closing for a move, or is about to. @param {RingNode} node */
+  isMoving(node) {
+    return node === this.#announced || node !== this.#host.node();
+  }
+
   /**
    * Whether a cluster whose fate cannot be read seems to have lost its data. The check runs in the
    * background, because the probed members may be checking this one.
@@ -171,6 +178,7 @@ class Mover {
       if ('from' in first) return this.#move(node, first);
       Object.assign(move, first, { isWhole: first.cargo !== undefined });
     }
+    this.#announced = node;
     await broadcast(node, MOVE, move);
     await this.#move(node, move);
   }

@@ -12,13 +12,14 @@ const path = require('node:path');
 const { after, describe, test } = require('node:test');
 const { markClosing } = require('../../compat/shared/directory.js');
 const { Opener } = require('../../compat/shared/opener.js');
-const { probe } = require('../../compat/shared/probe.js');
+const { GREET, probe } = require('../../compat/shared/probe.js');
 const { compareRanks } = require('../../compat/shared/rank.js');
 const { findBuilt } = require('../nodes.js');
 const { CARRY, Keys } = require('./meeting-program.js');
 const { until } = require('./processes.js');
 
 /** @typedef {import('node:test').TestContext} TestContext */
+/** @typedef {import('../../compat/shared/rank.js').Rank} Rank */
 /** @typedef {import('./meeting-program.js').Kind} Kind */
 /** @typedef {import('./meeting-program.js').MemberOptions} MemberOptions */
 
@@ -76,6 +77,30 @@ async function silent(t, port = 0) {
   return `127.0.0.1:${/** @type {net.AddressInfo} */ (server.address()).port}`;
 }
 
+/**
+ * A node that reports a cluster of `size` members, loses every tie, and never moves.
+ * @param {TestContext} t
+ * @param {number} size
+ * @param {(theirs: Rank) => unknown} [onGreeting] the answer waits for its result
+ */
+async function rival(t, size, onGreeting) {
+  const opener = new Opener({ isStateless: true, options: { cluster: t.name } });
+  const node = await opener.resume(t.signal);
+  t.after(() => node.close());
+  const { address } = opener;
+  /** @type {Rank} */
+  const rank = {
+    ...{ id: '', address, addresses: Array(size).fill(address), data: 'none' },
+    ...{ hasMajority: true, isUp: true, dissolved: [], left: [] },
+  };
+  node.handle(GREET, async (request) => {
+    await onGreeting?.((await request.json()).rank);
+    return rank;
+  });
+  node.serve();
+  return { opener, rank };
+}
+
 describe('meeting', { concurrency: 6, timeout: 120_000 }, () => {
   test('a base that never answers fails the start and the calls that wait', async (t) => {
     const base = [await silent(t)];
@@ -125,6 +150,35 @@ describe('meeting', { concurrency: 6, timeout: 120_000 }, () => {
       all.map(({ address }) => address),
       addresses,
     );
+  });
+
+  test('a side that grows during a greeting is ranked by its new size', async (t) => {
+    const { start } = members(t, 'stateless');
+    const a = await start();
+    const { id } = a.view();
+    const next = Promise.withResolvers();
+    /** @type {Promise<unknown> | undefined} */
+    let grown;
+    const { rank } = await rival(t, 2, (theirs) => {
+      if (theirs?.addresses.length === 2) next.resolve(undefined);
+      return (grown ??= start({ base: [a.address] }));
+    });
+    await Promise.race([a.meet(rank.address), next.promise, once(a, 'open')]);
+    assert.equal(a.view().id, id);
+  });
+
+  test('a side that has begun to move reports no rank to another', async (t) => {
+    const { start } = members(t, 'stateless');
+    const a = await start();
+    await united([a, await start({ base: [a.address] })]);
+    const { opener, rank } = await rival(t, 3);
+    const [announced, greeted] = [Promise.withResolvers(), Promise.withResolvers()];
+    const node = /** @type {import('../../index.js').RingNode} */ (a.node);
+    t.mock.method(node, 'requestTo', () => (announced.resolve(undefined), greeted.promise));
+    await Promise.race([a.meet(rank.address), announced.promise]);
+    const greet = () => probe(opener, a.address, t.signal, async () => ({ rank }));
+    const answer = until('an answer', () => greet().then(Array.of, () => undefined));
+    assert.deepEqual(await answer.finally(() => greeted.resolve(undefined)), [undefined]);
   });
 
   test('a larger side without data moves to the side with data', async (t) => {
