@@ -251,7 +251,7 @@ class Meeting {
    */
   async #visit(address, timeout, { answering, joined, isDone, isNeeded }) {
     let silentAt = performance.now() + timeout;
-    let first = Infinity;
+    let [first, firstWithoutMajority] = [Infinity, Infinity];
     for (; !isDone(); await delay(ROUND, undefined, { signal: this.#host.signal })) {
       const outcome = await this.#greet(address).catch(toError);
       const now = performance.now();
@@ -266,7 +266,10 @@ class Meeting {
       // The other side does not respond while it reopens.
       silentAt = now + Math.max(timeout, REOPEN_TIMEOUT);
       first = Math.min(first, now);
-      const isHopeless = outcome === 'no majority' && now > first + this.#host.opener.timeout;
+      // Members that have missed a move lack a majority briefly, however late in the meeting.
+      if (outcome === 'no majority') firstWithoutMajority = Math.min(firstWithoutMajority, now);
+      const isHopeless =
+        outcome === 'no majority' && now > firstWithoutMajority + this.#host.opener.timeout;
       if (outcome === 'conflict' || isHopeless || now > first + MEETING_TIMEOUT)
         throw meetingError(address, outcome);
     }

@@ -10,6 +10,7 @@ const net = require('node:net');
 const os = require('node:os');
 const path = require('node:path');
 const { after, describe, test } = require('node:test');
+const { setTimeout: delay } = require('node:timers/promises');
 const { markClosing } = require('../../compat/shared/directory.js');
 const { Opener } = require('../../compat/shared/opener.js');
 const { GREET, probe } = require('../../compat/shared/probe.js');
@@ -179,6 +180,18 @@ describe('meeting', { concurrency: 6, timeout: 120_000 }, () => {
     const greet = () => probe(opener, a.address, t.signal, async () => ({ rank }));
     const answer = until('an answer', () => greet().then(Array.of, () => undefined));
     assert.deepEqual(await answer.finally(() => greeted.resolve(undefined)), [undefined]);
+  });
+
+  test('a brief lack of a majority late in a meeting does not end it', async (t) => {
+    const a = await members(t, 'stateless').start({ options: { cluster: t.name, timeout: 1000 } });
+    const steps = [
+      () => {},
+      () => delay(1000).then(() => Object.assign(rank, { data: 'fixed', hasMajority: false })),
+      () => Object.assign(rank, { id: a.view().id }),
+    ];
+    /** @type {{ rank: Rank }} */
+    const { rank } = await rival(t, 1, () => steps.shift()?.());
+    await a.meet(rank.address);
   });
 
   test('a larger side without data moves to the side with data', async (t) => {
