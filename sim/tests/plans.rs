@@ -44,7 +44,8 @@ fn topics() {
 /// - `failing`: the errors of failed jobs use up the reserve.
 /// - 137: a follower that was paused accepts more entries in one turn than it has room for, and
 ///   copies a part of them into the room that its sync has used.
-/// - 141, 435: a replica with a full disk applies an old entry with a large allowance.
+/// - 141, 435: a replica with a full disk applies an old entry with a large allowance. In 141 it
+///   also stores entries that it cannot apply yet, and whose rows are larger than they are.
 /// - 239: the commit of a prepared transaction fills a disk.
 /// - 71019: a job's progress is refused for lack of headroom, although no disk is full.
 /// - `restored`: a recovery commits a transaction whose job fell due while it was prepared.

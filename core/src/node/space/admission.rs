@@ -78,9 +78,16 @@ impl Space {
 
     /// Whether a Raft message may be handled (rule 6). An append loses the entries from the first
     /// that does not fit. The leader repeats whatever is dropped.
-    pub(in crate::node) fn admit_message(&mut self, body: &mut Body, wal: &Wal) -> bool {
+    pub(in crate::node) fn admit_message(
+        &mut self,
+        body: &mut Body,
+        group: Option<&Group>,
+        wal: &Wal,
+    ) -> bool {
         if let Body::Append { entries, commit, .. } = body {
-            let first_without_room = |mut bytes: u64| {
+            let backlog = group.map_or(0, |group| self.margin_for_backlog(group, wal));
+            let first_without_room = |margin: u64| {
+                let mut bytes = margin + backlog;
                 entries.iter().position(|entry| {
                     bytes += len_u64(entry.body.size());
                     !self.has_room_for_entries(wal, bytes)
@@ -105,6 +112,16 @@ impl Space {
             self.owe(bytes);
         }
         fits
+    }
+
+    /// The room that a replica leaves for the committed entries that it has yet to apply. Only then
+    /// does it learn how much larger their rows are. Entries count twice, so this leaves a quarter.
+    fn margin_for_backlog(&self, group: &Group, wal: &Wal) -> u64 {
+        if self.own_tight_disk(wal).is_none() {
+            return 0;
+        }
+        let uncommitted = group.bytes_after(group.raft.commit());
+        len_u64(group.unapplied_bytes().saturating_sub(uncommitted)) / 8
     }
 
     fn judge(&self, shard: Shard<'_>, command: &[u8]) -> Verdict {

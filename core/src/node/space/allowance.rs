@@ -246,7 +246,7 @@ impl Space {
     }
 
     /// This member's disk with its headroom as the free space, if that is tight.
-    fn own_tight_disk(&self, wal: &Wal) -> Option<DiskSpace> {
+    pub(super) fn own_tight_disk(&self, wal: &Wal) -> Option<DiskSpace> {
         let (disk, _) = self.own?;
         Some(DiskSpace { free_bytes: self.headroom(wal), ..disk }).filter(|disk| disk.is_tight())
     }

@@ -183,7 +183,7 @@ fn snapshot_chunks_use_up_the_room_between_two_measurements() {
     };
     let admit = |_: &u32| {
         let node = &mut cluster.members[2].node;
-        let is_admitted = node.space.admit_message(&mut chunk.clone(), &node.wal);
+        let is_admitted = node.space.admit_message(&mut chunk.clone(), None, &node.wal);
         cluster.members[2].node.compact_wal(0);
         cluster.settle();
         is_admitted
@@ -306,7 +306,7 @@ fn admit_entries(cluster: &mut Cluster, commit: LogIndex) -> usize {
     let entries = (1..=20).map(entry).collect();
     let mut append = Body::Append { prev_index: LogIndex(0), prev_term: Term(0), entries, commit };
     let node = &mut cluster.members[2].node;
-    let is_admitted = node.space.admit_message(&mut append, &node.wal);
+    let is_admitted = node.space.admit_message(&mut append, None, &node.wal);
     let Body::Append { entries, .. } = append else { unreachable!() };
     assert_eq!(is_admitted, !entries.is_empty());
     entries.len()
