@@ -202,24 +202,27 @@ napi_value node_free(napi_env env, napi_callback_info info) {
   return NULL;
 }
 
-/* (queue) => whether this process runs the member of a shared node. */
-napi_value node_is_host(napi_env env, napi_callback_info info) {
+/* The node of the queue that is a call's only argument, or NULL if it is closed. */
+static ring_node_t *node_of_argument(napi_env env, napi_callback_info info) {
   size_t argc = 1;
-  napi_value args[1], result;
+  napi_value args[1];
   napi_get_cb_info(env, info, &argc, args, NULL, NULL);
   queue_t *queue = to_queue(env, args[0]);
-  ring_node_t *node = queue ? queue->node->handle : NULL;
+  return queue ? queue->node->handle : NULL;
+}
+
+/* (queue) => whether this process runs the member of a shared node. */
+napi_value node_is_host(napi_env env, napi_callback_info info) {
+  napi_value result;
+  ring_node_t *node = node_of_argument(env, info);
   napi_get_boolean(env, node && ring_node_is_host(node) == 1, &result);
   return result;
 }
 
 /* (queue) => the cluster's data format, or 0 if the node is closed. */
 napi_value node_format(napi_env env, napi_callback_info info) {
-  size_t argc = 1;
-  napi_value args[1], result;
-  napi_get_cb_info(env, info, &argc, args, NULL, NULL);
-  queue_t *queue = to_queue(env, args[0]);
-  ring_node_t *node = queue ? queue->node->handle : NULL;
+  napi_value result;
+  ring_node_t *node = node_of_argument(env, info);
   int32_t format = node ? ring_node_format(node) : 0;
   napi_create_int32(env, format > 0 ? format : 0, &result);
   return result;
