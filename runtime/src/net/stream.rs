@@ -73,13 +73,13 @@ impl Peer {
             return Ok(());
         };
         subject.fits(identity, self.dialled)?;
-        // Check that the peer's id matches its name in the cluster's initial member list.
-        // `ring_core` makes the same check, but only on members.
         // Core refuses the member of another cluster, whose id has another meaning.
         let is_other = |own: &&Genesis| identity.cluster.is_some_and(|its| its != own.cluster);
         if known.filter(is_other).is_some() {
             return Ok(());
         }
+        // Check that the peer's id matches its name in the cluster's initial member list.
+        // `ring_core` makes the same check, but only on members.
         let genesis = known.or(reported);
         let other = genesis
             .and_then(|genesis| {
