@@ -59,6 +59,7 @@ programs! {
     log: ["DIR", "ADDRESS"], valgrind: true;
     many: ["200"], valgrind: false;
     mirror: [], valgrind: true;
+    one_done: ["DIR"], valgrind: true;
     opening: ["DIR", "ADDRESS"], valgrind: true;
     panic: [], valgrind: true;
     queue: [], valgrind: false;
