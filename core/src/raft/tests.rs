@@ -14,8 +14,9 @@ use alloc::boxed::Box;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use super::message::{Beat, BeatAnswer};
+use super::message::{Beat, BeatAnswer, EntryBody};
 use super::*;
+use crate::wal::record::Record;
 
 const GROUP: GroupId = GroupId(1);
 
