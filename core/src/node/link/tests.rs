@@ -1,5 +1,6 @@
 //! Tests of which addresses a node dials.
 
+use super::targets::FRUITLESS;
 use super::*;
 use crate::ids::ClusterId;
 use alloc::string::ToString;
