@@ -37,6 +37,8 @@ impl Sub<Duration> for Instant {
     }
 }
 
+pub(crate) const NANOS_PER_MS: u64 = 1_000_000;
+
 /// Converts a duration to nanoseconds for entries and messages, saturating at 584 years.
 #[must_use]
 pub fn nanos(time: Duration) -> u64 {

@@ -32,6 +32,7 @@ use super::ttl::LIFE_MAX;
 use crate::encoding::{self, Undecodable, encode};
 use crate::format;
 use crate::ids::Term;
+use crate::time::NANOS_PER_MS;
 
 /// The part of a shard's metadata that format 11 adds. Times are in nanoseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -145,7 +146,6 @@ impl State {
 
 // These values are frozen, because they determine when keys expire.
 
-pub(super) const NANOS_PER_MS: u64 = 1_000_000;
 /// The latest wall time advances by this fraction less than shard time. A monotonic clock that runs
 /// fast would otherwise build up a lead, which would hide later stops.
 const DRIFT_DIVISOR: u64 = 1000;

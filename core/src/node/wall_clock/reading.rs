@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use super::{ROUND_TRIP_MAX_MS, TOLERANCE_MS};
 use crate::ordered::Order as _;
-use crate::time::{Instant, Now};
+use crate::time::{Instant, NANOS_PER_MS, Now};
 use crate::wire::clock::ClockResponse;
 
 /// A wall clock, as the milliseconds by which it is ahead of this member's monotonic clock.
@@ -103,5 +103,3 @@ pub(super) fn offset_of(now: Now) -> Offset {
 pub(super) fn wall_ms(clock: Offset, now: Instant) -> u64 {
     u64::try_from((clock + Offset::from(now.0 / NANOS_PER_MS)).max(1)).unwrap_or(u64::MAX)
 }
-
-const NANOS_PER_MS: u64 = 1_000_000;

@@ -9,7 +9,7 @@ use core::time::Duration;
 
 use crate::ids::Term;
 use crate::shard::expiries::{KeyEnd, ShardClocks};
-use crate::time::Instant;
+use crate::time::{Instant, NANOS_PER_MS};
 
 /// An estimate of a shard's clocks.
 #[derive(Clone, Copy, Debug)]
@@ -80,14 +80,18 @@ impl Clock {
     }
 
     fn wall_ms(self, now: Instant) -> Option<u64> {
-        saturated((i128::from(now.0) + self.wall) / NANOS_PER_MS).filter(|_| now >= self.wall_from)
+        saturated((i128::from(now.0) + self.wall) / i128::from(NANOS_PER_MS))
+            .filter(|_| now >= self.wall_from)
     }
 }
 
 /// The offsets of the real time and of the wall clock, if the reading was taken at `at`.
 fn offsets(reading: ShardClocks, at: Instant) -> (Offset, Offset) {
     let at = i128::from(at.0);
-    (i128::from(reading.real_time) - at, i128::from(reading.wall_ms) * NANOS_PER_MS - at)
+    (
+        i128::from(reading.real_time) - at,
+        i128::from(reading.wall_ms) * i128::from(NANOS_PER_MS) - at,
+    )
 }
 
 /// Returns `None` for a time before the clock's start.
@@ -95,5 +99,4 @@ fn saturated(time: i128) -> Option<u64> {
     u64::try_from(time.min(u64::MAX.into())).ok()
 }
 
-const NANOS_PER_MS: i128 = 1_000_000;
 const FOLLOWER_DELAY: Duration = Duration::from_secs(1);

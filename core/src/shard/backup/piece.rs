@@ -13,7 +13,6 @@ use core::time::Duration;
 use bytes::{Bytes, BytesMut};
 
 use crate::ids::{Epoch, GroupId, Revision};
-use crate::shard::clock::NANOS_PER_MS;
 use crate::shard::eviction::Usage;
 use crate::shard::key::{self, Pointer};
 use crate::shard::kv::command::Expiry;
@@ -23,7 +22,7 @@ use crate::shard::topic::TopicRecord;
 use crate::shard::transfer::{self, Checker};
 use crate::shard::ttl::End;
 use crate::store::{StoreError, StoreState, View};
-use crate::time::nanos;
+use crate::time::{NANOS_PER_MS, nanos};
 
 /// The *epoch* (the generation of a shard's state in the store) of all shards of a new cluster.
 pub(super) const EPOCH: Epoch = Epoch(1);
