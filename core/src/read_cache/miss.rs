@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::Table;
 use super::entry::{End, Entry, KeyState, Stamp};
-use crate::call::{Action, KeyAction, KeyRead, Reply};
+use crate::call::{KeyRead, Reply};
 use crate::key_hash::KeyHash;
 use crate::shard::expiries::{KeyEnd, ShardClocks};
 use crate::shard::kv::query::Ttl;
@@ -30,17 +30,19 @@ enum Life {
 }
 
 impl<T: Table> Miss<T> {
-    /// Loads the stamps, and makes a get ask for the expiries too.
-    pub(super) fn begin(table: T, partition: &[u8], action: &mut Action, now: Now) -> Option<Self> {
-        let (read, generation) = (KeyRead::of(action)?, table.generation());
+    /// Loads the stamps of the keys.
+    pub(super) fn begin(
+        table: T,
+        partition: &[u8],
+        read: &KeyRead<'_, Bytes>,
+        now: Now,
+    ) -> Option<Self> {
+        let generation = table.generation();
         if generation == 0 {
             return None;
         }
         let stamps = read.keys().iter().map(|key| Stamp::load(&table, generation, partition, key));
         let (stamps, is_single_get) = (stamps.collect(), matches!(read, KeyRead::Value(_)));
-        if !matches!(read, KeyRead::Ttl(_)) {
-            *action = Action::Key(KeyAction::GetExpiring { keys: read.keys().to_vec() });
-        }
         Some(Self { table, stamps, sent: now, is_single_get })
     }
 

@@ -40,7 +40,7 @@ use alloc::vec::Vec;
 pub use self::entry::Entry;
 pub use self::miss::Miss;
 use self::own_writes::OwnWrites;
-use crate::call::{Action, KeyRead, Reply, WrittenKeys};
+use crate::call::{Action, KeyAction, KeyRead, Reply, WrittenKeys};
 use crate::config::Limits;
 use crate::key_hash::KeyHash;
 use crate::shard::kv::query::{MANY_BYTES_MAX, MANY_KEYS_MAX};
@@ -136,8 +136,13 @@ impl<E: Entries> ReadCache<E> {
         (partition, action): (&[u8], &mut Action),
         now: Now,
     ) -> Option<Miss<E::Table>> {
-        KeyRead::of(action).filter(|read| self.is_accepted(read.keys()))?;
-        Miss::begin(table, partition, action, now)
+        let read = KeyRead::of(action).filter(|read| self.is_accepted(read.keys()))?;
+        let miss = Miss::begin(table, partition, &read, now)?;
+        // An entry must end with its key, so a get asks for the expiries too.
+        if !matches!(read, KeyRead::Ttl(_)) {
+            *action = Action::Key(KeyAction::GetExpiring { keys: read.keys().to_vec() });
+        }
+        Some(miss)
     }
 
     /// Keeps what a reply shows, and returns the reply to the original action.
