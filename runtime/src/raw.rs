@@ -15,8 +15,8 @@
 //! | `shut_down`, `fail_stop`, `halt_on_defect`, `halt`, `defect` | stopping without an executor |
 
 pub use ring_core::call::{
-    AHEAD_RUN_TIME, Action, ClaimRequest, Claimed, Delivery, GivenOptions, KeyAction, KeyLife,
-    Reply, SemaphoreAction, Source, TopicAction, TransactionAction,
+    AHEAD_RUN_TIME, Action, ClaimRequest, Claimed, Delivery, GivenOptions, KeyAction, Reply,
+    SemaphoreAction, Source, TopicAction, TransactionAction,
 };
 pub use ring_core::ids::{CursorId, RequestId};
 pub use ring_core::request::STREAM_WINDOW;

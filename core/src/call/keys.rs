@@ -66,7 +66,6 @@ impl WrittenKeys {
     pub fn of(partition: &[u8], action: &Action) -> Self {
         match action {
             Action::Put { key, .. }
-            | Action::PutLiving { key, .. }
             | Action::Delete { key }
             | Action::CompareAndSet { key, .. } => {
                 Self { first: Some(KeyHash::of(partition, key)), others: Vec::new() }

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::{Action, KeyLife};
+use super::Action;
 use crate::ids::GroupId;
 use crate::shard::command::Expect;
 use crate::shard::kv::command::{Expiry, KeyCommand};
@@ -81,13 +81,17 @@ impl KeyAction {
 }
 
 /// Returns the simplest form of put that has this expiry.
+#[doc(alias("PutWithTtl", "PutEphemeral"))]
 #[must_use]
 pub fn put_action(key: Bytes, value: Bytes, expiry: Expiry) -> Action {
     match expiry {
         Expiry::Never => Action::Put { key, value },
-        Expiry::After(time) => Action::PutLiving { key, value, life: KeyLife::For(time) },
-        Expiry::WhileUp => Action::PutLiving { key, value, life: KeyLife::WithNode },
-        Expiry::Keep | Expiry::At(_) | Expiry::Lease(_) | Expiry::Evictable(_) => {
+        Expiry::After(_)
+        | Expiry::WhileUp
+        | Expiry::Keep
+        | Expiry::At(_)
+        | Expiry::Lease(_)
+        | Expiry::Evictable(_) => {
             Action::Key(KeyAction::Write(KeyCommand::Put { key, value, expiry }))
         }
     }

@@ -51,7 +51,7 @@ pub struct Call {
 /// The operation that a call performs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Action {
-    /// Sets a key. Returns `Reply::Written`.
+    /// Sets a key that does not expire. Returns `Reply::Written`. [`put_action`] takes an expiry.
     Put {
         /// The key.
         key: Bytes,
@@ -127,16 +127,6 @@ pub enum Action {
     },
     /// Reads the partition's statistics. Returns `Reply::Info`.
     Info,
-    /// Sets a key with a TTL, or an ephemeral key. Returns `Reply::Written`.
-    #[doc(alias("PutWithTtl", "PutEphemeral"))]
-    PutLiving {
-        /// The key.
-        key: Bytes,
-        /// Its value.
-        value: Bytes,
-        /// When the key expires, unless it is written again.
-        life: KeyLife,
-    },
     /// An operation on a semaphore, a lock or an election.
     Semaphore(SemaphoreAction),
     /// An operation on transactions. The call's partition is ignored.
@@ -322,17 +312,6 @@ impl fmt::Display for Conflict {
 }
 
 impl core::error::Error for Conflict {}
-
-/// When a key expires.
-#[doc(alias("TTL", "ephemeral"))]
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum KeyLife {
-    /// A TTL. The key expires shortly after this duration, and never earlier.
-    For(Duration),
-    /// An ephemeral key. It expires when this node closes, or has been dead or unreachable for 10
-    /// s.
-    WithNode,
-}
 
 /// The consistency level of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
@@ -607,7 +586,6 @@ impl Action {
             }
             Self::Topic(action) => action.since(),
             Self::Key(_)
-            | Self::PutLiving { .. }
             | Self::Semaphore(_)
             | Self::Transaction(_)
             | Self::Backup { .. }
@@ -624,8 +602,7 @@ impl Action {
             | Self::Delete { .. }
             | Self::CompareAndSet { .. }
             | Self::Batch { .. }
-            | Self::SetReplication { .. }
-            | Self::PutLiving { .. } => true,
+            | Self::SetReplication { .. } => true,
             Self::Key(action) => matches!(action, KeyAction::Write(_)),
             Self::Backup { action, .. } => matches!(action, BackupAction::Step(_)),
             Self::Transaction(action) => matches!(action, TransactionAction::Commit { .. }),
@@ -677,8 +654,7 @@ impl Action {
         }
         matches!(
             self,
-            Self::PutLiving { life: KeyLife::WithNode, .. }
-                | Self::Semaphore(SemaphoreAction::Acquire { .. })
+            Self::Semaphore(SemaphoreAction::Acquire { .. })
                 | Self::Topic(TopicAction::ClaimWith { .. } | TopicAction::Proc { .. })
         )
     }
@@ -715,9 +691,7 @@ impl Action {
     pub fn weight(&self) -> usize {
         let len = |value: &Option<Bytes>| value.as_ref().map_or(0, Bytes::len);
         match self {
-            Self::Put { key, value } | Self::PutLiving { key, value, life: _ } => {
-                key.len() + value.len()
-            }
+            Self::Put { key, value } => key.len() + value.len(),
             Self::Semaphore(SemaphoreAction::Acquire { holder, value, .. }) => {
                 holder.len() + value.len()
             }

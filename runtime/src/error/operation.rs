@@ -61,7 +61,7 @@ impl Operation {
     #[must_use]
     pub fn of(partition: &str, action: &Action) -> Self {
         let call = match action {
-            Action::Put { .. } | Action::PutLiving { .. } => "put in",
+            Action::Put { .. } => "put in",
             Action::Delete { .. } => "delete in",
             Action::CompareAndSet { .. } => "compare-and-set in",
             Action::Batch { .. } => "batch in",

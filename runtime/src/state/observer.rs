@@ -253,7 +253,6 @@ fn writes_data(action: &Action) -> bool {
     matches!(
         action,
         Action::Put { .. }
-            | Action::PutLiving { .. }
             | Action::Delete { .. }
             | Action::CompareAndSet { .. }
             | Action::Batch { .. }

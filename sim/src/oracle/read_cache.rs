@@ -176,7 +176,7 @@ fn results_of(reply: &Reply) -> Vec<Found> {
 /// The keys to which a call gives a value.
 fn puts_of(Ask { partition, action, .. }: &Ask) -> Vec<Name> {
     let name = |key: &Bytes| (Bytes::from(partition.clone()), key.clone());
-    if let Action::Put { key, .. } | Action::PutLiving { key, .. } = action {
+    if let Action::Put { key, .. } = action {
         vec![name(key)]
     } else if let Action::Batch { changes } = action {
         changes.iter().filter(|it| it.value.is_some()).map(|it| name(&it.key)).collect()

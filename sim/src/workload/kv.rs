@@ -4,10 +4,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ring_core::call::{Action, Consistency, Failure, KeyLife, Reply};
+use ring_core::call::{Action, Consistency, Failure, Reply, put_action};
 use ring_core::ids::{CursorId, Revision, len_u64, len_usize};
 use ring_core::rng::Rng;
 use ring_core::shard::command::{Change, Expect, Page};
+use ring_core::shard::kv::command::Expiry;
 use serde_json::Value as Json;
 
 use crate::check::history::{Done, Key, Op, ProcessId, Recorder, Value, name_of, parse};
@@ -253,10 +254,10 @@ impl Client {
         machine: usize,
         key: &Key,
         value: Value,
-        life: KeyLife,
+        life: Expiry,
     ) -> Option<Done> {
         let encoded = encode(&value, self.padding);
-        let action = Action::PutLiving { key: name_of(key), value: encoded, life };
+        let action = put_action(name_of(key), encoded, life);
         let op = Op::Put { key: key.clone(), value };
         self.perform_at(machine, &op, (key.partition().to_owned(), action)).await
     }

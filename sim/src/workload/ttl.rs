@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ring_core::call::KeyLife;
 use ring_core::ids::{len_u64, len_usize};
 use ring_core::rng::Rng;
+use ring_core::shard::kv::command::Expiry;
 use serde_json::Map;
 
 use crate::check::history::{Done, Key, Op, Recorder, Value};
@@ -57,10 +57,10 @@ impl TtlClient {
         while self.sim.now() < until {
             let machine = len_usize(self.rng.below(len_u64(self.sim.machines.len())));
             let life = match self.rng.chance(1, 3) {
-                true => KeyLife::WithNode,
+                true => Expiry::WhileUp,
                 false => {
                     let most = Duration::from_secs(if self.rng.chance(1, 2) { 2 } else { 9 });
-                    KeyLife::For(self.rng.duration(Duration::from_millis(100), most))
+                    Expiry::After(self.rng.duration(Duration::from_millis(100), most))
                 }
             };
             let key = Key::new(&self.partition, &format!("{}.{}", self.name, self.generation));
@@ -83,15 +83,14 @@ impl TtlClient {
                     continue;
                 }
                 let now = self.sim.now();
-                let is_early = match life {
-                    KeyLife::For(time) => !self.sim.oracle(|oracle| {
+                let is_early = if let Expiry::After(time) = life {
+                    !self.sim.oracle(|oracle| {
                         oracle.may_have_ended(&self.partition, begun, nanos(time), now)
-                    }),
-                    KeyLife::WithNode => {
-                        let is_bound =
-                            self.sim.oracle(|oracle| oracle.leases.life_of(machine)) == bound;
-                        is_bound && self.sim.machines[machine].inbox.runs()
-                    }
+                    })
+                } else {
+                    let is_bound =
+                        self.sim.oracle(|oracle| oracle.leases.life_of(machine)) == bound;
+                    is_bound && self.sim.machines[machine].inbox.runs()
                 };
                 if is_early {
                     let problem =

@@ -120,10 +120,6 @@ impl Caller {
                 let query = Query::Info { partition };
                 self.router.query(now, request, deadline, group, query, true);
             }
-            Action::PutLiving { key, value, life } => {
-                let put = (partition, key, value);
-                self.route_expiring_put(cx, (request, deadline, group), put, life);
-            }
             Action::Key(key) => self.route_key(cx, (request, deadline, group), partition, key),
             Action::Semaphore(action) => {
                 self.route_semaphore(cx, (request, deadline, group), partition, action);
@@ -220,10 +216,6 @@ fn check_call(call: &Call, limits: &Limits) -> Result<usize, Refused> {
     }
     let bytes = match &call.action {
         Action::Put { key: k, value: v } => key(k)? + value(v)?,
-        Action::PutLiving { key: k, value: v, life } => {
-            semaphore::check_life(*life)?;
-            key(k)? + value(v)?
-        }
         Action::Semaphore(action) => {
             semaphore::check(action)?;
             call.action.weight()

@@ -2,13 +2,14 @@
 
 use alloc::boxed::Box;
 use alloc::format;
+use core::time::Duration;
 
 use bytes::Bytes;
 
 use super::calls::within;
 use super::topic::YEAR_3000_MS;
-use super::{Caller, Context, semaphore};
-use crate::call::{KeyAction, KeyLife};
+use super::{Caller, Context};
+use crate::call::KeyAction;
 use crate::config::Limits;
 use crate::error::Refused;
 use crate::extensions::Extensions;
@@ -20,9 +21,9 @@ use crate::shard::command::{Command, Expect, Query};
 use crate::shard::kv::command::{Expiry, KeyCommand};
 use crate::shard::kv::query::{KeyQuery, MANY_KEYS_MAX};
 use crate::shard::transaction::command::Op;
-use crate::shard::ttl::Life;
+use crate::shard::ttl::{LIFE_MAX, Life};
 use crate::shard::{KEY_BYTES_MAX, NAME_BYTES_MAX};
-use crate::time::Instant;
+use crate::time::{Instant, nanos};
 
 impl Caller {
     pub(super) fn route_key(
@@ -33,6 +34,16 @@ impl Caller {
         action: KeyAction,
     ) {
         let (group, query) = match action {
+            // These two puts have a command of their own, which an older format already has.
+            KeyAction::Write(KeyCommand::Put { key, value, expiry: Expiry::After(time) }) => {
+                let life = Life::For(nanos(time));
+                let command = Command::PutLiving { partition, key, value, life };
+                return self.router.write(cx.now, request, deadline, group, &command);
+            }
+            KeyAction::Write(KeyCommand::Put { key, value, expiry: Expiry::WhileUp }) => {
+                let write = Ephemeral::Put { partition, key, value };
+                return self.await_lease(cx, (request, deadline, group), write);
+            }
             KeyAction::Write(mut command) => {
                 command.change_expiries(|expiry| fit_to_format(expiry, cx.cluster.version()));
                 if command.is_ephemeral() {
@@ -160,12 +171,14 @@ pub(super) fn check_expiry(
             check_expiry(expiry.plain(), key, value)?;
             evictable.check_size(key, value.map(AsRef::as_ref))
         }
-        Expiry::After(time) => semaphore::check_life(KeyLife::For(time)),
+        Expiry::After(time) if time.is_zero() || time > Duration::from_nanos(LIFE_MAX) => {
+            Err(Refused::Invalid { what: "a key's TTL must be above zero and at most ten years" })
+        }
         Expiry::Lease(_) => Err(Refused::Invalid { what: "an expiry with a lease: use WhileUp" }),
         Expiry::At(YEAR_3000_MS..) => Err(Refused::Invalid {
             what: "an expiry after the year 2999: check the unit of the time",
         }),
-        Expiry::Never | Expiry::WhileUp | Expiry::Keep | Expiry::At(_) => Ok(()),
+        Expiry::Never | Expiry::After(_) | Expiry::WhileUp | Expiry::Keep | Expiry::At(_) => Ok(()),
     }
 }
 

@@ -9,18 +9,17 @@ use bytes::Bytes;
 
 use super::calls::within;
 use super::{Caller, Context, Purpose};
-use crate::call::{Failure, KeyLife, Reply, SemaphoreAction};
+use crate::call::{Failure, Reply, SemaphoreAction};
 use crate::error::Refused;
 use crate::event::Event;
 use crate::ids::{GroupId, RequestId};
 use crate::io::Output;
-use crate::semaphore::{AcquireRequest, CallPurpose, Ephemeral, Step, Undo};
+use crate::semaphore::{AcquireRequest, CallPurpose, Step, Undo};
 use crate::shard::command::{Command, Query};
 use crate::shard::semaphore::command::{
     HOLDER_BYTES_MAX, HOLDER_VALUE_MAX, LEASE_MAX, LEASE_MIN, PLACE, SemaphoreCommand,
     SemaphoreOutcome, SemaphoreQuery, Want,
 };
-use crate::shard::ttl::{LIFE_MAX, Life};
 use crate::time::{Instant, nanos};
 
 impl Caller {
@@ -86,27 +85,6 @@ impl Caller {
             SemaphoreAction::ReleaseAll => self.leases.release_all(now, request, deadline),
             SemaphoreAction::Release { holder, token } => {
                 self.leases.release(now, request, deadline, group, (name, holder, token));
-            }
-        }
-    }
-
-    /// Routes the put of a key with a TTL, or of an ephemeral key.
-    pub(super) fn route_expiring_put(
-        &mut self,
-        cx: &mut Context<'_>,
-        (request, deadline, group): (RequestId, Instant, GroupId),
-        (partition, key, value): (Bytes, Bytes, Bytes),
-        life: KeyLife,
-    ) {
-        match life {
-            KeyLife::For(time) => {
-                let life = Life::For(nanos(time));
-                let command = Command::PutLiving { partition, key, value, life };
-                self.router.write(cx.now, request, deadline, group, &command);
-            }
-            KeyLife::WithNode => {
-                let write = Ephemeral::Put { partition, key, value };
-                self.await_lease(cx, (request, deadline, group), write);
             }
         }
     }
@@ -207,16 +185,6 @@ pub(super) fn check(action: &SemaphoreAction) -> Result<(), Refused> {
         | SemaphoreAction::Destroy
         | SemaphoreAction::Leader { .. }
         | SemaphoreAction::Busiest { .. } => Ok(()),
-    }
-}
-
-/// Validates a key's TTL.
-pub(super) fn check_life(life: KeyLife) -> Result<(), Refused> {
-    match life {
-        KeyLife::For(time) if time.is_zero() || time > Duration::from_nanos(LIFE_MAX) => {
-            Err(Refused::Invalid { what: "a key's TTL must be above zero and at most ten years" })
-        }
-        KeyLife::For(_) | KeyLife::WithNode => Ok(()),
     }
 }
 

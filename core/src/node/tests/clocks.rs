@@ -1,7 +1,7 @@
 //! One member whose wall clock is wrong.
 
 use super::*;
-use crate::call::{KeyAction, KeyLife};
+use crate::call::{KeyAction, put_action};
 use crate::registry::Registered;
 use crate::ring::shard_of;
 use crate::shard::kv::command::{Expiry, KeyCommand};
@@ -33,8 +33,9 @@ fn errors_in_days(cluster: &Cluster) -> Vec<Option<i64>> {
 fn a_leader_whose_clock_is_wrong_ends_no_key_and_reports_it_until_it_is_set() {
     for (wall_ms, days) in [(START_MS + 2 * DAY_MS, 2), (START_MS - 2 * DAY_MS, -2)] {
         let (mut cluster, leader) = start();
-        let (key, value, life) = (Bytes::from("ttl"), Bytes::from("v"), KeyLife::For(SECOND * 999));
-        cluster.call(leader, Action::PutLiving { key, value, life }).unwrap();
+        let (key, value, life) =
+            (Bytes::from("ttl"), Bytes::from("v"), Expiry::After(SECOND * 999));
+        cluster.call(leader, put_action(key, value, life)).unwrap();
         cluster.call(leader, put_until("date", START_MS + DAY_MS)).unwrap();
 
         cluster.members[leader].wall_ms = wall_ms;

@@ -1,7 +1,7 @@
 //! Keys that expire by the wall clock, and TTLs while leadership moves.
 
 use super::*;
-use crate::call::{KeyAction, KeyLife};
+use crate::call::{KeyAction, put_action};
 use crate::ring::shard_of;
 use crate::shard::kv::command::{Expiry, KeyCommand};
 use crate::shard::kv::query::Ttl;
@@ -85,11 +85,7 @@ fn a_clock_that_was_ahead_does_not_affect_later_keys() {
 fn a_planned_transfer_does_not_prolong_a_ttl() {
     let (mut cluster, leader) = start();
     let (key, value) = (Bytes::from("k"), Bytes::from("v"));
-    call_now(
-        &mut cluster,
-        leader,
-        Action::PutLiving { key, value, life: KeyLife::For(SECOND * 60) },
-    );
+    call_now(&mut cluster, leader, put_action(key, value, Expiry::After(SECOND * 60)));
     cluster.run(SECOND * 9 / 10);
     let now = cluster.now;
     cluster.members[leader].node.resign(now);
@@ -102,8 +98,8 @@ fn a_planned_transfer_does_not_prolong_a_ttl() {
 #[test]
 fn a_corrected_clock_is_not_taken_for_a_stop_by_the_next_leader() {
     let (mut cluster, leader) = start();
-    let (key, value, life) = (Bytes::from("k"), Bytes::from("v"), KeyLife::For(SECOND * 3600));
-    call_now(&mut cluster, leader, Action::PutLiving { key, value, life });
+    let (key, value, life) = (Bytes::from("k"), Bytes::from("v"), Expiry::After(SECOND * 3600));
+    call_now(&mut cluster, leader, put_action(key, value, life));
     set_clocks(&mut cluster, START_MS + 7_200_000);
     cluster.run(SECOND);
     cluster.cut_off(leader);

@@ -1,7 +1,8 @@
 //! Large responses, repeated queries and mass expiry through a whole cluster.
 
 use super::*;
-use crate::call::KeyLife;
+use crate::call::put_action;
+use crate::shard::kv::command::Expiry;
 
 const MIB: usize = 1 << 20;
 
@@ -102,8 +103,8 @@ fn expired_keys_are_removed_without_waiting_for_heartbeats() {
     let mut cluster = Cluster::start(1);
     cluster.run(Duration::from_secs(3));
     for n in 0..7000_u32 {
-        let (key, life) = (n.to_be_bytes().to_vec().into(), KeyLife::For(Duration::from_secs(1)));
-        cluster.submit(0, "p", Action::PutLiving { key, value: Bytes::new(), life });
+        let (key, life) = (n.to_be_bytes().to_vec().into(), Expiry::After(Duration::from_secs(1)));
+        cluster.submit(0, "p", put_action(key, Bytes::new(), life));
     }
     cluster.run(Duration::from_millis(1110));
     let info = cluster.submit(0, "p", Action::Info);

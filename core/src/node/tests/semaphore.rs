@@ -3,8 +3,9 @@
 mod undo;
 
 use super::*;
-use crate::call::{KeyLife, SemaphoreAction};
+use crate::call::{SemaphoreAction, put_action};
 use crate::ids::Token;
+use crate::shard::kv::command::Expiry;
 use crate::shard::semaphore::command::{SemaphoreAnswer, SemaphoreOutcome, Want};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -275,7 +276,7 @@ fn puts_of_ephemeral_keys_keep_their_own_deadlines() {
     cluster.net.isolated.insert(0);
     let mut put = |key: &'static str, seconds| {
         let (key, value) = (Bytes::from(key), Bytes::from("here"));
-        let action = Action::PutLiving { key, value, life: KeyLife::WithNode };
+        let action = put_action(key, value, Expiry::WhileUp);
         cluster.submit_within(0, "p", action, SECOND * seconds)
     };
     let (first, short, long) = (put("a", 4), put("b", 2), put("c", 60));
@@ -312,7 +313,7 @@ fn ephemeral_keys_expire_with_their_node() {
     let mut cluster = Cluster::start(3);
     let put = |key: &'static str| {
         let (key, value) = (Bytes::from(key), Bytes::from("here"));
-        Action::PutLiving { key, value, life: KeyLife::WithNode }
+        put_action(key, value, Expiry::WhileUp)
     };
     for key in ["one", "two"] {
         assert!(matches!(cluster.call(0, put(key)), Ok(Reply::Written { .. })));

@@ -65,9 +65,7 @@ pub(super) fn lease(name: &str, want: Want, token: Token) -> String {
 
 pub(super) fn arguments(action: &Action) -> String {
     match action {
-        Action::Put { key, value } | Action::PutLiving { key, value, .. } => {
-            change(key, Some(value))
-        }
+        Action::Put { key, value } => change(key, Some(value)),
         Action::CompareAndSet { key, value, .. } => change(key, value.as_ref()),
         Action::Batch { changes } => {
             list(changes.iter().map(|it| change(&it.key, it.value.as_ref())))

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ring_core::call::{
-    Action, BackupAction, Call, ClaimRequest, Consistency, KeyAction, KeyLife, Reply,
-    SemaphoreAction, TopicAction, TransactionAction,
+    Action, BackupAction, Call, ClaimRequest, Consistency, KeyAction, Reply, SemaphoreAction,
+    TopicAction, TransactionAction,
 };
 use ring_core::extensions::Extensions;
 use ring_core::ids::{CursorId, GroupId, MemberId, Token};
 use ring_core::shard::command::{Command, Query, Scan, Watch};
+use ring_core::shard::kv::command::{Expiry, KeyCommand};
 use ring_core::shard::kv::query::KeyQuery;
 use ring_core::shard::semaphore::command::{
     Acquire, SemaphoreCommand, SemaphoreOutcome, SemaphoreQuery,
@@ -85,9 +86,6 @@ impl Oracle {
                 write(Command::CompareAndSet { partition, key, expect, value })
             }
             Action::Batch { changes } => write(Command::Batch { partition, changes }),
-            Action::PutLiving { key, value, life } => {
-                write(Command::PutLiving { partition, key, value, life: life_of(life) })
-            }
             Action::Get { key, consistency } => {
                 (None, read(Query::Get { partition, key }, consistency))
             }
@@ -214,15 +212,16 @@ fn query(shard: Option<GroupId>, query: Query) -> Addressed {
     (shard, Expected::Read { query, is_local: false })
 }
 
-fn life_of(life: KeyLife) -> Life {
-    match life {
-        KeyLife::For(time) => Life::For(nanos(time)),
-        KeyLife::WithNode => Life::While(Token(0)),
-    }
-}
-
 fn of_key(partition: Bytes, action: KeyAction) -> Addressed {
     let (shard, asked) = match action {
+        KeyAction::Write(KeyCommand::Put { key, value, expiry: Expiry::After(time) }) => {
+            let life = Life::For(nanos(time));
+            return write(Command::PutLiving { partition, key, value, life });
+        }
+        KeyAction::Write(KeyCommand::Put { key, value, expiry: Expiry::WhileUp }) => {
+            let life = Life::While(Token(0));
+            return write(Command::PutLiving { partition, key, value, life });
+        }
         KeyAction::Write(mut command) => {
             command.change_expiries(|expiry| *expiry = expiry.plain());
             return write(Command::Key { partition, command });

@@ -176,7 +176,6 @@ fn may_add_data(action: &Action) -> bool {
     matches!(
         action,
         Action::Put { .. }
-            | Action::PutLiving { .. }
             | Action::Batch { .. }
             | Action::Key(_)
             | Action::Transaction(_)

@@ -4,7 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ring_core::call::{Action, KeyLife, SemaphoreAction};
+use ring_core::call::{Action, SemaphoreAction};
+use ring_core::shard::kv::command::Expiry;
 
 use super::{Draft, PARTITIONS, Transactor};
 use crate::check::history::{Key, Value};
@@ -33,7 +34,7 @@ impl Transactor {
         // Releasing the node's leases makes the node's other calls fail, which is not allowed in a
         // healthy cluster.
         let is_bound = !self.is_quiet && self.rng.chance(1, 2);
-        let life = if is_bound { KeyLife::WithNode } else { KeyLife::For(time) };
+        let life = if is_bound { Expiry::WhileUp } else { Expiry::After(time) };
         let value = Value::from(&*format!("v{}", self.number()));
         self.client.put_living(self.home, key, value, life).await?;
         if is_bound {

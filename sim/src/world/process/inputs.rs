@@ -4,9 +4,10 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use ring_core::Input;
-use ring_core::call::{Action, Call};
+use ring_core::call::{Action, Call, KeyAction};
 use ring_core::ids::{ConnId, RequestId};
 use ring_core::io::ProgressMeter;
+use ring_core::shard::kv::command::{Expiry, KeyCommand};
 use ring_core::shard::task::{StoreDone, StoreTask};
 use ring_core::wire::Message;
 
@@ -220,7 +221,14 @@ impl Process {
                 action: ask.action,
             };
             self.lifecycle.may_hold |= call.action.may_hold();
-            let is_lease = matches!(call.action, Action::Semaphore(_) | Action::PutLiving { .. });
+            let is_lease = matches!(
+                call.action,
+                Action::Semaphore(_)
+                    | Action::Key(KeyAction::Write(KeyCommand::Put {
+                        expiry: Expiry::After(_) | Expiry::WhileUp,
+                        ..
+                    }))
+            );
             let lease = is_lease.then(|| call.clone());
             match self.node.submit(now, request, call.clone()) {
                 Ok(()) => {
