@@ -229,15 +229,19 @@ function checkNames(operation, options) {
 }
 
 /**
- * Checks the options of a call, and returns false if its signal has aborted.
+ * Checks the signal and the timeout of a call, and throws if the signal has aborted.
  * @param {Operation} operation
- * @param {CallOptions} options
+ * @param {CallOptions | undefined} options
+ * @param {string} [partition]
+ * @param {string | Uint8Array} [key]
+ * @param {More} [more]
  */
-function mayStart(operation, options) {
-  checkNames(operation, options);
-  if (options?.signal !== undefined && check.signal('signal', options.signal).aborted) return false;
+function checkStart(operation, options, partition, key, more) {
+  const signal = options?.signal;
+  if (signal !== undefined && check.signal('signal', signal).aborted) {
+    throw cancelled(describe(operation.op, partition, key, more), signal);
+  }
   if (options?.timeout !== undefined) check.milliseconds('timeout', options.timeout);
-  return true;
 }
 
 class Calls {
@@ -355,12 +359,17 @@ class Calls {
    * @returns {bigint} its id
    */
   begin(call, options, partition, key, value, more) {
+    checkStart(call.operation, options, partition, key, more);
+    return this.#start(call, options, partition, key, value, more);
+  }
+
+  /**
+   * Like `begin`, for options that have been checked.
+   * @type {Calls['begin']}
+   */
+  #start(call, options, partition, key, value, more) {
     const signal = options?.signal;
-    if (signal !== undefined && check.signal('signal', signal).aborted) {
-      throw cancelled(describe(call.operation.op, partition, key, more), signal);
-    }
     const timeout = options?.timeout;
-    if (timeout !== undefined) check.milliseconds('timeout', timeout);
     const tag = this.#free.pop() ?? this.#calls.length;
     this.#calls[tag] = call;
     const error = submit(this.queue, call.operation, tag, timeout, partition, key, value, more);
@@ -371,7 +380,7 @@ class Calls {
     }
     const id = ids[6];
     const isBackground = typeof options === 'object' && options !== null && BACKGROUND in options;
-    if (call.isAwaited && !isBackground) call.origin ??= sample(this.begin);
+    if (call.isAwaited && !isBackground) call.origin ??= sample(this.#start);
     if (signal !== undefined) {
       call.signal = signal;
       call.onAbort = () => void addon.cancel(this.queue, id);
@@ -393,7 +402,8 @@ class Calls {
   run(operation, options, partition, key, value, more) {
     return new Promise((resolve, reject) => {
       if (options !== undefined) checkNames(operation, options);
-      this.begin(new Call(resolve, reject, operation), options, partition, key, value, more);
+      checkStart(operation, options, partition, key, more);
+      this.#start(new Call(resolve, reject, operation), options, partition, key, value, more);
     });
   }
 
@@ -406,27 +416,36 @@ class Calls {
    * @param {string | Uint8Array} key
    */
   read(operation, options, partition, key) {
-    if (options === undefined || mayStart(operation, options)) {
-      const record = new Record();
-      words[0] = operation.op;
-      if (addon.cached(this.queue, partition, key, record.bodies)) {
-        record.at = ASKED;
-        return operation.read(record);
-      }
+    if (options !== undefined) checkNames(operation, options);
+    checkStart(operation, options, partition, key);
+    const record = new Record();
+    words[0] = operation.op;
+    if (addon.cached(this.queue, partition, key, record.bodies)) {
+      record.at = ASKED;
+      return operation.read(record);
     }
-    return this.run(operation, options, partition, key);
+    return new Promise((resolve, reject) => {
+      this.#start(new Call(resolve, reject, operation), options, partition, key);
+    });
   }
 
   /**
-   * Returns the data of a get of many keys, if the read cache has it.
+   * Like `read`, for a get of many keys. The caller has checked the names of the options.
    * @param {Operation} operation
    * @param {CallOptions | undefined} options
    * @param {string} partition
    * @param {(string | Uint8Array)[]} keys
+   * @param {(data: Buffer) => any} decode converts the data of a hit
    */
-  cachedMany(operation, options, partition, keys) {
-    const mayHit = options === undefined || mayStart(operation, options);
-    return mayHit ? addon.cachedMany(this.queue, partition, keys) : undefined;
+  readMany(operation, options, partition, keys, decode) {
+    const more = { keys };
+    checkStart(operation, options, partition, undefined, more);
+    const hit = addon.cachedMany(this.queue, partition, keys);
+    if (hit) return decode(hit);
+    return new Promise((resolve, reject) => {
+      const call = new Call(resolve, reject, operation);
+      this.#start(call, options, partition, undefined, undefined, more);
+    });
   }
 
   /**

@@ -158,9 +158,7 @@ class Partition {
     check.callOptions(options);
     if (!Array.isArray(keys)) throw check.wrong('keys', 'an array', keys);
     const checked = Array.from(keys, (key, place) => check.bytes(`keys[${place}]`, key));
-    const hit = this.#calls.cachedMany(GET_MANY, options, this.name, checked);
-    if (hit) return valuesOf(hit);
-    return this.#calls.run(GET_MANY, options, this.name, undefined, undefined, { keys: checked });
+    return this.#calls.readMany(GET_MANY, options, this.name, checked, valuesOf);
   }
 
   /**
