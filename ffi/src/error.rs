@@ -40,6 +40,10 @@ impl Fault {
         Self { text: message(operation, self.code, &self.text).into(), ..self }
     }
 
+    pub(crate) fn cancelled() -> Self {
+        Self::new(status::RING_CANCELLED, "cancelled")
+    }
+
     pub(crate) fn closed() -> Self {
         Self::new(status::RING_CLOSED, "it is closed; nothing happened")
     }

@@ -10,7 +10,7 @@
 //! | 1 | [`error`] | the status code and message of a failed call |
 //! | 2 | [`sys`] | the C program's pointers, guards against panics and forks, locks, wake-ups |
 //! | 3 | [`queue`] | completion queues |
-//! | 3 | [`node`] | a node: its life cycle, pending operations, events and log output |
+//! | 3 | [`node`] | a node: its life cycle and that of its operations, its events and log output |
 //! | 3 | [`op`] | operations: from the header's structs to core's actions |
 //! | 4 | [`export`] | the exported functions of `include/ring.h` |
 //! | 5 | [`typed`] | the typed API of `include/libring.h` |
@@ -18,9 +18,8 @@
 //! `unsafe` code is denied except in these modules:
 //!
 //! - all of `export`, and `sys::raw`: they dereference the host's pointers;
-//! - `op` itself, `op::args`, `op::keys`, `op::options`, `op::semaphore`, `op::transaction`,
-//!   `op::topic::commit` and `op::topic::read`: they read the byte views and arrays in an
-//!   operation;
+//! - `op::input`, `op::args`, `op::keys`, `op::options`, `op::transaction`, `op::topic::commit` and
+//!   each `read` under `op`: they read the byte views and arrays in an operation;
 //! - `typed::export`, `typed::constructors`, `typed::arguments` and `typed::operation`: likewise;
 //! - `sys::guard`, `sys::wake` and `node::transport::socket`: they make system calls.
 

@@ -27,7 +27,7 @@ use crate::node::logger::{Free, Log, LogFn};
 use crate::node::opening::{Opener, Request};
 use crate::node::transport::Opening;
 use crate::op::{Op, nanos};
-use crate::queue::sink::Target;
+use crate::queue::target::Target;
 use crate::sys::{guard, raw};
 
 /// A member of a cluster, or a client of one; owns threads, sockets and files.
@@ -445,7 +445,7 @@ pub unsafe extern "C" fn ring_node_readiness(
     let check = |handle: &Arc<Handle>| {
         handle.node.liveness()?;
         // ring_node_close() waits for the operations in flight before it stops the node.
-        if handle.closing.load(Ordering::SeqCst) || handle.draining.load(Ordering::SeqCst) {
+        if handle.operations.is_closing() || handle.draining.load(Ordering::SeqCst) {
             return Err(Unready::Stopping.into());
         }
         Ok(handle.node.readiness()?)
@@ -566,7 +566,7 @@ pub unsafe extern "C" fn ring_stream_write(
         }
         // SAFETY: the caller passes a readable view.
         let chunk = unsafe { raw::bytes(chunk, "chunk")? };
-        let stream = handle.pending.stream(s)?;
+        let stream = handle.stream(s)?;
         let (took, written) = stream.write(chunk, fin == 1);
         // SAFETY: the caller passes a writable pointer or NULL.
         unsafe { raw::offer(taken, took) };
@@ -589,7 +589,7 @@ pub unsafe extern "C" fn ring_stream_credit(
     bytes: u64,
 ) -> ring_status_t {
     // SAFETY: the caller passes a valid handle or NULL.
-    unsafe { on_node(n, std::ptr::null_mut(), |handle| handle.pending.stream(s)?.credit(bytes)) }
+    unsafe { on_node(n, std::ptr::null_mut(), |handle| handle.stream(s)?.credit(bytes)) }
 }
 
 /// Resets a stream in the directions `ways` (RING_UP, RING_DOWN or both), and notifies the other
@@ -610,7 +610,7 @@ pub unsafe extern "C" fn ring_stream_reset(
         if ways == 0 || ways & !(RING_UP | RING_DOWN) != 0 {
             return Err(Fault::invalid("ways: must be RING_UP, RING_DOWN or both"));
         }
-        handle.pending.stream(s)?.abandon(ways & RING_UP != 0, ways & RING_DOWN != 0)
+        handle.stream(s)?.abandon(ways & RING_UP != 0, ways & RING_DOWN != 0)
     };
     // SAFETY: the caller passes a valid handle or NULL.
     unsafe { on_node(n, std::ptr::null_mut(), reset) }

@@ -5,6 +5,7 @@
 use super::node::{on_node, ring_node_t};
 use crate::header::status::ring_status_t;
 use crate::header::types::{ring_bytes_t, ring_error_t, ring_id_t};
+use crate::op::topic::work;
 use crate::sys::raw;
 
 /// Sets the progress of a run of RING_OP_QUEUE_WORK, after RING_OP_RUN_BEGIN. The queue receives
@@ -21,7 +22,9 @@ pub unsafe extern "C" fn ring_run_set_progress(
     err: *mut ring_error_t,
 ) -> ring_status_t {
     // SAFETY: the caller passes valid pointers or NULL, and a readable view.
-    unsafe { on_node(n, err, |handle| handle.set_progress(run, raw::bytes(progress, "progress")?)) }
+    unsafe {
+        on_node(n, err, |handle| work::set_progress(handle, run, raw::bytes(progress, "progress")?))
+    }
 }
 
 /// Sets the result of a run of RING_OP_QUEUE_WORK, after RING_OP_RUN_BEGIN. It appears atomically
@@ -39,5 +42,7 @@ pub unsafe extern "C" fn ring_run_set_result(
     err: *mut ring_error_t,
 ) -> ring_status_t {
     // SAFETY: the caller passes valid pointers or NULL, and a readable view.
-    unsafe { on_node(n, err, |handle| handle.set_result(run, raw::bytes(result, "result")?)) }
+    unsafe {
+        on_node(n, err, |handle| work::set_result(handle, run, raw::bytes(result, "result")?))
+    }
 }

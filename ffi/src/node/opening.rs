@@ -12,12 +12,13 @@ use tracing::dispatcher::with_default;
 
 use super::event::failed;
 use super::transport::Opening as Attached;
-use super::{Audience, Handle, block_on, spawn, system, would_block};
+use super::{Audience, Handle, system, would_block};
 use crate::error::Fault;
 use crate::header::status;
 use crate::header::types::RING_EV_OPENED;
 use crate::queue::{Event, Queue};
 use crate::sys::guard;
+use crate::sys::thread::{block_on, spawn};
 
 /// A node that is to be opened.
 pub(crate) struct Request {

@@ -1,73 +1,123 @@
-//! Operations on keys: writes, counter increments, and multi-key reads.
+//! Operations on the keys of a partition: their readers, and their results.
 
 #![expect(unsafe_code, reason = "reads the host's views")]
 
 use bytes::{BufMut, Bytes};
-use libring::raw::{Action, KeyAction, KeyCommand};
-use libring::{Change, Expect, Expiry, Revision, Ttl, Write};
+use libring::raw::{Action, KeyAction, KeyCommand, Operation};
+use libring::{Change, Consistency, Expect, Expiry, Revision, Ttl, Write};
+use ring_core::bounded::FULL_PAGE_KEYS;
 use ring_core::call::put_action;
 use ring_core::ids::len_u64;
+use ring_core::reader::{ScanReader, WatchReader};
 use ring_core::shard::kv::query::MANY_KEYS_MAX;
 use ring_core::time::nanos;
 
-use super::args::Args;
+use super::Command;
+use super::input::{Input, Read};
+use super::loops::Loop;
 use super::options::{Budget, WriteOptions};
+use super::scan::Paging;
 use crate::error::Fault;
-use crate::header::keys::{RING_OP_DELETE_RANGE, RING_OP_GET_MANY, RING_OP_INCREMENT, RING_OP_TTL};
+use crate::header::keys::{RING_OP_DELETE_RANGE, RING_OP_INCREMENT};
 use crate::header::mirror::RING_ARG_MAX_BYTES;
 use crate::header::status;
 use crate::header::types::{
-    RING_IF_VALUE, RING_OP_BATCH, RING_OP_CAS, RING_OP_DELETE, RING_OP_PUT, RING_REMOVE, ring_op_t,
+    RING_AFTER, RING_IF_VALUE, RING_LOCAL, RING_OP_BATCH, RING_OP_CAS, RING_OP_DELETE, RING_OP_PUT,
+    RING_REMOVE, RING_REVERSE, ring_op_t,
 };
 use crate::queue::Event;
 use crate::sys::raw;
 
-/// Decodes an operation on keys.
-///
-/// # Safety
-/// Every view and array in `op` is readable, as is every view in those arrays.
-pub(crate) unsafe fn read(op: &ring_op_t, args: &Args<'_>) -> Result<Action, Fault> {
-    // SAFETY: it reads only the caller's views, which are readable.
-    let copy = |view, what| unsafe { raw::bytes(view, what) }.map(Bytes::copy_from_slice);
-    let (key, value) = (|| copy(op.key, "key"), || copy(op.value, "value"));
-    let budget = Budget::new(args.number(RING_ARG_MAX_BYTES))?;
-    let expiry = |ttl_ns| {
-        // SAFETY: the caller passes readable views and arrays in `op`.
-        let options = unsafe { WriteOptions::read(op, 1) }?;
-        options.of_single(op, ttl_ns).map(|expiry| budget.apply(expiry))
+pub(super) fn get(input: &mut Input<'_>) -> Read {
+    Ok(Command::Call(Action::Get { key: input.key()?, consistency: consistency(input) }))
+}
+
+pub(super) fn put(input: &mut Input<'_>) -> Read {
+    Ok(Command::Call(put_action(input.key()?, input.value()?, expiry(input)?)))
+}
+
+pub(super) fn delete(input: &mut Input<'_>) -> Read {
+    Ok(Command::Call(Action::Delete { key: input.key()? }))
+}
+
+pub(super) fn compare_and_set(input: &mut Input<'_>) -> Read {
+    let expect = if input.has(RING_IF_VALUE) {
+        // SAFETY: the views of an input are readable.
+        let compare = unsafe { raw::bytes(input.op().compare, "compare")? };
+        Expect::Value(Some(Bytes::copy_from_slice(compare)))
+    } else {
+        Expect::Revision(Revision(input.op().expect))
     };
-    Ok(match op.op {
-        RING_OP_PUT => put_action(key()?, value()?, expiry(op.lease_ns)?),
-        RING_OP_DELETE => Action::Delete { key: key()? },
-        RING_OP_CAS => {
-            let expect = match op.flags & RING_IF_VALUE {
-                0 => Expect::Revision(Revision(op.expect)),
-                _ => Expect::Value(Some(copy(op.compare, "compare")?)),
-            };
-            let value = (op.flags & RING_REMOVE == 0).then(value).transpose()?;
-            match (key()?, value, expiry(op.lease_ns)?) {
-                (key, value, Expiry::Never) => Action::CompareAndSet { key, expect, value },
-                (key, Some(value), expiry) => {
-                    write(KeyCommand::CompareAndSet { key, expect, value, expiry })
-                }
-                (_, None, _) => return Err(Fault::invalid("an expiry: not with RING_REMOVE")),
-            }
+    let value = (!input.has(RING_REMOVE)).then(|| input.value()).transpose()?;
+    match (input.key()?, value, expiry(input)?) {
+        (key, value, Expiry::Never) => {
+            Ok(Command::Call(Action::CompareAndSet { key, expect, value }))
         }
-        // SAFETY: the caller passes readable views and arrays in `op`.
-        RING_OP_BATCH => batch(unsafe { read_changes(op, budget)? }),
-        RING_OP_TTL => Action::Key(KeyAction::Ttl { key: key()? }),
-        RING_OP_INCREMENT => {
-            let expiry = expiry(op.lease_ns)?;
-            write(KeyCommand::Increment { key: key()?, by: op.amount, expiry })
+        (key, Some(value), expiry) => {
+            Ok(write(KeyCommand::CompareAndSet { key, expect, value, expiry }))
         }
-        RING_OP_GET_MANY => {
-            // SAFETY: the caller guarantees that the array is readable.
-            let keys = unsafe { raw::array(op.keys, op.n_keys, MANY_KEYS_MAX, "keys")? };
-            let keys = keys.iter().map(|&key| copy(key, "an element of keys"));
-            Action::Key(KeyAction::GetMany { keys: keys.collect::<Result<_, Fault>>()? })
-        }
-        unknown => return Err(Fault::invalid(format!("unknown op {unknown}"))),
-    })
+        (_, None, _) => Err(Fault::invalid("an expiry: not with RING_REMOVE")),
+    }
+}
+
+pub(super) fn batch(input: &mut Input<'_>) -> Read {
+    let writes = changes(input)?;
+    if writes.iter().any(|it| matches!(it, Write::Put { expiry, .. } if *expiry != Expiry::Never)) {
+        return Ok(write(KeyCommand::Batch { writes }));
+    }
+    let change = |write| match write {
+        Write::Put { key, value, .. } => Change { key, value: Some(value) },
+        Write::Delete { key } => Change { key, value: None },
+    };
+    Ok(Command::Call(Action::Batch { changes: writes.into_iter().map(change).collect() }))
+}
+
+pub(super) fn ttl(input: &mut Input<'_>) -> Read {
+    Ok(Command::Call(Action::Key(KeyAction::Ttl { key: input.key()? })))
+}
+
+pub(super) fn increment(input: &mut Input<'_>) -> Read {
+    let expiry = expiry(input)?;
+    Ok(write(KeyCommand::Increment { key: input.key()?, by: input.op().amount, expiry }))
+}
+
+pub(super) fn get_many(input: &mut Input<'_>) -> Read {
+    let op = input.op();
+    // SAFETY: the arrays of an input are readable.
+    let keys = unsafe { raw::array(op.keys, op.n_keys, MANY_KEYS_MAX, "keys")? };
+    // SAFETY: so are the views in those arrays.
+    let copy = |&key| unsafe { raw::bytes(key, "an element of keys") }.map(Bytes::copy_from_slice);
+    let keys = keys.iter().map(copy).collect::<Result<_, Fault>>()?;
+    Ok(Command::Call(Action::Key(KeyAction::GetMany { keys })))
+}
+
+pub(super) fn info(_: &mut Input<'_>) -> Read {
+    Ok(Command::Call(Action::Info))
+}
+
+pub(super) fn scan(input: &mut Input<'_>) -> Read {
+    let (from, to) = input.range()?;
+    let (reverse, limit) = (input.has(RING_REVERSE), Some(input.op().limit).filter(|&it| it != 0));
+    let scan = ScanReader::new(from, to, reverse, limit, consistency(input), FULL_PAGE_KEYS.into());
+    Ok(Command::Pages(Paging::Scan(scan)))
+}
+
+pub(super) fn watch(input: &mut Input<'_>) -> Read {
+    let (from, to) = input.range()?;
+    let after = input.has(RING_AFTER).then_some(Revision(input.op().expect));
+    Ok(Paging::Watch(WatchReader::new(from, to, after)).waiting_for_changes(input))
+}
+
+pub(super) fn delete_range(input: &mut Input<'_>) -> Read {
+    let (from, to) = input.range()?;
+    Ok(Command::Loop(Loop::DeleteRange(from, to)))
+}
+
+pub(super) fn partitions(input: &mut Input<'_>) -> Read {
+    input.operation = Some(Operation::new("list of partitions"));
+    let after = Some(input.key_text()?).filter(|name| !name.is_empty()).map(str::to_owned);
+    let limit = usize::try_from(input.op().limit).ok().filter(|&it| it != 0).unwrap_or(usize::MAX);
+    Ok(Command::Loop(Loop::Partitions { after, limit }))
 }
 
 /// Refuses a condition or a bound that a write would ignore.
@@ -112,29 +162,29 @@ pub(crate) fn values(event: Event, values: &[Option<(Bytes, Revision)>]) -> Even
     Event { a: len_u64(values.len()), data: data.into(), ..event }
 }
 
-fn batch(writes: Vec<Write<Bytes>>) -> Action {
-    if writes.iter().any(|it| matches!(it, Write::Put { expiry, .. } if *expiry != Expiry::Never)) {
-        return write(KeyCommand::Batch { writes });
-    }
-    let change = |write| match write {
-        Write::Put { key, value, .. } => Change { key, value: Some(value) },
-        Write::Delete { key } => Change { key, value: None },
-    };
-    Action::Batch { changes: writes.into_iter().map(change).collect() }
+fn consistency(input: &Input<'_>) -> Consistency {
+    if input.has(RING_LOCAL) { Consistency::Local } else { Consistency::Linearizable }
 }
 
-fn write(command: KeyCommand<Bytes>) -> Action {
-    Action::Key(KeyAction::Write(command))
+/// The expiry of a single write.
+fn expiry(input: &Input<'_>) -> Result<Expiry, Fault> {
+    let (op, budget) = (input.op(), Budget::new(input.args.number(RING_ARG_MAX_BYTES))?);
+    // SAFETY: the arrays of an input are readable, as is all that they point to.
+    let options = unsafe { WriteOptions::read(op, 1) }?;
+    options.of_single(op, op.lease_ns).map(|expiry| budget.apply(expiry))
 }
 
-/// # Safety
-/// As for [`read`].
-unsafe fn read_changes(op: &ring_op_t, budget: Budget) -> Result<Vec<Write<Bytes>>, Fault> {
-    // SAFETY: the caller guarantees that the array is readable.
+fn write(command: KeyCommand<Bytes>) -> Command {
+    Command::Call(Action::Key(KeyAction::Write(command)))
+}
+
+fn changes(input: &Input<'_>) -> Result<Vec<Write<Bytes>>, Fault> {
+    let (op, budget) = (input.op(), Budget::new(input.args.number(RING_ARG_MAX_BYTES))?);
+    // SAFETY: the arrays of an input are readable.
     let changes = unsafe { raw::array(op.changes, op.n_changes, CHANGES_MAX, "changes")? };
-    // SAFETY: the caller passes readable views and arrays in `op`.
+    // SAFETY: so is all that they point to.
     let options = unsafe { WriteOptions::read(op, changes.len())? };
-    // SAFETY: it reads only the caller's views, which are readable.
+    // SAFETY: it reads only the views in `changes`.
     let copy = |view, what| unsafe { raw::bytes(view, what) }.map(Bytes::copy_from_slice);
     let writes = changes.iter().enumerate().map(|(place, change)| {
         let key = copy(change.key, "a change's key")?;

@@ -6,11 +6,11 @@ use libring::{Error, Expiry};
 use ring_core::shard::topic::command::Due;
 use ring_core::shard::topic::headers::{HEADERS_BYTES_MAX, Headers};
 
-use super::{nanos, read_header};
+use super::nanos;
 use crate::error::Fault;
 use crate::header::keys::{RING_KEEP_TTL, ring_write_options_t};
 use crate::header::topic::RING_DELAYED;
-use crate::header::types::{RING_WHILE_UP, ring_op_t};
+use crate::header::types::{RING_WHILE_UP, ring_op_t, ring_pair_t};
 use crate::sys::raw;
 
 #[derive(Clone, Copy)]
@@ -125,6 +125,15 @@ impl Budget {
             return Err(Fault::invalid("RING_ARG_MAX_BYTES: only with a TTL or `at_ms`"));
         }
         Ok(self.apply(expiry))
+    }
+}
+
+/// # Safety
+/// Both views meet the requirements of [`raw::bytes`].
+pub(super) unsafe fn read_header<'a>(pair: &ring_pair_t) -> Result<(&'a str, &'a [u8]), Fault> {
+    // SAFETY: the caller guarantees that both views are readable.
+    unsafe {
+        Ok((raw::text(pair.name, "a header's name")?, raw::bytes(pair.value, "a header's value")?))
     }
 }
 

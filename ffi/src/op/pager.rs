@@ -2,76 +2,61 @@
 //! previous one from its completion queue.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use libring::Error;
 use libring::diagnostics::Diagnostics;
-use libring::raw::{Action, Operation, Reply, RequestId};
+use libring::raw::{Action, Reply, RequestId};
 use ring_core::reader::close_abandoned;
 
 use super::scan::Paging;
 use crate::error::Fault;
-use crate::header::status;
 use crate::header::types::RING_EV_STALENESS;
 use crate::node::Handle;
-use crate::node::event::failed;
+use crate::node::operations::{Cancel, Cancelled, Effect, Policy, Ticket};
 use crate::queue::ageing::Time;
-use crate::queue::sink::Sink;
-use crate::queue::{Added, Event, Queue, Taken};
+use crate::queue::{Added, Queue, Taken};
 use crate::sys::sync::lock;
 
 /// A running scan or watch.
-pub(crate) struct Pager {
+struct Pager {
     /// A weak reference, because queues hold the pager and may outlive the node.
     handle: Weak<Handle>,
-    pub(crate) queue: Arc<Queue>,
+    queue: Arc<Queue>,
     tag: u64,
     id: u64,
     partition: Box<str>,
-    operation: Operation,
     /// The host's timeout. If there is none, a watch or an election's observer waits through any
     /// outage.
     timeout: Option<Duration>,
-    /// The position of the operation; `None` once it has ended.
+    /// The position of the operation. The thread that takes it ends the operation.
     pages: Mutex<Option<Paging>>,
 }
 
-impl Pager {
-    pub(crate) fn begin(
-        handle: &Arc<Handle>,
-        sink: Sink,
-        (tag, partition, timeout): (u64, &str, Option<Duration>),
-        pages: Paging,
-    ) -> Result<u64, Fault> {
-        let id = handle.pending.new_op(0);
-        let pager = Arc::new(Self {
+pub(super) fn begin(
+    handle: &Arc<Handle>,
+    ticket: Ticket,
+    partition: &str,
+    pages: Paging,
+) -> Result<u64, Fault> {
+    let (queue, tag, timeout) = (ticket.required_queue()?, ticket.tag, ticket.timeout);
+    handle.start(ticket, Policy::lasting(Effect::None).unlimited(), |id| {
+        let pager = Arc::new(Pager {
             handle: Arc::downgrade(handle),
-            queue: sink.queue()?,
-            operation: sink.operation,
+            queue,
             tag,
             id,
             partition: partition.into(),
             timeout,
             pages: Mutex::new(Some(pages)),
         });
-        lock(&handle.pending.pagers).insert(id, Arc::clone(&pager));
-        let begun = pager.fetch(handle).map_err(|error| handle.fault(error));
-        // If the operation was cancelled meanwhile, its completion event (DONE) has been emitted,
-        // so this function must not also return an error.
-        if let Err(fault) = begun
-            && lock(&pager.pages).take().is_some()
-        {
-            lock(&handle.pending.pagers).remove(&id);
-            return Err(fault);
-        }
-        if handle.closing.load(Ordering::SeqCst) {
-            pager.cancel(handle); // a concurrent close may have missed this operation
-        }
-        Ok(id)
-    }
+        pager.fetch(handle).map_err(|error| handle.fault(error))?;
+        Ok(pager)
+    })
+}
 
+impl Pager {
     fn fetch(self: &Arc<Self>, handle: &Handle) -> Result<(), Error> {
         let next = |pages: &Paging| (pages.action(), pages.timeout(self.timeout, handle.deadline));
         let next = lock(&self.pages).as_ref().map(next);
@@ -105,7 +90,7 @@ impl Pager {
         }
         let pages = lock(&self.pages).take();
         if let Some(pages) = pages {
-            self.end(handle, pages.ended(failed(self.tag, self.id, &handle.fault(error))));
+            self.fail(handle, &pages, &handle.fault(error));
         }
     }
 
@@ -118,10 +103,9 @@ impl Pager {
             answer => self.take_page(handle, answer),
         };
         if let Err(panic) = catch_unwind(AssertUnwindSafe(work)) {
-            let event = handle.event_of_panic(self.tag, self.id, panic);
-            if lock(&self.pages).take().is_some() {
-                self.end(handle, event);
-            }
+            let fault = handle.on_panic(panic);
+            lock(&self.pages).take();
+            handle.operations.fail(self.id, &fault);
         }
     }
 
@@ -154,7 +138,7 @@ impl Pager {
             drop(state);
             self.queue.announce(added);
             if added == Added::Dropped {
-                self.cancel(handle);
+                self.cancel();
             }
             return;
         }
@@ -164,39 +148,35 @@ impl Pager {
         if let Some(close) = close {
             self.let_go(handle, close);
         }
-        events.iter_mut().for_each(|event| event.name_failure(&self.operation));
-        self.queue.push_all(events);
-        self.forget(handle);
-    }
-
-    /// Cancels the operation. Returns false if it had already ended.
-    pub(crate) fn cancel(&self, handle: &Handle) -> bool {
-        let Some(mut pages) = lock(&self.pages).take() else {
-            return false;
-        };
-        if let Some(close) = pages.close() {
-            self.let_go(handle, close);
+        if let Some(done) = events.pop()
+            && let Some(ticket) = handle.operations.take(self.id)
+        {
+            ticket.end_after(events, done);
         }
-        let fault = Fault::new(status::RING_CANCELLED, "cancelled");
-        self.end(handle, pages.ended(failed(self.tag, self.id, &fault)));
-        true
     }
 
-    fn end(&self, handle: &Handle, mut event: Event) {
-        event.name_failure(&self.operation);
-        self.queue.push(event);
-        self.forget(handle);
-    }
-
-    fn forget(&self, handle: &Handle) {
-        lock(&handle.pending.pagers).remove(&self.id);
-        handle.end_one();
+    fn fail(&self, handle: &Handle, pages: &Paging, fault: &Fault) {
+        handle.operations.end(self.id, |ticket| pages.ended(ticket.failed(fault)));
     }
 
     fn let_go(&self, handle: &Handle, close: Action) {
         // Best effort: if this fails, the snapshot expires after its idle timeout.
         let _: Result<RequestId, Error> =
             handle.node.submit(&self.partition, close, self.timeout, |_, _| {});
+    }
+}
+
+impl Cancel for Pager {
+    fn cancel(&self) -> Cancelled {
+        let pages = lock(&self.pages).take();
+        let (Some(mut pages), Some(handle)) = (pages, self.handle.upgrade()) else {
+            return Cancelled::TooLate;
+        };
+        if let Some(close) = pages.close() {
+            self.let_go(&handle, close);
+        }
+        self.fail(&handle, &pages, &Fault::cancelled());
+        Cancelled::ByWork
     }
 }
 

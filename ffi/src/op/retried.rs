@@ -11,11 +11,11 @@ use libring::simulation::embedding::{now, sleep};
 
 use crate::error::Fault;
 use crate::node::Handle;
-use crate::node::pending::{Entry, OpKind};
+use crate::node::operations::{Effect, Policy, Ticket};
 use crate::op::topic::Ending;
-use crate::queue::sink::Sink;
 
 struct Retried {
+    handle: Arc<Handle>,
     id: u64,
     partition: String,
     ending: Ending,
@@ -29,58 +29,49 @@ pub(crate) fn is_retried(action: &Action, ending: &Ending) -> bool {
         || matches!(action, Action::Semaphore(SemaphoreAction::Create { .. }))
 }
 
-impl Handle {
-    pub(crate) fn begin_retried(
-        self: &Arc<Self>,
-        (tag, partition, timeout): (u64, &str, Option<Duration>),
-        action: Action,
-        ending: Ending,
-        sink: Sink,
-    ) -> Result<u64, Fault> {
-        let id = self.pending.new_op(0);
-        self.pending.add_op(id, Entry { tag, sink, op_kind: OpKind::Task { changes: true } });
-        let left = timeout.unwrap_or(self.deadline);
-        let retry = Retry::new(&action);
-        match self.attempt(Retried { id, partition: partition.into(), ending, retry, left }, action)
-        {
-            // A concurrent stop may have emitted the DONE already.
-            Err(fault) if self.pending.take_op(id).is_some() => Err(fault),
-            Ok(()) | Err(_) => Ok(id),
-        }
-    }
+pub(super) fn begin(
+    handle: &Arc<Handle>,
+    ticket: Ticket,
+    partition: &str,
+    action: Action,
+    ending: Ending,
+) -> Result<u64, Fault> {
+    let (left, retry) = (handle.timeout_of(&ticket), Retry::new(&action));
+    handle.start(ticket, Policy::short(Effect::Write).unlimited(), |id| {
+        let (handle, partition) = (Arc::clone(handle), partition.into());
+        Retried { handle, id, partition, ending, retry, left }.attempt(action).map(Arc::new)
+    })
+}
 
-    fn attempt(self: &Arc<Self>, mut call: Retried, action: Action) -> Result<(), Fault> {
-        let this = Arc::clone(self);
-        let partition = call.partition.clone();
-        let timeout = call.left;
+impl Retried {
+    fn attempt(mut self, action: Action) -> Result<(), Fault> {
+        let handle = Arc::clone(&self.handle);
+        let partition = self.partition.clone();
+        let timeout = self.left;
         let began_at = now();
         let on_reply = move |_, reply: Result<Reply, Error>| {
-            call.left = call.left.saturating_sub(now() - began_at);
-            match call.retry.on_reply(reply, call.left) {
-                RetryStep::Call(action, pause) => this.attempt_after(pause, call, action),
+            self.left = self.left.saturating_sub(now() - began_at);
+            match self.retry.on_reply(reply, self.left) {
+                RetryStep::Call(action, pause) => self.attempt_after(pause, action),
                 RetryStep::Done(reply) => {
-                    let Some(Entry { tag, sink, .. }) = this.pending.take_op(call.id) else {
-                        return;
-                    };
-                    let event =
-                        call.ending.event(reply, |reply| this.event_of(tag, call.id, reply));
-                    this.emit_end(&sink, event);
+                    self.handle.end(self.id, |ticket| {
+                        self.ending.event(reply, |reply| self.handle.event_of(ticket, reply))
+                    });
                 }
             }
         };
-        self.submit_action(&partition, action, Some(timeout), on_reply).map(drop)
+        handle.submit_action(&partition, action, Some(timeout), on_reply).map(drop)
     }
 
-    fn attempt_after(self: &Arc<Self>, pause: Duration, mut call: Retried, action: Action) {
-        let this = Arc::clone(self);
-        let id = call.id;
-        call.left = call.left.saturating_sub(pause);
-        self.spawn(async move {
+    fn attempt_after(mut self, pause: Duration, action: Action) {
+        self.left = self.left.saturating_sub(pause);
+        Arc::clone(&self.handle).spawn(async move {
             sleep(pause).await;
-            if this.pending.has_op(id)
-                && let Err(fault) = this.attempt(call, action)
+            let (handle, id) = (Arc::clone(&self.handle), self.id);
+            if handle.operations.is_open(id)
+                && let Err(fault) = self.attempt(action)
             {
-                this.end_op(id, Err(fault));
+                handle.operations.fail(id, &fault);
             }
         });
     }

@@ -8,8 +8,11 @@ use libring::raw::{Action, Reply, TopicOutcome};
 use libring::{Changed, Error, Failure, WatchError};
 use ring_core::ids::len_u64;
 use ring_core::reader::{LeaderReader, Reader, RecordReader, ScanReader, WatchReader};
+use ring_core::shard::command::WATCH_WAIT;
 use ring_core::shard::topic::headers::Headers;
 
+use super::Command;
+use super::input::Input;
 use super::topic::encode::record;
 use crate::error::Fault;
 use crate::header::status;
@@ -31,6 +34,13 @@ pub(crate) enum Paging {
 }
 
 impl Paging {
+    /// The command of a watch or an observer. A replica delays its response while nothing changes,
+    /// so the timeout of a page must exceed that delay.
+    pub(super) fn waiting_for_changes(self, input: &mut Input<'_>) -> Command {
+        input.timeout = input.timeout.map(|timeout| timeout.max(WATCH_WAIT.saturating_mul(2)));
+        Command::Pages(self)
+    }
+
     /// The action that requests the next page.
     pub(crate) fn action(&self) -> Action {
         self.reader().action()

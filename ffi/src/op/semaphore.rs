@@ -1,36 +1,29 @@
 //! Semaphores, locks and elections: parses their operations and converts their results to events.
 
-#![expect(unsafe_code, reason = "reads the host's views")]
-
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use libring::diagnostics::{Holder, Kind, SemaphoreInfo};
 use libring::errors::SemaphoreError;
 use libring::raw::{
-    Action, Reply, RequestId, SemaphoreAction, SemaphoreAnswer, SemaphoreOutcome, Want,
+    Action, Operation, Reply, RequestId, SemaphoreAction, SemaphoreAnswer, SemaphoreOutcome, Want,
 };
-use libring::{Error, Token};
+use libring::{Error, Node, Token};
 use ring_core::reader::LeaderReader;
 use serde_json::{Value, json};
 
+use super::input::{Input, Read};
 use super::scan::Paging;
 use super::{Command, nanos};
 use crate::error::Fault;
-use crate::header::types::{
-    RING_BY_HAND, RING_EV_DONE, RING_EXCLUSIVE, RING_LEAD, RING_OP_ACQUIRE, RING_OP_CREATE,
-    RING_OP_DESTROY, RING_OP_HOLDERS, RING_OP_OBSERVE, RING_OP_RELEASE, RING_OP_RENEW, RING_SHARED,
-    RING_TRY, ring_op_t,
-};
-use crate::node::Handle;
+use crate::header::types::{RING_BY_HAND, RING_EXCLUSIVE, RING_LEAD, RING_SHARED, RING_TRY};
+use crate::node::call::Withdrawal;
 use crate::node::event::failed;
-use crate::node::pending::{Entry, OpKind};
+use crate::node::operations::{Effect, Policy, Ticket};
+use crate::node::{Handle, task};
 use crate::queue::Event;
 use crate::queue::ageing::Time;
-use crate::queue::sink::Sink;
-use crate::sys::raw;
 
 /// The host program's request to acquire a lease.
 #[derive(Debug)]
@@ -60,48 +53,69 @@ impl Hold {
     }
 }
 
-/// Reads an operation on a semaphore, a lock or an election.
-///
-/// # Safety
-/// Every view in `op` meets the requirements of [`raw::bytes`].
-pub(crate) unsafe fn read(op: &ring_op_t) -> Result<Command, Fault> {
-    // SAFETY: the caller guarantees that both views are readable.
-    let (holder, value) = unsafe { (raw::bytes(op.key, "key")?, raw::bytes(op.value, "value")?) };
-    let (holder, value) = (Bytes::copy_from_slice(holder), Bytes::copy_from_slice(value));
-    let lease = nanos(op.lease_ns).unwrap_or(LEASE);
-    let permits = || {
-        let permits = u32::try_from(op.limit);
-        permits.map_err(|_| Fault::invalid(format!("limit: {} permits are too many", op.limit)))
-    };
-    let action = match op.op {
-        RING_OP_ACQUIRE => {
-            let want = match op.more_flags & (RING_EXCLUSIVE | RING_SHARED | RING_LEAD) {
-                0 => Want::Permit { create: Some(permits()?).filter(|&permits| permits > 0) },
-                RING_EXCLUSIVE => Want::Exclusive,
-                RING_SHARED => Want::Shared,
-                RING_LEAD => Want::Lead,
-                _ => {
-                    let text = "set at most one of RING_EXCLUSIVE, RING_SHARED and RING_LEAD";
-                    return Err(Fault::invalid(text));
-                }
-            };
-            let wait = (op.more_flags & RING_TRY != 0).then_some(Duration::ZERO);
-            let keep = op.more_flags & RING_BY_HAND == 0;
-            return Ok(Command::Hold(Box::new(Hold { holder, want, lease, wait, keep, value })));
+pub(super) fn acquire(input: &mut Input<'_>) -> Read {
+    let want = match input.op().more_flags & (RING_EXCLUSIVE | RING_SHARED | RING_LEAD) {
+        0 => Want::Permit { create: Some(permits(input)?).filter(|&permits| permits > 0) },
+        RING_EXCLUSIVE => Want::Exclusive,
+        RING_SHARED => Want::Shared,
+        RING_LEAD => Want::Lead,
+        _ => {
+            let text = "set at most one of RING_EXCLUSIVE, RING_SHARED and RING_LEAD";
+            return Err(Fault::invalid(text));
         }
-        RING_OP_RENEW => SemaphoreAction::Renew { holder, token: Token(op.expect), lease },
-        RING_OP_RELEASE => {
-            let token = Some(Token(op.expect)).filter(|token| token.0 != 0);
-            SemaphoreAction::Release { holder, token }
-        }
-        RING_OP_CREATE => SemaphoreAction::Create { permits: permits()? },
-        RING_OP_DESTROY => SemaphoreAction::Destroy,
-        RING_OP_OBSERVE => return Ok(Command::Pages(Paging::Election(LeaderReader::default()))),
-        RING_OP_HOLDERS if op.partition.len == 0 => return Ok(Command::Contended),
-        RING_OP_HOLDERS => SemaphoreAction::Read,
-        unknown => return Err(Fault::invalid(format!("unknown op {unknown}"))),
     };
+    input.operation = Some(Operation::acquire(input.partition, want));
+    Ok(Command::Hold(Box::new(Hold {
+        holder: input.key()?,
+        want,
+        lease: lease(input),
+        wait: input.has_more(RING_TRY).then_some(Duration::ZERO),
+        keep: !input.has_more(RING_BY_HAND),
+        value: input.value()?,
+    })))
+}
+
+pub(super) fn renew(input: &mut Input<'_>) -> Read {
+    let token = Token(input.op().expect);
+    call(SemaphoreAction::Renew { holder: input.key()?, token, lease: lease(input) })
+}
+
+pub(super) fn release(input: &mut Input<'_>) -> Read {
+    let token = Some(Token(input.op().expect)).filter(|token| token.0 != 0);
+    call(SemaphoreAction::Release { holder: input.key()?, token })
+}
+
+pub(super) fn create(input: &mut Input<'_>) -> Read {
+    call(SemaphoreAction::Create { permits: permits(input)? })
+}
+
+pub(super) fn destroy(_: &mut Input<'_>) -> Read {
+    call(SemaphoreAction::Destroy)
+}
+
+pub(super) fn holders(input: &mut Input<'_>) -> Read {
+    if !input.partition.is_empty() {
+        return call(SemaphoreAction::Read);
+    }
+    input.operation = Some(Operation::new("list of semaphores"));
+    Ok(Command::Contended)
+}
+
+pub(super) fn observe(input: &mut Input<'_>) -> Read {
+    Ok(Paging::Election(LeaderReader::default()).waiting_for_changes(input))
+}
+
+fn call(action: SemaphoreAction) -> Read {
     Ok(Command::Call(Action::Semaphore(action)))
+}
+
+fn lease(input: &Input<'_>) -> Duration {
+    nanos(input.op().lease_ns).unwrap_or(LEASE)
+}
+
+fn permits(input: &Input<'_>) -> Result<u32, Fault> {
+    let limit = input.op().limit;
+    u32::try_from(limit).map_err(|_| Fault::invalid(format!("limit: {limit} permits are too many")))
 }
 
 /// The completion event (DONE) of a write to a semaphore, a lock or an election.
@@ -147,98 +161,56 @@ pub(crate) fn found(event: Event, answer: &SemaphoreAnswer) -> Event {
     Event { a, b, data: json_of(info).to_string().into(), ..event }
 }
 
-/// An acquire in flight.
-#[derive(Default)]
-pub(crate) struct Waiting {
-    request: OnceLock<RequestId>,
-    is_cancelled: AtomicBool,
+/// Joins the queue of a semaphore, a lock or an election.
+pub(super) fn begin_hold(
+    handle: &Arc<Handle>,
+    ticket: Ticket,
+    name: &str,
+    mut hold: Hold,
+) -> Result<u64, Fault> {
+    if hold.holder.is_empty() {
+        hold.holder = handle.node.new_holder();
+    }
+    let holder = hold.holder.clone();
+    let (action, time_limit) = hold.action(ticket.timeout, handle.deadline);
+    handle.start(ticket, Policy::lasting(Effect::None).unlimited(), |id| {
+        let this = Arc::clone(handle);
+        let on_turn = move |_, reply| {
+            this.end(id, |ticket| held(&this, ticket, holder, reply));
+        };
+        let request = RequestId(handle.submit_action(name, action, Some(time_limit), on_turn)?);
+        Ok(Arc::new(Withdrawal { handle: Arc::downgrade(handle), request, withdraw }))
+    })
 }
 
-impl Handle {
-    /// Joins the queue of a semaphore, a lock or an election.
-    pub(crate) fn begin_hold(
-        self: &Arc<Self>,
-        (tag, name, timeout): (u64, &str, Option<Duration>),
-        mut hold: Hold,
-        sink: Sink,
-    ) -> Result<u64, Fault> {
-        if hold.holder.is_empty() {
-            hold.holder = self.node.new_holder();
-        }
-        let (waiting, holder) = (Arc::new(Waiting::default()), hold.holder.clone());
-        let (action, time_limit) = hold.action(timeout, self.deadline);
-        let id = self.pending.new_op(0);
-        let op_kind = OpKind::Hold(Arc::clone(&waiting));
-        self.pending.add_op(id, Entry { tag, sink, op_kind });
-        let this = Arc::clone(self);
-        let callback = move |_, answer| this.on_turn((tag, id), holder, answer);
-        let request =
-            self.node.submit(name, action, Some(time_limit), callback).map_err(|error| {
-                drop(self.pending.take_op(id)); // the error is returned, so no DONE follows
-                self.fault(error)
-            })?;
-        waiting.request.get_or_init(|| request);
-        if waiting.is_cancelled.fetch_or(false, Ordering::SeqCst) {
-            self.abandon(&waiting); // cancelled before the request id was stored
-        }
-        if self.closing.load(Ordering::SeqCst) {
-            self.cancel_pending(id); // a concurrent close may have missed this operation
-        }
-        Ok(id)
-    }
+/// Removes a waiter, or releases its lease if that has been granted meanwhile.
+fn withdraw(node: &Node, request: RequestId) {
+    let cancel = Action::Semaphore(SemaphoreAction::Cancel(request));
+    // An error can be ignored: a node that has stopped has already withdrawn the acquire.
+    let _: Result<_, Error> = node.submit("", cancel, None, |_, _| ());
+}
 
-    /// Completes an acquire, granted or failed. Never unwinds, because it runs on the node's
-    /// thread.
-    fn on_turn(&self, (tag, id): (u64, u64), holder: Bytes, answer: Result<Reply, Error>) {
-        let Some(entry) = self.pending.take_op(id) else { return }; // cancelled; any grant is released
-        let event = match answer {
-            Ok(Reply::Held { token, until }) => self.held((tag, id), holder, token, until),
-            answer => self.event_of(tag, id, answer),
-        };
-        self.emit_end(&entry.sink, event);
-    }
+/// The DONE of an acquire or a renewal.
+pub(super) fn held(
+    handle: &Handle,
+    ticket: &Ticket,
+    holder: Bytes,
+    reply: Result<Reply, Error>,
+) -> Event {
+    let Ok(Reply::Held { token, until }) = reply else { return handle.event_of(ticket, reply) };
+    let left = ring_core::time::nanos(handle.node.time_until(until));
+    let mut event = Event { a: token.0, b: left, data: holder, ..ticket.done() };
+    event.keep_current(Time::LeftInB);
+    event
+}
 
-    /// The DONE of an operation that has granted or renewed a lease.
-    pub(crate) fn held(
-        &self,
-        (tag, id): (u64, u64),
-        holder: Bytes,
-        token: Token,
-        until: ring_core::time::Instant,
-    ) -> Event {
-        let left = self.node.time_until(until);
-        let (a, b, data) = (token.0, ring_core::time::nanos(left), holder);
-        let mut event = Event { tag, id, kind: RING_EV_DONE, a, b, data, ..Event::default() };
-        event.keep_current(Time::LeftInB);
-        event
-    }
-
-    /// Cancels an acquire: removes the waiter, or releases the lease if it has been granted
-    /// meanwhile.
-    pub(crate) fn abandon(&self, waiting: &Waiting) {
-        // This function and `begin_hold` both access the flag with a read-modify-write, so that at
-        // least one of them sees the other's change.
-        waiting.is_cancelled.swap(true, Ordering::SeqCst);
-        let Some(&request) = waiting.request.get() else { return };
-        let cancel = Action::Semaphore(SemaphoreAction::Cancel(request));
-        // An error can be ignored: a node that has stopped has already withdrawn the acquire.
-        let _: Result<_, Error> = self.node.submit("", cancel, None, |_, _| ());
-    }
-
-    /// Queries the semaphores with the most waiters.
-    pub(crate) fn begin_contended(
-        self: &Arc<Self>,
-        about: (u64, Option<Duration>),
-        sink: Sink,
-    ) -> Result<u64, Fault> {
-        let node = self.node.allowing(about.1);
-        let asked = async move {
-            let all = node.contended().await?;
-            let all = Value::from(all.iter().map(json_of).collect::<Vec<_>>());
-            Ok(all.to_string().into())
-        };
-        self.begin_task(about, sink, false, asked)
-    }
+/// Queries the semaphores with the most waiters.
+pub(super) fn begin_contended(handle: &Arc<Handle>, ticket: Ticket) -> Result<u64, Fault> {
+    let node = handle.node.allowing(ticket.timeout);
+    task::spawn(handle, ticket, Policy::short(Effect::None), async move {
+        let all: Value = node.contended().await?.iter().map(json_of).collect();
+        Ok((0, all.to_string().into()))
+    })
 }
 
 fn json_of(info: &SemaphoreInfo) -> Value {

@@ -10,6 +10,7 @@ use ring_core::ids::len_usize;
 use ring_core::shard::transaction::command::OPS_MAX;
 
 use super::args::Args;
+use super::input::{Input, Read};
 use super::job::read::{KEY_IS_AN_ARGUMENT, take_job, take_proc};
 use super::options::{Budget, WriteOptions};
 use super::table::Row;
@@ -31,22 +32,19 @@ use crate::node::event::failed;
 use crate::queue::Event;
 use crate::sys::raw;
 
-/// Reads the steps of RING_OP_TRANSACT.
-///
-/// # Safety
-/// Every step is readable, and so is every view in a step.
-pub(crate) unsafe fn read(op: &ring_op_t, mut args: Args<'_>) -> Result<Command, Fault> {
+pub(super) fn read(input: &mut Input<'_>) -> Read {
+    let (op, args) = (input.op(), &mut input.args);
     let most = OPS_MAX + args.sum(RING_ARG_CHILDREN).min(RECORDS_MAX);
-    // SAFETY: the caller guarantees that the array is readable.
+    // SAFETY: the arrays of an input are readable.
     let steps = unsafe { raw::array(op.steps, op.n_steps, most, "steps")? };
-    // SAFETY: the caller passes readable views and arrays in `op`.
+    // SAFETY: so is all that they point to.
     let options = unsafe { WriteOptions::read(op, steps.len())? };
     let (mut ops, mut places, mut logs) = (Vec::new(), Vec::new(), Appends::default());
     let mut rest = (0..).zip(steps);
     while let Some((place, step)) = rest.next() {
         let named = |fault: Fault| Fault::invalid(format!("steps[{place}]: {}", fault.text));
-        // SAFETY: the caller guarantees that the views of a step are readable.
-        let read = unsafe { read_step(step, (options, &mut args, place), &mut rest, &mut logs) };
+        // SAFETY: the views in the arrays of an input are readable.
+        let read = unsafe { read_step(step, (options, args, place), &mut rest, &mut logs) };
         if let Some(op) = read.map_err(named)? {
             ops.push(op);
             places.push(place);

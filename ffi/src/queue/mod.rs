@@ -17,12 +17,12 @@
 //! | `ageing` | relative times that stay current while their event is queued |
 //! | `line` | incoming requests that wait for room in a queue |
 //! | `notices` | waits for a queue that end with an event in another queue |
-//! | `sink` | the destination of an operation's result |
+//! | `target` | the destination of an operation's result |
 
 pub(crate) mod ageing;
 pub(crate) mod line;
 mod notices;
-pub(crate) mod sink;
+pub(crate) mod target;
 
 use std::collections::VecDeque;
 use std::io;

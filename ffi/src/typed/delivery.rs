@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
 use libring::HandlerError;
+use libring::raw::Operation;
 use libring::raw::work::Outcome;
 
 use super::packed::Packed;
@@ -17,10 +18,10 @@ use crate::header::status::RING_MISUSE;
 use crate::node::Handle;
 use crate::node::sans_io::Delivered;
 use crate::op::request::handler::Reply;
-use crate::op::topic::work::WorkOp;
+use crate::op::topic::work::{self, WorkOp};
 use crate::op::{Command, Op};
 use crate::queue::Event;
-use crate::queue::sink::Target;
+use crate::queue::target::Target;
 use crate::sys::guard;
 use crate::sys::sync::lock;
 
@@ -83,7 +84,8 @@ impl Delivery {
         let is_cancelled = Arc::new(AtomicBool::new(false));
         let flag = Arc::clone(&is_cancelled);
         let handle = owner.handle()?;
-        handle.begin_run(event.id, move |_, _| flag.store(true, Ordering::SeqCst)).ok()??;
+        work::begin_run(&handle, event.id, move |_, _| flag.store(true, Ordering::SeqCst))
+            .ok()??;
         let token = Packed(&event.data).sized().to_vec();
         Some(Self::new(owner, event.id, Some(Run { origin, token, is_cancelled })))
     }
@@ -109,10 +111,8 @@ impl Delivery {
             return !lock(&delivered).awaited.contains(&self.id);
         }
         self.handle().is_none_or(|handle| match &self.run {
-            Some(run) => {
-                run.is_cancelled.load(Ordering::SeqCst) || handle.closing.load(Ordering::SeqCst)
-            }
-            None => !handle.is_awaited(self.id),
+            Some(run) => run.is_cancelled.load(Ordering::SeqCst) || handle.operations.is_closing(),
+            None => !handle.pending.is_awaited(self.id),
         })
     }
 
@@ -195,6 +195,7 @@ impl Drop for Delivery {
 /// Submits a command that ends a run, a request or a worker loop, without awaiting its result. It
 /// is refused only if its object has ended already, or ends with the node.
 pub(super) fn submit_detached(handle: &Arc<Handle>, command: Command) {
-    let op = Op { tag: 0, partition: "", timeout: None, command };
+    let op =
+        Op { tag: 0, partition: "", timeout: None, operation: Operation::new("answer"), command };
     let _: Result<u64, Fault> = handle.submit(op, Target::Call(Arc::default()));
 }

@@ -15,7 +15,7 @@ use crate::header::typed_status::LIBRING_END;
 use crate::header::types::{RING_EV_DONE, RING_OP_WATCH};
 use crate::header::work::RING_OP_WORK;
 use crate::node::{Handle, would_block};
-use crate::queue::sink::Target;
+use crate::queue::target::Target;
 use crate::queue::{Event, Queue};
 use crate::sys::sync::lock;
 

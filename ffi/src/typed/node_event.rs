@@ -13,31 +13,28 @@ use crate::error::Fault;
 use crate::header::job::RING_EV_SCHEDULE_STALLED;
 use crate::header::topic::RING_EV_PROC_DISABLED;
 use crate::header::types::*;
-use crate::node::Handle;
 use crate::node::event::event_from;
-use crate::op::request::when_taken;
+use crate::node::operations::{Effect, Policy};
+use crate::node::{Handle, task};
 use crate::queue::Event;
-use crate::queue::sink::{Sink, Target};
+use crate::queue::target::Target;
 
 /// Passes the node's events to a queue, one at a time, so that the node's bounded buffer holds the
 /// others. The `id` of each is the number of events missed so far.
 pub(super) fn follow(handle: &Arc<Handle>, tag: u64, target: Target) -> Result<u64, Fault> {
-    let sink = Sink { target, operation: Operation::new("events of the node") };
-    let queue = sink.queue()?;
-    handle.begin_one()?;
-    let mut events = handle.node.events();
-    let this = Arc::clone(handle);
-    let begun = handle.begin_lasting(tag, sink, false, |id| async move {
-        while let Some(event) = events.next().await {
-            let Some(event) = event_from(&event) else { continue };
-            let mut event = Event { tag, id: events.missed(), ..event };
-            let taken = when_taken(&mut event);
-            this.pending.push_while_open(id, &queue, vec![event]);
-            let _: Result<(), _> = taken.await;
-        }
-        Err(libring::Failure::Closed { maybe: false }.into())
-    });
-    begun.inspect_err(|_| handle.end_one())
+    let ticket = handle.admit(tag, None, Operation::new("events of the node"), target)?;
+    ticket.required_queue()?;
+    let (this, mut events) = (Arc::clone(handle), handle.node.events());
+    let work = |id| {
+        Ok(async move {
+            while let Some(event) = events.next().await {
+                let Some(event) = event_from(&event) else { continue };
+                task::emit(&this, id, vec![Event { id: events.missed(), ..event }]).await;
+            }
+            Err(libring::Failure::Closed { maybe: false }.into())
+        })
+    };
+    task::spawn_with(handle, ticket, Policy::lasting(Effect::None), work, task::finish)
 }
 
 pub(super) fn decode(event: &Event, arena: &mut Arena) -> libring_event_t {

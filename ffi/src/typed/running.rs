@@ -23,7 +23,7 @@ use crate::node::{Handle, would_block};
 use crate::op::topic::work::WorkOp;
 use crate::op::{Command, Op};
 use crate::queue::Event;
-use crate::queue::sink::{OneEvent, Target};
+use crate::queue::target::{OneEvent, Target};
 
 pub(super) struct Running {
     owner: Owner,

@@ -18,8 +18,9 @@ use crate::error::Fault;
 use crate::header::status::{RING_NOT_FOUND, RING_OK, ring_status_t};
 use crate::header::typed_status::LIBRING_ABORTED;
 use crate::header::types::{RING_OP_GET, RING_OP_SCAN};
-use crate::node::{Handle, block_on, would_block};
+use crate::node::{Handle, would_block};
 use crate::op::range;
+use crate::sys::thread::block_on;
 
 /// One attempt of a transaction. Only its body may use it, on its own thread.
 pub struct libring_txn_t<'a> {
@@ -65,10 +66,10 @@ pub(super) fn transact(
             (None, _) => Fault::new(status, format!("the transaction's body returned {status}")),
         }))
     };
-    handle.begin_one()?;
+    let in_flight = handle.admit_guest()?;
     let outcome = wait_for(handle.node.transact(attempt));
     outcome.iter().flatten().for_each(|job| job.on_committed());
-    handle.end_one();
+    drop(in_flight);
     outcome.map(drop).map_err(|failure| match failure {
         Failure::Body(fault) => fault,
         Failure::Commit(error @ Error::Topic(TopicError::NameTaken)) => {

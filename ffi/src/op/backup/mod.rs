@@ -26,11 +26,11 @@ use crate::error::Fault;
 use crate::header::backup::RING_EV_PROGRESS;
 use crate::header::types::RING_EV_DONE;
 use crate::node::event::failed;
-use crate::node::pending::cancelled;
-use crate::node::{block_on, system};
+use crate::node::system;
 use crate::queue::{Event, Queue, Taken};
 use crate::sys::guard;
 use crate::sys::sync::lock;
+use crate::sys::thread::block_on;
 
 /// The jobs of a queue or of a node.
 #[derive(Default)]
@@ -89,16 +89,16 @@ impl Job {
     }
 
     fn spawn(self: &Arc<Self>, queue: Arc<Queue>, work: Work) -> Result<JoinHandle<()>, Fault> {
-        let (this, handle) = (Arc::clone(self), work.handle().cloned());
+        let this = Arc::clone(self);
         queue.jobs.add(self);
-        if let Some(handle) = &handle {
-            // Register first, so that either a concurrent close sees the job or `begin_one` refuses
-            // the job.
-            handle.jobs.add(self);
-            handle.begin_one()?;
-        }
-        let thread = guard::spawn("ring-job", move || this.run(&queue, &work));
-        thread.map_err(system).inspect_err(|_| handle.iter().for_each(|handle| handle.end_one()))
+        // Register first, so that either a concurrent close sees the job or the node refuses it.
+        let registered = work.handle().inspect(|handle| handle.jobs.add(self));
+        let in_flight = registered.map(|handle| handle.admit_guest()).transpose()?;
+        let run = move || {
+            this.run(&queue, &work);
+            drop(in_flight);
+        };
+        guard::spawn("ring-job", run).map_err(system)
     }
 
     fn run(&self, queue: &Queue, work: &Work) {
@@ -107,15 +107,12 @@ impl Job {
             |fault| failed(tag, id, &fault),
             || {
                 let outcome = block_on(work.run(self.control.clone()), None);
-                let (a, data) = outcome.ok_or_else(cancelled)??;
+                let (a, data) = outcome.ok_or_else(Fault::cancelled)??;
                 Ok(Event { tag, id, kind: RING_EV_DONE, a, data, ..Event::default() })
             },
         );
         self.is_over.store(true, Ordering::SeqCst);
         queue.push(end);
-        if let Some(handle) = work.handle() {
-            handle.end_one();
-        }
     }
 
     fn is_over(&self) -> bool {

@@ -3,7 +3,7 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `read.rs` | decoding of operations and their arguments |
+//! | `read.rs` | the readers of operations and their arguments |
 //! | `mod.rs` | the operations that run a future |
 //! | `single.rs` | those of them that name one job |
 //! | `encode.rs` | encoding of jobs, keys, schedules and states for events |
@@ -16,7 +16,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use libring::raw::Operation;
 use libring::{
     ClaimToken, Error, JobCursor, JobFilter, KeySettings, Node, Queue, QueueSettings, Schedule,
 };
@@ -26,14 +25,12 @@ use self::single::{JobCall, JobName};
 use super::topic::tasks::{NO_LIMIT, list};
 use crate::error::Fault;
 use crate::header::job::{RING_PROGRESS_BYTES_MAX, RING_RESULT_BYTES_MAX};
-use crate::node::Handle;
-use crate::queue::sink::Sink;
+use crate::node::operations::{Effect, Policy, Ticket};
+use crate::node::{Handle, task};
 
 /// An operation on a job queue that needs a full node.
 #[derive(Debug)]
 pub(crate) struct QueueOp {
-    /// The operation's name for error messages.
-    pub(crate) operation: Operation,
     queue: QueueName,
     call: QueueCall,
 }
@@ -70,29 +67,15 @@ enum QueueCall {
     Schedules,
 }
 
-impl Handle {
-    pub(crate) fn begin_queue(
-        self: &Arc<Self>,
-        (tag, timeout): (u64, Option<Duration>),
-        QueueOp { queue, call, .. }: QueueOp,
-        sink: Sink,
-    ) -> Result<u64, Fault> {
-        let queue = queue.on(&self.node).with_deadline(timeout.unwrap_or(self.deadline));
-        let changes = call.changes();
-        let is_of_node = matches!(call, QueueCall::Queues | QueueCall::StageResult(..));
-        let work = call.run(self.node.allowing(timeout), queue, timeout);
-        if is_of_node {
-            // The Rust call has no deadline of its own.
-            return self.begin_counting((tag, timeout), sink, changes, work);
-        }
-        self.begin_lasting(tag, sink, changes, |_| work)
-    }
-}
-
-impl QueueOp {
-    pub(crate) fn is_wait(&self) -> bool {
-        matches!(self.call, QueueCall::Wait | QueueCall::Job(JobCall::Wait, _))
-    }
+pub(super) fn begin(handle: &Arc<Handle>, ticket: Ticket, op: QueueOp) -> Result<u64, Fault> {
+    let QueueOp { queue, call } = op;
+    let queue = queue.on(&handle.node).with_deadline(handle.timeout_of(&ticket));
+    let effect = if call.changes() { Effect::Write } else { Effect::None };
+    // These calls of the Rust API have no deadline of their own.
+    let is_of_node = matches!(call, QueueCall::Queues | QueueCall::StageResult(..));
+    let policy = if is_of_node { Policy::short(effect) } else { Policy::lasting(effect) };
+    let work = call.run(handle.node.allowing(ticket.timeout), queue, ticket.timeout);
+    task::spawn(handle, ticket, policy, work)
 }
 
 impl QueueName {

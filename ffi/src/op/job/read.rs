@@ -1,5 +1,5 @@
-//! Decodes the operations on job queues. Ranges are checked by core, so a number that does not fit
-//! its type becomes one that core refuses.
+//! The readers of operations on job queues. Ranges are checked by core, so a number that does not
+//! fit its type becomes one that core refuses.
 
 #![expect(unsafe_code, reason = "reads the host's views")]
 
@@ -16,75 +16,156 @@ use super::{QueueCall, QueueName, QueueOp};
 use crate::error::Fault;
 use crate::header::args::RING_ARG_PROC;
 use crate::header::job::*;
-use crate::header::types::{ring_bytes_t, ring_op_t, ring_pair_t};
+use crate::header::types::{ring_bytes_t, ring_pair_t};
 use crate::op::Command;
 use crate::op::args::Args;
+use crate::op::input::{Input, Read};
 use crate::op::options::WriteOptions;
-use crate::op::table::Row;
 use crate::op::topic::commit::{RECORDS_MAX, read_dedupe};
 use crate::op::topic::read::parse;
 use crate::op::topic::work::WorkOp;
 use crate::op::topic::{Call, Ending};
 use crate::sys::raw;
 
-/// Reads an operation on a job queue.
-///
-/// # Safety
-/// Every view and array in `op` is readable, as is every view and array in those arrays.
-pub(crate) unsafe fn read(op: &ring_op_t, row: &Row, args: Args<'_>) -> Result<Command, Fault> {
-    // SAFETY: it reads only the caller's views, which are readable.
-    let text = |view, what| unsafe { raw::text(view, what) };
-    // SAFETY: it reads only the caller's views, which are readable.
-    let copy = |view, what| unsafe { raw::bytes(view, what) }.map(Bytes::copy_from_slice);
-    let name = text(op.partition, "partition")?.to_owned();
-    if op.op == RING_OP_JOB_ADD {
-        // SAFETY: the caller passes readable views and arrays in `op`.
-        return Ok(Command::Topic(Box::new(unsafe { read_add(op, name, args)? })));
+pub(in crate::op) fn add(input: &mut Input<'_>) -> Read {
+    let (op, topic, args) = (input.op(), input.partition.to_owned(), &mut input.args);
+    // SAFETY: the arrays of an input are readable.
+    let mut logs = unsafe { raw::array(op.logs, op.n_logs, RECORDS_MAX, "logs")? };
+    let single = ring_pair_t { name: ring_bytes_t::lend(&[]), value: op.value };
+    if logs.is_empty() {
+        logs = slice::from_ref(&single);
+    } else if op.value.len != 0 || logs.iter().any(|log| log.name.len != 0) {
+        return Err(Fault::invalid("give one job in `value`, or several in `logs` without names"));
     }
-    let (key, key_text) = (|| copy(op.key, "key"), || text(op.key, "key"));
-    let limit = u32::try_from(op.limit).ok().filter(|&limit| limit != 0).unwrap_or(u32::MAX);
-    let proc = args.text(RING_ARG_PROC)?.map(str::to_owned);
-    let (operation, queue) = (row.operation(&name), QueueName { name, proc });
-    let job = || JobName::read(key_text()?, args.bytes(RING_ARG_REF));
-    let call = match op.op {
-        RING_OP_QUEUE_WORK => return Ok(Command::Work(WorkOp::on_queue(queue, &args))),
-        RING_OP_JOB_GET => QueueCall::Job(JobCall::Get, job()?),
-        RING_OP_JOB_LIST => {
-            let from = if op.key.len == 0 { JobCursor::default() } else { parse(key_text()?)? };
-            QueueCall::Jobs(filter(&args)?, from, limit)
-        }
-        RING_OP_JOB_RETRY => QueueCall::Job(JobCall::Retry, job()?),
-        RING_OP_JOB_REMOVE => QueueCall::Job(JobCall::Remove, job()?),
-        RING_OP_JOB_CANCEL => QueueCall::Job(JobCall::Cancel, job()?),
-        RING_OP_JOB_WAIT => QueueCall::Job(JobCall::Wait, job()?),
-        RING_OP_JOB_CHILDREN => {
-            QueueCall::Job(JobCall::children(text(op.value, "value")?)?, job()?)
-        }
-        RING_OP_JOB_STAGE_RESULT => {
-            let elapsed = args.time(RING_ARG_ELAPSED).unwrap_or_default();
-            QueueCall::StageResult(parse(key_text()?)?, copy(op.value, "value")?, elapsed)
-        }
-        RING_OP_JOB_RETRY_DEAD => QueueCall::RetryDead,
-        RING_OP_QUEUE_CONFIGURE => QueueCall::Configure(queue_settings(&args)?),
-        RING_OP_QUEUE_STATUS => QueueCall::Status,
-        RING_OP_QUEUE_LIST => QueueCall::Queues,
-        RING_OP_QUEUE_PAUSE => QueueCall::Pause,
-        RING_OP_QUEUE_RESUME => QueueCall::Resume,
-        RING_OP_QUEUE_CLEAR => QueueCall::Clear,
-        RING_OP_QUEUE_WAIT => QueueCall::Wait,
-        RING_OP_QUEUE_DESTROY => QueueCall::Destroy,
-        RING_OP_QUEUE_KEYS => QueueCall::Keys(key()?, limit),
-        RING_OP_QUEUE_KEY_CONFIGURE => QueueCall::ConfigureKey(key()?, key_settings(&args)?),
-        RING_OP_QUEUE_KEY_PAUSE => QueueCall::PauseKey(key()?),
-        RING_OP_QUEUE_KEY_RESUME => QueueCall::ResumeKey(key()?),
-        RING_OP_QUEUE_KEY_RESET => QueueCall::ResetKey(key()?),
-        RING_OP_SCHEDULE_SET => {
-            QueueCall::Schedule(key_text()?.to_owned(), schedule(&args)?, copy(op.value, "value")?)
-        }
-        RING_OP_SCHEDULE_REMOVE => QueueCall::Unschedule(key_text()?.to_owned()),
-        _ => QueueCall::Schedules,
+    if op.key.len != 0 {
+        return Err(Fault::invalid(KEY_IS_AN_ARGUMENT));
+    }
+    // SAFETY: so are its views, and all that the arrays point to.
+    let (options, dedupe) = unsafe { (WriteOptions::read(op, logs.len())?, read_dedupe(op)?) };
+    let ending = match args.bytes(RING_ARG_REF) {
+        Some(_) => Ending::NamedJob,
+        None => Ending::Deduplicated { reports_cancelled: false },
     };
-    Ok(Command::Queue(Box::new(QueueOp { operation, queue, call })))
+    let jobs = (0..).zip(logs).map(|(index, log)| {
+        // SAFETY: the views of an input are readable, also in its arrays.
+        let body = Bytes::copy_from_slice(unsafe { raw::bytes(log.value, "a job's payload")? });
+        take_job(body, (options, args, index))
+    });
+    let command = JobCommand::Add { jobs: jobs.collect::<Result<_, Fault>>()?, dedupe };
+    let name = take_proc(topic.as_bytes(), args, 0);
+    args.check_taken("logs")?;
+    let action = Action::Topic(TopicAction::Job { name, command });
+    Call { topic, action, ending }.into()
+}
+
+pub(in crate::op) fn work(input: &mut Input<'_>) -> Read {
+    Ok(Command::Work(WorkOp::on_queue(queue(input)?, &input.args)))
+}
+
+pub(in crate::op) fn get(input: &mut Input<'_>) -> Read {
+    on_job(input, JobCall::Get)
+}
+
+pub(in crate::op) fn retry(input: &mut Input<'_>) -> Read {
+    on_job(input, JobCall::Retry)
+}
+
+pub(in crate::op) fn remove(input: &mut Input<'_>) -> Read {
+    on_job(input, JobCall::Remove)
+}
+
+pub(in crate::op) fn cancel(input: &mut Input<'_>) -> Read {
+    on_job(input, JobCall::Cancel)
+}
+
+pub(in crate::op) fn wait_for_job(input: &mut Input<'_>) -> Read {
+    on_job(input, JobCall::Wait)
+}
+
+pub(in crate::op) fn children(input: &mut Input<'_>) -> Read {
+    on_job(input, JobCall::children(input.value_text()?)?)
+}
+
+pub(in crate::op) fn jobs(input: &mut Input<'_>) -> Read {
+    let from = match input.key_text()? {
+        "" => JobCursor::default(),
+        cursor => parse(cursor)?,
+    };
+    on_queue(input, QueueCall::Jobs(filter(&input.args)?, from, limit(input)))
+}
+
+pub(in crate::op) fn stage_result(input: &mut Input<'_>) -> Read {
+    let elapsed = input.args.time(RING_ARG_ELAPSED).unwrap_or_default();
+    on_queue(input, QueueCall::StageResult(parse(input.key_text()?)?, input.value()?, elapsed))
+}
+
+pub(in crate::op) fn retry_dead(input: &mut Input<'_>) -> Read {
+    on_queue(input, QueueCall::RetryDead)
+}
+
+pub(in crate::op) fn configure(input: &mut Input<'_>) -> Read {
+    on_queue(input, QueueCall::Configure(queue_settings(&input.args)?))
+}
+
+pub(in crate::op) fn status(input: &mut Input<'_>) -> Read {
+    on_queue(input, QueueCall::Status)
+}
+
+pub(in crate::op) fn queues(input: &mut Input<'_>) -> Read {
+    on_queue(input, QueueCall::Queues)
+}
+
+pub(in crate::op) fn pause(input: &mut Input<'_>) -> Read {
+    on_queue(input, QueueCall::Pause)
+}
+
+pub(in crate::op) fn resume(input: &mut Input<'_>) -> Read {
+    on_queue(input, QueueCall::Resume)
+}
+
+pub(in crate::op) fn clear(input: &mut Input<'_>) -> Read {
+    on_queue(input, QueueCall::Clear)
+}
+
+pub(in crate::op) fn wait(input: &mut Input<'_>) -> Read {
+    on_queue(input, QueueCall::Wait)
+}
+
+pub(in crate::op) fn destroy(input: &mut Input<'_>) -> Read {
+    on_queue(input, QueueCall::Destroy)
+}
+
+pub(in crate::op) fn keys(input: &mut Input<'_>) -> Read {
+    on_queue(input, QueueCall::Keys(input.key()?, limit(input)))
+}
+
+pub(in crate::op) fn configure_key(input: &mut Input<'_>) -> Read {
+    on_queue(input, QueueCall::ConfigureKey(input.key()?, key_settings(&input.args)?))
+}
+
+pub(in crate::op) fn pause_key(input: &mut Input<'_>) -> Read {
+    on_queue(input, QueueCall::PauseKey(input.key()?))
+}
+
+pub(in crate::op) fn resume_key(input: &mut Input<'_>) -> Read {
+    on_queue(input, QueueCall::ResumeKey(input.key()?))
+}
+
+pub(in crate::op) fn reset_key(input: &mut Input<'_>) -> Read {
+    on_queue(input, QueueCall::ResetKey(input.key()?))
+}
+
+pub(in crate::op) fn set_schedule(input: &mut Input<'_>) -> Read {
+    let name = input.key_text()?.to_owned();
+    on_queue(input, QueueCall::Schedule(name, schedule(&input.args)?, input.value()?))
+}
+
+pub(in crate::op) fn remove_schedule(input: &mut Input<'_>) -> Read {
+    on_queue(input, QueueCall::Unschedule(input.key_text()?.to_owned()))
+}
+
+pub(in crate::op) fn schedules(input: &mut Input<'_>) -> Read {
+    on_queue(input, QueueCall::Schedules)
 }
 
 /// Builds the job at `index` of an addition or of a transaction, and takes its arguments.
@@ -107,36 +188,23 @@ pub(crate) fn take_proc(queue: &[u8], args: &mut Args<'_>, index: u32) -> Bytes 
     args.take_bytes(index, RING_ARG_PROC).map_or_else(|| default_proc(queue), Vec::from).into()
 }
 
-/// # Safety
-/// As for [`read`].
-unsafe fn read_add(op: &ring_op_t, topic: String, mut args: Args<'_>) -> Result<Call, Fault> {
-    // SAFETY: the caller guarantees that the array is readable.
-    let mut logs = unsafe { raw::array(op.logs, op.n_logs, RECORDS_MAX, "logs")? };
-    let single = ring_pair_t { name: ring_bytes_t::lend(&[]), value: op.value };
-    if logs.is_empty() {
-        logs = slice::from_ref(&single);
-    } else if op.value.len != 0 || logs.iter().any(|log| log.name.len != 0) {
-        return Err(Fault::invalid("give one job in `value`, or several in `logs` without names"));
-    }
-    if op.key.len != 0 {
-        return Err(Fault::invalid(KEY_IS_AN_ARGUMENT));
-    }
-    // SAFETY: the caller passes readable views and arrays in `op`.
-    let (options, dedupe) = unsafe { (WriteOptions::read(op, logs.len())?, read_dedupe(op)?) };
-    let ending = match args.bytes(RING_ARG_REF) {
-        Some(_) => Ending::NamedJob,
-        None => Ending::Deduplicated { reports_cancelled: false },
-    };
-    let jobs = (0..).zip(logs).map(|(index, log)| {
-        // SAFETY: the caller guarantees that the view is readable.
-        let body = Bytes::copy_from_slice(unsafe { raw::bytes(log.value, "a job's payload")? });
-        take_job(body, (options, &mut args, index))
-    });
-    let command = JobCommand::Add { jobs: jobs.collect::<Result<_, Fault>>()?, dedupe };
-    let name = take_proc(topic.as_bytes(), &mut args, 0);
-    args.check_taken("logs")?;
-    let action = Action::Topic(TopicAction::Job { name, command });
-    Ok(Call { topic, action, ending })
+fn queue(input: &Input<'_>) -> Result<QueueName, Fault> {
+    let proc = input.args.text(RING_ARG_PROC)?.map(str::to_owned);
+    Ok(QueueName { name: input.partition.to_owned(), proc })
+}
+
+fn on_queue(input: &Input<'_>, call: QueueCall) -> Read {
+    Ok(Command::Queue(Box::new(QueueOp { queue: queue(input)?, call })))
+}
+
+fn on_job(input: &Input<'_>, call: JobCall) -> Read {
+    let job = JobName::read(input.key_text()?, input.args.bytes(RING_ARG_REF))?;
+    on_queue(input, QueueCall::Job(call, job))
+}
+
+/// The size of a page.
+fn limit(input: &Input<'_>) -> u32 {
+    u32::try_from(input.op().limit).ok().filter(|&limit| limit != 0).unwrap_or(u32::MAX)
 }
 
 fn filter(args: &Args<'_>) -> Result<JobFilter, Fault> {

@@ -26,18 +26,16 @@ use libring::{Error, HandlerError, Incoming, Response, Way};
 use ring_core::request;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
-use super::Parts;
 use super::fields::{Fields, ways};
 use super::stream::{End, Stream};
+use super::{Parts, open_stream, queue_for_streams};
 use crate::error::Fault;
 use crate::header::status;
 use crate::header::types::{
     RING_EV_GONE, RING_EV_REQUEST, RING_FIELD_KEY, RING_FIELD_PARTITION, RING_FIELD_ROUTE,
 };
 use crate::node::Handle;
-use crate::node::event::failed;
-use crate::node::pending::{Entry, OpKind, cancelled};
-use crate::queue::sink::{Sink, Target};
+use crate::node::operations::{Cancel, Cancelled, Effect, Policy, Ticket};
 use crate::queue::{Added, Event, Queue, Source, Taken};
 use crate::sys::sync::lock;
 
@@ -57,7 +55,7 @@ pub(crate) struct Reply {
 }
 
 /// A handler.
-pub(crate) struct Route {
+struct Route {
     id: u64,
     tag: u64,
     queue: Arc<Queue>,
@@ -70,17 +68,14 @@ pub(crate) struct Route {
     is_closed: Mutex<bool>,
 }
 
-impl Route {
-    pub(crate) fn begin(
-        handle: &Arc<Handle>,
-        tag: u64,
-        spec: HandlerSpec,
-        sink: Sink,
-    ) -> Result<u64, Fault> {
-        let queue = sink.queue()?;
-        handle.pending.check_lasting(handle.tracks_max)?;
-        let id = handle.pending.new_op(0);
-        let route = Arc::new(Self {
+/// Adds a handler.
+pub(crate) fn begin(handle: &Arc<Handle>, ticket: Ticket, spec: HandlerSpec) -> Result<u64, Fault> {
+    if handle.node.is_shared() {
+        return Err(Fault::invalid(libring::raw::HANDLES_WHILE_SHARED));
+    }
+    let (queue, tag) = (ticket.required_queue()?, ticket.tag);
+    handle.start(ticket, Policy::lasting(Effect::None), |id| {
+        let route = Arc::new(Route {
             id,
             tag,
             queue,
@@ -89,8 +84,6 @@ impl Route {
             places: Arc::new(Semaphore::new(spec.places)),
             is_closed: Mutex::new(false),
         });
-        let op_kind = OpKind::Handle(Arc::clone(&route));
-        handle.pending.add_op(id, Entry { tag, sink, op_kind });
         let serving = Arc::clone(&route);
         let serve = move |mut incoming| {
             let (handle, mut handed) = (Weak::clone(&serving.handle), None);
@@ -104,42 +97,51 @@ impl Route {
                 served.unwrap_or_else(|| Err(given_up()))
             }
         };
-        let added = handle.node.handle_in_order(route.name.as_deref(), serve);
-        if let Err(error) = added
-            && handle.pending.take_op(id).is_some()
-        {
-            return Err(error.into());
-        }
-        if handle.closing.load(Ordering::SeqCst) {
-            handle.cancel_pending(id); // a concurrent close may have missed this operation
-        }
-        Ok(id)
-    }
+        handle.node.handle_in_order(route.name.as_deref(), serve)?;
+        Ok(route)
+    })
+}
 
-    /// Stops delivering requests and drops the undrained ones. Returns false if another thread has
-    /// already closed the handler; that thread ends the operation, but may not have done so yet.
-    pub(crate) fn close(&self, handle: &Handle) -> bool {
+/// Declares that all handlers are added.
+pub(crate) fn serve(handle: &Handle, ticket: Ticket) -> u64 {
+    handle.node.serve();
+    ticket.succeed()
+}
+
+pub(crate) fn drain(handle: &Handle, ticket: Ticket) -> u64 {
+    handle.drain();
+    ticket.succeed()
+}
+
+impl Cancel for Route {
+    /// Stops delivering requests and drops the undrained ones. If another thread has closed the
+    /// handler, that thread ends the operation.
+    fn cancel(&self) -> Cancelled {
         if std::mem::replace(&mut *lock(&self.is_closed), true) {
-            return false;
+            return Cancelled::TooLate;
         }
-        handle.node.unhandle(self.name.as_deref());
-        handle.withdraw_waiting_requests(Some(self.id));
-        true
+        if let Some(handle) = self.handle.upgrade() {
+            handle.node.unhandle(self.name.as_deref());
+            handle.pending.drop_requests(|it| it.route == self.id && it.is_waiting());
+        }
+        Cancelled::Now
     }
+}
 
+impl Route {
     /// Queues a request for the host. Returns `None` if the handler is closed.
     fn hand_out(&self, handle: &Arc<Handle>, incoming: &mut Incoming) -> Option<Handed> {
         #[cfg(feature = "test-ops")]
         assert_ne!(incoming.route(), TEST_PANIC_ROUTE, "a test asked for a panic in dispatch");
         let streams = incoming.streams().to_vec();
-        let id = handle.pending.new_session(streams.len());
+        let id = handle.operations.ids().new_session(streams.len());
         let mut opened = Vec::with_capacity(streams.len());
         for (id, (name, way)) in (id + 1..).zip(&streams) {
             let end = End { id, tag: self.tag, writes_up: false };
             let (reads, writes) = (*way != Way::Down, *way != Way::Up);
             let reader = if reads { incoming.reader(name) } else { None };
             let writer = if writes { incoming.writer(name) } else { None };
-            opened.push(handle.open_stream(end, &self.queue, reader, writer));
+            opened.push(open_stream(handle, end, &self.queue, reader, writer));
         }
         let (answer, answered) = oneshot::channel();
         let head = RequestHead::of(incoming, streams);
@@ -160,7 +162,7 @@ impl Route {
         // or is seen here. No other member would get a one-way request.
         let mut sessions = lock(&handle.pending.sessions);
         let is_passed_on = handle.draining.load(Ordering::SeqCst) && !incoming.is_one_way();
-        if *is_closed || is_passed_on || handle.closing.load(Ordering::SeqCst) {
+        if *is_closed || is_passed_on || handle.operations.is_closing() {
             drop((sessions, is_closed));
             session.abandon();
             return None;
@@ -175,18 +177,18 @@ impl Route {
             session.abandon();
             return None;
         }
-        Some((Owed(session), answered))
+        Some((Expiry(session), answered))
     }
 }
 
 /// A delivered request, and the channel for its response.
-type Handed = (Owed, oneshot::Receiver<Answer>);
+type Handed = (Expiry, oneshot::Receiver<Answer>);
 
 async fn await_answer(
     handed: Option<Handed>,
     mut incoming: Incoming,
 ) -> Result<Response, HandlerError> {
-    let Some((owed, mut answered)) = handed else {
+    let Some((expiry, mut answered)) = handed else {
         incoming.decline();
         return Err(given_up());
     };
@@ -194,13 +196,13 @@ async fn await_answer(
         biased;
         answer = &mut answered => answer,
         () = incoming.cancelled() => {
-            if !owed.0.emit_gone() {
+            if !expiry.0.emit_gone() {
                 return Err(given_up());
             }
             answered.await
         }
     };
-    if answer.is_err() && matches!(lock(&owed.0.state).shown, Shown::Never) {
+    if answer.is_err() && matches!(lock(&expiry.0.state).shown, Shown::Never) {
         incoming.decline();
     }
     answer.map_err(|_| given_up())?.give(&mut incoming)
@@ -328,6 +330,11 @@ impl Session {
         &self.queue
     }
 
+    /// Whether the caller still waits.
+    pub(crate) fn is_awaited(&self) -> bool {
+        !self.is_gone.load(Ordering::SeqCst)
+    }
+
     pub(crate) fn is_waiting(&self) -> bool {
         matches!(lock(&self.state).shown, Shown::No(_) | Shown::Made)
     }
@@ -348,8 +355,8 @@ impl Session {
     }
 
     /// Drops the request, so that its caller gets an error. Call it only after removing the request
-    /// from `Sessions::open`. Always returns true.
-    pub(crate) fn abandon(&self) -> bool {
+    /// from `Sessions::open`.
+    pub(crate) fn abandon(&self) {
         let mut state = lock(&self.state);
         let was_waiting = state.shown.take_back();
         let answer = state.answer.take();
@@ -358,7 +365,14 @@ impl Session {
             self.reset_streams(); // the host never learned their ids
         }
         drop(answer);
-        true
+    }
+
+    /// Returns the channel for the response, unless none is expected.
+    fn on_responded(&self) -> Option<oneshot::Sender<Answer>> {
+        self.streams.iter().for_each(|stream| stream.reset_if_unread());
+        let mut state = lock(&self.state);
+        state.shown.take_back(); // in case the host responds to an undrained request
+        state.answer.take()
     }
 
     /// Notifies the host that the caller no longer waits. Returns false if the host does not have
@@ -406,7 +420,7 @@ impl Session {
     /// may follow CLOSED.
     fn push_gone(&self, a: u64) {
         self.is_gone.store(true, Ordering::SeqCst);
-        let is_open = |handle: Arc<Handle>| !handle.closing.load(Ordering::SeqCst);
+        let is_open = |handle: Arc<Handle>| !handle.operations.is_closing();
         if self.handle.upgrade().is_some_and(is_open) {
             let (tag, id, kind) = (self.tag, self.id, RING_EV_GONE);
             self.queue.push(Event { tag, id, kind, a, ..Event::default() });
@@ -459,9 +473,9 @@ impl Taken for Session {
 
 /// A guard that the task of a delivered request holds. If the guard is dropped before the host has
 /// responded, the request expires.
-struct Owed(Arc<Session>);
+struct Expiry(Arc<Session>);
 
-impl Drop for Owed {
+impl Drop for Expiry {
     fn drop(&mut self) {
         if let Some(handle) = self.0.handle.upgrade() {
             handle.safely(|| self.0.on_late());
@@ -512,11 +526,11 @@ impl Answer {
         handle.safely(|| {
             if !is_given {
                 let closed = RequestFailure::Closed { maybe: false };
-                handle.end_op(self.id, Err(handle.fault(Error::Request(closed))));
+                handle.operations.fail(self.id, &handle.fault(Error::Request(closed)));
                 return;
             }
             opened.iter().for_each(|stream| handle.pending.add_stream(stream));
-            handle.end_op(self.id, Ok(0));
+            handle.operations.end(self.id, Ticket::done);
             opened.iter().for_each(|stream| stream.start());
         });
     }
@@ -526,82 +540,52 @@ impl Drop for Answer {
     fn drop(&mut self) {
         if let Some(handle) = self.handle.upgrade() {
             handle.safely(|| {
-                handle.end_op(self.id, Err(cancelled()));
+                handle.operations.fail(self.id, &Fault::cancelled());
             });
         }
     }
 }
 
-impl Handle {
-    /// Whether a delivered request is unanswered, and its caller still waits.
-    pub(crate) fn is_awaited(&self, request: u64) -> bool {
-        let sessions = lock(&self.pending.sessions);
-        sessions.open.get(&request).is_some_and(|it| !it.is_gone.load(Ordering::SeqCst))
-    }
-
-    /// Withdraws the requests that the host has not drained, for one route or for all.
-    pub(crate) fn withdraw_waiting_requests(&self, route: Option<u64>) {
-        let mut sessions = lock(&self.pending.sessions);
-        let waits = |_: &u64, session: &mut Arc<Session>| {
-            route.is_none_or(|route| route == session.route) && session.is_waiting()
-        };
-        let waiting: Vec<(u64, Arc<Session>)> = sessions.open.extract_if(.., waits).collect();
-        drop(sessions);
-        for (_, session) in waiting {
-            session.abandon();
-        }
-    }
-
-    /// Responds to a request. The ids of the streams that the response adds follow the operation's
-    /// id.
-    pub(crate) fn begin_respond(
-        self: &Arc<Self>,
-        tag: u64,
-        reply: Reply,
-        sink: Sink,
-    ) -> Result<u64, Fault> {
-        let Reply { session, result } = reply;
-        let streams = result.as_ref().map_or(0, |parts| parts.streams.len());
-        let queue = match &sink.target {
-            Target::Queue(queue) => Some(Arc::clone(queue)),
-            Target::Call(_) if streams == 0 => None,
-            Target::Call(_) => {
-                return Err(Fault::invalid("streams need a queue: ring_submit()"));
-            }
-        };
-        let mut sessions = lock(&self.pending.sessions);
-        let found = sessions.open.remove(&session);
-        let was_late = found.is_none() && sessions.late.remove(&session);
-        drop(sessions);
-        if found.is_none() && !was_late {
-            return Err(if self.pending.was_session(session) {
-                Fault::new(
-                    status::RING_MISUSE,
-                    "the host or the library has already responded to the request",
-                )
-            } else {
-                Fault::invalid("target: no such request")
-            });
-        }
-        let id = self.pending.new_op(streams);
-        let Some(session) = found else {
-            self.emit_end(&sink, failed(tag, id, &cancelled()));
-            return Ok(id);
-        };
-        session.streams.iter().for_each(|stream| stream.reset_if_unread());
-        self.pending.add_op(id, Entry { tag, sink, op_kind: OpKind::Respond });
-        let handle = Arc::downgrade(self);
-        let answer = Answer { handle, queue, id, tag, result: Some(result) };
-        let sender = {
-            let mut state = lock(&session.state);
-            state.shown.take_back(); // in case the host responds to an undrained request
-            state.answer.take()
-        };
-        if let Some(sender) = sender {
-            // If the task is gone, dropping the response ends its operation.
+/// Responds to a request. The ids of the streams that the response adds follow the operation's id.
+pub(crate) fn respond(
+    handle: &Arc<Handle>,
+    mut ticket: Ticket,
+    Reply { session, result }: Reply,
+) -> Result<u64, Fault> {
+    ticket.streams = result.as_ref().map_or(0, |parts| parts.streams.len());
+    let (queue, tag) = (queue_for_streams(&ticket, ticket.streams > 0)?, ticket.tag);
+    handle.start(ticket, Policy::short(Effect::None).unlimited(), |id| {
+        let session = take_session(handle, session)?;
+        let answer =
+            Answer { handle: Arc::downgrade(handle), queue, id, tag, result: Some(result) };
+        // If the request has expired, or its task is gone, dropping the response ends the operation.
+        if let Some(sender) = session.and_then(|session| session.on_responded()) {
             drop(sender.send(answer));
         }
-        Ok(id)
+        Ok(Arc::new(Responding))
+    })
+}
+
+/// Removes a delivered request. Returns `None` if it has expired.
+fn take_session(handle: &Handle, id: u64) -> Result<Option<Arc<Session>>, Fault> {
+    let mut sessions = lock(&handle.pending.sessions);
+    let found = sessions.open.remove(&id);
+    if found.is_some() || sessions.late.remove(&id) {
+        Ok(found)
+    } else if handle.operations.ids().was_session(id) {
+        let text = "the host or the library has already responded to the request";
+        Err(Fault::new(status::RING_MISUSE, text))
+    } else {
+        Err(Fault::invalid("target: no such request"))
+    }
+}
+
+/// A response cannot be taken back.
+struct Responding;
+
+impl Cancel for Responding {
+    fn cancel(&self) -> Cancelled {
+        Cancelled::TooLate
     }
 }
 

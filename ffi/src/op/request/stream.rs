@@ -340,7 +340,7 @@ impl Stream {
             && lock(&self.write).writer.is_none()
             && let Some(handle) = self.handle.upgrade()
         {
-            handle.forget_stream(self.id);
+            handle.pending.forget_stream(self.id);
         }
     }
 

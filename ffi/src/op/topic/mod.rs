@@ -2,7 +2,7 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `read.rs` | decoding of operations from the structs in `header/topic.rs` |
+//! | `read.rs` | the readers, which decode the structs in `header/topic.rs` |
 //! | `commit.rs` | decoding of commits and acks |
 //! | `mod.rs` | operations that are a single call to core |
 //! | `encode.rs` | encoding of ids, claims and states for events |
@@ -23,8 +23,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use libring::errors::TopicError;
 use libring::raw::{
-    Action, Appends, Op, ProcOp, Reply, RequestId, TopicAction, TopicOutcome, TransactionAction,
-    Written,
+    Action, Appends, Op, ProcOp, Reply, TopicAction, TopicOutcome, TransactionAction, Written,
 };
 use libring::{Added, ClaimToken, Error, Prune};
 use ring_core::ids::len_usize;
@@ -32,10 +31,10 @@ use ring_core::shard::topic::command::TopicCommand;
 use ring_core::shard::topic::job::command::NOT_KEPT;
 
 use crate::error::Fault;
-use crate::node::Handle;
-use crate::op::retried::is_retried;
+use crate::node::operations::{Effect, Policy, Ticket};
+use crate::node::{Handle, task};
+use crate::op::retried;
 use crate::queue::Event;
-use crate::queue::sink::Sink;
 
 /// A call to core that operates on topics.
 #[derive(Debug)]
@@ -166,49 +165,42 @@ impl Ending {
     }
 }
 
-impl Handle {
-    pub(crate) fn begin_topic(
-        self: &Arc<Self>,
-        (tag, timeout): (u64, Option<Duration>),
-        call: Call,
-        sink: Sink,
-    ) -> Result<u64, Fault> {
-        if let Some(wait) = call.wait() {
-            let deadline = timeout.unwrap_or(self.deadline).saturating_add(wait);
-            return self.begin_claim(tag, deadline, call, sink);
-        }
-        if is_retried(&call.action, &call.ending) {
-            return self.begin_retried((tag, &call.topic, timeout), call.action, call.ending, sink);
-        }
-        // Only an age of 0 needs the check of the Rust API, which takes a further call.
-        if let Some((prune, interval)) = without_age(&call.action) {
-            let topic =
-                self.node.topic(&call.topic).with_deadline(timeout.unwrap_or(self.deadline));
-            return self.begin_counting((tag, timeout), sink, true, async move {
-                let removed = match interval {
-                    Some(interval) => topic.retain(prune, interval).await.map(|()| 0),
-                    None => topic.gc(prune).await,
-                };
-                Ok((removed?, Bytes::new()))
-            });
-        }
-        let (this, Call { topic, action, ending }) = (Arc::clone(self), call);
-        let end = move |request: RequestId, answer, is_cancelled_duplicate: bool| {
-            let mut event = ending.event(answer, |answer| this.event_of(tag, request.0, answer));
-            if let Ending::Deduplicated { reports_cancelled: true } = ending {
-                event.a += u64::from(is_cancelled_duplicate);
-            }
-            this.emit_end(&sink, event);
-        };
-        let Action::Topic(TopicAction::Write(command)) = action else {
-            return self
-                .submit_action(&topic, action, timeout, move |id, answer| end(id, answer, false));
-        };
-        let done =
-            move |id, written: Written| end(id, written.result, written.is_cancelled_duplicate);
-        let begun = self.node.submit_write(&topic, command, timeout, done);
-        begun.map(|request| request.0).map_err(|error| self.fault(error))
+pub(super) fn begin(handle: &Arc<Handle>, ticket: Ticket, call: Call) -> Result<u64, Fault> {
+    if let Some(wait) = call.wait() {
+        return claims::begin_claim(handle, ticket, wait, call);
     }
+    let Call { topic, action, ending } = call;
+    if retried::is_retried(&action, &ending) {
+        return retried::begin(handle, ticket, &topic, action, ending);
+    }
+    // Only an age of 0 needs the check of the Rust API, which takes a further call.
+    if let Some((prune, interval)) = without_age(&action) {
+        let topic = handle.node.topic(&topic).with_deadline(handle.timeout_of(&ticket));
+        return task::spawn(handle, ticket, Policy::short(Effect::Write), async move {
+            let removed = match interval {
+                Some(interval) => topic.retain(prune, interval).await.map(|()| 0),
+                None => topic.gc(prune).await,
+            };
+            Ok((removed?, Bytes::new()))
+        });
+    }
+    let Action::Topic(TopicAction::Write(command)) = action else {
+        return handle.start_call(ticket, &topic, action, move |handle, ticket, reply| {
+            ending.event(reply, |reply| handle.event_of(ticket, reply))
+        });
+    };
+    let (this, timeout) = (Arc::clone(handle), ticket.timeout);
+    let on_written = move |request, written: Written| {
+        this.end_call(ticket, request, |ticket| {
+            let mut event = ending.event(written.result, |reply| this.event_of(ticket, reply));
+            if let Ending::Deduplicated { reports_cancelled: true } = ending {
+                event.a += u64::from(written.is_cancelled_duplicate);
+            }
+            event
+        });
+    };
+    let begun = handle.node.submit_write(&topic, command, timeout, on_written);
+    begun.map(|request| request.0).map_err(|error| handle.fault(error))
 }
 
 /// The limits of a gc or a retention rule with an age of 0, and the interval of the rule.

@@ -1,5 +1,5 @@
-//! Converts the C structs of operations on topics and procs into calls to `ring_core` and
-//! asynchronous tasks.
+//! The readers of operations on topics and procs. They convert the C structs into calls to
+//! `ring_core` and asynchronous tasks.
 
 #![expect(unsafe_code, reason = "reads the host's views")]
 
@@ -10,8 +10,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use libring::diagnostics::Retention;
 use libring::raw::{
-    ClaimRequest, GivenOptions, Op, ProcOp, ProcRules, Source, TopicAction, TopicCommand, TopicOp,
-    TopicQuery,
+    ClaimRequest, GivenOptions, Op, Operation, ProcOp, ProcRules, Source, TopicAction,
+    TopicCommand, TopicOp, TopicQuery,
 };
 use libring::{ClaimToken, Error, OnMaxReclaims, Prune, Refused};
 use ring_core::shard::semaphore::command::countable;
@@ -26,9 +26,8 @@ use crate::error::Fault;
 use crate::header::args::*;
 use crate::header::job::RING_OP_JOB_ADD;
 use crate::header::topic::*;
-use crate::header::types::ring_op_t;
-use crate::header::work::RING_OP_WORK;
-use crate::op::args::Args;
+use crate::header::types::{RING_FORCE, RING_REVERSE, ring_op_t};
+use crate::op::input::{Input, Read};
 use crate::op::loops::Loop;
 use crate::op::{Command, nanos};
 use crate::sys::raw;
@@ -58,87 +57,197 @@ pub(crate) fn check_fields(op: &ring_op_t) -> Result<(), Fault> {
     Err(Fault::invalid(text))
 }
 
-/// Reads an operation on topics or procs.
-///
-/// # Safety
-/// Every view and array in `op` is readable, as is every view in those arrays.
-pub(crate) unsafe fn read(op: &ring_op_t, args: &Args<'_>) -> Result<Command, Fault> {
-    // SAFETY: it reads only the caller's views, which are readable.
-    let text = |view, what| unsafe { raw::text(view, what) };
-    let (topic, key) = (text(op.partition, "partition")?, text(op.key, "key")?);
-    // SAFETY: the caller passes readable views and arrays in `op`.
-    let procs = unsafe { read_procs(op)? };
-    let (limit, has_headers) = (op.limit, op.more_flags & RING_WITH_HEADERS != 0);
-    let task = match op.op {
-        RING_OP_COMMIT | RING_OP_ACK => {
-            // SAFETY: the caller passes readable views and arrays in `op`.
-            let mut call = unsafe { commit::read(op, topic, key)? };
-            if let Ending::Deduplicated { reports_cancelled } = &mut call.ending {
-                *reports_cancelled = args.is_on(RING_ARG_CANCELLED);
-            }
-            return Ok(Command::Topic(Box::new(call)));
-        }
-        RING_OP_RANGE => {
-            let bound = |text: &str, skip: u32| match text {
-                "" => Ok(Bound::Unbounded),
-                _ if op.more_flags & skip != 0 => parse(text).map(Bound::Excluded),
-                _ => parse(text).map(Bound::Included),
-            };
-            let end = bound(text(op.value, "value")?, RING_SKIP_END)?;
-            let bounds = (bound(key, RING_SKIP_START)?, end);
-            let reading = Reading::Range { bounds, reverse: op.flags != 0 };
-            TopicTask::Read { reading, limit, has_headers }
-        }
-        RING_OP_TAIL => {
-            TopicTask::Read { reading: Reading::Tail(parse(or_first(key))?), limit, has_headers }
-        }
-        RING_OP_TOPICS if topic.is_empty() => {
-            TopicTask::Topics { has_scheduled: args.is_on(RING_ARG_SCHEDULED) }
-        }
-        RING_OP_WORK => return WorkOp::start(single(procs)?, limit, args).map(Command::Work),
-        RING_OP_PROC_APPLY => TopicTask::Apply(single(procs)?),
-        RING_OP_GC if topic.is_empty() => TopicTask::Gc(prune(op)),
-        RING_OP_PROC_INSPECT if topic.is_empty() => TopicTask::Find(key.to_owned()),
-        RING_OP_PROCS => TopicTask::Procs,
-        RING_OP_WAIT_FOR_PROCS => {
-            TopicTask::Wait(procs.into_iter().map(|(proc, _)| proc.name).collect())
-        }
-        RING_OP_SUBSCRIBE => match creation(procs, false)? {
-            (topic, name, create) if name.is_empty() => TopicTask::Subscribe(topic, create),
-            _ => return Err(Fault::invalid("a subscription has no name: libring generates it")),
-        },
-        RING_OP_TOPIC_DELETE if op.flags != 0 => return Ok(Command::Loop(Loop::DeleteTopic)),
-        RING_OP_REPLAY => {
-            let to = (!key.is_empty()).then(|| key.to_owned());
-            let of = args.text(RING_ARG_PROC)?.map(str::to_owned);
-            return Ok(Command::Loop(Loop::Replay { to, of }));
-        }
-        RING_OP_CLAIM => {
-            let (procs, given) = procs.into_iter().unzip();
-            let request = ClaimRequest {
-                procs,
-                count: u32::try_from(op.limit.max(1)).unwrap_or(u32::MAX),
-                wait: nanos(op.wait_ns).unwrap_or_default(),
-                skips_disabled: op.more_flags & RING_SKIP_DISABLED != 0,
-            };
-            let action = TopicAction::ClaimWith { wish: request, given, ahead: op.ahead };
-            let skips_transient = args.is_on(RING_ARG_SKIP_TRANSIENT);
-            let ending = Ending::Claim { has_headers, skips_transient };
-            let call = Call { ending, ..Call::new(topic.as_bytes(), action) };
-            return Ok(Command::Topic(Box::new(call)));
-        }
-        RING_OP_RECLAIM => {
-            // SAFETY: the caller guarantees that the view is readable.
-            let error = unsafe { raw::bytes(op.value, "value")? };
-            return Ok(Command::Topic(Box::new(reclaim(op, parse(key)?, error)?)));
-        }
-        RING_OP_PROC_SEEK => {
-            let seek = ProcOp::Seek(parse(text(op.value, "value")?)?);
-            return Ok(Command::Topic(Box::new(Call::on_proc(topic.as_bytes(), owned(key), seek))));
-        }
-        _ => return Ok(Command::Topic(Box::new(call(op, (topic, key), procs, args)?))),
+/// Reads RING_OP_COMMIT or RING_OP_ACK.
+pub(in crate::op) fn commit(input: &mut Input<'_>) -> Read {
+    // SAFETY: the views and arrays of an input are readable, as is all that they point to.
+    let mut call = unsafe { commit::read(input.op(), input.partition, input.key_text()?)? };
+    if let Ending::Deduplicated { reports_cancelled } = &mut call.ending {
+        *reports_cancelled = input.args.is_on(RING_ARG_CANCELLED);
+    }
+    call.into()
+}
+
+pub(in crate::op) fn range(input: &mut Input<'_>) -> Read {
+    let bound = |text: &str, skip: u32| match text {
+        "" => Ok(Bound::Unbounded),
+        _ if input.has_more(skip) => parse(text).map(Bound::Excluded),
+        _ => parse(text).map(Bound::Included),
     };
-    Ok(Command::TopicTask(Box::new(task)))
+    let end = bound(input.value_text()?, RING_SKIP_END)?;
+    let bounds = (bound(input.key_text()?, RING_SKIP_START)?, end);
+    records(input, Reading::Range { bounds, reverse: input.has(RING_REVERSE) })
+}
+
+pub(in crate::op) fn tail(input: &mut Input<'_>) -> Read {
+    let offset = Some(input.key_text()?).filter(|offset| !offset.is_empty());
+    records(input, Reading::Tail(parse(offset.unwrap_or(">"))?))
+}
+
+pub(in crate::op) fn topics(input: &mut Input<'_>) -> Read {
+    let has_scheduled = input.args.is_on(RING_ARG_SCHEDULED);
+    if input.partition.is_empty() {
+        input.operation = Some(Operation::new("list of topics"));
+        return TopicTask::Topics { has_scheduled }.into();
+    }
+    Call { ending: Ending::Described { has_scheduled }, ..query(input, TopicQuery::Describe) }
+        .into()
+}
+
+pub(in crate::op) fn gc(input: &mut Input<'_>) -> Read {
+    let prune = prune(input.op());
+    if input.partition.is_empty() {
+        input.operation = Some(Operation::new("gc of all topics"));
+        return TopicTask::Gc(prune).into();
+    }
+    write(input, TopicCommand::Collect(prune.into()))
+}
+
+pub(in crate::op) fn retain(input: &mut Input<'_>) -> Read {
+    let op = input.op();
+    let interval = if op.wait_ns > 0 { op.wait_ns.unsigned_abs() } else { INTERVAL_NS };
+    let retention = Retention { excess: prune(op).into(), interval };
+    let command = match input.args.is_on(RING_ARG_FINISHED) {
+        true => TopicCommand::RetainFinished(retention),
+        false => TopicCommand::Retain((op.more_flags != 0).then_some(retention)),
+    };
+    write(input, command)
+}
+
+pub(in crate::op) fn unschedule(input: &mut Input<'_>) -> Read {
+    let id = parse(input.key_text()?)?;
+    let frees_key = input.args.is_on(RING_ARG_FREE_KEY);
+    write(input, if frees_key { TopicCommand::CancelAndFree(id) } else { TopicCommand::Cancel(id) })
+}
+
+pub(in crate::op) fn scheduled(input: &mut Input<'_>) -> Read {
+    query(input, TopicQuery::Schedule).into()
+}
+
+pub(in crate::op) fn delete(input: &mut Input<'_>) -> Read {
+    if input.has(RING_FORCE) {
+        return Ok(Command::Loop(Loop::DeleteTopic));
+    }
+    write(input, TopicCommand::Delete)
+}
+
+pub(in crate::op) fn replay(input: &mut Input<'_>) -> Read {
+    let to = Some(input.key_text()?).filter(|to| !to.is_empty()).map(str::to_owned);
+    let of = input.args.text(RING_ARG_PROC)?.map(str::to_owned);
+    Ok(Command::Loop(Loop::Replay { to, of }))
+}
+
+pub(in crate::op) fn create(input: &mut Input<'_>) -> Read {
+    let (topic, name, op) = creation(read_procs(input)?, true)?;
+    Call::on_proc(&topic, name, op).into()
+}
+
+pub(in crate::op) fn subscribe(input: &mut Input<'_>) -> Read {
+    let (topic, name, create) = creation(read_procs(input)?, false)?;
+    if !name.is_empty() {
+        return Err(Fault::invalid("a subscription has no name: libring generates it"));
+    }
+    input.name_after(&topic);
+    TopicTask::Subscribe(topic, create).into()
+}
+
+pub(in crate::op) fn update(input: &mut Input<'_>) -> Read {
+    let (Source { topic, name, .. }, given) = single(read_procs(input)?)?;
+    let update = ProcOp::Configure { options: Box::new(given), creates: false };
+    Call::on_proc(&topic, name, update).into()
+}
+
+pub(in crate::op) fn apply(input: &mut Input<'_>) -> Read {
+    let proc = single(read_procs(input)?)?;
+    input.name_after(&proc.0.name);
+    TopicTask::Apply(proc).into()
+}
+
+pub(in crate::op) fn inspect(input: &mut Input<'_>) -> Read {
+    let name = input.key_text()?;
+    if input.partition.is_empty() {
+        input.name_after(name);
+        return TopicTask::Find(name.to_owned()).into();
+    }
+    query(input, TopicQuery::Diagnose { name: owned(name) }).into()
+}
+
+pub(in crate::op) fn seek(input: &mut Input<'_>) -> Read {
+    on_proc(input, ProcOp::Seek(parse(input.value_text()?)?))
+}
+
+pub(in crate::op) fn disable(input: &mut Input<'_>) -> Read {
+    on_proc(input, ProcOp::Disable)
+}
+
+pub(in crate::op) fn resume(input: &mut Input<'_>) -> Read {
+    on_proc(input, ProcOp::Resume)
+}
+
+pub(in crate::op) fn destroy(input: &mut Input<'_>) -> Read {
+    on_proc(input, ProcOp::Destroy)
+}
+
+pub(in crate::op) fn procs(input: &mut Input<'_>) -> Read {
+    if input.partition.is_empty() {
+        input.operation = Some(Operation::new("list of procs"));
+    }
+    TopicTask::Procs.into()
+}
+
+pub(in crate::op) fn wait(input: &mut Input<'_>) -> Read {
+    let names: Vec<Bytes> = read_procs(input)?.into_iter().map(|(proc, _)| proc.name).collect();
+    input.operation = Some(match names.is_empty() {
+        true => Operation::new("wait for all procs"),
+        false => Operation::on_all("wait for proc", &names),
+    });
+    TopicTask::Wait(names).into()
+}
+
+pub(in crate::op) fn work(input: &mut Input<'_>) -> Read {
+    let proc = single(read_procs(input)?)?;
+    input.operation = Some(Operation::on("processor", &proc.0.name));
+    WorkOp::start(proc, input.op().limit, &input.args).map(Command::Work)
+}
+
+pub(in crate::op) fn claim(input: &mut Input<'_>) -> Read {
+    let op = input.op();
+    let (procs, given) = read_procs(input)?.into_iter().unzip();
+    let request = ClaimRequest {
+        procs,
+        count: u32::try_from(op.limit.max(1)).unwrap_or(u32::MAX),
+        wait: nanos(op.wait_ns).unwrap_or_default(),
+        skips_disabled: input.has_more(RING_SKIP_DISABLED),
+    };
+    let action = TopicAction::ClaimWith { wish: request, given, ahead: op.ahead };
+    let has_headers = input.has_more(RING_WITH_HEADERS);
+    let skips_transient = input.args.is_on(RING_ARG_SKIP_TRANSIENT);
+    let ending = Ending::Claim { has_headers, skips_transient };
+    Call { ending, ..Call::new(input.partition.as_bytes(), action) }.into()
+}
+
+pub(in crate::op) fn extend(input: &mut Input<'_>) -> Read {
+    let ClaimToken { topic, name, id } = parse(input.key_text()?)?;
+    let time = nanos(input.op().lease_ns).unwrap_or_default();
+    let ending = Ending::Extension(time::nanos(countable(time::nanos(time))));
+    Call { ending, ..Call::new(&topic, TopicAction::Extend { name, id, time }) }.into()
+}
+
+pub(in crate::op) fn reclaim(input: &mut Input<'_>) -> Read {
+    let error = input.value()?;
+    let ClaimToken { topic, name, id } = parse(input.key_text()?)?;
+    let delay = u64::try_from(input.op().wait_ns).map(Duration::from_nanos);
+    let delay = delay.map_err(|_| Fault::invalid("wait_ns: must not be negative"))?;
+    let delay = (!delay.is_zero() || input.has_more(RING_DELAYED)).then_some(delay);
+    // Replace invalid UTF-8 in the message. Refusing the call would leave the claim open.
+    let error = (!error.is_empty()).then(|| super::text(&error));
+    if delay.is_none() && error.is_none() {
+        return Call::on_proc(&topic, name, ProcOp::Reclaim(id)).into();
+    }
+    Call::new(&topic, TopicAction::Fail { name, id, delay, error }).into()
+}
+
+pub(in crate::op) fn release(input: &mut Input<'_>) -> Read {
+    Call::release(&parse(input.key_text()?)?).into()
 }
 
 /// Returns the transaction operation that acks the claim with this token.
@@ -147,86 +256,46 @@ pub(crate) fn ack(token: &str) -> Result<Op<Bytes>, Fault> {
     Ok(Op::Topic { topic, op: TopicOp::Proc { name, op: ProcOp::Ack(id) } })
 }
 
-fn call(
-    op: &ring_op_t,
-    (topic, key): (&str, &str),
-    procs: Procs,
-    args: &Args<'_>,
-) -> Result<Call, Fault> {
-    let ask = |query| TopicAction::Ask { query, shard: None };
-    let action = match op.op {
-        RING_OP_TOPICS => {
-            let ending = Ending::Described { has_scheduled: args.is_on(RING_ARG_SCHEDULED) };
-            return Ok(Call { ending, ..Call::new(topic.as_bytes(), ask(TopicQuery::Describe)) });
-        }
-        RING_OP_PROC_INSPECT => ask(TopicQuery::Diagnose { name: owned(key) }),
-        RING_OP_GC => TopicAction::Write(TopicCommand::Collect(prune(op).into())),
-        RING_OP_RETAIN => {
-            let interval = if op.wait_ns > 0 { op.wait_ns.unsigned_abs() } else { INTERVAL_NS };
-            let retention = Retention { excess: prune(op).into(), interval };
-            TopicAction::Write(match args.is_on(RING_ARG_FINISHED) {
-                true => TopicCommand::RetainFinished(retention),
-                false => TopicCommand::Retain((op.more_flags != 0).then_some(retention)),
-            })
-        }
-        RING_OP_PROC_CREATE => {
-            let (topic, name, op) = creation(procs, true)?;
-            return Ok(Call::on_proc(&topic, name, op));
-        }
-        RING_OP_PROC_UPDATE => {
-            let (Source { topic, name, .. }, given) = single(procs)?;
-            let update = ProcOp::Configure { options: Box::new(given), creates: false };
-            return Ok(Call::on_proc(&topic, name, update));
-        }
-        RING_OP_EXTEND => {
-            let ClaimToken { topic, name, id } = parse(key)?;
-            let time = nanos(op.lease_ns).unwrap_or_default();
-            let ending = Ending::Extension(time::nanos(countable(time::nanos(time))));
-            return Ok(Call {
-                ending,
-                ..Call::new(&topic, TopicAction::Extend { name, id, time })
-            });
-        }
-        RING_OP_UNSCHEDULE if args.is_on(RING_ARG_FREE_KEY) => {
-            TopicAction::Write(TopicCommand::CancelAndFree(parse(key)?))
-        }
-        RING_OP_UNSCHEDULE => TopicAction::Write(TopicCommand::Cancel(parse(key)?)),
-        RING_OP_SCHEDULED => ask(TopicQuery::Schedule),
-        RING_OP_TOPIC_DELETE => TopicAction::Write(TopicCommand::Delete),
-        RING_OP_GIVE_BACK => return Ok(Call::release(&parse(key)?)),
-        RING_OP_PROC_DISABLE => TopicAction::Proc { name: owned(key), op: ProcOp::Disable },
-        RING_OP_PROC_RESUME => TopicAction::Proc { name: owned(key), op: ProcOp::Resume },
-        RING_OP_PROC_DESTROY => TopicAction::Proc { name: owned(key), op: ProcOp::Destroy },
-        unknown => return Err(Fault::invalid(format!("unknown op {unknown}"))),
-    };
-    Ok(Call::new(topic.as_bytes(), action))
+impl From<Call> for Read {
+    fn from(call: Call) -> Self {
+        Ok(Command::Topic(Box::new(call)))
+    }
 }
 
-fn reclaim(op: &ring_op_t, token: ClaimToken, error: &[u8]) -> Result<Call, Fault> {
-    let ClaimToken { topic, name, id } = token;
-    let delay = u64::try_from(op.wait_ns).map(Duration::from_nanos);
-    let delay = delay.map_err(|_| Fault::invalid("wait_ns: must not be negative"))?;
-    let delay = (!delay.is_zero() || op.more_flags & RING_DELAYED != 0).then_some(delay);
-    // Replace invalid UTF-8 in the message. Refusing the call would leave the claim open.
-    let error = (!error.is_empty()).then(|| super::text(error));
-    if delay.is_none() && error.is_none() {
-        return Ok(Call::on_proc(&topic, name, ProcOp::Reclaim(id)));
+impl From<TopicTask> for Read {
+    fn from(task: TopicTask) -> Self {
+        Ok(Command::TopicTask(Box::new(task)))
     }
-    Ok(Call::new(&topic, TopicAction::Fail { name, id, delay, error }))
+}
+
+fn records(input: &Input<'_>, reading: Reading) -> Read {
+    let has_headers = input.has_more(RING_WITH_HEADERS);
+    TopicTask::Read { reading, limit: input.op().limit, has_headers }.into()
+}
+
+fn query(input: &Input<'_>, query: TopicQuery) -> Call {
+    Call::new(input.partition.as_bytes(), TopicAction::Ask { query, shard: None })
+}
+
+fn write(input: &Input<'_>, command: TopicCommand<Bytes>) -> Read {
+    Call::new(input.partition.as_bytes(), TopicAction::Write(command)).into()
+}
+
+/// An operation on the proc that `key` names.
+fn on_proc(input: &Input<'_>, op: ProcOp<Bytes>) -> Read {
+    Call::on_proc(input.partition.as_bytes(), owned(input.key_text()?), op).into()
 }
 
 /// Reads `procs`, each with its element of `proc_options`.
-///
-/// # Safety
-/// As for [`read`].
-unsafe fn read_procs(op: &ring_op_t) -> Result<Procs, Fault> {
-    // SAFETY: the caller passes readable views and arrays in `op`.
+fn read_procs(input: &Input<'_>) -> Result<Procs, Fault> {
+    let op = input.op();
+    // SAFETY: the arrays of an input are readable.
     let (procs, options) = unsafe {
         let procs = raw::array(op.procs, op.n_procs, PROCS_MAX, "procs")?;
         (procs, raw::array(op.proc_options, op.n_proc_options, PROCS_MAX, "proc_options")?)
     };
     let procs = procs.iter().enumerate().map(|(place, proc)| {
-        // SAFETY: the caller guarantees that the views of a proc are readable.
+        // SAFETY: so are the views in those arrays.
         let (source, mut given) = unsafe { read_proc(proc)? };
         if let Some(options) = options.get(place) {
             (given.max_pending, given.backoff) = further_options(options)?;
@@ -329,10 +398,6 @@ fn prune(op: &ring_op_t) -> Prune {
 
 pub(crate) fn parse<T: FromStr<Err = Refused>>(text: &str) -> Result<T, Fault> {
     text.parse().map_err(|refused| Error::Refused(refused).into())
-}
-
-fn or_first(offset: &str) -> &str {
-    if offset.is_empty() { ">" } else { offset }
 }
 
 fn owned(text: &str) -> Bytes {

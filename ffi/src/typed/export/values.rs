@@ -10,6 +10,7 @@ use crate::export::node::ring_node_t;
 use crate::header::status::ring_status_t;
 use crate::header::types::{ring_bytes_t, ring_error_t};
 use crate::node::Handle;
+use crate::op::topic::work;
 use crate::sys::{guard, raw};
 use crate::typed::arena::OwnedResult;
 use crate::typed::arguments::{adopt, borrow, delivery, holder, string, take, view};
@@ -142,7 +143,9 @@ pub unsafe extern "C" fn libring_job_set_progress(
     err: *mut ring_error_t,
 ) -> ring_status_t {
     // SAFETY: the caller passes valid pointers or NULL, and a readable view.
-    unsafe { on_run(job, err, |node, run| node.set_progress(run, view(progress, "progress")?)) }
+    unsafe {
+        on_run(job, err, |node, run| work::set_progress(node, run, view(progress, "progress")?))
+    }
 }
 
 /// Sets the result of a running job, up to 64 KiB, from any thread. Does not block. It appears with
@@ -156,7 +159,7 @@ pub unsafe extern "C" fn libring_job_set_result(
     err: *mut ring_error_t,
 ) -> ring_status_t {
     // SAFETY: the caller passes valid pointers or NULL, and a readable view.
-    unsafe { on_run(job, err, |node, run| node.set_result(run, view(result, "result")?)) }
+    unsafe { on_run(job, err, |node, run| work::set_result(node, run, view(result, "result")?)) }
 }
 
 /// Whether the caller of a request no longer waits. Does not block. True for NULL.
