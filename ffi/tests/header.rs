@@ -69,7 +69,7 @@ fn header() -> String {
     let types = [
         "header/status",
         "header/args",
-        "header/types",
+        "header/types/mod",
         "header/sans_io",
         "header/keys",
         "header/topic",

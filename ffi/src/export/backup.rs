@@ -5,7 +5,8 @@
 use libring::backup::{NewMember, PartitionRestore};
 
 use super::cq::{self, ring_cq_t};
-use super::node::{node, read_texts, ring_node_t};
+use super::node::{node, ring_node_t};
+use super::options::read_texts;
 use crate::error::Fault;
 use crate::header::backup::{
     RING_BACKUP_CHECK, RING_BACKUP_LIST, RING_BACKUP_RECOVER, RING_BACKUP_RESTORE,

@@ -6,6 +6,7 @@
 //! | `limits` | limits that the host program sets by name |
 //! | `cq` | completion queues |
 //! | `node` | nodes and their operations |
+//! | `options` | none: it reads a node's options for the others |
 //! | `read_cache` | reads that need no operation |
 //! | `run` | the progress and the result of a running job |
 //! | `mirror` | the handle of a mirror, and its reads |
@@ -20,6 +21,7 @@ mod cq;
 mod limits;
 pub(crate) mod mirror;
 pub(crate) mod node;
+mod options;
 mod read_cache;
 mod run;
 pub(crate) mod sans_io;

@@ -10,7 +10,7 @@ use libring::Options;
 use libring::simulation::embedding::{Fault as Injected, Run, SCENARIO, Series, Settings};
 use ring_core::ids::len_usize;
 
-use super::node::read_options;
+use super::options::read_options;
 use crate::error::Fault;
 use crate::header::simulation::{
     RING_FAULT_CHAOS, RING_FAULT_CRASH, RING_FAULT_EXIT, RING_FAULT_HEAL, RING_FAULT_ONE_WAY,
