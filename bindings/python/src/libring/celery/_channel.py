@@ -18,6 +18,7 @@ from libring._native.reports import logger
 from libring.celery._exchanges import Binding, Exchange
 from libring.celery._messages import ENVELOPES, Envelope, due_time, job_priority, queue_name
 from libring.celery._prefetch import Consumer, Prefetch
+from libring.celery._publishing import current_transaction
 from libring.celery._receiver import Receiver, Tail
 from libring.sync import Queue
 
@@ -148,8 +149,12 @@ class Channel(virtual.Channel):
                 text = "the task %r is dropped: no queue is bound to the exchange %r with %r"
                 logger.warning(text, message["headers"]["task"], exchange, routing_key)
         priority = job_priority(self._get_message_priority(message))
-        for queue in queues:
-            self._queue(queue).add(message, priority=priority, at=due_time(message))
+        transaction = current_transaction(self.connection.node)
+        for queue in map(self._queue, queues):
+            if transaction is None:
+                queue.add(message, priority=priority, at=due_time(message))
+            else:  # its owner resolves an unknown outcome, so it needs no deduplication
+                transaction.add(queue, message, priority=priority, at=due_time(message))
 
     def basic_consume(
         self,

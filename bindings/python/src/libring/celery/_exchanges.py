@@ -16,6 +16,7 @@ from typing import Final, NamedTuple
 from libring._adapters import attempts
 from libring._errors import NoTopic
 from libring.celery._messages import Envelope, encode, topic_name
+from libring.celery._publishing import current_transaction
 from libring.sync import Node, Topic
 
 
@@ -68,7 +69,11 @@ class Exchange:
         return str(info.last) if info and info.length else ">"
 
     def broadcast(self, envelope: Envelope, routing_key: str) -> None:
-        self.topic.commit(encode(envelope), headers={ROUTING_KEY: routing_key})
+        body, headers = encode(envelope), {ROUTING_KEY: routing_key}
+        if (transaction := current_transaction(self._node)) is None:
+            self.topic.commit(body, headers=headers)
+        else:
+            transaction.append(self.topic.name, body, headers=headers)
 
     def _read(self) -> tuple[Routes, int]:
         if (found := self._node.partition(PARTITION).get(self._key)) is None:
