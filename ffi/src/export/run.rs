@@ -8,8 +8,9 @@ use crate::header::types::{ring_bytes_t, ring_error_t, ring_id_t};
 use crate::op::topic::work;
 use crate::sys::raw;
 
-/// Sets the progress of a run of RING_OP_QUEUE_WORK, after RING_OP_RUN_BEGIN. The queue receives
-/// the first value at once, and then the latest at most once a second. A finished run ignores it.
+/// Sets the progress of a taken job's run, or of a run of RING_OP_QUEUE_WORK after
+/// RING_OP_RUN_BEGIN. The queue receives the first value at once, and then the latest at most once
+/// a second. A finished run ignores it.
 /// Ownership: copies `progress`.
 /// Threads: any, but not in callbacks; does not block.
 /// Returns: RING_OK, RING_INVALID (also above RING_PROGRESS_BYTES_MAX), RING_FORKED, RING_MISUSE.
@@ -27,8 +28,8 @@ pub unsafe extern "C" fn ring_run_set_progress(
     }
 }
 
-/// Sets the result of a run of RING_OP_QUEUE_WORK, after RING_OP_RUN_BEGIN. It appears atomically
-/// with the job's completion: by RING_OP_RUN_FINISH, or by a later ack from this process.
+/// Sets the result of a run, as for ring_run_set_progress(). It appears atomically with the job's
+/// completion: by RING_OP_RUN_FINISH, or by a later ack from this process.
 /// Ownership: copies `result`.
 /// Threads: any, but not in callbacks; does not block.
 /// Returns: RING_OK, RING_INVALID (also above RING_RESULT_BYTES_MAX, and for a second, different

@@ -70,6 +70,24 @@ pub const RING_ARG_BRIDGE: u32 = 52;
 /// Sets the concurrency of the queue's worker loop `target` to `limit`, 0 to 4,096. Runs that are
 /// offered or have begun continue. DONE: at once, also if the loop has ended.
 pub const RING_OP_QUEUE_WORK_CONCURRENCY: u16 = 101;
+/// Takes up to `limit` jobs (0: 1; at most 4,096) from 1 to 1,024 distinct job queues. Each of
+/// `procs` has a queue's name as `topic`, its proc or nothing as `name`, and no other field. Repeat
+/// the same list, because the node keeps its state for a list. A missing queue is created. The
+/// operation waits up to `wait_ns` for the first job, also through outages; negative: no limit.
+///
+/// DONE: a single page as for RING_OP_JOB_LIST, which is empty if no job came in time. Each record
+/// has the fields of a RING_EV_RUN, and RING_FIELD_RUN, RING_FIELD_QUEUE and RING_FIELD_TOKEN.
+/// Errors: RING_NO_PROC, once, after a queue was destroyed; RING_TIMEOUT if a queue is unreachable.
+///
+/// The host receives the jobs when it drains the DONE. After ring_cancel(), or if the completion
+/// queue is freed first, they return as never received. The run of a received job needs no
+/// RING_OP_RUN_BEGIN. The node's threads extend its claim until RING_OP_RUN_FINISH, without a time
+/// limit, and ring_node_close() releases it. No event reports its loss: see ring_run_is_held().
+pub const RING_OP_JOB_TAKE: u16 = 102;
+/// RING_OP_RUN_FINISH with RING_ARG_RELEASE, a switch for a taken job that a binding has drained
+/// but could not pass to the program: the job keeps its place, and does not count as delivered.
+/// DONE: at once.
+pub const RING_ARG_UNRECEIVED: u32 = 53;
 /// Reads one page of the keys that have unfinished jobs other than delayed ones, overrides, or a
 /// pause. `key`, `limit` and DONE are as for RING_OP_JOB_LIST. Each record has only the fields
 /// RING_FIELD_KEY and RING_FIELD_JSON: waiting, running, retrying, paused, limits (concurrency,
@@ -159,6 +177,15 @@ pub const RING_FIELD_CANCELLED: u32 = 17;
 pub const RING_FIELD_PROGRESS: u32 = 18;
 /// The result of the attempt that completed a job. RING_OP_JOB_LIST omits it.
 pub const RING_FIELD_RESULT: u32 = 19;
+/// The id of a taken job's run, a uint64_t.
+pub const RING_FIELD_RUN: u32 = 20;
+/// The index of a taken job's queue in `procs`, a uint32_t.
+pub const RING_FIELD_QUEUE: u32 = 21;
+/// The token of a taken job's claim, for RING_STEP_ACK.
+pub const RING_FIELD_TOKEN: u32 = 22;
+/// Empty; present in RING_EV_RUN and in a taken job if a program may have worked on the job before:
+/// an attempt has failed or stalled, or, from format 12, was released or postponed.
+pub const RING_FIELD_WAS_DELIVERED: u32 = 23;
 
 /// The key of a job, 1 to 255 bytes. Keys take turns, and each has its own concurrency and rate. By
 /// default the jobs of a key run one at a time, in order.

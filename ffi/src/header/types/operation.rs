@@ -137,12 +137,13 @@ pub struct ring_op_t {
     /// The number of records: at most 65,536 per topic, in at most 256 topics.
     pub n_logs: usize,
     /// RING_OP_CLAIM, RING_OP_PROC_CREATE, RING_OP_SUBSCRIBE, RING_OP_WAIT_FOR_PROCS: the procs.
+    /// RING_OP_JOB_TAKE: the queues.
     pub procs: *const ring_proc_t,
     /// The number of procs, at most 1,024 for a claim.
     pub n_procs: usize,
     /// RING_OP_CLAIM: how long to wait for records; 0 or less: no wait. RING_OP_RETAIN: the maximum
     /// delay before an eligible record is removed. RING_OP_RECLAIM: the delay before the next
-    /// delivery.
+    /// delivery. RING_OP_JOB_TAKE: how long to wait for a job; 0: no wait; negative: no limit.
     pub wait_ns: i64,
     /// The limit of RING_BY_AGE.
     pub age_ns: i64,
