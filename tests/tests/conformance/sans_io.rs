@@ -17,7 +17,7 @@ fn c_without_io_answers_as_all_do() {
         sans_io: Driver::start(command),
         ordinary: Driver::start(c_command(dir.path(), "loop")),
         restored_port: Ports::reserve(1),
-        unused: [UNSUPPORTED, BACKUPS].concat().into_iter().collect(),
+        unused: [UNSUPPORTED, BACKUPS, TAKEN].concat().into_iter().collect(),
     };
     for omitted in OMITTED {
         assert_eq!(CALLS.lines().filter(|line| line == omitted).count(), 1, "{omitted}");
@@ -38,7 +38,7 @@ struct Drivers {
 
 impl Drivers {
     fn call(&mut self, call: &str) -> String {
-        if let Some(entry) = find(BACKUPS, call) {
+        if let Some(entry) = find(BACKUPS, call).or_else(|| find(TAKEN, call)) {
             self.unused.remove(entry);
             return self.ordinary.call(call);
         }
@@ -107,6 +107,7 @@ const UNSUPPORTED: &[&str] = &[
     "job_cancel",
     "job_wait",
     "job_children",
+    "take",
     "queues",
     "queue_configure",
     "queue_status",
@@ -128,6 +129,9 @@ const UNSUPPORTED: &[&str] = &[
 /// No function for backups takes a sans-IO member.
 const BACKUPS: &[&str] =
     &["backup", "check_backup", "list_backup", "restore", "restore_partition", "recover"];
+
+/// Only the ordinary client has taken jobs.
+const TAKEN: &[&str] = &["taken_held", "taken_complete", "taken_fail", "taken_release"];
 
 /// The lines that do not apply to a sans-IO member.
 const OMITTED: &[&str] = &[
