@@ -205,9 +205,12 @@ fn a_client_of_a_replaced_cluster_reports_it_and_ends_its_streams() {
         let (node, log_output) = open_client(&options, SHORT).await;
         let mut watch = node.partition("p").watch_after(Range::all(), Revision(0)).unwrap();
         close(nodes).await;
+        await_cause(&node, "no member is reachable").await;
+        assert!(!node.is_cluster_replaced());
 
         let _other = open_all(&options).await;
         let ended = timeout(MINUTE, watch.next()).await.unwrap();
+        assert!(node.is_cluster_replaced());
         assert_eq!(ended, Err(WatchError::Call(Failure::Deadline.into())));
         let text = await_cause(&node, "refused by the cluster; the call had no effect (127.").await;
         assert!(text.ends_with("open a new client)"), "{text}");

@@ -28,6 +28,8 @@ static void check_health(ring_node_t *node) {
     ask(node, RING_OP_STATUS, 0, RING_OK);
   }
   CHECK(ring_node_format(node) >= 11 && ring_node_format(NULL) == RING_INVALID);
+  CHECK(ring_node_is_cluster_replaced(node) == 0);
+  CHECK(ring_node_is_cluster_replaced(NULL) == RING_INVALID);
   ring_cq_t *cq = new_queue();
   CHECK_STATUS(ring_node_close(node, cq, 1, -1), RING_OK);
   CHECK_STATUS(ring_node_readiness(node, &error), RING_AGAIN);

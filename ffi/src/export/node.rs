@@ -386,14 +386,8 @@ pub unsafe extern "C" fn ring_node_liveness(
 // SAFETY: the prefix `ring_` keeps the symbol unique.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_node_is_host(n: *mut ring_node_t) -> i32 {
-    let mut is_host = false;
-    let look = |handle: &Arc<Handle>| {
-        is_host = handle.node.is_host();
-        Ok(())
-    };
     // SAFETY: the caller passes a valid handle or NULL.
-    let status = unsafe { on_node(n, std::ptr::null_mut(), look) };
-    if status == status::RING_OK { is_host.into() } else { status }
+    unsafe { number_of(n, |handle| handle.node.is_host().into()) }
 }
 
 /// Returns the data format of the cluster, as far as this node knows it. It may be 1 for a moment
@@ -405,14 +399,37 @@ pub unsafe extern "C" fn ring_node_is_host(n: *mut ring_node_t) -> i32 {
 // SAFETY: the prefix `ring_` keeps the symbol unique.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_node_format(n: *mut ring_node_t) -> i32 {
-    let mut format = 0;
+    // SAFETY: the caller passes a valid handle or NULL.
+    unsafe { number_of(n, |handle| handle.node.format().into()) }
+}
+
+/// Returns 1 if another cluster of the same name answers in place of the node's, as after a
+/// restore, and 0 otherwise. Calls then time out, and long waits end. A new client reaches the new
+/// cluster.
+/// Ownership: none.
+/// Threads: any, but not in callbacks; does not block.
+/// Returns: 1, 0, or a negative code: RING_CLOSED (the node is not up), RING_INVALID, RING_FORKED,
+/// RING_MISUSE.
+// SAFETY: the prefix `ring_` keeps the symbol unique.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ring_node_is_cluster_replaced(n: *mut ring_node_t) -> i32 {
+    // SAFETY: the caller passes a valid handle or NULL.
+    unsafe { number_of(n, |handle| handle.node.is_cluster_replaced().into()) }
+}
+
+/// Returns a number that `read` takes from a node, or the negative status of the failure.
+///
+/// # Safety
+/// `n` is a valid handle or NULL.
+unsafe fn number_of(n: *mut ring_node_t, read: fn(&Handle) -> i32) -> i32 {
+    let mut number = 0;
     let look = |handle: &Arc<Handle>| {
-        format = handle.node.format();
+        number = read(handle);
         Ok(())
     };
     // SAFETY: the caller passes a valid handle or NULL.
     let status = unsafe { on_node(n, std::ptr::null_mut(), look) };
-    if status == status::RING_OK { format.into() } else { status }
+    if status == status::RING_OK { number } else { status }
 }
 
 /// Runs an operation synchronously, and stores its RING_EV_DONE in *out. Operations that emit other
