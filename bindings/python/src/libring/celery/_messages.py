@@ -63,3 +63,5 @@ ILLEGAL: Final = re.compile("[^A-Za-z0-9_.-]")
 # In seconds.
 LEAD_TIME: Final = 10
 UTC_OFFSET_MAX: Final = 14 * 3600
+# The property of a message with which a sender chooses the deduplication key of its publication.
+PUBLICATION: Final = "libring_publication"
