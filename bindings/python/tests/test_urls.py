@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import traceback
+from collections.abc import Callable
 from datetime import timedelta
 from pathlib import Path
+from secrets import token_hex
 from typing import Any
+from urllib.parse import urlsplit
 
 import pytest
 from celery import Celery
 from celery.exceptions import ImproperlyConfigured
+from helpers import find_ports
 
 import libring.celery
 from libring._adapters import select_node
@@ -29,7 +33,10 @@ SHARED = {"data": "/var/ring", "shared": True}
         ("libring://a:1, b.c:2,[::1]:3/", {"join": ["a:1", "b.c:2", "[::1]:3"]}),
         ("libring://:a+b%2F=@a:1", {"secret": "a+b/=", "join": ["a:1"]}),
         ("libring://:s@/var/ring?", {**SHARED, "secret": "s"}),
-        ("libring://?memory=True&secret=a+b/=", {"memory": True, "secret": "a+b/="}),
+        ("libring://:a:b,c&d=@?memory=True", {"memory": True, "secret": "a:b,c&d="}),
+        ("libring://:a&accept_secret=b%2F@/var/ring", dict(SHARED, secret="a", accept_secret="b/")),
+        ("libring://:a&accept_secret=@/var/ring", dict(SHARED, secret="a", accept_secret="")),
+        ("libring://:a%26accept_secret=b@/var/ring", dict(SHARED, secret="a&accept_secret=b")),
         (
             "libring:///var/ring?join=a:1,b:2&expect=3&timeout=2.5&client=0&name=7",
             SHARED | dict(join=["a:1", "b:2"], expect=3, timeout=2.5, client=False, name="7"),
@@ -45,7 +52,7 @@ def test_a_url_gives_the_options_of_open(url: str, options: dict[str, Any]) -> N
 
 
 def test_the_query_takes_every_option_that_is_text() -> None:
-    others = {"data", "transport", "log", "limits", "members", "tags"}
+    others = {"data", "transport", "log", "limits", "members", "tags", "secret", "accept_secret"}
     assert CONVERTERS.keys() == libring.Options.__annotations__.keys() - others
 
 
@@ -63,6 +70,7 @@ def test_the_query_takes_every_option_that_is_text() -> None:
         ("libring://a:1?timeout=5s", "option 'timeout': expected a number of seconds"),
         ("libring://a:1?insecure=yes", "option 'insecure': expected true or false"),
         ("libring://a:1?join=b:2", "option 'join' is already set"),
+        ("libring://:a&accept_secret=b&accept_secret=c@a:1", "'accept_secret' is already set"),
     ],
 )
 def test_a_mistake_is_named(url: str, message: str) -> None:
@@ -71,7 +79,14 @@ def test_a_mistake_is_named(url: str, message: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "form", ["libring://:{}@a:1", "libring://:{}@/r", "libring://a:1?secret={}"]
+    "form",
+    [
+        "libring://:{}@a:1",
+        "libring://:{}@/r",
+        "libring://:s&accept_secret={}@a:1",
+        "libring://a:1?secret={}",
+        "libring://:s@a:1?accept_secret={}",
+    ],
 )
 @pytest.mark.parametrize("middle", ["", "/", "?", "#", "@", "@/", "&", "&x", ";", ":", "%ff", ","])
 @pytest.mark.parametrize("rest", ["", "=", "&db=1"])
@@ -79,7 +94,9 @@ def test_no_secret_reaches_an_error_or_a_display(form: str, middle: str, rest: s
     url = form.format(f"hidden{middle}hidden{rest}")
     assert "hidden" not in redact_url(url)
     try:
-        assert parse_url(url)["secret"].count("hidden") == 2
+        options = parse_url(url)
+        assert options.get("accept_secret", options["secret"]).count("hidden") == 2
+        assert "hidden" not in urlsplit(url)._replace(netloc="").geturl()
     except ValueError as error:
         assert "hidden" not in "".join(traceback.format_exception_only(error))
         assert error.__cause__ is None
@@ -91,13 +108,38 @@ def test_a_secret_in_a_place_that_others_do_not_mask_is_refused(url: str) -> Non
         parse_url(url)
 
 
-@pytest.mark.parametrize("url", ["libring://:hidden@a:1,b:2", "libring://a:1,b:2?secret=hidden"])
-def test_celery_shows_no_secret(url: str) -> None:
+@pytest.mark.parametrize("name", ["secret", "accept_secret"])
+def test_every_adapter_refuses_a_secret_in_the_query(name: str) -> None:
+    url = f"libring://?memory=true&{name}=hidden"
+    app = Celery(broker=url, backend=url, set_as_current=False)
+    uses: list[Callable[[], object]] = [
+        lambda: app.connection().connect(),
+        lambda: app.backend.node,
+        lambda: RingChannelLayer([url]).node,
+        lambda: RingStorage(url),
+    ]
+    for use in uses:
+        with pytest.raises(Exception, match=f"'{name}' is refused .* libring://:SECRET@") as raised:
+            use()
+        assert "hidden" not in str(raised.value)
+
+
+def test_a_client_connects_with_the_accepted_secret_of_its_url() -> None:
+    old, new, address = token_hex(32), token_hex(32), f"127.0.0.1:{find_ports(1)}"
+    member = libring.sync.open(memory=True, shards=1, listen=address, secret=old, accept_secret=new)
+    with member, select_node({"url": f"libring://:{new}&accept_secret={old}@{address}"}) as client:
+        assert client.partition("p").get("k") is None
+
+
+@pytest.mark.parametrize("password", ["hidden", "hidden&accept_secret=hidden", "hidden,hidden:"])
+def test_celery_shows_no_secret(password: str) -> None:
+    url = f"libring://:{password}@a:1,b:2"
     app = Celery(broker=url, backend=url, set_as_current=False)
     connection = app.connection().clone()
     stats = {name: it for name, it in connection.info().items() if name != "password"}
     shown = [connection, connection.host, stats, app.backend.as_uri(), app.backend.__reduce__()]
     assert "hidden" not in repr(shown) and "a:1,b:2" in repr(connection)
+    assert "hidden" not in app.bugreport()
     assert connection.as_uri(include_password=True) == url
 
 

@@ -3,8 +3,9 @@
     libring://[:SECRET@]/absolute/directory[?OPTION=VALUE&...]
     libring://[:SECRET@]HOST:PORT[,HOST:PORT...][?OPTION=VALUE&...]
 
-A secret with an unescaped delimiter spills into the other parts, so no error quotes a part that
-may follow a secret.
+Other tools mask only a URL's password, so both secrets stand there. During a rotation, the password
+is SECRET&accept_secret=OTHER. A secret with an unescaped delimiter spills into the other parts, so
+no error quotes them.
 """
 
 from __future__ import annotations
@@ -31,17 +32,21 @@ def parse_url(url: object) -> dict[str, Any]:
         raise ValueError(f"URL: it has a #, a ; or a control character; {ESCAPE}")
     options: dict[str, Any] = {}
     if credentials := re.match(r":([^/?@]+)@", rest):
-        options["secret"], rest = unescape(credentials[1]), rest[credentials.end() :]
+        options, rest = parse_password(credentials[1]), rest[credentials.end() :]
     if rest.startswith(":") or "@" in (rest if credentials else re.split("[/?]", rest)[0]):
         raise ValueError(f"URL: a secret is written as {SCHEME}:SECRET@; {ESCAPE}")
     place, _, query = rest.partition("?")
     options |= parse_place(place)
-    may_quote = True
     for number, pair in enumerate(filter(None, query.split("&")), 1):
         name, has_value, value = pair.partition("=")
-        subject = repr(name) if may_quote and has_value else f"number {number}"
+        subject = repr(name) if has_value else f"number {number}"
         if not has_value:
             raise ValueError(f"URL: option {subject} is not written as NAME=VALUE")
+        if name in SECRETS:
+            raise ValueError(
+                f"URL: option {subject} is refused in the query, which other tools print; write"
+                f" {SCHEME}:SECRET@, or in a rotation {SCHEME}:SECRET{ACCEPT}OTHER@"
+            )
         if (convert := converter(name)) is None:
             raise ValueError(f"URL: option {subject} is unknown; the query takes those of a node")
         group, _, inner = name.partition(".")
@@ -52,7 +57,6 @@ def parse_url(url: object) -> dict[str, Any]:
             target[key] = convert(unescape(value))
         except ValueError as error:
             raise ValueError(f"URL: option {subject}: {error}") from None
-        may_quote &= name not in SECRETS
     return options
 
 
@@ -62,8 +66,14 @@ def redact_url(url: object) -> str:
         parse_url(url)
     except ValueError:
         return SCHEME + MASK
-    text = re.sub(f"^{SCHEME}:[^@]*@", f"{SCHEME}:{MASK}@", str(url).strip())
-    return re.sub(rf"([?&](?:{'|'.join(SECRETS)})=)[^&]*", rf"\1{MASK}", text)
+    return re.sub(f"^{SCHEME}:[^@]*@", f"{SCHEME}:{MASK}@", str(url).strip())
+
+
+def parse_password(password: str) -> dict[str, Any]:
+    secrets = password.split(ACCEPT)
+    if len(secrets) > len(SECRETS):
+        raise ValueError("URL: option 'accept_secret' is already set by the URL")
+    return dict(zip(SECRETS, map(unescape, secrets), strict=False))
 
 
 def parse_place(place: str) -> dict[str, Any]:
@@ -123,10 +133,10 @@ FORMS: Final = f"{SCHEME}/absolute/directory, or {SCHEME}HOST:PORT,HOST:PORT"
 ESCAPE: Final = "percent-encode the special characters of a secret or a path"
 MASK: Final = "**"
 SECRETS: Final = ("secret", "accept_secret")
+ACCEPT: Final = "&accept_secret="  # between the two secrets of a password
 ADDRESS: Final = re.compile(r"([\w.-]+|\[[\w:.%]+\]):[0-9]{1,5}")
 CONVERTERS: Final[dict[str, Callable[[str], object]]] = {
     **dict.fromkeys(("name", "cluster", "listen", "advertise", "metrics", "zone", "keys"), str),
-    **dict.fromkeys(SECRETS, str),
     **dict.fromkeys(FLAGS, to_bool),
     **dict.fromkeys((*COUNTS, "log_level"), to_int),
     **dict.fromkeys((*TIMES, "leave_on_close"), to_float),
