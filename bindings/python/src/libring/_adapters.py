@@ -5,12 +5,14 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from datetime import timedelta
 from pathlib import PurePath
 from typing import Any, Final
 
 from libring import _errors as errors
 from libring._errors import error_of
+from libring._native.memory import private_bytes
 from libring._native.simulated import randomness
 from libring._native.values import YEAR_3000, Data
 from libring._partition import Ttl, Value
@@ -99,6 +101,19 @@ def read_many(
                 raise
     halves = keys[: len(keys) // 2], keys[len(keys) // 2 :]
     return [found for half in halves for found in read_many(partition, half, timeout)]
+
+
+def host_for_children(node: Node) -> None:
+    """Opens a shared node. The children that this process then forks never host its member."""
+    if isinstance(node, ProcessNode) and node._options.get("shared"):
+        with suppress(errors.RingTimeout):  # it waits for its peers, and hosts meanwhile
+            opened(node)
+        node._hosting_pid = os.getpid()
+
+
+def program_bytes() -> int:
+    """The private memory of this process, without what its nodes took when they opened."""
+    return private_bytes() - this_process().opening_bytes
 
 
 def close_clients() -> None:

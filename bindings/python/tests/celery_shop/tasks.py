@@ -16,6 +16,7 @@ import libring.celery
 
 app = Celery("shop", set_as_current=False)
 app.conf.update(json.loads(os.environ.get("SHOP", "{}")))
+kept: list[bytes] = []
 
 
 def add(x: int, y: int) -> int:
@@ -71,8 +72,14 @@ def read_version(self: Any) -> int:
         raise self.retry(countdown=1, max_retries=1000) from error
 
 
+def allocate(self: Any, mebibytes: int) -> tuple[int, bool]:
+    """Returns the child, and whether it hosts the member."""
+    kept.append(b"x" * (mebibytes << 20))
+    return os.getpid(), self.app.backend.node.is_host
+
+
 def register(to: Any) -> Any:
-    bound = report, expand, read_version
+    bound = report, expand, read_version, allocate
     for function in (add, total, echo, fail, note, hang_once, *bound):
         to.task(function, name=function.__name__, bind=function in bound, shared=False)
     return to

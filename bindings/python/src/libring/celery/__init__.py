@@ -10,10 +10,11 @@ from typing import Any
 if find_spec("celery") is None:
     raise ImportError("libring.celery needs Celery 5.5 or later: pip install celery")
 
-from celery.signals import worker_init
+from celery.signals import celeryd_after_setup, worker_init
 from kombu.transport import TRANSPORT_ALIASES
 
 from libring.celery._backend import Backend
+from libring.celery._memory import exempt_member
 from libring.celery._transport import Transport
 
 __all__ = ["Backend", "Transport"]
@@ -29,3 +30,4 @@ def _enable_broadcasts(**_: Any) -> None:
 
 TRANSPORT_ALIASES["libring"] = f"{__name__}:Transport"
 worker_init.connect(_enable_broadcasts)
+celeryd_after_setup.connect(exempt_member)

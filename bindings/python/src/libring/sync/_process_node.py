@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import atexit
 import multiprocessing.util
+import os
 import threading
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final, Self, Unpack
@@ -12,6 +13,7 @@ from typing import TYPE_CHECKING, Final, Self, Unpack
 import libring
 from libring._errors import error_of
 from libring._native.forks import notice_fork, reset_after_fork
+from libring._native.memory import private_bytes
 from libring._native.reports import guarded, logger
 from libring._native.simulated import simulated_process
 from libring._native.values import Duration, to_nanos
@@ -37,6 +39,8 @@ class ProcessNode(Node):
             options["join"] = list(join)  # each open reads it
         NodeOptions(options)  # reports a wrong name or type now
         self._options = options
+        self._hosting_pid: int | None = None
+        """If set, other processes open the node with `client`: the children of that process."""
 
     def __repr__(self) -> str:
         node = this_process().slot(self).node
@@ -80,7 +84,10 @@ class ProcessNode(Node):
             return node
         if process := simulated_process():
             process.require_thread("libring.sync needs real threads")
-        return background.run(slot.open(libring.open(**self._options), wait))
+        options = self._options.copy()
+        if self._hosting_pid not in (None, os.getpid()):
+            options["client"] = True
+        return background.run(slot.open(libring.open(**options), wait))
 
     if not TYPE_CHECKING:  # a type checker would accept every name
 
@@ -127,7 +134,9 @@ class Slot:
         return attempt.result()
 
     async def _open(self, opening: libring.Opening) -> Node:
+        before = private_bytes()
         self.node = Node(await opening)
+        self._process.opening_bytes += max(private_bytes() - before, 0)
         if self._is_shared and _uwsgi.is_master_before_fork():
             self._handover = asyncio.create_task(self._hand_over(self.node))
         return self.node
@@ -168,6 +177,8 @@ class Process:
     def reset(self) -> None:
         """Forgets the parent's nodes, after a fork."""
         self.is_exiting = False
+        self.opening_bytes = 0
+        """How much the process has grown while its nodes opened, as by the start of a member."""
         self._slots: dict[ProcessNode, Slot] = {}
 
     def slot(self, handle: ProcessNode) -> Slot:
