@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import logging
 import math
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, suppress
 from functools import cached_property, partial
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias
 
 from celery import states
 from celery.backends.base import KeyValueStoreBackend
@@ -15,19 +16,18 @@ from celery.canvas import maybe_signature
 from celery.exceptions import BackendStoreError, ChordError, ImproperlyConfigured
 from celery.exceptions import TimeoutError as CeleryTimeout
 from celery.result import ResultSet, allow_join_result, result_from_tuple
-from kombu.exceptions import OperationalError
 from kombu.utils.encoding import bytes_to_str, ensure_bytes
 
-from libring._adapters import TRANSIENT, opened, read_many, select_node
-from libring._errors import InvalidArgument, RingError
+from libring import DiskFull, InvalidArgument, RingError
+from libring._adapters import TRANSIENT, opened, select_node
 from libring._native.green import has_green_threads
-from libring._native.reports import logger
 from libring._url import redact_url
 from libring.celery._chords import Chord
 from libring.celery._results import Callbacks, Follower
+from libring.celery._store import Store
+from libring.celery._writes import Deferred, persist
 from libring.sync import Node, Partition
 
-T = TypeVar("T")
 Meta: TypeAlias = dict[str, Any]
 """The state and the result of a task."""
 
@@ -41,6 +41,7 @@ class Backend(KeyValueStoreBackend):
     supports_autoexpire = True
     supports_failure_expires = True
     supports_native_join = True
+    supports_result_compression = True
     is_async = True
 
     def __init__(self, app: Any = None, url: str | None = None, **options: Any) -> None:
@@ -58,7 +59,11 @@ class Backend(KeyValueStoreBackend):
     @property
     def partition(self) -> Partition:
         """The partition of the results."""
-        return self.node.partition(PARTITION)
+        return self.store.partition
+
+    @property
+    def store(self) -> Store:
+        return Store(self.node)
 
     def as_uri(self, include_password: bool = False) -> str:
         return str(self.url) if include_password else redact_url(self.url)
@@ -76,17 +81,16 @@ class Backend(KeyValueStoreBackend):
     # Keys
 
     def get(self, key: bytes) -> bytes | None:
-        found = self.partition.get(key)
-        return found.value if found else None
+        return self.store.read([key])[0]
 
     def mget(self, keys: Iterable[bytes]) -> list[bytes | None]:
-        return [found.value if found else None for found in read_many(self.partition, list(keys))]
+        return self.store.read(list(keys))
 
     def set(self, key: bytes, value: str | bytes) -> None:
         self.partition.put(key, value, ttl=to_ttl(self.expires))
 
     def delete(self, key: bytes) -> None:
-        self.partition.delete(key)
+        self.store.delete(key)
 
     def _store_result(
         self,
@@ -98,23 +102,23 @@ class Backend(KeyValueStoreBackend):
         **_: Any,
     ) -> Any:
         meta = self._get_result_meta(result, state, traceback, request)
-        value = self.encode({**meta, "task_id": bytes_to_str(task_id)})
+        value = ensure_bytes(self.encode({**meta, "task_id": bytes_to_str(task_id)}))
         own = self.app.conf.get("result_failure_expires") if state == states.FAILURE else None
         ttl = to_ttl(self.expires if own is None else self.prepare_expires(own))
+        write = partial(persist, partial(self._replace, self.get_key_for_task(task_id), value, ttl))
         try:
-            persist(partial(self._replace, self.get_key_for_task(task_id), value, ttl))
+            if state in states.READY_STATES:
+                Deferred.of(self.url).run(write, len(value))
+            else:  # if it were written later, it could replace the outcome of a retry
+                with suppress(DiskFull):
+                    write()
         except InvalidArgument as error:
             raise BackendStoreError(str(error), state=state, task_id=task_id) from error
         return result
 
-    def _replace(self, key: bytes, value: str | bytes, ttl: float | None) -> None:
+    def _replace(self, key: bytes, value: bytes, ttl: float | None) -> None:
         """Never replaces a success, which a redelivered task may find."""
-        partition, revision = self.partition, 0
-        while not partition.compare_and_set(key, value, revision=revision, ttl=ttl):
-            found = partition.get(key)
-            if found and self.decode(found.value)["status"] == states.SUCCESS:
-                return
-            revision = found.revision if found else 0
+        self.store.write(key, value, ttl, lambda it: self.decode(it)["status"] == states.SUCCESS)
 
     # Waits
 
@@ -164,7 +168,7 @@ class Backend(KeyValueStoreBackend):
                 pending.setdefault(self.get_key_for_task(result.id), []).append(result)
         if not pending:
             return
-        with closing(Follower(self.partition, self.task_keyprefix, pending)) as follower:
+        with closing(Follower(self.store, self.task_keyprefix, pending)) as follower:
             for key, value in changes(follower, timeout, interval or INTERVAL, on_interval):
                 meta = self.decode_result(value)
                 if on_message is not None:
@@ -195,12 +199,21 @@ class Backend(KeyValueStoreBackend):
         if not (request.group and request.id):
             return
         part = ensure_bytes(self.encode([request.id, state, self.encode_result(result, state)]))
-        chord = persist(partial(self._chord, request.group))
-        if persist(partial(chord.add_part, request.group_index, request.id, part)):
+        # The step may run later, and must not keep the request with the task's arguments.
+        step = partial(
+            self._add_part, request.group, request.group_index, request.id, part, request.chord
+        )
+        Deferred.of(self.url).run(step, len(part))
+
+    def _add_part(
+        self, group_id: str, index: int | None, task_id: str, part: bytes, callback: Any
+    ) -> None:
+        chord = persist(partial(self._chord, group_id))
+        if persist(partial(chord.add_part, index, task_id, part)):
             lease = persist(chord.lock().acquire)
             try:
                 if persist(chord.is_complete):
-                    self._finish(chord, request)
+                    self._finish(chord, group_id, maybe_signature(callback, app=self.app))
                     persist(chord.close)
             finally:
                 with suppress(RingError):  # the lease then expires
@@ -209,14 +222,15 @@ class Backend(KeyValueStoreBackend):
     def _chord(self, group_id: str) -> Chord:
         lifetime = self.prepare_expires(self.app.conf.get("result_chord_expires"))
         prefix = self.get_key_for_chord(group_id, "/")
-        return Chord(self.partition, prefix, to_ttl(lifetime) or TTL_MAX)
+        return Chord(self.node, self.partition, prefix, to_ttl(lifetime) or TTL_MAX)
 
-    def _finish(self, chord: Chord, request: Any) -> None:
-        callback = maybe_signature(request.chord, app=self.app)
+    def _finish(self, chord: Chord, group_id: str, callback: Any) -> None:
         try:
             persist(partial(callback.delay, self._join(chord)))
+        except DiskFull:
+            raise  # the step is deferred
         except Exception as error:
-            logger.exception("the chord %r has failed: %r", request.group, error)
+            logger.exception("the chord %r has failed: %r", group_id, error)
             cause = error if isinstance(error, ChordError) else ChordError(f"Join error: {error!r}")
             self.chord_error_from_stack(callback, cause)
 
@@ -274,27 +288,12 @@ def leaves(results: Any) -> Iterator[Any]:
             yield result
 
 
-def persist(work: Callable[[], T]) -> T:
-    """Repeats a step through an outage. After an error, Celery would acknowledge the task."""
-    deadline = time.monotonic() + OUTAGE_MAX
-    while True:
-        try:
-            return work()
-        except (*TRANSIENT, OperationalError) as error:
-            if time.monotonic() >= deadline:
-                raise
-            logger.warning("the result backend tries again: %s", error)
-            time.sleep(RETRY_PAUSE)
-
-
 def to_ttl(expires: float | None) -> float | None:
     return min(expires, TTL_MAX) if expires else None
 
 
-PARTITION: Final = "celery-results"
+logger: Final = logging.getLogger("libring")
 # In seconds.
 INTERVAL: Final = 0.5
 READ_TIME_MIN: Final = 1
-RETRY_PAUSE: Final = 1
-OUTAGE_MAX: Final = 600
 TTL_MAX: Final = 3650 * 24 * 3600

@@ -11,14 +11,15 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Final
 
-from libring._errors import Conflict, OutOfBounds
-from libring.sync import Lock, Partition
+from libring import Conflict, OutOfBounds
+from libring.sync import Lock, Node, Partition
 
 
 class Chord:
     """A chord is open while its counter exists."""
 
-    def __init__(self, partition: Partition, prefix: bytes, lifetime: float) -> None:
+    def __init__(self, node: Node, partition: Partition, prefix: bytes, lifetime: float) -> None:
+        self._node = node
         self._partition = partition
         self._prefix = prefix
         self._ttl = max(lifetime, LIFETIME_MIN)
@@ -45,7 +46,7 @@ class Chord:
         """Stores a task's result. Returns whether the chord is open, and has all its parts."""
         key = self._parts + f"{'last' if index is None else f'{index:012}'}/{task_id}".encode()
         name = self._partition.name
-        with suppress(Conflict, OutOfBounds), self._partition._node.transaction() as t:
+        with suppress(Conflict, OutOfBounds), self._node.transaction() as t:
             t.expect(name, key, revision=0)
             t.put(name, key, part, ttl=self._ttl)
             t.increment(name, self._counter, min=EMPTY + 1)
@@ -58,7 +59,7 @@ class Chord:
         return int(counter.value) - EMPTY >= int(size.value) + int(added.value if added else 0)
 
     def lock(self) -> Lock:
-        return self._partition._node.lock(self._prefix.decode())
+        return self._node.lock(self._prefix.decode())
 
     def header(self) -> bytes | None:
         found = self._partition.get(self._header)

@@ -10,14 +10,14 @@ from contextlib import closing, suppress
 from functools import partial
 from typing import Any, Final
 
-from libring._adapters import TRANSIENT, read_many
-from libring._errors import RingError, error_of
+from libring._adapters import TRANSIENT
+from libring._errors import Cancelled, RingClosed, RingError, error_of
 from libring._native.core import DONE, RawEvent
 from libring._native.forks import notice_fork, reset_after_fork
 from libring._native.listening import Listening
 from libring._native.reports import guarded
 from libring._ring import lib
-from libring.sync import Partition
+from libring.celery._store import Store
 
 
 class Follower:
@@ -27,13 +27,13 @@ class Follower:
     reported twice.
     """
 
-    def __init__(self, partition: Partition, prefix: bytes, keys: Iterable[bytes]) -> None:
+    def __init__(self, store: Store, prefix: bytes, keys: Iterable[bytes]) -> None:
         """All keys begin with `prefix`."""
         self.keys: Final = set(keys)
         """Remove a key to ignore its further changes."""
-        self._partition = partition
+        self._store = store
         self._prefix = prefix
-        self._events = Listening(partition._node._node.core)
+        self._events = Listening(store.node._node.core)
         self._watches: dict[bytes | None, int] = {}  # their ids, by key. None is the prefix
         self._unread: set[bytes] = set()
         self._changed: list[tuple[bytes, bytes]] = []
@@ -67,15 +67,15 @@ class Follower:
 
     def read(self, keys: Collection[bytes], timeout: float | None) -> list[tuple[bytes, bytes]]:
         listed = list(keys)
-        values = zip(listed, read_many(self._partition, listed, timeout), strict=True)
-        return [(key, found.value) for key, found in values if found is not None]
+        values = zip(listed, self._store.read(listed, timeout), strict=True)
+        return [(key, value) for key, value in values if value is not None]
 
     def close(self) -> None:
         self._events.close()
 
     def _watch(self, key: bytes | None) -> None:
         prefix, start, end = (self._prefix, b"", b"") if key is None else (None, key, key + b"\0")
-        op = self._partition._inner._range(lib.RING_OP_WATCH, prefix, start, end, None)
+        op = self._store.partition._inner._range(lib.RING_OP_WATCH, prefix, start, end, None)
         self._watches[key] = self._events.submit(op, partial(self._on_event, key))
 
     def _on_event(self, watched: bytes | None, event: RawEvent) -> None:
@@ -91,7 +91,10 @@ class Follower:
 
 
 class Callbacks:
-    """Completes results on a green thread, so that their `then` callbacks run without a wait."""
+    """Completes results on a green thread, so that their `then` callbacks run without a wait.
+
+    As on Redis, a pending result does not keep the process from exiting.
+    """
 
     def __init__(self, backend: Any) -> None:
         self._backend = backend
@@ -118,7 +121,9 @@ class Callbacks:
             self._follower.add(key)
         if not self._is_running:
             self._is_running = True
-            threading.Timer(0, self._run).start()
+            thread = threading.Timer(0, self._run)
+            thread.daemon = True
+            thread.start()
 
     def remove(self, key: bytes, result: Any) -> None:
         _, references = self._pending.get(key, (0, {}))
@@ -131,13 +136,14 @@ class Callbacks:
             while self._pending:
                 with suppress(*TRANSIENT):
                     self._follow()
+        except (Cancelled, RingClosed):
+            return  # the process exits or has forked, or the program has closed the node
         finally:
             self._is_running, self._follower = False, None
 
     def _follow(self) -> None:
         backend = self._backend
-        partition, prefix = backend.partition, backend.task_keyprefix
-        with closing(Follower(partition, prefix, self._pending)) as follower:
+        with closing(Follower(backend.store, backend.task_keyprefix, self._pending)) as follower:
             self._follower = follower
             while self._pending:
                 for key, value in follower.next(1, None):
