@@ -175,6 +175,8 @@ pub const ISOLATION_REPORTS: u8 = 12;
 pub const CLOCK_READINGS: u8 = 12;
 /// A shard stores how far its latest wall time was set back, and credits no return from that.
 pub const SETBACK: u8 = 12;
+/// `JobQuery::Next`.
+pub const TAKING: u8 = 12;
 
 /// Whether `format` exists, and is not newer than `newest`.
 #[must_use]

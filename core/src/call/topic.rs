@@ -151,6 +151,9 @@ pub struct Delivery {
     /// Whether the records may have killed earlier workers, because their claims timed out
     /// repeatedly. The caller should hold no other claim while it processes them.
     pub runs_alone: bool,
+    /// Whether a program has received the records before: an attempt has failed or timed out, or,
+    /// since format 12, a program has released or postponed the job.
+    pub was_delivered: bool,
     /// The timeout with which the claim was granted.
     pub timeout: Option<Duration>,
     /// The details of a queue's job, unless it is plain and has never failed.

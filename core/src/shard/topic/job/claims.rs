@@ -35,7 +35,7 @@ impl Topics {
         self.next_source(queue, proc, now).is_some()
     }
 
-    fn next_source(
+    pub(super) fn next_source(
         &self,
         (proc_key, queue): (&ProcKey, &Queue),
         proc: &Proc,

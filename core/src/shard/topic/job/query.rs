@@ -127,6 +127,9 @@ pub enum JobQuery {
         /// Later fields.
         extensions: Extensions,
     },
+    /// The priority of the job that a `Take` would grant now. Answered at once with `Next`. Since
+    /// version 12.
+    Next,
 }
 
 /// A queue's topic and proc, and the number of its workers on one node.
@@ -229,6 +232,8 @@ pub enum JobAnswer {
     },
     /// The response to a notice about workers.
     Noted,
+    /// The priority at which the queue would grant its next job, or `None` if it would grant none.
+    Next(Option<i8>),
 }
 
 /// The state of a job.
@@ -447,6 +452,9 @@ impl JobQuery {
 
     /// The cluster version that this query needs.
     pub(crate) fn since(&self) -> u8 {
+        if matches!(self, Self::Next) {
+            return format::TAKING;
+        }
         let Self::Newest { extensions, .. } = self else { return format::AUTOMATIC };
         extensions.since(&[]).max(format::AUTOMATIC)
     }
@@ -536,7 +544,7 @@ impl JobAnswer {
             Self::Measured { queues, .. } => {
                 queues.iter().map(|it| size_of_val(it) + it.0.name.len() + it.0.proc.len()).sum()
             }
-            Self::LeftTopic | Self::Noted | Self::Children(None) => 0,
+            Self::LeftTopic | Self::Noted | Self::Next(_) | Self::Children(None) => 0,
             Self::Children(Some(page)) => page.children.iter().map(Child::size).sum(),
             Self::Views { jobs, .. } => jobs.iter().map(JobView::size).sum(),
             Self::Jobs { jobs, .. } => jobs.iter().map(JobRecord::size).sum(),

@@ -243,6 +243,7 @@ impl<'a> Reader<'a> {
             JobQuery::WorkerStarted | JobQuery::WorkerStopped | JobQuery::Workers(_) => {
                 JobAnswer::Noted
             }
+            JobQuery::Next => JobAnswer::Next(self.next_priority()),
             JobQuery::Measure | JobQuery::MeasureAll => {
                 JobAnswer::Measured { queues: Vec::from([self.measure()?]), has_more: false }
             }
@@ -250,6 +251,12 @@ impl<'a> Reader<'a> {
                 JobAnswer::Queues { queues: Vec::from([self.status()?]), has_more: false }
             }
         })
+    }
+
+    fn next_priority(&self) -> Option<i8> {
+        let State { topics, meta, .. } = self.state;
+        let source = topics.next_source((self.proc_key, self.queue), self.proc, meta.stamp);
+        source.filter(|_| !self.proc.is_disabled).map(|source| source.priority())
     }
 
     fn status(&mut self) -> Result<QueueStatus, StoreError> {

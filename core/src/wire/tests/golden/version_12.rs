@@ -2,12 +2,26 @@
 
 use super::*;
 use crate::extensions::Extensions;
+use crate::shard::topic::job::query::{JobAnswer, JobQuery};
+use crate::shard::topic::query::{TopicAnswer, TopicQuery};
 use crate::time::Instant;
 use crate::wire::clock::{ClockMessage, ClockResponse};
 use crate::wire::roll_call::{ReplicaReport, RollCall, RollCallResponse};
 
 pub(super) fn all() -> Vec<Golden> {
-    [roll_calls(), isolation(), clock()].concat()
+    [roll_calls(), isolation(), clock(), queues()].concat()
+}
+
+fn queues() -> Vec<Golden> {
+    let query = |query| {
+        let query = TopicQuery::Job { name: b(b"p"), query };
+        ask(Query::Topic { topic: b(b"t"), query: query.into() })
+    };
+    let response = |job| answer(Answer::Topic(TopicAnswer::Job(Box::new(job)).into()));
+    vec![
+        ("next job", query(JobQuery::Next), "0dc801030801741601701301"),
+        ("next priority", response(JobAnswer::Next(Some(-2))), "0ec8010008160c01fe"),
+    ]
 }
 
 fn isolation() -> Vec<Golden> {
