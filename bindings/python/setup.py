@@ -176,7 +176,8 @@ class BuildExt(build_ext):
         ffi = FFI()
         ffi.cdef(declarations.read_text())
         ffi.cdef((SOURCES / "native.h").read_text())
-        helpers = [(SOURCES / name).read_text() for name in ("native.c", "loop.c", "lookup.c")]
+        files = "native.c", "loop.c", "undo.c", "lookup.c"
+        helpers = [(SOURCES / name).read_text() for name in files]
         ffi.set_source("libring._ring", "\n".join(helpers))
         source = build / "_ring.c"
         ffi.emit_c_code(str(source))

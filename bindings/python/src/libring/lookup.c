@@ -168,6 +168,7 @@ PyMODINIT_FUNC PyInit__lookup(void) {
       {"cached_get", (PyCFunction)(void (*)(void))cached_get, METH_FASTCALL, NULL},
       {"cached_ttl", (PyCFunction)(void (*)(void))cached_ttl, METH_FASTCALL, NULL},
       {"cached_get_many", (PyCFunction)(void (*)(void))cached_get_many, METH_FASTCALL, NULL},
+      {"new_undoing_base", new_undoing_base, METH_NOARGS, NULL},
       {"is_subinterpreter", is_subinterpreter, METH_NOARGS, NULL},
       {NULL, NULL, 0, NULL},
   };

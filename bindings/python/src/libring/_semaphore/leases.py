@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import asyncio
 import warnings
+import weakref
 from contextlib import suppress
 from dataclasses import dataclass
-from itertools import chain
 from types import FrameType
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
@@ -40,18 +40,43 @@ class LeaseState:
         self.token = 0
         self.is_lost = False
         self.is_over = False
-        """The lease was released."""
+        """The program has ended its use of the lease."""
+        self.needs_release = True
+        """Whether the library may still renew the lease, or wait for it."""
         self.task: asyncio.Task[Any] | None = None
         """The task that runs under the lease. It is cancelled when the lease is lost."""
         self.ended = asyncio.Event()
         self.name = name
+        self._owner: weakref.ref[Lease] | None = None
+
+    @property
+    def left(self) -> float:
+        if self.is_lost:
+            return 0.0
+        return lib.py_lease_left(self.core.node, self.holder, len(self.holder)) / 1e9
+
+    def track(self) -> None:
+        """Call this before the acquire is submitted."""
         self.core.leases[self.holder] = self
+
+    def warn_if_dropped(self, lease: Lease) -> None:
+        """A `__del__` would also run after a release, and discard a signal handler's exception."""
+        self._owner = weakref.ref(lease, self._on_dropped)
+
+    def _on_dropped(self, _: object) -> None:
+        if self.left > 0:
+            text = (
+                f'the lease of "{self.name.decode()}" was dropped, and stays held until its node'
+                " closes: use `with`, or keep the lease in a variable and call its release()"
+            )
+            warnings.warn(text, RuntimeWarning, stacklevel=2)
 
     def lose(self) -> None:
         """Marks the lease as lost. Call it only on the loop's thread."""
         if self.is_lost:
             return
         self.is_lost = True
+        self._owner = None
         self.core.leases.pop(self.holder, None)
         self.ended.set()
         if self.task is not None:
@@ -60,8 +85,13 @@ class LeaseState:
             self.release_detached()
 
     def forget(self) -> None:
-        """Stops tracking the lease."""
+        """Stops tracking a lease that the library does not hold."""
+        self._end_use()
+        self.needs_release = False
+
+    def _end_use(self) -> None:
         self.is_over = True
+        self._owner = None
         self.core.leases.pop(self.holder, None)
         if self.core.loop is not None:
             with suppress(RuntimeError):  # the loop is closed, so it has no waiters
@@ -69,7 +99,7 @@ class LeaseState:
 
     def new_release(self) -> Op:
         """Returns the operation that releases the lease, or leaves the queue."""
-        self.forget()
+        self._end_use()
         op = Op(lib.RING_OP_RELEASE)
         op.view(op.c.partition, self.name)
         op.view(op.c.key, self.holder)
@@ -77,11 +107,13 @@ class LeaseState:
         return op
 
     def release_detached(self) -> None:
-        """Releases the lease without waiting."""
-        if not self.is_over:
-            op = self.new_release()
-            op.c.tag = IGNORED_TAG
-            lib.py_submit(self.core.node, self.core.queue, op.c)
+        """Releases the lease without waiting. A call that was interrupted may be repeated."""
+        if not self.needs_release:
+            return
+        op = self.new_release()
+        op.c.tag = IGNORED_TAG
+        lib.py_submit(self.core.node, self.core.queue, op.c)
+        self.needs_release = False
 
     def abandon(self) -> None:
         """Treats the lease as lost, since a transaction may have released it. Thread-safe."""
@@ -105,6 +137,7 @@ class Lease:
         self._calls = calls
         self._state = state
         self._cancelling = 0
+        state.warn_if_dropped(self)
 
     def __repr__(self) -> str:
         return f"<libring.Lease {self.name!r} {self.token}>"
@@ -127,11 +160,7 @@ class Lease:
     @property
     def left(self) -> float:
         """Seconds for which the lease is valid without renewal; 0 if it is lost or released."""
-        state = self._state
-        if state.is_lost:
-            return 0.0
-        nanos = lib.py_lease_left(state.core.node, state.holder, len(state.holder))
-        return nanos / 1e9
+        return self._state.left
 
     @property
     def is_held(self) -> bool:
@@ -145,9 +174,14 @@ class Lease:
 
     async def release(self) -> bool:
         """Releases the lease and waits for confirmation. Returns False if it had already ended."""
-        status, _, _, text, _ = await self._calls.perform(self._state.new_release())
-        if status not in (0, lib.RING_NOT_HELD, lib.RING_FENCED):
-            raise error_of(status, text)
+        try:
+            status, _, _, text, _ = await self._calls.perform(self._state.new_release())
+            if status not in (0, lib.RING_NOT_HELD, lib.RING_FENCED):
+                raise error_of(status, text)
+        except BaseException:
+            self._state.release_detached()  # an interruption may have cancelled the call
+            raise
+        self._state.needs_release = False
         return status == 0
 
     def begin(self) -> None:
@@ -187,14 +221,6 @@ class Lease:
                 error = None
         await self.end(error)
 
-    def __del__(self) -> None:
-        if not self._state.is_over and self.is_held:
-            text = (
-                f'the lease of "{self.name}" was dropped, and stays held until its node closes:'
-                " use `with`, or keep the lease in a variable and call its release()"
-            )
-            warnings.warn(text, RuntimeWarning, stacklevel=2)
-
 
 @dataclass(eq=False)
 class Block(Generic[T]):
@@ -211,30 +237,32 @@ class Entered(Generic[T]):
     """The open `with` blocks of one handle, which tasks and threads may share."""
 
     def __init__(self) -> None:
-        self._blocks: list[Block[T]] = []
+        self.blocks: dict[Block[T], None] = {}
+        """Oldest first. Unlike a call, a change by subscript runs no signal's handler after it."""
 
-    def push(self, lease: T, frame: FrameType, user: object) -> None:
-        self._blocks.append(Block(lease, frame, user))
-
-    def pop(self, frame: FrameType, user: object) -> T:
-        """Returns the lease of the block that ends.
-
-        The frame decides first, because a generator may leave its block out of order, or in another
-        task or thread. An `ExitStack` enters and leaves in different frames.
-        """
-        blocks = self._blocks[::-1]
-        matches = chain(
-            (block for block in blocks if block.frame is frame),
-            (block for block in blocks if block.user == user),
-            blocks if len(blocks) == 1 else (),
-        )
-        if (block := next(matches, None)) is None:
+    def ending(self, frame: FrameType, user: object) -> Block[T]:
+        """As `find`, but raises if there is no such block."""
+        if (block := self.find(frame, user)) is None:
             raise RuntimeError(
                 "no block of this handle began in this task or thread, so nothing was released;"
                 " enter the result of acquire() instead of the handle"
             )
-        self._blocks.remove(block)
-        return block.lease
+        return block
+
+    def find(self, frame: FrameType, user: object) -> Block[T] | None:
+        """Returns the block that ends.
+
+        The frame decides first, because a generator may leave its block out of order, or in another
+        task or thread. An `ExitStack` enters and leaves in different frames.
+        """
+        blocks = list(self.blocks)[::-1]
+        for block in blocks:
+            if block.frame is frame:
+                return block
+        for block in blocks:
+            if block.user == user:
+                return block
+        return blocks[0] if len(blocks) == 1 else None
 
 
 def new_holder(name: str) -> bytes:

@@ -14,7 +14,7 @@ from libring._native.core import Answer, Calls
 from libring._native.values import Data, Duration, Op, to_count, to_nanos, to_text, to_view
 from libring._partition import Pages
 from libring._ring import lib
-from libring._semaphore.leases import Entered, Lease, LeaseState
+from libring._semaphore.leases import Block, Entered, Lease, LeaseState
 
 if TYPE_CHECKING:
     from libring._node import Node
@@ -148,9 +148,12 @@ class Claim(Place):
         op.c.timeout_ns = self._wait
         return op
 
-    async def _acquire(self, flags: int) -> Lease:
-        state = LeaseState(self._node, self._name)
+    def _new_state(self) -> LeaseState:
+        return LeaseState(self._node, self._name)
+
+    async def _acquire(self, state: LeaseState, flags: int = 0) -> Lease:
         try:
+            state.track()
             answer = await self._calls.perform(self._new_acquire(state.holder, flags))
         except BaseException:
             state.release_detached()  # leave the queue, so that later waiters are not blocked
@@ -170,24 +173,25 @@ class Claim(Place):
         The lease lasts until it is released or lost, or its node closes. A call that fails or is
         cancelled acquires nothing.
         """
-        return await self._acquire(0)
+        return await self._acquire(self._new_state())
 
     async def try_acquire(self) -> Lease | None:
         """Acquires without waiting. Returns None if no permit is free or there are waiters."""
         try:
-            return await self._acquire(lib.RING_TRY)
+            return await self._acquire(self._new_state(), lib.RING_TRY)
         except Taken:
             return None
 
     async def __aenter__(self) -> Lease:
         caller = sys._getframe(1)
         lease = await (await self.acquire()).__aenter__()
-        self._entered.push(lease, caller, asyncio.current_task())
+        self._entered.blocks[Block(lease, caller, asyncio.current_task())] = None
         return lease
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        lease = self._entered.pop(sys._getframe(1), asyncio.current_task())
-        await lease.__aexit__(kind, error, trace)
+        block = self._entered.ending(sys._getframe(1), asyncio.current_task())
+        del self._entered.blocks[block]
+        await block.lease.__aexit__(kind, error, trace)
 
 
 class NamedClaim(Claim):

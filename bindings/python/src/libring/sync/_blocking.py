@@ -37,7 +37,7 @@ from libring._native.forks import notice_fork, reset_after_fork
 from libring._native.green import Readable, green_library, start_native_thread
 from libring._native.simulated import simulated_process
 from libring._native.values import Op
-from libring._ring import lib
+from libring._ring import ffi, lib
 from libring.sync._green import GreenFuture, run_from_green_thread
 from libring.sync._loop import BackgroundLoop
 
@@ -51,6 +51,8 @@ U = TypeVar("U")
 
 class Turn:
     """A completion queue for one operation at a time."""
+
+    queue = ffi.NULL  # `__del__` reads this even if `__init__` has failed
 
     def __init__(self) -> None:
         self.queue = open_queue()

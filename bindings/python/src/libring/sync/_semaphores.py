@@ -1,4 +1,8 @@
-"""Semaphores, locks and elections for programs without an event loop."""
+"""Semaphores, locks and elections for programs without an event loop.
+
+A signal's handler may raise at the start of any function, and after any call of one in C. Wherever
+that happens in an acquire, a release or a `with`, the lease is released.
+"""
 
 from __future__ import annotations
 
@@ -6,9 +10,12 @@ import sys
 import threading
 
 import libring
+from libring._errors import Taken
+from libring._native.undo import on_exception
 from libring._native.values import Data
-from libring._semaphore.leases import Entered
-from libring._semaphore.semaphores import Holding, Leader, NamedClaim, SemaphoreInfo
+from libring._ring import lib
+from libring._semaphore.leases import Block, Entered
+from libring._semaphore.semaphores import Claim, Holding, Leader, NamedClaim, SemaphoreInfo
 from libring.sync._blocking import background, now, step
 
 
@@ -58,17 +65,33 @@ class Lease:
         """Waits until the lease is released or lost. An expiry is reported slightly early."""
         background.finish(self._lease.lost())
 
+    def _release_detached(self, *_: object) -> None:
+        if not sys.is_finalizing():
+            self._lease._state.release_detached()
+
+    @on_exception(_release_detached)
     def release(self) -> bool:
         """Releases the lease and waits for confirmation. Returns False if it had already ended."""
         return not sys.is_finalizing() and now(self._lease.release())
 
+    @on_exception(_release_detached)
     def __enter__(self) -> Lease:
         self._lease.begin()
         return self
 
+    @on_exception(_release_detached)
     def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
         if not sys.is_finalizing():
             now(self._lease.end(error))
+
+
+def acquire(claim: Claim, flags: int = 0) -> Lease:
+    state = claim._new_state()
+    try:
+        return Lease(now(claim._acquire(state, flags)))
+    except BaseException:
+        state.release_detached()
+        raise
 
 
 class Blocks:
@@ -84,12 +107,14 @@ class Blocks:
 
     def acquire(self) -> Lease:
         """Waits in the queue and acquires. Raises `Taken` if the wait times out."""
-        return Lease(now(self._claim.acquire()))
+        return acquire(self._claim)
 
     def try_acquire(self) -> Lease | None:
         """Acquires without waiting. Returns None if that is not possible."""
-        lease = now(self._claim.try_acquire())
-        return None if lease is None else Lease(lease)
+        try:
+            return acquire(self._claim, lib.RING_TRY)
+        except Taken:
+            return None
 
     def read(self) -> SemaphoreInfo | None:
         """Returns the holders and the number of waiters.
@@ -116,12 +141,30 @@ class Blocks:
         return now(self._claim.release(holder, token))
 
     def __enter__(self) -> Lease:
-        lease = self.acquire().__enter__()
-        self._entered.push(lease, sys._getframe(1), threading.get_ident())
-        return lease
+        lease = block = None
+        try:
+            lease = self.acquire()
+            block = Block(lease.__enter__(), sys._getframe(1), threading.get_ident())
+            self._entered.blocks[block] = None
+            return lease
+        except BaseException:
+            if lease is not None:
+                lease._release_detached()
+            if block is not None:
+                self._entered.blocks.pop(block, None)
+            raise
 
+    def _exit_detached(self, *_: object) -> None:
+        if (block := self._entered.find(sys._getframe(1), threading.get_ident())) is not None:
+            block.lease._release_detached()
+            del self._entered.blocks[block]
+
+    @on_exception(_exit_detached)
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        self._entered.pop(sys._getframe(1), threading.get_ident()).__exit__(kind, error, trace)
+        block = self._entered.ending(sys._getframe(1), threading.get_ident())
+        block.lease.__exit__(kind, error, trace)
+        # This comes last, or `_exit_detached` could find an outer block.
+        del self._entered.blocks[block]
 
 
 class Semaphore(Blocks):
@@ -167,7 +210,7 @@ class Election:
 
     def elect(self, value: Data = b"") -> Lease:
         """Waits until elected. `with election.elect(address) as lease:` also resigns on exit."""
-        return Lease(now(self._election.elect(value).acquire()))
+        return acquire(self._election.elect(value))
 
     def observe(self) -> Observer:
         """Yields the current leader and each new one: `for leader in ...observe():`."""
