@@ -71,6 +71,59 @@ async def test_a_message_keeps_its_types(node: libring.sync.Node) -> None:
 
 
 @KINDS
+async def test_no_data_is_taken_for_a_marker(node: libring.sync.Node, is_named: bool) -> None:
+    layer = RingChannelLayer(node=node)
+    await layer.group_add("room", channel := await channel_of(layer, is_named))
+    marker = "\0bytes"
+    messages: list[dict[str, Any]] = [
+        *({marker: value} for value in (1, "YQ==", "", "?", None, b"a", {marker: b"a"})),
+        {"a": [{marker: "YQ=="}, b"a", {"\0" + marker: "YQ=="}]},
+        {marker: 1, "\0" + marker: 2, "\0\0" + marker: b"3", "bytes": 4, marker + "s": 5},
+        {"a": [marker, '{"\\u0000bytes":"YQ=="}', f',"{marker}":'], f'",{{"{marker}': b""},
+    ]
+    for message in messages:
+        await layer.send(channel, message)
+        await layer.group_send("room", message)
+        assert [repr(await layer.receive(channel)) for _ in range(2)] == [repr(message)] * 2
+
+
+async def test_the_encoding_of_the_previous_release_is_kept(node: libring.sync.Node) -> None:
+    layer, partition = RingChannelLayer(node=node), node.partition("channels.asgi")
+    await layer.send("mails", {"type": "é\0", "a": [b"\xff", {"bytes": 1}]})
+    [stored] = partition.scan()
+    assert stored.value.decode() == r'{"type":"é\u0000","a":[{"\u0000bytes":"/w=="},{"bytes":1}]}'
+
+    partition.put(stored.key, r'{"a":{"\u0000bytes":1},"b":{"\u0000bytes":"?"}}')  # not escaped
+    assert await layer.receive("mails") == {"a": {"\0bytes": 1}, "b": {"\0bytes": "?"}}
+
+
+@pytest.mark.parametrize("path", ["named", "own", "group"])
+async def test_a_message_that_cannot_be_decoded_is_skipped(
+    node: libring.sync.Node, path: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    layer = RingChannelLayer(node=node)
+    channel = await channel_of(layer, path == "named")
+    process, _, local = channel.partition("!")
+    key, head = f"message/{channel}/", b""
+    if path == "group":
+        key, head = f"message/{process}!/group/", local.encode() + b" \xff\n"
+    payloads = [b"", b"\xff", b"[]", b'{"a":' + b"[" * 500_000 + b"]" * 500_000 + b"}"]
+    for number, payload in enumerate(payloads):
+        node.partition("channels.asgi").put(f"{key}0{number}", head + payload)
+    assert await rest_of(layer, channel) == []
+    assert caplog.text.count("has skipped a message") == len(payloads)
+
+
+async def test_the_name_of_a_member_cannot_damage_a_message(node: libring.sync.Node) -> None:
+    layer = RingChannelLayer(node=node)
+    channel = await layer.new_channel()
+    for member in (channel, channel.split("!")[0] + "!0\n"):
+        await layer.group_add("room", member)
+    await layer.group_send("room", {"n": 1})
+    assert await rest_of(layer, channel) == [1]
+
+
+@KINDS
 async def test_a_full_channel_refuses_a_send(node: libring.sync.Node, is_named: bool) -> None:
     layer = RingChannelLayer(node=node, capacity=1, channel_capacity={"[ms]*": 2})
     channel = await channel_of(layer, is_named)

@@ -43,6 +43,8 @@ const GRACE = 1000;
  * take up to four characters per byte.
  */
 const BASE64 = 'libring.base64';
+/** A sender's own field of that name gets one more tilde, so that it is not taken for bytes. */
+const RESERVED = /^libring\.base64~*$/;
 const SHORT_MAX = 4096;
 
 /**
@@ -51,10 +53,12 @@ const SHORT_MAX = 4096;
  */
 function encode(value) {
   const text = JSON.stringify(value) ?? '';
-  if (text.length <= SHORT_MAX || !text.includes('"Buffer"')) return text;
-  return JSON.stringify(value, (key, part) => {
-    const bytes = reviveBuffer(key, part);
-    return Buffer.isBuffer(bytes) ? { type: 'Buffer', [BASE64]: bytes.toString('base64') } : part;
+  const isShort = text.length <= SHORT_MAX && !text.includes(BASE64);
+  if (isShort || !text.includes('"Buffer"')) return text;
+  return JSON.stringify(value, (_key, part) => {
+    if (!hasBufferShape(part)) return part;
+    if (!Array.isArray(part.data)) return renameReserved(part, (field) => `${field}~`);
+    return { type: 'Buffer', [BASE64]: Buffer.from(part.data).toString('base64') };
   });
 }
 
@@ -69,13 +73,29 @@ function decode(text) {
 
 /**
  * @param {string} _key
- * @param {{ [field: string]: unknown } | null} value
+ * @param {any} value
  */
 function reviveBuffer(_key, value) {
-  if (value?.type !== 'Buffer' || Object.keys(value).length !== 2) return value;
+  if (!hasBufferShape(value)) return value;
   const { data, [BASE64]: text } = value;
   if (typeof text === 'string') return Buffer.from(text, 'base64');
-  return Array.isArray(data) ? Buffer.from(data) : value;
+  if (Array.isArray(data)) return Buffer.from(data);
+  return renameReserved(value, (field) => field.replace(/~$/, ''));
+}
+
+/** @param {any} value */
+function hasBufferShape(value) {
+  return value?.type === 'Buffer' && Object.keys(value).length === 2;
+}
+
+/**
+ * @param {object} value
+ * @param {(field: string) => string} rename
+ */
+function renameReserved(value, rename) {
+  return Object.fromEntries(
+    Object.entries(value).map(([name, part]) => [RESERVED.test(name) ? rename(name) : name, part]),
+  );
 }
 
 /**

@@ -287,6 +287,12 @@ describe('GenServer', { concurrency: 3 }, () => {
       const own = JSON.parse('{ "__proto__": { "a": 1 } }');
       for (const data of [undefined, null, 0, '', bytes, { deep: [bytes, 'Buffer'] }, own])
         assert.deepEqual(await call('echo', data), data);
+      const marked = ['', '~', '~~'].map((end) => ({
+        type: 'Buffer',
+        [`libring.base64${end}`]: 'YQ==',
+      }));
+      for (const data of [marked, [marked, Buffer.alloc(4096)]])
+        assert.deepEqual(await call('echo', data), data);
       await assert.rejects(call('echo', 1n), TypeError);
     }
     assert.deepEqual(seen, { a: numbers, b: numbers });

@@ -1,4 +1,4 @@
-"""The keys of a layer's partition, all of which expire, and the encoding of messages.
+"""The keys of a layer's partition, all of which expire.
 
 | key | value |
 |---|---|
@@ -11,13 +11,9 @@ The name of a process-specific channel is `PROCESS!LOCAL`, so one prefix covers 
 
 from __future__ import annotations
 
-import base64
-import json
 import os
 import time
-from typing import Any, Final, TypeAlias
-
-Message: TypeAlias = dict[str, Any]
+from typing import Final
 
 
 class Stamps:
@@ -49,31 +45,5 @@ def process_of(channel: str) -> str | None:
     return f"{process}!" if is_specific else None
 
 
-def encode(message: Message) -> bytes:
-    """JSON with bytes, which unlike a pickle runs no code of a writer."""
-    if not isinstance(message, dict):
-        raise TypeError(f"message: expected a dict, not {type(message).__name__}")
-    return ENCODER.encode(message).encode(errors="surrogatepass")
-
-
-def decode(payload: bytes) -> Message:
-    message: Message = DECODER.decode(payload.decode(errors="surrogatepass"))
-    return message
-
-
-def from_bytes(value: object) -> Message:
-    if not isinstance(value, (bytes, bytearray, memoryview)):
-        allowed = "text, bytes, numbers, booleans, None, lists and dicts"
-        raise TypeError(f"message: it cannot hold a {type(value).__name__}, only {allowed}")
-    return {BYTES: base64.b64encode(value).decode()}
-
-
-def to_bytes(value: Message) -> Message | bytes:
-    return base64.b64decode(value[BYTES]) if len(value) == 1 and BYTES in value else value
-
-
 GROUPS: Final = "group/"
 MESSAGES: Final = "message/"
-BYTES: Final = "\0bytes"
-ENCODER: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), default=from_bytes)
-DECODER: Final = json.JSONDecoder(object_hook=to_bytes)

@@ -20,8 +20,9 @@ import libring.sync
 from libring._adapters import if_open, opened, select_node
 from libring._native.forks import forks
 from libring._native.values import to_count, to_nanos, to_text
-from libring.channels._keys import Message, decode, encode, members_of, process_of
+from libring.channels._keys import members_of, process_of
 from libring.channels._mailbox import Mailbox
+from libring.channels._messages import Message, decode, encode
 from libring.channels._store import Store
 
 T = TypeVar("T")
@@ -90,10 +91,14 @@ class RingChannelLayer(BaseChannelLayer):
         """Waits for a channel's next message, also through an outage."""
         self.require_valid_channel_name(channel)
         if (process := process_of(channel)) is None:
-            return decode(await self._receive_named(channel))
-        if not process.endswith(f".{self._process.token}!"):
+            receive = self._receive_named
+        elif process.endswith(f".{self._process.token}!"):
+            receive = partial(self._receive_own, process)
+        else:
             raise ValueError(f"channel: {channel!r} belongs to another process or layer")
-        return decode(await self._receive_own(process, channel))
+        while True:
+            if (message := decode(await receive(channel))) is not None:
+                return message
 
     async def group_add(self, group: str, channel: str) -> None:
         """Adds a channel to a group, for `group_expiry` seconds."""

@@ -105,10 +105,10 @@ class Mailbox:
     def _add(self, key: bytes, value: bytes) -> None:
         if key in self._channels:
             return
-        channels = [key.decode().split("/")[1]]
+        channels = [key.decode(errors="replace").split("/")[1]]
         if self.is_shared(key):
-            names, _, value = value.partition(b"\n")
-            members = [channels[0] + local for local in names.decode().split(" ")]
+            names, _, value = value.rpartition(b"\n")  # a name may end with a newline
+            members = [channels[0] + local for local in names.decode(errors="replace").split(" ")]
             channels = [it for it in members if self._has_room(it)]
             if full := len(members) - len(channels):
                 logger.info("%d of %d channels of a group are over capacity", full, len(members))
