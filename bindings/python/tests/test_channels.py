@@ -6,6 +6,7 @@ import asyncio
 import os
 import subprocess
 import sys
+import tracemalloc
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -13,7 +14,7 @@ from typing import Any
 import pytest
 from asgiref.sync import async_to_sync
 from channels.exceptions import ChannelFull, InvalidChannelLayerError
-from helpers import run_python
+from helpers import run_python, until
 
 import libring.sync
 from libring.channels import RingChannelLayer
@@ -202,12 +203,38 @@ async def test_many_sockets_take_no_descriptors_and_one_key(node: libring.sync.N
     await asyncio.gather(*(layer.group_add("room", channel) for channel in channels))
     assert len(os.listdir("/proc/self/fd")) <= before + 2
 
+    await layer.group_add("room", await layer.new_channel())  # it keeps the message stored
     await layer.group_send("room", {"list": []})
+    assert len(keys(node)) == 2002
     messages = await receiving
     assert messages == [{"list": []}] * 2000 and messages[0]["list"] is not messages[1]["list"]
-    assert len(keys(node)) == 2001
     await layer.flush()
     assert keys(node) == []
+
+
+@pytest.mark.parametrize("idle", [0, 1], ids=["all receive", "one is idle"])
+async def test_memory_follows_the_unreceived_messages(node: libring.sync.Node, idle: int) -> None:
+    asyncio.get_running_loop().set_debug(False)  # it records a stack for each future
+    layer = RingChannelLayer(node=node, expiry=600)
+    channels = [await layer.new_channel() for _ in range(300)]
+    await asyncio.gather(*(layer.group_add("room", channel) for channel in channels))
+    assert await rest_of(layer, channels[0]) == []
+
+    tracemalloc.start()
+    try:
+        for number in range(20):
+            await layer.group_send("room", {"n": number})
+        for channel in channels[idle:]:
+            assert [(await layer.receive(channel))["n"] for _ in range(20)] == list(range(20))
+        in_layer = tracemalloc.Filter(True, "*/libring/channels/*")
+        kept = tracemalloc.take_snapshot().filter_traces([in_layer])
+    finally:
+        tracemalloc.stop()
+    assert sum(trace.size for trace in kept.traces) < 20 * 2000  # below 7 bytes for each socket
+
+    if idle:
+        assert await rest_of(layer, channels[0]) == list(range(20))
+    await until(lambda: len(keys(node)) == len(channels))
 
 
 def test_each_call_may_have_its_own_event_loop(node: libring.sync.Node) -> None:

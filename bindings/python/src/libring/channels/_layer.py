@@ -151,11 +151,12 @@ class RingChannelLayer(BaseChannelLayer):
         while True:
             node = await self._node()
             waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-            if taken := mailbox.take(channel, waiter):
-                key, payload = taken
-                if not mailbox.is_shared(key):
-                    loop_of(node).call_soon_threadsafe(process.store.delete_later, node, key)
-                return payload
+            if delivery := mailbox.take(channel, waiter):
+                if delivery.is_last:
+                    store, key = process.store, delivery.key
+                    delete = store.delete_in_batch if mailbox.is_shared(key) else store.delete_later
+                    loop_of(node).call_soon_threadsafe(delete, node, key)
+                return delivery.payload
             try:
                 if not mailbox.is_following:
                     partition = node.partition(process.store.name)

@@ -2,7 +2,7 @@
 
 One watch copies them from the partition, on the node's event loop. A receiver takes a message on
 its own loop without awaiting anything, so a cancellation loses none. A message leaves the mailbox
-when it is received, or when its key expires.
+when it is received, or when its key expires. The key is deleted once all its channels have it.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import threading
 from collections import OrderedDict
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Final
+from typing import Final, NamedTuple
 
 import libring
 from libring._adapters import TRANSIENT
@@ -28,7 +28,9 @@ class Mailbox:
         self._lock = threading.Lock()
         # By channel, and then by key in the order of the writes.
         self._messages: dict[str, OrderedDict[bytes, bytes]] = {}
-        self._channels: dict[bytes, list[str]] = {}  # by key, until it is removed
+        # The channels that have yet to receive each key. A key stays until the watch reports its
+        # removal, so that a new scan does not repeat its message.
+        self._pending: dict[bytes, set[str]] = {}
         self._waiters: dict[str, set[asyncio.Future[None]]] = {}
         self._woken: list[asyncio.Future[None]] = []
         self._follower: asyncio.Task[None] | None = None
@@ -37,16 +39,19 @@ class Mailbox:
     def is_following(self) -> bool:
         return self._follower is not None
 
-    def take(self, channel: str, waiter: asyncio.Future[None]) -> tuple[bytes, bytes] | None:
-        """Returns a channel's first key and message. Otherwise `waiter` completes at the next."""
+    def take(self, channel: str, waiter: asyncio.Future[None]) -> Delivery | None:
+        """Returns a channel's first message. Otherwise `waiter` completes at the next."""
         with self._lock:
             if (messages := self._messages.get(channel)) is None:
                 self._waiters.setdefault(channel, set()).add(waiter)
                 return None
-            first = messages.popitem(last=False)
+            key, payload = messages.popitem(last=False)
             if not messages:
                 del self._messages[channel]
-            return first
+            (pending := self._pending[key]).remove(channel)
+            if len(pending).bit_count() <= 1:  # a set does not shrink by itself
+                self._pending[key] = set(pending)
+            return Delivery(key, payload, is_last=not pending)
 
     def stop_waiting(self, channel: str, waiter: asyncio.Future[None]) -> None:
         with self._lock:
@@ -57,9 +62,11 @@ class Mailbox:
     def clear(self) -> None:
         with self._lock:
             self._messages.clear()
+            for pending in self._pending.values():
+                pending.clear()
 
     def is_shared(self, key: bytes) -> bool:
-        """Whether a key has a group's message, which no receiver deletes."""
+        """Whether a key has a group's message."""
         return key.startswith(self._group_prefix)
 
     def start(self, partition: libring.Partition) -> None:
@@ -84,9 +91,14 @@ class Mailbox:
 
     async def _load(self, partition: libring.Partition) -> int | None:
         scan = partition.scan(prefix=self._prefix)
-        items = await scan.to_list()
+        gone, items = set(self._pending), []
+        async for item in scan:
+            if item.key in gone:
+                gone.remove(item.key)
+            else:
+                items.append(item)
         with self._lock:
-            for key in self._channels.keys() - {item.key for item in items}:
+            for key in gone:
                 self._remove(key)
             for item in sorted(items, key=lambda item: item.revision):
                 self._add(item.key, item.value)
@@ -103,7 +115,7 @@ class Mailbox:
             self._wake()
 
     def _add(self, key: bytes, value: bytes) -> None:
-        if key in self._channels:
+        if key in self._pending:
             return
         channels = [key.decode(errors="replace").split("/")[1]]
         if self.is_shared(key):
@@ -112,7 +124,7 @@ class Mailbox:
             channels = [it for it in members if self._has_room(it)]
             if full := len(members) - len(channels):
                 logger.info("%d of %d channels of a group are over capacity", full, len(members))
-        self._channels[key] = channels
+        self._pending[key] = set(channels)
         for channel in channels:
             self._messages.setdefault(channel, OrderedDict())[key] = value
             self._woken += self._waiters.pop(channel, ())
@@ -121,11 +133,10 @@ class Mailbox:
         return len(self._messages.get(channel, ())) < self._capacity(channel)
 
     def _remove(self, key: bytes) -> None:
-        for channel in self._channels.pop(key, ()):
-            if (messages := self._messages.get(channel)) is not None:
-                messages.pop(key, None)
-                if not messages:
-                    del self._messages[channel]
+        for channel in self._pending.pop(key, ()):
+            del self._messages[channel][key]
+            if not self._messages[channel]:
+                del self._messages[channel]
 
     def _wake(self, error: Exception | None = None) -> None:
         """Wakes each event loop once, however many of its sockets have a message."""
@@ -136,6 +147,13 @@ class Mailbox:
         for loop, waiters in by_loop.items():
             with suppress(RuntimeError):  # the loop is closed
                 loop.call_soon_threadsafe(complete, waiters, error)
+
+
+class Delivery(NamedTuple):
+    key: bytes
+    payload: bytes
+    is_last: bool
+    """Whether no other channel waits for this key."""
 
 
 def complete(waiters: list[asyncio.Future[None]], error: Exception | None) -> None:

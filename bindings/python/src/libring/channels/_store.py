@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import Final
 
 import libring
-from libring._adapters import TRANSIENT
+from libring._adapters import BATCH_KEYS_MAX, TRANSIENT
 from libring._native.reports import logger
 from libring.channels._keys import Stamps, group_messages_of, members_of, messages_of, process_of
 
@@ -20,6 +20,7 @@ class Store:
         self._capacity = capacity
         self._stamps = Stamps()
         self._deletions: set[asyncio.Task[None]] = set()
+        self._batch: list[bytes] = []  # the keys of the next deletion
 
     async def send(self, node: libring.Node, channel: str, payload: bytes) -> bool:
         """Returns False if the channel is full. Concurrent senders may exceed its capacity."""
@@ -81,13 +82,24 @@ class Store:
             await asyncio.sleep(RETRY_PAUSE)
             return False
 
-    def delete_later(self, node: libring.Node, key: bytes) -> None:
+    def delete_later(self, node: libring.Node, *keys: bytes) -> None:
         async def delete() -> None:
-            with suppress(libring.RingError):  # the key then expires
-                await node.partition(self.name).delete(key)
+            with suppress(libring.RingError):  # the keys then expire
+                await node.partition(self.name).batch(dict.fromkeys(keys))
 
         self._deletions.add(task := asyncio.create_task(delete()))
         task.add_done_callback(self._deletions.discard)
+
+    def delete_in_batch(self, node: libring.Node, key: bytes) -> None:
+        """For a group's message, which counts against no capacity."""
+        if not self._batch:
+            asyncio.get_running_loop().call_later(BATCH_DELAY, self._delete_batch, node)
+        self._batch.append(key)
+
+    def _delete_batch(self, node: libring.Node) -> None:
+        keys, self._batch = self._batch, []
+        for start in range(0, len(keys), BATCH_KEYS_MAX):
+            self.delete_later(node, *keys[start : start + BATCH_KEYS_MAX])
 
     async def _is_full(self, partition: libring.Partition, channel: str) -> bool:
         if (capacity := self._capacity(channel)) < 1:
@@ -102,6 +114,7 @@ class Store:
                 return [item.key async for item in partition.scan(prefix=prefix, limit=limit)]
 
 
-# The messages of groups stay until they expire. Beyond this budget, the oldest are evicted.
+# Beyond this budget, the oldest messages of groups are evicted.
 GROUP_BYTES_MAX: Final = 256 << 20
+BATCH_DELAY: Final = 1  # seconds
 RETRY_PAUSE: Final = 0.1  # seconds
