@@ -29,6 +29,11 @@ JOB_CALLS: Final = {
     "job_children": "queue.children",
     "work": "queue.work",
     "worker_ended": "worker.ended",
+    "take": "node.take",
+    "taken_held": "job.is_held",
+    "taken_complete": "job.complete",
+    "taken_fail": "job.fail",
+    "taken_release": "job.release",
     "queue_configure": "queue.configure",
     "queue_status": "queue.status",
     "queues": "node.queues",
@@ -51,6 +56,8 @@ JOB_CALLS: Final = {
 async def job_call(call: str, node: Node, args: Args) -> Pairs | None:
     if call == "queues":
         return [("queue", (it.name, it.proc)) for it in await node.queues()]
+    if call.startswith("take"):
+        return await take_call(call, node, args)
     queue, body = queue_of(node, args), args.data("body")
     id, ref = args.text("id") or None, args.get("ref")
     match call:
@@ -114,13 +121,7 @@ async def work(node: Node, queue: Queue[bytes], args: Args) -> Pairs:
     does, reports = args.text("does"), asyncio.Queue[list[tuple[str, Any]]]()
 
     async def handle(job: Job[bytes]) -> None:
-        report = [
-            *present(job=job.data, attempt=job.attempt, key=job.key, priority=job.priority or None),
-            *present(error=job.last_error),
-            *relations(job),
-            *present(schedule=job.schedule and (job.schedule, to_ms(job.scheduled_at))),
-            *(("header", header) for header in job.headers.items()),
-        ]
+        report = [("job", job.data), *attempt(job)]
         if args.has("progress"):
             job.set_progress(args.number("progress"))
             while (found := await queue.get(job.id)) and found.progress is None:
@@ -146,9 +147,40 @@ async def work(node: Node, queue: Queue[bytes], args: Args) -> Pairs:
         return [pair for _ in range(args.number("count") or 1) for pair in await reports.get()]
 
 
-def queue_of(node: Node, args: Args) -> Queue[bytes]:
+async def take_call(call: str, node: Node, args: Args) -> Pairs | None:
+    match call:
+        case "take":
+            queues = [queue_of(node, args, name) for name in args.all("queue")]
+            count = args.id("count") if args.has("count") else 1
+            jobs = await node.take(queues, count, wait=args.seconds("wait_ms") or 0)
+            taken.update({it.data: it for it in jobs})
+            return [pair for it in jobs for pair in taken_job(it)]
+        case "taken_held":
+            return [("held", taken[args.data("job")].is_held)]
+        case "taken_complete":
+            await taken.pop(args.data("job")).complete(args.number("result"))
+        case "taken_fail":
+            await taken.pop(args.data("job")).fail(FAILURES[args.text("does")])
+        case _:
+            await taken.pop(args.data("job")).release()
+    return None
+
+
+def taken_job(job: libring.TakenJob[bytes]) -> Pairs:
+    return [("job", (job.data, job.queue)), *attempt(job), ("delivered", job.was_delivered)]
+
+
+def attempt(job: Job[bytes]) -> Pairs:
+    yield from present(attempt=job.attempt, key=job.key, priority=job.priority or None)
+    yield from present(error=job.last_error)
+    yield from relations(job)
+    yield from present(schedule=job.schedule and (job.schedule, to_ms(job.scheduled_at)))
+    yield from (("header", header) for header in job.headers.items())
+
+
+def queue_of(node: Node, args: Args, name: str | None = None) -> Queue[bytes]:
     codec = libring.Codec[bytes](bytes, bytes)
-    return node.queue(args.text("queue"), proc=args.text("proc") or None, codec=codec)
+    return node.queue(name or args.text("queue"), proc=args.text("proc") or None, codec=codec)
 
 
 def job(args: Args) -> dict[str, Any]:
@@ -279,3 +311,4 @@ FAILURES: Final = {
     "permanent": libring.PermanentError("gone"),
     "postpone": libring.Postpone(3600),
 }
+taken: Final[dict[bytes, libring.TakenJob[bytes]]] = {}  # by body, until they are answered

@@ -230,6 +230,17 @@ async def test_the_handlers_of_the_manual() -> None:
         assert error.value.code == 404
 
 
+async def test_the_take_of_the_manual() -> None:
+    async with one() as node:
+        job = (await run_part(blocks("Taking jobs")[0], node))["job"]
+        assert isinstance(job, libring.TakenJob) and job.data == {"to": "ada"}
+
+
+def test_the_poller_of_the_manual() -> None:
+    ended = run_python(blocks("In another event loop")[0])
+    assert (ended.stdout, ended.stderr) == ("hello\n", "")
+
+
 async def test_the_mirror_of_the_manual() -> None:
     async with one() as node:
         assert (await run_part(blocks("Mirrors")[0], node))["theme"] == "dark"

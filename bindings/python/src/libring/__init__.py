@@ -144,6 +144,7 @@ from libring._queue.status import (
     QueueStatus,
     ScheduleStatus,
 )
+from libring._queue.taken import TakenJob
 from libring._queue.workers import Worker
 from libring._request.messages import Request, Response
 from libring._request.requests import PendingRequest
@@ -317,6 +318,7 @@ __all__ = [
     "Subscription",
     "SystemRefused",
     "Taken",
+    "TakenJob",
     "TooLarge",
     "Topic",
     "TopicInfo",

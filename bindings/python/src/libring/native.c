@@ -143,6 +143,12 @@ static ring_status_t py_run_set_result(py_node_t *n, ring_id_t run, const char *
   return status;
 }
 
+/* 1, 0 or a status. */
+static int32_t py_run_is_held(py_node_t *n, ring_id_t run) {
+  CALL(n, ring_run_is_held(n->node, run));
+  return status;
+}
+
 static ring_status_t py_health(py_node_t *n, int is_readiness, ring_error_t *err) {
   CALL(n, (is_readiness ? ring_node_readiness : ring_node_liveness)(n->node, err));
   return status;

@@ -21,6 +21,7 @@ ring_status_t py_stream_write(py_node_t *n, ring_id_t s, const char *chunk, size
 ring_status_t py_run_set_progress(py_node_t *n, ring_id_t run, const char *progress, size_t len);
 ring_status_t py_run_set_result(py_node_t *n, ring_id_t run, const char *result, size_t len,
                                 ring_error_t *err);
+int32_t py_run_is_held(py_node_t *n, ring_id_t run);
 ring_status_t py_health(py_node_t *n, int is_readiness, ring_error_t *err);
 int32_t py_is_host(py_node_t *n);
 int32_t py_format(py_node_t *n);

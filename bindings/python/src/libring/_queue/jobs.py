@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import struct
+import sys
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import UTC, datetime, timedelta
@@ -18,6 +19,7 @@ from libring._topic.records import ENCODER, Headers, LogId, to_record_options
 from libring._topic.reporters import reporters
 
 T = TypeVar("T")
+J = TypeVar("J", bound="Job[Any]")
 
 JobState: TypeAlias = Literal["delayed", "waiting", "running", "retrying", "dead", "completed"]
 """A postponed job is "retrying", a cancelled job "dead", and a blocked parent "delayed"."""
@@ -81,7 +83,15 @@ class Job(Generic[T]):
     """The parent, while the queue has it."""
     children: ChildCounts | None = None
     """The outcomes of a parent's children."""
+    was_delivered: bool = False
+    """Whether a program may have worked on the job before: an attempt has failed or stalled, or,
+    from format 12, was released or postponed."""
     _is_cancelled: bool = field(default=False, init=False, repr=False, compare=False)
+
+    def __setstate__(self, state: tuple[None, dict[str, Any]]) -> None:
+        """A stored pickle may lack `was_delivered`."""
+        for name, value in {"was_delivered": state[1]["attempt"] > 1, **state[1]}.items():
+            setattr(self, name, value)
 
     @property
     def cancelled(self) -> bool:
@@ -257,13 +267,28 @@ class Details:
         attempts: int = NUMBERS.unpack_from(self._fields[lib.RING_FIELD_JOB])[0]
         return attempts
 
+    @property
+    def run(self) -> int:
+        """The run of a taken job."""
+        return int.from_bytes(self._fields[lib.RING_FIELD_RUN], sys.byteorder)
+
+    @property
+    def queue(self) -> int:
+        """The index of a taken job's queue."""
+        return int.from_bytes(self._fields[lib.RING_FIELD_QUEUE], sys.byteorder)
+
+    @property
+    def token(self) -> str:
+        """The token of a taken job's claim."""
+        return self._fields[lib.RING_FIELD_TOKEN].decode()
+
     def json(self) -> Any:
         return json.loads(self._fields[lib.RING_FIELD_JSON])
 
-    def to_job(self, id: LogId, token: str) -> Job[Any]:
+    def to_job(self, id: LogId, token: str, kind: type[J]) -> J:
         """Returns the job without its payload."""
         attempts, priority, _, scheduled_ms = NUMBERS.unpack_from(self._fields[lib.RING_FIELD_JOB])
-        return Job(
+        return kind(
             id,
             None,
             key=self.key,
@@ -277,6 +302,7 @@ class Details:
             ref=self._text(lib.RING_FIELD_REF, "surrogateescape"),
             parent=to_job_id(self._text(lib.RING_FIELD_PARENT)),
             children=self._child_counts(),
+            was_delivered=lib.RING_FIELD_WAS_DELIVERED in self._fields,
         )
 
     def to_info(self, id: LogId, payload: bytes, codec: Codec[T]) -> JobInfo[T]:

@@ -51,6 +51,8 @@ from libring._queue.status import (
     to_queue_status,
     to_schedule_status,
 )
+from libring._queue.taken import TakenJob
+from libring._queue.takes import QueueList, check_list, take
 from libring._queue.workers import OnError, Worker
 from libring._ring import lib
 from libring._topic.procs import Link, new_op, split_records
@@ -75,7 +77,8 @@ class Queue(Generic[T]):
             raise TypeError(f"codec: expected libring.Codec(encode, decode), not {codec!r}")
         self._link = link
         self._name = to_text(name, "name")
-        self._proc = Arg(lib.RING_ARG_PROC, None if proc is None else to_text(proc, "proc"))
+        self._proc_name = b"" if proc is None else to_text(proc, "proc")
+        self._proc = Arg(lib.RING_ARG_PROC, self._proc_name or None)
         self._codec = codec
         self.name = name
 
@@ -496,6 +499,23 @@ class Queues:
         """All queues, by name."""
         answer = await self._link().perform(new_op(lib.RING_OP_QUEUE_LIST, timeout))
         return [to_queue_status(one) for one in json.loads(answer[3])]
+
+    async def take(
+        self, queues: Iterable[str | Queue[Any]], count: int = 1, *, wait: Duration | None = None
+    ) -> list[TakenJob[Any]]:
+        """Takes the most urgent jobs of 1 to 1,024 queues: at most `count`, which is up to 4,096.
+
+        Equal priorities take turns, and each queue keeps its order. Repeat the same list, because
+        the node remembers the turns of a list. A name stands for a queue with JSON payloads.
+
+        It waits for the first job, also through outages, and returns an empty list after `wait`.
+        A cancellation loses no job. After a queue was destroyed, one call raises `NoProc`.
+        """
+        return await take(self._link(), self._to_list(queues), count, wait, TakenJob)
+
+    def _to_list(self, queues: Iterable[str | Queue[Any]]) -> QueueList:
+        check_list(queues)
+        return QueueList(it if isinstance(it, Queue) else self.queue(it) for it in queues)
 
 
 def to_target(id: LogId | str | None, ref: Data | None) -> tuple[bytes, Arg]:

@@ -74,7 +74,7 @@ class Worker(Work[Offer]):
 
     def _to_claim(self, offer: RawEvent) -> Offer:
         token, [(id, fields, payload)] = split_records(offer.head + offer.data)
-        return Offer(Details(fields).to_job(id, token.decode()), payload, offer.id)
+        return Offer(Details(fields).to_job(id, token.decode(), Job), payload, offer.id)
 
     def _to_input(self, claim: Offer) -> Job[Any]:
         return claim.job
@@ -89,16 +89,7 @@ class Worker(Work[Offer]):
             del reporters[id(token)]
 
     def _to_outcome(self, failed: Failed, error: BaseException) -> list[Arg]:
-        if failed.kind == "postponed":
-            return [Arg(lib.RING_ARG_POSTPONE, to_nanos_or_zero(failed.delay or 0, "delay"))]
-        if failed.kind == "disk_full":
-            return [Arg(lib.RING_ARG_DISK_FULL, 1)]
-        return [
-            *failed.to_args(),
-            Arg(lib.RING_ARG_PERMANENT, failed.kind == "permanent" or None),
-            Arg(lib.RING_ARG_ERROR_TYPE, failed.type.encode(errors="backslashreplace")),
-            Arg(lib.RING_ARG_STACK, trace_of(error).encode(errors="backslashreplace")),
-        ]
+        return to_outcome(failed, error)
 
     def _on_failed(self, claim: Offer, failed: Failed, error: BaseException) -> None:
         if failed.kind in ("postponed", "disk_full"):
@@ -137,3 +128,17 @@ class Worker(Work[Offer]):
             await report
         except Exception:
             logger.exception("`on_error` of %s has failed", self._subject)
+
+
+def to_outcome(failed: Failed, error: BaseException) -> list[Arg]:
+    """The arguments of RING_OP_RUN_FINISH for a job whose attempt has ended with an exception."""
+    if failed.kind == "postponed":
+        return [Arg(lib.RING_ARG_POSTPONE, to_nanos_or_zero(failed.delay or 0, "delay"))]
+    if failed.kind == "disk_full":
+        return [Arg(lib.RING_ARG_DISK_FULL, 1)]
+    return [
+        *failed.to_args(),
+        Arg(lib.RING_ARG_PERMANENT, failed.kind == "permanent" or None),
+        Arg(lib.RING_ARG_ERROR_TYPE, failed.type.encode(errors="backslashreplace")),
+        Arg(lib.RING_ARG_STACK, trace_of(error).encode(errors="backslashreplace")),
+    ]

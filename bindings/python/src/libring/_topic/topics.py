@@ -345,12 +345,8 @@ class Logs(Pages):
 
     async def __anext__(self) -> Log:
         while (event := await self._take()) is not None:
-            if event.kind == lib.RING_EV_LOG:
-                return Log(LogId(event.a, event.b), event.head + event.data)
-            if event.kind == lib.RING_EV_RECORD:
-                data = event.head + event.data
-                at = LENGTH.size + LENGTH.unpack_from(data)[0]
-                return self._link.to_log(LogId(event.a, event.b), data[LENGTH.size : at], data[at:])
+            if (log := to_log(self._link, event)) is not None:
+                return log
         raise StopAsyncIteration
 
     async def __aenter__(self) -> Self:
@@ -369,6 +365,17 @@ class Logs(Pages):
             if event.status:
                 raise error_of(event.status, event.data)
         return event
+
+
+def to_log(link: Link, event: RawEvent) -> Log | None:
+    """The record in an event of a range or a tail, if it has one."""
+    if event.kind == lib.RING_EV_LOG:
+        return Log(LogId(event.a, event.b), event.head + event.data)
+    if event.kind == lib.RING_EV_RECORD:
+        data = event.head + event.data
+        at = LENGTH.size + LENGTH.unpack_from(data)[0]
+        return link.to_log(LogId(event.a, event.b), data[LENGTH.size : at], data[at:])
+    return None
 
 
 class Topics(Scope):

@@ -28,7 +28,8 @@ from libring._semaphore.semaphores import SemaphoreInfo
 from libring.sync._backups import check_backup, list_backup, recover, restore
 from libring.sync._blocking import Blocking, Relayed, background, now
 from libring.sync._partition import Mirror, Partition, Scan, Watch
-from libring.sync._queues import Listing, Queue, QueueKey, Queues, Worker
+from libring.sync._poller import Poller
+from libring.sync._queues import Listing, Queue, QueueKey, Queues, TakenJob, Worker
 from libring.sync._semaphores import Election, Lease, Lock, Observer, Semaphore
 from libring.sync._topics import Claim, Logs, Proc, Processor, Subscription, Topic, Topics
 from libring.sync._transactions import Transaction, transact
@@ -59,6 +60,7 @@ __all__ = [
     "Observer",
     "Partition",
     "PendingRequest",
+    "Poller",
     "Proc",
     "ProcessNode",
     "Processor",
@@ -71,6 +73,7 @@ __all__ = [
     "Semaphore",
     "Stream",
     "Subscription",
+    "TakenJob",
     "Topic",
     "Track",
     "Transaction",
@@ -233,6 +236,10 @@ class Node(Topics, Queues):
     def replica(self, key: Data) -> None:
         """Waits until this member becomes the owner of a key."""
         self._run(self._node.replica(key))
+
+    def poller(self) -> Poller:
+        """Returns a new `Poller`, for taking jobs and reading topics in another event loop."""
+        return Poller(self)
 
     def semaphore(
         self,

@@ -8,7 +8,10 @@ from typing import Any, Generic, Literal, Self, TypeVar, overload
 
 import libring
 from libring._native.values import Data, Duration, Moment
+from libring._queue.taken import HeldJob, to_failure
+from libring._queue.takes import check_list, take
 from libring._queue.workers import OnError
+from libring._topic.procs import Failure
 from libring.sync._blocking import background, now, waiting, wrapping
 from libring.sync._topics import Linked, Work
 
@@ -28,6 +31,24 @@ class Worker(Work):
 
         self._inner._must_be_here()
         background.run(change())
+
+
+class TakenJob(HeldJob[T]):
+    """A job from `Node.take`, which any thread may answer. See `libring.TakenJob`."""
+
+    __slots__ = ()
+
+    def complete(self, result: object = None) -> None:
+        """Completes the job. See `libring.TakenJob.complete`."""
+        now(self._complete(result))
+
+    def fail(self, error: Failure) -> None:
+        """Fails the attempt. See `libring.TakenJob.fail`."""
+        now(self._hold.answer(*to_failure(error)))
+
+    def release(self) -> None:
+        """Returns the job to its queue. See `libring.TakenJob.release`."""
+        now(self._release())
 
 
 class QueueKey:
@@ -233,3 +254,16 @@ class Queues:
     ) -> Queue[Any]:
         """Returns a handle to a queue. See `libring.Node.queue`."""
         return Queue(self._inner.queue(name, proc=proc, codec=codec))
+
+    def take(
+        self, queues: Iterable[str | Queue[Any]], count: int = 1, *, wait: Duration | None = None
+    ) -> list[TakenJob[Any]]:
+        """Takes the most urgent jobs of several queues. See `libring.Node.take`."""
+        inner = self._inner
+        listed = inner._to_list(unwrap_queues(queues))
+        return now(take(inner._link(), listed, count, wait, TakenJob))
+
+
+def unwrap_queues(queues: Iterable[str | Queue[Any]]) -> list[str | libring.Queue[Any]]:
+    check_list(queues)
+    return [it._inner if isinstance(it, Queue) else it for it in queues]
