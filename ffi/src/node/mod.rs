@@ -355,8 +355,10 @@ impl Handle {
 
     /// Ends an operation whose work has stopped with the node.
     fn end_as_stopped(&self, id: u64) {
-        let Some((ticket, policy)) = self.operations.take_with_policy(id) else { return };
-        ticket.fail(&policy.error_of_stop().map_or_else(Fault::cancelled, |it| self.fault(it)));
+        self.operations.end_as_stopped(id, |error| match error {
+            Some(error) => self.fault(error),
+            None => self.check_sound().err().unwrap_or_else(Fault::cancelled),
+        });
     }
 
     /// Sends new and undrained requests to other members.

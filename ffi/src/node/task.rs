@@ -44,13 +44,18 @@ pub(crate) fn spawn_with<F: Future<Output: Send> + Send + 'static>(
     done: impl FnOnce(&Arc<Handle>, &Ticket, F::Output) -> Event + Send + 'static,
 ) -> Result<u64, Fault> {
     handle.start(ticket, policy, |id| {
-        let work = work(id)?;
+        // After a panic the node has its defect before the duty is dropped.
+        let work = Handle::task(Arc::downgrade(handle), work(id)?);
         let (duty, (stop, stopped)) = (Duty::new(handle, id), oneshot::channel());
         handle.spawn(async move {
             tokio::select! {
                 biased;
                 _ = stopped => {}
-                output = work => duty.end(|handle, ticket| done(handle, ticket, output)),
+                output = work => {
+                    if let Some(output) = output {
+                        duty.end(|handle, ticket| done(handle, ticket, output));
+                    }
+                }
             }
         });
         Ok(Arc::new(Stop { _sender: stop }))

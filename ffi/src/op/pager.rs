@@ -16,7 +16,7 @@ use crate::header::types::RING_EV_STALENESS;
 use crate::node::Handle;
 use crate::node::operations::{Cancel, Cancelled, Effect, Policy, Ticket};
 use crate::queue::ageing::Time;
-use crate::queue::{Added, Queue, Taken};
+use crate::queue::{Added, Event, Queue, Taken};
 use crate::sys::sync::lock;
 
 /// A running scan or watch.
@@ -177,6 +177,12 @@ impl Cancel for Pager {
         }
         self.fail(&handle, &pages, &Fault::cancelled());
         Cancelled::ByWork
+    }
+
+    fn stopped(&self, ticket: &Ticket) -> Option<Event> {
+        let (pages, handle) = (lock(&self.pages).take()?, self.handle.upgrade()?);
+        let closed = handle.fault(libring::Failure::Closed { maybe: false }.into());
+        Some(pages.ended(ticket.failed(&closed)))
     }
 }
 

@@ -103,12 +103,17 @@ impl Operations {
 
     /// Removes an operation, which the caller must end. Returns `None` if it has ended.
     pub(crate) fn take(&self, id: u64) -> Option<Ticket> {
-        self.take_with_policy(id).map(|(ticket, _)| ticket)
+        let entry = lock(&self.table).remove(id)?;
+        Some(entry.ticket)
     }
 
-    pub(crate) fn take_with_policy(&self, id: u64) -> Option<(Ticket, Policy)> {
-        let entry = lock(&self.table).remove(id)?;
-        Some((entry.ticket, entry.policy))
+    /// Ends an operation whose work has stopped with the node. `explain` converts its error, which
+    /// is `None` if it counts as cancelled.
+    pub(crate) fn end_as_stopped(&self, id: u64, explain: impl FnOnce(Option<Error>) -> Fault) {
+        let Some(Entry { ticket, policy, stage }) = lock(&self.table).remove(id) else { return };
+        let own = if let Stage::Running(work) = stage { work.stopped(&ticket) } else { None };
+        let done = own.unwrap_or_else(|| ticket.failed(&explain(policy.error_of_stop())));
+        ticket.end(done);
     }
 
     /// Ends an operation with the event that `done` builds. Returns false if it has ended.

@@ -3,7 +3,9 @@
 use libring::errors::RequestFailure;
 use libring::{Error, Failure};
 
+use super::Ticket;
 use crate::error::Fault;
+use crate::queue::Event;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Policy {
@@ -36,7 +38,7 @@ pub(crate) enum Effect {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AtClose {
     Cancel,
-    /// Only for an operation that ends by itself within its timeout.
+    /// Only for an operation that ends within its timeout, or with an object that the close ends.
     Wait,
 }
 
@@ -50,6 +52,11 @@ pub(crate) trait Cancel: Send + Sync {
 
     /// Called if [`Cancelled::Now`] has ended the operation, so that the host never gets a result.
     fn on_cancelled(&self) {}
+
+    /// The DONE after the node has stopped, if it differs from that of the policy.
+    fn stopped(&self, _: &Ticket) -> Option<Event> {
+        None
+    }
 }
 
 /// The work of an operation that ends at once, and leaves nothing to undo.
@@ -88,7 +95,7 @@ impl Policy {
     }
 
     /// The failure of an operation whose node has stopped; `None` if it counts as cancelled.
-    pub(crate) fn error_of_stop(self) -> Option<Error> {
+    pub(super) fn error_of_stop(self) -> Option<Error> {
         match (self.effect, self.at_close) {
             (Effect::None, AtClose::Cancel) => None,
             (Effect::None, AtClose::Wait) => Some(Failure::Closed { maybe: false }.into()),

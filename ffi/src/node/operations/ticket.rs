@@ -85,9 +85,4 @@ impl Ticket {
         let done = self.done();
         self.end(done)
     }
-
-    pub(crate) fn fail(self, fault: &Fault) -> u64 {
-        let done = self.failed(fault);
-        self.end(done)
-    }
 }

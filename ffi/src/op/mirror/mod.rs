@@ -22,7 +22,7 @@ use crate::error::Fault;
 use crate::header::mirror::*;
 use crate::header::status::RING_TIMEOUT;
 use crate::header::types::RING_AFTER;
-use crate::node::operations::{Effect, Policy, Ticket};
+use crate::node::operations::{AtClose, Effect, Policy, Ticket};
 use crate::node::{Handle, task};
 use crate::queue::Event;
 
@@ -127,20 +127,16 @@ fn spawn<F: Future<Output = Result<u64, Fault>> + Send + 'static>(
             work.await
         })
     };
+    // A close of the node closes its mirrors, which ends their operations with a cause.
+    let policy = Policy { at_close: AtClose::Wait, ..Policy::lasting(Effect::None) };
     let moved = moves_position.then(|| Arc::clone(slot));
-    task::spawn_with(
-        handle,
-        ticket,
-        Policy::lasting(Effect::None),
-        begin,
-        move |_, ticket, result| {
-            // Only a revision that the host receives counts, so a cancellation loses no change.
-            if let (Some(slot), &Ok(revision)) = (moved, &result) {
-                slot.position.fetch_max(revision, Ordering::SeqCst);
-            }
-            done(ticket, result)
-        },
-    )
+    task::spawn_with(handle, ticket, policy, begin, move |_, ticket, result| {
+        // Only a revision that the host receives counts, so a cancellation loses no change.
+        if let (Some(slot), &Ok(revision)) = (moved, &result) {
+            slot.position.fetch_max(revision, Ordering::SeqCst);
+        }
+        done(ticket, result)
+    })
 }
 
 fn done(ticket: &Ticket, result: Result<u64, Fault>) -> Event {

@@ -587,6 +587,10 @@ impl Cancel for Responding {
     fn cancel(&self) -> Cancelled {
         Cancelled::TooLate
     }
+
+    fn stopped(&self, ticket: &Ticket) -> Option<Event> {
+        Some(ticket.failed(&Fault::cancelled()))
+    }
 }
 
 fn given_up() -> HandlerError {
