@@ -347,7 +347,7 @@ pub use sys::fd_limit::raise_descriptor_limit;
 pub use sys::fork::close_inherited;
 pub use topic::job::{
     Added, FailedAttempt, Job, JobError, JobFilter, JobInfo, JobOptions, JobPage, Jobs, KeyPage,
-    Payload, Queue, QueueKey, Schedule, Worker, WorkerOptions,
+    Payload, Queue, QueueKey, Schedule, TakenJob, Worker, WorkerOptions,
 };
 pub use topic::work::JobReporter;
 pub use topic::{

@@ -249,6 +249,7 @@ impl Threads {
             // Mark the leases as lost before releasing them, so that local holders see the loss
             // before other nodes can acquire the leases.
             self.shared.calls.leases.lose_all();
+            self.shared.takers.release_all();
             self.shared.calls.release_all().await;
             let leave = leaving::before_close(&self.shared);
             match &self.resources.sockets {

@@ -14,6 +14,7 @@
 //! | `access` | the TLS keys, the node's permission, and its peers' certificates |
 //! | `host_status` | on the client of a shared member: that member and its host |
 //! | `leases` | the permits, locks and leaderships that this node holds |
+//! | `takers` | what the node knows of the queues from which the program takes jobs |
 //! | `request_command`, `stream_state` | commands to core about requests; buffers of streams |
 //! | `tracks` | tracked keys of the hash ring |
 //! | `resolved` | results of host name lookups |
@@ -47,6 +48,7 @@ mod shard_sizes;
 pub(crate) mod shutdown;
 pub(crate) mod store_control;
 pub(crate) mod stream_state;
+pub(crate) mod takers;
 pub(crate) mod tracks;
 
 use std::hash::{BuildHasher, RandomState};
@@ -76,6 +78,7 @@ use self::rejections::Rejections;
 use self::shard_sizes::ShardSizes;
 use self::shutdown::Shutdown;
 use self::store_control::StoreControl;
+use self::takers::Takers;
 use crate::error::Error;
 use crate::logger::Logger;
 use crate::net::counters::Counters;
@@ -113,6 +116,7 @@ pub(crate) struct Shared {
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) calls: Calls,
     pub(crate) holders: Holders,
+    pub(crate) takers: Takers,
     pub(crate) events: Publisher,
     pub(crate) health: Arc<Health>,
     pub(crate) shutdown: Arc<Shutdown>,
@@ -194,6 +198,7 @@ impl Shared {
         Self {
             calls: Calls::new(Arc::clone(&inbox), clock.clone(), &options.limits, observer, cache),
             holders: Holders::new(&options.name, start),
+            takers: Takers::default(),
             events: Publisher::new(Arc::clone(&health)),
             last_turn: LastTurn::new(),
             access: Access::new(options.keys.clone(), datagrams.clone(), clock.clone()),

@@ -9,6 +9,7 @@
 //! | `lists.rs` | lists of jobs, keys and queues |
 //! | `schedule.rs`, `calendar.rs` | schedules; cron expressions and time zones |
 //! | `wait.rs` | the wait until a queue is done |
+//! | `take.rs` | taking jobs, in place of a handler |
 //! | `worker.rs` | handlers, on the loop of `work/` |
 
 mod add;
@@ -18,6 +19,7 @@ mod lists;
 mod payload;
 mod schedule;
 mod single;
+mod take;
 mod wait;
 mod worker;
 
@@ -26,6 +28,7 @@ pub use info::{FailedAttempt, JobInfo};
 pub use lists::{JobFilter, JobPage, Jobs, KeyPage};
 pub use payload::Payload;
 pub use schedule::Schedule;
+pub use take::TakenJob;
 pub use worker::{Job, JobError, Worker, WorkerOptions};
 
 use std::fmt;
@@ -139,8 +142,7 @@ impl<T: Payload> Queue<T> {
     /// Returns a handle to one key of 1 to 255 bytes.
     #[must_use]
     pub fn key<M>(&self, key: impl IntoKey<M>) -> QueueKey {
-        let (topic, proc) = (self.topic.clone(), self.proc.clone());
-        QueueKey { queue: Queue { topic, proc, payload: PhantomData }, key: key.into_key() }
+        QueueKey { queue: self.untyped(), key: key.into_key() }
     }
 
     /// Changes the options that are set in `settings`, for all workers.
@@ -206,6 +208,19 @@ impl<T: Payload> Queue<T> {
             Ok(()) | Err(Error::Topic(TopicError::InUse | TopicError::NoTopic)) => Ok(exists),
             Err(error) => Err(error.after(exists.into(), "procs destroyed")),
         }
+    }
+
+    /// Its topic and its proc.
+    pub(super) fn names(&self) -> (Bytes, Bytes) {
+        (Bytes::copy_from_slice(self.name().as_bytes()), self.proc.clone())
+    }
+
+    pub(super) fn deadline(&self) -> Duration {
+        self.topic.deadline
+    }
+
+    fn untyped(&self) -> Queue {
+        Queue { topic: self.topic.clone(), proc: self.proc.clone(), payload: PhantomData }
     }
 
     /// A full disk refuses a command that may create the queue, so an existing queue gets one that

@@ -38,6 +38,9 @@ pub struct Job<T = Bytes> {
     pub priority: i8,
     /// The number of this attempt, from 1.
     pub attempt: u32,
+    /// Whether a program may have had the job before: an attempt has failed or stalled, or, from
+    /// format 12, the job was released or postponed.
+    pub was_delivered: bool,
     /// The first KiB of the error of the last failed attempt.
     pub last_error: Option<String>,
     /// The schedule that added the job.
@@ -211,7 +214,7 @@ impl Job {
     #[doc(hidden)]
     #[must_use]
     pub fn of(run: &Run) -> Self {
-        let Delivery { claimed, headers, job, relations, .. } = run.delivery();
+        let Delivery { claimed, headers, job, relations, was_delivered, .. } = run.delivery();
         let relations = relations.as_deref().cloned().unwrap_or_default();
         let details = job.as_deref().cloned().unwrap_or_default();
         Self {
@@ -220,6 +223,7 @@ impl Job {
             key: details.key,
             priority: details.priority,
             attempt: claimed.reclaims.saturating_add(1),
+            was_delivered: *was_delivered,
             last_error: details.last_error.map(|error| error.to_string()),
             schedule: details.schedule.as_ref().map(|(name, _)| show_name(name)),
             scheduled_at: details.schedule.map(|(_, ms)| system_time(ms)),
@@ -232,13 +236,14 @@ impl Job {
         }
     }
 
-    fn decode<T: Payload>(self) -> Result<Job<T>, InvalidInput> {
+    pub(super) fn decode<T: Payload>(self) -> Result<Job<T>, InvalidInput> {
         Ok(Job {
             id: self.id,
             data: T::decode(self.data)?,
             key: self.key,
             priority: self.priority,
             attempt: self.attempt,
+            was_delivered: self.was_delivered,
             last_error: self.last_error,
             schedule: self.schedule,
             scheduled_at: self.scheduled_at,
@@ -281,6 +286,12 @@ impl JobError {
     #[must_use]
     pub fn with_stack(self, stack: impl fmt::Display) -> Self {
         Self { stack: stack.to_string(), ..self }
+    }
+
+    /// The outcome for a run, which also gets the type and the stack of the failure.
+    pub(super) fn into_outcome(self, run: &Run) -> Outcome {
+        run.describe_failure(self.kind, &self.stack);
+        self.outcome
     }
 
     fn of(outcome: Outcome, kind: &'static str) -> Self {
@@ -415,10 +426,7 @@ where
     let handled = async move { H::clone(&handler)(job.decode()?).await };
     let outcome = match run_handler(&run, handled.instrument(span)).await {
         Ok(Ok(Ok(()))) => Outcome::Succeeded(Vec::new()),
-        Ok(Ok(Err(JobError { outcome, kind, stack }))) => {
-            run.describe_failure(kind, &stack);
-            outcome
-        }
+        Ok(Ok(Err(error))) => error.into_outcome(&run),
         Ok(Err(panic)) => {
             run.describe_failure("panic", "");
             Outcome::Failed { error: panic, delay: None }

@@ -91,6 +91,7 @@ impl Node {
             max_run_time: settings.run_time(),
             outlasts_cancellation: false,
             is_bridge: false,
+            is_taken: false,
             timeout: self.inner.shared.options.deadline,
         }
     }

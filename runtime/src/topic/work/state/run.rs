@@ -1,6 +1,7 @@
 //! One run: the stages of its handler and of its claim, which end independently.
 
 mod job;
+mod taken;
 
 use std::collections::VecDeque;
 use std::mem;
@@ -139,16 +140,28 @@ impl<C> Run<C> {
         (id, lane): (RunId, usize),
         terms: Terms,
         content: C,
-        mut gate: Gate,
+        gate: Gate,
         (now, plan): (Instant, &Plan),
     ) -> Self {
-        let (left, period) = (left(&terms, now), period(&terms));
-        let mut extends_at = plan.max_run_time.map(|_| next_extension(&terms, now));
-        if gate == Gate::Open && extends_at.is_some() && left.is_some_and(|it| it < period / 2) {
-            (gate, extends_at) = (Gate::Extension, Some(now));
+        let is_short = left(&terms, now).is_some_and(|left| left < period(&terms) / 2);
+        let needs_extension = gate == Gate::Open && plan.max_run_time.is_some() && is_short;
+        let gate = if needs_extension { Gate::Extension } else { gate };
+        let mut run =
+            Self::with_handler((id, lane), terms, Handler::Waiting(content, gate), (now, plan));
+        if needs_extension {
+            run.claim = Claim::Open { extends_at: Some(now), last_error: None };
         }
-        let (handler, claim) =
-            (Handler::Waiting(content, gate), Claim::Open { extends_at, last_error: None });
+        run
+    }
+
+    fn with_handler(
+        (id, lane): (RunId, usize),
+        terms: Terms,
+        handler: Handler<C>,
+        (now, plan): (Instant, &Plan),
+    ) -> Self {
+        let extends_at = plan.max_run_time.map(|_| next_extension(&terms, now));
+        let claim = Claim::Open { extends_at, last_error: None };
         Self {
             id,
             lane,
@@ -498,7 +511,9 @@ impl<C> Run<C> {
             }
             &mut Handler::Cancelled { abandons_at } if abandons_at <= now => {
                 self.handler = Handler::Ended;
-                context.effects.push_back(Effect::WarnOfAbandoned(self.terms.token.clone()));
+                if !context.plan.is_taken {
+                    context.effects.push_back(Effect::WarnOfAbandoned(self.terms.token.clone()));
+                }
             }
             Handler::Waiting(..)
             | Handler::Offered { .. }

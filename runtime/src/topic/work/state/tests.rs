@@ -17,6 +17,7 @@ const SHARED: Plan = Plan {
     max_run_time: Some(Duration::from_secs(3600)),
     outlasts_cancellation: false,
     is_bridge: false,
+    is_taken: false,
     timeout: Duration::from_secs(10),
 };
 const SERIAL: Plan = Plan { is_shared: false, max_run_time: None, ..SHARED };
