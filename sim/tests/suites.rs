@@ -37,6 +37,7 @@ suites! {
     sick: Sick,
     steady: Steady,
     tails: Tails,
+    takers: Takers,
     topics: Topics,
     torn: Torn,
     transactions: Transactions,

@@ -42,6 +42,8 @@ pub(super) struct Queue {
     /// The number of returns in flight, and those to repeat after the pause.
     returning: usize,
     unreturned: Vec<ClaimId>,
+    /// Whether a job of its round was returned, which the later ones must not overtake.
+    is_round_returned: bool,
     is_watched: bool,
     is_paused: bool,
     awaited_until: Option<Instant>,
@@ -88,6 +90,7 @@ impl Queue {
             calls: 0,
             returning: 0,
             unreturned: Vec::new(),
+            is_round_returned: false,
             is_watched: false,
             is_paused: false,
             awaited_until: None,
@@ -165,7 +168,10 @@ impl Taker {
             return;
         }
         queue.calls += 1;
-        queue.returning += usize::from(matches!(purpose, Purpose::Return(_)));
+        if let Purpose::Return(_) = purpose {
+            queue.returning += 1;
+            queue.is_round_returned = true;
+        }
         if queue.awaited_until.is_none() && (!queue.is_slow || !queue.turns.is_empty()) {
             self.await_until(at, Some(now + AWAIT_TIME));
         }
@@ -219,7 +225,11 @@ impl Taker {
         let queue = &mut self.queues[at];
         if queue.calls == 0 {
             queue.turns.clear();
+            if mem::take(&mut queue.is_round_returned) {
+                self.forget_supply(at);
+            }
         }
+        let queue = &self.queues[at];
         if let Supply::Idle(idle) = queue.supply
             && !queue.is_watched
         {
@@ -289,6 +299,9 @@ impl Taker {
         let queue = &mut self.queues[at];
         let priority = delivery.job.as_ref().map_or(0, |job| job.priority);
         let turn = queue.turns.pop_front().expect("each claim has a turn");
+        if queue.is_round_returned {
+            return self.call(now, at, Purpose::Return(delivery.claimed.token.id));
+        }
         self.gathered.push(Gathered { queue: at, priority, turn, delivery });
         queue.refusal = None;
         // The other claims of the round were granted with this one, and follow at once.

@@ -305,6 +305,26 @@ fn the_claims_of_a_cancelled_take_are_returned_until_that_succeeds() {
 }
 
 #[test]
+fn no_job_of_a_round_overtakes_one_that_was_returned() {
+    let mut it = Fixture::new(NEW, &[&[0; 4]]);
+    assert_eq!(it.take(1), "a1");
+    it.queues[0].is_down = true;
+    it.begin(2, LONG);
+    it.taker.cancel(it.now, it.last_take);
+
+    for number in [2, 3] {
+        let (call, ..) = it.open.remove(0);
+        it.queues[0].waiting.pop_first();
+        it.taker.on_reply(it.now, call, Ok(claim(0, number)));
+        it.begin(1, LONG);
+        it.pass(AWAIT_TIME);
+    }
+    it.queues[0].is_down = false;
+    it.run();
+    assert_eq!(it.ended, ["a2", "a3"].map(|job| Ok(job.into())));
+}
+
+#[test]
 fn a_missing_queue_is_created_and_a_destroyed_one_fails_one_take() {
     let mut it = Fixture::new(NEW, &[&[]]);
     it.queues[0].is_missing = true;

@@ -146,6 +146,9 @@ struct SuiteFlags {
     /// Run plans in which one member's wall clock is minutes to years wrong
     #[arg(long, group = "suite", conflicts_with_all = ["small_limits", "queues"])]
     clocks: bool,
+    /// Run plans in which jobs are taken from several queues
+    #[arg(long, group = "suite", conflicts_with_all = ["small_limits", "queues"])]
+    takers: bool,
 }
 
 impl SuiteFlags {
@@ -172,6 +175,7 @@ impl SuiteFlags {
             (self.caches, Suite::Caches),
             (self.read_cache, Suite::ReadCache),
             (self.clocks, Suite::Clocks),
+            (self.takers, Suite::Takers),
         ];
         flags.into_iter().find_map(|(is_set, suite)| is_set.then_some(suite)).unwrap_or(Suite::Any)
     }

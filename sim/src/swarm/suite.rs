@@ -49,11 +49,13 @@ pub enum Suite {
     ReadCache,
     /// [`Plan::clocks`].
     Clocks,
+    /// [`Plan::takers`].
+    Takers,
 }
 
 impl Suite {
     /// The `swarm` flag of each suite.
-    pub(super) const FLAGS: [(Self, &str); 21] = [
+    pub(super) const FLAGS: [(Self, &str); 22] = [
         (Self::Any, ""),
         (Self::Churn, " --churn"),
         (Self::Replicas, " --replicas"),
@@ -75,6 +77,7 @@ impl Suite {
         (Self::Caches, " --caches"),
         (Self::ReadCache, " --read-cache"),
         (Self::Clocks, " --clocks"),
+        (Self::Takers, " --takers"),
     ];
 
     /// Every suite.
@@ -94,6 +97,7 @@ impl Suite {
                 | Self::Rollbacks
                 | Self::Damage
                 | Self::Clocks
+                | Self::Takers
         )
     }
 
@@ -121,6 +125,7 @@ impl Suite {
             Self::FirstMember => return Plan::first_member(seed),
             Self::ReadCache => return Plan::read_cache(seed),
             Self::Clocks => return Plan::clocks(seed),
+            Self::Takers => return Plan::takers(seed),
         };
         let plan = plan.with_drops();
         let has_queues = options.queues || (seed % 2 == 1 && !options.small_limits);

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | this one | producers, which add jobs directly and in transactions |
 //! | `workers` | workers, which complete, fail, postpone and abandon jobs |
+//! | `takers` | clients that take jobs from several queues |
 //! | `manager` | settings, schedules, `retry`, `remove`, `clear`, `destroy` and lists |
 //! | `tracker` | refs, children, `wait` and `cancel` |
 //! | `heavy` | loads that fill a disk |
@@ -35,6 +36,7 @@ use crate::world::net::nanos;
 mod heavy;
 mod idle;
 mod manager;
+mod takers;
 mod tracker;
 mod workers;
 

@@ -9,6 +9,7 @@ use super::wait::{all_ended, clients_linked};
 use super::{Run, Workload};
 use crate::cluster::Cluster;
 use crate::lock;
+use crate::plan::JobLoad;
 use crate::swarm::Failure;
 use crate::workload::jobs::{JobUser, Scene};
 use crate::world::clock::Nanos;
@@ -84,9 +85,11 @@ impl Workload for JobUsers {
 
 impl JobUsers {
     fn work(&mut self, run: &Run, end: Nanos) {
+        let takes = run.plan().workload.job_load == JobLoad::Takes;
         for number in 0..run.plan().workload.job_users {
             let user = self.user(run, number);
             self.tasks.push(match number {
+                3.. if takes => run.spawn(user.take_from_queues(end)),
                 2 => run.spawn(user.manage(end)),
                 5 => run.spawn(user.track(end)),
                 _ if number % 3 == 0 => run.spawn(user.produce(end)),

@@ -17,7 +17,7 @@ impl JobUser {
     /// Runs the plan's heavy load, if it has one, until `until` at the latest.
     pub(crate) async fn fill_disks(mut self, until: Nanos) {
         match self.scene.load {
-            JobLoad::Light | JobLoad::Large => {}
+            JobLoad::Light | JobLoad::Large | JobLoad::Takes => {}
             JobLoad::Delayed => self.hoard(Some(Due::After(86_400_000)), until).await,
             JobLoad::Failing => self.fail_on_full_disks(until).await,
         }
