@@ -11,6 +11,7 @@ mod procs;
 mod restore;
 mod results;
 mod schedules;
+mod taking;
 
 use std::future::pending;
 use std::time::Duration;
