@@ -212,7 +212,7 @@ fn file_name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-const SUITES: [(&str, Suite); 26] = [
+const SUITES: [(&str, Suite); 27] = [
     ("steady", Suite::Swarm("--steady")),
     ("churn", Suite::Swarm("--churn")),
     ("replicas", Suite::Swarm("--replicas")),
@@ -233,6 +233,7 @@ const SUITES: [(&str, Suite); 26] = [
     ("caches", Suite::Swarm("--caches")),
     ("read-cache", Suite::Swarm("--read-cache")),
     ("clocks", Suite::Swarm("--clocks")),
+    ("takers", Suite::Swarm("--takers")),
     ("limits", Suite::Swarm("--mixed --small-limits")),
     ("queues", Suite::Swarm("--production --queues --calm")),
     ("gossip", Suite::Gossip),
