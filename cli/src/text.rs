@@ -1,4 +1,4 @@
-//! Decodes configuration files, tolerating artifacts of editors, Windows and web pages.
+//! Decodes files and pasted text, tolerating artifacts of editors, Windows and web pages.
 
 /// Decodes UTF-8 or UTF-16, with or without a byte order mark.
 ///
@@ -79,6 +79,11 @@ pub(crate) fn quote(read: char) -> Option<char> {
         '\'' | '\u{2018}'..='\u{201b}' | '\u{2039}' | '\u{203a}' | '\u{ff07}' => Some('\''),
         _ => None,
     }
+}
+
+/// Removes the white space and the invisible characters that pasting adds around a word.
+pub(crate) fn trim(text: &str) -> &str {
+    text.trim_matches(|read: char| read.is_whitespace() || INVISIBLE.contains(&read))
 }
 
 /// Zero-width characters that Unicode does not class as whitespace. Pasted text often has them.

@@ -2,11 +2,13 @@
 // Uses the console of a real `ring dev` in headless Chromium.
 
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { test } from 'node:test';
-import { RING, failOnce, launch, options, press, ring, startCluster } from './fixture.js';
+import {
+  RING, downloaded, failOnce, launch, options, press, ring, startCluster,
+} from './fixture.js';
 
 /** @import {Page} from 'playwright-core' */
 
@@ -137,6 +139,49 @@ async function endedJobsAreListedNewestFirst(page) {
 }
 
 /** @param {Page} page */
+async function aPastedIdOrRefIsFound(page) {
+  await ring('queue', 'configure', 'pasted', '--keep-completed', '1h');
+  const id = await ring('queue', 'add', 'pasted', 'by id');
+  for (const [payload, ref] of [['plain', 'ada'], ['spaced', ' ada'], ['escaped', 'a\\b\t']]) {
+    await ring('queue', 'add', 'pasted', payload, '--ref', ref);
+  }
+  await press(page, 'link', 'Queues');
+  await page.getByLabel('Queue prefix').fill(' pasted ');
+  await page.getByRole('link', { name: 'hooks' }).waitFor({ state: 'detached' });
+  await press(page, 'link', 'pasted');
+  for (const [text, payload] of [
+    ['  ada\u200b', 'plain'], [' ada', 'spaced'], ['a\\\\b\\t', 'escaped'],
+    [` pasted:${id}`, 'by id'],
+  ]) {
+    await page.getByLabel('Job id or ref').fill(text);
+    await page.getByRole('list', { name: 'Jobs' }).getByText(payload, { exact: true }).waitFor();
+  }
+  await ring('queue', 'destroy', 'pasted');
+}
+
+/** @param {Page} page */
+async function aLongPayloadOrRecordIsAvailableWhole(page) {
+  const huge = Buffer.from(Array.from({ length: 200_000 }, (_, at) => at % 251));
+  await ring('queue', 'add', 'long', `${'x'.repeat(5000)} the end`);
+  execFileSync(RING, ['queue', 'add', 'long', '--whole'], { ...options, input: huge });
+  await press(page, 'link', 'Queues');
+  await press(page, 'link', 'long');
+  const more = page.getByRole('link', { name: 'Show more' });
+  await more.first().press('Enter');
+  await page.getByText('the end').waitFor();
+  await press(page, 'link', 'Waiting 2');
+  await more.nth(1).press('Enter');
+  assert.ok(huge.equals(await downloaded(page, 'Download payload')));
+
+  execFileSync(RING, ['topic', 'commit', 'large-records', '--whole'], { ...options, input: huge });
+  await press(page, 'link', 'Topics');
+  await press(page, 'link', 'large-records');
+  assert.ok(huge.equals(await downloaded(page)));
+  await ring('queue', 'destroy', 'long');
+  await ring('topic', 'delete', 'large-records');
+}
+
+/** @param {Page} page */
 async function aFamilyIsShownRetriedAndCancelled(page) {
   const ref = '<b>report</b>';
   await ring('queue', 'configure', 'parts', '--keep-completed', '1h');
@@ -264,6 +309,8 @@ test('the console of `ring dev`', { timeout: 180_000 }, async (t) => {
   await aProcResumesAndDeadLettersAreReplayed(page);
   await jobsAreTextAndAreRetriedAndRemoved(page);
   await endedJobsAreListedNewestFirst(page);
+  await aPastedIdOrRefIsFound(page);
+  await aLongPayloadOrRecordIsAvailableWhole(page);
   await aFamilyIsShownRetriedAndCancelled(page);
   await theLargestShardAndATransferAreShown(page);
   await anotherOriginIsRefused(await browser.newPage(), url);

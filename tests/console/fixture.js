@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
@@ -79,4 +79,10 @@ export async function failOnce(topic = '', proc = '', ...words) {
 /** @param {Page} page @param {'link' | 'button'} role @param {string} name */
 export function press(page, role, name) {
   return page.getByRole(role, { name, exact: true, disabled: false }).press('Enter');
+}
+
+/** Presses a button, and returns the file that it saves. @param {Page} page */
+export async function downloaded(page, name = 'Download') {
+  const [file] = await Promise.all([page.waitForEvent('download'), press(page, 'button', name)]);
+  return readFileSync(await file.path());
 }

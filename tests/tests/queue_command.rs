@@ -1,5 +1,7 @@
 //! `ring queue`, the queues in `ring status`, and the metrics of queues.
 
+mod celery;
+
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Seek, Write};

@@ -11,6 +11,7 @@
 //! | [`record`] | records of topics as text or JSON |
 //! | [`lines`] | lines of input as the bodies of records |
 //! | [`append`] | commits of records, additions of jobs, and their ids as text or JSON |
+//! | [`task`] | the Celery task in the payload of a job |
 //! | [`load`] | the callers of `ring bench` |
 #![warn(clippy::disallowed_types)]
 
@@ -20,6 +21,7 @@ pub mod item;
 pub mod lines;
 pub mod load;
 pub mod record;
+pub mod task;
 
 use std::pin::Pin;
 

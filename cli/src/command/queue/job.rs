@@ -6,10 +6,10 @@ use std::time::Duration;
 use clap::Args;
 use libring::{Bytes, Error, Failure, JobInfo, JobState, LogId, Node, Queue};
 
-use super::{Name, bytes_of, parse_id, show};
-use crate::exit::{Code, Stop};
+use super::{Name, bytes_of, celery, parse_id, show};
+use crate::exit::{Code, Stop, warn};
 use crate::flags::Common;
-use crate::output;
+use crate::{output, text};
 
 /// Identifies a job.
 #[derive(Debug, Args)]
@@ -44,7 +44,9 @@ impl OneJob {
 
     pub(super) async fn print(&self, node: &Node, json: bool) -> Result<(), Stop> {
         let job = self.read(&self.name.existing(node).await?).await?;
-        output::emit(json, || show::job(&job), || show::json_of_whole_job(&job))
+        let task = self.name.task_of(&job);
+        let task = task.as_ref();
+        output::emit(json, || show::job(&job, task), || show::json_of_whole_job(&job, task))
     }
 
     pub(super) async fn print_children(&self, node: &Node, json: bool) -> Result<(), Stop> {
@@ -65,6 +67,9 @@ impl OneJob {
     /// Fails with the reason if the job cannot be retried.
     pub(crate) async fn retry(&self, node: &Node) -> Result<(), Stop> {
         let queue = self.name.existing(node).await?;
+        if self.name.celery().is_some() {
+            self.check_eta(&self.read(&queue).await?)?;
+        }
         let retried = match self.id {
             Some(id) => queue.retry(id).await,
             None => queue.retry_by_ref(self.reference()).await,
@@ -87,6 +92,20 @@ impl OneJob {
         Err(Stop::new(Code::No, format!("{} {reason}", self.describe())))
     }
 
+    /// Making the job of a task due would not start it, because a worker checks the ETA too.
+    fn check_eta(&self, job: &JobInfo) -> Result<(), Stop> {
+        let is_early = matches!(job.state, JobState::Delayed | JobState::Retrying)
+            && self.name.task_of(job).as_ref().is_some_and(celery::awaits_eta);
+        match is_early {
+            true => {
+                let text =
+                    format!("{} stays {}. {}", self.describe(), job.state, celery::AWAITS_ETA);
+                Err(Stop::new(Code::No, text))
+            }
+            false => Ok(()),
+        }
+    }
+
     /// Fails if the job does not exist.
     pub(crate) async fn remove(&self, node: &Node) -> Result<(), Stop> {
         let queue = self.name.existing(node).await?;
@@ -98,9 +117,23 @@ impl OneJob {
         if removed.map_err(self.name.failed(&call))? { Ok(()) } else { Err(self.missing()) }
     }
 
-    /// Fails if the job does not exist, or has ended in another way.
-    pub(crate) async fn cancel(&self, node: &Node) -> Result<(), Stop> {
-        let queue = self.name.existing(node).await?;
+    /// Fails if the job does not exist, or has ended in another way. In a queue of Celery, returns
+    /// what becomes of the task.
+    pub(crate) async fn cancel(&self, node: &Node) -> Result<Option<String>, Stop> {
+        let (queue, status) = (self.name.handle(node), self.name.status(node).await?);
+        if self.name.celery().is_none() {
+            return self.cancel_in(&queue).await.map(|()| None);
+        }
+        // The job of a worker that has lost its claim waits again, although the task may run.
+        let may_be_held =
+            |job: JobInfo| job.state == JobState::Running || job.attempts > 0 || job.is_cancelled;
+        let was_held = may_be_held(self.read(&queue).await?);
+        self.cancel_in(&queue).await?;
+        let is_held = self.read(&queue).await.ok().is_none_or(|job| job.state == JobState::Running);
+        Ok(Some(celery::after_cancellation(was_held || is_held, status.options.stall_timeout)))
+    }
+
+    async fn cancel_in(&self, queue: &Queue) -> Result<(), Stop> {
         let cancelled = match self.id {
             Some(id) => queue.cancel(id).await,
             None => queue.cancel_by_ref(self.reference()).await,
@@ -109,8 +142,12 @@ impl OneJob {
         if cancelled.map_err(self.name.failed(&format!("cancellation of {job} in")))? {
             return Ok(());
         }
-        let state = self.read(&queue).await?.state;
-        Err(Stop::new(Code::No, format!("{job} is {state}: only an unfinished job is cancelled")))
+        let state = self.read(queue).await?.state;
+        let mut text = format!("{job} is {state}: only an unfinished job is cancelled");
+        if state == JobState::Completed && self.name.celery().is_some() {
+            text = format!("{text}. {}", celery::COMPLETED);
+        }
+        Err(Stop::new(Code::No, text))
     }
 
     async fn read(&self, queue: &Queue) -> Result<JobInfo, Stop> {
@@ -122,13 +159,17 @@ impl OneJob {
     }
 
     fn missing(&self) -> Stop {
-        let text = format!(
-            "no {} in {}: it has ended and is no longer kept, was removed, or belongs to another \
-             queue",
-            self.describe(),
-            self.name.describe()
-        );
-        Stop::new(Code::No, text)
+        let reference = self.reference.as_ref().map(|it| it.to_string_lossy());
+        let gone = "it has ended and is no longer kept, was removed, or belongs to another queue";
+        let reason = match (reference, self.name.celery()) {
+            (Some(_), Some(_)) => format!("the id of a task is not a ref; {FIND_TASK}"),
+            (Some(reference), None) if text::trim(&reference) != reference => {
+                String::from("the ref begins or ends with white space, which counts as part of it")
+            }
+            (None, Some(_)) => format!("{gone}. {}", celery::GONE),
+            (_, None) => String::from(gone),
+        };
+        Stop::new(Code::No, format!("no {} in {}: {reason}", self.describe(), self.name.describe()))
     }
 
     fn describe(&self) -> String {
@@ -146,8 +187,12 @@ impl OneJob {
 impl Wait {
     pub(super) async fn run(&self, node: &Node, common: &Common) -> Result<(), Stop> {
         let job = self.ended(node, common.timeout_or(UNLIMITED)).await?;
+        let task = self.job.name.task_of(&job);
+        if let Some(note) = task.as_ref().and_then(|task| celery::note(&job, task)) {
+            warn(note);
+        }
         let printed = match &job.result {
-            _ if common.json => output::json(&show::json_of_whole_job(&job)),
+            _ if common.json => output::json(&show::json_of_whole_job(&job, task.as_ref())),
             Some(result) if self.raw => output::write(result),
             Some(result) => output::line(output::show_value(result)),
             None => Ok(()),
@@ -188,7 +233,8 @@ impl Wait {
 }
 
 fn parse_id_argument(text: &str) -> Result<LogId, String> {
-    parse_id(text).map_err(|problem| format!("{problem}; for a ref, use --ref"))
+    parse_id(text).map_err(|problem| format!("{problem}; for a ref, use --ref; {FIND_TASK}"))
 }
 
+const FIND_TASK: &str = "`ring queue jobs QUEUE --task ID` finds the jobs of a Celery task";
 const UNLIMITED: Duration = Duration::from_secs(3650 * 86_400);

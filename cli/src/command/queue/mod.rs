@@ -4,6 +4,7 @@
 //! name is probably mistyped.
 
 mod add;
+pub(crate) mod celery;
 mod configure;
 pub(crate) mod job;
 mod schedule;
@@ -14,18 +15,21 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use libring::diagnostics::QueueStatus;
-use libring::{Bytes, Error, JobFilter, JobState, LogId, Node, WorkerOptions};
+use libring::{Bytes, Error, JobFilter, JobInfo, JobState, LogId, Node, WorkerOptions};
 use ring_cli_bulk::escape::json_text;
+use ring_cli_bulk::task::Task;
 use serde_json::{Value, json};
 
+use self::celery::{CeleryQueue, TaskSearch};
 use self::job::OneJob;
 use crate::command::topic::options::{Timeout, parse_timeout};
 use crate::command::topic::work::{self, Kind};
 use crate::connect::connect;
 use crate::exit::{Code, Stop, warn};
+use crate::flags::lenient::Leniency;
 use crate::flags::time::parse_ttl;
 use crate::flags::{Common, DEADLINE};
-use crate::output;
+use crate::{output, text};
 
 /// `ring queue`.
 #[derive(Debug, Args)]
@@ -126,6 +130,9 @@ struct Jobs {
     /// Only the jobs in this state: delayed, waiting, running, retrying, dead or completed
     #[arg(long)]
     state: Option<JobState>,
+    /// Only the jobs of the Celery task, group, chain or chord whose result has this id
+    #[arg(long, value_name = "ID")]
+    task: Option<String>,
     /// Begin with the job that ended last. Needs --state dead or completed
     #[arg(long)]
     newest_first: bool,
@@ -135,6 +142,7 @@ struct Jobs {
 }
 
 #[derive(Debug, Args)]
+#[command(mut_arg("lenient", |arg| arg.help("Also consume a queue of Celery's tasks")))]
 struct Work {
     #[command(flatten)]
     name: Name,
@@ -150,6 +158,8 @@ struct Work {
     /// Exit when no job is waiting, running or retrying
     #[arg(long)]
     until_done: bool,
+    #[command(flatten)]
+    leniency: Leniency,
     /// The command, with its arguments. It gets the payload on stdin, and RING_QUEUE, RING_JOB_ID,
     /// RING_JOB_KEY, RING_JOB_ATTEMPT and RING_JOB_SCHEDULE in its environment. Exit code 0
     /// completes the job, 65 makes it dead, 75 postpones it, and any other is a failed attempt.
@@ -167,6 +177,8 @@ pub(crate) async fn run(common: &Common, args: &Queue) -> Result<(), Stop> {
         jobs.check()?;
     } else if let Verb::Schedule(schedule) = &args.verb {
         schedule.check()?;
+    } else if let Verb::Work(work) = &args.verb {
+        work.check()?;
     }
     output::report::show_topic_warnings();
     let (node, json) = (&connect(common, common.timeout_or(DEADLINE)).await?, common.json);
@@ -203,7 +215,10 @@ pub(crate) async fn run(common: &Common, args: &Queue) -> Result<(), Stop> {
             );
         }
         Verb::Configure(configure) => configure.run(node).await.map(|()| "configured"),
-        Verb::Cancel(job) => job.cancel(node).await.map(|()| "cancelled"),
+        Verb::Cancel(job) => job.cancel(node).await.map(|consequence| {
+            consequence.iter().for_each(|text| warn(text));
+            "cancelled"
+        }),
         Verb::Remove(job) => job.remove(node).await.map(|()| "removed"),
         Verb::Pause(scope) => scope.pause(node).await.map(|()| "paused"),
         Verb::Resume(scope) => scope.resume(node).await.map(|()| "resumed"),
@@ -236,6 +251,15 @@ async fn list(node: &Node, json: bool) -> Result<(), Stop> {
 impl Name {
     pub(crate) fn handle(&self, node: &Node) -> libring::Queue {
         self.proc.iter().fold(node.queue(&self.queue), |queue, proc| queue.with_proc(proc))
+    }
+
+    pub(crate) fn celery(&self) -> Option<CeleryQueue<'_>> {
+        CeleryQueue::new(self.queue.as_bytes(), self.proc.as_deref().map(str::as_bytes))
+    }
+
+    /// The task in a job of one of Celery's queues.
+    pub(crate) fn task_of(&self, job: &JobInfo) -> Option<Task> {
+        self.celery().and_then(|_| Task::parse(&job.payload))
     }
 
     /// Fails if the queue does not exist.
@@ -302,33 +326,85 @@ impl Jobs {
             let text = "--newest-first needs --state dead or --state completed";
             return Err(Stop::new(Code::Usage, text));
         }
+        if self.task.is_some() && self.scope.name.celery().is_none() {
+            let text = "--task needs a queue of Celery, whose name begins with \"celery.\"";
+            return Err(Stop::new(Code::Usage, text));
+        }
         Ok(())
     }
 
     /// Prints the jobs, with one write for each page.
     async fn print(&self, node: &Node, json: bool) -> Result<(), Stop> {
         let Scope { name, key } = &self.scope;
-        let queue = name.existing(node).await?;
+        let (queue, counts) = (name.handle(node), name.status(node).await?.counts);
         let filter = self.state.into_iter().fold(JobFilter::new(), JobFilter::state);
         let filter = key.iter().map(bytes_of).fold(filter, JobFilter::key);
         let filter = if self.newest_first { filter.newest_first() } else { filter };
-        let (mut next, mut left) = (Some(Default::default()), self.limit.unwrap_or(u64::MAX));
-        while let Some(from) = next.filter(|_| left > 0) {
-            let page = queue.job_page(&filter, from, left.try_into().unwrap_or(u32::MAX)).await;
-            let page = page.map_err(name.failed("jobs of"))?;
-            let lines = page.jobs.iter().map(|job| match json {
-                true => json_text(&show::json_of_job(job)) + "\n",
-                false => show::job_line(job) + "\n",
-            });
-            output::write(lines.collect::<String>().as_bytes())?;
-            (next, left) =
-                (page.next, left.saturating_sub(ring_core::ids::len_u64(page.jobs.len())));
+        let mut search = self.task.as_deref().map(TaskSearch::new);
+        // Without this bound, a search would never end if senders add jobs faster than it reads.
+        let examined_max = JobState::ALL.map(|it| counts.of(it)).iter().sum::<u64>() + LATER_MAX;
+        let limit = self.limit.unwrap_or(u64::MAX);
+        let (mut next, mut left) = (Some(Default::default()), limit);
+        while let Some(from) = next.filter(|_| left > 0)
+            && search.as_ref().is_none_or(|search| search.examined < examined_max)
+        {
+            let most = left.try_into().ok().filter(|_| search.is_none()).unwrap_or(u32::MAX);
+            let page = queue.job_page(&filter, from, most).await.map_err(name.failed("jobs of"))?;
+            let mut lines = String::new();
+            for job in &page.jobs {
+                if left > 0 && search.as_mut().is_none_or(|search| search.matches(job)) {
+                    let task = name.task_of(job);
+                    lines += &match json {
+                        true => json_text(&show::json_of_job(job, task.as_ref())),
+                        false => show::job_line(job, task.as_ref()),
+                    };
+                    lines.push('\n');
+                    left -= 1;
+                }
+            }
+            output::write(lines.as_bytes())?;
+            next = page.next;
         }
-        Ok(())
+        match search.filter(|_| left > 0) {
+            Some(search) => self.conclude(&search, left < limit, next.is_none()),
+            None => Ok(()),
+        }
+    }
+
+    /// Reports what a search has not examined, and fails if it has found nothing.
+    fn conclude(&self, search: &TaskSearch, has_found: bool, is_whole: bool) -> Result<(), Stop> {
+        let TaskSearch { examined, opaque, .. } = search;
+        if !is_whole {
+            warn("warning: not all of the jobs that were added during the search were searched");
+        }
+        if *opaque > 0 {
+            warn(&format!(
+                "warning: the later tasks of chains and chords were not searched where a job's \
+                 body is not JSON: in {opaque} of {examined}"
+            ));
+        }
+        if has_found {
+            return Ok(());
+        }
+        let queue = self.scope.name.describe();
+        let text =
+            format!("no job of this task in {queue} ({examined} searched). {}", celery::GONE);
+        Err(Stop::new(Code::No, text))
     }
 }
 
 impl Work {
+    fn check(&self) -> Result<(), Stop> {
+        self.leniency.check(self.name.celery().map(|queue| {
+            format!(
+                "the {} holds Celery's tasks, which this would consume without running them: \
+                 start a worker with `{}`",
+                self.name.describe(),
+                queue.worker_command()
+            )
+        }))
+    }
+
     async fn run(&self, node: &Node, common: &Common) -> Result<(), Stop> {
         let (queue, failed) = (self.name.handle(node), self.name.failed("work on"));
         let options =
@@ -346,7 +422,7 @@ impl Work {
 }
 
 pub(crate) fn parse_id(text: &str) -> Result<LogId, &'static str> {
-    let parts = text.trim().split_once('-');
+    let parts = text::trim(text).split_once('-');
     let id =
         parts.and_then(|(ms, seq)| Some(LogId { ms: ms.parse().ok()?, seq: seq.parse().ok()? }));
     id.ok_or("not the id of a job, like 1767225600000-7")
@@ -355,3 +431,6 @@ pub(crate) fn parse_id(text: &str) -> Result<LogId, &'static str> {
 fn bytes_of(word: &OsString) -> Bytes {
     Bytes::copy_from_slice(word.as_encoded_bytes())
 }
+
+/// A search for a task examines this many jobs more than the queue had when the search began.
+const LATER_MAX: u64 = 10_000;

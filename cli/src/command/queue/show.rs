@@ -8,11 +8,14 @@ use libring::diagnostics::{
 use libring::{
     Child, ChildCounts, ChildOutcome, FailedAttempt, JobInfo, JobState, Rate, status_json,
 };
+use ring_cli_bulk::escape::escape;
 use ring_cli_bulk::record::put_headers;
+use ring_cli_bulk::task::{Successor, Task};
 use ring_core::shard::command::show_name;
 use ring_core::shard::topic::job::command::default_proc;
 use serde_json::{Map, Value, json};
 
+use super::celery::{self, CeleryQueue};
 use crate::output::{self, show};
 
 /// A table of queues. It has the column PROC only if a queue has a proc of its own choice.
@@ -73,6 +76,7 @@ pub(super) fn status(queue: &QueueStatus, shard: GroupId) -> String {
         ("keep-dead", Some(exact(options.keep_dead))),
         ("keep-completed", Some(exact(options.keep_completed))),
         ("dead-letter topic", options.dead_letter.as_deref().map(show)),
+        ("note", CeleryQueue::of(queue).map(|_| celery::COUNTS.into())),
     ])
 }
 
@@ -85,21 +89,46 @@ pub(crate) fn json_of_queue(queue: &QueueStatus) -> Value {
 
 /// A job on one line: its id, state and payload, and `NAME=VALUE` for each of its details, all
 /// separated by tabs.
-pub(super) fn job_line(job: &JobInfo) -> String {
-    let details = details(job).filter_map(|(name, value)| Some(format!("\t{name}={}", value?)));
+pub(super) fn job_line(job: &JobInfo, task: Option<&Task>) -> String {
+    let details = details(job).chain(task.into_iter().flat_map(task_details));
+    let details = details.filter_map(|(name, value)| Some(format!("\t{name}={}", value?)));
     format!("{}\t{}\t{}{}", job.id, job.state, show(&job.payload), details.collect::<String>())
 }
 
-pub(super) fn job(job: &JobInfo) -> String {
+pub(super) fn job(job: &JobInfo, task: Option<&Task>) -> String {
     let first = [("id", Some(job.id.to_string())), ("state", Some(job.state.to_string()))];
     let headers = job.headers.iter().map(|(name, value)| {
         ("header", Some(format!("{}={}", show(name.as_bytes()), show(value))))
     });
     let last = [("payload", Some(show(&job.payload))), ("result", job.result.as_deref().map(show))];
     let attempt = attempt(&job.worker, job.started_at, job.ended_at);
-    let own =
-        fields(first.into_iter().chain(details(job)).chain(attempt).chain(headers).chain(last));
+    let first = first.into_iter().chain(task.into_iter().flat_map(|task| whole_task(job, task)));
+    let own = fields(first.chain(details(job)).chain(attempt).chain(headers).chain(last));
     [own].into_iter().chain(job.failures.iter().map(failure)).collect::<Vec<_>>().join("\n\n")
+}
+
+fn whole_task(job: &JobInfo, task: &Task) -> Vec<(&'static str, Option<String>)> {
+    let mut all = vec![("note", celery::note(job, task).map(String::from))];
+    all.extend(task_details(task));
+    let Some(call) = &task.call else {
+        all.extend([("arguments", text(&task.summary)), ("body", Some(escape(&task.format)))]);
+        return all;
+    };
+    all.extend([("args", Some(escape(&call.args))), ("kwargs", Some(escape(&call.kwargs)))]);
+    all.extend(call.successors.iter().map(|Successor { relation, name, id, arguments }| {
+        let id = id.as_deref().unwrap_or("-");
+        (*relation, Some(escape(&format!("{name} {id} {arguments}"))))
+    }));
+    all
+}
+
+fn task_details(task: &Task) -> [(&'static str, Option<String>); 4] {
+    [
+        ("task", text(&task.name)),
+        ("task-id", Some(show(task.id.as_bytes()))),
+        ("eta", text(&task.eta)),
+        ("retries", (task.retries > 0).then(|| task.retries.to_string())),
+    ]
 }
 
 /// The stack is indented, so that none of its lines looks like a field.
@@ -148,19 +177,31 @@ fn details(job: &JobInfo) -> impl Iterator<Item = (&'static str, Option<String>)
 }
 
 /// A job with the fields that lists omit.
-pub(super) fn json_of_whole_job(job: &JobInfo) -> Value {
+pub(super) fn json_of_whole_job(job: &JobInfo, task: Option<&Task>) -> Value {
     let mut object = Map::from_iter([("failures".into(), json_of_failures(job))]);
     put_optional(&mut object, "result", job.result.as_deref());
-    join(object, json_of_job(job))
+    join(object, json_of_job(job, task))
 }
 
-pub(super) fn json_of_job(job: &JobInfo) -> Value {
-    let mut object = Map::new();
+pub(super) fn json_of_job(job: &JobInfo, task: Option<&Task>) -> Value {
+    let mut object = Map::from_iter(task.map(|task| ("task".into(), json_of_task(task))));
     output::put_bytes(&mut object, "payload", &job.payload);
     put_headers(&mut object, &job.headers);
     put_optional(&mut object, "ref", job.reference.as_deref());
     put_optional(&mut object, "progress", job.progress.as_deref());
     with_key(object, job.key.as_deref(), json_of_job_state(job))
+}
+
+/// `args` and `kwargs` are JSON text, in which large numbers stay exact.
+fn json_of_task(task: &Task) -> Value {
+    json!({
+        "name": task.name,
+        "id": task.id,
+        "eta": task.eta,
+        "retries": task.retries,
+        "args": task.call.as_ref().map(|call| &call.args),
+        "kwargs": task.call.as_ref().map(|call| &call.kwargs),
+    })
 }
 
 /// The fields of a listed job that hold no arbitrary bytes.

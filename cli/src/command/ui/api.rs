@@ -28,12 +28,15 @@ enum Read {
     Queues { prefix: String, from: Option<usize> },
     Queue { target: Target },
     Jobs { target: Target, state: String, newest_first: Option<bool>, from: Option<String> },
-    Job { target: Target, id: String },
+    Job { target: Target, id: String, unescaped: Hex },
+    Payload { target: Target, id: String, is_task_body: bool },
+    TaskJobs { target: Target, id: String, from: Option<String> },
     Children { target: Target, id: String, from: Option<u32> },
     QueueKeys { target: Target, from: Option<Hex> },
     Schedules { target: Target, from: Option<Hex> },
     Topics { prefix: String, after: Option<String> },
     Records { topic: String, before: Option<u64> },
+    Record { topic: String, seq: u64 },
     Procs { topic: Option<String>, after: Option<(String, String)> },
     WorstProcs {},
     Locks { prefix: String, from: Option<String> },
@@ -102,7 +105,11 @@ async fn read(console: &Console, call: Read) -> Result<Value, Stop> {
         Read::Jobs { target, state, newest_first, from } => {
             jobs::jobs(node, target.into(), &state, newest_first.unwrap_or(false), from).await
         }
-        Read::Job { target, id } => jobs::job(node, target.into(), &id).await,
+        Read::Job { target, id, unescaped } => jobs::job(node, target.into(), &id, unescaped).await,
+        Read::Payload { target, id, is_task_body } => {
+            jobs::payload(node, target.into(), &id, is_task_body).await
+        }
+        Read::TaskJobs { target, id, from } => jobs::of_task(node, target.into(), &id, from).await,
         Read::Children { target, id, from } => {
             jobs::children(node, target.into(), &id, from.unwrap_or(0)).await
         }
@@ -110,6 +117,7 @@ async fn read(console: &Console, call: Read) -> Result<Value, Stop> {
         Read::Schedules { target, from } => jobs::schedules(node, target.into(), from).await,
         Read::Topics { prefix, after } => topics::list(node, &prefix, after).await,
         Read::Records { topic, before } => topics::records(node, &topic, before).await,
+        Read::Record { topic, seq } => topics::record(node, &topic, seq).await,
         Read::Procs { topic, after } => topics::procs(node, topic, after).await,
         Read::WorstProcs {} => {
             let sample = console.sampler.sample(node, console.deadline).await;

@@ -10,14 +10,15 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
-use super::PAGE_ROWS;
 use super::listing::Listing;
-use super::shown::{self, Hex};
+use super::shown::{self, Extent, Hex};
+use super::{PAGE_ROWS, tasks};
+use crate::command::queue::celery::TaskSearch;
 use crate::command::queue::job::OneJob;
 use crate::command::queue::{Name, parse_id, show};
 use crate::command::status::health::Report;
 use crate::exit::{Code, Stop};
-use crate::output;
+use crate::{output, text};
 
 /// A queue's name, and its proc unless that is the default one.
 #[derive(Debug, Deserialize)]
@@ -37,7 +38,10 @@ pub(super) fn list(report: &Report, prefix: &str, from: usize) -> Result<Value, 
 /// The status of a queue, or null if it does not exist.
 pub(super) async fn status(node: &Node, name: Name) -> Result<Value, Stop> {
     let status = name.handle(node).status().await.map_err(name.failed("status of"))?;
-    Ok(status.as_ref().map_or(Value::Null, show::json_of_queue))
+    let Some(status) = status else { return Ok(Value::Null) };
+    let mut queue = show::json_of_queue(&status);
+    queue["celery"] = name.celery().map(tasks::json_of_queue).into();
+    Ok(queue)
 }
 
 /// One page of the jobs in a state. A cursor is valid only in the order of its page.
@@ -57,26 +61,84 @@ pub(super) async fn jobs(
     for _ in 0..READS_MAX {
         let Some(from) = next.filter(|_| rows.is_empty()) else { break };
         let page = queue.job_page(&filter, from, JOBS_MAX).await.map_err(name.failed("jobs of"))?;
-        (rows, next) = (page.jobs.iter().map(json_of_job).collect(), page.next);
+        rows = page.jobs.iter().map(|job| json_of_job(&name, job, Extent::Listed)).collect();
+        next = page.next;
     }
     Ok(json!({ "rows": rows, "next": next.map(|next| next.to_string()) }))
 }
 
-/// A page with the job that has this id, or else this ref.
-pub(super) async fn job(node: &Node, name: Name, text: &str) -> Result<Value, Stop> {
-    let queue = name.handle(node);
-    let mut job = match parse_id(text) {
+/// A page with the job that has this id, or else this ref. A ref is tried as it was typed, without
+/// the white space around it, and as `unescaped`: the bytes that the page would show as this text.
+pub(super) async fn job(
+    node: &Node,
+    name: Name,
+    typed: &str,
+    Hex(unescaped): Hex,
+) -> Result<Value, Stop> {
+    let (queue, trimmed) = (name.handle(node), text::trim(typed));
+    // The id of a result in Django is `QUEUE:JOB`.
+    let id = trimmed.strip_prefix(&format!("{}:", name.queue)).unwrap_or(trimmed);
+    let mut job = match parse_id(id) {
         Ok(id) => queue.get(id).await.map_err(name.failed("read of"))?,
         Err(_) => None,
     };
-    if job.is_none() {
-        job = match queue.get_by_ref(text.to_owned()).await {
+    let mut refs = vec![typed.as_bytes(), trimmed.as_bytes(), &unescaped];
+    refs.dedup();
+    for reference in refs {
+        if job.is_some() {
+            break;
+        }
+        job = match queue.get_by_ref(Bytes::copy_from_slice(reference)).await {
             // The text is no valid ref.
             Err(Error::Refused(Refused::Invalid { .. })) => None,
             found => found.map_err(name.failed("read of"))?,
         };
     }
-    Ok(json!({ "rows": job.iter().map(json_of_job).collect::<Value>(), "next": null }))
+    let rows = job.iter().map(|job| json_of_job(&name, job, Extent::Alone));
+    Ok(json!({ "rows": rows.collect::<Value>(), "next": null }))
+}
+
+/// One step of the search for the jobs of a Celery task. A retry reuses the id of its task, so no
+/// index has these ids, and the search reads the jobs in the order of their own ids.
+pub(super) async fn of_task(
+    node: &Node,
+    name: Name,
+    id: &str,
+    from: Option<String>,
+) -> Result<Value, Stop> {
+    let invalid = |refused: Refused| name.failed("jobs of")(refused.into());
+    let from = from.map(|from| from.parse::<JobCursor>()).transpose().map_err(invalid)?;
+    let (queue, mut search) = (name.handle(node), TaskSearch::new(id));
+    let (mut found, mut next, mut bytes) = (Vec::new(), Some(from.unwrap_or_default()), 0);
+    for _ in 0..SEARCHED_PAGES_MAX {
+        let has_room = found.len() < len_usize(JOBS_MAX.into()) && bytes < SEARCHED_BYTES_MAX;
+        let Some(from) = next.filter(|_| has_room) else { break };
+        let page = queue.job_page(&JobFilter::new(), from, u32::MAX).await;
+        let page = page.map_err(name.failed("jobs of"))?;
+        bytes += page.jobs.iter().map(|job| job.payload.len()).sum::<usize>();
+        found.extend(page.jobs.into_iter().filter(|job| search.matches(job)));
+        next = page.next;
+    }
+    let extent = if found.len() == 1 { Extent::Alone } else { Extent::Listed };
+    Ok(json!({
+        "rows": found.iter().map(|job| json_of_job(&name, job, extent)).collect::<Value>(),
+        "next": next.map(|next| next.to_string()),
+        "examined": search.examined,
+        "opaque": search.opaque,
+    }))
+}
+
+/// The whole payload of a job, or the whole body of its task.
+pub(super) async fn payload(
+    node: &Node,
+    name: Name,
+    id: &str,
+    is_task_body: bool,
+) -> Result<Value, Stop> {
+    let job = name.handle(node).get(valid_id(id)?).await.map_err(name.failed("read of"))?;
+    let job = job.ok_or_else(|| Stop::new(Code::No, "the job is no longer kept"))?;
+    let task = name.task_of(&job).filter(|_| is_task_body);
+    Ok(shown::whole(task.as_ref().map_or(&job.payload[..], |task| &task.body)))
 }
 
 /// One page of a job's children. `from` is the number of children before it.
@@ -179,7 +241,7 @@ pub(super) async fn retry_dead(node: &Node, name: Name) -> Result<Value, Stop> {
 }
 
 pub(super) async fn cancel(node: &Node, name: Name, id: &str) -> Result<Value, Stop> {
-    OneJob::new(name, valid_id(id)?).cancel(node).await.map(|()| json!({}))
+    OneJob::new(name, valid_id(id)?).cancel(node).await.map(|text| json!({ "task": text }))
 }
 
 pub(super) async fn remove(node: &Node, name: Name, id: &str) -> Result<Value, Stop> {
@@ -190,11 +252,12 @@ fn valid_id(id: &str) -> Result<LogId, Stop> {
     parse_id(id).map_err(|problem| Stop::new(Code::Usage, problem))
 }
 
-fn json_of_job(job: &JobInfo) -> Value {
+fn json_of_job(name: &Name, job: &JobInfo, extent: Extent) -> Value {
     let mut row = show::json_of_job_state(job);
     row["ms"] = job.id.ms.into();
     row["key"] = job.key.as_deref().map(shown::label).into();
-    row["payload"] = shown::content(&job.payload, PAYLOAD_BYTES_MAX);
+    row["payload"] = shown::content(&job.payload, extent.bytes_max());
+    row["task"] = name.task_of(job).map(|task| tasks::json(job, &task, extent)).into();
     row["ref"] = job.reference.as_deref().map(shown::label).into();
     for (name, value) in [("progress", &job.progress), ("result", &job.result)] {
         row[name] = value.as_ref().map(|value| shown::content(value, RESULT_BYTES_MAX)).into();
@@ -214,5 +277,7 @@ impl From<Target> for Name {
 const JOBS_MAX: u32 = 20;
 /// A shard's page can be empty and still have a successor. This many are read to find a row.
 const READS_MAX: usize = 16;
-/// The length up to which a payload is shown.
-const PAYLOAD_BYTES_MAX: usize = 2 << 10;
+/// One step of a search reads at most this many of a shard's pages, of up to 256 jobs each.
+const SEARCHED_PAGES_MAX: usize = 200;
+/// It also ends once it has read this many bytes of payloads.
+const SEARCHED_BYTES_MAX: usize = 64 << 20;

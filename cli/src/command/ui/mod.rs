@@ -8,6 +8,7 @@
 //! | `api` | the calls of the page, and their errors |
 //! | `overview` | health, members, shards and the hash ring |
 //! | `keys`, `jobs`, `topics`, `locks` | the views of data, and their actions |
+//! | `tasks` | Celery's tasks in jobs |
 //! | `listing` | one sorted page from all shards |
 //! | `shown` | bytes in JSON |
 //!
@@ -22,6 +23,7 @@ mod locks;
 mod overview;
 mod server;
 mod shown;
+mod tasks;
 mod topics;
 
 use std::net::Ipv4Addr;

@@ -105,7 +105,7 @@ fn respond(result: Result<(&'static str, Bytes), Problem>) -> Response<Full<Byte
 }
 
 /// The page's files, by path. They contain no data, so they need no token.
-const FILES: [(&str, &str, &str); 18] = [
+const FILES: [(&str, &str, &str); 19] = [
     ("/", "text/html; charset=utf-8", include_str!("assets/index.html")),
     ("/icon.svg", "image/svg+xml", include_str!("assets/icon.svg")),
     ("/style.css", "text/css; charset=utf-8", include_str!("assets/style.css")),
@@ -123,6 +123,7 @@ const FILES: [(&str, &str, &str); 18] = [
     ("/overview.js", SCRIPT, include_str!("assets/overview.js")),
     ("/parts.js", SCRIPT, include_str!("assets/parts.js")),
     ("/queues.js", SCRIPT, include_str!("assets/queues.js")),
+    ("/tasks.js", SCRIPT, include_str!("assets/tasks.js")),
     ("/topics.js", SCRIPT, include_str!("assets/topics.js")),
 ];
 const SCRIPT: &str = "text/javascript; charset=utf-8";

@@ -2,7 +2,7 @@
 
 use libring::{Bytes, Headers};
 use ring_cli_bulk::escape::is_hidden_in_lines;
-use ring_core::shard::topic::headers::ERROR_BYTES_MAX;
+use ring_core::shard::topic::headers::HEADERS_BYTES_MAX;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -19,6 +19,25 @@ pub(super) struct Hex(pub(super) Bytes);
 pub(super) enum Content {
     Text(String),
     Hex(Hex),
+}
+
+/// How much of a job the page shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Extent {
+    /// The job is a row of a list.
+    Listed,
+    /// The job is alone on its page.
+    Alone,
+}
+
+impl Extent {
+    /// The length up to which a payload or an argument list is shown.
+    pub(super) fn bytes_max(self) -> usize {
+        match self {
+            Self::Listed => 2 << 10,
+            Self::Alone => 128 << 10,
+        }
+    }
 }
 
 impl TryFrom<String> for Hex {
@@ -60,9 +79,14 @@ pub(super) fn content(bytes: &[u8], most: usize) -> Value {
     shown
 }
 
-/// Pairs of a name and its [`content`]. The error of a dead letter is never cut.
+/// All bytes of a value, for a download.
+pub(super) fn whole(bytes: &[u8]) -> Value {
+    json!({ "hex": output::hex(bytes) })
+}
+
+/// Pairs of a name and its [`content`], which is never cut.
 pub(super) fn headers(headers: &Headers) -> Value {
-    headers.iter().map(|(name, value)| json!([name, content(value, ERROR_BYTES_MAX)])).collect()
+    headers.iter().map(|(name, value)| json!([name, content(value, HEADERS_BYTES_MAX)])).collect()
 }
 
 /// A key or a name on one line, with the escapes of the command line. A long one loses its middle,

@@ -44,13 +44,19 @@
  *   totals: {completed: number, failed: number}, wait_ms: number | null, schedules: number,
  *   workers: number | null, cancelled: number,
  *   options: {attempts: number | null, keep_completed_ms: number,
- *   per_key: {concurrency: number}}}} Queue
+ *   per_key: {concurrency: number}},
+ *   celery?: {worker: string, counts: string, gone: string} | null}} Queue
  * @typedef {{id: string, ms: number, state: JobState, key: string | null, priority: number,
  *   attempts: number, last_error: string | null, due_ms: number | null, schedule: string | null,
  *   payload: Content, headers: Header[], ref: string | null, parent: string | null,
  *   children: Record<Outcome, number> | null, cancelled: boolean, worker: string | null,
  *   started_ms: number | null, ended_ms: number | null, progress: Content | null,
- *   result: Content | null, failures: FailedAttempt[]}} Job
+ *   result: Content | null, failures: FailedAttempt[], task: Task | null}} Job
+ * @typedef {{name: string | null, id: string, eta: string | null, awaits_eta: boolean,
+ *   retries: number, format: string, summary: Content | null, successors: number | null,
+ *   call: {args: Content, kwargs: Content, successors: Successor[]} | null,
+ *   note: string | null}} Task
+ * @typedef {{relation: string, name: string, id: string | null, arguments: Content}} Successor
  * @typedef {{attempt: number, type: string | null, error: string, stack: string | null,
  *   worker: string | null, started_ms: number | null, ended_ms: number}} FailedAttempt
  * @typedef {'pending' | 'completed' | 'dead' | 'cancelled' | 'removed'} Outcome
@@ -77,6 +83,8 @@
  *   topics: Page<Topic>, procs: Page<Proc>, worst_procs: Page<Proc> & {total: number},
  *   records: Page<TopicRecord> & {topic: Topic | null, dead_letters?: number | null},
  *   queues: Page<Queue>, queue: Queue | null, jobs: Page<Job>, job: Page<Job>,
+ *   task_jobs: Page<Job> & {examined: number, opaque: number},
+ *   payload: {hex: string}, record: {hex: string},
  *   children: Page<ChildJob>, queue_keys: Page<QueueKey>, schedules: Page<Schedule>,
  *   locks: Page<Lock>, lock: Lock | null,
  *   load: {shards: ShardLoad[], unanswered_members: string[]},
@@ -112,6 +120,8 @@ export class Failure extends Error {
 const slots = new Map();
 const REFRESH_MS = { overview: 800, other: 2000, slow: 10_000 };
 const READ_TIMEOUT_MS = 20_000;
+/** The search for a task reads many jobs, so it waits until the user has stopped typing. */
+const SEARCH_DELAY_MS = 300;
 let draw = () => {};
 let token = '';
 
@@ -169,7 +179,8 @@ export function read(name, subject = {}, position = {}) {
   const [about, body] = [JSON.stringify(subject), JSON.stringify({ ...subject, ...position })];
   let slot = slots.get(name);
   if (slot?.subject !== about) {
-    slot = { subject: about, body, due: 0, isUsed: true, isLoading: false, isCurrent: false };
+    const due = name === 'task_jobs' ? performance.now() + SEARCH_DELAY_MS : 0;
+    slot = { subject: about, body, due, isUsed: true, isLoading: false, isCurrent: false };
     slots.set(name, slot);
   }
   if (slot.body !== body) Object.assign(slot, { body, due: 0, isCurrent: false });

@@ -6,8 +6,8 @@ import { h } from './dom.js';
 import { draftOf, edit, editor, unsavedEdits } from './editor.js';
 import { indented } from './json.js';
 import {
-  absent, allowsWrites, button, card, choice, closer, empty, facts, href, hrefWith, loaded, note,
-  notation, notationBadge, number, paged, pages, route, search, size, table, textOf,
+  absent, allowsWrites, button, card, choice, closer, empty, facts, hexOf, href, hrefWith, loaded,
+  note, notation, notationBadge, number, paged, pages, route, search, size, table, textOf,
 } from './parts.js';
 
 /** @import {Content, Key} from './api.js' */
@@ -48,21 +48,6 @@ function list(partition) {
       ['Size', 'number', (row) => size(row.value.bytes)],
     ])),
     isShort && h('p.caption', {}, 'Large keys or values make this page shorter.'));
-}
-
-/**
- * Converts a key prefix to hexadecimal. `text` may contain the escapes used to display keys.
- * @param {string} text
- */
-function hexOf(text) {
-  /** @type {Record<string, string>} */
-  const named = { n: '\n', r: '\r', t: '\t' };
-  const parts = /\\x([\da-fA-F]{2})|\\u\{([\da-fA-F]{1,4})\}|\\([nrt\\'"])|[^]/gu;
-  return text.replace(parts, (part, byte, code, letter) => {
-    const char = code ? String.fromCharCode(parseInt(code, 16)) : named[letter] ?? letter ?? part;
-    const bytes = [...new TextEncoder().encode(char)];
-    return byte ?? bytes.map((value) => value.toString(16).padStart(2, '0')).join('');
-  });
 }
 
 /** @param {string} partition @param {string} key */

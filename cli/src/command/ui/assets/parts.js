@@ -1,7 +1,7 @@
 // @ts-check
 // What the views share: page addresses, formats, tables, paging and actions.
 
-import { read, redraw, write } from './api.js';
+import { read, readOnce, redraw, write } from './api.js';
 import { REACTION_MS } from './clicks.js';
 import { h } from './dom.js';
 import { indented } from './json.js';
@@ -66,6 +66,21 @@ export function textOf({ text, escaped, hex }) {
   return text ?? escaped ?? (hex ?? '').replace(/..(?!$)/g, '$& ');
 }
 
+/**
+ * Converts a key or a ref to hexadecimal. `text` may contain the escapes used to display them.
+ * @param {string} text
+ */
+export function hexOf(text) {
+  /** @type {Record<string, string>} */
+  const named = { n: '\n', r: '\r', t: '\t' };
+  const parts = /\\x([\da-fA-F]{2})|\\u\{([\da-fA-F]{1,4})\}|\\([nrt\\'"])|[^]/gu;
+  return text.replace(parts, (part, byte, code, letter) => {
+    const char = code ? String.fromCharCode(parseInt(code, 16)) : named[letter] ?? letter ?? part;
+    const bytes = [...new TextEncoder().encode(char)];
+    return byte ?? bytes.map((value) => value.toString(16).padStart(2, '0')).join('');
+  });
+}
+
 /** Like `textOf`, but with a long line of JSON indented. @param {Content} content */
 export const readable = (content) => indented(content.text) ?? textOf(content);
 
@@ -73,7 +88,7 @@ export const readable = (content) => indented(content.text) ?? textOf(content);
 export function headerList(headers) {
   return headers.length > 0 && h('ul.headers', { 'aria-label': 'Headers' },
     headers.map(([name, value]) => h('li', { class: name === 'dead.error' && 'error alarm' },
-      h('span', {}, name), ' ', notationBadge(value), textOf(value), value.is_cut && '…')));
+      h('span', {}, name), ' ', notationBadge(value), textOf(value))));
 }
 
 /** How `textOf` shows a value. @param {Content} content */
@@ -84,6 +99,18 @@ export function notation({ text, escaped }) {
 
 /** Marks a value that is not shown as plain text. @param {Content} content */
 export const notationBadge = (content) => content.text === undefined && badge(notation(content));
+
+/** Marks a value of which only the start is shown. @param {Content} content */
+export function cutBadge({ is_cut: isCut, bytes }) {
+  return isCut && badge(`only the start of ${size(bytes)} is shown`, 'warn');
+}
+
+/** A value in a box of its own. @param {string} title @param {Content} content */
+export function inset(title, content) {
+  return h('section.inset', { 'aria-label': title },
+    h('p', {}, h('span', {}, title), notationBadge(content), cutBadge(content)),
+    h('pre', {}, readable(content)));
+}
 
 /** @param {string} text @param {string} tone */
 export const badge = (text, tone = '') => h('span.badge', { class: tone }, text);
@@ -128,6 +155,27 @@ export function button(text, click, { isBusy = false, ...props } = {}) {
     redraw();
   };
   return h('button', { type: 'button', 'aria-disabled': isBusy, onclick, ...props }, text);
+}
+
+/**
+ * A button that saves a whole value as a file.
+ * @param {string} text @param {string} file @param {'payload' | 'record'} call @param {object} args
+ */
+export function download(text, file, call, args) {
+  const save = async () => {
+    try {
+      const { hex } = await readOnce(call, args);
+      const bytes = new Uint8Array(hex.length / 2)
+        .map((_, at) => parseInt(hex.slice(2 * at, 2 * at + 2), 16));
+      const url = URL.createObjectURL(new Blob([bytes], { type: 'application/octet-stream' }));
+      Object.assign(document.createElement('a'), { href: url, download: file }).click();
+      URL.revokeObjectURL(url);
+    } catch (error) {
+      announce(`${text}: ${/** @type {Error} */ (error).message}.`, true);
+      redraw();
+    }
+  };
+  return button(text, save, { class: 'small' });
 }
 
 /** A field that edits a parameter of the address. @param {string} param @param {string} label */
@@ -255,7 +303,7 @@ export function incomplete(shards) {
 }
 
 /** @param {unknown[]} positions @param {unknown} next */
-function pager(positions, next, isLoading = false) {
+export function pager(positions, next, isLoading = false, onward = 'Next') {
   if (next === null && !positions.length) return null;
   /** @param {() => unknown} move */
   const turn = (move) => (/** @type {HTMLElement} */ pressed) => {
@@ -265,7 +313,7 @@ function pager(positions, next, isLoading = false) {
   return h('footer.pager', {},
     h('span', {}, `Page ${number(positions.length + 1)}`),
     button('Previous', turn(() => positions.pop()), { isBusy: !positions.length }),
-    button('Next', turn(() => positions.push(next)), { isBusy: next === null || isLoading }));
+    button(onward, turn(() => positions.push(next)), { isBusy: next === null || isLoading }));
 }
 
 /**
@@ -291,6 +339,8 @@ export const feedback = {
 };
 /** The actions that are in progress, or have only just ended. @type {Set<string>} */
 const running = new Set();
+/** How long a long message stays, for each character. */
+const READING_MS = 80;
 
 export const allowsWrites = () => read('overview').data?.allows_writes ?? false;
 
@@ -302,7 +352,7 @@ export function announce(text, isError = false) {
     if (feedback.message === message) feedback.message = null;
     redraw();
   };
-  if (!isError) setTimeout(expire, 6000);
+  if (!isError) setTimeout(expire, Math.max(6000, READING_MS * text.length));
 }
 
 /**

@@ -5,8 +5,8 @@ import { read } from './api.js';
 import { h } from './dom.js';
 import { jobLink, jobList, oneJob } from './jobs.js';
 import {
-  absent, action, badge, card, count, date, facts, href, hrefWith, loaded, note, number, paged,
-  pages, route, search, span, table,
+  absent, action, badge, card, count, date, facts, href, hrefWith, loaded, number, paged, pages,
+  route, search, span, table,
 } from './parts.js';
 
 /**
@@ -16,8 +16,6 @@ import {
 
 /** @type {JobState[]} */
 const STATES = ['delayed', 'waiting', 'running', 'retrying', 'dead', 'completed'];
-const NO_WORKERS = 'Jobs are waiting, and this queue has no workers. Start one, for example with '
-  + '`ring queue work`.';
 
 /** @param {string} word */
 const capital = (word) => word[0].toUpperCase() + word.slice(1);
@@ -46,7 +44,7 @@ export function queues() {
 }
 
 function all() {
-  const { prefix = '' } = route().params;
+  const prefix = route().params.prefix?.trim() ?? '';
   const positions = pages('queues', prefix);
   const result = read('queues', {}, { prefix, from: positions.at(-1) });
   const none = prefix ? 'No queue has this prefix.'
@@ -103,11 +101,21 @@ function one(target) {
     h('a', { href: href('queues') }, 'All queues'));
   return [
     card(h('span.name', {}, queue ? titleOf(queue) : target[0]), tools,
-      queue && lacksWorkers(queue) && note(NO_WORKERS, 'bad'),
+      queue && lacksWorkers(queue) && noWorkers(queue),
       loaded(result, (found) => (
-        found ? summary(found) : absent(result, 'This queue does not exist.')))),
+        found ? summary(found) : absent(result, 'This queue does not exist.'))),
+      queue?.celery && h('p.caption', {}, queue.celery.counts)),
     queue && contents(target, queue),
   ];
+}
+
+/** Any other program would consume the jobs without doing their work. @param {Queue} queue */
+function noWorkers({ celery }) {
+  const advice = celery ? [
+    'Start a Celery worker: ', h('code', {}, celery.worker),
+    '. Omit any ', h('code', {}, 'global_keyprefix'), ' from the name.',
+  ] : 'Start the program that runs them.';
+  return h('p.note.bad', {}, 'Jobs are waiting, and this queue has no workers. ', advice);
 }
 
 /** @param {Queue} queue */
@@ -137,9 +145,10 @@ function contents(target, queue) {
   const list = () => {
     if (id) return oneJob(target, id, queue);
     if (tab === 'keys') return keys(target, queue);
-    return tab === 'schedules' ? schedules(target) : jobs(target, tab, queue);
+    return tab === 'schedules' ? schedules(target, queue) : jobs(target, tab, queue);
   };
-  return h('section.card', {}, h('header', {}, tabs, search('id', 'Job id or ref')), list());
+  const field = search('id', queue.celery ? 'Task id or job id' : 'Job id or ref');
+  return h('section.card', {}, h('header', {}, tabs, field), list());
 }
 
 /** @param {Target} target @param {string} state @param {Queue} queue */
@@ -178,11 +187,12 @@ function keys(target, queue) {
   ]));
 }
 
-/** @param {Target} target */
-function schedules(target) {
+/** @param {Target} target @param {Queue} queue */
+function schedules(target, { celery }) {
   const positions = pages('schedules', target);
   const result = read('schedules', { target }, { from: positions.at(-1) });
-  const none = 'This queue has no schedules. Create one with `ring queue schedule`.';
+  const none = `This queue has no schedules. ${celery
+    ? 'Those of `celery beat` are not listed here.' : 'Create one with `ring queue schedule`.'}`;
   return paged(result, positions, none, (rows) => table(rows, (row) => row.name, [
     ['Schedule', 'mono whole', (row) => row.name],
     ['Rule', 'mono', (row) => row.rule],

@@ -4,14 +4,15 @@
 import { read } from './api.js';
 import { h } from './dom.js';
 import {
-  action, badge, card, choice, count, date, empty, facts, headerList, href, notationBadge, number,
-  paged, pages, readable, route, search, size, span, table,
+  action, badge, card, choice, count, date, download, empty, facts, headerList, href, notationBadge,
+  number, paged, pages, readable, route, search, size, span, table,
 } from './parts.js';
 
 /** @import {Proc, TopicRecord} from './api.js' */
 
 export function topics() {
-  const { prefix = '', topic } = route().params;
+  const { topic } = route().params;
+  const prefix = route().params.prefix?.trim() ?? '';
   const positions = pages('topics', prefix);
   const result = read('topics', {}, { prefix, after: positions.at(-1) });
   const none = prefix ? 'No topic has this prefix.' : 'There are no topics yet.';
@@ -37,7 +38,8 @@ function records(topic) {
       ...optional('Scheduled', info.scheduled || null), ...optional('Not replayed', dead),
     ]),
     paged(result, positions, info ? 'This topic has no records.' : 'This topic does not exist.',
-      (rows) => h('ol.records', { 'aria-label': 'Records, newest first' }, rows.map(record))));
+      (rows) => h('ol.records', { 'aria-label': 'Records, newest first' },
+        rows.map((row) => record(topic, row)))));
 }
 
 /**
@@ -49,12 +51,14 @@ function optional(name, value) {
   return value == null ? [] : [[name, number(value)]];
 }
 
-/** @param {TopicRecord} record */
-function record({ id, ms, body, headers }) {
+/** @param {string} topic @param {TopicRecord} record */
+function record(topic, { id, ms, body, headers }) {
+  const seq = Number(id.split('-')[1]);
   return h('li', { key: id },
     h('p', {}, h('time', {}, date(ms)), h('span.mono', {}, id), h('span', {}, size(body.bytes)),
       notationBadge(body),
-      body.is_cut && badge('only the start is shown', 'warn')),
+      body.is_cut && badge('only the start is shown', 'warn'),
+      body.is_cut && h('span.buttons', {}, download('Download', id, 'record', { topic, seq }))),
     h('pre', {}, readable(body)),
     headerList(headers));
 }
@@ -77,7 +81,7 @@ export function procs() {
     h('a', { href: href('procs', { show: 'behind' }), 'aria-current': isWorst },
       'Disabled or behind'));
   const tools = h('div.buttons', {}, !isWorst && search('topic', 'Exact topic name'), tabs);
-  return card('Procs', tools, isWorst ? worstProcs() : allProcs(topic));
+  return card('Procs', tools, isWorst ? worstProcs() : allProcs(topic.trim()));
 }
 
 /** @param {string} topic */
