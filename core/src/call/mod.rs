@@ -31,6 +31,7 @@ use crate::shard::kv::query::Ttl;
 use crate::shard::semaphore::command::{SemaphoreAnswer, SemaphoreOutcome, Want};
 use crate::shard::topic::command::{Ending, ProcOp, TopicOutcome};
 use crate::shard::topic::id::LogId;
+use crate::shard::topic::job::command::JobCommand;
 use crate::shard::topic::job::query::JobQuery;
 use crate::shard::topic::query::{TopicAnswer, TopicQuery};
 use crate::shard::transaction::command::{Op, OpenTransactions, TransactionOutcome};
@@ -669,6 +670,7 @@ impl Action {
             Self::Semaphore(SemaphoreAction::Release { .. } | SemaphoreAction::Cancel(_))
                 | Self::Topic(
                     TopicAction::Cancel(_)
+                        | TopicAction::Job { command: JobCommand::Defer { delay: 0, .. }, .. }
                         | TopicAction::Ask {
                             query: TopicQuery::Job {
                                 query: JobQuery::WorkerStarted | JobQuery::WorkerStopped,

@@ -156,13 +156,25 @@ pub struct Delivery {
     pub was_delivered: bool,
     /// The timeout with which the claim was granted.
     pub timeout: Option<Duration>,
-    /// The details of a queue's job, unless it is plain and has never failed.
+    /// The details of a queue's job, unless it is plain and was never granted before.
     pub job: Option<Box<JobDetails>>,
     /// The job's ref, parent and children, if it has any.
     pub relations: Option<Box<Relations>>,
 }
 
 impl TopicAction {
+    /// Returns a claim that has reached no program. A job keeps its place and its turn, and does
+    /// not count as delivered. As after `ProcOp::Return`, the node repeats the command until its
+    /// outcome is known, even if the call has failed.
+    #[must_use]
+    pub fn withdraw(token: &ClaimToken) -> Self {
+        let (name, id) = (token.name.clone(), token.id);
+        match id.is_shared() {
+            true => Self::Job { name, command: JobCommand::defer(id, 0) },
+            false => Self::Proc { name, op: ProcOp::Return { id, holder: None } },
+        }
+    }
+
     /// The claim request, if this action is a claim.
     #[must_use]
     pub fn claim_request(&self) -> Option<&ClaimRequest> {

@@ -434,7 +434,8 @@ impl Calls {
     /// claim.
     pub(crate) fn on_undelivered(&self, answer: &Answer) {
         if let Some(claimed) = answer.as_ref().ok().and_then(Reply::claimed) {
-            self.return_claim(&claimed.token);
+            let token = &claimed.token;
+            self.submit_detached(&show_name(&token.topic), TopicAction::withdraw(token));
         }
     }
 

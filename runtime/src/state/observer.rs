@@ -215,6 +215,7 @@ fn is_upkeep(action: &Action) -> bool {
                 TopicAction::Cancel(_)
                     | TopicAction::Close
                     | TopicAction::Proc { op: ProcOp::Keep | ProcOp::Return { .. }, .. }
+                    | TopicAction::Job { command: JobCommand::Defer { delay: 0, .. }, .. }
             )
     )
 }

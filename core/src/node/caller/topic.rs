@@ -20,6 +20,7 @@ use crate::shard::topic::command::{
 };
 use crate::shard::topic::headers::Headers;
 use crate::shard::topic::id::{Offset, is_proc, is_subscription, is_topic};
+use crate::shard::topic::job::command::JobCommand;
 use crate::shard::topic::job::query::JobQuery;
 use crate::shard::topic::query::TopicQuery;
 use crate::shard::transaction::command::Op;
@@ -83,6 +84,9 @@ impl Caller {
                     group,
                     &Command::Proc { topic, name, step },
                 );
+            }
+            TopicAction::Job { name, command: JobCommand::Defer { id, delay: 0 } } => {
+                self.consumer.withdraw(request, deadline, (topic, name), id);
             }
             TopicAction::Job { name, command } => {
                 let command = Command::Job { topic, name, command };
@@ -156,6 +160,12 @@ impl Caller {
                     let request = self.own.begin(Purpose::Claim(what));
                     let group = crate::ring::home_shard(&topic, cx.cluster.shards());
                     let command = Command::Proc { topic, name, step };
+                    self.router.write(now, request, deadline, group, &command);
+                }
+                Step::Withdraw { proc: (topic, name), id, deadline, what } => {
+                    let request = self.own.begin(Purpose::Claim(what));
+                    let group = crate::ring::home_shard(&topic, cx.cluster.shards());
+                    let command = Command::Job { topic, name, command: JobCommand::defer(id, 0) };
                     self.router.write(now, request, deadline, group, &command);
                 }
                 Step::Commit { ops, deadline, what } => {

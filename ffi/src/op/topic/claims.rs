@@ -102,7 +102,7 @@ fn on_claimed(handle: &Arc<Handle>, id: u64, reply: Result<Reply, Error>, has_he
     let (claimed, now) = (&delivery.claimed, embedding::now());
     let left = claimed.until.map(|until| handle.node.time_until(until));
     let until = left.and_then(|left| now.checked_add(left));
-    let undo = Undo::new(handle, Call::release(&claimed.token), until);
+    let undo = Undo::new(handle, Call::withdraw(&claimed.token), until);
     handle.end(id, |ticket| {
         undo.attach(ticket, encode::claimed(ticket.done(), &delivery, left, has_headers))
     });

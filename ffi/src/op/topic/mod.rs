@@ -96,7 +96,12 @@ impl Call {
     }
 
     /// Returns a claim that never reached the host.
-    pub(crate) fn release(token: &ClaimToken) -> Self {
+    pub(crate) fn withdraw(token: &ClaimToken) -> Self {
+        Self::new(&token.topic, TopicAction::withdraw(token))
+    }
+
+    /// Returns a claim that the host has received.
+    fn release(token: &ClaimToken) -> Self {
         let op = ProcOp::Return { id: token.id, holder: None };
         Self::on_proc(&token.topic, token.name.clone(), op)
     }

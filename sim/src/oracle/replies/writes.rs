@@ -8,6 +8,7 @@ use ring_core::shard::kv::command::Expiry;
 use ring_core::shard::semaphore::command::{SemaphoreCommand, SemaphoreOutcome};
 use ring_core::shard::topic::command::ProcStep;
 use ring_core::shard::topic::id::ClaimToken;
+use ring_core::shard::topic::job::command::JobCommand;
 use ring_core::shard::ttl::Life;
 
 use super::jobs::without_details;
@@ -131,6 +132,7 @@ pub(super) fn is_only_from_callers(command: &Command<Bytes>) -> bool {
         | Command::Key { .. }
         | Command::Topic { .. }
         | Command::Backup { .. } => true,
+        Command::Job { command: JobCommand::Defer { delay: 0, .. }, .. } => false,
         Command::Job { command, .. } => !command.is_cron_step(),
         Command::Semaphore(command) => matches!(
             command,
