@@ -177,6 +177,13 @@ pub const CLOCK_READINGS: u8 = 12;
 pub const SETBACK: u8 = 12;
 /// `JobQuery::Next`.
 pub const TAKING: u8 = 12;
+/// A returned job keeps its place.
+pub const RETURNS_KEEP_PLACES: u8 = 12;
+/// A job without a key waits for no later backlog after a delay or a postponement.
+pub const DELAYS_KEEP_PLACES: u8 = 12;
+/// A job stores that a program has received it. `JobAnswer::GrantedMarked` reports that, and needs
+/// only a peer that decodes it.
+pub const MARKS_DELIVERIES: u8 = 12;
 
 /// Whether `format` exists, and is not newer than `newest`.
 #[must_use]
@@ -195,10 +202,10 @@ pub fn of_rows(version: u8) -> u8 {
 #[must_use]
 pub const fn features_after(format: u8) -> &'static str {
     if format < PREVIOUS {
-        "eviction, TTLs in real time, increments with an expiry and the newest safeguards against \
-         wrong clocks"
+        "eviction, TTLs in real time, increments with an expiry, the newest rules of queues and \
+         the newest safeguards against wrong clocks"
     } else {
-        "the newest safeguards against wrong clocks"
+        "the newest rules of queues and the newest safeguards against wrong clocks"
     }
 }
 

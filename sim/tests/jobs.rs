@@ -4,6 +4,7 @@
 mod cluster;
 mod families;
 mod lists;
+mod places;
 mod rates;
 mod space;
 

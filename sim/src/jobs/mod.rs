@@ -32,6 +32,7 @@
 //! | `attempts`, `family` | the model of reports and failures; of refs, children and cancellation |
 //! | `format`, `inspection` | the commands of format 8; the checks of its queries |
 //! | `grants`, `views`, `schedules` | the checks of grants, of queries, and of schedules |
+//! | `places` | the model of the places that returned, due and postponed jobs keep |
 //! | `rates`, `space` | the checks of rates, and of a queue's space |
 //! | `workload` | the steps that a seed chooses, and the end of a trial |
 //! | `cluster` | feeds a cluster's committed entries to the oracle |
@@ -52,6 +53,7 @@ mod format;
 mod grants;
 mod inspection;
 mod oracle;
+mod places;
 mod queue;
 mod rates;
 mod replica;
@@ -62,8 +64,8 @@ mod store;
 mod views;
 mod workload;
 
-pub use replica::Replica;
 pub(crate) use replica::Setup;
+pub use replica::{GrantedClaim, Replica};
 pub use schedules::CALENDARS;
 pub use shard::{Shard, TOPIC};
 pub use store::job_rows;
@@ -104,8 +106,12 @@ pub struct Trial {
 /// The check that failed.
 pub fn trial(seed: u64) -> Checked<Reached> {
     panics::catch(|| workload::run(seed)).unwrap_or_else(|panic| {
-        let checks =
-            [("job/check.rs", "RECOUNT"), ("job/lines.rs", "RECOUNT"), (QUERY_FAILED, "VIEW")];
+        let checks = [
+            ("job/check.rs", "RECOUNT"),
+            ("job/lines.rs", "RECOUNT"),
+            ("job/sorted.rs", "RECOUNT"),
+            (QUERY_FAILED, "VIEW"),
+        ];
         let check = checks.iter().find(|(text, _)| panic.contains(text));
         Err(format!("{}: {panic}", check.map_or("crash", |(_, check)| check)))
     })
@@ -155,7 +161,7 @@ impl Trial {
             return Ok(Vec::new());
         };
         let claims = self.shard.leader.granted(proc, grant).into_iter();
-        Ok(claims.map(|(id, claim, ..)| (id, claim.page.logs[0].id)).collect())
+        Ok(claims.map(|it| (it.id, it.claim.page.logs[0].id)).collect())
     }
 
     /// Ends a claim, as a worker of 0.3.0 does.

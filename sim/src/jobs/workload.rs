@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ring_core::caps::{Cap, Caps};
+use ring_core::format;
 use ring_core::ids::{GroupId, SessionId, len_u64, len_usize};
 use ring_core::rng::Rng;
 use ring_core::shard::command::{Command, Outcome};
@@ -95,8 +96,11 @@ pub(super) fn run(seed: u64) -> Checked<Reached> {
     };
     workload.upgrade()?;
     workload.configure(PROCS[0])?;
-    // One trial in four keeps version 7 for half of its steps.
-    let upgrade_at = if seed % 4 == 3 { STEPS_PER_TRIAL / 2 } else { 0 };
+    // For half of their steps, one trial in four keeps version 7, and one in eight that of 0.8.0.
+    let upgrade_at = if seed % 4 == 3 || seed % 8 == 6 { STEPS_PER_TRIAL / 2 } else { 0 };
+    if seed % 8 == 6 {
+        workload.trial.shard.version = format::PREVIOUS;
+    }
     // A third of the trials track single jobs from the start, and a third in a second half.
     let tracks_at = [u32::MAX, 0, STEPS_PER_TRIAL][len_usize(seed % 3)];
     let count = if tracks_at == STEPS_PER_TRIAL { 2 * tracks_at } else { STEPS_PER_TRIAL };
@@ -180,10 +184,7 @@ impl Workload {
             0..=4 => {
                 return self.transact(vec![on_proc(proc, ProcOp::End { id, ending: Ending::Ack })]);
             }
-            5 if self.trial.shard.version >= REVISED && self.rng.chance(1, 2) => {
-                return self.trial.job(proc, JobCommand::defer(id, 0)).map(drop);
-            }
-            5 => return self.trial.end(proc, id, Ending::Return).map(drop),
+            5 => return self.return_claims(proc, id),
             6 | 7 => JobFailure::Retry(None),
             8 => JobFailure::Retry(Some(delay)),
             9 => JobFailure::Permanent,
@@ -194,6 +195,22 @@ impl Workload {
         };
         let error = self.unique();
         self.trial.job(proc, JobCommand::Finish { id, failure, error }).map(drop)
+    }
+
+    /// Returns a claim, and sometimes further ones in any order.
+    fn return_claims(&mut self, proc: &'static str, id: ClaimId) -> Checked {
+        let more = self.pick(&[0, 0, 2, 8]);
+        let mut next = Some((proc, id));
+        for _ in 0..=more {
+            let Some((proc, id)) = next else { break };
+            if self.trial.shard.version >= REVISED && self.rng.chance(1, 2) {
+                self.trial.job(proc, JobCommand::defer(id, 0))?;
+            } else {
+                self.trial.end(proc, id, Ending::Return)?;
+            }
+            next = self.any_claim();
+        }
+        Ok(())
     }
 
     fn pass_time(&mut self, _: &'static str) -> Checked {

@@ -10,7 +10,9 @@ use ring_core::ids::GroupId;
 use ring_core::shard::topic::command::{ProcOp, TopicCommand, TopicError, TopicOutcome};
 use ring_core::shard::topic::id::LogId;
 use ring_core::shard::topic::job::attempt::{Attempt, Cause};
-use ring_core::shard::topic::job::command::{JobCommand, JobFailure, JobTarget, default_proc};
+use ring_core::shard::topic::job::command::{
+    JobCommand, JobFailure, JobTarget, NewJob, default_proc,
+};
 use ring_core::shard::topic::job::query::{JobAnswer, JobQuery, JobState};
 use ring_core::shard::topic::job::view::JobView;
 use ring_core::shard::topic::query::{TopicAnswer, TopicQuery};
@@ -146,6 +148,58 @@ async fn destroy_ends_waits_and_leaves_no_rows() {
     queue.0.until(secs(10), |sim| sim.machines.iter().all(|it| job_rows(&it.store) == 0)).await;
 }
 
+/// A worker can start on a full disk, and drain it. Only a received job comes back as delivered.
+#[madsim::test]
+async fn a_full_disk_lets_jobs_be_taken_returned_and_acked() {
+    let mut queue = Queue::start(|_| {}).await;
+    let add = || JobCommand::Add { jobs: vec![NewJob::default(); 2], dedupe: None };
+    let first = queue.add(add()).await;
+    queue.leave_free(80).await;
+    assert!(matches!(queue.write(add()).await, Err(Failure::DiskFull(_))));
+
+    let settings = keeping().stall_timeout(STALL_TIMEOUT).into();
+    let configure = JobCommand::Configure { settings, paused: None, creates: false };
+    assert_eq!(queue.write(configure).await, DONE);
+
+    for (is_received, was_delivered) in [(false, false), (true, false), (false, true)] {
+        let delivery = queue.take(CLIENT).await;
+        assert_eq!((delivery.claimed.logs[0].id, delivery.was_delivered), (first, was_delivered));
+        let token = delivery.claimed.token;
+        if is_received {
+            let op = ProcOp::Return { id: token.id, holder: None };
+            assert_eq!(queue.change(CLIENT, op).await, Ok(Reply::Committed));
+        } else {
+            assert_eq!(queue.call(CLIENT, TopicAction::withdraw(&token)).await, DONE);
+        }
+    }
+
+    for was_delivered in [true, false] {
+        let delivery = queue.take(CLIENT).await;
+        assert_eq!(delivery.was_delivered, was_delivered);
+        let id = delivery.claimed.token.id;
+        let extend = TopicAction::Extend { name: proc(), id, time: STALL_TIMEOUT };
+        assert_eq!(queue.call(CLIENT, extend).await, DONE);
+        assert_eq!(queue.change(CLIENT, ProcOp::Ack(id)).await, Ok(Reply::Committed));
+    }
+}
+
+/// The node returns the claims that it has read ahead once no call has come for them.
+#[madsim::test]
+async fn jobs_that_were_read_ahead_keep_their_places_and_are_not_marked() {
+    let mut queue = Queue::start(|_| {}).await;
+    let jobs = vec![NewJob::default(); 5];
+    let first = queue.add(JobCommand::Add { jobs, dedupe: None }).await;
+
+    queue.take_ahead(CLIENT, 3).await;
+    queue.0.run(secs(1)).await;
+
+    for place in 1..5 {
+        let delivery = queue.take(1).await;
+        let found = (delivery.claimed.logs[0].id, delivery.was_delivered);
+        assert_eq!(found, (first.plus(place), false));
+    }
+}
+
 /// A queue that keeps its ended jobs, in a cluster of three members and a client.
 struct Queue(Cluster);
 
@@ -194,11 +248,14 @@ impl Queue {
     }
 
     async fn take(&mut self, node: usize) -> Delivery {
+        self.take_ahead(node, 0).await
+    }
+
+    async fn take_ahead(&mut self, node: usize, ahead: u32) -> Delivery {
         let procs = vec![Source { topic: TOPIC.into(), name: proc(), create: None }];
         let request = ClaimRequest { procs, count: 1, wait: secs(2), skips_disabled: false };
         let given = vec![GivenOptions::default()];
-        let reply =
-            self.call(node, TopicAction::ClaimWith { wish: request, given, ahead: 0 }).await;
+        let reply = self.call(node, TopicAction::ClaimWith { wish: request, given, ahead }).await;
         let Ok(Reply::Delivered(delivery)) = reply else { panic!("{reply:?}") };
         *delivery
     }

@@ -17,6 +17,7 @@ use core::mem;
 
 use super::pending::PendingRead;
 use super::{Context, Reads};
+use crate::format;
 use crate::ids::{ConnId, MemberId, ReadId};
 use crate::io::Output;
 use crate::ordered::{OrdMap, OrdSet};
@@ -76,6 +77,9 @@ impl Reads {
             && let TopicAnswer::Job(answer) = &mut **answer
         {
             self.count_workers(cx, &read, answer);
+            if !cx.peers.decodes(caller, format::MARKS_DELIVERIES) {
+                answer.take_marks();
+            }
         }
         self.cursors.on_page(now, &read, &answer, &cx.config.timers);
         if let Some(expiries) = expiries

@@ -5,6 +5,7 @@ mod golden;
 mod golden_6;
 mod golden_7;
 mod golden_8;
+mod job_order;
 mod lifetime;
 mod locks;
 mod logs;

@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::command::JobFailure;
 use super::editor::Editor;
+use super::order::{Seat, Seated};
 use super::query::JobState;
 use super::reports::FailureDetails;
 use super::rows::{Job, Report};
@@ -44,8 +45,9 @@ impl Topics {
         let is_in_log = !queue.round.is_behind && proc.next < self.head(proc_key.topic()).next;
         let has_new =
             (is_in_log || queue.round.first_range.is_some()) && self.room_for_new(proc_key) > 0;
-        let has_plain = has_new || self.deliveries.due_retry(proc_key, now).is_some();
-        queue.next_source(has_plain).filter(|_| self.room(proc_key, proc) > 0)
+        let new = has_new.then(|| queue.first_ranged().unwrap_or(proc.next));
+        let plain = new.into_iter().chain(self.deliveries.due_retry(proc_key, now)).min();
+        queue.next_source(plain).filter(|_| self.room(proc_key, proc) > 0)
     }
 }
 
@@ -74,7 +76,8 @@ impl Applier<'_> {
             Ending::Fail { delay } => {
                 Ok(editor.fail(key.1, JobFailure::Retry(delay), error, None)?)
             }
-            Ending::Ack | Ending::Bury | Ending::Return => Ok(editor.end(key.1, ending)?),
+            Ending::Return => Ok(editor.put_back(key.1, true)?),
+            Ending::Ack | Ending::Bury => Ok(editor.end(key.1, ending)?),
         })?;
         if ended.is_none() {
             self.state.topics.end_claim(key, proc, ending, self.state.meta.stamp, is_timeout);
@@ -96,12 +99,13 @@ impl Applier<'_> {
         self.end_shared_claim(key, proc, Ending::Return, false)
     }
 
-    /// Returns the claimed jobs of all queues without counting an attempt, for a restore.
+    /// Returns the claimed jobs of all queues without counting an attempt, for a restore. Programs
+    /// may have received them.
     pub(in crate::shard) fn return_jobs(&mut self) -> Result<(), Stop> {
         for proc_key in self.state.topics.jobs.queues.keys().cloned().collect::<Vec<ProcKey>>() {
             let open: Vec<_> = self.state.topics.deliveries.claims_of(&proc_key, 0).collect();
             self.edit_queue(&proc_key, |editor| {
-                Ok(open.iter().try_for_each(|(number, _)| editor.end(*number, Ending::Return))?)
+                Ok(open.iter().try_for_each(|(number, _)| editor.put_back(*number, true))?)
             })?;
         }
         Ok(())
@@ -114,7 +118,11 @@ impl Editor<'_, '_> {
         let is_single = self.queue.keep_completed > 0 || self.queue.rate.is_some();
         let count = if is_single { 1 } else { count };
         if self.queue.grants_from_log() {
-            return self.applier.take(self.proc_key, self.proc, holder, claims, count);
+            let grant = self.applier.take(self.proc_key, self.proc, holder, claims, count)?;
+            if grant.claims > 0 {
+                self.queue.round.extras.seats.served_postponed.remove(&0);
+            }
+            return Ok(grant);
         }
         let timeout = self.proc.rules.reclaim_timeout.unwrap_or(u64::MAX);
         let mut grant = Grant { first: self.proc.next_claim(), claims: 0, timeout };
@@ -126,25 +134,20 @@ impl Editor<'_, '_> {
                 self.applier.state.topics.next_source((self.proc_key, self.queue), self.proc, stamp)
         {
             let claim = self.metered_claim();
-            match source {
-                Source::Key(priority, name) => {
-                    if !self.start_from_key(&name, holder)? {
+            match &source {
+                Source::Key(_, name) | Source::Turn(_, name) => {
+                    if !self.start_from_key(name, holder)? {
                         skips -= 1;
                         continue;
                     }
-                    self.queue.round.served_keys.insert(priority);
                 }
-                Source::Line((priority, _), seq) => {
-                    self.start(seq, holder)?;
-                    self.queue.round.served_keys.remove(&priority);
-                    self.queue.round.served_line |= priority == 0;
-                }
-                Source::Plain => {
-                    self.start_plain(holder, count)?;
-                    self.queue.round.served_keys.remove(&0);
-                    self.queue.round.served_line = false;
-                }
+                Source::Line(_, seq)
+                | Source::Returned(_, Seated { seq, .. })
+                | Source::ByAge(_, seq)
+                | Source::Postponed(_, seq) => self.start(*seq, holder)?,
+                Source::Plain => self.start_plain(holder, count)?,
             }
+            self.queue.round.note_start(&source);
             grant.claims += 1;
             let Queue { rate, round, .. } = &mut *self.queue;
             round.set_meter(round.meter().after_start(*rate, self.now, claim));
@@ -177,7 +180,32 @@ impl Editor<'_, '_> {
         }
         self.queue.round.set_meter(self.queue.round.meter().refunded(number));
         self.settle_rate();
-        self.end(number, Ending::Return)
+        self.put_back(number, false)
+    }
+
+    /// Returns a claim without counting an attempt. A claim of several records, which only the
+    /// consumer of a proc takes, returns as in any shared proc.
+    fn put_back(&mut self, number: u64, is_received: bool) -> Result<(), StoreError> {
+        let keeps_place = self.applier.has(format::RETURNS_KEEP_PLACES);
+        let claim = self.claim(number).filter(|it| it.count == 1 && !it.is_cancelled());
+        let Some(claim) = claim.filter(|_| keeps_place) else {
+            return self.end(number, Ending::Return);
+        };
+        self.take_report(claim)?;
+        let (old, mut job) = self.close_with_row(number, claim, false)?;
+        let (number, had_started) = match old.as_ref().map(|old| old.extras.standing.seat) {
+            Some(Seat::Claimed { number, had_started }) => (number, had_started),
+            Some(Seat::Back | Seat::ByAge | Seat::Postponed | Seat::Returned { .. }) | None => {
+                (number, true)
+            }
+        };
+        job.state = JobState::Waiting;
+        job.has_started = had_started || is_received;
+        job.extras.standing.was_delivered |= is_received;
+        let is_plain = old.is_none();
+        let job = job.seated(Seat::Returned { number, keeps_turn: !is_received });
+        self.move_job(claim.first, old, Some(job))?;
+        if is_plain { self.backdate(claim.first) } else { Ok(()) }
     }
 
     /// Returns false if the key's limits were lowered, and the pass over the keys has not yet
@@ -186,14 +214,14 @@ impl Editor<'_, '_> {
         let ((limits, is_paused), mut key) = (self.limits(name)?, self.key(name)?);
         let meter = key.meter().settled(limits.rate, self.now);
         let is_allowed = !is_paused && meter.allows_at(limits.rate) <= self.now;
-        let Some(seq) = key.next_job(limits).filter(|_| is_allowed) else {
+        let Some(job) = key.next_job(limits).filter(|_| is_allowed) else {
             return self.settle(name, key).map(|()| false);
         };
         key.set_meter(meter.after_start(limits.rate, self.now, self.metered_claim()));
         // Keys take turns: `start` settles this one, which puts it at the back of the list.
         self.leave_ready(name, &mut key)?;
         self.put_key(name, Some(key));
-        self.start(seq, holder).map(|()| true)
+        self.start(job.row.seq, holder).map(|()| true)
     }
 
     fn start(&mut self, seq: u64, holder: u64) -> Result<(), StoreError> {
@@ -205,8 +233,17 @@ impl Editor<'_, '_> {
             trailer: Trailer { timeouts: job.timeouts, has_row: true, ..Trailer::default() },
             ..self.claim_of(seq, holder)
         };
+        let mut running = Job { state: JobState::Running, has_started: true, ..job.clone() };
+        if self.applier.has(format::RETURNS_KEEP_PLACES) {
+            let number = match job.extras.standing.seat {
+                Seat::Returned { number, .. } => number,
+                Seat::Back | Seat::ByAge | Seat::Postponed | Seat::Claimed { .. } => {
+                    self.proc.next_claim().number
+                }
+            };
+            running = running.seated(Seat::Claimed { number, had_started: job.has_started });
+        }
         self.open(claim);
-        let running = Job { state: JobState::Running, has_started: true, ..job.clone() };
         self.move_job(seq, Some(job), Some(running))
     }
 
@@ -306,6 +343,8 @@ impl Editor<'_, '_> {
                 let limits = key.map(|key| self.limits(&key)).transpose()?;
                 job.has_started = limits.is_some_and(|(limits, _)| limits.concurrency == 1);
                 job.timeouts = 0;
+                job.extras.standing.seat = self.seat_without_key(&job, Seat::Postponed);
+                job.extras.standing.was_delivered |= self.applier.has(format::MARKS_DELIVERIES);
                 Some(delay)
             }
             JobFailure::Retry(_) | JobFailure::Permanent => {
@@ -358,7 +397,9 @@ impl Editor<'_, '_> {
     ) -> Result<(Option<Job>, Job), StoreError> {
         self.close(number, if is_acked { Ending::Ack } else { Ending::Bury }, false);
         if claim.trailer.has_row {
-            return self.existing_job(claim.first).map(|job| (Some(job.clone()), job));
+            return self
+                .existing_job(claim.first)
+                .map(|job| (Some(job.clone()), job.seated(Seat::Back)));
         }
         Ok((None, Job::of_plain(JobState::Running, claim.attempts, claim.trailer.timeouts)))
     }

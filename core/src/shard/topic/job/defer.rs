@@ -1,5 +1,7 @@
 //! Applies `JobCommand::Defer`, to a queue or to any other shared proc.
 
+use super::order::Seat;
+use super::rows::Job;
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::command::Outcome;
 use crate::shard::topic::command::TopicOutcome;
@@ -35,7 +37,9 @@ impl Applier<'_> {
         } else if delay > 0 && !claim.is_cancelled() {
             self.edit(&proc_key, &mut proc, |editor| {
                 let job = editor.existing_job(claim.first)?;
-                let deferred = editor.after_attempt(job.clone(), Some(delay));
+                // The job holds its key meanwhile, or a later job of the key would overtake it.
+                let started = Job { has_started: true, ..job.clone().seated(Seat::Back) };
+                let deferred = editor.after_attempt(started, Some(delay));
                 Ok(editor.move_job(claim.first, Some(job), Some(deferred))?)
             })?;
         }

@@ -234,6 +234,26 @@ pub enum JobAnswer {
     Noted,
     /// The priority at which the queue would grant its next job, or `None` if it would grant none.
     Next(Option<i8>),
+    /// As `GrantedRelated`, if a job is marked as delivered. A node before version 12 gets
+    /// `GrantedRelated`.
+    #[non_exhaustive]
+    GrantedMarked {
+        /// As in `Granted`.
+        #[serde(deserialize_with = "bounded::list::<LISTED_MAX, _, _>")]
+        claims: Vec<(OpenClaim, Timeouts, Option<Box<JobDetails>>)>,
+        /// As in `Granted`.
+        next: u64,
+        /// As in `Granted`.
+        has_rate: bool,
+        /// As in `GrantedRelated`.
+        #[serde(deserialize_with = "bounded::list::<LISTED_MAX, _, _>")]
+        relations: Vec<(u64, Relations)>,
+        /// The numbers of the claims whose jobs a program has received before.
+        #[serde(deserialize_with = "bounded::list::<LISTED_MAX, _, _>")]
+        delivered: Vec<u64>,
+        /// Later fields.
+        extensions: Extensions,
+    },
 }
 
 /// The state of a job.
@@ -525,6 +545,17 @@ impl JobAnswer {
         Self::Views { jobs: jobs.into_iter().map(JobView::from).collect(), next, now }
     }
 
+    /// Converts `GrantedMarked` into `GrantedRelated`, and returns the marked claims.
+    pub fn take_marks(&mut self) -> Vec<u64> {
+        let Self::GrantedMarked { claims, next, has_rate, relations, delivered, .. } = self else {
+            return Vec::new();
+        };
+        let delivered = mem::take(delivered);
+        let (claims, relations) = (mem::take(claims), mem::take(relations));
+        *self = Self::GrantedRelated { claims, next: *next, has_rate: *has_rate, relations };
+        delivered
+    }
+
     /// Converts `GrantedRelated` into `Granted`, and returns the relations.
     pub fn take_relations(&mut self) -> Vec<(u64, Relations)> {
         let Self::GrantedRelated { claims, next, has_rate, relations } = self else {
@@ -553,7 +584,9 @@ impl JobAnswer {
                 schedules.iter().map(|it| size_of_val(it) + it.payload.len()).sum()
             }
             Self::Due { schedules, .. } => size_of_val(&**schedules),
-            Self::Granted { claims, .. } | Self::GrantedRelated { claims, .. } => {
+            Self::Granted { claims, .. }
+            | Self::GrantedRelated { claims, .. }
+            | Self::GrantedMarked { claims, .. } => {
                 let size = |it: &(OpenClaim, _, Option<Box<JobDetails>>)| {
                     size_of_val(it) + it.0.page.size() + it.2.as_ref().map_or(0, |it| it.size())
                 };

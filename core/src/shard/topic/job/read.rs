@@ -14,6 +14,7 @@ use super::query::{
 use super::rows::{Job, Key, Record, Rows, Table, number};
 use super::summary::Queue;
 use crate::caps::Cap;
+use crate::extensions::Extensions;
 use crate::shard::pending::Pending;
 use crate::shard::state::State;
 use crate::shard::topic::blocks::Blocks;
@@ -99,6 +100,7 @@ pub(in crate::shard::topic) fn granted(
     let pending = &mut Pending::default();
     let mut reader = Reader::new(state, (view, pending), (proc_key, proc, queue));
     let mut relations = Vec::new();
+    let mut delivered = Vec::new();
     let mut has_last_attempt = false;
     let claims = claims.into_iter().map(|(claim, mut timeouts)| {
         let open = state.topics.deliveries.claim(&(proc_key.clone(), claim.number));
@@ -109,6 +111,9 @@ pub(in crate::shard::topic) fn granted(
         {
             relations.push((claim.number, reader.current_relations(its.clone())?));
         }
+        if job.as_ref().is_some_and(|job| job.extras.standing.was_delivered) {
+            delivered.push(claim.number);
+        }
         let is_last = queue.attempts(proc).is_some_and(|most| claim.attempts >= most - 1);
         has_last_attempt |= is_last;
         timeouts.runs_alone |= is_last && timeouts.count > 0;
@@ -117,6 +122,10 @@ pub(in crate::shard::topic) fn granted(
     let claims = claims.collect::<Result<_, StoreError>>()?;
     let has_rate = queue.has_rate() || has_last_attempt;
     Ok(TopicAnswer::Job(Box::new(match relations.is_empty() {
+        _ if !delivered.is_empty() => {
+            let extensions = Extensions::default();
+            JobAnswer::GrantedMarked { claims, next, has_rate, relations, delivered, extensions }
+        }
         true => JobAnswer::Granted { claims, next, has_rate },
         false => JobAnswer::GrantedRelated { claims, next, has_rate, relations },
     })))
@@ -324,11 +333,16 @@ impl<'a> Reader<'a> {
 
     fn waiting_since_ms(&mut self) -> Result<Option<u64>, StoreError> {
         let (round, mut all) = (&self.queue.round, Vec::new());
-        for (_, name) in round.ready.firsts() {
+        let seats = &round.extras.seats;
+        let turns = seats.keys.firsts().map(|(_, key)| &key.row);
+        for name in round.ready.firsts().map(|(_, name)| name).chain(turns) {
             let key: Key = self.rows.existing(Table::Keys, name)?;
             all.extend(key.ready.map(|ready| ready.since_ms));
         }
-        for (_, seq) in round.keyless.firsts() {
+        let lined = round.keyless.firsts().map(|(_, seq)| *seq);
+        let postponed = seats.postponed.firsts().map(|(_, seq)| *seq);
+        let sorted = seats.returned.firsts().chain(seats.by_age.firsts());
+        for seq in lined.chain(postponed).chain(sorted.map(|(_, job)| job.row.seq)) {
             all.push(self.rows.existing::<Job>(Table::Jobs, &seq.to_be_bytes())?.since_ms);
         }
         let retry = self.state.topics.deliveries.due_retry(self.proc_key, self.state.meta.stamp);

@@ -10,6 +10,7 @@ use core::ops::Range;
 use bytes::Bytes;
 
 use super::editor::Editor;
+use super::order::Seat;
 use super::query::{JobDetails, JobState};
 use super::rows::{CopyInfo, Job, Record, Table, number};
 use super::summary::Queue;
@@ -202,13 +203,18 @@ impl Editor<'_, '_> {
             job = Job::of_plain(JobState::Waiting, retry.attempts, retry.timeouts);
         } else if let Some(range) = self.queue.round.first_range.clone() {
             self.split_range(range, seq)?;
+            job.extras.standing.seat = self.seat_without_key(&job, Seat::ByAge);
         }
         self.move_job(seq, None, Some(job))?;
-        // The row must not hide how long the job has waited.
+        self.backdate(seq).map(|()| None)
+    }
+
+    /// Keeps the new row of a plain job from hiding how long the job has waited.
+    pub(super) fn backdate(&mut self, seq: u64) -> Result<(), StoreError> {
         let since_ms = self.rows().blocks.mark(seq)?.id.ms;
         let job = Job { since_ms, ..self.existing_job(seq)? };
         self.put_job(seq, job);
-        Ok(None)
+        Ok(())
     }
 
     fn hold_time(&self) -> u64 {

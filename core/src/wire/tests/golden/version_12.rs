@@ -18,7 +18,16 @@ fn queues() -> Vec<Golden> {
         ask(Query::Topic { topic: b(b"t"), query: query.into() })
     };
     let response = |job| answer(Answer::Topic(TopicAnswer::Job(Box::new(job)).into()));
+    let marked = JobAnswer::GrantedMarked {
+        claims: vec![],
+        next: 9,
+        has_rate: true,
+        relations: vec![],
+        delivered: vec![7],
+        extensions: Extensions::default(),
+    };
     vec![
+        ("marked claims", response(marked), "0ec8010008160d00090100010700"),
         ("next job", query(JobQuery::Next), "0dc801030801741601701301"),
         ("next priority", response(JobAnswer::Next(Some(-2))), "0ec8010008160c01fe"),
     ]
