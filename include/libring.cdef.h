@@ -164,6 +164,9 @@ typedef struct libring_job_t {
   uint64_t ended_ms;
   const struct libring_failure_t *last_failures;
   size_t last_failure_count;
+  bool was_delivered;
+  const char *queue;
+  size_t queue_index;
 } libring_job_t;
 typedef struct libring_request_t {
   const char *id;
@@ -310,6 +313,7 @@ void libring_op_free(struct libring_op_t *owned);
 void libring_result_free(struct libring_result_t *owned);
 bool libring_lease_held(ring_node_t *node, const struct libring_lease_t *lease);
 bool libring_job_cancelled(const struct libring_job_t *job);
+bool libring_job_held(const struct libring_job_t *job);
 ring_status_t libring_job_set_progress(const struct libring_job_t *job,
                                        ring_bytes_t progress,
                                        ring_error_t *err);
@@ -493,6 +497,9 @@ struct libring_op_t *libring_op_job_add(const char *queue, ring_bytes_t payload)
 struct libring_op_t *libring_op_job_add_many(struct libring_op_t *const *owned,
                                              size_t count);
 struct libring_op_t *libring_op_queue_work(const char *queue, uint32_t concurrency);
+struct libring_op_t *libring_op_job_take(const char *queue);
+struct libring_op_t *libring_op_job_take_any(struct libring_op_t *const *owned,
+                                             size_t count);
 struct libring_op_t *libring_op_job_complete(const struct libring_job_t *job);
 struct libring_op_t *libring_op_job_fail(const struct libring_job_t *job,
                                          const char *message);

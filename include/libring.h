@@ -51,7 +51,7 @@ typedef enum libring_int_option_t {
    */
   LIBRING_TIMEOUT_MS = 1,
   /**
-   * How long to wait for a lease or for records.
+   * How long to wait for a lease, for records or for a job.
    * May be LIBRING_FOREVER.
    */
   LIBRING_WAIT_MS = 2,
@@ -716,6 +716,18 @@ typedef struct libring_job_t {
    * The number of those attempts.
    */
   size_t last_failure_count;
+  /**
+   * A program may have worked on this job before. Only workers and takes report it.
+   */
+  bool was_delivered;
+  /**
+   * The queue of a taken job; otherwise NULL.
+   */
+  const char *queue;
+  /**
+   * The index of that queue in libring_op_job_take_any().
+   */
+  size_t queue_index;
 } libring_job_t;
 
 /**
@@ -1107,7 +1119,7 @@ RING_API void libring_close(ring_node_t *owned);
 
 /**
  * Runs an operation that has one result, and waits for it. `out` may be NULL, except for a new
- * lease, a claim or a subscription. Any number of threads may call at once.
+ * lease, a claim, a take or a subscription. Any number of threads may call at once.
  */
 RING_API
 ring_status_t libring_call(ring_node_t *node,
@@ -1262,8 +1274,8 @@ RING_API void libring_set_children(struct libring_op_t *op, struct libring_op_t 
 RING_API void libring_op_free(struct libring_op_t *owned);
 
 /**
- * Frees a result. An unanswered job or request then fails, once no operation refers to it. NULL is
- * ignored.
+ * Frees a result. An unanswered job or request then fails, once no operation refers to it; a taken
+ * job is released instead. NULL is ignored.
  */
 RING_API void libring_result_free(struct libring_result_t *owned);
 
@@ -1277,6 +1289,12 @@ RING_API bool libring_lease_held(ring_node_t *node, const struct libring_lease_t
  * elsewhere. Does not block. True for NULL.
  */
 RING_API bool libring_job_cancelled(const struct libring_job_t *job);
+
+/**
+ * Whether the node holds a running job: its claim cannot have timed out by the node's clock, and
+ * is not known to be ended or cancelled. Does not block. False for NULL.
+ */
+RING_API bool libring_job_held(const struct libring_job_t *job);
 
 /**
  * Sets the progress of a running job, up to 1 KiB, from any thread. Does not block. The queue
@@ -2192,6 +2210,24 @@ struct libring_op_t *libring_op_job_add_many(struct libring_op_t *const *owned,
  * Result: many: job.
  */
 RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_queue_work(const char *queue, uint32_t concurrency);
+
+/**
+ * Takes jobs, which the node holds until they are answered. Freeing the result releases those
+ * without an answer.
+ * Options: LIBRING_LIMIT, LIBRING_WAIT_MS, LIBRING_PROC, LIBRING_TIMEOUT_MS.
+ * Result: items (job).
+ */
+RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_job_take(const char *queue);
+
+/**
+ * Takes jobs from the queues of several libring_op_job_take(), by priority.
+ * Options: LIBRING_LIMIT, LIBRING_WAIT_MS, LIBRING_TIMEOUT_MS.
+ * Result: items (job).
+ */
+RING_API
+LIBRING_MUST_USE
+struct libring_op_t *libring_op_job_take_any(struct libring_op_t *const *owned,
+                                             size_t count);
 
 /**
  * Completes a running job.

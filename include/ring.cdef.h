@@ -783,6 +783,7 @@ ring_status_t ring_run_set_result(ring_node_t *n,
                                   ring_id_t run,
                                   ring_bytes_t result,
                                   ring_error_t *err);
+int32_t ring_run_is_held(ring_node_t *n, ring_id_t run);
 ring_status_t ring_cached(ring_node_t *n,
                           uint16_t op,
                           ring_bytes_t partition,

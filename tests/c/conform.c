@@ -33,14 +33,15 @@
 #include "conform_semaphore.h"
 #include "conform_topic.h"
 #include "conform_job.h"
+#include "conform_taken.h"
 #include "conform_transaction.h"
 #include "conform_backup.h"
 
 static const runner_t *const RUNNERS[] = {&BLOCKING_RUNNER, &LOOP_RUNNER, &SANS_IO_RUNNER};
 
 static const call_t *const AREAS[] = {
-    CLUSTER_CALLS, STREAM_CALLS, REQUEST_CALLS,     KEY_CALLS,    SEMAPHORE_CALLS,
-    TOPIC_CALLS,   JOB_CALLS,    TRANSACTION_CALLS, BACKUP_CALLS,
+    CLUSTER_CALLS, STREAM_CALLS, REQUEST_CALLS, KEY_CALLS,         SEMAPHORE_CALLS,
+    TOPIC_CALLS,   JOB_CALLS,    TAKEN_CALLS,   TRANSACTION_CALLS, BACKUP_CALLS,
 };
 
 static void list_calls(void) {
@@ -80,6 +81,7 @@ int main(int argc, char **argv) {
     if (runner->await_input) runner->await_input();
   }
   free_leases();
+  free_takes();
   for (size_t k = 0; k < node_count; k++) free_node(&nodes[k]);
   ring_cq_free(stream_queue);
   return 0;

@@ -146,6 +146,7 @@ static void call_job_children(node_t *on) {
 
 static void put_attempt(const libring_job_t *job) {
   put_bytes("job", job->payload, job->payload_len);
+  if (job->queue) put_format(",%s", job->queue);
   put_number("attempt", job->failures + 1);
   put_details(job);
   if (job->schedule) {

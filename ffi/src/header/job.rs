@@ -82,7 +82,8 @@ pub const RING_OP_QUEUE_WORK_CONCURRENCY: u16 = 101;
 /// The host receives the jobs when it drains the DONE. After ring_cancel(), or if the completion
 /// queue is freed first, they return as never received. The run of a received job needs no
 /// RING_OP_RUN_BEGIN. The node's threads extend its claim until RING_OP_RUN_FINISH, without a time
-/// limit, and ring_node_close() releases it. No event reports its loss: see ring_run_is_held().
+/// limit. No event reports its loss: see ring_run_is_held(). ring_node_close() releases the jobs,
+/// and turns a DONE that is not drained into RING_CANCELLED.
 pub const RING_OP_JOB_TAKE: u16 = 102;
 /// RING_OP_RUN_FINISH with RING_ARG_RELEASE, a switch for a taken job that a binding has drained
 /// but could not pass to the program: the job keeps its place, and does not count as delivered.

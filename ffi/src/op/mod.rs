@@ -82,6 +82,7 @@ pub(crate) enum Command {
     TopicTask(Box<topic::tasks::TopicTask>),
     Loop(Loop),
     Queue(Box<job::QueueOp>),
+    Take(job::take::Take),
     Work(WorkOp),
     /// Acquires a permit, a lock or a leadership.
     Hold(Box<Hold>),
@@ -129,6 +130,7 @@ impl Command {
             Self::TopicTask(task) => topic::tasks::begin(handle, ticket, partition, *task),
             Self::Loop(work) => loops::begin(handle, ticket, partition, work),
             Self::Queue(op) => job::begin(handle, ticket, *op),
+            Self::Take(take) => job::take::begin(handle, ticket, take),
             Self::Work(op) => topic::work::begin(handle, ticket, op),
             Self::Hold(hold) => semaphore::begin_hold(handle, ticket, partition, *hold),
             Self::Contended => semaphore::begin_contended(handle, ticket),

@@ -5,7 +5,7 @@ use libring::raw::Operation;
 
 use self::Field::*;
 use super::input::{Input, Read};
-use super::job::read as job;
+use super::job::{read as job, take};
 use super::loops::Loop;
 use super::options::KEY_FLAGS;
 use super::request::read as request;
@@ -335,6 +335,7 @@ const ROWS: &[Row] = &[
         RING_ARG_DISK_FULL,
         RING_ARG_ERROR_TYPE,
         RING_ARG_STACK,
+        RING_ARG_UNRECEIVED,
     ]),
     row!(RING_OP_PROC_APPLY, "update", "of proc", RING_RESULT_JSON, topic::apply)
         .fields(&[Procs, ProcOptions]),
@@ -505,6 +506,8 @@ const ROWS: &[Row] = &[
         RING_RESULT_NUMBERS,
         work::read_concurrency
     ),
+    row!(RING_OP_JOB_TAKE, "take", "from queue", RING_RESULT_PACKED, take::read)
+        .fields(&[Procs, Wait]),
 ];
 
 #[cfg(test)]

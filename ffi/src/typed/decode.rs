@@ -79,6 +79,7 @@ shapes! {
     Extended: "ttl_ms",
     Job: "job",
     Jobs: "items (job), cursor",
+    Taken: "items (job)",
     Children: "items (id, outcome, value), cursor",
     QueueKeys: "items (key, json), cursor",
     Schedules: "items (key, value, json)",
@@ -162,15 +163,16 @@ impl Decoder {
         Err(Fault { detail, ..fault })
     }
 
-    /// The result in an event. `internal` is that field of a delivered job or request.
+    /// The result in an event. `deliveries` has the field `internal` of each job or request in it.
     #[expect(clippy::too_many_lines, reason = "one short arm for each shape")]
     pub(super) fn result(
         &self,
         event: &Event,
-        internal: *const c_void,
+        deliveries: &[*const c_void],
         arena: &mut Arena,
     ) -> libring_result_t {
         let Event { a, b, kind, .. } = *event;
+        let internal = deliveries.first().copied().unwrap_or_default();
         let mut data = Packed(&event.data);
         let mut out = libring_result_t::default();
         match self.shape {
@@ -272,6 +274,7 @@ impl Decoder {
                 let job = job(record, arena);
                 item.job = arena.keep(job);
             }),
+            Shape::Taken => out.set_taken(data, deliveries, arena),
             Shape::Children => out.set_page(data, arena, libring_result_t::set_child),
             Shape::QueueKeys => out.set_page(data, arena, libring_result_t::set_description),
             Shape::Schedules => out.set_page(data, arena, |item, record, arena| {
@@ -394,6 +397,15 @@ impl libring_result_t {
             self.set_cursor(cursor, arena);
         }
         self.set_items(data.each(Packed::record), arena, fill);
+    }
+
+    fn set_taken(&mut self, mut data: Packed<'_>, deliveries: &[*const c_void], arena: &mut Arena) {
+        data.sized();
+        let jobs = data.each(Packed::record).zip(deliveries);
+        self.set_items(jobs, arena, |item, (record, &internal), arena| {
+            let job = libring_job_t { internal, ..job(record, arena) };
+            item.job = arena.keep(job);
+        });
     }
 
     fn set_child(&mut self, record: Record<'_>, arena: &mut Arena) {

@@ -1,5 +1,6 @@
 //! A job or a request that the program has received. Its result and the operations that refer to it
-//! share it. If the last of them is freed before an answer, the job or the request fails.
+//! share it. If the last of them is freed before an answer, the job or the request fails, except
+//! that a taken job is released.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
@@ -12,7 +13,8 @@ use super::packed::Packed;
 use crate::error::Fault;
 use crate::header::args::{RING_ARG_OUTPUT, ring_arg_t};
 use crate::header::job::{
-    RING_ARG_ERROR_TYPE, RING_ARG_PERMANENT, RING_ARG_POSTPONE, RING_ARG_STACK,
+    RING_ARG_ERROR_TYPE, RING_ARG_PERMANENT, RING_ARG_POSTPONE, RING_ARG_STACK, RING_FIELD_RUN,
+    RING_FIELD_TOKEN,
 };
 use crate::header::status::RING_MISUSE;
 use crate::node::Handle;
@@ -47,9 +49,10 @@ struct Run {
     is_cancelled: Arc<AtomicBool>,
 }
 
-/// The kind of worker loop that a run belongs to.
+/// What has delivered a run: a take, or a kind of worker loop.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Origin {
+    Take,
     Queue,
     Processor { has_output: bool },
 }
@@ -90,6 +93,18 @@ impl Delivery {
         Some(Self::new(owner, event.id, Some(Run { origin, token, is_cancelled })))
     }
 
+    /// The jobs in the completion event of a take.
+    pub(super) fn of_taken(owner: &Owner, done: &Event) -> Vec<Self> {
+        let mut page = Packed(&done.data);
+        page.sized();
+        let jobs = page.each(Packed::record).map(|record| {
+            let token = record.fields.find(RING_FIELD_TOKEN).unwrap_or_default().to_vec();
+            let run = Run { origin: Origin::Take, token, is_cancelled: Arc::default() };
+            Self::new(owner, record.fields.numbers(RING_FIELD_RUN).u64(), Some(run))
+        });
+        jobs.collect()
+    }
+
     pub(super) fn id(&self) -> u64 {
         self.id
     }
@@ -111,22 +126,29 @@ impl Delivery {
             return !lock(&delivered).awaited.contains(&self.id);
         }
         self.handle().is_none_or(|handle| match &self.run {
+            Some(Run { origin: Origin::Take, .. }) => !self.is_held(),
             Some(run) => run.is_cancelled.load(Ordering::SeqCst) || handle.operations.is_closing(),
             None => !handle.pending.is_awaited(self.id),
         })
     }
 
+    /// Whether the node holds the claim of a run.
+    pub(super) fn is_held(&self) -> bool {
+        self.node().and_then(|handle| work::is_held(&handle, self.id)).unwrap_or(false)
+    }
+
     /// Names an argument of an answer that this kind of run would ignore.
     pub(super) fn problem(&self, args: &[ring_arg_t]) -> Option<&'static str> {
         let origin = self.run.as_ref()?.origin;
+        let is_job = matches!(origin, Origin::Take | Origin::Queue);
         args.iter().find_map(|arg| match (arg.name, arg.number) {
             (RING_ARG_OUTPUT, _) if origin != (Origin::Processor { has_output: true }) => {
                 Some("LIBRING_OUTPUT needs a processor with a LIBRING_OUTPUT_TOPIC")
             }
-            (RING_ARG_POSTPONE, _) | (RING_ARG_PERMANENT, 1) if origin != Origin::Queue => {
+            (RING_ARG_POSTPONE, _) | (RING_ARG_PERMANENT, 1) if !is_job => {
                 Some("only the job of a queue can be postponed or fail permanently")
             }
-            (RING_ARG_ERROR_TYPE | RING_ARG_STACK, _) if origin != Origin::Queue => {
+            (RING_ARG_ERROR_TYPE | RING_ARG_STACK, _) if !is_job => {
                 Some("only the job of a queue keeps LIBRING_ERROR_TYPE and LIBRING_STACK")
             }
             _ => None,
@@ -177,7 +199,9 @@ impl Delivery {
 
 impl Drop for Delivery {
     fn drop(&mut self) {
-        if self.run.is_some() {
+        if let Some(Run { origin: Origin::Take, .. }) = self.run {
+            self.finish(Outcome::Released);
+        } else if self.run.is_some() {
             let error = "the program freed the job without completing it".into();
             self.finish(Outcome::Failed { error, delay: None });
         } else if let Some(delivered) = self.owner.delivered() {

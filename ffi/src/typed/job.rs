@@ -2,6 +2,8 @@
 
 use std::ptr;
 
+use libring::ClaimToken;
+use ring_core::ids::len_usize;
 use serde_json::Value;
 
 use super::arena::Arena;
@@ -21,6 +23,8 @@ pub(super) fn job(Record { id, fields, body }: Record<'_>, arena: &mut Arena) ->
     let json: Value = json.unwrap_or_default();
     let failures = json.get("failures").and_then(Value::as_array).into_iter().flatten();
     let failures: Vec<_> = failures.map(|json| failure(json, arena)).collect();
+    let token = fields.find(RING_FIELD_TOKEN).map(String::from_utf8_lossy);
+    let token = token.and_then(|token| token.parse::<ClaimToken>().ok());
     let mut numbers = fields.numbers(RING_FIELD_JOB);
     let (headers, header_count) = headers(fields.headers(), arena);
     libring_job_t {
@@ -53,6 +57,9 @@ pub(super) fn job(Record { id, fields, body }: Record<'_>, arena: &mut Arena) ->
         ended_ms: number(&json, "ended_at_ms"),
         last_failure_count: failures.len(),
         last_failures: arena.array(failures),
+        was_delivered: fields.find(RING_FIELD_WAS_DELIVERED).is_some(),
+        queue: arena.optional(token.map(|token| token.topic)),
+        queue_index: len_usize(fields.numbers(RING_FIELD_QUEUE).u32().into()),
     }
 }
 

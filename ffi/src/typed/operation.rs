@@ -15,7 +15,7 @@ use super::draft::{Draft, Place};
 use super::options::*;
 use crate::error::Fault;
 use crate::header::args::{RING_ARG_AMOUNT, RING_ARG_CANCELLED, ring_arg_t};
-use crate::header::job::{RING_ARG_CHILDREN, RING_OP_JOB_ADD, RING_STEP_ADD};
+use crate::header::job::{RING_ARG_CHILDREN, RING_OP_JOB_ADD, RING_OP_JOB_TAKE, RING_STEP_ADD};
 use crate::header::keys::{RING_OP_DELETE_RANGE, RING_OP_GET_MANY, RING_OP_INCREMENT};
 use crate::header::mirror::RING_ARG_MAX_BYTES;
 use crate::header::topic::*;
@@ -334,6 +334,10 @@ impl libring_op_t {
                 op.n_procs = draft.list.len();
                 op.procs = draft.arena.array(draft.list.iter().map(proc).collect());
             }
+            RING_OP_JOB_TAKE => {
+                op.n_procs = 1;
+                op.procs = draft.arena.keep(draft.proc);
+            }
             _ if draft.proc.topic.len > 0 => {
                 op.n_procs = 1;
                 op.procs = draft.arena.keep(draft.proc);
@@ -368,10 +372,12 @@ impl libring_op_t {
     fn check_part(&self, whole: u16) -> Result<(), Fault> {
         self.check()?;
         let Constructor { code, step, .. } = *self.constructor;
+        let is_single = code == whole && self.draft.proc.topic.len > 0;
         let (fits, expected) = match whole {
             RING_OP_BATCH => (matches!(code, RING_OP_PUT | RING_OP_DELETE), "a put or a delete"),
             RING_OP_JOB_ADD => (step == Some(RING_STEP_ADD), "libring_op_job_add"),
-            RING_OP_CLAIM => (code == whole && self.draft.proc.topic.len > 0, "libring_op_claim"),
+            RING_OP_CLAIM => (is_single, "libring_op_claim"),
+            RING_OP_JOB_TAKE => (is_single, "libring_op_job_take"),
             RING_OP_TRANSACT => (step.is_some(), "a step, such as a put or libring_op_expect"),
             _ => (step == Some(RING_STEP_APPEND), "libring_op_topic_commit"),
         };
@@ -390,11 +396,13 @@ impl libring_op_t {
 
     fn attach_parts(&mut self, op: &mut ring_op_t) {
         let count = self.elements().count();
-        if op.op == RING_OP_CLAIM {
+        if matches!(op.op, RING_OP_CLAIM | RING_OP_JOB_TAKE) {
             op.n_procs = count;
             op.procs = self.array_of(|part| part.draft.proc);
-            op.n_proc_options = count;
-            op.proc_options = self.array_of(|part| part.draft.proc_options);
+            if op.op == RING_OP_CLAIM {
+                op.n_proc_options = count;
+                op.proc_options = self.array_of(|part| part.draft.proc_options);
+            }
             return;
         }
         op.n_write_options = count;

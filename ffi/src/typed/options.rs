@@ -135,7 +135,7 @@ settings! {
     /// The time limit of a call. For a watch, a tail or an observer: the longest outage to
     /// tolerate.
     TIMEOUT_MS: Timeout = 1;
-    /// How long to wait for a lease or for records.
+    /// How long to wait for a lease, for records or for a job.
     WAIT_MS: Wait = 2;
     /// The time after which a key expires, or a lease that is not renewed.
     TTL_MS: Period = 3;

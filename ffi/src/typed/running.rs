@@ -1,6 +1,5 @@
 //! An operation that has been submitted. Calls, iterators and loops all pass its events here.
 
-use std::ptr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -58,7 +57,8 @@ pub(super) fn call(
         return Err(op.invalid("it has many results: use libring_iter_open or a loop"));
     }
     let acquires = op.constructor.code == RING_OP_ACQUIRE;
-    if !needs_result && (acquires || matches!(shape, Shape::Claim | Shape::Name | Shape::Mirror)) {
+    let holds = matches!(shape, Shape::Claim | Shape::Taken | Shape::Name | Shape::Mirror);
+    if !needs_result && (acquires || holds) {
         return Err(op.invalid("out must not be NULL, or nothing could release what it returns"));
     }
     let slot = Arc::new(OneEvent::default());
@@ -244,9 +244,14 @@ impl Running {
     }
 
     fn decode(&self, event: &Event, delivery: Option<Delivery>) -> Box<OwnedResult> {
+        let deliveries = match self.shape() == Shape::Taken {
+            true => Delivery::of_taken(&self.owner, event),
+            false => Vec::from_iter(delivery),
+        };
         OwnedResult::build(|arena| {
-            let internal = delivery.map_or(ptr::null(), |it| arena.keep(Arc::new(it)));
-            let mut result = self.decoder.result(event, internal.cast(), arena);
+            let internals: Vec<_> =
+                deliveries.into_iter().map(|it| arena.keep(Arc::new(it)).cast()).collect();
+            let mut result = self.decoder.result(event, &internals, arena);
             if let Some(mirror) = &self.mirror {
                 arena.keep(Arc::clone(mirror));
                 result.mirror = Arc::as_ptr(mirror);

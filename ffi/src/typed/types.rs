@@ -196,6 +196,12 @@ pub struct libring_job_t {
     pub last_failures: *const libring_failure_t,
     /// The number of those attempts.
     pub last_failure_count: usize,
+    /// A program may have worked on this job before. Only workers and takes report it.
+    pub was_delivered: bool,
+    /// The queue of a taken job; otherwise NULL.
+    pub queue: *const c_char,
+    /// The index of that queue in libring_op_job_take_any().
+    pub queue_index: usize,
 }
 
 /// The number of a job's children with each outcome.

@@ -12,6 +12,8 @@ mod queue;
 mod semaphore;
 #[path = "conform/single_job.rs"]
 mod single_job;
+#[path = "conform/taken.rs"]
+mod taken;
 #[path = "conform/topic.rs"]
 mod topic;
 #[path = "conform/transaction.rs"]
@@ -223,6 +225,7 @@ struct Open {
     tracks: BTreeMap<Bytes, Track>,
     watches: BTreeMap<String, Watch>,
     held: Held,
+    taken: taken::Jobs,
     transaction: Option<Transaction>,
     /// The channel through which handlers report to the driver.
     notes: (mpsc::UnboundedSender<Bytes>, mpsc::UnboundedReceiver<Bytes>),
@@ -246,7 +249,8 @@ impl Driver {
                 };
                 let all = CALLS.iter().chain(semaphore::CALLS).chain(transaction::CALLS);
                 let all = all.chain(keys::CALLS).chain(topic::CALLS).chain(queue::CALLS);
-                return Ok(all.chain(job::CALLS).chain(backup::CALLS).fold(done, add));
+                let all = all.chain(job::CALLS).chain(taken::CALLS).chain(backup::CALLS);
+                return Ok(all.fold(done, add));
             }
             "open" => return self.open(call).await,
             _ => {}
@@ -289,6 +293,9 @@ impl Driver {
             name if job::CALLS.iter().any(|(call, _)| *call == name) => {
                 Ok(job::call(&open.node, call).await?)
             }
+            name if taken::CALLS.iter().any(|(call, _)| *call == name) => {
+                Ok(open.taken.call(&open.node, call).await?)
+            }
             name if backup::CALLS.iter().any(|(call, _)| *call == name) => {
                 backup::call(&open.node, call).await
             }
@@ -319,6 +326,7 @@ impl Driver {
             tracks: BTreeMap::new(),
             watches: BTreeMap::new(),
             held: Held::default(),
+            taken: taken::Jobs::default(),
             transaction: None,
             notes: mpsc::unbounded_channel(),
         };

@@ -13,6 +13,7 @@ use libring::{
 use ring_core::ids::len_u64;
 use serde_json::{Value, json};
 
+use super::take::TakenRun;
 use crate::header::job::*;
 use crate::header::topic::RING_CLAIM_HEADERS;
 use crate::header::types::RING_FIELD_KEY;
@@ -30,15 +31,22 @@ struct Item<'a> {
 
 /// The RING_EV_RUN of a queue's worker loop.
 pub(crate) fn offered(event: Event, run: &Run) -> Event {
-    let job = Job::of(run);
-    let attempts = run.delivery().claimed.reclaims;
-    let texts = [job.last_error.as_deref(), job.schedule.as_deref(), None];
-    let numbers = (attempts, job.priority, [None, job.scheduled_at]);
-    let mut fields = job_fields(numbers, job.key.as_deref(), texts, &job.headers);
-    add_relations(&mut fields, job.reference.as_deref(), job.parent, job.children);
-    let item = Item { id: job.id, fields, body: &job.data };
-    let (_, data) = page(job.token.to_string().as_bytes(), [item].into_iter());
-    Event { a: u64::from(attempts) | RING_CLAIM_HEADERS, b: nanos_left(run.left()), data, ..event }
+    let claimed = &run.delivery().claimed;
+    let (_, data) = page(claimed.token.to_string().as_bytes(), [attempt(run)].into_iter());
+    let a = u64::from(claimed.reclaims) | RING_CLAIM_HEADERS;
+    Event { a, b: nanos_left(run.left()), data, ..event }
+}
+
+pub(super) fn taken(jobs: &[TakenRun]) -> (u64, Bytes) {
+    let items = jobs.iter().map(|TakenRun { id, queue, run }| {
+        let mut item = attempt(run);
+        let queue = u32::try_from(*queue).unwrap_or(u32::MAX);
+        item.fields.bytes(RING_FIELD_RUN, &id.to_ne_bytes());
+        item.fields.bytes(RING_FIELD_QUEUE, &queue.to_ne_bytes());
+        item.fields.bytes(RING_FIELD_TOKEN, run.delivery().claimed.token.to_string().as_bytes());
+        item
+    });
+    page(&[], items)
 }
 
 pub(super) fn jobs(jobs: &[JobInfo], next: Option<JobCursor>) -> (u64, Bytes) {
@@ -98,6 +106,19 @@ fn page<'a>(cursor: &[u8], items: impl ExactSizeIterator<Item = Item<'a>>) -> (u
         data.put_slice(body);
     }
     (count | RING_CLAIM_HEADERS, data.into())
+}
+
+/// The record of a run's job.
+fn attempt(run: &Run) -> Item<'_> {
+    let (job, claimed) = (Job::of(run), &run.delivery().claimed);
+    let texts = [job.last_error.as_deref(), job.schedule.as_deref(), None];
+    let numbers = (claimed.reclaims, job.priority, [None, job.scheduled_at]);
+    let mut fields = job_fields(numbers, job.key.as_deref(), texts, &job.headers);
+    add_relations(&mut fields, job.reference.as_deref(), job.parent, job.children);
+    if job.was_delivered {
+        fields.add(RING_FIELD_WAS_DELIVERED, &[]);
+    }
+    Item { id: job.id, fields, body: claimed.logs.first().map_or(&[], |log| &log.body) }
 }
 
 /// `times` are the due time and the occurrence, and `texts` the error, the schedule and the state.

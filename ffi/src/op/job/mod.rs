@@ -6,11 +6,13 @@
 //! | `read.rs` | the readers of operations and their arguments |
 //! | `mod.rs` | the operations that run a future |
 //! | `single.rs` | those of them that name one job |
+//! | `take.rs` | taking jobs from several queues |
 //! | `encode.rs` | encoding of jobs, keys, schedules and states for events |
 
 pub(crate) mod encode;
 pub(crate) mod read;
 mod single;
+pub(super) mod take;
 
 use std::sync::Arc;
 use std::time::Duration;

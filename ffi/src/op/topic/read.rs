@@ -406,6 +406,6 @@ fn owned(text: &str) -> Bytes {
 
 const POLICIES: u32 = RING_PROC_CONTINUE | RING_PROC_DISABLE;
 const KINDS: u32 = RING_PROC_SHARED | RING_PROC_SERIAL;
-const PROCS_MAX: usize = 1 << 16;
+pub(in crate::op) const PROCS_MAX: usize = 1 << 16;
 /// The default interval of a retention policy.
 const INTERVAL_NS: u64 = 30_000_000_000;

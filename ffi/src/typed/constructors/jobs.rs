@@ -26,6 +26,15 @@ constructors! {
         queue: Name = Partition, concurrency: Positive = Arg(RING_ARG_CONCURRENCY)
     ) => untimed(RING_OP_QUEUE_WORK, Shape::JobRuns).options(&[WORKER, BRIDGING, START, QUEUE]);
 
+    /// Takes jobs, which the node holds until they are answered. Freeing the result releases those
+    /// without an answer.
+    libring_op_job_take(queue: Name = ProcTopic)
+        => call(RING_OP_JOB_TAKE, Shape::Taken).options(&[TAKE, &[PROC.at(ProcName)]]);
+
+    /// Takes jobs from the queues of several libring_op_job_take(), by priority.
+    libring_op_job_take_any(owned: Ops = Several, count: Length = Several)
+        => call(RING_OP_JOB_TAKE, Shape::Taken).options(&[TAKE]);
+
     /// Completes a running job.
     libring_op_job_complete(job: Job = Several)
         => FINISH.step(RING_STEP_ACK).options(&[&[OUTPUT.at(RepeatedArg(RING_ARG_OUTPUT))]]);
@@ -161,6 +170,7 @@ const FAILURE: &[Accepted] = &[
     ERROR_TYPE.at(Arg(RING_ARG_ERROR_TYPE)),
     STACK.at(Arg(RING_ARG_STACK)),
 ];
+const TAKE: &[Accepted] = &[LIMIT.at(Limit), WAIT_MS.at(WaitNs)];
 const PAGE: &[Accepted] = &[LIMIT.at(Limit), CURSOR.at(Key)];
 pub(super) const WORKER: &[Accepted] = &[
     MAX_RUN_TIME_MS.at(Arg(RING_ARG_MAX_RUN_TIME)),

@@ -19,7 +19,7 @@ use crate::typed::transaction::{libring_txn_t, transact};
 use crate::typed::types::{LIBRING_FOREVER, libring_result_t};
 
 /// Runs an operation that has one result, and waits for it. `out` may be NULL, except for a new
-/// lease, a claim or a subscription. Any number of threads may call at once.
+/// lease, a claim, a take or a subscription. Any number of threads may call at once.
 // SAFETY: the prefix `libring_` keeps the symbol unique.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn libring_call(

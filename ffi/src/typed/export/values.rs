@@ -91,8 +91,8 @@ pub unsafe extern "C" fn libring_op_free(owned: *mut libring_op_t) {
     guard::run_or(drop, || unsafe { take(owned) }.map(drop));
 }
 
-/// Frees a result. An unanswered job or request then fails, once no operation refers to it. NULL is
-/// ignored.
+/// Frees a result. An unanswered job or request then fails, once no operation refers to it; a taken
+/// job is released instead. NULL is ignored.
 // SAFETY: the prefix `libring_` keeps the symbol unique.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn libring_result_free(owned: *mut libring_result_t) {
@@ -131,6 +131,15 @@ pub unsafe extern "C" fn libring_job_cancelled(job: *const libring_job_t) -> boo
         |_| true,
         || Ok(unsafe { delivery(borrow(job, "job")?.internal) }?.is_cancelled()),
     )
+}
+
+/// Whether the node holds a running job: its claim cannot have timed out by the node's clock, and
+/// is not known to be ended or cancelled. Does not block. False for NULL.
+// SAFETY: the prefix `libring_` keeps the symbol unique.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn libring_job_held(job: *const libring_job_t) -> bool {
+    // SAFETY: the caller passes a valid job or NULL.
+    guard::run_or(|_| false, || Ok(unsafe { delivery(borrow(job, "job")?.internal) }?.is_held()))
 }
 
 /// Sets the progress of a running job, up to 1 KiB, from any thread. Does not block. The queue

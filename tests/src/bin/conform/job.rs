@@ -133,7 +133,7 @@ async fn work(node: &Node, call: &Call) -> Result<Answer, Error> {
         let [progress, result] = values.clone();
         let (node, queue, does, report) = (node.clone(), own.clone(), does.clone(), report.clone());
         async move {
-            let mut answer = attempt(&job);
+            let mut answer = with_attempt(Answer::default().bytes("job", &[&job.data]), &job);
             if let Some(progress) = progress {
                 job.set_progress(progress)?;
                 answer = answer.bytes("progress", &[&stored_progress(&queue, job.id).await?]);
@@ -151,13 +151,7 @@ async fn work(node: &Node, call: &Call) -> Result<Answer, Error> {
                 transaction.commit().await?;
             }
             report.send(answer).expect("the driver waits for the worker");
-            match &*does {
-                "fail" => Err(JobError::new("no luck")),
-                "retry" => Err(JobError::retry_after(Duration::ZERO, "busy")),
-                "permanent" => Err(JobError::permanent("gone")),
-                "postpone" => Err(JobError::postpone(Duration::from_secs(3600))),
-                _ => Ok(()),
-            }
+            failure(&does).map_or(Ok(()), Err)
         }
     };
     let concurrency = call.number("concurrency").unwrap_or(1).try_into().expect("few");
@@ -170,8 +164,19 @@ async fn work(node: &Node, call: &Call) -> Result<Answer, Error> {
     Ok(done)
 }
 
-fn attempt(job: &Job) -> Answer {
-    let answer = Answer::default().bytes("job", &[&job.data]).with("attempt", job.attempt);
+/// The error with which a handler that `does` this ends.
+pub(crate) fn failure(does: &str) -> Option<JobError> {
+    match does {
+        "fail" => Some(JobError::new("no luck")),
+        "retry" => Some(JobError::retry_after(Duration::ZERO, "busy")),
+        "permanent" => Some(JobError::permanent("gone")),
+        "postpone" => Some(JobError::postpone(Duration::from_secs(3600))),
+        _ => None,
+    }
+}
+
+pub(crate) fn with_attempt(answer: Answer, job: &Job) -> Answer {
+    let answer = answer.with("attempt", job.attempt);
     let answer = with_details(answer, job.key.as_ref(), job.priority, job.last_error.as_ref());
     let answer = with_relations(answer, job.reference.as_ref(), job.parent, job.children);
     let schedule = job.schedule.iter().zip(job.scheduled_at);
