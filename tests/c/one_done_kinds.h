@@ -72,6 +72,12 @@ static void write_draft(struct draft *draft, const struct scene *scene, uint16_t
     op->procs = &draft->proc;
     op->n_procs = 1;
     break;
+  case RING_OP_JOB_TAKE: /* one take gets the job, and the others wait */
+    draft->proc.name = none();
+    op->wait_ns = -1;
+    op->procs = &draft->proc;
+    op->n_procs = 1;
+    break;
   case RING_OP_HANDLE:
     op->route = unique;
     break;
@@ -130,7 +136,7 @@ static void with_proc(struct scene *scene) {
   call(scene, draft.op);
 }
 
-/* A job queue that allows refs, with a job that never runs. */
+/* A job queue that allows refs, with a job that never ends. */
 static void with_job(struct scene *scene) {
   ring_arg_t keep = ring_arg(RING_ARG_KEEP_COMPLETED, 60 * SECONDS);
   ring_op_t op = new_op(RING_OP_QUEUE_CONFIGURE, 0, "", "");
@@ -201,6 +207,7 @@ static const struct kind KINDS[] = {
     {"queue-wait", RING_OP_QUEUE_WAIT, with_job},
     {"work", RING_OP_WORK, with_records},
     {"queue-work", RING_OP_QUEUE_WORK, with_job},
+    {"take", RING_OP_JOB_TAKE, with_job},
     {"run-finish", RING_OP_RUN_FINISH, with_runs},
     {"mirror-open", RING_OP_MIRROR_OPEN, with_keys},
     {"mirror-changed", RING_OP_MIRROR_CHANGED, with_mirror},

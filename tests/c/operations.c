@@ -612,6 +612,28 @@ static void job_results(void) {
   must(count_listed(on_orders(RING_OP_JOB_WAIT, "", &ref, 1)) == 1, "the parent has ended");
 }
 
+/* Takes a job from the second of two queues, and completes it. */
+static void take_job(void) {
+  ring_op_t op = on_orders(RING_OP_JOB_ADD, "", NULL, 0);
+  op.value = ring_text("pack");
+  succeed(op);
+  ring_proc_t queues[] = {ring_proc(ring_text("returns"), ring_text("")),
+                          ring_proc(ring_text("orders"), ring_text(""))};
+  op = ring_op(RING_OP_JOB_TAKE);
+  op.procs = queues;
+  op.n_procs = 2;
+  op.wait_ns = -1;
+  ring_event_t page = call(op);
+  ring_bytes_t rest = ring_records(&page);
+  ring_record_t record;
+  must(ring_record_next(&rest, &record) && is(ring_job(&record).payload, "pack"), "a job is taken");
+  op = ring_op(RING_OP_RUN_FINISH);
+  op.target = ring_taken_run(&record);
+  release(page);
+  must(ring_run_is_held(node, op.target) == 1, "the node holds the job");
+  succeed(op);
+}
+
 /* Adds a job on each working day at 09:00 in Paris. */
 static void recurring_job(void) {
   ring_arg_t rule[] = {ring_arg_bytes(RING_ARG_CRON, ring_text("0 9 * * 1-5")),
@@ -736,6 +758,7 @@ int main(void) {
   queue_options();
   jobs();
   job_results();
+  take_job();
   recurring_job();
   counter();
   cache();

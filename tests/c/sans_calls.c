@@ -459,6 +459,7 @@ static void explained_at(int line, ring_status_t status, ring_status_t expected,
 
 static void a_refusal_names_the_call_and_the_cause(void) {
   REFUSED(m0, libring_op_queue_work("mail", 1), RING_UNSUPPORTED, "mail");
+  REFUSED(m0, libring_op_job_take("mail"), RING_UNSUPPORTED, "calls on queues");
   REFUSED(m0, libring_op_subscribe("words"), RING_UNSUPPORTED, "subscribe");
   REFUSED(m0, libring_op_metrics(), RING_UNSUPPORTED, "open a node");
   REFUSED(m0, libring_op_mirror("flags"), RING_UNSUPPORTED, "mirrors");

@@ -72,6 +72,7 @@ programs! {
     sigpipe: ["ADDRESS"], valgrind: false;
     simulation: [], valgrind: false;
     streams: ["ADDRESS"], valgrind: true;
+    taking: [], valgrind: true;
     topic: [], valgrind: false;
     transaction: [], valgrind: false;
     transport: [], valgrind: false;
@@ -83,6 +84,7 @@ programs! {
     typed_loops: [], valgrind: true;
     typed_mirrors: [], valgrind: true;
     typed_simulation: [], valgrind: true;
+    typed_taking: [], valgrind: true;
     typed_transactions: [], valgrind: true;
     waiting: [], valgrind: true;
     watch: ["ADDRESS", "SECOND"], valgrind: false;

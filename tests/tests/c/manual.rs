@@ -12,7 +12,7 @@ use tests::skip::skip;
 use super::{HEADER, Library, Place, VALGRIND, root};
 
 /// Each example, and its output.
-const EXAMPLES: [(&str, &str); 12] = [
+const EXAMPLES: [(&str, &str); 13] = [
     ("kv.c", "apple is red\npear is green\nplum is blue\n"),
     ("lock.c", "part 1, with token 1\npart 2, with token 1\nthe backup is recorded\n"),
     ("loop.c", "theme is dark\n"),
@@ -24,6 +24,7 @@ const EXAMPLES: [(&str, &str); 12] = [
     ("queue.c", "attempt 1: welcome\n"),
     ("quick.c", "ada: countess\n"),
     ("request.c", "hello, Ada\n"),
+    ("take.c", "alerts: disk full\nmails: welcome\n"),
     ("transfer.c", "the balance is too low\n70 left\n"),
 ];
 

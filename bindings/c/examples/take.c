@@ -1,0 +1,32 @@
+/* Takes jobs from two queues, the more urgent one first.
+ *
+ *   cc take.c $(pkg-config --cflags --libs ring) -o take && ./take
+ */
+#include "example.h"
+
+static void serve_one(ring_node_t *node) {
+  libring_result_t *taken;
+  libring_op_t *queues[] = {libring_op_job_take("mails"), libring_op_job_take("alerts")};
+  libring_op_t *take = libring_op_job_take_any(queues, 2);
+  libring_set_int(take, LIBRING_WAIT_MS, 5000);
+  call(node, take, &taken);
+  for (size_t i = 0; i < taken->item_count; i++) {
+    const libring_job_t *job = taken->items[i]->job;
+    printf("%s: %s\n", job->queue, job->payload);
+    call(node, libring_op_job_complete(job), NULL);
+  }
+  libring_result_free(taken);
+}
+
+int main(void) {
+  ring_node_t *node = open_in_memory();
+  call(node, libring_op_job_add("mails", ring_text("welcome")), NULL);
+  libring_op_t *urgent = libring_op_job_add("alerts", ring_text("disk full"));
+  libring_set_int(urgent, LIBRING_PRIORITY, 1);
+  call(node, urgent, NULL);
+
+  serve_one(node);
+  serve_one(node);
+  libring_close(node);
+  return 0;
+}
