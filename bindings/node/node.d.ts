@@ -3,7 +3,7 @@ import type { BackupOptions, BackupSummary, Path } from './backups.js';
 import type { ConnectedClient, Events, Health, Member, MemberStatus } from './members.js';
 import type { OpenOptions } from './options.js';
 import type { Partition, PartitionOptions, PartitionsOptions } from './partitions.js';
-import type { Queue, QueueHandleOptions, QueueStatus } from './queues.js';
+import type { Queue, QueueHandleOptions, QueueStatus, TakeOptions, TakenJob } from './queues.js';
 import type { Body, Handler, Pattern, PendingResponse, RequestOptions } from './requests.js';
 import type { Election, Holders, Lock, Semaphore } from './semaphores.js';
 import type { Claim, ClaimOptions, LogId, NewLog, Proc, ProcInfo, Processor } from './topics.js';
@@ -149,6 +149,16 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
   queue<T = any>(name: string, options?: QueueHandleOptions<T>): Queue<T>;
   /** Lists all queues, ordered by name. */
   queues(options?: CallOptions): Promise<QueueStatus[]>;
+  /**
+   * Takes jobs from 1 to 1,024 distinct queues, by priority. The result is empty if no job came
+   * within `wait`. Repeat the same list of queues, because the node keeps its state for a list.
+   *
+   * A missing queue is created. A payload that cannot be decoded fails its attempt, as in a worker.
+   */
+  take<T = any>(
+    queues: readonly (Queue<T> | string)[],
+    options?: TakeOptions,
+  ): Promise<TakenJob<T>[]>;
   /**
    * Returns a handle to a topic. It performs no I/O. A name that begins with `{partition}` is
    * stored in the shard of that partition.

@@ -197,6 +197,11 @@ export interface Job<T = any> extends JobDetails {
   readonly data: T;
   /** The number of this attempt, from 1. */
   readonly attempt: number;
+  /**
+   * Whether a program may have worked on the job before: an attempt has failed or stalled, or, from
+   * format 12, was released or postponed.
+   */
+  readonly wasDelivered: boolean;
   /** Aborted if the job is cancelled, lost or cleared, by `maxRunTime`, or by a forced stop. */
   readonly signal: AbortSignal;
   /** Identifies this attempt to `transaction.ack`. */
@@ -214,6 +219,40 @@ export interface ActiveJob<T = any> extends Job<T> {
    * that acks the job. A second, different value throws `RING_INVALID`.
    */
   setResult(result: unknown): void;
+}
+/**
+ * A job from `node.take`. The node holds it, without a time limit, until one call of `complete`,
+ * `fail` or `release`. A second one fails with `RING_MISUSE`. `await using`, `node.close()` and the
+ * garbage collector release a job that has had none.
+ */
+export interface TakenJob<T = any> extends Omit<ActiveJob<T>, 'signal'>, AsyncDisposable {
+  /** The name of the job's queue. */
+  readonly queue: string;
+  /**
+   * False once the job is answered, is known to be cancelled or lost, or may have stalled. After an
+   * outage it can become true again.
+   */
+  readonly isHeld: boolean;
+  /** Completes the job. A `result` is passed to `setResult` first. */
+  complete(result?: unknown): Promise<void>;
+  /**
+   * Fails the attempt, as if a handler had thrown `error`. {@link Retry}, {@link Postpone} and
+   * {@link PermanentError} choose what follows.
+   */
+  fail(error: unknown): Promise<void>;
+  /** Returns the job to its queue, without counting an attempt. */
+  release(): Promise<void>;
+}
+/** How many jobs `node.take` returns, and how long it waits. */
+export interface TakeOptions {
+  /** The most jobs to take, up to 4,096. Default: 1. */
+  count?: number | undefined;
+  /** Milliseconds to wait for the first job, which may be 0. Default: no limit. */
+  wait?: number | undefined;
+  /** Milliseconds within which a queue must respond once `wait` is over. Default: the node's. */
+  timeout?: number | undefined;
+  /** An aborted call takes no job. */
+  signal?: AbortSignal | undefined;
 }
 /** A job as its queue has stored it. */
 export type JobInfo<T = any> = JobDetails &

@@ -69,6 +69,7 @@ const { PLATFORM } = require('./platform.js');
  * @property {(queue: Handle, id: bigint) => number} cancel
  * @property {(queue: Handle, holder: string) => number} leaseLeft
  * @property {(queue: Handle, run: bigint, json: string, isResult: boolean) => Outcome} report
+ * @property {(queue: Handle, run: bigint) => boolean} isHeld
  * @property {(queue: Handle, isReadiness: boolean) => [number, string] | undefined} health
  * @property {(queue: Handle) => boolean} isHost
  * @property {(queue: Handle) => number} format

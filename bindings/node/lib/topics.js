@@ -9,6 +9,7 @@ const { GIVE_BACK, ackCommit, extend, reclaim } = require('./claim.js');
 const { PROCS, Proc, findProc, waitForProcs } = require('./proc.js');
 const { processor } = require('./processor.js');
 const { Queue, queues } = require('./queue/queue.js');
+const { take } = require('./queue/take.js');
 const { TOPICS, Topic, commit, gc } = require('./topic.js');
 
 /** @typedef {import('./calls.js').CallOptions} CallOptions */
@@ -44,6 +45,15 @@ class Topics extends EventEmitter {
   /** @param {CallOptions} [options] */
   queues(options) {
     return queues(this.#calls, options);
+  }
+
+  /**
+   * Takes jobs, which the node holds until they are answered.
+   * @param {unknown} queues
+   * @param {import('../index.js').TakeOptions} [options]
+   */
+  take(queues, options) {
+    return take(this.#calls, queues, options);
   }
 
   /**

@@ -154,6 +154,7 @@ napi_value node_is_host(napi_env env, napi_callback_info info);
 napi_value node_format(napi_env env, napi_callback_info info);
 napi_value op_lease_left(napi_env env, napi_callback_info info);
 napi_value run_report(napi_env env, napi_callback_info info);
+napi_value run_is_held(napi_env env, napi_callback_info info);
 napi_value stream_write(napi_env env, napi_callback_info info);
 napi_value stream_credit(napi_env env, napi_callback_info info);
 napi_value stream_reset(napi_env env, napi_callback_info info);

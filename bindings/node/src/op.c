@@ -376,6 +376,17 @@ napi_value run_report(napi_env env, napi_callback_info info) {
   return status == RING_OK ? make_number(env, status) : make_failure(env, &error);
 }
 
+/* (queue, run) => whether the node holds the run's job. */
+napi_value run_is_held(napi_env env, napi_callback_info info) {
+  size_t argc = 2;
+  napi_value args[2], is_held = NULL;
+  ring_id_t run;
+  napi_get_cb_info(env, info, &argc, args, NULL, NULL);
+  ring_node_t *node = read_id(env, args, &run);
+  napi_get_boolean(env, node && ring_run_is_held(node, run) == 1, &is_held);
+  return is_held;
+}
+
 /* (queue, id, chunk, fin) => status. The number of bytes accepted is stored in `slate->taken`. */
 napi_value stream_write(napi_env env, napi_callback_info info) {
   size_t argc = 4, taken = 0;

@@ -15,6 +15,15 @@ const { recordOf } = require('./conform-topics.js');
 /** @type {import('../index.js').Codec<Buffer>} */
 const codec = { encode: (data) => data, decode: (payload) => payload };
 const onError = () => {};
+/** The errors of the values of `does`. @type {{ [does: string]: () => Error }} */
+const FAILURES = {
+  fail: () => new Error('no luck'),
+  retry: () => new Retry(0, 'busy'),
+  permanent: () => new PermanentError('gone'),
+  postpone: () => new Postpone(3_600_000),
+};
+/** The taken jobs, by their bodies. @type {{ [body: string]: import('../index.js').TakenJob }} */
+const taken = {};
 
 /** @type {(args: Args, name: string) => string | undefined} */
 const textOf = (args, name) => args.optional(name)?.toString();
@@ -116,10 +125,7 @@ async function work(queue, args, { node }) {
     if (args.has('result')) job.setResult(args.number('result'));
     if (--left === 0) await (await starting).stop();
     const does = args.text('does');
-    if (does === 'fail') throw new Error('no luck');
-    if (does === 'retry') throw new Retry(0, 'busy');
-    if (does === 'permanent') throw new PermanentError('gone');
-    if (does === 'postpone') throw new Postpone(3_600_000);
+    if (does in FAILURES) throw FAILURES[does]();
     if (does === 'remove')
       await queue.remove(job.id).catch(({ code }) => {
         pairs.push(['refused', code.slice('RING_'.length).toLowerCase()]);
@@ -133,6 +139,19 @@ async function work(queue, args, { node }) {
   const starting = queue.work(handler, { concurrency: args.number('concurrency') ?? 1, onError });
   await (await starting).ended;
   return pairs;
+}
+
+/** @type {(host: Host, args: Args) => Promise<Pair[]>} */
+async function take({ node }, args) {
+  const options = { proc: textOf(args, 'proc'), codec };
+  const queues = args.all('queue').map(([name]) => node.queue(`${name}`, options));
+  const limits = { count: args.number('count'), wait: args.number('wait_ms') ?? 0 };
+  return (await node.take(queues, limits)).flatMap((job) => {
+    const { data, queue, attempt, wasDelivered: delivered } = job;
+    taken[`${data}`] = job;
+    const pairs = Object.entries({ job: [data, queue], attempt, ...showDetails(job) });
+    return [...pairs, ...showHeaders(job), ...Object.entries({ delivered })];
+  });
 }
 
 /** @type {{ [call: string]: [string, (queue: Queue, args: Args, host: Host) => unknown] }} */
@@ -268,6 +287,17 @@ const JOB_CALLS = {
     'node.queues',
     async ({ node }) => (await node.queues()).map(({ name, proc }) => ['queue', [name, proc]]),
   ],
+  take: ['node.take', take],
+  taken_held: ['job.isHeld', (_, args) => [['held', taken[args.text('job')].isHeld]]],
+  taken_complete: [
+    'job.complete',
+    (_, args) => taken[args.text('job')].complete(args.number('result')),
+  ],
+  taken_fail: [
+    'job.fail',
+    (_, args) => taken[args.text('job')].fail(FAILURES[args.text('does')]()),
+  ],
+  taken_release: ['job.release', (_, args) => taken[args.text('job')].release()],
 };
 for (const [call, [spelling, perform]] of Object.entries(CALLS)) {
   JOB_CALLS[call] = [

@@ -48,8 +48,12 @@ async function besideSharedNode(t, index) {
 }
 
 test('the quick start prints the documented output', async (t) => {
-  assert.equal(PROGRAMS.length, 3);
+  assert.equal(PROGRAMS.length, 4);
   assert.equal(await run(t, PROGRAMS[0]), 'ada: countess\nhello, Ada\n');
+});
+
+test('the example of taking jobs prints the urgent job first', async (t) => {
+  assert.equal(await run(t, PROGRAMS[2]), 'alerts: disk full\nmails: welcome\n');
 });
 
 test("the example of the package's README runs", async (t) => {
@@ -162,7 +166,7 @@ test('the recipe of the migration guide switches the require lines of a dependen
 });
 
 test('the program with a transport prints the documented output', async (t) => {
-  assert.equal(await run(t, PROGRAMS[2]), 'countess\n');
+  assert.equal(await run(t, PROGRAMS[3]), 'countess\n');
 });
 
 test('the client of the manual connects to `ring dev`', async (t) => {

@@ -70,7 +70,7 @@ test('a handler and `get` see what `add` was given', async (t) => {
   const unstarted = { state: 'waiting', attempts: 0, cancelled: false, failures: [] };
   assert.deepEqual(await queue.get(id), { ...common, ...stored, ...unstarted });
   const [job] = await take(member.queue('q'), 1);
-  assert.deepEqual({ ...job }, { ...common, attempt: 1, token: job.token });
+  assert.deepEqual({ ...job }, { ...common, attempt: 1, wasDelivered: false, token: job.token });
   assert.deepEqual([duplicate, job.signal.aborted], [false, false]);
   assert.equal((await queue.get(id))?.state, 'completed');
 });

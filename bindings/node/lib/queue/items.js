@@ -4,7 +4,7 @@
 
 const { constants } = require('../addon.js');
 const { WORD, prefixEnd, readFields, readHeader, readRecords } = require('../fields.js');
-const { readNumber, readWord, textsOf } = require('../fields.js');
+const { readId, readNumber, readWord, textsOf } = require('../fields.js');
 const { toCamel } = require('../json.js');
 const { decodeReport } = require('./codec.js');
 
@@ -12,6 +12,7 @@ const { RING_FIELD_HEADER, RING_FIELD_KEY, RING_FIELD_JOB, RING_FIELD_STATE } = 
 const { RING_FIELD_ERROR, RING_FIELD_SCHEDULE, RING_FIELD_JSON } = constants;
 const { RING_FIELD_REF, RING_FIELD_PARENT, RING_FIELD_CHILDREN } = constants;
 const { RING_FIELD_CANCELLED, RING_FIELD_PROGRESS, RING_FIELD_RESULT } = constants;
+const { RING_FIELD_RUN, RING_FIELD_QUEUE, RING_FIELD_TOKEN, RING_FIELD_WAS_DELIVERED } = constants;
 
 /** @typedef {import('./codec.js').Codec} Codec */
 
@@ -24,6 +25,11 @@ class Item {
   priority = 0;
   json = '';
   cancelled = false;
+  wasDelivered = false;
+  /** Only a taken job has a run, the index of its queue, and a token. */
+  run = 0n;
+  queue = 0;
+  token = '';
   /** @type {string | undefined} */
   state = undefined;
   /** @type {string | undefined} */
@@ -80,6 +86,10 @@ class Item {
     else if (kind === RING_FIELD_CANCELLED) this.cancelled = true;
     else if (kind === RING_FIELD_PROGRESS) this.progress = value;
     else if (kind === RING_FIELD_RESULT) this.result = value;
+    else if (kind === RING_FIELD_WAS_DELIVERED) this.wasDelivered = true;
+    else if (kind === RING_FIELD_RUN) this.run = readId(value, 0);
+    else if (kind === RING_FIELD_QUEUE) this.queue = readNumber(value, 0);
+    else if (kind === RING_FIELD_TOKEN) this.token = value.toString();
   }
 }
 

@@ -109,6 +109,18 @@ class Queue {
   }
 
   /**
+   * The target of a queue's handle or name.
+   * @param {Calls} calls
+   * @param {string} field
+   * @param {unknown} queue
+   */
+  static targetOf(calls, field, queue) {
+    if (queue instanceof Queue) return queue.#target;
+    if (typeof queue !== 'string') throw check.wrong(field, 'a queue or its name', queue);
+    return new Target(calls, check.name(field, queue, NAME_BYTES_MAX), undefined);
+  }
+
+  /**
    * Adds a job. One node's additions to a queue are applied in call order.
    * @param {unknown} data
    * @param {AddOptions} [options]
@@ -333,6 +345,7 @@ class Target {
     this.calls = calls;
     this.name = check.name('name', name, proc === undefined ? NAME_BYTES_MAX : undefined);
     this.codec = codecOf(codec);
+    this.proc = proc;
     /** The arguments of every call. @type {Arg[]} */
     this.args = proc === undefined ? [] : [[constants.RING_ARG_PROC, check.name('proc', proc)]];
   }

@@ -2,24 +2,18 @@
 'use strict';
 // Workers: handlers that run on the jobs of a queue.
 
-const addon = require('../addon.js');
-const { toNanos } = require('../args.js');
+const { constants } = require('../addon.js');
 const check = require('../check.js');
-const { RingError } = require('../error.js');
 const { WORD, prefixEnd } = require('../fields.js');
-const { SHARED_CONCURRENCY_MAX, Loop, loopArgs, toFailure } = require('../loop.js');
+const { SHARED_CONCURRENCY_MAX, Loop, loopArgs } = require('../loop.js');
 const { Run } = require('../run.js');
 const { runnersOf } = require('../runner.js');
-const { textOf, verdictOf } = require('../thrown.js');
 const { traceOf } = require('../trace.js');
-const { ActiveJob } = require('./active.js');
+const { Attempt, report, toJobFailure, toPostponement } = require('./attempt.js');
 const { readItems } = require('./items.js');
 
-const { RING_OP_QUEUE_WORK, RING_ARG_ERROR, RING_ARG_PERMANENT } = addon.constants;
-const { RING_ARG_POSTPONE, RING_ARG_DISK_FULL, RING_ARG_BRIDGE } = addon.constants;
-const { RING_ARG_ERROR_TYPE, RING_ARG_STACK, RING_OK, RING_CLOSED } = addon.constants;
+const { RING_OP_QUEUE_WORK, RING_ARG_BRIDGE } = constants;
 
-/** @typedef {import('../args.js').Arg} Arg */
 /** @typedef {import('./queue.js').Target} Target */
 
 const OPTIONS = ['concurrency', 'maxRunTime', 'restartAfter', 'bridge', 'onError'];
@@ -32,8 +26,8 @@ class Worker extends Loop {
   }
 }
 
-/** One attempt of a job. */
-class Job extends ActiveJob {
+/** The job that a handler receives. */
+class Job extends Attempt {
   #run;
 
   /**
@@ -42,20 +36,8 @@ class Job extends ActiveJob {
    * @param {string} token
    */
   constructor(run, item, token) {
-    super(run);
+    super(run, item, token);
     this.#run = run;
-    this.id = item.id;
-    /** @type {unknown} */
-    this.data = undefined;
-    this.key = item.key;
-    this.priority = item.priority;
-    this.attempt = item.attempts + 1;
-    this.lastError = item.lastError;
-    this.schedule = item.schedule;
-    this.scheduledAt = item.scheduledAt;
-    this.headers = item.headers;
-    this.token = token;
-    if (item.relations) Object.assign(this, item.relations);
   }
 
   get signal() {
@@ -90,12 +72,7 @@ class JobRun extends Run {
 
   /** @type {import('./active.js').Reporter['report']} */
   report(kind, json) {
-    const outcome = addon.report(this.#target.calls.queue, this.id, json, kind === 'result');
-    if (outcome === RING_OK) return;
-    const [status, text] = typeof outcome === 'number' ? [outcome] : outcome;
-    // A timer may still set progress after the node has closed.
-    if (kind === 'progress' && status === RING_CLOSED) return;
-    throw new RingError(status, text, this.label);
+    report(this.#target.calls, this, kind, json);
   }
 
   /** Decoding is part of the run, so that its error fails the attempt. */
@@ -138,32 +115,6 @@ async function work(target, handler, options) {
   const worker = new Worker(calls, role, runners, check.callable('onError', onError ?? warn));
   await Loop.start(worker, name, { args });
   return worker;
-}
-
-/**
- * @param {unknown} error
- * @returns {Arg[] | undefined}
- */
-function toPostponement(error) {
-  const { postponeBy, isDiskFull } = verdictOf(error);
-  if (isDiskFull) return [[RING_ARG_DISK_FULL, true]];
-  const isValid = typeof postponeBy === 'number' && postponeBy >= 0;
-  return isValid ? [[RING_ARG_POSTPONE, toNanos(postponeBy)]] : undefined;
-}
-
-/**
- * @param {unknown} error
- * @returns {Arg[]}
- */
-function toJobFailure(error) {
-  const { type, stack } = traceOf(error);
-  /** @type {Arg[]} */
-  const details = [
-    [RING_ARG_ERROR_TYPE, type],
-    [RING_ARG_STACK, stack],
-  ];
-  if (!verdictOf(error).isPermanent) return [...toFailure(error), ...details];
-  return [[RING_ARG_ERROR, textOf(error)], [RING_ARG_PERMANENT, true], ...details];
 }
 
 exports.work = work;

@@ -45,6 +45,20 @@ export async function consume(node: RingNode, hooks: Queue<Hook>): Promise<Worke
   return hooks.work(handler, { onError: (error, job) => console.log(error, job?.data?.url) });
 }
 
+export async function take(node: RingNode, hooks: Queue<Hook>): Promise<void> {
+  for (const taken of await node.take([hooks, 'more'], { count: 2, wait: 0 })) {
+    await using job = taken;
+    // @ts-expect-error the data has the queue's type
+    console.log(job.data.uri);
+    // @ts-expect-error nothing aborts a taken job
+    console.log(job.signal);
+    if (job.wasDelivered) await job.fail(new Retry(0, job.queue));
+    else if (job.isHeld) await job.complete(job.data.url);
+    node.transaction().ack(job);
+  }
+  console.log((await node.take(['more']))[0]?.data.anything);
+}
+
 export async function families(node: RingNode, hooks: Queue<Hook>, old: JobHandler<Hook>) {
   const ref = 'all';
   await hooks.add({ url: '/' }, { ref, children: [{ data: { url: '/a' }, key: 'k' }] });
