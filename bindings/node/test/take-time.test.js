@@ -65,6 +65,6 @@ test('a node that is cut off knows that it may have lost its job', () =>
     const [job] = await node.take(['q']);
     assert.deepEqual([lost.isHeld, job.isHeld], [false, true]);
     sim.heal();
-    await assert.rejects(lost.complete(), { code: /^RING_(CANCELLED|FENCED)$/ });
+    await assert.rejects(lost.complete(), { code: 'RING_FENCED' });
     await job.complete();
   }));

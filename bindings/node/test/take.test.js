@@ -82,7 +82,7 @@ test('the answer to a cancelled job fails', async (t) => {
   const { client, queue, id } = await withJob(t);
   const [job] = await client.take(['q']);
   await queue.cancel(id);
-  await assert.rejects(job.complete(), { code: 'RING_CANCELLED', message: /was cancelled/ });
+  await assert.rejects(job.complete(), { code: 'RING_FENCED', message: /was cancelled/ });
   assert.equal((await queue.wait(id))?.state, 'dead');
 });
 

@@ -13,7 +13,7 @@ const { readPage } = require('./items.js');
 const { Queue } = require('./queue.js');
 
 const { RING_OP_JOB_TAKE, RING_OP_RUN_FINISH, RING_CANCELLED, RING_MISUSE } = addon.constants;
-const { RING_ARG_RELEASE, RING_ARG_UNRECEIVED } = addon.constants;
+const { RING_ARG_RELEASE, RING_ARG_UNRECEIVED, RING_FENCED } = addon.constants;
 
 /** @typedef {import('../args.js').Arg} Arg */
 /** @typedef {import('../calls.js').Calls} Calls */
@@ -128,7 +128,7 @@ class TakenRun {
     dropped.unregister(this);
     const more = { target: this.id, args };
     const loss = await this.#calls.run(FINISH, undefined, undefined, undefined, undefined, more);
-    if (loss) throw new RingError(RING_CANCELLED, `${loss}; the answer is ignored`, this.label);
+    if (loss) throw new RingError(RING_FENCED, `${loss}; the answer is ignored`, this.label);
   }
 
   /**

@@ -129,7 +129,7 @@ async fn work(node: &Node, call: &Call) -> Result<Answer, Error> {
         (queue(node, call), call.text("does"), mpsc::unbounded_channel());
     let (node, own) = (node.clone(), queue.clone());
     let values = ["progress", "result"].map(|name| text(call, name));
-    let handler = move |job| {
+    let handler = move |job: Job| {
         let [progress, result] = values.clone();
         let (node, queue, does, report) = (node.clone(), own.clone(), does.clone(), report.clone());
         async move {
