@@ -264,7 +264,7 @@ async function aTaskThatHasRaisedIsOnlyAcknowledged(page, worker) {
 test('the tasks of Celery', { timeout: 280_000 }, async (t) => {
   const { url } = await startCluster(t);
   const [{ address }] = JSON.parse(await ring('--json', 'members')).members;
-  env.BROKER = `libring://${address}?cluster=dev`;
+  env.BROKER = `libring://${address}`;
   writeFileSync(join(options.cwd, 'shop.py'), APPLICATION);
   const worker = startWorker(t);
   const page = await (await launch(t)).newPage({ reducedMotion: 'reduce' });
