@@ -113,7 +113,7 @@ function one(target) {
 function noWorkers({ celery }) {
   const advice = celery ? [
     'Start a Celery worker: ', h('code', {}, celery.worker),
-    '. Omit any ', h('code', {}, 'global_keyprefix'), ' from the name.',
+    '. If you use ', h('code', {}, 'global_keyprefix'), ', omit it from the name.',
   ] : 'Start the program that runs them.';
   return h('p.note.bad', {}, 'Jobs are waiting, and this queue has no workers. ', advice);
 }

@@ -21,7 +21,8 @@ export function taskOf(target, { id, payload }, task, isAlone = false) {
     h('span.mono', {}, task.id), details.map((text) => (text ? h('span', {}, text) : null)));
   if (!isAlone) {
     const parts = summary ? [summary] : [call?.args, call?.kwargs].filter((part) => !!part);
-    return [title, h('pre', {}, parts.map(textOf).join(' '), parts.map(cutBadge))];
+    const texts = parts.map((part) => textOf(part) + (part.is_cut ? '…' : ''));
+    return [title, h('pre', {}, texts.join(' '))];
   }
   /** @param {string} text @param {boolean} isBody */
   const save = (text, isBody) => download(text, `${id}${isBody ? '.body' : '.json'}`, 'payload',
