@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import ast
 import time
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import contextmanager, nullcontext, suppress
 from datetime import UTC, datetime, timedelta
+from functools import partial
+from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
 import pytest
+from celery import Celery
+from helpers import previous_format
 from kombu import Connection, Exchange, Queue
 from kombu.common import Broadcast
 from kombu.exceptions import ChannelError, OperationalError
@@ -17,6 +22,7 @@ from kombu.exceptions import ChannelError, OperationalError
 import libring.celery
 import libring.sync
 from libring._adapters import close_clients
+from libring.celery._messages import PUBLICATION
 
 URL = "libring://?memory=true&shards=1"
 
@@ -93,7 +99,7 @@ def test_the_queue_holds_a_task_until_10_s_before_its_eta(one: Client) -> None:
     for text in ((datetime.now(UTC) + timedelta(seconds=9)).isoformat(), "soon"):
         one.publish("now", headers={"eta": text})
     due = {job.due_at for job in one.node.queue("celery.q").jobs(state="delayed")}
-    assert due > {eta - timedelta(seconds=10), eta - timedelta(hours=14, seconds=10)}
+    assert len(due) == 2 and eta - timedelta(seconds=10) in due
     assert one.status().counts.waiting == 2
 
 
@@ -151,7 +157,9 @@ def test_a_close_completes_acknowledgements_and_returns_the_rest(
     status = one.status()
     assert (status.totals.completed, status.totals.failed, status.counts.running) == (1, 0, 0)
     one.consume("q")
-    assert {one.next().payload, one.next().payload} == {"b", "c"}
+    returned = [one.next(), one.next()]
+    assert [it.payload for it in returned] == ["b", "c"]
+    assert returned[0].delivery_info["redelivered"]
 
 
 def test_exchanges_route_for_a_publisher_that_has_not_declared_them(
@@ -181,7 +189,7 @@ def test_listeners_store_nothing(one: Client, other: Client) -> None:
     one.next().ack()
 
     assert one.node.queues() == []
-    assert [it.retention and it.retention.age for it in one.node.topics()] == [60, 60]
+    assert [it.retention and it.retention.age for it in one.node.topics()] == [3600, 7 * 86400]
 
 
 def test_a_listener_resumes_without_repeating_a_message(one: Client) -> None:
@@ -219,9 +227,7 @@ def test_get_purge_and_delete(one: Client) -> None:
     for body in "abc":
         one.publish(body, "key", exchange="x")
     assert one.status("me:40host.:C3:A9").counts.waiting == 3
-    while (message := queue.get(no_ack=True)) is None:
-        pass
-    assert message.payload == "a"
+    assert queue.get(no_ack=True).payload == "a"
     one.until(lambda: queue.queue_declare(passive=True).message_count == 2)
     assert (queue.purge(), queue.purge()) == (2, 0)
     queue.delete()
@@ -244,3 +250,223 @@ def test_a_prefix_separates_applications(one: Client) -> None:
     with (prefixed := Client(transport_options={"global_keyprefix": "shop."})).connection:
         prefixed.publish("a")
     assert [queue.name for queue in one.node.queues()] == ["celery.shop.q"]
+
+
+def test_the_transport_uses_only_the_public_api() -> None:
+    modules, pending = set(), ["_transport", "_worker"]
+    while pending:
+        modules.add(name := pending.pop())
+        source = Path(libring.celery.__file__).with_name(f"{name}.py").read_text()
+        for node in ast.walk(ast.parse(source)):
+            if isinstance(node, ast.Import):
+                assert not [it for it in node.names if it.name.startswith("libring.")], name
+            elif isinstance(node, ast.ImportFrom) and (node.module or "").startswith("libring"):
+                package, _, last = str(node.module).rpartition(".")
+                if package == "libring.celery":
+                    pending += {last} - modules
+                elif node.module not in ("libring._adapters", "libring._url"):
+                    public = {"libring": libring, "libring.sync": libring.sync}[str(node.module)]
+                    assert {it.name for it in node.names} <= {*public.__all__}, name
+            elif isinstance(node, ast.Attribute) and node.attr.startswith("_"):
+                is_own = isinstance(node.value, ast.Name) and node.value.id == "self"
+                assert is_own or node.attr.endswith("__"), f"{name}: {ast.unparse(node)}"
+    assert {"_channel", "_prefetch", "_receiver", "_gate"} < modules
+
+
+@pytest.mark.parametrize("prefetch_count", [1, 4, 0])
+def test_queues_take_turns_and_keep_their_order(one: Client, prefetch_count: int) -> None:
+    busy, idle = "abc", [f"idle{number}" for number in range(30)]
+    for queue in busy:
+        for number in range(8):
+            one.publish([queue, number], queue)
+    one.consume(*idle, *busy, prefetch_count=prefetch_count)
+    received = []
+    for _ in range(24):
+        received.append((message := one.next()).payload)
+        message.ack()
+    for queue in busy:
+        assert [number for name, number in received if name == queue] == list(range(8))
+    assert {name for name, _ in received[: 9 if prefetch_count else 24]} == set(busy)
+
+
+def test_priorities_hold_across_queues(one: Client) -> None:
+    for queue, priority in (("low", 9), ("middle", 4), ("high", 0)) * 4:
+        one.publish(priority, queue, priority=priority)
+    one.consume("low", "middle", "high", prefetch_count=1, no_ack=True)
+    assert [one.next().payload for _ in range(12)] == [0] * 4 + [4] * 4 + [9] * 4
+
+
+def test_a_channel_consumes_more_queues_than_one_take_has(one: Client) -> None:
+    with patch("libring.celery._prefetch.QUEUES_MAX", 2):
+        for queue in "abcde":
+            one.publish(queue, queue)
+        one.consume(*"abcde", prefetch_count=1)
+        received = set()
+        for _ in range(5):
+            received.add((message := one.next()).payload)
+            message.ack()
+    assert received == set("abcde")
+
+
+@pytest.mark.parametrize("is_finalized", [True, False])
+@pytest.mark.parametrize("eta", [None, "2020-01-01T00:00:00Z"])
+def test_a_returned_message_is_redelivered(is_finalized: bool, eta: str | None) -> None:
+    with nullcontext() if is_finalized else previous_format():
+        first, second = Client(), Client()
+    try:
+        first.publish("a", headers={"eta": eta})
+        first.consume("q")
+        assert not first.next().delivery_info["redelivered"]
+        first.connection.close()
+        second.consume("q")
+        assert second.next().delivery_info["redelivered"]
+    finally:
+        second.connection.close()
+        close_clients()
+
+
+def test_a_task_that_comes_early_returns_until_its_eta(one: Client) -> None:
+    """As 0.8.0 has stored an ETA without a zone, and as after `retry` of its job."""
+    eta = datetime.now(UTC) + timedelta(hours=2)
+    one.publish("later", headers={"eta": eta.replace(tzinfo=None).isoformat()})
+    [job] = (queue := one.node.queue("celery.q")).jobs()
+    assert queue.retry(job.id)
+    one.publish("now")
+    one.consume("q")
+    assert one.next().payload == "now"
+    one.until(lambda: one.status().counts.retrying == 1)
+    assert (found := queue.get(job.id)) and found.due_at and found.attempts == 0
+    assert abs(eta - timedelta(seconds=10) - found.due_at) < timedelta(seconds=5)
+
+
+def test_short_countdowns_in_bulk_leave_room_for_a_due_task(one: Client) -> None:
+    one.node.queue("celery.q").configure(max_running=4)
+    eta = datetime.now(UTC) + timedelta(seconds=5)
+    for number in range(10):
+        one.publish(number, headers={"eta": eta.isoformat()})
+    one.publish("now")
+    with patch("libring.celery._prefetch.EARLY_MAX", 2):
+        one.consume("q")
+        early = [one.next(), one.next(), one.next()]
+    assert [it.payload for it in early] == [0, 1, "now"]
+    for message in early:
+        message.ack()
+    for _ in range(8):
+        (message := one.next()).ack()
+        assert not message.delivery_info["redelivered"]
+
+
+def test_the_queue_holds_a_task_of_protocol_1_until_its_eta(one: Client) -> None:
+    with Celery(broker=URL, set_as_current=False) as app:
+        app.conf.update(task_protocol=1, task_serializer="pickle", task_compression="zlib")
+        app.send_task("add", countdown=3600, queue="q")
+    assert one.status().counts.delayed == 1
+
+
+@contextmanager
+def first_outcome_unknown(kind: type, method: str) -> Iterator[None]:
+    """The first call takes effect, and then fails."""
+    call, errors = getattr(kind, method), [libring.OutcomeUnknown("stalled")]
+
+    def fail_once(*arguments: Any, **options: Any) -> None:
+        call(*arguments, **options)
+        if errors:
+            raise errors.pop()
+
+    with patch.object(kind, method, fail_once):
+        yield
+    assert not errors
+
+
+@pytest.mark.parametrize("is_callback", [False, True])
+def test_the_attempts_of_a_publication_add_one_task(one: Client, is_callback: bool) -> None:
+    with Celery(broker=URL, set_as_current=False) as app:
+        send = partial(app.send_task, "add", task_id="same", queue="q")
+        # From Celery 5.7, a worker repeats the publication of a callback without kombu.
+        repeat = getattr(app.amqp, "_retry_publish", None) if is_callback else None
+        with first_outcome_unknown(libring.sync.Queue, "add"):
+            repeat(send) if repeat else send()
+        assert one.status().counts.waiting == 1
+        send()
+        assert one.status().counts.waiting == 2
+
+
+def test_the_attempts_of_a_broadcast_reach_each_queue_and_listener_once(one: Client) -> None:
+    fanout = Exchange("news", "fanout")
+    for name in "ab":
+        Queue(name, fanout)(one.connection).declare()
+    one.consume(Broadcast("news"), no_ack=True)
+    for kind, method in ((libring.sync.Topic, "commit"), (libring.sync.Queue, "add")):
+        with first_outcome_unknown(kind, method):
+            one.publish(method, exchange=fanout, retry=True)
+    one.publish("last", exchange=fanout)
+    assert [one.next().payload for _ in range(3)] == ["commit", "add", "last"]
+    assert [one.status(name).counts.waiting for name in "ab"] == [3, 3]
+
+
+def test_a_chosen_key_identifies_a_publication_and_is_not_forwarded(one: Client) -> None:
+    for _ in range(2):
+        one.publish("a", **{PUBLICATION: "step"})
+    assert one.status().counts.waiting == 1
+    one.consume("q")
+    assert PUBLICATION not in one.next().properties
+
+
+def test_a_producer_with_a_closed_channel_connects_again(one: Client) -> None:
+    (producer := one.connection.Producer()).publish("a", routing_key="q")
+    one.connection.collect()
+    producer.publish("b", routing_key="q", retry=True)
+    assert one.status().counts.waiting == 2
+
+
+def test_a_listener_extends_the_retention_of_0_8_0_but_no_other(one: Client) -> None:
+    for name, age in (("former", 60), ("chosen", 90)):
+        one.node.topic(f"celery-exchange.{name}").retain(age=age, bytes=64 << 20)
+        one.consume(Broadcast(name), no_ack=True)
+    ages = {
+        it.topic.rpartition(".")[2]: it.retention and it.retention.age for it in one.node.topics()
+    }
+    assert ages == {"former": 7 * 86400, "chosen": 90}
+
+
+def test_a_consumer_starts_on_a_full_disk_and_declares_later(one: Client, other: Client) -> None:
+    full = libring.DiskFull("the disk is full")
+    one.publish("waiting")
+    one.connection.transport.setup.is_for_worker = True
+    with (
+        patch.object(libring.sync.Queue, "configure", side_effect=full),
+        patch.object(libring.sync.Partition, "compare_and_set", side_effect=full),
+    ):
+        with pytest.raises(libring.DiskFull):
+            Queue("q", Exchange("x"), "key")(other.connection).declare()
+        one.consume(Queue("q", Exchange("x"), "key"), "missing", Broadcast("news"), no_ack=True)
+        assert one.next().payload == "waiting"
+    one.until(lambda: len(one.node.partition("celery-exchanges").scan().to_list()) == 2)
+    one.until(lambda: one.status().options.attempts is None)
+    for route in ({"exchange": "x", "routing_key": "key"}, {"routing_key": "missing"}):
+        other.publish("later", **route)
+        assert one.next().payload == "later"
+    other.publish("news", exchange="news")
+    assert one.next().payload == "news"
+
+
+def test_a_full_disk_drops_events_and_refuses_commands_and_tasks(one: Client) -> None:
+    with Celery(broker=URL, set_as_current=False) as app:
+        one.consume(app.control.mailbox.get_queue("w"), Broadcast("news"), no_ack=True)
+        one.consume(Queue("all", Exchange("celeryev", "topic"), "#", exclusive=True), no_ack=True)
+        with patch.object(libring.sync.Topic, "commit", side_effect=libring.DiskFull("full")):
+            with app.events.default_dispatcher() as events:
+                events.send("worker-heartbeat", retry=True)
+            app.control.broadcast("hello")
+            with pytest.raises(OperationalError, match="full"):
+                app.control.shutdown()
+            with pytest.raises(OperationalError, match="full"):
+                app.send_task("add", queue=Broadcast("news"))
+
+
+def test_an_overlong_name_is_explained(one: Client) -> None:
+    one.publish("a", "q" * 242)
+    with pytest.raises(ValueError, match="queue '@+' takes 300 bytes, and at most 242 are allowed"):
+        one.publish("a", "@" * 100)
+    with pytest.raises(ValueError, match="exchange 'x+' takes 240 bytes, and at most 239"):
+        one.publish("a", exchange="x" * 240)

@@ -78,10 +78,20 @@ def allocate(self: Any, mebibytes: int) -> tuple[int, bool]:
     return os.getpid(), self.app.backend.node.is_host
 
 
+def step(self: Any, name: str, until: str | None = None) -> None:
+    """Records its start in the worker's directory, and waits until the file `until` exists."""
+    with open("steps", "a") as steps:
+        print(name + "+" * self.request.delivery_info["redelivered"], file=steps)
+    while until and not Path(until).exists():
+        time.sleep(0.01)
+
+
 def register(to: Any) -> Any:
     bound = report, expand, read_version, allocate
     for function in (add, total, echo, fail, note, hang_once, *bound):
         to.task(function, name=function.__name__, bind=function in bound, shared=False)
+    to.task(step, name="step", bind=True, shared=False)
+    to.task(step, name="rare_step", bind=True, shared=False, rate_limit="20/m")
     return to
 
 

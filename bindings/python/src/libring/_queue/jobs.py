@@ -263,11 +263,6 @@ class Details:
         return self._text(lib.RING_FIELD_KEY, "surrogateescape")
 
     @property
-    def failed_attempts(self) -> int:
-        attempts: int = NUMBERS.unpack_from(self._fields[lib.RING_FIELD_JOB])[0]
-        return attempts
-
-    @property
     def run(self) -> int:
         """The run of a taken job."""
         return int.from_bytes(self._fields[lib.RING_FIELD_RUN], sys.byteorder)

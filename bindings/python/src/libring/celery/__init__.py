@@ -4,6 +4,7 @@ Importing this module registers `libring://` for `broker_url`. The package's ent
 for `result_backend`.
 """
 
+import sys
 from importlib.util import find_spec
 from typing import Any
 
@@ -20,14 +21,14 @@ from libring.celery._transport import Transport
 __all__ = ["Backend", "Transport"]
 
 
-def _enable_broadcasts(**_: Any) -> None:
-    """Workers exchange revocations and heartbeats only on the transports that Celery lists."""
-    from celery.worker.consumer import Gossip, Mingle  # only a worker needs this slow import
+def _adapt_workers(**_: Any) -> None:
+    from libring.celery._worker import adapt_workers  # only a worker needs this slow import
 
-    Gossip.compatible_transports.add(Transport.driver_type)
-    Mingle.compatible_transports.add(Transport.driver_type)
+    adapt_workers()
 
 
 TRANSPORT_ALIASES["libring"] = f"{__name__}:Transport"
-worker_init.connect(_enable_broadcasts)
 celeryd_after_setup.connect(exempt_member)
+worker_init.connect(_adapt_workers)
+if "celery.worker.consumer" in sys.modules:  # `broker_transport` may be loaded after that signal
+    _adapt_workers()

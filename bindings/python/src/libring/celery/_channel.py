@@ -3,24 +3,23 @@
 from __future__ import annotations
 
 import re
-import time
 import uuid
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Any, Final
+from functools import partial
+from typing import Any
 
+from amqp.exceptions import RecoverableConnectionError
 from amqp.protocol import queue_declare_ok_t
 from kombu.exceptions import ChannelError
 from kombu.transport import virtual
 from kombu.transport.base import to_rabbitmq_queue_arguments
 
-from libring._native.reports import logger
 from libring.celery._exchanges import Binding, Exchange
-from libring.celery._messages import ENVELOPES, Envelope, due_time, job_priority, queue_name
+from libring.celery._messages import PAYLOADS, Envelope, job_priority, queue_name
 from libring.celery._prefetch import Consumer, Prefetch
-from libring.celery._publishing import current_transaction
 from libring.celery._receiver import Receiver, Tail
-from libring.sync import Queue
+from libring.sync import Queue, TakenJob
 
 
 @dataclass
@@ -41,7 +40,13 @@ class Declared:
         return self.is_temporary or bool(self.listens)
 
 
+class Message(virtual.Message):
+    job: TakenJob[bytes] | None = None
+    """The job, if the message needs an acknowledgement."""
+
+
 class Channel(virtual.Channel):
+    Message = Message
     supports_fanout = True
 
     def __init__(self, connection: Any, **options: Any) -> None:
@@ -78,7 +83,7 @@ class Channel(virtual.Channel):
         if declared is None:
             raise ChannelError(f"NOT_FOUND - no queue {queue!r}", (50, 10), "queue_declare", "404")
         if not declared.auto_delete:  # such a queue may yet become a listener
-            self._queue(queue).configure()
+            self._transport.setup.declare(queue, self._queue(queue).configure)
         return queue_declare_ok_t(queue, 0, 0)
 
     def queue_bind(
@@ -89,11 +94,12 @@ class Channel(virtual.Channel):
         declared = self._declared.setdefault(queue, Declared(False, False))
         is_broadcast = declared.auto_delete and self.typeof(exchange).type == "fanout"
         if not (declared.is_temporary or is_broadcast):
-            self._exchange(exchange).bind(binding)
+            bind = partial(self._exchange(exchange).bind, binding)
+            self._transport.setup.declare((exchange, binding), bind)
             declared.exchanges.add(exchange)
             return
         if exchange not in declared.offsets:
-            declared.offsets[exchange] = self._exchange(exchange).listen()
+            declared.offsets[exchange] = self._listen(exchange)
         if binding not in (bindings := declared.listens.setdefault(exchange, [])):
             bindings.append(binding)
 
@@ -138,23 +144,9 @@ class Channel(virtual.Channel):
 
     def basic_publish(self, message: Envelope, exchange: str, routing_key: str, **_: Any) -> None:
         self._inplace_augment_message(message, exchange, routing_key)
-        queues = {routing_key}
-        if exchange:
-            target = self._exchange(exchange)
-            routes = target.routes()
-            queues = routes.queues(routing_key)
-            if routes.has_listeners:
-                target.broadcast(message, routing_key)
-            elif not queues and "task" in message["headers"]:
-                text = "the task %r is dropped: no queue is bound to the exchange %r with %r"
-                logger.warning(text, message["headers"]["task"], exchange, routing_key)
         priority = job_priority(self._get_message_priority(message))
-        transaction = current_transaction(self.connection.node)
-        for queue in map(self._queue, queues):
-            if transaction is None:
-                queue.add(message, priority=priority, at=due_time(message))
-            else:  # its owner resolves an unknown outcome, so it needs no deduplication
-                transaction.add(queue, message, priority=priority, at=due_time(message))
+        transport = self._transport
+        transport.publisher.publish(transport.node, message, priority, partial(self._body, message))
 
     def basic_consume(
         self,
@@ -168,13 +160,13 @@ class Channel(virtual.Channel):
         if declared and declared.listens:
             receiver, cancels = self._own_receiver(), self._cancels.setdefault(consumer_tag, [])
             for name, bindings in declared.listens.items():
-                exchange = self._exchange(name)
-                topic, offset = exchange.topic.name, declared.offsets.pop(name, None)
-                offset = offset or exchange.listen()
+                topic = self._exchange(name).topic.name
+                offset = declared.offsets.pop(name, None) or self._listen(name)
                 tail = Tail(receiver, topic, offset, bindings, self.message_to_python, callback)
                 cancels.append(tail.cancel)
         else:
-            prefetch, consumer = self._own_prefetch(), self._consumer(queue, no_ack, callback)
+            consumer = Consumer(self._job_queue(queue), no_ack, callback)
+            prefetch = self._own_prefetch()
             prefetch.consume(consumer)
             self._cancels[consumer_tag] = [lambda: prefetch.cancel(consumer)]
 
@@ -184,21 +176,11 @@ class Channel(virtual.Channel):
             cancel()
 
     def basic_get(self, queue: str, no_ack: bool = False, **_: Any) -> Any:
-        """Runs a consumer until it has one job, because only a worker loop extends its claims."""
-        consumer = self._consumer(queue, False, lambda _: None)
-        status = self._queue(queue).status()
-        if status is None or not (status.counts.waiting or status.counts.retrying):
+        name = self._job_queue(queue)
+        if self._queue(queue).status() is None:  # a take would create it
             return None
-        receiver, prefetch = self._own_receiver(), self._own_prefetch()
-        deadline = time.monotonic() + GET_TIME
-        prefetch.consume(consumer)
-        try:
-            while (message := receiver.take(consumer)) is None and time.monotonic() < deadline:
-                receiver.events.wait(deadline - time.monotonic())
-                receiver.receive()
-        finally:
-            prefetch.cancel(consumer)
-        if message is not None and no_ack:
+        prefetch = self._own_prefetch()
+        if (message := prefetch.get(name)) is not None and no_ack:
             prefetch.ack(message.delivery_tag)
         return message
 
@@ -211,6 +193,11 @@ class Channel(virtual.Channel):
             self.basic_ack(delivery_tag)
         elif self._prefetch is not None:
             self._prefetch.requeue(delivery_tag)
+
+    def release(self, delivery_tag: int) -> None:
+        """Returns a message on which no work has begun."""
+        if self._prefetch is not None:
+            self._prefetch.release(delivery_tag)
 
     def basic_recover(self, requeue: bool = False) -> None:
         if self._prefetch is not None:
@@ -235,17 +222,39 @@ class Channel(virtual.Channel):
     # Internals
 
     @property
+    def state(self) -> Any:
+        return self._transport.state
+
+    @property
+    def _transport(self) -> Any:
+        """A pooled producer can keep a channel after kombu has replaced its connection."""
+        if self.connection is None:
+            raise RecoverableConnectionError("the channel is closed")
+        return self.connection
+
+    @property
     def _declared(self) -> dict[str, Declared]:
-        declared: dict[str, Declared] = self.connection.declared
+        declared: dict[str, Declared] = self._transport.declared
         return declared
 
-    def _queue(self, name: str) -> Queue[Envelope]:
-        name = queue_name(self.connection.prefix, name)
-        queue: Queue[Envelope] = self.connection.node.queue(name, codec=ENVELOPES)
+    def _queue(self, name: str) -> Queue[bytes]:
+        name = queue_name(self._transport.prefix, name)
+        queue: Queue[bytes] = self._transport.node.queue(name, codec=PAYLOADS)
         return queue
 
     def _exchange(self, name: str) -> Exchange:
-        return Exchange(self.connection.node, self.connection.prefix, name)
+        return Exchange(self._transport.node, self._transport.prefix, name)
+
+    def _listen(self, name: str) -> str:
+        """Prepares an exchange for a listener. Returns the offset of its first message."""
+        exchange = self._exchange(name)
+        offset, is_fanout = exchange.end(), self.typeof(name).type == "fanout"
+        self._transport.setup.prepare(("listener", name), partial(exchange.listen, is_fanout))
+        return offset
+
+    def _body(self, envelope: Envelope) -> Any:
+        """Decodes a message that this process has encoded, so its serializer is trusted."""
+        return self.Message(envelope, channel=self, accept={envelope["content-type"]}).decode()
 
     def _binding(self, queue: str, exchange: str, routing_key: str) -> Binding:
         kind = self.typeof(exchange)
@@ -253,24 +262,25 @@ class Channel(virtual.Channel):
             return Binding(queue, kind.key_to_pattern(routing_key))
         return Binding(queue, "(?s:.*)" if kind.type == "fanout" else re.escape(routing_key))
 
-    def _consumer(self, queue: str, no_ack: bool, callback: Callable[[Any], object]) -> Consumer:
+    def _job_queue(self, queue: str) -> str:
         if (declared := self._declared.get(queue)) and declared.is_listener:
             raise ChannelError(
                 f"the temporary queue {queue!r} can only be consumed, and only from an exchange;"
                 " in place of the result backend rpc://, use libring://"
             )
-        return Consumer(self._queue(queue).name, no_ack, callback)
+        return self._queue(queue).name
 
     def _own_receiver(self) -> Receiver:
         self._forget_parent()
         if self._receiver is None:
-            self._receiver = self.connection.receiver
+            self._receiver = self._transport.receiver
         return self._receiver
 
     def _own_prefetch(self) -> Prefetch:
         receiver = self._own_receiver()
         if self._prefetch is None:
-            self._prefetch = Prefetch(receiver, self.message_to_python, self._prefetch_count)
+            setup, count = self._transport.setup, self._prefetch_count
+            self._prefetch = Prefetch(receiver, setup, self.message_to_python, count)
         return self._prefetch
 
     def _forget_parent(self) -> None:
@@ -282,7 +292,3 @@ class Channel(virtual.Channel):
 
 def backlog(counts: Any) -> int:
     return int(counts.delayed + counts.waiting + counts.retrying)
-
-
-# Seconds for which `basic_get` waits for a job that another consumer may have taken.
-GET_TIME: Final = 1

@@ -13,9 +13,10 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from libring import NoTopic, TopicInfo
 from libring._adapters import attempts
-from libring._errors import NoTopic
-from libring.celery._messages import Envelope, encode, topic_name
+from libring.celery._deduplication import Attempt
+from libring.celery._messages import topic_name
 from libring.celery._publishing import current_transaction
 from libring.sync import Node, Topic
 
@@ -58,22 +59,30 @@ class Exchange:
 
         self._change(remove)
 
-    def listen(self) -> str:
-        """Prepares for a listener. Returns the offset after which its messages will follow."""
-        info = None
-        with suppress(NoTopic):
-            info = self.topic.info()
-        if info is None or info.retention is None:
-            self.topic.retain(age=RETENTION_AGE, bytes=RETENTION_BYTES)
+    def listen(self, is_fanout: bool) -> None:
+        """Prepares for a listener, which may be busy for as long as a task runs."""
+        age = FANOUT_RETENTION_AGE if is_fanout else RETENTION_AGE
+        rule = (info := self._info()) and info.retention
+        if not rule or (rule.age, rule.bytes) == FORMER_RETENTION:
+            self.topic.retain(age=age, bytes=RETENTION_BYTES)
         self._change(lambda routes: routes._replace(has_listeners=True))
-        return str(info.last) if info and info.length else ">"
 
-    def broadcast(self, envelope: Envelope, routing_key: str) -> None:
-        body, headers = encode(envelope), {ROUTING_KEY: routing_key}
+    def end(self) -> str:
+        """The offset after which the next broadcasts will follow."""
+        return str(info.last) if (info := self._info()) and info.length else ">"
+
+    def broadcast(self, body: str, routing_key: str, attempt: Attempt) -> None:
+        headers = {ROUTING_KEY: routing_key}
         if (transaction := current_transaction(self._node)) is None:
-            self.topic.commit(body, headers=headers)
+            key, window = attempt.key, attempt.window
+            self.topic.commit(body, headers=headers, dedupe=key, dedupe_window=window)
         else:
             transaction.append(self.topic.name, body, headers=headers)
+
+    def _info(self) -> TopicInfo | None:
+        with suppress(NoTopic):
+            return self.topic.info()
+        return None
 
     def _read(self) -> tuple[Routes, int]:
         if (found := self._node.partition(PARTITION).get(self._key)) is None:
@@ -94,5 +103,9 @@ class Exchange:
 
 PARTITION: Final = "celery-exchanges"
 ROUTING_KEY: Final = "routing_key"  # the header of a record
-RETENTION_AGE: Final = 60  # seconds
 RETENTION_BYTES: Final = 64 << 20
+# In seconds. A fanout exchange has commands and tasks, and the others have events and replies.
+FANOUT_RETENTION_AGE: Final = 7 * 24 * 3600
+RETENTION_AGE: Final = 3600
+# The rule that 0.8.0 has stored. Any other one is the operator's.
+FORMER_RETENTION: Final = (60, RETENTION_BYTES)

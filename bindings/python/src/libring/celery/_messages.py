@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import re
-import time
 from datetime import UTC, datetime
 from typing import Any, Final, TypeAlias
 
 from kombu.utils.json import dumps, loads
 
-from libring._adapters import to_expiry
-from libring._queue.jobs import Codec
+from libring import Codec
 
 Envelope: TypeAlias = dict[str, Any]
 """A message as kombu's virtual transports store it: its body, headers and properties."""
@@ -18,11 +16,21 @@ Envelope: TypeAlias = dict[str, Any]
 
 def queue_name(prefix: str, queue: str) -> str:
     """The job queue of a Celery queue. The prefix keeps other jobs away from Celery's workers."""
-    return f"celery.{escape(prefix + queue)}"
+    return to_name("celery.", prefix + queue, "queue", QUEUE_NAME_BYTES_MAX)
 
 
 def topic_name(prefix: str, exchange: str) -> str:
-    return f"celery-exchange.{escape(prefix + exchange)}"
+    return to_name("celery-exchange.", prefix + exchange, "exchange", TOPIC_NAME_BYTES_MAX)
+
+
+def to_name(start: str, name: str, kind: str, most: int) -> str:
+    if len(escaped := escape(name)) > (room := most - len(start)):
+        raise ValueError(
+            f"libring: the name of the {kind} {name!r} takes {len(escaped)} bytes, and at most"
+            f" {room} are allowed; shorten it. That includes `global_keyprefix`, and each byte"
+            " other than an ASCII letter, a digit, '_', '-' and '.' takes three"
+        )
+    return start + escaped
 
 
 def escape(name: str) -> str:
@@ -35,17 +43,15 @@ def job_priority(priority: int) -> int:
     return 5 - priority
 
 
-def due_time(envelope: Envelope) -> float | None:
-    """When the queue hands out a task with an ETA. The worker's timer covers the rest."""
-    try:
-        eta = datetime.fromisoformat(envelope["headers"]["eta"])
-    except (KeyError, TypeError, ValueError):  # the worker reports a malformed ETA
+def to_timestamp(eta: object) -> float | None:
+    """Converts an ETA. As in Celery's workers, one without a zone is in UTC."""
+    if not isinstance(eta, str):
         return None
-    if eta.tzinfo is None:  # only the worker knows its zone
-        due = eta.replace(tzinfo=UTC).timestamp() - UTC_OFFSET_MAX - LEAD_TIME
-    else:
-        due = eta.timestamp() - LEAD_TIME
-    return to_expiry(due) if due > time.time() else None
+    try:
+        parsed = datetime.fromisoformat(eta)
+    except ValueError:  # the worker reports a malformed ETA
+        return None
+    return (parsed if parsed.tzinfo else parsed.replace(tzinfo=UTC)).timestamp()
 
 
 def encode(envelope: Envelope) -> str:
@@ -58,10 +64,14 @@ def decode(payload: bytes) -> Envelope:
     return envelope
 
 
-ENVELOPES: Final = Codec(encode, decode)
+# The transport converts payloads itself, because it handles a malformed one in its own way.
+PAYLOADS: Final[Codec[Any]] = Codec(lambda payload: payload, lambda payload: payload)
 ILLEGAL: Final = re.compile("[^A-Za-z0-9_.-]")
-# In seconds.
+QUEUE_NAME_BYTES_MAX: Final = 249
+TOPIC_NAME_BYTES_MAX: Final = 255
+# Seconds before its ETA at which a worker receives a task. The worker's timer covers the rest.
 LEAD_TIME: Final = 10
-UTC_OFFSET_MAX: Final = 14 * 3600
+# The header of a job whose ETA is in the body of its message, as in Celery's protocol 1.
+ETA: Final = "eta"
 # The property of a message with which a sender chooses the deduplication key of its publication.
 PUBLICATION: Final = "libring_publication"

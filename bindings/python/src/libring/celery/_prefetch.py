@@ -1,33 +1,28 @@
 """The jobs that one channel holds, within the prefetch count that all its queues share.
 
-Each consumed queue has a worker loop of the library, as a bridge. The loop *offers* a job, and the
-channel *holds* it from the start of its run until Celery acknowledges or rejects it.
-
-Each loop may claim all of the free room, because any of the queues may be the one with work. An
-offer for which no room is left waits for some. After about 1 s the library withdraws it, so that
-no job waits behind a long task while another worker is idle.
+The channel *holds* a job from its take until Celery acknowledges or rejects it. Any thread may do
+that, and a signal handler may cancel a consumer, so this module has no lock.
 """
 
 from __future__ import annotations
 
+import bisect
+import itertools
+import logging
+import time
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from itertools import takewhile
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
-from libring._errors import RingClosed, error_of
-from libring._native.core import DONE, RawEvent
-from libring._native.reports import logger
-from libring._native.values import Arg, Op
-from libring._queue.jobs import Details
-from libring._ring import ffi, lib
-from libring._topic.procs import new_op, split_records
-from libring._topic.work import CONCURRENCY_MAX
-from libring.celery._messages import decode
+from libring import DiskFull, NoProc, PermanentError, Postpone, Retry, RingClosed, RingError
+from libring._adapters import TTL_MAX
+from libring.celery._messages import ETA, LEAD_TIME, PAYLOADS, decode, to_timestamp
 from libring.celery._receiver import Delivery, Receiver
+from libring.celery._setup import Setup
+from libring.sync import Queue, TakenJob
 
 
 @dataclass(eq=False, slots=True)
@@ -37,165 +32,253 @@ class Consumer:
     queue: str
     no_ack: bool
     callback: Callable[[Any], object]
-    loop: int | None = None
-    """The id of its worker loop, while one takes jobs."""
-    concurrency: int = 0
-    held: int = 0
+
+
+class Held(NamedTuple):
+    job: TakenJob[bytes]
+    eta: float | None
+
+
+@dataclass(eq=False, slots=True)
+class Group:
+    """As many queues as one take can have, and its take in flight."""
+
+    queues: tuple[Queue[bytes], ...]
+    count: int = 0
+    cancel: Callable[[], None] | None = None
+
+    def stop(self) -> None:
+        cancel, self.cancel = self.cancel, None
+        if cancel is not None:
+            cancel()
 
 
 class Prefetch:
-    def __init__(self, receiver: Receiver, to_message: Callable[[Any], Any], count: int) -> None:
+    def __init__(
+        self, receiver: Receiver, setup: Setup, to_message: Callable[[Any], Any], count: int
+    ) -> None:
         self._receiver = receiver
-        self._events = receiver.events
+        self._poller = receiver.poller
+        self._setup = setup
         self._to_message = to_message
         self._count = count
-        self._consumers: list[Consumer] = []
-        self._offers: deque[tuple[Consumer, RawEvent]] = deque()
-        self._held: dict[int, Consumer] = {}  # by the id of the run, which is the delivery tag
-        self._begin = Op(lib.RING_OP_RUN_BEGIN)
-        self._begun = ffi.new("ring_event_t *")
+        self._consumers: dict[str, deque[Consumer]] = {}
+        self._existing: set[str] = set()
+        self._groups: deque[Group] | None = None  # None after a change of the queues
+        self._resumes_at = 0.0
+        self._held: dict[int, Held] = {}  # by delivery tag, in the order of delivery
+        self._etas: list[float] = []  # those of the tasks in the worker's timer, in order
         receiver.steps.append(self._advance)
 
     def set_count(self, count: int) -> None:
         """Sets the most jobs that the channel holds. 0 sets no limit."""
         self._count = count
-        self._events.wake()
+        self._poller.wake()
 
     def consume(self, consumer: Consumer) -> None:
-        self._start(consumer)
-        self._consumers.append(consumer)
+        self._prepare(consumer.queue)
+        self._consumers.setdefault(consumer.queue, deque()).append(consumer)
+        self._regroup()
 
     def cancel(self, consumer: Consumer) -> None:
-        """Takes no more jobs of a queue. Those that were delivered stay held."""
-        self._consumers.remove(consumer)
+        """Takes no more jobs for a consumer. Those that were delivered stay held."""
+        self._consumers[consumer.queue].remove(consumer)
+        if not self._consumers[consumer.queue]:
+            del self._consumers[consumer.queue]
+        self._regroup()
         for message in self._receiver.take_back(consumer):
-            self._finish(message.delivery_tag, RELEASE)
-        if consumer.loop is not None:
-            stop = Op(lib.RING_OP_WORK_STOP)
-            stop.c.target, consumer.loop = consumer.loop, None
-            with suppress(RingClosed):
-                self._events.submit(stop)
+            self.release(message.delivery_tag)
+
+    def get(self, queue: str) -> Any:
+        """Returns the next message of a queue, or None if it has none now."""
+        if queue not in self._existing:
+            self._prepare(queue)
+        while jobs := self._receiver.node.take([self._queue(queue)], wait=0):
+            if (message := self._hold(jobs[0])) is not None:
+                return message
+        return None
 
     def ack(self, tag: int, multiple: bool = False) -> None:
         """With `multiple`, also acknowledges all jobs that were delivered earlier."""
         if multiple and tag in self._held:
-            for earlier in list(takewhile(tag.__ne__, self._held)):
-                self._finish(earlier)
-        self._finish(tag)
+            for earlier in list(itertools.takewhile(tag.__ne__, list(self._held))):
+                self._answer(earlier, self._poller.complete)
+        self._answer(tag, self._poller.complete)
 
     def requeue(self, tag: int) -> None:
-        """Counts an attempt, so that the next delivery is marked as a redelivery."""
-        self._finish(tag, Arg(lib.RING_ARG_ERROR, b"requeued"), Arg(lib.RING_ARG_DELAY, 0))
+        """Counts an attempt, which marks the next delivery as a redelivery in any format."""
+        self._answer(tag, partial(self._poller.fail, error=Retry(0, "requeued")))
+
+    def release(self, tag: int) -> None:
+        """Returns a job whose task has not started."""
+        self._answer(tag, self._poller.release)
 
     def recover(self) -> None:
         """Requeues all jobs that were delivered."""
-        waiting = {delivery.message.delivery_tag for delivery in self._receiver.ready}
-        for tag in self._held.keys() - waiting:
-            self.requeue(tag)
+        waiting = {delivery.message.delivery_tag for delivery in self._receiver.jobs}
+        for tag in list(self._held):
+            if tag not in waiting:
+                self.requeue(tag)
 
     def close(self) -> None:
-        """Returns all jobs, without counting an attempt."""
-        for consumer in list(self._consumers):
+        """Returns all jobs. Those whose tasks may have started are marked as redelivered."""
+        for consumer in list(itertools.chain(*self._consumers.values())):
             self.cancel(consumer)
-        for tag in list(self._held):
-            self._finish(tag, RELEASE)
         self._receiver.steps.remove(self._advance)
+        release_marks, now = False, time.time()
+        with suppress(RingError):
+            release_marks = self._receiver.node.format >= MARKING_FORMAT
+        for tag, (_, eta) in list(self._held.items()):
+            if release_marks if eta is None else eta > now:
+                self.release(tag)
+            else:
+                self.requeue(tag)
 
-    def _start(self, consumer: Consumer) -> None:
-        """Sets the options of the queue, which this creates if necessary, and starts its loop."""
-        self._receiver.node.queue(consumer.queue).configure(attempts=None, backoff=BACKOFF)
-        consumer.concurrency = max(1, min(self._room(), CONCURRENCY_MAX))
-        op = new_op(lib.RING_OP_QUEUE_WORK, None, consumer.queue.encode())
-        op.args(
-            Arg(lib.RING_ARG_CONCURRENCY, consumer.concurrency),
-            Arg(lib.RING_ARG_MAX_RUN_TIME, -1),
-            Arg(lib.RING_ARG_BRIDGE, 1),
-        )
-        consumer.loop = self._events.submit(op, partial(self._on_event, consumer))
+    def _queue(self, name: str) -> Queue[bytes]:
+        return self._receiver.node.queue(name, codec=PAYLOADS)
 
-    def _on_event(self, consumer: Consumer, event: RawEvent) -> None:
-        if event.kind == lib.RING_EV_RUN:
-            self._offers.append((consumer, event))
-        elif event.kind == lib.RING_EV_RUN_CANCELLED and event.status == lib.RING_CANCELLED:
-            logger.info("a task of %s continues: %s", consumer.queue, event.data.decode())
-        elif event.kind == lib.RING_EV_RUN_CANCELLED:
-            text = "a task of %s was purged, or has gone to another worker, and may run twice: %s"
-            logger.warning(text, consumer.queue, event.data.decode())
-        elif event.kind == DONE and consumer.loop is not None:
-            consumer.loop = None
-            if event.status != lib.RING_NO_PROC:  # `_advance` creates a destroyed queue again
-                self._receiver.fail(error_of(event.status, event.data))
+    def _prepare(self, name: str) -> None:
+        """Sets the options of a queue, which this creates if necessary."""
+
+        def configure() -> None:
+            self._queue(name).configure(attempts=None, backoff=BACKOFF)
+            if name not in self._existing:
+                self._existing.add(name)
+                self._regroup()
+
+        self._existing.discard(name)
+        if not self._setup.prepare((self, name), configure) and self._queue(name).status():
+            self._existing.add(name)
+
+    def _regroup(self) -> None:
+        groups, self._groups = self._groups, None
+        for group in groups or ():
+            group.stop()
+        self._poller.wake()
 
     def _advance(self) -> None:
-        while self._offers and self._room():
-            self._accept(*self._offers.popleft())
-        room = self._room()
-        for consumer in self._consumers:
-            if consumer.loop is None:
-                self._start(consumer)
-            concurrency = min(consumer.held + room, CONCURRENCY_MAX)
-            if concurrency != consumer.concurrency:
-                op = Op(lib.RING_OP_QUEUE_WORK_CONCURRENCY)
-                op.c.target, op.c.limit = consumer.loop, concurrency
-                self._events.submit(op)
-                consumer.concurrency = concurrency
+        """Keeps a take in flight while there is room, and never for more jobs than that."""
+        if (groups := self._groups) is None:
+            queues = [self._queue(name) for name in self._consumers if name in self._existing]
+            starts = range(0, len(queues), QUEUES_MAX)
+            groups = deque(Group(tuple(queues[at : at + QUEUES_MAX])) for at in starts)
+            self._groups = groups
+        room = self._receiver.limit_take(self._room())
+        for group in groups:
+            if group.count > room:
+                group.stop()
+            if room and group.cancel is None and time.monotonic() >= self._resumes_at:
+                on_jobs, on_error = partial(self._on_jobs, group), partial(self._on_error, group)
+                group.cancel = self._poller.take(group.queues, room, on_jobs, on_error)
+                group.count = room
+                if groups is not self._groups:  # a signal handler has cancelled a consumer
+                    group.stop()
 
     def _room(self) -> int:
         if self._count:
-            return max(0, self._count - len(self._held))
-        return max(0, AHEAD - len(self._receiver.ready))
+            return max(0, min(self._count - len(self._held), COUNT_MAX))
+        return max(0, AHEAD - len(self._receiver.jobs))
 
-    def _accept(self, consumer: Consumer, offer: RawEvent) -> None:
-        self._begin.c.target = tag = offer.id
-        is_withdrawn = lib.py_call(self._events.core.node, self._begin.c, self._begun, ffi.NULL)
-        lib.ring_events_release(self._begun, 1)
-        if is_withdrawn:
-            return
-        self._held[tag] = consumer
-        consumer.held += 1
-        _, [(id, fields, payload)] = split_records(offer.head + offer.data)
+    def _on_jobs(self, group: Group, jobs: list[TakenJob[bytes]]) -> None:
+        group.cancel = None
+        if (groups := self._groups) is not None:
+            groups.rotate(-1)
+            for other in groups:  # its take counts on the same room
+                other.stop()
+        for job in jobs:
+            if not (consumers := self._consumers.get(job.queue)):
+                self._poller.release(job)
+            elif (message := self._hold(job)) is not None:
+                callback = partial(self._deliver, consumers[0], job)
+                self._receiver.jobs.append(Delivery(consumers[0], message, callback))
+                consumers.rotate(-1)
+
+    def _on_error(self, group: Group, error: RingError) -> None:
+        group.cancel = None
+        if isinstance(error, NoProc):  # a queue was destroyed, with its options
+            self._regroup()
+            for name in list(self._consumers):
+                self._prepare(name)
+        elif isinstance(error, DiskFull):
+            self._resumes_at = time.monotonic() + DISK_FULL_PAUSE
+        else:
+            self._receiver.fail(error)
+
+    def _hold(self, job: TakenJob[bytes]) -> Any:
+        """Returns the message of a job, or answers the job and returns None."""
         try:
-            envelope = decode(payload)
+            envelope = decode(job.data)
+            in_job = job.headers.text(ETA) if ETA in job.headers else None
+            eta = to_timestamp(in_job or (envelope.get("headers") or {}).get("eta"))
+            # A job also counts as delivered after a worker has postponed it for its ETA.
+            is_again = job.attempt > 1 or (job.was_delivered and eta is None)
             properties = envelope["properties"]
-            properties["delivery_tag"] = tag
-            properties["delivery_info"]["redelivered"] = Details(fields).failed_attempts > 0
+            properties["delivery_tag"] = tag = next(tags)
+            properties["delivery_info"]["redelivered"] = is_again
             message = self._to_message(envelope)
         except Exception as error:
             cause = f"it is no message of kombu: {error!r}"
-            logger.error("job %s of %s is dead: %s", id, consumer.queue, cause)
-            self._finish(tag, Arg(lib.RING_ARG_ERROR, cause.encode()), PERMANENT)
-            return
-        callback = partial(self._ack_and_call, consumer) if consumer.no_ack else consumer.callback
-        self._receiver.ready.append(Delivery(consumer, message, callback))
+            logger.error("job %s of %s is dead: %s", job.id, job.queue, cause)
+            self._poller.fail(job, PermanentError(cause))
+            return None
+        if eta is not None and (delay := self._delay_for(eta)):
+            self._poller.fail(job, Postpone(delay))
+            return None
+        self._held[tag], message.job = Held(job, eta), job
+        return message
 
-    def _ack_and_call(self, consumer: Consumer, message: Any) -> None:
-        self.ack(message.delivery_tag)
+    def _delay_for(self, eta: float) -> float:
+        """The seconds for which a task must return to its queue, or 0 if the worker can hold it.
+
+        Tasks in the worker's timer count as running, so too many would block those that are due.
+        """
+        now = time.time()
+        if (left := eta - now) <= 0:
+            return 0
+        if left > LEAD_TIME + CLOCK_ERROR:
+            return min(left - LEAD_TIME, TTL_MAX)
+        del self._etas[: bisect.bisect(self._etas, now)]
+        if len(self._etas) >= EARLY_MAX:
+            return left
+        bisect.insort(self._etas, eta)
+        return 0
+
+    def _deliver(self, consumer: Consumer, job: TakenJob[bytes], message: Any) -> None:
+        if not job.is_held:
+            return self.release(message.delivery_tag)
+        if consumer.no_ack:
+            self.ack(message.delivery_tag)
+            message.job = None
         consumer.callback(message)
 
-    def _finish(self, tag: int, *outcome: Arg) -> None:
+    def _answer(self, tag: int, answer: Callable[..., None]) -> None:
         """Does not block. The library repeats its call through an outage."""
-        if (consumer := self._held.pop(tag, None)) is None:
+        if (held := self._held.pop(tag, None)) is None:
             return
-        consumer.held -= 1
-        op = Op(lib.RING_OP_RUN_FINISH)
-        op.c.target = tag
-        if outcome:
-            op.args(*outcome)
         with suppress(RingClosed):  # the node has released its claims
-            self._events.submit(op, partial(on_finished, consumer.queue))
-        if self._offers or len(self._consumers) > 1 or consumer.concurrency != self._count:
-            self._events.wake()
+            answer(held.job, on_error=partial(on_unanswered, held.job.queue))
+        # The outcome of a take in flight wakes the receiver anyway.
+        if not (groups := self._groups) or groups[0].cancel is None:
+            self._poller.wake()
 
 
-def on_finished(queue: str, end: RawEvent) -> None:
-    if end.status not in (0, lib.RING_CANCELLED):
-        text = "the acknowledgement of a task of %s has failed, so it may run again: %s"
-        logger.warning(text, queue, end.data.decode())
+def on_unanswered(queue: str, error: RingError) -> None:
+    logger.warning("a task of %s was cancelled or purged, or may run again: %s", queue, error)
 
 
-RELEASE: Final = Arg(lib.RING_ARG_RELEASE, 1)
-PERMANENT: Final = Arg(lib.RING_ARG_PERMANENT, 1)
+logger: Final = logging.getLogger("libring")
+tags: Final = itertools.count(1)
 # Only a dead worker fails an attempt, and `stall_timeout` has then delayed the job already.
 BACKOFF: Final = (0, 0)
 # Without a prefetch count, the most messages that wait for their callbacks.
 AHEAD: Final = 64
+# The most tasks that a worker holds before their ETAs.
+EARLY_MAX: Final = 100
+# The limits of one take.
+COUNT_MAX: Final = 4096
+QUEUES_MAX: Final = 1024
+# From this format on, a release marks a job as delivered.
+MARKING_FORMAT: Final = 12
+# In seconds.
+CLOCK_ERROR: Final = 2
+DISK_FULL_PAUSE: Final = 1

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
-from typing import Any
+from functools import cached_property
+from typing import Any, Final
 
 from celery.exceptions import ImproperlyConfigured
 from kombu.transport import virtual
 
 import libring
 from libring._adapters import TRANSIENT, opened, select_node
-from libring._url import is_url, redact_url
+from libring._url import is_url, parse_url, redact_url
 from libring.celery._channel import Channel, Declared
-from libring.celery._receiver import Receiver
+from libring.celery._publisher import Publisher
+from libring.celery._receiver import TICK, Receiver
+from libring.celery._setup import Setup
 from libring.sync import Node
 
 
@@ -29,7 +32,12 @@ class Transport(virtual.Transport):
     implements = virtual.Transport.implements.extend(
         asynchronous=True, exchange_type=frozenset(["direct", "topic", "fanout"])
     )
-    connection_errors = (*virtual.Transport.connection_errors, *TRANSIENT, libring.RingClosed)
+    connection_errors = (
+        *virtual.Transport.connection_errors,
+        *TRANSIENT,
+        libring.Cancelled,  # the node has closed during a call
+        libring.RingClosed,
+    )
     recoverable_connection_errors = connection_errors  # without it, kombu retries only once
 
     def __init__(self, client: Any, **options: Any) -> None:
@@ -42,6 +50,8 @@ class Transport(virtual.Transport):
         self._handle: Node | None = None
         self._receiver: Receiver | None = None
         self._hub: Any = None
+        self._tick: Any = None
+        self.setup: Final = Setup()
         self.declared: dict[str, Declared] = {}
         self.prefix: str = client.transport_options.get("global_keyprefix", "")
 
@@ -55,11 +65,18 @@ class Transport(virtual.Transport):
                 raise ImproperlyConfigured(f"libring: broker_url: {error}") from None
         return opened(self._handle)
 
+    @cached_property
+    def publisher(self) -> Publisher:
+        _ = self.node  # reports a malformed URL
+        timeout = parse_url(self._url).get("timeout", TIMEOUT)
+        return Publisher(self.prefix, self.client.transport_options, timeout)
+
     @property
     def receiver(self) -> Receiver:
         """It has a descriptor, so a connection that only publishes has none."""
         if self._receiver is None or self._receiver.is_inherited:
             self._receiver = Receiver(self.node)
+            self._receiver.steps.append(self.setup.retry)
         return self._receiver
 
     @property
@@ -81,13 +98,18 @@ class Transport(virtual.Transport):
         receiver, self._receiver = self._receiver, None
         if receiver is not None and not receiver.is_inherited:
             if self._hub is not None:
-                self._hub.remove(receiver.events.fd)
-            receiver.close()
+                self._hub.remove(receiver.poller.fileno())
+                self._tick.cancel()
+            receiver.poller.close()
 
     def drain_events(self, connection: Any, timeout: float | None = None) -> None:
         if not self.receiver.deliver(timeout):
             raise TimeoutError
 
     def register_with_event_loop(self, connection: Any, loop: Any) -> None:
-        self._hub = loop
-        loop.add_reader(self.receiver.events.fd, self.receiver.deliver, 0)
+        receiver = self.receiver
+        self._hub, self._tick = loop, loop.call_repeatedly(TICK, receiver.poller.wake)
+        loop.add_reader(receiver.poller.fileno(), receiver.on_readable)
+
+
+TIMEOUT: Final = 10  # seconds; the default of a node
