@@ -50,7 +50,9 @@ class Client:
         return self.messages.pop(0)
 
     def until(self, is_so: Callable[[], object]) -> None:
+        deadline = time.monotonic() + 60
         while not is_so():
+            assert time.monotonic() < deadline
             with suppress(TimeoutError):
                 self.connection.drain_events(timeout=0.01)
 
@@ -269,7 +271,8 @@ def test_the_transport_uses_only_the_public_api() -> None:
                     assert {it.name for it in node.names} <= {*public.__all__}, name
             elif isinstance(node, ast.Attribute) and node.attr.startswith("_"):
                 is_own = isinstance(node.value, ast.Name) and node.value.id == "self"
-                assert is_own or node.attr.endswith("__"), f"{name}: {ast.unparse(node)}"
+                is_public = node.attr.endswith("__") or node.attr == "_replace"  # of a named tuple
+                assert is_own or is_public, f"{name}: {ast.unparse(node)}"
     assert {"_channel", "_prefetch", "_receiver", "_gate"} < modules
 
 
