@@ -220,6 +220,7 @@ logger: Final = get_logger("celery.beat")
 # The errors that leave an occurrence due.
 RETRIED: Final = (
     *TRANSIENT,
+    libring.Cancelled,
     libring.Conflict,
     libring.NotHeld,
     libring.RingClosed,
