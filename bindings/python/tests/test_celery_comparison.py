@@ -105,11 +105,10 @@ def test_a_revocation_counts_once_the_worker_has_had_time_to_receive_it() -> Non
     assert kinds([TASK], *revocation, *pause(2, 3.9), *run("w0", 4, 5)) == []
 
 
-def test_a_new_worker_learns_revocations_from_the_others() -> None:
+def test_a_revocation_also_applies_to_a_new_worker() -> None:
     revocation = [Event(2, "revoking", task=0), Event(2.1, "revoked", task=0)]
     new = [Event(4, "spawned", "w2"), Event(5, "ready", "w2"), *run("w2", 6, 7)]
     assert kinds([TASK], *revocation, *new) == ["revoked"]
-    assert kinds([TASK], *revocation, *new, *kill(3), *pause(4, 5, worker="w1")) == []
 
 
 def in_order(tasks: list[Task], order: list[int]) -> History:

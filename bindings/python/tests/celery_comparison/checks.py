@@ -158,25 +158,9 @@ def check_revocation(history: History, message: Message) -> Iterator[Violation]:
     if (revocation := history.revocations.get(message.task)) is None:
         return
     for run in message.runs:
-        if run.passed > known_since(history, run.worker, revocation):
+        if run.passed > history.after(run.worker, revocation.end, BROADCAST_TIME):
             text = f"is passed to the pool {run.passed - revocation.end:.1f} s after its revocation"
             yield violation("revoked", message, text)
-
-
-def known_since(history: History, worker: Life, revocation: Span) -> float:
-    """When a worker must know of a revocation: from the broadcast, or from an older worker."""
-    if worker.ready < revocation.begin:
-        return history.after(worker, revocation.end, BROADCAST_TIME)
-    start = Span(worker.spawned, worker.ready)
-    # A starting worker waits 1 s for replies, which a busy solo pool does not send in time.
-    has_source = history.plan.pool != "solo" and any(
-        other.ready < start.begin
-        and start.end < other.signalled
-        and not any(map(start.overlaps, history.interruptions(other)))
-        and known_since(history, other, revocation) < start.begin
-        for other in history.workers.values()
-    )
-    return worker.ready if has_source else inf
 
 
 def violation(kind: str, message: Message, text: str) -> Violation:

@@ -71,10 +71,13 @@ def judge(ring: History, redis: History) -> Outcome:
     violations = [*check(ring), *check_backlog(ring), *compare(ring, redis)]
     if not (redis.has_sent_all and any(it.runs for it in redis.messages.values())):
         violations.append(Violation("control", "the trial on Redis has not run"))
-    # Redis returns the tasks of a killed worker only after its visibility timeout.
-    has_kill = any(worker.fate == "kill" for worker in redis.workers.values())
-    on_redis = [it for it in check(redis) if not (it.kind == "lost" and has_kill)]
-    return Outcome(ring.plan, violations, on_redis)
+    # Redis returns the tasks of a killed worker only after its visibility timeout, and a new worker
+    # may not know the revocations.
+    fates = {worker.fate for worker in redis.workers.values() if worker.fate}
+    is_expected = {"lost": "kill" in fates, "revoked": bool(fates)}
+    return Outcome(
+        ring.plan, violations, [it for it in check(redis) if not is_expected.get(it.kind)]
+    )
 
 
 def count_kinds(violations: list[Violation]) -> str:
