@@ -767,6 +767,7 @@ ring_status_t ring_node_readiness(ring_node_t *n, ring_error_t *err);
 ring_status_t ring_node_liveness(ring_node_t *n, ring_error_t *err);
 int32_t ring_node_is_host(ring_node_t *n);
 int32_t ring_node_format(ring_node_t *n);
+int32_t ring_node_is_cluster_replaced(ring_node_t *n);
 ring_status_t ring_call(ring_node_t *n, const ring_op_t *op, ring_event_t *out, ring_error_t *err);
 ring_status_t ring_stream_write(ring_node_t *n,
                                 ring_id_t s,
