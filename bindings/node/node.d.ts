@@ -28,6 +28,11 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
    * be 1 for a moment after the node has opened.
    */
   readonly format: number;
+  /**
+   * Whether another cluster of the same name answers in place of this node's, as after a restore.
+   * Calls then time out, and long waits end. A new client reaches the new cluster.
+   */
+  readonly isClusterReplaced: boolean;
   /** Returns this node's own id. */
   whoami(): MemberId;
   /** Returns the cluster's id as a decimal number. It distinguishes clusters with the same name. */

@@ -31,8 +31,8 @@ class RingStore extends Store {
   #disableTTL;
   #disableTouch;
   #serializer;
-  /** The partitions that were used. @type {import('../index.js').Partition[]} */
-  #handles = [];
+  /** The partitions of each node. @type {WeakMap<object, import('../index.js').Partition[]>} */
+  #handles = new WeakMap();
   /** The cookie as each session was last read or written. @type {WeakMap<object, Settings>} */
   #known = new WeakMap();
 
@@ -190,13 +190,21 @@ class RingStore extends Store {
   /** @param {string} id */
   async #partitionOf(id) {
     const node = await this.#source.node();
-    const place = node.slot(encodeText(id)) % SUFFIXES.length;
-    return (this.#handles[place] ??= node.partition(this.#prefix + SUFFIXES[place]));
+    return this.#partitionsOn(node)[node.slot(encodeText(id)) % SUFFIXES.length];
   }
 
   async #partitions() {
-    const node = await this.#source.node();
-    return SUFFIXES.map((suffix) => node.partition(this.#prefix + suffix));
+    return this.#partitionsOn(await this.#source.node());
+  }
+
+  /** @param {import('../index.js').RingNode} node */
+  #partitionsOn(node) {
+    let handles = this.#handles.get(node);
+    if (!handles) {
+      handles = SUFFIXES.map((suffix) => node.partition(this.#prefix + suffix));
+      this.#handles.set(node, handles);
+    }
+    return handles;
   }
 }
 

@@ -29,9 +29,9 @@ class RingStore extends EventEmitter {
   #maxBytes;
   /**
    * A new handle would take as long as a hit in the read cache.
-   * @type {import('../index.js').Partition | undefined}
+   * @type {{ node: import('../index.js').RingNode, partition: Partition } | undefined}
    */
-  #lastPartition;
+  #last;
   /** @type {string | undefined} */
   #namespace;
   /** The number of instances of Keyv 6 that have taken this store. */
@@ -161,11 +161,12 @@ class RingStore extends EventEmitter {
   }
 
   async #partition() {
-    const [name, last] = [this.#prefix + (this.namespace ?? ''), this.#lastPartition];
-    if (name !== last?.name) check.name('prefix and namespace', name);
+    const [name, last] = [this.#prefix + (this.namespace ?? ''), this.#last];
+    if (name !== last?.partition.name) check.name('prefix and namespace', name);
     const node = await this.#source.node();
-    if (name === last?.name) return last;
-    return (this.#lastPartition = node.partition(name, { maxBytes: this.#maxBytes }));
+    if (node === last?.node && name === last.partition.name) return last.partition;
+    this.#last = { node, partition: node.partition(name, { maxBytes: this.#maxBytes }) };
+    return this.#last.partition;
   }
 }
 

@@ -5,7 +5,7 @@
 const addon = require('../lib/addon.js');
 const check = require('../lib/check.js');
 const { RingError } = require('../lib/error.js');
-const { borrow, keyOf } = require('../lib/once.js');
+const { borrow, isOutdated, keyOf } = require('../lib/once.js');
 
 const { RING_CLOSED, RING_TIMEOUT } = addon.constants;
 
@@ -16,8 +16,9 @@ const { RING_CLOSED, RING_TIMEOUT } = addon.constants;
 const TIMEOUT = 10_000;
 
 /**
- * Options are opened at the first call of `node`, and again after a failed open. All sources with
- * the same options share one node, which is also that of `openOnce`.
+ * Options are opened at the first call of `node`, again after a failed open, and for a client also
+ * after its cluster was replaced. All sources with the same options share one node, which is also
+ * that of `openOnce`.
  */
 class Source {
   /** @type {Options | undefined} */
@@ -28,6 +29,8 @@ class Source {
   #failure;
   /** Set while the options are opening or open. @type {(() => Promise<void>) | undefined} */
   #release;
+  /** The releases of outdated clients. @type {Promise<unknown> | undefined} */
+  #retired;
   /** @type {Promise<void> | undefined} */
   #closed;
   /** The calls of `node` that wait, each for at most the timeout. @type {Set<Waiter>} */
@@ -68,6 +71,8 @@ class Source {
    */
   async node() {
     if (this.#failure) throw this.#failure;
+    if (this.#node && this.#options && isOutdated(this.#node, this.#options))
+      this.#reopen(this.#options);
     if (this.#node) return this.#node;
     if (this.#options && !this.#release) this.#open(this.#options);
 
@@ -82,6 +87,11 @@ class Source {
     });
   }
 
+  /** Whether `node` has returned this node, and no longer does. @param {RingNode} node */
+  hasRetired(node) {
+    return node !== this.#node;
+  }
+
   /**
    * Ends this source. Closes the node only if it came from options and has no other user.
    * @returns {Promise<void>}
@@ -89,7 +99,15 @@ class Source {
   close() {
     this.#failure = new RingError(RING_CLOSED, 'the adapter is closed; nothing happened');
     this.#reject(this.#failure);
-    return (this.#closed ??= this.#release?.() ?? Promise.resolve());
+    return (this.#closed ??= Promise.all([this.#release?.(), this.#retired]).then(() => {}));
+  }
+
+  /** Calls in flight on the old client may still time out. @param {Options} options */
+  #reopen(options) {
+    const release = this.#release;
+    this.#node = undefined;
+    this.#open(options); // first, or it would wait until the old client has closed
+    this.#retired = Promise.allSettled([release?.(), this.#retired]);
   }
 
   /** @param {Options} options */

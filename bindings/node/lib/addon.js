@@ -72,6 +72,7 @@ const { PLATFORM } = require('./platform.js');
  * @property {(queue: Handle, run: bigint) => boolean} isHeld
  * @property {(queue: Handle, isReadiness: boolean) => [number, string] | undefined} health
  * @property {(queue: Handle) => boolean} isHost
+ * @property {(queue: Handle) => boolean} isClusterReplaced
  * @property {(queue: Handle) => number} format
  * @property {(queue: Handle, id: bigint, chunk: Uint8Array, fin: boolean) => number} write
  * @property {(queue: Handle, id: bigint, bytes: number) => number} credit

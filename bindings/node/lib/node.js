@@ -257,6 +257,11 @@ class RingNode extends Topics {
     return addon.format(this.#calls.queue);
   }
 
+  /** Whether another cluster of the same name answers in place of this node's. */
+  get isClusterReplaced() {
+    return addon.isClusterReplaced(this.#calls.queue);
+  }
+
   /** The cluster's id, which distinguishes clusters with the same name. */
   clusterId() {
     return this.#calls.ask(CLUSTER_ID);

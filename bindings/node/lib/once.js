@@ -17,6 +17,7 @@ const simulated = require('./simulated.js');
  * @property {string} key
  * @property {unknown} transport
  * @property {Promise<RingNode>} opened
+ * @property {RingNode} [node] once it is open
  * @property {() => Promise<void> | undefined} closing
  * @property {number} users the callers that have not released the node. `openOnce` never does
  * @property {AbortController} [opening] cancels an open that `borrow` has begun
@@ -42,7 +43,7 @@ function openOnce(given, ...surplus) {
 
 /**
  * As `openOnce`, for an adapter. The last `release` closes the node or cancels its open, unless
- * `openOnce` has also returned it.
+ * `openOnce` has also returned it. It opens a new client in place of an outdated one.
  * @param {Options} given
  * @returns {{ opened: Promise<RingNode>, release: () => Promise<void> }}
  */
@@ -73,7 +74,8 @@ function use(given, opening) {
   const transport = given?.transport;
   const last = [...entries].findLast((it) => it.key === key && it.transport === transport);
   const closing = last?.closing();
-  if (last && !closing) {
+  const isUnusable = opening && given && last?.node && isOutdated(last.node, given);
+  if (last && !closing && !isUnusable) {
     last.users++;
     return last;
   }
@@ -89,6 +91,7 @@ function use(given, opening) {
 
   /** @param {RingNode} node */
   function keep(node) {
+    entry.node = node;
     entry.closing = () => closingOf(node);
     return node.once('close', () => entries.delete(entry));
   }
@@ -98,6 +101,16 @@ function use(given, opening) {
     entries.delete(entry);
     throw error;
   }
+}
+
+/**
+ * Whether a node is a client whose cluster was replaced. A node with a directory is never outdated,
+ * because a new one would belong to the same cluster.
+ * @param {{ isClusterReplaced: boolean }} node
+ * @param {import('../index.js').OpenOptions} options those that have opened it
+ */
+function isOutdated(node, { client, shared }) {
+  return Boolean(client && !shared && node.isClusterReplaced);
 }
 
 /**
@@ -124,5 +137,6 @@ function currentEntries() {
 }
 
 exports.borrow = borrow;
+exports.isOutdated = isOutdated;
 exports.keyOf = keyOf;
 exports.openOnce = openOnce;

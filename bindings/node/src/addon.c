@@ -84,6 +84,7 @@ NAPI_MODULE_INIT() {
       {"mirrorNext", mirror_next}, {"mirrorEndScan", mirror_end_scan},
       {"isHost", node_is_host},    {"cached", op_cached},      {"cachedMany", op_cached_many},
       {"format", node_format},     {"isHeld", run_is_held},
+      {"isClusterReplaced", node_is_cluster_replaced},
   };
   /* build.js generates constants.h, which lists the constants that ring.h defines. */
   static const struct {

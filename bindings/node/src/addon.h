@@ -151,6 +151,7 @@ napi_value op_cached_many(napi_env env, napi_callback_info info);
 napi_value op_cancel(napi_env env, napi_callback_info info);
 napi_value node_health(napi_env env, napi_callback_info info);
 napi_value node_is_host(napi_env env, napi_callback_info info);
+napi_value node_is_cluster_replaced(napi_env env, napi_callback_info info);
 napi_value node_format(napi_env env, napi_callback_info info);
 napi_value op_lease_left(napi_env env, napi_callback_info info);
 napi_value run_report(napi_env env, napi_callback_info info);

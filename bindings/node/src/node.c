@@ -219,6 +219,14 @@ napi_value node_is_host(napi_env env, napi_callback_info info) {
   return result;
 }
 
+/* (queue) => whether another cluster answers in place of the node's. */
+napi_value node_is_cluster_replaced(napi_env env, napi_callback_info info) {
+  napi_value result;
+  ring_node_t *node = node_of_argument(env, info);
+  napi_get_boolean(env, node && ring_node_is_cluster_replaced(node) == 1, &result);
+  return result;
+}
+
 /* (queue) => the cluster's data format, or 0 if the node is closed. */
 napi_value node_format(napi_env env, napi_callback_info info) {
   napi_value result;

@@ -176,12 +176,21 @@ class Channel {
     const created = performance.now();
     /** @type {string | undefined} */
     let offset;
+    /** @type {import('../../index.js').RingNode | undefined} */
+    let followed;
     let hasGap = false;
     let hasRoster = false;
     let isFailing = false;
     while (!signal.aborted) {
       try {
-        const topic = await this.#topic();
+        const node = await this.#source.node();
+        if (followed && node !== followed) {
+          warn(`${this.name}: the cluster was recreated or restored, so clients reconnect`);
+          hasGap = true;
+          offset = undefined;
+        }
+        followed = node;
+        const topic = node.topic(this.#settings.streamName);
         if (offset === undefined) {
           offset = await this.#prepare(topic, hasGap ? performance.now() : created);
           if (hasGap) this.#onGap();
@@ -193,7 +202,7 @@ class Channel {
           offset = record.id;
           this.#onRecord(record);
         }
-        return;
+        if (!this.#source.hasRetired(node)) return;
       } catch (thrown) {
         if (signal.aborted) return;
         const { code, message } = /** @type {Error & { code?: string }} */ (thrown);

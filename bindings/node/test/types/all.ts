@@ -108,6 +108,7 @@ async function ring(node: RingNode): Promise<void> {
   const owners: bigint[] = node.owners('ada', 3).concat(node.slotOwners(0, 3));
   node.clusterId().toUpperCase();
   (await open({ shared: true })).isHost satisfies boolean;
+  (await open({ client: true })).isClusterReplaced satisfies boolean;
   for (const health of [node.readiness(), node.liveness()])
     if (!health.ok && health.reason !== 'catching_up') health.message.toUpperCase();
   const next = node.next('ada', [me]);

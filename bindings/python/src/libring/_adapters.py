@@ -11,6 +11,7 @@ from pathlib import PurePath
 from typing import Any, Final
 
 from libring import _errors as errors
+from libring._clients import ClientHandle, is_outdated
 from libring._errors import error_of
 from libring._native.memory import private_bytes
 from libring._native.simulated import randomness
@@ -59,7 +60,8 @@ def with_url(options: Mapping[str, Any]) -> Mapping[str, Any]:
 def process_node(options: Mapping[str, Any]) -> ProcessNode:
     """Returns one handle for equal options. Django creates its backends once for each thread."""
     key = repr(sorted((name, normalized(name, it)) for name, it in options.items()))
-    return handles.get(key) or handles.setdefault(key, ProcessNode(**options))
+    kind = ClientHandle if options.get("client") and not options.get("shared") else ProcessNode
+    return handles.get(key) or handles.setdefault(key, kind(**options))
 
 
 def normalized(name: str, value: Any) -> Any:
@@ -78,13 +80,18 @@ def normalized(name: str, value: Any) -> Any:
 
 
 def opened(node: Node) -> Node:
-    """Opens a `ProcessNode` if necessary, but does not keep a request waiting for its peers."""
+    """Opens a `ProcessNode` if necessary, but does not keep a request waiting for its peers.
+
+    An adapter's own client gives way to a new one once its cluster is replaced, so do not keep the
+    result beyond a failure.
+    """
     return node._open_within_timeout() if isinstance(node, ProcessNode) else node
 
 
 def if_open(node: Node) -> Node | None:
     """As `opened`, but returns None instead of waiting."""
-    return this_process().slot(node).node if isinstance(node, ProcessNode) else node
+    current = this_process().slot(node).node if isinstance(node, ProcessNode) else node
+    return None if current is None or is_outdated(current) else current
 
 
 def read_many(

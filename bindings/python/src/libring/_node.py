@@ -333,6 +333,17 @@ class Node(Topics, Queues):
             raise self.core.misplaced()
         return max(lib.py_format(self.core.node), 0)
 
+    @property
+    def is_cluster_replaced(self) -> bool:
+        """Whether another cluster of the same name answers in place of this node's.
+
+        That follows a restore, or a restart without data. Calls then time out, and long waits end.
+        A new client reaches the new cluster.
+        """
+        if self.core.loop is None:
+            raise self.core.misplaced()
+        return lib.py_is_cluster_replaced(self.core.node) == 1
+
     def cluster_id(self) -> int:
         """The cluster's id, which distinguishes clusters with the same name."""
         return self._ask(Op(lib.RING_OP_CLUSTER_ID))[0]

@@ -160,6 +160,12 @@ static int32_t py_is_host(py_node_t *n) {
   return status;
 }
 
+/* 1, 0 or a status. */
+static int32_t py_is_cluster_replaced(py_node_t *n) {
+  CALL(n, ring_node_is_cluster_replaced(n->node));
+  return status;
+}
+
 /* The format or a status. */
 static int32_t py_format(py_node_t *n) {
   CALL(n, ring_node_format(n->node));

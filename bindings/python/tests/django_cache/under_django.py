@@ -30,6 +30,7 @@ from django.views.debug import ExceptionReporter
 from django.views.decorators.cache import cache_page
 from failover import CALLS, three_members
 from helpers import find_ports, previous_format
+from replaceable import replaceable
 
 import libring.sync
 from libring._adapters import close_clients
@@ -388,6 +389,29 @@ def test_an_ignored_outage_hides_no_session_and_no_mistake(tmp_path: Path) -> No
         assert session["user"] == "ada"
         with pytest.raises(libring.RingError):
             session.flush()
+
+
+def test_the_cache_and_the_sessions_continue_on_a_replaced_cluster() -> None:
+    with replaceable() as cluster, override_settings(CACHES=caches_with({"url": cluster.url})):
+        cache = caches["default"]
+        assert isinstance(cache, RingCache) and cache.get_or_set("key", 1) == 1
+        cluster.replace_for(cache.node)
+        assert cache.get_or_set("key", 2) == 2
+        for engine in ENGINES:
+            assert engine(log_in(engine).session_key)["user"] == "ada"
+
+
+def test_an_ignored_outage_ends_with_a_replaced_cluster() -> None:
+    with replaceable() as cluster:
+        cache = RingCache(f"{cluster.url}?timeout=2", {"OPTIONS": {"IGNORE_EXCEPTIONS": True}})
+        cache.set("key", 1)
+        cluster.member.close()
+        assert cache.get("key") is None  # the outage begins
+        cluster.replace()
+        deadline = time.monotonic() + 60
+        while not cache.add("key", 2):
+            assert time.monotonic() < deadline
+            time.sleep(0.01)
 
 
 def test_only_outages_are_ignored(stored: Partition, monkeypatch: pytest.MonkeyPatch) -> None:

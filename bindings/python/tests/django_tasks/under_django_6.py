@@ -30,6 +30,7 @@ from django.test import override_settings
 from django.utils import timezone
 from django.views.debug import ExceptionReporter
 from helpers import CHECKOUT, find_ports
+from replaceable import replaceable
 
 import libring.sync
 from libring._adapters import close_clients
@@ -329,6 +330,24 @@ def test_a_worker_fails_when_one_queue_is_destroyed(tasks: Any, member: libring.
         reach(tasks.echo.using(queue_name="destroyed").enqueue(), "SUCCESSFUL")
         member.queue("destroyed").destroy()
         assert process.wait(TIMEOUT) == 1
+
+
+def test_a_worker_continues_on_a_replaced_cluster(tasks: Any) -> None:
+    with replaceable() as cluster:
+        environment = os.environ | {"MAILER_JOIN": cluster.address}
+        backend = {**settings.TASKS["default"], "OPTIONS": {"url": cluster.url}}
+        with (
+            override_settings(TASKS={"default": backend}),
+            worker("first", "second", env=environment) as process,
+        ):
+            for is_replaced in (False, True, True):
+                if is_replaced:
+                    assert isinstance(current := task_backends["default"], RingBackend)
+                    cluster.replace_for(current.node)
+                for queue in ("first", "second"):
+                    reach(tasks.echo.using(queue_name=queue).enqueue(), "SUCCESSFUL")
+            process.terminate()
+            assert process.wait(TIMEOUT) == 0
 
 
 @pytest.mark.parametrize(

@@ -168,7 +168,7 @@ class Backend(KeyValueStoreBackend):
                 pending.setdefault(self.get_key_for_task(result.id), []).append(result)
         if not pending:
             return
-        with closing(Follower(self.store, self.task_keyprefix, pending)) as follower:
+        with closing(Follower(lambda: self.store, self.task_keyprefix, pending)) as follower:
             for key, value in changes(follower, timeout, interval or INTERVAL, on_interval):
                 meta = self.decode_result(value)
                 if on_message is not None:

@@ -11,6 +11,7 @@ from functools import partial
 from typing import Any, Final
 
 from libring._adapters import TRANSIENT
+from libring._clients import is_outdated
 from libring._errors import Cancelled, RingClosed, RingError, error_of
 from libring._native.core import DONE, RawEvent
 from libring._native.forks import notice_fork, reset_after_fork
@@ -24,16 +25,17 @@ class Follower:
     """Reports the values of keys: the current ones, and then those of each change.
 
     A key is read once its watch is established, so no change falls between the two. A value may be
-    reported twice.
+    reported twice. If the cluster is replaced, it continues on the new one.
     """
 
-    def __init__(self, store: Store, prefix: bytes, keys: Iterable[bytes]) -> None:
+    def __init__(self, connect: Callable[[], Store], prefix: bytes, keys: Iterable[bytes]) -> None:
         """All keys begin with `prefix`."""
         self.keys: Final = set(keys)
         """Remove a key to ignore its further changes."""
-        self._store = store
+        self._connect = connect
+        self._store = connect()
         self._prefix = prefix
-        self._events = Listening(store.node._node.core)
+        self._events = Listening(self._store.node._node.core)
         self._watches: dict[bytes | None, int] = {}  # their ids, by key. None is the prefix
         self._unread: set[bytes] = set()
         self._changed: list[tuple[bytes, bytes]] = []
@@ -47,6 +49,24 @@ class Follower:
 
     def next(self, wait: float, timeout: float | None) -> list[tuple[bytes, bytes]]:
         """Returns the values that arrive within `wait` seconds. `timeout` is that of a read."""
+        if is_outdated(self._store.node):
+            with suppress(*TRANSIENT):
+                self._reconnect()
+            return []
+        try:
+            return self._next(wait, timeout)
+        except RingError:
+            if is_outdated(self._store.node):
+                return []
+            raise
+
+    def _reconnect(self) -> None:
+        store, old_events = self._connect(), self._events
+        self._store, self._events = store, Listening(store.node._node.core)
+        self._watches, self._error = {}, None
+        old_events.close()
+
+    def _next(self, wait: float, timeout: float | None) -> list[tuple[bytes, bytes]]:
         # A watch of the prefix receives the results of all tasks, so it suits only many keys.
         needed: set[bytes | None] = {*self.keys} if len(self.keys) <= WATCHES_MAX else {None}
         for key in self._watches.keys() - needed:
@@ -143,7 +163,8 @@ class Callbacks:
 
     def _follow(self) -> None:
         backend = self._backend
-        with closing(Follower(backend.store, backend.task_keyprefix, self._pending)) as follower:
+        follower = Follower(lambda: backend.store, backend.task_keyprefix, self._pending)
+        with closing(follower):
             self._follower = follower
             while self._pending:
                 for key, value in follower.next(1, None):

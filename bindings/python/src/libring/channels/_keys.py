@@ -5,6 +5,7 @@
 | `group/GROUP/CHANNEL` | empty |
 | `message/CHANNEL/STAMP` | a message, which its receiver deletes |
 | `message/PROCESS!/group/STAMP` | the channels of one process, a newline, and a group's message |
+| `message/PROCESS!/left/STAMP` | the key of a membership that another process has ended |
 
 The name of a process-specific channel is `PROCESS!LOCAL`, so one prefix covers all its messages.
 """
@@ -37,6 +38,10 @@ def messages_of(channel: str) -> str:
 
 def group_messages_of(process: str) -> str:
     return f"{messages_of(process)}group/"
+
+
+def departures_of(process: str) -> str:
+    return f"{messages_of(process)}left/"
 
 
 def process_of(channel: str) -> str | None:

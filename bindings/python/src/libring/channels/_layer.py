@@ -18,6 +18,7 @@ from django.views.decorators.debug import sensitive_variables
 import libring
 import libring.sync
 from libring._adapters import if_open, opened, select_node
+from libring._clients import Client
 from libring._native.forks import forks
 from libring._native.values import to_count, to_nanos, to_text
 from libring.channels._keys import members_of, process_of
@@ -92,8 +93,8 @@ class RingChannelLayer(BaseChannelLayer):
         self.require_valid_channel_name(channel)
         if (process := process_of(channel)) is None:
             receive = self._receive_named
-        elif process.endswith(f".{self._process.token}!"):
-            receive = partial(self._receive_own, process)
+        elif mailbox := self._process.mailbox_of(process):
+            receive = partial(self._receive_own, mailbox)
         else:
             raise ValueError(f"channel: {channel!r} belongs to another process or layer")
         while True:
@@ -102,14 +103,18 @@ class RingChannelLayer(BaseChannelLayer):
 
     async def group_add(self, group: str, channel: str) -> None:
         """Adds a channel to a group, for `group_expiry` seconds."""
-        key, node = self._member(group, channel), await self._node()
-        partition = node.partition(self._process.store.name)
-        await run(node, partition.put(key, b"", ttl=self.group_expiry))
+        key, client = self._member(group, channel), await self._connect()
+        node, process = client._node, self._process
+        if isinstance(client, Client) and (mailbox := process.mailbox_of(process_of(channel))):
+            ttl = to_nanos(self.group_expiry) / 1e9
+            await run(node, mailbox.memberships.add(node, key, ttl))
+        else:
+            await run(node, node.partition(process.store.name).put(key, b"", ttl=self.group_expiry))
 
     async def group_discard(self, group: str, channel: str) -> None:
         """Removes a channel from a group, if it is a member."""
         key, node = self._member(group, channel), await self._node()
-        await run(node, node.partition(self._process.store.name).delete(key))
+        await run(node, self._process.discard(node, process_of(channel), key))
 
     async def group_send(self, group: str, message: Message) -> None:
         """Sends a message to each member of a group that is not full."""
@@ -119,11 +124,8 @@ class RingChannelLayer(BaseChannelLayer):
 
     async def flush(self) -> None:
         """Removes all messages and groups."""
-        node, process = await self._node(), self._process
-        await run(node, node.partition(process.store.name).clear())
-        process.taken.clear()
-        for mailbox in list(process.mailboxes.values()):
-            mailbox.clear()
+        node = await self._node()
+        await run(node, self._process.flush(node))
 
     async def close(self) -> None:
         """Does nothing, because the node belongs to the process."""
@@ -132,35 +134,30 @@ class RingChannelLayer(BaseChannelLayer):
     def _process(self) -> Process:
         """A server may create the layer before it forks its workers."""
         if (process := self._processes.get(forks[0])) is None:
-            store = Store(f"channels.{self.prefix}", self.expiry, self.get_capacity)
+            store = Store(f"channels.{self.prefix}", self.expiry, self.get_capacity, self._connect)
             process = self._processes.setdefault(forks[0], Process(store))
         return process
 
-    async def _node(self) -> libring.Node:
-        return (if_open(self._handle) or await asyncio.to_thread(lambda: self.node))._node
+    async def _connect(self) -> libring.sync.Node:
+        return if_open(self._handle) or await asyncio.to_thread(lambda: self.node)
 
-    def _member(self, group: str, channel: str) -> str:
+    async def _node(self) -> libring.Node:
+        return (await self._connect())._node
+
+    def _member(self, group: str, channel: str) -> bytes:
         self.require_valid_group_name(group)
         self.require_valid_channel_name(channel)
-        return members_of(group) + channel
+        return (members_of(group) + channel).encode()
 
-    async def _receive_own(self, name: str, channel: str) -> bytes:
-        process = self._process
-        if (mailbox := process.mailboxes.get(name)) is None:
-            mailbox = process.mailboxes.setdefault(name, Mailbox(name, self.get_capacity))
+    async def _receive_own(self, mailbox: Mailbox, channel: str) -> bytes:
         while True:
-            node = await self._node()
             waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-            if delivery := mailbox.take(channel, waiter):
-                if delivery.is_last:
-                    store, key = process.store, delivery.key
-                    delete = store.delete_in_batch if mailbox.is_shared(key) else store.delete_later
-                    loop_of(node).call_soon_threadsafe(delete, node, key)
-                return delivery.payload
+            if (payload := mailbox.take(channel, waiter)) is not None:
+                return payload
             try:
                 if not mailbox.is_following:
-                    partition = node.partition(process.store.name)
-                    loop_of(node).call_soon_threadsafe(mailbox.start, partition)
+                    client = await self._connect()
+                    loop_of(client._node).call_soon_threadsafe(mailbox.start, client)
                 await waiter
             finally:
                 mailbox.stop_waiting(channel, waiter)
@@ -170,8 +167,9 @@ class RingChannelLayer(BaseChannelLayer):
         while True:
             # A receiver that is cancelled during the deletion leaves the message to the next one.
             if (taken := process.pop_taken(channel)) is None:
-                node = await self._node()
-                key, payload, _ = await run(node, process.store.first(node, channel))
+                client = await self._connect()
+                first = process.store.persist(client, partial(process.store.first, channel))
+                node, (key, payload, _) = await run(client._node, first)
                 deletion = asyncio.run_coroutine_threadsafe(
                     process.store.take(node, key), loop_of(node)
                 )
@@ -190,9 +188,30 @@ class Process:
     def __init__(self, store: Store) -> None:
         self.store: Final = store
         self.token: Final = uuid.uuid4().hex
-        self.mailboxes: Final[dict[str, Mailbox]] = {}
+        self._mailboxes: dict[str, Mailbox] = {}
         self.taken: Final[dict[str, deque[Taken]]] = {}
         """By channel, the messages whose receivers were cancelled."""
+
+    def mailbox_of(self, process: str | None) -> Mailbox | None:
+        """Returns None unless that part of a channel's name is one of this process."""
+        if process is None or not process.endswith(f".{self.token}!"):
+            return None
+        known = self._mailboxes
+        return known.get(process) or known.setdefault(process, Mailbox(process, self.store))
+
+    async def discard(self, node: libring.Node, process: str | None, key: bytes) -> None:
+        if mailbox := self.mailbox_of(process):
+            mailbox.memberships.forget(key)
+        if process is None or mailbox:
+            await node.partition(self.store.name).delete(key)
+        else:
+            await self.store.discard_foreign(node, process, key)
+
+    async def flush(self, node: libring.Node) -> None:
+        await node.partition(self.store.name).clear()
+        self.taken.clear()
+        for mailbox in list(self._mailboxes.values()):
+            mailbox.clear()
 
     def pop_taken(self, channel: str) -> Taken | None:
         if (waiting := self.taken.pop(channel, None)) is None:

@@ -10,21 +10,25 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections import OrderedDict
-from collections.abc import Callable
 from contextlib import suppress
-from typing import Final, NamedTuple
+from typing import NoReturn
 
 import libring
-from libring._adapters import TRANSIENT
+import libring.sync
 from libring._native.reports import logger
-from libring.channels._keys import MESSAGES, group_messages_of
+from libring.channels._keys import MESSAGES, departures_of, group_messages_of
+from libring.channels._memberships import Memberships
+from libring.channels._store import Store
 
 
 class Mailbox:
-    def __init__(self, process: str, capacity: Callable[[str], int]) -> None:
+    def __init__(self, process: str, store: Store) -> None:
+        self.memberships = Memberships(store.name)
         self._prefix = MESSAGES + process
         self._group_prefix = group_messages_of(process).encode()
-        self._capacity = capacity
+        self._departure_prefix = departures_of(process).encode()
+        self._store = store
+        self._node: libring.Node | None = None  # the last one that it has followed
         self._lock = threading.Lock()
         # By channel, and then by key in the order of the writes.
         self._messages: dict[str, OrderedDict[bytes, bytes]] = {}
@@ -39,7 +43,7 @@ class Mailbox:
     def is_following(self) -> bool:
         return self._follower is not None
 
-    def take(self, channel: str, waiter: asyncio.Future[None]) -> Delivery | None:
+    def take(self, channel: str, waiter: asyncio.Future[None]) -> bytes | None:
         """Returns a channel's first message. Otherwise `waiter` completes at the next."""
         with self._lock:
             if (messages := self._messages.get(channel)) is None:
@@ -51,7 +55,9 @@ class Mailbox:
             (pending := self._pending[key]).remove(channel)
             if len(pending).bit_count() <= 1:  # a set does not shrink by itself
                 self._pending[key] = set(pending)
-            return Delivery(key, payload, is_last=not pending)
+        if not pending:
+            self._delete(key)
+        return payload
 
     def stop_waiting(self, channel: str, waiter: asyncio.Future[None]) -> None:
         with self._lock:
@@ -60,34 +66,43 @@ class Mailbox:
                 self._waiters.pop(channel, None)
 
     def clear(self) -> None:
+        """Call it on the node's loop."""
+        self.memberships.clear()
         with self._lock:
             self._messages.clear()
             for pending in self._pending.values():
                 pending.clear()
 
-    def is_shared(self, key: bytes) -> bool:
+    def start(self, node: libring.sync.Node) -> None:
+        """Follows the partition, unless it does already. Call it on the node's loop."""
+        self._follower = self._follower or asyncio.create_task(self._follow(node))
+
+    def _is_shared(self, key: bytes) -> bool:
         """Whether a key has a group's message."""
         return key.startswith(self._group_prefix)
 
-    def start(self, partition: libring.Partition) -> None:
-        """Follows the partition, unless it does already. Call it on the node's loop."""
-        self._follower = self._follower or asyncio.create_task(self._follow(partition))
+    def _delete(self, key: bytes) -> None:
+        if (node := self._node) is not None and (loop := node.core.loop) is not None:
+            store = self._store
+            delete = store.delete_in_batch if self._is_shared(key) else store.delete_later
+            loop.call_soon_threadsafe(delete, node, key)
 
-    async def _follow(self, partition: libring.Partition) -> None:
+    async def _follow(self, node: libring.sync.Node) -> None:
         """Runs until the node stops, which fails the waiters."""
         try:
-            while True:
-                try:
-                    await self._watch(partition, await self._load(partition))
-                except libring.Compacted:
-                    pass
-                except TRANSIENT:
-                    await asyncio.sleep(RETRY_PAUSE)
+            await self._store.persist(node, self._copy)
         except Exception as error:
             self._follower = None
             with self._lock:
                 self._woken += (it for waiters in self._waiters.values() for it in waiters)
             self._wake(error)
+
+    async def _copy(self, node: libring.Node) -> NoReturn:
+        self._node, partition = node, node.partition(self._store.name)
+        while True:
+            revision = await self._load(partition)
+            await self.memberships.restore(node)
+            await self._watch(partition, revision)
 
     async def _load(self, partition: libring.Partition) -> int | None:
         scan = partition.scan(prefix=self._prefix)
@@ -118,7 +133,10 @@ class Mailbox:
         if key in self._pending:
             return
         channels = [key.decode(errors="replace").split("/")[1]]
-        if self.is_shared(key):
+        if key.startswith(self._departure_prefix):
+            self.memberships.forget(value)
+            channels = []
+        elif self._is_shared(key):
             names, _, value = value.rpartition(b"\n")  # a name may end with a newline
             members = [channels[0] + local for local in names.decode(errors="replace").split(" ")]
             channels = [it for it in members if self._has_room(it)]
@@ -130,7 +148,7 @@ class Mailbox:
             self._woken += self._waiters.pop(channel, ())
 
     def _has_room(self, channel: str) -> bool:
-        return len(self._messages.get(channel, ())) < self._capacity(channel)
+        return len(self._messages.get(channel, ())) < self._store.capacity(channel)
 
     def _remove(self, key: bytes) -> None:
         for channel in self._pending.pop(key, ()):
@@ -149,13 +167,6 @@ class Mailbox:
                 loop.call_soon_threadsafe(complete, waiters, error)
 
 
-class Delivery(NamedTuple):
-    key: bytes
-    payload: bytes
-    is_last: bool
-    """Whether no other channel waits for this key."""
-
-
 def complete(waiters: list[asyncio.Future[None]], error: Exception | None) -> None:
     for waiter in waiters:
         if waiter.done():
@@ -164,6 +175,3 @@ def complete(waiters: list[asyncio.Future[None]], error: Exception | None) -> No
             waiter.set_result(None)
         else:
             waiter.set_exception(error)
-
-
-RETRY_PAUSE: Final = 0.1  # seconds

@@ -6,6 +6,7 @@ from functools import partial
 from typing import Final, TypeAlias
 
 from libring._adapters import opened
+from libring._clients import is_outdated
 from libring._errors import OutcomeUnknown, RingError, RingTimeout
 from libring._native.forks import notice_fork, reset_after_fork
 from libring._native.green import start_thread
@@ -54,7 +55,8 @@ class Outages:
                     node.partition(name).delete(PROBE_KEY, timeout=PROBE_TIMEOUT)
                     return logger.info('the cache "%s" responds again', name)
                 except TIMEOUTS:
-                    continue
+                    if is_outdated(node):
+                        node = place[0]
         except RingError:
             pass  # the next call fails with that error at once
         finally:

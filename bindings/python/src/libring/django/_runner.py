@@ -16,6 +16,7 @@ from django.utils.json import normalize_json
 
 import libring.sync
 from libring import Job, Postpone, Retry
+from libring._clients import is_outdated
 from libring._native.reports import guarded
 from libring._topic.failures import PermanentCause
 from libring.django._backend import RingBackend
@@ -28,11 +29,19 @@ class TaskRunner:
 
     def __init__(self, backend: RingBackend, queue: str) -> None:
         self._backend = backend
-        self._queue = backend.node.queue(queue)
+        self._node = backend.node
+        self._queue = self._node.queue(queue)
         self.threads: set[int] = set()
         """The threads on which a task is running."""
 
+    @property
+    def is_outdated(self) -> bool:
+        """Whether the cluster of its last start has been replaced."""
+        return is_outdated(self._node)
+
     def start(self, concurrency: int) -> libring.sync.Worker:
+        self._node = self._backend.node
+        self._queue = self._node.queue(self._queue.name)
         self._queue.configure(**self._backend.queue_settings)
         # Tasks would share what the caller's context holds, such as its cache connections.
         empty = Context()

@@ -171,6 +171,11 @@ class Node(Topics, Queues):
         """The cluster's data format. See `libring.Node.format`."""
         return self._node.format
 
+    @property
+    def is_cluster_replaced(self) -> bool:
+        """Whether another cluster answers instead. See `libring.Node.is_cluster_replaced`."""
+        return self._node.is_cluster_replaced
+
     def cluster_id(self) -> int:
         """The cluster's id, which distinguishes clusters with the same name."""
         return self._node.cluster_id()

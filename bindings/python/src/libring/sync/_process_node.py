@@ -8,7 +8,7 @@ import multiprocessing.util
 import os
 import threading
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final, Self, Unpack
+from typing import TYPE_CHECKING, ClassVar, Final, Self, Unpack
 
 import libring
 from libring._errors import error_of
@@ -33,6 +33,8 @@ class ProcessNode(Node):
     An object that a call returns, such as a partition, belongs to the calling process's node. So
     keep only the `ProcessNode` in a global variable, and call `ring.partition(name)` at each use.
     """
+
+    _node_class: ClassVar[type[Node]] = Node
 
     def __init__(self, **options: Unpack[Options]) -> None:
         if isinstance(join := options.get("join"), Iterator):
@@ -104,10 +106,12 @@ class Slot:
     def __init__(self, process: Process, handle: ProcessNode) -> None:
         self.node: Node | None = None
         self._process = process
+        self._node_class = handle._node_class
         self._is_shared = bool(handle._options.get("shared"))
         self._opening: asyncio.Task[Node] | None = None
         self._closing: asyncio.Task[None] | None = None
         self._handover: asyncio.Task[None] | None = None
+        self._retiring: set[asyncio.Task[None]] = set()
 
     @property
     def is_opening(self) -> bool:
@@ -135,7 +139,7 @@ class Slot:
 
     async def _open(self, opening: libring.Opening) -> Node:
         before = private_bytes()
-        self.node = Node(await opening)
+        self.node = self._node_class(await opening)
         self._process.opening_bytes += max(private_bytes() - before, 0)
         if self._is_shared and _uwsgi.is_master_before_fork():
             self._handover = asyncio.create_task(self._hand_over(self.node))
@@ -147,6 +151,15 @@ class Slot:
         core = node._node.core
         if self.node is node and not (core.tasks or core.consumers or core.leases):
             await self._join_close(EXIT_TIMEOUT)
+
+    async def retire(self, node: Node) -> bool:
+        """Makes room for a new client, unless another thread has. Calls in flight may time out."""
+        if self.node is not node or is_running(self._closing):
+            return False
+        self.node = None
+        self._retiring.add(closing := asyncio.create_task(node._node.close()))
+        closing.add_done_callback(self._retiring.discard)
+        return True
 
     def close(self, timeout: Duration | None) -> None:
         if self._opening is not None:  # otherwise the background loop may not exist
@@ -164,6 +177,8 @@ class Slot:
             if self.node is not None:
                 # Running handlers may still use the handle, so it keeps the node until the end.
                 await self.node._node.close(timeout=timeout)
+            if self._retiring:
+                await asyncio.wait(self._retiring, timeout=to_nanos(timeout) / 1e9 or None)
         finally:
             self.node = self._opening = None
 

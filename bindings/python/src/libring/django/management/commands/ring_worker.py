@@ -75,22 +75,32 @@ class Command(BaseCommand):
     def _work(
         self, runners: list[TaskRunner], concurrency: int, timeout: float
     ) -> Exception | None:
-        """Stops all workers at a signal, or when one fails. Returns that worker's error."""
-        ends: SimpleQueue[Exception | None] = SimpleQueue()  # `put` is safe in a signal handler
-        workers: list[libring.sync.Worker] = []
+        """Stops all workers at a signal, or when one fails. Returns that worker's error.
+
+        A worker whose cluster was replaced starts again on the new one.
+        """
+        # `put` is safe in a signal handler.
+        ends: SimpleQueue[tuple[TaskRunner, Exception | None] | None] = SimpleQueue()
+        workers: dict[TaskRunner, libring.sync.Worker] = {}
+
+        def start(runner: TaskRunner) -> None:
+            workers[runner] = worker = runner.start(concurrency)
+            Thread(target=lambda: ends.put((runner, worker.ended())), daemon=True).start()
+
         handle_stop_signals(lambda *_: ends.put(None))
         try:
             for runner in runners:
-                workers.append(worker := runner.start(concurrency))
-                Thread(target=lambda it: ends.put(it.ended()), args=[worker], daemon=True).start()
+                start(runner)
+            while (end := ends.get()) is not None and end[0].is_outdated:
+                start(end[0])
+            cause = None if end is None else end[1]
         except (RingError, TypeError, ValueError) as error:
-            ends.put(error)
-        cause = ends.get()
+            cause = error
         for number in STOP_SIGNALS:
             signal.signal(number, signal.SIG_DFL)  # a second signal ends the process at once
         self._announce(f"stopping within {timeout:g} s")
         with ThreadPoolExecutor(len(runners)) as pool:
-            for stop in [pool.submit(worker.stop, timeout=timeout) for worker in workers]:
+            for stop in [pool.submit(it.stop, timeout=timeout) for it in workers.values()]:
                 stop.result()
         return cause
 
