@@ -394,14 +394,14 @@ def test_the_attempts_of_a_publication_add_one_task(one: Client, is_callback: bo
         assert one.status().counts.waiting == 2
 
 
-def test_the_attempts_of_a_broadcast_reach_each_queue_and_listener_once(one: Client) -> None:
+def test_the_attempts_of_a_broadcast_reach_each_target_once(one: Client, other: Client) -> None:
     fanout = Exchange("news", "fanout")
     for name in "ab":
         Queue(name, fanout)(one.connection).declare()
     one.consume(Broadcast("news"), no_ack=True)
     for kind, method in ((libring.sync.Topic, "commit"), (libring.sync.Queue, "add")):
         with first_outcome_unknown(kind, method):
-            one.publish(method, exchange=fanout, retry=True)
+            other.publish(method, exchange=fanout, retry=True)
     one.publish("last", exchange=fanout)
     assert [one.next().payload for _ in range(3)] == ["commit", "add", "last"]
     assert [one.status(name).counts.waiting for name in "ab"] == [3, 3]
@@ -424,7 +424,8 @@ def test_a_producer_with_a_closed_channel_connects_again(one: Client) -> None:
 
 def test_a_listener_extends_the_retention_of_0_8_0_but_no_other(one: Client) -> None:
     for name, age in (("former", 60), ("chosen", 90)):
-        one.node.topic(f"celery-exchange.{name}").retain(age=age, bytes=64 << 20)
+        (topic := one.node.topic(f"celery-exchange.{name}")).commit("earlier")
+        topic.retain(age=age, bytes=64 << 20)
         one.consume(Broadcast(name), no_ack=True)
     ages = {
         it.topic.rpartition(".")[2]: it.retention and it.retention.age for it in one.node.topics()
@@ -433,17 +434,26 @@ def test_a_listener_extends_the_retention_of_0_8_0_but_no_other(one: Client) -> 
 
 
 def test_a_consumer_starts_on_a_full_disk_and_declares_later(one: Client, other: Client) -> None:
-    full = libring.DiskFull("the disk is full")
+    def unless_full(write: Callable[..., Any]) -> Callable[..., Any]:
+        def call(*arguments: Any, **options: Any) -> Any:
+            if is_full:
+                raise libring.DiskFull("the disk is full")
+            return write(*arguments, **options)
+
+        return call
+
+    is_full, queue, partition = True, libring.sync.Queue, libring.sync.Partition
     one.publish("waiting")
     one.connection.transport.setup.is_for_worker = True
     with (
-        patch.object(libring.sync.Queue, "configure", side_effect=full),
-        patch.object(libring.sync.Partition, "compare_and_set", side_effect=full),
+        patch.object(queue, "configure", unless_full(queue.configure)),
+        patch.object(partition, "compare_and_set", unless_full(partition.compare_and_set)),
     ):
         with pytest.raises(libring.DiskFull):
             Queue("q", Exchange("x"), "key")(other.connection).declare()
         one.consume(Queue("q", Exchange("x"), "key"), "missing", Broadcast("news"), no_ack=True)
         assert one.next().payload == "waiting"
+    is_full = False
     one.until(lambda: len(one.node.partition("celery-exchanges").scan().to_list()) == 2)
     one.until(lambda: one.status().options.attempts is None)
     for route in ({"exchange": "x", "routing_key": "key"}, {"routing_key": "missing"}):
