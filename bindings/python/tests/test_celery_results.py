@@ -1,4 +1,4 @@
-"""Celery's result backend: a full disk, the archive, compression and exits."""
+"""Celery's result backend: repeated steps, a full disk, the archive, compression and exits."""
 
 from __future__ import annotations
 
@@ -14,9 +14,11 @@ from celery import chord, group, states
 from celery.app.task import Context
 from celery_shop.workers import TIMEOUT, Shop, open_shop, until
 from helpers import previous_format, run_python
+from kombu.exceptions import OperationalError
 
 import libring
 from libring.celery import _store, _writes
+from libring.celery._chords import Chord
 from libring.sync import Partition, Queue
 
 
@@ -39,6 +41,52 @@ def open_chord(shop: Shop, callback: Any, state: str = states.SUCCESS) -> Callab
     request = Context(id="t", group="g", group_index=0, chord=dict(callback))
     result = 1 if state == states.SUCCESS else KeyError()
     return lambda: backend.on_chord_part_return(request, state, result)
+
+
+# Repeated steps
+
+CALLBACKS: Final[dict[str, tuple[Callable[[Shop], Any], int]]] = {
+    "task": (lambda shop: shop.call("total"), 1),
+    "chain": (lambda shop: shop.call("total") | shop.call("echo"), 1),
+    "group": (lambda shop: group([shop.call("total") for _ in range(3)], app=shop.app), 3),
+    "chord": (lambda shop: chord([shop.call("total"), shop.call("total")], shop.call("echo")), 2),
+}
+
+
+@pytest.mark.parametrize("kind", CALLBACKS)
+def test_a_callback_is_sent_once_through_an_unknown_outcome(shop: Shop, kind: str) -> None:
+    build, count = CALLBACKS[kind]
+    step, send = open_chord(shop, build(shop)), shop.app.amqp.send_task_message
+    sent = []
+
+    def send_and_fail_once(*arguments: Any, **options: Any) -> None:
+        sent.append(send(*arguments, **options))
+        if len(sent) == count:
+            raise OperationalError
+
+    with patch.object(shop.app.amqp, "send_task_message", send_and_fail_once):
+        step()
+    assert (len(sent), waiting(shop)) == (2 * count, count)
+
+
+@pytest.mark.parametrize("state", [states.SUCCESS, states.FAILURE])
+def test_a_callback_or_errback_is_sent_once_through_its_senders_death(
+    shop: Shop, state: str
+) -> None:
+    step = open_chord(shop, shop.call("total").on_error(shop.call("elsewhere")), state)
+    with patch.object(Chord, "close", side_effect=SystemExit), pytest.raises(SystemExit):
+        step()
+    assert waiting(shop) == 1
+    step()
+    assert (waiting(shop), list(shop.app.backend.partition.scan(prefix="chord-"))) == (1, [])
+
+
+def test_a_later_chord_and_a_later_task_with_the_same_ids_are_sent(shop: Shop) -> None:
+    callback = shop.call("total")
+    for _ in range(2):
+        open_chord(shop, callback)()
+        callback.delay([])
+    assert waiting(shop) == 4
 
 
 # A full disk

@@ -23,6 +23,7 @@ from libring._adapters import TRANSIENT, opened, select_node
 from libring._native.green import has_green_threads
 from libring._url import redact_url
 from libring.celery._chords import Chord
+from libring.celery._repeats import publishing_once
 from libring.celery._results import Callbacks, Follower
 from libring.celery._store import Store
 from libring.celery._writes import Deferred, persist
@@ -225,14 +226,21 @@ class Backend(KeyValueStoreBackend):
         return Chord(self.node, self.partition, prefix, to_ttl(lifetime) or TTL_MAX)
 
     def _finish(self, chord: Chord, group_id: str, callback: Any) -> None:
+        identity = persist(chord.identity)
+
+        def send(values: list[Any]) -> None:
+            with publishing_once(f"{identity}/callback"):
+                callback.delay(values)
+
         try:
-            persist(partial(callback.delay, self._join(chord)))
+            persist(partial(send, self._join(chord)))
         except DiskFull:
             raise  # the step is deferred
         except Exception as error:
             logger.exception("the chord %r has failed: %r", group_id, error)
             cause = error if isinstance(error, ChordError) else ChordError(f"Join error: {error!r}")
-            self.chord_error_from_stack(callback, cause)
+            with publishing_once(f"{identity}/error"):
+                self.chord_error_from_stack(callback, cause)
 
     def _join(self, chord: Chord) -> list[Any]:
         if (header := persist(chord.header)) is not None:

@@ -3,7 +3,7 @@
 A task that runs twice counts once. Each task that finds the count complete tries to finish the
 chord, under a lock, so a redelivered task finishes it for a worker that died meanwhile.
 
-Limits: if that worker dies after it has sent the callback, the callback is sent again.
+All attempts to send the callback share the chord's `identity`, so the broker adds it once.
 """
 
 from __future__ import annotations
@@ -57,6 +57,11 @@ class Chord:
         if counter is None or size is None:
             return False
         return int(counter.value) - EMPTY >= int(size.value) + int(added.value if added else 0)
+
+    def identity(self) -> str:
+        """Differs from that of an earlier chord with this id, which a frozen signature reuses."""
+        size = self._partition.get(self._size)
+        return f"{self._prefix.decode()}{size.revision if size else 0}"
 
     def lock(self) -> Lock:
         return self._node.lock(self._prefix.decode())
