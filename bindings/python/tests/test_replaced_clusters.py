@@ -5,9 +5,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 from celery import Celery
+from celery_shop.workers import TIMEOUT, open_shop, runs
+from celery_shop.workers import until as wait_until
 from helpers import until
 from replaceable import Replaceable, replaceable
 
@@ -48,6 +51,23 @@ def test_rate_limits_continue(cluster: Replaceable) -> None:
     assert storage.incr("visitor", 600) == 1
     cluster.replace_for(storage.node)
     assert storage.incr("visitor", 600) == 1
+
+
+@pytest.mark.parametrize("pool", ["prefork", "threads"])
+def test_celery_continues(cluster: Replaceable, tmp_path: Path, pool: str) -> None:
+    ticks = tmp_path / "ticks"
+    schedule = {"tick": {"task": "note", "schedule": 0.5, "args": [str(ticks)]}}
+    with open_shop(tmp_path, cluster.url, beat_schedule=schedule) as shop:
+        shop.worker(f"--pool={pool}")
+        shop.start("--quiet", "beat", "--scheduler=libring.celery.beat:Scheduler")
+        for is_replaced in (False, True):
+            if is_replaced:
+                cluster.replace_for(shop.app.backend.node)
+            chain = shop.call("add", 1, 2) | shop.call("add", 3)
+            assert chain.delay().get(TIMEOUT) == 6
+            wait_until(lambda: shop.app.control.ping(limit=1))
+            ticks.unlink(missing_ok=True)
+            wait_until(lambda: len(runs(ticks)) > 2)
 
 
 def test_a_wait_for_a_result_continues(cluster: Replaceable) -> None:

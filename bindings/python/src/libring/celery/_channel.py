@@ -226,6 +226,11 @@ class Channel(virtual.Channel):
         return self._transport.state
 
     @property
+    def is_idle(self) -> bool:
+        """Whether it has no consumer, and has taken no job."""
+        return self._prefetch is None and not self._cancels
+
+    @property
     def _transport(self) -> Any:
         """A pooled producer can keep a channel after kombu has replaced its connection."""
         if self.connection is None:
@@ -272,7 +277,7 @@ class Channel(virtual.Channel):
 
     def _own_receiver(self) -> Receiver:
         self._forget_parent()
-        if self._receiver is None:
+        if self._receiver is None or self.is_idle:
             self._receiver = self._transport.receiver
         return self._receiver
 

@@ -9,7 +9,7 @@ from celery.exceptions import ImproperlyConfigured
 from kombu.transport import virtual
 
 import libring
-from libring._adapters import TRANSIENT, opened, select_node
+from libring._adapters import TRANSIENT, if_open, opened, select_node
 from libring._url import is_url, parse_url, redact_url
 from libring.celery._channel import Channel, Declared
 from libring.celery._publisher import Publisher
@@ -74,6 +74,9 @@ class Transport(virtual.Transport):
     @property
     def receiver(self) -> Receiver:
         """It has a descriptor, so a connection that only publishes has none."""
+        if self._receiver is not None and self._is_idle_and_outdated(self._receiver):
+            self._receiver.poller.close()
+            self._receiver = None
         if self._receiver is None or self._receiver.is_inherited:
             self._receiver = Receiver(self.node)
             self._receiver.steps.append(self.setup.retry)
@@ -110,6 +113,13 @@ class Transport(virtual.Transport):
         receiver = self.receiver
         self._hub, self._tick = loop, loop.call_repeatedly(TICK, receiver.poller.wake)
         loop.add_reader(receiver.poller.fileno(), receiver.on_readable)
+
+    def _is_idle_and_outdated(self, receiver: Receiver) -> bool:
+        """A consumer reconnects after an error, but kombu's pool keeps its connections."""
+        if self._hub is not None or receiver.is_inherited or self._handle is None:
+            return False
+        is_outdated = if_open(self._handle) is not receiver.node
+        return is_outdated and all(channel.is_idle for channel in self.channels)
 
 
 TIMEOUT: Final = 10  # seconds; the default of a node
