@@ -106,7 +106,7 @@ function item(target, job, isAlone) {
 /** @param {Target} target @param {Job} job @param {boolean} isAlone */
 function payloadOf(target, { id, payload }, isAlone) {
   const args = { target, id, is_task_body: false };
-  const rest = isAlone ? download('Download payload', id, 'payload', args)
+  const rest = isAlone ? h('span.buttons', {}, download('Download payload', id, 'payload', args))
     : h('a', { href: hrefWith({ id }) }, 'Show more');
   return [
     (payload.is_cut || payload.text === undefined)
