@@ -29,6 +29,7 @@ from celery import Celery, chain, chord, group
 import libring.celery
 
 app = Celery("shop", broker=os.environ["BROKER"], backend=os.environ["BROKER"])
+first_protocol = Celery(broker=os.environ["BROKER"], task_protocol=1, set_as_current=False)
 
 
 def report(line):
@@ -136,8 +137,7 @@ async function argumentsAreShownWholeAndAsText(page) {
     `echo.apply_async(["é" * 1400 + "end", 2**70], {"${MARKUP}": 1}, queue="shown")`,
     'echo.apply_async(["x" * 200_000 + "end"], queue="shown")',
     'echo.apply_async(["pickled"], queue="shown", serializer="pickle")',
-    'Celery(broker=app.conf.broker_url, task_protocol=1, set_as_current=False)'
-      + `.send_task("${MARKUP}", ["first protocol"], queue="shown")`,
+    `first_protocol.send_task("${MARKUP}", ["first protocol"], queue="shown")`,
     'echo.apply_async(["password"], queue="shown", argsrepr="(masked)")');
   /** @param {string} name */
   const region = (name) => page.getByRole('region', { name, exact: true });
@@ -205,9 +205,11 @@ async function aSearchSaysWhatItHasNotSearched(page) {
 
 /** @param {Page} page */
 async function aTaskWithAnEtaCannotRunNow(page) {
-  const [countdown, retried] = await send(
-    'echo.apply_async(["later"], countdown=3600)', 'again.delay()');
-  for (const [id, text] of [[countdown, countdown], [retried, 'retry 1']]) {
+  const [countdown, pickled, retried] = await send(
+    'echo.apply_async(["later"], countdown=3600)',
+    'first_protocol.send_task("shop.echo", countdown=3600, serializer="pickle")',
+    'again.delay()');
+  for (const [id, text] of [[countdown, countdown], [pickled, pickled], [retried, 'retry 1']]) {
     await search(page, 'celery', id);
     await jobs(page).getByText(text, { exact: true }).waitFor();
     await page.getByText('No worker starts a task before its ETA').waitFor();

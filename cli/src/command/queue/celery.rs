@@ -71,16 +71,16 @@ impl<'a> TaskSearch<'a> {
     }
 }
 
-/// Whether the ETA of a task may still be ahead.
+/// Whether the ETA of a task is still ahead.
 pub(crate) fn awaits_eta(task: &Task) -> bool {
-    task.eta.as_deref().and_then(latest_time).is_some_and(|eta| eta > Timestamp::now())
+    task.eta.as_deref().and_then(parse_eta).is_some_and(|eta| eta > Timestamp::now())
 }
 
-/// Only the worker knows the zone of an ETA without one, so this assumes the westernmost.
-fn latest_time(eta: &str) -> Option<Timestamp> {
+/// An ETA without a zone is in UTC, as in Celery's workers.
+fn parse_eta(eta: &str) -> Option<Timestamp> {
     eta.parse().ok().or_else(|| {
         // A timestamp does not reach the last day of 9999.
-        Some(Offset::constant(-12).to_timestamp(eta.parse().ok()?).unwrap_or(Timestamp::MAX))
+        Some(Offset::UTC.to_timestamp(eta.parse().ok()?).unwrap_or(Timestamp::MAX))
     })
 }
 
@@ -143,11 +143,11 @@ mod tests {
     }
 
     #[test]
-    fn an_eta_without_a_zone_may_be_twelve_hours_later() {
+    fn an_eta_without_a_zone_is_in_utc() {
         let noon = "2030-01-01T12:00:00Z".parse().ok();
-        assert_eq!(latest_time("2030-01-01T14:00:00.000000+02:00"), noon);
-        assert_eq!(latest_time("2030-01-01T00:00:00"), noon);
-        assert_eq!(latest_time("9999-12-31T23:59:59+00:00"), Some(Timestamp::MAX));
-        assert_eq!(latest_time("tomorrow"), None);
+        assert_eq!(parse_eta("2030-01-01T14:00:00.000000+02:00"), noon);
+        assert_eq!(parse_eta("2030-01-01T12:00:00"), noon);
+        assert_eq!(parse_eta("9999-12-31T23:59:59+00:00"), Some(Timestamp::MAX));
+        assert_eq!(parse_eta("tomorrow"), None);
     }
 }

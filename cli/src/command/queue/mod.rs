@@ -259,7 +259,10 @@ impl Name {
 
     /// The task in a job of one of Celery's queues.
     pub(crate) fn task_of(&self, job: &JobInfo) -> Option<Task> {
-        self.celery().and_then(|_| Task::parse(&job.payload))
+        let task = self.celery().and_then(|_| Task::parse(&job.payload))?;
+        // The transport copies the ETA of protocol 1 from the body, which may not be JSON.
+        let copied = job.headers.get("eta").map(|eta| String::from_utf8_lossy(eta).into_owned());
+        Some(Task { eta: task.eta.or(copied), ..task })
     }
 
     /// Fails if the queue does not exist.
