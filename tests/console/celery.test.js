@@ -188,7 +188,7 @@ async function theResultOfACanvasLeadsToItsJobs(page) {
 }
 
 /** @param {Page} page */
-async function aSearchSaysWhatItHasNotSearched(page) {
+async function aSearchReportsWhatItHasNotSearched(page) {
   const adding = promisify(execFile)(RING, ['queue', 'add', 'celery.deep'],
     { ...options, maxBuffer: Infinity });
   adding.child.stdin?.end('x\n'.repeat(52_000));
@@ -278,9 +278,9 @@ test('the tasks of Celery', { timeout: 280_000 }, async (t) => {
 
   for (const check of [
     aQueueWithoutAWorkerNeedsOneOfCelery, argumentsAreShownWholeAndAsText,
-    theResultOfACanvasLeadsToItsJobs, aSearchSaysWhatItHasNotSearched, aTaskWithAnEtaCannotRunNow,
-    aCancelledPrefetchedTaskNeverRuns, aCancelledTaskThatHasStartedContinues,
-    aTaskThatHasRaisedIsOnlyAcknowledged,
+    theResultOfACanvasLeadsToItsJobs, aSearchReportsWhatItHasNotSearched,
+    aTaskWithAnEtaCannotRunNow, aCancelledPrefetchedTaskNeverRuns,
+    aCancelledTaskThatHasStartedContinues, aTaskThatHasRaisedIsOnlyAcknowledged,
   ]) {
     await t.test(check.name, () => check(page, worker));
   }
