@@ -1,4 +1,4 @@
-/* Takes jobs from two queues, the more urgent one first.
+/* Takes a job from whichever of two queues has one.
  *
  *   cc take.c $(pkg-config --cflags --libs ring) -o take && ./take
  */
@@ -21,11 +21,8 @@ static void serve_one(ring_node_t *node) {
 int main(void) {
   ring_node_t *node = open_in_memory();
   call(node, libring_op_job_add("mails", ring_text("welcome")), NULL);
-  libring_op_t *urgent = libring_op_job_add("alerts", ring_text("disk full"));
-  libring_set_int(urgent, LIBRING_PRIORITY, 1);
-  call(node, urgent, NULL);
-
   serve_one(node);
+  call(node, libring_op_job_add("alerts", ring_text("disk full")), NULL);
   serve_one(node);
   libring_close(node);
   return 0;

@@ -28,6 +28,18 @@ test('a take waits for its time, and for a job that is added meanwhile', () =>
     assert.equal((await node.take(['a', 'b']))[0].data, 'late');
   }));
 
+test('a take returns up to `count` jobs, by priority', () =>
+  simulate(async (sim) => {
+    const { node, queue } = await withJob(sim);
+    await queue.add('last', { priority: -1 });
+    await node.queue('other').add('urgent', { priority: 1 });
+    const jobs = await node.take(['q', 'other'], { count: 2 });
+    const taken = jobs.map((job) => `${job.queue}: ${job.data}`);
+    assert.deepEqual(taken, ['other: urgent', 'q: data']);
+    await Promise.all(jobs.map((job) => job.complete()));
+    assert.equal((await queue.status())?.counts.waiting, 1);
+  }));
+
 test('a blocked event loop loses no job', () =>
   simulate(async (sim) => {
     const { queue, openClient } = await withJob(sim);

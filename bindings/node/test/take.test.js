@@ -33,9 +33,9 @@ test('each job has the name and the codec of its queue', async (t) => {
   const node = await openOne(t);
   const codec = { encode: String, decode: (/** @type {Buffer} */ it) => `<${it}>` };
   const texts = node.queue('texts', { proc: 'reader', codec });
-  await texts.add('a', { priority: 1 });
-  const { id } = await node.queue('json').add({ b: 1 }, { key: 'k', headers: { h: 'v' } });
+  await texts.add('a');
   const [first] = await node.take(['json', texts]);
+  const { id } = await node.queue('json').add({ b: 1 }, { key: 'k', headers: { h: 'v' } });
   const [second] = await node.take(['json', texts]);
   assert.deepEqual([first.queue, first.data], ['texts', '<a>']);
   const absent = { lastError: undefined, schedule: undefined, scheduledAt: undefined };

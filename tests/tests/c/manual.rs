@@ -24,7 +24,7 @@ const EXAMPLES: [(&str, &str); 13] = [
     ("queue.c", "attempt 1: welcome\n"),
     ("quick.c", "ada: countess\n"),
     ("request.c", "hello, Ada\n"),
-    ("take.c", "alerts: disk full\nmails: welcome\n"),
+    ("take.c", "mails: welcome\nalerts: disk full\n"),
     ("transfer.c", "the balance is too low\n70 left\n"),
 ];
 
