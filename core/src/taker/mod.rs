@@ -66,6 +66,9 @@ pub struct Taker {
     gathered: Vec<Gathered>,
     /// When the takes stop waiting for further jobs, once they have one.
     gathers_until: Option<Instant>,
+    /// When the choice of the next round began. What was fresh then stays so, or slow reads of
+    /// several queues would outdate each other for ever.
+    choosing_since: Option<Instant>,
     /// Ends the next take that has no job.
     error: Option<TakeError>,
     steps: VecDeque<TakerStep>,
@@ -135,6 +138,9 @@ struct Take {
 struct Gathered {
     queue: usize,
     priority: i8,
+    /// The priority by which its queue was chosen. A key lends its most urgent job's priority to
+    /// the job that blocks it.
+    rank: i8,
     turn: u64,
     delivery: Box<Delivery>,
 }
@@ -163,6 +169,7 @@ impl Taker {
             takes: VecDeque::new(),
             gathered: Vec::new(),
             gathers_until: None,
+            choosing_since: None,
             error: None,
             steps: VecDeque::new(),
             now: Instant(0),
@@ -244,6 +251,7 @@ impl Taker {
             self.queues[at].on_overdue();
         }
         if self.takes.is_empty() {
+            self.choosing_since = None;
             self.return_gathered(now, |_| true);
         }
         while self.awaited.is_empty() && !self.takes.is_empty() && self.choose(now) {}
@@ -254,7 +262,7 @@ impl Taker {
     fn choose(&mut self, now: Instant) -> bool {
         let best = self.available().filter_map(|at| self.queues[at].priority()).max();
         if self.has_ranks {
-            self.return_gathered(now, |job| Some(job.priority) < best);
+            self.return_gathered(now, |job| Some(job.rank) < best);
         }
         if self.gathered.is_empty()
             && let Some(error) = self.error.take()
@@ -267,6 +275,7 @@ impl Taker {
         if missing > 0 && self.gathers_until.is_none_or(|until| now < until) {
             self.look(now);
             if self.awaited.is_empty() {
+                self.choosing_since = None;
                 self.start_round(now, missing);
             }
         }
@@ -288,10 +297,11 @@ impl Taker {
 
     /// Reads the state of the queues of which too little is known for a choice.
     fn look(&mut self, now: Instant) {
+        let since = *self.choosing_since.get_or_insert(now);
         let is_contested = self.has_ranks && self.available().nth(1).is_some();
         let is_needed = |queue: &Queue| match queue.supply {
             Supply::Unknown => true,
-            Supply::Jobs(_) => is_contested && queue.priority_within(now, RANK_TIME).is_none(),
+            Supply::Jobs(_) => is_contested && queue.priority_within(since, RANK_TIME).is_none(),
             Supply::Idle(_) => false,
         };
         let needed: Vec<usize> =

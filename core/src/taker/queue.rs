@@ -37,6 +37,8 @@ pub(super) struct Queue {
     batch: usize,
     /// Whether a job has arrived while a take waited. It is probably the only one.
     is_woken: bool,
+    /// The priority that the latest look has found, until the next claim.
+    found: Option<i8>,
     /// The number of calls in flight, apart from the long poll.
     calls: usize,
     /// The number of returns in flight, and those to repeat after the pause.
@@ -87,6 +89,7 @@ impl Queue {
             turns: VecDeque::new(),
             batch: BATCH_MIN,
             is_woken: false,
+            found: None,
             calls: 0,
             returning: 0,
             unreturned: Vec::new(),
@@ -285,7 +288,10 @@ impl Taker {
                 self.set_supply(at, Supply::Jobs(None));
             }
             TopicAnswer::Job(answer) if let JobAnswer::Next(priority) = *answer => match priority {
-                Some(priority) => self.set_supply(at, Supply::Jobs(Some((priority, now)))),
+                Some(priority) => {
+                    self.queues[at].found = Some(priority);
+                    self.set_supply(at, Supply::Jobs(Some((priority, now))));
+                }
                 None => self.on_empty((at, call), Idle::Nothing),
             },
             _ => {
@@ -302,7 +308,8 @@ impl Taker {
         if queue.is_round_returned {
             return self.call(now, at, Purpose::Return(delivery.claimed.token.id));
         }
-        self.gathered.push(Gathered { queue: at, priority, turn, delivery });
+        let rank = queue.found.take().map_or(priority, |found| found.max(priority));
+        self.gathered.push(Gathered { queue: at, priority, rank, turn, delivery });
         queue.refusal = None;
         // The other claims of the round were granted with this one, and follow at once.
         let awaited_until = queue.awaited_until.max(Some(now + FOLLOW_TIME));
@@ -321,7 +328,8 @@ impl Taker {
     fn on_empty(&mut self, (at, call): (usize, u64), idle: Idle) {
         let queue = &mut self.queues[at];
         queue.empty_at_call = queue.empty_at_call.max(call);
-        (queue.batch, queue.is_woken, queue.refusal) = (BATCH_MIN, false, None);
+        (queue.batch, queue.is_woken) = (BATCH_MIN, false);
+        (queue.found, queue.refusal) = (None, None);
         self.set_supply(at, Supply::Idle(idle));
     }
 

@@ -31,6 +31,8 @@ struct Model {
     returns: usize,
     is_down: bool,
     is_missing: bool,
+    /// The priority that it reports in place of that of its next job.
+    lent: Option<i8>,
 }
 
 impl Fixture {
@@ -145,7 +147,9 @@ impl Model {
             TopicAction::Ask { query: TopicQuery::Poll { known, .. }, .. } => {
                 answer(TopicAnswer::Shared(idle)).filter(|_| known.is_none() || known != idle)
             }
-            TopicAction::Ask { .. } => answer(TopicAnswer::Job(JobAnswer::Next(next).into())),
+            TopicAction::Ask { .. } => answer(TopicAnswer::Job(
+                JobAnswer::Next(next.map(|own| self.lent.unwrap_or(own))).into(),
+            )),
             TopicAction::ClaimWith { .. } => {
                 let job = self.waiting.pop_first();
                 Some(job.map_or(Reply::Unclaimed, |(priority, number)| claim(priority.0, number)))
@@ -209,6 +213,28 @@ fn an_urgent_job_behind_a_backlog_is_noticed() {
         it.pass(time);
         assert_eq!(it.take(1), "a10");
     }
+}
+
+#[test]
+fn a_job_is_taken_at_the_priority_that_its_key_lends_it() {
+    let mut it = Fixture::new(NEW, &[&[0], &[3]]);
+    it.queues[0].lent = Some(5);
+    assert_eq!([it.take(1), it.take(1)], ["a1", "b1"]);
+}
+
+#[test]
+fn slow_reads_of_two_queues_do_not_outdate_each_other() {
+    let mut it = Fixture::new(NEW, &[&[0], &[0]]);
+    it.queues.iter_mut().for_each(|queue| queue.is_down = true);
+    it.begin(1, LONG);
+    for time in [Duration::from_millis(10), RANK_TIME] {
+        it.pass(time);
+        let (call, ..) = it.open.remove(0);
+        let answer = TopicAnswer::Job(JobAnswer::Next(Some(0)).into());
+        it.taker.on_reply(it.now, call, Ok(Reply::TopicAnswer(answer.into())));
+        it.run();
+    }
+    assert!(matches!(it.open[..], [(_, 0, TopicAction::ClaimWith { .. })]), "{:?}", it.open);
 }
 
 #[test]

@@ -29,6 +29,29 @@ impl Node {
         count: usize,
         wait: Duration,
     ) -> Result<Vec<(usize, Run)>, Error> {
+        let end = self.inner.shared.clock.instant() + wait;
+        loop {
+            let mut runs = self.take_once(queues, count, self.time_until(end)).await?;
+            if runs.is_empty() {
+                return Ok(runs);
+            }
+            // A claim may have run out while the process was paused, and a closing node holds none.
+            runs.retain(|(_, run)| run.is_held());
+            if !runs.is_empty() {
+                return Ok(runs);
+            }
+            if self.inner.own_executor().is_none() {
+                return Err(Failure::Closed { maybe: false }.into());
+            }
+        }
+    }
+
+    async fn take_once(
+        &self,
+        queues: &[Queue],
+        count: usize,
+        wait: Duration,
+    ) -> Result<Vec<(usize, Run)>, Error> {
         let list = queues.iter().map(Queue::names).collect();
         let timeout = queues.iter().map(Queue::deadline).max().unwrap_or_default();
         let (node, (sender, receiver)) = (self.clone(), oneshot::channel());
