@@ -193,7 +193,7 @@ fn queues_of_equal_priority_take_turns_within_and_between_takes() {
 #[test]
 fn the_most_urgent_jobs_of_all_queues_come_first() {
     let mut it = Fixture::new(NEW, &[&[-1, -1, 5], &[2, 2], &[5, 2]]);
-    assert_eq!([it.take(3), it.take(3), it.take(9)], ["a3 c1 b1", "c2 b2 a1", "a2"]);
+    assert_eq!([it.take(3), it.take(3), it.take(9)], ["a3 c1 c2", "b1 b2 a1", "a2"]);
 }
 
 #[test]

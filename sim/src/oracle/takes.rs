@@ -57,8 +57,8 @@ impl Takes {
         self.owed = self.waiting.keys().cloned().collect();
     }
 
-    /// Records the end of a call, and how long it took unless it was a long poll.
-    pub(crate) fn on_call_ended(&mut self, has_failed: bool, time: Nanos) {
+    /// Records for how long a call has been in flight, which is 0 for a long poll.
+    pub(crate) fn on_call_time(&mut self, has_failed: bool, time: Nanos) {
         self.is_delayed |= has_failed || time > nanos(PROMPT);
     }
 

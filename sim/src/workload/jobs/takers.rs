@@ -33,6 +33,8 @@ struct Episode {
     format: u8,
     calls: Vec<Call>,
     last_take: u64,
+    /// Whether the node has died.
+    is_lost: bool,
 }
 
 struct Call {
@@ -64,11 +66,9 @@ impl JobUser {
     async fn run_episode(&mut self, until: Nanos) {
         let queues: Vec<Source> = (0..2 + self.rng.below(3)).map(|_| self.new_queue()).collect();
         let priorities = pick(&mut self.rng, &[&[0][..], &[3], &[0, 0, 5, -1]]);
-        let format = self.sim.oracle(|oracle| oracle.cluster_format());
         let has_rival = self.rng.chance(1, 4);
         let is_calm = self.rng.chance(1, 2);
         let checks = Arc::new(Mutex::new(Takes::default()));
-        lock(&checks).is_alone = !has_rival && format >= format::TAKING;
         lock(&checks).is_disturbed = !is_calm;
         for queue in 0..queues.len() {
             let count = pick(&mut self.rng, &[0, 2, 9, 14]);
@@ -78,14 +78,16 @@ impl JobUser {
         if has_rival {
             let mut user = self.fork();
             user.roam();
-            let rival = Episode::new(user, &queues, Arc::default(), format);
+            let rival = Episode::new(user, &queues, Arc::default());
             others.push(madsim::task::spawn(rival.run(until, false)));
         }
         if !is_calm {
             let later = self.fork().add_later(queues.clone(), priorities, Arc::clone(&checks));
             others.push(madsim::task::spawn(later));
         }
-        Episode::new(self.fork(), &queues, checks, format).run(until, is_calm).await;
+        let episode = Episode::new(self.fork(), &queues, checks);
+        lock(&episode.checks).is_alone = !has_rival && episode.format >= format::TAKING;
+        episode.run(until, is_calm).await;
         for other in others {
             other.await.expect("a client that panics ends the run");
         }
@@ -94,7 +96,7 @@ impl JobUser {
     fn new_queue(&mut self) -> Source {
         let partition = pick(&mut self.rng, &self.scene.partitions);
         let name = String::from_utf8_lossy(&self.unique(0)).into_owned();
-        let topic = Bytes::from(format!("{{{partition}}}taken.{name}"));
+        let topic = Bytes::from(format!("{{{partition}}}queue.{name}"));
         Source { name: default_proc(&topic).into(), topic, create: None }
     }
 
@@ -145,10 +147,21 @@ impl JobUser {
 }
 
 impl Episode {
-    fn new(user: JobUser, queues: &[Source], checks: Arc<Mutex<Takes>>, format: u8) -> Self {
+    fn new(user: JobUser, queues: &[Source], checks: Arc<Mutex<Takes>>) -> Self {
+        let release = *lock(&user.sim.machines[user.home].format);
+        let format = user.sim.oracle(|oracle| oracle.cluster_format()).min(release);
         let names: Vec<_> = queues.iter().map(|it| (it.topic.clone(), it.name.clone())).collect();
         let taker = Taker::new(&names).expect("the queues are distinct");
-        Self { user, queues: queues.into(), taker, checks, format, calls: Vec::new(), last_take: 0 }
+        Self {
+            user,
+            queues: queues.into(),
+            taker,
+            checks,
+            format,
+            calls: Vec::new(),
+            last_take: 0,
+            is_lost: false,
+        }
     }
 
     async fn run(mut self, until: Nanos, is_calm: bool) {
@@ -200,11 +213,10 @@ impl Episode {
 
     /// Lets the taker return its claims. A node that is cut off for longer counts as dead.
     async fn settle(&mut self) {
+        self.taker.cancel(Instant(self.user.sim.now()), self.last_take);
         let end = self.user.sim.now() + nanos(SETTLE_TIME);
-        while !self.taker.is_settled() && self.user.sim.now() < end {
-            if self.drive(self.user.sim.now() + nanos(WAIT)).await.is_none() {
-                break;
-            }
+        while !self.is_lost && !self.taker.is_settled() && self.user.sim.now() < end {
+            self.drive(self.user.sim.now() + nanos(WAIT)).await;
         }
         for call in self.calls.drain(..) {
             let Some(number) = call.claim else { continue };
@@ -223,6 +235,9 @@ impl Episode {
                         self.call(id, &topic, action, wait)
                     }
                     TakerStep::End { result, .. } => {
+                        let oldest = self.calls.iter().filter_map(|call| call.began).min();
+                        let time = oldest.map_or(0, |began| self.user.sim.now() - began);
+                        lock(&self.checks).on_call_time(false, time);
                         return Some(result.map_or(Outcome::Failed, Outcome::Jobs));
                     }
                 }
@@ -291,12 +306,15 @@ impl Episode {
             sim.oracle(|oracle| oracle.on_job_received(number, &ended, &clock));
         }
         let result = match ended {
-            Ended::Lost { .. } | Ended::Answered(Err(Failure::Closed { .. })) => return None,
+            Ended::Lost { .. } => {
+                self.is_lost = true;
+                return None;
+            }
             Ended::Refused(_) => Err(Failure::Deadline),
             Ended::Answered(result) => result,
         };
         let mut checks = lock(&self.checks);
-        checks.on_call_ended(result.is_err(), call.began.map_or(0, |began| now - began));
+        checks.on_call_time(result.is_err(), call.began.map_or(0, |began| now - began));
         if let Ok(Reply::Delivered(job)) = &result {
             checks.on_claimed(call.queue, job.claimed.token.id, now);
         }
