@@ -2,9 +2,9 @@
 //! the calls of a node.
 //!
 //! A *take* asks for up to a number of jobs, and waits for the first. The taker knows of each queue
-//! whether it has a job, and that job's priority. An idle queue has a long poll, and is not examined
-//! until that ends. A *round* claims jobs from the most urgent of the other queues. Rounds follow
-//! each other until the takes have enough, or no queue has more.
+//! whether it has a job, and that job's priority. An idle queue has a long poll, and is not
+//! examined until that ends. A *round* claims jobs from the most urgent of the other queues. Rounds
+//! follow each other until the takes have enough, or no queue has more.
 //!
 //! Invariants:
 //! 1. A job that is claimed reaches one take, or is returned without counting as an attempt or a

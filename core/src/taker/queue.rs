@@ -148,8 +148,12 @@ impl Queue {
             Purpose::Claim { later } => {
                 let procs = vec![Source { topic: self.topic.clone(), name, create: None }];
                 let wait = Duration::ZERO;
-                let wish = ClaimRequest { procs, count: 1, wait, skips_disabled: true };
-                TopicAction::ClaimWith { wish, given: vec![GivenOptions::default()], ahead: later }
+                let request = ClaimRequest { procs, count: 1, wait, skips_disabled: true };
+                TopicAction::ClaimWith {
+                    wish: request,
+                    given: vec![GivenOptions::default()],
+                    ahead: later,
+                }
             }
             Purpose::Return(id) => TopicAction::Job { name, command: JobCommand::defer(id, 0) },
         }

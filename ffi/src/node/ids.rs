@@ -1,7 +1,7 @@
 //! The ids of operations, delivered requests and streams.
 //!
-//! The lower bits encode an id's kind, so that an unassigned id, or one of the wrong kind, is always
-//! recognized. The ids of streams directly follow the id of their operation or request.
+//! The lower bits encode an id's kind, so that an unassigned id, or one of the wrong kind, is
+//! always recognized. The ids of streams directly follow the id of their operation or request.
 //!
 //! - Bits 0 to 6: the stream's index, counted from 1; 0 for the operation or request itself.
 //! - Bits 7 to 13: the number of streams of the operation or request.

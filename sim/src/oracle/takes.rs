@@ -8,7 +8,7 @@
 //! | it is the only taker, from format 12 | first deliveries keep the order of their queue |
 //! | | only a job that has failed, or that the program has had, counts as delivered before |
 //! | also, all calls are prompt | a take is empty only if no job waits |
-//! | also, nothing is added or cancelled | no job overtakes a more urgent one, and queues take turns |
+//! | also, no addition or cancellation | no job overtakes a more urgent one; queues take turns |
 
 use std::time::Duration;
 

@@ -558,7 +558,8 @@ pub(crate) fn respond(
         let session = take_session(handle, session)?;
         let answer =
             Answer { handle: Arc::downgrade(handle), queue, id, tag, result: Some(result) };
-        // If the request has expired, or its task is gone, dropping the response ends the operation.
+        // If the request has expired, or its task is gone, dropping the response ends the
+        // operation.
         if let Some(sender) = session.and_then(|session| session.on_responded()) {
             drop(sender.send(answer));
         }

@@ -17,8 +17,8 @@ use crate::topic::Proc;
 use crate::topic::job::Queue;
 
 impl Node {
-    /// [`Node::take`] for bindings. Each run comes with the index of its queue. Dropping the future,
-    /// or a run before [`Run::receive`], returns the jobs as never delivered.
+    /// [`Node::take`] for bindings. Each run comes with the index of its queue. Dropping the
+    /// future, or a run before [`Run::receive`], returns the jobs as never delivered.
     ///
     /// # Errors
     /// The same as [`Node::take`].
