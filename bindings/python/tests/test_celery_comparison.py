@@ -82,6 +82,12 @@ def test_a_pause_does_not_excuse_a_task_that_waited_for_room(passed: float) -> N
     assert kinds([TASK, TASK], *busy, *pause(2, 5), *twice) == ["repeated"]
 
 
+def test_a_stall_excuses_only_the_tasks_that_start_before_it_shows() -> None:
+    during = run("w0", 2, 3) + run("w0", 3, 4, task=1) + pause(1, 5, worker="")
+    again = run("w1", 6, 7) + run("w1", 7, 8, task=1)
+    assert [it.task for it in check(history([TASK, TASK], *during, *again))] == [1]
+
+
 def test_a_second_run_must_be_marked() -> None:
     assert kinds([LATE], *run("w0", 2, 6), *pause(3, 5), *run("w0", 7, 8)) == ["unmarked"]
 

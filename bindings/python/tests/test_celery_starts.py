@@ -15,6 +15,7 @@ from celery_shop.workers import TIMEOUT, Shop, kill, open_shop, until
 
 import libring
 import libring.sync
+from libring.celery._acknowledgements import OVERDUE_TIME
 from libring.celery._revocations import Revocations
 
 POOLS: Final = ("--pool=prefork", "--pool=threads", "--pool=solo", "--pool=gevent")
@@ -96,6 +97,33 @@ def test_a_sole_worker_runs_its_lost_tasks_once_and_in_order(shop: Shop) -> None
     os.killpg(paused.pid, signal.SIGCONT)
     again = ["block+"] * shop.app.conf.task_acks_late
     assert finish(shop) == ["block", *again, "a+", "b+", "c+", "last"]
+
+
+@pytest.mark.parametrize("pool", ["--pool=prefork", "--pool=threads", "--pool=gevent"])
+def test_a_worker_starts_no_further_task_during_a_stall(tmp_path: Path, pool: str) -> None:
+    url, log = f"libring://{tmp_path}/ring?shards=2", tmp_path / "log"
+    with open_shop(
+        tmp_path, f"{url}&client=true&timeout={TIMEOUT}", task_ignore_result=True
+    ) as shop:
+        host = shop.worker("--pool=solo", "--queues=other", "--without-mingle", url=url)
+        queue_of(shop).configure(stall_timeout=3)
+        worker(shop, pool, f"--logfile={log}", "--without-heartbeat")  # one would block its loop
+        block(shop)
+        send(shop, "first", "later")
+        send(shop, "second")
+        until(lambda: (it := status(shop)).totals.completed == 1 and it.counts.running == 2)
+
+        os.killpg(host.pid, signal.SIGSTOP)
+        (tmp_path / "go").touch()
+        until(lambda: "first" in steps(shop))
+        time.sleep(2 * OVERDUE_TIME)  # the length of the first task
+        (tmp_path / "later").touch()
+        until(lambda: "does not start here" in log.read_text() or "second" in steps(shop))
+        assert steps(shop) == ["block", "first"]
+
+        os.killpg(host.pid, signal.SIGCONT)
+        until(lambda: status(shop).totals.completed == 3 and "second" in steps(shop)[-1])
+        assert sum("second" in it for it in steps(shop)) == 1
 
 
 @pytest.mark.parametrize("pool", POOLS)

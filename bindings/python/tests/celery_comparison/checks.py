@@ -117,7 +117,23 @@ def may_repeat_early(history: History, run: Delivery) -> bool:
     window = Span(run.passed - RECORDING_TIME, durable_after(history, run, run.started))
     # A pause may have separated the decision to pass it from the record of that.
     pauses = [it.begin for it in history.pauses(worker) if window.begin < it.end < run.passed]
-    return worker.has_room_at(min([run.passed, *pauses])) and has_fault(history, worker, window)
+    had_room = worker.has_room_at(min([run.passed, *pauses]))
+    return had_room and has_fault(history, worker, window) and not ignores_stall(history, run)
+
+
+def ignores_stall(history: History, run: Delivery) -> bool:
+    """Whether it was passed to the pool although a stall held up an earlier acknowledgement."""
+    acknowledgements = [
+        other.ended if other.message.spec.is_late else other.started
+        for other in run.worker.deliveries
+        if other.message.spec.queue == run.message.spec.queue
+    ]
+    return any(
+        stall.begin + WRITE_TIME < time < run.passed - WRITE_TIME
+        for stall in history.stalls()
+        if run.passed < stall.end - WRITE_TIME
+        for time in acknowledgements
+    )
 
 
 def may_repeat_late(history: History, run: Delivery) -> bool:

@@ -80,6 +80,9 @@ class History:
         etas = (it.eta for it in self.messages.values() if it.spec.delay != DISTANT)
         return max([next(steps, 0), *etas])
 
+    def stalls(self) -> list[Span]:
+        return self._interruptions[""]
+
     def pauses(self, worker: Life) -> list[Span]:
         return self._interruptions[worker.name]
 
@@ -89,7 +92,7 @@ class History:
         Those that leave no time for a write between them count as one.
         """
         merged: list[Span] = []
-        for span in sorted(self._interruptions[""] + self.pauses(worker)):
+        for span in sorted(self.stalls() + self.pauses(worker)):
             if merged and span.begin <= merged[-1].end + WRITE_TIME:
                 merged[-1] = Span(merged[-1].begin, max(merged[-1].end, span.end))
             else:

@@ -199,6 +199,10 @@ class Channel(virtual.Channel):
         if self._prefetch is not None:
             self._prefetch.release(delivery_tag)
 
+    def is_stalled(self, job_queue: str) -> bool:
+        """Whether an acknowledgement of a job of that queue is overdue."""
+        return (held := self._prefetch) is not None and held.acknowledgements.is_overdue(job_queue)
+
     def basic_recover(self, requeue: bool = False) -> None:
         if self._prefetch is not None:
             self._prefetch.recover()

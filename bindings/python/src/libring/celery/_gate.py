@@ -8,6 +8,8 @@ Invariants:
 1. A task passes only when the pool has a free slot, the node holds its job, and the revocations
    are known. Tasks pass in the order of their arrival.
 2. Each call of the pool has a slot until its outcome has arrived.
+3. No task passes while an acknowledgement of its queue is overdue. Its own might not arrive before
+   its claim ends either, so a long stall would repeat every task that the worker has prefetched.
 """
 
 from __future__ import annotations
@@ -105,7 +107,15 @@ class Gate:
             return False
         # Before Celery 5.7, `num_processes` of gevent's pool counts only the running tasks.
         size = pool.limit if pool.is_green else pool.num_processes
-        return size is None or len(self._slots) < size
+        return (size is None or len(self._slots) < size) and not self._is_next_stalled()
+
+    def _is_next_stalled(self) -> bool:
+        try:
+            request = self._waiting[0]
+        except IndexError:  # another thread has passed it
+            return False
+        job = job_of(request)
+        return job is not None and request.message.channel.is_stalled(job.queue) and job.is_held
 
     def _pass(self, request: Any) -> None:
         try:

@@ -19,6 +19,7 @@ from typing import Any, Final, NamedTuple
 
 from libring import DiskFull, NoProc, PermanentError, Postpone, Retry, RingClosed, RingError
 from libring._adapters import TTL_MAX
+from libring.celery._acknowledgements import Acknowledgements
 from libring.celery._messages import ETA, LEAD_TIME, PAYLOADS, decode, to_timestamp
 from libring.celery._receiver import Delivery, Receiver
 from libring.celery._setup import Setup
@@ -59,6 +60,7 @@ class Prefetch:
     ) -> None:
         self._receiver = receiver
         self._poller = receiver.poller
+        self.acknowledgements: Final = Acknowledgements(receiver.poller)
         self._setup = setup
         self._to_message = to_message
         self._count = count
@@ -102,8 +104,8 @@ class Prefetch:
         """With `multiple`, also acknowledges all jobs that were delivered earlier."""
         if multiple and tag in self._held:
             for earlier in list(itertools.takewhile(tag.__ne__, list(self._held))):
-                self._answer(earlier, self._poller.complete)
-        self._answer(tag, self._poller.complete)
+                self._answer(earlier, self.acknowledgements.send)
+        self._answer(tag, self.acknowledgements.send)
 
     def requeue(self, tag: int) -> None:
         """Counts an attempt, which marks the next delivery as a redelivery in any format."""

@@ -140,9 +140,14 @@ class Poller:
         self._tails[tag] = id
         return partial(self._cancel, tag)
 
-    def complete(self, job: TakenJob[Any], on_error: OnError | None = None) -> None:
+    def complete(
+        self,
+        job: TakenJob[Any],
+        on_error: OnError | None = None,
+        on_completed: Callable[[], object] | None = None,
+    ) -> None:
         """Begins `job.complete()`. Without `on_error`, an error is logged."""
-        self._answer(job, on_error)
+        self._answer(job, on_error, on_answered=on_completed)
 
     def fail(self, job: TakenJob[Any], error: Failure, on_error: OnError | None = None) -> None:
         """Begins `job.fail(error)`. Without `on_error`, an error is logged."""
@@ -206,11 +211,18 @@ class Poller:
         self._listeners.pop(tag, None)
         self._tails.pop(tag, None)
 
-    def _answer(self, job: TakenJob[Any], on_error: OnError | None, *outcome: Arg) -> None:
+    def _answer(
+        self,
+        job: TakenJob[Any],
+        on_error: OnError | None,
+        *outcome: Arg,
+        on_answered: Callable[[], object] | None = None,
+    ) -> None:
         def on_done(event: RawEvent) -> None:
             if (error := to_answer_error(event.status, event.data, outcome)) is None:
-                return
-            if on_error is None:
+                if on_answered is not None:
+                    on_answered()
+            elif on_error is None:
                 logger.warning("the answer to job %s of %s has failed: %s", id, queue, error)
             else:
                 on_error(error)
