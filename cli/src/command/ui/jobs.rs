@@ -1,5 +1,7 @@
 //! Job queues with their jobs, keys and schedules.
 
+use std::time::{Duration, Instant};
+
 use libring::diagnostics::ScheduleStatus;
 use libring::raw::{Action, Reply, TopicAction, TopicAnswer, TopicQuery};
 use libring::{Bytes, Error, Failure, JobCursor, JobFilter, JobInfo, LogId, Node, Refused};
@@ -110,9 +112,10 @@ pub(super) async fn of_task(
     let from = from.map(|from| from.parse::<JobCursor>()).transpose().map_err(invalid)?;
     let (queue, mut search) = (name.handle(node), TaskSearch::new(id));
     let (mut found, mut next, mut bytes) = (Vec::new(), Some(from.unwrap_or_default()), 0);
+    let end = Instant::now() + SEARCH_TIME_MAX;
     for _ in 0..SEARCHED_PAGES_MAX {
         let has_room = found.len() < len_usize(JOBS_MAX.into()) && bytes < SEARCHED_BYTES_MAX;
-        let Some(from) = next.filter(|_| has_room) else { break };
+        let Some(from) = next.filter(|_| has_room && Instant::now() < end) else { break };
         let page = queue.job_page(&JobFilter::new(), from, u32::MAX).await;
         let page = page.map_err(name.failed("jobs of"))?;
         bytes += page.jobs.iter().map(|job| job.payload.len()).sum::<usize>();
@@ -281,3 +284,5 @@ const READS_MAX: usize = 16;
 const SEARCHED_PAGES_MAX: usize = 200;
 /// It also ends once it has read this many bytes of payloads.
 const SEARCHED_BYTES_MAX: usize = 64 << 20;
+/// On a slow link it ends after this time, well before the page stops waiting for it.
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(5);

@@ -60,8 +60,7 @@ function ofTask(target, id, gone) {
   const result = read('task_jobs', { target, id }, { from: positions.at(-1) });
   return loaded(result, ({ rows, next, examined, opaque }) => {
     const isWhole = next === null && !positions.length;
-    const none = isWhole && !opaque ? `This queue has no job of this task. ${gone}`
-      : 'None of the searched jobs has this task.';
+    const none = `None of the searched jobs has this task. ${isWhole ? gone : ''}`;
     const extent = [
       `Searched ${isWhole ? 'the whole queue: ' : ''}${count(examined, 'job')}, oldest first.`,
       positions.length > 0 && 'Older jobs are on the previous pages.',
