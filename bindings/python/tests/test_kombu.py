@@ -13,11 +13,13 @@ from typing import Any
 from unittest.mock import patch
 
 import pytest
+from amqp.exceptions import RecoverableConnectionError
 from celery import Celery
 from helpers import previous_format
 from kombu import Connection, Exchange, Queue
 from kombu.common import Broadcast
 from kombu.exceptions import ChannelError, OperationalError
+from replaceable import replaceable
 
 import libring.celery
 import libring.sync
@@ -30,8 +32,8 @@ URL = "libring://?memory=true&shards=1"
 class Client:
     """A connection, and the messages that its consumers have received."""
 
-    def __init__(self, **options: Any) -> None:
-        self.connection = Connection(URL, **options)
+    def __init__(self, url: str = URL, **options: Any) -> None:
+        self.connection = Connection(url, **options)
         self.node: libring.sync.Node = self.connection.transport.node
         self.messages: list[Any] = []
 
@@ -420,6 +422,19 @@ def test_a_producer_with_a_closed_channel_connects_again(one: Client) -> None:
     one.connection.collect()
     producer.publish("b", routing_key="q", retry=True)
     assert one.status().counts.waiting == 2
+
+
+def test_a_consumer_notices_that_its_cluster_was_replaced() -> None:
+    with replaceable() as cluster:
+        with (old := Client(cluster.url)).connection:
+            old.consume("q")
+            cluster.replace()
+            with pytest.raises(RecoverableConnectionError, match="its cluster was replaced"):
+                old.next()
+        with (new := Client(cluster.url)).connection:
+            new.publish("a")
+            new.consume("q")
+            assert new.next().payload == "a"
 
 
 def test_a_listener_extends_the_retention_of_0_8_0_but_no_other(one: Client) -> None:

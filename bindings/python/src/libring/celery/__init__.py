@@ -4,7 +4,6 @@ Importing this module registers `libring://` for `broker_url`. The package's ent
 for `result_backend`.
 """
 
-import sys
 from importlib.util import find_spec
 from typing import Any
 
@@ -30,5 +29,3 @@ def _adapt_workers(**_: Any) -> None:
 TRANSPORT_ALIASES["libring"] = f"{__name__}:Transport"
 celeryd_after_setup.connect(exempt_member)
 worker_init.connect(_adapt_workers)
-if "celery.worker.consumer" in sys.modules:  # `broker_transport` may be loaded after that signal
-    _adapt_workers()

@@ -46,6 +46,7 @@ class Gate:
         self._passing = threading.Lock()  # never awaited: its holder does the others' work
         self._resumes_at = 0.0
         self._sweeps_at = 0.0
+        self._freed_at = 0.0
         self._quick_tasks = 0
         self._apply_async = pool.apply_async
         pool.apply_async = self._apply_in_slot
@@ -55,8 +56,7 @@ class Gate:
         self.close()
         self._receiver, self._revocations = receiver, revocations
         receiver.steps.append(self._on_step)
-        if self._is_solo:
-            receiver.limit_take = self._limit_solo_take
+        receiver.limit_take = self._limit_solo_take if self._is_solo else self._limit_take
         for slot, is_accepted in list(self._slots.items()):
             if not is_accepted:  # Celery has discarded the call with the last connection
                 self._slots.pop(slot, None)
@@ -186,10 +186,16 @@ class Gate:
 
     def _free(self, slot: object) -> None:
         self._slots.pop(slot, None)
+        self._freed_at = time.monotonic()
         if not (self._pool.is_green or self._is_solo):
             self._advance()
         elif self._receiver is not None and (self._waiting or self._is_solo):
             self._receiver.poller.wake()  # the caller still has its place in the pool
+
+    def _limit_take(self, room: int) -> int:
+        """A take costs as much as several jobs, so room adds up while quick tasks are waiting."""
+        is_supplied = len(self._waiting) > room
+        return 0 if is_supplied and time.monotonic() < self._freed_at + QUICK_TIME else room
 
     def _limit_solo_take(self, room: int) -> int:
         """A busy solo worker can return no task, so it takes ahead only while tasks are quick."""

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from libring import DiskFull, NoProc, PermanentError, Postpone, Retry, RingClosed, RingError
+from libring import NoProc, PermanentError, Postpone, Retry, RingClosed, RingError
 from libring._adapters import TTL_MAX
 from libring.celery._acknowledgements import Acknowledgements
 from libring.celery._messages import ETA, LEAD_TIME, PAYLOADS, decode, to_timestamp
@@ -65,9 +65,8 @@ class Prefetch:
         self._to_message = to_message
         self._count = count
         self._consumers: dict[str, deque[Consumer]] = {}
-        self._existing: set[str] = set()
+        self._prepared: set[str] = set()
         self._groups: deque[Group] | None = None  # None after a change of the queues
-        self._resumes_at = 0.0
         self._held: dict[int, Held] = {}  # by delivery tag, in the order of delivery
         self._etas: list[float] = []  # those of the tasks in the worker's timer, in order
         receiver.steps.append(self._advance)
@@ -93,7 +92,7 @@ class Prefetch:
 
     def get(self, queue: str) -> Any:
         """Returns the next message of a queue, or None if it has none now."""
-        if queue not in self._existing:
+        if queue not in self._prepared:
             self._prepare(queue)
         while jobs := self._receiver.node.take([self._queue(queue)], wait=0):
             if (message := self._hold(jobs[0])) is not None:
@@ -141,16 +140,9 @@ class Prefetch:
 
     def _prepare(self, name: str) -> None:
         """Sets the options of a queue, which this creates if necessary."""
-
-        def configure() -> None:
-            self._queue(name).configure(attempts=None, backoff=BACKOFF)
-            if name not in self._existing:
-                self._existing.add(name)
-                self._regroup()
-
-        self._existing.discard(name)
-        if not self._setup.prepare((self, name), configure) and self._queue(name).status():
-            self._existing.add(name)
+        configure = partial(self._queue(name).configure, attempts=None, backoff=BACKOFF)
+        self._setup.prepare(("options", name), configure)
+        self._prepared.add(name)
 
     def _regroup(self) -> None:
         groups, self._groups = self._groups, None
@@ -161,7 +153,7 @@ class Prefetch:
     def _advance(self) -> None:
         """Keeps a take in flight while there is room, and never for more jobs than that."""
         if (groups := self._groups) is None:
-            queues = [self._queue(name) for name in self._consumers if name in self._existing]
+            queues = [self._queue(name) for name in list(self._consumers)]
             starts = range(0, len(queues), QUEUES_MAX)
             groups = deque(Group(tuple(queues[at : at + QUEUES_MAX])) for at in starts)
             self._groups = groups
@@ -169,7 +161,7 @@ class Prefetch:
         for group in groups:
             if group.count > room:
                 group.stop()
-            if room and group.cancel is None and time.monotonic() >= self._resumes_at:
+            if room and group.cancel is None:
                 on_jobs, on_error = partial(self._on_jobs, group), partial(self._on_error, group)
                 group.cancel = self._poller.take(group.queues, room, on_jobs, on_error)
                 group.count = room
@@ -198,11 +190,8 @@ class Prefetch:
     def _on_error(self, group: Group, error: RingError) -> None:
         group.cancel = None
         if isinstance(error, NoProc):  # a queue was destroyed, with its options
-            self._regroup()
             for name in list(self._consumers):
                 self._prepare(name)
-        elif isinstance(error, DiskFull):
-            self._resumes_at = time.monotonic() + DISK_FULL_PAUSE
         else:
             self._receiver.fail(error)
 
@@ -281,6 +270,4 @@ COUNT_MAX: Final = 4096
 QUEUES_MAX: Final = 1024
 # From this format on, a release marks a job as delivered.
 MARKING_FORMAT: Final = 12
-# In seconds.
-CLOCK_ERROR: Final = 2
-DISK_FULL_PAUSE: Final = 1
+CLOCK_ERROR: Final = 2  # seconds

@@ -28,17 +28,16 @@ class Setup:
         else:
             write()
 
-    def prepare(self, subject: Hashable, write: Callable[[], object]) -> bool:
-        """Writes something that a consumer can do without for now. Returns False if it waits."""
+    def prepare(self, subject: Hashable, write: Callable[[], object]) -> None:
+        """Writes something that a consumer can do without for now."""
         try:
             write()
         except DiskFull as error:
             if not self._waiting:
                 logger.warning("the declarations of a consumer wait for room: %s", error)
             self._waiting[subject], self._retries_at = write, time.monotonic() + RETRY_PAUSE
-            return False
-        self._waiting.pop(subject, None)
-        return True
+        else:
+            self._waiting.pop(subject, None)
 
     def retry(self) -> None:
         if self._waiting and time.monotonic() >= self._retries_at:

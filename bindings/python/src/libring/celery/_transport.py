@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import cached_property
 from typing import Any, Final
 
+from amqp.exceptions import RecoverableConnectionError
 from celery.exceptions import ImproperlyConfigured
 from kombu.transport import virtual
 
@@ -79,7 +80,7 @@ class Transport(virtual.Transport):
             self._receiver = None
         if self._receiver is None or self._receiver.is_inherited:
             self._receiver = Receiver(self.node)
-            self._receiver.steps.append(self.setup.retry)
+            self._receiver.steps.extend((self._check_node, self.setup.retry))
         return self._receiver
 
     @property
@@ -116,10 +117,17 @@ class Transport(virtual.Transport):
 
     def _is_idle_and_outdated(self, receiver: Receiver) -> bool:
         """A consumer reconnects after an error, but kombu's pool keeps its connections."""
-        if self._hub is not None or receiver.is_inherited or self._handle is None:
+        is_watched = self._hub is not None or self.setup.is_for_worker
+        if is_watched or receiver.is_inherited or self._handle is None:
             return False
         is_outdated = if_open(self._handle) is not receiver.node
         return is_outdated and all(channel.is_idle for channel in self.channels)
+
+    def _check_node(self) -> None:
+        """A take waits through any outage, so it does not report that its cluster was replaced."""
+        handle, receiver = self._handle, self._receiver
+        if handle and receiver and if_open(handle) is not receiver.node:
+            raise RecoverableConnectionError("the node has closed, or its cluster was replaced")
 
 
 TIMEOUT: Final = 10  # seconds; the default of a node
