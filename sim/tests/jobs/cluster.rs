@@ -151,7 +151,7 @@ async fn destroy_ends_waits_and_leaves_no_rows() {
 /// A worker can start on a full disk, and drain it. Only a received job comes back as delivered.
 #[madsim::test]
 async fn a_full_disk_lets_jobs_be_taken_returned_and_acked() {
-    let mut queue = Queue::start(|_| {}).await;
+    let mut queue = Queue::start(|plan| plan.disk_bytes = Some(6 << 20)).await;
     let add = || JobCommand::Add { jobs: vec![NewJob::default(); 2], dedupe: None };
     let first = queue.add(add()).await;
     queue.leave_free(80).await;
