@@ -134,6 +134,17 @@ fn an_unreceived_job_does_not_hold_its_key_against_an_urgent_one() {
 }
 
 #[test]
+fn a_job_that_is_deferred_with_a_delay_costs_its_key_no_turn() {
+    let jobs = ["a", "b", "a", "b"].map(|key| new_job(key, 0));
+    let mut bench = Bench::with_jobs(format::RETURNS_KEEP_PLACES, jobs.into());
+    let taken = bench.take_jobs(2);
+
+    bench.run_job(JobCommand::defer(taken[0].0, SECOND));
+
+    assert_eq!(bench.take_seqs(3), [2, 3]);
+}
+
+#[test]
 fn only_a_received_job_is_marked_and_it_stays_so() {
     let endings: [fn(&mut Bench, ClaimId); 2] = [
         |bench, claim| bench.end(claim, Ending::Return).unwrap(),

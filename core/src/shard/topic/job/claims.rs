@@ -170,7 +170,12 @@ impl Editor<'_, '_> {
 
     /// Returns a claim that has reached no handler, and refunds its start to the rates.
     fn withdraw(&mut self, number: u64) -> Result<(), StoreError> {
-        // Refund first: `end` settles the key, and must see the refunded rate.
+        self.refund(number)?;
+        self.put_back(number, false)
+    }
+
+    /// Refunds the start of an open claim to the rates. Its end then settles the key.
+    pub(super) fn refund(&mut self, number: u64) -> Result<(), StoreError> {
         let row = self.claim(number).filter(|claim| claim.trailer.has_row);
         let job = row.map(|claim| self.existing_job(claim.first)).transpose()?;
         if let Some(name) = job.and_then(|job| job.details.key) {
@@ -180,7 +185,7 @@ impl Editor<'_, '_> {
         }
         self.queue.round.set_meter(self.queue.round.meter().refunded(number));
         self.settle_rate();
-        self.put_back(number, false)
+        Ok(())
     }
 
     /// Returns a claim without counting an attempt. A claim of several records, which only the
@@ -389,7 +394,7 @@ impl Editor<'_, '_> {
 
     /// Ends a claim without a retry in memory. Returns the job's row, if any, and the content for
     /// its next row.
-    fn close_with_row(
+    pub(super) fn close_with_row(
         &mut self,
         number: u64,
         claim: Open,
