@@ -205,6 +205,18 @@ def test_many_results_spread_over_the_archive(shop: Shop) -> None:
     assert backend.get_state("t39") == states.PENDING
 
 
+def test_a_brief_failure_leaves_no_earlier_state_in_the_archive(shop: Shop) -> None:
+    backend = shop.app.backend
+    with crowded_at(1):
+        backend.mark_as_done("first", 1)
+    backend.mark_as_started("t")
+    shop.app.conf.result_failure_expires = 0.05
+    backend.mark_as_failure("t", KeyError())
+    until(lambda: backend.partition.get(backend.get_key_for_task("t")) is None)
+    assert backend.get_state("t") != states.STARTED
+    until(lambda: backend.get_state("t") == states.PENDING)
+
+
 def test_waits_and_chords_work_with_the_archive(shop: Shop) -> None:
     with crowded_at(1):
         shop.app.backend.mark_as_done("first", 1)

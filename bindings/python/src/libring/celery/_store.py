@@ -44,11 +44,11 @@ class Store:
         self, key: bytes, value: bytes, ttl: float | None, is_final: Callable[[bytes], bool]
     ) -> None:
         """Sets a key, unless its present value is final. It may be repeated after any error."""
-        if ttl is not None and ttl > RECENT:
-            if self._has_archive():
+        if ttl is not None:
+            if self._has_archive():  # even for a brief value, which an older one must not outlast
                 value = replace(self.node.partition(archive_of(key)), key, value, ttl, is_final)
-                ttl = RECENT
-            elif zlib.crc32(key) % SAMPLE_STEP == 0:
+                ttl = min(ttl, RECENT)
+            elif ttl > RECENT and zlib.crc32(key) % SAMPLE_STEP == 0:
                 self._count(key, ttl)
         replace(self.partition, key, value, ttl, is_final)
 
