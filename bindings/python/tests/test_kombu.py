@@ -238,6 +238,16 @@ def test_get_purge_and_delete(one: Client) -> None:
     assert (one.node.queues(), one.node.partition("celery-exchanges").scan().to_list()) == ([], [])
 
 
+def test_get_collects_the_outcomes_of_acknowledgements(one: Client) -> None:
+    queue = Queue("q")(one.connection)
+    for body in "abc":
+        one.publish(body)
+        queue.get().ack()
+    deadline = time.monotonic() + 10
+    while one.connection.transport.receiver.poller._listeners:
+        assert queue.get() is None and time.monotonic() < deadline
+
+
 def test_a_consumer_outlasts_its_queue_and_a_foreign_job(one: Client) -> None:
     one.consume("q")
     one.publish("first")

@@ -92,6 +92,7 @@ class Prefetch:
 
     def get(self, queue: str) -> Any:
         """Returns the next message of a queue, or None if it has none now."""
+        self._receiver.collect()
         if queue not in self._prepared:
             self._prepare(queue)
         while jobs := self._receiver.node.take([self._queue(queue)], wait=0):

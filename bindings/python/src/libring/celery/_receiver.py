@@ -73,6 +73,11 @@ class Receiver:
                     self.poller.wake()
             self.run_steps()
 
+    def collect(self) -> None:
+        """Frees the outcomes of answers, for a caller that may never drain events."""
+        self._dispatch()
+        self.poller.wake()  # an event loop must still handle whatever else has arrived
+
     def run_steps(self) -> None:
         for step in list(self.steps):
             step()
@@ -92,10 +97,13 @@ class Receiver:
         self._error = self._error or error
         self.poller.wake()
 
-    def _receive(self) -> None:
+    def _dispatch(self) -> None:
         # The library fetches the next page of a topic only after a dispatch.
         if len(self.broadcasts) < BROADCASTS_MAX:
             self.poller.dispatch()
+
+    def _receive(self) -> None:
+        self._dispatch()
         if (error := self._error) is not None:
             self._error = None
             raise error
