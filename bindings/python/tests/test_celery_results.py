@@ -12,6 +12,7 @@ from unittest.mock import patch
 import pytest
 from celery import chord, group, states
 from celery.app.task import Context
+from celery.exceptions import ChordError
 from celery_shop.workers import TIMEOUT, Shop, open_shop, until
 from helpers import previous_format, run_python
 from kombu.exceptions import OperationalError
@@ -79,6 +80,34 @@ def test_a_callback_or_errback_is_sent_once_through_its_senders_death(
     assert waiting(shop) == 1
     step()
     assert (waiting(shop), list(shop.app.backend.partition.scan(prefix="chord-"))) == (1, [])
+
+
+@pytest.mark.parametrize("error", [OperationalError(), libring.DiskFull("the disk is full")])
+@pytest.mark.parametrize("is_group", [False, True])
+def test_errbacks_run_once_through_an_outage_and_a_full_disk(
+    shop: Shop, error: Exception, is_group: bool
+) -> None:
+    inline, sent = [], []
+
+    def errback(request: Any, exc: Exception, traceback: Any) -> None:
+        inline.append(exc)
+
+    shop.app.task(errback, name="inline", shared=False)
+    task = shop.call("total").on_error(shop.call("inline")).on_error(shop.call("elsewhere"))
+    callback = group([task], app=shop.app) if is_group else task
+    step, send = open_chord(shop, callback, states.FAILURE), shop.app.amqp.send_task_message
+
+    def send_and_fail_twice(*arguments: Any, **options: Any) -> None:
+        sent.append(send(*arguments, **options))
+        if len(sent) <= 2:
+            raise error
+
+    with patch.object(shop.app.amqp, "send_task_message", send_and_fail_twice):
+        step()
+        _writes.Deferred.of(shop.app.backend.url).finish(TIMEOUT)
+    assert (len(inline), len(sent), waiting(shop)) == (1, 3, 1)
+    failed = callback.tasks[0] if is_group else callback
+    assert isinstance(shop.app.AsyncResult(failed.id).result, KeyError if is_group else ChordError)
 
 
 def test_a_later_chord_and_a_later_task_with_the_same_ids_are_sent(shop: Shop) -> None:

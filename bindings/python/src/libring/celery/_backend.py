@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import logging
 import math
 import time
@@ -13,9 +14,10 @@ from typing import Any, Final, TypeAlias
 from celery import states
 from celery.backends.base import KeyValueStoreBackend
 from celery.canvas import maybe_signature
-from celery.exceptions import BackendStoreError, ChordError, ImproperlyConfigured
+from celery.exceptions import BackendStoreError, ChordError, ImproperlyConfigured, NotRegistered
 from celery.exceptions import TimeoutError as CeleryTimeout
 from celery.result import ResultSet, allow_join_result, result_from_tuple
+from celery.utils.functional import arity_greater
 from kombu.utils.encoding import bytes_to_str, ensure_bytes
 
 from libring import DiskFull, InvalidArgument, RingError
@@ -23,7 +25,7 @@ from libring._adapters import TRANSIENT, opened, select_node
 from libring._native.green import has_green_threads
 from libring._url import redact_url
 from libring.celery._chords import Chord
-from libring.celery._repeats import publishing_once
+from libring.celery._repeats import next_step, publishing_once
 from libring.celery._results import Callbacks, Follower
 from libring.celery._store import Store
 from libring.celery._writes import Deferred, persist
@@ -241,6 +243,38 @@ class Backend(KeyValueStoreBackend):
             cause = error if isinstance(error, ChordError) else ChordError(f"Join error: {error!r}")
             with publishing_once(f"{identity}/error"):
                 self.chord_error_from_stack(callback, cause)
+
+    def _call_task_errbacks(self, request: Any, exc: BaseException, traceback: Any) -> None:
+        """For a chord, Celery swallows an error of the sending, so that is repeated in here."""
+        call = super()._call_task_errbacks
+        if (step := next_step()) is None:
+            call(request, exc, traceback)
+            return
+        inline, sent = copy.copy(request), copy.copy(request)
+        inline.errbacks, sent.errbacks = [], []
+        for errback in request.errbacks:
+            part = inline if self._is_inline(self.app.signature(errback)) else sent
+            part.errbacks.append(errback)
+
+        def send() -> None:
+            with publishing_once(step):
+                call(sent, exc, traceback)
+
+        call(inline, exc, traceback)
+        if sent.errbacks:
+            Deferred.of(self.url).run(partial(persist, send), len(repr(vars(sent))))
+
+    def _is_inline(self, errback: Any) -> bool:
+        """Whether Celery calls an errback in this process, and does not send it as a task."""
+        try:
+            header = errback.type.__header__
+        except (AttributeError, NotRegistered):
+            return False
+        if isinstance(header, partial):  # a bound task
+            return False
+        if hasattr(self, "_errback_arity_greater"):  # Celery 5.7 omits the stored arguments
+            return bool(self._errback_arity_greater(errback, 1))
+        return bool(arity_greater(header, 1))
 
     def _join(self, chord: Chord) -> list[Any]:
         if (header := persist(chord.header)) is not None:

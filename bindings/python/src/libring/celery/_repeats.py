@@ -29,9 +29,14 @@ def publishing_once(step: str) -> Iterator[None]:
         NAMES.reset(token)
 
 
+def next_step() -> str | None:
+    """Names the next part of the present step, if there is one."""
+    return None if (names := NAMES.get()) is None else next(names)
+
+
 def name_publication(sender: str, properties: dict[str, Any], **_: Any) -> None:
-    if (names := NAMES.get()) is not None:
-        name = f"{next(names)}/{sender}".encode()
+    if (step := next_step()) is not None:
+        name = f"{step}/{sender}".encode()
         properties[PUBLICATION] = hashlib.blake2b(name, digest_size=16).hexdigest()
 
 
