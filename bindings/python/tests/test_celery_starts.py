@@ -196,6 +196,28 @@ def test_a_warm_shutdown_returns_the_prefetched_tasks_at_once(shop: Shop, pool: 
     assert (stopped.wait(TIMEOUT), steps(shop), status(shop).totals.failed) == (0, ["block"], 0)
 
 
+@pytest.mark.parametrize("shop", [{"worker_soft_shutdown_timeout": 3600}], indirect=True)
+@pytest.mark.parametrize("pool", ["--pool=prefork", "--pool=threads"])
+def test_a_soft_shutdown_returns_the_prefetched_tasks_at_once(shop: Shop, pool: str) -> None:
+    stopped = worker(shop, pool)
+    block(shop)
+    prefetched = send(shop, "prefetched")
+    inspect = shop.app.control.inspect(timeout=TIMEOUT, limit=1)
+    until(lambda: inspect.reserved()["w0@shop"])
+    stopped.send_signal(signal.SIGQUIT)
+    until(lambda: status(shop).counts.waiting == 1)
+    [job] = shop.app.backend.node.take([queue_of(shop)], wait=TIMEOUT)
+    assert (job.data["headers"]["id"], job.attempt, steps(shop)) == (prefetched.id, 1, ["block"])
+
+
+def test_a_stored_revocation_does_not_mark_a_later_use_of_the_id(shop: Shop) -> None:
+    (revoked := send(shop, "revoked")).revoke()
+    worker(shop)
+    until(lambda: revoked.state == "REVOKED" and status(shop).totals.completed == 1)
+    assert shop.app.control.inspect(timeout=TIMEOUT, limit=1).revoked() == {"w0@shop": []}
+    assert steps(shop) == []
+
+
 @pytest.mark.parametrize("shop", [{"task_ignore_result": True}], indirect=True)
 def test_revocations_outlast_all_workers(shop: Shop) -> None:
     send(shop, "waiting").revoke()

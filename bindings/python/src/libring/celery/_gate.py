@@ -119,8 +119,7 @@ class Gate:
 
     def _pass(self, request: Any) -> None:
         try:
-            if not is_lost(request) and self._is_revoked(request):
-                state.revoked.add(request.id)
+            is_revoked = not is_lost(request) and self._is_revoked(request)
         except RingError as error:
             logger.warning("the task %s waits until revocations can be read: %s", request.id, error)
             self._waiting.appendleft(request)
@@ -128,6 +127,8 @@ class Gate:
             return
         if is_lost(request):
             return drop(request)
+        if is_revoked:
+            return discard_revoked(request)
         with suppress(TaskRevokedError):
             request.execute_using_pool(self._pool)
 
@@ -230,6 +231,12 @@ def drop(request: Any) -> None:
     text = "the task %s does not start here: it was cancelled or purged, or its claim has timed out"
     logger.warning(text, request.humaninfo())
     abandon(request)
+
+
+def discard_revoked(request: Any) -> None:
+    """Leaves the id out of `state.revoked`, which would drop its later uses on all workers."""
+    logger.info("the task %s does not start: it was revoked", request.humaninfo())
+    request._announce_revoked("revoked", terminated=False, signum=None, expired=False)
 
 
 def abandon(request: Any) -> None:

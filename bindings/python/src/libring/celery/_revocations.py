@@ -53,7 +53,7 @@ class Revocations:
         """Whether a task is revoked. Raises a `RingError` if that is unknown.
 
         As in Celery, a revocation also covers what is sent up to `reach` seconds later, such as a
-        retry. After that, the id can be used again.
+        retry.
         """
         found = self._read(id, stamps, is_old=time.time() - sent_at > YOUNG_TIME)
         return any(it and sent_at <= int(it.value) + 1 + min(reach, REACH_MAX) for it in found)
