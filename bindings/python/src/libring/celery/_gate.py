@@ -48,6 +48,7 @@ class Gate:
         self._sweeps_at = 0.0
         self._freed_at = 0.0
         self._quick_tasks = 0
+        self._is_stopped = False
         self._apply_async = pool.apply_async
         pool.apply_async = self._apply_in_slot
 
@@ -63,17 +64,32 @@ class Gate:
 
     def close(self) -> None:
         """Returns the waiting tasks, so that they need not wait for the running ones."""
-        with suppress(IndexError):
-            while True:
-                abandon(self._waiting.popleft())
+        self._abandon_waiting()
         revocations, self._revocations = self._revocations, None
         if revocations is not None:
             revocations.close()
 
+    def stop(self) -> None:
+        """Returns the waiting tasks and all later ones. A signal handler may call it."""
+        self._is_stopped = True
+        self._abandon_waiting()
+
     def submit(self, request: Any) -> None:
         """Receives a task that Celery would start now. Any thread may call it."""
         self._waiting.append(request)
+        if self._is_stopped:
+            self._abandon_waiting()
         self._advance()
+
+    def _abandon_waiting(self) -> None:
+        while (request := self._pop()) is not None:
+            abandon(request)
+
+    def _pop(self) -> Any:
+        try:
+            return self._waiting.popleft()
+        except IndexError:
+            return None
 
     def _on_step(self) -> None:
         if time.monotonic() >= self._sweeps_at and self._passing.acquire(blocking=False):
@@ -96,14 +112,15 @@ class Gate:
     def _advance(self) -> None:
         while self._waiting and self._can_pass() and self._passing.acquire(blocking=False):
             try:
-                if self._waiting and self._can_pass():
-                    self._pass(self._waiting.popleft())
+                if self._can_pass() and (request := self._pop()) is not None:
+                    self._pass(request)
             finally:
                 self._passing.release()
 
     def _can_pass(self) -> bool:
         pool = self._pool
-        if not pool.active or is_stopping() or time.monotonic() < self._resumes_at:
+        is_open = pool.active and not (self._is_stopped or is_stopping())
+        if not is_open or time.monotonic() < self._resumes_at:
             return False
         # Before Celery 5.7, `num_processes` of gevent's pool counts only the running tasks.
         size = pool.limit if pool.is_green else pool.num_processes

@@ -9,6 +9,7 @@ from typing import Any, Final
 from celery import bootsteps
 from celery.worker.consumer import Consumer, Gossip, Mingle
 from kombu import Message
+from kombu.common import ignore_errors
 
 from libring.celery._gate import Gate
 from libring.celery._revocations import Revocations
@@ -34,6 +35,8 @@ class GateStep(bootsteps.StartStopStep):
         self._gate = Gate(consumer)
         consumer.on_task_request = self._gate.submit
         consumer.connect = partial(self._connect, consumer, consumer.connect)
+        worker = consumer.controller
+        worker.wait_for_soft_shutdown = partial(self._wait, consumer, worker.wait_for_soft_shutdown)
         for name in ("call_soon", "call_soon_ack"):  # the second is new in Celery 5.7
             if hasattr(consumer, name):
                 setattr(consumer, name, partial(answer_at_once, getattr(consumer, name)))
@@ -42,6 +45,13 @@ class GateStep(bootsteps.StartStopStep):
         self._gate.close()
 
     terminate = shutdown = stop
+
+    def _wait(self, consumer: Any, wait_for_soft_shutdown: Callable[[], None]) -> None:
+        """A soft shutdown sleeps in its signal handler, before Celery marks the worker's stop."""
+        if consumer.task_consumer:  # its take in flight would claim the returned tasks again
+            ignore_errors(consumer, consumer.task_consumer.cancel)
+        self._gate.stop()
+        wait_for_soft_shutdown()
 
     def _connect(self, consumer: Any, connect: Callable[[], Any]) -> Any:
         """Prepares the connection before any other step uses it."""
