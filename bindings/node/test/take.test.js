@@ -86,6 +86,14 @@ test('the answer to a cancelled job fails', async (t) => {
   assert.equal((await queue.wait(id))?.state, 'dead');
 });
 
+test('a cancelled job needs no release', async (t) => {
+  const { client, queue, id } = await withJob(t);
+  const [job] = await client.take(['q']);
+  await queue.cancel(id);
+  await job.release();
+  assert.equal((await queue.wait(id))?.state, 'dead');
+});
+
 test('`await using` releases a job, and a worker sees that it was delivered', async (t) => {
   const { client, queue } = await withJob(t);
   {

@@ -99,7 +99,7 @@ async def test_a_cancelled_job_is_not_held_and_cannot_complete() -> None:
         await queue.cancel(job.id)
         while job.is_held:
             await asyncio.sleep(0.01)
-        with pytest.raises(libring.Fenced):
+        with pytest.raises(libring.Fenced, match=f'job {job.id} of queue "q"'):
             await job.complete()
 
 

@@ -128,7 +128,9 @@ class TakenRun {
     dropped.unregister(this);
     const more = { target: this.id, args };
     const loss = await this.#calls.run(FINISH, undefined, undefined, undefined, undefined, more);
-    if (loss) throw new RingError(RING_FENCED, `${loss}; the answer is ignored`, this.label);
+    // A lost job needs no release.
+    if (loss && args !== RELEASE)
+      throw new RingError(RING_FENCED, `${loss}; the answer is ignored`, this.label);
   }
 
   /**

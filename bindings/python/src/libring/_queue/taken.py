@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
 from libring._errors import RingError, error_of
 from libring._native.values import Arg, Op
@@ -19,14 +19,14 @@ T = TypeVar("T")
 class Hold:
     """The run of a taken job. The copies of a job share it, and dropping it releases the job."""
 
-    __slots__ = ("link", "run", "token", "is_answered")
+    __slots__ = ("link", "run", "token", "id", "queue", "is_answered")
 
-    def __init__(self, link: Link, run: int, token: str) -> None:
+    def __init__(self, link: Link, run: int, job: HeldJob[Any]) -> None:
         self.link = link
         self.run = run
-        self.token = token
+        self.token, self.id, self.queue = job.token, job.id, job.queue
         self.is_answered = False
-        reporters[id(token)] = LocalReporter(link.node.core.node, run)
+        reporters[id(self.token)] = LocalReporter(link.node.core.node, run)
 
     def __reduce__(self) -> str:
         raise TypeError("a taken job belongs to its process: pass on its `data` or its `token`")
@@ -50,8 +50,18 @@ class Hold:
         # After an interruption, the destructor releases the job unless the library has the answer.
         status, _, _, text, _ = await self.link.calls.perform(self.to_op(*outcome))
         self.on_answered()
-        if error := to_answer_error(status, text, outcome):
+        if error := self.to_error(status, text, outcome):
             raise error
+
+    def to_error(self, status: int, text: bytes, outcome: tuple[Arg, ...]) -> RingError | None:
+        """Converts the completion of an answer. A lost job needs no release."""
+        label = f'job {self.id} of queue "{self.queue}"'
+        if status not in (lib.RING_CANCELLED, lib.RING_FENCED):
+            return error_of(status, label.encode() + b": " + text) if status else None
+        if RELEASE in outcome:
+            return None
+        cause = "it was cancelled, or its claim has ended; the answer is ignored"
+        return error_of(lib.RING_FENCED, f"{label}: {cause}")
 
 
 class HeldJob(Job[T]):
@@ -130,13 +140,6 @@ def to_failure(error: Failure) -> list[Arg]:
     if isinstance(error, BaseException):
         return to_outcome(failure_of(error), error)
     return [Arg(lib.RING_ARG_ERROR, to_error_text(error).encode(errors="backslashreplace"))]
-
-
-def to_answer_error(status: int, text: bytes, outcome: tuple[Arg, ...]) -> RingError | None:
-    """Converts the completion of an answer. A lost job needs no release."""
-    if not status or (RELEASE in outcome and status in (lib.RING_CANCELLED, lib.RING_FENCED)):
-        return None
-    return error_of(lib.RING_FENCED if status == lib.RING_CANCELLED else status, text)
 
 
 RELEASE: Final = Arg(lib.RING_ARG_RELEASE, 1)

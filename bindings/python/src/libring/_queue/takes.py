@@ -75,9 +75,9 @@ class Take(Generic[J]):
     def _to_job(self, id: LogId, fields: bytes, payload: bytes) -> J:
         details = Details(fields)
         job = details.to_job(id, details.token, self._terms[2])
-        job._hold = Hold(self._link, details.run, job.token)
         queue = self._listed.queues[details.queue]
         job.queue, job.data = queue.name, (queue._codec, payload)
+        job._hold = Hold(self._link, details.run, job)
         return job
 
     def _decode(self, job: J) -> bool:

@@ -248,14 +248,14 @@ class Prefetch:
         if (held := self._held.pop(tag, None)) is None:
             return
         with suppress(RingClosed):  # the node has released its claims
-            answer(held.job, on_error=partial(on_unanswered, held.job.queue))
+            answer(held.job, on_error=on_unanswered)
         # The outcome of a take in flight wakes the receiver anyway.
         if not (groups := self._groups) or groups[0].cancel is None:
             self._poller.wake()
 
 
-def on_unanswered(queue: str, error: RingError) -> None:
-    logger.warning("a task of %s was cancelled or purged, or may run again: %s", queue, error)
+def on_unanswered(error: RingError) -> None:
+    logger.warning("a task may run again, unless it was cancelled or purged: %s", error)
 
 
 logger: Final = logging.getLogger("libring")

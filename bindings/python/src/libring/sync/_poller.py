@@ -15,7 +15,7 @@ from libring._native.core import DONE, REFUSED, Inbox, RawEvent, open_queue, ref
 from libring._native.green import Readable
 from libring._native.reports import logger
 from libring._native.values import Arg, Duration, Op, to_nanos_or_zero
-from libring._queue.taken import RELEASE, to_answer_error, to_failure
+from libring._queue.taken import RELEASE, to_failure
 from libring._queue.takes import NO_LIMIT, QueueList, Take
 from libring._ring import lib
 from libring._topic.procs import Failure, new_op
@@ -219,19 +219,18 @@ class Poller:
         on_answered: Callable[[], object] | None = None,
     ) -> None:
         def on_done(event: RawEvent) -> None:
-            if (error := to_answer_error(event.status, event.data, outcome)) is None:
+            if (error := hold.to_error(event.status, event.data, outcome)) is None:
                 if on_answered is not None:
                     on_answered()
             elif on_error is None:
-                logger.warning("the answer to job %s of %s has failed: %s", id, queue, error)
+                logger.warning("the answer to a job has failed: %s", error)
             else:
                 on_error(error)
 
-        if job._hold.link.node is not self._link.node:
+        if (hold := job._hold).link.node is not self._link.node:
             raise error_of(lib.RING_MISUSE, "job: another node has taken it; use that one's poller")
-        id, queue = job.id, job.queue
-        self._submit(job._hold.to_op(*outcome), on_done)
-        job._hold.on_answered()
+        self._submit(hold.to_op(*outcome), on_done)
+        hold.on_answered()
 
     def _submit(self, op: Op, listener: Callable[[RawEvent], object]) -> tuple[int, int]:
         """Returns the tag and the id of the operation."""
