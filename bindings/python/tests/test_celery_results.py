@@ -13,7 +13,7 @@ import pytest
 from celery import chord, group, states
 from celery.app.task import Context
 from celery.exceptions import ChordError
-from celery_shop.workers import TIMEOUT, Shop, open_shop, until
+from celery_shop.workers import TIMEOUT, Shop, open_shop, runs, until
 from helpers import previous_format, run_python
 from kombu.exceptions import OperationalError
 
@@ -199,6 +199,46 @@ def test_a_child_writes_its_results_before_it_is_replaced(shop: Shop) -> None:
     )
     shop.worker("-c1", "--max-tasks-per-child=1", "--include=full")
     assert shop.call("add", 1, 2).delay().get(TIMEOUT) == 3
+
+
+FULL_UNTIL_ROOM: Final = """
+import os, libring.sync
+write = libring.sync.Partition.compare_and_set
+def refuse(partition, *arguments, **options):
+    if partition.name == "celery-results" and not os.path.exists("room"):
+        raise libring.DiskFull("the disk is full")
+    return write(partition, *arguments, **options)
+libring.sync.Partition.compare_and_set = refuse
+"""
+
+
+@pytest.mark.parametrize("limit", ["--max-tasks-per-child=1", "--max-memory-per-child=1"])
+def test_a_child_keeps_working_while_its_results_wait(shop: Shop, limit: str) -> None:
+    (shop.folder / "full.py").write_text(FULL_UNTIL_ROOM)
+    shop.worker("-c1", limit, "--include=full")
+    note = shop.call("note", str(file := shop.folder / "runs"))
+    results = [note.delay() for _ in range(3)]
+    until(lambda: len(runs(file)) == 3)
+    (shop.folder / "room").touch()
+    [child] = {result.get(TIMEOUT) for result in results}
+    until(lambda: note.delay().get(TIMEOUT) != child)
+
+
+def test_a_pool_does_not_shrink_by_a_child_whose_results_wait(shop: Shop) -> None:
+    (shop.folder / "full.py").write_text(FULL_UNTIL_ROOM)
+    shop.worker("-c1", "--include=full")
+    result = shop.call("note", str(file := shop.folder / "runs")).delay()
+    inspect = shop.app.control.inspect(timeout=TIMEOUT, limit=1)
+    until(lambda: runs(file) and inspect.active() == {"w0@shop": []})
+
+    def shrinks() -> bool:
+        [replies] = shop.app.control.pool_shrink(reply=True, timeout=TIMEOUT, limit=1)
+        return "ok" in replies["w0@shop"]
+
+    assert not shrinks()
+    (shop.folder / "room").touch()
+    assert [result.get(TIMEOUT)] == runs(file)
+    until(shrinks)
 
 
 # The archive

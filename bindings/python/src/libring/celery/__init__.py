@@ -10,10 +10,11 @@ from typing import Any
 if find_spec("celery") is None:
     raise ImportError("libring.celery needs Celery 5.5 or later: pip install celery")
 
-from celery.signals import celeryd_after_setup, worker_init
+from celery.signals import celeryd_after_setup, worker_init, worker_process_init, worker_ready
 from kombu.transport import TRANSPORT_ALIASES
 
 from libring.celery._backend import Backend
+from libring.celery._children import suspend_recycling, suspend_shrinking
 from libring.celery._memory import exempt_member
 from libring.celery._transport import Transport
 
@@ -29,3 +30,5 @@ def _adapt_workers(**_: Any) -> None:
 TRANSPORT_ALIASES["libring"] = f"{__name__}:Transport"
 celeryd_after_setup.connect(exempt_member)
 worker_init.connect(_adapt_workers)
+worker_process_init.connect(suspend_recycling)
+worker_ready.connect(suspend_shrinking)

@@ -3,13 +3,15 @@
 A worker waits for the end of an outage. It must not wait for room on the disk, because only its
 own progress frees the space of the backlog. The refused writes wait in its memory instead.
 
-Limits: a process that is killed loses them, although their tasks were acknowledged.
+Limits: a process that is killed loses them, although their tasks were acknowledged. A late
+acknowledgement cannot wait for them, because it is what frees the space and the prefetch count.
 """
 
 from __future__ import annotations
 
 import atexit
 import logging
+import mmap
 import os
 import threading
 import time
@@ -76,6 +78,7 @@ class Deferred:
     def _append(self, write: Callable[[], object], size: int) -> None:
         self._writes.append((write, size + WRITE_BYTES))
         self._bytes += size + WRITE_BYTES
+        report_deferred()
         if self._thread is None:
             self._thread = threading.Thread(target=self._drain, name="libring-results", daemon=True)
             self._thread.start()
@@ -89,6 +92,7 @@ class Deferred:
                 if is_done:
                     self._writes.popleft()
                     self._bytes -= size
+                report_deferred()
                 self._changed.notify_all()
                 if not self._writes:
                     self._thread = None
@@ -126,11 +130,23 @@ def persist(work: Callable[[], T]) -> T:
             time.sleep(RETRY_PAUSE)
 
 
+def has_deferred(pid: int) -> bool:
+    """Whether writes wait in this process, or in one that it has forked."""
+    return bool(reports[pid % len(reports)])
+
+
+def report_deferred() -> None:
+    reports[os.getpid() % len(reports)] = any(it._writes for it in own_instances())
+
+
+def own_instances() -> list[Deferred]:
+    return [deferred for (pid, _), deferred in instances.copy().items() if pid == os.getpid()]
+
+
 def finish_all(exitcode: int | None = EX_OK, **_: Any) -> None:
     """A child of the pool that is being terminated does not wait."""
-    for (pid, _url), deferred in instances.copy().items():
-        if pid == os.getpid():
-            deferred.finish(OUTAGE_MAX if exitcode in (EX_OK, EX_RECYCLE) else 0)
+    for deferred in own_instances():
+        deferred.finish(OUTAGE_MAX if exitcode in (EX_OK, EX_RECYCLE) else 0)
 
 
 DEFERRED_BYTES_MAX: Final = 64 << 20
@@ -140,5 +156,7 @@ RETRY_PAUSE: Final = 1
 OUTAGE_MAX: Final = 600
 logger: Final = logging.getLogger("libring")
 instances: Final[dict[tuple[int, str], Deferred]] = {}  # by process id and URL
+# A byte for each possible process id, which forks share. Only the touched pages take memory.
+reports: Final = mmap.mmap(-1, 1 << 22)
 atexit.register(finish_all)  # it precedes the earlier hook that closes the nodes
 worker_process_shutdown.connect(finish_all)  # a child of the pool skips `atexit`
