@@ -266,3 +266,37 @@ def test_a_revocation_covers_old_tasks_but_not_a_later_use_of_the_id(has_mirror:
         node.partition("celery-revocations").delete("celery.pidbox/recent/id/id")  # as its expiry
         with patch("time.time", return_value=now + 1000 * hour):
             assert (covers("id", now), covers("other", now)) == (True, False)
+
+
+@pytest.mark.parametrize("state", ["waiting", "delayed", "dead"])
+def test_a_revocation_is_deleted_once_it_can_cover_no_job(state: str) -> None:
+    hour, now = 3600, time.time()
+    with libring.sync.open(memory=True, shards=1) as node:
+        revocations, queue = Revocations(node, "x"), node.queue("celery.q")
+        node.queue("other").add("no task")
+        job = queue.add("task", delay=1000 * hour if state == "delayed" else None)
+        if state == "dead":
+            queue.cancel(job)
+        for id, age in (("old", 6), ("covers", 2), ("later", -98)):
+            with patch("time.time", return_value=now - age * hour):
+                revocations.store({"method": "revoke", "arguments": {"task_id": id}})
+
+        def kept() -> list[bytes]:
+            with patch("time.time", return_value=now + 100 * hour):
+                revocations.prune()
+            found = node.partition("celery-revocations").scan(prefix="x/lasting/id/")
+            return [it.key.removeprefix(b"x/lasting/id/") for it in found]
+
+        assert kept() == [b"covers", b"later"]
+        queue.clear()
+        assert kept() == [b"later"]
+
+
+def test_a_worker_deletes_old_revocations(shop: Shop) -> None:
+    with patch("time.time", return_value=time.time() - 6 * 3600):
+        command = {"method": "revoke", "arguments": {"task_id": "old"}}
+        Revocations(shop.app.backend.node, "celery.pidbox").store(command)
+    partition = shop.app.backend.node.partition("celery-revocations")
+    assert partition.get(key := "celery.pidbox/lasting/id/old")
+    worker(shop)
+    until(lambda: partition.get(key) is None)

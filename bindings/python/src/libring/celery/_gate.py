@@ -57,6 +57,8 @@ class Gate:
         self.close()
         self._receiver, self._revocations = receiver, revocations
         receiver.steps.append(self._on_step)
+        if revocations is not None:
+            receiver.steps.append(revocations.on_step)
         receiver.limit_take = self._limit_solo_take if self._is_solo else self._limit_take
         for slot, is_accepted in list(self._slots.items()):
             if not is_accepted:  # Celery has discarded the call with the last connection

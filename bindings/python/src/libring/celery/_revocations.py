@@ -3,10 +3,13 @@
 A revocation has two keys. The *recent* one expires, and each worker has a mirror of these, which
 the node's threads keep current while a task blocks the worker. The *lasting* one is read only for
 old tasks. It has no expiry, because the ETA of a revoked task is unknown and can be years away.
+Instead, a worker deletes it once every job in Celery's queues is too new for it to cover.
 """
 
 from __future__ import annotations
 
+import logging
+import threading
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
@@ -16,9 +19,9 @@ from typing import Any, Final
 
 from kombu.utils.functional import maybe_list
 
-from libring import MirrorStale, MirrorTooLarge, Value
+from libring import Conflict, MirrorStale, MirrorTooLarge, RingClosed, RingError, Value
 from libring._adapters import read_many
-from libring.celery._messages import escape
+from libring.celery._messages import PAYLOADS, escape, queue_name
 from libring.sync import Mirror, Node
 
 
@@ -26,10 +29,13 @@ class Revocations:
     """The revocations that were sent to one exchange of remote control."""
 
     def __init__(self, node: Node, exchange: str) -> None:
+        self._node = node
         self._partition = node.partition(PARTITION)
         self._recent = f"{escape(exchange)}/recent/"
         self._lasting = f"{escape(exchange)}/lasting/"
+        self._pruned = f"{escape(exchange)}/pruned"
         self._mirror: Mirror | None = None
+        self._prunes_at = 0.0
 
     def store(self, command: Mapping[str, Any]) -> None:
         """Stores what a command of remote control revokes, if anything."""
@@ -58,6 +64,35 @@ class Revocations:
         found = self._read(id, stamps, is_old=time.time() - sent_at > YOUNG_TIME)
         return any(it and sent_at <= int(it.value) + 1 + min(reach, REACH_MAX) for it in found)
 
+    def on_step(self) -> None:
+        """Does not block."""
+        if (now := time.monotonic()) >= self._prunes_at:
+            self._prunes_at = now + PRUNE_INTERVAL
+            threading.Thread(target=self._try_prune, name="libring-prune", daemon=True).start()
+
+    def prune(self) -> None:
+        """Deletes the lasting keys that can cover no present or future task."""
+        limit = min([time.time(), *oldest_jobs(self._node)]) - RECENT_TIME
+        old = (it for it in self._partition.scan(prefix=self._lasting) if int(it.value) < limit)
+        while batch := list(islice(old, BATCH_KEYS)):
+            with suppress(Conflict), self._node.transaction() as t:
+                for item in batch:  # its subject may have been revoked again
+                    t.expect(PARTITION, item.key, revision=item.revision)
+                    t.delete(PARTITION, item.key)
+
+    def _try_prune(self) -> None:
+        """Only one worker prunes in each interval, and none before the first revocation."""
+        partition = self._partition
+        try:
+            if partition.get(self._recent + ANY) and partition.compare_and_set(
+                self._pruned, b"", revision=0, ttl=PRUNE_INTERVAL
+            ):
+                self.prune()
+        except RingClosed:
+            pass
+        except RingError as error:
+            logger.warning("old revocations are kept until the next attempt: %s", error)
+
     def _read(self, id: str, stamps: Mapping[str, Any], is_old: bool) -> list[Value | None]:
         if (mirror := self._mirror) is not None:
             with suppress(MirrorStale, MirrorTooLarge):
@@ -67,6 +102,14 @@ class Revocations:
                     return [mirror.get(self._recent + it) for it in subjects_of(id, stamps)]
         keys = [self._lasting + it for it in subjects_of(id, stamps)]
         return read_many(self._partition, keys, READ_TIMEOUT)
+
+
+def oldest_jobs(node: Node) -> Iterator[float]:
+    """When the oldest job of each queue was sent. The status omits delayed and dead jobs."""
+    for status in node.queues():
+        if status.name.startswith(queue_name("", "")):
+            jobs = node.queue(status.name, codec=PAYLOADS).jobs()  # in the order of their ids
+            yield from (job.id.ms / 1000 for job in islice(jobs, 1))
 
 
 def revoked_by(command: Mapping[str, Any]) -> Iterator[str]:
@@ -100,6 +143,7 @@ def shortened(subject: str) -> str:
     return encoded.decode() if len(encoded) <= SUBJECT_BYTES_MAX else sha256(encoded).hexdigest()
 
 
+logger: Final = logging.getLogger("libring")
 PARTITION: Final = "celery-revocations"
 # A recent key without an expiry. While it is absent, not even an old task needs a read.
 ANY: Final = "any"
@@ -109,5 +153,6 @@ SUBJECT_BYTES_MAX: Final = 256
 REACH_MAX: Final = 3 * 3600
 YOUNG_TIME: Final = 3600
 RECENT_TIME: Final = REACH_MAX + 2 * YOUNG_TIME
+PRUNE_INTERVAL: Final = 3600
 STALENESS_MAX: Final = 3
 READ_TIMEOUT: Final = 2
