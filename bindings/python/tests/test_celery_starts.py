@@ -218,6 +218,21 @@ def test_a_stored_revocation_does_not_mark_a_later_use_of_the_id(shop: Shop) -> 
     assert steps(shop) == []
 
 
+@pytest.mark.parametrize("shop", [{}, {"task_acks_late": True}], indirect=True)
+def test_a_warm_shutdown_acknowledges_a_task_on_its_way_to_a_child(shop: Shop) -> None:
+    stopped = worker(shop)
+    inspect = shop.app.control.inspect(timeout=TIMEOUT, limit=1)
+    [child] = inspect.stats()["w0@shop"]["pool"]["processes"]
+    os.kill(child, signal.SIGSTOP)
+    send(shop, "passed")
+    until(lambda: inspect.reserved()["w0@shop"])
+    assert inspect.ping()  # a further turn of its event loop, which writes to the child
+    stopped.terminate()
+    time.sleep(1)  # the delay of the child
+    os.kill(child, signal.SIGCONT)
+    assert (stopped.wait(TIMEOUT), steps(shop), status(shop).totals.completed) == (0, ["passed"], 1)
+
+
 @pytest.mark.parametrize("shop", [{"task_ignore_result": True}], indirect=True)
 def test_revocations_outlast_all_workers(shop: Shop) -> None:
     send(shop, "waiting").revoke()

@@ -83,6 +83,10 @@ class Gate:
             self._abandon_waiting()
         self._advance()
 
+    def awaits_child(self) -> bool:
+        """Whether a call for another process has been neither accepted nor ended."""
+        return not (self._is_in_process or all(self._slots.values()))
+
     def _abandon_waiting(self) -> None:
         while (request := self._pop()) is not None:
             abandon(request)

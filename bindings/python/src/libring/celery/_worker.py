@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
 from celery import bootsteps
+from celery.exceptions import WorkerShutdown
 from celery.worker.consumer import Consumer, Gossip, Mingle
 from kombu import Message
 from kombu.common import ignore_errors
@@ -35,6 +37,7 @@ class GateStep(bootsteps.StartStopStep):
         self._gate = Gate(consumer)
         consumer.on_task_request = self._gate.submit
         consumer.connect = partial(self._connect, consumer, consumer.connect)
+        consumer.loop = partial(self._loop, consumer, consumer.loop)
         worker = consumer.controller
         worker.wait_for_soft_shutdown = partial(self._wait, consumer, worker.wait_for_soft_shutdown)
         for name in ("call_soon", "call_soon_ack"):  # the second is new in Celery 5.7
@@ -48,10 +51,29 @@ class GateStep(bootsteps.StartStopStep):
 
     def _wait(self, consumer: Any, wait_for_soft_shutdown: Callable[[], None]) -> None:
         """A soft shutdown sleeps in its signal handler, before Celery marks the worker's stop."""
+        self._stop_tasks(consumer)
+        wait_for_soft_shutdown()
+
+    def _loop(self, consumer: Any, loop: Callable[..., None], *arguments: Any) -> None:
+        """At a warm shutdown, continues the event loop until the pool has accepted its calls.
+
+        Celery forgets a call that no child has accepted, although one may have it and run it. That
+        task would never be acknowledged, and would run again.
+        """
+        try:
+            loop(*arguments)
+        except WorkerShutdown:
+            if consumer.hub and self._gate.awaits_child():
+                self._stop_tasks(consumer)
+                deadline = time.monotonic() + ACCEPT_TIMEOUT
+                while self._gate.awaits_child() and time.monotonic() < deadline:
+                    ignore_errors(consumer, consumer.hub.run_once)
+            raise
+
+    def _stop_tasks(self, consumer: Any) -> None:
         if consumer.task_consumer:  # its take in flight would claim the returned tasks again
             ignore_errors(consumer, consumer.task_consumer.cancel)
         self._gate.stop()
-        wait_for_soft_shutdown()
 
     def _connect(self, consumer: Any, connect: Callable[[], Any]) -> Any:
         """Prepares the connection before any other step uses it."""
@@ -81,3 +103,4 @@ def answer_at_once(call_soon: Any, call: Any, *arguments: Any, **named: Any) -> 
 
 
 STEP: Final = f"{__name__}:GateStep"
+ACCEPT_TIMEOUT: Final = 10  # seconds
