@@ -258,8 +258,13 @@ def drop(request: Any) -> None:
 
 def discard_revoked(request: Any) -> None:
     """Leaves the id out of `state.revoked`, which would drop its later uses on all workers."""
-    logger.info("the task %s does not start: it was revoked", request.humaninfo())
-    request._announce_revoked("revoked", terminated=False, signum=None, expired=False)
+    if request.revoked():
+        return
+    state.revoked.add(request.id)
+    try:
+        request.revoked()  # announces and acknowledges it
+    finally:
+        state.revoked.discard(request.id)
 
 
 def abandon(request: Any) -> None:
