@@ -91,6 +91,7 @@ async def test_several_tasks_use_one_object() -> None:
     async with one() as node:
         jobs = node.semaphore("jobs", 3)
         running, most, tokens = 0, 0, set()
+        is_full = asyncio.Event()
 
         async def work() -> None:
             nonlocal running, most
@@ -98,6 +99,9 @@ async def test_several_tasks_use_one_object() -> None:
                 tokens.add(lease.token)
                 running += 1
                 most = max(most, running)
+                if running == 3:
+                    is_full.set()
+                await is_full.wait()
                 await node.partition("users").get("ada")
                 running -= 1
 
