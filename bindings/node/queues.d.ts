@@ -199,9 +199,9 @@ export interface Job<T = any> extends JobDetails {
   readonly attempt: number;
   /**
    * Whether a program may have worked on the job before: an attempt has failed or stalled, or, from
-   * format 12, was released or postponed.
+   * format 12, was released or postponed. Only a job that a test has built may lack it.
    */
-  readonly wasDelivered: boolean;
+  readonly wasDelivered?: boolean;
   /** Aborted if the job is cancelled, lost or cleared, by `maxRunTime`, or by a forced stop. */
   readonly signal: AbortSignal;
   /** Identifies this attempt to `transaction.ack`. */
