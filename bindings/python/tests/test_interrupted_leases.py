@@ -162,7 +162,7 @@ def test_an_interruption_ends_only_the_inner_block(node: Node) -> None:
 
 
 def test_a_guarded_method_keeps_its_documentation() -> None:
-    assert inspect.isroutine(release := libring.sync.Lease.release)
+    assert inspect.isfunction(release := libring.sync.Lease.release)
     assert "waits for confirmation" in str(release.__doc__)
     assert list(inspect.signature(release).parameters) == ["self"]
 

@@ -31,10 +31,11 @@ static PyObject *undoing_call(PyObject *self, PyObject *args, PyObject *keywords
   return NULL;
 }
 
-/* Binds to an instance as a function does. `self.bind` is the class of bound methods. */
+/* Binds to an instance as a function does. `self.bind` is the class of bound methods.
+ * A lookup on the class gives `self.unbound`. */
 static PyObject *undoing_get(PyObject *self, PyObject *instance, PyObject *owner) {
   (void)owner;
-  if (!instance) return Py_NewRef(self);
+  if (!instance) return PyObject_GetAttrString(self, "unbound");
   return PyObject_CallMethod(self, "bind", "OO", self, instance);
 }
 

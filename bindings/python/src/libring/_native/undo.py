@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import update_wrapper
+from functools import update_wrapper, wraps
 from types import MethodType
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
@@ -26,6 +26,12 @@ class Undoing(UndoingBase):
         update_wrapper(cast(Any, self), work)
         self.work = work
         self.undo = undo
+
+        @wraps(work)
+        def unbound(*arguments: object, **keywords: object) -> object:
+            return self(*arguments, **keywords)
+
+        self.unbound = unbound  # a true function, which `inspect` and `mock` can describe
 
 
 def on_exception(undo: Callable[..., object]) -> Callable[[F], F]:
