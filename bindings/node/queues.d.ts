@@ -222,9 +222,9 @@ export interface ActiveJob<T = any> extends Job<T> {
 }
 /**
  * A job from `node.take`. The node holds it, without a time limit, until one call of `complete`,
- * `fail` or `release`. The first two fail with `RING_FENCED` if the job was cancelled or lost, and a
- * second answer with `RING_MISUSE`. `await using`, `node.close()` and the garbage collector release
- * a job that has had none.
+ * `fail` or `release`. The first two fail with `RING_FENCED` if the job was cancelled or lost, and
+ * a second answer with `RING_MISUSE`. `await using`, `node.close()` and the garbage collector
+ * release a job that has had none.
  */
 export interface TakenJob<T = any> extends Omit<ActiveJob<T>, 'signal'>, AsyncDisposable {
   /** The name of the job's queue. */
