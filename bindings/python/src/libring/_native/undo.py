@@ -29,7 +29,7 @@ class Undoing(UndoingBase):
 
         @wraps(work)
         def unbound(*arguments: object, **keywords: object) -> object:
-            return self(*arguments, **keywords)
+            return cast(Any, self)(*arguments, **keywords)
 
         self.unbound = unbound  # a true function, which `inspect` and `mock` can describe
 
