@@ -10,7 +10,7 @@ from libring._queue.jobs import Job
 from libring._queue.workers import to_outcome
 from libring._ring import lib
 from libring._topic.failures import failure_of
-from libring._topic.procs import Failure, Link, to_error_text
+from libring._topic.procs import Failure, Link, finish_op, to_error_text
 from libring._topic.reporters import LocalReporter, reporters
 
 T = TypeVar("T")
@@ -55,9 +55,11 @@ class Hold:
 
     def to_error(self, status: int, text: bytes, outcome: tuple[Arg, ...]) -> RingError | None:
         """Converts the completion of an answer. A lost job needs no release."""
+        if not status:
+            return None
         label = f'job {self.id} of queue "{self.queue}"'
         if status not in (lib.RING_CANCELLED, lib.RING_FENCED):
-            return error_of(status, label.encode() + b": " + text) if status else None
+            return error_of(status, label.encode() + b": " + text)
         if RELEASE in outcome:
             return None
         cause = "it was cancelled, or its claim has ended; the answer is ignored"
@@ -126,14 +128,6 @@ class TakenJob(HeldJob[T]):
         It does nothing if the job was answered, or its claim has ended.
         """
         await self._release()
-
-
-def finish_op(run: int, *outcome: Arg) -> Op:
-    op = Op(lib.RING_OP_RUN_FINISH)
-    op.c.target = run
-    if outcome:
-        op.args(*outcome)
-    return op
 
 
 def to_failure(error: Failure) -> list[Arg]:

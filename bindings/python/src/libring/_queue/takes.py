@@ -11,9 +11,9 @@ from libring._native.core import DONE, EVENT, FORKED, Events, cut
 from libring._native.reports import logger
 from libring._native.values import Arg, Duration, Op, ProcFields, to_count, to_nanos_or_zero
 from libring._queue.jobs import Details, decode
-from libring._queue.taken import RELEASE, HeldJob, Hold, finish_op, to_failure
+from libring._queue.taken import RELEASE, HeldJob, Hold, to_failure
 from libring._ring import lib
-from libring._topic.procs import Link, split_records
+from libring._topic.procs import Link, finish_op, split_records
 from libring._topic.records import LogId
 
 if TYPE_CHECKING:

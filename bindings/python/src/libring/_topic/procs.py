@@ -16,6 +16,7 @@ from libring._errors import NotFound, error_of
 from libring._native.core import IGNORED_TAG, Answer, Calls, RawEvent
 from libring._native.fields import Fields
 from libring._native.values import (
+    Arg,
     Duration,
     Op,
     WriteOptions,
@@ -348,6 +349,14 @@ def new_op(code: int, timeout: Duration | None, topic: bytes = b"", key: bytes =
     op = Op(code, timeout=to_nanos(timeout))
     op.view(op.c.partition, topic)
     op.view(op.c.key, key)
+    return op
+
+
+def finish_op(run: int, *outcome: Arg) -> Op:
+    op = Op(lib.RING_OP_RUN_FINISH)
+    op.c.target = run
+    if outcome:
+        op.args(*outcome)
     return op
 
 

@@ -20,7 +20,7 @@ from libring._native.reports import logger, stops_program
 from libring._native.values import Arg, Duration, Op, to_nanos, to_nanos_or_zero
 from libring._ring import ffi, lib
 from libring._topic.failures import Failed, failure_of
-from libring._topic.procs import Link
+from libring._topic.procs import Link, finish_op
 from libring._topic.runners import Input, Pool, ProcessRunner, Runner
 
 C = TypeVar("C")
@@ -231,10 +231,8 @@ class Work(ABC, Generic[C]):
             self._finish(id, run.claim, outcome)
 
     def _finish(self, id: int, claim: C, outcome: list[Arg]) -> None:
-        core, op = self._core, Op(lib.RING_OP_RUN_FINISH)
-        op.c.target, op.c.tag = id, (tag := next(core.tags))
-        if outcome:
-            op.args(*outcome)
+        core, op = self._core, finish_op(id, *outcome)
+        op.c.tag = tag = next(core.tags)
         # This fails only if the node is closing, and the node then releases the claim.
         if lib.py_submit(core.node, core.queue, op.c) < REFUSED:
             core.listeners[tag] = partial(self._on_finished, claim)
