@@ -190,7 +190,9 @@ impl Taking {
                 let waiter = inner.waiters.remove(&take);
                 let result = result.or_else(|error| inner.explain(error));
                 drop(inner);
-                waiter.into_iter().zip([result]).for_each(|(waiter, result)| waiter(self, result));
+                if let Some(waiter) = waiter {
+                    waiter(self, result);
+                }
             }
         }
     }
