@@ -10,15 +10,17 @@ const { makeFolder, runAlone } = require('./nodes.js');
 
 const PRINT = "process.on('warning', ({ message }) => console.log(message));";
 
-/** Changes the last byte that was written to a member's WAL. @param {string} data */
+/**
+ * Leaves bytes after the end of a member's WAL, as an interrupted write does. Damage to the last
+ * write would not do: once the file `END` covers that write, the member refuses to start.
+ * @param {string} data
+ */
 function damageWal(data) {
   const folder = path.join(data, 'log');
   const files = fs.readdirSync(folder).map((name) => path.join(folder, name));
   const file = files.sort().findLast((it) => fs.readFileSync(it).includes('countess'));
   assert.ok(file);
-  const bytes = fs.readFileSync(file);
-  bytes[bytes.findLastIndex((byte) => byte !== 0)] ^= 0x10;
-  fs.writeFileSync(file, bytes);
+  fs.appendFileSync(file, 'torn');
 }
 
 test('a normal start, a failed call and a stop are silent', async (t) => {
