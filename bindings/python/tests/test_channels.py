@@ -9,6 +9,7 @@ import sys
 import tracemalloc
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -313,3 +314,32 @@ print(child.split("!")[0] != parent.split("!")[0], os.wait()[1])
 def test_a_wrong_setting_is_named(config: dict[str, Any], message: str) -> None:
     with pytest.raises(InvalidChannelLayerError, match=message):
         RingChannelLayer(**config)
+
+
+@pytest.mark.parametrize(
+    ("one", "other", "is_refused"),
+    [
+        ({}, {}, True),
+        ({}, {"hosts": ["libring://b:1,a:1?timeout=2"], "capacity": 5}, True),
+        ({"prefix": "asgi"}, {}, True),
+        ({"prefix": "asgi"}, {"prefix": "asgi"}, False),
+        ({}, {"prefix": "other"}, False),
+        ({}, {"hosts": ["libring://b:1"]}, False),
+        ({}, {"hosts": []}, False),
+    ],
+)
+def test_aliases_do_not_share_a_prefix_by_accident(
+    monkeypatch: pytest.MonkeyPatch, one: dict[str, Any], other: dict[str, Any], is_refused: bool
+) -> None:
+    configs = {"default": {"hosts": ["libring://a:1"], **one}}
+    configs["other"] = {"hosts": ["libring://a:1"], **other}
+    backend = "libring.channels.RingChannelLayer"
+    layers = {alias: {"BACKEND": backend, "CONFIG": it} for alias, it in configs.items()}
+    # Django's settings can be configured only once in a process.
+    settings = SimpleNamespace(configured=True, CHANNEL_LAYERS=layers)
+    monkeypatch.setattr("libring._aliases.settings", settings)
+    if is_refused:
+        with pytest.raises(InvalidChannelLayerError, match="'default' and 'other'.*own 'prefix'"):
+            RingChannelLayer(**configs["default"])
+    else:
+        assert RingChannelLayer(**configs["default"]).prefix == "asgi"

@@ -217,14 +217,15 @@ def test_a_limit_holds_through_a_finalization_and_a_flood(strategy: str) -> None
 
 
 def test_keys_expire_and_a_reset_keeps_other_prefixes(storage: RingStorage, node: Node) -> None:
-    other = RingStorage(node=node, key_prefix="other")
-    other.incr("key", HOUR)
     for strategy in STRATEGIES.values():
         assert strategy(storage).hit(parse("1/hour"))
     partition = node.partition("limits")
     ttls = [partition.ttl(item.key) for item in partition.scan(prefix="LIMITS:")]
     assert [ttl and ttl.left and round(ttl.left / HOUR) for ttl in ttls] == [1, 1, 2]
-    assert (storage.reset(), other.get("key")) == (3, 1)
+    others = [RingStorage(node=node, key_prefix=prefix) for prefix in ("other", "LIMITS:api")]
+    assert [other.incr("key", HOUR) for other in others] == [1, 1]
+    assert storage.reset() == 3
+    assert [other.reset() for other in others] == [1, 1]
 
 
 @pytest.mark.parametrize("strategy", STRATEGIES)

@@ -16,7 +16,7 @@ from libring._errors import error_of
 from libring._native.memory import private_bytes
 from libring._native.simulated import randomness
 from libring._native.values import YEAR_3000, Data
-from libring._partition import Ttl, Value
+from libring._partition import Compared, Ttl, Value
 from libring._ring import lib
 from libring._transactions import PAUSE_FIRST, PAUSE_MAX
 from libring._url import FORMS, parse_url
@@ -174,6 +174,33 @@ def expiry_of(ttl: Ttl, now: float) -> float:
 def to_amount(amount: int | str | bytes) -> int:
     """Accepts numeric text, as Redis does."""
     return int(amount) if isinstance(amount, (str, bytes)) else amount
+
+
+def set_lifetime(
+    partition: Partition, key: str, seconds: float | None, revision: int | None = None
+) -> Compared:
+    """Changes only the expiry of a key, if it exists, and has `revision` if that is given."""
+    return rewrite(partition, key, None, seconds, revision)
+
+
+def rewrite(
+    partition: Partition,
+    key: str,
+    value: bytes | None,
+    seconds: float | None,
+    revision: int | None = None,
+) -> Compared:
+    """Writes a key if it exists, and has `revision` if that is given. None keeps its value."""
+    retries = attempts(partition._node, f'a write to "{partition.name}"')
+    while True:
+        next(retries)
+        if (found := partition.get(key)) is None:
+            return Compared(False, 0)
+        if revision not in (None, found.revision):
+            return Compared(False, found.revision)
+        data, expiry = found.value if value is None else value, lifetime_in(partition, seconds)
+        if written := partition.compare_and_set(key, data, revision=found.revision, **expiry):
+            return written
 
 
 def attempts(node: Node, call: str) -> Iterator[None]:

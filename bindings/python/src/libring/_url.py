@@ -81,13 +81,14 @@ def parse_place(place: str) -> dict[str, Any]:
         if not place.strip("/"):
             raise ValueError(f"URL: the directory is missing; expected {FORMS}")
         if re.search("/[0-9]{1,2}$", place):  # it would silently name another cluster
-            raise ValueError("URL: remove the database number, or end the directory with a slash")
+            remedy = "remove the database number, or end the directory with a slash"
+            raise ValueError(f"URL: {remedy}; {NO_DATABASES}")
         return {"data": unescape(place), "shared": True}
     if not place:
         return {}
     addresses = to_list(place.removesuffix("/"))
     if not addresses or not all(map(ADDRESS.fullmatch, addresses)):
-        raise ValueError(f"URL: expected {FORMS}, without a database number")
+        raise ValueError(f"URL: expected {FORMS}, without a database number; {NO_DATABASES}")
     return {"join": addresses}
 
 
@@ -131,6 +132,7 @@ def to_float(text: str) -> float:
 SCHEME: Final = "libring://"
 FORMS: Final = f"{SCHEME}/absolute/directory, or {SCHEME}HOST:PORT,HOST:PORT"
 ESCAPE: Final = "percent-encode the special characters of a secret or a path"
+NO_DATABASES: Final = "partitions, prefixes and the names of queues keep data apart instead"
 MASK: Final = "**"
 SECRETS: Final = ("secret", "accept_secret")
 ACCEPT: Final = "&accept_secret="  # between the two secrets of a password

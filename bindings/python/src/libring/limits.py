@@ -151,7 +151,7 @@ class RingStorage(
 
     def clear(self, key: str) -> None:
         """Resets one limit."""
-        self._partition.batch({self._key(kind, key): None for kind in (FIXED, MOVING, SLIDING)})
+        self._partition.batch({self._key(kind, key): None for kind in KINDS})
 
     def clear_sliding_window(self, key: str, expiry: int) -> None:
         """Resets one sliding window."""
@@ -159,7 +159,8 @@ class RingStorage(
 
     def reset(self) -> int:
         """Resets all limits with this `key_prefix`. Returns the number of removed keys."""
-        return self._partition.delete_range(prefix=f"{self.key_prefix}:")
+        # Another storage's prefix may begin with this one, as "shop:api" does with "shop".
+        return sum(self._partition.delete_range(prefix=self._key(kind, "")) for kind in KINDS)
 
     def check(self) -> bool:
         """Returns whether the partition can be read within the timeout."""
@@ -300,6 +301,7 @@ def sliding_end(stored: bytes, expiry: float) -> float:
 FIXED: Final = "fixed"
 MOVING: Final = "moving"
 SLIDING: Final = "sliding"
+KINDS: Final = (FIXED, MOVING, SLIDING)
 RENEWAL_INTERVAL: Final = 1  # seconds
 # The stored forms: a moving window is a sequence of times and costs.
 HIT: Final = struct.Struct("<dq")

@@ -19,6 +19,7 @@ from django.conf import settings
 from django.contrib.sessions.backends import cache as cache_sessions
 from django.contrib.sessions.backends import cached_db
 from django.contrib.sessions.backends.base import SessionBase, UpdateError
+from django.core import checks
 from django.core.cache import caches
 from django.core.cache.backends.base import BaseCache
 from django.core.exceptions import ImproperlyConfigured
@@ -89,6 +90,18 @@ def cache() -> RingCache:
 @pytest.fixture
 def stored(cache: RingCache) -> Partition:
     return cache.node.partition("django-cache")
+
+
+@pytest.fixture(params=[9, 11, 12])
+def formatted(request: pytest.FixtureRequest) -> Iterator[Partition]:
+    """The partition of the default cache, on a cluster of each format that a release can meet."""
+    with previous_format():
+        node = libring.sync.open(**OPTIONS)
+    with node, override_settings(CACHES=caches_with({"node": node, "max_bytes": BUDGET})):
+        if request.param > 9:
+            node.finalize_upgrade(request.param)
+        assert node.format == request.param
+        yield node.partition("django-cache")
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -528,6 +541,102 @@ def test_wrong_settings(location: str, options: dict[str, Any], message: str) ->
         RingCache(location, {"OPTIONS": options}).get("key")
 
 
+def alias(location: str = "", backend: str = BACKEND, **options: object) -> dict[str, Any]:
+    return {"BACKEND": backend, "LOCATION": location, "OPTIONS": options}
+
+
+class OwnCache(RingCache):
+    pass
+
+
+URL = "libring:///var/lib/shop/ring"
+
+
+@pytest.mark.parametrize(
+    ("one", "other", "remedy"),
+    [
+        (alias(URL), alias(URL), "'partition' in OPTIONS"),
+        (alias(URL), {**alias(URL), "KEY_PREFIX": "other"}, "'partition' in OPTIONS"),
+        (alias(URL), alias(URL, max_bytes=None), "'partition' in OPTIONS"),
+        (alias(URL), alias(f"{URL}/../ring/?timeout=2"), "'partition' in OPTIONS"),
+        (alias(URL), alias(URL, f"{__name__}.OwnCache"), "'partition' in OPTIONS"),
+        (alias(URL, partition="django-cache"), alias(URL), "'partition' in OPTIONS"),
+        (alias(URL, partition="django-cache"), alias(url=URL), "LOCATION"),
+        (alias(data=Path("/var/lib/shop/ring"), shared=True), alias(URL), "LOCATION"),
+        (alias(join=["a:1", "b:1"]), alias("libring://b:1,c:1"), "LOCATION"),
+        (alias(members={"a": "a:1"}), alias(join="a:1"), "LOCATION"),
+        (alias(join="localhost:1"), alias(f"{URL}?listen=127.0.0.1:1"), "LOCATION"),
+        (alias(node=libring.sync.ProcessNode(client=True, join="a:1")), alias(join="a:1"), "LOC"),
+        (alias(**OPTIONS), alias(**OPTIONS), "LOCATION"),
+    ],
+)
+def test_aliases_do_not_share_a_partition_by_accident(one: Any, other: Any, remedy: str) -> None:
+    message = f"'default' and 'sessions' share the partition 'django-cache'.* with {remedy}"
+    with override_settings(CACHES={"default": one, "sessions": other}):
+        for name in ("default", "sessions"):
+            with pytest.raises(ImproperlyConfigured, match=message):
+                caches[name]
+        with pytest.raises(ImproperlyConfigured, match=message):
+            checks.run_checks()
+
+
+@pytest.mark.parametrize(
+    ("one", "other"),
+    [
+        (alias(URL), alias(URL, partition="sessions", max_bytes=BUDGET)),
+        (alias(URL), alias(f"{URL}-sessions", max_bytes=BUDGET)),
+        (alias(f"{URL}?listen=127.0.0.1:0"), alias(f"{URL}-sessions?listen=127.0.0.1:0")),
+        (alias(join="a:1"), alias(join="a:2")),
+        (alias(URL), alias(backend="django.core.cache.backends.locmem.LocMemCache")),
+        (alias(URL), alias(backend="absent.Cache")),
+        (alias(URL), alias("libring://malformed")),
+        (alias(URL, partition="one"), alias("one", url=URL, max_bytes=256 << 20)),
+        (alias(URL, partition="one"), alias(URL, partition="one", max_bytes=None)),
+    ],
+)
+def test_aliases_may_be_apart_or_share_on_purpose(one: Any, other: Any) -> None:
+    with override_settings(CACHES={"default": one, "sessions": other}):
+        assert isinstance(caches["default"], RingCache)
+
+
+def test_aliases_of_one_partition_need_one_budget(cache: RingCache) -> None:
+    small, large = alias("one", node=cache.node, max_bytes=BUDGET), alias("one", node=cache.node)
+    with override_settings(CACHES={"default": alias(node=cache.node), "a": small, "b": large}):
+        with pytest.raises(ImproperlyConfigured, match="'a' and 'b' .* different budgets"):
+            caches["b"]
+        assert caches["default"].add("key", 1)
+
+
+@pytest.mark.parametrize("engine", ["libring.django.sessions", cache_sessions.__name__])
+def test_refused_aliases_end_no_session(engine: str) -> None:
+    with override_settings(SESSION_ENGINE=engine):
+        browser = browser_of(log_in())
+        with override_settings(CACHES={"default": alias(**OPTIONS), "pages": alias(**OPTIONS)}):
+            response = browser.get("/")
+            assert (response.status_code, len(response.cookies)) == (500, 0)
+
+        # The changelog's step: the sessions keep the default partition, and so their data.
+        upgraded = {"default": alias(**OPTIONS), "pages": alias("pages", **OPTIONS)}
+        with override_settings(CACHES=upgraded):
+            caches["pages"].clear()
+            assert browser.get("/").content == b"ada"
+
+
+def test_the_report_of_refused_aliases_omits_the_secret() -> None:
+    entry = alias(join="a:1", secret="s3" * 8)
+    with (
+        override_settings(CACHES={"default": entry, "sessions": entry}),
+        pytest.raises(ImproperlyConfigured) as raised,
+    ):
+        caches["default"]
+    frames = raised.tb.tb_next  # the first one is this test's
+    assert (
+        "s3" * 8
+        not in ExceptionReporter(None, raised.type, raised.value, frames).get_traceback_html()
+    )
+    assert entry["OPTIONS"]["secret"]
+
+
 def test_an_error_report_omits_the_secret() -> None:
     with pytest.raises(ImproperlyConfigured) as raised:
         RingCache("", {"OPTIONS": {**OPTIONS, "secret": "s3" * 8, "unknown": 1}}).get("key")
@@ -593,6 +702,62 @@ def test_a_touch_keeps_a_concurrent_change(
     interleave(monkeypatch, "compare_and_set", session.save)
     late.save()
     assert SessionStore(session.session_key)["cart"] == ["fig"]
+
+
+@pytest.mark.parametrize("expiry", [1000, timedelta(seconds=1000), 10 * LIFETIME])
+@pytest.mark.parametrize("origin", ["loaded", "created", "changed", "cycled"])
+@pytest.mark.parametrize("is_during_the_save", [False, True])
+def test_an_unchanged_save_keeps_the_lifetime_of_data_that_it_has_not_seen(
+    formatted: Partition,
+    monkeypatch: pytest.MonkeyPatch,
+    expiry: Any,
+    origin: str,
+    is_during_the_save: bool,
+) -> None:
+    late = log_in()
+    if origin == "loaded":
+        late = SessionStore(late.session_key)
+        assert late["user"] == "ada"
+    elif origin == "changed":
+        late["cart"] = ["fig"]
+        late.save()
+    elif origin == "cycled":
+        late.cycle_key()
+    elevated = SessionStore(late.session_key)
+    elevated["admin"] = True
+    elevated.set_expiry(expiry)
+    if is_during_the_save:
+        caches["default"].touch(late.cache_key, LIFETIME / 2)
+        interleave(monkeypatch, extension_of(formatted), elevated.save)
+    else:
+        elevated.save()
+
+    for save in (late.save, lambda: asyncio.run(late.asave())):
+        save()
+        left = seconds_left(formatted, f":1:{late.cache_key}")
+        assert left == pytest.approx(elevated.get_expiry_age(), abs=300)
+    assert SessionStore(late.session_key)["admin"]
+
+
+def test_an_unchanged_save_past_its_end_keeps_a_renewed_session(formatted: Partition) -> None:
+    late = log_in()
+    late.set_expiry(timedelta(hours=1))
+    late.save()
+    renewed = SessionStore(late.session_key)
+    renewed.set_expiry(10 * LIFETIME)
+    renewed.save()
+    with time_machine.travel(time.time() + 7200):
+        late.save()
+    assert seconds_left(formatted, f":1:{late.cache_key}") == pytest.approx(10 * LIFETIME, abs=300)
+
+
+def test_a_store_extends_its_session_after_the_extensions_of_others(formatted: Partition) -> None:
+    session = log_in()
+    for _ in range(2):
+        caches["default"].touch(session.cache_key, LIFETIME / 2)
+        session.save()
+        left = seconds_left(formatted, f":1:{session.cache_key}")
+        assert left == pytest.approx(LIFETIME, abs=300)
 
 
 @pytest.mark.parametrize("lifetime", [10**15, str(LIFETIME)])
@@ -698,6 +863,11 @@ def seconds_left(partition: Partition, key: str) -> float | None:
     ttl = partition.ttl(key)
     assert ttl is not None
     return ttl.left
+
+
+def extension_of(partition: Partition) -> str:
+    """The method that changes only a key's expiry in this cluster."""
+    return "compare_and_set"
 
 
 def interleave(

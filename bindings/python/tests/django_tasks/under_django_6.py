@@ -374,6 +374,23 @@ def test_the_checks_report_bad_settings() -> None:
         call_command("check")
 
 
+@pytest.mark.parametrize(
+    ("other", "is_refused"),
+    [
+        ({"OPTIONS": {"url": "libring://a:1,b:1", "attempts": 1}}, True),
+        ({"QUEUES": []}, True),
+        ({"QUEUES": ["default", "mail"]}, True),
+        ({"QUEUES": ["mail"]}, False),
+        ({"OPTIONS": {"join": "b:1"}}, False),
+    ],
+)
+def test_aliases_do_not_share_a_queue_by_accident(other: dict[str, Any], is_refused: bool) -> None:
+    one = {"BACKEND": "libring.django.RingBackend", "OPTIONS": {"join": "a:1"}}
+    for queues, expected in (({}, ["libring.E005"] * is_refused), ({"QUEUES": ["default"]}, [])):
+        with override_settings(TASKS={"default": one | queues, "other": one | other}):
+            assert [error.id for error in RingBackend("default", one | queues).check()] == expected
+
+
 def test_threads_share_one_client_which_opens_after_an_outage() -> None:
     address = f"127.0.0.1:{find_ports(1)}"
     params = {"OPTIONS": {"join": address, "open_timeout": 2}}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import uuid
 from collections import deque
 from collections.abc import Coroutine, Mapping, Sequence
@@ -18,6 +19,7 @@ from django.views.decorators.debug import sensitive_variables
 import libring
 import libring.sync
 from libring._adapters import if_open, opened, select_node
+from libring._aliases import aliases_of, pairs_on_one_cluster
 from libring._clients import Client
 from libring._native.forks import forks
 from libring._native.values import to_count, to_nanos, to_text
@@ -26,6 +28,7 @@ from libring.channels._mailbox import Mailbox
 from libring.channels._messages import Message, decode, encode
 from libring.channels._store import Store
 
+PREFIX: Final = "asgi"  # the default
 T = TypeVar("T")
 Taken: TypeAlias = tuple[Future[bool], bytes]
 """The deletion of a message, and the message."""
@@ -37,6 +40,8 @@ class RingChannelLayer(BaseChannelLayer):
     `hosts` is a list with the URL of one node. Instead, `options` may hold `node`, or the options
     of `libring.open`. The other arguments are those of channels_redis, and `capacity` applies to
     each channel. Any event loop may use the layer. A message is delivered at most once.
+
+    Two aliases in `CHANNEL_LAYERS` may share a prefix only if both name it.
     """
 
     extensions = ["groups", "flush"]
@@ -45,7 +50,7 @@ class RingChannelLayer(BaseChannelLayer):
     def __init__(
         self,
         hosts: Sequence[str] | None = None,
-        prefix: str = "asgi",
+        prefix: str = PREFIX,
         expiry: float = 60,
         group_expiry: float = 86_400,
         capacity: int = 100,
@@ -57,16 +62,15 @@ class RingChannelLayer(BaseChannelLayer):
         self.group_expiry = group_expiry
         self.prefix = prefix
         try:
-            if hosts is not None:
-                if not isinstance(hosts, (list, tuple)) or len(hosts) != 1 or "url" in options:
-                    raise ValueError("hosts: expected a list of one URL, which names all members")
-                options["url"] = hosts[0]
+            options = with_hosts(options, hosts)
             to_text(f"channels.{prefix}", "prefix")
             to_count(capacity, "capacity")
             for name, seconds in (("expiry", expiry), ("group_expiry", group_expiry)):
                 if not to_nanos(seconds, name):
                     raise ValueError(f"{name}: expected a number of seconds")
             self._handle = select_node(options)
+            if prefix == PREFIX:
+                check_aliases()
         except (TypeError, ValueError) as error:
             raise InvalidChannelLayerError(f"RingChannelLayer: {error}") from None
         self._processes: dict[int, Process] = {}
@@ -220,6 +224,35 @@ class Process:
         if waiting:
             self.taken.setdefault(channel, deque()).extendleft(reversed(waiting))
         return first
+
+
+def with_hosts(options: Mapping[str, Any], hosts: object) -> dict[str, Any]:
+    if hosts is None:
+        return dict(options)
+    if not isinstance(hosts, (list, tuple)) or len(hosts) != 1 or "url" in options:
+        raise ValueError("hosts: expected a list of one URL, which names all members")
+    return {**options, "url": hosts[0]}
+
+
+def check_aliases() -> None:
+    """Raises `ValueError` if two aliases share the default prefix by accident."""
+    own = inspect.signature(RingChannelLayer).parameters.keys()
+    nodes, named = {}, set()
+    for alias, entry in aliases_of("CHANNEL_LAYERS", RingChannelLayer).items():
+        config = entry.get("CONFIG", {})
+        if "prefix" in config:
+            named.add(alias)
+        if config.get("prefix", PREFIX) == PREFIX:
+            with suppress(ValueError):  # that layer reports it
+                options = {name: it for name, it in config.items() if name not in own}
+                nodes[alias] = with_hosts(options, config.get("hosts"))
+    for first, second in pairs_on_one_cluster(nodes):
+        if not {first, second} <= named:
+            raise ValueError(
+                f"the aliases {first!r} and {second!r} share the prefix {PREFIX!r}, so their groups"
+                " and channels collide and flush() empties both; give each its own 'prefix' in"
+                f" CONFIG, or name {PREFIX!r} in both to share it"
+            )
 
 
 async def run(node: libring.Node, work: Coroutine[Any, Any, T]) -> T:

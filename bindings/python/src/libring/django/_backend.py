@@ -5,12 +5,13 @@ from __future__ import annotations
 import math
 import re
 import time
+from collections.abc import Mapping
 from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Any, Final, ParamSpec, TypeVar
 
 from django.core import checks
-from django.tasks import Task, TaskResult
+from django.tasks import DEFAULT_TASK_QUEUE_NAME, Task, TaskResult
 from django.tasks.backends.base import BaseTaskBackend
 from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
 from django.tasks.signals import task_enqueued
@@ -19,6 +20,7 @@ from django.views.decorators.debug import sensitive_variables
 
 import libring.sync
 from libring._adapters import TTL_MAX, process_node, to_expiry, with_url
+from libring._aliases import aliases_of, pairs_on_one_cluster
 from libring.django._results import from_payload, new_result, to_payload, with_state
 
 P = ParamSpec("P")
@@ -41,8 +43,7 @@ class RingBackend(BaseTaskBackend):
     @sensitive_variables()  # keeps the secret out of Django's error reports
     def node(self) -> libring.sync.Node:
         """This process's node, which opens at its first use. Do not close it."""
-        given = with_url(self.options)
-        options = {name: it for name, it in given.items() if name not in QUEUE_OPTIONS}
+        options = without_queue_options(with_url(self.options))
         if not (options.get("shared") or options.get("memory")):
             options["client"] = True
         return process_node(options).open()
@@ -104,7 +105,29 @@ class RingBackend(BaseTaskBackend):
         for name in sorted(self.queues):
             if not re.fullmatch(QUEUE_NAME, name):
                 problems.append(("E003", f"QUEUES: {name!r} {QUEUE_NAME_RULE}"))
+        for other in aliases_sharing_with(self.alias):
+            cause = f"{other!r} has the queue 'default' too, so each runs the tasks of the other"
+            remedy = "give each its own QUEUES, or set QUEUES in both to share it"
+            problems.append(("E005", f"QUEUES: {cause}; {remedy}"))
         return [checks.Error(text, obj=place, id=f"libring.{id}") for id, text in problems]
+
+
+def without_queue_options(options: Mapping[str, Any]) -> dict[str, Any]:
+    return {name: it for name, it in options.items() if name not in QUEUE_OPTIONS}
+
+
+def aliases_sharing_with(alias: str) -> list[str]:
+    """The aliases with which this one shares the default queue because it has no `QUEUES`."""
+    entries = aliases_of("TASKS", RingBackend)
+    if alias not in entries or "QUEUES" in entries[alias]:
+        return []
+    nodes = {
+        name: without_queue_options(entry.get("OPTIONS", {}))
+        for name, entry in entries.items()
+        if DEFAULT_TASK_QUEUE_NAME in (entry.get("QUEUES") or [DEFAULT_TASK_QUEUE_NAME])
+    }
+    pairs = (pair for pair in pairs_on_one_cluster(nodes) if alias in pair)
+    return [name for pair in pairs for name in pair if name != alias]
 
 
 def due_of(run_after: datetime | timedelta | None) -> dict[str, Any]:

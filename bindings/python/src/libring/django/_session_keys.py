@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from collections.abc import Iterator
 
 from django.conf import settings
 from django.contrib.sessions.backends.base import SessionBase
 from django.contrib.sessions.backends.cache import SessionStore
 
-from libring._url import is_url
+from libring.django._cache_settings import CacheSettings
 
 
 class SessionKeys:
@@ -49,13 +48,4 @@ def prefix_of(engine: type) -> str:
 
 
 def location_of_sessions() -> object:
-    cache = settings.CACHES.get(settings.SESSION_CACHE_ALIAS, {})
-    return partition_of(cache.get("LOCATION", ""), cache.get("OPTIONS", {}))
-
-
-def partition_of(location: str, options: Mapping[str, Any]) -> str:
-    """The partition that the settings of a cache name."""
-    return (options.get("partition") if is_url(location) else location) or LOCATION
-
-
-LOCATION: Final = "django-cache"  # the default
+    return CacheSettings.of(settings.CACHES.get(settings.SESSION_CACHE_ALIAS, {})).partition

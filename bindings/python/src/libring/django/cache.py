@@ -18,11 +18,11 @@ import libring.sync
 from libring._adapters import (
     BATCH_KEYS_MAX,
     PAST,
-    attempts,
     lifetime_in,
     opened,
     read_many,
     select_node,
+    set_lifetime,
     to_amount,
     to_seconds,
 )
@@ -30,9 +30,10 @@ from libring._native.lookup import cached_get
 from libring._native.reports import logger
 from libring._native.simulated import processes
 from libring._native.values import to_count, to_flag
-from libring._url import FORMS, is_url
+from libring._url import FORMS
+from libring.django._cache_settings import CacheSettings, conflict_over
 from libring.django._outages import TIMEOUTS, outages
-from libring.django._session_keys import SessionKeys, partition_of
+from libring.django._session_keys import SessionKeys
 from libring.sync import Partition
 
 __all__ = ["RingCache"]
@@ -52,20 +53,25 @@ class RingCache(BaseCache):
     - `IGNORE_EXCEPTIONS`: an outage is a miss, and does not raise a `libring.RingError`.
     - `serializer`: the default one unpickles what any writer has stored.
 
-    As in Memcached, a value that is too large is not cached.
+    As in Memcached, a value that is too large is not cached. Two aliases may share a partition only
+    if both name it, and their budgets do not differ.
     """
 
+    @sensitive_variables()  # keeps the secret out of Django's error reports
     def __init__(self, location: str, params: dict[str, Any]) -> None:
         super().__init__(params)
-        self._options = dict(params.get("OPTIONS", {}))
-        self._location = partition_of(location, self._options)
-        self._setting = "LOCATION or OPTIONS" if is_url(location) else "OPTIONS"
-        if is_url(location):
-            self._options["url"] = location
-            self._options.pop("partition", None)
-        self._max_bytes = self._options.pop("max_bytes", BUDGET)
-        self._ignores_outages = self._options.pop("IGNORE_EXCEPTIONS", False)
-        serializer = self._options.pop("serializer", None) or RedisSerializer
+        given = CacheSettings(location, params)
+        # At the first call it would be too late: Django's engine `cache` takes an error of a `get`
+        # for a logout. Django's system checks also create each cache.
+        if conflict := conflict_over(given.partition, RingCache):
+            params.pop("OPTIONS", None)  # an error report shows the variables of Django's frame
+            raise ImproperlyConfigured(f"RingCache: {conflict}")
+        self._options = given.node
+        self._location = given.partition
+        self._setting = "LOCATION or OPTIONS" if given.has_url else "OPTIONS"
+        self._max_bytes = given.max_bytes
+        self._ignores_outages = given.ignores_outages
+        serializer = given.serializer or RedisSerializer
         if isinstance(serializer, str):
             serializer = import_string(serializer)
         self._serializer = serializer() if callable(serializer) else serializer
@@ -131,7 +137,7 @@ class RingCache(BaseCache):
 
         def write() -> bool:
             partition = self._partition_for(seconds, key in SessionKeys(self._location))
-            return fits(partition, name, data) and create(partition, name, data, seconds)
+            return fits(partition, name, data) and create(partition, name, data, seconds).swapped
 
         return self._call([key], write)
 
@@ -142,7 +148,7 @@ class RingCache(BaseCache):
         def write() -> bool:
             partition = self._partition_for(seconds, key in SessionKeys(self._location))
             try:
-                return rewrite(partition, name, None, seconds)
+                return set_lifetime(partition, name, seconds).swapped
             except libring.TooLarge as error:  # it was stored without this budget
                 logger.warning(NOT_CACHED, self._location, error)
                 partition.delete(name)
@@ -323,22 +329,9 @@ def fits(partition: Partition, key: str, data: bytes) -> bool:
     return False
 
 
-def create(partition: Partition, key: str, data: bytes, seconds: float | None) -> bool:
-    """Writes a key only if it does not exist, and returns whether it was written."""
-    expiry = lifetime_in(partition, seconds)
-    return partition.compare_and_set(key, data, revision=0, **expiry).swapped
-
-
-def rewrite(partition: Partition, key: str, data: bytes | None, seconds: float | None) -> bool:
-    """Writes a key only if it exists, and returns whether it does. None keeps its value."""
-    retries = attempts(partition._node, f'a write to "{partition.name}"')
-    while True:
-        next(retries)
-        if (found := partition.get(key)) is None:
-            return False
-        value, expiry = found.value if data is None else data, lifetime_in(partition, seconds)
-        if partition.compare_and_set(key, value, revision=found.revision, **expiry):
-            return True
+def create(partition: Partition, key: str, data: bytes, seconds: float | None) -> libring.Compared:
+    """Writes a key only if it does not exist."""
+    return partition.compare_and_set(key, data, revision=0, **lifetime_in(partition, seconds))
 
 
 def split(changes: Mapping[str, bytes | None]) -> Iterator[dict[str, bytes | None]]:
@@ -356,7 +349,6 @@ def split(changes: Mapping[str, bytes | None]) -> Iterator[dict[str, bytes | Non
         yield batch
 
 
-BUDGET: Final = 256 << 20
 BUDGET_MIN: Final = 1024  # what the smallest entry counts as
 # The errors besides timeouts that `IGNORE_EXCEPTIONS` covers. Others are faults of the program.
 UNAVAILABLE: Final = (

@@ -4,31 +4,33 @@ from __future__ import annotations
 
 import logging
 import time
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from asgiref.sync import sync_to_async
 from django.contrib.sessions.backends import cache as cache_sessions
 from django.contrib.sessions.backends.base import CreateError, UpdateError
 from django.core.cache.backends.base import BaseCache
 
-from libring import RingError
-from libring._adapters import expiry_of, to_expiry, to_seconds
-from libring.django.cache import RingCache, create, rewrite
+from libring import RingError, Value
+from libring._adapters import expiry_of, rewrite, set_lifetime, to_expiry, to_seconds
+from libring.django.cache import RingCache, create
+from libring.sync import Partition
 
 __all__ = ["SessionStore"]
 
 
 class SessionStore(cache_sessions.SessionStore):
-    """Differs from Django's cache sessions in three ways, if its cache is a `RingCache`:
+    """Differs from Django's cache sessions in four ways, if its cache is a `RingCache`:
 
     1. An outage raises a `libring.RingError`, and does not end the session.
     2. A save is atomic, so it never restores a session that another request has deleted.
     3. A save of unchanged data writes nothing, until a tenth of the lifetime has passed.
+    4. Such a save leaves alone the data that another request has saved, and also its lifetime.
     """
 
     _cache: BaseCache
     _session_key: str | None
-    _stored: bytes | None = None  # the data, as it was last loaded or saved
+    _seen: Seen | None = None
     _outage: tuple[RingError, float] | None = None  # a failed load, and when to try again
 
     def load(self) -> dict[str, Any]:
@@ -37,9 +39,8 @@ class SessionStore(cache_sessions.SessionStore):
             return super().load()
         if (stored := self._fetch(cache)) is not None:
             try:
-                data: dict[str, Any] = cache._decode(stored)
-                # Equal data may have several encodings, so `stored` would not do.
-                self._stored = cache._encode(data)
+                data: dict[str, Any] = cache._decode(stored.value)
+                self._seen = Seen(cache._encode(data), stored)
                 return data
             except Exception as error:
                 logger = logging.getLogger("django.contrib.sessions")
@@ -55,19 +56,19 @@ class SessionStore(cache_sessions.SessionStore):
         if must_create:
             # Unlike `add`, this raises for a session that is too large.
             data = cache._encode(self._get_session(no_load=True))  # type: ignore[attr-defined]
-            if not create(cache._partition, key, data, cache._seconds(self.get_expiry_age())):
+            written = create(cache._partition, key, data, cache._seconds(self.get_expiry_age()))
+            if not written:
                 raise CreateError
-            self._stored = data
-            return
-        data, lifetime = cache._encode(dict(self.items())), self.get_expiry_age()
-        is_changed = data != self._stored
-        if not is_changed and is_recent(cache, key, lifetime):
-            return
-        # Unchanged data must not replace what a concurrent request has saved.
-        changed = data if is_changed else None
-        if not rewrite(cache._partition, key, changed, cache._seconds(lifetime)):
-            raise UpdateError
-        self._stored = data
+        else:
+            data, lifetime = cache._encode(dict(self.items())), self.get_expiry_age()
+            if (seen := self._seen) is not None and data == seen.data:
+                if not is_recent(cache, key, lifetime):
+                    stored = extend(cache._partition, key, seen.stored, cache._seconds(lifetime))
+                    self._seen = Seen(data, stored)
+                return
+            if not (written := rewrite(cache._partition, key, data, cache._seconds(lifetime))):
+                raise UpdateError
+        self._seen = Seen(data, Value(data, written.revision))
 
     async def aload(self) -> dict[str, Any]:
         return await sync_to_async(self.load)()
@@ -80,17 +81,41 @@ class SessionStore(cache_sessions.SessionStore):
         is_valid = super()._validate_session_key(key)  # type: ignore[misc]
         return bool(is_valid) and len(key or "") <= SESSION_KEY_MAX
 
-    def _fetch(self, cache: RingCache) -> bytes | None:
+    def _fetch(self, cache: RingCache) -> Value | None:
         # After a failure, the middleware and the error report each load the session again. The
         # request would wait for a timeout each time.
         if self._outage is not None and time.monotonic() < self._outage[1]:
             raise self._outage[0]
         try:
-            found = cache._partition.get(cache.make_key(self.cache_key))
+            return cache._partition.get(cache.make_key(self.cache_key))
         except RingError as error:
             self._outage = error, time.monotonic() + OUTAGE_PAUSE
             raise
-        return None if found is None else found.value
+
+
+class Seen(NamedTuple):
+    """A session, as a request has last loaded or saved it."""
+
+    data: bytes
+    """In this process's encoding. Equal data may have several, so the stored one may differ."""
+    stored: Value
+
+
+def extend(partition: Partition, key: str, seen: Value, seconds: float | None) -> Value:
+    """Sets the lifetime of a session that still has this value. Returns its new `seen`."""
+    result = set_lifetime(partition, key, seconds, seen.revision)
+    if not result and result.revision:
+        # Another request may only have extended it. That must not end the extensions by a store
+        # that lives long, as that of a WebSocket does.
+        found = partition.get(key)
+        if found is not None and found.value != seen.value:
+            return seen
+        result = set_lifetime(partition, key, seconds, (found or seen).revision)
+    if result:
+        return Value(seen.value, result.revision)
+    if not result.revision:
+        raise UpdateError
+    return seen
 
 
 def is_recent(cache: RingCache, key: str, lifetime: int) -> bool:
