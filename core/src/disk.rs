@@ -80,6 +80,12 @@ impl DiskSpace {
         self.reserve_bytes() + self.reserve_bytes() / 16
     }
 
+    /// The free space that writes of large and of small evictable keys need. Small ones need less,
+    /// so that the pages of a cache cause no refusal of its locks and counters.
+    pub(crate) fn evictable_floors(self) -> [u64; 2] {
+        [2 * self.reserve_bytes(), self.reserve_bytes() * 3 / 2]
+    }
+
     /// Whether the disk is so near its reserve that background work needs allowances.
     pub(crate) fn is_tight(self) -> bool {
         self.free_bytes < self.tight_bytes()
@@ -109,12 +115,21 @@ impl DiskSpace {
 impl fmt::Display for DiskFull {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { member, disk } = self;
+        let (free, total) = (disk.free_bytes >> 20, disk.total_bytes >> 20);
+        let [floor, _] = disk.evictable_floors();
+        if (disk.resume_bytes()..floor).contains(&disk.free_bytes) {
+            return write!(
+                f,
+                "the disk of member {member:?} is too full for this write ({free} of {total} MiB \
+                 free, and evictable keys need up to {} MiB): delete data, lower a cache's \
+                 budget, or enlarge the disk of its data directory",
+                floor.div_ceil(1 << 20)
+            );
+        }
         write!(
             f,
-            "the disk of member {member:?} is full ({} of {} MiB free, {} MiB needed): delete \
-             data, or enlarge the disk of its data directory",
-            disk.free_bytes >> 20,
-            disk.total_bytes >> 20,
+            "the disk of member {member:?} is full ({free} of {total} MiB free, {} MiB needed): \
+             delete data, or enlarge the disk of its data directory",
             disk.resume_bytes().div_ceil(1 << 20)
         )
     }
@@ -132,6 +147,8 @@ pub(crate) const RESERVE_BYTES_MAX: u64 = 256 << 20;
 
 #[cfg(test)]
 mod tests {
+    use alloc::string::ToString;
+
     use super::DiskLevel::{Critical, Exhausted, Full, Normal};
     use super::*;
 
@@ -142,5 +159,17 @@ mod tests {
         assert_eq!(falling, [Normal, Full, Full, Critical, Critical, Exhausted]);
         let rising = [499, 500, 899, 900, 1699, 1700].map(|free| level(free, Exhausted));
         assert_eq!(rising, [Exhausted, Critical, Critical, Full, Full, Normal]);
+    }
+
+    #[test]
+    fn a_refusal_names_the_free_space_that_is_lacking() {
+        for (free_mib, expected) in [
+            (90, "is full (90 of 600 MiB free, 107 MiB needed)"),
+            (180, "(180 of 600 MiB free, and evictable keys need up to 200 MiB)"),
+        ] {
+            let disk = DiskSpace::new(free_mib << 20, 600 << 20);
+            let text = DiskFull { member: "a".into(), disk }.to_string();
+            assert!(text.contains(expected), "{text}");
+        }
     }
 }

@@ -1,5 +1,5 @@
-//! Decides what may be stored: commands on a leader (rules 2, 3 and 7), and entries and snapshots
-//! on a follower (rules 5 and 6).
+//! Decides what may be stored: commands on a leader (rules 2, 3, 7 and 8), and entries and
+//! snapshots on a follower (rules 5 and 6).
 
 use alloc::boxed::Box;
 use alloc::format;
@@ -128,7 +128,13 @@ impl Space {
         let Shard { id, group, members, wal } = shard;
         let staged = len_u64(command.len() + group.staged().1);
         let is_plentiful = self.headroom(wal) >= self.reserve() + 2 * staged;
-        if id == GroupId::DIRECTORY || (is_plentiful && members.are_disks_normal()) {
+        if id == GroupId::DIRECTORY {
+            return Verdict::Accept;
+        }
+        if let Some(full) = shard.shortage_for_evictable(command) {
+            return Verdict::Refuse(full);
+        }
+        if is_plentiful && members.are_disks_normal() {
             return Verdict::Accept;
         }
         let fits = self.has_room_for_entries(wal, staged);
@@ -154,7 +160,7 @@ impl Space {
                 let full = shard.shortage(|_, its| its >= DiskLevel::Full).or(own);
                 return full.map_or(Verdict::Accept, Verdict::Refuse);
             }
-            Growth::Data => DiskLevel::Full,
+            Growth::Data | Growth::SmallEvictable | Growth::Evictable => DiskLevel::Full,
         };
         if !is_plentiful
             && wal.is_compacting()
@@ -224,6 +230,26 @@ impl Shard<'_> {
         {
             *encoded = encode(&command).into();
         }
+    }
+
+    /// The disk for which a command with evictable keys is refused (rule 8). A delay would hold up
+    /// the other writes of its session.
+    fn shortage_for_evictable(self, command: &[u8]) -> Option<Box<DiskFull>> {
+        // However large the command is, it must leave the reserve.
+        let is_below = |disk: DiskSpace, floor: u64| {
+            disk.free_bytes < floor.max(disk.resume_bytes() + 2 * len_u64(command.len()))
+        };
+        let members = self.members;
+        let mut disks = members.disk_of(members.me()).into_iter().chain(members.other_disks());
+        if !disks.any(|(disk, _)| is_below(disk, disk.evictable_floors()[0])) {
+            return None;
+        }
+        let growth = Some(Growth::of(command)).filter(|it| *it >= Growth::SmallEvictable)?;
+        self.shortage(|disk, level| {
+            let [large, small] = disk.evictable_floors();
+            let floor = if growth == Growth::Evictable { large } else { small };
+            level >= DiskLevel::Full || is_below(disk, floor)
+        })
     }
 
     fn shortage(self, is_short: impl Fn(DiskSpace, DiskLevel) -> bool) -> Option<Box<DiskFull>> {

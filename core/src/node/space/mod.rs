@@ -18,6 +18,9 @@
 //! 6. Whatever the others do, a member stores no entry or snapshot chunk without headroom.
 //! 7. Without room for a `Skip`, a call can only time out. So a leader names an exhausted disk to
 //!    each caller, in a `Message::DiskFull` without commands.
+//! 8. Evictable keys stop well above the reserve, at [`DiskSpace::evictable_floors`]. A cache takes
+//!    writes without end, so it would otherwise fill the disk whenever the store falls behind in
+//!    dropping evicted values. A member reports at once when its free space passes such a floor.
 //!
 //! | file | what it does |
 //! |---|---|
@@ -28,7 +31,8 @@
 //! # Limits
 //!
 //! Votes and other small WAL records are written regardless, so a member still halts if another
-//! program takes the last bytes.
+//! program takes the last bytes. A write with `Expiry::Keep` counts as ordinary data, because only
+//! the store knows whether its key is evictable.
 
 mod admission;
 mod allowance;
@@ -60,6 +64,8 @@ pub(super) struct Space {
     own: Option<(DiskSpace, DiskLevel)>,
     /// The level at the end of the last turn.
     earlier_level: Option<DiskLevel>,
+    /// Which floors of evictable keys the free space was below then.
+    was_below_floors: [bool; 2],
     /// The bytes that the store may not have written yet, apart from those in the WAL, and the part
     /// of them that the store sync in progress covers.
     unlogged_bytes: u64,
@@ -206,7 +212,9 @@ impl Space {
         let may_repeat = self.unmeasured_bytes == 0 && !wal.is_compacting();
         let repeats = may_repeat && mem::take(&mut self.has_deferred_copies);
         let compaction_bytes_min = if has_worsened || has_unlogged || repeats { 0 } else { step };
-        Some(Turn { compaction_bytes_min, has_new_level: level != before })
+        let is_below = disk.evictable_floors().map(|floor| disk.free_bytes < floor);
+        let has_passed_floor = mem::replace(&mut self.was_below_floors, is_below) != is_below;
+        Some(Turn { compaction_bytes_min, has_new_level: level != before || has_passed_floor })
     }
 
     /// The bytes of applied entries that a compaction may keep for replicas that are behind.
@@ -311,7 +319,7 @@ pub(super) fn proposal_bytes_max(members: Members<'_>) -> usize {
 pub(super) struct Turn {
     /// See [`Wal::request_compaction`].
     pub(super) compaction_bytes_min: u64,
-    /// Whether the disk must be reported at once.
+    /// Whether the disk has passed a threshold, and must be reported at once.
     pub(super) has_new_level: bool,
 }
 

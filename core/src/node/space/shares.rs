@@ -1,5 +1,5 @@
 //! The thresholds of free space, as shares of a disk's reserve. `DiskLevel` has those at 1, 1/2
-//! and 1/4, and `docs/reference/disk.md` lists what users notice of each.
+//! and 1/4, and `DiskSpace` those above 1. `docs/reference/disk.md` lists their effects.
 
 use crate::disk::DiskSpace;
 

@@ -10,6 +10,7 @@ use crate::node::fixture::{Fixture, Is, MIB, SHARD, disk};
 use crate::node::replicas::ApplyPace;
 use crate::raft::Flow;
 use crate::shard::command::Command;
+use crate::shard::kv::command::{Expiry, KeyCommand};
 use crate::shard::topic::job::command::{JobCommand, JobTarget};
 use crate::shard::{Allowance, SpaceNews};
 use crate::wire::health::Defect;
@@ -54,6 +55,49 @@ fn data_needs_a_connected_majority_with_room_and_a_deletion_does_not() {
     }
 }
 
+fn evictable_put(value_bytes: usize) -> Bytes {
+    let expiry = Expiry::After(Duration::from_secs(60)).evictable(64 * MIB);
+    let value = Bytes::from(alloc::vec![0; value_bytes]);
+    let command = KeyCommand::Put { key: Bytes::from("k"), value, expiry };
+    encode(&Command::Key { partition: Bytes::from("p"), command }).into()
+}
+
+#[test]
+fn large_evictable_keys_stop_before_small_ones_and_those_before_other_data() {
+    let put = Command::<Bytes>::Put { partition: "p".into(), key: "k".into(), value: "v".into() };
+    let commands = [evictable_put(8000), evictable_put(200), encode(&put).into()];
+    // The number of these commands that are refused, for member 3 and its free MiB.
+    let table: [([Is; 3], usize, u64); 8] = [
+        ([Free(512), Free(512), Free(512)], 0, 0),
+        ([Sound, Sound, Free(300)], 0, 0),
+        ([Free(300), Sound, Sound], 0, 0),
+        ([Sound, Free(511), Free(384)], 1, 384),
+        ([Sound, Absent, Free(511)], 1, 511),
+        ([Free(400), Sound, Free(300)], 1, 300),
+        ([Free(383), Sound, Free(256)], 2, 256),
+        ([Sound, Free(255), Free(200)], 3, 200),
+    ];
+    for (states, refusals, free) in table {
+        let fixture = Fixture::leader(states);
+        let view = (fixture.members(), &fixture.wal, &fixture.replicas);
+        for (place, mut command) in commands.clone().into_iter().enumerate() {
+            let expected = if place < refusals { refused("3", free) } else { Verdict::Accept };
+            let found = space_of(&fixture).admit(SHARD, &mut command, view).0;
+            assert_eq!(found, expected, "{states:?}: command {place}");
+        }
+    }
+}
+
+#[test]
+fn a_disk_is_reported_at_once_when_it_passes_a_floor_of_evictable_keys() {
+    let (fixture, mut space) = (Fixture::leader([Sound; 3]), Space::default());
+    let reports = [512, 511, 384, 383, 300, 384, 512, 900].map(|free| {
+        space.on_measured(disk(free), &fixture.wal);
+        space.on_turn(&fixture.wal).unwrap().has_new_level
+    });
+    assert_eq!(reports, [false, true, false, true, false, true, true, false]);
+}
+
 #[test]
 fn a_follower_is_suspended_only_while_the_majority_can_spare_it() {
     let table = [
@@ -93,7 +137,7 @@ fn compactions_come_earlier_as_the_disk_fills() {
     // The free space and the growth of the WAL that causes a compaction, in MiB.
     for (free, step) in [(1000, 744), (260, 16), (20, 10), (1, 1)] {
         let fixture = Fixture::leader([Free(free), Sound, Sound]);
-        let turn = Turn { compaction_bytes_min: step * MIB, has_new_level: free < 256 };
+        let turn = Turn { compaction_bytes_min: step * MIB, has_new_level: free < 512 };
         assert_eq!(space_of(&fixture).on_turn(&fixture.wal), Some(turn), "{free}");
     }
 }

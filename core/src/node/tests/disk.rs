@@ -1,12 +1,13 @@
 //! Members whose disks are short of space.
 
 use super::*;
-use crate::call::SemaphoreAction;
+use crate::call::{KeyAction, SemaphoreAction};
 use crate::disk::DiskSpace;
 use crate::ids::{LogIndex, SnapshotId, Term};
 use crate::raft::Effects;
 use crate::raft::message::{Body, Entry, EntryBody};
 use crate::ring::shard_of;
+use crate::shard::kv::command::{Expiry, KeyCommand};
 use crate::shard::semaphore::command::Want;
 
 const MIB: u64 = 1 << 20;
@@ -55,6 +56,12 @@ impl Cluster {
     }
 }
 
+fn put_page(bytes: usize) -> Action {
+    let (key, value) = (Bytes::from("page"), Bytes::from(alloc::vec![0; bytes]));
+    let expiry = Expiry::After(Duration::from_secs(3600)).evictable(64 * MIB);
+    Action::Key(KeyAction::Write(KeyCommand::Put { key, value, expiry }))
+}
+
 fn is_absent(cluster: &mut Cluster, key: &'static str) -> bool {
     cluster.call(0, get(key)).unwrap() == Reply::Value(None)
 }
@@ -85,6 +92,34 @@ fn a_full_majority_refuses_new_data_until_it_has_room() {
 
     cluster.set_free([500, 80, 200]);
     cluster.call(0, put("new", "v")).unwrap();
+}
+
+/// No time passes before the writes, so the followers must report the floor at once.
+#[test]
+fn a_refused_page_holds_up_no_other_write_of_its_session() {
+    let mut cluster = Cluster::with_free([500; 3]);
+    let leader = cluster.leaders(shard_of(b"p", 4))[0];
+    for (free, is_refused) in [(190, true), (210, false)] {
+        for follower in (0..3).filter(|it| *it != leader) {
+            cluster.members[follower].node.set_disk_space(DiskSpace::new(free * MIB, TOTAL));
+        }
+        cluster.settle();
+        let page = cluster.submit(0, "p", put_page(8000));
+        let login = cluster.submit(0, "p", put("login", "v"));
+        cluster.settle();
+        let replies = &cluster.members[0].replies;
+        assert_eq!(matches!(replies[&page], Err(Failure::DiskFull(_))), is_refused);
+        assert!(replies[&login].is_ok(), "{:?}", replies[&login]);
+        assert_eq!(is_absent(&mut cluster, "page"), is_refused);
+    }
+}
+
+#[test]
+fn a_page_that_would_take_the_reserve_of_a_sole_member_is_refused() {
+    let mut cluster = Cluster::start(1);
+    cluster.members[0].node.set_disk_space(DiskSpace::new(3 * MIB, 6 * MIB));
+    assert!(matches!(cluster.call(0, put_page(1 << 20)), Err(Failure::DiskFull(_))));
+    cluster.call(0, put_page(8000)).unwrap();
 }
 
 #[test]
