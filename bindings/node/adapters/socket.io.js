@@ -4,6 +4,7 @@
 //
 //   adapter.js    what Socket.IO calls, for one namespace
 //   recovery.js   connection state recovery, for one namespace
+//   rooms.js      the rooms of one socket, and their recent changes
 //   peers.js      the other servers of one namespace
 //   channel.js    a server's tail of the topic, and its messages that wait for their offsets
 //   roster.js     the other servers of all namespaces

@@ -153,10 +153,17 @@ function extend({ Adapter, ClusterAdapterWithHeartbeat, MessageType }) {
 
     /** @param {string} id @param {Set<string>} rooms */
     addAll(id, rooms) {
+      this.#recovery?.onJoin(id, rooms);
       super.addAll(id, rooms);
       // Socket.IO has no hook for a connection, but a socket then joins the room of its id.
       const socket = this.nsp.sockets.get(id);
       if (socket) this.#recovery?.onConnect(socket, (packet) => socket.packet(packet));
+    }
+
+    /** @param {string} id @param {string} room */
+    del(id, room) {
+      this.#recovery?.onLeave(id, room);
+      super.del(id, room);
     }
 
     /** @param {string} id */
@@ -179,6 +186,7 @@ function extend({ Adapter, ClusterAdapterWithHeartbeat, MessageType }) {
     onMessage(message, offset) {
       if (message.type !== MessageType.ADAPTER_CLOSE) this.#peers.confirm(message.uid);
       if (message.type !== MessageType.BROADCAST || message.data.requestId !== undefined) {
+        this.#recovery?.onOperation(message);
         super.onMessage(message, offset);
         return;
       }
@@ -232,11 +240,13 @@ function extend({ Adapter, ClusterAdapterWithHeartbeat, MessageType }) {
       const data = { ...fields, opts: { rooms: [...rooms], except: [...except], flags } };
       const message = { uid: this.#sender, nsp: this.nsp.name, type, data };
       if (flags?.local) {
+        this.#recovery?.onOperation(message);
         apply(data, opts, null);
       } else if (this.#recovery) {
-        this.#channel.sendAndDeliver(message, (copy, offset) =>
-          apply(copy.data, optionsOf(copy.data.opts), offset),
-        );
+        this.#channel.sendAndDeliver(message, (copy, offset) => {
+          this.#recovery?.onOperation(copy);
+          apply(copy.data, optionsOf(copy.data.opts), offset);
+        });
       } else {
         this.#channel.send(message, true);
         apply(data, opts, null);
@@ -251,7 +261,7 @@ function extend({ Adapter, ClusterAdapterWithHeartbeat, MessageType }) {
   };
 }
 
-/** @param {import('./recovery.js').Target} target @returns {BroadcastOptions} */
+/** @param {import('./rooms.js').Target} target @returns {BroadcastOptions} */
 function optionsOf({ rooms, except, flags }) {
   return { rooms: new Set(rooms), except: new Set(except), flags };
 }

@@ -366,7 +366,7 @@ class Channel {
   }
 }
 
-/** Messages that a client needs are lost, or are too many. */
+/** Messages that a client needs are lost or too many, or one of them has ended its session. */
 class GapError extends Error {}
 
 exports.Channel = Channel;

@@ -44,7 +44,7 @@ async function openNode(t, options = { memory: true, shards: 1 }) {
  */
 async function serve(t, source, serverOptions, options) {
   const server = http.createServer();
-  const io = new Server(server, { ...serverOptions, adapter: createAdapter(source, options) });
+  const io = new Server(server, { adapter: createAdapter(source, options), ...serverOptions });
   defer(t, () => io.close());
   await once(server.listen(0, '127.0.0.1'), 'listening');
   return io;

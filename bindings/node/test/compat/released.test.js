@@ -10,6 +10,7 @@ const os = require('node:os');
 const path = require('node:path');
 const { after, describe, test } = require('node:test');
 const { promisify } = require('node:util');
+const { RECOVERY, join, openNode, serve, settle } = require('../adapters/socket-servers.js');
 const { openOne } = require('../nodes.js');
 const { until } = require('./processes.js');
 
@@ -126,3 +127,41 @@ test('the stores of both releases share data, through a finalization', { skip },
     }
   }
 });
+
+for (const [saver, restorer, isAdmitted, isRecovered] of /** @type {const} */ ([
+  ['old', 'new', false, true],
+  ['new', 'old', false, true],
+  // 0.8.0 would replay the messages from before the admission.
+  ['new', 'old', true, false],
+])) {
+  const subject = `a Socket.IO session${isAdmitted ? ' with a later room' : ''}`;
+  test(`${subject} passes from the ${saver} to the ${restorer} release`, { skip }, async (t) => {
+    const node = await openNode(t);
+    const [a, b] = await Promise.all(
+      [saver, restorer].map((release) => {
+        const adapter = load(release, 'socket.io.js', 'adapters').createAdapter(node);
+        return serve(t, node, { ...RECOVERY, adapter });
+      }),
+    );
+    await Promise.all([a, b].map((io) => io.of('/').adapter.serverCount()));
+    const client = await join(t, a);
+    // No message is delivered without its offset.
+    const now = performance.now();
+    t.mock.method(performance, 'now', () => now);
+    b.emit('message', 'first');
+    await client.until('first');
+    Object.assign(client.socket.io.engine.transport, { onData() {} });
+    b.to('board').emit('message', 'confidential');
+    await settle(b, a);
+    if (isAdmitted) client.peer.join('board');
+    b.emit('message', 'missed');
+    await settle(b, a);
+    await settle(a, b);
+    await client.drop(client.peer);
+    await a.close();
+    assert.equal((await client.connect(b)).recovered, isRecovered);
+    b.emit('message', 'last');
+    const expected = isRecovered ? ['first', 'missed', 'last'] : ['first', 'last'];
+    assert.deepEqual(await client.until('last'), expected);
+  });
+}
