@@ -10,10 +10,10 @@
 // in all processes. So a second one is refused, unless it replaces the first, as after a reload.
 
 const check = require('../lib/check.js');
-const { keyOf } = require('../lib/once.js');
 const { numberOf, relativeExpiry } = require('./lifetime.js');
-const { Source, isNode } = require('./source.js');
+const { Source } = require('./source.js');
 const { encodeText } = require('./text.js');
+const { Unnamed } = require('./unnamed.js');
 
 /** @typedef {import('./express-rate-limit.js').Usage} Usage */
 
@@ -25,8 +25,8 @@ const TIMER_MAX = 2 ** 31 - 1;
 const NO_WINDOW = 'increment: the store has no window; pass it to `rateLimit` first';
 const REMEDY = 'give each limiter its own `prefix`';
 
-/** The sources of the stores without a prefix that the running script has created. */
-const starting = new Set();
+/** @type {Unnamed<RingStore>} */
+const unnamed = new Unnamed();
 /**
  * For each node and prefix, the newest store that has counted a hit.
  * @type {WeakMap<object, Map<string, RingStore>>}
@@ -53,7 +53,8 @@ class RingStore {
     const { prefix } = check.options(options, ['prefix']);
     this.prefix = prefix === undefined ? 'rl:' : check.name('prefix', prefix);
     // The middleware only logs an error of `init`, so the constructor must refuse.
-    if (prefix === undefined) refuseSecondDefault(source);
+    if (prefix === undefined && unnamed.add(source, this).length > 1)
+      throw check.invalid(`prefix: two limiters without one would share their counters; ${REMEDY}`);
   }
 
   /** @param {{ windowMs: number | string }} options */
@@ -142,15 +143,6 @@ class RingStore {
     if (other.#window === this.#window) return;
     throw check.invalid(`prefix: another limiter uses the counters in "${this.prefix}"; ${REMEDY}`);
   }
-}
-
-/** @param {any} source */
-function refuseSecondDefault(source) {
-  const identity = isNode(source) || typeof source.then === 'function' ? source : keyOf(source);
-  if (starting.has(identity))
-    throw check.invalid(`prefix: two limiters without one would share their counters; ${REMEDY}`);
-  starting.add(identity);
-  queueMicrotask(() => starting.delete(identity));
 }
 
 /** @param {import('../index.js').Lifetime | undefined} lifetime */

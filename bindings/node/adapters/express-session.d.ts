@@ -9,7 +9,10 @@ import type { NodeSource } from './types.js';
 
 /** The options of a session store. */
 export interface RingStoreOptions {
-  /** The start of the names of the store's 16 partitions. Default: `sess:`. */
+  /**
+   * The start of the names of the store's 16 partitions. Of the stores that are created together on
+   * a node, only one may omit it. Default: `sess:`.
+   */
   prefix?: string | undefined;
   /**
    * The lifetime **in seconds** of a session whose cookie has no expiry. Default: one day. A
@@ -40,7 +43,10 @@ export class RingStore extends Store {
   constructor(source: NodeSource, options?: RingStoreOptions);
   /** Returns a session, or null if it does not exist. An outage is an error. */
   get(id: string, callback?: Callback<SessionData | null>): Promise<SessionData | null>;
-  /** Stores a session until its cookie expires. */
+  /**
+   * Stores a session until its cookie expires. If a request has not changed its session, the call
+   * only extends it, and undoes neither a logout nor a change.
+   */
   set(id: string, session: SessionData, callback?: Callback): Promise<void>;
   /**
    * Extends a session, once a tenth of its lifetime has passed. It never restores a session that

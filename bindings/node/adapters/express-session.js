@@ -7,14 +7,23 @@ const { requirePeer } = require('../lib/peer.js');
 const { clamp, expiriesOf, numberOf } = require('./lifetime.js');
 const { Source } = require('./source.js');
 const { decodeText, encodeText } = require('./text.js');
+const { Unnamed } = require('./unnamed.js');
 
 /** @type {typeof import('express-session')} */
-const { Store } = requirePeer('express-session', 'libring/express-session');
+const { Session, Store } = requirePeer('express-session', 'libring/express-session');
 
 /** @typedef {import('express-session').SessionData} SessionData */
 /** @typedef {import('./express-session.js').RingStoreOptions} Options */
 /** @typedef {(error: any, result?: any) => void} Callback */
 /** The settings of a cookie, apart from its expiry. @typedef {[number, string]} Settings */
+/**
+ * A session as it was last read or written.
+ * @typedef {object} Known
+ * @property {string} id
+ * @property {string} [text] its serialized form, unless the write has not succeeded
+ * @property {SessionData['cookie']} cookie the cookie in `text`
+ * @property {Settings} settings
+ */
 
 const OPTIONS = ['prefix', 'ttl', 'disableTouch', 'disableTTL', 'serializer'];
 const DEFAULT_TTL_SECONDS = 86_400;
@@ -23,6 +32,12 @@ const SUFFIXES = [...'0123456789abcdef'];
 /** An extension rewrites the session, so a touch waits for this share of the lifetime. */
 const TOUCH_SHARE = 0.1;
 const DRIFT_MAX = 1000;
+const SECOND_UNNAMED =
+  'prefix: two stores without one would share their sessions, and `clear` would empty both; ' +
+  "give each its own `prefix`, or to share the sessions, give each the `prefix` 'sess:'";
+
+/** @type {Unnamed<RingStore>} */
+const unnamed = new Unnamed();
 
 class RingStore extends Store {
   #source;
@@ -33,7 +48,7 @@ class RingStore extends Store {
   #serializer;
   /** The partitions of each node. @type {WeakMap<object, import('../index.js').Partition[]>} */
   #handles = new WeakMap();
-  /** The cookie as each session was last read or written. @type {WeakMap<object, Settings>} */
+  /** @type {WeakMap<object, Known>} */
   #known = new WeakMap();
 
   /**
@@ -54,14 +69,18 @@ class RingStore extends Store {
     check.callable('serializer.parse', serializer?.parse);
     check.callable('serializer.stringify', serializer?.stringify);
     this.#serializer = /** @type {NonNullable<Options['serializer']>} */ (serializer);
+    if (given.prefix === undefined && unnamed.add(source, this).length > 1)
+      throw check.invalid(SECOND_UNNAMED);
   }
 
   /** @param {string} id @param {Callback} [callback] */
   get(id, callback) {
     return respond(callback, async () => {
       const found = await (await this.#partitionOf(id)).get(encodeText(id));
-      const session = found ? await this.#serializer.parse(decodeText(found.value)) : null;
-      if (session?.cookie) this.#known.set(session, settingsOf(session));
+      if (!found) return null;
+      const text = decodeText(found.value);
+      const session = await this.#serializer.parse(text);
+      if (session?.cookie) this.#known.set(session, { ...knownOf(id, session), text });
       return session;
     });
   }
@@ -72,24 +91,27 @@ class RingStore extends Store {
    * @param {SessionData} stored
    */
   createSession(request, stored) {
-    const settings = this.#known.get(stored) ?? settingsOf(stored);
+    const known = this.#known.get(stored);
     const session = super.createSession(request, stored);
-    this.#known.set(session, settings);
+    if (known) this.#known.set(session, { ...known });
     return session;
   }
 
   /** @param {string} id @param {SessionData} session @param {Callback} [callback] */
   set(id, session, callback) {
     return respond(callback, async () => {
-      const key = encodeText(id);
-      const value = encodeText(this.#serializer.stringify(session));
-      const settings = settingsOf(session);
       const lifetime = this.#lifetimeOf(session);
+      // With `resave`, a request that has changed nothing would write its stale copy.
+      if (lifetime > 0 && this.#isUnchanged(id, session)) return this.#extend(id, session);
+
+      const key = encodeText(id);
+      const text = this.#serializer.stringify(session);
+      const known = knownOf(id, session);
+      this.#known.set(session, known);
       const partition = await this.#partitionOf(id);
-      if (lifetime <= 0) await partition.delete(key);
-      else if (this.#disableTTL) await partition.put(key, value);
-      else await partition.put(key, value, await this.#expiry(partition, lifetime));
-      this.#known.set(session, settings);
+      if (lifetime <= 0) return void (await partition.delete(key));
+      await partition.put(key, encodeText(text), await this.#expiry(partition, lifetime));
+      known.text = text;
     });
   }
 
@@ -97,23 +119,9 @@ class RingStore extends Store {
   touch(id, session, callback) {
     return respond(callback, async () => {
       if (this.#disableTouch || this.#disableTTL) return;
-      const partition = await this.#partitionOf(id);
       const lifetime = Math.max(this.#lifetimeOf(session), 0);
-      const key = encodeText(id);
-      const stored = await partition.ttl(key);
-      if (!stored || Math.abs(lifetime - stored.left) < lifetime * TOUCH_SHARE) return;
-
-      const found = await partition.get(key);
-      if (!found) return;
-      const current = await this.#serializer.parse(decodeText(found.value));
-      // If another request has changed the cookie, this one has a stale lifetime.
-      if (!isSame(settingsOf(current), this.#known.get(session) ?? settingsOf(session))) return;
-      const extended = { ...current, cookie: session.cookie };
-      const value = encodeText(this.#serializer.stringify(extended));
-      const expiry = await this.#expiry(partition, this.#lifetimeOf(extended));
-      // A put would undo a logout, or another change, that has happened since the get.
-      await partition.compareAndSet(key, { revision: found.revision }, value, expiry);
-      this.#known.set(session, settingsOf(extended));
+      const stored = await (await this.#partitionOf(id)).ttl(encodeText(id));
+      if (stored && !isNear(stored.left, lifetime)) await this.#extend(id, session);
     });
   }
 
@@ -158,6 +166,42 @@ class RingStore extends Store {
     return this.#source.close();
   }
 
+  /**
+   * Whether a request's session differs from what it has read or written only by its cookie's date.
+   * @param {string} id
+   * @param {SessionData} session
+   */
+  #isUnchanged(id, session) {
+    const known = this.#known.get(session);
+    if (!(session instanceof Session) || known?.id !== id) return false;
+    if (!isSame(known.settings, settingsOf(session))) return false;
+    return this.#serializer.stringify({ ...session, cookie: known.cookie }) === known.text;
+  }
+
+  /**
+   * Gives the stored session the cookie and the lifetime of a request's, and keeps its data.
+   * @param {string} id
+   * @param {SessionData} session
+   */
+  async #extend(id, session) {
+    const partition = await this.#partitionOf(id);
+    const key = encodeText(id);
+    const found = await partition.get(key);
+    if (!found) return;
+    const current = await this.#serializer.parse(decodeText(found.value));
+    const known = this.#known.get(session);
+    // If another request has changed the cookie, this one has a stale lifetime.
+    if (!isSame(settingsOf(current), known?.settings ?? settingsOf(session))) return;
+    const extended = { ...current, cookie: session.cookie };
+    const value = encodeText(this.#serializer.stringify(extended));
+    const settings = settingsOf(extended);
+    const expiry = await this.#expiry(partition, this.#lifetimeOf(extended));
+    // A put would undo a logout, or another change, that has happened since the get.
+    const { revision } = found;
+    const { swapped } = await partition.compareAndSet(key, { revision }, value, expiry);
+    if (swapped && known) known.settings = settings;
+  }
+
   /** @param {(id: string, text: string) => unknown} convert */
   async #collect(convert) {
     const results = [];
@@ -183,6 +227,7 @@ class RingStore extends Store {
 
   /** @param {import('../index.js').Partition} partition @param {number} lifetime */
   async #expiry(partition, lifetime) {
+    if (this.#disableTTL) return {};
     const expiryAfter = await expiriesOf(await this.#source.node(), partition);
     return expiryAfter(lifetime);
   }
@@ -208,10 +253,24 @@ class RingStore extends Store {
   }
 }
 
+/** @param {string} id @param {SessionData} session @returns {Known} */
+function knownOf(id, session) {
+  // A copy, because express-session changes the cookie in place.
+  const cookie = Object(session.cookie).toJSON?.() ?? { ...session.cookie };
+  return { id, cookie, settings: settingsOf(session) };
+}
+
+/** Whether a touch can wait. @param {number} left @param {number} lifetime the new one */
+function isNear(left, lifetime) {
+  return Math.abs(lifetime - left) < lifetime * TOUCH_SHARE;
+}
+
 /** @param {SessionData} session @returns {Settings} */
 function settingsOf({ cookie }) {
   const { originalMaxAge, domain, path, secure, httpOnly, sameSite } = cookie ?? {};
-  return [originalMaxAge ?? 0, JSON.stringify([domain, path, secure, httpOnly, sameSite])];
+  const { partitioned, priority } = Object(cookie);
+  const attributes = [domain, path, secure, httpOnly, sameSite, partitioned, priority];
+  return [originalMaxAge ?? 0, JSON.stringify(attributes)];
 }
 
 /**

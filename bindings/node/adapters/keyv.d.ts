@@ -20,23 +20,25 @@ export interface RingStoreOptions {
 
 /**
  * Stores a namespace of Keyv in a partition. Each `Keyv` needs its own store, and makes the calls.
- * Only entries with a TTL are evicted. Calls with many keys are split, and are not atomic.
+ * Only entries with a TTL are evicted. Calls with many keys are split, and are not atomic. Of the
+ * caches that are created together on a node, only one may have neither a namespace nor a prefix.
  *
  * Keyv 5 and 6 declare different results for some methods, which therefore have the type `any`.
  */
 export class RingStore extends EventEmitter<{ [event: string | symbol]: any[] }> {
   constructor(source: NodeSource, options?: RingStoreOptions);
-  /** Set by Keyv. Throws a `TypeError` if a second Keyv 6 sets another namespace. */
+  /** Set by Keyv. Throws a `TypeError` if a second Keyv sets another namespace. */
   namespace?: string | undefined;
   /** Read by Keyv 5. */
-  opts: { dialect: string };
+  readonly opts: { dialect: string };
   /** Returns a serialized value, or undefined. */
   get(key: string): Promise<any>;
   /** Returns the serialized values, in the order of the keys. */
   getMany(keys: string[]): Promise<any[]>;
   /**
-   * Stores a serialized value, for `ttl` milliseconds if that is given. A value that is too large
-   * removes the old one, and the call returns false. Without `ttl`, the call rejects instead.
+   * Stores a serialized value, for `ttl` milliseconds if that is given. A value that is too large,
+   * or evictable and refused by a nearly full disk, removes the old one, and the call returns
+   * false. Without `ttl`, the call rejects instead.
    */
   set(key: string, value: unknown, ttl?: number | string): Promise<boolean>;
   /** Stores several values, and returns the result of `set` for each. */

@@ -11,19 +11,35 @@ const { budgetOf } = require('../lib/writes.js');
 const { expiriesOf, numberOf } = require('./lifetime.js');
 const { Source } = require('./source.js');
 const { decodeText, encodeText } = require('./text.js');
+const { Unnamed } = require('./unnamed.js');
 
 /** @typedef {import('../index.js').Partition} Partition */
 /** @typedef {{ key: string, value: unknown, ttl?: number | string }} Entry */
 /** @typedef {ReturnType<typeof toPut>} Put */
+/**
+ * @typedef {object} Target
+ * @property {Partition} partition
+ * @property {Awaited<ReturnType<typeof expiriesOf>>} expiryAfter
+ * @property {boolean} hasBudget
+ */
 
 const DEFAULT_MAX_BYTES = 256 << 20;
 /** The size of the parts of a call with many keys, well within the limits of a node. */
 const PART_KEYS_MAX = 1024;
 const PART_BYTES_MAX = 4 << 20;
+/** The namespace of a Keyv 5 that was given none. */
+const DEFAULT_NAMESPACE = 'keyv';
+const SECOND_NAMESPACE = 'namespace: another Keyv uses this store; give each its own `RingStore`';
+const SECOND_UNNAMED =
+  'namespace: two caches without one would share their keys, and `clear` would empty both; ' +
+  "give each Keyv its own `namespace`, or to share the keys, each `RingStore` the `prefix` 'keyv:'";
+
+/** @type {Unnamed<RingStore>} */
+const unnamed = new Unnamed();
 
 class RingStore extends EventEmitter {
   /** Keyv 5 offers `iterator` only for a fixed list of dialects. */
-  opts = { dialect: 'redis' };
+  #opts = { dialect: 'redis' };
   #source;
   #prefix;
   #maxBytes;
@@ -34,8 +50,13 @@ class RingStore extends EventEmitter {
   #last;
   /** @type {string | undefined} */
   #namespace;
-  /** The number of instances of Keyv 6 that have taken this store. */
+  /** Set from an assignment of the namespace until `opts` is read. */
+  #replaced = /** @type {{ namespace: string | undefined } | undefined} */ (undefined);
+  /** The number of instances of Keyv that have taken this store. */
   #owners = 0;
+  #isKeyv6 = false;
+  /** The stores that were created together, if this one has no prefix and is not disconnected. */
+  #siblings;
 
   /**
    * @param {import('./types.js').NodeSource} source
@@ -50,11 +71,32 @@ class RingStore extends EventEmitter {
     this.#maxBytes = budgetOf(maxBytes);
     // Each key counts as 1 KiB, so a smaller budget would cache nothing.
     if (Number(maxBytes) < 1024) throw check.wrong('maxBytes', 'at least 1024 bytes', maxBytes);
+    this.#siblings = given.prefix === undefined ? unnamed.add(source, this) : undefined;
+  }
+
+  /**
+   * Keyv 5 reads this when it takes a store, after it has set the namespace. Only that read tells a
+   * second Keyv from a first one that changes its namespace.
+   */
+  get opts() {
+    const replaced = this.#replaced;
+    if (!replaced) return this.#opts;
+    this.#replaced = undefined;
+    if (this.#owners > 0 && replaced.namespace !== this.#namespace) {
+      this.#namespace = replaced.namespace;
+      throw check.invalid(SECOND_NAMESPACE);
+    }
+    // Keyv 5 would turn the error of a call into a miss.
+    if (this.#siblings?.some((other) => other !== this && this.#collidesWith(other)))
+      throw check.invalid(SECOND_UNNAMED);
+    this.#owners++;
+    return this.#opts;
   }
 
   /** Only Keyv 6 reads this, when it takes a store. It expects other results than Keyv 5. */
   get capabilities() {
     this.#owners++;
+    this.#isKeyv6 = true;
     return undefined;
   }
 
@@ -62,10 +104,10 @@ class RingStore extends EventEmitter {
     return this.#namespace;
   }
 
-  /** Keyv 6 passes keys without their namespace, so a store cannot serve two namespaces. */
+  /** Keyv does not pass the namespace to `clear`, so a store cannot serve two namespaces. */
   set namespace(namespace) {
-    if (this.#owners > 1 && namespace !== this.#namespace)
-      throw check.invalid('namespace: another Keyv uses this store; give each its own `RingStore`');
+    if (this.#owners > 1 && namespace !== this.#namespace) throw check.invalid(SECOND_NAMESPACE);
+    this.#replaced = { namespace: this.#namespace };
     this.#namespace = namespace;
   }
 
@@ -148,19 +190,28 @@ class RingStore extends EventEmitter {
   }
 
   async disconnect() {
+    this.#siblings = undefined;
     await this.#source.close();
   }
 
-  get #isKeyv6() {
-    return this.#owners > 0;
+  /** Whether a Keyv uses `other`, and neither store has a namespace. @param {RingStore} other */
+  #collidesWith(other) {
+    const namespace = this.#namespace ?? '';
+    const isDefault = namespace === '' || (namespace === DEFAULT_NAMESPACE && !this.#isKeyv6);
+    const isInUse = other.#owners > 0 && other.#siblings !== undefined;
+    return isDefault && isInUse && namespace === (other.#namespace ?? '');
   }
 
   async #target() {
     const partition = await this.#partition();
-    return { partition, expiryAfter: await expiriesOf(await this.#source.node(), partition) };
+    const expiryAfter = await expiriesOf(await this.#source.node(), partition);
+    return { partition, expiryAfter, hasBudget: this.#maxBytes !== undefined };
   }
 
   async #partition() {
+    // Keyv 6 gives no sign that it has no namespace, so only the calls can be refused.
+    const first = this.#owners > 0 && this.#siblings?.find((other) => this.#collidesWith(other));
+    if (first && first !== this) throw check.invalid(SECOND_UNNAMED);
     const [name, last] = [this.#prefix + (this.namespace ?? ''), this.#last];
     if (name !== last?.partition.name) check.name('prefix and namespace', name);
     const node = await this.#source.node();
@@ -204,7 +255,7 @@ async function read(partition, keys) {
 /**
  * Writes keys, in halves if they are too large. Deletes the key of a value that alone is too large,
  * because its old value is stale.
- * @param {{ partition: Partition, expiryAfter: Awaited<ReturnType<typeof expiriesOf>> }} target
+ * @param {Target} target
  * @param {Put[]} puts
  * @returns {Promise<boolean[]>} whether each value was stored
  */
@@ -220,6 +271,8 @@ async function write(target, puts) {
       );
     return puts.map(() => true);
   } catch (error) {
+    const isEvictable = target.hasBudget && puts.some((put) => put.ttl !== undefined);
+    if (isEvictable && Object(error).code === 'RING_DISK_FULL') return skipEvictable(target, puts);
     // The first code is for the budget, and the second for the node's limits. If the key is at
     // fault, the deletion fails too.
     if (!['RING_TOO_LARGE', 'RING_INVALID'].includes(Object(error).code)) throw error;
@@ -231,6 +284,21 @@ async function write(target, puts) {
     warnOnce(`a value was not cached in "${partition.name}": ${cause}`);
     return [false];
   }
+}
+
+/**
+ * Follows a write that a tight disk has refused, which it does first for evictable keys. Deletes
+ * those keys, because their old values are stale, and writes the others.
+ * @param {Target} target
+ * @param {Put[]} puts
+ */
+async function skipEvictable(target, puts) {
+  const { lasting = [], evictable = [] } = Object.groupBy(puts, ({ ttl }) =>
+    ttl === undefined ? 'lasting' : 'evictable',
+  );
+  await target.partition.batch(evictable.map(({ key }) => ({ type: 'delete', key })));
+  if (lasting.length > 0) await write(target, lasting);
+  return puts.map(({ ttl }) => ttl === undefined);
 }
 
 /** @template T @param {T[]} items */

@@ -138,6 +138,80 @@ test("a touch stores its request's own cookie, also after another extension", as
   assert.equal((await stored(node, 'id')).minutes, 5);
 });
 
+test('an unchanged save undoes neither a logout, a change nor a short expiry', async (t) => {
+  const node = await openOne(t);
+  /** @type {[(session: any) => unknown, string | undefined, number | undefined][]} */
+  const rivals = [
+    [(it) => Object.assign(it, { user: 'admin' }).touch(), 'admin', 100],
+    [(it) => (it.cookie.maxAge = 5 * MINUTE), 'ada', 5],
+    [(it) => (Object.assign(it, { user: 'admin' }).cookie.maxAge = 5 * MINUTE), 'admin', 5],
+    [(it) => (it.cookie.maxAge = -1), undefined, undefined],
+  ];
+  for (const options of [{}, { disableTouch: true }, { disableTTL: true }]) {
+    const store = new RingStore(node, options);
+    for (const [change, user, minutes] of rivals) {
+      await store.set('id', { ...halfway(100), user: 'ada' });
+      const [poll, rival] = [await load(store), await load(store)];
+      change(rival.loaded);
+      await store.set('id', rival.loaded);
+      await store.set('id', poll.loaded.touch());
+      assert.equal(Object(await store.get('id')).user, user);
+      const expected = minutes && options.disableTTL ? Infinity : minutes;
+      assert.equal((await stored(node, 'id')).minutes, expected);
+    }
+  }
+});
+
+test('with `resave`, a slow request does not undo a logout', async (t) => {
+  const store = new RingStore(await openOne(t));
+  const options = { store, secret: 's', resave: true, saveUninitialized: false };
+  const send = await serve(t, session(options), async (req, res) => {
+    if (req.path === '/login') Object(req.session).user = 'ada';
+    if (req.path === '/slow') await store.destroy(req.sessionID);
+    res.send(Object(req.session).user ?? 'guest');
+  });
+  const cookie = await cookieOf(await send('/login'));
+  const users = [];
+  for (const path of ['/', '/slow', '/']) users.push(await (await send(path, cookie)).text());
+  assert.deepEqual(users, ['ada', 'ada', 'guest']);
+});
+
+test('an unchanged save extends a session, and every change is stored', async (t) => {
+  const node = await openOne(t);
+  const store = new RingStore(node);
+  await store.set('id', { ...halfway(100), user: 'ada' });
+  const loaded = Object((await load(store)).loaded);
+  await store.set('id', loaded.touch());
+  assert.equal((await stored(node, 'id')).minutes, 100);
+
+  // The second save has what was read, while the first is still in flight.
+  const saves = ['alan', 'ada'].map((user) => store.set('id', Object.assign(loaded, { user })));
+  await Promise.all(saves);
+  assert.equal(Object(await store.get('id')).user, 'ada');
+
+  t.mock.method(Partition.prototype, 'put', () => Promise.reject(Error('outage')), { times: 1 });
+  await assert.rejects(store.set('id', Object.assign(loaded, { user: 'grace' })), /outage/);
+  await store.set('id', loaded);
+  assert.equal(Object(await store.get('id')).user, 'grace');
+  loaded.cookie.priority = 'high';
+  await store.set('id', loaded);
+  assert.equal(Object(await store.get('id')).cookie.priority, 'high');
+  await store.set('copy', loaded);
+  assert.equal(Object(await store.get('copy')).user, 'grace');
+});
+
+test('a program cannot create two stores without a prefix', async (t) => {
+  const node = await openOne(t);
+  const promise = Promise.resolve(node);
+  for (const source of [() => node, () => promise, () => ({ memory: true, name: 'sessions' })]) {
+    new RingStore(source());
+    new RingStore(source(), { prefix: 'sess:' });
+    assert.throws(() => new RingStore(source(), { ttl: 60 }), /^TypeError: prefix: two stores/);
+  }
+  await new RingStore(node, { prefix: 'sess:' }).set('id', lasting(10));
+  assert.deepEqual(await new RingStore(node).ids(), ['id']);
+});
+
 test('a touch gives the stored data to a `ttl` function', async (t) => {
   const node = await openOne(t);
   const store = new RingStore(node, { ttl: (it) => (Object(it).user === 'admin' ? 300 : 6000) });

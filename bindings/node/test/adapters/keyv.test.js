@@ -5,6 +5,7 @@
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
 const { RingStore } = require('../../adapters/keyv.js');
+const { Partition } = require('../../index.js');
 const { keysOf, openOne, warnings } = require('../nodes.js');
 const { openFragile } = require('./web.js');
 
@@ -69,16 +70,96 @@ test('a TTL may be huge, or text', async (t) => {
   await assert.rejects(store.set('a', '', `${text} ms`), /ttl: expected a number/);
 });
 
-test('two namespaces on one store never return the values of each other', async (t) => {
-  const store = new RingStore(await openOne(t));
+const SECOND_NAMESPACE = /^TypeError: namespace: .* its own `RingStore`/;
+const SECOND_UNNAMED = /^TypeError: namespace: two caches without one .* `prefix` 'keyv:'/;
+
+test('a store refuses a second namespace, and keeps the first', async (t) => {
+  const node = await openOne(t);
+  for (const [first, second] of [['users', 'pages'], ['pages', 'users'], [undefined, 'pages']]) {
+    const store = new RingStore(node, { prefix: `${first}/` });
+    const cache = new Keyv({ store, ...(first && { namespace: first }) });
+    await cache.set('a', 1);
+    assert.throws(() => new Keyv({ store, namespace: second }), SECOND_NAMESPACE);
+    assert.throws(() => (new Keyv({ namespace: second }).store = Object(store)), SECOND_NAMESPACE);
+    assert.deepEqual(await entriesOf(cache), [['a', 1]]);
+  }
+});
+
+test('the namespace can change while only one Keyv has the store', async (t) => {
+  const node = await openOne(t);
+  const store = new RingStore(node);
   const first = new Keyv(store, { namespace: 'zero' });
+  store.on('error', assert.ifError);
   first.namespace = 'first';
   const twin = new Keyv({ store, namespace: 'first' });
-  const create = () => new Keyv({ store, namespace: 'second' });
-  if (!IS_5) assert.throws(create, /^TypeError: namespace: .* its own `RingStore`/);
-  const second = IS_5 ? create() : undefined;
   await first.set('a', 1);
-  assert.deepEqual([await twin.get('a'), await second?.get('a')], [1, undefined]);
+  assert.deepEqual([await twin.get('a'), await node.partitions()], [1, ['keyv:first']]);
+  assert.throws(() => (twin.namespace = 'second'), SECOND_NAMESPACE);
+  assert.equal(await first.get('a'), 1);
+});
+
+test('a second cache without a namespace is refused, and clears nothing', async (t) => {
+  const node = await openOne(t);
+  const promise = Promise.resolve(node);
+  for (const source of [() => node, () => promise, () => ({ memory: true, shards: 1 })]) {
+    const stores = [new RingStore(source(), { maxBytes: Infinity }), new RingStore(source())];
+    t.after(() => Promise.all(stores.map((store) => store.disconnect())));
+    const users = new Keyv({ store: stores[0] });
+    await users.set('ada', 1);
+    for (const call of ['clear', 'delete', 'get']) {
+      const use = async () => Object(new Keyv({ store: stores[1] }))[call]('ada');
+      await assert.rejects(use, SECOND_UNNAMED);
+    }
+    assert.equal(await users.get('ada'), 1);
+  }
+});
+
+test('caches may share a partition by its prefix, after a reload, or in turn', async (t) => {
+  const node = await openOne(t);
+  const create = (options = {}) => new Keyv({ store: new RingStore(node, options) });
+  const spare = new RingStore(node);
+  const caches = [create(), create({ prefix: 'keyv:' }), create({ prefix: 'keyv:' })];
+  const named = [cacheOn(node, 'a'), cacheOn(node, 'b')];
+  await caches[0].set('a', 1);
+  caches.push(create());
+  for (const cache of caches) assert.equal(await cache.get('a'), 1);
+  for (const cache of named) assert.equal(await cache.has('a'), false);
+  await caches[0].disconnect();
+  assert.equal(await new Keyv({ store: spare }).get('a'), 1);
+});
+
+test('an entry that a tight disk refuses is not cached, and removes the old one', async (t) => {
+  const node = await openOne(t);
+  const [store, unbounded] = [{}, { maxBytes: Infinity }].map((it) => new RingStore(node, it));
+  const partition = node.partition('keyv:');
+  const full = Object.assign(new Error('the disk is full'), { code: 'RING_DISK_FULL' });
+  for (const key of 'abcde') await store.set(key, 'old');
+  const { put, batch } = Partition.prototype;
+  let isFull = false;
+  /** @this {Partition} @param {Parameters<typeof put>} all */
+  function refusePut(...all) {
+    return isFull || all[2]?.ttl ? Promise.reject(full) : put.apply(this, all);
+  }
+  /** @this {Partition} @param {any[]} changes */
+  function refuseBatch(changes) {
+    const isRefused = changes.some(({ type, ttl }) => type === 'put' && (isFull || ttl));
+    return isRefused ? Promise.reject(full) : batch.call(this, changes);
+  }
+  t.mock.method(Partition.prototype, 'put', refusePut);
+  const batches = t.mock.method(Partition.prototype, 'batch', refuseBatch).mock;
+
+  assert.equal(await store.set('a', 'new', HOUR), false);
+  const entries = [{ key: 'b', ttl: HOUR }, { key: 'c' }, { key: 'd', ttl: HOUR }];
+  const stored = await store.setMany(entries.map((entry) => ({ ...entry, value: 'new' })));
+  assert.deepEqual(stored, [false, true, false]);
+  await assert.rejects(unbounded.set('e', 'new', HOUR), full);
+  isFull = true;
+  await assert.rejects(store.set('e', 'new'), full);
+  assert.deepEqual(await keysOf(partition), ['c', 'e']);
+  assert.deepEqual(await store.getMany(['c', 'e']), ['new', 'old']);
+
+  batches.mockImplementation(() => Promise.reject(new Error('the deletion has failed')));
+  await assert.rejects(store.set('e', 'new', HOUR), /the deletion has failed/);
 });
 
 test('calls with more than 4,096 keys are split', async (t) => {
@@ -104,7 +185,8 @@ test('calls with more than 12 MiB are split', async (t) => {
 test('the oldest entries with a TTL are evicted, and no others', async (t) => {
   const node = await openOne(t);
   const cache = new Keyv({ store: new RingStore(node, { maxBytes: 2048 }) });
-  const unbounded = new Keyv({ store: new RingStore(node, { maxBytes: Infinity }) });
+  const lasting = new RingStore(node, { prefix: 'keyv:', maxBytes: Infinity });
+  const unbounded = new Keyv({ store: lasting });
   await cache.set('lasting', 'x'.repeat(4096));
   await unbounded.set('session', 1, HOUR);
   await cache.set('a', 1, HOUR);
