@@ -184,6 +184,8 @@ pub const DELAYS_KEEP_PLACES: u8 = 12;
 /// A job stores that a program has received it. `JobAnswer::GrantedMarked` reports that, and needs
 /// only a peer that decodes it.
 pub const MARKS_DELIVERIES: u8 = 12;
+/// `SemaphoreCommand::Resize`, and the earlier numbers of permits in a semaphore's row.
+pub const RESIZES: u8 = 12;
 
 /// Whether `format` exists, and is not newer than `newest`.
 #[must_use]

@@ -94,6 +94,8 @@ pub(crate) enum RngStream {
     Pollers = 1261,
     TailsPlan = 1351,
     ClocksPlan = 1352,
+    ResizerCount = 1384,
+    Resizers = 1385,
     Weights = 13886,
 }
 

@@ -223,6 +223,13 @@ pub enum SemaphoreAction {
     ReleaseAll,
     /// Removes a semaphore.
     Destroy,
+    /// Changes the number of permits of a semaphore. The outcome is `Resized`.
+    Resize {
+        /// The new number of permits, at least 1.
+        permits: u32,
+        /// First creates the semaphore with this number of permits if it does not exist.
+        create: Option<u32>,
+    },
     /// Returns the leader of an election as soon as the leader differs from `known`. Returns the
     /// unchanged leader after a few seconds without a change.
     Leader {
@@ -586,6 +593,7 @@ impl Action {
                 others.map(Op::since).fold(format::BASE, u8::max)
             }
             Self::Topic(action) => action.since(),
+            Self::Semaphore(SemaphoreAction::Resize { .. }) => format::RESIZES,
             Self::Key(_)
             | Self::Semaphore(_)
             | Self::Transaction(_)
@@ -629,6 +637,7 @@ impl Action {
                 | SemaphoreAction::Renew { .. }
                 | SemaphoreAction::Release { .. }
                 | SemaphoreAction::ReleaseAll
+                | SemaphoreAction::Resize { .. }
                 | SemaphoreAction::Destroy => true,
             },
             Self::Get { .. }

@@ -124,6 +124,7 @@ pub(crate) fn done(event: Event, outcome: &SemaphoreOutcome) -> Event {
         SemaphoreOutcome::Created | SemaphoreOutcome::Released | SemaphoreOutcome::Destroyed => {
             return event;
         }
+        SemaphoreOutcome::Resized { previous, .. } => return Event { a: previous.into(), ..event },
         SemaphoreOutcome::Exists { permits } => {
             let exists = Error::from(SemaphoreError::Exists { permits });
             let failed = failed(event.tag, event.id, &exists.into());

@@ -117,7 +117,7 @@ pub enum Error {
 pub enum SemaphoreError {
     /// The wait timed out before enough permits were free.
     Taken,
-    /// The semaphore exists with a different number of permits.
+    /// The semaphore exists, and has never had the given number of permits.
     Exists {
         /// The existing number of permits.
         permits: u32,
@@ -153,6 +153,7 @@ impl SemaphoreError {
             SemaphoreOutcome::Full => Self::Full,
             SemaphoreOutcome::Created
             | SemaphoreOutcome::Destroyed
+            | SemaphoreOutcome::Resized { .. }
             | SemaphoreOutcome::Held { .. }
             | SemaphoreOutcome::Queued { .. }
             | SemaphoreOutcome::Kept { .. }
@@ -168,7 +169,8 @@ impl fmt::Display for SemaphoreError {
             Self::Exists { permits } => {
                 return write!(
                     f,
-                    "the semaphore exists with another number of permits ({permits})"
+                    "the semaphore exists with another number of permits ({permits}): give that \
+                     number, or first change it with `resize` (`ring sem resize`)"
                 );
             }
             Self::NotFound => {

@@ -141,6 +141,7 @@ impl Operation {
             SemaphoreAction::Acquire { want, .. } => return Self::acquire(name, *want),
             SemaphoreAction::Create { .. } => "create of semaphore",
             SemaphoreAction::Destroy => "destroy of semaphore",
+            SemaphoreAction::Resize { .. } => "resize of semaphore",
             SemaphoreAction::Read => "read of the holders of",
             SemaphoreAction::Renew { .. } => "renew of a lease on",
             SemaphoreAction::Release { .. } => "release of a lease on",

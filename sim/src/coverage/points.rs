@@ -128,6 +128,7 @@ coverage_points! {
     TtlRead: "reply: the remaining time of a TTL",
     WallTtlRead: "reply: the remaining time of a key that expires by the wall clock",
     OfferDeclined: "leadership: a member was not ready for an offered leadership",
+    Resized: "lease: a semaphore was resized",
     AcquireRepeated: "lease: a repeated acquire returned the existing lease",
     RepeatFailed: "lease: a repeated acquire failed",
     AcquireCancelled: "lease: acquire cancelled",

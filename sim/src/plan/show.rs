@@ -70,6 +70,9 @@ impl fmt::Display for Plan {
         if w.sharers > 0 {
             writeln!(f, "  {} groups of callers share names and tokens", w.sharers)?;
         }
+        if w.resizers > 0 {
+            writeln!(f, "  {} operators resize semaphores", w.resizers)?;
+        }
         self.show_tuning(f)?;
         self.show_limits(f)?;
         self.show_small_limits(f)?;

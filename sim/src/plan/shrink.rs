@@ -155,6 +155,7 @@ impl<F: FnMut(&Plan) -> bool> Search<F> {
         self.attempt(|plan| plan.workload.keepers = 0);
         while self.attempt(|plan| plan.workload.repeaters /= 2) {}
         while self.attempt(|plan| plan.workload.sharers /= 2) {}
+        while self.attempt(|plan| plan.workload.resizers /= 2) {}
         while self.attempt(|plan| plan.workload.transactors /= 2) {}
         while self.attempt(|plan| plan.workload.topic_users /= 2) {}
         while self.attempt(|plan| plan.workload.queue_users /= 2) {}

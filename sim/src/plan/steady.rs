@@ -337,6 +337,7 @@ fn workload(rng: &mut Rng) -> WorkloadSpec {
         keepers: *pick(&mut rng.fork(substream::TTL_CLIENT_COUNT), &[0, 0, 0, 2, 4]),
         repeaters: 0,
         sharers: 0,
+        resizers: 0,
         reader_drivers: 0,
         transactors: 0,
         topic_users: 0,

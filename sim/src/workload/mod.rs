@@ -11,6 +11,7 @@
 //! | `ttl` | keys with a TTL, and ephemeral keys |
 //! | `poller` | repeated reads through read caches |
 //! | `semaphore` | holders of semaphores, locks and leaderships |
+//! | `resizer` | operators that resize semaphores |
 //! | `named_holder` | named holders that repeat calls, use old tokens and take long leases |
 //! | `shared_holder` | callers that share one holder name and its tokens, in overlapping calls |
 //! | `transaction` | transactions on lists, bank accounts and bookings |
@@ -31,6 +32,7 @@ pub mod kv;
 pub(crate) mod named_holder;
 pub(crate) mod poller;
 pub(crate) mod reader;
+pub(crate) mod resizer;
 pub(crate) mod semaphore;
 pub(crate) mod shared_holder;
 pub(crate) mod stale_read;

@@ -12,7 +12,8 @@ use ring_core::rng::Rng;
 use ring_core::shard::semaphore::command::Want;
 
 use crate::lock;
-use crate::oracle::{Health, room};
+use crate::oracle::{Health, RESIZED_PREFIX, room};
+use crate::workload::resizer::a_stated_number;
 use crate::world::Sim;
 use crate::world::call::{Ask, Ended, Pending};
 use crate::world::clock::Nanos;
@@ -266,6 +267,7 @@ pub(crate) fn a_want(name: &str, rng: &mut Rng) -> Want {
             let room = u32::try_from(room).expect("small");
             Want::Permit { create: rng.chance(7, 8).then_some(room) }
         }
+        None if name.starts_with(RESIZED_PREFIX) => Want::Permit { create: a_stated_number(rng) },
         None if name.starts_with('e') => Want::Lead,
         None if rng.chance(1, 2) => Want::Shared,
         None => Want::Exclusive,

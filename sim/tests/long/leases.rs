@@ -31,3 +31,18 @@ fn leases_are_held_and_lost() {
     });
     assert!(held > 500 && waited > 50 && lost > 10, "{held} held, {waited} waited, {lost} lost");
 }
+
+/// No permit is granted beyond the number of its time, while that number changes under faults.
+#[test]
+fn semaphores_are_resized() {
+    let seeds = (0..).filter(|seed| Plan::leases(*seed).workload.resizers > 0);
+    let mut resized = 0;
+    for seed in seeds.take(3) {
+        run_many(seed..seed + 1, 1, &leases(), |report| {
+            assert!(report.passed(), "{report}");
+            resized += report.reached.count(CoveragePoint::Resized);
+            true
+        });
+    }
+    assert!(resized > 20, "{resized} resizes");
+}

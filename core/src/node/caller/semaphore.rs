@@ -12,6 +12,7 @@ use super::{Caller, Context, Purpose};
 use crate::call::{Failure, Reply, SemaphoreAction};
 use crate::error::Refused;
 use crate::event::Event;
+use crate::extensions::Extensions;
 use crate::ids::{GroupId, RequestId};
 use crate::io::Output;
 use crate::semaphore::{AcquireRequest, CallPurpose, Step, Undo};
@@ -44,6 +45,10 @@ impl Caller {
                 write(self, SemaphoreCommand::Create { name, permits });
             }
             SemaphoreAction::Destroy => write(self, SemaphoreCommand::Destroy { name }),
+            SemaphoreAction::Resize { permits, create } => {
+                let extensions = Extensions::default();
+                write(self, SemaphoreCommand::Resize { name, permits, create, extensions });
+            }
             SemaphoreAction::Read => ask(self, group, SemaphoreQuery::Read { name }, true),
             SemaphoreAction::Leader { known } => {
                 ask(self, group, SemaphoreQuery::Leader { name, known }, true);
@@ -159,6 +164,8 @@ pub(super) fn check(action: &SemaphoreAction) -> Result<(), Refused> {
     };
     match action {
         SemaphoreAction::Create { permits: 0 }
+        | SemaphoreAction::Resize { permits: 0, .. }
+        | SemaphoreAction::Resize { create: Some(0), .. }
         | SemaphoreAction::Acquire { want: Want::Permit { create: Some(0) }, .. } => {
             Err(Refused::Invalid { what: "a semaphore without permits: give it at least one" })
         }
@@ -183,6 +190,7 @@ pub(super) fn check(action: &SemaphoreAction) -> Result<(), Refused> {
         | SemaphoreAction::ReleaseAll
         | SemaphoreAction::Cancel(_)
         | SemaphoreAction::Destroy
+        | SemaphoreAction::Resize { .. }
         | SemaphoreAction::Leader { .. }
         | SemaphoreAction::Busiest { .. } => Ok(()),
     }

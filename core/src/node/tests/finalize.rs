@@ -1,10 +1,12 @@
 //! An upgraded cluster keeps its format until a call finalizes the upgrade.
 
 use super::*;
+use crate::call::SemaphoreAction;
 use crate::error::Refused;
-use crate::extensions::Field;
+use crate::extensions::{Extensions, Field};
 use crate::format::SKIPPED;
 use crate::shard::PAYLOAD_VERSION;
+use crate::shard::semaphore::command::SemaphoreOutcome;
 use crate::wire::finalize::{FinalizeRequest, Obstacle};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -258,4 +260,15 @@ fn a_call_that_needs_the_finalization_fails_at_once() {
 
     assert_eq!(cluster.finalize(0), Ok(()));
     assert!(cluster.call(0, expiring_increment()).is_ok());
+}
+
+#[test]
+fn a_resize_needs_the_finalization() {
+    let mut cluster = Cluster::upgraded();
+    let resize = || Action::Semaphore(SemaphoreAction::Resize { permits: 3, create: Some(2) });
+    assert_eq!(cluster.call(0, resize()), Err(Failure::Older));
+
+    assert_eq!(cluster.finalize(0), Ok(()));
+    let resized = SemaphoreOutcome::Resized { previous: 2, extensions: Extensions::default() };
+    assert_eq!(cluster.call(0, resize()), Ok(Reply::Semaphore(resized)));
 }

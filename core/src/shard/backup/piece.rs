@@ -16,7 +16,7 @@ use crate::ids::{Epoch, GroupId, Revision};
 use crate::shard::eviction::Usage;
 use crate::shard::key::{self, Pointer};
 use crate::shard::kv::command::Expiry;
-use crate::shard::semaphore;
+use crate::shard::semaphore::Permits;
 use crate::shard::state::State;
 use crate::shard::topic::TopicRecord;
 use crate::shard::transfer::{self, Checker};
@@ -259,7 +259,7 @@ impl<'a> Found<'a> {
                 Some(Self::Key { partition, key, value, revision })
             }
             (&key::SEMAPHORE, name @ [_, ..]) => {
-                Some(Self::Semaphore { name, permits: semaphore::decode_permits(value)? })
+                Some(Self::Semaphore { name, permits: Permits::decode(value)?.current })
             }
             (&key::TOPIC, _) => TopicRecord::decode(suffix, value)?.found(),
             _ => {

@@ -8,7 +8,9 @@ use super::command::{
     Acquire, HOLDER_BYTES_MAX, HOLDER_VALUE_MAX, Kind, LEASE_MAX, LEASE_MIN, SemaphoreCommand,
     SemaphoreOutcome, Want,
 };
-use super::{Entered, Row};
+use super::{Entered, Permits, Row};
+use crate::extensions::Extensions;
+use crate::format;
 use crate::ids::Token;
 use crate::shard::apply::{Applier, Stop, note};
 use crate::shard::key::{self, NAME_MAX};
@@ -22,13 +24,7 @@ pub(in crate::shard) fn permits(
     pending: &mut Pending,
     name: &[u8],
 ) -> Result<Option<u32>, StoreError> {
-    let full = key::join(prefix, &key::semaphore(name));
-    let Some(stored) = pending.get(view, &full)? else { return Ok(None) };
-    decode_permits(&stored).map(Some).ok_or_else(|| crate::shard::partition::damaged(&full))
-}
-
-pub(in crate::shard) fn decode_permits(stored: &[u8]) -> Option<u32> {
-    stored.try_into().ok().map(u32::from_be_bytes).filter(|&permits| permits > 0)
+    Ok(Permits::load(prefix, view, pending, name)?.map(|permits| permits.current))
 }
 
 /// Whether a command is within the limits that all replicas share.
@@ -59,6 +55,9 @@ pub(in crate::shard) fn is_within_limits(command: &SemaphoreCommand<&[u8]>) -> b
             name.len() <= NAME_MAX && is_holder(holder)
         }
         SemaphoreCommand::Destroy { name } => is_name(name),
+        SemaphoreCommand::Resize { name, permits, create, extensions: _ } => {
+            is_name(name) && *permits > 0 && *create != Some(0)
+        }
     }
 }
 
@@ -114,6 +113,9 @@ impl Applier<'_> {
                 Ok(self.release(name, holder, token))
             }
             SemaphoreCommand::Destroy { name } => self.destroy(name),
+            SemaphoreCommand::Resize { name, permits, create, extensions: _ } => {
+                self.resize(name, permits, create)
+            }
         }
     }
 
@@ -123,12 +125,32 @@ impl Applier<'_> {
         }
         match self.permits(name)? {
             Some(same) if same == permits => Ok(SemaphoreOutcome::Created),
+            Some(_) if self.has_had(name, permits)? => Ok(SemaphoreOutcome::Created),
             Some(permits) => Ok(SemaphoreOutcome::Exists { permits }),
             None => {
-                self.set_permits(name, Some(permits));
+                self.set_permits(name, Some(&Permits::new(permits)));
                 Ok(SemaphoreOutcome::Created)
             }
         }
+    }
+
+    fn resize(
+        &mut self,
+        name: &[u8],
+        permits: u32,
+        create: Option<u32>,
+    ) -> Result<SemaphoreOutcome, Stop> {
+        if let Some(kind) = self.kind_in_use(name).filter(|&kind| kind != Kind::Semaphore) {
+            return Ok(SemaphoreOutcome::OtherKind(kind));
+        }
+        let stored = Permits::load(&self.state.prefix, self.view, self.pending, name)?;
+        let Some(mut row) = stored.or(create.map(Permits::new)) else {
+            return Ok(SemaphoreOutcome::NotFound);
+        };
+        let previous = row.current;
+        row.resize(permits);
+        self.set_permits(name, Some(&row));
+        Ok(SemaphoreOutcome::Resized { previous, extensions: Extensions::default() })
     }
 
     fn destroy(&mut self, name: &[u8]) -> Result<SemaphoreOutcome, Stop> {
@@ -155,13 +177,15 @@ impl Applier<'_> {
         }
         let known = if kind == Kind::Life { None } else { self.permits(name)? };
         let permits = match (want, known) {
-            (Want::Permit { create: Some(requested) }, Some(permits)) if requested != permits => {
+            (Want::Permit { create: Some(requested) }, Some(permits))
+                if requested != permits && !self.has_had(name, requested)? =>
+            {
                 return Ok(SemaphoreOutcome::Exists { permits });
             }
             (Want::Permit { .. }, Some(permits)) => permits,
             (Want::Permit { create: None }, None) => return Ok(SemaphoreOutcome::NotFound),
             (Want::Permit { create: Some(permits) }, None) => {
-                self.set_permits(name, Some(permits));
+                self.set_permits(name, Some(&Permits::new(permits)));
                 permits
             }
             (_, Some(_)) => return Ok(SemaphoreOutcome::OtherKind(Kind::Semaphore)),
@@ -273,10 +297,20 @@ impl Applier<'_> {
         Ok(found)
     }
 
-    fn set_permits(&mut self, name: &[u8], permits: Option<u32>) {
+    /// Whether a semaphore had this number of permits before a resize. Only a caller with another
+    /// number than the current one gets here, so the earlier numbers are not kept in memory.
+    fn has_had(&mut self, name: &[u8], permits: u32) -> Result<bool, Stop> {
+        if !self.has(format::RESIZES) {
+            return Ok(false);
+        }
+        let stored = Permits::load(&self.state.prefix, self.view, self.pending, name)?;
+        Ok(stored.is_some_and(|stored| stored.accepts(permits)))
+    }
+
+    fn set_permits(&mut self, name: &[u8], row: Option<&Permits>) {
         let now = self.state.meta.stamp;
-        let number = permits.map(u32::to_be_bytes);
-        let parts = number.as_ref().map(|number| [&number[..]]);
+        let (permits, encoded) = (row.map(|row| row.current), row.map(Permits::encode));
+        let parts = encoded.as_deref().map(|encoded| [encoded]);
         let key = [&self.state.prefix[..], &key::semaphore(name)];
         self.pending.put(&key, parts.as_ref().map(|parts| &parts[..]));
         let mut granted = Vec::new();

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::bounded::{self, TOKENS_MAX};
+use crate::extensions::Extensions;
 use crate::ids::Token;
 
 /// A change to one semaphore, lock or election. Add variants only at the end.
@@ -91,6 +92,18 @@ pub enum SemaphoreCommand<B> {
         /// A random id of the call.
         call: u64,
     },
+    /// Changes a semaphore's number of permits, and grants those that become free. No lease ends.
+    /// Answered with `Resized`. Since version 12.
+    Resize {
+        /// The semaphore.
+        name: B,
+        /// The new maximum number of concurrent holders.
+        permits: u32,
+        /// First creates the semaphore with this number of permits if it does not exist.
+        create: Option<u32>,
+        /// The tagged fields: none yet.
+        extensions: Extensions,
+    },
 }
 
 /// A request for a lease.
@@ -164,9 +177,9 @@ impl Want {
 /// The result of a semaphore command.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum SemaphoreOutcome {
-    /// The semaphore exists with the requested number of permits.
+    /// The semaphore exists, and has or has had the requested number of permits.
     Created,
-    /// The semaphore exists with a different number of permits.
+    /// The semaphore exists, and has never had the requested number of permits.
     Exists {
         /// The actual number of permits.
         permits: u32,
@@ -216,6 +229,13 @@ pub enum SemaphoreOutcome {
     Upgrade,
     /// The semaphore or the shard has too many holders and waiters.
     Full,
+    /// The semaphore has the requested number of permits now. Since version 12.
+    Resized {
+        /// The number of permits before the command.
+        previous: u32,
+        /// The tagged fields: none yet.
+        extensions: Extensions,
+    },
 }
 
 /// A query about semaphores.
@@ -282,7 +302,7 @@ pub struct SemaphoreInfo {
     pub kind: Kind,
     /// The maximum number of concurrent holders; 0 for a destroyed semaphore that is still held.
     pub permits: u32,
-    /// The number of holders.
+    /// The number of holders. After a resize, it may exceed `permits`.
     pub active: u32,
     /// The number of waiters.
     pub waiting: u32,

@@ -193,6 +193,7 @@ impl LeaseTable {
             SemaphoreAction::ReleaseAll => self.end_all(),
             SemaphoreAction::Create { .. }
             | SemaphoreAction::Destroy
+            | SemaphoreAction::Resize { .. }
             | SemaphoreAction::Read
             | SemaphoreAction::Leader { .. }
             | SemaphoreAction::Busiest { .. }

@@ -245,6 +245,10 @@ fn of_semaphore(name: Bytes, action: SemaphoreAction) -> Addressed {
     match action {
         SemaphoreAction::Create { permits } => write(SemaphoreCommand::Create { name, permits }),
         SemaphoreAction::Destroy => write(SemaphoreCommand::Destroy { name }),
+        SemaphoreAction::Resize { permits, create } => {
+            let extensions = Extensions::default();
+            write(SemaphoreCommand::Resize { name, permits, create, extensions })
+        }
         SemaphoreAction::Renew { holder, token, lease } => {
             write(SemaphoreCommand::Renew { name, holder, token, lease: nanos(lease) })
         }

@@ -35,6 +35,8 @@ impl Oracle {
                 let has_cause = is_late || may_be_early || self.has_forgotten_sessions();
                 (has_cause && open.expected.changes_state(), false)
             }
+            // Its client checks that a finalization is pending.
+            Failure::Older if is_resize(&open.call.action) => (true, true),
             Failure::Interrupted => (is_page || open.is_cancelled, false),
             // Only this operation needs a finalization. Its client checks that one is pending.
             Failure::Older => {
@@ -52,7 +54,7 @@ impl Oracle {
                     || (is_below(9) && may_move_dead_letter(open))
                     || (is_below(9) && has_result(&open.call.action))
                     || (is_below(3) && fails_job(&open.call.action))
-                    || (is_below(2) && is_acquire);
+                    || (is_below(2) && (is_acquire || is_creating_resize(&open.call.action)));
                 self.replies
                     .reached
                     .add_if(CoveragePoint::ResultRefused, has_result(&open.call.action));
@@ -151,6 +153,14 @@ fn may_move_dead_letter(open: &OpenCall) -> bool {
 fn fails_job(action: &Action) -> bool {
     let Action::Topic(TopicAction::Job { command, .. }) = action else { return false };
     matches!(command, JobCommand::Finish { .. } | JobCommand::Fail { .. } | JobCommand::Cancel(_))
+}
+
+fn is_resize(action: &Action) -> bool {
+    matches!(action, Action::Semaphore(SemaphoreAction::Resize { .. }))
+}
+
+fn is_creating_resize(action: &Action) -> bool {
+    matches!(action, Action::Semaphore(SemaphoreAction::Resize { create: Some(_), .. }))
 }
 
 fn has_result(action: &Action) -> bool {

@@ -73,6 +73,7 @@ impl Replies {
             | SemaphoreOutcome::Released
             | SemaphoreOutcome::NotHeld
             | SemaphoreOutcome::Fenced
+            | SemaphoreOutcome::Resized { .. }
             | SemaphoreOutcome::Destroyed => unchecked(),
         }
     }

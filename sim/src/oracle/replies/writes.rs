@@ -138,6 +138,7 @@ pub(super) fn is_only_from_callers(command: &Command<Bytes>) -> bool {
             command,
             SemaphoreCommand::Create { .. }
                 | SemaphoreCommand::Destroy { .. }
+                | SemaphoreCommand::Resize { .. }
                 | SemaphoreCommand::Renew { .. }
         ),
         Command::Proc { step, .. } => matches!(step, ProcStep::Extend { .. }),

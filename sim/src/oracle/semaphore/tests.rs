@@ -1,5 +1,7 @@
 use std::time::Duration;
 
+use ring_core::extensions::Extensions;
+use ring_core::format;
 use ring_core::ids::{LogIndex, MemberId, Seq, SessionId};
 use ring_core::raft::message::{Entry, EntryBody};
 use ring_core::shard::command::{Command, Item, Payload};
@@ -16,11 +18,13 @@ struct World {
     oracle: Oracle,
     index: u64,
     requests: u64,
+    /// The format of the next entries.
+    version: u8,
 }
 
 impl World {
     fn new() -> Self {
-        let mut world = Self { oracle: Oracle::new(3), index: 0, requests: 0 };
+        let mut world = Self { oracle: Oracle::new(3), index: 0, requests: 0, version: 2 };
         world.oracle.expect_shards(1);
         world.apply(0, vec![Item::Open { member: MemberId(1), nonce: 1 }]);
         world.oracle.groups.entry(G).or_default().leaders.insert(Term(1), MemberId(1));
@@ -30,7 +34,7 @@ impl World {
 
     fn apply(&mut self, seconds: u64, items: Vec<Item<Bytes>>) {
         self.index += 1;
-        let payload = Payload { version: 2, stamp: seconds * SECOND, items };
+        let payload = Payload { version: self.version, stamp: seconds * SECOND, items };
         let data = Bytes::from(postcard::to_vec(&payload).expect("plain data always encodes"));
         let body = EntryBody::Data(data);
         let entry = Entry { index: LogIndex(self.index), term: Term(1), body };
@@ -137,6 +141,34 @@ fn honest_holders_pass() {
     world.look(2, 12);
     assert_eq!(world.oracle.violation(), None);
     assert_eq!(world.oracle.leases.counts().held, 2);
+}
+
+/// Holders from before a shrink may exceed the new number, but no later holder may join them.
+#[test]
+fn a_grant_counts_against_the_permits_of_its_time() {
+    let (name, want) = ("resized.0", Want::Permit { create: Some(2) });
+    let mut world = World::new();
+    world.version = format::RESIZES;
+    let holders = ["a", "b", "c"];
+    let calls = holders.map(|holder| world.acquire((0, 0), (name, holder), (want, true)));
+    for holder in holders {
+        world.place(0, (name, holder), want);
+    }
+    let (permits, create, extensions) = (1, None, Extensions::default());
+    world.command(0, SemaphoreCommand::Resize { name: name.into(), permits, create, extensions });
+    world.held(0, calls[0], SECOND, 1);
+    world.held(0, calls[1], SECOND, 2);
+    assert_eq!(world.found(), None);
+
+    // The shard ends both leases, but "b" goes on relying on its own.
+    world.release(0, SECOND, name, "a");
+    for holder in ["a", "b"] {
+        let (name, holder) = (name.into(), holder.into());
+        world.command(1, SemaphoreCommand::Release { name, holder, token: None });
+    }
+    assert_eq!(world.found(), None);
+    world.held(0, calls[2], SECOND, 3);
+    assert_eq!(world.found(), Some("LEASE"));
 }
 
 #[test]

@@ -13,6 +13,7 @@ use crate::rng::RngStream;
 use crate::swarm::Failure;
 use crate::workload::inspector::Inspector;
 use crate::workload::named_holder::NamedHolder;
+use crate::workload::resizer::Resizer;
 use crate::workload::semaphore::Holder;
 use crate::workload::shared_holder::SharedHolders;
 use crate::workload::ttl::TtlClient;
@@ -77,6 +78,27 @@ fn hold(run: &Run, end: Nanos) -> Vec<JoinHandle<()>> {
             all.push(run.spawn(holders.work(format!("{end}.{n}"), end)));
         }
     }
+    all.extend(resize(run, end));
+    all
+}
+
+/// Starts the operators that resize semaphores, and the holders of those semaphores.
+fn resize(run: &Run, end: Nanos) -> Vec<JoinHandle<()>> {
+    let (sim, plan, mut all) = (run.sim(), run.plan(), Vec::new());
+    let mut rng = RngStream::Resizers.of(plan.seed).fork(end);
+    let resized = Vec::from(RESIZED.map(String::from));
+    for n in 0..3 * len_u64(plan.workload.resizers) {
+        let home = (len_usize(rng.below(len_u64(sim.machines.len()))), plan.shards);
+        let (own, mark) = (rng.fork(2 * n), format!("v{end}.{n}"));
+        all.push(
+            run.spawn(Holder::new(Arc::clone(sim), own, resized.clone(), home, mark).work(end)),
+        );
+        if n % 3 == 0 {
+            let names = resized.iter().chain(&resized).cloned().chain([String::from("e0")]);
+            let resizer = Resizer::new(sim, plan, rng.fork(2 * n + 1), names.collect());
+            all.push(run.spawn(resizer.work(end)));
+        }
+    }
     all
 }
 
@@ -103,5 +125,7 @@ const HELD: [&str; 8] = ["s1.0", "s2.0", "s3.0", "l0", "e0", "{p0}l1", "s2.1", "
 /// The names that `NamedHolder` clients acquire. These names differ from the names in `HELD`,
 /// because a dead node's long lease blocks a name until the run ends.
 const REPEATED: [&str; 4] = ["s1.2", "s3.2", "l2", "e2"];
+/// The semaphores that are resized. Their names begin with `RESIZED_PREFIX`.
+const RESIZED: [&str; 2] = ["resized.0", "resized.1"];
 /// How long the lease holders work in the healthy cluster.
 const QUIET_WORK: Duration = Duration::from_secs(15);

@@ -158,7 +158,7 @@ impl Remnant {
         command: &SemaphoreCommand<&[u8]>,
     ) -> Result<(), StoreError> {
         let created = match command {
-            SemaphoreCommand::Destroy { name } => {
+            SemaphoreCommand::Destroy { name } | SemaphoreCommand::Resize { name, .. } => {
                 self.drop_semaphore(name);
                 None
             }

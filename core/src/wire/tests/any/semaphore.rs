@@ -7,6 +7,7 @@ use proptest::option;
 use proptest::prelude::*;
 
 use super::{data, number, text};
+use crate::extensions::Extensions;
 use crate::ids::Token;
 use crate::shard::command::{Answer, Outcome, Query};
 use crate::shard::semaphore::command::{
@@ -35,6 +36,10 @@ pub(super) fn outcome() -> BoxedStrategy<Outcome> {
         (number(), vec(token(), 0..5)).prop_map(|(at, lost)| SemaphoreOutcome::Kept { at, lost }),
         kind().prop_map(SemaphoreOutcome::OtherKind),
         Just(SemaphoreOutcome::Fenced),
+        any::<u32>().prop_map(|previous| SemaphoreOutcome::Resized {
+            previous,
+            extensions: Extensions::default()
+        }),
     ];
     outcome.prop_map(Outcome::Semaphore).boxed()
 }
