@@ -55,6 +55,8 @@ pub enum BackupError {
     Simulated,
     /// A recovery has found only damage, in these places.
     Unrecoverable(Vec<String>),
+    /// A merging restore failed with the inner error, and may have written some keys.
+    PartlyMerged(Box<Self>),
 }
 
 impl BackupError {
@@ -102,8 +104,9 @@ impl fmt::Display for BackupError {
             }
             Self::NotEmpty(name) => write!(
                 f,
-                "the partition \"{name}\" holds keys: restore into another one, or replace them \
-                 (--replace)"
+                "the partition \"{name}\" holds keys: restore into another one, replace them \
+                 (--replace), or keep them and add the absent keys (--merge), by which deleted \
+                 keys return"
             ),
             Self::NoPartition(name) => {
                 write!(f, "the backup has no partition \"{name}\": see `ring backup list`")
@@ -132,6 +135,9 @@ impl fmt::Display for BackupError {
                     "the partition may be partly restored ({why}): repeat the restore with \
                      --replace"
                 )
+            }
+            Self::PartlyMerged(why) => {
+                write!(f, "the partition may be partly merged ({why}): repeat the merge")
             }
             Self::Cancelled => f.write_str("it was cancelled"),
             Self::Simulated => f.write_str("backups are not simulated: test them on real nodes"),

@@ -8,6 +8,7 @@
 //! | [`restore_with_shards`] | does the same with a different number of shards |
 //! | [`recover()`] | bootstraps a cluster from surviving data directories |
 //! | [`Partition::restore`](crate::Partition::restore) | restores one partition |
+//! | [`Partition::restore_merging`](crate::Partition::restore_merging) | adds its absent keys |
 //!
 //! Each call runs on its own thread, so any executor may await it. A [`Control`] reports a call's
 //! progress and can cancel the call. Dropping the call's future also cancels the call.
@@ -33,6 +34,7 @@
 
 mod control;
 mod error;
+mod merge;
 mod pace;
 mod partition;
 mod read;
@@ -44,6 +46,7 @@ mod target;
 
 pub use control::{Control, Progress};
 pub use error::BackupError;
+pub use merge::Merged;
 pub use partition::PartitionRestore;
 pub use read::{Listing, Size, Source, check, list};
 pub use recover::{Missing, Recovered, RecoveredShard, recover};

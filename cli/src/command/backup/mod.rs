@@ -218,7 +218,7 @@ fn stop(what: &str, error: &BackupError) -> Stop {
     let code = match error {
         BackupError::Call(error) => return Stop::call(what, error),
         BackupError::File(_) | BackupError::NoPartition(_) => Code::No,
-        BackupError::Partly(_) => Code::Unknown,
+        BackupError::Partly(_) | BackupError::PartlyMerged(_) => Code::Unknown,
         BackupError::Take(_) => Code::Unreachable,
         BackupError::Exists(_) | BackupError::Busy(_) | BackupError::NotEmpty(_) => Code::Refused,
         BackupError::Open(libring::OpenError::Config(_))

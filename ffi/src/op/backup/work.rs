@@ -80,7 +80,7 @@ impl Work {
         let text = error.to_string();
         let code = match error {
             // Some keys may have changed, and any other status code would claim that none did.
-            BackupError::Partly(_) => status::RING_OUTCOME_UNKNOWN,
+            BackupError::Partly(_) | BackupError::PartlyMerged(_) => status::RING_OUTCOME_UNKNOWN,
             BackupError::Call(Error::Failed(Failure::Closed { .. })) => {
                 return self.fault_of_call(Failure::Closed { maybe: false }.into());
             }
