@@ -25,6 +25,7 @@ mod join;
 mod json;
 mod keys;
 mod kv;
+mod merge;
 mod must_use;
 mod opening;
 mod operator;

@@ -2,11 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use libring::backup::{self, Control, NewMember};
 use libring::diagnostics::Kind;
 use libring::errors::SemaphoreError;
 use libring::{Data, Error, Event, Failure, Node, Options, Range, Refused, Token};
 
-use crate::common::{client, close, members, open_all, simulate};
+use crate::common::{alone, client, close, in_memory, members, open_all, simulate, until};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -49,6 +50,82 @@ async fn permits_are_limited_and_handed_on() {
     jobs(0).destroy().await.unwrap();
     assert_eq!(semaphore_error(jobs(0).destroy().await), SemaphoreError::NotFound);
     close(nodes).await;
+}
+
+#[tokio::test]
+async fn old_and_new_processes_share_a_resized_semaphore() {
+    let nodes = open_all(&members(3, None)).await;
+    let old = nodes[0].semaphore("jobs", 1).with_wait(SECOND * 60);
+    let new = nodes[1].semaphore("jobs", 3);
+    let first = old.acquire().await.unwrap();
+    let waiter = tokio::spawn({
+        let old = old.clone();
+        async move { old.acquire().await.unwrap() }
+    });
+    until("it waits", SECOND * 30, async || old.read().await.unwrap().waiting == 1).await;
+    let refusal = semaphore_error(new.acquire().await);
+    assert_eq!(refusal, SemaphoreError::Exists { permits: 1 });
+    assert!(refusal.to_string().contains("resize"), "{refusal}");
+
+    assert_eq!(new.resize(3).await, Ok(1));
+    let second = waiter.await.unwrap();
+    let third = new.acquire().await.unwrap();
+    assert!(old.try_acquire().await.unwrap().is_none());
+
+    assert_eq!(nodes[2].semaphore("jobs", None).resize(2).await, Ok(3));
+    let info = old.read().await.unwrap();
+    assert_eq!((info.permits, info.active), (2, 3));
+    first.release().await.unwrap();
+    assert!(new.try_acquire().await.unwrap().is_none());
+    second.release().await.unwrap();
+    third.release().await.unwrap();
+
+    old.create().await.unwrap();
+    let _both = (old.acquire().await.unwrap(), old.acquire().await.unwrap());
+    assert_eq!(new.read().await.unwrap().permits, 2);
+    close(nodes).await;
+}
+
+#[tokio::test]
+async fn a_resize_needs_a_semaphore_a_permit_and_the_finalization() {
+    let options = Options { data: Data::Memory, ..Options::default() };
+    let node = Node::builder(options).previous_format(true).open().await.unwrap();
+    let resize = async |name, first: Option<u32>, to| node.semaphore(name, first).resize(to).await;
+    assert_eq!(resize("s", Some(2), 3).await, Err(Failure::Older.into()));
+
+    node.finalize_upgrade(12).await.unwrap();
+    assert_eq!(semaphore_error(resize("s", None, 3).await), SemaphoreError::NotFound);
+    for (first, to) in [(2, 0), (0, 2)] {
+        let refused = resize("s", Some(first), to).await;
+        assert!(matches!(refused, Err(Error::Refused(Refused::Invalid { .. }))), "{refused:?}");
+    }
+    let _lock = node.lock("l").exclusive().await.unwrap();
+    assert_eq!(
+        semaphore_error(resize("l", Some(1), 2).await),
+        SemaphoreError::OtherKind(Kind::Lock)
+    );
+    assert_eq!(resize("s", Some(2), u32::MAX).await, Ok(2));
+    node.close().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_restored_semaphore_has_its_new_number_and_accepts_the_old_one() {
+    let (dir, old) = (tempfile::tempdir().unwrap(), in_memory().await);
+    let (at, control) = (|name: &str| dir.path().join(name), Control::default);
+    old.semaphore("s", 2).resize(1).await.unwrap();
+    old.backup(at("file"), control()).await.unwrap();
+    assert_eq!(backup::list(at("file"), control()).await.unwrap().1.semaphores["s"], 1);
+
+    backup::restore(at("file"), NewMember::at(at("restored")), control()).await.unwrap();
+    let member = NewMember::at(at("resharded"));
+    backup::restore_with_shards(at("file"), member, 3, control()).await.unwrap();
+    for name in ["restored", "resharded"] {
+        let new = Node::open(alone(&at(name))).await.unwrap();
+        let _lease = new.semaphore("s", 2).acquire().await.unwrap();
+        assert!(new.semaphore("s", 2).try_acquire().await.unwrap().is_none(), "{name}");
+        let refusal = semaphore_error(new.semaphore("s", 3).acquire().await);
+        assert_eq!(refusal, SemaphoreError::Exists { permits: 1 }, "{name}");
+    }
 }
 
 #[tokio::test]

@@ -227,3 +227,26 @@ async fn put_if_absent(into: &Partition, run: &[Saved]) -> Result<Option<Bytes>,
 const ABSENT: Expect<Bytes> = Expect::Value(None);
 /// The maximum number of runs in progress. A run takes two round trips, which the others overlap.
 const RUNS_MAX: usize = 4;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Data, Node, Options};
+
+    /// The key "b" stands for one that is created after the read of its run.
+    #[tokio::test]
+    async fn a_run_with_an_existing_key_writes_nothing() {
+        let node = Node::open(Options { data: Data::Memory, ..Options::default() }).await.unwrap();
+        let into = node.partition("p");
+        into.put("b", "new").await.unwrap();
+        let saved =
+            |key| Saved { key: Bytes::from(key), value: "old".into(), expiry: Expiry::Never };
+        let run = ["a", "b", "c"].map(saved);
+
+        for part in [&run[..], &run[1..2]] {
+            assert_eq!(put_if_absent(&into, part).await, Ok(Some("b".into())));
+        }
+        assert_eq!(into.get("b").await.unwrap().unwrap().value, "new");
+        assert_eq!(into.info().await.unwrap().keys, 1);
+    }
+}
