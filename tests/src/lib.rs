@@ -130,5 +130,9 @@ pub struct Schedules;
 pub struct Health;
 
 #[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/backups.md")]
+pub struct Backups;
+
+#[cfg(doctest)]
 #[doc = include_str!("../../README.md")]
 pub struct Readme;
