@@ -51,6 +51,7 @@ caps! {
     Retentions: "Retention policies that one entry applies.",
     DedupeKeys: "Deduplication keys that one entry removes.",
     BlockBytes: "Bytes of a block of records.",
+    RewrittenBytes: "Bytes of the values whose expiries an entry or a participant changes.",
     // Pages: these change the responses to queries.
     ListedTopics: "Topics or procs on a page.",
     ListedNames: "Names of semaphores on a page.",

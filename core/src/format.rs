@@ -186,6 +186,8 @@ pub const DELAYS_KEEP_PLACES: u8 = 12;
 pub const MARKS_DELIVERIES: u8 = 12;
 /// `SemaphoreCommand::Resize`, and the earlier numbers of permits in a semaphore's row.
 pub const RESIZES: u8 = 12;
+/// `KeyCommand::Expire` and `Op::Expire`.
+pub const CHANGES_EXPIRIES: u8 = 12;
 
 /// Whether `format` exists, and is not newer than `newest`.
 #[must_use]

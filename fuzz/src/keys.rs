@@ -20,11 +20,14 @@ pub fn command(u: &mut Unstructured<'_>) -> Result<Command<Bytes>> {
     Ok(Command::Key { partition: name(u)?, command: write(u)? })
 }
 
-/// Generates a put or an increment with an expiry, for a transaction.
+/// Generates a put or an increment with an expiry, or a change of an expiry, for a transaction.
 pub fn op(u: &mut Unstructured<'_>) -> Result<Op<Bytes>> {
     let (partition, key, expiry) = (name(u)?, name(u)?, expiry(u)?);
     if u.arbitrary()? {
         return Ok(Op::PutWith { partition, key, value: value(u)?, expiry });
+    }
+    if u.ratio(1, 3)? {
+        return Ok(Op::expire((partition, key), expiry));
     }
     let bounds = [None, Some(0), Some(1)];
     let (by, min, max) = (*u.choose(&AMOUNTS)?, *u.choose(&bounds)?, *u.choose(&bounds)?);
@@ -55,8 +58,12 @@ pub fn action(u: &mut Unstructured<'_>) -> Result<KeyAction> {
 
 fn write(u: &mut Unstructured<'_>) -> Result<KeyCommand<Bytes>> {
     let (key, value, expiry) = (name(u)?, value(u)?, expiry(u)?);
-    Ok(match u.int_in_range(0..=3)? {
+    Ok(match u.int_in_range(0..=4)? {
         0 => KeyCommand::Put { key, value, expiry },
+        4 => {
+            let revision = u.arbitrary::<bool>()?.then_some(Revision(number(u, 4)?));
+            KeyCommand::expire(key, revision, expiry)
+        }
         1 => {
             let expect = Expect::Revision(Revision(number(u, 4)?));
             KeyCommand::CompareAndSet { key, expect, value, expiry }

@@ -128,6 +128,7 @@ fn written_by(op: &Op<Bytes>) -> Option<(&[u8], &Bytes)> {
         Op::Put { partition, key, .. }
         | Op::PutWith { partition, key, .. }
         | Op::Delete { partition, key }
+        | Op::Expire { partition, key, .. }
         | Op::Increment { partition, key, .. }
         | Op::IncrementWith { partition, key, .. } => Some((partition, key)),
         Op::Expect { .. }

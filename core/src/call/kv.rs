@@ -12,8 +12,8 @@ use crate::shard::kv::command::{Expiry, KeyCommand};
 /// An operation on the keys of the call's partition, or a listing of partitions.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum KeyAction {
-    /// A write with an expiry, or an increment. Returns the `Reply` variant that corresponds to the
-    /// command's outcome, such as `Reply::Incremented`.
+    /// A write with an expiry, an increment, or a change of an expiry. Returns the `Reply` variant
+    /// that corresponds to the command's outcome, such as `Reply::Incremented`.
     Write(KeyCommand<Bytes>),
     /// Reads a key's remaining lifetime. Returns `Reply::Ttl`.
     Ttl {
@@ -65,7 +65,8 @@ impl KeyAction {
                     KeyCommand::CompareAndSet { .. }
                     | KeyCommand::Put { .. }
                     | KeyCommand::Batch { .. }
-                    | KeyCommand::Increment { .. } => 0,
+                    | KeyCommand::Increment { .. }
+                    | KeyCommand::Expire { .. } => 0,
                 };
                 let writes = command.writes();
                 let sizes = writes.map(|(key, value, _)| key.len() + value.map_or(0, Bytes::len));

@@ -26,7 +26,7 @@ use crate::ids::{CursorId, GroupId, MemberId, RequestId, Revision, Token};
 use crate::shard::backup::command::BackupStep;
 use crate::shard::command::{Change, Changed, Expect, Page, PartitionInfo, WatchLimit};
 use crate::shard::expiries::Expiries;
-use crate::shard::kv::command::KeyError;
+use crate::shard::kv::command::{KeyCommand, KeyError};
 use crate::shard::kv::query::Ttl;
 use crate::shard::semaphore::command::{SemaphoreAnswer, SemaphoreOutcome, Want};
 use crate::shard::topic::command::{Ending, ProcOp, TopicOutcome};
@@ -468,7 +468,7 @@ pub enum Reply {
         /// The `from` of the next page, or `None` at the end.
         next: Option<Bytes>,
     },
-    /// The shard refused an increment or a get of many keys. Nothing changed.
+    /// The shard refused an increment, or a call on values that are too large. Nothing changed.
     KeyRefused(KeyError),
     /// The records that a `TopicAction::ClaimWith` has claimed.
     Delivered(Box<Delivery>),
@@ -546,8 +546,8 @@ impl fmt::Display for Failure {
             }
             Self::Older => {
                 "the cluster's data format lacks this call: upgrade or remove any members of an \
-                 older release, and then run `ring upgrade finalize 11`, or call \
-                 `finalize_upgrade(11)`"
+                 older release, and then run `ring upgrade finalize 12`, or call \
+                 `finalize_upgrade(12)`"
             }
             Self::Locked => {
                 "a transaction keeps a key locked; the call had no effect: try again, and see \
@@ -594,6 +594,7 @@ impl Action {
             }
             Self::Topic(action) => action.since(),
             Self::Semaphore(SemaphoreAction::Resize { .. }) => format::RESIZES,
+            Self::Key(KeyAction::Write(command @ KeyCommand::Expire { .. })) => command.since(),
             Self::Key(_)
             | Self::Semaphore(_)
             | Self::Transaction(_)

@@ -28,7 +28,7 @@
 //! | `session` | client sessions, which make each command apply exactly once |
 //! | `state` | a group's state in memory, and its stored form |
 //! | `partition` | the commands of partitions |
-//! | [`kv`] | writes with an expiry, increments, and queries for keys and partitions |
+//! | [`kv`] | writes with an expiry, increments, changes of expiries, and queries for keys |
 //! | [`ttl`] | keys with a TTL, and ephemeral keys |
 //! | [`expiries`] | the expiries that responses carry |
 //! | `clock` | real time, which TTLs and deduplication windows count |

@@ -32,11 +32,7 @@ impl Applier<'_> {
     pub(super) fn delete(&mut self, partition: &[u8], key: &[u8]) -> Result<Outcome, Stop> {
         let existed = match self.read(partition, key) {
             Ok(found) => found.is_some(),
-            // The length of a large value is stored with its key. It includes the revision.
-            Err(stop) if stop.is_damage() => {
-                let full = self.key(partition, key);
-                self.pending.value_len(self.view, &full)? > 0
-            }
+            Err(stop) if stop.is_damage() => self.stored_len(partition, key)? > 0,
             Err(stop) => return Err(stop),
         };
         if existed {
@@ -94,12 +90,28 @@ impl Applier<'_> {
         if self.may_have_expired() {
             self.expire_key(&key::name(partition, key));
         }
+        self.read_stored(partition, key)
+    }
+
+    /// Reads a key, even if it has expired.
+    pub(super) fn read_stored(
+        &mut self,
+        partition: &[u8],
+        key: &[u8],
+    ) -> Result<Option<(Revision, Bytes)>, Stop> {
         let full = self.key(partition, key);
         let Some(stored) = self.pending.get(self.view, &full)? else {
             return Ok(None);
         };
         let (revision, _) = key::split_value(&stored).ok_or_else(|| damaged(&full))?;
         Ok(Some((revision, stored.slice(key::REVISION..))))
+    }
+
+    /// The length of a key's value with its revision, or 0 if the key is absent. A large value is
+    /// not read, because its length is stored with its key.
+    pub(super) fn stored_len(&mut self, partition: &[u8], key: &[u8]) -> Result<usize, Stop> {
+        let full = self.key(partition, key);
+        Ok(self.pending.value_len(self.view, &full)?)
     }
 
     pub(super) fn write(

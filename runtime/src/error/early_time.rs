@@ -34,7 +34,9 @@ pub(crate) fn check(action: &Action) -> Result<(), Error> {
 #[expect(clippy::wildcard_enum_match_arm, reason = "no other operation has such a time")]
 fn has_early_time(op: &Op<Bytes>) -> bool {
     match op {
-        Op::PutWith { expiry, .. } | Op::IncrementWith { expiry, .. } => expires_early(*expiry),
+        Op::PutWith { expiry, .. }
+        | Op::IncrementWith { expiry, .. }
+        | Op::Expire { expiry, .. } => expires_early(*expiry),
         Op::Topic { op: TopicOp::Publish { records, .. }, .. } => is_due_early(records.due),
         Op::Topic { op: TopicOp::Add { jobs, .. }, .. } => {
             jobs.iter().any(|job| is_due_early(job.due))

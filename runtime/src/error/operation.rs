@@ -74,6 +74,7 @@ impl Operation {
                 KeyAction::Write(KeyCommand::CompareAndSet { .. }) => "compare-and-set in",
                 KeyAction::Write(KeyCommand::Batch { .. }) => "batch in",
                 KeyAction::Write(KeyCommand::Increment { .. }) => "increment in",
+                KeyAction::Write(KeyCommand::Expire { .. }) => "expire in",
                 KeyAction::Ttl { .. } => "read of a TTL in",
                 KeyAction::GetMany { .. } => "get of many keys in",
                 KeyAction::GetExpiring { .. } => "read of expiries in",
@@ -246,6 +247,7 @@ impl Operation {
             | Op::PutWith { partition, .. }
             | Op::Increment { partition, .. }
             | Op::IncrementWith { partition, .. }
+            | Op::Expire { partition, .. }
             | Op::Delete { partition, .. } => partition,
             Op::Release { name, .. } | Op::ExpectHeld { name, .. } => name,
             Op::Topic { topic, .. } => topic,

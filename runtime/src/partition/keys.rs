@@ -61,10 +61,7 @@ impl Partition {
         expiry: Expiry,
     ) -> Result<Compared, Error> {
         let (key, value) = (key.into_key(), value.into());
-        let command = KeyCommand::CompareAndSet { key, expect, value, expiry };
-        let reply = accepted(self.call(self.action(command)).await?)?;
-        let Reply::Compared { swapped, revision } = reply else { return wrong(&reply) };
-        Ok(Compared { swapped, revision })
+        self.compare(KeyCommand::CompareAndSet { key, expect, value, expiry }).await
     }
 
     /// Like [`Partition::batch`], with an expiry for each key. The writes apply in order.
@@ -73,6 +70,49 @@ impl Partition {
     /// The same as [`Partition::put_with`].
     pub async fn batch_with(&self, writes: Vec<Write<Bytes>>) -> Result<Revision, Error> {
         self.write(self.action(KeyCommand::Batch { writes })).await
+    }
+
+    /// Changes only the expiry of a key, and returns the key's new revision. [`Expiry::Never`]
+    /// removes the expiry. A key that is absent or has expired stays so, and the result is `None`.
+    ///
+    /// Watches and mirrors see a write of the same value. An evictable key stays evictable while it
+    /// has an expiry, and becomes the newest. An ephemeral key is no longer tied to its node.
+    ///
+    /// ```
+    /// # async fn touch(sessions: &libring::Partition) -> Result<(), libring::Error> {
+    /// let hour = libring::Expiry::After(std::time::Duration::from_secs(3600));
+    /// if sessions.expire("ada", hour).await?.is_none() {
+    ///     println!("the session has ended");
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// The same as [`Partition::put_with`]. [`Refused::Invalid`] for [`Expiry::Keep`] and
+    /// [`Expiry::WhileUp`]. [`Failure::Older`](crate::Failure::Older) until an upgrade to format 12
+    /// is finalized.
+    #[doc(alias("touch", "persist"))]
+    pub async fn expire<M>(
+        &self,
+        key: impl IntoKey<M>,
+        expiry: Expiry,
+    ) -> Result<Option<Revision>, Error> {
+        let result = self.compare(KeyCommand::expire(key.into_key(), None, expiry)).await?;
+        Ok(result.swapped.then_some(result.revision))
+    }
+
+    /// Like [`Partition::expire`], but only if the key has this revision. Otherwise
+    /// [`Compared::revision`] is the key's revision, or 0 if the key is absent.
+    ///
+    /// # Errors
+    /// The same as [`Partition::expire`]. A mismatch is not an error: see [`Compared::swapped`].
+    pub async fn expire_if<M>(
+        &self,
+        key: impl IntoKey<M>,
+        revision: Revision,
+        expiry: Expiry,
+    ) -> Result<Compared, Error> {
+        self.compare(KeyCommand::expire(key.into_key(), Some(revision), expiry)).await
     }
 
     /// Returns the remaining lifetime of a key, or `None` if the key does not exist. The shard's
@@ -180,6 +220,12 @@ impl Partition {
 
     fn with_budget(&self, expiry: Expiry) -> Expiry {
         self.max_bytes.map_or(expiry, |max_bytes| expiry.evictable(max_bytes))
+    }
+
+    async fn compare(&self, command: KeyCommand<Bytes>) -> Result<Compared, Error> {
+        let reply = accepted(self.call(self.action(command)).await?)?;
+        let Reply::Compared { swapped, revision } = reply else { return wrong(&reply) };
+        Ok(Compared { swapped, revision })
     }
 
     async fn write(&self, action: Action) -> Result<Revision, Error> {

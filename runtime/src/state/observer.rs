@@ -243,7 +243,8 @@ fn writes_data(action: &Action) -> bool {
             | Op::PutWith { .. }
             | Op::Delete { .. }
             | Op::Increment { .. }
-            | Op::IncrementWith { .. } => true,
+            | Op::IncrementWith { .. }
+            | Op::Expire { .. } => true,
             Op::Topic { .. } => op.is_append(),
             Op::Expect { .. }
             | Op::ExpectRange { .. }

@@ -31,14 +31,14 @@ type WriteId = (Bytes, Bytes, Option<Bytes>, i64);
 impl Evictions {
     /// Records a command that a caller is about to request.
     pub(crate) fn on_request(&mut self, command: &Command<Bytes>, may_downgrade: bool) {
-        for write in expiring_writes(command).iter().filter(|it| is_evictable(it.expiry)) {
+        for write in writes_of_values(command).iter().filter(|it| is_evictable(it.expiry)) {
             self.requested.insert(id_of(write), (write.expiry, may_downgrade));
         }
     }
 
     /// Checks a command that a shard has applied.
     pub(super) fn on_applied(&mut self, command: &Command<Bytes>) -> Checked {
-        for write in expiring_writes(command) {
+        for write in writes_of_values(command) {
             let requested = self.requested.get(&id_of(&write)).copied();
             let fits = match requested {
                 Some((expiry, true)) if write.expiry == expiry.plain() => {
@@ -64,6 +64,11 @@ pub(super) fn check_excess(group: GroupId, shard: &Shard, before: u64) -> Checke
         return violated("EVICT", problem);
     }
     Ok(())
+}
+
+/// A change of only an expiry has no value that identifies it.
+fn writes_of_values(command: &Command<Bytes>) -> Vec<ExpiringWrite<'_, Bytes>> {
+    expiring_writes(command).into_iter().filter(|write| !write.keeps_value).collect()
 }
 
 fn id_of(write: &ExpiringWrite<'_, Bytes>) -> WriteId {

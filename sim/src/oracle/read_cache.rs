@@ -1,7 +1,7 @@
 //! Checks each hit in a read cache against what callers have seen (check CACHE). A hit is stale if:
 //!
 //! 1. a reply has shown or acknowledged a later revision of the key;
-//! 2. a put that began after the entry's read had ended was acknowledged;
+//! 2. a put or a change of the expiry that began after the entry's read had ended was acknowledged;
 //! 3. a read that began after the entry's read had ended has found something else;
 //! 4. the key has expired according to the entry's own read, or is ephemeral.
 //!
@@ -15,6 +15,7 @@ use ring_core::call::{Action, KeyAction, KeyRead, Reply, TransactionAction};
 use ring_core::ids::Revision;
 use ring_core::ordered::OrdMap;
 use ring_core::shard::expiries::KeyEnd;
+use ring_core::shard::kv::command::KeyCommand;
 use ring_core::shard::transaction::command::Op;
 use ring_core::time::{Instant, Now};
 
@@ -100,8 +101,13 @@ impl Hits {
                 facts.read = Some((begun, found));
             }
         }
-        let revision =
-            if let Reply::Written { revision } = reply { *revision } else { Revision(0) };
+        let revision = if let Reply::Written { revision }
+        | Reply::Compared { swapped: true, revision } = reply
+        {
+            *revision
+        } else {
+            Revision(0)
+        };
         if revision != Revision(0) || reply.is_committed() {
             for name in puts_of(ask) {
                 let facts = self.keys.entry(name).or_default();
@@ -173,10 +179,12 @@ fn results_of(reply: &Reply) -> Vec<Found> {
     }
 }
 
-/// The keys to which a call gives a value.
+/// The keys to which a call gives a value, or only a new expiry.
 fn puts_of(Ask { partition, action, .. }: &Ask) -> Vec<Name> {
     let name = |key: &Bytes| (Bytes::from(partition.clone()), key.clone());
-    if let Action::Put { key, .. } = action {
+    if let Action::Put { key, .. } | Action::Key(KeyAction::Write(KeyCommand::Expire { key, .. })) =
+        action
+    {
         vec![name(key)]
     } else if let Action::Batch { changes } = action {
         changes.iter().filter(|it| it.value.is_some()).map(|it| name(&it.key)).collect()

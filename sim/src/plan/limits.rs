@@ -130,6 +130,7 @@ const REPLICATED: Values = &[
     (Cap::Retentions, &[1]),
     (Cap::DedupeKeys, &[1]),
     (Cap::BlockBytes, &[4, 24]),
+    (Cap::RewrittenBytes, &[2, 12]),
 ];
 
 const PAGES: Values = &[

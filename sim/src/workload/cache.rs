@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ring_core::call::{Action, Consistency, Failure, KeyAction, Reply, TransactionAction};
 use ring_core::error::Refused;
-use ring_core::format::EVICTION;
+use ring_core::format::{CHANGES_EXPIRIES, EVICTION};
 use ring_core::ids::{Revision, len_u64, len_usize};
 use ring_core::rng::Rng;
 use ring_core::shard::command::{Command, Expect};
@@ -23,7 +23,7 @@ use super::pick;
 use crate::coverage::CoveragePoint;
 use crate::lock;
 use crate::oracle::model::eviction::counted_bytes;
-use crate::oracle::model::kv::is_over_budget;
+use crate::oracle::model::kv::{changes_expiry, is_over_budget};
 use crate::plan::Plan;
 use crate::rng::RngStream;
 use crate::world::Sim;
@@ -46,6 +46,10 @@ pub(crate) struct CacheUser {
     is_quiet: bool,
     /// Whether every node of the current release knows that the cluster has its format.
     is_finalized: bool,
+    /// The same for the format that can change only an expiry.
+    can_expire: bool,
+    /// Nodes of an earlier release never change only an expiry.
+    has_older_clients: bool,
 }
 
 /// A key that no other write follows, and that must not be evicted.
@@ -71,6 +75,8 @@ impl CacheUser {
             sessions: Vec::new(),
             is_quiet,
             is_finalized: !plan.releases.has_older_members() || format >= EVICTION,
+            can_expire: !plan.releases.has_older_members() || format >= CHANGES_EXPIRIES,
+            has_older_clients: plan.releases.clients.is_some(),
         }
     }
 
@@ -79,13 +85,15 @@ impl CacheUser {
         while self.sim.now() < until {
             if self.roam() {
                 let partition = pick(&mut self.rng, &self.partitions);
-                match self.rng.below(22) {
+                match self.rng.below(26) {
                     0..=6 => self.write(&partition).await,
                     7..=9 => self.transact().await,
                     10 | 11 => self.write_under_locks().await,
                     12..=16 => self.read(&partition).await,
                     17 => self.read_due_key(&partition).await,
                     18 if self.rng.chance(1, 2) => self.outgrow_budget(&partition).await,
+                    22..=24 if !self.has_older_clients => self.expire(&partition).await,
+                    25 if !self.has_older_clients => self.expire_in_transaction().await,
                     _ => self.use_session(partition).await,
                 }
             }
@@ -174,6 +182,52 @@ impl CacheUser {
             }
         }
         self.commit(ops, Vec::new()).await;
+    }
+
+    /// Changes the expiries of a few keys at once, some of them at a revision that was read.
+    async fn expire(&mut self, partition: &str) {
+        let mut commands = Vec::new();
+        for _ in 0..=self.rng.below(3) {
+            let (key, expiry) = self.key_and_new_expiry();
+            let mut revision = None;
+            if self.rng.chance(1, 2) {
+                let found = self.get(partition, key.clone()).await.flatten();
+                let read = found.map_or(0, |(_, at)| at.0);
+                revision = Some(Revision(read + u64::from(self.rng.chance(1, 5))));
+            }
+            commands.push(KeyCommand::expire(key, revision, expiry));
+        }
+        let calls = Vec::from_iter(commands.into_iter().map(|it| self.begin_write(partition, it)));
+        for (command, pending) in calls {
+            self.end_change(&command, pending).await;
+        }
+    }
+
+    /// Changes expiries in two partitions, also between other changes of the same key, and while
+    /// a plain call waits for the lock.
+    async fn expire_in_transaction(&mut self) {
+        let (mut ops, mut writes) = (Vec::new(), Vec::new());
+        for name in &self.partitions.clone()[..2] {
+            let partition = Bytes::from(name.clone());
+            let (key, expiry) = self.key_and_new_expiry();
+            writes.push((name.clone(), KeyCommand::expire(key.clone(), None, expiry)));
+            let expire = Op::expire((partition.clone(), key.clone()), expiry);
+            match self.rng.below(6) {
+                0 => {
+                    let (value, expiry) = (self.value(), self.evictable());
+                    ops.extend([Op::PutWith { partition, key, value, expiry }, expire]);
+                }
+                1 => ops.extend([Op::Delete { partition, key }, expire]),
+                2 => {
+                    let counter = (partition, Bytes::from(pick(&mut self.rng, &COUNTERS)));
+                    let add = |by| Op::increment(counter.clone(), by, (None, None), Expiry::Keep);
+                    let expire = Op::expire(counter.clone(), expiry);
+                    ops.extend([add(self.amount()), expire, add(self.amount())]);
+                }
+                _ => ops.push(expire),
+            }
+        }
+        self.commit(ops, writes).await;
     }
 
     /// Writes other evictable keys while a transaction has read-locked the pages.
@@ -328,7 +382,9 @@ impl CacheUser {
 
     /// Waits for the end of a call whose writes are those of `command`, and checks rule 2.
     async fn end_change(&self, command: &Command<Bytes>, pending: Pending) -> Ended {
-        let ended = self.end(pending).await;
+        let is_supported =
+            if changes_expiry(command) { self.can_expire } else { self.is_finalized };
+        let ended = self.end(pending, is_supported).await;
         let is_right = match ended {
             Ended::Refused(Refused::OverBudget { .. }) => {
                 self.sim.tracker(|tracker| tracker.reach(CoveragePoint::OverBudgetRefused));
@@ -344,7 +400,7 @@ impl CacheUser {
     }
 
     async fn call(&self, partition: &str, action: Action) -> Ended {
-        self.end(self.begin(partition, action)).await
+        self.end(self.begin(partition, action), self.is_finalized).await
     }
 
     fn begin(&self, partition: &str, action: Action) -> Pending {
@@ -353,11 +409,11 @@ impl CacheUser {
     }
 
     /// Waits for the end of a call, which must succeed in a healthy cluster.
-    async fn end(&self, pending: Pending) -> Ended {
+    async fn end(&self, pending: Pending, is_supported: bool) -> Ended {
         let ended = pending.await;
         let is_excused = match &ended {
             Ended::Answered(Ok(_)) | Ended::Refused(Refused::OverBudget { .. }) => true,
-            Ended::Answered(Err(Failure::Older)) => !self.is_finalized,
+            Ended::Answered(Err(Failure::Older)) => !is_supported,
             Ended::Answered(Err(_)) | Ended::Refused(_) | Ended::Lost { .. } => !self.is_quiet,
         };
         if !is_excused {
@@ -376,6 +432,14 @@ impl CacheUser {
             true => (pick(&mut self.rng, &PAGES).into(), self.evictable()),
             false => (pick(&mut self.rng, &OTHERS).into(), self.any_expiry()),
         }
+    }
+
+    /// A key and an expiry that it can get without a value. A page always stays evictable.
+    fn key_and_new_expiry(&mut self) -> (Bytes, Expiry) {
+        let (key, _) = self.key_and_expiry();
+        let evictable = self.evictable();
+        let lasting = if PAGES.contains(&&key[..]) { evictable.plain() } else { Expiry::Never };
+        (key, pick(&mut self.rng, &[evictable, evictable.plain(), lasting]))
     }
 
     fn any_expiry(&mut self) -> Expiry {

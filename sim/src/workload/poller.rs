@@ -12,7 +12,7 @@ use ring_core::call::{Action, Consistency, KeyAction, Reply, TransactionAction, 
 use ring_core::ids::len_u64;
 use ring_core::rng::Rng;
 use ring_core::shard::command::{Change, Command};
-use ring_core::shard::kv::command::Expiry;
+use ring_core::shard::kv::command::{Expiry, KeyCommand};
 use ring_core::shard::transaction::command::Op;
 
 use super::pick;
@@ -33,6 +33,8 @@ pub(crate) struct Poller {
     partitions: [String; 2],
     /// The counter from which this client derives unique values.
     number: u64,
+    /// Nodes of an earlier release never change only an expiry.
+    has_older_clients: bool,
 }
 
 impl Poller {
@@ -43,6 +45,7 @@ impl Poller {
             timeout: plan.workload.timeout,
             partitions: [12, 13].map(|number| plan.partition(number)),
             number: plan.workload.first_value + len_u64(number) * 100_000,
+            has_older_clients: plan.releases.clients.is_some(),
         }
     }
 
@@ -58,6 +61,7 @@ impl Poller {
                 5..=8 => self.read_pair(&partition).await,
                 9..=12 => drop(self.read(&partition, Action::Key(KeyAction::Ttl { key })).await),
                 13..=15 => drop(self.call_anywhere(&partition, get(key)).await),
+                16 if !self.has_older_clients => self.expire(&partition, key).await,
                 _ => drop(self.read(&partition, get(key)).await),
             }
             let pause = self.rng.duration(Duration::from_micros(100), Duration::from_millis(60));
@@ -82,6 +86,15 @@ impl Poller {
             self.sim.oracle(|oracle| oracle.evictions.on_request(&command, true));
         }
         self.call_anywhere(partition, put).await;
+    }
+
+    /// Shortens, extends or removes an expiry that a cache may hold.
+    async fn expire(&mut self, partition: &str, key: Bytes) {
+        let time = self.rng.duration(Duration::from_millis(20), Duration::from_millis(1500));
+        let expiry = if self.rng.chance(1, 4) { Expiry::Never } else { Expiry::After(time) };
+        let command = KeyCommand::expire(key.clone(), None, expiry);
+        self.call_anywhere(partition, Action::Key(KeyAction::Write(command))).await;
+        self.read(partition, get(key)).await;
     }
 
     /// A transaction is acknowledged before its second shard has applied it.

@@ -46,6 +46,8 @@ pub(crate) struct ReaderDriver {
     elections: Vec<String>,
     has_topics: bool,
     has_expiries: bool,
+    /// Whether the driver changes only expiries, which nodes of an earlier release never do.
+    changes_expiries: bool,
     /// The number of values and records that this driver has written.
     values: u64,
 }
@@ -67,6 +69,7 @@ impl ReaderDriver {
             elections,
             has_topics: spec.topic_users > 0,
             has_expiries: spec.keepers > 0,
+            changes_expiries: spec.keepers > 0 && !plan.releases.has_older(),
             values: 0,
         }
     }

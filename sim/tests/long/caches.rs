@@ -9,6 +9,10 @@ use crate::reach::pass_until_reached;
 fn evictions_and_missed_time_meet_every_rule() {
     let required = [
         CoveragePoint::IncrementExpires,
+        CoveragePoint::ExpiryChanged,
+        CoveragePoint::ExpiryMismatch,
+        CoveragePoint::ExpiryResolved,
+        CoveragePoint::ExpiryKeptClass,
         CoveragePoint::DueKeyRemovedFirst,
         CoveragePoint::StopCounted,
         CoveragePoint::Evicted,

@@ -125,6 +125,7 @@ pub(super) fn check(action: &KeyAction, limits: &Limits) -> Result<usize, Refuse
             }
             match command {
                 KeyCommand::Put { .. } | KeyCommand::Increment { .. } => Ok(bytes),
+                KeyCommand::Expire { expiry, .. } => check_alone(*expiry).map(|()| bytes),
                 KeyCommand::CompareAndSet { expect, .. } => {
                     if let Expect::Value(Some(expected)) = expect {
                         check_value(expected)?;
@@ -180,6 +181,13 @@ pub(super) fn check_expiry(
         }),
         Expiry::Never | Expiry::After(_) | Expiry::WhileUp | Expiry::Keep | Expiry::At(_) => Ok(()),
     }
+}
+
+/// Refuses an expiry that only a write of a value can have.
+pub(super) fn check_alone(expiry: Expiry) -> Result<(), Refused> {
+    let what = "a change of an expiry without a TTL, a time or `Never`: put the key to make it \
+                ephemeral";
+    if expiry.stands_alone() { Ok(()) } else { Err(Refused::Invalid { what }) }
 }
 
 /// The maximum size of the position at which a listing continues: a length byte, a partition name,

@@ -175,6 +175,10 @@ pub(super) fn check(ops: &[Op<Bytes>], limits: &Limits) -> Result<usize, Refused
                 return Err(Refused::Invalid { what: "an increment whose min is above its max" });
             }
             Op::IncrementWith { expiry, .. } => kv::check_expiry(*expiry, key, None)?,
+            Op::Expire { expiry, .. } => {
+                kv::check_expiry(*expiry, key, None)?;
+                kv::check_alone(*expiry)?;
+            }
             Op::Expect { .. }
             | Op::Delete { .. }
             | Op::Release { .. }

@@ -41,6 +41,9 @@ impl Applier<'_> {
                 let incremented = |revision| Outcome::Incremented { value, revision };
                 self.write_all(partition, || [(key, Some(text.as_bytes()), expiry)], incremented)
             }
+            KeyCommand::Expire { key, revision, expiry, .. } => {
+                self.change_expiry((partition, key), revision, expiry)?
+            }
         })
     }
 
@@ -69,6 +72,7 @@ impl Applier<'_> {
 /// Whether a command is within the limits that all replicas share.
 pub(in crate::shard) fn is_within_limits(partition: &[u8], command: &KeyCommand<&[u8]>) -> bool {
     (1..=NAME_BYTES_MAX).contains(&partition.len())
+        && !matches!(command, KeyCommand::Expire { expiry, .. } if !expiry.stands_alone())
         && command.writes().all(|(key, value, expiry)| {
             key.len() <= KEY_BYTES_MAX
                 && value.is_none_or(|value| value.len() <= VALUE_BYTES_MAX)

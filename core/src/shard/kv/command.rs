@@ -9,8 +9,9 @@ use serde::{Deserialize, Serialize};
 use super::query::MANY_BYTES_MAX;
 use crate::bounded::{self, CHANGES_MAX};
 use crate::error::Refused;
+use crate::extensions::Extensions;
 use crate::format;
-use crate::ids::{Token, len_u64};
+use crate::ids::{Revision, Token, len_u64};
 use crate::shard::command::Expect;
 use crate::time::nanos;
 
@@ -96,6 +97,14 @@ impl Expiry {
         }
     }
 
+    /// Whether a key can get this expiry without a new value.
+    pub(crate) fn stands_alone(self) -> bool {
+        match self {
+            Self::Never | Self::After(_) | Self::At(_) | Self::Evictable(_) => true,
+            Self::WhileUp | Self::Keep | Self::Lease(_) => false,
+        }
+    }
+
     /// Replaces `WhileUp` with the node's lease.
     pub(crate) fn bind(&mut self, token: Token) {
         if *self == Self::WhileUp {
@@ -162,6 +171,17 @@ pub enum KeyCommand<B> {
         /// The expiry of the key if the increment creates it. An existing key keeps its expiry.
         expiry: Expiry,
     },
+    /// Changes only the expiry of a key that exists. The outcome is `Compared`. Since version 12.
+    Expire {
+        /// The key.
+        key: B,
+        /// The revision that the key must have, if any.
+        revision: Option<Revision>,
+        /// A TTL, a time or `Never`.
+        expiry: Expiry,
+        /// The tagged fields: none yet.
+        extensions: Extensions,
+    },
 }
 
 /// One write of a batch. Add variants only at the end.
@@ -184,6 +204,12 @@ pub enum Write<B> {
 }
 
 impl<B> KeyCommand<B> {
+    /// The command that changes only a key's expiry, optionally at an expected revision.
+    #[must_use]
+    pub fn expire(key: B, revision: Option<Revision>, expiry: Expiry) -> Self {
+        Self::Expire { key, revision, expiry, extensions: Extensions::default() }
+    }
+
     /// Iterates over the keys that the command may change. Each item also has the key's expiry, and
     /// the key's new value if the command carries one.
     pub fn writes(&self) -> impl Iterator<Item = (&B, Option<&B>, Expiry)> {
@@ -191,7 +217,9 @@ impl<B> KeyCommand<B> {
             Self::Put { key, value, expiry } | Self::CompareAndSet { key, value, expiry, .. } => {
                 (Some((key, Some(value), *expiry)), &[][..])
             }
-            Self::Increment { key, expiry, .. } => (Some((key, None, *expiry)), &[][..]),
+            Self::Increment { key, expiry, .. } | Self::Expire { key, expiry, .. } => {
+                (Some((key, None, *expiry)), &[][..])
+            }
             Self::Batch { writes } => (None, &writes[..]),
         };
         one.into_iter().chain(many.iter().map(|write| match write {
@@ -202,6 +230,9 @@ impl<B> KeyCommand<B> {
 
     /// The entry version that introduced this command.
     pub(crate) fn since(&self) -> u8 {
+        if let Self::Expire { extensions, .. } = self {
+            return extensions.since(&[]).max(format::CHANGES_EXPIRIES);
+        }
         self.writes().map(|(.., expiry)| expiry.since()).fold(format::KEY_COMMANDS, u8::max)
     }
 
@@ -215,7 +246,8 @@ impl<B> KeyCommand<B> {
         match self {
             Self::Put { expiry, .. }
             | Self::CompareAndSet { expiry, .. }
-            | Self::Increment { expiry, .. } => change(expiry),
+            | Self::Increment { expiry, .. }
+            | Self::Expire { expiry, .. } => change(expiry),
             Self::Batch { writes } => {
                 for write in writes {
                     if let Write::Put { expiry, .. } = write {
@@ -234,7 +266,8 @@ pub enum KeyError {
     NotAnInteger,
     /// The result of an increment does not fit in a signed 64-bit integer.
     Overflow,
-    /// The total size of the requested values exceeds [`MANY_BYTES_MAX`].
+    /// The values that a call reads, or whose expiries a transaction changes in one shard, total
+    /// more than [`MANY_BYTES_MAX`].
     TooLarge,
     /// The result of an increment in a transaction is outside its bounds.
     OutOfBounds,
@@ -262,7 +295,8 @@ impl fmt::Display for KeyError {
             }
             Self::TooLarge => write!(
                 f,
-                "the values total more than {} MiB: get fewer keys in one call, or use a scan",
+                "the values total more than {} MiB: get or expire fewer keys in one call, or read \
+                 them with a scan",
                 MANY_BYTES_MAX >> 20
             ),
         }

@@ -5,6 +5,7 @@ pub mod command;
 pub mod query;
 
 mod apply;
+mod expire;
 mod read;
 
 pub(super) use apply::is_within_limits;

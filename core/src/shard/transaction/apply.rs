@@ -81,6 +81,9 @@ fn fit(ops: &[Op<&[u8]>]) -> bool {
                 value.len() <= VALUE_BYTES_MAX && ttl::is_expiry(*expiry, key, Some(value))
             }
             Op::IncrementWith { expiry, .. } => ttl::is_expiry(*expiry, key, None),
+            Op::Expire { expiry, .. } => {
+                expiry.stands_alone() && ttl::is_expiry(*expiry, key, None)
+            }
             Op::Expect { .. }
             | Op::Delete { .. }
             | Op::Release { .. }
@@ -193,7 +196,7 @@ impl Applier<'_> {
         };
         let puts = sums.as_puts(ops);
         let ops = puts.as_deref().unwrap_or(ops);
-        if let Some(refusal) = self.expiry_refusal(ops) {
+        if let Some(refusal) = self.expiry_refusal(ops)? {
             return Ok(refusal);
         }
         // Nothing is rolled back, so every refusal must precede this point.
@@ -243,7 +246,7 @@ impl Applier<'_> {
             return Ok(TransactionOutcome::Locked);
         }
         let puts = sums.as_puts(ops);
-        if let Some(refusal) = self.expiry_refusal(puts.as_deref().unwrap_or(ops)) {
+        if let Some(refusal) = self.expiry_refusal(puts.as_deref().unwrap_or(ops))? {
             return Ok(refusal);
         }
         // Remove expired keys before locking them. A locked key does not count as expired, so the
@@ -346,11 +349,14 @@ impl Applier<'_> {
         })
     }
 
-    fn expiry_refusal(&self, ops: &[Op<&[u8]>]) -> Option<TransactionOutcome> {
-        self.check_expiries(expiries(ops)).err().map(|refusal| match refusal {
+    fn expiry_refusal(&mut self, ops: &[Op<&[u8]>]) -> Result<Option<TransactionOutcome>, Stop> {
+        if !self.admit_expiry_changes(ops)? {
+            return Ok(Some(TransactionOutcome::TooLarge));
+        }
+        Ok(self.check_expiries(expiries(ops)).err().map(|refusal| match refusal {
             ExpiryRefusal::LeaseEnded => TransactionOutcome::LeaseEnded,
             ExpiryRefusal::Full => TransactionOutcome::Full,
-        })
+        }))
     }
 
     /// Returns the index of the first condition that does not hold.
@@ -371,6 +377,7 @@ impl Applier<'_> {
                 | Op::Delete { .. }
                 | Op::Increment { .. }
                 | Op::IncrementWith { .. }
+                | Op::Expire { .. }
                 | Op::Topic { .. } => true,
             };
             if !holds {
@@ -411,6 +418,10 @@ impl Applier<'_> {
                     (partition, key, Some(value), expiry)
                 }
                 Op::Delete { partition, key } => (partition, key, None, Expiry::Never),
+                Op::Expire { partition, key, expiry, .. } => {
+                    self.commit_expiry((partition, key), expiry, &mut revision)?;
+                    continue;
+                }
                 Op::Release { name, holder, token } => {
                     // This is a no-op if the lease has ended since the prepare.
                     self.release(name, holder, Some(token));
@@ -568,7 +579,11 @@ fn written_by(command: &Command<&[u8]>) -> Vec<Name> {
 /// partition.
 fn expiries<'a>(ops: &[Op<&'a [u8]>]) -> impl Iterator<Item = (&'a [u8], &'a [u8], Expiry)> {
     ops.iter().filter_map(|op| {
-        let Op::PutWith { partition, key, expiry, .. } = *op else { return None };
+        let (Op::PutWith { partition, key, expiry, .. }
+        | Op::Expire { partition, key, expiry, .. }) = *op
+        else {
+            return None;
+        };
         Some((partition, key, expiry))
     })
 }

@@ -134,9 +134,27 @@ pub enum Op<B> {
         /// The tagged fields: none yet.
         extensions: Extensions,
     },
+    /// Changes only the expiry of a key, and does nothing if the key is absent. The operation sees
+    /// the transaction's earlier changes. Since version 12.
+    Expire {
+        /// The partition.
+        partition: B,
+        /// The key.
+        key: B,
+        /// A TTL, a time or `Never`.
+        expiry: Expiry,
+        /// The tagged fields: none yet.
+        extensions: Extensions,
+    },
 }
 
 impl<B> Op<B> {
+    /// The operation that changes only a key's expiry.
+    #[must_use]
+    pub fn expire((partition, key): (B, B), expiry: Expiry) -> Self {
+        Self::Expire { partition, key, expiry, extensions: Extensions::default() }
+    }
+
     /// The simplest form of increment that gives a new key this expiry.
     #[must_use]
     pub fn increment(
@@ -212,6 +230,7 @@ impl<B: AsRef<[u8]>> Op<B> {
             Self::IncrementWith { extensions, .. } => {
                 extensions.since(&[]).max(format::EXPIRING_INCREMENTS)
             }
+            Self::Expire { extensions, .. } => extensions.since(&[]).max(format::CHANGES_EXPIRIES),
         }
     }
 
@@ -227,6 +246,7 @@ impl<B: AsRef<[u8]>> Op<B> {
             | Self::PutWith { partition, key, .. }
             | Self::Increment { partition, key, .. }
             | Self::IncrementWith { partition, key, .. }
+            | Self::Expire { partition, key, .. }
             | Self::Delete { partition, key } => (partition, key),
             Self::Release { name, holder, .. } | Self::ExpectHeld { name, holder, .. } => {
                 (name, holder)
@@ -259,6 +279,7 @@ impl<B: AsRef<[u8]>> Op<B> {
             | Self::Release { .. }
             | Self::Increment { .. }
             | Self::IncrementWith { .. }
+            | Self::Expire { .. }
             | Self::ExpectHeld { .. }
             | Self::Topic { .. } => None,
         };
@@ -390,6 +411,9 @@ pub enum TransactionOutcome {
         /// The cause.
         error: KeyError,
     },
+    /// The values whose expiries the participant changes are too large. Nothing changed. Since
+    /// version 12.
+    TooLarge,
 }
 
 /// The transactions that are open in one shard.

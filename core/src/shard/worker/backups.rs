@@ -28,11 +28,17 @@ impl<S: Store> Worker<S> {
             if state.touch() {
                 self.touched.push(group);
             }
-            if !state.needs_pin() {
+            let needs_pin = state.needs_pin();
+            if !needs_pin && entries.is_empty() {
                 self.reader.pinned.follow(group, Some(state));
                 return Ok(outcomes);
             }
             self.flush_group(group, done)?;
+            if !needs_pin {
+                // The entries have rewritten many values, which the history holds too.
+                self.trim_history_early(group);
+                continue;
+            }
             let state = state_of(&mut self.groups, group);
             for id in mem::take(&mut state.backups.pinning) {
                 let snapshot = self.store.snapshot_range(&state.prefix, &key::after(&state.prefix));

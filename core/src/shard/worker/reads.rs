@@ -303,6 +303,15 @@ impl<S: Store> Worker<S> {
         Ok(())
     }
 
+    /// Bounds the history between two entries of one task. The watches are woken after the task.
+    pub(super) fn trim_history_early(&mut self, group: GroupId) {
+        if let Some(watches) = self.watches.get_mut(&group) {
+            watches.fill_backlogs(state_of(&mut self.groups, group), &self.memory);
+        }
+        self.bound_backlogs(group);
+        self.bound_history(group);
+    }
+
     /// Keeps the backlogs (the changes that watches have yet to fetch) of all groups within
     /// `watch_bytes`. Call it whenever the backlogs of `group` may have grown.
     fn bound_backlogs(&mut self, group: GroupId) {

@@ -78,6 +78,7 @@ pub(super) fn arguments(action: &Action) -> String {
         }
         Action::Key(KeyAction::GetMany { keys }) => all(keys),
         Action::Key(KeyAction::Write(KeyCommand::Increment { key, by, .. })) => increment(key, *by),
+        Action::Key(KeyAction::Write(KeyCommand::Expire { key, .. })) => expire(key),
         Action::Key(KeyAction::Write(command)) => {
             list(command.writes().map(|(key, value, _)| change(key, value)))
         }
@@ -142,6 +143,7 @@ fn step(op: &Op<Bytes>) -> String {
         Op::Increment { partition, key, by, .. } | Op::IncrementWith { partition, key, by, .. } => {
             (increment(key, *by) + " in", partition)
         }
+        Op::Expire { partition, key, .. } => (expire(key) + " in", partition),
         Op::Release { name, .. } => ("release".into(), name),
         Op::ExpectHeld { name, .. } => ("check the lease on".into(), name),
         Op::Topic { topic, op } => match op {
@@ -164,6 +166,10 @@ fn change(key: &[u8], value: Option<&Bytes>) -> String {
 
 fn increment(key: &[u8], by: i64) -> String {
     format!("{} += {by}", shown(key))
+}
+
+fn expire(key: &[u8]) -> String {
+    format!("expire {}", shown(key))
 }
 
 fn jobs(jobs: &[NewJob<Bytes>]) -> String {

@@ -39,7 +39,7 @@ impl Evictables {
     }
 
     /// The budget of a partition's newest evictable key.
-    fn budget(&self, partition: &Bytes) -> u64 {
+    pub(super) fn budget(&self, partition: &Bytes) -> u64 {
         let newest = self.of(partition).max_by_key(|(key, weight)| (weight.rank, *key));
         newest.map_or(0, |(_, weight)| weight.budget)
     }

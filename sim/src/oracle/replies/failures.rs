@@ -10,6 +10,7 @@ use ring_core::shard::transaction::command::{Op, TransactionOutcome};
 
 use super::{Expected, Found, OpenCall, Oracle, require};
 use crate::coverage::CoveragePoint;
+use crate::oracle::model::kv::changes_expiry;
 use crate::world::clock::Nanos;
 
 impl Oracle {
@@ -38,11 +39,14 @@ impl Oracle {
             // Its client checks that a finalization is pending.
             Failure::Older if is_resize(&open.call.action) => (true, true),
             Failure::Interrupted => (is_page || open.is_cancelled, false),
-            // Only this operation needs a finalization. Its client checks that one is pending.
+            // Only these calls need a finalization. Their clients check that one is pending.
             Failure::Older => {
-                let has_cause = matches!(&open.expected, Expected::Transaction(ops)
-                    if ops.iter().any(|op| matches!(op, Op::IncrementWith { .. })));
-                (has_cause, true)
+                let is_new =
+                    |op: &Op<Bytes>| matches!(op, Op::IncrementWith { .. } | Op::Expire { .. });
+                let has_cause =
+                    matches!(&open.expected, Expected::Transaction(ops) if ops.iter().any(is_new));
+                let expires = matches!(&open.expected, Expected::Write(it) if changes_expiry(it));
+                (has_cause || expires, true)
             }
             // Simulated files do not vanish.
             Failure::DirectoryLost(_) => (false, true),

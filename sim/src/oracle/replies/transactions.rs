@@ -5,6 +5,7 @@ use bytes::Bytes;
 use ring_core::call::{ClaimRequest, Claimed, Conflict, Reply};
 use ring_core::ids::len_usize;
 use ring_core::shard::command::{Command, Outcome};
+use ring_core::shard::kv::command::KeyError;
 use ring_core::shard::semaphore::command::SemaphoreOutcome;
 use ring_core::shard::topic::command::{
     Ending, Grant, ProcOp, ProcStep, TopicError, TopicOp, TopicOutcome,
@@ -32,6 +33,8 @@ impl Oracle {
             had(TransactionOutcome::LeaseEnded)
         } else if let Reply::Semaphore(SemaphoreOutcome::Full) = reply {
             had(TransactionOutcome::Full)
+        } else if let Reply::KeyRefused(KeyError::TooLarge) = reply {
+            had(TransactionOutcome::TooLarge)
         } else {
             return unchecked();
         };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ring_core::call::{Action, KeyAction, Reply, TopicAction};
+use ring_core::call::{Action, Consistency, KeyAction, Reply, TopicAction};
 use ring_core::shard::command::Change;
 use ring_core::shard::kv::command::{Expiry, KeyCommand, Write};
 use ring_core::shard::topic::command::{Excess, TopicCommand};
@@ -45,10 +45,36 @@ impl ReaderDriver {
             let done = Done::Written { revision: Some(revision.0) };
             self.sim.oracle(|oracle| oracle.on_acknowledged(question, &done, self.sim.now()));
             self.pause(Duration::from_millis(100)).await;
+            if self.changes_expiries && self.rng.chance(1, 2) {
+                self.change_expiry(&mut connection).await?;
+            }
             if self.has_expiries && self.rng.chance(1, 4) {
                 let get = Action::Key(KeyAction::GetExpiring { keys: keys.into() });
                 connection.submit(get, Duration::ZERO)?.await;
             }
+        }
+        Some(())
+    }
+
+    /// Changes only the expiry of a key, unless its value names a TTL.
+    async fn change_expiry(&mut self, connection: &mut Connection) -> Option<()> {
+        let key = Bytes::from(format!("k{}", self.rng.below(KEYS)));
+        let get = Action::Get { key: key.clone(), consistency: Consistency::Linearizable };
+        let ended = connection.submit(get, Duration::ZERO)?.await;
+        let Outcome::Reply(Reply::Value(found)) = connection.on_ended(ended) else { return None };
+        let Some((_, revision)) = found.filter(|(value, _)| ttl_of(value).is_none()) else {
+            return Some(());
+        };
+        let ttl = self.rng.duration(Duration::from_millis(50), Duration::from_secs(3));
+        let expiry = if self.rng.chance(1, 2) { Expiry::Never } else { Expiry::After(ttl) };
+        let action = Action::Key(KeyAction::Write(KeyCommand::expire(key, Some(revision), expiry)));
+        let question = self.sim.oracle(|oracle| oracle.on_question(PARTITION, self.sim.now()));
+        let ended = connection.submit(action, Duration::ZERO)?.await;
+        if let Outcome::Reply(Reply::Compared { swapped: true, revision }) =
+            connection.on_ended(ended)
+        {
+            let done = Done::Written { revision: Some(revision.0) };
+            self.sim.oracle(|oracle| oracle.on_acknowledged(question, &done, self.sim.now()));
         }
         Some(())
     }

@@ -128,6 +128,7 @@ impl Remnant {
                 | Op::PutWith { partition, key, .. }
                 | Op::Increment { partition, key, .. }
                 | Op::IncrementWith { partition, key, .. }
+                | Op::Expire { partition, key, .. }
                 | Op::Delete { partition, key } => self.drop_key(partition, key),
                 Op::Topic { op: TopicOp::Register(name) | TopicOp::Unregister(name), .. } => {
                     self.changes.insert(proc_name_row(name), None);
