@@ -1,12 +1,14 @@
 //! An upgraded cluster keeps its format until a call finalizes the upgrade.
 
 use super::*;
-use crate::call::SemaphoreAction;
+use crate::call::{KeyAction, SemaphoreAction, TransactionAction};
 use crate::error::Refused;
 use crate::extensions::{Extensions, Field};
 use crate::format::SKIPPED;
 use crate::shard::PAYLOAD_VERSION;
+use crate::shard::kv::command::{Expiry, KeyCommand};
 use crate::shard::semaphore::command::SemaphoreOutcome;
+use crate::shard::transaction::command::Op;
 use crate::wire::finalize::{FinalizeRequest, Obstacle};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -241,6 +243,25 @@ fn unknown_formats_and_fields_change_nothing() {
 
     cluster.run(SECOND * 3);
     cluster.assert_format(PREVIOUS);
+}
+
+#[test]
+fn a_change_of_an_expiry_needs_the_finalization() {
+    let expiry = Expiry::After(SECOND);
+    let ops = Vec::from([Op::expire(("p".into(), "k".into()), expiry)]);
+    let calls = [
+        Action::Key(KeyAction::Write(KeyCommand::expire("k".into(), None, expiry))),
+        Action::Transaction(TransactionAction::Commit { ops }),
+    ];
+    let mut cluster = Cluster::upgraded();
+    for call in calls.clone() {
+        assert_eq!(cluster.call(0, call), Err(Failure::Older));
+    }
+
+    assert_eq!(cluster.finalize(0), Ok(()));
+    for call in calls {
+        assert!(cluster.call(0, call).is_ok());
+    }
 }
 
 #[test]

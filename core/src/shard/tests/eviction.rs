@@ -27,7 +27,7 @@ fn filled(keys: &str, budget: u64) -> Timed {
     timed
 }
 
-fn keys(timed: &mut Timed) -> Vec<Bytes> {
+pub(super) fn keys(timed: &mut Timed) -> Vec<Bytes> {
     let answer = ask(&mut timed.shard.worker, scan_of("", None, false, 100, 1));
     let Answer::Page(page) = answer else { panic!("{answer:?}") };
     page.items.into_iter().map(|(key, ..)| key).collect()
@@ -37,17 +37,17 @@ fn increment(key: &str, expiry: Expiry) -> Op<Bytes> {
     Op::increment((bytes("p"), bytes(key)), 1, (None, Some(2)), expiry)
 }
 
-fn transact(timed: &mut Timed, ops: Vec<Op<Bytes>>) -> Outcome {
+pub(super) fn transact(timed: &mut Timed, ops: Vec<Op<Bytes>>) -> Outcome {
     timed.apply(Command::Transaction(TransactionCommand::Transact { ops }))
 }
 
-fn prepare(timed: &mut Timed, ops: Vec<Op<Bytes>>) {
+pub(super) fn prepare(timed: &mut Timed, ops: Vec<Op<Bytes>>) {
     let prepare = TransactionCommand::Prepare { txn: TXN, patience: SECOND, ops };
     let outcome = timed.apply(Command::Transaction(prepare));
     assert_eq!(outcome, Outcome::Transaction(TransactionOutcome::Prepared));
 }
 
-fn commit(timed: &mut Timed) {
+pub(super) fn commit(timed: &mut Timed) {
     timed.apply(Command::Transaction(TransactionCommand::Resolve { txn: TXN, commits: true }));
 }
 

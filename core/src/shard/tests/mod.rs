@@ -8,6 +8,7 @@ mod comparison;
 mod crash;
 mod eviction;
 mod exactly_once;
+mod expire;
 mod expiry;
 mod golden;
 mod install;
