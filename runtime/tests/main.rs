@@ -17,6 +17,7 @@ mod compact;
 mod datagrams;
 mod early_times;
 mod errors;
+mod expire;
 mod faults;
 mod gaps;
 mod grown;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use libring::{Error, Failure, Limits, Node, Options, Partition, Ttl};
+use libring::{Error, Expiry, Failure, Limits, Node, Options, Partition, Ttl};
 
 use crate::common::{alone, close, in_memory, members, open_all, until};
 
@@ -53,6 +53,21 @@ async fn each_kind_of_read_hits_until_its_key_changes() {
 
     node.clone().close().await.unwrap();
     assert_eq!(p.get("a").await, Err(Error::Failed(Failure::Closed { maybe: false })));
+}
+
+#[tokio::test]
+async fn a_change_of_only_the_expiry_ends_the_hits() {
+    let node = in_memory().await;
+    let p = node.partition("p");
+    p.put("a", "1").await.unwrap();
+    warm(&node, "a").await;
+    let revision = p.expire("a", Expiry::After(LIMIT * 100)).await.unwrap();
+    assert!(matches!(p.ttl("a").await, Ok(Some(Ttl::Left(_)))));
+    assert_eq!(p.get("a").await.unwrap().map(|found| found.revision), revision);
+
+    warm(&node, "a").await;
+    p.expire("a", Expiry::At(1)).await.unwrap();
+    assert_eq!(text(&p, "a").await, None);
 }
 
 #[tokio::test]
