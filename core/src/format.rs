@@ -206,10 +206,10 @@ pub fn of_rows(version: u8) -> u8 {
 #[must_use]
 pub const fn features_after(format: u8) -> &'static str {
     if format < PREVIOUS {
-        "eviction, TTLs in real time, increments with an expiry, the newest rules of queues and \
-         the newest safeguards against wrong clocks"
+        "eviction, TTLs in real time, increments with an expiry, `expire`, `resize` and the newest \
+         rules of queues and clocks"
     } else {
-        "the newest rules of queues and the newest safeguards against wrong clocks"
+        "`expire`, `resize` and the newest rules of queues, eviction and clocks"
     }
 }
 
