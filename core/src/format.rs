@@ -206,10 +206,11 @@ pub fn of_rows(version: u8) -> u8 {
 #[must_use]
 pub const fn features_after(format: u8) -> &'static str {
     if format < PREVIOUS {
-        "eviction, TTLs in real time, increments with an expiry, `expire`, `resize` and the newest \
-         rules of queues and clocks"
+        "eviction, TTLs in real time, increments with an expiry, `expire`, `resize`, the newest \
+         rules of queues and the newest safeguards against wrong clocks"
     } else {
-        "`expire`, `resize` and the newest rules of queues, eviction and clocks"
+        "`expire`, `resize`, the newest rules of queues and eviction, and the newest safeguards \
+         against wrong clocks"
     }
 }
 
