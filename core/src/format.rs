@@ -188,6 +188,10 @@ pub const MARKS_DELIVERIES: u8 = 12;
 pub const RESIZES: u8 = 12;
 /// `KeyCommand::Expire` and `Op::Expire`.
 pub const CHANGES_EXPIRIES: u8 = 12;
+/// Eviction skips small keys while they take at most half of their budget.
+pub const SPARES_SMALL_KEYS: u8 = 12;
+/// `Answer::Budgeted` and `KeyAnswer::EvictableTtl`. They need only a peer that decodes them.
+pub const REPORTS_BUDGETS: u8 = 12;
 
 /// Whether `format` exists, and is not newer than `newest`.
 #[must_use]

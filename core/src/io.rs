@@ -28,6 +28,7 @@ use crate::wire::message::Message;
 
 /// An input from the world to a node.
 #[derive(Clone, Debug, PartialEq)]
+#[expect(clippy::large_enum_variant, reason = "a box would add an allocation to each write")]
 pub enum Input {
     /// A connection is established.
     Connected {

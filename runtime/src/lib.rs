@@ -331,7 +331,7 @@ pub use ring_core::request::{RequestName, Way};
 pub use ring_core::ring::{Placement, RingEvent, SLOTS, slot_of};
 pub use ring_core::shard::command::{Change, Changed, Expect};
 pub use ring_core::shard::kv::command::{Expiry, Write};
-pub use ring_core::shard::kv::query::Ttl;
+pub use ring_core::shard::kv::query::{Lifetime, Ttl};
 pub use ring_core::shard::topic::command::OnMaxReclaims;
 pub use ring_core::shard::topic::headers::Headers;
 pub use ring_core::shard::topic::id::{ClaimToken, LogId, Offset, Position, ScheduleId};

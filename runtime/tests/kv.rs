@@ -18,6 +18,34 @@ async fn left(node: &Node, partition: &str, key: &'static str) -> Duration {
 }
 
 #[tokio::test]
+async fn a_budget_spares_small_keys_and_reports_its_use() {
+    let node = one(4).await;
+    let p = node.partition("p");
+    let cache = p.with_max_bytes(8 << 10);
+    p.put_with_ttl("session", "1", HOUR).await.unwrap();
+    assert_eq!(p.info().await.unwrap().budget, None);
+
+    cache.put_with_ttl("lock", "1", HOUR).await.unwrap();
+    for page in 0..10 {
+        cache.put_with_ttl(format!("{page}"), vec![0; 2999], HOUR).await.unwrap();
+    }
+    let budget = p.info().await.unwrap().budget.unwrap();
+    assert_eq!((budget.max_bytes, budget.bytes, budget.keys, budget.evictions), (8192, 7024, 3, 8));
+    let text = node.metrics_text().await.unwrap();
+    for line in ["ring_budget_max_bytes 8192", "ring_budget_bytes 7024", "ring_budget_keys 3"] {
+        assert!(text.lines().any(|written| written == line), "no {line} in:\n{text}");
+    }
+
+    for (key, is_evictable) in [("lock", Some(true)), ("session", Some(false)), ("0", None)] {
+        // The second read follows a get, which may have filled the read cache.
+        for _ in 0..2 {
+            assert_eq!(p.lifetime(key).await.unwrap().map(|it| it.is_evictable), is_evictable);
+            p.get(key).await.unwrap();
+        }
+    }
+}
+
+#[tokio::test]
 async fn every_write_takes_a_ttl_or_keeps_it() {
     let node = one(4).await;
     let (p, hour) = (node.partition("p"), Expiry::After(HOUR));

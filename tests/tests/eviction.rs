@@ -67,17 +67,20 @@ impl Cache<'_> {
     fn check(self) {
         assert_eq!(self.keys(), "a b c d e lasting session");
         for (key, kib, left) in [
-            ("t", 1, "a b c d lasting session t"),
-            ("u", 1, "a c d lasting session t u"),
-            ("v", 5, "a c d lasting session t u v"),
-            ("w", 1, "a d lasting session t u v w"),
-            ("x", 4, "d lasting session t u v w x"),
-            ("y", 4, "lasting session t u v w x y"),
-            ("z", 16, "lasting session z"),
+            ("t", 1, "a c d e lasting session t"),
+            ("u", 5, "a c d e lasting session t u"),
+            ("v", 1, "c d e lasting session t u v"),
+            ("w", 3, "c d e lasting session t u v w"),
+            ("x", 1, "c e lasting session t u v w x"),
+            ("y", 11, "c e lasting session t v x y"),
+            ("z", 1, "c e lasting session t v x z"),
         ] {
             self.put(key, kib, EVICTABLE);
             assert_eq!(self.keys(), left, "after the put of {key}");
         }
+        // The small keys have been spared so far.
+        self.put("z", 1, "--ttl 1h --max-bytes 5KiB");
+        assert_eq!(self.keys(), "c lasting session t v x z");
     }
 }
 

@@ -27,7 +27,7 @@ use crate::shard::backup::command::BackupStep;
 use crate::shard::command::{Change, Changed, Expect, Page, PartitionInfo, WatchLimit};
 use crate::shard::expiries::Expiries;
 use crate::shard::kv::command::{KeyCommand, KeyError};
-use crate::shard::kv::query::Ttl;
+use crate::shard::kv::query::Lifetime;
 use crate::shard::semaphore::command::{SemaphoreAnswer, SemaphoreOutcome, Want};
 use crate::shard::topic::command::{Ending, ProcOp, TopicOutcome};
 use crate::shard::topic::id::LogId;
@@ -458,7 +458,7 @@ pub enum Reply {
         revision: Revision,
     },
     /// The remaining lifetime of a key, or `None` if the key does not exist.
-    Ttl(Option<Ttl>),
+    Ttl(Option<Lifetime>),
     /// The value and revision of each requested key, in the order of the call.
     Values(Vec<Option<(Bytes, Revision)>>),
     /// One page of keys or partition names. A page may be short or empty even if more pages follow.
@@ -479,6 +479,8 @@ pub enum Reply {
         /// When the keys expire. The time that their clocks leave a key is a lower bound, if it is
         /// counted from the submission of the call, and the clocks are the leader's and complete.
         expiries: Box<Expiries>,
+        /// The positions of the evictable keys, in ascending order.
+        evictable: Vec<u64>,
     },
 }
 

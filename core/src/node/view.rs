@@ -14,6 +14,7 @@ use crate::raft::Raft;
 use crate::registry::genesis::Genesis;
 use crate::registry::{Registered, Table, Zones};
 use crate::ring::RingView;
+use crate::shard::task::BudgetTotals;
 use crate::shard::topic::ProcCounts;
 use crate::shard::transaction::TransactionCounts;
 use crate::time::Instant;
@@ -318,6 +319,17 @@ impl<'a> View<'a> {
     #[must_use]
     pub fn evictions(&self) -> u64 {
         self.0.replicas.values().map(|group| group.news().evictions).sum()
+    }
+
+    /// The budgets of the partitions in this member's replicas.
+    #[must_use]
+    pub fn budgets(&self) -> BudgetTotals {
+        let totals = self.0.replicas.values().map(|group| group.news().budgets);
+        totals.fold(BudgetTotals::default(), |all, one| BudgetTotals {
+            max_bytes: all.max_bytes.saturating_add(one.max_bytes),
+            bytes: all.bytes + one.bytes,
+            keys: all.keys + one.keys,
+        })
     }
 
     /// Counters of the procs in the shards that this member leads.

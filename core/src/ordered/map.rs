@@ -108,6 +108,11 @@ impl<K, V> OrdMap<K, V> {
         Some(self.remove_at(&mut place))
     }
 
+    /// Adds an entry whose key is greater than all others.
+    pub(super) fn push(&mut self, key: K, value: V) {
+        self.insert_at(self.end(), (key, value));
+    }
+
     fn chunk(&self, chunk: usize) -> &[(K, V)] {
         if chunk == 0 { &self.first } else { &self.rest.as_slice()[chunk - 1] }
     }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::Table;
 use crate::ids::Revision;
 use crate::key_hash::KeyHash;
-use crate::shard::kv::query::Ttl;
+use crate::shard::kv::query::{Lifetime, Ttl};
 use crate::time::{Instant, Now};
 
 /// The state of a key, as a read has returned it.
@@ -17,6 +17,7 @@ pub struct Entry<T> {
     pub(super) stamp: Stamp,
     pub(super) state: KeyState,
     pub(super) end: Option<End>,
+    pub(super) is_evictable: bool,
 }
 
 /// A key, and the table's numbers from before it was read.
@@ -91,13 +92,14 @@ impl<T: Table> Entry<T> {
     }
 
     /// The result of a read of the TTL, unless the key ends beyond the range of the clock.
-    pub(super) fn ttl(&self, now: impl Fn() -> Now) -> Option<Option<Ttl>> {
+    pub(super) fn ttl(&self, now: impl Fn() -> Now) -> Option<Option<Lifetime>> {
         let ttl = match self.end {
             None => Ttl::Never,
             Some(End { at: Instant::NEVER, .. }) => return None,
             Some(End { at, .. }) => Ttl::Left(at.since(now().instant)),
         };
-        Some((!matches!(self.state, KeyState::Absent)).then_some(ttl))
+        let lifetime = Lifetime { ttl, is_evictable: self.is_evictable };
+        Some((!matches!(self.state, KeyState::Absent)).then_some(lifetime))
     }
 }
 

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::Table;
 use super::entry::{End, Entry, KeyState, Stamp};
 use crate::call::{KeyRead, Reply};
+use crate::ids::len_u64;
 use crate::key_hash::KeyHash;
 use crate::shard::expiries::{KeyEnd, ShardClocks};
 use crate::shard::kv::query::Ttl;
@@ -57,17 +58,17 @@ impl<T: Table> Miss<T> {
         let Self { table, stamps, sent, is_single_get } = self;
         // An entry understates the TTL by up to the duration of its read.
         let is_prompt = now.instant.since(sent.instant) <= READ_TIME_MAX;
-        let mut add = |stamp: Stamp, state: KeyState, life: Life| {
+        let mut add = |stamp: Stamp, state: KeyState, life: Life, is_evictable: bool| {
             let end = match life {
                 Life::Endless => None,
                 Life::Until(end) if is_prompt => Some(end),
                 Life::Until(_) | Life::Unknown => return,
             };
             if stamp.is_current(&table) {
-                keep(stamp.hash, Entry { table: table.clone(), stamp, state, end });
+                keep(stamp.hash, Entry { table: table.clone(), stamp, state, end, is_evictable });
             }
         };
-        let mut values = if let Reply::Expiring { values, expiries } = reply {
+        let mut values = if let Reply::Expiring { values, expiries, evictable } = reply {
             for (position, (stamp, found)) in stamps.into_iter().zip(&values).enumerate() {
                 let state = match found {
                     None => KeyState::Absent,
@@ -75,13 +76,15 @@ impl<T: Table> Miss<T> {
                     // The value may be a slice that keeps a much larger buffer alive.
                     Some((value, at)) => KeyState::Value(Bytes::copy_from_slice(value), *at),
                 };
-                add(stamp, state, Life::of_get(expiries.of(position), &expiries.clocks, sent));
+                let life = Life::of_get(expiries.of(position), &expiries.clocks, sent);
+                add(stamp, state, life, evictable.binary_search(&len_u64(position)).is_ok());
             }
             values
         } else {
             if let (Reply::Ttl(ttl), Some(stamp)) = (&reply, stamps.into_iter().next()) {
                 let state = if ttl.is_some() { KeyState::Present } else { KeyState::Absent };
-                add(stamp, state, Life::of_ttl(*ttl, sent));
+                let life = Life::of_ttl(ttl.map(|it| it.ttl), sent);
+                add(stamp, state, life, ttl.is_some_and(|it| it.is_evictable));
             }
             return reply;
         };

@@ -13,7 +13,7 @@ use crate::call::{Consistency, KeyAction};
 use crate::ids::Revision;
 use crate::ordered::OrdMap;
 use crate::shard::expiries::{Expiries, KeyEnd, ShardClocks};
-use crate::shard::kv::query::Ttl;
+use crate::shard::kv::query::{Lifetime, Ttl};
 use crate::time::Instant;
 
 /// All keys have this counter.
@@ -64,12 +64,17 @@ fn fill(cache: &ReadCache<Map>, value: Bytes, expiries: Expiries, ended: Now) {
     let miss = cache.begin_read(OneCounter::default(), (b"p", &mut get), at(0)).unwrap();
     assert_eq!(get, Action::Key(KeyAction::GetExpiring { keys: vec!["k".into()] }));
     let found = Some((value, Revision(7)));
-    let reply = Reply::Expiring { values: vec![found.clone()], expiries: Box::new(expiries) };
+    let (values, expiries) = (vec![found.clone()], Box::new(expiries));
+    let reply = Reply::Expiring { values, expiries, evictable: vec![] };
     assert_eq!(cache.end_read(miss, reply, ended), Reply::Value(found));
 }
 
 fn ttl(cache: &ReadCache<Map>, now: Now) -> Option<Reply> {
     cache.lookup(b"p", &KeyRead::Ttl(&"k"), || now)
+}
+
+fn lasts(ttl: Ttl, is_evictable: bool) -> Reply {
+    Reply::Ttl(Some(Lifetime { ttl, is_evictable }))
 }
 
 fn in_a_second(clocks: ShardClocks) -> Expiries {
@@ -91,7 +96,7 @@ fn a_ttl_counts_from_the_sending_of_a_prompt_read_by_a_leader_with_all_its_time(
 
     fill(&cache, "v".into(), in_a_second(leader), at(50));
     let left = Ttl::Left(Duration::from_millis(900));
-    assert_eq!(ttl(&cache, at(100)), Some(Reply::Ttl(Some(left))));
+    assert_eq!(ttl(&cache, at(100)), Some(lasts(left, false)));
     assert_eq!(ttl(&cache, at(995)), None);
 }
 
@@ -110,16 +115,31 @@ fn a_large_value_is_not_kept() {
     fill(&cache, vec![0; 1025].into(), Expiries::default(), at(1));
     assert_eq!(ttl(&cache, at(2)), None);
     fill(&cache, vec![0; 1024].into(), Expiries::default(), at(1));
-    assert_eq!(ttl(&cache, at(2)), Some(Reply::Ttl(Some(Ttl::Never))));
+    assert_eq!(ttl(&cache, at(2)), Some(lasts(Ttl::Never, false)));
 }
 
 #[test]
 fn a_read_of_a_ttl_does_not_answer_a_get() {
     let (cache, mut read) = (cache(), Action::Key(KeyAction::Ttl { key: "k".into() }));
     let miss = cache.begin_read(OneCounter::default(), (b"p", &mut read), at(0)).unwrap();
-    let reply = cache.end_read(miss, Reply::Ttl(Some(Ttl::Never)), at(1));
+    let reply = cache.end_read(miss, lasts(Ttl::Never, false), at(1));
     assert_eq!(ttl(&cache, at(2)), Some(reply));
     assert_eq!(cache.lookup(b"p", &KeyRead::Value(&"k"), || at(2)), None);
+}
+
+#[test]
+fn a_get_and_a_read_of_a_ttl_both_keep_whether_the_key_is_evictable() {
+    let left = |ms| lasts(Ttl::Left(Duration::from_millis(ms)), true);
+    let expiries = in_a_second(ShardClocks { is_leader: true, ..ShardClocks::default() }).into();
+    let values = vec![Some(("v".into(), Revision(7)))];
+    let got = Reply::Expiring { values, expiries, evictable: vec![0] };
+    let get = KeyAction::GetMany { keys: vec!["k".into()] };
+    for (read, reply) in [(get, got), (KeyAction::Ttl { key: "k".into() }, left(1000))] {
+        let (cache, mut read) = (cache(), Action::Key(read));
+        let miss = cache.begin_read(OneCounter::default(), (b"p", &mut read), at(0)).unwrap();
+        cache.end_read(miss, reply, at(1));
+        assert_eq!(ttl(&cache, at(100)), Some(left(900)));
+    }
 }
 
 #[test]

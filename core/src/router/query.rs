@@ -8,10 +8,10 @@ use super::{At, Lane, PAUSE, Reach, Route, Router, choose_replica, leader_of};
 use crate::call::{Failure, Reply};
 use crate::ids::{CursorId, GroupId, MemberId, RequestId, Revision};
 use crate::io::Output;
-use crate::shard::command::{Answer, Description, Page, Query, WATCH_WAIT};
+use crate::shard::command::{Answer, Description, Page, PartitionInfo, Query, WATCH_WAIT};
 use crate::shard::expiries::{ExpiringAnswer, ExpiringKeys};
 use crate::shard::kv::command::KeyError;
-use crate::shard::kv::query::KeyAnswer;
+use crate::shard::kv::query::{BudgetUse, KeyAnswer, Lifetime, Ttl};
 use crate::shard::topic::command::TopicOutcome;
 use crate::shard::topic::query::TopicAnswer;
 use crate::time::Instant;
@@ -273,11 +273,8 @@ impl Router {
                 let voters = if is_settled { replicas.clone() } else { Vec::new() };
                 Ok(Reply::Info { info, replicas, voters, leader })
             }
-            Answer::Described(description) => {
-                let Description { info, leader, voters } = *description;
-                let replicas = describe(info.group).replicas;
-                Ok(Reply::Info { info, replicas, voters, leader })
-            }
+            Answer::Described(it) => Ok(info_of(*it, None, describe)),
+            Answer::Budgeted(it) => Ok(info_of(it.description, Some(it.budget), describe)),
             Answer::Changes { changes, upto } => {
                 Ok(Reply::Changes { changes, upto, expiries: None })
             }
@@ -313,9 +310,10 @@ impl Router {
         kind: &QueryKind,
         answer: ExpiringAnswer,
     ) -> Reply {
+        let evictable = answer.evictable();
         let expiries = Box::new(answer.expiries);
         match answer.keys {
-            ExpiringKeys::Values(values) => Reply::Expiring { values, expiries },
+            ExpiringKeys::Values(values) => Reply::Expiring { values, expiries, evictable },
             ExpiringKeys::Page(page) => {
                 let cursor = self.note_cursor(now, from, kind, &page);
                 Reply::Page { page, cursor, age: None, expiries: Some(expiries) }
@@ -417,9 +415,23 @@ impl Router {
     }
 }
 
+fn info_of(
+    Description { info, leader, voters }: Description,
+    budget: Option<BudgetUse>,
+    describe: impl Fn(GroupId) -> KnownGroup,
+) -> Reply {
+    let replicas = describe(info.group).replicas;
+    Reply::Info { info: PartitionInfo { budget, ..info }, replicas, voters, leader }
+}
+
 fn reply_of(answer: KeyAnswer) -> Reply {
     match answer {
-        KeyAnswer::Ttl { ttl, stamp: _ } => Reply::Ttl(ttl),
+        KeyAnswer::Ttl { ttl, stamp: _ } => {
+            Reply::Ttl(ttl.map(|ttl| Lifetime { ttl, is_evictable: false }))
+        }
+        KeyAnswer::EvictableTtl { left, .. } => {
+            Reply::Ttl(Some(Lifetime { ttl: Ttl::Left(left), is_evictable: true }))
+        }
         KeyAnswer::Values(values) => Reply::Values(values),
         KeyAnswer::TooLarge => Reply::KeyRefused(KeyError::TooLarge),
         KeyAnswer::Names { names, next } => Reply::Names { names, next },

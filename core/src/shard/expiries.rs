@@ -12,13 +12,15 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::command::{Answer, Changed, Page};
+use super::expiry_row::ExpiryRow;
 use super::key;
 use super::kv::query::{KeyAnswer, MANY_KEYS_MAX};
 use super::state::State;
 use super::transaction::is_name;
 use super::ttl::End;
 use crate::bounded::{self, CHANGES_MAX, PAGE_KEYS_MAX};
-use crate::extensions::Extensions;
+use crate::extensions::{Extensions, Field};
+use crate::format;
 use crate::ids::{Revision, Term, len_u64};
 
 /// When the keys of a response expire.
@@ -66,7 +68,12 @@ pub struct StoredExpiries {
     expiries: Expiries,
     /// The shard time of that entry.
     stamp: u64,
+    evictable: Positions,
 }
+
+/// Ascending positions in the response to a get.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+struct Positions(#[serde(deserialize_with = "bounded::list::<MANY_KEYS_MAX, _, _>")] Vec<u64>);
 
 /// A response with its expiries. Since version 11.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -99,6 +106,15 @@ pub enum ExpiringKeys {
     },
 }
 
+impl ExpiringAnswer {
+    const EVICTABLE: Field<Positions> = Field::new(0, format::REPORTS_BUDGETS);
+
+    /// The positions of the evictable keys of a get. A member of version 11 reports none.
+    pub(crate) fn evictable(&self) -> Vec<u64> {
+        self.extensions.get(&Self::EVICTABLE).unwrap_or_default().0
+    }
+}
+
 impl Expiries {
     /// When the key at a position in the response expires, if it does.
     #[must_use]
@@ -115,9 +131,13 @@ impl StoredExpiries {
         (partition, keys): (&[u8], &[Bytes]),
         values: &[Option<(Bytes, Revision)>],
     ) -> Box<Self> {
-        let found = (0..).zip(keys).zip(values).filter(|(_, value)| value.is_some());
-        let ends = found.filter_map(|((at, key), _)| Some((at, state.end_of(partition, key)?)));
-        Self::new(state, ends.collect())
+        let mut stored = Self::new(state, Vec::new());
+        for ((at, key), _) in (0..).zip(keys).zip(values).filter(|(_, value)| value.is_some()) {
+            let Some(row) = state.row_of(partition, key) else { continue };
+            stored.expiries.ends.push((at, row.end().into()));
+            stored.evictable.0.extend(row.usage().map(|_| at));
+        }
+        stored
     }
 
     /// The expiries of a page whose range had expiring keys at its snapshot. An empty list is
@@ -134,13 +154,13 @@ impl StoredExpiries {
     }
 
     pub(super) fn size(&self) -> usize {
-        size_of_val(&*self.expiries.ends)
+        size_of_val(&*self.expiries.ends) + size_of_val(&*self.evictable.0)
     }
 
     /// Adds the expiries to their response. `leading` is the replica's term and the current shard
     /// time, if it is the leader.
     pub(crate) fn join(self, answer: Answer, wall_ms: u64, leading: Option<(Term, u64)>) -> Answer {
-        let Self { mut expiries, stamp } = self;
+        let Self { mut expiries, stamp, evictable } = self;
         let clocks = &mut expiries.clocks;
         clocks.wall_ms = wall_ms;
         if let Some((_, now)) = leading.filter(|&(term, _)| term == clocks.term) {
@@ -158,7 +178,7 @@ impl StoredExpiries {
         } else {
             unreachable!("the store reports the expiries of no other response")
         };
-        let extensions = Extensions::default();
+        let extensions = Extensions::default().with(&ExpiringAnswer::EVICTABLE, &evictable);
         Answer::Expiring(Box::new(ExpiringAnswer { keys, expiries, extensions }))
     }
 
@@ -170,22 +190,26 @@ impl StoredExpiries {
             ..ShardClocks::default()
         };
         let expiries = Expiries { ends, revision: state.meta.revision, clocks };
-        Box::new(Self { expiries, stamp: state.meta.stamp })
+        Box::new(Self { expiries, stamp: state.meta.stamp, evictable: Positions::default() })
     }
 }
 
 impl State {
-    /// The current expiry of a key. Each increment calls this, so it allocates only for a long key.
+    /// The current expiry of a key.
     pub(super) fn end_of(&self, partition: &[u8], key: &[u8]) -> Option<KeyEnd> {
+        self.row_of(partition, key).map(|row| row.end().into())
+    }
+
+    /// Each increment calls this, so it allocates only for a long key.
+    fn row_of(&self, partition: &[u8], key: &[u8]) -> Option<&ExpiryRow> {
         if self.endings.is_empty() || !is_name(partition) {
             return None;
         }
         let mut buffer = [0; NAME_BUFFER_BYTES];
-        let end = match key::name_in(&mut buffer, partition, key) {
-            Some(name) => self.endings.of(name),
-            None => self.endings.of(&key::name(partition, key)),
-        };
-        end.map(KeyEnd::from)
+        match key::name_in(&mut buffer, partition, key) {
+            Some(name) => self.endings.row(name),
+            None => self.endings.row(&key::name(partition, key)),
+        }
     }
 }
 

@@ -27,8 +27,8 @@
 //! | `02 group:4 epoch:4 11 len:1 topic:len space:8 round:8 …` | a row of a queue |
 //! | `02 group:4 epoch:4 index:8` | a block of a spool, whose epoch is never current |
 //!
-//! The rows `09` and `0d` are empty, or hold the [`Usage`](super::eviction::Usage) of an evictable
-//! key.
+//! The rows `09` and `0d` are empty, or hold the [`Usage`](super::expiry_row::Usage) of an
+//! evictable key.
 //!
 //! An *epoch* numbers one copy of a group's state; each installed snapshot gets a new epoch. The
 //! keys of an epoch form one contiguous range, and so do the keys of each partition in that epoch.

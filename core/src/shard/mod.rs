@@ -30,6 +30,7 @@
 //! | `partition` | the commands of partitions |
 //! | [`kv`] | writes with an expiry, increments, changes of expiries, and queries for keys |
 //! | [`ttl`] | keys with a TTL, and ephemeral keys |
+//! | `expiry_row` | an expiring key in memory, and the orders of the expiry index |
 //! | [`expiries`] | the expiries that responses carry |
 //! | `clock` | real time, which TTLs and deduplication windows count |
 //! | `eviction` | keeps a partition's evictable keys within their budget |
@@ -92,6 +93,7 @@ mod allowance;
 mod apply;
 mod clock;
 mod eviction;
+mod expiry_row;
 mod growth;
 mod hashing;
 mod history;

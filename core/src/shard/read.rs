@@ -331,10 +331,12 @@ impl<S: Store> Reader<S> {
             applied: state.meta.index,
             applied_term: state.meta.term,
             group: state.meta.group,
+            budget: None,
         };
         let Some(from) = key::data(&state.prefix, partition, &[]) else {
             return Ok(Break(Answer::Info(info)));
         };
+        info.budget = state.endings.evictables.use_of(&key::name(partition, &[]));
         let range = Range { to: key::after(&from), strip: from.len(), from, reverse: false };
         Ok(match self.count(store, range, &mut info)? {
             Some(rest) => {

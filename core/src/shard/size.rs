@@ -45,6 +45,9 @@ impl Answer {
             Self::Key(answer) => keys(answer),
             Self::Pairs { pairs, .. } => pairs.len(),
             Self::Described(it) => size_of_val(&**it) + size_of_val(&*it.voters),
+            Self::Budgeted(it) => {
+                size_of_val(&**it) + size_of_val(&*it.description.voters) + it.extensions.weight()
+            }
             Self::NoCursor | Self::Info(_) | Self::Compacted { .. } => 0,
         }
     }
@@ -79,6 +82,7 @@ fn keys(answer: &KeyAnswer) -> usize {
             size_of_val(&**names) + names.iter().chain(next).map(Bytes::len).sum::<usize>()
         }
         KeyAnswer::Ttl { .. } | KeyAnswer::TooLarge => 0,
+        KeyAnswer::EvictableTtl { extensions, .. } => extensions.weight(),
     }
 }
 

@@ -360,6 +360,18 @@ pub struct Flaw {
     pub bytes: u64,
 }
 
+/// Sums over the partitions that have evictable keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
+#[non_exhaustive]
+pub struct BudgetTotals {
+    /// Their budgets, in bytes.
+    pub max_bytes: u64,
+    /// What their evictable keys count towards these budgets, in bytes.
+    pub bytes: u64,
+    /// The number of their evictable keys.
+    pub keys: u64,
+}
+
 /// Information from applying entries, for the group's leader to act on. Every replica receives it,
 /// so that a newly elected leader already has it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
@@ -377,6 +389,8 @@ pub struct News {
     pub is_expiring: bool,
     /// The number of keys that were evicted since the replica's state was loaded.
     pub evictions: u64,
+    /// The budgets of the group's partitions, for metrics.
+    pub budgets: BudgetTotals,
     /// The statistics of transactions, and the tasks needed to resolve prepared ones.
     pub transactions: TransactionNews,
     /// A topic whose record timestamps are ahead of the leader's wall clock, and the difference in

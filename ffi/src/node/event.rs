@@ -100,7 +100,7 @@ pub(crate) fn done(tag: u64, id: u64, answer: Result<Reply, Error>) -> Event {
             let data = value.to_string().into();
             Event { a: revision.0, b: value.cast_unsigned(), data, ..event }
         }
-        Ok(Reply::Ttl(ttl)) => keys::lifetime(event, ttl),
+        Ok(Reply::Ttl(found)) => keys::lifetime(event, found.map(|it| it.ttl)),
         Ok(Reply::Values(values)) => keys::values(event, &values),
         Ok(Reply::KeyRefused(error)) => failed(tag, id, &Error::Key(error).into()),
         Ok(

@@ -12,6 +12,7 @@ use ring_core::ids::len_u64;
 use ring_core::membership::{self, State};
 use ring_core::node::{Defect, Sickness, View};
 use ring_core::raft::message::Role;
+use ring_core::shard::task::BudgetTotals;
 use ring_core::shard::topic::ProcCounts;
 use ring_core::shard::transaction::TransactionCounts;
 use ring_core::time::Instant;
@@ -70,6 +71,8 @@ pub struct Metrics {
     pub transactions: TransactionCounts,
     /// The number of keys that this member's replicas have evicted.
     pub evictions: u64,
+    /// The budgets of the partitions in this member's replicas.
+    pub budgets: BudgetTotals,
     /// The procs of the shards that this member leads.
     pub procs: ProcCounts,
     /// The name and value of each limit that can be configured by name. Times are in milliseconds.
@@ -90,6 +93,7 @@ struct Measured {
     batches_stored: u64,
     transactions: TransactionCounts,
     evictions: u64,
+    budgets: BudgetTotals,
     procs: ProcCounts,
     space: Option<(DiskSpace, DiskLevel)>,
 }
@@ -106,6 +110,7 @@ impl Measured {
             batches_stored: view.stored().0,
             transactions: view.transactions(),
             evictions: view.evictions(),
+            budgets: view.budgets(),
             procs: view.procs(),
             space: disk_space(view),
         }
@@ -224,6 +229,7 @@ pub(crate) async fn measure(shared: &Shared) -> Result<Metrics, Error> {
         batches_stored,
         transactions,
         evictions,
+        budgets,
         procs,
         space,
     } = measured;
@@ -244,6 +250,7 @@ pub(crate) async fn measure(shared: &Shared) -> Result<Metrics, Error> {
         certificate_expires: shared.access.keys().map(|keys| keys.expires_at()),
         transactions,
         evictions,
+        budgets,
         procs,
         limits: LIMITS.iter().map(|limit| (limit.name, value_of(limit, &shared.options))).collect(),
     })
@@ -329,6 +336,14 @@ impl Metrics {
         let applied = groups.iter().map(|group| group.applied.0).sum();
         text.gauge("ring_applied_entries", "Applied entries, all shards", applied);
         text.counter("ring_evictions_total", "Keys evicted from these replicas", self.evictions);
+        let BudgetTotals { max_bytes, bytes, keys, .. } = self.budgets;
+        text.gauge(
+            "ring_budget_max_bytes",
+            "Budgets of the partitions in these replicas",
+            max_bytes,
+        );
+        text.gauge("ring_budget_bytes", "Bytes that count towards those budgets", bytes);
+        text.gauge("ring_budget_keys", "Evictable keys in these replicas", keys);
     }
 
     fn transactions(&self, text: &mut Text) {
@@ -574,6 +589,7 @@ mod tests {
             certificate_expires: Some(9),
             transactions: TransactionCounts::default(),
             evictions: 0,
+            budgets: BudgetTotals::default(),
             procs: ProcCounts::default(),
             limits: vec![("clients", 1024)],
         };

@@ -8,7 +8,7 @@ use ring_core::error::Refused;
 use ring_core::ids::{Revision, len_u64};
 use ring_core::shard::command::{Change, Expect};
 use ring_core::shard::kv::command::{Expiry, KeyCommand, Write};
-use ring_core::shard::kv::query::Ttl;
+use ring_core::shard::kv::query::{Lifetime, Ttl};
 use ring_core::shard::semaphore::command::SemaphoreOutcome;
 
 use super::scan::Range;
@@ -121,9 +121,19 @@ impl Partition {
     /// # Errors
     /// See [`Partition`].
     pub async fn ttl<M>(&self, key: impl IntoKey<M>) -> Result<Option<Ttl>, Error> {
+        Ok(self.lifetime(key).await?.map(|lifetime| lifetime.ttl))
+    }
+
+    /// Like [`Partition::ttl`], and also returns whether the key is
+    /// [evictable](Partition::with_max_bytes). A member of 0.8.0 reports that no key is.
+    ///
+    /// # Errors
+    /// See [`Partition`].
+    #[doc(alias = "is_evictable")]
+    pub async fn lifetime<M>(&self, key: impl IntoKey<M>) -> Result<Option<Lifetime>, Error> {
         let reply = self.call(Action::Key(KeyAction::Ttl { key: key.into_key() })).await?;
-        let Reply::Ttl(ttl) = reply else { return wrong(&reply) };
-        Ok(ttl)
+        let Reply::Ttl(lifetime) = reply else { return wrong(&reply) };
+        Ok(lifetime)
     }
 
     /// Adds `by` to a key whose value is a decimal 64-bit integer, and returns the sum. An absent

@@ -15,6 +15,7 @@ use ring_core::call::{Action, Consistency, Reply};
 use ring_core::ids::{GroupId, LogIndex, MemberId, Revision, Term};
 use ring_core::shard::command::{Change, Expect};
 use ring_core::shard::kv::command::Expiry;
+use ring_core::shard::kv::query::BudgetUse;
 use tokio::sync::oneshot;
 
 use self::scan::{Range, Scan};
@@ -115,6 +116,25 @@ pub struct Info {
     pub applied: LogIndex,
     /// The term of that entry.
     pub applied_term: Term,
+    /// The use of the partition's [budget](Partition::with_max_bytes). `None` if the partition has
+    /// no evictable key, or if a member of 0.8.0 has served the call.
+    pub budget: Option<Budget>,
+}
+
+/// The use of a partition's [budget](Partition::with_max_bytes).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub struct Budget {
+    /// The budget in force, which is that of the newest evictable key.
+    pub max_bytes: u64,
+    /// What the evictable keys count towards the budget: each its size with its value, and at least
+    /// 1 KiB.
+    pub bytes: u64,
+    /// The number of evictable keys.
+    pub keys: u64,
+    /// The number of keys that the queried replica has evicted. It restarts at 0 with that replica,
+    /// and when the partition has no evictable key left.
+    pub evictions: u64,
 }
 
 impl Value {
@@ -141,7 +161,8 @@ impl Partition {
 
     /// Returns a handle to the same partition whose writes with a TTL or a time are *evictable*.
     /// Once the evictable keys exceed `max_bytes`, those that were written longest ago are deleted.
-    /// No other key counts, or is ever evicted.
+    /// No other key counts, or is ever evicted. From format 12 on, keys of up to 1 KiB are spared
+    /// while they take at most half of the budget.
     ///
     /// A key counts as its size with its value, and as at least 1 KiB. A write that alone exceeds
     /// the budget fails with [`Refused::OverBudget`](crate::Refused::OverBudget). The budget of the
@@ -346,6 +367,12 @@ impl Partition {
             revision: info.revision,
             applied: info.applied,
             applied_term: info.applied_term,
+            budget: info.budget.map(|BudgetUse { max_bytes, bytes, keys, evictions }| Budget {
+                max_bytes,
+                bytes,
+                keys,
+                evictions,
+            }),
         })
     }
 

@@ -231,8 +231,11 @@ impl Calls {
             (Ok(Reply::Local { found, age }), Some(waited)) => {
                 Ok(Reply::Local { found, age: age.map(|age| age.saturating_add(waited)) })
             }
-            (Ok(Reply::Ttl(Some(Ttl::Left(left)))), Some(waited)) => {
-                Ok(Reply::Ttl(Some(Ttl::Left(left.saturating_sub(waited)))))
+            (Ok(Reply::Ttl(Some(mut lifetime))), Some(waited)) => {
+                if let Ttl::Left(left) = &mut lifetime.ttl {
+                    *left = left.saturating_sub(waited);
+                }
+                Ok(Reply::Ttl(Some(lifetime)))
             }
             (result, _) => result,
         }

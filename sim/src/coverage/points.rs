@@ -212,6 +212,7 @@ coverage_points! {
     ClockBehindRegained: "ttl: a takeover after a clock that was over a day behind cost nothing",
     Evicted: "eviction: a key was evicted",
     EvictionSkippedLock: "eviction: an older key was locked",
+    EvictionSparedSmall: "eviction: an older key was spared because it is small",
     EvictionDeferred: "eviction: an entry left an excess for the next",
     EvictableKept: "eviction: an increment or a kept TTL made a key the newest",
     EvictableOutgrown: "eviction: a key that kept its TTL outgrew the budget",

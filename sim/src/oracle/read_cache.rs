@@ -73,7 +73,7 @@ impl Hits {
         for (position, key) in keys.iter().enumerate() {
             let facts = self.facts(&ask.partition, key);
             facts.filled.insert(machine, tick);
-            let Reply::Expiring { values, expiries } = reply else { continue };
+            let Reply::Expiring { values, expiries, .. } = reply else { continue };
             let Some(((_, revision), end)) = values[position].as_ref().zip(expiries.of(position))
             else {
                 continue;

@@ -291,13 +291,14 @@ impl CacheUser {
 
     async fn read(&mut self, partition: &str) {
         let (key, _) = self.key_and_expiry();
-        let action = match self.rng.below(5) {
+        let action = match self.rng.below(6) {
             0 => KeyAction::Ttl { key },
             1 | 2 => {
                 let keys = PAGES.into_iter().chain(OTHERS).chain(COUNTERS);
                 KeyAction::GetMany { keys: keys.map(Bytes::from).collect() }
             }
             3 => KeyAction::Keys { from: Bytes::new(), to: None, limit: 100 },
+            4 => return drop(self.call(partition, Action::Info).await),
             _ => return drop(self.get(partition, key).await),
         };
         self.call(partition, Action::Key(action)).await;
@@ -462,10 +463,11 @@ impl CacheUser {
         expiry.evictable(if self.rng.chance(1, 4) { rare } else { BUDGET })
     }
 
-    /// A unique value. Some count as more than the least size, or exceed a budget by one byte.
+    /// A unique value. Some are the largest small or the smallest large ones, and some fill a
+    /// budget or exceed it by one byte.
     fn value(&mut self) -> Bytes {
-        let counted = pick(&mut self.rng, &[1025, 1025, SMALL_BUDGET, SMALL_BUDGET + 1]);
-        if self.rng.chance(1, 5) { self.value_of(counted) } else { self.tag() }
+        let counted = pick(&mut self.rng, &[1024, 1025, 1025, SMALL_BUDGET, SMALL_BUDGET + 1]);
+        if self.rng.chance(1, 3) { self.value_of(counted) } else { self.tag() }
     }
 
     /// A unique value that counts as this size, with its key.

@@ -17,6 +17,7 @@ fn evictions_and_missed_time_meet_every_rule() {
         CoveragePoint::StopCounted,
         CoveragePoint::Evicted,
         CoveragePoint::EvictionSkippedLock,
+        CoveragePoint::EvictionSparedSmall,
         CoveragePoint::EvictionDeferred,
         CoveragePoint::EvictableKept,
         CoveragePoint::EvictableOutgrown,

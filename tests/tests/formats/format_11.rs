@@ -28,7 +28,7 @@ async fn format_11_opens_whole_and_its_backup_is_restored() -> Result<(), Error>
         let node = Node::open(options).await.expect("the node opens");
         for name in COPIES {
             check_ttls(&node.partition(name)).await?;
-            check_eviction(&node.partition(name)).await?;
+            check_eviction(&node, name).await?;
         }
         node.close().await.expect("the node closes");
     }
@@ -86,12 +86,17 @@ async fn check_ttls(keys: &Partition) -> Result<(), Error> {
 }
 
 /// Each write exceeds the budget by one byte. The first one does not name the budget.
-async fn check_eviction(keys: &Partition) -> Result<(), Error> {
+async fn check_eviction(node: &Node, name: &str) -> Result<(), Error> {
+    let keys = &node.partition(name);
     assert_eq!(list(keys).await, ["a", "after", "b", "before", "c"]);
     keys.put_with("b", vec![0; 2047], Expiry::Keep).await?;
     assert_eq!(list(keys).await, ["after", "b", "before", "c"]);
     keys.with_max_bytes(BUDGET).put_with_ttl("d", vec![0; 2048], TTL).await?;
-    assert_eq!(list(keys).await, ["after", "b", "before", "d"]);
+    // A restored cluster has the newest format, which spares the small key "c".
+    let is_original = node.format() == 11;
+    let left =
+        if is_original { ["after", "b", "before", "d"] } else { ["after", "before", "c", "d"] };
+    assert_eq!(list(keys).await, left);
     Ok(())
 }
 

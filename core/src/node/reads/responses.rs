@@ -17,14 +17,16 @@ use core::mem;
 
 use super::pending::PendingRead;
 use super::{Context, Reads};
+use crate::extensions::Extensions;
 use crate::format;
 use crate::ids::{ConnId, MemberId, ReadId};
 use crate::io::Output;
 use crate::ordered::{OrdMap, OrdSet};
 use crate::outstanding::Outstanding;
-use crate::shard::command::{Answer, Description, WATCH_WAIT};
+use crate::shard::command::{Answer, BudgetedDescription, Description, WATCH_WAIT};
 use crate::shard::expiries::StoredExpiries;
 use crate::shard::is_large;
+use crate::shard::kv::query::KeyAnswer;
 use crate::shard::task::StoreTask;
 use crate::shard::topic::job::query::JobAnswer;
 use crate::shard::topic::query::TopicAnswer;
@@ -65,13 +67,27 @@ impl Reads {
         {
             answer.advance(group.stamp_now(now));
         }
-        if let Answer::Info(info) = &answer
+        if let Answer::Key(answer) = &mut answer
+            && let KeyAnswer::EvictableTtl { .. } = **answer
+            && !cx.peers.decodes(caller, format::REPORTS_BUDGETS)
+        {
+            answer.take_evictable();
+        }
+        if let Answer::Info(info) = &mut answer
+            && let budget = info.budget.take()
             && let Some(raft) = cx.replicas.get(&read.group).map(|group| &group.raft)
         {
             let voters = raft.membership().all_voters().map(|voter| voter.member);
             let voters = OrdSet::from_iter(voters).into_iter().collect();
             let (info, leader) = (info.clone(), raft.leader().map(|leader| leader.member));
-            answer = Answer::Described(Box::new(Description { info, leader, voters }));
+            let description = Description { info, leader, voters };
+            answer = match budget.filter(|_| cx.peers.decodes(caller, format::REPORTS_BUDGETS)) {
+                Some(budget) => {
+                    let extensions = Extensions::default();
+                    Answer::Budgeted(BudgetedDescription { description, budget, extensions }.into())
+                }
+                None => Answer::Described(Box::new(description)),
+            };
         }
         if let Answer::Topic(answer) = &mut answer
             && let TopicAnswer::Job(answer) = &mut **answer

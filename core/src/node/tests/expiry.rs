@@ -4,7 +4,7 @@ use super::*;
 use crate::call::{KeyAction, put_action};
 use crate::ring::shard_of;
 use crate::shard::kv::command::{Expiry, KeyCommand};
-use crate::shard::kv::query::Ttl;
+use crate::shard::kv::query::{BudgetUse, Ttl};
 
 const SECOND: Duration = Duration::from_secs(1);
 const START_MS: u64 = 1_800_000_000_000;
@@ -40,8 +40,32 @@ fn has(cluster: &mut Cluster, member: usize, key: &'static str) -> bool {
     cluster.call(member, get(key)) != Ok(Reply::Value(None))
 }
 
-fn ttl(cluster: &mut Cluster, member: usize) -> Reply {
-    call_now(cluster, member, Action::Key(KeyAction::Ttl { key: Bytes::from("k") }))
+fn ttl(cluster: &mut Cluster, member: usize) -> Option<Ttl> {
+    let reply = call_now(cluster, member, Action::Key(KeyAction::Ttl { key: Bytes::from("k") }));
+    let Reply::Ttl(found) = reply else { panic!("{reply:?}") };
+    found.map(|lifetime| lifetime.ttl)
+}
+
+#[test]
+fn each_member_reports_an_evictable_key_and_its_budget() {
+    let (mut cluster, leader) = start();
+    let (key, expiry) = (Bytes::from("k"), Expiry::After(SECOND * 3600).evictable(5000));
+    cluster.call(leader, put_action(key.clone(), "v".into(), expiry)).unwrap();
+    cluster.call(leader, put_until("session", START_MS + 3_600_000)).unwrap();
+    for member in 0..3 {
+        let reply = cluster.call(member, Action::Key(KeyAction::Ttl { key: key.clone() }));
+        assert!(matches!(reply, Ok(Reply::Ttl(Some(it))) if it.is_evictable), "{reply:?}");
+
+        let keys = Vec::from(["absent".into(), "session".into(), key.clone()]);
+        let reply = cluster.call(member, Action::Key(KeyAction::GetExpiring { keys }));
+        let Ok(Reply::Expiring { evictable, .. }) = reply else { panic!("{reply:?}") };
+        assert_eq!(evictable, [2]);
+
+        let reply = cluster.call(member, Action::Info);
+        let Ok(Reply::Info { info, .. }) = reply else { panic!("{reply:?}") };
+        let budget = BudgetUse { max_bytes: 5000, bytes: 1024, keys: 1, evictions: 0 };
+        assert_eq!((info.keys, info.budget), (2, Some(budget)));
+    }
 }
 
 #[test]
@@ -52,7 +76,7 @@ fn no_read_sees_a_key_once_the_leaders_clock_has_reached_its_time() {
         cluster.call(reader, put_until("k", START_MS + 2_000)).unwrap();
         set_clocks(&mut cluster, START_MS + 1_999);
         assert!(has(&mut cluster, reader, "k"));
-        assert_eq!(ttl(&mut cluster, reader), Reply::Ttl(Some(Ttl::Left(SECOND / 1000))));
+        assert_eq!(ttl(&mut cluster, reader), Some(Ttl::Left(SECOND / 1000)));
 
         set_clocks(&mut cluster, START_MS + 2_000);
         assert!(!has(&mut cluster, reader, "k"));
@@ -91,7 +115,7 @@ fn a_planned_transfer_does_not_prolong_a_ttl() {
     cluster.members[leader].node.resign(now);
     cluster.settle();
     assert!(!cluster.leads(leader));
-    let Reply::Ttl(Some(Ttl::Left(left))) = ttl(&mut cluster, leader) else { panic!("no TTL") };
+    let Some(Ttl::Left(left)) = ttl(&mut cluster, leader) else { panic!("no TTL") };
     assert!(left < SECOND * 59 + SECOND / 5, "{left:?}");
 }
 

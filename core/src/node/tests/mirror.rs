@@ -135,7 +135,7 @@ fn a_get_reports_expiries_by_the_leaders_current_time() {
     let keys = ["k", "missing", "ttl", "at", "up"].map(Bytes::from).into();
     let (node, sent) = (follower(&cluster), cluster.now.instant);
     let reply = ask(&mut cluster, node, Action::Key(KeyAction::GetExpiring { keys }));
-    let Reply::Expiring { values, expiries } = reply else { panic!("{reply:?}") };
+    let Reply::Expiring { values, expiries, .. } = reply else { panic!("{reply:?}") };
     assert!(values.iter().map(Option::is_some).eq([true, false, true, true, true]));
     let [(2, KeyEnd::RealTime(time)), (3, KeyEnd::WallClock(_)), (4, KeyEnd::Ephemeral)] =
         expiries.ends[..]

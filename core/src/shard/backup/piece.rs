@@ -13,7 +13,7 @@ use core::time::Duration;
 use bytes::{Bytes, BytesMut};
 
 use crate::ids::{Epoch, GroupId, Revision};
-use crate::shard::eviction::Usage;
+use crate::shard::expiry_row::Usage;
 use crate::shard::key::{self, Pointer};
 use crate::shard::kv::command::Expiry;
 use crate::shard::semaphore::Permits;

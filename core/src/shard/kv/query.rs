@@ -18,7 +18,8 @@ use crate::shard::{key, transaction};
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum KeyQuery {
     /// When a key expires. Only the leader responds, because only it knows the current *shard
-    /// time*, the clock by which keys expire. Answered with [`KeyAnswer::Ttl`].
+    /// time*, the clock by which keys expire. Answered with [`KeyAnswer::Ttl`] or
+    /// [`KeyAnswer::EvictableTtl`].
     Ttl {
         /// The key.
         key: Bytes,
@@ -110,18 +111,35 @@ pub enum KeyAnswer {
         /// The `from` of the next page; `None` at the end.
         next: Option<Bytes>,
     },
+    /// As `Ttl`, for an evictable key. Since version 12.
+    EvictableTtl {
+        /// The time left at `stamp`.
+        left: Duration,
+        /// As in `Ttl`.
+        stamp: u64,
+        /// Later fields.
+        extensions: Extensions,
+    },
 }
 
 impl KeyAnswer {
     /// Adjusts a TTL so that it counts from the shard time `now`. The store knows only the time of
     /// its last entry, which may be old in an idle shard.
     pub(crate) fn advance(&mut self, now: u64) {
-        if let Self::Ttl { ttl: Some(Ttl::Left(left)), stamp } = self
+        if let Self::Ttl { ttl: Some(Ttl::Left(left)), stamp }
+        | Self::EvictableTtl { left, stamp, .. } = self
             && now > *stamp
         {
             *left = left.saturating_sub(Duration::from_nanos(now - *stamp));
             *stamp = now;
         }
+    }
+
+    /// Converts `EvictableTtl` into `Ttl`, and returns whether it did.
+    pub fn take_evictable(&mut self) -> bool {
+        let Self::EvictableTtl { left, stamp, .. } = *self else { return false };
+        *self = Self::Ttl { ttl: Some(Ttl::Left(left)), stamp };
+        true
     }
 }
 
@@ -134,6 +152,30 @@ pub enum Ttl {
     Left(Duration),
     /// The key is ephemeral: it expires with the node that wrote it.
     WhileUp,
+}
+
+/// How long a key will exist.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub struct Lifetime {
+    /// When the key expires.
+    pub ttl: Ttl,
+    /// Whether the key counts towards its partition's budget, and may be evicted before it expires.
+    pub is_evictable: bool,
+}
+
+/// The use of a partition's budget.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct BudgetUse {
+    /// The budget in force.
+    pub max_bytes: u64,
+    /// What the evictable keys count towards it.
+    pub bytes: u64,
+    /// The number of evictable keys.
+    pub keys: u64,
+    /// The keys that the replica has evicted since it loaded its state, and since the partition
+    /// last had no evictable key.
+    pub evictions: u64,
 }
 
 /// The position at which [`KeyQuery::Partitions`] continues after a partition. Returns `None` if

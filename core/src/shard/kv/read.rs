@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::query::{KeyAnswer, KeyQuery, MANY_BYTES_MAX, Ttl};
 use crate::bounded::PAGE_KEYS_MAX;
 use crate::caps::Cap;
+use crate::extensions::Extensions;
 use crate::ids::len_usize;
 use crate::shard::key;
 use crate::shard::partition::damaged;
@@ -77,19 +78,20 @@ fn ttl(
     let Some(full) = visible_key(state, partition, key) else {
         return Ok(KeyAnswer::Ttl { ttl: None, stamp });
     };
-    let ttl = match state.endings.of(&full[key::PREFIX + 1..]) {
-        Some(End::At(at)) => {
-            Some(Ttl::Left(Duration::from_nanos(at.saturating_sub(state.real_time()))))
-        }
-        Some(End::With(_)) => Some(Ttl::WhileUp),
-        Some(End::Wall(at)) => {
-            let left = Duration::from_millis(at.saturating_sub(wall_ms));
-            return Ok(KeyAnswer::Ttl { ttl: Some(Ttl::Left(left)), stamp: u64::MAX });
-        }
+    let Some(row) = state.endings.row(&full[key::PREFIX + 1..]) else {
         // A stored value is never empty, because it begins with its revision.
-        None => (pending.value_len(store, &full)? > 0).then_some(Ttl::Never),
+        let ttl = (pending.value_len(store, &full)? > 0).then_some(Ttl::Never);
+        return Ok(KeyAnswer::Ttl { ttl, stamp });
     };
-    Ok(KeyAnswer::Ttl { ttl, stamp })
+    let (left, stamp) = match row.end() {
+        End::At(at) => (Duration::from_nanos(at.saturating_sub(state.real_time())), stamp),
+        End::Wall(at) => (Duration::from_millis(at.saturating_sub(wall_ms)), u64::MAX),
+        End::With(_) => return Ok(KeyAnswer::Ttl { ttl: Some(Ttl::WhileUp), stamp }),
+    };
+    Ok(match row.usage() {
+        Some(_) => KeyAnswer::EvictableTtl { left, stamp, extensions: Extensions::default() },
+        None => KeyAnswer::Ttl { ttl: Some(Ttl::Left(left)), stamp },
+    })
 }
 
 fn many(

@@ -8,6 +8,8 @@ use crate::encoding::encode;
 use crate::ids::Epoch;
 use crate::shard::key;
 use crate::shard::kv::command::{Expiry, KeyCommand};
+use crate::shard::kv::query::{BudgetUse, KeyAnswer, KeyQuery};
+use crate::shard::task::BudgetTotals;
 use crate::shard::transaction::command::{Op, TransactionCommand, TransactionOutcome, TxnId};
 use crate::store::View;
 
@@ -19,8 +21,24 @@ fn cache(key: &str, keys: u64) -> Command<Bytes> {
     put_with(key, 1, seconds(100).evictable(keys * KIB))
 }
 
+/// Writes a key that counts as this many bytes, with a budget of this many KiB.
+fn sized(key: &str, bytes: usize, budget: u64) -> Command<Bytes> {
+    put_with(key, bytes - key.len(), seconds(100).evictable(budget * KIB))
+}
+
+/// Writes the pages `p0` to `p9`, of 2 KiB each.
+fn flood(timed: &mut Timed, budget: u64) {
+    for page in 0..10 {
+        timed.apply(sized(&format!("p{page}"), 2048, budget));
+    }
+}
+
 fn filled(keys: &str, budget: u64) -> Timed {
-    let mut timed = Timed::new(11);
+    filled_in(11, keys, budget)
+}
+
+fn filled_in(version: u8, keys: &str, budget: u64) -> Timed {
+    let mut timed = Timed::new(version);
     for key in keys.split(' ') {
         timed.apply(cache(key, budget));
     }
@@ -31,6 +49,22 @@ pub(super) fn keys(timed: &mut Timed) -> Vec<Bytes> {
     let answer = ask(&mut timed.shard.worker, scan_of("", None, false, 100, 1));
     let Answer::Page(page) = answer else { panic!("{answer:?}") };
     page.items.into_iter().map(|(key, ..)| key).collect()
+}
+
+fn budget(timed: &mut Timed) -> Option<BudgetUse> {
+    let answer = ask(&mut timed.shard.worker, Query::Info { partition: bytes("p") });
+    let Answer::Info(info) = answer else { panic!("{answer:?}") };
+    info.budget
+}
+
+fn restart(timed: &mut Timed) {
+    let store = timed.shard.worker.store().clone();
+    timed.shard.worker = Worker::new(store, &Limits::default()).unwrap().0;
+}
+
+fn expect(key: &str, revision: u64) -> Op<Bytes> {
+    let expect = Expect::Revision(Revision(revision));
+    Op::Expect { partition: bytes("p"), key: bytes(key), expect }
 }
 
 fn increment(key: &str, expiry: Expiry) -> Op<Bytes> {
@@ -115,12 +149,7 @@ fn a_value_above_the_budget_evicts_no_other() {
 #[test]
 fn a_locked_key_is_skipped_until_it_is_released() {
     let mut timed = filled("a b c", 3);
-    let read = |key, revision| Op::Expect {
-        partition: bytes("p"),
-        key: bytes(key),
-        expect: Expect::Revision(Revision(revision)),
-    };
-    prepare(&mut timed, vec![read("a", 1), read("c", 3)]);
+    prepare(&mut timed, vec![expect("a", 1), expect("c", 3)]);
     timed.apply(cache("d", 3));
     assert_eq!(keys(&mut timed), ["a", "c", "d"]);
 
@@ -142,6 +171,138 @@ fn a_lowered_budget_takes_several_entries_and_a_large_value_only_one() {
     timed.tick();
     assert_eq!((timed.news.evictions, timed.news.is_expiring), (5000, false));
     assert_eq!(keys(&mut timed).first(), Some(&bytes("large")));
+}
+
+#[test]
+fn a_flood_of_large_keys_evicts_no_small_one_however_that_was_written() {
+    let mut timed = filled_in(12, "lock", 8);
+    timed.apply_all(&[sized("edge", 1024, 8), sized("large", 1025, 8), sized("shrunk", 2048, 8)]);
+    timed.apply(put_with("shrunk", 1, Expiry::Keep));
+    transact(&mut timed, vec![increment("count", Expiry::At(START_MS + 9000).evictable(8 * KIB))]);
+    flood(&mut timed, 8);
+    assert_eq!(keys(&mut timed), ["count", "edge", "lock", "p8", "p9", "shrunk"]);
+
+    timed.apply(put_with("lock", 1024, Expiry::Keep));
+    flood(&mut timed, 8);
+    assert_eq!(keys(&mut timed), ["count", "edge", "p8", "p9", "shrunk"]);
+}
+
+#[test]
+fn above_half_of_the_budget_small_keys_go_in_their_turn() {
+    let mut timed = filled_in(12, "a", 8);
+    timed.apply(sized("large", 2048, 8));
+    timed.apply_all(&["b", "c", "d", "e", "f", "g"].map(|key| cache(key, 8)));
+    assert_eq!(keys(&mut timed), ["b", "c", "d", "e", "f", "g", "large"]);
+    timed.apply_all(&["h", "i"].map(|key| cache(key, 8)));
+    assert_eq!(keys(&mut timed), ["b", "c", "d", "e", "f", "g", "h", "i"]);
+
+    flood(&mut timed, 8);
+    assert_eq!(keys(&mut timed), ["f", "g", "h", "i", "p8", "p9"]);
+}
+
+#[test]
+fn a_value_that_does_not_fit_beside_the_spared_keys_goes_at_once() {
+    let mut timed = filled_in(12, "a b", 4);
+    timed.apply(sized("large", 2049, 4));
+    assert_eq!(keys(&mut timed), ["a", "b"]);
+}
+
+#[test]
+fn a_locked_large_key_costs_no_spared_key() {
+    let mut timed = filled_in(12, "a", 4);
+    timed.apply(sized("large", 3072, 4));
+    prepare(&mut timed, vec![expect("large", 2)]);
+    timed.apply(cache("b", 4));
+    assert_eq!(keys(&mut timed), ["a", "b", "large"]);
+    assert!(!timed.news.is_expiring, "no entry could help");
+
+    commit(&mut timed);
+    assert_eq!(keys(&mut timed), ["a", "b"]);
+}
+
+#[test]
+fn an_eviction_that_lowers_the_budget_exposes_spared_keys_in_the_same_entry() {
+    let mut timed = filled_in(12, "a b", 4);
+    timed.apply_all(&[cache("c", 1), sized("large", 4096, 6)]);
+    assert_eq!(keys(&mut timed), ["c"]);
+}
+
+#[test]
+fn a_finalization_spares_the_small_keys_that_exist_also_after_a_restart() {
+    let mut timed = filled("early", 4);
+    flood(&mut timed, 4);
+    timed.apply(cache("late", 4));
+    assert_eq!(keys(&mut timed), ["late", "p9"], "format 11 has one order");
+
+    timed.shard.version = 12;
+    for _ in 0..2 {
+        flood(&mut timed, 4);
+        assert_eq!(keys(&mut timed), ["late", "p9"]);
+        restart(&mut timed);
+    }
+}
+
+#[test]
+fn a_restart_keeps_both_orders_of_many_keys() {
+    let write = |n: u64| {
+        let (len, ttl) = (if n.is_multiple_of(3) { 1100 } else { 1 }, seconds(100 + n * 7 % 13));
+        put_with(&format!("a:long:prefix:{}", n * 37 % 1000), len, ttl.evictable(600 * KIB))
+    };
+    let digests = [false, true].map(|restarts| {
+        let mut timed = Timed::new(12);
+        for first in (0..1500).step_by(300) {
+            timed.apply_all(&Vec::from_iter((first..first + 300).map(write)));
+            timed.pass(27);
+            if restarts {
+                restart(&mut timed);
+            }
+        }
+        timed.pass(50);
+        timed.tick();
+        (timed.shard.state().digest, timed.news.budgets)
+    });
+    assert_eq!(digests[0], digests[1]);
+    assert!((1..600).contains(&digests[0].1.keys), "{digests:?}");
+}
+
+#[test]
+fn info_and_the_totals_report_the_use_of_budgets() {
+    let mut timed = filled("a b c", 3);
+    let Command::Key { command, .. } = cache("a", 5) else { unreachable!() };
+    let other = Command::Key { partition: bytes("q"), command };
+    timed.apply_all(&[other, put_with("session", 1, seconds(500)), sized("d", 1500, 3)]);
+    let used = BudgetUse { max_bytes: 3072, bytes: 2524, keys: 2, evictions: 2 };
+    assert_eq!(budget(&mut timed), Some(used));
+    assert_eq!(timed.news.budgets, BudgetTotals { max_bytes: 8192, bytes: 3548, keys: 3 });
+
+    restart(&mut timed);
+    assert_eq!(budget(&mut timed), Some(BudgetUse { evictions: 0, ..used }));
+    timed.pass(100);
+    timed.tick();
+    assert_eq!((budget(&mut timed), timed.news.budgets), (None, BudgetTotals::default()));
+}
+
+#[test]
+fn the_sum_of_budgets_saturates() {
+    let mut timed = Timed::new(12);
+    let unbounded = put_with("a", 1, seconds(9).evictable(u64::MAX));
+    let Command::Key { command, .. } = unbounded.clone() else { unreachable!() };
+    timed.apply_all(&[unbounded, Command::Key { partition: bytes("q"), command }]);
+    assert_eq!(timed.news.budgets.max_bytes, u64::MAX);
+}
+
+#[test]
+fn a_read_of_a_ttl_reports_whether_the_key_is_evictable() {
+    let mut timed = filled("page was", 9);
+    timed.apply(put_with("dated", 1, Expiry::At(START_MS + 9000).evictable(9 * KIB)));
+    timed.apply_all(&[put_with("was", 1, seconds(9)), put("lasting", "v")]);
+    let is_evictable = |key| {
+        let query = Box::new(KeyQuery::Ttl { key: bytes(key) });
+        let answer = ask(&mut timed.shard.worker, Query::Key { partition: bytes("p"), query });
+        matches!(answer, Answer::Key(it) if matches!(*it, KeyAnswer::EvictableTtl { .. }))
+    };
+    let found = ["page", "dated", "was", "lasting", "absent"].map(is_evictable);
+    assert_eq!(found, [true, true, false, false, false]);
 }
 
 #[test]

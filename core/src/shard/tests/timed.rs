@@ -78,7 +78,8 @@ impl Timed {
     pub(super) fn left(&mut self, key: &str) -> Option<u64> {
         let query = Box::new(KeyQuery::Ttl { key: bytes(key) });
         let answer = ask(&mut self.shard.worker, Query::Key { partition: bytes("p"), query });
-        let Answer::Key(answer) = answer else { panic!("{answer:?}") };
+        let Answer::Key(mut answer) = answer else { panic!("{answer:?}") };
+        answer.take_evictable();
         match *answer {
             KeyAnswer::Ttl { ttl: Some(Ttl::Left(left)), .. } => {
                 Some((left + Duration::from_millis(500)).as_secs())

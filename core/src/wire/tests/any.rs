@@ -356,7 +356,8 @@ fn answer() -> impl Strategy<Value = Answer> {
                 revision,
                 applied,
                 applied_term,
-                group
+                group,
+                budget: None
             })
         ),
     ]

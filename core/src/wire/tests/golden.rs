@@ -405,6 +405,7 @@ fn answers() -> Vec<Golden> {
                 applied: LogIndex(4),
                 applied_term: Term(5),
                 group: GroupId(6),
+                budget: None,
             })),
             "0ec8010003010203040506",
         ),

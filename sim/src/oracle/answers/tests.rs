@@ -350,8 +350,8 @@ fn a_store_finds_what_it_has_applied() {
 
     let info = |keys| {
         let (applied, applied_term) = (LogIndex(4), Term(1));
-        let bytes = 4;
-        Answer::Info(PartitionInfo { keys, bytes, revision, applied, applied_term, group: G })
+        let (bytes, group, budget) = (4, G, None);
+        Answer::Info(PartitionInfo { keys, bytes, revision, applied, applied_term, group, budget })
     };
     assert!(ask(&Query::Info { partition: partition.clone() }, &info(2)));
     assert!(!ask(&Query::Info { partition }, &info(1)));

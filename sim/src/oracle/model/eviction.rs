@@ -4,8 +4,10 @@
 use bytes::Bytes;
 use ring_core::caps::Cap;
 use ring_core::ids::{len_u64, len_usize};
-use ring_core::ordered::OrdMap;
+use ring_core::ordered::{OrdMap, OrdSet};
 use ring_core::shard::kv::command::Expiry;
+use ring_core::shard::kv::query::BudgetUse;
+use ring_core::shard::task::BudgetTotals;
 
 use super::{Cell, Content, Shard, Turn, now};
 use crate::coverage::{CoveragePoint, Reached};
@@ -20,7 +22,7 @@ pub(super) struct Evictables {
     pub(super) reached: Reached,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Weight {
     /// The revision of the key's last write, or 0 if that write has outgrown the budget.
     rank: u64,
@@ -31,6 +33,31 @@ pub(super) struct Weight {
 impl Evictables {
     pub(super) fn remove(&mut self, partition: &[u8], key: &[u8]) {
         self.keys.retain(|(of, name), _| of != partition || name != key);
+    }
+
+    /// A copy with only the keys, for a summary.
+    pub(super) fn copy_keys(&self) -> Self {
+        Self { keys: self.keys.clone(), ..Self::default() }
+    }
+
+    pub(super) fn has(&self, partition: &[u8], key: &[u8]) -> bool {
+        self.keys.keys().any(|(of, name)| of == partition && name == key)
+    }
+
+    /// Whether a store may report this use of a partition's budget. The number of evictions depends
+    /// on how long the replica has been running.
+    pub(super) fn fits_use(&self, partition: &Bytes, reported: Option<BudgetUse>) -> bool {
+        let keys = len_u64(self.of(partition).count());
+        let due = (keys > 0).then(|| (self.budget(partition), self.bytes(partition), keys));
+        reported.map(|it| (it.max_bytes, it.bytes, it.keys)) == due
+    }
+
+    pub(super) fn fits_totals(&self, totals: &BudgetTotals) -> bool {
+        let partitions: OrdSet<&Bytes> = self.keys.keys().map(|(partition, _)| partition).collect();
+        let budgets = partitions.iter().map(|partition| self.budget(partition));
+        totals.max_bytes == budgets.fold(0, u64::saturating_add)
+            && totals.bytes == self.keys.values().map(|weight| weight.bytes).sum::<u64>()
+            && totals.keys == len_u64(self.keys.len())
     }
 
     fn of(&self, partition: &Bytes) -> impl Iterator<Item = (&Bytes, &Weight)> {
@@ -44,8 +71,18 @@ impl Evictables {
         newest.map_or(0, |(_, weight)| weight.budget)
     }
 
+    fn bytes(&self, partition: &Bytes) -> u64 {
+        self.of(partition).map(|(_, weight)| weight.bytes).sum()
+    }
+
     fn is_over_budget(&self, partition: &Bytes) -> bool {
-        self.of(partition).map(|(_, weight)| weight.bytes).sum::<u64>() > self.budget(partition)
+        self.bytes(partition) > self.budget(partition)
+    }
+
+    /// From format 12 on, the keys of up to 1 KiB stay unless they exceed half of the budget.
+    fn is_spared(&self, partition: &Bytes, weight: &Weight, version: u8) -> bool {
+        let small = self.of(partition).map(|(_, it)| it.bytes).filter(|bytes| *bytes <= 1024);
+        version >= 12 && weight.bytes <= 1024 && 2 * small.sum::<u64>() <= self.budget(partition)
     }
 }
 
@@ -55,9 +92,9 @@ impl Shard {
         self.content.evictables.keys.values().map(|weight| weight.bytes).sum()
     }
 
-    /// Whether a partition is over its budget, and has an evictable key that is not locked.
+    /// Whether a partition is over its budget, and has a key that is neither locked nor spared.
     pub(in crate::oracle) fn is_evicting(&self) -> bool {
-        self.content.next_victim().is_some()
+        self.content.next_victim(self.version).is_some()
     }
 
     /// Adds the coverage points that evictions have reached.
@@ -67,9 +104,10 @@ impl Shard {
 }
 
 impl Content {
-    fn next_victim(&self) -> Option<(Bytes, Bytes)> {
-        let candidates = self.evictables.keys.iter().filter(|((partition, key), _)| {
+    fn next_victim(&self, version: u8) -> Option<(Bytes, Bytes)> {
+        let candidates = self.evictables.keys.iter().filter(|((partition, key), weight)| {
             self.evictables.is_over_budget(partition)
+                && !self.evictables.is_spared(partition, weight, version)
                 && self.parts.locked_since(partition, key).is_none()
         });
         let first = candidates.min_by_key(|((of, key), weight)| (of.len(), of, weight.rank, key));
@@ -106,18 +144,21 @@ impl Turn<'_> {
     pub(super) fn evict(&mut self, content: &mut Content) {
         let earned = len_usize(std::mem::take(&mut content.evictables.earned));
         for _ in 0..content.caps.get(Cap::ExpiredKeys, 1000_usize) + earned {
-            let Some((partition, key)) = content.next_victim() else { return };
+            let Some((partition, key)) = content.next_victim(self.version) else { return };
             let evictables = &mut content.evictables;
             let oldest = evictables.of(&partition).min_by_key(|(key, weight)| (weight.rank, *key));
-            let has_skipped = oldest.is_some_and(|(oldest, _)| *oldest != key);
+            let skipped = oldest.filter(|(oldest, _)| **oldest != key);
+            let is_spared =
+                skipped.map(|(_, it)| evictables.is_spared(&partition, it, self.version));
             evictables.reached.add(CoveragePoint::Evicted);
-            evictables.reached.add_if(CoveragePoint::EvictionSkippedLock, has_skipped);
+            evictables.reached.add_if(CoveragePoint::EvictionSkippedLock, is_spared == Some(false));
+            evictables.reached.add_if(CoveragePoint::EvictionSparedSmall, is_spared == Some(true));
             content.remove_expiry(&partition, &key);
             self.revision += 1;
             let cells = content.partitions.entry(partition).or_default().entry(key).or_default();
             cells.push(Cell { revision: self.revision, value: None });
         }
-        let is_evicting = content.next_victim().is_some();
+        let is_evicting = content.next_victim(self.version).is_some();
         content.evictables.reached.add_if(CoveragePoint::EvictionDeferred, is_evicting);
     }
 }

@@ -2,6 +2,7 @@
 
 use ring_core::shard::expiries::KeyEnd;
 
+use super::summary::Summary;
 use super::{End, Shard};
 
 impl Shard {
@@ -10,24 +11,38 @@ impl Shard {
         self.clock.missed
     }
 
-    /// The expiry of a key at a revision. The model records expiries after each entry, so the
-    /// result is `None` if the key has changed again within that entry.
+    /// The expiry of a key at a revision, unless `summary_of` has none.
     pub(in crate::oracle) fn end_at(
         &self,
         (partition, key): (&[u8], &[u8]),
         revision: u64,
     ) -> Option<Option<KeyEnd>> {
-        let place = self.revisions.partition_point(|after| *after < revision);
-        let rest = revision + 1..=*self.revisions.get(place)?;
-        if self.cells(partition, key).iter().any(|cell| rest.contains(&cell.revision)) {
-            return None;
-        }
-        let mut endings = self.summaries.get(place)?.endings.iter();
+        let mut endings = self.summary_of((partition, key), revision)?.endings.iter();
         let found = endings.find(|(_, of, name)| of == partition && name == key);
         Some(found.map(|(end, ..)| match *end {
             End::At(time) => KeyEnd::RealTime(time),
             End::Wall(ms) => KeyEnd::WallClock(ms),
             End::With(_) => KeyEnd::Ephemeral,
         }))
+    }
+
+    /// Whether a key is evictable at a revision, unless `summary_of` has none.
+    pub(in crate::oracle) fn is_evictable_at(
+        &self,
+        (partition, key): (&[u8], &[u8]),
+        revision: u64,
+    ) -> Option<bool> {
+        Some(self.summary_of((partition, key), revision)?.evictables.has(partition, key))
+    }
+
+    /// The summary that describes a key at a revision. The model records one after each entry, so
+    /// the result is `None` if the key has changed again within that entry.
+    fn summary_of(&self, (partition, key): (&[u8], &[u8]), revision: u64) -> Option<&Summary> {
+        let place = self.revisions.partition_point(|after| *after < revision);
+        let rest = revision + 1..=*self.revisions.get(place)?;
+        if self.cells(partition, key).iter().any(|cell| rest.contains(&cell.revision)) {
+            return None;
+        }
+        self.summaries.get(place)
     }
 }

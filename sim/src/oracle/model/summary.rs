@@ -11,6 +11,7 @@ use ring_core::shard::topic::ProcCounts;
 use ring_core::shard::transaction::command::{InDoubt, LockedKey, Op, OpenTransactions, TxnId};
 use ring_core::shard::transaction::{Chore, TransactionCounts, TransactionNews};
 
+use super::eviction::Evictables;
 use super::transaction::{covers, written};
 use super::{End, Found, Shard};
 
@@ -33,6 +34,7 @@ pub(super) struct Summary {
     pub(super) prepared: Vec<(u64, TxnId, Vec<Op<Bytes>>)>,
     decided: Vec<TxnId>,
     pub(super) endings: Arc<Vec<(End, Bytes, Bytes)>>,
+    pub(super) evictables: Arc<Evictables>,
 }
 
 impl Shard {
@@ -61,6 +63,8 @@ impl Shard {
         let wall_keys: Vec<_> = wall_keys.collect();
         let before = self.summaries.last().map(|summary| &summary.endings);
         let endings = before.filter(|before| ***before == self.content.endings).cloned();
+        let before = self.summaries.last().map(|summary| &summary.evictables);
+        let evictables = before.filter(|it| it.keys == self.content.evictables.keys).cloned();
         Summary {
             stamp,
             real_time: self.real_time(),
@@ -80,6 +84,7 @@ impl Shard {
             prepared: parts.by_age(),
             decided: parts.decided().collect(),
             endings: endings.unwrap_or_else(|| Arc::new(self.content.endings.clone())),
+            evictables: evictables.unwrap_or_else(|| self.content.evictables.copy_keys().into()),
         }
     }
 
@@ -151,6 +156,7 @@ impl Summary {
             schedule_due,
             is_expiring,
             evictions: _,
+            budgets,
             transactions,
             topic_ahead: _,
             jobs: _,
@@ -189,6 +195,7 @@ impl Summary {
             && chores.iter().all(is_needed)
             && (*version, *schedule_due, procs) == (self.version, self.schedule_due, self.procs)
             && fits_expiring
+            && self.evictables.fits_totals(budgets)
             && (prepared, decided) == self.counts()
             && oldest == self.prepared.first().map_or(0, |(since, _, _)| self.stamp - since)
     }

@@ -14,6 +14,7 @@ impl Oracle {
         open: &OpenCall,
         values: &[Option<(Bytes, Revision)>],
         expiries: &Expiries,
+        evictable: &[u64],
     ) -> Found {
         let Action::Key(KeyAction::GetExpiring { keys }) = &open.call.action else {
             return unchecked();
@@ -21,6 +22,13 @@ impl Oracle {
         open.check_read(&Reply::Values(values.to_vec()))?;
         let found = keys.iter().zip(values);
         let found = found.map(|(key, value)| value.as_ref().map(|(_, revision)| (key, *revision)));
+        let (shard, partition) = (self.answers.shard_or_empty(open.group), &open.call.partition);
+        for (place, found) in (0..).zip(found.clone()) {
+            let due = found.map_or(Some(false), |(key, revision)| {
+                shard.is_evictable_at((partition.as_bytes(), key), revision.0)
+            });
+            require(due != Some(!evictable.contains(&place)), "the evictable keys are wrong")?;
+        }
         self.check_ends(open, found.collect(), expiries, |_| true)
     }
 

@@ -50,6 +50,11 @@ pub(super) fn answer() -> BoxedStrategy<Answer> {
             KeyAnswer::Values(values),
             KeyAnswer::TooLarge,
             KeyAnswer::Names { names, next },
+            KeyAnswer::EvictableTtl {
+                left: Duration::from_nanos(stamp),
+                stamp,
+                extensions: Extensions::default(),
+            },
         ]
         .map(|answer| Answer::Key(answer.into()))
     }))

@@ -2,6 +2,8 @@
 
 use super::*;
 use crate::extensions::Extensions;
+use crate::shard::command::{BudgetedDescription, Description};
+use crate::shard::kv::query::{BudgetUse, KeyAnswer};
 use crate::shard::topic::job::query::{JobAnswer, JobQuery};
 use crate::shard::topic::query::{TopicAnswer, TopicQuery};
 use crate::time::Instant;
@@ -9,7 +11,7 @@ use crate::wire::clock::{ClockMessage, ClockResponse};
 use crate::wire::roll_call::{ReplicaReport, RollCall, RollCallResponse};
 
 pub(super) fn all() -> Vec<Golden> {
-    [roll_calls(), isolation(), clock(), queues()].concat()
+    [roll_calls(), isolation(), clock(), queues(), budgets()].concat()
 }
 
 fn queues() -> Vec<Golden> {
@@ -30,6 +32,25 @@ fn queues() -> Vec<Golden> {
         ("marked claims", response(marked), "0ec8010008160d00090100010700"),
         ("next job", query(JobQuery::Next), "0dc801030801741601701301"),
         ("next priority", response(JobAnswer::Next(Some(-2))), "0ec8010008160c01fe"),
+    ]
+}
+
+fn budgets() -> Vec<Golden> {
+    let none = Extensions::default;
+    let budgeted = BudgetedDescription {
+        description: Description { info: PartitionInfo::default(), leader: None, voters: vec![] },
+        budget: BudgetUse { max_bytes: 1, bytes: 2, keys: 3, evictions: 4 },
+        extensions: none(),
+    };
+    let left = core::time::Duration::new(5, 6);
+    let ttl = KeyAnswer::EvictableTtl { left, stamp: 7, extensions: none() };
+    vec![
+        (
+            "budget",
+            answer(Answer::Budgeted(budgeted.into())),
+            "0ec801000d00000000000000000102030400",
+        ),
+        ("evictable TTL", answer(Answer::Key(ttl.into())), "0ec801000a0405060700"),
     ]
 }
 

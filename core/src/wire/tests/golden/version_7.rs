@@ -87,6 +87,7 @@ fn responses() -> Vec<Golden> {
         applied: LogIndex(4),
         applied_term: Term(5),
         group: GroupId(6),
+        budget: None,
     };
     let partition = Description { info, leader: Some(MemberId(7)), voters: vec![MemberId(8)] };
     let info = TopicInfo { topic: b(b"t"), length: 3, bytes: 4, last: ID, retention: None };
