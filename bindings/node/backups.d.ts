@@ -49,6 +49,19 @@ export interface PartitionRestoreOptions extends BackupOptions {
   replace?: boolean | undefined;
 }
 
+/** The options of `partition.restoreMerging`. */
+export type MergeOptions = Omit<PartitionRestoreOptions, 'replace'>;
+
+/** What `partition.restoreMerging` has done with the keys of the backup. */
+export interface Merged {
+  /** The keys that were absent, and exist again. */
+  written: number;
+  /** The keys that exist, and keep their current values. */
+  kept: number;
+  /** The keys that have expired, were ephemeral, or alone exceed their budget. */
+  skipped: number;
+}
+
 /** The origin and size of a backup. */
 export interface BackupSummary {
   cluster: string;

@@ -1,4 +1,4 @@
-import type { PartitionRestoreOptions, Path } from './backups.js';
+import type { MergeOptions, Merged, PartitionRestoreOptions, Path } from './backups.js';
 import type { Mirror, MirrorOptions } from './mirrors.js';
 import type { Body, PendingResponse, RequestOptions } from './requests.js';
 import type { Bytes, CallOptions, Decodable, MemberId, Revision } from './values.js';
@@ -51,12 +51,26 @@ export interface Expiry {
 export interface PutOptions extends Expiry, CallOptions {}
 /** The expiry applies only if the increment creates the key. An existing key keeps its expiry. */
 export type IncrementOptions = Omit<PutOptions, 'keepTtl'>;
+/** The expiry that `expire` gives a key: `ttl` or `expiresAt`, as in {@link Expiry}. */
+export type NewExpiry =
+  | { ttl: number; expiresAt?: undefined }
+  | { ttl?: undefined; expiresAt: Date | number };
+/** The options of `partition.persist`. */
+export interface PersistOptions extends CallOptions {
+  /** Changes the key only if it has this revision. Default: any revision. */
+  revision?: Revision | undefined;
+}
+
+/** The new expiry of a key, with the options that `partition.persist` has too. */
+export type ExpireOptions = NewExpiry & PersistOptions;
 /** The remaining lifetime of a key, from `partition.ttl`. */
 export interface Lifetime {
   /** Milliseconds until the key expires, or Infinity if it has no TTL. */
   left: number;
   /** Whether the key is ephemeral. */
   whileUp: boolean;
+  /** Whether the key counts towards a budget, and so may be evicted before it expires. */
+  evictable: boolean;
 }
 
 /** The options of a handle to a partition. */
@@ -181,6 +195,23 @@ export interface PartitionInfo {
   applied: number;
   /** The term of that entry. */
   appliedTerm: number;
+  /** The use of the partition's budget, or undefined if it has no evictable key. */
+  budget: Budget | undefined;
+}
+
+/** The budget of a partition's evictable keys, and its use. */
+export interface Budget {
+  /** The budget in force, which is the `maxBytes` of the latest evictable write. */
+  maxBytes: number;
+  /** What the evictable keys count towards it: each its size with its value, and at least 1 KiB. */
+  bytes: number;
+  /** The number of evictable keys. */
+  keys: number;
+  /**
+   * The number of keys that the queried replica has evicted. It returns to 0 when that replica
+   * restarts or is refilled, and when no evictable key is left.
+   */
+  evictions: number;
 }
 
 // @ts-ignore: the type is `any` if abstract-level, which only this call needs, is missing
@@ -268,6 +299,17 @@ export class Partition {
     options?: PutOptions,
   ): Promise<{ swapped: boolean; revision: Revision }>;
   /**
+   * Changes only the expiry of a key, which keeps its value and gets a new revision. The result is
+   * that of {@link compareAndSet}: `swapped` is false if the key does not exist, or lacks the
+   * expected `revision`.
+   *
+   * An evictable key stays evictable, and a handle with `maxBytes` makes the key so. The call needs
+   * data format 12: until then, it fails with `RING_OLD_CLUSTER`.
+   */
+  expire(key: Bytes, options: ExpireOptions): Promise<{ swapped: boolean; revision: Revision }>;
+  /** As {@link expire}, but removes the expiry. The key is then neither evictable nor ephemeral. */
+  persist(key: Bytes, options?: PersistOptions): Promise<{ swapped: boolean; revision: Revision }>;
+  /**
    * Applies several changes atomically, and returns their common revision. The last change of a key
    * wins. By default a batch has at most 4,096 changes and 12 MiB. After an unknown outcome, either
    * all of them took effect or none did.
@@ -305,6 +347,13 @@ export class Partition {
    * cancellation some keys may have changed: repeat the call with `replace`.
    */
   restore(file: Path, options?: PartitionRestoreOptions): Promise<number>;
+  /**
+   * Writes those keys of a backup that this partition lacks, and keeps all others. Writers need not
+   * stop. **Keys that were deleted since the backup return**, unless they have expired.
+   *
+   * After an unknown outcome or a cancellation some keys may have been written: repeat the call.
+   */
+  restoreMerging(file: Path, options?: MergeOptions): Promise<Merged>;
   /**
    * As {@link RingNode.request}, but to the leader of this partition's shard, so that the handler
    * runs next to the data.

@@ -122,9 +122,19 @@ export class Semaphore extends Permits {
   private constructor();
   /**
    * Creates the semaphore now, unless it exists. The handle must have `permits`. If the semaphore
-   * has another number, the call fails with `RING_CONFLICT`.
+   * has never had that number, the call fails with `RING_CONFLICT`.
    */
   create(options?: CallOptions): Promise<void>;
+  /**
+   * Changes the number of permits, and returns the previous one. Growing admits waiters at once.
+   * Shrinking takes no permit away, and admits no waiter until there is room. A handle with an
+   * earlier number keeps working, and is subject to the new one.
+   *
+   * If the semaphore does not exist, a handle with `permits` creates it first, and another fails
+   * with `RING_NOT_FOUND`. The name of a lock or an election gives `RING_CONFLICT`. The call needs
+   * data format 12: until then, it fails with `RING_OLD_CLUSTER`.
+   */
+  resize(permits: number, options?: CallOptions): Promise<number>;
   /**
    * Deletes the semaphore. Its waiters fail with `RING_NOT_FOUND`. Permits that are still held
    * count against a new semaphore of the same name until their leases end.

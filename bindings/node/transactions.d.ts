@@ -1,4 +1,4 @@
-import type { Expect, Expiry, Item, ScanOptions } from './partitions.js';
+import type { Expect, Expiry, Item, NewExpiry, ScanOptions } from './partitions.js';
 import type { Job, JobOptions, JobRelations, Queue } from './queues.js';
 import type { Lease } from './semaphores.js';
 import type { LogBody, LogId, RecordOptions } from './topics.js';
@@ -47,6 +47,14 @@ export class Transaction {
     by?: number | bigint,
     options?: TransactionIncrementOptions,
   ): void;
+  /**
+   * Changes only the expiry of a key, as `partition.expire` does, after this transaction's earlier
+   * changes. An absent key stays absent, and is no conflict: use `expect` for a condition. Before
+   * data format 12, the commit fails with `RING_OLD_CLUSTER`.
+   */
+  expire(partition: string, key: Bytes, options: NewExpiry): void;
+  /** As {@link expire}, but removes the expiry. */
+  persist(partition: string, key: Bytes): void;
   /**
    * Adds a condition on the key's state before this transaction's changes. If it does not hold, the
    * commit fails with `RING_CONFLICT`, and `transact` does not retry.

@@ -16,6 +16,7 @@ const { attach, capture } = require('./origin.js');
 const { RING_OK, RING_IO, RING_CANCELLED, RING_OUTCOME_UNKNOWN, RING_EV_DONE } = addon.constants;
 const { RING_BACKUP_TAKE, RING_BACKUP_CHECK, RING_BACKUP_LIST, RING_REPLACE } = addon.constants;
 const { RING_BACKUP_RESTORE, RING_BACKUP_RESTORE_PARTITION, RING_BACKUP_RECOVER } = addon.constants;
+const { RING_MERGE } = addon.constants;
 
 /** @typedef {import('./addon.js').Handle} Handle */
 /** @typedef {import('../index.js').Path} Path */
@@ -30,6 +31,7 @@ const { RING_BACKUP_RESTORE, RING_BACKUP_RESTORE_PARTITION, RING_BACKUP_RECOVER 
 
 const COMMON = ['signal', 'onProgress'];
 const BOOTSTRAP_OPTIONS = [...COMMON, 'data', 'name', 'cluster', 'replication'];
+const MERGE_OPTIONS = [...COMMON, 'source'];
 const SHARDS_MAX = 65536;
 const CALLS = {
   [RING_BACKUP_TAKE]: 'backup to',
@@ -84,9 +86,28 @@ async function recover(dirs, options, ...surplus) {
  * @param {import('../index.js').PartitionRestoreOptions} [options]
  */
 async function restorePartition(node, partition, file, options) {
-  const known = [...COMMON, 'source', 'replace'];
-  const { source = partition, replace = false, ...rest } = check.options(options, known);
-  const flags = check.flag('replace', replace) ? RING_REPLACE : 0;
+  const { replace = false, ...rest } = check.options(options, [...MERGE_OPTIONS, 'replace']);
+  return fill(node, partition, file, check.flag('replace', replace) ? RING_REPLACE : 0, rest);
+}
+
+/**
+ * @param {Handle} node
+ * @param {string} partition
+ * @param {Path} file
+ * @param {import('../index.js').MergeOptions} [options]
+ */
+async function mergePartition(node, partition, file, options) {
+  return fill(node, partition, file, RING_MERGE, check.options(options, MERGE_OPTIONS));
+}
+
+/**
+ * @param {Handle} node
+ * @param {string} partition
+ * @param {Path} file
+ * @param {number} flags
+ * @param {import('../index.js').MergeOptions} options
+ */
+function fill(node, partition, file, flags, { source = partition, ...rest }) {
   const names = { file: path('file', file), partition, source: check.name('source', source) };
   return run({ kind: RING_BACKUP_RESTORE_PARTITION, node, flags, ...names }, rest);
 }
@@ -181,7 +202,7 @@ function listener({ signal, onProgress }, origin, cancel, resolve, reject) {
   };
 }
 
-/** Parses a summary, a listing or the result of a recovery. @param {string} json */
+/** Parses a summary, a listing, or the result of a merge or a recovery. @param {string} json */
 function toResult(json) {
   const result = toCamel(json);
   for (const part of result.summary ? [result.summary, ...result.topics] : [result])
@@ -192,6 +213,7 @@ function toResult(json) {
 exports.backup = backup;
 exports.checkBackup = checkBackup;
 exports.listBackup = listBackup;
+exports.mergePartition = mergePartition;
 exports.recover = recover;
 exports.restore = restore;
 exports.restorePartition = restorePartition;

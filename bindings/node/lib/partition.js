@@ -2,7 +2,7 @@
 'use strict';
 
 const addon = require('./addon.js');
-const { restorePartition } = require('./backup.js');
+const { mergePartition, restorePartition } = require('./backup.js');
 const check = require('./check.js');
 const { WORD, readWord } = require('./fields.js');
 const { Scan, Watch, sourceOf, timeOf } = require('./pages.js');
@@ -10,14 +10,14 @@ const { decodable, toIds, withJson } = require('./json.js');
 const { openMirror } = require('./mirror.js');
 const { boundsOf } = require('./range.js');
 const { request } = require('./requests.js');
-const { EXPIRY, expiryOf, flattenExpiry, flattenWrites } = require('./writes.js');
+const { END, EXPIRY, endOf, expiryOf, flattenExpiry, flattenWrites } = require('./writes.js');
 
 const { RING_NOT_FOUND, RING_CONFLICT, RING_OK } = addon.constants;
 const { RING_OP_GET, RING_OP_PUT, RING_OP_DELETE, RING_OP_CAS, RING_OP_BATCH, RING_OP_INFO } =
   addon.constants;
 const { RING_OP_SCAN, RING_OP_WATCH } = addon.constants;
 const { RING_REVERSE, RING_LOCAL, RING_IF_VALUE, RING_REMOVE, RING_AFTER } = addon.constants;
-const { RING_OP_TTL, RING_OP_INCREMENT, RING_OP_GET_MANY } = addon.constants;
+const { RING_OP_TTL, RING_OP_INCREMENT, RING_OP_GET_MANY, RING_OP_EXPIRE } = addon.constants;
 const { RING_OP_DELETE_RANGE, RING_OP_PARTITIONS, RING_ARG_MAX_BYTES } = addon.constants;
 
 /** @typedef {import('./calls.js').Calls} Calls */
@@ -60,7 +60,9 @@ const TTL = {
   flags: 0,
   answer: RING_NOT_FOUND,
   read: (record) =>
-    record.status === RING_OK ? { left: timeOf(record.aId), whileUp: record.b === 1 } : undefined,
+    record.status === RING_OK
+      ? { left: timeOf(record.aId), whileUp: record.b === 1, evictable: record.length > 0 }
+      : undefined,
 };
 const WRITE_OPTIONS = [...EXPIRY, 'timeout', 'signal'];
 /** @type {Operation} */
@@ -84,6 +86,7 @@ const INFO = {
   read: (record) => {
     const {
       applied_term: appliedTerm,
+      budget,
       leader,
       replicas,
       voters,
@@ -95,6 +98,7 @@ const INFO = {
       replicas: replicas.map(BigInt),
       voters: voters.map(BigInt),
       leader: leader === null ? undefined : BigInt(leader),
+      budget: budget ? toBudget(budget) : undefined,
     });
   },
 };
@@ -106,6 +110,8 @@ const CAS = {
   read: (record) => ({ swapped: record.status === RING_OK, revision: record.a }),
   options: WRITE_OPTIONS,
 };
+/** @type {Operation} */
+const EXPIRE = { op: RING_OP_EXPIRE, flags: 0, answer: RING_CONFLICT, read: CAS.read };
 const CHANGE = ['type', 'key', 'value', ...EXPIRY];
 const NO_EXPIRY = 'a key that is deleted cannot have `ttl`, `expiresAt`, `whileUp` or `keepTtl`';
 
@@ -260,6 +266,39 @@ class Partition {
   }
 
   /**
+   * Changes only the expiry of a key that exists.
+   * @param {Bytes} key
+   * @param {import('../index.js').ExpireOptions} options
+   * @returns {Promise<{ swapped: boolean, revision: number }>} the key's revision now, or 0
+   */
+  async expire(key, options) {
+    const given = check.callOptions(options, [...END, 'revision']);
+    return this.#setExpiry(key, flattenExpiry(endOf(given), this.#budget), given);
+  }
+
+  /**
+   * Removes the expiry of a key that exists.
+   * @param {Bytes} key
+   * @param {import('../index.js').PersistOptions} [options]
+   * @returns {Promise<{ swapped: boolean, revision: number }>} the key's revision now, or 0
+   */
+  async persist(key, options) {
+    return this.#setExpiry(key, {}, check.callOptions(options, ['revision']));
+  }
+
+  /**
+   * @param {Bytes} key
+   * @param {import('./calls.js').More} expiry
+   * @param {import('../index.js').PersistOptions} options
+   */
+  #setExpiry(key, expiry, { revision, timeout, signal }) {
+    // The library reads 0 as "any revision".
+    if (revision !== undefined) check.positive('revision', revision, Number.MAX_SAFE_INTEGER);
+    const [bytes, more] = [check.bytes('key', key), { ...expiry, expect: revision }];
+    return this.#calls.run(EXPIRE, { timeout, signal }, this.name, bytes, undefined, more);
+  }
+
+  /**
    * Applies several changes atomically, at one revision.
    * @param {Change[]} changes
    * @param {CallOptions} [options]
@@ -357,6 +396,15 @@ class Partition {
   }
 
   /**
+   * Writes those keys of a backup that this partition lacks.
+   * @param {import('../index.js').Path} file
+   * @param {import('../index.js').MergeOptions} [options]
+   */
+  restoreMerging(file, options) {
+    return mergePartition(this.#calls.queue, this.name, file, options);
+  }
+
+  /**
    * Sends a request to the leader of this partition, which has its data locally.
    * @param {string} route
    * @param {unknown} [body]
@@ -375,6 +423,11 @@ class Partition {
     check.options(options, Object.keys(options ?? {}));
     return require('./level.js').open(this, options);
   }
+}
+
+/** @param {any} budget in the library's JSON format, in which a huge number is text */
+function toBudget({ max_bytes: maxBytes, ...use }) {
+  return { maxBytes: Number(maxBytes), ...use };
 }
 
 /** Reads the result of `getMany`, as ring_value_next() of ring.h does. @param {Buffer} data */

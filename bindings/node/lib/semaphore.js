@@ -12,6 +12,7 @@ const { RING_OK, RING_NOT_FOUND } = addon.constants;
 const { RING_OP_RENEW, RING_OP_CREATE, RING_OP_DESTROY, RING_OP_HOLDERS, RING_OP_OBSERVE } =
   addon.constants;
 const { RING_EXCLUSIVE, RING_SHARED, RING_LEAD, RING_TRY, RING_BY_HAND } = addon.constants;
+const { RING_OP_RESIZE, RING_ARG_CREATE } = addon.constants;
 
 /** @typedef {import('./calls.js').Calls} Calls */
 /** @typedef {import('./calls.js').CallOptions} CallOptions */
@@ -51,6 +52,8 @@ const CONTENDED = {
 const CREATE = { op: RING_OP_CREATE, flags: 0, read: nothing };
 /** @type {Operation} */
 const DESTROY = { op: RING_OP_DESTROY, flags: 0, read: nothing };
+/** @type {Operation} */
+const RESIZE = { op: RING_OP_RESIZE, flags: 0, read: (record) => record.a };
 const holdingOf = (/** @type {Record} */ record) => ({ token: record.a, left: record.b / 1e6 });
 /** @type {Operation} */
 const RENEW = { op: RING_OP_RENEW, flags: 0, read: holdingOf };
@@ -200,6 +203,21 @@ class Semaphore extends Queue {
   async create(options) {
     const limit = check.positive('permits', this.#permits);
     return this.#calls.run(CREATE, options, this.name, undefined, undefined, { limit });
+  }
+
+  /**
+   * Changes the number of permits.
+   * @param {number} permits
+   * @param {CallOptions} [options]
+   * @returns {Promise<number>} the previous number
+   */
+  async resize(permits, options) {
+    /** @type {import('./calls.js').More} */
+    const more = {
+      limit: check.positive('permits', permits),
+      args: [[RING_ARG_CREATE, this.#permits]],
+    };
+    return this.#calls.run(RESIZE, options, this.name, undefined, undefined, more);
   }
 
   /**

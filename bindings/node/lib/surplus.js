@@ -9,7 +9,7 @@ const check = require('./check.js');
 const PARAMETERS = /^(?:async )?\w+\(([^()]*\boptions\b[^(),]*)\)/;
 /** Methods that return no promise, and so must throw. An async method may have the same name. */
 const SYNCHRONOUS = new Set([
-  ...['add', 'append', 'increment', 'put'],
+  ...['add', 'append', 'expire', 'increment', 'put'],
   ...['level', 'members', 'proc', 'queue', 'transaction'],
   ...['children', 'jobs', 'keys', 'observe', 'range', 'revrange', 'scan', 'tail', 'watch'],
 ]);

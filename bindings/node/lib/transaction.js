@@ -12,7 +12,8 @@ const { idsOf, toBody } = require('./log.js');
 const { Partition } = require('./partition.js');
 const { Queue } = require('./queue/queue.js');
 const { checkWork, unfinishedOf } = require('./result.js');
-const { DELIVERY, EXPIRY, deliveryOf, expiryOf, flattenWrites } = require('./writes.js');
+const { DELIVERY, END, EXPIRY, deliveryOf, endOf, expiryOf } = require('./writes.js');
+const { flattenWrites } = require('./writes.js');
 const { sleep } = require('./simulated.js');
 
 const { RING_OK, RING_CONFLICT, RING_INVALID, RING_MISUSE } = addon.constants;
@@ -20,7 +21,7 @@ const { RING_NOT_HELD, RING_OP_TRANSACT, RING_IF_VALUE, RING_STEP_EXPECT } = add
 const { RING_STEP_EXPECT_RANGE, RING_STEP_PUT, RING_STEP_DELETE, RING_STEP_RELEASE } =
   addon.constants;
 const { RING_STEP_ADD, RING_STEP_APPEND, RING_STEP_ACK, RING_OP_SCAN } = addon.constants;
-const { RING_STEP_INCREMENT, RING_STEP_EXPECT_HELD } = addon.constants;
+const { RING_STEP_INCREMENT, RING_STEP_EXPECT_HELD, RING_STEP_EXPIRE } = addon.constants;
 const { RING_ARG_AMOUNT, RING_ARG_MIN, RING_ARG_MAX } = addon.constants;
 
 /** @typedef {import('./calls.js').Calls} Calls */
@@ -39,6 +40,7 @@ const { RING_ARG_AMOUNT, RING_ARG_MIN, RING_ARG_MAX } = addon.constants;
  * @property {number} [expect]
  * @property {import('./writes.js').Write} [write]
  * @property {import('./args.js').Arg[]} [args]
+ * @property {boolean} [isStated] set on a change that another step of its key must follow
  */
 
 const INCREMENT_ERRORS = ['RING_OUT_OF_BOUNDS', 'RING_NOT_INTEGER', 'RING_OVERFLOW'];
@@ -59,7 +61,10 @@ class Transaction {
   #reads = new Map();
   /** @type {Step[]} */
   #scans = [];
-  /** Conditions, records, acks, and increments with the changes before them. @type {Step[]} */
+  /**
+   * Conditions, records and acks; increments and expiries, with the changes before them.
+   * @type {Step[]}
+   */
   #stated = [];
   /** The increments of keys that no later change has replaced. @type {Map<string, Step>} */
   #increments = new Map();
@@ -236,7 +241,7 @@ class Transaction {
     step.write = expiryOf(options);
     // With `keepTtl`, reuse the expiry of this transaction's earlier change to the key, if any.
     const earlier = options?.keepTtl && this.#changes.get(placeOf(step));
-    if (earlier) step.write = earlier.write;
+    if (earlier && !earlier.isStated) step.write = earlier.write;
     this.#changes.set(placeOf(step), step);
   }
 
@@ -269,10 +274,31 @@ class Transaction {
       [RING_ARG_MAX, max === undefined ? max : check.int64('max', max)],
     ];
     const place = placeOf(step);
-    const earlier = this.#changes.get(place);
+    this.#addAfterChange(step);
     this.#changes.delete(place);
-    this.#stated.push(...(earlier ? [earlier, step] : [step]));
     this.#increments.set(place, step);
+  }
+
+  /**
+   * Changes only the expiry of a key, if it exists after this transaction's earlier changes.
+   * @param {string} partition
+   * @param {Bytes} key
+   * @param {import('../index.js').NewExpiry} options
+   */
+  expire(partition, key, options) {
+    const step = this.#step(RING_STEP_EXPIRE, partition, key);
+    this.#addAfterChange({ ...step, write: endOf(check.options(options, END)) });
+  }
+
+  /**
+   * As `expire`, but removes the expiry.
+   * @param {string} partition
+   * @param {Bytes} key
+   * @param {unknown[]} surplus
+   */
+  persist(partition, key, ...surplus) {
+    check.noSurplus('transaction.persist', surplus);
+    this.#addAfterChange(this.#step(RING_STEP_EXPIRE, partition, key));
   }
 
   /**
@@ -399,6 +425,16 @@ class Transaction {
     return { kind, partition: check.name('partition', partition), key: owned('key', key) };
   }
 
+  /** Adds a step that applies to the result of its key's earlier change. @param {Step} step */
+  #addAfterChange(step) {
+    const earlier = this.#changes.get(placeOf(step));
+    if (earlier && !earlier.isStated) {
+      earlier.isStated = true;
+      this.#stated.push(earlier);
+    }
+    this.#stated.push(step);
+  }
+
   /**
    * Keeps copies, because the caller may change its bytes before the commit.
    * @param {Step} step
@@ -432,7 +468,8 @@ class Transaction {
     // Changes that depend on an unfinished read would be missing from the commit.
     if (this.#reading > 0)
       throw misuse('a read was not awaited before the commit; nothing changed');
-    return this.#send([...this.#stated, ...this.#changes.values()]);
+    const changes = this.#changes.values().filter(({ isStated }) => !isStated);
+    return this.#send([...this.#stated, ...changes]);
   }
 
   /** Aborts the transaction and validates its reads. A single read is always consistent. */

@@ -21,6 +21,8 @@ const { RING_WHILE_UP, RING_KEEP_TTL, RING_DELAYED } = constants;
  */
 
 const EXPIRY = ['ttl', 'expiresAt', 'whileUp', 'keepTtl'];
+/** The options with which `expire` sets a key's end. */
+const END = ['ttl', 'expiresAt'];
 const DELIVERY = ['headers', 'delay', 'at'];
 const LOG = ['topic', 'body', ...DELIVERY];
 /**
@@ -48,6 +50,17 @@ function expiryOf(options, path = '') {
   if (second) throw check.invalid(`${path}${first}: cannot be combined with \`${second}\``);
   if (expiresAt !== undefined) return { flags, at: timeOf(`${path}expiresAt`, expiresAt, 'ttl') };
   return { flags, ttl: ttl === undefined ? 0 : check.milliseconds(`${path}ttl`, ttl) };
+}
+
+/**
+ * Checks the new expiry of `expire`. A missing one must not make the key permanent.
+ * @param {import('../index.js').Expiry} options
+ * @returns {Write}
+ */
+function endOf({ ttl, expiresAt }) {
+  const expiry = expiryOf({ ttl, expiresAt });
+  if (expiry) return expiry;
+  throw check.invalid('expire: set `ttl` or `expiresAt`; `persist` removes the expiry');
 }
 
 /**
@@ -155,10 +168,12 @@ function flattenLogs(given) {
 }
 
 exports.DELIVERY = DELIVERY;
+exports.END = END;
 exports.EXPIRY = EXPIRY;
 exports.budgetOf = budgetOf;
 exports.dedupeOf = dedupeOf;
 exports.deliveryOf = deliveryOf;
+exports.endOf = endOf;
 exports.expiryOf = expiryOf;
 exports.flattenExpiry = flattenExpiry;
 exports.flattenLogs = flattenLogs;

@@ -44,6 +44,29 @@ test('the contents of a backup can be read, also in a process without a node', a
   assert.equal(await runAlone(program, { file }), `${summary.checksum}\n`);
 });
 
+test('a merge writes only the keys that are absent and have not expired', async (t) => {
+  const [node, file] = [await openOne(t), `${makeFolder(t)}/saved`];
+  const sessions = node.partition('sessions');
+  for (const key of ['ada', 'alan', 'grace']) await sessions.put(key, 'old', { ttl: 3_600_000 });
+  await sessions.put('host', 'old', { whileUp: true });
+  await node.backup(file);
+  await sessions.clear();
+  for (const key of ['alan', 'edsger']) await sessions.put(key, 'new');
+
+  assert.deepEqual(await sessions.restoreMerging(file), { written: 2, kept: 1, skipped: 1 });
+  const items = (await sessions.scan().toArray()).map(({ key, value }) => `${key} ${value}`);
+  assert.deepEqual(items, ['ada old', 'alan new', 'edsger new', 'grace old']);
+  assert.ok(Number((await sessions.ttl('ada'))?.left) <= 3_600_000);
+  assert.deepEqual(await sessions.restoreMerging(file), { written: 0, kept: 3, skipped: 1 });
+  const copied = await node.partition('copy').restoreMerging(file, { source: 'sessions' });
+  assert.equal(copied.written, 3);
+
+  await assert.rejects(sessions.restoreMerging(file, any({ replace: true })), /TypeError.*replace/);
+  await assert.rejects(sessions.restore(file, any({ merge: true })), /TypeError.*merge/);
+  const signal = AbortSignal.abort();
+  await assert.rejects(sessions.restoreMerging(file, { signal }), { code: 'RING_CANCELLED' });
+});
+
 test('a restore changes the number of shards', async (t) => {
   const { folder, file, revision } = await saved(t);
   const data = `${folder}/new`;

@@ -28,6 +28,15 @@ const BACKUP_CALLS = {
       return [['keys', await node.partition(args.text('in')).restore(args.text('file'), how)]];
     },
   ],
+  restore_merging: [
+    'partition.restoreMerging',
+    async ({ node }, args) => {
+      const partition = node.partition(args.text('in'));
+      const how = { source: args.optional('source')?.toString() };
+      const { written, kept, skipped } = await partition.restoreMerging(args.text('file'), how);
+      return Object.entries({ written, kept, skipped });
+    },
+  ],
   recover: [
     'recover',
     async (_, args) => {

@@ -22,6 +22,9 @@ const expiryOf = (args) => ({
   ...(args.has('keep_ttl') ? { keepTtl: true } : {}),
 });
 
+/** @param {Args} args @returns {any} the suite also omits both times */
+const endOf = (args) => ({ ttl: args.number('ttl_ms'), expiresAt: args.number('at_ms') });
+
 /**
  * @param {RingNode} node
  * @param {Args} args
@@ -38,6 +41,34 @@ const KEY_CALLS = {
       if (!life) return [];
       if (life.whileUp) return [['ttl', 'while_up']];
       return [['ttl', life.left === Infinity ? 'never' : Math.ceil(life.left / HOUR)]];
+    },
+  ],
+  evictable: [
+    'partition.ttl',
+    async ({ node }, args) => [
+      ['evictable', (await partitionOf(node, args).ttl(args.bytes('key')))?.evictable],
+    ],
+  ],
+  budget: [
+    'partition.info',
+    async ({ node }, args) => {
+      const { budget } = await partitionOf(node, args).info();
+      const { maxBytes, bytes, keys, evictions } = budget ?? {};
+      return Object.entries({ max_bytes: maxBytes, bytes, keys, evictions });
+    },
+  ],
+  expire: [
+    'partition.expire',
+    async ({ node }, args) => {
+      const options = { ...endOf(args), revision: args.number('revision') };
+      return Object.entries(await partitionOf(node, args).expire(args.bytes('key'), options));
+    },
+  ],
+  persist: [
+    'partition.persist',
+    async ({ node }, args) => {
+      const options = { revision: args.number('revision') };
+      return Object.entries(await partitionOf(node, args).persist(args.bytes('key'), options));
     },
   ],
   increment: [
@@ -74,6 +105,7 @@ const KEY_CALLS = {
 };
 
 exports.KEY_CALLS = KEY_CALLS;
+exports.endOf = endOf;
 exports.expiryOf = expiryOf;
 exports.partitionOf = partitionOf;
 exports.rangeOf = rangeOf;

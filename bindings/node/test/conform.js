@@ -8,7 +8,7 @@ const readline = require('node:readline');
 const { HandlerError, open } = require('../index.js');
 const { BACKUP_CALLS } = require('./conform-backups.js');
 const { JOB_CALLS } = require('./conform-jobs.js');
-const { KEY_CALLS, expiryOf, partitionOf, rangeOf } = require('./conform-keys.js');
+const { KEY_CALLS, endOf, expiryOf, partitionOf, rangeOf } = require('./conform-keys.js');
 const { TOPIC_CALLS, recordOf } = require('./conform-topics.js');
 
 /** @typedef {import('../index.js').RingNode} RingNode */
@@ -530,6 +530,13 @@ const CALLS = {
     'node.contended',
     async ({ node }) => (await node.contended()).map(({ name }) => ['name', name]),
   ],
+  resize: [
+    'semaphore.resize',
+    async ({ node }, args) => {
+      const semaphore = node.semaphore(args.text('name'), args.number('permits'));
+      return [['previous', await semaphore.resize(Number(args.text('to')))]];
+    },
+  ],
   destroy: ['semaphore.destroy', ({ node }, args) => node.semaphore(args.text('name')).destroy()],
   transact: [
     'node.transact',
@@ -558,6 +565,14 @@ const CALLS = {
     ({ t }, args) => t.put(args.text('in'), args.bytes('key'), args.bytes('value'), expiryOf(args)),
   ],
   txn_delete: ['transaction.delete', ({ t }, args) => t.delete(args.text('in'), args.bytes('key'))],
+  txn_expire: [
+    'transaction.expire',
+    ({ t }, args) => t.expire(args.text('in'), args.bytes('key'), endOf(args)),
+  ],
+  txn_persist: [
+    'transaction.persist',
+    ({ t }, args) => t.persist(args.text('in'), args.bytes('key')),
+  ],
   txn_expect: [
     'transaction.expect',
     ({ t }, args) => t.expect(args.text('in'), args.bytes('key'), expectOf(args)),

@@ -86,3 +86,37 @@ test('a budget is never ignored', async (t) => {
   assert.throws(() => transaction.increment('pages', 'k', 1, options), refused);
   assert.equal(['a', 'b'].map(node.partition, node)[1].name, 'b');
 });
+
+test("`info` has a budget's use, and `ttl` tells which keys count", async (t) => {
+  const node = await openOne(t);
+  const pages = node.partition('pages', { maxBytes: 4096 });
+  await pages.put('lasting', '');
+  await node.partition('pages').put('session', '', { ttl: HOUR });
+  assert.equal((await pages.info()).budget, undefined);
+  for (const key of 'abc') await pages.put(key, 'x'.repeat(1499), { ttl: HOUR });
+  const budget = { maxBytes: 4096, bytes: 3000, keys: 2, evictions: 1 };
+  assert.deepEqual((await pages.info()).budget, budget);
+  const lives = await Promise.all(['a', 'c', 'lasting', 'session'].map((key) => pages.ttl(key)));
+  assert.deepEqual(lives.map((life) => life?.evictable), [undefined, true, false, false]);
+
+  await node.partition('pages', { maxBytes: Number.MAX_SAFE_INTEGER }).put('d', '', { ttl: HOUR });
+  assert.equal((await pages.info()).budget?.maxBytes, Number.MAX_SAFE_INTEGER);
+});
+
+test('a key is evictable from an `expire` with a budget until `persist`', async (t) => {
+  const node = await openOne(t);
+  const [pages, plain] = [node.partition('pages', TWO_KEYS), node.partition('pages')];
+  await pages.put('a', '');
+  const states = [];
+  for (const change of [
+    () => plain.expire('a', { ttl: HOUR }),
+    () => pages.expire('a', { expiresAt: Date.now() + HOUR }),
+    () => plain.expire('a', { ttl: HOUR }),
+    () => pages.persist('a'),
+    () => pages.expire('a', { ttl: HOUR }),
+  ]) {
+    await change();
+    states.push((await plain.ttl('a'))?.evictable);
+  }
+  assert.deepEqual(states, [false, true, true, false, true]);
+});

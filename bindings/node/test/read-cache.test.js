@@ -35,9 +35,20 @@ test('a hit has the result of a miss, in a buffer of its own', async (t) => {
     assert.deepEqual(await partition.get('k'), expected);
     assert.equal((await partition.get('k'))?.text(), value);
     assert.deepEqual(await partition.getMany(['absent', 'k']), [undefined, expected]);
-    assert.deepEqual(await partition.ttl('k'), { left: Infinity, whileUp: false });
+    const lasting = { left: Infinity, whileUp: false, evictable: false };
+    assert.deepEqual(await partition.ttl('k'), lasting);
     assert.equal(await partition.ttl('absent'), undefined);
   }
+});
+
+test('a hit knows whether a key is evictable, and follows its expiry', async (t) => {
+  const partition = (await openOne(t)).partition('p', { maxBytes: 4096 });
+  await partition.put('k', 'v', { ttl: 3_600_000 });
+  await warm(() => partition.ttl('k'));
+  assert.equal((await partition.ttl('k'))?.evictable, true);
+  const { revision } = await partition.persist('k');
+  assert.deepEqual(await partition.ttl('k'), { left: Infinity, whileUp: false, evictable: false });
+  assert.equal((await partition.get('k'))?.revision, revision);
 });
 
 test('a wrong or cancelled call fails although it could hit', async (t) => {

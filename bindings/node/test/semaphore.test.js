@@ -290,3 +290,37 @@ test("`read` has the bytes of a leader's value that is not UTF-8", async (t) => 
   assert.deepEqual(Object.keys(text).sort(), ['holder', 'left', 'token', 'value']);
   for (const lease of leases) await lease.release();
 });
+
+test('a resize admits waiters, takes no permit away, and accepts the old number', async (t) => {
+  const { client, member } = await openTwo(t);
+  const old = client.semaphore('jobs', 1);
+  const first = await old.acquire();
+  const waiting = old.acquire({ wait: Infinity });
+  await until(old, (found) => found.waiting === 1);
+  assert.equal(await member.semaphore('jobs').resize(3), 1);
+  const leases = [first, await waiting, await old.acquire()];
+
+  assert.equal(await old.resize(2), 3);
+  const { permits, active } = (await old.read()) ?? {};
+  assert.deepEqual([permits, active], [2, 3]);
+  await leases[0].release();
+  assert.equal(await member.semaphore('jobs', 3).tryAcquire(), undefined);
+  await leases[1].release();
+  assert.ok(await member.semaphore('jobs', 2).tryAcquire());
+  await assert.rejects(member.semaphore('jobs', 9).tryAcquire(), { code: 'RING_CONFLICT' });
+});
+
+test('a resize needs a semaphore or its number, and the finalization', async (t) => {
+  const node = await openOne(t, { previousFormat: true });
+  const jobs = node.semaphore('jobs', 2);
+  await assert.rejects(jobs.resize(4), { code: 'RING_OLD_CLUSTER', outcomeUnknown: false });
+  await node.finalizeUpgrade(12);
+  await assert.rejects(node.semaphore('jobs').resize(4), { code: 'RING_NOT_FOUND' });
+  assert.equal(await jobs.resize(4), 2);
+  assert.equal((await jobs.read())?.permits, 4);
+
+  await node.lock('door').acquire();
+  await assert.rejects(node.semaphore('door').resize(2), { code: 'RING_CONFLICT' });
+  for (const permits of /** @type {any[]} */ ([0, -1, 1.5, 2 ** 32, '2', undefined]))
+    await assert.rejects(jobs.resize(permits), /^TypeError: permits: /);
+});

@@ -66,6 +66,20 @@ async function partitions(node: RingNode): Promise<void> {
   const revision: number = await users.put('ada', 'countess', { timeout: 100, signal });
   await users.put('session', 'ada', { ttl: 60_000 });
   await users.put('web', '10.0.0.1', { whileUp: true, timeout: 100 });
+  const renewed: boolean = (await users.expire('session', { ttl: 1000, revision, signal })).swapped;
+  await users.expire('session', { expiresAt: new Date() });
+  await users.persist('session', { revision });
+  // @ts-expect-error: `persist` removes an expiry
+  await users.expire('session', { revision });
+  // @ts-expect-error: a key has one expiry
+  await users.expire('session', { ttl: 1000, expiresAt: new Date() });
+  node.transaction().expire('users', 'session', { ttl: 1000 });
+  node.transaction().persist('users', 'session');
+  const evictable: boolean | undefined = (await users.ttl('session'))?.evictable;
+  const maxBytes: number | undefined = (await users.info()).budget?.maxBytes;
+  const written: number = (await users.restoreMerging('backup', { source: 'people' })).written;
+  // @ts-expect-error: a merge deletes nothing
+  await users.restoreMerging('backup', { replace: true });
   const found = await users.get('ada');
   if (found) console.log(found.value.toString(), found.revision);
   const local = await users.getLocal(Buffer.from('ada'));
@@ -140,6 +154,7 @@ async function semaphores(node: RingNode): Promise<void> {
   if (reader) await node.lock('door').renew('me', reader.token);
   await node.lock('door').release('me');
   const holders: Holders | undefined = await jobs.read();
+  const previous: number = await jobs.resize(8, { timeout: 100 });
   await jobs.destroy();
   const lock: Lock = node.lock('door');
   await lock.run(() => lock.shared.tryAcquire());
