@@ -1,10 +1,14 @@
 // @ts-check
 'use strict';
 // A store for express-session, with the options of connect-redis. A session is a key that expires.
+//
+// An extension should change only the key's expiry. The date in the stored cookie would then be
+// stale, and a request that saved it would end its session. So the first extension stores a
+// *relative* cookie, which has `maxAge` in place of `expires`. A read takes the date from the key.
 
 const check = require('../lib/check.js');
 const { requirePeer } = require('../lib/peer.js');
-const { clamp, expiriesOf, numberOf } = require('./lifetime.js');
+const { clamp, expiriesOf, numberOf, renew } = require('./lifetime.js');
 const { Source } = require('./source.js');
 const { decodeText, encodeText } = require('./text.js');
 const { Unnamed } = require('./unnamed.js');
@@ -13,6 +17,7 @@ const { Unnamed } = require('./unnamed.js');
 const { Session, Store } = requirePeer('express-session', 'libring/express-session');
 
 /** @typedef {import('express-session').SessionData} SessionData */
+/** @typedef {import('../index.js').Partition} Partition */
 /** @typedef {import('./express-session.js').RingStoreOptions} Options */
 /** @typedef {(error: any, result?: any) => void} Callback */
 /** The settings of a cookie, apart from its expiry. @typedef {[number, string]} Settings */
@@ -23,15 +28,18 @@ const { Session, Store } = requirePeer('express-session', 'libring/express-sessi
  * @property {string} [text] its serialized form, unless the write has not succeeded
  * @property {SessionData['cookie']} cookie the cookie in `text`
  * @property {Settings} settings
+ * @property {number} [end] the `performance.now()` at which its key expires, if that was read
  */
 
 const OPTIONS = ['prefix', 'ttl', 'disableTouch', 'disableTTL', 'serializer'];
 const DEFAULT_TTL_SECONDS = 86_400;
 /** A partition is stored in one shard, so the sessions are spread over one for each character. */
 const SUFFIXES = [...'0123456789abcdef'];
-/** An extension rewrites the session, so a touch waits for this share of the lifetime. */
+/** An extension is a write, so a touch waits for this share of the lifetime. */
 const TOUCH_SHARE = 0.1;
 const DRIFT_MAX = 1000;
+/** The number of sessions that `all` reads at once. */
+const READS_MAX = 256;
 const SECOND_UNNAMED =
   'prefix: two stores without one would share their sessions, and `clear` would empty both; ' +
   "give each its own `prefix`, or to share the sessions, give each the `prefix` 'sess:'";
@@ -46,7 +54,7 @@ class RingStore extends Store {
   #disableTTL;
   #disableTouch;
   #serializer;
-  /** The partitions of each node. @type {WeakMap<object, import('../index.js').Partition[]>} */
+  /** The partitions of each node. @type {WeakMap<object, Partition[]>} */
   #handles = new WeakMap();
   /** @type {WeakMap<object, Known>} */
   #known = new WeakMap();
@@ -76,12 +84,9 @@ class RingStore extends Store {
   /** @param {string} id @param {Callback} [callback] */
   get(id, callback) {
     return respond(callback, async () => {
-      const found = await (await this.#partitionOf(id)).get(encodeText(id));
-      if (!found) return null;
-      const text = decodeText(found.value);
-      const session = await this.#serializer.parse(text);
-      if (session?.cookie) this.#known.set(session, { ...knownOf(id, session), text });
-      return session;
+      const partition = await this.#partitionOf(id);
+      const found = await partition.get(encodeText(id));
+      return found ? this.#read(partition, id, found.value) : null;
     });
   }
 
@@ -120,6 +125,8 @@ class RingStore extends Store {
     return respond(callback, async () => {
       if (this.#disableTouch || this.#disableTTL) return;
       const lifetime = Math.max(this.#lifetimeOf(session), 0);
+      const end = this.#known.get(session)?.end;
+      if (end !== undefined && isNear(end - performance.now(), lifetime)) return;
       const stored = await (await this.#partitionOf(id)).ttl(encodeText(id));
       if (stored && !isNear(stored.left, lifetime)) await this.#extend(id, session);
     });
@@ -152,18 +159,71 @@ class RingStore extends Store {
 
   /** @param {Callback} [callback] */
   ids(callback) {
-    return respond(callback, () => this.#collect((id) => id));
+    return respond(callback, async () => {
+      const ids = [];
+      for (const partition of await this.#partitions())
+        for await (const { key } of partition.scan()) ids.push(decodeText(key));
+      return ids;
+    });
   }
 
   /** @param {Callback} [callback] */
   all(callback) {
-    return respond(callback, () =>
-      this.#collect(async (id, text) => ({ ...(await this.#serializer.parse(text)), id })),
-    );
+    return respond(callback, async () => {
+      const sessions = [];
+      for (const partition of await this.#partitions()) {
+        const items = await partition.scan().toArray();
+        for (let at = 0; at < items.length; at += READS_MAX) {
+          const reads = items.slice(at, at + READS_MAX).map(async ({ key, value }) => {
+            const id = decodeText(key);
+            return { ...(await this.#read(partition, id, value)), id };
+          });
+          sessions.push(...(await Promise.all(reads)));
+        }
+      }
+      return sessions;
+    });
   }
 
   close() {
     return this.#source.close();
+  }
+
+  /**
+   * Parses a stored session, and gives a relative cookie its date.
+   * @param {Partition} partition
+   * @param {string} id
+   * @param {Buffer} value
+   */
+  async #read(partition, id, value) {
+    const text = decodeText(value);
+    const session = await this.#serializer.parse(text);
+    if (!session?.cookie) return session;
+    /** @type {Known} */
+    const known = { ...knownOf(id, session), text };
+    this.#known.set(session, known);
+    if (!isRelative(session)) return session;
+
+    const { maxAge = 0, ...cookie } = session.cookie;
+    const stored = await partition.ttl(encodeText(id));
+    if (stored) known.end = performance.now() + stored.left;
+    // The key may already have the lifetime of a later write, or be deleted.
+    const expires = new Date(Date.now() + Math.min(stored?.left ?? maxAge, maxAge));
+    return Object.assign(session, { cookie: { ...cookie, expires: expires.toISOString() } });
+  }
+
+  /**
+   * Returns a session in the form that an extension stores. The cookie keeps its date if the key
+   * has another one, or if a serializer may depend on it.
+   * @param {SessionData} session
+   * @returns {SessionData}
+   */
+  #toRelative(session) {
+    if (typeof this.#ttl === 'function' || this.#disableTTL || this.#serializer !== JSON)
+      return session;
+    const { expires, ...cookie } = cookieOf(session);
+    if (!expires || !(Number(cookie.originalMaxAge) > 0)) return session;
+    return { ...session, cookie: { ...cookie, maxAge: Number(cookie.originalMaxAge) } };
   }
 
   /**
@@ -193,22 +253,18 @@ class RingStore extends Store {
     // If another request has changed the cookie, this one has a stale lifetime.
     if (!isSame(settingsOf(current), known?.settings ?? settingsOf(session))) return;
     const extended = { ...current, cookie: session.cookie };
-    const value = encodeText(this.#serializer.stringify(extended));
-    const settings = settingsOf(extended);
+    const next = this.#toRelative(extended);
+    const value = encodeText(this.#serializer.stringify(next));
+    const settings = settingsOf(next);
+    const isSameCookie = hasSameCookie(current, next);
     const expiry = await this.#expiry(partition, this.#lifetimeOf(extended));
-    // A put would undo a logout, or another change, that has happened since the get.
+    // The revision protects a logout, or another change, that has happened since the get.
     const { revision } = found;
-    const { swapped } = await partition.compareAndSet(key, { revision }, value, expiry);
-    if (swapped && known) known.settings = settings;
-  }
-
-  /** @param {(id: string, text: string) => unknown} convert */
-  async #collect(convert) {
-    const results = [];
-    for (const partition of await this.#partitions())
-      for await (const item of partition.scan())
-        results.push(await convert(decodeText(item.key), decodeText(item.value)));
-    return results;
+    const { swapped } =
+      expiry && isSameCookie
+        ? await renew(await this.#source.node(), partition, { key, revision, value }, expiry)
+        : await partition.compareAndSet(key, { revision }, value, expiry);
+    if (swapped && known) Object.assign(known, { settings, end: undefined });
   }
 
   /**
@@ -225,9 +281,9 @@ class RingStore extends Store {
     throw check.wrong('ttl', 'a function that returns a number of seconds', seconds);
   }
 
-  /** @param {import('../index.js').Partition} partition @param {number} lifetime */
+  /** @param {Partition} partition @param {number} lifetime */
   async #expiry(partition, lifetime) {
-    if (this.#disableTTL) return {};
+    if (this.#disableTTL) return undefined;
     const expiryAfter = await expiriesOf(await this.#source.node(), partition);
     return expiryAfter(lifetime);
   }
@@ -255,9 +311,27 @@ class RingStore extends Store {
 
 /** @param {string} id @param {SessionData} session @returns {Known} */
 function knownOf(id, session) {
-  // A copy, because express-session changes the cookie in place.
-  const cookie = Object(session.cookie).toJSON?.() ?? { ...session.cookie };
-  return { id, cookie, settings: settingsOf(session) };
+  return { id, cookie: cookieOf(session), settings: settingsOf(session) };
+}
+
+/**
+ * Returns a plain copy of a cookie, which express-session changes in place.
+ * @param {SessionData} session
+ * @returns {SessionData['cookie']}
+ */
+function cookieOf({ cookie }) {
+  return Object(cookie).toJSON?.() ?? { ...cookie };
+}
+
+/** @param {SessionData} session */
+function isRelative({ cookie }) {
+  return !cookie?.expires && Number(cookie?.maxAge) > 0 && cookie.maxAge === cookie.originalMaxAge;
+}
+
+/** Whether two cookies are the same, and undated. @param {SessionData} a @param {SessionData} b */
+function hasSameCookie(a, b) {
+  if (a.cookie?.expires || b.cookie?.expires) return false;
+  return isRelative(a) === isRelative(b) && isSame(settingsOf(a), settingsOf(b));
 }
 
 /** Whether a touch can wait. @param {number} left @param {number} lifetime the new one */

@@ -11,6 +11,8 @@ const TTL_MAX = 10 * YEAR;
 const PAST = 0;
 /** The oldest format of a running cluster. Its TTLs stand still while a shard has no leader. */
 const PAUSING_FORMAT = 9;
+/** The first format with `expire`. */
+const EXPIRE_FORMAT = 12;
 
 /**
  * Returns a number, or the number in a text. Anything else gives NaN.
@@ -55,6 +57,19 @@ async function expiriesOf(node, partition) {
   return (lifetime) => (lifetime <= 0 ? { expiresAt: PAST } : expiryAfter(lifetime));
 }
 
+/**
+ * Gives a key a new expiry, unless the key has changed. Before the finalization, that needs a write
+ * of its value.
+ * @param {import('../index.js').RingNode} node
+ * @param {import('../index.js').Partition} partition
+ * @param {{ key: string | Buffer, revision: number, value: string | Buffer }} entry
+ * @param {import('../index.js').NewExpiry} expiry
+ */
+function renew(node, partition, { key, revision, value }, expiry) {
+  if (node.format >= EXPIRE_FORMAT) return partition.expire(key, { ...expiry, revision });
+  return partition.compareAndSet(key, { revision }, value, expiry);
+}
+
 /** @param {number} lifetime */
 function dateAfter(lifetime) {
   return { expiresAt: Date.now() + clamp(lifetime) };
@@ -64,4 +79,5 @@ exports.clamp = clamp;
 exports.expiriesOf = expiriesOf;
 exports.numberOf = numberOf;
 exports.relativeExpiry = relativeExpiry;
+exports.renew = renew;
 exports.ttlOf = ttlOf;

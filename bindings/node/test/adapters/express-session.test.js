@@ -138,6 +138,97 @@ test("a touch stores its request's own cookie, also after another extension", as
   assert.equal((await stored(node, 'id')).minutes, 5);
 });
 
+/**
+ * Lets half of the lifetime of the session `id` pass, which is 100 minutes.
+ * @param {RingNode} node
+ */
+async function age(node) {
+  const partition = node.partition(`sess:${(node.slot('id') % 16).toString(16)}`);
+  await partition.put('id', Object(await partition.get('id')).value, { ttl: 50 * MINUTE });
+}
+
+/** @param {any} session */
+function minutesOf({ cookie }) {
+  return Math.round((new Date(cookie.expires).getTime() - Date.now()) / MINUTE);
+}
+
+test('an extension sends only the expiry, once the upgrade is finalized', async (t) => {
+  const node = await openOne(t, { previousFormat: true });
+  const store = new RingStore(node);
+  const { mock: expires } = t.mock.method(Partition.prototype, 'expire');
+  const { mock: swaps } = t.mock.method(Partition.prototype, 'compareAndSet');
+  for (const [format, calls] of [[9, [0, 3]], [11, [0, 3]], [12, [2, 1]]]) {
+    await node.finalizeUpgrade(Number(format));
+    await store.set('id', { ...halfway(100), user: 'ada' });
+    for (const mock of [expires, swaps]) mock.resetCalls();
+    for (const call of /** @type {const} */ (['touch', 'touch', 'set'])) {
+      await age(node);
+      const { loaded } = await load(store);
+      assert.equal(minutesOf(loaded), 50);
+      await store[call]('id', loaded.touch());
+      assert.equal((await stored(node, 'id')).minutes, 100);
+      assert.deepEqual([await store.get('id'), ...(await store.all())].map(minutesOf), [100, 100]);
+    }
+    assert.deepEqual([expires.callCount(), swaps.callCount()], calls);
+
+    // A save before the end of a request keeps the date that the request has read.
+    await store.set('id', Object.assign((await load(store)).loaded, { user: 'alan' }));
+    assert.equal((await stored(node, 'id')).minutes, 100);
+  }
+});
+
+test('a page view of an extended session reads its TTL once, and writes nothing', async (t) => {
+  const node = await openOne(t);
+  const store = new RingStore(node);
+  await store.set('id', halfway(100));
+  await (await load(store)).end();
+  const before = await stored(node, 'id');
+  const { mock } = t.mock.method(Partition.prototype, 'ttl');
+  await (await load(store)).end();
+  assert.equal(mock.callCount(), 1);
+  assert.deepEqual(await stored(node, 'id'), before);
+});
+
+test('a cookie keeps its date with a `ttl` function or a serializer', async (t) => {
+  const node = await openOne(t);
+  const serializer = { parse: JSON.parse, stringify: JSON.stringify };
+  for (const options of [{ ttl: () => 12_000 }, { serializer }]) {
+    const store = new RingStore(node, options);
+    await store.set('id', halfway(100));
+    await age(node);
+    const { loaded, end } = await load(store);
+    await end();
+    assert.equal((await store.get('id'))?.cookie.expires, loaded.cookie.expires?.toISOString());
+  }
+});
+
+for (const previousFormat of [true, false]) {
+  const time = previousFormat ? 'before' : 'after';
+  test(`a new expiry does not apply to a later write, ${time} the finalization`, async (t) => {
+    const node = await openOne(t, { previousFormat });
+    const store = new RingStore(node, { ttl: 6000 });
+    const { get } = Partition.prototype;
+    const admin = () => store.set('id', lasting(5, 'admin'));
+    for (const [rival, minutes] of /** @type {const} */ ([
+      [async () => {}, 100],
+      [admin, 5],
+      [() => store.destroy('id'), undefined],
+    ])) {
+      await store.set('id', Object({ cookie: {} }));
+      await age(node);
+      /** @this {Partition} @param {string} key */
+      async function getBeforeRival(key) {
+        const found = await get.call(this, key);
+        await rival();
+        return found;
+      }
+      t.mock.method(Partition.prototype, 'get', getBeforeRival, { times: 1 });
+      await store.touch('id', Object({ cookie: {} }));
+      assert.equal((await stored(node, 'id')).minutes, minutes);
+    }
+  });
+}
+
 test('an unchanged save undoes neither a logout, a change nor a short expiry', async (t) => {
   const node = await openOne(t);
   /** @type {[(session: any) => unknown, string | undefined, number | undefined][]} */

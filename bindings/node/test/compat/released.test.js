@@ -128,6 +128,29 @@ test('the stores of both releases share data, through a finalization', { skip },
   }
 });
 
+test('the old release can save a session that the new one has extended', { skip }, async (t) => {
+  const node = await openOne(t);
+  const hour = 3_600_000;
+  const stores = ['new', 'old'].map(
+    (release) => new (load(release, 'express-session', 'adapters').RingStore)(node),
+  );
+  const read = async (/** @type {any} */ store) =>
+    store.createSession({ sessionID: 'id' }, await store.get('id'));
+  const cookie = { originalMaxAge: hour, expires: new Date(Date.now() + hour) };
+  await stores[0].set('id', { cookie });
+  // The web servers' clock passes the first date, and each touch finds half of the lifetime left.
+  t.mock.timers.enable({ apis: ['Date'], now: Date.now() });
+  const partition = node.partition(`sess:${(node.slot('id') % 16).toString(16)}`);
+  for (let count = 0; count < 4; count++) {
+    t.mock.timers.tick(hour / 2);
+    await partition.expire('id', { ttl: hour / 2 });
+    await stores[0].touch('id', (await read(stores[0])).touch());
+  }
+  await stores[1].set('id', Object.assign(await read(stores[1]), { user: 'ada' }));
+  assert.equal((await stores[0].get('id')).user, 'ada');
+  assert.equal(Math.round(Number((await partition.ttl('id'))?.left) / 60_000), 60);
+});
+
 for (const [saver, restorer, isAdmitted, isRecovered] of /** @type {const} */ ([
   ['old', 'new', false, true],
   ['new', 'old', false, true],
