@@ -66,7 +66,7 @@ pub fn query(u: &mut Unstructured<'_>) -> Result<JobQuery> {
     use JobState::{Completed, Dead, Delayed, Retrying, Running, Waiting};
     Ok(match u.int_in_range(0..=10)? {
         0 => u.choose(&[JobQuery::Status, JobQuery::Measure, JobQuery::Remains])?.clone(),
-        1 => u.choose(&[JobQuery::Queues, JobQuery::MeasureAll, JobQuery::Next])?.clone(),
+        1 => u.choose(&[JobQuery::Queues, JobQuery::MeasureAll, JobQuery::next()])?.clone(),
         2 => JobQuery::Get(id(u)?),
         3 => JobQuery::Keys { from: name(u)?, limit: count(u)? },
         4 => JobQuery::Schedules { from: name(u)? },

@@ -137,7 +137,7 @@ impl Queue {
         let name = self.name.clone();
         let ask = |query| TopicAction::Ask { query, shard: None };
         match purpose {
-            Purpose::Look if has_ranks => ask(TopicQuery::Job { name, query: JobQuery::Next }),
+            Purpose::Look if has_ranks => ask(TopicQuery::Job { name, query: JobQuery::next() }),
             Purpose::Look => ask(TopicQuery::Poll { name, count: 1, known: None }),
             Purpose::Watch(idle) => ask(TopicQuery::Poll { name, count: 1, known: Some(idle) }),
             Purpose::Create => {
@@ -291,13 +291,15 @@ impl Taker {
                 self.queues[at].is_woken = purpose != Purpose::Look && !self.takes.is_empty();
                 self.set_supply(at, Supply::Jobs(None));
             }
-            TopicAnswer::Job(answer) if let JobAnswer::Next(priority) = *answer => match priority {
-                Some(priority) => {
-                    self.queues[at].found = Some(priority);
-                    self.set_supply(at, Supply::Jobs(Some((priority, now))));
+            TopicAnswer::Job(answer) if let JobAnswer::Next { priority, .. } = *answer => {
+                match priority {
+                    Some(priority) => {
+                        self.queues[at].found = Some(priority);
+                        self.set_supply(at, Supply::Jobs(Some((priority, now))));
+                    }
+                    None => self.on_empty((at, call), Idle::Nothing),
                 }
-                None => self.on_empty((at, call), Idle::Nothing),
-            },
+            }
             _ => {
                 let refusal = Reply::Topic(TopicOutcome::Refused(TopicError::WrongKind));
                 self.on_error(at, TakeError::Refused(Box::new(refusal)));

@@ -4,6 +4,7 @@ use alloc::vec;
 
 use super::*;
 use crate::call::{Claimed, TopicAction};
+use crate::extensions::Extensions;
 use crate::shard::topic::command::{TopicError, TopicOutcome};
 use crate::shard::topic::id::{ClaimId, ClaimToken, LogId};
 use crate::shard::topic::job::command::JobCommand;
@@ -147,9 +148,9 @@ impl Model {
             TopicAction::Ask { query: TopicQuery::Poll { known, .. }, .. } => {
                 answer(TopicAnswer::Shared(idle)).filter(|_| known.is_none() || known != idle)
             }
-            TopicAction::Ask { .. } => answer(TopicAnswer::Job(
-                JobAnswer::Next(next.map(|own| self.lent.unwrap_or(own))).into(),
-            )),
+            TopicAction::Ask { .. } => {
+                answer(TopicAnswer::Job(next_at(next.map(|own| self.lent.unwrap_or(own))).into()))
+            }
             TopicAction::ClaimWith { .. } => {
                 let job = self.waiting.pop_first();
                 Some(job.map_or(Reply::Unclaimed, |(priority, number)| claim(priority.0, number)))
@@ -157,6 +158,10 @@ impl Model {
             other => panic!("{other:?}"),
         }
     }
+}
+
+fn next_at(priority: Option<i8>) -> JobAnswer {
+    JobAnswer::Next { priority, extensions: Extensions::default() }
 }
 
 fn claim(priority: i8, number: u64) -> Reply {
@@ -230,7 +235,7 @@ fn slow_reads_of_two_queues_do_not_outdate_each_other() {
     for time in [Duration::from_millis(10), RANK_TIME] {
         it.pass(time);
         let (call, ..) = it.open.remove(0);
-        let answer = TopicAnswer::Job(JobAnswer::Next(Some(0)).into());
+        let answer = TopicAnswer::Job(next_at(Some(0)).into());
         it.taker.on_reply(it.now, call, Ok(Reply::TopicAnswer(answer.into())));
         it.run();
     }

@@ -61,9 +61,9 @@ impl Bench {
     }
 
     fn next_priority(&mut self) -> Option<i8> {
-        let answer = self.ask(TopicQuery::Job { name: bytes("p"), query: JobQuery::Next });
+        let answer = self.ask(TopicQuery::Job { name: bytes("p"), query: JobQuery::next() });
         let TopicAnswer::Job(answer) = answer else { panic!("{answer:?}") };
-        let JobAnswer::Next(priority) = *answer else { panic!("{answer:?}") };
+        let JobAnswer::Next { priority, .. } = *answer else { panic!("{answer:?}") };
         priority
     }
 }

@@ -129,7 +129,11 @@ pub enum JobQuery {
     },
     /// The priority of the job that a `Take` would grant now. Answered at once with `Next`. Since
     /// version 12.
-    Next,
+    #[non_exhaustive]
+    Next {
+        /// Later fields.
+        extensions: Extensions,
+    },
 }
 
 /// A queue's topic and proc, and the number of its workers on one node.
@@ -232,8 +236,14 @@ pub enum JobAnswer {
     },
     /// The response to a notice about workers.
     Noted,
-    /// The priority at which the queue would grant its next job, or `None` if it would grant none.
-    Next(Option<i8>),
+    /// The response to `Next`.
+    #[non_exhaustive]
+    Next {
+        /// The priority at which the queue would grant its next job, if it would grant one.
+        priority: Option<i8>,
+        /// Later fields.
+        extensions: Extensions,
+    },
     /// As `GrantedRelated`, if a job is marked as delivered. A node before version 12 gets
     /// `GrantedRelated`.
     #[non_exhaustive]
@@ -470,10 +480,16 @@ impl JobQuery {
         Self::Children { parent, from }
     }
 
+    /// The query for the priority of the next job.
+    #[must_use]
+    pub fn next() -> Self {
+        Self::Next { extensions: Extensions::default() }
+    }
+
     /// The cluster version that this query needs.
     pub(crate) fn since(&self) -> u8 {
-        if matches!(self, Self::Next) {
-            return format::TAKING;
+        if let Self::Next { extensions } = self {
+            return extensions.since(&[]).max(format::TAKING);
         }
         let Self::Newest { extensions, .. } = self else { return format::AUTOMATIC };
         extensions.since(&[]).max(format::AUTOMATIC)
@@ -575,7 +591,7 @@ impl JobAnswer {
             Self::Measured { queues, .. } => {
                 queues.iter().map(|it| size_of_val(it) + it.0.name.len() + it.0.proc.len()).sum()
             }
-            Self::LeftTopic | Self::Noted | Self::Next(_) | Self::Children(None) => 0,
+            Self::LeftTopic | Self::Noted | Self::Next { .. } | Self::Children(None) => 0,
             Self::Children(Some(page)) => page.children.iter().map(Child::size).sum(),
             Self::Views { jobs, .. } => jobs.iter().map(JobView::size).sum(),
             Self::Jobs { jobs, .. } => jobs.iter().map(JobRecord::size).sum(),

@@ -252,7 +252,10 @@ impl<'a> Reader<'a> {
             JobQuery::WorkerStarted | JobQuery::WorkerStopped | JobQuery::Workers(_) => {
                 JobAnswer::Noted
             }
-            JobQuery::Next => JobAnswer::Next(self.next_priority()),
+            JobQuery::Next { .. } => JobAnswer::Next {
+                priority: self.next_priority(),
+                extensions: Extensions::default(),
+            },
             JobQuery::Measure | JobQuery::MeasureAll => {
                 JobAnswer::Measured { queues: Vec::from([self.measure()?]), has_more: false }
             }

@@ -28,10 +28,11 @@ fn queues() -> Vec<Golden> {
         delivered: vec![7],
         extensions: Extensions::default(),
     };
+    let next = JobAnswer::Next { priority: Some(-2), extensions: Extensions::default() };
     vec![
         ("marked claims", response(marked), "0ec8010008160d00090100010700"),
-        ("next job", query(JobQuery::Next), "0dc801030801741601701301"),
-        ("next priority", response(JobAnswer::Next(Some(-2))), "0ec8010008160c01fe"),
+        ("next job", query(JobQuery::next()), "0dc80103080174160170130001"),
+        ("next priority", response(next), "0ec8010008160c01fe00"),
     ]
 }
 
