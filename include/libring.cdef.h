@@ -68,6 +68,7 @@ typedef enum libring_int_option_t {
   LIBRING_SKIP_TRANSIENT = 64,
   LIBRING_MAX_STALENESS_MS = 65,
   LIBRING_BRIDGE = 66,
+  LIBRING_IF_REVISION = 67,
 } libring_int_option_t;
 typedef enum libring_bytes_option_t {
   LIBRING_PREFIX = 1001,
@@ -255,6 +256,7 @@ typedef struct libring_result_t {
   const struct libring_event_t *event;
   const char *outcome;
   const ring_mirror_t *mirror;
+  bool evictable;
 } libring_result_t;
 typedef void libring_callback_t(void *arg, struct libring_result_t *owned, const ring_error_t *end);
 #define LIBRING_END -1000
@@ -376,6 +378,8 @@ struct libring_op_t *libring_op_increment(const char *partition,
                                           ring_bytes_t key,
                                           int64_t amount);
 struct libring_op_t *libring_op_ttl(const char *partition, ring_bytes_t key);
+struct libring_op_t *libring_op_expire(const char *partition, ring_bytes_t key);
+struct libring_op_t *libring_op_persist(const char *partition, ring_bytes_t key);
 struct libring_op_t *libring_op_scan(const char *partition);
 struct libring_op_t *libring_op_watch(const char *partition);
 struct libring_op_t *libring_op_delete_range(const char *partition);
@@ -414,6 +418,8 @@ struct libring_op_t *libring_op_expect_held_as(const char *name,
                                                ring_bytes_t holder,
                                                uint64_t token);
 struct libring_op_t *libring_op_semaphore_create(const char *name,
+                                                 uint32_t permits);
+struct libring_op_t *libring_op_semaphore_resize(const char *name,
                                                  uint32_t permits);
 struct libring_op_t *libring_op_semaphore_destroy(const char *name);
 struct libring_op_t *libring_op_holders(const char *name);

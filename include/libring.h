@@ -342,6 +342,10 @@ typedef enum libring_int_option_t {
    * 0 or 1.
    */
   LIBRING_BRIDGE = 66,
+  /**
+   * The key must have this revision, or the call fails with RING_CONFLICT.
+   */
+  LIBRING_IF_REVISION = 67,
 } libring_int_option_t;
 
 /**
@@ -1072,6 +1076,10 @@ typedef struct libring_result_t {
    * A mirror. Freeing the result closes it.
    */
   const ring_mirror_t *mirror;
+  /**
+   * The key counts towards its partition's budget, and may be evicted before it expires.
+   */
+  bool evictable;
 } libring_result_t;
 
 /**
@@ -1506,9 +1514,24 @@ struct libring_op_t *libring_op_increment(const char *partition,
 /**
  * Reads the expiry of a key.
  * Options: LIBRING_TIMEOUT_MS.
- * Result: ttl_ms, ephemeral.
+ * Result: ttl_ms, ephemeral, evictable.
  */
 RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_ttl(const char *partition, ring_bytes_t key);
+
+/**
+ * Changes only the expiry of a key. A missing key is RING_NOT_FOUND, except in a step.
+ * Options: LIBRING_TTL_MS, LIBRING_EXPIRES_AT_MS, LIBRING_MAX_BYTES, LIBRING_IF_REVISION,
+ * LIBRING_TIMEOUT_MS.
+ * Result: revision; also a step.
+ */
+RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_expire(const char *partition, ring_bytes_t key);
+
+/**
+ * Removes the expiry of a key. A missing key is RING_NOT_FOUND, except in a step.
+ * Options: LIBRING_IF_REVISION, LIBRING_TIMEOUT_MS.
+ * Result: revision; also a step.
+ */
+RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_persist(const char *partition, ring_bytes_t key);
 
 /**
  * Reads a range of keys from one snapshot.
@@ -1718,6 +1741,16 @@ struct libring_op_t *libring_op_expect_held_as(const char *name,
 RING_API
 LIBRING_MUST_USE
 struct libring_op_t *libring_op_semaphore_create(const char *name,
+                                                 uint32_t permits);
+
+/**
+ * Changes the number of permits of a semaphore. `count` is the previous number.
+ * Options: LIBRING_PERMITS, LIBRING_TIMEOUT_MS.
+ * Result: count.
+ */
+RING_API
+LIBRING_MUST_USE
+struct libring_op_t *libring_op_semaphore_resize(const char *name,
                                                  uint32_t permits);
 
 /**

@@ -191,6 +191,24 @@ static void a_restore_changes_the_number_of_shards(ring_cq_t *cq, uint64_t revis
   ring_node_free(node);
 }
 
+static void a_merge_writes_only_absent_keys(ring_node_t *node, ring_cq_t *cq) {
+  ring_backup_t job = new_job(RING_BACKUP_RESTORE_PARTITION, "saved");
+  job.partition = ring_text("test");
+  job.flags = RING_MERGE | RING_REPLACE;
+  CHECK_STATUS(ring_backup_start(node, cq, &job, NULL, NULL), RING_INVALID);
+
+  job.flags = RING_MERGE;
+  call(node, new_op(RING_OP_DELETE, 0, "ada", NULL));
+  uint64_t newer = call(node, new_op(RING_OP_PUT, 0, "bob", "builder"));
+  CHECK_STATUS(end(cq, start(node, cq, job)), RING_OK);
+  CHECK(strstr(text, "\"written\":1") && strstr(text, "\"kept\":0"));
+  uint64_t returned = call(node, new_op(RING_OP_GET, 0, "ada", NULL));
+  CHECK_STATUS(end(cq, start(node, cq, job)), RING_OK);
+  CHECK(strstr(text, "\"written\":0") && strstr(text, "\"kept\":1"));
+  CHECK(call(node, new_op(RING_OP_GET, 0, "ada", NULL)) == returned);
+  CHECK(call(node, new_op(RING_OP_GET, 0, "bob", NULL)) == newer);
+}
+
 int main(int argc, char **argv) {
   CHECK(argc == 2 && mkdir(argv[1], 0700) == 0 && chdir(argv[1]) == 0);
   ring_cq_t *cq = new_queue();
@@ -208,6 +226,7 @@ int main(int argc, char **argv) {
   nothing_outlives_its_owner(cq);
   numbers_rise_after_a_restore(cq, revision);
   a_restore_changes_the_number_of_shards(cq, revision);
+  a_merge_writes_only_absent_keys(node, cq);
   close_all(node, cq);
   return 0;
 }

@@ -199,12 +199,18 @@ static void replica(void) {
   release(done);
 }
 
-/* Acquires one of two permits, renews it, lists the holders, and releases it. */
+/* Resizes a semaphore, acquires a permit, renews it, lists the holders, and releases it. */
 static void semaphore(void) {
   ring_op_t op = ring_op(RING_OP_CREATE);
   op.partition = ring_text("jobs");
   op.limit = 2;
   release(call(op));
+
+  op.op = RING_OP_RESIZE;
+  op.limit = 3;
+  ring_event_t resized = call(op);
+  must(resized.status == RING_OK && resized.a == 2, "resize: the previous number");
+  release(resized);
 
   op = ring_op(RING_OP_ACQUIRE);
   op.partition = ring_text("jobs");
@@ -657,6 +663,17 @@ static void counter(void) {
   must(succeed(on_key(RING_OP_TTL, "sold", "")) != UINT64_MAX, "the counter has a TTL");
 }
 
+/* Gives the counter two hours from now, and then removes its expiry. */
+static void expire(void) {
+  ring_op_t op = on_key(RING_OP_EXPIRE, "sold", "");
+  op.lease_ns = 7200 * 1000000000LL;
+  op.expect = succeed(op);
+  must(succeed(on_key(RING_OP_TTL, "sold", "")) > 3600 * 1000000000ULL, "the new TTL");
+  op.lease_ns = 0;
+  succeed(op);
+  must(succeed(on_key(RING_OP_TTL, "sold", "")) == UINT64_MAX, "the counter has no TTL");
+}
+
 /* A cache with room for two small keys, which count as 1 KiB each. The oldest key is evicted. */
 static void cache(void) {
   const char *pages[] = {"/home", "/shop", "/about"};
@@ -670,6 +687,9 @@ static void cache(void) {
   }
   ring_event_t done = call(on_key(RING_OP_GET, "/home", NULL));
   must(done.status == RING_NOT_FOUND, "the oldest page is evicted");
+  release(done);
+  done = call(on_key(RING_OP_TTL, "/shop", NULL));
+  must(ring_event_evictable(&done) && done.b == 0, "a page is evictable, and not ephemeral");
   release(done);
 }
 
@@ -761,6 +781,7 @@ int main(void) {
   take_job();
   recurring_job();
   counter();
+  expire();
   cache();
   many_keys();
   mirror();

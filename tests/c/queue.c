@@ -116,6 +116,24 @@ static void ignored_conditions_are_refused(void) {
   refused(op, "add a RING_STEP_EXPECT");
 }
 
+static void wrong_changes_of_expiries_and_permits_are_refused(void) {
+  ring_op_t op = new_op(RING_OP_EXPIRE, 0, "k", "v");
+  refused(op, "neither sets nor compares");
+  op.value = none(), op.compare = ring_text("old"), refused(op, "neither sets nor compares");
+  op.compare = none(), op.lease_ns = -1, refused(op, "negative");
+  op.lease_ns = 0, op.more_flags = RING_KEEP_TTL, refused(op, "more_flags");
+
+  ring_step_t step = ring_step(RING_STEP_EXPIRE, op.partition, op.key);
+  step.expect = 1;
+  op = ring_op(RING_OP_TRANSACT), op.steps = &step, op.n_steps = 1;
+  refused(op, "add a RING_STEP_EXPECT");
+
+  ring_arg_t create = ring_arg(RING_ARG_CREATE, 0);
+  op = new_op(RING_OP_RESIZE, 0, "", ""), op.limit = 1ULL << 32, refused(op, "too many");
+  op.limit = 1, op.args = &create, op.n_args = 1, refused(op, "RING_ARG_CREATE");
+  create.number = 1LL << 32, refused(op, "RING_ARG_CREATE");
+}
+
 static void wrong_expiries_are_refused(void) {
   ring_op_t op = new_op(RING_OP_PUT, 0, "k", "v");
   op.lease_ns = -1, refused(op, "negative");
@@ -129,7 +147,7 @@ static void wrong_expiries_are_refused(void) {
   ring_write_options_t ttl = {.ttl_ns = SECONDS}, delay = {.delay_ns = SECONDS};
   ring_change_t change = {RING_OP_DELETE, 0, ring_text("k"), none()};
   op = new_op(RING_OP_BATCH, 0, "", ""), op.changes = &change, op.n_changes = 1;
-  refused(with(op, &ttl, 1), "only a put, an increment or a record");
+  refused(with(op, &ttl, 1), "only a put, an increment, an expire or a record");
   change.op = RING_OP_PUT, refused(with(op, &delay, 1), "no due time");
   ring_step_t step = ring_step(RING_STEP_EXPECT, op.partition, change.key);
   op = ring_op(RING_OP_TRANSACT), op.steps = &step, op.n_steps = 1;
@@ -266,6 +284,7 @@ int main(void) {
   wrong_records_are_refused();
   ignored_conditions_are_refused();
   wrong_expiries_are_refused();
+  wrong_changes_of_expiries_and_permits_are_refused();
   wrong_procs_are_refused();
   headers_come_only_on_request();
   one_commit_appends_and_schedules();

@@ -51,6 +51,29 @@ static void times_are_milliseconds_and_the_last_setting_counts(ring_node_t *node
   libring_result_free(expiry);
 }
 
+static libring_op_t *expire(const char *key) {
+  return with_int(libring_op_expire("test", ring_text(key)), LIBRING_TTL_MS, 600000);
+}
+
+static void an_expire_tells_a_missing_key_from_a_changed_one(ring_node_t *node) {
+  libring_result_t *written = CALL(node, put("session", "ada"));
+  libring_result_t *touched = CALL(node, expire("session"));
+  CHECK(touched->revision > written->revision && has_value(node, "session", "ada"));
+  ring_error_t err;
+  libring_op_t *stale = with_int(expire("session"), LIBRING_IF_REVISION, (int64_t)written->revision);
+  CHECK_ERROR(libring_call(node, stale, NULL, &err), err, RING_CONFLICT, "");
+  CHECK(err.detail == touched->revision);
+  libring_result_free(touched);
+  libring_result_free(written);
+
+  FAILS(node, expire("missing"), RING_NOT_FOUND, "no such key");
+  FAILS(node, with_int(expire("missing"), LIBRING_IF_REVISION, 1), RING_NOT_FOUND, "no such key");
+  FAILS(node, with_int(expire("session"), LIBRING_IF_REVISION, 0), RING_INVALID, "at least 1");
+  FAILS(node, libring_op_expire("test", ring_text("session")), RING_INVALID, "LIBRING_TTL_MS");
+  libring_op_t *step = with_int(expire("session"), LIBRING_IF_REVISION, 1);
+  FAILS(node, libring_op_atomic(&step, 1), RING_INVALID, "LIBRING_IF_REVISION");
+}
+
 static libring_op_t *page_of_partitions(void) {
   return with_int(with_text(libring_op_partitions(), LIBRING_PREFIX, "page/"), LIBRING_LIMIT, 2);
 }
@@ -266,6 +289,7 @@ int main(void) {
   an_empty_value_differs_from_a_missing_one(node);
   a_conflict_reports_the_revision(node);
   times_are_milliseconds_and_the_last_setting_counts(node);
+  an_expire_tells_a_missing_key_from_a_changed_one(node);
   a_cursor_continues_a_list(node);
   a_claim_names_its_source(node);
   a_lease_ends_with_its_release_and_not_with_its_result(node);

@@ -83,6 +83,16 @@ static void a_step_has_an_expiry_and_a_budget(ring_node_t *node, commit_t *commi
   CHECK_ERROR(commit(node, "lasting", step, &err), err, RING_TOO_LARGE, "budget");
   CHECK_ERROR(commit(node, "other", evictable(put("page", ""), 1024), &err), err, RING_OK, "");
   CHECK(is_missing(node, "hits") && has_value(node, "lasting", "written"));
+
+  CHECK_ERROR(commit(node, "other", libring_op_persist("test", ring_text("page")), &err), err, RING_OK, "");
+  expiry = CALL(node, libring_op_ttl("test", ring_text("page")));
+  CHECK(expiry->ttl_ms == LIBRING_FOREVER && !expiry->evictable);
+  libring_result_free(expiry);
+  step = evictable(libring_op_expire("test", ring_text("page")), 1024);
+  CHECK_ERROR(commit(node, "other", step, &err), err, RING_OK, "");
+  expiry = CALL(node, libring_op_ttl("test", ring_text("page")));
+  CHECK(expiry->ttl_ms > 0 && expiry->evictable && !expiry->ephemeral);
+  libring_result_free(expiry);
 }
 
 static void a_lease_fences_a_commit(ring_node_t *node, commit_t *commit) {

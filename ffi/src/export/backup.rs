@@ -10,7 +10,7 @@ use super::options::read_texts;
 use crate::error::Fault;
 use crate::header::backup::{
     RING_BACKUP_CHECK, RING_BACKUP_LIST, RING_BACKUP_RECOVER, RING_BACKUP_RESTORE,
-    RING_BACKUP_RESTORE_PARTITION, RING_BACKUP_TAKE, RING_REPLACE, ring_backup_t,
+    RING_BACKUP_RESTORE_PARTITION, RING_BACKUP_TAKE, RING_MERGE, RING_REPLACE, ring_backup_t,
 };
 use crate::header::status::ring_status_t;
 use crate::header::types::{ring_error_t, ring_id_t};
@@ -83,6 +83,9 @@ unsafe fn read(n: *const ring_node_t, job: &ring_backup_t) -> Result<Work, Fault
         RING_BACKUP_CHECK => Kind::Check,
         RING_BACKUP_LIST => Kind::List,
         RING_BACKUP_RESTORE => Kind::Restore(first()?, (job.shards != 0).then_some(job.shards)),
+        RING_BACKUP_RESTORE_PARTITION if job.flags == RING_MERGE => {
+            Kind::Merge(handle()?, text(job.partition, "partition")?, given(job.source, "source")?)
+        }
         RING_BACKUP_RESTORE_PARTITION => {
             let (from, replace) = (given(job.source, "source")?, job.flags & RING_REPLACE != 0);
             let into = text(job.partition, "partition")?;
@@ -119,8 +122,8 @@ fn check_fields(job: &ring_backup_t) -> Result<(), Fault> {
         "reserved: must be 0"
     } else if !fills && (job.source.len != 0 || job.flags != 0) {
         "source, flags: allowed only when restoring a partition"
-    } else if job.flags & !RING_REPLACE != 0 {
-        "flags: must be RING_REPLACE or 0"
+    } else if !matches!(job.flags, 0 | RING_REPLACE | RING_MERGE) {
+        "flags: must be one of RING_REPLACE, RING_MERGE and 0"
     } else {
         return Ok(());
     };

@@ -65,6 +65,8 @@ pub const RING_ARG_WAIT_FOR_CANCELLED: u32 = 18;
 /// RING_OP_CLAIM, a switch for hosts that claim in a loop: a transient error, such as an outage or
 /// too many operations, becomes RING_NOT_FOUND after a pause of 100 ms. Not in a sans-IO member.
 pub const RING_ARG_SKIP_TRANSIENT: u32 = 44;
+/// RING_OP_RESIZE: first creates a missing semaphore with this number of permits.
+pub const RING_ARG_CREATE: u32 = 54;
 
 /// The result is in `a` and `b` of DONE, if there is one.
 pub const RING_RESULT_NUMBERS: u32 = 1;

@@ -14,7 +14,7 @@ pub struct ring_backup_t {
     pub kind: u32,
     /// Returned in each event of this job.
     pub tag: u64,
-    /// RING_REPLACE or 0.
+    /// RING_REPLACE, RING_MERGE or 0.
     pub flags: u32,
     /// The number of replicas of each shard of the new cluster; 0: as in the old cluster.
     pub replication: u32,
@@ -58,7 +58,7 @@ pub const RING_BACKUP_LIST: u32 = 3;
 pub const RING_BACKUP_RESTORE: u32 = 4;
 /// Writes the keys of `source` in `file` into `partition` of the node's cluster, with new
 /// revisions. DONE: `a` is the number of keys. RING_OUTCOME_UNKNOWN: the job was interrupted, and
-/// some keys may have changed; repeat it with RING_REPLACE.
+/// some keys may have changed; repeat it with RING_REPLACE, unless it has RING_MERGE.
 pub const RING_BACKUP_RESTORE_PARTITION: u32 = 5;
 /// Creates a new cluster like RING_BACKUP_RESTORE, but from the newest state of each shard in
 /// `dirs`. These directories are not modified, and the number of shards stays the same. DONE:
@@ -70,6 +70,11 @@ pub const RING_BACKUP_RECOVER: u32 = 6;
 /// RING_BACKUP_RESTORE_PARTITION: allows a non-empty partition. Keys that the backup lacks are
 /// removed.
 pub const RING_REPLACE: u32 = 1;
+/// RING_BACKUP_RESTORE_PARTITION: allows a non-empty partition, and writes only the keys that it
+/// lacks, so keys that were deleted since the backup return. DONE: `a` is the number of keys
+/// written, and `data` a JSON object: written, kept (they exist), skipped (such as expired keys).
+/// After RING_OUTCOME_UNKNOWN, repeat the job with this flag.
+pub const RING_MERGE: u32 = 2;
 
 /// A job has copied or read `a` bytes, which is `b` percent. Emitted at most 10 times per second,
 /// and only after the previous progress event was drained. The restore of a partition reads the

@@ -14,7 +14,7 @@ pub struct ring_write_options_t {
     pub flags: u32,
     /// Must be 0.
     pub reserved: u32,
-    /// For a put or an increment: the key's TTL; 0: none.
+    /// For a put, an increment or a change of an expiry: the key's TTL; 0: none.
     pub ttl_ns: i64,
     /// For a record: the delay after which the record is appended, at most 10 years. The delay is
     /// rounded up to milliseconds. 0: the record is not scheduled, unless RING_DELAYED is set.
@@ -29,7 +29,8 @@ pub struct ring_write_options_t {
 }
 
 /// Returns the remaining lifetime of `key`. DONE: `a` is the time in nanoseconds, or UINT64_MAX if
-/// the key has no TTL; `b` is 1 for an ephemeral key. RING_NOT_FOUND: the key does not exist.
+/// the key has no TTL; `b` is 1 for an ephemeral key; `data` is "evictable" for an evictable key,
+/// and otherwise empty. RING_NOT_FOUND: the key does not exist.
 pub const RING_OP_TTL: u16 = 58;
 /// Adds `amount` to `key`, whose value is a decimal 64-bit integer. A missing key counts as 0, and
 /// gets the expiry in `lease_ns` or RING_WHILE_UP; an existing key keeps its current expiry. DONE:
@@ -49,6 +50,12 @@ pub const RING_OP_DELETE_RANGE: u16 = 61;
 /// next page, set `key` to the name that ended the previous page. The order is stable, but not
 /// alphabetical. DONE: `a` is the number of names, `data` a JSON array of them.
 pub const RING_OP_PARTITIONS: u16 = 62;
+/// Changes only the expiry of `key`, to the TTL in `lease_ns`, or to the TTL or time in
+/// `write_options`. Without either, it removes the expiry. `expect` is the revision that the key
+/// must have; 0: any. An evictable key stays evictable while it has an expiry. DONE: `a` is the
+/// key's new revision. RING_CONFLICT: nothing changed, and `a` is the key's current revision, or 0
+/// if it does not exist. RING_OLD_CLUSTER: the cluster does not have format 12 yet.
+pub const RING_OP_EXPIRE: u16 = 103;
 
 /// In `more_flags` of RING_OP_PUT and RING_OP_CAS, or in ring_write_options_t: the key keeps its
 /// TTL, or stays ephemeral. A new key does not expire.

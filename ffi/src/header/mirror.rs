@@ -34,7 +34,8 @@ pub const RING_OP_MIRROR_CHANGED: u16 = 99;
 /// RING_OP_PUT, RING_OP_CAS, RING_OP_BATCH, RING_OP_INCREMENT: the partition's budget, at least 1.
 /// It makes the writes with a TTL or `at_ms` evictable, and leaves others as they are. A step of a
 /// transaction takes it only if it is such a write. RING_TOO_LARGE: one key and its value, which
-/// count as at least 1 KiB, exceed the budget.
+/// count as at least 1 KiB, exceed the budget. RING_OP_EXPIRE takes a budget too, but needs none
+/// for a key that is evictable.
 pub const RING_ARG_MAX_BYTES: u32 = 50;
 /// RING_OP_MIRROR_OPEN: reads fail while the mirror's staleness exceeds these nanoseconds, at least
 /// 1 s. By default a mirror serves through an outage.

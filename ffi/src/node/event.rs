@@ -79,6 +79,12 @@ pub(crate) fn done(tag: u64, id: u64, answer: Result<Reply, Error>) -> Event {
                 "revision": info.revision.0,
                 "applied": info.applied.0,
                 "applied_term": info.applied_term.0,
+                "budget": info.budget.map(|budget| json!({
+                    "max_bytes": budget.max_bytes,
+                    "bytes": budget.bytes,
+                    "keys": budget.keys,
+                    "evictions": budget.evictions,
+                })),
             });
             let (a, b) = (info.revision.0, info.keys);
             Event { a, b, data: data.to_string().into(), ..event }
@@ -100,7 +106,7 @@ pub(crate) fn done(tag: u64, id: u64, answer: Result<Reply, Error>) -> Event {
             let data = value.to_string().into();
             Event { a: revision.0, b: value.cast_unsigned(), data, ..event }
         }
-        Ok(Reply::Ttl(found)) => keys::lifetime(event, found.map(|it| it.ttl)),
+        Ok(Reply::Ttl(found)) => keys::lifetime(event, found),
         Ok(Reply::Values(values)) => keys::values(event, &values),
         Ok(Reply::KeyRefused(error)) => failed(tag, id, &Error::Key(error).into()),
         Ok(

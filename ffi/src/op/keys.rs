@@ -4,7 +4,7 @@
 
 use bytes::{BufMut, Bytes};
 use libring::raw::{Action, KeyAction, KeyCommand, Operation};
-use libring::{Change, Consistency, Expect, Expiry, Revision, Ttl, Write};
+use libring::{Change, Consistency, Expect, Expiry, Lifetime, Revision, Ttl, Write};
 use ring_core::bounded::FULL_PAGE_KEYS;
 use ring_core::call::put_action;
 use ring_core::ids::len_u64;
@@ -18,7 +18,7 @@ use super::loops::Loop;
 use super::options::{Budget, WriteOptions};
 use super::scan::Paging;
 use crate::error::Fault;
-use crate::header::keys::{RING_OP_DELETE_RANGE, RING_OP_INCREMENT};
+use crate::header::keys::{RING_OP_DELETE_RANGE, RING_OP_EXPIRE, RING_OP_INCREMENT};
 use crate::header::mirror::RING_ARG_MAX_BYTES;
 use crate::header::status;
 use crate::header::types::{
@@ -76,6 +76,11 @@ pub(super) fn ttl(input: &mut Input<'_>) -> Read {
     Ok(Command::Call(Action::Key(KeyAction::Ttl { key: input.key()? })))
 }
 
+pub(super) fn expire(input: &mut Input<'_>) -> Read {
+    let revision = Some(Revision(input.op().expect)).filter(|revision| revision.0 != 0);
+    Ok(write(KeyCommand::expire(input.key()?, revision, expiry(input)?)))
+}
+
 pub(super) fn increment(input: &mut Input<'_>) -> Read {
     let expiry = expiry(input)?;
     Ok(write(KeyCommand::Increment { key: input.key()?, by: input.op().amount, expiry }))
@@ -129,7 +134,9 @@ pub(super) fn check_fields(op: &ring_op_t) -> Result<(), Fault> {
     let (is_swap, by_value) = (op.op == RING_OP_CAS, op.flags & RING_IF_VALUE != 0);
     let problem = if is_unconditional && (op.expect != 0 || op.compare.len != 0) {
         "expect, compare: this write has no condition; use RING_OP_CAS or RING_OP_TRANSACT"
-    } else if is_unconditional && op.limit != 0 {
+    } else if op.op == RING_OP_EXPIRE && (op.value.len != 0 || op.compare.len != 0) {
+        "value, compare: RING_OP_EXPIRE neither sets nor compares a value; use RING_OP_CAS"
+    } else if (is_unconditional || op.op == RING_OP_EXPIRE) && op.limit != 0 {
         "limit: this write has no limit; set it to 0"
     } else if is_swap && !by_value && op.compare.len != 0 {
         "compare: only with RING_IF_VALUE"
@@ -140,12 +147,14 @@ pub(super) fn check_fields(op: &ring_op_t) -> Result<(), Fault> {
 }
 
 /// The completion event (DONE) of RING_OP_TTL.
-pub(crate) fn lifetime(event: Event, ttl: Option<Ttl>) -> Event {
-    match ttl {
-        None => Event { status: status::RING_NOT_FOUND, ..event },
-        Some(Ttl::Left(left)) => Event { a: nanos(left), ..event },
-        Some(Ttl::Never) => Event { a: u64::MAX, ..event },
-        Some(Ttl::WhileUp) => Event { a: u64::MAX, b: 1, ..event },
+pub(crate) fn lifetime(event: Event, found: Option<Lifetime>) -> Event {
+    let Some(found) = found else { return Event { status: status::RING_NOT_FOUND, ..event } };
+    // Released programs take any `b` other than 0 for an ephemeral key.
+    let data = Bytes::from_static(if found.is_evictable { b"evictable" } else { b"" });
+    match found.ttl {
+        Ttl::Left(left) => Event { a: nanos(left), data, ..event },
+        Ttl::Never => Event { a: u64::MAX, ..event },
+        Ttl::WhileUp => Event { a: u64::MAX, b: 1, ..event },
     }
 }
 

@@ -91,7 +91,7 @@ impl WriteOptions<'_> {
             .is_some_and(|it| has_key_options(it) || has_record_options(it) || it.at_ms != 0)
         {
             return Err(Fault::invalid(
-                "write_options: only a put, an increment or a record has options",
+                "write_options: only a put, an increment, an expire or a record has options",
             ));
         }
         Ok(())

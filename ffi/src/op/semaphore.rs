@@ -17,6 +17,7 @@ use super::input::{Input, Read};
 use super::scan::Paging;
 use super::{Command, nanos};
 use crate::error::Fault;
+use crate::header::args::RING_ARG_CREATE;
 use crate::header::types::{RING_BY_HAND, RING_EXCLUSIVE, RING_LEAD, RING_SHARED, RING_TRY};
 use crate::node::call::Withdrawal;
 use crate::node::event::failed;
@@ -87,6 +88,14 @@ pub(super) fn release(input: &mut Input<'_>) -> Read {
 
 pub(super) fn create(input: &mut Input<'_>) -> Read {
     call(SemaphoreAction::Create { permits: permits(input)? })
+}
+
+pub(super) fn resize(input: &mut Input<'_>) -> Read {
+    let create = input.args.number(RING_ARG_CREATE).map(|permits| {
+        let problem = || format!("RING_ARG_CREATE: must be 1 to {}, not {permits}", u32::MAX);
+        u32::try_from(permits).ok().filter(|&it| it > 0).ok_or_else(|| Fault::invalid(problem()))
+    });
+    call(SemaphoreAction::Resize { permits: permits(input)?, create: create.transpose()? })
 }
 
 pub(super) fn destroy(_: &mut Input<'_>) -> Read {

@@ -508,6 +508,11 @@ const ROWS: &[Row] = &[
     ),
     row!(RING_OP_JOB_TAKE, "take", "from queue", RING_RESULT_PACKED, take::read)
         .fields(&[Procs, Wait]),
+    row!(RING_OP_EXPIRE, "expire", "in", RING_RESULT_NUMBERS, keys::expire)
+        .fields(&[Lease, WriteOptions])
+        .args(BUDGET),
+    row!(RING_OP_RESIZE, "resize", "of semaphore", RING_RESULT_NUMBERS, semaphore::resize)
+        .args(&[RING_ARG_CREATE]),
 ];
 
 #[cfg(test)]

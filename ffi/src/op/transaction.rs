@@ -25,8 +25,8 @@ use crate::header::mirror::RING_ARG_MAX_BYTES;
 use crate::header::topic::{RING_STEP_ACK, RING_STEP_APPEND};
 use crate::header::types::{
     RING_IF_VALUE, RING_OP_TRANSACT, RING_PREFIX, RING_STEP_DELETE, RING_STEP_EXPECT,
-    RING_STEP_EXPECT_HELD, RING_STEP_EXPECT_RANGE, RING_STEP_INCREMENT, RING_STEP_PUT,
-    RING_STEP_RELEASE, ring_op_t, ring_step_t,
+    RING_STEP_EXPECT_HELD, RING_STEP_EXPECT_RANGE, RING_STEP_EXPIRE, RING_STEP_INCREMENT,
+    RING_STEP_PUT, RING_STEP_RELEASE, ring_op_t, ring_step_t,
 };
 use crate::node::event::failed;
 use crate::queue::Event;
@@ -96,13 +96,11 @@ unsafe fn read_step<'a>(
     let (partition, key) = (copy(step.partition, "partition")?, copy(step.key, "key")?);
     let value = || copy(step.value, "value");
     let (revision, place) = (Revision(step.expect), len_usize(index.into()));
-    if !matches!(step.kind, RING_STEP_PUT | RING_STEP_INCREMENT | RING_STEP_APPEND | RING_STEP_ADD)
-    {
+    let has_expiry = matches!(step.kind, RING_STEP_PUT | RING_STEP_INCREMENT | RING_STEP_EXPIRE);
+    if !has_expiry && !matches!(step.kind, RING_STEP_APPEND | RING_STEP_ADD) {
         options.check_none(place)?;
     }
-    if matches!(step.kind, RING_STEP_PUT | RING_STEP_DELETE | RING_STEP_INCREMENT)
-        && step.expect != 0
-    {
+    if (has_expiry || step.kind == RING_STEP_DELETE) && step.expect != 0 {
         return Err(Fault::invalid("expect: this step has no condition; add a RING_STEP_EXPECT"));
     }
     Ok(Some(match (step.kind, step.flags) {
@@ -122,6 +120,7 @@ unsafe fn read_step<'a>(
             }
         }
         (RING_STEP_DELETE, 0) => Op::Delete { partition, key },
+        (RING_STEP_EXPIRE, 0) => Op::expire((partition, key), take_expiry(options, args, index)?),
         (RING_STEP_INCREMENT, 0) => take_increment((partition, key), (options, args, index))?,
         (RING_STEP_RELEASE | RING_STEP_EXPECT_HELD, 0) if step.expect == 0 => {
             return Err(Fault::invalid("expect: a step on a lease needs the holder's token"));
@@ -149,7 +148,7 @@ unsafe fn read_step<'a>(
     }))
 }
 
-/// The expiry of the put or increment at `index`.
+/// The expiry of the step at `index`.
 fn take_expiry(
     options: WriteOptions<'_>,
     args: &mut Args<'_>,

@@ -15,6 +15,7 @@ use super::packed::{Fields, Packed, Record};
 use super::types::*;
 use crate::error::Fault;
 use crate::header::job::*;
+use crate::header::keys::RING_OP_EXPIRE;
 use crate::header::mirror::{RING_OP_MIRROR_CHANGED, RING_OP_MIRROR_OPEN};
 use crate::header::status::*;
 use crate::header::topic::RING_EV_RECORD;
@@ -55,7 +56,7 @@ shapes! {
     Revision: "revision",
     Deleted: "revision, changed",
     Sum: "sum, revision",
-    Ttl: "ttl_ms, ephemeral",
+    Ttl: "ttl_ms, ephemeral, evictable",
     Count: "count",
     Changed: "changed",
     Name: "name",
@@ -104,6 +105,8 @@ pub(super) struct Decoder {
     lease_name: Vec<u8>,
     limit: u64,
     is_deduplicated: bool,
+    /// Whether a conflict with revision 0 means only that the key is missing.
+    needs_key: bool,
     /// Whether a failure has its cause in `b`.
     has_cause: bool,
     /// The indexes of the steps that require a lease.
@@ -127,6 +130,7 @@ impl Decoder {
             lease_name: lease_name.to_vec(),
             limit: op.draft.op.limit,
             is_deduplicated: op.has(DEDUPE_KEY),
+            needs_key: op.constructor.code == RING_OP_EXPIRE,
             has_cause: matches!(op.constructor.code, RING_OP_MIRROR_OPEN..=RING_OP_MIRROR_CHANGED),
             lease_steps: steps.map(|(index, _)| index).collect(),
             parts_by_step: parts.flat_map(|(at, part)| part.family().map(move |_| at)).collect(),
@@ -143,6 +147,9 @@ impl Decoder {
             }
             (RING_OK, _) => return Ok(()),
             (RING_NOT_FOUND, []) => own(done.status, "there is no such key"),
+            (RING_CONFLICT, []) if self.needs_key && a == 0 => {
+                own(RING_NOT_FOUND, "there is no such key")
+            }
             // Programs retry after a conflict, but no retry brings a lease back.
             (RING_CONFLICT, _) if self.lease_steps.contains(&a) => {
                 own(RING_NOT_HELD, &format!("owned[{a}]: the lease has ended"))
@@ -200,10 +207,12 @@ impl Decoder {
                 out.revision = a;
                 out.sum = b.cast_signed();
             }
-            Shape::Ttl | Shape::Extended => {
+            Shape::Ttl => {
                 out.ttl_ms = left_ms(a);
                 out.ephemeral = b != 0;
+                out.evictable = !data.0.is_empty();
             }
+            Shape::Extended => out.ttl_ms = left_ms(a),
             Shape::Count => out.count = a,
             Shape::Changed => out.changed = a != 0,
             Shape::Name => out.name = arena.text(data.0),

@@ -16,7 +16,9 @@ use super::options::*;
 use crate::error::Fault;
 use crate::header::args::{RING_ARG_AMOUNT, RING_ARG_CANCELLED, ring_arg_t};
 use crate::header::job::{RING_ARG_CHILDREN, RING_OP_JOB_ADD, RING_OP_JOB_TAKE, RING_STEP_ADD};
-use crate::header::keys::{RING_OP_DELETE_RANGE, RING_OP_GET_MANY, RING_OP_INCREMENT};
+use crate::header::keys::{
+    RING_OP_DELETE_RANGE, RING_OP_EXPIRE, RING_OP_GET_MANY, RING_OP_INCREMENT,
+};
 use crate::header::mirror::RING_ARG_MAX_BYTES;
 use crate::header::topic::*;
 use crate::header::types::*;
@@ -203,8 +205,10 @@ impl libring_op_t {
 
     /// LIBRING_MAX_BYTES, if this is a write of a key.
     fn budget(&self) -> Option<i64> {
-        let is_write =
-            matches!(self.constructor.code, RING_OP_PUT | RING_OP_CAS | RING_OP_INCREMENT);
+        let is_write = matches!(
+            self.constructor.code,
+            RING_OP_PUT | RING_OP_CAS | RING_OP_INCREMENT | RING_OP_EXPIRE
+        );
         let given = self.draft.args.iter().find(|arg| is_write && arg.name == RING_ARG_MAX_BYTES);
         given.map(|arg| arg.number)
     }
@@ -315,7 +319,8 @@ impl libring_op_t {
     fn attach_arrays(&mut self, op: &mut ring_op_t) {
         let draft = &mut self.draft;
         match op.op {
-            RING_OP_PUT | RING_OP_CAS | RING_OP_INCREMENT | RING_OP_COMMIT | RING_OP_JOB_ADD
+            RING_OP_PUT | RING_OP_CAS | RING_OP_INCREMENT | RING_OP_EXPIRE | RING_OP_COMMIT
+            | RING_OP_JOB_ADD
                 if !self.given.is_empty() =>
             {
                 op.n_write_options = 1;
@@ -461,5 +466,14 @@ impl libring_op_t {
 }
 
 /// The options that a part cannot have.
-const OF_WHOLE_CALL: &[&Setting] =
-    &[TIMEOUT_MS, DEDUPE_KEY, OUTPUT, LIMIT, WAIT_MS, PREFETCH, SKIP_DISABLED, SKIP_TRANSIENT];
+const OF_WHOLE_CALL: &[&Setting] = &[
+    TIMEOUT_MS,
+    DEDUPE_KEY,
+    OUTPUT,
+    LIMIT,
+    WAIT_MS,
+    PREFETCH,
+    SKIP_DISABLED,
+    SKIP_TRANSIENT,
+    IF_REVISION,
+];

@@ -266,6 +266,8 @@ settings! {
     MAX_STALENESS_MS: Period = 65;
     /// The jobs go on to another scheduler: none runs alone, and an outage cancels none.
     BRIDGE: Switch = 66;
+    /// The key must have this revision, or the call fails with RING_CONFLICT.
+    IF_REVISION: Positive = 67;
 }
 
 settings! {

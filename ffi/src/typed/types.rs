@@ -90,6 +90,8 @@ pub struct libring_result_t {
     pub outcome: *const c_char,
     /// A mirror. Freeing the result closes it.
     pub mirror: *const ring_mirror_t,
+    /// The key counts towards its partition's budget, and may be evicted before it expires.
+    pub evictable: bool,
 }
 
 /// A header, or a tag of a member.

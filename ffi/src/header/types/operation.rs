@@ -57,6 +57,9 @@ pub const RING_STEP_RELEASE: u16 = 5;
 pub const RING_STEP_INCREMENT: u16 = 8;
 /// A condition: holder `key` still has the lease with token `expect`, and keeps it.
 pub const RING_STEP_EXPECT_HELD: u16 = 9;
+/// Gives `key` the expiry in `write_options`, or none, as RING_OP_EXPIRE does. If the key does not
+/// exist, the step does nothing.
+pub const RING_STEP_EXPIRE: u16 = 11;
 
 /// An operation. Zero the struct, then set `size`, `op` and the fields that the operation needs.
 /// Everything that it points to is copied before the call returns.
@@ -80,12 +83,12 @@ pub struct ring_op_t {
     /// the request. RING_OP_MIRROR_*: the mirror's ring_mirror_id().
     pub target: u64,
     /// RING_OP_CAS: the revision that the key must have; 0: it must not exist. RING_AFTER: the
-    /// revision. RING_OP_RENEW, RING_OP_RELEASE: the token.
+    /// revision. RING_OP_RENEW, RING_OP_RELEASE: the token. RING_OP_EXPIRE: the revision; 0: any.
     pub expect: u64,
     /// RING_OP_SCAN: the maximum number of keys; 0: all. RING_OP_OWNERS: the maximum number of
     /// members; 0: 1. RING_OP_HANDLE: the maximum number of requests in the queue; 0: 1,024.
-    /// RING_OP_CREATE, RING_OP_ACQUIRE: the semaphore's permits. RING_OP_SET_REPLICATION: the
-    /// number of replicas. RING_OP_FINALIZE_UPGRADE: the format.
+    /// RING_OP_CREATE, RING_OP_ACQUIRE, RING_OP_RESIZE: the semaphore's permits.
+    /// RING_OP_SET_REPLICATION: the number of replicas. RING_OP_FINALIZE_UPGRADE: the format.
     pub limit: u64,
     /// The name of the partition, semaphore, lock or election, UTF-8. A semaphore, lock or election
     /// whose name begins with "{partition}" lives in the shard of that partition.
@@ -124,8 +127,8 @@ pub struct ring_op_t {
     /// Must be 0.
     pub reserved2: u32,
     /// RING_OP_ACQUIRE, RING_OP_RENEW: the duration of the lease, 100 ms to 24 hours; 0: 10 s.
-    /// RING_OP_PUT, RING_OP_CAS, RING_OP_INCREMENT: the key's TTL; 0: none. RING_OP_EXTEND: the
-    /// time for which the claim stays open.
+    /// RING_OP_PUT, RING_OP_CAS, RING_OP_INCREMENT, RING_OP_EXPIRE: the key's TTL; 0: none.
+    /// RING_OP_EXTEND: the time for which the claim stays open.
     pub lease_ns: i64,
     /// RING_OP_TRANSACT: the conditions and changes.
     pub steps: *const ring_step_t,
@@ -151,8 +154,8 @@ pub struct ring_op_t {
     pub max_bytes: u64,
     /// The options of each element of `changes`, `steps` or `logs`, in the same order. If this
     /// array has a single entry, that entry applies to every change, step or record, including a
-    /// record that RING_OP_COMMIT takes from `value`, and the key of RING_OP_PUT, RING_OP_CAS or
-    /// RING_OP_INCREMENT.
+    /// record that RING_OP_COMMIT takes from `value`, and the key of RING_OP_PUT, RING_OP_CAS,
+    /// RING_OP_INCREMENT or RING_OP_EXPIRE.
     pub write_options: *const crate::header::keys::ring_write_options_t,
     /// The number of write options: 0, 1, or the number of changes, steps or records.
     pub n_write_options: usize,
@@ -267,7 +270,8 @@ pub const RING_OP_TRACK: u16 = 15;
 pub const RING_OP_REPLICA: u16 = 16;
 /// Returns statistics of `partition`. It counts the keys, which is slow for a large partition.
 /// DONE: `a` is the revision of its shard, `b` the number of keys, `data` a JSON object: shard,
-/// replicas, voters, leader, keys, bytes, revision, applied, applied_term.
+/// replicas, voters, leader, keys, bytes, revision, applied, applied_term, budget. `budget` is null
+/// if no key is evictable, and otherwise describes those keys: max_bytes, bytes, keys, evictions.
 pub const RING_OP_INFO: u16 = 17;
 /// Returns this node's metrics. DONE: `data` is in the Prometheus text format, version 0.0.4. See
 /// `metrics` of ring_options_t.
@@ -310,6 +314,12 @@ pub const RING_OP_RELEASE: u16 = 23;
 /// Creates semaphore `partition` with `limit` permits. RING_CONFLICT: the semaphore exists with a
 /// different number of permits, `a`.
 pub const RING_OP_CREATE: u16 = 24;
+/// Changes the number of permits of semaphore `partition` to `limit`. Shrinking takes no permit
+/// away, and admits no waiter until there is room. Acquires that give an earlier number still work,
+/// under the new one. DONE: `a` is the previous number. RING_NOT_FOUND: the semaphore does not
+/// exist; see RING_ARG_CREATE. RING_CONFLICT: the name is that of a lock or an election.
+/// RING_OLD_CLUSTER: the cluster does not have format 12 yet.
+pub const RING_OP_RESIZE: u16 = 104;
 /// Removes a semaphore. Waiters are notified, and held permits still count until they are released
 /// or expire.
 pub const RING_OP_DESTROY: u16 = 25;

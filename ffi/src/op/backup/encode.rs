@@ -1,6 +1,6 @@
 //! The results of backup, restore and recovery jobs, as JSON.
 
-use libring::backup::{Listing, Recovered, Size, Summary};
+use libring::backup::{Listing, Merged, Recovered, Size, Summary};
 use serde_json::{Value, json};
 
 pub(super) fn listing((whole, listing): &(Summary, Listing)) -> Value {
@@ -17,6 +17,10 @@ pub(super) fn listing((whole, listing): &(Summary, Listing)) -> Value {
         "topics": listing.topics.iter().map(topic).collect::<Value>(),
         "procs": listing.procs.iter().map(proc).collect::<Value>(),
     })
+}
+
+pub(super) fn merged(Merged { written, kept, skipped, .. }: Merged) -> Value {
+    json!({ "written": written, "kept": kept, "skipped": skipped })
 }
 
 pub(super) fn recovered(found: &Recovered) -> Value {

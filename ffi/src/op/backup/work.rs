@@ -12,7 +12,7 @@ use libring::raw::Operation;
 use libring::{Error, Failure, OpenError};
 use serde_json::json;
 
-use super::encode::{listing, recovered};
+use super::encode::{listing, merged, recovered};
 use crate::error::Fault;
 use crate::header::status;
 use crate::node::Handle;
@@ -31,6 +31,8 @@ pub(crate) enum Kind {
     /// A restore, with the new number of shards; `None` keeps the backup's number.
     Restore(NewMember, Option<u32>),
     RestorePartition(Arc<Handle>, String, PartitionRestore),
+    /// A merge into a partition, with its name in the backup if that differs.
+    Merge(Arc<Handle>, String, Option<String>),
     Recover(Vec<String>, NewMember),
 }
 
@@ -38,7 +40,9 @@ impl Work {
     /// The node that the job needs, if any.
     pub(super) fn handle(&self) -> Option<&Arc<Handle>> {
         match &self.kind {
-            Kind::Take(handle) | Kind::RestorePartition(handle, ..) => Some(handle),
+            Kind::Take(handle) | Kind::RestorePartition(handle, ..) | Kind::Merge(handle, ..) => {
+                Some(handle)
+            }
             Kind::Check | Kind::List | Kind::Restore(..) | Kind::Recover(..) => None,
         }
     }
@@ -70,6 +74,11 @@ impl Work {
             Kind::RestorePartition(handle, name, how) => {
                 let keys = handle.node.partition(name).restore(file, how.clone(), control).await?;
                 return Ok((keys, Bytes::new()));
+            }
+            Kind::Merge(handle, name, from) => {
+                let into = handle.node.partition(name);
+                let counts = into.restore_merging(file, from.as_deref(), control).await?;
+                return Ok((counts.written, merged(counts).to_string().into()));
             }
         };
         Ok((0, json.to_string().into()))
@@ -105,7 +114,7 @@ impl Work {
     fn fault_of_call(&self, error: Error) -> Fault {
         match &self.kind {
             Kind::Take(handle) => handle.fault(error).of(&Operation::new("backup")),
-            Kind::RestorePartition(handle, name, _) => {
+            Kind::RestorePartition(handle, name, _) | Kind::Merge(handle, name, _) => {
                 handle.fault(error).of(&Operation::on("restore into", name))
             }
             Kind::Check | Kind::List | Kind::Restore(..) | Kind::Recover(..) => error.into(),

@@ -1,6 +1,6 @@
 //! The constructors for partitions and transactions.
 
-use super::{START, call, condition, lasting};
+use super::{Constructor, START, call, condition, lasting};
 use crate::header::args::{RING_ARG_MAX, RING_ARG_MIN};
 use crate::header::keys::*;
 use crate::header::mirror::RING_ARG_MAX_BYTES;
@@ -60,6 +60,14 @@ constructors! {
     /// Reads the expiry of a key.
     libring_op_ttl(partition: Text = Partition, key: Data = Key) => call(RING_OP_TTL, Shape::Ttl);
 
+    /// Changes only the expiry of a key. A missing key is RING_NOT_FOUND, except in a step.
+    libring_op_expire(partition: Text = Partition, key: Data = Key)
+        => EXPIRE.options(&[TIMED, &[BUDGET], CONDITION]).requires(&[TTL_MS, EXPIRES_AT_MS]);
+
+    /// Removes the expiry of a key. A missing key is RING_NOT_FOUND, except in a step.
+    libring_op_persist(partition: Text = Partition, key: Data = Key)
+        => EXPIRE.options(&[CONDITION]);
+
     /// Reads a range of keys from one snapshot.
     libring_op_scan(partition: Text = Partition)
         => call(RING_OP_SCAN, Shape::Keys).options(&[
@@ -105,12 +113,13 @@ constructors! {
     ) => condition(RING_STEP_EXPECT_RANGE).options(&[RANGE]);
 }
 
-const EXPIRY: &[Accepted] = &[
-    TTL_MS.at(TtlNs),
-    EXPIRES_AT_MS.at(AtMs),
-    EPHEMERAL.at(WriteFlag(RING_WHILE_UP)),
-    MAX_BYTES.at(Arg(RING_ARG_MAX_BYTES)),
-];
+const EXPIRE: Constructor = call(RING_OP_EXPIRE, Shape::Revision).step(RING_STEP_EXPIRE);
+
+const EXPIRY: &[Accepted] =
+    &[TTL_MS.at(TtlNs), EXPIRES_AT_MS.at(AtMs), EPHEMERAL.at(WriteFlag(RING_WHILE_UP)), BUDGET];
+const TIMED: &[Accepted] = &[TTL_MS.at(TtlNs), EXPIRES_AT_MS.at(AtMs)];
+const BUDGET: Accepted = MAX_BYTES.at(Arg(RING_ARG_MAX_BYTES));
+const CONDITION: &[Accepted] = &[IF_REVISION.at(Expect)];
 const KEEP: &[Accepted] = &[KEEP_TTL.at(WriteFlag(RING_KEEP_TTL))];
 pub(super) const RANGE: &[Accepted] =
     &[PREFIX.at(Key).with(Flag(RING_PREFIX)), FROM.at(Key), TO.at(Value)];

@@ -1,6 +1,7 @@
 //! The constructors for semaphores, locks and elections.
 
 use super::{Constructor, call, condition, lasting, untimed};
+use crate::header::args::RING_ARG_CREATE;
 use crate::header::types::*;
 use crate::typed::decode::Shape;
 use crate::typed::draft::Place::*;
@@ -51,6 +52,10 @@ constructors! {
     /// Creates a semaphore.
     libring_op_semaphore_create(name: Name = Partition, permits: Positive = Limit)
         => call(RING_OP_CREATE, Shape::Nothing);
+
+    /// Changes the number of permits of a semaphore. `count` is the previous number.
+    libring_op_semaphore_resize(name: Name = Partition, permits: Positive = Limit)
+        => call(RING_OP_RESIZE, Shape::Count).options(&[&[PERMITS.at(Arg(RING_ARG_CREATE))]]);
 
     /// Removes a semaphore.
     libring_op_semaphore_destroy(name: Name = Partition) => call(RING_OP_DESTROY, Shape::Nothing);
