@@ -7,10 +7,17 @@ static void put_backup_report(uint16_t kind, const char *json) {
     put_json(" checksum=", kind == RING_BACKUP_LIST ? json_get(json, "summary") : json, "checksum");
 }
 
+static void put_merged(const char *json) {
+  put_json(" written=", json, "written");
+  put_json(" kept=", json, "kept");
+  put_json(" skipped=", json, "skipped");
+}
+
 static void run_backup(node_t *on, uint16_t kind) {
   ring_bytes_t dir = bytes("dir");
   ring_backup_t job = ring_backup(kind, bytes("file"));
   job.flags = has("replace") ? RING_REPLACE : 0;
+  if (is_call("restore_merging")) job.flags = RING_MERGE;
   job.data_dir = bytes("data");
   job.name = bytes("name");
   job.partition = bytes("in");
@@ -28,6 +35,7 @@ static void run_backup(node_t *on, uint16_t kind) {
   ring_cq_free(queue);
 
   if (event.status != RING_OK) put_failure(event.status);
+  else if (job.flags == RING_MERGE) put_merged(json);
   else if (kind == RING_BACKUP_RESTORE_PARTITION) put_number("keys", ring_event_restored(&event));
   else put_backup_report(kind, json);
 }
@@ -50,6 +58,7 @@ static const call_t BACKUP_CALLS[] = {
     {"list_backup", "RING_BACKUP_LIST", call_list_backup},
     {"restore", "RING_BACKUP_RESTORE", call_restore},
     {"restore_partition", "RING_BACKUP_RESTORE_PARTITION", call_restore_partition},
+    {"restore_merging", "RING_MERGE", call_restore_partition},
     {"recover", "RING_BACKUP_RECOVER", call_recover},
     {NULL, NULL, NULL},
 };

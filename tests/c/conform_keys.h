@@ -68,12 +68,16 @@ static libring_op_t *new_comparison(const char *partition, ring_bytes_t key) {
   return libring_op_compare_and_delete(partition, key, number("revision"));
 }
 
-static void call_compare_and_set(node_t *on) {
-  libring_op_t *op = with_expiry(new_comparison(text("in"), bytes("key")));
-  const libring_result_t *swapped = run_allowing(on, op, RING_CONFLICT);
-  if (!swapped && last_error.code != RING_CONFLICT) return;
+/* Runs a conditional write, which fails with `mismatch` if its condition does not hold. */
+static void report_swap(node_t *on, libring_op_t *op, ring_status_t mismatch) {
+  const libring_result_t *swapped = run_allowing(on, op, mismatch);
+  if (!swapped && last_error.code != mismatch) return;
   put_flag("swapped", swapped != NULL);
   put_number("revision", swapped ? swapped->revision : last_error.detail);
+}
+
+static void call_compare_and_set(node_t *on) {
+  report_swap(on, with_expiry(new_comparison(text("in"), bytes("key"))), RING_CONFLICT);
 }
 
 static void call_batch(node_t *on) {
@@ -139,6 +143,34 @@ static void call_ttl(node_t *on) {
   else put_format(" ttl=%" PRId64, (expiry->ttl_ms + HOUR_MS - 1) / HOUR_MS);
 }
 
+static void call_evictable(node_t *on) {
+  libring_op_t *op = libring_op_ttl(text("in"), bytes("key"));
+  const libring_result_t *expiry = run_allowing(on, op, RING_NOT_FOUND);
+  if (expiry) put_flag("evictable", expiry->evictable);
+}
+
+static void call_budget(node_t *on) {
+  const libring_result_t *info = run(on, libring_op_info(text("in")));
+  if (!info) return;
+  const char *budget = json_get(info->json, "budget");
+  put_json(" max_bytes=", budget, "max_bytes");
+  put_json(" bytes=", budget, "bytes");
+  put_json(" keys=", budget, "keys");
+  put_json(" evictions=", budget, "evictions");
+}
+
+static libring_op_t *new_expire(void) {
+  if (is_call("persist") || is_call("txn_persist"))
+    return libring_op_persist(text("in"), bytes("key"));
+  return with_expiry(libring_op_expire(text("in"), bytes("key")));
+}
+
+static void call_expire(node_t *on) {
+  libring_op_t *op = new_expire();
+  int_option(op, LIBRING_IF_REVISION, "revision");
+  report_swap(on, op, has("revision") ? RING_CONFLICT : RING_NOT_FOUND);
+}
+
 static void call_increment(node_t *on) {
   const libring_result_t *counter = run(on, new_increment());
   if (counter) put_format(" value=%" PRId64, counter->sum);
@@ -193,6 +225,10 @@ static const call_t KEY_CALLS[] = {
     {"unwatch", NULL, call_unwatch},
     {"info", "libring_op_info", call_info},
     {"ttl", "libring_op_ttl", call_ttl},
+    {"evictable", "result->evictable", call_evictable},
+    {"budget", "libring_op_info", call_budget},
+    {"expire", "libring_op_expire", call_expire},
+    {"persist", "libring_op_persist", call_expire},
     {"increment", "libring_op_increment", call_increment},
     {"get_many", "libring_op_get_many", call_get_many},
     {"delete_range", "libring_op_delete_range", call_delete_range},

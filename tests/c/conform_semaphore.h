@@ -46,6 +46,12 @@ static void call_create(node_t *on) {
   run(on, libring_op_semaphore_create(text("name"), (uint32_t)number("permits")));
 }
 
+static void call_resize(node_t *on) {
+  libring_op_t *op = libring_op_semaphore_resize(text("name"), (uint32_t)number("to"));
+  int_option(op, LIBRING_PERMITS, "permits");
+  report_count(on, "previous", op);
+}
+
 static void call_destroy(node_t *on) { run(on, libring_op_semaphore_destroy(text("name"))); }
 
 static void call_acquire(node_t *on) { hold(on, libring_op_acquire(text("name"))); }
@@ -129,6 +135,7 @@ static void call_contended(node_t *on) {
 
 static const call_t SEMAPHORE_CALLS[] = {
     {"create", "libring_op_semaphore_create", call_create},
+    {"resize", "libring_op_semaphore_resize", call_resize},
     {"destroy", "libring_op_semaphore_destroy", call_destroy},
     {"acquire", "libring_op_acquire", call_acquire},
     {"lock", "libring_op_lock", call_lock},

@@ -45,6 +45,7 @@ static void call_txn_scan(node_t *on) {
 static libring_op_t *new_step(void) {
   if (is_call("txn_put")) return new_put();
   if (is_call("txn_delete")) return libring_op_delete(text("in"), bytes("key"));
+  if (is_call("txn_expire") || is_call("txn_persist")) return new_expire();
   if (is_call("txn_increment")) return new_increment();
   if (is_call("txn_append")) return new_record(text("topic"), bytes("body"));
   if (is_call("txn_add")) return new_job();
@@ -107,6 +108,8 @@ static const call_t TRANSACTION_CALLS[] = {
     {"txn_scan", "libring_op_scan", call_txn_scan},
     {"txn_put", "libring_op_put", call_step},
     {"txn_delete", "libring_op_delete", call_step},
+    {"txn_expire", "libring_op_expire", call_step},
+    {"txn_persist", "libring_op_persist", call_step},
     {"txn_expect", "libring_op_expect", call_step},
     {"txn_increment", "libring_op_increment", call_step},
     {"txn_append", "libring_op_topic_commit", call_step},

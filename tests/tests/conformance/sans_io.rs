@@ -127,8 +127,15 @@ const UNSUPPORTED: &[&str] = &[
 ];
 
 /// No function for backups takes a sans-IO member.
-const BACKUPS: &[&str] =
-    &["backup", "check_backup", "list_backup", "restore", "restore_partition", "recover"];
+const BACKUPS: &[&str] = &[
+    "backup",
+    "check_backup",
+    "list_backup",
+    "restore",
+    "restore_partition",
+    "restore_merging",
+    "recover",
+];
 
 /// Only the ordinary client has taken jobs.
 const TAKEN: &[&str] = &["taken_held", "taken_complete", "taken_fail", "taken_release"];

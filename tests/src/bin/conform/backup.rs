@@ -14,6 +14,7 @@ pub(crate) const CALLS: &[(&str, &str)] = &[
     ("list_backup", "backup::list"),
     ("restore", "backup::restore"),
     ("restore_partition", "Partition::restore"),
+    ("restore_merging", "Partition::restore_merging"),
     ("recover", "backup::recover"),
     ("replication", "Node::read_replication"),
     ("set_replication", "Node::set_replication"),
@@ -34,6 +35,12 @@ pub(crate) async fn call(node: &Node, call: &Call) -> Result<Answer, Failed> {
             let (into, how) =
                 (node.partition(&call.text("in")), PartitionRestore { from, replace });
             done.with("keys", into.restore(file, how, control).await?)
+        }
+        "restore_merging" => {
+            let (into, from) = (node.partition(&call.text("in")), call.text("source"));
+            let merged = into.restore_merging(file, Some(&from), control).await?;
+            let done = done.with("written", merged.written).with("kept", merged.kept);
+            done.with("skipped", merged.skipped)
         }
         "recover" => {
             let found = backup::recover([call.text("dir")], first, control).await?;

@@ -1,6 +1,6 @@
 //! Counters, TTLs and operations on many keys.
 
-use libring::{Bytes, Error, Expiry, Node, Partition, Ttl};
+use libring::{Bytes, Error, Expiry, Node, Partition, Revision, Ttl};
 
 use crate::topic::time;
 use crate::{Answer, Call, range};
@@ -8,6 +8,10 @@ use crate::{Answer, Call, range};
 /// Each call and its name in Rust.
 pub(crate) const CALLS: &[(&str, &str)] = &[
     ("ttl", "Partition::ttl"),
+    ("evictable", "Partition::lifetime"),
+    ("budget", "Info::budget"),
+    ("expire", "Partition::expire"),
+    ("persist", "Expiry::Never"),
     ("increment", "Partition::increment"),
     ("get_many", "Partition::get_many"),
     ("delete_range", "Partition::delete_range"),
@@ -25,6 +29,25 @@ pub(crate) async fn call(node: &Node, call: &Call) -> Result<Answer, Error> {
             Some(Ttl::WhileUp) => done.with("ttl", "while_up"),
             Some(Ttl::Left(left)) => done.with("ttl", left.as_secs().div_ceil(3600)),
         },
+        "evictable" => match partition.lifetime(key).await? {
+            None => done,
+            Some(lifetime) => done.with("evictable", lifetime.is_evictable),
+        },
+        "budget" => match partition.info().await?.budget {
+            None => done,
+            Some(budget) => {
+                let done = done.with("max_bytes", budget.max_bytes).with("bytes", budget.bytes);
+                done.with("keys", budget.keys).with("evictions", budget.evictions)
+            }
+        },
+        "expire" | "persist" if let Some(revision) = call.number("revision") => {
+            let compared = partition.expire_if(key, Revision(revision), expiry(call)).await?;
+            done.with("swapped", compared.swapped).with("revision", compared.revision.0)
+        }
+        "expire" | "persist" => {
+            let revision = partition.expire(key, expiry(call)).await?;
+            done.with("swapped", revision.is_some()).with("revision", revision.map_or(0, |it| it.0))
+        }
         "increment" => {
             let by = call.text("by").parse().expect("a number");
             done.with("value", partition.increment_with(key, by, expiry(call)).await?)

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use libring::{Lease, Node, Observer, Token};
+use libring::{Error, Lease, Node, Observer, Semaphore, Token};
 
 use crate::{Answer, Call, Failed};
 
@@ -17,6 +17,7 @@ pub(crate) struct Held {
 /// Each call and its name in Rust.
 pub(crate) const CALLS: &[(&str, &str)] = &[
     ("create", "Semaphore::create"),
+    ("resize", "Semaphore::resize"),
     ("acquire", "Semaphore::acquire"),
     ("run", "Semaphore::run"),
     ("lock", "Lock::exclusive"),
@@ -79,8 +80,7 @@ impl Held {
                 let reply = leader.map(|leader| done.bytes("leader", &[&leader.value]));
                 return Ok(reply.unwrap_or_default());
             }
-            "create" => return semaphore.create().await.map(|()| done).map_err(Failed::from),
-            "destroy" => return semaphore.destroy().await.map(|()| done).map_err(Failed::from),
+            "create" | "resize" | "destroy" => return Ok(manage(&semaphore, call).await?),
             "run" => {
                 let text = semaphore.run(async |_| "done").await?;
                 return Ok(done.bytes("body", &[text.as_bytes()]));
@@ -123,5 +123,17 @@ impl Held {
             None => partition.put_while_up(key, value).await?,
         };
         Ok(Answer::default().with("revision", revision.0))
+    }
+}
+
+async fn manage(semaphore: &Semaphore, call: &Call) -> Result<Answer, Error> {
+    let done = Answer::default();
+    match &*call.name {
+        "create" => semaphore.create().await.map(|()| done),
+        "destroy" => semaphore.destroy().await.map(|()| done),
+        _ => {
+            let to = call.text("to").parse().expect("a number");
+            Ok(done.with("previous", semaphore.resize(to).await?))
+        }
     }
 }

@@ -12,6 +12,8 @@ pub(crate) const CALLS: &[(&str, &str)] = &[
     ("txn_scan", "Transaction::scan"),
     ("txn_put", "Transaction::put"),
     ("txn_delete", "Transaction::delete"),
+    ("txn_expire", "Transaction::expire"),
+    ("txn_persist", "Expiry::Never"),
     ("txn_expect", "Transaction::expect"),
     ("txn_release", "Transaction::release"),
     ("txn_release_as", "Transaction::release_as"),
@@ -51,6 +53,7 @@ impl Open {
             }
             "txn_put" => begun().put_with(&partition, key, call.bytes("value"), keys::expiry(call)),
             "txn_delete" => begun().delete(&partition, key),
+            "txn_expire" | "txn_persist" => begun().expire(&partition, key, keys::expiry(call)),
             "txn_expect" => begun().expect(&partition, key, expected(call)),
             "txn_release" => begun().release(&self.held.leases[&call.text("as")]),
             "txn_release_as" => {
