@@ -45,6 +45,32 @@ async function namesAreTextAndAnEditIsACompareAndSet(page) {
 }
 
 /** @param {Page} page */
+async function aBudgetAndEvictableKeysAreShown(page) {
+  /** @param {string[]} words */
+  const put = (...words) => ring('kv', '--partition', 'cache', 'put', '--ttl', '1h', ...words);
+  /** @param {string} name @param {string} value */
+  const shows = (name, value) => page.locator(`dt:text-is("${name}") + dd:text-is("${value}")`)
+    .waitFor();
+  await put('session', 'ada');
+  await press(page, 'link', 'Keys');
+  await press(page, 'link', 'cache');
+  await press(page, 'link', 'session');
+  await shows('Evictable', 'no');
+  await press(page, 'link', 'Show size and budget');
+  await shows('Budget', 'none: no key is evictable');
+
+  for (const key of ['a', 'b', 'c']) await put(key, 'x'.repeat(2047), '--max-bytes', '5KiB');
+  await shows('Evictions', '1');
+  await shows('Budget', '4.0 KiB of 5.0 KiB used');
+  await shows('Evictable keys', '2');
+  await shows('Keys', '3');
+  await press(page, 'link', 'c');
+  await shows('Evictable', 'yes');
+  await press(page, 'link', 'Hide size and budget');
+  await page.getByText('Evictions').waitFor({ state: 'detached' });
+}
+
+/** @param {Page} page */
 async function theLargestShardAndATransferAreShown(page) {
   await ring('queue', 'add', 'large', 'x'.repeat(100_000));
   const { shard } = JSON.parse(await ring('queue', 'status', 'large', '--json'));
@@ -306,6 +332,7 @@ test('the console of `ring dev`', { timeout: 180_000 }, async (t) => {
   assert.doesNotMatch(page.url(), /token/);
 
   await namesAreTextAndAnEditIsACompareAndSet(page);
+  await aBudgetAndEvictableKeysAreShown(page);
   await aProcResumesAndDeadLettersAreReplayed(page);
   await jobsAreTextAndAreRetriedAndRemoved(page);
   await endedJobsAreListedNewestFirst(page);

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use tests::members::Members;
 use tests::program::{Exit, run_ring};
 
@@ -44,9 +44,12 @@ impl Cache<'_> {
         self.kv("scan --keys-only").ok().lines().collect::<Vec<_>>().join(" ")
     }
 
+    fn json(self, words: &str) -> Value {
+        serde_json::from_str(self.kv(&format!("{words} --json")).ok()).expect("one line of JSON")
+    }
+
     fn ttl(self, key: &str) -> Duration {
-        let found: Value = serde_json::from_str(self.kv(&format!("ttl {key} --json")).ok())
-            .expect("one line of JSON");
+        let found = self.json(&format!("ttl {key}"));
         Duration::from_millis(found["ttl_ms"].as_u64().expect("the key has a TTL"))
     }
 
@@ -114,6 +117,86 @@ fn every_write_with_an_expiry_takes_a_budget() {
     cache.kv("cas f --delete --expect v --max-bytes 1MiB").refused(2, &["--max-bytes"]);
     cache.kv("put k v --ttl 1h --max-bytes much").refused(2, &["not a size"]);
     assert_eq!(cache.keys(), "f g hits session");
+}
+
+#[test]
+fn the_use_of_a_budget_and_whether_a_key_is_evictable_are_shown() {
+    let members = start(1);
+    let (cache, flags) = (Cache(&members, "cache"), "--ttl 1h --max-bytes 4KiB");
+    cache.put("session", 1, "--ttl 1h");
+    assert_eq!(cache.json("info")["budget"], Value::Null);
+    assert_eq!(cache.kv("info").ok().lines().count(), 2);
+
+    ["a", "b", "c"].iter().for_each(|key| cache.put(key, 2, flags));
+    let budget = json!({ "max_bytes": 4096, "bytes": 4096, "keys": 2, "evictions": 1 });
+    assert_eq!(cache.json("info")["budget"], budget);
+    let info = cache.kv("info");
+    let row: Vec<&str> = info.ok().lines().last().unwrap_or_default().split_whitespace().collect();
+    assert_eq!(row, ["4.0", "KiB", "4.0", "KiB", "2", "1"], "{info:?}");
+
+    for (key, is_evictable) in [("c", true), ("session", false)] {
+        assert_eq!(cache.json(&format!("ttl {key}"))["evictable"], is_evictable);
+        let ttl = cache.kv(&format!("ttl {key}"));
+        assert_eq!(ttl.stderr.contains("evictable"), is_evictable, "{ttl:?}");
+        assert_eq!(ttl.ok().split_whitespace().count(), 1, "{ttl:?}");
+    }
+}
+
+#[test]
+fn expire_and_persist_change_only_the_expiry() {
+    let members = start(1);
+    let cache = Cache(&members, "cache");
+    let old = cache.json(&format!("put page v {EVICTABLE}"))["revision"].clone();
+    let new =
+        cache.json(&format!("expire page --ttl 2h --expect-revision {old}"))["revision"].clone();
+    assert!(cache.ttl("page") > HOUR);
+    assert_eq!(cache.json("ttl page")["evictable"], true);
+
+    let current = format!("its revision is {new}");
+    cache.kv(&format!("expire page --ttl 1m --expect-revision {old}")).refused(1, &[&current]);
+    cache.kv(&format!("persist page --expect-revision {old}")).refused(1, &[&current]);
+    cache.kv("expire page").refused(2, &["--ttl or --expires-at", "`persist`"]);
+    cache.kv("expire absent --ttl 1h").refused(1, &["no key \"absent\""]);
+    cache.kv("persist absent --expect-revision 1").refused(1, &["no such key"]);
+    assert!(cache.ttl("page") > HOUR);
+
+    cache.kv("persist page").ok();
+    assert_eq!(cache.kv("ttl page").ok(), "never\n");
+    cache.kv("put code v --ttl 1h").ok();
+    let lines = ["expire cache page --ttl 1h", "persist cache code", "persist cache absent"];
+    members.run(&["txn", "-e", &lines.join("\n")]).ok();
+    assert!(cache.ttl("page") <= HOUR);
+    assert_eq!(cache.kv("ttl code").ok(), "never\n");
+    assert_eq!(cache.kv("scan").ok(), "code\tv\npage\tv\n");
+
+    cache.kv("expire page --expires-at 2023-01-01T00:00Z").ok();
+    assert_eq!(cache.keys(), "code");
+}
+
+#[test]
+fn a_merge_keeps_newer_keys_and_says_that_deleted_ones_return() {
+    let members = start(1);
+    let (sessions, file) = (Cache(&members, "sessions"), members.dir().join("file"));
+    sessions.kv("batch --put ada old --put bob old --ttl 1h").ok();
+    members.run(&["backup", text(&file)]).ok();
+    sessions.kv("clear").ok();
+    sessions.kv("batch --put bob new --put eve new").ok();
+    let restore = |flags: &[&str]| {
+        members.run(&[&["restore", text(&file), "--partition", "sessions"], flags].concat())
+    };
+    restore(&[]).refused(5, &["--merge", "--replace"]);
+    restore(&["--merge", "--replace"]).refused(2, &["--merge", "--replace"]);
+
+    let merged = restore(&["--merge"]);
+    assert_eq!(merged.ok(), "merged 1 key into \"sessions\", and kept 1 existing\n");
+    assert!(merged.stderr.contains("deleted since the backup have returned"), "{merged:?}");
+    assert_eq!(sessions.kv("scan").ok(), "ada\told\nbob\tnew\neve\tnew\n");
+    assert!(sessions.ttl("ada") <= HOUR);
+
+    let again = restore(&["--merge", "--json"]);
+    let counts = json!({ "partition": "sessions", "written": 0, "kept": 2, "skipped": 0 });
+    assert_eq!(serde_json::from_str::<Value>(again.ok()).expect("one line of JSON"), counts);
+    assert!(!again.stderr.contains("returned"), "{again:?}");
 }
 
 #[test]

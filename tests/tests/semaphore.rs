@@ -71,6 +71,32 @@ fn commands_under_one_lock_take_turns() {
 }
 
 #[test]
+fn a_resize_admits_waiters_and_takes_no_permit_away() {
+    let members = cluster();
+    members.run(&["sem", "resize", "pool", "2"]).refused(1, &["no such semaphore"]);
+    let acquire = ["sem", "acquire", "pool", "--permits", "1", "--lease", "1h", "--wait", "1m"];
+    members.run(&acquire).ok();
+    let waiter = start(&members, &acquire);
+    ask_until(&members, &["sem", "read", "pool"], |info| info["waiting"] == 1);
+
+    let grown = ask(&members, &["sem", "resize", "pool", "2"]);
+    assert_eq!(grown, json!({ "name": "pool", "permits": 2, "previous": 1 }));
+    waiter.wait_exit().ok();
+    let shrunk = members.run(&["sem", "resize", "pool", "1"]);
+    assert_eq!(shrunk.ok(), "pool: 1 permit, previously 2\n");
+    assert!(shrunk.stderr.contains("2 holders keep their permits"), "{shrunk:?}");
+    assert!(members.run(&["sem", "read", "pool"]).ok().contains("2 of 1"));
+
+    members.run(&["sem", "resize", "pool", "0"]).refused(2, &["PERMITS"]);
+    members.run(&["sem", "create", "pool", "3"]).refused(5, &["resize"]);
+    let holder = start(&members, &["lock", "l", "--", "sh", "-c", "echo held; exec sleep 1000"]);
+    drop(holder.wait_line("held"));
+    members.run(&["sem", "resize", "l", "2"]).refused(5, &["a lock"]);
+    holder.terminate();
+    assert_eq!(holder.wait_exit().code, Some(128 + 15));
+}
+
+#[test]
 fn a_lock_ends_as_its_command_does() {
     let members = cluster();
     let run = |command: &[&str]| {

@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use libring::diagnostics::{Kind, SemaphoreInfo};
-use libring::{Bytes, Error, Holding, Token};
+use libring::{Bytes, Error, Holding, Node, Token};
+use ring_core::ids::len_usize;
 use serde_json::{Map, Value, json};
 
 use crate::child::guard::Signals;
 use crate::child::{self, Conflict, LeaseTarget};
 use crate::connect::{connect, this_process};
-use crate::exit::{Code, Stop};
+use crate::exit::{self, Code, Stop};
 use crate::flags::time::parse_lease;
 use crate::flags::{Common, DEADLINE, Times, parse_permits};
 use crate::output;
@@ -32,6 +33,15 @@ enum Verb {
         /// The semaphore
         name: String,
         /// Maximum number of concurrent holders
+        #[arg(value_parser = parse_permits())]
+        permits: u32,
+    },
+    /// Change the number of permits of a semaphore; holders keep theirs, and processes that give an
+    /// earlier number keep working
+    Resize {
+        /// The semaphore
+        name: String,
+        /// The new maximum number of concurrent holders
         #[arg(value_parser = parse_permits())]
         permits: u32,
     },
@@ -105,6 +115,7 @@ pub(crate) async fn run(common: &Common, args: &Sem) -> Result<(), Stop> {
                 || json!({ "name": name, "permits": permits }),
             )
         }
+        Verb::Resize { name, permits } => resize(&node, json, name, *permits).await,
         Verb::Acquire(Acquire { name, permits, holder, times, conflict }) => {
             let holder = holder.as_ref().map_or_else(new_holder, bytes_of);
             let semaphore = node.semaphore(name, *permits);
@@ -151,6 +162,28 @@ pub(crate) async fn run(common: &Common, args: &Sem) -> Result<(), Stop> {
             )
         }
     }
+}
+
+async fn resize(node: &Node, json: bool, name: &str, permits: u32) -> Result<(), Stop> {
+    // The handle has no number, so that a mistyped name creates nothing.
+    let semaphore = node.semaphore(name, None);
+    let previous = semaphore.resize(permits).await.map_err(|e| failed("resize", name, &e))?;
+    // The resize has succeeded, so a failure of this read only omits the note.
+    if !json
+        && let Ok(info) = semaphore.read().await
+        && info.active > info.permits
+    {
+        exit::aside(&format!(
+            "({} holders keep their permits; no waiter is admitted until fewer than {} remain)",
+            info.active, info.permits
+        ));
+    }
+    let (shown, count) = (output::show(name.as_bytes()), len_usize(permits.into()));
+    output::emit(
+        json,
+        || format!("{shown}: {}, previously {previous}", output::count(count, "permit")),
+        || json!({ "name": name, "permits": permits, "previous": previous }),
+    )
 }
 
 fn failed(call: &str, name: &str, error: &Error) -> Stop {

@@ -39,6 +39,19 @@ pub(crate) struct CounterFlags {
     budget: BudgetFlag,
 }
 
+/// The new expiry of a key whose value stays.
+#[derive(Debug, Args)]
+pub(crate) struct ExpireFlags {
+    /// Remove the key after this time from now
+    #[arg(long, value_name = "TIME", value_parser = parse_ttl)]
+    ttl: Option<Duration>,
+    /// Remove the key at a date with a time zone, like 2030-01-31T08:00:00Z
+    #[arg(long, value_name = "DATE", value_parser = parse_date, conflicts_with = "ttl")]
+    expires_at: Option<SystemTime>,
+    #[command(flatten)]
+    budget: BudgetFlag,
+}
+
 #[derive(Debug, Args)]
 struct BudgetFlag {
     /// With --ttl or --expires-at: make the key evictable, and evict the partition's oldest
@@ -72,6 +85,16 @@ impl TtlFlags {
 impl CounterFlags {
     pub(crate) fn expiry(&self) -> Result<Expiry, &'static str> {
         self.budget.apply(timed_expiry(self.ttl, self.expires_at))
+    }
+}
+
+impl ExpireFlags {
+    pub(crate) fn expiry(&self) -> Result<Expiry, &'static str> {
+        let timed = timed_expiry(self.ttl, self.expires_at);
+        if timed == Expiry::Never {
+            return Err("expire needs --ttl or --expires-at: to remove an expiry, use `persist`");
+        }
+        self.budget.apply(timed)
     }
 }
 

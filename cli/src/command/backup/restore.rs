@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use libring::Options;
-use libring::backup::{self, Missing, NewMember, PartitionRestore, RecoveredShard};
+use libring::backup::{self, Merged, Missing, NewMember, PartitionRestore, RecoveredShard};
 use serde_json::json;
 
 use super::{count, is_stream, source, watched};
@@ -37,6 +37,10 @@ pub(crate) struct Restore {
     /// Replace the keys that the partition holds
     #[arg(long, requires = "partition")]
     replace: bool,
+    /// Keep the keys that the partition holds, and write only the absent ones. Keys that were
+    /// deleted since the backup return
+    #[arg(long, requires = "partition", conflicts_with = "replace")]
+    merge: bool,
 }
 
 /// `ring recover`.
@@ -115,13 +119,38 @@ async fn restore_partition(common: &Common, args: &Restore) -> Result<(), Stop> 
         .or(args.partition.as_ref())
         .expect("clap requires --partition or --data");
     let node = connect(common, common.timeout_or(Options::default().deadline)).await?;
-    let how = PartitionRestore { from: args.partition.clone(), replace: args.replace };
     let (partition, what) = (node.partition(into), format!("restore {}", args.file.display()));
+    if args.merge {
+        let merge =
+            |control| partition.restore_merging(&args.file, args.partition.as_deref(), control);
+        return print_merged(common, into, watched(what, merge).await?);
+    }
+    let how = PartitionRestore { from: args.partition.clone(), replace: args.replace };
     let keys = watched(what, |control| partition.restore(&args.file, how, control)).await?;
     output::emit(
         common.json,
         || format!("restored {} into \"{into}\"", count(keys, "key")),
         || json!({ "partition": into, "keys": keys }),
+    )
+}
+
+fn print_merged(common: &Common, into: &str, merged: Merged) -> Result<(), Stop> {
+    let Merged { written, kept, skipped, .. } = merged;
+    let mut text =
+        format!("merged {} into \"{into}\", and kept {kept} existing", count(written, "key"));
+    if skipped > 0 {
+        text += &format!("; skipped {skipped} (expired, ephemeral, or larger than the budget)");
+    }
+    if written > 0 {
+        crate::exit::warn(
+            "keys that were deleted since the backup have returned, such as ended sessions: \
+             delete again those that must stay deleted",
+        );
+    }
+    output::emit(
+        common.json,
+        || text,
+        || json!({ "partition": into, "written": written, "kept": kept, "skipped": skipped }),
     )
 }
 

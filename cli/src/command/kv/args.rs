@@ -6,7 +6,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use libring::Expiry;
 
 use crate::flags::lenient::Leniency;
-use crate::flags::write::{CounterFlags, TtlFlags};
+use crate::flags::write::{CounterFlags, ExpireFlags, TtlFlags};
 
 /// `ring kv`.
 #[derive(Debug, Args)]
@@ -38,11 +38,20 @@ pub(crate) enum KvVerb {
         #[arg(required = true)]
         key: Vec<OsString>,
     },
-    /// Print the time until a key expires
+    /// Print the time until a key expires, and whether it is evictable
     Ttl {
         /// The key
         key: OsString,
     },
+    /// Change the expiry of a key, and keep its value
+    Expire {
+        #[command(flatten)]
+        target: KvTarget,
+        #[command(flatten)]
+        expiry: ExpireFlags,
+    },
+    /// Remove the expiry of a key, and keep its value
+    Persist(KvTarget),
     /// Set a key
     Put {
         /// The key
@@ -86,7 +95,7 @@ pub(crate) enum KvVerb {
     Watch(KvWatch),
     /// Compare-and-set: set or remove a key if it has the expected value or revision
     Cas(KvCas),
-    /// Show the location and size of a partition
+    /// Show the location and size of a partition, and the use of its budget
     Info,
     /// List the partitions that have keys
     Partitions {
@@ -94,6 +103,16 @@ pub(crate) enum KvVerb {
         #[arg(long)]
         prefix: Option<String>,
     },
+}
+
+/// The key whose expiry changes.
+#[derive(Debug, Args)]
+pub(crate) struct KvTarget {
+    /// The key
+    pub(crate) key: OsString,
+    /// The revision that the key must have
+    #[arg(long, value_name = "N", value_parser = parse_revision)]
+    pub(crate) expect_revision: Option<u64>,
 }
 
 /// A range of keys.
@@ -219,9 +238,11 @@ impl KvVerb {
             | Self::Cas(KvCas { expiry, .. })
             | Self::Batch(KvBatch { expiry, .. }) => (expiry.ttl.expiry()?, expiry.while_up),
             Self::Increment { expiry, while_up, .. } => (expiry.expiry()?, *while_up),
+            Self::Expire { expiry, .. } => (expiry.expiry()?, false),
             Self::Get { .. }
             | Self::GetMany { .. }
             | Self::Ttl { .. }
+            | Self::Persist(_)
             | Self::Del { .. }
             | Self::DelRange(_)
             | Self::Clear

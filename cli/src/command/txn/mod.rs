@@ -17,7 +17,7 @@ use crate::command::txn::script::Statement;
 use crate::connect::connect;
 use crate::exit::{self, Code, Stop};
 use crate::flags::lenient::{Leniency, broken_json};
-use crate::flags::write::{CounterFlags, RecordFlags, TtlFlags};
+use crate::flags::write::{CounterFlags, ExpireFlags, RecordFlags, TtlFlags};
 use crate::flags::{Common, DEADLINE};
 use crate::{output, text};
 
@@ -25,8 +25,9 @@ use crate::{output, text};
 #[derive(Debug, Args)]
 #[command(after_help = format!(
     "Script lines, quoted as in a shell:\n  {}\n`put` and `increment` may end with --ttl TIME or \
-     --expires-at DATE, and then --max-bytes SIZE. `put` also takes --keep-ttl, `increment` \
-     --min N and --max N, and `append` --header NAME=VALUE, --delay TIME or --at DATE.",
+     --expires-at DATE, and then --max-bytes SIZE; `expire` takes the same flags. `put` also takes \
+     --keep-ttl, `increment` --min N and --max N, and `append` --header NAME=VALUE, --delay TIME \
+     or --at DATE.",
     FORMS.join("\n  ")
 ))]
 pub(crate) struct Txn {
@@ -57,6 +58,7 @@ impl Line {
             Verb::Append(_) => Some(&self.key),
             Verb::Get
             | Verb::Delete
+            | Verb::Expire(_)
             | Verb::Expect(_)
             | Verb::Increment(..)
             | Verb::Release(_)
@@ -71,6 +73,7 @@ enum Verb {
     Get,
     Put(Bytes, Expiry),
     Delete,
+    Expire(Expiry),
     Expect(Expect<Bytes>),
     Increment(i64, RangeInclusive<i64>, Expiry),
     Release(Token),
@@ -131,6 +134,7 @@ async fn carry_out(t: &Transaction, lines: &[Line]) -> Result<Vec<Option<Bytes>>
             Verb::Get => found.push(t.get(name, key).await?),
             Verb::Put(value, expiry) => t.put_with(name, key, value.clone(), *expiry),
             Verb::Delete => t.delete(name, key),
+            Verb::Expire(expiry) => t.expire(name, key, *expiry),
             Verb::Expect(expect) => t.expect(name, key, expect.clone()),
             Verb::Increment(by, bounds, expiry) => {
                 t.increment_with(name, key, *by, bounds.clone(), *expiry);
@@ -207,6 +211,10 @@ fn parse_line(words: &[String]) -> Result<Option<Line>, String> {
             (name, key, Verb::Put(bytes(value), parse_flags::<TtlFlags>(rest)?.expiry()?))
         }
         ["del", name, key] => (name, key, Verb::Delete),
+        ["expire", name, key, ref rest @ ..] if are_flags(rest) => {
+            (name, key, Verb::Expire(parse_flags::<ExpireFlags>(rest)?.expiry()?))
+        }
+        ["persist", name, key] => (name, key, Verb::Expire(Expiry::Never)),
         ["expect", name, key, value] => {
             (name, key, Verb::Expect(Expect::Value(Some(bytes(value)))))
         }
@@ -263,10 +271,12 @@ fn mistake(line: usize, problem: &str) -> Stop {
 const CARRIAGE_RETURN: &str =
     "a CR becomes part of a word: if that is not intended, use one kind of line end";
 
-const FORMS: [&str; 11] = [
+const FORMS: [&str; 13] = [
     "get PARTITION KEY",
     "put PARTITION KEY VALUE",
     "del PARTITION KEY",
+    "expire PARTITION KEY --ttl TIME",
+    "persist PARTITION KEY",
     "increment PARTITION KEY AMOUNT",
     "expect PARTITION KEY VALUE",
     "expect-absent PARTITION KEY",
@@ -333,6 +343,9 @@ mod tests {
             ("put p k v --max-bytes 1MiB", "line 1: --max-bytes needs --ttl or --expires-at"),
             ("increment p k 1 --max-bytes 1MiB", "line 1: --max-bytes needs --ttl"),
             ("increment p k 1 --keep-ttl", "line 1: unexpected argument '--keep-ttl'"),
+            ("expire p k", "line 1: expire needs --ttl or --expires-at"),
+            ("expire p k 60", "line 1: write `expire PARTITION KEY --ttl TIME`"),
+            ("persist p k --ttl 1h", "line 1: write `persist PARTITION KEY`"),
             ("append t b --dedupe k", "line 1: unexpected argument '--dedupe'"),
             ("# nothing", "the script is empty"),
         ] {

@@ -7,8 +7,10 @@ use serde_json::{Value, json};
 use super::PAGE_ROWS;
 use super::listing::READ_BYTES_MAX;
 use super::shown::{self, Content, Hex};
+use crate::command::kv::info;
 use crate::exit::{Code, Stop};
 use crate::output;
+use crate::output::events::Names;
 
 pub(super) async fn partitions(
     node: &Node,
@@ -20,6 +22,12 @@ pub(super) async fn partitions(
     let next = (names.len() > PAGE_ROWS).then(|| names[PAGE_ROWS - 1].clone());
     names.truncate(PAGE_ROWS);
     Ok(json!({ "rows": names, "next": next }))
+}
+
+/// The size of a partition, and the use of its budget. Its leader counts every key.
+pub(super) async fn partition(node: &Node, name: &str) -> Result<Value, Stop> {
+    let found = node.partition(name).info().await.map_err(|e| Stop::call("count of keys", &e))?;
+    Ok(info::json(name, &found, &Names::of(&node.members())))
 }
 
 /// One page of the keys with a prefix. Long keys or values make the page shorter.
@@ -54,19 +62,21 @@ pub(super) async fn list(
 /// One key. Its `value` is null if the key does not exist.
 pub(super) async fn get(node: &Node, partition: &str, Hex(key): Hex) -> Result<Value, Stop> {
     let partition = node.partition(partition);
-    let (found, ttl) = tokio::join!(partition.get(key.clone()), partition.ttl(key.clone()));
+    let (found, lifetime) =
+        tokio::join!(partition.get(key.clone()), partition.lifetime(key.clone()));
     let found = found.map_err(|e| Stop::call("get", &e))?;
-    let expiry = match ttl {
-        Ok(Some(Ttl::Left(left))) => format!("in {}", output::span(left)),
-        Ok(Some(Ttl::WhileUp)) => String::from("with its writer"),
-        Ok(Some(Ttl::Never) | None) => String::from("never"),
-        Err(error) => return Err(Stop::call("read of a TTL", &error)),
+    let lifetime = lifetime.map_err(|e| Stop::call("read of a TTL", &e))?;
+    let expiry = match lifetime.map(|lifetime| lifetime.ttl) {
+        Some(Ttl::Left(left)) => format!("in {}", output::span(left)),
+        Some(Ttl::WhileUp) => String::from("with its writer"),
+        Some(Ttl::Never) | None => String::from("never"),
     };
     Ok(json!({
         "label": shown::label(&key),
         "value": found.as_ref().map(|found| shown::content(&found.value, VALUE_BYTES_MAX)),
         "revision": found.map_or(0, |found| found.revision.0),
         "expires": expiry,
+        "is_evictable": lifetime.is_some_and(|lifetime| lifetime.is_evictable),
     }))
 }
 

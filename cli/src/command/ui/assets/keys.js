@@ -10,7 +10,7 @@ import {
   note, notation, notationBadge, number, paged, pages, route, search, size, table, textOf,
 } from './parts.js';
 
-/** @import {Content, Key} from './api.js' */
+/** @import {Budget, Content, Key} from './api.js' */
 
 export function keys() {
   const { partitions: prefix = '', partition, key } = route().params;
@@ -34,20 +34,41 @@ export function keys() {
 
 /** @param {string} partition */
 function list(partition) {
-  const { prefix = '' } = route().params;
+  const { prefix = '', show } = route().params;
   const positions = pages('keys', partition, prefix);
   const result = read('keys', { partition }, { prefix: hexOf(prefix), from: positions.at(-1) });
   const none = prefix ? 'No key has this prefix.' : 'This partition has no keys.';
   const isShort = result.data && result.data.next !== null && result.data.rows.length < 50;
   /** @param {Content} value */
   const preview = (value) => [notationBadge(value), textOf(value)];
+  // The leader reads every key to count them, so the page does not request that by default.
+  const toggle = h('a', { href: hrefWith({ show: show === 'usage' ? 'keys' : 'usage' }) },
+    show === 'usage' ? 'Hide size and budget' : 'Show size and budget');
   return card(h('span.name', {}, partition), search('prefix', 'Key prefix'),
+    h('p.caption', {}, toggle),
+    show === 'usage' && usage(partition),
     paged(result, positions, none, (rows) => table(rows, (row) => row.key, [
       ['Key', 'mono whole', (row) => choice(row.label || '(empty key)', 'key', row.key)],
       ['Value', 'mono wide soft', (row) => preview(row.value)],
       ['Size', 'number', (row) => size(row.value.bytes)],
     ])),
     isShort && h('p.caption', {}, 'Large keys or values make this page shorter.'));
+}
+
+/** @param {string} partition */
+function usage(partition) {
+  return loaded(read('partition', { partition }), ({ shard, keys, bytes, budget }) => [
+    facts([['Keys', number(keys)], ['Size', size(bytes)], ['Shard', String(shard)]]),
+    budget ? budgetFacts(budget) : facts([['Budget', 'none: no key is evictable']]),
+  ]);
+}
+
+/** @param {Budget} budget */
+function budgetFacts({ max_bytes: maxBytes, bytes, keys, evictions }) {
+  return facts([
+    ['Budget', `${size(bytes)} of ${size(maxBytes)} used`],
+    ['Evictable keys', number(keys)], ['Evictions', number(evictions)],
+  ]);
 }
 
 /** @param {string} partition @param {string} key */
@@ -70,7 +91,7 @@ function detail(partition, key) {
 }
 
 /** @param {Key} key @param {Content} value */
-function contents({ revision, expires }, value) {
+function contents({ revision, expires, is_evictable: isEvictable }, value) {
   const cut = 'Only the start of this value is shown, so it cannot be edited here. '
     + '`ring kv get` prints all of it.';
   const json = indented(value.text);
@@ -80,6 +101,7 @@ function contents({ revision, expires }, value) {
   return h('div', {},
     facts([
       ['Size', size(value.bytes)], ['Revision', number(revision)], ['Expires', expires],
+      ['Evictable', isEvictable ? 'yes' : 'no'],
       ['Shown as', h('span', {}, isIndented ? 'JSON' : notation(value), ' ', json && other)],
     ]),
     value.is_cut && note(cut, 'warn'),
