@@ -12,6 +12,7 @@ import socket
 import sys
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable
+from dataclasses import asdict
 from typing import Any, Final, TypeAlias
 
 from conform_backups import BACKUP_CALLS, backup_call
@@ -418,6 +419,27 @@ async def ttl(host: Host, args: Args) -> Pairs:
     return [("ttl", math.ceil(found.left / 3600))]
 
 
+async def evictable(host: Host, args: Args) -> Pairs:
+    found = await host.partition(args).ttl(args.data("key"))
+    return [] if found is None else [("evictable", found.evictable)]
+
+
+async def budget(host: Host, args: Args) -> Pairs:
+    found = (await host.partition(args).info()).budget
+    return [] if found is None else asdict(found).items()
+
+
+async def expire(host: Host, args: Args) -> Pairs:
+    key, revision = args.data("key"), args.number("revision")
+    compared = await host.partition(args).expire(key, revision=revision, **args.expiry())
+    return compared._asdict().items()
+
+
+async def persist(host: Host, args: Args) -> Pairs:
+    key, revision = args.data("key"), args.number("revision")
+    return (await host.partition(args).persist(key, revision=revision))._asdict().items()
+
+
 async def increment(host: Host, args: Args) -> Pairs:
     key, by = args.data("key"), args.id("by")
     return [("value", await host.partition(args).increment(key, by, **args.expiry()))]
@@ -516,6 +538,10 @@ async def contended(host: Host, args: Args) -> Pairs:
     return [("name", found.name) for found in await host.node.contended()]
 
 
+async def resize(host: Host, args: Args) -> Pairs:
+    return [("previous", await host.semaphore(args).resize(args.id("to")))]
+
+
 async def destroy(host: Host, args: Args) -> None:
     await host.semaphore(args).destroy()
 
@@ -552,6 +578,14 @@ async def txn_put(host: Host, args: Args) -> None:
 
 async def txn_delete(host: Host, args: Args) -> None:
     host.transaction.delete(args.text("in"), args.data("key"))
+
+
+async def txn_expire(host: Host, args: Args) -> None:
+    host.transaction.expire(args.text("in"), args.data("key"), **args.expiry())
+
+
+async def txn_persist(host: Host, args: Args) -> None:
+    host.transaction.persist(args.text("in"), args.data("key"))
 
 
 async def txn_expect(host: Host, args: Args) -> None:
@@ -646,6 +680,10 @@ CALLS: Final[dict[str, tuple[str, Run]]] = {
     "put_for": ("partition.put(ttl=…)", put_for),
     "put_while_up": ("partition.put(while_up=True)", put_while_up),
     "ttl": ("partition.ttl", ttl),
+    "evictable": ("ttl.evictable", evictable),
+    "budget": ("info.budget", budget),
+    "expire": ("partition.expire", expire),
+    "persist": ("partition.persist", persist),
     "increment": ("partition.increment", increment),
     "get_many": ("partition.get_many", get_many),
     "delete_range": ("partition.delete_range", delete_range),
@@ -665,6 +703,7 @@ CALLS: Final[dict[str, tuple[str, Run]]] = {
     "observe": ("election.observe", observe),
     "holders": ("semaphore.read", holders),
     "contended": ("node.contended", contended),
+    "resize": ("semaphore.resize", resize),
     "destroy": ("semaphore.destroy", destroy),
     "transact": ("node.transact", transact),
     "transaction": ("node.transaction", transaction),
@@ -672,6 +711,8 @@ CALLS: Final[dict[str, tuple[str, Run]]] = {
     "txn_scan": ("transaction.scan", txn_scan),
     "txn_put": ("transaction.put", txn_put),
     "txn_delete": ("transaction.delete", txn_delete),
+    "txn_expire": ("transaction.expire", txn_expire),
+    "txn_persist": ("transaction.persist", txn_persist),
     "txn_expect": ("transaction.expect", txn_expect),
     "txn_release": ("transaction.release", txn_release),
     "txn_release_as": ("transaction.release_as", txn_release_as),

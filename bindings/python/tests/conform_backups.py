@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import asdict
 from typing import TYPE_CHECKING, Final
 
 import libring
@@ -16,6 +17,7 @@ BACKUP_CALLS: Final = {
     "list_backup": "libring.list_backup",
     "restore": "libring.restore",
     "restore_partition": "partition.restore",
+    "restore_merging": "partition.restore_merging",
     "recover": "libring.recover",
     "replication": "node.replication",
     "set_replication": "node.set_replication",
@@ -38,6 +40,9 @@ async def backup_call(call: str, node: libring.Node, args: Args) -> Pairs:
         case "restore_partition":
             into, source = node.partition(args.text("in")), args.text("source")
             return [("keys", await into.restore(file, source=source, replace=args.has("replace")))]
+        case "restore_merging":
+            into, source = node.partition(args.text("in")), args.text("source")
+            return asdict(await into.restore_merging(file, source=source)).items()
         case "recover":
             found = await libring.recover(args.all("dir"), data=data, name=name)
             return [("missing", shard.missing) for shard in found.shards]

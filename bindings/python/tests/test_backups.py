@@ -13,7 +13,7 @@ from helpers import member_and_client, one
 
 import libring
 import libring.sync
-from libring import BackupListing, BackupSummary, Progress, Size
+from libring import BackupListing, BackupSummary, Merged, Progress, Size
 
 
 async def save(file: Path) -> BackupSummary:
@@ -64,6 +64,23 @@ async def test_a_restored_cluster_has_large_numbers_and_can_be_recovered(tmp_pat
     assert (found.cluster, len(found.shards), found.shards[0].source) == ("second", 4, str(data))
 
 
+async def test_a_merge_writes_only_absent_keys(tmp_path: Path) -> None:
+    async with one() as node:
+        users, file = node.partition("users"), tmp_path / "saved"
+        await users.batch({"ada": "old", "alan": "old", "grace": "old"})
+        await users.put("online", "old", while_up=True)
+        await node.backup(file)
+        await users.clear()
+        await users.batch({"ada": "new", "bob": "new"})
+
+        reports: list[Progress] = []
+        merged = await users.restore_merging(file, progress=reports.append)
+        assert merged == Merged(written=2, kept=1, skipped=1) and reports
+        stored = {item.key: item.text() async for item in users.scan()}
+        assert stored == {b"ada": "new", b"alan": "old", b"bob": "new", b"grace": "old"}
+        assert await users.restore_merging(file) == Merged(written=0, kept=3, skipped=1)
+
+
 async def test_bad_files_and_arguments_raise_the_right_exceptions(tmp_path: Path) -> None:
     (file := tmp_path / "letter").write_text("a letter that somebody wants to keep")
     descriptors = os.listdir("/dev/fd")
@@ -81,6 +98,7 @@ async def test_bad_files_and_arguments_raise_the_right_exceptions(tmp_path: Path
             "progress": node.backup(file, progress=wrong),
             "dirs": libring.recover(str(tmp_path), data=file),
             "nmae": libring.restore(file, data=file, nmae="a"),  # type: ignore[call-arg]
+            "source": node.partition("users").restore_merging(file, source=wrong),
             "replace": node.partition("users").restore(file, replace=wrong),
         }.items():
             with pytest.raises(TypeError, match=name):
@@ -124,6 +142,7 @@ def test_the_sync_api_has_the_same_calls(tmp_path: Path) -> None:
         assert "saved.part" not in os.listdir(tmp_path)
         summary = node.backup(file)
         assert node.partition("copy").restore(file, source="users") == 1
+        assert node.partition("copy").restore_merging(file, source="users") == Merged(0, 1, 0)
     assert libring.sync.check_backup(file) == libring.sync.list_backup(file).summary == summary
     assert libring.sync.restore(file, data=data) == summary
     libring.sync.open(data=data).close()

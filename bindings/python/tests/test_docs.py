@@ -241,6 +241,13 @@ def test_the_poller_of_the_manual() -> None:
     assert (ended.stdout, ended.stderr) == ("hello\n", "")
 
 
+async def test_the_expiries_of_the_manual() -> None:
+    async with one() as node:
+        names = await run_part(blocks("Expiries and budgets")[0], node)
+        assert names["is_evictable"] and names["budget"] == libring.Budget(64 << 20, 1024, 1, 0)
+        assert await node.partition("pages").ttl("/") == (None, False)
+
+
 async def test_the_mirror_of_the_manual() -> None:
     async with one() as node:
         assert (await run_part(blocks("Mirrors")[0], node))["theme"] == "dark"

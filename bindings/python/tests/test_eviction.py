@@ -10,7 +10,7 @@ import pytest
 from helpers import one, previous_format
 
 import libring
-from libring import Ttl, sync
+from libring import Budget, Ttl, sync
 from libring.simulation import Sim, simulate
 
 KIB = 1024
@@ -50,6 +50,30 @@ async def test_other_writes_are_not_evictable() -> None:
         for key in "yz":
             await pages.put(key, "1", ttl=HOUR)
         assert await keys_of(pages) == ["counter", "ephemeral", "lasting", "plain", "z"]
+
+
+async def test_a_partition_reports_the_use_of_its_budget() -> None:
+    async with one() as node:
+        pages = node.partition("pages", max_bytes=4 * KIB)
+        await pages.put("lasting", "1")
+        assert (await pages.info()).budget is None
+        for key in "abc":
+            await pages.put(key, bytes(1500 - 1), ttl=HOUR)
+        info = await node.partition("pages").info()
+        assert info.budget == Budget(max_bytes=4 * KIB, bytes=3000, keys=2, evictions=1)
+        assert (len(info), info.keys) == (8, 3)
+
+
+def test_a_ttl_shows_whether_its_key_is_evictable() -> None:
+    with sync.open(memory=True, shards=1) as node:
+        pages = node.partition("pages", max_bytes=KIB)
+        pages.put("page", "1", ttl=HOUR)
+        pages.put("lasting", "1")
+        pages.put("ephemeral", "1", while_up=True)
+        node.partition("pages").put("session", "1", ttl=HOUR)
+        for key in ("page", "lasting", "ephemeral", "session"):
+            assert (ttl := pages.ttl(key)) and len(ttl) == 2
+            assert ttl.evictable == (key == "page")
 
 
 async def test_a_value_above_the_budget_is_refused() -> None:

@@ -53,6 +53,20 @@ def test_a_hit_has_the_result_of_a_miss(value: bytes) -> None:
     asyncio.run(main())
 
 
+async def test_a_hit_follows_a_change_of_the_expiry() -> None:
+    async with one() as node:
+        pages = node.partition("p", max_bytes=1024)
+        await pages.put("k", "v")
+        await warm(pages, "k")
+        changed = await pages.expire("k", ttl=3600)
+        await warm(pages, "k")
+        assert hit(pages.get("k")) == (b"v", changed.revision)
+        assert (ttl := hit(pages.ttl("k"))) and ttl.left and ttl.evictable
+        await pages.persist("k")
+        await warm(pages, "k")
+        assert (ttl := hit(pages.ttl("k"))) and not ttl.left and not ttl.evictable
+
+
 def test_a_wrong_call_fails_although_it_could_hit() -> None:
     async def main() -> None:
         async with one() as node:

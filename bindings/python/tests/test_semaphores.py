@@ -9,6 +9,7 @@ import weakref
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from unittest.mock import ANY
 
 import pytest
 from helpers import member_and_client, one
@@ -484,3 +485,36 @@ async def test_a_holder_has_the_exact_bytes_of_its_name_and_value(data: bytes) -
         [leader], [holder] = election.holders, lock.holders
         assert (leader.value_bytes, holder.name_bytes, holder.value_bytes) == (data, data, b"")
         assert leader.value == holder.name == data.decode(errors="replace")
+
+
+async def test_a_resize_admits_waiters_and_takes_no_permit_away() -> None:
+    async with one() as node:
+        old = node.semaphore("exports", 1, wait=600)
+        first, waiter = await old.acquire(), asyncio.create_task(old.acquire())
+        await until_read(old, waiting=1)
+        assert await node.semaphore("exports").resize(2) == 1
+        second = await waiter
+
+        new = node.semaphore("exports", 2)
+        assert await new.resize(1) == 2
+        assert await new.read() == ("exports", "semaphore", 1, 2, 0, ANY)
+        assert await first.release() and await new.try_acquire() is None
+        assert await second.release()
+        async with new:
+            assert await old.try_acquire() is None
+
+
+def test_a_resize_needs_a_semaphore_or_the_number_of_its_handle() -> None:
+    with sync.open(memory=True, shards=1) as node:
+        with pytest.raises(NotFound):
+            node.semaphore("exports").resize(2)
+        assert node.semaphore("exports", 3).resize(2) == 3
+        node.semaphore("exports", 3).create()
+        with pytest.raises(Conflict, match="resize"):
+            node.semaphore("exports", 4).create()
+        with node.lock("lock"), pytest.raises(Conflict):
+            node.semaphore("lock").resize(2)
+        for wrong in (0, 2**32):
+            with pytest.raises(ValueError, match="^permits: "):
+                node.semaphore("exports").resize(wrong)
+        assert node.semaphore("exports").resize(2) == 2

@@ -29,6 +29,7 @@ if _IS_SUBINTERPRETER:
 from libring._backups import (
     BackupListing,
     BackupSummary,
+    Merged,
     NewMember,
     Recovered,
     RecoveredShard,
@@ -112,6 +113,7 @@ from libring._node import (
 )
 from libring._options import Options
 from libring._partition import (
+    Budget,
     Change,
     Compared,
     Info,
@@ -186,6 +188,7 @@ __all__ = [
     "BadBackup",
     "Batch",
     "Body",
+    "Budget",
     "Cancelled",
     "Candidacy",
     "Change",
@@ -246,6 +249,7 @@ __all__ = [
     "Member",
     "MemberState",
     "MemberStatus",
+    "Merged",
     "Mirror",
     "MirrorOpening",
     "MirrorReplaced",

@@ -57,6 +57,18 @@ class BackupSummary:
 
 
 @dataclass(frozen=True, slots=True)
+class Merged:
+    """What a merge has done with the keys of a backup's partition."""
+
+    written: int
+    """The keys that were absent."""
+    kept: int
+    """The keys that exist, and were left as they are."""
+    skipped: int
+    """The keys that have expired, were ephemeral, or alone exceed their budget."""
+
+
+@dataclass(frozen=True, slots=True)
 class Size:
     """The size of a partition or of a topic."""
 
@@ -185,15 +197,21 @@ def recover_job(dirs: Iterable[Path], member: NewMember) -> Job[Recovered]:
 def partition_job(core: Core, name: str, file: Path, source: str | None, replace: bool) -> Job[int]:
     if not isinstance(replace, bool):
         raise TypeError(f"replace: expected bool, not {type(replace).__name__}")
-    return Job(
-        lambda end: end.a,
-        core,
-        kind=lib.RING_BACKUP_RESTORE_PARTITION,
-        flags=lib.RING_REPLACE if replace else 0,
-        file=to_path(file, "file"),
-        partition=name.encode(),
-        source=b"" if source is None else to_text(source, "source"),
-    )
+    flags = lib.RING_REPLACE if replace else 0
+    return Job(lambda end: end.a, core, flags=flags, **into_partition(name, file, source))
+
+
+def merge_job(core: Core, name: str, file: Path, source: str | None) -> Job[Merged]:
+    return Job(read_merged, core, flags=lib.RING_MERGE, **into_partition(name, file, source))
+
+
+def into_partition(name: str, file: Path, source: str | None) -> dict[str, Any]:
+    return {
+        "kind": lib.RING_BACKUP_RESTORE_PARTITION,
+        "file": to_path(file, "file"),
+        "partition": name.encode(),
+        "source": b"" if source is None else to_text(source, "source"),
+    }
 
 
 def new_member(
@@ -214,6 +232,10 @@ def new_member(
 
 def read_summary(end: RawEvent) -> BackupSummary:
     return BackupSummary(**to_known(BackupSummary, json.loads(end.data)))
+
+
+def read_merged(end: RawEvent) -> Merged:
+    return Merged(**to_known(Merged, json.loads(end.data)))
 
 
 def read_listing(end: RawEvent) -> BackupListing:

@@ -7,10 +7,11 @@ import struct
 from asyncio import CancelledError
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Mapping
+from dataclasses import dataclass
 from functools import wraps
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
-from libring._backups import partition_job
+from libring._backups import Merged, merge_job, partition_job
 from libring._errors import Compacted, Interrupted, error_of
 from libring._native.backups import OnProgress, Path
 from libring._native.core import REFUSED, Answer, Calls, Feed, RawEvent
@@ -24,9 +25,12 @@ from libring._native.values import (
     Duration,
     Moment,
     Op,
+    WriteOptions,
     to_count,
     to_expiry,
+    to_known,
     to_nanos,
+    to_new_expiry,
     to_range,
     to_text,
     to_view,
@@ -65,6 +69,17 @@ class Ttl(NamedTuple):
     while_up: bool
     """Whether the key is ephemeral."""
 
+    @property
+    def evictable(self) -> bool:
+        """Whether the key counts towards its partition's budget, and so may be evicted early."""
+        return isinstance(self, EvictableTtl)
+
+
+class EvictableTtl(Ttl):
+    """A class instead of a field, so that the tuple has its released length."""
+
+    __slots__ = ()
+
 
 class Local(NamedTuple):
     """The value of a key on one replica. It is true if the replica has the key."""
@@ -79,10 +94,10 @@ class Local(NamedTuple):
 
 
 class Compared(NamedTuple):
-    """The result of a compare-and-set. It is true if it has swapped."""
+    """The result of `compare_and_set`, `expire` or `persist`. It is true if it has swapped."""
 
     swapped: bool
-    """Whether the key met the condition, and so was set or deleted."""
+    """Whether the key met the condition, and so was changed or deleted."""
     revision: int
     """The key's revision now; 0 when it does not exist."""
 
@@ -124,6 +139,20 @@ class Change(NamedTuple):
         return None if self.value is None else json.loads(self.value)
 
 
+@dataclass(frozen=True, slots=True)
+class Budget:
+    """How much of its budget a partition uses."""
+
+    max_bytes: int
+    """The budget in force, which is that of the newest evictable key."""
+    bytes: int
+    """The size of the evictable keys and their values. Each key counts as at least 1 KiB."""
+    keys: int
+    """The number of evictable keys."""
+    evictions: int
+    """The keys that the queried replica has evicted. The count restarts with that replica."""
+
+
 class Info(NamedTuple):
     """Statistics of a partition."""
 
@@ -149,11 +178,17 @@ class Info(NamedTuple):
         """The members whose replicas vote now, which differ from `replicas` during a move."""
         return getattr(self, "_voters", self.replicas)
 
+    @property
+    def budget(self) -> Budget | None:
+        """The use of the budget; None if no key is evictable."""
+        return getattr(self, "_budget", None)
+
 
 class InfoWithVoters(Info):
-    """Keeps the voters in an attribute, so that the tuple has its released length."""
+    """Keeps the voters and the budget in attributes, so that the tuple has its released length."""
 
     _voters: list[int]
+    _budget: Budget
 
     def __repr__(self) -> str:
         return repr(Info(*self))
@@ -280,13 +315,13 @@ class Partition:
 
     async def ttl(self, key: Data, *, timeout: Duration | None = None) -> Ttl | None:
         """The remaining lifetime of a key; None if there is no such key."""
-        if (nanos := cached_ttl(self._address, self._name, key)) is not NotImplemented:
+        if (hit := cached_ttl(self._address, self._name, key)) is not NotImplemented:
             self._check_hit(timeout)
-            return None if nanos is None else Ttl(from_nanos(nanos), False)
+            return None if hit is None else to_ttl(hit[0], False, hit[1])
         status, left, is_ephemeral, text, _ = await self._op(lib.RING_OP_TTL, 0, key, b"", timeout)
         if status not in (0, not_found):
             raise error_of(status, text)
-        return None if status else Ttl(from_nanos(left), is_ephemeral == 1)
+        return None if status else to_ttl(left, is_ephemeral == 1, bool(text))
 
     async def put(
         self,
@@ -414,6 +449,42 @@ class Partition:
             op.view(op.c.compare, to_view(expect, "expect"))
         elif revision is not None:
             op.c.expect = to_count(revision, "revision")
+        return await self._compare(op)
+
+    async def expire(
+        self,
+        key: Data,
+        *,
+        ttl: Duration | None = None,
+        expires_at: Moment | None = None,
+        revision: int | None = None,
+        timeout: Duration | None = None,
+    ) -> Compared:
+        """Changes only a key's expiry, to `ttl` or `expires_at`. The key gets a new revision.
+
+        With `revision`, the key must have that one. The result is false if it has another, or if it
+        does not exist or has expired. An evictable key stays evictable, and a handle with
+        `max_bytes` makes the key so. Raises `OldCluster` until format 12 is finalized.
+        """
+        return await self._expire(key, to_new_expiry(ttl, expires_at), revision, timeout)
+
+    async def persist(
+        self, key: Data, *, revision: int | None = None, timeout: Duration | None = None
+    ) -> Compared:
+        """As `expire`, but removes the expiry. The key is then neither evictable nor ephemeral."""
+        return await self._expire(key, NO_OPTIONS, revision, timeout)
+
+    async def _expire(
+        self, key: Data, expiry: WriteOptions, revision: int | None, timeout: Duration | None
+    ) -> Compared:
+        op = self._new_write(lib.RING_OP_EXPIRE, timeout)
+        op.view(op.c.key, to_view(key, "key"))
+        op.expiry(expiry)
+        if revision is not None:  # to the library, 0 is any revision
+            op.c.expect = to_count(revision, "revision", least=1)
+        return await self._compare(op)
+
+    async def _compare(self, op: Op) -> Compared:
         status, now, _, text, _ = await self._calls.perform(op)
         if status not in (0, lib.RING_CONFLICT):
             raise error_of(status, text)
@@ -526,7 +597,7 @@ class Partition:
         return op
 
     async def info(self, *, timeout: Duration | None = None) -> Info:
-        """Returns the partition's shard, replicas, leader and size.
+        """Returns the partition's shard, replicas, leader, size and budget.
 
         It counts the keys, which takes longer than the default timeout if there are more than a few
         million.
@@ -537,6 +608,8 @@ class Partition:
         found = json.loads(data)
         info = InfoWithVoters(*(found[name] for name in Info._fields))
         info._voters = found["voters"]
+        if budget := found.get("budget"):
+            info._budget = Budget(**to_known(Budget, budget))
         return info
 
     async def restore(
@@ -555,6 +628,16 @@ class Partition:
         `libring.Progress` describes `progress`.
         """
         return await partition_job(self._node.core, self.name, file, source, replace).run(progress)
+
+    async def restore_merging(
+        self, file: Path, *, source: str | None = None, progress: OnProgress = None
+    ) -> Merged:
+        """As `restore`, but writes only the keys that are absent, so newer writes are kept.
+
+        Keys that were deleted since the backup return, unless they have expired. After
+        `OutcomeUnknown` or a cancellation some keys may be written: repeat the call.
+        """
+        return await merge_job(self._node.core, self.name, file, source).run(progress)
 
     async def request(
         self,
@@ -753,6 +836,10 @@ async def list_partitions(
         raise error_of(status, data)
     names: list[str] = json.loads(data)
     return names
+
+
+def to_ttl(nanos: int, is_ephemeral: bool, is_evictable: bool) -> Ttl:
+    return (EvictableTtl if is_evictable else Ttl)(from_nanos(nanos), is_ephemeral)
 
 
 def from_nanos(nanos: int) -> float | None:

@@ -25,6 +25,7 @@ from libring._native.values import (
     to_count,
     to_expiry,
     to_nanos,
+    to_new_expiry,
     to_text,
 )
 from libring._partition import Partition, Value
@@ -91,13 +92,13 @@ class Transaction:
         self._nanos = to_nanos(timeout)
         self._reads: dict[Place, Value | None] = {}  # the first value read for each key
         self._scans: list[Step] = []
-        # Conditions, appends, jobs, acks, increments, and the changes that precede an increment.
+        # Conditions, appends, jobs, acks, increments, expiries, and the changes before those two.
         self._stated: list[Step] = []
         self._incremented: set[Place] = set()
         self._ids: list[LogId] = []
         self._is_scheduled: list[bool] = []  # for each id that the commit will return
         self._changes: dict[Place, bytes | None] = {}
-        self._expiries: dict[Place, WriteOptions] = {}  # for each key in `_changes`
+        self._expiries: dict[Place, WriteOptions] = {}  # for each change not yet in `_stated`
         self._leases: list[Lease] = []  # kept, since dropping a held lease warns
         self._reading = 0
         self._is_over = False
@@ -239,11 +240,29 @@ class Transaction:
             Arg(lib.RING_ARG_MIN, None if min is None else to_count(min, "min", *limits)),
             Arg(lib.RING_ARG_MAX, None if max is None else to_count(max, "max", *limits)),
         )
-        if place in self._changes:
-            self._stated.append(self._change(place))
-            del self._changes[place], self._expiries[place]
-        self._stated.append(Step(lib.RING_STEP_INCREMENT, *place, options=expiry, args=args))
+        self._add_after_change(Step(lib.RING_STEP_INCREMENT, *place, options=expiry, args=args))
+        self._changes.pop(place, None)
         self._incremented.add(place)
+
+    def expire(
+        self,
+        partition: str,
+        key: Data,
+        *,
+        ttl: Duration | None = None,
+        expires_at: Moment | None = None,
+    ) -> None:
+        """Changes only a key's expiry, after this transaction's earlier changes of the key.
+
+        It does nothing if the key does not exist: to require it, read it or use `expect`. It needs
+        format 12.
+        """
+        place, expiry = self._place(partition, key), to_new_expiry(ttl, expires_at)
+        self._add_after_change(Step(lib.RING_STEP_EXPIRE, *place, options=expiry))
+
+    def persist(self, partition: str, key: Data) -> None:
+        """As `expire`, but removes the expiry."""
+        self._add_after_change(Step(lib.RING_STEP_EXPIRE, *self._place(partition, key)))
 
     def expect(
         self, partition: str, key: Data, *, revision: int | None = None, value: Data | None = None
@@ -353,6 +372,13 @@ class Transaction:
         step = Step(kind, to_text(name, "name"), to_bytes(holder, "holder"))
         self._stated.append(step._replace(expect=to_count(token, "token", least=1)))
 
+    def _add_after_change(self, step: Step) -> None:
+        """Adds a step that acts on the result of its key's buffered change."""
+        if (place := (step.partition, step.key)) in self._expiries:
+            self._stated.append(self._change(place))
+            del self._expiries[place]
+        self._stated.append(step)
+
     def _change(self, place: Place) -> Step:
         if (value := self._changes[place]) is None:
             return Step(lib.RING_STEP_DELETE, *place)
@@ -386,7 +412,7 @@ class Transaction:
         if reporter := PoolReporter.current:
             acked = [step.key for step in self._stated if step.kind == lib.RING_STEP_ACK]
             await reporter.stage(self._calls, acked, self._timeout)
-        return await self._send(self._stated + [self._change(place) for place in self._changes])
+        return await self._send(self._stated + [self._change(place) for place in self._expiries])
 
     async def _check_reads(self) -> Conflict | None:
         """Aborts the transaction and validates its reads. A single read is always consistent."""

@@ -112,7 +112,8 @@ static PyObject *cached_get(PyObject *module, PyObject *const *args, Py_ssize_t 
   return result;
 }
 
-/* cached_ttl(address, partition, key) returns the `a` of RING_OP_TTL, or None. */
+/* cached_ttl(address, partition, key) returns None, or the `a` of RING_OP_TTL and whether the key
+ * is evictable. */
 static PyObject *cached_ttl(PyObject *module, PyObject *const *args, Py_ssize_t count) {
   (void)module;
   if (count != 3) return PyErr_Format(PyExc_TypeError, "cached_ttl: expected 3 arguments");
@@ -120,7 +121,9 @@ static PyObject *cached_ttl(PyObject *module, PyObject *const *args, Py_ssize_t 
   ring_event_t event;
   if (!read_key(args[2], &key) || !hits(args, RING_OP_TTL, &key, 1, &event))
     return Py_NewRef(Py_NotImplemented);
-  PyObject *result = event.status ? Py_NewRef(Py_None) : PyLong_FromUnsignedLongLong(event.a);
+  PyObject *is_evictable = ring_event_evictable(&event) ? Py_True : Py_False;
+  PyObject *result = event.status ? Py_NewRef(Py_None)
+                                  : Py_BuildValue("KO", (unsigned long long)event.a, is_evictable);
   ring_events_release(&event, 1);
   return result;
 }

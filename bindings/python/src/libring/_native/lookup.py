@@ -44,5 +44,5 @@ compiled: Final = load()
 mirror_get: Final[MirrorGet] = compiled.mirror_get
 cached_get: Final[CachedGet] = compiled.cached_get
 cached_get_many: Final[CachedGetMany] = compiled.cached_get_many
-cached_ttl: Final[Callable[[int, bytes, object], int | None]] = compiled.cached_ttl
+cached_ttl: Final[Callable[[int, bytes, object], tuple[int, bool] | None]] = compiled.cached_ttl
 IS_SUBINTERPRETER: Final[bool] = compiled.is_subinterpreter()

@@ -185,6 +185,13 @@ def to_expiry(
     return WriteOptions(flags, to_nanos(ttl, "ttl"))
 
 
+def to_new_expiry(ttl: Duration | None, expires_at: Moment | None) -> WriteOptions:
+    """The options of `expire`. A forgotten one must not make a key last for ever."""
+    if ttl is None and expires_at is None:
+        raise TypeError("expire: give `ttl` or `expires_at`; persist() removes an expiry")
+    return to_expiry("expire", ttl, expires_at, False, False)
+
+
 def to_ms(at: Moment, name: str, relative: str) -> int:
     """Converts a point in time to milliseconds, rounding up so that nothing happens early.
 

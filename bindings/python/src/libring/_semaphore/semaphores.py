@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from libring._errors import NotFound, Taken, error_of
 from libring._native.core import Answer, Calls
-from libring._native.values import Data, Duration, Op, to_count, to_nanos, to_text, to_view
+from libring._native.values import Arg, Data, Duration, Op, to_count, to_nanos, to_text, to_view
 from libring._partition import Pages
 from libring._ring import lib
 from libring._semaphore.leases import Block, Entered, Lease, LeaseState
@@ -69,7 +69,7 @@ class SemaphoreInfo(NamedTuple):
     permits: int
     """The maximum number of holders. 0 if the semaphore was destroyed but is still held."""
     active: int
-    """The number of holders."""
+    """The number of holders, which may exceed `permits` after a resize."""
     waiting: int
     """The number of waiters."""
     holders: list[Holder]
@@ -270,12 +270,24 @@ class Semaphore(NamedClaim):
             self._permits = to_count(permits, "permits", least=1, most=2**32 - 1)
 
     async def create(self) -> None:
-        """Creates the semaphore if needed. Raises `Conflict` if its number of permits differs."""
+        """Creates the semaphore if needed. Raises `Conflict` if it never had this number."""
         if not self._permits:
             raise TypeError("create: this handle has no `permits`; pass it to `semaphore()`")
         op = self._new(lib.RING_OP_CREATE)
         op.c.limit = self._permits
         await self._perform(op)
+
+    async def resize(self, permits: int) -> int:
+        """Changes the number of permits, and returns the previous number.
+
+        Shrinking takes no permit away, and admits no waiter until there is room. A handle with an
+        earlier number keeps working, under the new one. Raises `NotFound` if the semaphore does not
+        exist and this handle has no `permits`, and `OldCluster` until format 12 is finalized.
+        """
+        op = self._new(lib.RING_OP_RESIZE)
+        op.c.limit = to_count(permits, "permits", least=1, most=2**32 - 1)
+        op.args(Arg(lib.RING_ARG_CREATE, self._permits or None))
+        return (await self._perform(op))[1]
 
     async def destroy(self) -> None:
         """Deletes the semaphore.

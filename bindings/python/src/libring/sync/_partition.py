@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
 import libring
-from libring._backups import partition_job
+from libring._backups import Merged, merge_job, partition_job
 from libring._mirror import MirrorReads
 from libring._native.backups import OnProgress, Path
 from libring._native.lookup import cached_get
@@ -131,6 +131,8 @@ class Partition:
     delete_range = waiting(libring.Partition.delete_range)
     clear = waiting(libring.Partition.clear)
     compare_and_set = waiting(libring.Partition.compare_and_set)
+    expire = waiting(libring.Partition.expire)
+    persist = waiting(libring.Partition.persist)
     batch = waiting(libring.Partition.batch)
     info = waiting(libring.Partition.info)
     scan = wrapping(libring.Partition.scan, Scan)
@@ -147,6 +149,12 @@ class Partition:
     ) -> int:
         """Writes a backup's keys into this partition, with new revisions. Returns their number."""
         return partition_job(self._node._node.core, self.name, file, source, replace).wait(progress)
+
+    def restore_merging(
+        self, file: Path, *, source: str | None = None, progress: OnProgress = None
+    ) -> Merged:
+        """As `restore`, but writes only absent keys. Those deleted since the backup return."""
+        return merge_job(self._node._node.core, self.name, file, source).wait(progress)
 
     def request(
         self,

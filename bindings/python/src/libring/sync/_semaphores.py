@@ -175,8 +175,12 @@ class Semaphore(Blocks):
         self._semaphore = semaphore
 
     def create(self) -> None:
-        """Creates the semaphore if needed. Raises `Conflict` if its number of permits differs."""
+        """Creates the semaphore if needed. Raises `Conflict` if it never had this number."""
         now(self._semaphore.create())
+
+    def resize(self, permits: int) -> int:
+        """Changes the number of permits, and returns the previous number. No holder loses one."""
+        return now(self._semaphore.resize(permits))
 
     def destroy(self) -> None:
         """Deletes the semaphore.

@@ -57,6 +57,8 @@ class Transaction:
 
     put = wrapping(libring.Transaction.put, lambda _: None)
     increment = wrapping(libring.Transaction.increment, lambda _: None)
+    expire = wrapping(libring.Transaction.expire, lambda _: None)
+    persist = wrapping(libring.Transaction.persist, lambda _: None)
     expect_held_as = wrapping(libring.Transaction.expect_held_as, lambda _: None)
     append = wrapping(libring.Transaction.append, lambda _: None)
 
