@@ -179,8 +179,18 @@ def to_amount(amount: int | str | bytes) -> int:
 def set_lifetime(
     partition: Partition, key: str, seconds: float | None, revision: int | None = None
 ) -> Compared:
-    """Changes only the expiry of a key, if it exists, and has `revision` if that is given."""
-    return rewrite(partition, key, None, seconds, revision)
+    """Changes only the expiry of a key, if it exists, and has `revision` if that is given.
+
+    Until format 12 is finalized, it rewrites the value.
+    """
+    with suppress(errors.OldCluster):
+        if seconds is None:
+            return partition.persist(key, revision=revision)
+        return partition.expire(key, revision=revision, **lifetime_in(partition, seconds))
+    try:
+        return rewrite(partition, key, None, seconds, revision)
+    except errors.TooLarge:  # as in `expire`, a key above the budget does not become evictable
+        return rewrite(partition._node.partition(partition.name), key, None, seconds, revision)
 
 
 def rewrite(

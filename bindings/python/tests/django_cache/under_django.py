@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
+from functools import partial, partialmethod
 from pathlib import Path
 from typing import Any
 
@@ -206,12 +207,102 @@ def test_a_value_above_the_budget_is_not_cached(
 ) -> None:
     cache, large = cache_with(max_bytes=BUDGET), bytes(BUDGET)
     cache.set_many({"set": 1, "many": 1})
-    cache.set_many({"touched": large, "lasting": large}, None)
+    cache.set("lasting", large, None)
     cache.set("set", large)
     assert cache.set_many({"many": large, "small": 1}) == ["many"]
-    assert not cache.add("added", large) and not cache.touch("touched")
+    assert not cache.add("added", large)
     assert [item.key for item in stored.scan()] == [b":1:lasting", b":1:small"]
-    assert caplog.text.count("a value was not cached") == 4
+    assert caplog.text.count("a value was not cached") == 3
+
+
+def test_a_touch_sets_the_expiry_in_every_format(formatted: Partition) -> None:
+    cache = caches["default"]
+    cache.set_many({"small": 1, "large": bytes(BUDGET)}, None)
+    for key in ("small", "large"):
+        assert cache.touch(key, LIFETIME) and (ttl := formatted.ttl(f":1:{key}"))
+        assert ttl.left == pytest.approx(LIFETIME, abs=300)
+        assert ttl.evictable == (key == "small" and formatted._node.format > 9)
+        assert cache.touch(key, None) and formatted.ttl(f":1:{key}") == (None, False)
+    assert cache.get_many(["small", "large"]) == {"small": 1, "large": bytes(BUDGET)}
+    assert cache.touch("small", 0) and not cache.touch("small") and not cache.touch("small", None)
+
+
+def test_an_extension_transfers_no_value_after_the_finalization(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    with (
+        previous_format(),
+        libring.sync.open(**OPTIONS) as node,
+        override_settings(CACHES=caches_on(node)),
+    ):
+        session, calls = log_in(), list[str]()
+        caches["default"].set("page", 1)
+        for name in ("get", "compare_and_set"):
+            interleave(monkeypatch, name, partial(calls.append, name), is_once=False)
+        for format, lifetime in ((11, 2 * LIFETIME), (12, 4 * LIFETIME)):
+            node.finalize_upgrade(format)
+            calls.clear()
+            with override_settings(SESSION_COOKIE_AGE=lifetime):
+                session.save()
+            assert (ttl := node.partition("django-cache").ttl(f":1:{session.cache_key}"))
+            assert ttl.left == pytest.approx(lifetime, abs=300) and not ttl.evictable
+            assert caches["default"].touch("page")
+            assert calls == (["get", "compare_and_set"] * 2 if format == 11 else [])
+
+
+@pytest.fixture
+def tight_disk(monkeypatch: pytest.MonkeyPatch) -> Callable[[], None]:
+    """A function after which each write with an expiry is refused."""
+
+    def refuse(method: Callable[..., object], *arguments: Any, **options: Any) -> object:
+        if options.keys() & {"ttl", "expires_at"}:
+            raise libring.DiskFull("the disk is full")
+        return method(*arguments, **options)
+
+    def begin() -> None:
+        for name in ("put", "batch", "compare_and_set", "increment", "expire"):
+            method = getattr(Partition, name)
+            monkeypatch.setattr(Partition, name, partialmethod(partial(refuse, method)))
+
+    return begin
+
+
+@pytest.mark.parametrize("ignores_outages", [False, True])
+def test_an_entry_that_a_tight_disk_refuses_leaves_no_stale_value(
+    stored: Partition, tight_disk: Callable[[], None], ignores_outages: bool
+) -> None:
+    cache = cache_with(IGNORE_EXCEPTIONS=ignores_outages)
+    cache.set_many(dict.fromkeys(["set", "many", "lock"], "old"))
+    tight_disk()
+    cache.set("set", "new")
+    assert cache.set_many({"many": "new", "other": "new"}) == ["many", "other"]
+    assert [cache.add("lock", "new"), cache.add("free", "new"), cache.touch("lock")] == [False] * 3
+    assert cache.get_or_set("page", "computed") == "computed"
+    assert [item.key for item in stored.scan()] == [b":1:lock"]
+
+
+def test_a_tight_disk_loses_no_count_lock_or_session_silently(
+    cache: RingCache, tight_disk: Callable[[], None]
+) -> None:
+    lasting, sessions = cache_with(max_bytes=None), [log_in(engine) for engine in ENGINES]
+    cache.set("count", 1)
+    for session in sessions:
+        session["user"] = "alan"
+    tight_disk()
+    calls: list[Callable[[], object]] = [
+        partial(cache.incr, "count"),
+        partial(lasting.set, "count", 2),
+        partial(lasting.set_many, {"count": 2}),
+        partial(lasting.add, "lock", 2),
+        partial(lasting.touch, "count"),
+        *(partial(log_in, engine) for engine in ENGINES),
+        *(session.save for session in sessions),
+    ]
+    for call in calls:
+        with pytest.raises(libring.DiskFull):
+            call()
+    assert [cache.get(it.cache_key)["user"] for it in sessions] == ["ada"] * len(ENGINES)
+    assert cache.get("count") == 1
 
 
 def test_an_entry_may_fill_the_budget(stored: Partition) -> None:
@@ -675,15 +766,16 @@ def test_a_session_with_a_fixed_end_is_not_rewritten(stored: Partition) -> None:
 @pytest.mark.parametrize("user", ["ada", "changed"])
 @pytest.mark.parametrize("is_during_the_save", [False, True])
 def test_a_late_save_does_not_undo_a_logout(
-    cache: RingCache, monkeypatch: pytest.MonkeyPatch, user: str, is_during_the_save: bool
+    formatted: Partition, monkeypatch: pytest.MonkeyPatch, user: str, is_during_the_save: bool
 ) -> None:
-    session = log_in()
+    cache, session = caches["default"], log_in()
     late = SessionStore(session.session_key)
     late["user"] = user
     key = session.cache_key
     cache.touch(key, LIFETIME / 2)
     if is_during_the_save:
-        interleave(monkeypatch, "compare_and_set", session.flush)
+        write = extension_of(formatted) if user == "ada" else "compare_and_set"
+        interleave(monkeypatch, write, session.flush)
     else:
         session.flush()
     with pytest.raises(UpdateError):
@@ -692,14 +784,14 @@ def test_a_late_save_does_not_undo_a_logout(
 
 
 def test_a_touch_keeps_a_concurrent_change(
-    cache: RingCache, monkeypatch: pytest.MonkeyPatch
+    formatted: Partition, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    session = log_in()
+    cache, session = caches["default"], log_in()
     late = SessionStore(session.session_key)
     assert late["user"] == "ada"
     cache.touch(session.cache_key, LIFETIME / 2)
     session["cart"] = ["fig"]
-    interleave(monkeypatch, "compare_and_set", session.save)
+    interleave(monkeypatch, extension_of(formatted), session.save)
     late.save()
     assert SessionStore(session.session_key)["cart"] == ["fig"]
 
@@ -867,7 +959,7 @@ def seconds_left(partition: Partition, key: str) -> float | None:
 
 def extension_of(partition: Partition) -> str:
     """The method that changes only a key's expiry in this cluster."""
-    return "compare_and_set"
+    return "expire" if partition._node.format >= 12 else "compare_and_set"
 
 
 def interleave(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pickle
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
 from functools import cached_property
 from typing import Any, Final, TypeVar
 
@@ -53,8 +54,9 @@ class RingCache(BaseCache):
     - `IGNORE_EXCEPTIONS`: an outage is a miss, and does not raise a `libring.RingError`.
     - `serializer`: the default one unpickles what any writer has stored.
 
-    As in Memcached, a value that is too large is not cached. Two aliases may share a partition only
-    if both name it, and their budgets do not differ.
+    As in Memcached, a value that is too large is not cached, nor is an evictable one for which the
+    disk has no room. Two aliases may share a partition only if both name it, and their budgets do
+    not differ.
     """
 
     @sensitive_variables()  # keeps the secret out of Django's error reports
@@ -122,9 +124,10 @@ class RingCache(BaseCache):
         def write() -> None:
             partition = self._partition_for(seconds, key in SessionKeys(self._location))
             if fits(partition, name, data):
-                partition.put(name, data, **lifetime_in(partition, seconds))
-            else:
-                partition.delete(name)  # the old value is stale
+                with suppress(*refusals_of(partition)):
+                    partition.put(name, data, **lifetime_in(partition, seconds))
+                    return
+            partition.delete(name)  # the old value is stale
 
         self._call([key], write)
 
@@ -137,7 +140,10 @@ class RingCache(BaseCache):
 
         def write() -> bool:
             partition = self._partition_for(seconds, key in SessionKeys(self._location))
-            return fits(partition, name, data) and create(partition, name, data, seconds).swapped
+            if fits(partition, name, data):
+                with suppress(*refusals_of(partition)):
+                    return create(partition, name, data, seconds).swapped
+            return False
 
         return self._call([key], write)
 
@@ -147,12 +153,9 @@ class RingCache(BaseCache):
 
         def write() -> bool:
             partition = self._partition_for(seconds, key in SessionKeys(self._location))
-            try:
+            with suppress(*refusals_of(partition)):
                 return set_lifetime(partition, name, seconds).swapped
-            except libring.TooLarge as error:  # it was stored without this budget
-                logger.warning(NOT_CACHED, self._location, error)
-                partition.delete(name)
-                return False
+            return False
 
         return self._call([key], write)
 
@@ -192,7 +195,7 @@ class RingCache(BaseCache):
     def set_many(
         self, data: Mapping[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> list[Any]:
-        """Sets keys in batches. Returns those that are too large, or all in an ignored outage."""
+        """Sets keys in batches. Returns those that are not cached, or all in an ignored outage."""
         seconds = self._seconds(timeout)
         entries = [
             (key, self.make_and_validate_key(key, version), self._encode(value))
@@ -200,18 +203,19 @@ class RingCache(BaseCache):
         ]
 
         def write() -> list[Any]:
-            failed, sessions = [], SessionKeys(self._location)
+            uncached: list[str] = []
+            sessions = SessionKeys(self._location)
             for is_session in (False, True):
                 partition = self._partition_for(seconds, is_session)
-                changes: dict[str, bytes | None] = {}
-                for key, name, encoded in entries:
-                    if (key in sessions) == is_session:
-                        changes[name] = encoded if fits(partition, name, encoded) else None
-                        if changes[name] is None:
-                            failed.append(key)
+                changes = {
+                    name: encoded if fits(partition, name, encoded) else None
+                    for key, name, encoded in entries
+                    if (key in sessions) == is_session
+                }
                 for batch in split(changes):
-                    partition.batch(batch, **lifetime_in(partition, seconds))
-            return failed
+                    uncached += write_batch(partition, batch, seconds)
+            given = {name: key for key, name, _ in entries}
+            return [given[name] for name in uncached]
 
         failed: list[Any] | None = self._call(data, write)
         return list(data) if failed is None else failed
@@ -327,6 +331,22 @@ def fits(partition: Partition, key: str, data: bytes) -> bool:
         return True
     logger.warning(NOT_CACHED, partition.name, cause)
     return False
+
+
+def refusals_of(partition: Partition) -> tuple[type[libring.RingError], ...]:
+    """The errors that only leave an entry uncached. A tight disk refuses evictable writes first."""
+    return () if partition.max_bytes is None else (libring.DiskFull,)
+
+
+def write_batch(
+    partition: Partition, batch: dict[str, bytes | None], seconds: float | None
+) -> list[str]:
+    """Returns the keys that are not cached. Their old values are stale, and so are removed."""
+    with suppress(*refusals_of(partition)):
+        partition.batch(batch, **lifetime_in(partition, seconds))
+        return [name for name, data in batch.items() if data is None]
+    partition.batch(dict.fromkeys(batch))
+    return list(batch)
 
 
 def create(partition: Partition, key: str, data: bytes, seconds: float | None) -> libring.Compared:
