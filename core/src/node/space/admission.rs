@@ -131,8 +131,8 @@ impl Space {
         if id == GroupId::DIRECTORY {
             return Verdict::Accept;
         }
-        if let Some(full) = shard.shortage_for_evictable(command) {
-            return Verdict::Refuse(full);
+        if let Some(verdict) = self.stop_evictable(shard, command) {
+            return verdict;
         }
         if is_plentiful && members.are_disks_normal() {
             return Verdict::Accept;
@@ -162,10 +162,7 @@ impl Space {
             }
             Growth::Data | Growth::SmallEvictable | Growth::Evictable => DiskLevel::Full,
         };
-        if !is_plentiful
-            && wal.is_compacting()
-            && wal.bytes() > self.share(shares::WAL_WORTH_WAITING)
-        {
+        if !is_plentiful && self.is_compaction_worth_waiting(wal) {
             return Verdict::Delay;
         }
         match (shard.shortage(|_, its| its >= level), self.own) {
@@ -192,6 +189,33 @@ impl Space {
             (None, _) if fits => Verdict::Accept,
             (None, _) => Verdict::Compact(self.share(shares::COMPACTION_STEP_MIN).max(1)),
         }
+    }
+
+    /// The verdict on a command with evictable keys that must stop before other data (rule 8). A
+    /// delay holds up the other writes of its session, so it waits only for a running compaction.
+    fn stop_evictable(&self, shard: Shard<'_>, command: &[u8]) -> Option<Verdict> {
+        let Shard { members, wal, .. } = shard;
+        // However large the command is, it must leave the reserve.
+        let is_below = |disk: DiskSpace, floor: u64| {
+            disk.free_bytes < floor.max(disk.resume_bytes() + 2 * len_u64(command.len()))
+        };
+        let waits = self.is_compaction_worth_waiting(wal)
+            && self.own.is_some_and(|(disk, _)| self.headroom(wal) < disk.evictable_floors()[1]);
+        let mut disks = self.own.into_iter().chain(members.other_disks());
+        if !waits && !disks.any(|(disk, _)| is_below(disk, disk.evictable_floors()[0])) {
+            return None;
+        }
+        let growth = Some(Growth::of(command)).filter(|it| *it >= Growth::SmallEvictable)?;
+        let full = shard.shortage(|disk, level| {
+            let [large, small] = disk.evictable_floors();
+            let floor = if growth == Growth::Evictable { large } else { small };
+            level >= DiskLevel::Full || is_below(disk, floor)
+        });
+        full.map(Verdict::Refuse).or(waits.then_some(Verdict::Delay))
+    }
+
+    fn is_compaction_worth_waiting(&self, wal: &Wal) -> bool {
+        wal.is_compacting() && wal.bytes() > self.share(shares::WAL_WORTH_WAITING)
     }
 
     /// Decides on a command that adds rows to what exists, and may use the reserve down to `floor`.
@@ -230,26 +254,6 @@ impl Shard<'_> {
         {
             *encoded = encode(&command).into();
         }
-    }
-
-    /// The disk for which a command with evictable keys is refused (rule 8). A delay would hold up
-    /// the other writes of its session.
-    fn shortage_for_evictable(self, command: &[u8]) -> Option<Box<DiskFull>> {
-        // However large the command is, it must leave the reserve.
-        let is_below = |disk: DiskSpace, floor: u64| {
-            disk.free_bytes < floor.max(disk.resume_bytes() + 2 * len_u64(command.len()))
-        };
-        let members = self.members;
-        let mut disks = members.disk_of(members.me()).into_iter().chain(members.other_disks());
-        if !disks.any(|(disk, _)| is_below(disk, disk.evictable_floors()[0])) {
-            return None;
-        }
-        let growth = Some(Growth::of(command)).filter(|it| *it >= Growth::SmallEvictable)?;
-        self.shortage(|disk, level| {
-            let [large, small] = disk.evictable_floors();
-            let floor = if growth == Growth::Evictable { large } else { small };
-            level >= DiskLevel::Full || is_below(disk, floor)
-        })
     }
 
     fn shortage(self, is_short: impl Fn(DiskSpace, DiskLevel) -> bool) -> Option<Box<DiskFull>> {

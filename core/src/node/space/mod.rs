@@ -21,6 +21,7 @@
 //! 8. Evictable keys stop well above the reserve, at [`DiskSpace::evictable_floors`]. A cache takes
 //!    writes without end, so it would otherwise fill the disk whenever the store falls behind in
 //!    dropping evicted values. A member reports at once when its free space passes such a floor.
+//!    They also wait for a compaction of the leader's WAL while the headroom is below both floors.
 //!
 //! | file | what it does |
 //! |---|---|

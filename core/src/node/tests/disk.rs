@@ -122,6 +122,23 @@ fn a_page_that_would_take_the_reserve_of_a_sole_member_is_refused() {
     cluster.call(0, put_page(8000)).unwrap();
 }
 
+/// The reserve is 10 MiB, and the store may still have to write the 8 MiB in the WAL.
+#[test]
+fn a_page_waits_for_a_compaction_that_a_login_need_not_wait_for() {
+    let mut cluster = Cluster::with_free([500; 3]);
+    let leader = cluster.leaders(shard_of(b"p", 4))[0];
+    (0..2).for_each(|_| _ = cluster.call(leader, put_page(4 << 20)).unwrap());
+    cluster.members[leader].disk_stalls = true;
+    cluster.members[leader].node.set_disk_space(DiskSpace::new(22 * MIB, 60 * MIB));
+    cluster.settle();
+    for (action, is_staged) in [(put("login", "v"), true), (put_page(8000), false)] {
+        let before = cluster.last_index(leader);
+        cluster.submit(leader, "p", action);
+        cluster.settle();
+        assert_eq!(cluster.last_index(leader) > before, is_staged);
+    }
+}
+
 #[test]
 fn one_small_disk_stops_no_shard_and_catches_up_later() {
     let mut cluster = Cluster::with_free([500, 500, 10]);
