@@ -94,7 +94,9 @@ impl Compactor<'_> {
         loop {
             let findings = self.survey(&recent, goal)?;
             recent = Recent::new();
-            self.idle_until = Instant::now() + findings.took * IDLE_FACTOR;
+            let is_short = self.flusher.tables.is_short_of_space();
+            let factor = if is_short { SHORT_IDLE_FACTOR } else { IDLE_FACTOR };
+            self.idle_until = Instant::now() + findings.took * factor;
             if findings.wants_flush {
                 self.flusher.order(|orders| orders.flush = Some(goal));
                 return self.sweep_all(&findings.sweeps).map(drop);
@@ -208,6 +210,8 @@ impl Compactor<'_> {
 
 /// Surveys use at most `1 / IDLE_FACTOR` of the thread's time.
 const IDLE_FACTOR: u32 = 20;
+/// Replaces `IDLE_FACTOR` on a disk that is short of space.
+const SHORT_IDLE_FACTOR: u32 = 4;
 
 #[cfg(test)]
 mod tests;

@@ -136,13 +136,17 @@ pub(super) fn read_through(table: &Table) -> impl Iterator<Item = lsm_tree::Resu
     all.map(|entry| entry.map_err(|e| blame(table.id(), e)))
 }
 
-fn overlapping<'a>(run: &'a [Table], least: &UserKey, greatest: &UserKey) -> &'a [Table] {
+pub(super) fn overlapping<'a>(
+    run: &'a [Table],
+    least: &UserKey,
+    greatest: &UserKey,
+) -> &'a [Table] {
     let first = run.partition_point(|table| table.metadata.key_range.max() < least);
     let end = run.partition_point(|table| table.metadata.key_range.min() <= greatest);
     &run[first..end]
 }
 
-fn bytes(tables: &[Table]) -> u64 {
+pub(super) fn bytes(tables: &[Table]) -> u64 {
     tables.iter().map(Table::uncompressed_bytes).sum()
 }
 

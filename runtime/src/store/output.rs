@@ -146,6 +146,8 @@ pub(super) struct Written {
 pub(super) struct Output<'a> {
     files: &'a Files,
     separates: bool,
+    /// The uncompressed size at which a table is finished.
+    table_bytes: u64,
     /// The bytes of the disk that may be used.
     room: u64,
     /// The bytes used. Entries count as uncompressed until [`Output::measure`] corrects that.
@@ -166,6 +168,7 @@ impl<'a> Output<'a> {
         Self {
             files,
             separates,
+            table_bytes: files.table_bytes,
             room,
             used: 0,
             check: None,
@@ -179,6 +182,11 @@ impl<'a> Output<'a> {
     /// Also fails once `has_room` returns false, because other writers may use up the room.
     pub(super) fn checking(self, has_room: &'a dyn Fn() -> bool) -> Self {
         Self { check: Some((has_room, 0)), ..self }
+    }
+
+    /// Finishes each table at this size, if that is below the usual one.
+    pub(super) fn with_tables_up_to(self, bytes: u64) -> Self {
+        Self { table_bytes: self.table_bytes.min(bytes), ..self }
     }
 
     /// Adds the entry of the next key.
@@ -221,8 +229,7 @@ impl<'a> Output<'a> {
     /// Writes the value to a value table, and returns the entry that points to it.
     fn separate(&mut self, entry: InternalValue) -> lsm_tree::Result<InternalValue> {
         let files = self.files;
-        if let Some((_, full)) = self.values.take_if(|(_, table)| table.bytes >= files.table_bytes)
-        {
+        if let Some((_, full)) = self.values.take_if(|(_, table)| table.bytes >= self.table_bytes) {
             self.written.values.extend(full.finish(files)?);
         }
         let generation = self.values.as_ref().map_or_else(|| files.seqnos.next(), |open| open.0);
@@ -241,7 +248,7 @@ impl<'a> Output<'a> {
 
     fn write(&mut self, entry: InternalValue, ends_block: bool) -> lsm_tree::Result<()> {
         let files = self.files;
-        if let Some(full) = self.keys.take_if(|table| table.bytes >= files.table_bytes) {
+        if let Some(full) = self.keys.take_if(|table| table.bytes >= self.table_bytes) {
             self.written.keys.extend(full.finish(files)?);
         }
         let table = match &mut self.keys {

@@ -12,11 +12,11 @@ use std::ops::Bound;
 
 use lsm_tree::InternalValue;
 
-use super::merge::read_through;
+use super::merge::{bytes, overlapping, read_through};
 use super::output::{Output, Pointer, is_large};
 use super::table::Table;
 use super::tables::Tables;
-use super::version::{Version, entries, find, find_in};
+use super::version::{Run, Version, entries, find, find_in};
 
 /// A table and its position in a version of the table list.
 #[derive(Clone, Copy)]
@@ -97,9 +97,10 @@ impl<'a> Placed<'a> {
     ) -> lsm_tree::Result<bool> {
         let (runs, range) = (&self.version.runs, &self.table.metadata.key_range);
         let span = (Bound::Included(range.min().clone()), Bound::Included(range.max().clone()));
-        // Newer runs are smaller, so they are scanned in step with this table. Older runs are
-        // searched key by key.
-        let mut newer = entries(&runs[..run], &span, false);
+        // Newer runs are scanned in step with this table while they are small. Otherwise a sweep
+        // would take the longer, the further the sweeps are behind.
+        let (scanned, searched) = runs[..run].split_at(self.runs_to_scan(run));
+        let mut newer = entries(scanned, &span, false);
         let mut next = newer.next().transpose()?;
         // A table of release 0.1.0 may hold older versions of a key after the newest version.
         let mut last = None;
@@ -112,6 +113,7 @@ impl<'a> Placed<'a> {
             }
             let is_dead = last.replace(key.clone()).as_ref() == Some(key)
                 || next.as_ref().is_some_and(|next| next.key.user_key == *key)
+                || find(searched, key)?.is_some()
                 || (entry.is_tombstone() && find(&runs[run + 1..], key)?.is_none());
             if !visit(entry, is_dead)? {
                 return Ok(false);
@@ -119,4 +121,18 @@ impl<'a> Placed<'a> {
         }
         Ok(true)
     }
+
+    /// How many of the newest runs are cheaper to scan than to search for each key of this table.
+    fn runs_to_scan(self, run: usize) -> usize {
+        let range = &self.table.metadata.key_range;
+        let mut total = 0;
+        let is_cheap = |newer: &&Run| {
+            total += bytes(overlapping(&newer.tables, range.min(), range.max()));
+            total <= SEARCH_BYTES * self.table.metadata.item_count
+        };
+        self.version.runs[..run].iter().take_while(is_cheap).count()
+    }
 }
+
+/// A scan of this many bytes takes about as long as the search for one key.
+const SEARCH_BYTES: u64 = 1 << 10;

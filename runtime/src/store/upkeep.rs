@@ -172,7 +172,10 @@ impl Upkeep {
         // flush is needed.
         let recent = if frozen == self.seen.2 { store.sorted() } else { Recent::new() };
         let goal = Goal { is_quiet: is_quiet || period < PERIOD, streaks };
-        let request = Request { goal, recent, after: frozen };
+        // A busy store may always have a flush pending. Each request would then replace the last
+        // before its flush is done, and no survey would run.
+        let after = if is_quiet { frozen } else { self.seen.2 };
+        let request = Request { goal, recent, after };
         drop(flusher.order(|orders| orders.survey.replace(request)));
         let is_pending = self.compact_if_full(store, now) || is_changed;
         (self.next, self.seen) = (is_pending.then(|| now + period), (keys, bytes, frozen));
@@ -201,8 +204,7 @@ impl Upkeep {
 /// The time between two surveys. A disk that is short of space is surveyed more often, and with the
 /// goal of a quiet store.
 fn period(store: &DiskStore) -> Duration {
-    let tables = &store.flusher().tables;
-    if tables.free_bytes() < 3 * tables.reserve_bytes() { PERIOD / 8 } else { PERIOD }
+    if store.flusher().tables.is_short_of_space() { PERIOD / 8 } else { PERIOD }
 }
 
 /// Enables value tables and compression once a shard has applied a Raft entry in their format. Such
