@@ -9,9 +9,10 @@ use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use libring::{
-    Bytes, Error, Failure, JobOptions, KeySettings, LogId, Node, Partition, Queue, Schedule,
-    WorkerOptions,
+    Bytes, Error, Expiry, Failure, JobOptions, KeySettings, LogId, Node, Partition, Queue,
+    Schedule, WorkerOptions,
 };
+use ring_core::ids::len_usize;
 use ring_core::rng::Rng;
 use tests::WAIT_TIMEOUT;
 use tests::disks::Disk;
@@ -190,6 +191,69 @@ fn a_write_that_times_out_on_an_exhausted_disk_names_it() {
     assert!(put.stderr.contains("the disk of member \"member-1\" is full: enlarge"), "{put:?}");
 }
 
+#[test]
+fn a_flood_of_small_pages_causes_no_refusal_of_a_login() {
+    flood("a_flood_of_small_pages", 1, 200);
+}
+
+#[test]
+fn a_flood_of_pages_causes_no_refusal_of_a_login_on_three_members() {
+    flood("a_flood_of_pages", 3, 8000);
+}
+
+/// These pages go to value tables.
+#[test]
+fn a_flood_of_large_pages_causes_no_refusal_of_a_login() {
+    flood("a_flood_of_large_pages", 1, 100_000);
+}
+
+/// Stores twenty budgets of pages on disks of four budgets, with a login after each batch.
+fn flood(test: &str, count: u16, page_bytes: usize) {
+    let mut members = Members::new(count, 4).with_metrics();
+    let mounted = (0..count).map(|k| Disk::mount(&members.disk(k.into()), 128 << 20));
+    let _disks = match mounted.collect::<Result<Vec<Disk>, String>>() {
+        Ok(disks) => disks,
+        Err(why) => return skip(test, &why),
+    };
+    let runtime = Runtime::new().expect("worker threads can be started");
+    members.start_all();
+    let client = runtime.block_on(members.client());
+    let space = rustix::fs::statvfs(members.disk(0)).expect("the disk works");
+    let budget = space.f_blocks * space.f_frsize / 4;
+    let pages = partition(&client, 0).with_max_bytes(budget);
+    let sessions = partition(&client, 1);
+    let mut rng = Rng::new(1);
+    let noise: Bytes = (0..1 << 18).flat_map(|_| rng.next().to_le_bytes()).collect();
+    // A key counts as at least 1 KiB.
+    let batch_keys = BATCH_BYTES.div_ceil(page_bytes.max(1024));
+    let mut batch = || {
+        let page = |_| {
+            let start = len_usize(rng.below(1 << 20));
+            let (key, value) =
+                (rng.next().to_string().into(), noise.slice(start..start + page_bytes));
+            libring::Write::Put { key, value, expiry: Expiry::After(DAY) }
+        };
+        (0..batch_keys).map(page).collect()
+    };
+    runtime.block_on(async {
+        let mut retry = tokio::time::interval(Duration::from_millis(10));
+        for number in 0..20 * len_usize(budget) / BATCH_BYTES {
+            let deadline = Instant::now() + WAIT_TIMEOUT;
+            loop {
+                let stored = pages.batch_with(batch()).await;
+                let login = sessions.put_with_ttl(number.to_string(), "ada", DAY).await;
+                login.expect("the live data fits");
+                let Err(error) = stored else { break };
+                assert!(matches!(error, Error::Failed(Failure::DiskFull(_))), "{error}");
+                assert!(Instant::now() < deadline, "the cache accepts no more pages: {error}");
+                retry.reset();
+                retry.tick().await;
+            }
+        }
+    });
+    (0..count).for_each(|k| members.stop(k.into()));
+}
+
 fn take_all_space(ballast: &mut File) {
     // ext4 frees the blocks that it has reserved for a file when it writes the file.
     for _ in 0..3 {
@@ -301,5 +365,6 @@ fn setting(name: &str, default: u64) -> u64 {
     env::var(name).map_or(default, |text| text.parse().expect("the setting is a number"))
 }
 
+const BATCH_BYTES: usize = 256 << 10;
 const DAY: Duration = Duration::from_secs(86_400);
 const VALUE_BYTES: u64 = 32 << 10;
