@@ -136,10 +136,10 @@ test('the old release can save a session that the new one has extended', { skip 
   );
   const read = async (/** @type {any} */ store) =>
     store.createSession({ sessionID: 'id' }, await store.get('id'));
+  // The clock passes the cookie's first date, and ends at the true time, which 0.8.0 needs.
+  t.mock.timers.enable({ apis: ['Date'], now: Date.now() - 2 * hour });
   const cookie = { originalMaxAge: hour, expires: new Date(Date.now() + hour) };
   await stores[0].set('id', { cookie });
-  // The web servers' clock passes the first date, and each touch finds half of the lifetime left.
-  t.mock.timers.enable({ apis: ['Date'], now: Date.now() });
   const partition = node.partition(`sess:${(node.slot('id') % 16).toString(16)}`);
   for (let count = 0; count < 4; count++) {
     t.mock.timers.tick(hour / 2);
