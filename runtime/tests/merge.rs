@@ -23,13 +23,20 @@ struct Fixture {
 }
 
 impl Fixture {
-    /// The cluster's format is not finalized, because a merge needs no new one.
+    /// The cluster has format 9, because a merge needs no finalization.
     async fn new(limits: Limits) -> Self {
         let options =
             Options { data: Data::Memory, shards: 1, deadline: WAIT_TIMEOUT, limits, ..quick() };
         let node = Node::builder(options).previous_format(true).open().await.unwrap();
         let dir = tempfile::tempdir().unwrap();
         Self { keys: node.partition("p"), node, file: dir.path().join("file"), _dir: dir }
+    }
+
+    /// A cluster of format 11, which has eviction, and whose backups date their TTLs.
+    async fn of_format_11() -> Self {
+        let fixture = Self::new(Limits::default()).await;
+        fixture.node.finalize_upgrade(11).await.unwrap();
+        fixture
     }
 
     /// Writes the first `count` numbered keys.
@@ -68,7 +75,7 @@ fn key(number: usize) -> Bytes {
 
 #[tokio::test]
 async fn a_merge_writes_only_absent_keys_that_have_not_expired() {
-    let it = Fixture::new(Limits::default()).await;
+    let it = Fixture::of_format_11().await;
     for key in ["", "changed", "deleted"] {
         it.keys.put(key, "old").await.unwrap();
     }
@@ -122,7 +129,7 @@ async fn a_merge_verifies_the_file_first_and_takes_another_name() {
 
 #[tokio::test]
 async fn only_the_keys_that_were_evictable_are_so_after_a_merge() {
-    let it = Fixture::new(Limits::default()).await;
+    let it = Fixture::of_format_11().await;
     let cache = it.keys.with_max_bytes(4096);
     cache.put_with_ttl("page", "old", HOUR).await.unwrap();
     it.keys.put_with_ttl("session", "old", HOUR).await.unwrap();
