@@ -142,7 +142,7 @@ def test_the_sync_api_has_the_same_calls(tmp_path: Path) -> None:
         assert "saved.part" not in os.listdir(tmp_path)
         summary = node.backup(file)
         assert node.partition("copy").restore(file, source="users") == 1
-        assert node.partition("copy").restore_merging(file, source="users") == Merged(0, 1, 0)
+        assert node.partition("merged").restore_merging(file, source="users") == Merged(1, 0, 0)
     assert libring.sync.check_backup(file) == libring.sync.list_backup(file).summary == summary
     assert libring.sync.restore(file, data=data) == summary
     libring.sync.open(data=data).close()

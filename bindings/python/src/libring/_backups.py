@@ -235,7 +235,8 @@ def read_summary(end: RawEvent) -> BackupSummary:
 
 
 def read_merged(end: RawEvent) -> Merged:
-    return Merged(**to_known(Merged, json.loads(end.data)))
+    # `drain` splits the data at offset `a`, which here is a count of keys.
+    return Merged(**to_known(Merged, json.loads(end.head + end.data)))
 
 
 def read_listing(end: RawEvent) -> BackupListing:
