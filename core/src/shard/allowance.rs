@@ -35,8 +35,10 @@ impl Allowance {
 pub struct SpaceNews {
     /// The bytes by which the entries' writes exceed the entries.
     pub(crate) excess_bytes: u64,
-    /// The bytes that background work has written.
+    /// The bytes that background work has written, and the values that were rewritten.
     pub(crate) background_bytes: u64,
+    /// Whether an entry has rewritten a value to change its expiry.
+    pub(crate) has_rewritten: bool,
     /// The size of the prepared transactions after the entries.
     pub(crate) prepared_bytes: u64,
     /// Whether work was left for lack of an allowance.

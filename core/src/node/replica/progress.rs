@@ -34,8 +34,9 @@ impl Group {
         &self.news
     }
 
+    /// Whether entries may write more than their admission has counted.
     pub(crate) fn has_background_work(&self) -> bool {
-        self.has_background_work
+        self.has_background_work || self.has_rewritten
     }
 
     /// Notes the WAL batch that has taken the replica's latest records.

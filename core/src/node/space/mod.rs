@@ -34,6 +34,10 @@
 //! Votes and other small WAL records are written regardless, so a member still halts if another
 //! program takes the last bytes. A write with `Expiry::Keep` counts as ordinary data, because only
 //! the store knows whether its key is evictable.
+//!
+//! A change of an expiry is admitted by the size of its command, and its value is owed only once it
+//! is applied. A leader's calls in flight, and a replica's tasks up to its first such change, are
+//! therefore not paced. They can fill a disk if their values exceed its free space.
 
 mod admission;
 mod allowance;

@@ -10,10 +10,13 @@
 //!    transactions are not applied. Their callers resend them at once.
 //! 3. Once consecutive entries have rewritten that much, the worker writes its batch and trims the
 //!    history before it continues.
+//!
+//! No admission has counted these bytes, so a tight disk paces them like background work
+//! (`node/space/allowance.rs`).
 
 use super::command::{Expiry, KeyCommand};
 use crate::caps::Cap;
-use crate::ids::Revision;
+use crate::ids::{Revision, len_u64};
 use crate::ordered::OrdMap;
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::command::{Command, Outcome};
@@ -113,6 +116,9 @@ impl Applier<'_> {
             None => expiry.plain(),
         };
         self.rewritten_bytes += value.len();
+        let news = &mut self.state.topics.space;
+        news.background_bytes += len_u64(value.len());
+        news.has_rewritten = true;
         self.write_expiring(partition, key, Some(value), expiry, revision);
     }
 }

@@ -199,6 +199,7 @@ fn an_entry_that_has_rewritten_too_much_has_the_rest_resent_at_once() {
     let [StoreDone::Applied { outcomes, news, .. }] = &applied[..] else { panic!("{applied:?}") };
     assert_eq!(outcomes[0][2..], [ItemOutcome::Done(done(4)), ItemOutcome::Gap { next: Seq(5) }]);
     assert!(news.transactions.freed);
+    assert_eq!((news.space.has_rewritten, news.space.background_bytes), (true, 15 << 20));
     assert_eq!(shard.command(5, &touch), ItemOutcome::Done(done(5)));
 }
 
