@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ring_core::call::{Action, Consistency, KeyAction, Reply, TransactionAction, put_action};
+use ring_core::call::{
+    Action, Consistency, Failure, KeyAction, Reply, TransactionAction, put_action,
+};
 use ring_core::ids::len_u64;
 use ring_core::rng::Rng;
 use ring_core::shard::command::{Change, Command};
@@ -33,8 +35,8 @@ pub(crate) struct Poller {
     partitions: [String; 2],
     /// The counter from which this client derives unique values.
     number: u64,
-    /// Nodes of an earlier release never change only an expiry.
-    has_older_clients: bool,
+    /// Whether all nodes and the cluster's format can change only an expiry.
+    can_expire: bool,
 }
 
 impl Poller {
@@ -45,7 +47,7 @@ impl Poller {
             timeout: plan.workload.timeout,
             partitions: [12, 13].map(|number| plan.partition(number)),
             number: plan.workload.first_value + len_u64(number) * 100_000,
-            has_older_clients: plan.releases.clients.is_some(),
+            can_expire: !plan.releases.has_older(),
         }
     }
 
@@ -61,7 +63,7 @@ impl Poller {
                 5..=8 => self.read_pair(&partition).await,
                 9..=12 => drop(self.read(&partition, Action::Key(KeyAction::Ttl { key })).await),
                 13..=15 => drop(self.call_anywhere(&partition, get(key)).await),
-                16 if !self.has_older_clients => self.expire(&partition, key).await,
+                16 if self.can_expire => self.expire(&partition, key).await,
                 _ => drop(self.read(&partition, get(key)).await),
             }
             let pause = self.rng.duration(Duration::from_micros(100), Duration::from_millis(60));
@@ -93,7 +95,10 @@ impl Poller {
         let time = self.rng.duration(Duration::from_millis(20), Duration::from_millis(1500));
         let expiry = if self.rng.chance(1, 4) { Expiry::Never } else { Expiry::After(time) };
         let command = KeyCommand::expire(key.clone(), None, expiry);
-        self.call_anywhere(partition, Action::Key(KeyAction::Write(command))).await;
+        let ended = self.call_anywhere(partition, Action::Key(KeyAction::Write(command))).await;
+        if matches!(ended, Ended::Answered(Err(Failure::Older))) {
+            self.fail(format!("{partition} {key:?}: a change of the expiry ends with {ended:?}"));
+        }
         self.read(partition, get(key)).await;
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ring_core::call::{Action, Consistency, KeyAction, Reply, TopicAction};
+use ring_core::call::{Action, Consistency, Failure, KeyAction, Reply, TopicAction};
 use ring_core::shard::command::Change;
 use ring_core::shard::kv::command::{Expiry, KeyCommand, Write};
 use ring_core::shard::topic::command::{Excess, TopicCommand};
@@ -12,6 +12,7 @@ use super::ReaderDriver;
 use super::connection::{Connection, Outcome};
 use crate::check::history::Done;
 use crate::lock;
+use crate::world::call::Ended;
 use crate::world::clock::Nanos;
 use crate::world::net::nanos;
 
@@ -70,6 +71,8 @@ impl ReaderDriver {
         let action = Action::Key(KeyAction::Write(KeyCommand::expire(key, Some(revision), expiry)));
         let question = self.sim.oracle(|oracle| oracle.on_question(PARTITION, self.sim.now()));
         let ended = connection.submit(action, Duration::ZERO)?.await;
+        let is_older = matches!(ended, Ended::Answered(Err(Failure::Older)));
+        self.require(!is_older, || format!("a change of an expiry ends with {ended:?}"));
         if let Outcome::Reply(Reply::Compared { swapped: true, revision }) =
             connection.on_ended(ended)
         {
