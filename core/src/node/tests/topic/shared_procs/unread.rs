@@ -38,6 +38,26 @@ fn a_page_waits_for_the_responses_to_its_extensions() {
 }
 
 #[test]
+fn a_later_grant_does_not_overtake_one_whose_page_is_late() {
+    let mut cluster = Cluster::with_queue(&["a", "b"]);
+    cluster.net.loses = Some(|message| {
+        matches!(message, Message::Answer { result: Ok(Answer::Topic(answer)), .. }
+            if matches!(&**answer, TopicAnswer::Granted { claims, .. }
+                if claims[0].0.page.logs[0].body == "a"))
+    });
+    let first = cluster.work(CALLER, SECOND * 60, 0);
+    cluster.run(SECOND);
+    let second = cluster.work(CALLER, SECOND * 60, 0);
+    assert_eq!(cluster.after(SECOND * 10, CALLER, first), None);
+    assert_eq!(cluster.load(), (2, 0));
+
+    cluster.net.loses = None;
+    let jobs = [cluster.job(SECOND * 2, CALLER, first), cluster.job(ZERO, CALLER, second)];
+    let bodies = jobs.each_ref().map(|job| (&job.logs[0].body[..], job.reclaims));
+    assert_eq!(bodies, [(&b"a"[..], 0), (&b"b"[..], 0)]);
+}
+
+#[test]
 fn an_unread_claim_is_released_when_its_call_or_its_node_ends() {
     for closes in [false, true] {
         let (mut cluster, request) = reading();
