@@ -183,7 +183,7 @@ def set_lifetime(
 
     Until format 12 is finalized, it rewrites the value.
     """
-    with suppress(errors.OldCluster):
+    if partition._node.format >= EXPIRE_FORMAT:  # a refused call would log a warning
         if seconds is None:
             return partition.persist(key, revision=revision)
         return partition.expire(key, revision=revision, **lifetime_in(partition, seconds))
@@ -241,4 +241,5 @@ PAST: Final = 0  # as `expires_at`
 TTL_MAX: Final = 10 * 365 * 24 * 3600  # seconds; also the longest delay
 # The oldest format of a running cluster. Its TTLs stand still while their shard has no leader.
 PAUSING_FORMAT: Final = 9
+EXPIRE_FORMAT: Final = 12  # the first with `expire` and `persist`
 handles: Final[dict[str, ProcessNode]] = {}  # by their options

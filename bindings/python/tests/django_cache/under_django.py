@@ -237,7 +237,7 @@ def test_an_extension_transfers_no_value_after_the_finalization(
     ):
         session, calls = log_in(), list[str]()
         caches["default"].set("page", 1)
-        for name in ("get", "compare_and_set"):
+        for name in ("get", "compare_and_set", "expire"):
             interleave(monkeypatch, name, partial(calls.append, name), is_once=False)
         for format, lifetime in ((11, 2 * LIFETIME), (12, 4 * LIFETIME)):
             node.finalize_upgrade(format)
@@ -247,7 +247,7 @@ def test_an_extension_transfers_no_value_after_the_finalization(
             assert (ttl := node.partition("django-cache").ttl(f":1:{session.cache_key}"))
             assert ttl.left == pytest.approx(lifetime, abs=300) and not ttl.evictable
             assert caches["default"].touch("page")
-            assert calls == (["get", "compare_and_set"] * 2 if format == 11 else [])
+            assert calls == (["get", "compare_and_set"] if format == 11 else ["expire"]) * 2
 
 
 @pytest.fixture
