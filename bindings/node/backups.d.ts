@@ -58,7 +58,7 @@ export interface Merged {
   written: number;
   /** The keys that exist, and keep their current values. */
   kept: number;
-  /** The keys that have expired, were ephemeral, or alone exceed their budget. */
+  /** The keys that have expired, were ephemeral, or do not fit into their budget. */
   skipped: number;
 }
 

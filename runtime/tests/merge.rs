@@ -144,6 +144,25 @@ async fn only_the_keys_that_were_evictable_are_so_after_a_merge() {
 }
 
 #[tokio::test]
+async fn a_merge_evicts_no_newer_key_and_keeps_the_budget_in_force() {
+    for (max_bytes, written) in [(3 << 10, 0), (5 << 10, 2), (16 << 10, 4)] {
+        let it = Fixture::of_format_11().await;
+        for number in 0..4 {
+            it.keys.with_max_bytes(4 << 10).put_with_ttl(key(number), "old", HOUR).await.unwrap();
+        }
+        it.back_up_and_clear().await;
+        for number in 4..7 {
+            it.keys.with_max_bytes(max_bytes).put_with_ttl(key(number), "new", HOUR).await.unwrap();
+        }
+
+        assert_eq!(it.merge().await, (written, 0, 4 - written));
+        assert_eq!(it.merge().await, (0, written, 4 - written));
+        let budget = it.keys.info().await.unwrap().budget.unwrap();
+        assert_eq!((budget.max_bytes, budget.keys, budget.evictions), (max_bytes, 3 + written, 0));
+    }
+}
+
+#[tokio::test]
 async fn a_merge_overwrites_no_concurrent_write() {
     const KEYS: usize = 10_000;
     let it = Fixture::new(Limits::default()).await;

@@ -6,13 +6,14 @@
 
 use std::mem;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use ring_core::backup::Piece;
 use ring_core::call::{Action, Reply, TransactionAction};
 use ring_core::ids::len_u64;
 use ring_core::shard::command::Expect;
-use ring_core::shard::kv::command::{Expiry, KeyError};
+use ring_core::shard::kv::command::{Expiry, KEY_BYTES_MIN, KeyError};
 use ring_core::shard::transaction::command::{OPS_MAX, Op};
 use tokio::task::JoinSet;
 
@@ -21,9 +22,10 @@ use super::partition::{Ends, GONE, executor, keys_of, reopener, survey};
 use super::{BackupError, Control};
 use crate::error::Error;
 use crate::node::metrics::look;
-use crate::partition::Partition;
 use crate::partition::keys::accepted;
+use crate::partition::{Budget, Partition};
 use crate::state::calls::wrong;
+use crate::sys::locks::Mutex;
 
 /// The result of [`Partition::restore_merging`]. Each key of the backup's partition counts once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,7 +35,7 @@ pub struct Merged {
     pub written: u64,
     /// The keys that exist, and were not changed.
     pub kept: u64,
-    /// The keys that have expired, were ephemeral, or alone exceed their budget.
+    /// The keys that have expired, were ephemeral, or do not fit into their budget.
     pub skipped: u64,
 }
 
@@ -43,8 +45,9 @@ impl Partition {
     /// or `None` for the name of this partition.
     ///
     /// No existing key is overwritten, even if it is written during the call, so the partition's
-    /// writers need not stop. Keys that have expired are skipped. The others get their expiries and
-    /// budgets as with [`Partition::restore`], so evictable keys may evict newer ones.
+    /// writers need not stop. Keys that have expired are skipped. The others get their expiries as
+    /// with [`Partition::restore`]. Evictable keys stay so, and are skipped if they do not fit into
+    /// the unused part of the partition's budget.
     ///
     /// # Errors
     /// The partition is unchanged after any [`BackupError`] except [`BackupError::PartlyMerged`].
@@ -71,10 +74,12 @@ fn merge(
     let mut input = reopener(path)?;
     let executor = executor()?;
     let ends = survey(input()?, name, &into.shared().options.limits, job)?;
+    let room = Arc::new(Room::new(executor.block_on(into.info())?.budget));
     let mut merge = Merge {
         into,
         name,
         ends,
+        room,
         runs: JoinSet::new(),
         merged: Merged::default(),
         has_written: false,
@@ -93,6 +98,7 @@ struct Merge<'a> {
     into: &'a Partition,
     name: &'a str,
     ends: Ends,
+    room: Arc<Room>,
     /// The runs in progress.
     runs: JoinSet<(Merged, Result<(), Error>)>,
     merged: Merged,
@@ -105,6 +111,47 @@ struct Saved {
     key: Bytes,
     value: Bytes,
     expiry: Expiry,
+}
+
+/// The part of a partition's budget that a merge may fill. Merged keys count as the newest, so any
+/// excess would evict the keys that were written since the backup.
+struct Room {
+    /// The budget in force. `None` if there is none, and the backup's applies.
+    max_bytes: Option<u64>,
+    used_bytes: Mutex<u64>,
+}
+
+impl Saved {
+    /// What the key counts towards a budget.
+    fn counted_bytes(&self) -> u64 {
+        let Expiry::Evictable(_) = self.expiry else { return 0 };
+        len_u64(self.key.len() + self.value.len()).max(KEY_BYTES_MIN)
+    }
+}
+
+impl Room {
+    fn new(budget: Option<Budget>) -> Self {
+        let used_bytes = Mutex::new(budget.map_or(0, |budget| budget.bytes));
+        Self { max_bytes: budget.map(|budget| budget.max_bytes), used_bytes }
+    }
+
+    /// Gives an evictable key the budget in force, and reserves room for it. Returns false if it
+    /// does not fit.
+    fn reserve(&self, saved: &mut Saved) -> bool {
+        let Expiry::Evictable(evictable) = &mut saved.expiry else { return true };
+        let max_bytes = self.max_bytes.unwrap_or(evictable.max_bytes);
+        evictable.max_bytes = max_bytes;
+        let mut used_bytes = self.used_bytes.lock();
+        let fits = saved.counted_bytes() <= max_bytes.saturating_sub(*used_bytes);
+        if fits {
+            *used_bytes += saved.counted_bytes();
+        }
+        fits
+    }
+
+    fn release(&self, unwritten: &[Saved]) {
+        *self.used_bytes.lock() -= unwritten.iter().map(Saved::counted_bytes).sum::<u64>();
+    }
 }
 
 impl Merge<'_> {
@@ -142,10 +189,10 @@ impl Merge<'_> {
             return Ok(());
         }
         self.wait_for_runs(RUNS_MAX - 1).await?;
-        let into = self.into.clone();
+        let (into, room) = (self.into.clone(), Arc::clone(&self.room));
         self.runs.spawn(async move {
             let mut merged = Merged::default();
-            let result = merge_run(&into, run, &mut merged).await;
+            let result = merge_run(&into, &room, run, &mut merged).await;
             (merged, result)
         });
         Ok(())
@@ -160,6 +207,7 @@ impl Merge<'_> {
             let (run, result) = ended.expect("a run is never aborted, and does not panic");
             self.merged.written += run.written;
             self.merged.kept += run.kept;
+            self.merged.skipped += run.skipped;
             self.has_written |=
                 run.written > 0 || result.as_ref().is_err_and(Error::is_outcome_unknown);
             first = first.and(result);
@@ -169,34 +217,48 @@ impl Merge<'_> {
 }
 
 /// Writes the absent keys of a run, and counts all of them in `merged`.
-async fn merge_run(into: &Partition, run: Vec<Saved>, merged: &mut Merged) -> Result<(), Error> {
+async fn merge_run(
+    into: &Partition,
+    room: &Room,
+    run: Vec<Saved>,
+    merged: &mut Merged,
+) -> Result<(), Error> {
     let mut parts = vec![run];
-    while let Some(mut part) = parts.pop() {
-        let before = part.len();
-        let is_written = merge_part(into, &mut part).await?;
-        merged.kept += len_u64(before - part.len());
-        if is_written {
-            merged.written += len_u64(part.len());
-        } else {
-            // Halve it, or a busy writer could have the whole run sent again for each key.
-            let second = part.split_off(part.len() / 2);
-            parts.extend([second, part].into_iter().filter(|half| !half.is_empty()));
-        }
+    while let Some(part) = parts.pop() {
+        let mut first = merge_part(into, room, part, merged).await?;
+        // Halve the rest, or a busy writer could have the whole run sent again for each key.
+        let second = first.split_off(first.len() / 2);
+        parts.extend([second, first].into_iter().filter(|half| !half.is_empty()));
     }
     Ok(())
 }
 
-/// Removes the keys that exist from `part`, and writes the rest. Returns false if it has written
-/// nothing, because a key was created meanwhile, or the existing values are too large for one read.
-async fn merge_part(into: &Partition, part: &mut Vec<Saved>) -> Result<bool, Error> {
+/// Makes one attempt at some keys of a run. Returns those that need another, because a key was
+/// created meanwhile, or because the existing values are too large for one read.
+async fn merge_part(
+    into: &Partition,
+    room: &Room,
+    mut part: Vec<Saved>,
+    merged: &mut Merged,
+) -> Result<Vec<Saved>, Error> {
     let mut found = match into.get_many(part.iter().map(|saved| saved.key.clone())).await {
-        Err(Error::Key(KeyError::TooLarge)) if part.len() > 1 => return Ok(false),
+        Err(Error::Key(KeyError::TooLarge)) if part.len() > 1 => return Ok(part),
         found => found?.into_iter(),
     };
+    let all = part.len();
     part.retain(|_| found.next().flatten().is_none());
-    let Some(existing) = put_if_absent(into, part).await? else { return Ok(true) };
+    let absent = part.len();
+    part.retain_mut(|saved| room.reserve(saved));
+    merged.kept += len_u64(all - absent);
+    merged.skipped += len_u64(absent - part.len());
+    let Some(existing) = put_if_absent(into, &part).await? else {
+        merged.written += len_u64(part.len());
+        return Ok(Vec::new());
+    };
+    room.release(&part);
     part.retain(|saved| saved.key != existing);
-    Ok(false)
+    merged.kept += 1;
+    Ok(part)
 }
 
 /// Writes all keys if all are absent. Otherwise writes none, and returns one that exists.

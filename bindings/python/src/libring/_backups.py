@@ -65,7 +65,7 @@ class Merged:
     kept: int
     """The keys that exist, and were left as they are."""
     skipped: int
-    """The keys that have expired, were ephemeral, or alone exceed their budget."""
+    """The keys that have expired, were ephemeral, or do not fit into their budget."""
 
 
 @dataclass(frozen=True, slots=True)
