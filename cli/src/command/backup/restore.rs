@@ -139,7 +139,7 @@ fn print_merged(common: &Common, into: &str, merged: Merged) -> Result<(), Stop>
     let mut text =
         format!("merged {} into \"{into}\", and kept {kept} existing", count(written, "key"));
     if skipped > 0 {
-        text += &format!("; skipped {skipped} (expired, ephemeral, or larger than the budget)");
+        text += &format!("; skipped {skipped} (expired, ephemeral, or no room in the budget)");
     }
     if written > 0 {
         crate::exit::warn(
