@@ -107,7 +107,11 @@ class RingStore extends Store {
     return respond(callback, async () => {
       const lifetime = this.#lifetimeOf(session);
       // With `resave`, a request that has changed nothing would write its stale copy.
-      if (lifetime > 0 && this.#isUnchanged(id, session)) return this.#extend(id, session);
+      if (this.#isUnchanged(id, session)) {
+        if (lifetime > 0) return this.#extend(id, session);
+        // Only this copy's date has passed. Another request may have extended the session.
+        if (typeof this.#ttl !== 'function' && !this.#disableTTL) return;
+      }
 
       const key = encodeText(id);
       const text = this.#serializer.stringify(session);

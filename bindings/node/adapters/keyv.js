@@ -80,7 +80,7 @@ class RingStore extends EventEmitter {
    */
   get opts() {
     const replaced = this.#replaced;
-    if (!replaced) return this.#opts;
+    if (!replaced || this.#isKeyv6) return this.#opts;
     this.#replaced = undefined;
     if (this.#owners > 0 && replaced.namespace !== this.#namespace) {
       this.#namespace = replaced.namespace;

@@ -142,6 +142,8 @@ class Recovery {
       // A client that has all that was sent to it needs no older record, however long it was idle.
       const from = offset === saved.sent ? Math.max(saved.position, seq) : seq;
       if (from < (saved.history?.since ?? saved.earliest)) return null;
+      // A later offset was never sent to this client, and would skip an operation that revokes it.
+      if (offset !== saved.sent && seq > saved.position) return null;
       // A client takes the last text of any event for its offset, also of one that has none.
       if (offset !== saved.sent && offset !== (await this.#channel.idOf(seq))) return null;
       const { backlog, missedPackets } = await this.#catchUp(saved, from);

@@ -267,6 +267,18 @@ test('with `resave`, a slow request does not undo a logout', async (t) => {
   assert.deepEqual(users, ['ada', 'ada', 'guest']);
 });
 
+test('an unchanged save after its own end keeps a session that others have extended', async (t) => {
+  const store = new RingStore(await openOne(t));
+  await store.set('id', { ...halfway(100), user: 'ada' });
+  const [stale, active] = [await load(store), await load(store)];
+  await store.set('id', active.loaded.touch());
+  const later = Date.now() + 101 * MINUTE;
+  const clock = t.mock.method(Date, 'now', () => later);
+  await store.set('id', stale.loaded);
+  clock.mock.restore();
+  assert.equal(Object(await store.get('id')).user, 'ada');
+});
+
 test('an unchanged save extends a session, and every change is stored', async (t) => {
   const node = await openOne(t);
   const store = new RingStore(node);

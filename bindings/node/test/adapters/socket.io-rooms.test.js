@@ -244,3 +244,14 @@ test('a session of 0.8.0 recovers with its last rooms, and the operations since'
   assert.equal((await client.connect(b)).recovered, true);
   assert.deepEqual(await received(), [inOld(0), inNew(1)].flat());
 });
+
+test('a later offset does not skip a revocation', async (t) => {
+  const { a, b, client, drop } = await start(t);
+  await drop();
+  const other = await join(t, a);
+  a.in('ada').disconnectSockets();
+  a.emit('message', 'public');
+  await other.until('public');
+  Object.assign(client.socket, { _lastOffset: other.offsets[0] });
+  assert.equal((await client.connect(b)).recovered, false);
+});
