@@ -86,6 +86,7 @@ fn a_resize_admits_waiters_and_takes_no_permit_away() {
     assert_eq!(shrunk.ok(), "pool: 1 permit, previously 2\n");
     assert!(shrunk.stderr.contains("2 holders keep their permits"), "{shrunk:?}");
     assert!(members.run(&["sem", "read", "pool"]).ok().contains("2 of 1"));
+    assert_eq!(members.run(&["sem", "create", "pool", "2"]).ok(), "pool: 1 permit\n");
 
     members.run(&["sem", "resize", "pool", "0"]).refused(2, &["PERMITS"]);
     members.run(&["sem", "create", "pool", "3"]).refused(5, &["resize"]);

@@ -105,16 +105,7 @@ pub(crate) async fn run(common: &Common, args: &Sem) -> Result<(), Stop> {
     let node = connect(common, common.timeout_or(DEADLINE)).await?;
     let json = common.json;
     match &args.verb {
-        Verb::Create { name, permits } => {
-            let made = node.semaphore(name, *permits).create().await;
-            made.map_err(|e| failed("create", name, &e))?;
-            let count = if *permits == 1 { "permit" } else { "permits" };
-            output::emit(
-                json,
-                || format!("{}: {permits} {count}", output::show(name.as_bytes())),
-                || json!({ "name": name, "permits": permits }),
-            )
-        }
+        Verb::Create { name, permits } => create(&node, json, name, *permits).await,
         Verb::Resize { name, permits } => resize(&node, json, name, *permits).await,
         Verb::Acquire(Acquire { name, permits, holder, times, conflict }) => {
             let holder = holder.as_ref().map_or_else(new_holder, bytes_of);
@@ -164,6 +155,22 @@ pub(crate) async fn run(common: &Common, args: &Sem) -> Result<(), Stop> {
     }
 }
 
+/// Prints the number in force, which differs from `permits` if the semaphore was resized since.
+async fn create(node: &Node, json: bool, name: &str, permits: u32) -> Result<(), Stop> {
+    let semaphore = node.semaphore(name, permits);
+    semaphore.create().await.map_err(|e| failed("create", name, &e))?;
+    let current = semaphore.read().await.map_err(|e| failed("read", name, &e))?.permits;
+    if !json && current != permits {
+        exit::aside("(the semaphore was resized; only `ring sem resize` changes its number)");
+    }
+    let (shown, count) = (output::show(name.as_bytes()), len_usize(current.into()));
+    output::emit(
+        json,
+        || format!("{shown}: {}", output::count(count, "permit")),
+        || json!({ "name": name, "permits": current }),
+    )
+}
+
 async fn resize(node: &Node, json: bool, name: &str, permits: u32) -> Result<(), Stop> {
     // The handle has no number, so that a mistyped name creates nothing.
     let semaphore = node.semaphore(name, None);
@@ -174,8 +181,8 @@ async fn resize(node: &Node, json: bool, name: &str, permits: u32) -> Result<(),
         && info.active > info.permits
     {
         exit::aside(&format!(
-            "({} holders keep their permits; no waiter is admitted until fewer than {} remain)",
-            info.active, info.permits
+            "({} holders keep their permits; no waiter is admitted until there is room)",
+            info.active
         ));
     }
     let (shown, count) = (output::show(name.as_bytes()), len_usize(permits.into()));
