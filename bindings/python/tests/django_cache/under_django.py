@@ -616,6 +616,7 @@ def test_equal_options_share_a_node(cache: RingCache) -> None:
         ("/var/ring", {}, "LOCATION is a partition's name"),
         ("libring://ring", {}, "LOCATION or OPTIONS: URL: expected"),
         ("libring:///ring", {"CLIENT_CLASS": ""}, "CLIENT_CLASS: an option for Redis"),
+        ("libring:///ring", {"MAX_BYTES": 5000}, "MAX_BYTES: write 'max_bytes'"),
         ("redis://cache", OPTIONS, "LOCATION is a partition's name"),
         ("", {**OPTIONS, "MAX_ENTRIES": 9}, "MAX_ENTRIES: it evicts by size"),
         ("", {**OPTIONS, "max_bytes": 0}, "max_bytes: 0 is not between 1,024 and"),

@@ -262,6 +262,8 @@ class RingCache(BaseCache):
         if culling := self._options.keys() & {"MAX_ENTRIES", "CULL_FREQUENCY"}:
             remedy = "remove it, and set 'max_bytes' in OPTIONS"
             raise ImproperlyConfigured(f"RingCache: {min(culling)}: it evicts by size; {remedy}")
+        if "MAX_BYTES" in self._options:
+            raise ImproperlyConfigured("RingCache: MAX_BYTES: write 'max_bytes'")
         if foreign := [name for name in self._options if name.isupper()]:
             raise ImproperlyConfigured(f"RingCache: {foreign[0]}: an option for Redis; remove it")
         try:
