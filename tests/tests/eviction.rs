@@ -257,10 +257,12 @@ fn a_restored_partition_keeps_its_latest_budget_and_which_keys_are_evictable() {
 
     members.run(&["restore", text(&file), "--partition", "cache", "--into", "copy"]).ok();
     assert_eq!(copy.keys(), "count large-budget session small-budget");
-    copy.put("count", 3, "--keep-ttl");
-    assert_eq!(copy.keys(), "count session");
-    copy.put("new", 16, EVICTABLE);
-    assert_eq!(copy.keys(), "new session");
+    assert_eq!(copy.json("info")["budget"]["max_bytes"], 3 << 10);
+    copy.put("count", 2, "--keep-ttl");
+    assert_eq!(copy.keys(), "count session small-budget");
+    copy.put("new", 15, EVICTABLE);
+    assert_eq!(copy.keys(), "new session small-budget");
+    assert_eq!(copy.json("ttl small-budget")["evictable"], true);
 }
 
 #[test]
