@@ -210,7 +210,7 @@ async fn a_merge_stays_within_the_limits_of_calls() {
 }
 
 #[tokio::test]
-async fn an_interrupted_merge_says_so_and_can_be_repeated() {
+async fn an_interrupted_merge_is_reported_and_can_be_repeated() {
     let it = Fixture::new(Limits { chunk_bytes: 1024, ..Limits::default() }).await;
     it.fill(8, vec![1; 1000]).await;
     it.back_up_and_clear().await;

@@ -55,7 +55,7 @@ static libring_op_t *expire(const char *key) {
   return with_int(libring_op_expire("test", ring_text(key)), LIBRING_TTL_MS, 600000);
 }
 
-static void an_expire_tells_a_missing_key_from_a_changed_one(ring_node_t *node) {
+static void an_expire_reports_a_missing_key_and_a_changed_one(ring_node_t *node) {
   libring_result_t *written = CALL(node, put("session", "ada"));
   libring_result_t *touched = CALL(node, expire("session"));
   CHECK(touched->revision > written->revision && has_value(node, "session", "ada"));
@@ -289,7 +289,7 @@ int main(void) {
   an_empty_value_differs_from_a_missing_one(node);
   a_conflict_reports_the_revision(node);
   times_are_milliseconds_and_the_last_setting_counts(node);
-  an_expire_tells_a_missing_key_from_a_changed_one(node);
+  an_expire_reports_a_missing_key_and_a_changed_one(node);
   a_cursor_continues_a_list(node);
   a_claim_names_its_source(node);
   a_lease_ends_with_its_release_and_not_with_its_result(node);
