@@ -12,12 +12,12 @@ use libring::{Change, Node, Options, Range};
 use ring_core::node::RepairObstacle;
 use ring_core::store::{Store, View, WriteBatch};
 use serde_json::{Value, json};
-use tests::WAIT_TIMEOUT;
 use tests::journal::Journal;
 use tests::load::{Load, Shape, scan_all};
 use tests::members::Members;
 use tests::program::{Program, run_ring};
 use tests::recovery::wait_recovered;
+use tests::{WAIT_TIMEOUT, wait};
 use tokio::runtime::Runtime;
 
 #[test]
@@ -37,7 +37,10 @@ fn a_repair_survives_a_kill() {
             let scrub = ["request", "monitoring/verify", "--body=scrub", "--member", NAMES[0]];
             let _request = Program::spawn(cluster.members.calling(&[0, 1, 2], &scrub));
             // The first kill precedes the hole, and the second follows it.
-            drop(cluster.members.program(0).wait_line("is unreadable"));
+            let health = cluster.members.data(0).join("HEALTH");
+            wait::until("the finding is stored", || {
+                fs::read_to_string(&health).is_ok_and(|text| text.starts_with("table "))
+            });
             cluster.members.kill(0);
             cluster.members.start_all();
             let originals = cluster.members.data(0).join("store/damaged");
