@@ -174,7 +174,7 @@ fn expire_and_persist_change_only_the_expiry() {
 }
 
 #[test]
-fn a_merge_keeps_newer_keys_and_says_that_deleted_ones_return() {
+fn a_merge_keeps_newer_keys_and_warns_that_deleted_ones_return() {
     let members = start(1);
     let (sessions, file) = (Cache(&members, "sessions"), members.dir().join("file"));
     sessions.kv("batch --put ada old --put bob old --ttl 1h").ok();
