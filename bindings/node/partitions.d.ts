@@ -69,8 +69,11 @@ export interface Lifetime {
   left: number;
   /** Whether the key is ephemeral. */
   whileUp: boolean;
-  /** Whether the key counts towards a budget, and so may be evicted before it expires. */
-  evictable: boolean;
+  /**
+   * Whether the key counts towards a budget, and so may be evicted before it expires. Only a result
+   * that a test has built may lack it.
+   */
+  evictable?: boolean;
 }
 
 /** The options of a handle to a partition. */
@@ -196,7 +199,7 @@ export interface PartitionInfo {
   /** The term of that entry. */
   appliedTerm: number;
   /** The use of the partition's budget, or undefined if it has no evictable key. */
-  budget: Budget | undefined;
+  budget?: Budget | undefined;
 }
 
 /** The budget of a partition's evictable keys, and its use. */
