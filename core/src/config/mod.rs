@@ -454,6 +454,19 @@ pub struct ConfigError {
     pub problem: String,
 }
 
+impl ConfigError {
+    /// The error of a member called `name` that starts on the data directory of `owner`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn other_owner(owner: &str, name: &str) -> Self {
+        let problem = alloc::format!(
+            "the data directory belongs to member {owner:?}, not {name:?}: a member keeps its \
+             name, so set `name` to {owner:?}, or use another directory"
+        );
+        Self { field: "name", problem }
+    }
+}
+
 impl fmt::Display for ConfigError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "configuration: {}: {}", self.field, self.problem)

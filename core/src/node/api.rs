@@ -240,6 +240,14 @@ impl Node {
         self.peers.dial_one_at_a_time();
     }
 
+    /// Makes this client use a gateway from its next link on, as with
+    /// [`Config::single_connection`](crate::Config::single_connection). Does nothing on a member.
+    pub fn use_gateway(&mut self) {
+        if self.config.client {
+            self.peers.use_gateway();
+        }
+    }
+
     /// Announces another address for datagrams. Does nothing on a node that does not gossip, or if
     /// no datagram can be sent to the address.
     pub fn set_gossip_address(&mut self, now: Now, address: SocketAddr) {

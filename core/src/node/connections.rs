@@ -280,7 +280,8 @@ impl Node {
                 | Refusal::Certificate
                 | Refusal::Ring
                 | Refusal::Itself
-                | Refusal::OtherUser => {}
+                | Refusal::OtherUser
+                | Refusal::SecretPending => {}
             }
         }
         // All members may share one address list, so a node that dials itself normally reports

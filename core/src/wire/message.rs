@@ -441,6 +441,9 @@ pub enum Refusal {
     /// The refusing side has no keys or secret, and the refused node runs as another user of the
     /// machine.
     OtherUser,
+    /// The refusing side is a shared member without peers, and some processes of its machine lack
+    /// its secret. Only a member that supports version 12 receives this.
+    SecretPending,
 }
 
 /// An initial member's view of the bootstrap.

@@ -59,6 +59,11 @@ pub fn explain(refusal: &Refusal) -> String {
              secret, or set `insecure` on the member"
                 .into()
         }
+        Refusal::SecretPending => {
+            "some processes on its machine still lack the secret: reload them with it, and this \
+             member then joins. `ring status` lists them"
+                .into()
+        }
         Refusal::Ring => {
             "it uses other rules to place keys on the hash ring: run compatible releases on all \
              members"

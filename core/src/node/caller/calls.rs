@@ -44,7 +44,16 @@ impl Caller {
         if cx.cluster.genesis().is_none() && cx.config.client {
             return Err(Refused::Invalid { what: "a call before the cluster is known" });
         }
-        if let Action::Status { member } | Action::Leave { member, .. } = call.action
+        if let Action::Leave { member, .. } = call.action
+            && member.is_client()
+        {
+            return Err(Refused::Invalid {
+                what: "a leave of a node that is a client, not a member, as every shared node is: \
+                       pass the id of a member to `tell_to_leave` (`tellToLeave` in Node.js), or \
+                       run `ring leave NAME`",
+            });
+        }
+        if let Action::Status { member } = call.action
             && member.is_client()
         {
             return Err(Refused::Invalid {

@@ -106,9 +106,7 @@ fn check_identity(config: &Config, recovered: &Recovered, me: MemberId) -> Resul
         (None, mine) => mine.map(|founder| &founder.name).filter(|name| **name != config.name),
     };
     if let Some(owner) = owner {
-        let problem =
-            format!("the data directory belongs to member {owner:?}, not {:?}", config.name);
-        return wrong("name", problem);
+        return Err(ConfigError::other_owner(owner, &config.name));
     }
     let Some(mine) = mine.filter(|_| !me.is_joiner()) else { return Ok(()) };
     if mine.id.is_joiner() {

@@ -18,6 +18,10 @@ impl Peers {
         self.links.overlaps_dials = false;
     }
 
+    pub(in crate::node) fn use_gateway(&mut self) {
+        self.links.use_gateway(self.me().0);
+    }
+
     pub(in crate::node) fn dial_member(&mut self, now: Instant, member: MemberId, address: String) {
         self.links.add_target(now, Some(member), address);
     }

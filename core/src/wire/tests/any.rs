@@ -122,7 +122,8 @@ fn refusal() -> impl Strategy<Value = Refusal> {
             Just(Refusal::Certificate),
             Just(Refusal::Ring),
             Just(Refusal::Itself),
-            Just(Refusal::OtherUser)
+            Just(Refusal::OtherUser),
+            Just(Refusal::SecretPending)
         ],
     ]
 }

@@ -220,6 +220,7 @@ fn handshakes() -> Vec<Golden> {
         ("refuse ring", Message::Refuse(Refusal::Ring), "020a"),
         ("refuse itself", Message::Refuse(Refusal::Itself), "020b"),
         ("refuse other user", Message::Refuse(Refusal::OtherUser), "020c"),
+        ("refuse secret pending", Message::Refuse(Refusal::SecretPending), "020d"),
         (
             "founding",
             Message::Founding(Founding {

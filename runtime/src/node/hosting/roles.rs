@@ -107,15 +107,13 @@ impl Roles {
     /// Checks that a running host has the member that this process would start.
     pub(super) fn compare(&self, hosted: &HostedMember) -> Result<(), ConfigError> {
         let own = self.describe(Some(hosted));
-        for (field, noun, ours, theirs) in [
-            ("cluster", "cluster", &own.cluster, &hosted.cluster),
-            ("name", "member", &own.name, &hosted.name),
-        ] {
-            if ours != theirs {
-                let problem =
-                    format!("the data directory belongs to {noun} {theirs:?}, not {ours:?}");
-                return Err(ConfigError { field, problem });
-            }
+        if own.cluster != hosted.cluster {
+            let (ours, theirs) = (&own.cluster, &hosted.cluster);
+            let problem = format!("the data directory belongs to cluster {theirs:?}, not {ours:?}");
+            return Err(ConfigError { field: "cluster", problem });
+        }
+        if own.name != hosted.name {
+            return Err(ConfigError::other_owner(&hosted.name, &own.name));
         }
         Ok(())
     }

@@ -26,7 +26,9 @@ fn a_joined_members_directory_has_one_name() {
     assert_eq!(refusal(&cluster, joining(second, "m1"), log.clone()), None);
     let (field, problem) = refusal(&cluster, joining(second, "other"), log.clone()).unwrap();
     assert_eq!(field, "name");
-    assert_eq!(problem, "the data directory belongs to member \"m1\", not \"other\"");
+    let expected = "the data directory belongs to member \"m1\", not \"other\": a member keeps its \
+                    name, so set `name` to \"m1\", or use another directory";
+    assert_eq!(problem, expected);
 
     let members = ["m0", "m1"].map(|name| (name.to_string(), name.to_string())).into();
     let listed = |name: &str| Config { name: name.to_string(), members, ..settings() };
@@ -55,8 +57,7 @@ fn an_initial_members_directory_has_one_name() {
     for (log, name) in [(found_each_other, "m2"), (log, "m0")] {
         let (field, problem) = refusal(&cluster, joining(1, name), log).unwrap();
         assert_eq!(field, "name");
-        let expected = alloc::format!("the data directory belongs to member \"m1\", not {name:?}");
-        assert_eq!(problem, expected);
+        assert_eq!(problem, crate::ConfigError::other_owner("m1", name).problem);
     }
 }
 
