@@ -135,6 +135,14 @@ impl fmt::Display for DiskFull {
     }
 }
 
+impl DirectoryLost {
+    /// The cause for the member of this name.
+    #[must_use]
+    pub fn new(member: String) -> Self {
+        Self { member }
+    }
+}
+
 impl fmt::Display for DirectoryLost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (member, remedy) = (&self.member, Remedy::BackUpAndRestart);
