@@ -13,6 +13,7 @@ use std::path::Path;
 
 use ring_core::ids::{ClusterId, len_u64};
 
+use crate::options::Options;
 use crate::options::address::unix_path;
 
 /// What the last host has published.
@@ -35,6 +36,9 @@ pub(crate) struct HostFile {
     pub(crate) has_terminal: bool,
     /// The host's option `metrics`.
     pub(crate) metrics: Option<String>,
+    /// `None` if the host's release does not publish it. A host writes it before it binds the
+    /// socket.
+    pub(crate) protection: Option<Protection>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -50,6 +54,14 @@ pub(crate) enum HostState {
     Stopped,
 }
 
+/// How a node authenticates its peers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Protection {
+    Plain,
+    Secret,
+    Keys,
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct HostedMember {
     pub(crate) name: String,
@@ -57,11 +69,26 @@ pub(crate) struct HostedMember {
     /// Where this machine reaches it. `None` for the socket in the directory, whose path may differ
     /// between containers.
     pub(crate) address: Option<String>,
-    /// Whether its options name other members.
+    /// Whether its cluster has other members, or, before it has a cluster, its options name some.
     pub(crate) has_peers: bool,
 }
 
+impl Protection {
+    pub(crate) fn of(options: &Options) -> Self {
+        match (&options.secret, &options.keys) {
+            (Some(_), _) => Self::Secret,
+            (None, Some(_)) => Self::Keys,
+            (None, None) => Self::Plain,
+        }
+    }
+}
+
 impl HostFile {
+    /// See [`HostedMember::has_peers`].
+    pub(crate) fn has_peers(&self) -> bool {
+        self.member.as_ref().is_some_and(|member| member.has_peers)
+    }
+
     /// Returns `None` if the file is missing, unreadable or damaged.
     pub(crate) fn read(dir: &Path) -> Option<Self> {
         for _ in 0..READS_MAX {
@@ -158,6 +185,9 @@ impl HostFile {
         line("failures", &self.failures.to_string());
         line("terminal", &self.has_terminal.to_string());
         self.metrics.iter().for_each(|address| line("metrics", address));
+        if let Some((_, name)) = PROTECTIONS.iter().find(|it| Some(it.0) == self.protection) {
+            line("protection", name);
+        }
         format!("{text}checksum {:08x}\n", crc32fast::hash(text.as_bytes()))
     }
 
@@ -185,6 +215,10 @@ impl HostFile {
             failures: number("failures"),
             has_terminal: value("terminal") == Some("true"),
             metrics: value("metrics").map(String::from),
+            protection: PROTECTIONS
+                .iter()
+                .find(|it| Some(it.1) == value("protection"))
+                .map(|it| it.0),
         })
     }
 }
@@ -197,6 +231,8 @@ const STATES: [(HostState, &str); 5] = [
     (HostState::Failed, "failed"),
     (HostState::Stopped, "stopped"),
 ];
+const PROTECTIONS: [(Protection, &str); 3] =
+    [(Protection::Plain, "plain"), (Protection::Secret, "secret"), (Protection::Keys, "keys")];
 /// A read that overlaps a write is repeated.
 const READS_MAX: usize = 3;
 const VALUE_BYTES_MAX: usize = 1024;
@@ -223,6 +259,7 @@ mod tests {
             failures: 2,
             has_terminal: true,
             metrics: Some("127.0.0.1:9701".into()),
+            protection: Some(Protection::Secret),
         }
     }
 

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use ring_core::registry::Registered;
 use ring_core::registry::genesis::Genesis;
-use ring_core::wal::SegmentSource;
 use ring_core::wal::record::Record;
+use ring_core::wal::{Recovered, SegmentSource};
 
 use super::{Segments, WAL_DIR};
 
@@ -13,6 +13,12 @@ use super::{Segments, WAL_DIR};
 /// `None` if no list is readable.
 pub(crate) fn are_listed(dir: &Path) -> Option<bool> {
     Some(newest_list(&Segments::of(&dir.join(WAL_DIR)).ok()?)?.len() > 1)
+}
+
+/// Whether a recovered WAL lists another member than its own. Returns `None` if it has no cluster.
+pub(crate) fn are_in(wal: &Recovered) -> Option<bool> {
+    let in_table = wal.table.as_ref().map(|it| it.members.iter().any(|it| it.birth != wal.birth));
+    in_table.or_else(|| Some(wal.genesis.as_ref()?.members.iter().any(|it| it.birth != wal.birth)))
 }
 
 /// The newest readable list of members. It may follow the damage.

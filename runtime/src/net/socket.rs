@@ -92,6 +92,12 @@ impl Socket {
         }
     }
 
+    /// Whether the peer is on another machine, as far as the addresses show.
+    pub(crate) fn is_remote(&self) -> bool {
+        let (Self::Tcp(socket), Some(peer)) = (self, self.peer_ip()) else { return false };
+        !peer.to_canonical().is_loopback() && socket.local_addr().is_ok_and(|own| own.ip() != peer)
+    }
+
     /// The peer's IP address. `None` except for TCP.
     pub(crate) fn peer_ip(&self) -> Option<IpAddr> {
         match self {

@@ -8,7 +8,9 @@ use ring_core::wire::Message;
 use tokio_rustls::TlsStream;
 
 use super::socket::Socket;
+use super::unix::Passed;
 use crate::security::{Fault, Metered, NoticeSource, Proof, Right, Role, Subject};
+use crate::sys::fork::Exclusive;
 
 /// A connection, secured or not.
 pub(crate) enum Stream {
@@ -29,6 +31,14 @@ pub(crate) struct Peer {
     /// Whether the connection uses a file descriptor that is reserved for members. If so, the peer
     /// is rejected if it is a client.
     pub(crate) must_be_member: bool,
+    /// Whether an accepted peer is on another machine. Only a shared member determines it.
+    pub(crate) is_remote: bool,
+    /// Whether the peer has announced a secret to a member that has none.
+    pub(crate) has_unused_secret: bool,
+    /// Set if the peer may pass the table of the read cache.
+    pub(crate) passed: Option<Passed>,
+    /// Keeps the socket from forked children.
+    _exclusive: Option<Exclusive>,
 }
 
 impl Peer {
@@ -40,6 +50,10 @@ impl Peer {
             proof: None,
             own_right: Right::Admin,
             must_be_member: false,
+            is_remote: false,
+            has_unused_secret: false,
+            passed: None,
+            _exclusive: socket.make_exclusive(),
         }
     }
 
@@ -108,8 +122,13 @@ impl Peer {
         let is_tls = if self.dialled {
             matches!(bytes, [21, 3, 1..=4, 0, 2, ..])
         } else {
-            matches!(bytes, [22, 3, 1..=4, ..])
+            is_tls_hello(bytes)
         };
         self.proof.is_none() && is_tls
     }
+}
+
+/// Whether the first bytes of an accepted connection begin a TLS handshake.
+pub(crate) fn is_tls_hello(bytes: &[u8]) -> bool {
+    matches!(bytes, [22, 3, 1..=4, ..])
 }

@@ -17,7 +17,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use socket2::{Domain, SockAddr, SockRef, Type};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::unix::pipe;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::runtime::Handle;
@@ -51,6 +51,12 @@ pub(crate) struct Connection {
     to_pass: Option<Arc<OwnedFd>>,
     /// Receives a file that accompanies the first bytes read. Otherwise the system closes it.
     expected: Option<Passed>,
+    /// The socket's file.
+    path: PathBuf,
+    /// The peer's effective user when it connected, or began to listen.
+    user: Option<u32>,
+    /// Bytes that the next reads return first.
+    unread: Vec<u8>,
 }
 
 /// The file that a peer has passed, once its first bytes have arrived.
@@ -108,7 +114,7 @@ impl Listener {
     }
 
     pub(crate) async fn accept(&self) -> io::Result<Connection> {
-        Connection::new(self.socket.accept().await?.0)
+        Connection::new(self.socket.accept().await?.0, &self.path)
     }
 }
 
@@ -138,10 +144,11 @@ impl FileId {
 impl Connection {
     pub(crate) async fn open(path: &Path) -> io::Result<Self> {
         let short = ShortPath::of(path)?;
-        Self::new(UnixStream::connect(&short.path).await?)
+        Self::new(UnixStream::connect(&short.path).await?, path)
     }
 
-    fn new(socket: UnixStream) -> io::Result<Self> {
+    fn new(socket: UnixStream, path: &Path) -> io::Result<Self> {
+        let user = socket.peer_cred().ok().map(|peer| peer.uid());
         let socket = pipe::Receiver::from_owned_fd_unchecked(socket.into_std()?.into())?;
         Ok(Self {
             socket,
@@ -149,7 +156,32 @@ impl Connection {
             runtime: Handle::current(),
             to_pass: None,
             expected: None,
+            path: path.to_owned(),
+            user,
+            unread: Vec::new(),
         })
+    }
+
+    /// The data directory, if this is a connection through the socket of a shared member.
+    pub(crate) fn directory(&self) -> Option<&Path> {
+        self.path.parent().filter(|_| self.path.ends_with(SOCKET))
+    }
+
+    pub(crate) fn peer_user(&self) -> Option<u32> {
+        self.user
+    }
+
+    /// Consumes the next bytes if they are `prefix`. Otherwise it returns them, and leaves them to
+    /// be read.
+    pub(crate) async fn strip_prefix<const N: usize>(
+        &mut self,
+        prefix: [u8; N],
+    ) -> io::Result<Option<[u8; N]>> {
+        let mut found = [0; N];
+        self.read_exact(&mut found).await?;
+        let other = (found != prefix).then_some(found);
+        self.unread.extend(other.iter().flatten());
+        Ok(other)
     }
 
     /// Passes a file to the peer. Call it before the first write.
@@ -188,6 +220,11 @@ impl AsyncRead for Connection {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
+        if !this.unread.is_empty() {
+            let len = this.unread.len().min(buffer.remaining());
+            buffer.put_slice(this.unread.drain(..len).as_slice());
+            return Poll::Ready(Ok(()));
+        }
         while let Some(passed) = &this.expected {
             ready!(this.socket.poll_read_ready(cx))?;
             let room = buffer.initialize_unfilled();
@@ -313,7 +350,7 @@ const WRITE_RETRY: Duration = Duration::from_millis(5);
 
 #[cfg(test)]
 mod tests {
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::io::AsyncWriteExt;
 
     use super::*;
 

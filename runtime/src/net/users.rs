@@ -12,11 +12,13 @@
 //! - A Unix socket is protected by its permissions, and a custom transport by itself.
 
 use std::io;
+use std::os::unix::fs::MetadataExt;
 
 use ring_core::ConfigError;
 use tokio::net::TcpListener;
 
 use super::socket::Socket;
+use super::unix::Connection;
 use crate::error::open::OpenError;
 use crate::options::Options;
 use crate::sys::platform::{self, Owner};
@@ -77,6 +79,22 @@ impl Obscurity {
             Self::NoTable => "runs as a user whom neither netlink nor /proc/net/tcp names",
         }
     }
+}
+
+/// Whether a connection through a shared member's socket leads to root or to the directory's owner.
+/// Both can read and change the data anyway. The directory's group is not enough, although it may
+/// be able to replace the socket.
+pub(crate) fn leads_to_owner(connection: &Connection) -> bool {
+    let owner = connection.directory().and_then(|dir| dir.metadata().ok()).map(|dir| dir.uid());
+    connection.peer_user().zip(owner).is_some_and(|(user, owner)| {
+        [ROOT, owner].contains(&user) && platform::may_be_unmapped(user).is_ok_and(|may| !may)
+    })
+}
+
+/// Whether the peer runs as root, or as the user of this process.
+pub(crate) fn is_own_user(connection: &Connection) -> bool {
+    let own = rustix::process::geteuid().as_raw();
+    connection.peer_user().is_some_and(|user| [ROOT, own].contains(&user))
 }
 
 /// Fails if the member could not tell its own user from the others, and so would admit no one.

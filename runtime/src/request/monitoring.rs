@@ -19,7 +19,7 @@ use crate::error::handle::HandleError;
 use crate::node::activity::Activity;
 use crate::node::integrity::{self, Integrity};
 use crate::node::metrics::look;
-use crate::node::report::{DiskReport, MemberReport};
+use crate::node::report::{DiskReport, MemberReport, SharingReport};
 use crate::node::{Inner, load, replacement};
 use crate::state::Shared;
 use crate::sys::locks::Mutex;
@@ -160,6 +160,7 @@ async fn info(incoming: Incoming) -> Result<Response, HandlerError> {
         integrity,
         replacement: replacement::report(&shared),
         other_cluster: shared.events.other_cluster.recent(crate::sys::time::now()),
+        sharing: SharingReport::of(&shared),
     })
 }
 

@@ -13,7 +13,8 @@
 //!    impersonate another member, and a client cannot act as a member. A client may use either kind
 //!    of certificate, since a member has all permissions anyway.
 //!
-//! With a [`Secret`], each node derives the CA and issues its own certificate.
+//! With a [`Secret`], each node derives the CA and issues its own certificate. The owner of a
+//! shared member's directory needs none on its socket (`node/connection/directory.rs`).
 //!
 //! A connection is unauthenticated until it has passed these checks. `Limits::strangers` limits the
 //! number of such connections. Each connection may send only the bytes that a handshake needs.

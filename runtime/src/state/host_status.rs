@@ -16,6 +16,8 @@ pub(crate) struct HostStatus {
     pub(crate) is_stuck: AtomicBool,
     /// Where this process reaches the member.
     address: Mutex<String>,
+    /// The address with which the client has started. It dials that one for as long as it runs.
+    seed: String,
     /// Where other machines reach it, which may not work from here, and the local address of
     /// that port.
     advertised: Option<(String, String)>,
@@ -41,6 +43,7 @@ impl HostStatus {
         Self {
             is_host: AtomicBool::new(false),
             is_stuck: AtomicBool::new(false),
+            seed: address.clone(),
             address: Mutex::new(address),
             advertised,
             socket,
@@ -88,7 +91,7 @@ impl HostStatus {
     /// The socket to try before `target`, if that is the `listen` address of this machine's member.
     /// The host may be in another network, but not every host or file system offers the socket.
     pub(crate) fn shortcut(&self, target: &str) -> Option<&str> {
-        let is_own = *self.address.lock() == target;
+        let is_own = self.seed == target || *self.address.lock() == target;
         let is_own = is_own || self.registered.lock().as_deref() == Some(target);
         (self.has_socket && is_own && target != self.socket).then_some(&self.socket)
     }

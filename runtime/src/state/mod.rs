@@ -13,6 +13,7 @@
 //! | `last_turn` | copies of core's state |
 //! | `access` | the TLS keys, the node's permission, and its peers' certificates |
 //! | `host_status` | on the client of a shared member: that member and its host |
+//! | `clients` | on a shared member: its clients, and which of them lack the secret |
 //! | `leases` | the permits, locks and leaderships that this node holds |
 //! | `takers` | what the node knows of the queues from which the program takes jobs |
 //! | `request_command`, `stream_state` | commands to core about requests; buffers of streams |
@@ -28,6 +29,7 @@
 mod access;
 pub(crate) mod calls;
 pub(crate) mod client_ids;
+pub(crate) mod clients;
 pub(crate) mod disk;
 pub(crate) mod events;
 pub(crate) mod health;
@@ -64,6 +66,7 @@ use ring_core::shard::task::StoreTask;
 
 use self::access::Access;
 use self::calls::Calls;
+use self::clients::Clients;
 use self::disk::Disk;
 use self::events::Publisher;
 use self::health::Health;
@@ -108,6 +111,8 @@ pub(crate) struct Shared {
     pub(crate) disk: Option<Disk>,
     /// Set if this node is the client of a shared member.
     pub(crate) host: Option<HostStatus>,
+    /// Set if this node is a shared member on a real machine.
+    pub(crate) clients: Option<Clients>,
     /// The node's lane, on a simulated host.
     pub(crate) lane: Option<Arc<Lane>>,
     /// The table of the read cache, on a real member.
@@ -151,6 +156,7 @@ pub(crate) struct Setup {
     pub(crate) datagrams: Option<Arc<Datagrams>>,
     pub(crate) disk: Option<Disk>,
     pub(crate) host: Option<HostStatus>,
+    pub(crate) clients: Option<Clients>,
     pub(crate) lane: Option<Arc<Lane>>,
     pub(crate) table: Option<TableWriter>,
 }
@@ -187,7 +193,8 @@ impl Base {
 impl Shared {
     pub(crate) fn new(base: Base, setup: Setup) -> Self {
         let Base { options, logger, clock, inbox, tasks, health, shutdown, start } = base;
-        let Setup { me, advertised, metrics_address, datagrams, disk, host, lane, table } = setup;
+        let Setup { me, advertised, metrics_address, datagrams, disk, host, clients, lane, table } =
+            setup;
         let observed = lane.clone().filter(|_| !IS_DISABLED.load(Ordering::Relaxed));
         let observer = observed.map(|lane| Observer::new(lane, clock.clone()));
         // On a simulated host every read is a call, which takes time and appears on the timeline.
@@ -217,6 +224,7 @@ impl Shared {
             datagrams,
             disk,
             host,
+            clients,
             lane,
             table,
             inbox,

@@ -14,13 +14,14 @@ use tokio::sync::oneshot;
 use super::Stop;
 use super::handover::{HEAD_START, Handover, STAMP_INTERVAL};
 use super::place::{Lock, Place};
+use super::rehearsal::check_listen;
 use super::roles::{Conditions, Roles, has_peers_error};
 use super::takeover::{
     AfterFailure, Cause, Held, LINKED_INTERVAL, Settings, Takeover, UNHOSTED_MAX,
 };
 use super::tenure::Tenure;
 use crate::data_dir::affiliation::Affiliation;
-use crate::data_dir::host_file::{HostFile, HostState, HostedMember};
+use crate::data_dir::host_file::{HostFile, HostState, HostedMember, Protection};
 use crate::error::open::{OpenError, UnreachableCause};
 use crate::node::opening::has_peers;
 use crate::node::replacement::OnCheck;
@@ -32,7 +33,7 @@ use crate::state::host_status::HostStatus;
 use crate::state::inbox::Item;
 use crate::state::rejections::Rejection;
 use crate::sys::mailbox::{Closed, Mailbox};
-use crate::sys::time;
+use crate::sys::{time, world};
 
 pub(super) struct Candidate {
     client: Arc<Shared>,
@@ -46,8 +47,11 @@ pub(super) struct Candidate {
     cluster: Option<ClusterId>,
     /// The last content of the file `HOST` that this process has read or written.
     file: HostFile,
-    /// Whether a start has found peers in the WAL, although the options have no `listen`.
+    /// Whether a start has found peers, although the options have no `listen`. They may leave once
+    /// another process runs the member.
     has_found_peers: bool,
+    /// Whether the open has tried `listen`.
+    has_rehearsed: bool,
     is_removal_logged: bool,
     /// The member is dropped before the lock.
     hosted: Option<(Tenure, Lock)>,
@@ -80,6 +84,7 @@ impl Candidate {
             has_previous_format,
             cluster,
             has_found_peers: false,
+            has_rehearsed: false,
             is_removal_logged: false,
             hosted: None,
         }
@@ -105,6 +110,7 @@ impl Candidate {
     async fn step(&mut self) -> Result<Instant, OpenError> {
         let is_linked = self.check_link();
         self.takeover.set_linked(time::now(), is_linked);
+        self.has_found_peers &= !is_linked;
         self.read_stamp();
         if self.hosted.is_some() && self.handover.must_yield() {
             self.hand_over().await;
@@ -260,21 +266,27 @@ impl Candidate {
             }
             return Ok(Some(OpenError::Config(removal)));
         }
-        // A member that waits for its peers has none in its WAL.
-        let awaits_peers = self.file.member.as_ref().is_some_and(|member| member.has_peers);
-        let has_peers = awaits_peers || self.has_found_peers || self.client.registered().len() > 1;
-        let by_peers = (self.roles.is_local() && has_peers).then(has_peers_error);
-        Ok(self.place.check_owner()?.or(by_peers).map(OpenError::Config))
+        // Either source alone may be outdated. The start then looks at the WAL.
+        let knows_peers = self.file.has_peers() && self.client.registered().len() > 1;
+        let by_peers = (self.roles.is_local() && (knows_peers || self.has_found_peers))
+            .then(|| has_peers_error(self.place.has_left()));
+        // An open that finds no host may change the protection, as after a full stop.
+        let has_secret = self.file.protection == Some(Protection::Secret);
+        let by_secret = (has_secret && knows_peers && !self.takeover.is_opening())
+            .then(|| self.roles.compare_protection(&self.file).err());
+        Ok(self.place.check_owner()?.or(by_peers).or(by_secret.flatten()).map(OpenError::Config))
     }
 
     fn on_held(&mut self) -> Result<(), OpenError> {
         self.handover.on_held();
         let is_running = matches!(self.file.state, HostState::Waiting | HostState::Up);
-        if let Some(hosted) = self.file.member.as_ref().filter(|_| is_running) {
+        if let Some(hosted) = self.file.member.clone().filter(|_| is_running) {
             if self.takeover.is_opening() {
-                self.roles.compare(hosted).map_err(OpenError::Config)?;
+                self.roles.compare(&hosted).map_err(OpenError::Config)?;
+                self.roles.compare_protection(&self.file).map_err(OpenError::Config)?;
+                self.rehearse(&hosted)?;
             }
-            self.follow(hosted);
+            self.follow(&hosted);
         }
         let rejection = self.rejection();
         if let Some(lasting) = rejection.as_ref().filter(|it| it.is_lasting())
@@ -295,12 +307,28 @@ impl Candidate {
         Ok(())
     }
 
+    /// Tries `listen` once, if the host has none.
+    fn rehearse(&mut self, hosted: &HostedMember) -> Result<(), OpenError> {
+        let adds_listen = hosted.address.is_none() && !self.roles.is_local();
+        let is_due = adds_listen && self.roles.may_host() && !world::is_active();
+        if !is_due || std::mem::replace(&mut self.has_rehearsed, true) {
+            return Ok(());
+        }
+        let checked = check_listen(self.roles.options());
+        // A new host may have bound the address meanwhile.
+        if self.place.host_file().is_some_and(|file| file == self.file) { checked } else { Ok(()) }
+    }
+
     fn start_member(&mut self, lock: Lock) -> Result<(), OpenError> {
         self.handover.on_starting();
         let last = self.file.member.as_ref();
-        let member = self.roles.describe(last);
-        let conditions =
-            Conditions { is_local: self.roles.is_local(), has_left: self.place.has_left() };
+        let (mut member, awaits_peers) = (self.roles.describe(last), self.file.has_peers());
+        if self.cluster.is_some() {
+            // The member corrects this as soon as it runs.
+            member.has_peers = last.map_or(member.has_peers, |last| last.has_peers);
+        }
+        let (is_local, has_left) = (self.roles.is_local(), self.place.has_left());
+        let conditions = Conditions { is_local, has_left, awaits_peers };
         self.publish(&lock, HostState::Starting, String::new());
         let (has_previous_format, on_check) = (self.has_previous_format, Some(self.on_check()));
         let startup = Startup { has_previous_format, on_check, ..Startup::default() };
@@ -422,6 +450,7 @@ impl Candidate {
         self.file = HostFile { process, state, problem, settings, ..self.file.clone() };
         self.file.has_terminal = self.handover.has_terminal();
         self.file.cluster_id = self.cluster;
+        self.file.protection = Some(Protection::of(self.roles.options()));
         self.file.metrics.clone_from(&self.roles.options().metrics);
         self.place.publish(lock, &self.file, false);
     }

@@ -13,6 +13,7 @@
 //! 8. A process with a terminal hosts only until a candidate without one requests the member.
 //! 9. The client uses only the directory's cluster. While a new directory has none, the client
 //!    accepts any, and halts if the member then joins another.
+//! 10. A process without a secret never serves a member at `listen` in place of a host with one.
 //!
 //! | module | contents |
 //! |---|---|
@@ -21,6 +22,7 @@
 //! | `candidate` | the thread `ring-host`, which carries them out |
 //! | `tenure` | the member, while this process runs it |
 //! | `roles` | the options of the client and of the member |
+//! | `rehearsal` | tries `listen` before the first takeover |
 //! | `place` | the directory's lock and files, real or simulated |
 //! | `locate` | finds a member by its directory, for the command |
 
@@ -28,6 +30,7 @@ mod candidate;
 mod handover;
 pub(crate) mod locate;
 mod place;
+mod rehearsal;
 mod roles;
 mod takeover;
 mod tenure;

@@ -7,7 +7,8 @@ use ring_core::ConfigError;
 use ring_core::registry::Standing;
 use ring_core::wal::Recovered;
 
-use crate::data_dir::host_file::{HostFile, HostedMember};
+use crate::data_dir::host_file::{HostFile, HostedMember, Protection};
+use crate::data_dir::peers;
 use crate::error::open::{LEAVES_WHILE_SHARED, OpenError};
 use crate::node::opening::has_peers;
 use crate::options::address::{UNIX, host_without_port};
@@ -29,6 +30,8 @@ pub(crate) struct Conditions {
     pub(crate) is_local: bool,
     /// Whether the member has begun to leave its cluster.
     pub(crate) has_left: bool,
+    /// Whether the file `HOST` names peers. Only that shows them while the WAL has no cluster.
+    pub(crate) awaits_peers: bool,
 }
 
 impl Roles {
@@ -118,6 +121,24 @@ impl Roles {
         Ok(())
     }
 
+    /// Checks that a takeover by this process would neither remove the protection of the member's
+    /// port, nor cut the member off from its peers.
+    pub(super) fn compare_protection(&self, host: &HostFile) -> Result<(), ConfigError> {
+        let problem = match (Protection::of(&self.options), host.protection) {
+            _ if self.is_local() || !self.may_host => return Ok(()),
+            (Protection::Plain, Some(Protection::Secret)) => {
+                "missing: the member in this data directory has a secret, without which this \
+                 process would serve it at `listen`. Give it the secret, or remove `listen`"
+            }
+            (Protection::Secret, Some(Protection::Plain)) if host.has_peers() => {
+                "the member in this data directory has peers and no secret: to add one, stop the \
+                 processes of all machines, and start them with it"
+            }
+            (Protection::Plain | Protection::Secret | Protection::Keys, _) => return Ok(()),
+        };
+        Err(ConfigError { field: "secret", problem: problem.into() })
+    }
+
     /// The options of the client, which first dials the member at `address`.
     pub(super) fn client(&self, address: &str) -> Options {
         let mut options = self.options.clone();
@@ -175,13 +196,8 @@ impl Conditions {
     /// Refuses a member with peers to a process without `listen`. The member would register its
     /// socket as its address.
     pub(crate) fn check(&self, wal: &Recovered) -> Result<(), OpenError> {
-        let has_peers = match (&wal.table, &wal.genesis) {
-            (Some(table), _) => table.members.iter().any(|it| it.birth != wal.birth),
-            (None, Some(genesis)) => genesis.members.iter().any(|it| it.birth != wal.birth),
-            (None, None) => false,
-        };
-        if self.is_local && has_peers {
-            Err(OpenError::HasPeers(has_peers_error()))
+        if self.is_local && peers::are_in(wal).unwrap_or(self.awaits_peers) {
+            Err(OpenError::HasPeers(has_peers_error(self.has_left)))
         } else {
             Ok(())
         }
@@ -194,11 +210,19 @@ impl Conditions {
     }
 }
 
-pub(super) fn has_peers_error() -> ConfigError {
-    let problem = "missing: the member in this data directory has peers, so a process without \
-                   `listen` cannot host it, and no other process does. Start the service, or \
-                   give this process the same options";
-    ConfigError { field: "listen", problem: problem.into() }
+pub(super) fn has_peers_error(has_left: bool) -> ConfigError {
+    let other_remedy = match has_left {
+        true => {
+            "The member was removed from its cluster: once that has ended, delete the directory"
+        }
+        false => "To return to one machine, first remove the other members with `ring leave`",
+    };
+    let problem = format!(
+        "missing: the member in this data directory has peers, so a process without `listen` \
+         cannot host it, and no other process does. Start the service, or give this process the \
+         same options. {other_remedy}"
+    );
+    ConfigError { field: "listen", problem }
 }
 
 fn loopback_for_wildcard(address: String) -> String {

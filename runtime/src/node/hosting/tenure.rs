@@ -102,7 +102,7 @@ impl Tenure {
         }
     }
 
-    /// Updates the state and the problem in `file`.
+    /// Updates the state, the problem and the peers in `file`.
     ///
     /// # Errors
     /// The member has halted.
@@ -115,6 +115,9 @@ impl Tenure {
             Phase::Halted(halt) => return Err(OpenError::Halted(halt)),
             Phase::Closed => return Err(OpenError::Closed),
         };
+        if let (Some(member), Some(has_peers)) = (&mut file.member, shared.has_peers()) {
+            member.has_peers = has_peers;
+        }
         Ok(())
     }
 

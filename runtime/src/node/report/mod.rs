@@ -8,9 +8,11 @@
 //! |---|---|
 //! | `code` | the names of variants, including those of later releases |
 //! | `integrity` | damage, scrubs and comparisons |
+//! | `sharing` | the host and the clients of a shared member |
 
 mod code;
 mod integrity;
+pub(crate) mod sharing;
 
 use std::time::Duration;
 
@@ -24,6 +26,7 @@ pub use self::code::Code;
 pub use self::integrity::{
     AwaitedMember, ComparisonReport, Defects, DoubtReport, IntegrityReport, VerifyReport,
 };
+pub use self::sharing::SharingReport;
 use super::Node;
 use super::activity::Activity;
 use super::compaction::DiskUsage;
@@ -57,6 +60,9 @@ pub struct MemberReport {
     /// Another cluster of the same name with which the member has recently had contact.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub other_cluster: Option<String>,
+    /// `None` unless the member is shared.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sharing: Option<SharingReport>,
 }
 
 impl Node {

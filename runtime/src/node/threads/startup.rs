@@ -13,8 +13,8 @@ use tracing::field::display;
 use super::recovery::{Body, Prepared, Recovery};
 use super::resources::Resources;
 use super::{Threads, watch_core};
-use crate::data_dir::Directory;
 use crate::data_dir::host_file::HostFile;
+use crate::data_dir::{Directory, peers};
 use crate::error::open::OpenError;
 use crate::net::listen::Listeners;
 use crate::net::udp::Addressed;
@@ -30,6 +30,7 @@ use crate::options::preflight::{check_options, warn_of_surroundings};
 use crate::options::{Data, Options};
 use crate::request::RequestHost;
 use crate::security::{Keys, follow};
+use crate::state::clients::Clients;
 use crate::state::events::{Events, Listener};
 use crate::state::host_status::HostStatus;
 use crate::state::{Base, Setup, Shared};
@@ -37,6 +38,7 @@ use crate::sys::clock::Clock;
 use crate::sys::mailbox::Mailbox;
 use crate::sys::shared_table::TableWriter;
 use crate::sys::task::boxed;
+use crate::sys::time;
 use crate::topic::job::calendar::{Zones, zone_files_warning};
 
 /// The arguments of an open that are not options of the application.
@@ -114,6 +116,7 @@ fn start_logged(base: Base, startup: Startup) -> Result<Started, OpenError> {
     let recovery = Recovery { base: &base, resources: &resources, appends: &appends, conditions };
     let Prepared { restored, disk, log, store } = recovery.run(startup.on_check)?;
     let stays_out = conditions.is_some_and(|it| it.stays_out(&restored.log));
+    let had_peers = peers::are_in(&restored.log);
     let (advertised, members) = (config.address.clone(), config.members.len());
     let mut node = new_core(config, restored, &base, &resources)?;
 
@@ -121,7 +124,10 @@ fn start_logged(base: Base, startup: Startup) -> Result<Started, OpenError> {
     let (me, lane) = (node.view().me(), resources.lane.clone());
     let has_table = !options.client && lane.is_none();
     let table = has_table.then(|| new_table(conditions.is_some())).transpose()?;
-    let setup = Setup { me, advertised, metrics_address, datagrams, disk, host, lane, table };
+    let clients = (has_table && conditions.is_some())
+        .then(|| Clients::new(time::now(), options.timers.redial_max, had_peers));
+    let setup =
+        Setup { me, advertised, metrics_address, datagrams, disk, host, clients, lane, table };
     let shared = Arc::new(Shared::new(base, setup));
     endpoint.attach(&shared);
     configure_core(&mut node, &shared);

@@ -15,7 +15,7 @@ use rustix::net::{
 use rustix::time::ClockId;
 
 use super::link::DirectoryLink;
-pub(crate) use super::owners::{listener_owner, peer_owner};
+pub(crate) use super::owners::{listener_owner, may_be_unmapped, peer_owner};
 use super::{Memory, SLICES_MAX};
 
 /// A monotonic clock that keeps running while the machine sleeps.

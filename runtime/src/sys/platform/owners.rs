@@ -61,7 +61,7 @@ fn owner_of_peer(
 
 /// The kernel reports every user who has no id in this user namespace under one id, which a user
 /// who is mapped may have too; see user_namespaces(7).
-fn may_be_unmapped(user: u32) -> io::Result<bool> {
+pub(crate) fn may_be_unmapped(user: u32) -> io::Result<bool> {
     let overflow = read_if_offered("/proc/sys/kernel/overflowuid")?;
     if user != overflow.and_then(|text| text.trim().parse().ok()).unwrap_or(OVERFLOW_USER) {
         return Ok(false);

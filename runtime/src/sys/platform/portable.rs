@@ -53,6 +53,11 @@ pub(crate) fn receive_with_file(
     Ok((rustix::io::read(socket, buffer)?, None))
 }
 
+/// Only Linux has user namespaces.
+pub(crate) fn may_be_unmapped(_: u32) -> io::Result<bool> {
+    Ok(false)
+}
+
 pub(crate) fn limit_unsent(_: &impl AsFd, _: u32) -> io::Result<()> {
     Ok(())
 }
