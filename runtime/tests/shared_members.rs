@@ -1,6 +1,8 @@
 //! Shared members on real files and sockets. Two nodes of one process compete for the lock as two
 //! processes do.
 
+mod growth;
+
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::Path;
@@ -162,10 +164,8 @@ async fn a_wrong_directory_port_or_secret_fails_the_open_with_its_cause() {
 
     let with = |secret: &str| Options { secret: Secret::new(secret).ok(), ..options.clone() };
     let host = open(&with("0123456789abcdef0123456789abcdef")).await;
-    for wrong in [options.clone(), with("fedcba9876543210fedcba9876543210")] {
-        let text = refusal(&wrong).await;
-        assert!(text.contains("secret"), "{text}");
-    }
+    let text = refusal(&with("fedcba9876543210fedcba9876543210")).await;
+    assert!(text.contains("secret"), "{text}");
     host.close().await.unwrap();
 }
 

@@ -1,6 +1,7 @@
 //! Real processes share a member: other users, forks, a failing disk, growth, and the command.
 
 mod containers;
+mod growth;
 mod processes;
 mod terminals;
 
@@ -219,7 +220,9 @@ fn the_directory_of_one_machine_grows_to_three() {
     let wait_healthy = || wait_status(&data, &flags, "healthy: 3 members, 16 shards, nothing on");
     wait_healthy();
     assert_command_works(&fixture, &mut all[0], &fixture.with_peers(0), "after");
-    fixture.start(0, &[]).assert_open_fails(&["secret"]);
+    let mut script = fixture.start(0, &[]);
+    assert_eq!(script.call("cluster"), cluster);
+    script.end().ok();
 
     let [first, mut second, _third] = all;
     first.end().ok();

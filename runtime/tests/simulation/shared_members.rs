@@ -194,8 +194,9 @@ fn one_machine_grows_to_three_and_keeps_its_data() {
         let grown = |machine: &str| Options { expect: None, ..of_three(machine) };
         let first = Options { name: "one".into(), ..grown("a") };
         sim.on("a", open(&sim, "a", first.clone()).await.close()).await.unwrap();
-        let script = try_open(&sim, "a", alone()).await;
-        assert!(script.unwrap_err().to_string().contains("has peers"), "they could not join it");
+        let script = open(&sim, "a", alone()).await;
+        assert!(script.is_host(), "no peer has joined yet");
+        sim.on("a", script.close()).await.unwrap();
         let a = open(&sim, "a", first).await;
         let (b, _c) = (open(&sim, "b", grown("b")).await, open(&sim, "c", grown("c")).await);
         until("the replicas have moved", seconds(60), async || {
