@@ -2,6 +2,7 @@
 //!
 //! | subject | call | report |
 //! |---|---|---|
+//! | the whole cluster | [`verdict`](crate::Node::verdict) | [`Verdict`] |
 //! | this node | [`metrics`](crate::Node::metrics) | [`Metrics`] |
 //! | a member and its replicas | [`status`](crate::Node::status) | [`MemberStatus`] |
 //! | latencies, throughput and sickness | [`activity`](crate::Node::activity) | [`Activity`] |
@@ -54,3 +55,4 @@ pub use crate::partition::{Budget, Info};
 pub use crate::state::calls::CallCounts;
 pub use crate::state::meters::Histogram;
 pub use crate::store::{DirectoryProblem, DirectoryReport, TableReport, inspect_directory};
+pub use crate::verdict::{Level, Verdict};

@@ -248,6 +248,8 @@
 //! | 6 | `topic` | topics, procs, processors and job queues |
 //! | 6 | `request` | requests, handlers and streams |
 //! | 6 | `ring` | the hash ring: key ownership and its changes |
+//! | 6 | `verdict`, `survey` | a cluster's health: the call, and its queries and diagnosis |
+//! | 6 | `text` | numbers, names and lists as messages show them |
 //! | 7 | [`backup`] | backup, restore and recovery |
 //! | 7 | `json` | JSON in values, records, requests and jobs, with the feature of this name |
 //! | 7 | `sans_io` | the store and the files of the C library's sans-IO member |
@@ -288,10 +290,15 @@ mod state;
 #[doc(hidden)]
 pub mod status_json;
 mod store;
+#[doc(hidden)]
+pub mod survey;
 mod sys;
+#[doc(hidden)]
+pub mod text;
 mod topic;
 mod transaction;
 pub mod transport;
+mod verdict;
 mod wal;
 
 pub use crate::partition::keys::expires_at;
@@ -366,7 +373,5 @@ pub use logger::is_hidden;
 pub use node::report;
 #[doc(hidden)]
 pub use options::preflight::{SHARDS_ADVISED, explain_many_shards};
-#[doc(hidden)]
-pub use topic::WorstProcs;
 #[doc(hidden)]
 pub use topic::job::calendar::BUNDLED_CALENDAR;

@@ -1,6 +1,7 @@
 //! Escapes the characters that a terminal would interpret in output.
 
 use libring::is_hidden;
+pub use libring::text::show;
 use serde_json::Value;
 
 /// Formats text on one line, with `\u{…}` for each terminal control character. Escaping the result
@@ -22,22 +23,6 @@ pub fn json_text(value: &Value) -> String {
 /// Whether [`escape_lines`] escapes a character.
 pub fn is_hidden_in_lines(c: char) -> bool {
     is_hidden(c) && c != '\n' && c != '\t'
-}
-
-/// Formats any bytes on one line. Text is kept, with escapes for control and ambiguous characters;
-/// other bytes become `\xNN`.
-pub fn show(bytes: &[u8]) -> String {
-    match std::str::from_utf8(bytes) {
-        Ok(text) => text
-            .chars()
-            .flat_map(|c| {
-                let plain = !is_hidden(c) && c != '\\';
-                let escaped = if plain { None } else { Some(c.escape_default()) };
-                plain.then_some(c).into_iter().chain(escaped.into_iter().flatten())
-            })
-            .collect(),
-        Err(_) => bytes.escape_ascii().to_string(),
-    }
 }
 
 /// Formats bytes as a standalone value. Text that is safe for a terminal is kept, including line

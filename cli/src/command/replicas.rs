@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use libring::Node;
 use libring::diagnostics::{Assignment, GroupId, MemberStatus, Standing};
+use libring::survey::{await_registry, holders};
 use ring_core::ids::len_usize;
 use serde_json::json;
 
 use crate::command::majority::{Majorities, await_majority};
-use crate::command::members::{LOOK, await_registry, away, here, names};
-use crate::command::status::health;
+use crate::command::members::{LOOK, away, here, names};
 use crate::connect::connect_as_admin;
 use crate::exit::{Code, Stop};
 use crate::flags::Common;
@@ -142,7 +142,7 @@ impl Progress {
         let unknown = || Stop::new(Code::Unreachable, "no member has reported shard placement");
         let table = node.registry().ok_or_else(unknown)?;
         let most = len_usize(replicas.into());
-        let least = health::holders(&table).min(most);
+        let least = holders(&table).min(most);
         let shards = table.groups.iter().filter(|group| group.group != GroupId::DIRECTORY);
         // If no member can hold replicas, shards do not move.
         let fits = |voters| least == 0 || (least..=most).contains(&voters);

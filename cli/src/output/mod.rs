@@ -15,7 +15,8 @@ use serde_json::Value;
 use crate::date::format_date;
 use crate::exit::Stop;
 
-pub(crate) use ring_cli_bulk::escape::{hex, put_bytes, show, show_value};
+pub(crate) use libring::text::{bytes, count, show, span};
+pub(crate) use ring_cli_bulk::escape::{hex, put_bytes, show_value};
 
 /// Writes bytes to stdout and flushes them.
 pub(crate) fn write(bytes: &[u8]) -> Result<(), Stop> {
@@ -86,36 +87,6 @@ pub(crate) fn parse_token(text: &str) -> Result<ClaimToken, Refused> {
 /// Formats milliseconds since 1970 as a date in UTC.
 pub(crate) fn date(ms: u64) -> String {
     format_date(UNIX_EPOCH + Duration::from_millis(ms), 0)
-}
-
-/// Formats a size in bytes with a binary unit.
-pub(crate) fn bytes(count: u64) -> String {
-    for (unit, shift) in [("GiB", 30), ("MiB", 20), ("KiB", 10)] {
-        let whole = count >> shift;
-        if whole > 0 {
-            let tenth = ((count - (whole << shift)) * 10) >> shift;
-            return format!("{whole}.{tenth} {unit}");
-        }
-    }
-    format!("{count} B")
-}
-
-/// Formats a duration with its two largest units.
-pub(crate) fn span(time: Duration) -> String {
-    let seconds = time.as_secs();
-    let (days, hours, minutes) = (seconds / 86_400, seconds / 3_600 % 24, seconds / 60 % 60);
-    match (days, hours, minutes) {
-        (0, 0, 0) => format!("{}.{}s", seconds, time.subsec_millis() / 100),
-        (0, 0, _) => format!("{minutes}m{:02}s", seconds % 60),
-        (0, _, _) => format!("{hours}h{minutes:02}m"),
-        _ => format!("{days}d{hours:02}h"),
-    }
-}
-
-/// Formats a count with its noun: `1 key`, `2 keys`.
-pub(crate) fn count(number: usize, word: &str) -> String {
-    let plural = if number == 1 { "" } else { "s" };
-    format!("{number} {word}{plural}")
 }
 
 #[cfg(test)]

@@ -118,7 +118,7 @@ use crate::sys::time;
 /// | pass on work | [`Node::queue`], [`Node::topic`], [`Node::processor_with`] |
 /// | call other members | [`Node::handle`], [`Node::request`], [`Node::owner`] |
 /// | follow the cluster | [`Node::members`], [`Node::events`] |
-/// | check health | [`Node::readiness`], [`Node::halted`], [`Node::metrics`] |
+/// | check health | [`Node::readiness`], [`Node::verdict`], [`Node::halted`], [`Node::metrics`] |
 /// | wait for the cluster | [`Node::wait_until_ready`] |
 ///
 /// # Examples

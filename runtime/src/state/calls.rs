@@ -120,6 +120,9 @@ pub(crate) enum Origin {
     Program,
     /// A worker loop or a mirror, which handles refusals and repeats its calls by itself.
     WorkLoop,
+    /// A query about the cluster's health. Its timeout is a finding, so it is neither logged nor
+    /// counted as a failure. It is admitted while an outage has filled the table with other calls.
+    Monitor,
 }
 
 /// Describes which other calls are in flight when a call starts.
@@ -180,8 +183,19 @@ impl Calls {
         action: Action,
         deadline: Duration,
     ) -> Result<oneshot::Receiver<Answer>, Error> {
+        self.call_for(Origin::Program, partition, action, deadline)
+    }
+
+    /// Like `call`, for any origin.
+    pub(crate) fn call_for(
+        &self,
+        origin: Origin,
+        partition: &str,
+        action: Action,
+        deadline: Duration,
+    ) -> Result<oneshot::Receiver<Answer>, Error> {
         let (done, receiver) = completion();
-        self.begin(partition, action, deadline, done)?;
+        self.begin_for(origin, partition, action, deadline, done)?;
         Ok(receiver)
     }
 
@@ -336,7 +350,7 @@ impl Calls {
         let answer = Some(self.filling(partition, &mut action, answer));
         let mut table = self.table.lock();
         early_time::check(&action)
-            .and_then(|()| self.admit(&table, &action, bytes))
+            .and_then(|()| self.admit(&table, origin, &action, bytes))
             .inspect_err(|error| observed.iter().for_each(|observed| observed.fail(error)))?;
         table.bytes += bytes;
         let request = self.new_request();
@@ -374,8 +388,14 @@ impl Calls {
     }
 
     /// Rejects a call if the node has stopped, or if a limit is reached.
-    fn admit(&self, table: &Table, action: &Action, bytes: usize) -> Result<(), Error> {
-        let times = if action.frees() { 2 } else { 1 };
+    fn admit(
+        &self,
+        table: &Table,
+        origin: Origin,
+        action: &Action,
+        bytes: usize,
+    ) -> Result<(), Error> {
+        let times = if action.frees() || origin == Origin::Monitor { 2 } else { 1 };
         if let Some(error) = &table.ended {
             return Err(error.clone());
         }
@@ -475,6 +495,7 @@ impl Calls {
                 match &answer {
                     Ok(_) => table.answered += 1,
                     Err(Error::Failed(Failure::Deadline)) if waiting.awaits_job => {}
+                    Err(_) if waiting.origin == Origin::Monitor => {}
                     Err(_) => table.failed += 1,
                 }
                 if let Some(error) = error_in(&answer) {
@@ -596,6 +617,7 @@ impl Waiting {
     /// Whether the call's error is logged. A refusal that the library expects and handles is not.
     fn logs(&self, error: &Error) -> bool {
         let is_expected = match self.origin {
+            Origin::Monitor => true,
             Origin::Program if self.awaits_job && *error == Failure::Deadline.into() => true,
             Origin::Program => self.is_lookup && *error == TopicError::NoProc.into(),
             Origin::WorkLoop => matches!(error, Error::Topic(_)),

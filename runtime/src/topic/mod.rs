@@ -27,7 +27,6 @@ pub mod work;
 mod writes;
 
 pub use commit::{Appends, CommitOptions, Committed};
-pub use lists::WorstProcs;
 pub use proc::{Claim, Proc, Subscription};
 pub use processor::{Processor, ProcessorSettings};
 pub use records::{Logs, Record, RecordId, Records};

@@ -342,7 +342,7 @@ pub(crate) fn own_proc(queue: &QueueStatus) -> Option<String> {
 }
 
 /// The time since a moment in milliseconds since 1970, by this machine's clock.
-pub(crate) fn since(ms: u64) -> Duration {
+fn since(ms: u64) -> Duration {
     UNIX_EPOCH.elapsed().unwrap_or_default().saturating_sub(Duration::from_millis(ms))
 }
 

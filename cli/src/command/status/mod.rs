@@ -1,32 +1,30 @@
 //! `ring status`: a one-sentence summary, then the problems; with `--all`, every shard.
 
-pub(super) mod health;
 pub(super) mod in_doubt;
-pub(super) mod integrity;
-mod jobs;
+pub(super) mod jobs;
 pub(super) mod load;
 mod procs;
-mod replacement;
+mod report;
+#[cfg(test)]
+pub(super) mod tests;
 mod transfers;
-mod zones;
 
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use clap::Args;
 use libring::diagnostics::{Assignment, DiskUsage, GroupId, Replica, Sickness, Standing};
+use libring::survey::{Shard, await_registry};
 use libring::{MemberId, SLOTS};
 use ring_cli_bulk::escape::escape_lines;
-use ring_core::format::{PREVIOUS, features_after};
 use serde_json::{Value, json};
 
-use crate::command::members::await_registry;
+pub(crate) use self::report::Report;
 use crate::command::sem;
-use crate::command::status::health::{Report, Shard};
 use crate::command::status::in_doubt::Open;
 use crate::command::status::load::Load;
 use crate::connect::connect_as_admin;
-use crate::exit::Stop;
+use crate::exit::{Code, Stop};
 use crate::flags::Common;
 use crate::output::{self, events};
 
@@ -65,7 +63,7 @@ pub(crate) async fn run(common: &Common, args: &Status) -> Result<(), Stop> {
             output::write(escape_lines(&report.text(args.all)).as_bytes())?;
         }
         if !args.watch {
-            return report.verdict();
+            return report.failure().map_or(Ok(()), |why| Err(Stop::new(Code::No, why)));
         }
         if !common.json {
             output::line("")?;
@@ -104,18 +102,12 @@ impl Report {
         for problem in self.problems() {
             text.push_str(&format!("! {problem}\n"));
         }
+        text.extend(self.advice().into_iter().map(|note| note + "\n"));
         text.extend(self.zone_summary().map(|summary| summary + "\n"));
         text.push_str(&format!("data format {}\n", self.format));
-        if self.format_available > self.format.max(PREVIOUS) {
-            let features = features_after(self.format);
-            let command = format!("ring upgrade finalize {}", self.format_available);
-            text.push_str(&format!(
-                "all members are upgraded, and can be rolled back until `{command}`\n\
-                 {features} are off until then\n"
-            ));
-        }
+        text.extend(self.pending_upgrade().map(|lines| lines.join("\n") + "\n"));
         text.extend(self.scrub_summary());
-        text.extend(self.replacement_lines());
+        text.extend(self.replacement_notes().map(|note| note + "\n"));
         text.push_str(&self.member_table());
         text.push_str(&self.moves(all));
         text.push_str(&self.transfer_table(all));
@@ -133,12 +125,12 @@ impl Report {
         let (tables, hidden) = open.text(if all { usize::MAX } else { SHOWN });
         text.push_str(&(tables + &more(hidden)));
         if let Some(queues) = &self.queues {
-            let (table, hidden) = queues.text(if all { usize::MAX } else { SHOWN });
+            let (table, hidden) = jobs::text(queues, if all { usize::MAX } else { SHOWN });
             text.push_str(&(table + &more(hidden)));
         }
         if let Some(procs) = &self.procs {
             let (table, hidden) =
-                procs.text(if all { usize::MAX } else { SHOWN }, self.queues.as_ref());
+                procs::text(procs, if all { usize::MAX } else { SHOWN }, self.queues.as_ref());
             text.push_str(&(table + &more(hidden)));
         }
         text.push_str(&self.contended(all));
@@ -153,6 +145,18 @@ impl Report {
         }
         let shown = if all { contended.len() } else { contended.len().min(SHOWN) };
         format!("\n{}{}", sem::table(&contended[..shown]), more(contended.len() - shown))
+    }
+
+    /// A line about the member whose last scrub is the oldest. `None` before the first scrub.
+    fn scrub_summary(&self) -> Option<String> {
+        let ages = self.integrity.iter().filter_map(|(id, it)| Some((it.scrub_age_ms?, *id)));
+        let (age_ms, member) = ages.clone().max()?;
+        let age = output::span(Duration::from_millis(age_ms));
+        let rest = match self.integrity.len() - ages.count() {
+            0 => String::new(),
+            count => format!("; none yet on {}", output::count(count, "member")),
+        };
+        Some(format!("oldest scrub: {age} ago, on {}{rest}\n", self.names.name(member)))
     }
 
     /// Whether a shard has no leader or a lagging replica.
@@ -300,7 +304,7 @@ impl Report {
                 "replicas": lag.collect::<Vec<_>>(),
             })
         });
-        json!({
+        let mut health = json!({
             "members": members.collect::<Vec<_>>(),
             "shards": shards.collect::<Vec<_>>(),
             "directory": self.directory.as_ref().map(|table| json!({
@@ -311,11 +315,26 @@ impl Report {
             "format": self.format,
             "format_available": self.format_available,
             "zones": self.zones_json(),
-            "healthy": self.verdict().is_ok(),
-            "state": self.state().word(),
+            "healthy": self.failure().is_none(),
+            "state": self.level().as_str(),
             "summary": self.summary(),
             "problems": self.problems(),
-        })
+        });
+        let notes = self.notes();
+        if !notes.is_empty() {
+            health["notes"] = notes.into();
+        }
+        health
+    }
+
+    fn zones_json(&self) -> Value {
+        let indispensable = self.indispensable_zones();
+        json!(self.zone_summary().map(|summary| json!({
+            "count": self.zone_count(),
+            "survives_any_loss": indispensable.as_ref().map(Vec::is_empty),
+            "indispensable": indispensable,
+            "summary": summary,
+        })))
     }
 
     fn json(&self) -> Value {
@@ -330,10 +349,10 @@ impl Report {
             report["transactions"] = Open::of(shards, true).json();
         }
         if let Some(procs) = &self.procs {
-            report["procs"] = procs.json();
+            report["procs"] = procs::json(procs);
         }
         if let Some(queues) = &self.queues {
-            report["queues"] = queues.json();
+            report["queues"] = jobs::json(queues);
         }
         report
     }
@@ -376,31 +395,3 @@ fn more(hidden: usize) -> String {
 const SHOWN: usize = 8;
 /// Moves a terminal's cursor home and clears what it shows.
 const CLEAR: &str = "\x1b[H\x1b[2J";
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::command::status::health::tests::report;
-
-    #[test]
-    fn members_share_the_keys() {
-        let whole = report(&[1, 2, 3], Standing::Active);
-        let shares: f64 = (1..=3).map(|id| whole.share(MemberId(id))).sum();
-        assert!((shares - 100.0).abs() < 0.1, "{shares}");
-        assert_eq!(whole.holds(MemberId(2)), 2);
-    }
-
-    #[test]
-    fn only_shards_with_a_problem_are_shown() {
-        let mut whole = report(&[1, 2, 3], Standing::Active);
-        assert!(!whole.text(false).contains("LEADER"));
-        assert_eq!(whole.text(false).lines().next(), Some(&*whole.summary()));
-        assert!(whole.text(true).contains("LEADER"));
-
-        whole.shards[1].leader = None;
-        let text = whole.text(false);
-        let rows: Vec<&str> = text.lines().skip_while(|line| !line.starts_with("SHARD")).collect();
-        assert_eq!(rows.len(), 2, "{text}");
-        assert!(rows[1].starts_with("2 ") && rows[1].contains("NONE"), "{text}");
-    }
-}

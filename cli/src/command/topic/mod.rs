@@ -7,7 +7,7 @@ mod procs;
 pub(crate) mod typos;
 pub(crate) mod work;
 
-pub(crate) use procs::{is_full, json_of as json_of_proc, last_errors, table as table_of_procs};
+pub(crate) use procs::{json_of as json_of_proc, last_errors, table as table_of_procs};
 
 use std::ops::Bound;
 use std::time::Duration;

@@ -5,11 +5,11 @@ use std::time::{Duration, UNIX_EPOCH};
 use clap::{Args, Subcommand};
 use libring::diagnostics::ProcStatus;
 use libring::errors::TopicError;
+use libring::survey::is_full;
 use libring::{ClaimToken, Error, Node, Offset, ProcSettings, status_json};
 use ring_cli_bulk::escape::escape;
 use ring_cli_bulk::record::{json_of_record, show_record};
 use ring_core::shard::command::show_name;
-use ring_core::shard::topic::options::UNFINISHED_MAX;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
@@ -252,11 +252,6 @@ pub(crate) fn json_of(proc: &ProcStatus) -> Value {
 fn oldest_age(proc: &ProcStatus) -> Option<Duration> {
     let now = UNIX_EPOCH.elapsed().unwrap_or_default();
     proc.oldest.map(|id| now.saturating_sub(Duration::from_millis(id.ms)))
-}
-
-/// Whether a shared proc has reached its limit of claims and retries, and delivers no new record.
-pub(crate) fn is_full(proc: &ProcStatus) -> bool {
-    proc.retries > 0 && proc.pending + proc.retries >= UNFINISHED_MAX.into()
 }
 
 fn status(proc: &ProcStatus) -> &'static str {

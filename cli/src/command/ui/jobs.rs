@@ -18,7 +18,7 @@ use super::{PAGE_ROWS, tasks};
 use crate::command::queue::celery::TaskSearch;
 use crate::command::queue::job::OneJob;
 use crate::command::queue::{Name, parse_id, show};
-use crate::command::status::health::Report;
+use crate::command::status::Report;
 use crate::exit::{Code, Stop};
 use crate::{output, text};
 

@@ -39,7 +39,6 @@ use tokio::sync::{OnceCell, Semaphore};
 use self::guard::Token;
 use self::overview::Sampler;
 use crate::command::dev::members::Members;
-use crate::command::members::await_registry;
 use crate::connect::Target;
 use crate::exit::{Code, Stop};
 use crate::flags::Common;
@@ -129,7 +128,7 @@ impl Console {
     async fn node(&self) -> Result<&Node, Stop> {
         let connect = async || {
             let node = self.target.connect(self.deadline).await?;
-            await_registry(&node, self.deadline).await;
+            libring::survey::await_registry(&node, self.deadline).await;
             Ok(node)
         };
         self.node.get_or_try_init(connect).await

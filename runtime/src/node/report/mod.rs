@@ -93,7 +93,7 @@ impl Node {
     }
 }
 
-pub(super) fn info_request() -> Request {
+pub(crate) fn info_request() -> Request {
     Request::new(INFO)
 }
 
@@ -125,7 +125,7 @@ impl MemberReport {
 }
 
 /// Parses a response of `member`.
-pub(super) fn parse<T: DeserializeOwned>(member: MemberId, json: &[u8]) -> Result<T, Error> {
+pub(crate) fn parse<T: DeserializeOwned>(member: MemberId, json: &[u8]) -> Result<T, Error> {
     serde_json::from_slice(json)
         .map_err(|error| InvalidInput::Report { member, problem: error.to_string() }.into())
 }

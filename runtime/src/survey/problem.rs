@@ -2,26 +2,17 @@
 
 use std::time::Duration;
 
-use libring::MemberId;
-use libring::diagnostics::{DiskSpace, GroupId, ProcStatus, Sickness, Table, Transfer};
-use libring::report::{Defects, DoubtReport};
-use ring_core::registry::StuckLeave;
+use ring_core::disk::DiskSpace;
+use ring_core::ids::{GroupId, MemberId};
+use ring_core::node::{Sickness, Transfer};
+use ring_core::registry::{StuckLeave, Table};
+use ring_core::shard::topic::query::ProcStatus;
 
-use super::Absence;
-
-/// The overall health of a cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum State {
-    /// There are no problems.
-    Healthy,
-    /// All data can be read and written, but there are problems.
-    AtRisk,
-    /// Some data cannot be written.
-    NotWorking,
-}
+use super::{Absence, Vantage};
+use crate::node::report::{Defects, DoubtReport};
 
 /// One line of the list of problems.
-pub(crate) enum Problem<'a> {
+pub(super) enum Problem<'a> {
     /// A problem of the member with this name.
     Member(String, MemberProblem<'a>),
     Leave {
@@ -33,7 +24,7 @@ pub(crate) enum Problem<'a> {
     Work(WorkProblem<'a>),
 }
 
-pub(crate) enum MemberProblem<'a> {
+pub(super) enum MemberProblem<'a> {
     /// It is lost, and another member has taken its name.
     Replaced,
     Lost(&'a Absence),
@@ -69,7 +60,7 @@ pub(crate) enum MemberProblem<'a> {
     Lagging(Vec<GroupId>),
 }
 
-pub(crate) enum ShardProblem<'a> {
+pub(super) enum ShardProblem<'a> {
     NoMajority(Option<Rejection<'a>>),
     /// A majority needs a replica that takes no entries.
     WritesWait,
@@ -79,7 +70,7 @@ pub(crate) enum ShardProblem<'a> {
 }
 
 /// A problem of a proc or a queue.
-pub(crate) enum WorkProblem<'a> {
+pub(super) enum WorkProblem<'a> {
     DisabledProc(&'a ProcStatus),
     /// The number of disabled procs that have no line of their own.
     MoreDisabledProcs(usize),
@@ -110,7 +101,7 @@ pub(super) enum Cause<'a> {
     Other(Problem<'a>),
 }
 
-/// Why `ring status` fails.
+/// Why the cluster is not working.
 pub(super) enum Outage<'a> {
     WhollyDamaged(Vec<GroupId>),
     /// Their only readable replicas have diverged.
@@ -120,28 +111,28 @@ pub(super) enum Outage<'a> {
     Leaderless(Vec<GroupId>, Leaderless<'a>),
 }
 
-/// Why this client finds shards without a leader.
+/// Why this node finds shards without a leader.
 pub(super) enum Leaderless<'a> {
     Rejection(Rejection<'a>),
     /// A member whose WAL may have lost its end waits for an absent one.
     Doubt(Problem<'a>),
-    /// The members reach each other, but this client does not reach them all.
-    ClientCutOff,
+    /// The members reach each other, but this node does not reach them all.
+    CutOff(Vantage),
     /// At least half of the storing members do not answer.
     MajorityAbsent,
     MembersAbsent,
 }
 
-/// A member that runs, but with which this client cannot connect.
+/// A member that runs, but with which this node cannot connect.
 #[derive(Clone, Copy)]
-pub(crate) struct Rejection<'a> {
+pub(super) struct Rejection<'a> {
     pub(super) name: &'a str,
     pub(super) why: &'a str,
 }
 
 /// Shards have fewer replicas than the replication factor.
 #[derive(Clone, Copy)]
-pub(crate) struct Shortage {
+pub(super) struct Shortage {
     pub(super) replication: usize,
     /// The number of additional members that this factor needs.
     pub(super) missing_members: usize,

@@ -1,14 +1,13 @@
-//! The part of a report about members that have replaced themselves.
+//! The part of a survey about members that have replaced themselves.
 
 use std::time::Duration;
 
-use libring::report::{Code, OldFiles, Replacement};
+use super::Survey;
+use crate::node::report::{Code, OldFiles, Replacement};
+use crate::text;
 
-use crate::command::status::health::Report;
-use crate::output;
-
-impl Report {
-    pub(super) fn replacement_lines(&self) -> impl Iterator<Item = String> + '_ {
+impl Survey {
+    pub fn replacement_notes(&self) -> impl Iterator<Item = String> + '_ {
         self.replacements.iter().filter_map(|(member, it)| line(it, &self.names.name(*member)))
     }
 }
@@ -25,9 +24,9 @@ fn line(replacement: &Replacement, name: &str) -> Option<String> {
             format!("it keeps its old files in {folder} until all shards are complete")
         }
     };
-    let age = output::span(Duration::from_millis(*age_ms));
-    Some(format!("{name} replaced itself {age} ago ({cause}); {files}\n"))
+    let age = text::span(Duration::from_millis(*age_ms));
+    Some(format!("{name} replaced itself {age} ago ({cause}); {files}"))
 }
 
-/// How long the text shows a complete replacement: a week.
+/// How long a note shows a complete replacement: a week.
 const SHOWN_MS: u64 = 7 * 24 * 60 * 60 * 1000;

@@ -1,13 +1,15 @@
-//! Tests of the summary and the problems, and a report for the tests of other modules.
+//! Tests of the summary and the problems.
 
-use libring::diagnostics::{
-    GroupStatus, LogIndex, Registered, Replica, ReplicaId, Role, Sickness, Standing,
-};
+use ring_core::ids::{LogIndex, ReplicaId};
+use ring_core::node::Sickness;
+use ring_core::raft::message::{Replica, Role};
+use ring_core::registry::{Registered, Standing};
+use ring_core::wire::message::GroupStatus;
 
 use super::problem::{Cause, Leaderless, Outage};
 use super::queries::shards;
-use super::wording::ONLY_THIS_CLIENT;
 use super::*;
+use crate::verdict::Level;
 
 fn member_status(member: u64, term: u64, role: Role, commit: u64, applied: u64) -> MemberStatus {
     MemberStatus {
@@ -53,7 +55,7 @@ fn a_leader_of_an_older_term_does_not_count() {
 
 /// A cluster of three members, of which `reached` respond. The third member has the given
 /// `standing`.
-pub(crate) fn report(reached: &[u64], standing: Standing) -> Report {
+pub(super) fn survey(reached: &[u64], standing: Standing) -> Survey {
     let member = |id: u64| Member {
         id: MemberId(id),
         name: format!("m{id}"),
@@ -94,86 +96,80 @@ pub(crate) fn report(reached: &[u64], standing: Standing) -> Report {
         commit: 5,
         lag: connected.iter().map(|&member| (member, 0)).collect(),
     };
-    let placed = members.iter().map(|member| (member.id, 1));
-    Report {
-        ring: Arc::new(Placement::new(placed)),
+    let ring = Arc::new(Placement::new(members.iter().map(|member| (member.id, 1))));
+    let statuses = members.iter().map(|it| (it.clone(), status(it))).collect();
+    Survey {
         replication: 3,
         shards: (1..=2).map(shard).filter(|_| !connected.is_empty()).collect(),
-        behind: OrdMap::new(),
-        contended: None,
-        transactions: None,
-        procs: None,
-        queues: None,
-        disk: OrdMap::new(),
-        activity: OrdMap::new(),
-        integrity: OrdMap::new(),
-        replacements: OrdMap::new(),
-        other_clusters: OrdMap::new(),
-        load: None,
-        zones: Arc::default(),
         format: 8,
         format_available: 8,
-        names: Names::of(&members),
-        members: members.iter().map(|member| (member.clone(), status(member))).collect(),
         directory: Some(Arc::new(Table {
             version: 1,
             next_replica: ReplicaId(9),
             groups: vec![assignment(0), assignment(1), assignment(2)],
             members: members.iter().map(listed).collect(),
         })),
+        ..Survey::new(Vantage::Command, ring, statuses)
     }
 }
 
 #[test]
 fn a_silent_member_of_weight_0_is_a_problem_only_while_it_has_replicas() {
-    let mut report = Report { replication: 2, ..report(&[1, 2], Standing::Active) };
-    Arc::make_mut(report.directory.as_mut().unwrap()).members[2].weight = 0;
-    assert!(report.summary().contains("m3 does not answer"));
+    let mut survey = Survey { replication: 2, ..survey(&[1, 2], Standing::Active) };
+    Arc::make_mut(survey.directory.as_mut().unwrap()).members[2].weight = 0;
+    assert!(survey.summary().contains("m3 does not answer"));
 
-    for group in &mut Arc::make_mut(report.directory.as_mut().unwrap()).groups {
+    for group in &mut Arc::make_mut(survey.directory.as_mut().unwrap()).groups {
         group.voters.truncate(2);
     }
     let healthy = "healthy: 2 of 3 members answer, 2 shards, nothing on the move";
-    assert_eq!(report.summary(), healthy);
+    assert_eq!(survey.summary(), healthy);
 }
 
 #[test]
 fn a_member_that_was_replaced_needs_no_start() {
-    let mut report = report(&[1, 2], Standing::Lost);
-    report.members[2].0.name = String::from("m2 (lost)");
-    assert!(report.summary().ends_with("; wait until the replicas of m2 (lost) have moved"));
-    assert!(report.problems()[0].starts_with("m2 (lost) was replaced: wait"));
+    let mut survey = survey(&[1, 2], Standing::Lost);
+    survey.members[2].0.name = String::from("m2 (lost)");
+    assert!(survey.summary().ends_with("; wait until the replicas of m2 (lost) have moved"));
+    assert!(survey.problems()[0].starts_with("m2 (lost) was replaced: wait"));
 }
 
 /// The verdict is a failure in both cases: when the shard still reports a leader, and when no
 /// replica reports the shard at all.
 #[test]
 fn a_shard_without_a_majority_fails_the_verdict() {
-    let mut report = report(&[1, 2], Standing::Active);
-    assert!(report.verdict().is_ok());
-    if let Some(table) = &mut report.directory {
+    let mut survey = survey(&[1, 2], Standing::Active);
+    assert!(survey.failure().is_none());
+    if let Some(table) = &mut survey.directory {
         Arc::make_mut(table).groups[2].voters.remove(0);
     }
-    assert!(report.verdict().is_err());
-    report.shards.pop();
-    assert!(report.verdict().is_err());
+    assert!(survey.failure().is_some());
+    survey.shards.pop();
+    assert!(survey.failure().is_some());
 }
 
 #[test]
 fn the_summary_names_the_option_for_a_client_that_reaches_only_one_member() {
-    let mut report = report(&[2], Standing::Active);
-    assert!(!report.summary().contains(ONLY_THIS_CLIENT));
-    for (member, status) in &mut report.members {
+    let mut survey = survey(&[2], Standing::Active);
+    assert!(!survey.summary().contains("reach each other"));
+    for (member, status) in &mut survey.members {
         member.connected = status.is_ok();
         status.iter_mut().for_each(|it| it.connected = vec![MemberId(1), MemberId(3)]);
     }
-    assert!(report.summary().ends_with(ONLY_THIS_CLIENT));
+    for (vantage, remedy) in [
+        (Vantage::Command, "add `--single-connection`"),
+        (Vantage::Client, "open this client with a single connection"),
+        (Vantage::Member, "check the network of this machine"),
+    ] {
+        survey.vantage = vantage;
+        assert!(survey.summary().contains(remedy) && survey.failure().unwrap().contains(remedy));
+    }
 }
 
 #[test]
 fn the_summary_gives_the_state_and_the_remedy() {
-    let assert_summary = |report: &Report, expected: &str| assert_eq!(report.summary(), expected);
-    let mut whole = report(&[1, 2, 3], Standing::Active);
+    let assert_summary = |survey: &Survey, expected: &str| assert_eq!(survey.summary(), expected);
+    let mut whole = survey(&[1, 2, 3], Standing::Active);
     assert_summary(&whole, "healthy: 3 members, 2 shards, nothing on the move");
     if let Some(table) = &mut whole.directory {
         Arc::make_mut(table).groups[1].settled = false;
@@ -181,16 +177,16 @@ fn the_summary_gives_the_state_and_the_remedy() {
     assert_summary(&whole, "healthy: 3 members, 2 shards, 1 on the move");
 
     assert_summary(
-        &report(&[1, 2], Standing::Active),
+        &survey(&[1, 2], Standing::Active),
         "at risk: 2 of 3 members answer, all 2 shards work, nothing on the move; m3 does not \
          answer: start it, or check its network",
     );
     assert_summary(
-        &report(&[1, 2], Standing::Lost),
+        &survey(&[1, 2], Standing::Lost),
         "at risk: 2 of 3 members answer, all 2 shards work, nothing on the move; m3 is lost: \
          start it, or another member in its place",
     );
-    let mut two = report(&[1, 2], Standing::Lost);
+    let mut two = survey(&[1, 2], Standing::Lost);
     if let Some(table) = &mut two.directory {
         Arc::make_mut(table).groups[1].voters.remove(0);
     }
@@ -200,27 +196,27 @@ fn the_summary_gives_the_state_and_the_remedy() {
         "{summary}"
     );
     assert_summary(
-        &report(&[2], Standing::Active),
+        &survey(&[2], Standing::Active),
         "not working: 1 of 3 members answers, 2 of 2 shards cannot be used, nothing on the \
          move; m1 and m3 do not answer: start them, or check their network",
     );
     assert_summary(
-        &report(&[], Standing::Active),
+        &survey(&[], Standing::Active),
         "not working: 0 of 3 members answer, 2 of 2 shards cannot be used, nothing on the \
          move; m1, m2 and m3 do not answer: start them, or check their network",
     );
 
-    let mut elects = report(&[1, 2, 3], Standing::Active);
+    let mut elects = survey(&[1, 2, 3], Standing::Active);
     elects.shards[0].leader = None;
     assert!(elects.summary().ends_with("a leader is being elected: check again in a few seconds"));
     assert!(elects.summary().starts_with("not working: 3 members, 1 of 2 shards"));
 
-    let mut few = report(&[1, 2, 3], Standing::Active);
+    let mut few = survey(&[1, 2, 3], Standing::Active);
     few.replication = 5;
     let summary = few.summary();
     assert!(summary.ends_with("than the 5 configured: start 2 more members"), "{summary}");
 
-    let mut late = report(&[1, 2, 3], Standing::Active);
+    let mut late = survey(&[1, 2, 3], Standing::Active);
     late.behind = OrdMap::from([(MemberId(2), vec![GroupId(1)])]);
     let summary = late.summary();
     assert!(summary.starts_with("at risk: 3 members"), "{summary}");
@@ -229,7 +225,7 @@ fn the_summary_gives_the_state_and_the_remedy() {
 
 #[test]
 fn no_member_is_asked_for_while_replicas_are_being_made() {
-    let mut grows = report(&[1, 2, 3], Standing::Active);
+    let mut grows = survey(&[1, 2, 3], Standing::Active);
     Arc::make_mut(grows.directory.as_mut().unwrap()).groups[1].voters.truncate(1);
     assert!(grows.summary().ends_with("than the 3 configured: more are being created"));
 }
@@ -237,7 +233,7 @@ fn no_member_is_asked_for_while_replicas_are_being_made() {
 #[test]
 fn a_leave_that_waits_for_a_missing_member_is_a_problem() {
     let is_reported = |reached: &[u64]| {
-        let problems = report(reached, Standing::Leaving).problems();
+        let problems = survey(reached, Standing::Leaving).problems();
         problems.into_iter().find(|problem| problem.starts_with("the leave of"))
     };
     assert_eq!(is_reported(&[1, 2, 3]), None);
@@ -248,24 +244,24 @@ fn a_leave_that_waits_for_a_missing_member_is_a_problem() {
 
 #[test]
 fn problems_give_the_cause_and_the_remedy() {
-    assert_eq!(report(&[1, 2, 3], Standing::Active).problems(), [""; 0]);
-    let thin = report(&[1, 2], Standing::Active).problems();
+    assert_eq!(survey(&[1, 2, 3], Standing::Active).problems(), [""; 0]);
+    let thin = survey(&[1, 2], Standing::Active).problems();
     assert_eq!(thin.len(), 2, "{thin:?}");
     assert!(thin[0].starts_with("m3 is unreachable: no answer"), "{thin:?}");
     assert!(thin[1].starts_with("3 shards (registry, 1, 2): some replicas"), "{thin:?}");
 
-    let lost = report(&[1, 2], Standing::Lost).problems();
+    let lost = survey(&[1, 2], Standing::Lost).problems();
     assert!(lost[0].starts_with("m3 is lost (no answer"), "{lost:?}");
 
-    let stuck = report(&[2], Standing::Active).problems();
+    let stuck = survey(&[2], Standing::Active).problems();
     assert!(stuck.last().is_some_and(|last| last.contains("no majority")), "{stuck:?}");
 
-    let mut few = report(&[1, 2, 3], Standing::Active);
+    let mut few = survey(&[1, 2, 3], Standing::Active);
     few.replication = 5;
     assert_eq!(few.problems().len(), 1);
     assert!(few.problems()[0].starts_with("2 shards (1, 2): fewer replicas"));
 
-    let mut apart = report(&[1, 2, 3], Standing::Active);
+    let mut apart = survey(&[1, 2, 3], Standing::Active);
     if let Ok(status) = &mut apart.members[0].1 {
         status.connected = vec![MemberId(2)];
     }
@@ -274,49 +270,43 @@ fn problems_give_the_cause_and_the_remedy() {
 
 #[test]
 fn a_sick_member_puts_the_cluster_at_risk() {
-    let mut report = report(&[1, 2, 3], Standing::Active);
-    report.activity.entry(MemberId(2)).or_default().sickness = Some(Sickness::WalStalled);
-    assert!(report.summary().ends_with(&format!("; m2 is sick: {}", Sickness::WalStalled)));
-    assert!(report.verdict().is_ok());
-    let json = report.json_of_health();
-    assert_eq!(json["state"], "at risk");
-    assert!(json["members"][0]["sickness"].is_null());
-    assert_eq!(json["members"][1]["sickness"], "wal_stalled");
+    let mut survey = survey(&[1, 2, 3], Standing::Active);
+    survey.activity.entry(MemberId(2)).or_default().sickness = Some(Sickness::WalStalled);
+    assert!(survey.summary().ends_with(&format!("; m2 is sick: {}", Sickness::WalStalled)));
+    assert!(survey.failure().is_none());
+    assert_eq!(survey.level(), Level::AtRisk);
 }
 
 #[test]
 fn a_corrected_clock_puts_the_cluster_at_risk() {
     for (error_ms, words) in [(-90_000, "1m30s behind"), (172_800_000, "2d00h ahead of")] {
-        let mut report = report(&[1, 2, 3], Standing::Active);
-        report.activity.entry(MemberId(2)).or_default().clock_error_ms = Some(error_ms);
+        let mut survey = survey(&[1, 2, 3], Standing::Active);
+        survey.activity.entry(MemberId(2)).or_default().clock_error_ms = Some(error_ms);
         let remedy =
             "so it uses theirs: synchronize the clocks; of only two, either may be the wrong one";
         let expected = format!("the clock of m2 is {words} the other members' clocks, {remedy}");
-        assert_eq!(report.problems(), [expected]);
-        let json = report.json_of_health();
-        assert_eq!(json["state"], "at risk");
-        assert!(json["members"][0]["clock_error_ms"].is_null());
-        assert_eq!(json["members"][1]["clock_error_ms"], error_ms);
+        assert_eq!(survey.problems(), [expected]);
+        assert_eq!(survey.level(), Level::AtRisk);
     }
 }
 
 #[test]
 fn a_rejection_precedes_other_causes() {
-    let mut report = report(&[2], Standing::Active);
-    assert!(matches!(report.outage(), Some(Outage::Leaderless(_, Leaderless::MajorityAbsent))));
+    let mut survey = survey(&[2], Standing::Active);
+    assert!(matches!(survey.outage(), Some(Outage::Leaderless(_, Leaderless::MajorityAbsent))));
 
-    report.members[2].1 = Err(Absence::Rejected(String::from("another secret")));
-    assert!(matches!(report.outage(), Some(Outage::Leaderless(_, Leaderless::Rejection(_)))));
-    assert!(matches!(report.cause(), Some(Cause::Rejection(it)) if it.name == "m3"));
-    assert_eq!(report.problems()[1], "this client cannot connect to m3: another secret");
+    survey.members[2].1 = Err(Absence::Rejected(String::from("another secret")));
+    assert!(matches!(survey.outage(), Some(Outage::Leaderless(_, Leaderless::Rejection(_)))));
+    assert!(matches!(survey.cause(), Some(Cause::Rejection(it)) if it.name == "m3"));
+    assert_eq!(survey.problems()[1], "this client cannot connect to m3: another secret");
 }
 
 #[test]
 fn another_cluster_of_the_same_name_precedes_the_advice_to_grow() {
-    let mut report = report(&[1, 2, 3], Standing::Active);
-    report.replication = 5;
-    report.other_clusters.insert(MemberId(2), "cluster-7, at a:1".into());
-    assert_eq!(report.state().word(), "at risk");
-    let summary = report.summary();
+    let mut survey = survey(&[1, 2, 3], Standing::Active);
+    survey.replication = 5;
+    survey.other_clusters.insert(MemberId(2), "cluster-7, at a:1".into());
+    assert_eq!(survey.level(), Level::AtRisk);
+    let summary = survey.summary();
     assert!(summary.contains("m2 has met another cluster of the same name (cluster-7, at a:1)"));
 }

@@ -1,20 +1,16 @@
-//! The part of a report about damage, repairs and scrubs.
+//! The part of a survey about damage, repairs and scrubs.
 
-use std::time::Duration;
-
-use libring::MemberId;
-use libring::diagnostics::{Assignment, GroupId, TransferPhase};
-use libring::report::{Code, Defects, IntegrityReport};
-use ring_core::node::Defect;
+use ring_core::ids::{GroupId, MemberId};
+use ring_core::node::{Defect, TransferPhase};
 use ring_core::ordered::OrdSet;
-use ring_core::registry::Majority;
+use ring_core::registry::{Assignment, Majority};
 
-use crate::command::status::health::Report;
-use crate::command::status::health::problem::{MemberProblem, Problem};
-use crate::output;
+use super::Survey;
+use super::problem::{MemberProblem, Problem};
+use crate::node::report::{Code, Defects, IntegrityReport};
 
 /// What is not sound on a member.
-pub(crate) fn damage(integrity: &IntegrityReport) -> impl Iterator<Item = MemberProblem<'_>> {
+pub(super) fn damage(integrity: &IntegrityReport) -> impl Iterator<Item = MemberProblem<'_>> {
     let has_defects = !integrity.defects.is_empty();
     let findings = integrity.findings.iter();
     let findings = findings.map(move |finding| MemberProblem::Finding { finding, has_defects });
@@ -27,7 +23,7 @@ fn frequent_refills(integrity: &IntegrityReport) -> Option<MemberProblem<'_>> {
     (!groups.is_empty()).then_some(MemberProblem::FrequentRefills(groups))
 }
 
-impl Report {
+impl Survey {
     pub(super) fn integrity_problems(&self) -> impl Iterator<Item = Problem<'_>> {
         self.integrity.iter().flat_map(|(member, integrity)| {
             let doubt = integrity.wal_doubt.iter().map(MemberProblem::Doubt);
@@ -89,18 +85,6 @@ impl Report {
         let mut defects = self.integrity.get(&member)?.defects.iter();
         defects.find(|it| it.defect == Code::Known(defect) && it.shard_ids.contains(&group))
     }
-
-    /// A line about the member whose last scrub is the oldest. `None` before the first scrub.
-    pub(super) fn scrub_summary(&self) -> Option<String> {
-        let ages = self.integrity.iter().filter_map(|(id, it)| Some((it.scrub_age_ms?, *id)));
-        let (age_ms, member) = ages.clone().max()?;
-        let age = output::span(Duration::from_millis(age_ms));
-        let rest = match self.integrity.len() - ages.count() {
-            0 => String::new(),
-            count => format!("; none yet on {}", output::count(count, "member")),
-        };
-        Some(format!("oldest scrub: {age} ago, on {}{rest}\n", self.names.name(member)))
-    }
 }
 
 /// The alert `RingDiskUnreliable` has the same threshold.
@@ -108,45 +92,44 @@ pub(super) const FREQUENT_REFILLS: u32 = 4;
 
 #[cfg(test)]
 mod tests {
-    use libring::diagnostics::Standing;
-    use libring::diagnostics::Transfer;
-    use libring::report::{AwaitedMember, DoubtReport};
-    use ring_core::node::RepairObstacle;
+    use ring_core::node::{RepairObstacle, Transfer};
+    use ring_core::registry::Standing;
 
     use super::*;
-    use crate::command::status::health::problem::State;
-    use crate::command::status::health::tests::report;
+    use crate::node::report::{AwaitedMember, DoubtReport};
+    use crate::survey::tests::survey;
+    use crate::verdict::Level;
 
     #[test]
     fn a_shard_works_until_all_its_replicas_are_damaged() {
-        let mut report = report(&[1, 2, 3], Standing::Active);
-        for (member, state) in [(1, State::AtRisk), (2, State::AtRisk), (3, State::NotWorking)] {
-            report.integrity.entry(MemberId(member)).or_default().defects.push(Defects {
+        let mut survey = survey(&[1, 2, 3], Standing::Active);
+        for (member, state) in [(1, Level::AtRisk), (2, Level::AtRisk), (3, Level::NotWorking)] {
+            survey.integrity.entry(MemberId(member)).or_default().defects.push(Defects {
                 shard_ids: vec![GroupId(2)],
                 defect: Code::Known(Defect::Damaged),
                 obstacle: None,
                 advice: "wait".into(),
             });
-            report.behind.insert(MemberId(member), vec![GroupId(2)]);
-            assert!(!report.problems().concat().contains("does not keep up"));
-            assert_eq!((report.state(), report.verdict().is_ok()), (state, member < 3));
-            assert!(report.summary().ends_with("the data of m1 is damaged in 1 shard (2): wait"));
+            survey.behind.insert(MemberId(member), vec![GroupId(2)]);
+            assert!(!survey.problems().concat().contains("does not keep up"));
+            assert_eq!((survey.level(), survey.failure().is_none()), (state, member < 3));
+            assert!(survey.summary().ends_with("the data of m1 is damaged in 1 shard (2): wait"));
         }
     }
 
     #[test]
     fn a_shard_works_until_all_its_replicas_have_diverged() {
-        let mut report = report(&[1, 2, 3], Standing::Active);
+        let mut survey = survey(&[1, 2, 3], Standing::Active);
         for member in 1..=3 {
-            report.integrity.entry(MemberId(member)).or_default().defects.push(Defects {
+            survey.integrity.entry(MemberId(member)).or_default().defects.push(Defects {
                 shard_ids: vec![GroupId(2)],
                 defect: Code::Known(Defect::Diverged),
                 obstacle: None,
                 advice: "choose".into(),
             });
-            assert_eq!(report.state() == State::NotWorking, member == 3);
+            assert_eq!(survey.level() == Level::NotWorking, member == 3);
         }
-        assert!(format!("{:?}", report.verdict()).contains("ring verify --refill"));
+        assert!(format!("{:?}", survey.failure()).contains("ring verify --refill"));
     }
 
     #[test]
@@ -159,43 +142,43 @@ mod tests {
         };
         let snapshot = Transfer::new(GroupId(2), MemberId(2));
         for (reached, is_stopped) in [(2, false), (2, true), (3, false), (3, true)] {
-            let mut report = report(&[1, 2, 3][..reached], Standing::Active);
+            let mut survey = survey(&[1, 2, 3][..reached], Standing::Active);
             if is_stopped {
-                report.integrity.entry(MemberId(2)).or_default().defects.push(stopped.clone());
+                survey.integrity.entry(MemberId(2)).or_default().defects.push(stopped.clone());
             } else {
-                report.activity.entry(MemberId(1)).or_default().transfers.push(snapshot);
+                survey.activity.entry(MemberId(1)).or_default().transfers.push(snapshot);
             }
-            let is_named = report.problems().iter().any(|it| it.contains("(2): writes wait"));
-            assert_eq!(report.summary().contains("1 of 2 shards cannot be used"), reached == 2);
-            assert_eq!((report.verdict().is_err(), is_named), (reached == 2, reached == 2));
+            let is_named = survey.problems().iter().any(|it| it.contains("(2): writes wait"));
+            assert_eq!(survey.summary().contains("1 of 2 shards cannot be used"), reached == 2);
+            assert_eq!((survey.failure().is_some(), is_named), (reached == 2, reached == 2));
         }
     }
 
     #[test]
     fn a_doubt_about_a_wal_is_a_problem_that_names_the_awaited_member() {
-        let mut whole = report(&[1, 2, 3], Standing::Active);
+        let mut whole = survey(&[1, 2, 3], Standing::Active);
         whole.integrity.entry(MemberId(2)).or_default().wal_doubt = Some(DoubtReport::default());
-        assert_eq!(whole.state(), State::AtRisk);
+        assert_eq!(whole.level(), Level::AtRisk);
         assert!(whole.summary().contains("wait until it has caught up, and check its disk"));
 
-        let mut report = report(&[1, 2], Standing::Active);
+        let mut survey = survey(&[1, 2], Standing::Active);
         let shard_ids = vec![GroupId(1)];
         let peer = AwaitedMember { id: MemberId(3), name: "m3".into(), shard_ids };
         let doubt = DoubtReport { shard_ids: vec![GroupId(1)], awaited: vec![peer] };
-        report.integrity.entry(MemberId(2)).or_default().wal_doubt = Some(doubt);
-        report.shards[0].leader = None;
-        for text in [report.summary(), format!("{:?}", report.verdict())] {
+        survey.integrity.entry(MemberId(2)).or_default().wal_doubt = Some(doubt);
+        survey.shards[0].leader = None;
+        for text in [survey.summary(), format!("{:?}", survey.failure())] {
             assert!(text.contains("m3") && text.contains("`ring accept-loss`"), "{text}");
         }
     }
 
     #[test]
     fn the_fourth_refill_of_a_shard_calls_for_another_disk() {
-        let mut report = report(&[1, 2, 3], Standing::Active);
+        let mut survey = survey(&[1, 2, 3], Standing::Active);
         for count in [3, 4] {
             let refills = vec![(GroupId(1), 3), (GroupId(2), count)];
-            report.integrity.entry(MemberId(1)).or_default().refills = refills;
-            assert_eq!(report.summary().ends_with("replace its disk"), count == 4);
+            survey.integrity.entry(MemberId(1)).or_default().refills = refills;
+            assert_eq!(survey.summary().ends_with("replace its disk"), count == 4);
         }
     }
 }

@@ -3,44 +3,46 @@
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
-use libring::MemberId;
-use libring::diagnostics::{ProcStatus, Table, explain_transfer};
-use libring::raw::explain_disabled;
-use libring::report::Defects;
-use ring_core::registry::StuckLeave;
+use ring_core::ids::MemberId;
+use ring_core::ordered::OrdSet;
+use ring_core::registry::{StuckLeave, Table};
+use ring_core::shard::topic::query::ProcStatus;
 
+use super::diagnosis::stuck_leave;
+use super::integrity::{FREQUENT_REFILLS, damage};
 use super::problem::{
-    Cause, Leaderless, MemberProblem, Outage, Problem, Rejection, ShardProblem, Shortage, State,
+    Cause, Leaderless, MemberProblem, Outage, Problem, Rejection, ShardProblem, Shortage,
     WorkProblem,
 };
-use super::{Absence, Report};
-use crate::command::status::integrity::FREQUENT_REFILLS;
-use crate::exit::{Code, Stop};
-use crate::output::events::shards;
-use crate::output::{self, count};
+use super::{Absence, Survey, Vantage};
+use crate::error::proc_warnings::explain_disabled;
+use crate::node::report::{Defects, IntegrityReport};
+use crate::node::transfers::explain_transfer;
+use crate::text::{self, all_of, count, shards};
+use crate::verdict::Level;
 
-impl Report {
-    /// Fails if a shard takes no writes, or if no member responded.
-    pub(crate) fn verdict(&self) -> Result<(), Stop> {
-        self.outage().map_or(Ok(()), |outage| Err(Stop::new(Code::No, describe_outage(&outage))))
+impl Survey {
+    /// Why the cluster is not working: a shard takes no writes, or no member responded.
+    pub fn failure(&self) -> Option<String> {
+        self.outage().as_ref().map(describe_outage)
     }
 
-    /// A one-sentence summary: the state, the members present, the moves in progress, and the worst
+    /// A one-sentence summary: the level, the members present, the moves in progress, and the worst
     /// problem with its remedy.
-    pub(crate) fn summary(&self) -> String {
-        let (all, state) = (self.members.len(), self.state());
+    pub fn summary(&self) -> String {
+        let (all, level) = (self.members.len(), self.level());
         let members = match self.answering().count() {
             here if here == all => count(all, "member"),
             1 => format!("1 of {all} members answers"),
             here => format!("{here} of {all} members answer"),
         };
         let (shards, broken) = (self.shard_count(), self.broken().len());
-        let shards = match state {
-            State::Healthy => count(shards, "shard"),
-            State::AtRisk if shards == 1 => String::from("the only shard works"),
-            State::AtRisk => format!("all {shards} shards work"),
-            State::NotWorking if broken == 0 => String::from("no shard is known to work"),
-            State::NotWorking => format!("{broken} of {shards} shards cannot be used"),
+        let shards = match level {
+            Level::Healthy => count(shards, "shard"),
+            Level::AtRisk if shards == 1 => String::from("the only shard works"),
+            Level::AtRisk => format!("all {shards} shards work"),
+            Level::NotWorking if broken == 0 => String::from("no shard is known to work"),
+            Level::NotWorking => format!("{broken} of {shards} shards cannot be used"),
         };
         let moves = match self.directory.as_ref().map_or(0, |table| table.moving()) {
             0 => String::from("nothing on the move"),
@@ -49,27 +51,32 @@ impl Report {
         let cause = match self.cause() {
             None => String::new(),
             Some(Cause::Rejection(rejection)) => format!("; {rejection}"),
-            Some(cause) if self.is_client_cut_off() => format!("; {cause}; {ONLY_THIS_CLIENT}"),
+            Some(cause) if self.is_cut_off() => {
+                format!("; {cause}; {}", describe_cut_off(self.vantage))
+            }
             Some(cause) => format!("; {cause}"),
         };
-        format!("{}: {members}, {shards}, {moves}{cause}", state.word())
+        format!("{level}: {members}, {shards}, {moves}{cause}")
     }
 
     /// A line for each problem.
-    pub(crate) fn problems(&self) -> Vec<String> {
+    pub fn problems(&self) -> Vec<String> {
         self.diagnose().iter().map(Problem::to_string).collect()
     }
 }
 
-impl State {
-    /// The state's name in text and JSON output.
-    pub(crate) fn word(self) -> &'static str {
-        match self {
-            Self::Healthy => "healthy",
-            Self::AtRisk => "at risk",
-            Self::NotWorking => "not working",
-        }
-    }
+/// Describes the leave of a member, if it waits for members that are not `here`.
+pub fn describe_stuck_leave(
+    table: &Table,
+    here: &OrdSet<MemberId>,
+    member: MemberId,
+) -> Option<String> {
+    stuck_leave(table, here, member).as_ref().map(Problem::to_string)
+}
+
+/// A line for each thing that is not sound on the member with this name.
+pub fn describe_damage(name: &str, integrity: &IntegrityReport) -> Vec<String> {
+    damage(integrity).map(|problem| describe_member(name, &problem)).collect()
 }
 
 fn describe_outage(outage: &Outage<'_>) -> String {
@@ -92,7 +99,7 @@ fn describe_outage(outage: &Outage<'_>) -> String {
             match reason {
                 Leaderless::Rejection(it) => format!("{shards} without a known leader: {it}"),
                 Leaderless::Doubt(problem) => format!("{shards} without a leader: {problem}"),
-                Leaderless::ClientCutOff => format!("{line}; {ONLY_THIS_CLIENT}"),
+                Leaderless::CutOff(vantage) => format!("{line}; {}", describe_cut_off(*vantage)),
                 Leaderless::MajorityAbsent => format!("{line}; {RECOVER}"),
                 Leaderless::MembersAbsent => line,
             }
@@ -175,7 +182,7 @@ fn describe_member(name: &str, problem: &MemberProblem<'_>) -> String {
         MemberProblem::WrongClock(error_ms) => format!(
             "the clock of {name} is {} {} the other members' clocks, so it uses theirs: \
              synchronize the clocks; of only two, either may be the wrong one",
-            output::span(Duration::from_millis(error_ms.unsigned_abs())),
+            text::span(Duration::from_millis(error_ms.unsigned_abs())),
             if *error_ms < 0 { "behind" } else { "ahead of" }
         ),
         MemberProblem::Defects(Defects { shard_ids, defect, advice, .. }) => {
@@ -190,7 +197,7 @@ fn describe_member(name: &str, problem: &MemberProblem<'_>) -> String {
             shards(groups)
         ),
         MemberProblem::DiskFull(disk) => {
-            let [free, needed] = [disk.free_bytes, disk.resume_bytes()].map(output::bytes);
+            let [free, needed] = [disk.free_bytes, disk.resume_bytes()].map(text::bytes);
             format!(
                 "the disk of {name} is full ({free} free, {needed} needed); a shard refuses new \
                  data if most of its members are full or down: delete data, or enlarge the disk"
@@ -266,8 +273,8 @@ fn describe_work(problem: &WorkProblem<'_>) -> String {
         WorkProblem::OverdueSchedule { queue, late } => format!(
             "a schedule of queue \"{}\" is {} overdue: check the log output of the members, their \
              free disk space, and the clocks",
-            output::show(queue),
-            output::span(late)
+            text::show(queue),
+            text::span(late)
         ),
         WorkProblem::MoreOverdueQueues(more) => {
             format!("{} with an overdue schedule", count(more, "more queue"))
@@ -280,7 +287,7 @@ impl Display for Absence {
         match self {
             Self::Rejected(why) => f.write_str(why),
             Self::NotConnected => f.write_str("not connected"),
-            Self::TimedOut(limit) => write!(f, "no answer within {}", output::span(*limit)),
+            Self::TimedOut(limit) => write!(f, "no answer within {}", text::span(*limit)),
             Self::Failed(error) => error.fmt(f),
         }
     }
@@ -302,21 +309,24 @@ impl Display for Shortage {
     }
 }
 
-/// Joins names with commas and "and".
-pub(crate) fn all_of(names: &[&str]) -> String {
-    match names {
-        [] => String::from("nobody"),
-        [one] => String::from(*one),
-        [first @ .., last] => format!("{} and {last}", first.join(", ")),
-    }
-}
-
 /// The remedy for a permanently lost majority.
-pub(crate) const RECOVER: &str = "if the majority is gone for good, `ring recover DIR… --data NEW` \
+pub const RECOVER: &str = "if the majority is gone for good, `ring recover DIR… --data NEW` \
                                   restores a new cluster from the surviving data directories";
 
 const WRITES_WAIT: &str = "writes wait for a replica that is damaged or receives a snapshot: start \
                            the members that are missing, and follow the advice for damaged data";
 
-pub(super) const ONLY_THIS_CLIENT: &str = "the members reach each other, so add `--single-connection` if this client is behind a load \
-     balancer or a port forward";
+/// The remedy if the members reach each other, but the surveying node does not reach them all.
+pub(super) fn describe_cut_off(vantage: Vantage) -> &'static str {
+    match vantage {
+        Vantage::Command => {
+            "the members reach each other, so add `--single-connection` if this client is behind a \
+             load balancer or a port forward"
+        }
+        Vantage::Client => {
+            "the members reach each other, so open this client with a single connection if it is \
+             behind a load balancer or a port forward"
+        }
+        Vantage::Member => "other members reach them, so check the network of this machine",
+    }
+}

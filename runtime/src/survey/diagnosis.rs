@@ -1,25 +1,27 @@
-//! Derives the state, the problems and the worst cause from a report.
+//! Derives the level, the problems and the worst cause from a survey.
 
-use libring::diagnostics::{Assignment, DiskLevel, GroupId, MemberStatus, Standing, Table};
-use libring::{Member, MemberId, MemberState};
+use ring_core::disk::DiskLevel;
+use ring_core::ids::{GroupId, MemberId};
+use ring_core::membership::State as MemberState;
 use ring_core::ordered::OrdSet;
-use ring_core::registry::{Majority, former_name};
+use ring_core::registry::{Assignment, Majority, Standing, Table, former_name};
+use ring_core::wire::message::MemberStatus;
 
 use super::problem::{
-    Cause, Leaderless, MemberProblem, Outage, Problem, Rejection, ShardProblem, Shortage, State,
+    Cause, Leaderless, MemberProblem, Outage, Problem, Rejection, ShardProblem, Shortage,
 };
-use super::{Absence, Report};
-use crate::command::status::jobs::Queues;
-use crate::command::status::procs::Procs;
+use super::{Absence, Procs, Queues, Survey};
+use crate::node::view::Member;
+use crate::verdict::Level;
 
-impl Report {
-    pub(crate) fn state(&self) -> State {
+impl Survey {
+    pub fn level(&self) -> Level {
         if self.shards.is_empty() || !self.broken().is_empty() {
-            State::NotWorking
+            Level::NotWorking
         } else if self.diagnose().is_empty() {
-            State::Healthy
+            Level::Healthy
         } else {
-            State::AtRisk
+            Level::AtRisk
         }
     }
 
@@ -52,8 +54,8 @@ impl Report {
             Leaderless::Rejection(rejection)
         } else if let Some(problem) = self.waiting_doubt() {
             Leaderless::Doubt(problem)
-        } else if self.is_client_cut_off() {
-            Leaderless::ClientCutOff
+        } else if self.is_cut_off() {
+            Leaderless::CutOff(self.vantage)
         } else if self.silent().count() * 2 >= self.storing().count() {
             Leaderless::MajorityAbsent
         } else {
@@ -143,7 +145,7 @@ impl Report {
     }
 
     /// Attributes a problem to a member.
-    pub(crate) fn at<'a>(&self, member: MemberId, problem: MemberProblem<'a>) -> Problem<'a> {
+    pub(super) fn at<'a>(&self, member: MemberId, problem: MemberProblem<'a>) -> Problem<'a> {
         Problem::Member(self.names.name(member), problem)
     }
 
@@ -269,9 +271,9 @@ impl Report {
         self.members.iter().any(|(member, status)| status.is_ok() && Some(&*member.name) == name)
     }
 
-    /// Whether some members do not answer, and this client has no connection to them although
+    /// Whether some members do not answer, and this node has no connection to them although
     /// other members have.
-    pub(super) fn is_client_cut_off(&self) -> bool {
+    pub(super) fn is_cut_off(&self) -> bool {
         let reached: OrdSet<_> = self.statuses().flat_map(|status| &status.connected).collect();
         let mut silent = self.silent().peekable();
         silent.peek().is_some() && silent.all(|it| !it.connected && reached.contains(&it.id))
@@ -279,7 +281,7 @@ impl Report {
 }
 
 /// The leave of a member, if it waits for members that are not `here`.
-pub(crate) fn stuck_leave<'a>(
+pub(super) fn stuck_leave<'a>(
     table: &'a Table,
     here: &OrdSet<MemberId>,
     member: MemberId,
@@ -289,6 +291,6 @@ pub(crate) fn stuck_leave<'a>(
 }
 
 /// The number of members that can hold replicas.
-pub(crate) fn holders(table: &Table) -> usize {
+pub fn holders(table: &Table) -> usize {
     table.active().filter(|&(_, weight)| weight > 0).count()
 }
