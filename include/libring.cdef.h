@@ -217,6 +217,14 @@ typedef struct libring_event_t {
   size_t range_count;
   uint64_t missed;
 } libring_event_t;
+typedef struct libring_verdict_t {
+  uint32_t level;
+  const char *summary;
+  const char *const *problems;
+  size_t problem_count;
+  const char *const *notes;
+  size_t note_count;
+} libring_verdict_t;
 typedef struct libring_result_t {
   const char *key;
   size_t key_len;
@@ -257,6 +265,7 @@ typedef struct libring_result_t {
   const char *outcome;
   const ring_mirror_t *mirror;
   bool evictable;
+  const struct libring_verdict_t *verdict;
 } libring_result_t;
 typedef void libring_callback_t(void *arg, struct libring_result_t *owned, const ring_error_t *end);
 #define LIBRING_END -1000
@@ -428,6 +437,7 @@ struct libring_op_t *libring_op_members(void);
 struct libring_op_t *libring_op_events(void);
 struct libring_op_t *libring_op_status(uint64_t member_id);
 struct libring_op_t *libring_op_metrics(void);
+struct libring_op_t *libring_op_verdict(void);
 struct libring_op_t *libring_op_wait_until_ready(void);
 struct libring_op_t *libring_op_cluster_id(void);
 struct libring_op_t *libring_op_join(const char *address);

@@ -919,6 +919,36 @@ typedef struct libring_event_t {
 } libring_event_t;
 
 /**
+ * The health of a whole cluster. The texts are for people, and may change between releases.
+ */
+typedef struct libring_verdict_t {
+  /**
+   * One of RING_VERDICT_*.
+   */
+  uint32_t level;
+  /**
+   * One sentence with the level, the members that respond, and the worst problem.
+   */
+  const char *summary;
+  /**
+   * Each problem with its remedy, the worst first.
+   */
+  const char *const *problems;
+  /**
+   * The number of problems.
+   */
+  size_t problem_count;
+  /**
+   * Advice that does not affect the level.
+   */
+  const char *const *notes;
+  /**
+   * The number of notes.
+   */
+  size_t note_count;
+} libring_verdict_t;
+
+/**
  * A result. Each constructor names the fields that its results have; the others are 0 or NULL. All
  * data is NUL-terminated, and is valid until the result is freed.
  */
@@ -1080,6 +1110,10 @@ typedef struct libring_result_t {
    * The key counts towards its partition's budget, and may be evicted before it expires.
    */
   bool evictable;
+  /**
+   * The health of the cluster.
+   */
+  const struct libring_verdict_t *verdict;
 } libring_result_t;
 
 /**
@@ -1801,6 +1835,13 @@ RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_status(uint64_t member
  * Result: value.
  */
 RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_metrics(void);
+
+/**
+ * Returns the verdict of `ring status`. An outage is a verdict, not a failure.
+ * Options: LIBRING_TIMEOUT_MS.
+ * Result: verdict, json.
+ */
+RING_API LIBRING_MUST_USE struct libring_op_t *libring_op_verdict(void);
 
 /**
  * Waits until this node is connected to a majority, and has caught up.

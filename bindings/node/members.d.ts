@@ -149,3 +149,15 @@ export type Unready =
 export type Health =
   | { ok: true; reason?: undefined; message?: undefined }
   | { ok: false; reason: Unready; message: string };
+
+/** The health of a whole cluster. The texts are for people, and may change between releases. */
+export interface Verdict {
+  /** `at risk`: all data can be read and written, but there are problems. */
+  level: 'healthy' | 'at risk' | 'not working';
+  /** One sentence with the level, the members that respond, and the worst problem. */
+  summary: string;
+  /** Each problem with its remedy, the worst first. */
+  problems: string[];
+  /** Advice that does not affect the level, such as an upgrade that is not finalized. */
+  notes: string[];
+}

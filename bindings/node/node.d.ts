@@ -1,6 +1,6 @@
 import { EventEmitter } from 'node:events';
 import type { BackupOptions, BackupSummary, Path } from './backups.js';
-import type { ConnectedClient, Events, Health, Member, MemberStatus } from './members.js';
+import type { ConnectedClient, Events, Health, Member, MemberStatus, Verdict } from './members.js';
 import type { OpenOptions } from './options.js';
 import type { Partition, PartitionOptions, PartitionsOptions } from './partitions.js';
 import type { Queue, QueueHandleOptions, QueueStatus, TakeOptions, TakenJob } from './queues.js';
@@ -49,6 +49,12 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
   waitUntilReady(options?: CallOptions): Promise<void>;
   /** Checks that this node is open, has not halted, and makes progress. */
   liveness(): Health;
+  /**
+   * Queries all members, and returns the verdict of `ring status`. An outage is a verdict, not an
+   * error. The call ends within `timeout`, 6 s by default and at most 60 s. A member that does not
+   * respond within half of it counts as unreachable.
+   */
+  verdict(options?: CallOptions): Promise<Verdict>;
   /** Lists the registered members that this node knows, with their states. It performs no I/O. */
   members(options?: { clients?: false }): Member[];
   /** With `clients`, also lists the clients that are connected to this member. */

@@ -68,13 +68,14 @@ impl Node {
         self.verdict_within(Verdict::TIMEOUT).await
     }
 
-    /// Like [`Node::verdict`], but ends within `timeout`. A member that does not respond within
-    /// half of it counts as unreachable. A timeout of 1 s or less may miss a lagging replica.
+    /// Like [`Node::verdict`], but ends within `timeout`, or within a minute if that is shorter. A
+    /// member that does not respond within half of this time counts as unreachable. A timeout of
+    /// 1 s or less may miss a lagging replica.
     ///
     /// # Errors
     /// The same as [`Node::verdict`].
     pub async fn verdict_within(&self, timeout: Duration) -> Result<Verdict, Error> {
-        let shared = &self.inner.shared;
+        let (shared, timeout) = (&self.inner.shared, timeout.min(TIMEOUT_MAX));
         let end = shared.clock.instant() + timeout;
         let is_client = shared.options.client && shared.host.is_none();
         let scope = Scope {
@@ -144,3 +145,6 @@ impl fmt::Display for Level {
         f.write_str(self.as_str())
     }
 }
+
+/// Without it, a call without a time limit would wait forever for a member that is down.
+const TIMEOUT_MAX: Duration = Duration::from_secs(60);

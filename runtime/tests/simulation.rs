@@ -9,6 +9,7 @@ mod reports;
 mod rotation;
 mod shared_members;
 mod timeline;
+mod verdict;
 mod waiting;
 
 use std::cell::RefCell;

@@ -102,6 +102,17 @@ static void call_wait_until_ready(node_t *on) {
   run(on, op);
 }
 
+static void call_verdict(node_t *on) {
+  static const char *const levels[] = {"", "healthy", "at risk", "not working"};
+  libring_op_t *op = libring_op_verdict();
+  int_option(op, LIBRING_TIMEOUT_MS, "wait_ms");
+  const libring_result_t *result = run(on, op);
+  if (!result) return;
+  const char *level = levels[result->verdict->level];
+  put_bytes("level", level, strlen(level));
+  put_number("problems", result->verdict->problem_count);
+}
+
 /* ---- The ring. ---- */
 
 static const libring_result_t *owners_of(node_t *on, ring_bytes_t key, uint64_t count) {
@@ -199,6 +210,7 @@ static const call_t CLUSTER_CALLS[] = {
     {"set_replication", "libring_op_set_replication", call_set_replication},
     {"finalize_upgrade", "libring_op_finalize_upgrade", call_finalize_upgrade},
     {"wait_until_ready", "libring_op_wait_until_ready", call_wait_until_ready},
+    {"verdict", "libring_op_verdict", call_verdict},
     {"slot", "ring_slot", call_slot},
     {"owner", "libring_op_owners", call_owner},
     {"owners", "libring_op_owners", call_owners},

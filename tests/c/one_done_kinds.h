@@ -203,6 +203,7 @@ static const struct kind KINDS[] = {
     {"range", RING_OP_RANGE, with_records},
     {"delete-range", RING_OP_DELETE_RANGE, with_keys},
     {"metrics", RING_OP_METRICS, NULL},
+    {"verdict", RING_OP_VERDICT, NULL},
     {"queue-status", RING_OP_QUEUE_STATUS, with_job},
     {"queue-wait", RING_OP_QUEUE_WAIT, with_job},
     {"work", RING_OP_WORK, with_records},

@@ -790,6 +790,7 @@ int main(void) {
   inspect(RING_OP_STATUS);
   inspect(RING_OP_MEMBERS);
   inspect(RING_OP_METRICS);
+  inspect(RING_OP_VERDICT);
   join();
   leave();
   drain();

@@ -300,7 +300,8 @@ static uint64_t run(uint64_t seed) {
   }
   /* A sans-IO member rejects the operations that send or handle requests. */
   static const uint16_t refused[] = {RING_OP_REQUEST, RING_OP_HANDLE, RING_OP_RESPOND,
-                                     RING_OP_TRACK, RING_OP_REPLICA, RING_OP_METRICS};
+                                     RING_OP_TRACK, RING_OP_REPLICA, RING_OP_METRICS,
+                                     RING_OP_VERDICT};
   for (size_t i = 0; i < sizeof refused / sizeof refused[0]; i++) {
     ring_op_t op = new_op(refused[i], 2, "k", "");
     op.route = ring_text(refused[i] == RING_OP_REQUEST || refused[i] == RING_OP_HANDLE ? "r" : "");

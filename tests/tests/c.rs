@@ -86,6 +86,7 @@ programs! {
     typed_simulation: [], valgrind: true;
     typed_taking: [], valgrind: true;
     typed_transactions: [], valgrind: true;
+    typed_verdict: ["ADDRESS", "SECOND", "THIRD"], valgrind: false;
     waiting: [], valgrind: true;
     watch: ["ADDRESS", "SECOND"], valgrind: false;
     work: [], valgrind: true;

@@ -42,6 +42,7 @@ const READS = new Set([
   addon.constants.RING_OP_REPLICATION,
   addon.constants.RING_OP_STATUS,
   addon.constants.RING_OP_TOPICS,
+  addon.constants.RING_OP_VERDICT,
   addon.constants.RING_OP_WAIT_FOR_PROCS,
   addon.constants.RING_OP_WAIT_UNTIL_READY,
 ]);

@@ -38,6 +38,7 @@ const {
 } = addon.constants;
 const {
   RING_OP_METRICS,
+  RING_OP_VERDICT,
   RING_OP_TRACK,
   RING_OP_REPLICA,
   RING_FORCE,
@@ -84,6 +85,8 @@ const WHOAMI = {
 const SERVE = { op: RING_OP_SERVE, flags: 0, read: nothing };
 /** @type {Operation} */
 const METRICS = { op: RING_OP_METRICS, flags: 0, read: (record) => record.text() };
+/** @type {Operation} */
+const VERDICT = { op: RING_OP_VERDICT, flags: 0, read: (record) => JSON.parse(record.text()) };
 /** @type {Operation} */
 const JOIN = { op: RING_OP_JOIN, flags: 0, read: nothing };
 /** @type {Operation} */
@@ -304,6 +307,14 @@ class RingNode extends Topics {
     const target = member === undefined ? 0n : check.member('member', member);
     const operation = { op: RING_OP_STATUS, flags: 0, read: readStatus };
     return this.#calls.run(operation, options, undefined, undefined, undefined, { target });
+  }
+
+  /**
+   * Queries all members, and returns the verdict of `ring status`.
+   * @param {CallOptions} [options]
+   */
+  async verdict(options) {
+    return this.#calls.run(VERDICT, options);
   }
 
   /**

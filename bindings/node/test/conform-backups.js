@@ -57,6 +57,16 @@ const BACKUP_CALLS = {
     'node.waitUntilReady',
     ({ node }, args) => node.waitUntilReady({ timeout: args.number('wait_ms') }),
   ],
+  verdict: [
+    'node.verdict',
+    async ({ node }, args) => {
+      const { level, problems } = await node.verdict({ timeout: args.number('wait_ms') });
+      return [
+        ['level', level],
+        ['problems', problems.length],
+      ];
+    },
+  ],
 };
 
 exports.BACKUP_CALLS = BACKUP_CALLS;

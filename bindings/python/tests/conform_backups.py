@@ -23,6 +23,7 @@ BACKUP_CALLS: Final = {
     "set_replication": "node.set_replication",
     "finalize_upgrade": "node.finalize_upgrade",
     "wait_until_ready": "node.wait_until_ready",
+    "verdict": "node.verdict",
 }
 
 
@@ -54,6 +55,9 @@ async def backup_call(call: str, node: libring.Node, args: Args) -> Pairs:
         case "wait_until_ready":
             await node.wait_until_ready(timeout=args.seconds("wait_ms"))
             return []
+        case "verdict":
+            verdict = await node.verdict(timeout=args.seconds("wait_ms"))
+            return [("level", verdict.level), ("problems", len(verdict.problems))]
         case _:
             await node.set_replication(int(args.text("replicas")))
             return []

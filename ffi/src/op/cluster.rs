@@ -1,9 +1,9 @@
-//! Operations on the cluster and on this node: members, owners, replicas, upgrades and metrics.
+//! Operations on the cluster and on this node: members, owners, replicas, upgrades and health.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use libring::diagnostics::Standing;
+use libring::diagnostics::{Level, Standing, Verdict};
 use libring::raw::{Action, Operation};
 use libring::{ClusterId, Member, MemberId, MemberState, Placement, slot_of};
 use ring_core::ids::len_u64;
@@ -12,7 +12,10 @@ use serde_json::{Value, json};
 use super::input::{Input, Read};
 use super::{Command, plain};
 use crate::error::Fault;
-use crate::header::types::{RING_EV_DONE, RING_FORCE, RING_WITH_CLIENTS};
+use crate::header::types::{
+    RING_EV_DONE, RING_FORCE, RING_VERDICT_AT_RISK, RING_VERDICT_HEALTHY, RING_VERDICT_NOT_WORKING,
+    RING_WITH_CLIENTS,
+};
 use crate::node::operations::{Effect, Policy, Ticket};
 use crate::node::{Handle, task};
 use crate::queue::Event;
@@ -127,6 +130,26 @@ pub(super) fn begin_metrics(handle: &Arc<Handle>, ticket: Ticket) -> Result<u64,
     let node = handle.node.clone();
     let measured = async move { Ok((0, node.metrics_text().await?.into())) };
     task::spawn(handle, ticket, Policy::short(Effect::None), measured)
+}
+
+/// The verdict enforces its own timeout, at which it reports the members that have not responded.
+pub(super) fn begin_verdict(handle: &Arc<Handle>, ticket: Ticket) -> Result<u64, Fault> {
+    let (node, timeout) = (handle.node.clone(), ticket.timeout.unwrap_or(Verdict::TIMEOUT));
+    task::spawn(handle, ticket, Policy::lasting(Effect::None), async move {
+        let Verdict { level, summary, problems, notes, .. } = node.verdict_within(timeout).await?;
+        let code = match level {
+            Level::Healthy => RING_VERDICT_HEALTHY,
+            Level::AtRisk => RING_VERDICT_AT_RISK,
+            Level::NotWorking => RING_VERDICT_NOT_WORKING,
+        };
+        let json = json!({
+            "level": level.as_str(),
+            "summary": summary,
+            "problems": problems,
+            "notes": notes,
+        });
+        Ok((code.into(), json.to_string().into()))
+    })
 }
 
 pub(super) fn answer(handle: &Handle, ticket: Ticket, query: &LocalQuery) -> u64 {

@@ -109,6 +109,7 @@ pub(crate) enum Command {
     /// Switches the cluster to this format.
     Finalize(u8),
     Metrics,
+    Verdict,
     /// Declares that all handlers are registered.
     Serve,
     Drain,
@@ -146,6 +147,7 @@ impl Command {
             Self::Join(address) => cluster::begin_join(handle, ticket, address),
             Self::Finalize(format) => cluster::begin_finalize(handle, ticket, format),
             Self::Metrics => cluster::begin_metrics(handle, ticket),
+            Self::Verdict => cluster::begin_verdict(handle, ticket),
             Self::Serve => Ok(handler::serve(handle, ticket)),
             Self::Drain => Ok(handler::drain(handle, ticket)),
             #[cfg(feature = "test-ops")]

@@ -513,6 +513,7 @@ const ROWS: &[Row] = &[
         .args(BUDGET),
     row!(RING_OP_RESIZE, "resize", "of semaphore", RING_RESULT_NUMBERS, semaphore::resize)
         .args(&[RING_ARG_CREATE]),
+    row!(RING_OP_VERDICT, "verdict", "", RING_RESULT_JSON, |_| Ok(Command::Verdict)),
 ];
 
 #[cfg(test)]

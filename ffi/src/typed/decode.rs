@@ -69,6 +69,7 @@ shapes! {
     Members: "items (member), member_id",
     Owners: "member_id, items (member_id)",
     ClusterId: "cluster_id",
+    Verdict: "verdict, json",
     Response: "value, headers",
     Lease: "lease",
     Mirror: "mirror, revision",
@@ -244,6 +245,7 @@ impl Decoder {
                 out.member_id = a;
             }
             Shape::ClusterId => out.cluster_id = a,
+            Shape::Verdict => out.set_verdict(a, data.0, arena),
             Shape::Response => {
                 out.set_headers(Fields(data.take(a)), arena);
                 out.set_value(data.0, arena);
@@ -431,6 +433,22 @@ impl libring_result_t {
             self.set_key(key, arena);
         }
         self.json = arena.optional(record.fields.find(RING_FIELD_JSON));
+    }
+
+    fn set_verdict(&mut self, level: u64, json: &[u8], arena: &mut Arena) {
+        self.json = arena.text(json);
+        let json: Value = serde_json::from_slice(json).unwrap_or_default();
+        let [(problems, problem_count), (notes, note_count)] = ["problems", "notes"].map(|name| {
+            let lines = json[name].as_array().into_iter().flatten().filter_map(Value::as_str);
+            let lines: Vec<_> = lines.map(|line| arena.text(line)).collect();
+            let count = lines.len();
+            (arena.array(lines), count)
+        });
+        let level = u32::try_from(level).unwrap_or(RING_VERDICT_NOT_WORKING);
+        let summary = arena.optional(json["summary"].as_str());
+        let verdict =
+            libring_verdict_t { level, summary, problems, problem_count, notes, note_count };
+        self.verdict = arena.keep(verdict);
     }
 
     fn set_member(&mut self, json: &Value, arena: &mut Arena) {

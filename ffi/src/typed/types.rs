@@ -92,6 +92,8 @@ pub struct libring_result_t {
     pub mirror: *const ring_mirror_t,
     /// The key counts towards its partition's budget, and may be evicted before it expires.
     pub evictable: bool,
+    /// The health of the cluster.
+    pub verdict: *const libring_verdict_t,
 }
 
 /// A header, or a tag of a member.
@@ -302,6 +304,24 @@ pub struct libring_member_t {
     pub connected: bool,
     /// It is a client.
     pub client: bool,
+}
+
+/// The health of a whole cluster. The texts are for people, and may change between releases.
+#[repr(C)]
+#[derive(Default)]
+pub struct libring_verdict_t {
+    /// One of RING_VERDICT_*.
+    pub level: u32,
+    /// One sentence with the level, the members that respond, and the worst problem.
+    pub summary: *const c_char,
+    /// Each problem with its remedy, the worst first.
+    pub problems: *const *const c_char,
+    /// The number of problems.
+    pub problem_count: usize,
+    /// Advice that does not affect the level.
+    pub notes: *const *const c_char,
+    /// The number of notes.
+    pub note_count: usize,
 }
 
 /// An event of a node. Fields that do not apply to its kind are 0 or NULL.

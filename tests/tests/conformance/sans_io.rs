@@ -78,6 +78,7 @@ fn find(entries: &[&'static str], call: &str) -> Option<&'static str> {
 /// The calls that `docs/reference/sans-io.md` reserves for nodes.
 const UNSUPPORTED: &[&str] = &[
     "metrics",
+    "verdict",
     // Worker loops and subscriptions.
     "processor",
     "work",

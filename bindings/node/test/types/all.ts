@@ -125,6 +125,8 @@ async function ring(node: RingNode): Promise<void> {
   (await open({ client: true })).isClusterReplaced satisfies boolean;
   for (const health of [node.readiness(), node.liveness()])
     if (!health.ok && health.reason !== 'catching_up') health.message.toUpperCase();
+  const { level, problems } = await node.verdict({ timeout: 1000 });
+  if (level === 'at risk') problems satisfies string[];
   const next = node.next('ada', [me]);
   const isMine: boolean = node.isMine('ada');
   const moved: bigint | undefined = await node.track('ada', {

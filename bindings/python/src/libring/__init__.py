@@ -94,7 +94,7 @@ from libring._errors import (
     WrongKind,
 )
 from libring._events import Event, EventKind, Events
-from libring._health import Health
+from libring._health import Health, Verdict
 from libring._limits import Limits
 from libring._mirror import Mirror, MirrorOpening, MirrorScan
 from libring._native.backups import Progress
@@ -332,6 +332,7 @@ __all__ = [
     "Ttl",
     "Unsupported",
     "Value",
+    "Verdict",
     "Watch",
     "Worker",
     "WrongKind",

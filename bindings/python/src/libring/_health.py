@@ -1,4 +1,4 @@
-"""Readiness and liveness."""
+"""Readiness, liveness, and the verdict on a cluster."""
 
 from __future__ import annotations
 
@@ -38,6 +38,24 @@ class Health:
 
     def __bool__(self) -> bool:
         return self.ok
+
+
+@dataclass(frozen=True, slots=True)
+class Verdict:
+    """The health of a whole cluster. The texts are for people, and may change between releases."""
+
+    level: Literal["healthy", "at risk", "not working"]
+    """At "at risk", all data can be read and written, but there are problems."""
+    summary: str
+    """One sentence with the level, the members that respond, and the worst problem."""
+    problems: list[str]
+    """Each problem with its remedy, the worst first."""
+    notes: list[str]
+    """Advice that does not affect the level, such as an upgrade that is not finalized."""
+
+    def __bool__(self) -> bool:
+        """Whether the level is "healthy"."""
+        return self.level == "healthy"
 
 
 STOPPING: Final = Health("stopping", "this node is shutting down or closed")

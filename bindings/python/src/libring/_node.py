@@ -13,7 +13,7 @@ from typing import Any, Final, Literal, TypedDict, TypeVar, Unpack, cast, overlo
 from libring._backups import BackupSummary, backup_job
 from libring._errors import InvalidArgument, RingError, error_of
 from libring._events import Broadcaster, Events
-from libring._health import STOPPING, Health, check_health
+from libring._health import STOPPING, Health, Verdict, check_health
 from libring._limits import VALUE_BYTES
 from libring._native.backups import OnProgress, Path
 from libring._native.core import CAUSES, Answer, Core, RawEvent, new_error
@@ -364,6 +364,15 @@ class Node(Topics, Queues):
     def liveness(self) -> Health:
         """Whether this node is open, has not halted, and makes progress. This does not block."""
         return check_health(self.core, is_readiness=False)
+
+    async def verdict(self, *, timeout: Duration | None = None) -> Verdict:
+        """Queries all members, and returns the verdict of `ring status`.
+
+        An outage is a verdict, not an error. The call ends within `timeout`, 6 s by default and at
+        most 60 s. A member that does not respond within half of it counts as unreachable.
+        """
+        answer = await self._perform(Op(lib.RING_OP_VERDICT, timeout=to_nanos(timeout)))
+        return Verdict(**to_known(Verdict, to_object(answer)))
 
     def members(self, *, clients: bool = False) -> list[Member]:
         """Returns the registered members and, with `clients`, this node's connected clients."""

@@ -356,6 +356,18 @@ pub const RING_OP_WAIT_UNTIL_READY: u16 = 100;
 pub const RING_OP_CLUSTER_ID: u16 = 49;
 /// As RING_OP_OWNERS, for the keys of slot `target`, 0 to 65,535.
 pub const RING_OP_SLOT_OWNERS: u16 = 50;
+/// Queries all members, and returns the verdict of `ring status`. DONE: `a` is one of
+/// RING_VERDICT_*, and `data` is JSON with `level`, `summary`, `problems` and `notes`. An outage is
+/// a verdict, not a failure. `timeout_ns` is 6 s by default and counts as at most 60 s; a member
+/// that does not respond within half of it is unreachable. A close cancels the operation.
+pub const RING_OP_VERDICT: u16 = 105;
+
+/// A level of a verdict: there are no problems.
+pub const RING_VERDICT_HEALTHY: u32 = 1;
+/// All data can be read and written, but there are problems.
+pub const RING_VERDICT_AT_RISK: u32 = 2;
+/// Some data cannot be written, or no member responds.
+pub const RING_VERDICT_NOT_WORKING: u32 = 3;
 
 /// In `more_flags`. RING_OP_ACQUIRE: an exclusive lock.
 pub const RING_EXCLUSIVE: u32 = 1;

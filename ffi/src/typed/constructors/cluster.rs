@@ -21,6 +21,9 @@ constructors! {
     /// Reads this node's metrics, in the text format of Prometheus.
     libring_op_metrics() => call(RING_OP_METRICS, Shape::Text);
 
+    /// Returns the verdict of `ring status`. An outage is a verdict, not a failure.
+    libring_op_verdict() => call(RING_OP_VERDICT, Shape::Verdict);
+
     /// Waits until this node is connected to a majority, and has caught up.
     libring_op_wait_until_ready() => lasting(RING_OP_WAIT_UNTIL_READY, Shape::Nothing);
 

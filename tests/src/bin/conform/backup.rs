@@ -20,6 +20,7 @@ pub(crate) const CALLS: &[(&str, &str)] = &[
     ("set_replication", "Node::set_replication"),
     ("finalize_upgrade", "Node::finalize_upgrade"),
     ("wait_until_ready", "Node::wait_until_ready"),
+    ("verdict", "Node::verdict"),
 ];
 
 pub(crate) async fn call(node: &Node, call: &Call) -> Result<Answer, Failed> {
@@ -61,6 +62,13 @@ pub(crate) async fn call(node: &Node, call: &Call) -> Result<Answer, Failed> {
                 false => Error::from(Failure::Deadline),
             })?;
             done
+        }
+        "verdict" => {
+            let verdict = match call.number("wait_ms") {
+                Some(ms) => node.verdict_within(Duration::from_millis(ms)).await?,
+                None => node.verdict().await?,
+            };
+            done.with("level", verdict.level).with("problems", verdict.problems.len())
         }
         "finalize_upgrade" => {
             let format = call.text("format").parse().expect("a number");

@@ -192,6 +192,10 @@ class Node(Topics, Queues):
         """Whether this node is open, has not halted, and makes progress. This does not block."""
         return self._node.liveness()
 
+    def verdict(self, *, timeout: Duration | None = None) -> libring.Verdict:
+        """Returns the verdict of `ring status`. See `libring.Node.verdict`."""
+        return self._run(self._node.verdict(timeout=timeout))
+
     def members(self, *, clients: bool = False) -> list[libring.Member]:
         """Returns the registered members and, with `clients`, this node's connected clients."""
         return self._node.members(clients=clients)
