@@ -235,7 +235,7 @@
 //! | 0 | `key` | the arguments that calls accept as a key |
 //! | 1 | `error` | error types, and the remedies in their messages |
 //! | 2 | `logger` | the destination of a node's log output |
-//! | 2 | `options` | configuration, addresses, custom transports, checks before a start |
+//! | 2 | `options` | configuration, URLs, addresses, custom transports, checks before a start |
 //! | 2 | `data_dir` | the data directory and its marker files |
 //! | 3 | `net` | sockets, send queues, UDP |
 //! | 4 | `state` | state shared by a node's threads: inbox, calls in flight, events |
@@ -318,6 +318,8 @@ pub use options::file::NodeConfig;
 pub use options::file::misplaced;
 #[doc(hidden)]
 pub use options::units;
+#[doc(hidden)]
+pub use options::url;
 pub use options::{Data, Options};
 pub use partition::mirror::{Mirror, MirrorItems, MirrorOptions};
 pub use partition::scan::{Item, Range, Scan};

@@ -99,4 +99,4 @@ pub fn parse_limit(limit: &Limit, text: &str) -> Result<u64, String> {
 
 const DAY: u64 = 86_400;
 /// The longest duration, a century. Adding it to a clock reading cannot overflow.
-const TIME_MAX: Duration = Duration::from_secs(36_500 * DAY);
+pub(super) const TIME_MAX: Duration = Duration::from_secs(36_500 * DAY);

@@ -55,6 +55,7 @@ pub use subject::{Role, Subject, SubjectError};
 
 pub(crate) use notices::{NoticeSource, Notices};
 pub(crate) use reload::follow;
+pub(crate) use secret::QUOTES;
 pub(crate) use tls::{Metered, Proof};
 
 #[cfg(test)]

@@ -323,7 +323,7 @@ const AUTHORITY_NAME: &str = "libring shared secret";
 const CACHED_MAX: usize = 16;
 const LOCK_ATTEMPTS: u32 = 1000;
 const LOCK_PAUSE: Duration = Duration::from_millis(5);
-const QUOTES: [char; 7] = ['"', '\'', '`', '“', '”', '‘', '’'];
+pub(crate) const QUOTES: [char; 7] = ['"', '\'', '`', '“', '”', '‘', '’'];
 const ACCEPTS_ANOTHER: &str = "this node also accepts a second secret, which grants all \
                                permissions: remove it when the rotation has ended";
 const ROTATE: &str = "If a cluster already uses it, set `insecure` before the upgrade (for the \
