@@ -738,6 +738,11 @@ const char *ring_error_message(const ring_error_t *err);
 ring_status_t ring_op_info(uint32_t op, ring_op_info_t *out);
 uint32_t ring_slot(ring_bytes_t key);
 ring_status_t ring_limit_info(uint32_t index, ring_limit_info_t *out);
+ring_status_t ring_url_parse(ring_bytes_t url,
+                             uint8_t *out,
+                             size_t capacity,
+                             size_t *len,
+                             ring_error_t *err);
 ring_status_t ring_cq_open(const ring_cq_options_t *o, ring_cq_t **out, ring_error_t *err);
 ring_status_t ring_cq_open_without_fd(const ring_cq_options_t *o,
                                       ring_cq_t **out,

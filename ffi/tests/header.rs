@@ -82,6 +82,7 @@ fn header() -> String {
         "export/abi",
         "header/limits",
         "export/limits",
+        "export/url",
         "export/cq",
         "export/node",
         "export/run",

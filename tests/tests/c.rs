@@ -76,6 +76,7 @@ programs! {
     topic: [], valgrind: false;
     transaction: [], valgrind: false;
     transport: [], valgrind: false;
+    url: [], valgrind: false;
     typed_calls: [], valgrind: true;
     typed_errors: [], valgrind: true;
     typed_iterators: [], valgrind: true;

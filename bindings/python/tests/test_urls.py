@@ -17,7 +17,7 @@ from helpers import find_ports
 
 import libring.celery
 from libring._adapters import select_node
-from libring._url import CONVERTERS, parse_url, redact_url
+from libring._url import is_url, parse_url, redact_url
 from libring.channels import RingChannelLayer
 from libring.limits import RingStorage
 
@@ -51,9 +51,32 @@ def test_a_url_gives_the_options_of_open(url: str, options: dict[str, Any]) -> N
     assert parse_url(url) == options
 
 
+def test_members_keep_their_order_and_counts_are_whole() -> None:
+    options = parse_url("libring://?members.b=b:1&members.a=a:1&shards=2&timeout=2")
+    assert repr(options) == "{'members': {'b': 'b:1', 'a': 'a:1'}, 'shards': 2, 'timeout': 2.0}"
+
+
+def test_a_malformed_url_is_not_taken_for_a_name() -> None:
+    assert all(map(is_url, ['"libring:///r"', "\ufefflibring:///r", "libring:/r", "libring://"]))
+    assert not any(map(is_url, ["libring", "libring:cache", "redis://a:1", "", "\udcff", None]))
+
+
+def test_an_odd_directory_needs_percent_encoding_only_while_it_is_new(tmp_path: Path) -> None:
+    plain = f"libring://{tmp_path}/~/a&b,?shards=1&cluster=$C"
+    with pytest.raises(ValueError, match="percent-encode"):
+        select_node({"url": plain})
+    with select_node({"url": f"libring://{tmp_path}/%7E/a%26b%2C?shards=1&cluster=%24C"}) as node:
+        node.partition("p").put("k", "v")
+    with select_node({"url": plain}) as node:
+        assert node.partition("p").get("k") is not None
+
+
 def test_the_query_takes_every_option_that_is_text() -> None:
     others = {"data", "transport", "log", "limits", "members", "tags", "secret", "accept_secret"}
-    assert CONVERTERS.keys() == libring.Options.__annotations__.keys() - others
+    with pytest.raises(ValueError, match="is unknown") as raised:
+        parse_url("libring://a:1?db=2")
+    _, _, names = str(raised.value).partition("tags.NAME, ")
+    assert set(names.split(", ")) == libring.Options.__annotations__.keys() - others
 
 
 @pytest.mark.parametrize(
@@ -69,6 +92,13 @@ def test_the_query_takes_every_option_that_is_text() -> None:
         ("libring://a:1?insecure", "option number 1 is not written as NAME=VALUE"),
         ("libring://a:1?timeout=5s", "option 'timeout': expected a number of seconds"),
         ("libring://a:1?insecure=yes", "option 'insecure': expected true or false"),
+        ("libring:///var/ring&timeout=3", "one \\? begins the options"),
+        ("libring:///var/ring,", "ends with a comma"),
+        ("libring:///var/ring\u200b", "invisible character"),
+        ("libring:///~/ring", "`~` that no shell has expanded"),
+        ("libring:///var/ring?cluster=$CLUSTER", "option 'cluster' includes a variable"),
+        ("'libring:///var/ring'", "remove the quotes"),
+        ("libring:///var/ring\udcff", "not UTF-8"),
         ("libring://a:1?join=b:2", "option 'join' is already set"),
         ("libring://:a&accept_secret=b&accept_secret=c@a:1", "'accept_secret' is already set"),
     ],

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `abi` | the version and ABI of the library |
 //! | `limits` | limits that the host program sets by name |
+//! | `url` | the URL of a node |
 //! | `cq` | completion queues |
 //! | `node` | nodes and their operations |
 //! | `options` | none: it reads a node's options for the others |
@@ -27,3 +28,4 @@ mod run;
 pub(crate) mod sans_io;
 mod simulation;
 pub(crate) mod transport;
+mod url;
