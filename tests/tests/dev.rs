@@ -50,6 +50,20 @@ impl User {
 }
 
 #[test]
+fn the_console_has_the_chosen_port() {
+    let (user, console) = (User::new(), Ports::reserve(1));
+    let port = console.first().to_string();
+    let taken = std::net::TcpListener::bind(console.address(0)).expect("the port is free");
+    user.dev(&["--ui-port", &port]).wait_exit().refused(7, &[&port, "another --ui-port"]);
+    let own = user.ports.first().to_string();
+    user.dev(&["--ui-port", &own]).wait_exit().refused(2, &["dev-1", "another --ui-port"]);
+    drop(taken);
+
+    let dev = user.dev(&["--ui-port", &port]);
+    drop(dev.wait_line(&format!("Console: http://127.0.0.1:{port}/#token=")));
+}
+
+#[test]
 fn a_cluster_is_found_without_flags_and_keeps_its_data() {
     let user = User::new();
     let dev = user.dev(&[]);

@@ -62,6 +62,9 @@ pub(crate) struct Dev {
     /// Do not serve the console, the web page about the cluster
     #[arg(long)]
     pub(crate) no_ui: bool,
+    /// Port of the console, on 127.0.0.1 [default: any free port]
+    #[arg(long, value_name = "PORT", conflicts_with = "no_ui")]
+    pub(crate) ui_port: Option<u16>,
     #[command(flatten)]
     pub(crate) log: Log,
 }
@@ -82,7 +85,8 @@ pub(crate) async fn run(common: &Common, args: &Dev) -> Result<(), Stop> {
         }
     };
     let published = Published::new(&plan);
-    let console = if args.no_ui { None } else { start_console(common, &plan, &members).await };
+    let console =
+        if args.no_ui { None } else { start_console(common, &plan, &members, args.ui_port).await };
     let ready =
         plan.usage_hint(published.is_found(), common.secret_file.as_deref(), console.as_deref());
 
@@ -114,9 +118,14 @@ pub(crate) async fn run(common: &Common, args: &Dev) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Serves the console on a free port, and returns its address. The cluster keeps running if the
-/// console fails to start.
-async fn start_console(common: &Common, plan: &Plan, members: &Arc<Members>) -> Option<String> {
+/// Serves the console, and returns its address. The cluster keeps running if the console fails to
+/// start.
+async fn start_console(
+    common: &Common,
+    plan: &Plan,
+    members: &Arc<Members>,
+    port: Option<u16>,
+) -> Option<String> {
     let target = Target {
         silence: None,
         single_connection: false,
@@ -127,7 +136,8 @@ async fn start_console(common: &Common, plan: &Plan, members: &Arc<Members>) -> 
         insecure: plan.insecure,
         dev: None,
     };
-    let started = ui::start(Console::of_dev(common, target, Arc::clone(members)), 0).await;
+    let started =
+        ui::start(Console::of_dev(common, target, Arc::clone(members)), port.unwrap_or(0)).await;
     if let Err(Stop::Error { line, .. }) = &started {
         warn(&format!("the cluster runs without its console: {line}"));
     }
@@ -185,6 +195,7 @@ impl Plan {
         if args.memory {
             let shape = requested_shape(None);
             shape.check_ports()?;
+            shape.check_ui_port(args.ui_port)?;
             return Ok(Self { shape, data: None, keys: None, secret, insecure: args.insecure });
         }
         check_path(&args.data).map_err(|error| Stop::new(Code::Usage, error.to_string()))?;
@@ -196,6 +207,7 @@ impl Plan {
             shape.check_against(kept, &data)?;
         }
         shape.check_ports()?;
+        shape.check_ui_port(args.ui_port)?;
         if kept.is_none() {
             shape.write(&data).map_err(|e| {
                 Stop::new(Code::Member, format!("cannot write {}: {e}", data.display()))
@@ -401,6 +413,18 @@ impl Shape {
                 taken.join(", ")
             ),
         ))
+    }
+
+    /// Checks that the console can have the port that the user has chosen.
+    fn check_ui_port(&self, port: Option<u16>) -> Result<(), Stop> {
+        let Some(address) = port.map(|port| format!("127.0.0.1:{port}")) else { return Ok(()) };
+        let remedy = "choose another --ui-port";
+        if let Some((name, _)) = self.member_list().iter().find(|(_, other)| *other == address) {
+            return Err(Stop::new(Code::Usage, format!("{name} listens on {address}: {remedy}")));
+        }
+        let unusable =
+            |e| Stop::new(Code::Io, format!("cannot listen on {address}: {e}; {remedy}"));
+        TcpListener::bind(&address).map(drop).map_err(unusable)
     }
 
     fn member_list(&self) -> Vec<(String, String)> {
