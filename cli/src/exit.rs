@@ -172,10 +172,27 @@ pub(crate) fn warn(line: &str) {
 }
 
 fn print_at(level: Level, line: &str) {
+    let line = &without_secrets(line);
     aside(&match is_json() {
         true => json_line(level, line, Map::new()),
         false => format!("ring: {}", escape(line)),
     });
+}
+
+/// Masks each URL with a secret. A message quotes one that was given to a flag that takes no URL.
+fn without_secrets(line: &str) -> String {
+    let mask = |word: &str| {
+        let Some((scheme, rest)) = word.split_once("://") else { return word.to_owned() };
+        // Advice shows the syntax with this placeholder.
+        let is_syntax = rest.starts_with(":SECRET@") || rest.starts_with(":SECRET&");
+        let has_secret = rest.starts_with(':') || rest.contains('@') || rest.contains("secret=");
+        if is_syntax || !has_secret {
+            return word.to_owned();
+        }
+        let closing = &rest[rest.trim_end_matches(['"', '\'', ':', ' ']).len()..];
+        format!("{scheme}://**{closing}")
+    };
+    line.split_inclusive(' ').map(mask).collect()
 }
 
 /// The maximum length, in bytes, of a call's description in an error message. The description
@@ -250,6 +267,20 @@ mod tests {
         let stop = Stop::new(Code::No, "\u{1b}[2J\r\u{202e}");
         let expected = r"\u{1b}[2J\u{d}\u{202e}";
         assert!(matches!(&stop, Stop::Error { line, .. } if line == expected), "{stop:?}");
+    }
+
+    #[test]
+    fn a_quoted_url_loses_its_secret() {
+        for (line, expected) in [
+            ("argument 'libring://:hidden@/r?a=b' found", "argument 'libring://**' found"),
+            ("\"libring://a:1?secret=hidden\": no port", "\"libring://**\": no port"),
+            (
+                "write libring://:SECRET@; see http://a:1",
+                "write libring://:SECRET@; see http://a:1",
+            ),
+        ] {
+            assert_eq!(without_secrets(line), expected);
+        }
     }
 
     #[test]

@@ -61,8 +61,8 @@ use std::process::ExitCode;
 use crate::args::{Cli, Command};
 use crate::child::guard;
 use crate::command::{
-    accept_loss, backup, bench, compact, dev, elect, fsck, keys, kv, lock, members, owner, queue,
-    replicas, request, sem, serve, status, topic, txn, ui, upgrade, verify,
+    accept_loss, backup, bench, compact, dev, elect, fsck, keys, kv, lock, members, owner, print,
+    queue, replicas, request, sem, serve, status, topic, txn, ui, upgrade, verify,
 };
 use crate::exit::{Code, Stop};
 use crate::flags::limits;
@@ -123,6 +123,7 @@ fn run(cli: Cli) -> Result<(), Stop> {
         }
         Command::Fsck(args) => fsck::run(&common, &args),
         Command::Keys(args) => keys::run(&common, &args),
+        Command::Print(args) => print::run(&args),
         Command::Completions(args) => args::completions(args.shell),
         Command::Manual(args) => args::manual(&args.dir),
     }

@@ -76,7 +76,6 @@ programs! {
     topic: [], valgrind: false;
     transaction: [], valgrind: false;
     transport: [], valgrind: false;
-    url: [], valgrind: false;
     typed_calls: [], valgrind: true;
     typed_errors: [], valgrind: true;
     typed_iterators: [], valgrind: true;
@@ -88,6 +87,7 @@ programs! {
     typed_taking: [], valgrind: true;
     typed_transactions: [], valgrind: true;
     typed_verdict: ["ADDRESS", "SECOND", "THIRD"], valgrind: false;
+    url: [], valgrind: false;
     waiting: [], valgrind: true;
     watch: ["ADDRESS", "SECOND"], valgrind: false;
     work: [], valgrind: true;

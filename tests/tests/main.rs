@@ -45,3 +45,4 @@ mod topic;
 mod transaction;
 mod tutorial_cluster;
 mod typed_c;
+mod urls;

@@ -2,6 +2,7 @@
 
 mod config_file;
 mod misread;
+mod url;
 mod variables;
 
 use std::ffi::OsString;
@@ -14,8 +15,8 @@ use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand}
 use self::misread::Merged;
 use self::variables::Variables;
 use crate::command::{
-    accept_loss, backup, bench, compact, dev, elect, fsck, keys, kv, lock, members, owner, queue,
-    replicas, request, sem, serve, status, topic, txn, ui, upgrade, verify,
+    accept_loss, backup, bench, compact, dev, elect, fsck, keys, kv, lock, members, owner, print,
+    queue, replicas, request, sem, serve, status, topic, txn, ui, upgrade, verify,
 };
 use crate::exit::{Code, Stop};
 use crate::flags::Common;
@@ -95,6 +96,8 @@ pub(crate) enum Command {
     Fsck(fsck::Fsck),
     /// Manage the TLS keys and certificates of a cluster, its members and its clients
     Keys(keys::Keys),
+    /// Print the supplied alerts, dashboard, systemd unit or Kubernetes manifest
+    Print(print::Print),
     /// Print a shell completion script
     Completions(Completions),
     /// Write the manual pages of this command to a directory
@@ -111,8 +114,10 @@ impl Command {
             return args.dir.is_none();
         }
         let runs_members = matches!(self, Self::Dev(_) | Self::Serve(_) | Self::Recover(_));
-        let is_local =
-            matches!(self, Self::Fsck(_) | Self::Keys(_) | Self::Completions(_) | Self::Manual(_));
+        let is_local = matches!(
+            self,
+            Self::Fsck(_) | Self::Keys(_) | Self::Print(_) | Self::Completions(_) | Self::Manual(_)
+        );
         !runs_members && !is_local
     }
 }
@@ -137,8 +142,9 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, Sto
     parse_in(args.into_iter().collect(), [])
 }
 
-/// Parses the command line. For `ring serve`, also reads the `environment` and the configuration
-/// file. Prints help or the version if requested, which ends the command.
+/// Parses the command line, and any URL in it or in the `environment`. For `ring serve`, also reads
+/// the other variables and the configuration file. Prints help or the version if requested, which
+/// ends the command.
 pub(crate) fn parse_in(
     mut words: Vec<OsString>,
     environment: impl IntoIterator<Item = (OsString, OsString)>,
@@ -148,11 +154,13 @@ pub(crate) fn parse_in(
     topic::typos::check(&typed)?;
     let has_addresses = typed.value_source("connect") == Some(ValueSource::CommandLine);
     let Some(typed_serve) = typed.subcommand_matches("serve") else {
-        let cli = cli_of(&typed)?;
+        let mut cli = cli_of(&typed)?;
         // `--data` wins over RING_CONNECT.
         if has_addresses && cli.common.data.is_some() && cli.command.is_client() {
             return Err(Stop::new(Code::Usage, "--data conflicts with --connect: give only one"));
         }
+        let variable = environment.into_iter().find(|(name, _)| name == "RING_DATA");
+        url::resolve(&mut cli, &typed, variable.as_ref().map(|(_, value)| value))?;
         return Ok(cli);
     };
     let variables = Variables::read(environment, &serve_command(), typed_serve)?;
@@ -168,6 +176,7 @@ pub(crate) fn parse_in(
     cli.common.limits.splice(from_file..from_file, variables.limits);
     if let Command::Serve(serve) = &mut cli.command {
         serve.origins.0.extend(variables.origins);
+        url::for_member(&mut cli.common, serve, typed_serve)?;
         let merged = Merged { common: &cli.common, serve };
         variables.doubts.iter().try_for_each(|doubt| merged.check_variable(doubt))?;
         if has_addresses {

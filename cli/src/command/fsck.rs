@@ -19,7 +19,7 @@ use crate::output;
 /// `ring fsck`.
 #[derive(Debug, Args)]
 pub(crate) struct Fsck {
-    /// A member's data directory, or a backup (`-` reads one from stdin)
+    /// A member's data directory or its libring:// URL, or a backup (`-` reads one from stdin)
     #[arg(value_name = "PATH")]
     pub(crate) dir: PathBuf,
 }

@@ -12,7 +12,7 @@
 //! | `sem`, `lock`, `elect` | `sem`; `lock`; `elect`, `leader` |
 //! | `owner`, `request` | `owner`, `request` |
 //! | `backup`, `fsck` | `backup`, `restore`, `recover`; `fsck` |
-//! | `keys`, `bench` | `keys`, `bench` |
+//! | `keys`, `bench`, `print` | `keys`, `bench`, `print` |
 
 pub(crate) mod accept_loss;
 pub(crate) mod backup;
@@ -27,6 +27,7 @@ pub(crate) mod lock;
 mod majority;
 pub(crate) mod members;
 pub(crate) mod owner;
+pub(crate) mod print;
 pub(crate) mod queue;
 pub(crate) mod replicas;
 pub(crate) mod request;

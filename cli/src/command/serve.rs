@@ -74,8 +74,9 @@ pub(crate) struct Serve {
     /// members
     #[arg(long)]
     pub(crate) no_gossip: bool,
-    /// Data directory of this member
-    #[arg(long, value_name = "DIR", conflicts_with = "memory")]
+    /// Data directory of this member, or the libring:// URL of a shared member with its options.
+    /// Put a URL with a secret in RING_DATA, because other users can read a command line
+    #[arg(long, value_name = "DIR|URL", conflicts_with = "memory")]
     pub(crate) data: Option<PathBuf>,
     /// Keep everything in memory; it is gone when the command ends
     #[arg(long)]
@@ -304,7 +305,7 @@ pub(crate) fn options(common: &Common, args: &Serve) -> Result<Options, Stop> {
         })?;
     }
     let main = secret::read_main(common).map_err(|stop| args.origins.place("secret_file", stop))?;
-    Ok(Options {
+    let options = Options {
         timers,
         limits: default.limits,
         detector: detector(&args.detector),
@@ -330,7 +331,14 @@ pub(crate) fn options(common: &Common, args: &Serve) -> Result<Options, Stop> {
         shards: args.shards.unwrap_or(default.shards),
         replication: args.replication.unwrap_or(default.replication),
         ..Options::default()
-    })
+    };
+    let Some(url) = &common.url else { return Ok(options) };
+    // The secret already includes that of the URL, and a shared member has its own default.
+    let (secret, replace_if_damaged) =
+        (options.secret.clone(), args.replace_if_damaged.then_some(true));
+    let applied = url.apply(Options { replace_if_damaged, ..options });
+    let wrong = |e| args.origins.place("data", Stop::new(Code::Usage, format!("URL: {e}")));
+    Ok(Options { secret, ..applied.map_err(wrong)? })
 }
 
 /// Splits a list at its commas, if each part is an address. A socket's path may contain a comma.
@@ -371,6 +379,9 @@ fn announcement(options: &Options, listening: Option<&Listening>) -> String {
             line.push_str(&format!(", data in {}", dir.display()));
         }
         Data::Memory => line.push_str(", data in memory only"),
+    }
+    if options.shared {
+        line.push_str(", shared with the other processes that open it");
     }
     if options.keys.is_some() {
         line.push_str(", TLS");

@@ -14,7 +14,7 @@ use ring_core::config::ADMIN_CLIENT;
 use tokio::net::{TcpStream, UnixStream};
 
 use crate::connect::dev_state::Found;
-use crate::exit::{CLIENT, Code, Stop};
+use crate::exit::{CLIENT, Code, Stop, warn};
 use crate::flags::{Common, secret};
 use crate::process::read_keys;
 
@@ -48,7 +48,19 @@ pub(crate) async fn connect_as_admin(common: &Common, deadline: Duration) -> Res
 }
 
 /// Replaces `--data` by the address and the cluster name that the directory's host has published.
+/// If that fails, the addresses of a URL remain, because the other members may still run.
 pub(crate) fn locate(common: &mut Common) -> Result<(), Stop> {
+    let has_peers = common.url.is_some() && !common.connect.is_empty();
+    match locate_host(common) {
+        Err(Stop::Error { line, .. }) if has_peers => {
+            warn(&format!("{line}. Connecting to the addresses in the URL instead"));
+            Ok(())
+        }
+        located => located,
+    }
+}
+
+fn locate_host(common: &mut Common) -> Result<(), Stop> {
     let Some(dir) = &common.data else { return Ok(()) };
     let found = Located::find(dir).map_err(|error| {
         let is_host = matches!(error, OpenError::Host { .. });
@@ -111,13 +123,13 @@ impl Target {
                 cluster: named.or(variable).unwrap_or_else(|| Options::default().cluster),
                 keys: common.keys.clone(),
                 secret: secret::read_for_client(common)?.inspect(secret::warn_if_odd),
-                insecure: secret::allows_weak(),
+                insecure: secret::allows_weak(common),
                 dev: None,
                 silence: common.silence.clone(),
             });
         }
         let way_out = "start one with `ring dev`, or name one with --connect ADDR or RING_CONNECT, \
-                       or a shared member with --data DIR";
+                       which also takes a libring:// URL, or a shared member with --data DIR";
         let none = |why: String| Stop::new(Code::Unreachable, format!("{why}: {way_out}"));
         let path = dev_state::path().ok_or_else(|| none(String::from("no cluster is named")))?;
         let has_file = common.secret_file.is_some() || common.accept_secret_file.is_some();
@@ -133,7 +145,7 @@ impl Target {
                     true => secret::read(common)?.inspect(secret::warn_if_odd),
                     false => None,
                 },
-                insecure: secret::allows_weak(),
+                insecure: secret::allows_weak(common),
                 dev: Some(path),
                 silence: None,
             }),

@@ -22,6 +22,7 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::RangedU64ValueParser;
 use libring::OpenError;
+use libring::url::NodeUrl;
 
 use crate::exit::Stop;
 use crate::flags::limits::Setting;
@@ -30,18 +31,24 @@ use crate::flags::time::{parse_duration, parse_lease, parse_wait};
 /// Flags that most commands share.
 #[derive(Debug, Args)]
 pub(crate) struct Common {
-    /// Addresses of the members to contact first [default: this user's running `ring dev` cluster]
+    /// Addresses of the members to contact first, or a libring:// URL. Put a URL with a secret in
+    /// the variable, because other users can read a command line [default: this user's running
+    /// `ring dev` cluster]
     #[arg(
         long,
         global = true,
-        value_name = "ADDR[,ADDR]",
+        value_name = "ADDR[,ADDR]|URL",
         env = "RING_CONNECT",
+        hide_env_values = true,
         value_delimiter = ','
     )]
     pub(crate) connect: Vec<String>,
-    /// Data directory of a shared member, instead of --connect
-    #[arg(long, global = true, value_name = "DIR")]
+    /// Data directory of a shared member, or a libring:// URL, instead of --connect
+    #[arg(long, global = true, value_name = "DIR|URL")]
     pub(crate) data: Option<PathBuf>,
+    /// The URL from which `connect`, `data`, `cluster` and `keys` come, if they do.
+    #[arg(skip)]
+    pub(crate) url: Option<NodeUrl>,
     /// The message for a member in `data` that does not answer.
     #[arg(skip)]
     pub(crate) silence: Option<String>,

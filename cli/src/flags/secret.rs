@@ -1,5 +1,5 @@
-//! The shared secret of a command, and the one that it also accepts: from files, or from the
-//! environment.
+//! The shared secret of a command, and the one that it also accepts: from a URL, from files, or
+//! from the environment.
 
 use std::env;
 use std::ffi::OsString;
@@ -24,9 +24,12 @@ pub(crate) fn read(common: &Common) -> Result<Option<Secret>, Stop> {
     with_accepted(common, read_main(common)?, None)
 }
 
-/// Reads the secret from `--secret-file`. If neither that flag nor keys are given, falls back to
-/// `RING_SECRET`.
+/// Reads the secret from the URL or from `--secret-file`. If neither these nor keys are given,
+/// falls back to `RING_SECRET`.
 pub(crate) fn read_main(common: &Common) -> Result<Option<Secret>, Stop> {
+    if let Some(url) = common.url.as_ref().filter(|url| url.get("secret").is_some()) {
+        return url.secret().map_err(|error| wrong("URL", &error.to_string()));
+    }
     match (&common.secret_file, read_variable(VARIABLE)) {
         (Some(path), _) => from_file("--secret-file", path).map(Some),
         (None, Some(value)) if common.keys.is_none() => {
@@ -53,6 +56,9 @@ pub(crate) fn with_accepted(
     main: Option<Secret>,
     fallback: Option<PathBuf>,
 ) -> Result<Option<Secret>, Stop> {
+    if common.url.as_ref().is_some_and(|url| url.get("accept_secret").is_some()) {
+        return Ok(main);
+    }
     let value = variable(common, ACCEPT_VARIABLE);
     let (source, accepted) = match (&common.accept_secret_file, value, fallback) {
         (Some(path), _, _) => ("--accept-secret-file", Secret::read(path)),
@@ -73,10 +79,11 @@ pub(crate) fn warn_if_odd(secret: &Secret) {
     }
 }
 
-/// Whether a client may accept a weak secret, as the members of its environment do.
-pub(crate) fn allows_weak() -> bool {
+/// Whether a client may accept a weak secret, as the members of its URL or environment do.
+pub(crate) fn allows_weak(common: &Common) -> bool {
     let value = read_variable("RING_INSECURE");
-    value.is_some_and(|value| parse_switch(&value.to_string_lossy()) == Ok(true))
+    common.url.as_ref().is_some_and(|url| url.is_on("insecure"))
+        || value.is_some_and(|value| parse_switch(&value.to_string_lossy()) == Ok(true))
 }
 
 /// The value of a variable, unless it is empty or keys override it.

@@ -14,7 +14,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tests::WAIT_TIMEOUT;
 use tests::ports::Ports;
-use tests::program::{Program, ring};
+use tests::program::{Program, install, ring, run_ring};
 
 const UNIT: &str = include_str!("../../../deploy/ring.service");
 const UNIT_VARIABLES: &str = include_str!("../../../deploy/ring.env");
@@ -46,6 +46,35 @@ fn the_unit_forms_a_cluster() {
         site.wait_for(k, "/readyz", member);
     }
     stop(&members);
+}
+
+#[test]
+fn the_command_prints_the_files() {
+    let files = [
+        ("alerts.yml", ALERTS),
+        ("dashboard.json", DASHBOARD),
+        ("ring.env", UNIT_VARIABLES),
+        ("accept-secret.conf", include_str!("../../../deploy/accept-secret.conf")),
+        ("kubernetes.yaml", MANIFEST),
+    ];
+    for (name, text) in files {
+        assert_eq!(run_ring(&["print", name]).ok(), text);
+        assert!(GUIDE.contains(&format!("ring print {name}")), "{name}");
+    }
+    run_ring(&["print", "alerts"]).refused(2, &["alerts.yml", "ring.service"]);
+}
+
+#[test]
+fn a_printed_unit_starts_the_command_of_its_virtual_environment() {
+    let venv = tempfile::tempdir().expect("the directory is writable");
+    let program = venv.path().canonicalize().expect("it exists").join("ring");
+    install(ring().get_program(), &program);
+    let mut print = Command::new(&program);
+    print.env_clear().args(["print", "ring.service"]);
+    let exit = Program::spawn(print).wait_exit();
+    let start = format!("{} serve", program.display());
+    assert_eq!(Vec::from_iter(after(exit.ok(), "ExecStart=")), [start]);
+    assert!(after(exit.ok(), "Environment=").eq(after(UNIT, "Environment=")));
 }
 
 /// A stop counts towards TTLs only if the clock is right when the member starts.

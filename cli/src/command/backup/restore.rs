@@ -20,11 +20,11 @@ pub(crate) struct Restore {
     /// The backup; `-` reads it from stdin
     file: PathBuf,
     /// A new or empty directory for the first member of the new cluster; with --partition, the
-    /// directory of a shared member, instead of --connect
-    #[arg(long, value_name = "DIR", required_unless_present = "partition")]
-    data: Option<PathBuf>,
+    /// directory of a shared member, instead of --connect. A libring:// URL also gives the names
+    #[arg(long, value_name = "DIR|URL", required_unless_present = "partition")]
+    pub(crate) data: Option<PathBuf>,
     #[command(flatten)]
-    first: First,
+    pub(crate) first: First,
     /// Number of shards of the new cluster, 1 to 65536 [default: as in the old cluster]
     #[arg(long, value_name = "S", conflicts_with = "partition")]
     shards: Option<u32>,
@@ -48,19 +48,20 @@ pub(crate) struct Restore {
 pub(crate) struct Recover {
     /// The surviving data directories; their members must be stopped
     #[arg(required = true, value_name = "DIR")]
-    dirs: Vec<PathBuf>,
-    /// A new or empty directory for the first member of the new cluster
+    pub(crate) dirs: Vec<PathBuf>,
+    /// A new or empty directory for the first member of the new cluster, or its libring:// URL
     #[arg(long, value_name = "NEW")]
-    data: PathBuf,
+    pub(crate) data: PathBuf,
     #[command(flatten)]
-    first: First,
+    pub(crate) first: First,
 }
 
+/// The first member of the new cluster.
 #[derive(Debug, Args)]
-struct First {
+pub(crate) struct First {
     /// The first member's name [default: one]. The cluster keeps its name unless --cluster is given
     #[arg(long)]
-    name: Option<String>,
+    pub(crate) name: Option<String>,
     /// Replicas of each shard [default: as in the old cluster]
     #[arg(long, value_name = "R")]
     replication: Option<u32>,
@@ -101,7 +102,7 @@ pub(crate) async fn restore(common: &Common, args: &Restore) -> Result<(), Stop>
             format!(
                 "restored: {}\n{moved}{}",
                 super::text(&summary),
-                how_to_start(cluster, &member)
+                how_to_start(common, cluster, &member)
             )
         },
         || json!({ "cluster": cluster, "name": member.name, "shards": shards, "backup": summary }),
@@ -179,7 +180,7 @@ pub(crate) async fn recover(common: &Common, args: &Recover) -> Result<(), Stop>
         }
     }
     output::line(summary(&found.shards))?;
-    output::line(how_to_start(&found.cluster, &member))
+    output::line(how_to_start(common, &found.cluster, &member))
 }
 
 fn summary(shards: &[RecoveredShard]) -> String {
@@ -222,7 +223,16 @@ fn shard_row(shard: &RecoveredShard) -> Vec<String> {
     vec![shard.shard.0.to_string(), from.to_string(), shard.index.0.to_string(), missing]
 }
 
-fn how_to_start(cluster: &str, member: &NewMember) -> String {
+fn how_to_start(common: &Common, cluster: &str, member: &NewMember) -> String {
+    if let Some(url) = &common.url {
+        let others = match url.addresses().is_empty() {
+            true => "",
+            false => ", and then the other members with empty directories and without `expect`",
+        };
+        return format!(
+            "start the service with this URL, or `ring serve` with the URL in RING_DATA{others}"
+        );
+    }
     let data = member.data.to_string_lossy();
     let words = shlex::try_join(["--cluster", cluster, "--name", &member.name, "--data", &data]);
     let words = words.unwrap_or_default();
