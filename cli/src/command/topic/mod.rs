@@ -136,6 +136,9 @@ struct Range {
     /// Print the newest record first
     #[arg(long)]
     reverse: bool,
+    /// Print only the dead letters that have not been replayed
+    #[arg(long, conflicts_with_all = ["from", "to", "exclusive", "reverse"])]
+    unreplayed: bool,
     /// Stop after N records
     #[arg(long, value_name = "N")]
     limit: Option<u64>,
@@ -182,7 +185,8 @@ pub(crate) async fn run(common: &Common, args: &Topic) -> Result<(), Stop> {
         Verb::Work(args) => work::run(&node, common, args).await,
         Verb::Range(range) => {
             let format = if range.raw { Format::Raw } else { format };
-            print(&range.topic, range.logs(&node), false, format).await
+            let logs = range.logs(&node).await.map_err(failed("range of", &range.topic))?;
+            print(&range.topic, logs, false, format).await
         }
         Verb::Tail { topic, logs, follow } => {
             let logs =
@@ -229,12 +233,16 @@ pub(crate) async fn run(common: &Common, args: &Topic) -> Result<(), Stop> {
 }
 
 impl Range {
-    fn logs(&self, node: &Node) -> Logs {
+    async fn logs(&self, node: &Node) -> Result<Logs, Error> {
         let bound = if self.exclusive { Bound::Excluded } else { Bound::Included };
         let [from, to] = [self.from, self.to].map(|at| at.map_or(Bound::Unbounded, bound));
         let topic = node.topic(&self.topic);
-        let logs = if self.reverse { topic.revrange((from, to)) } else { topic.range((from, to)) };
-        logs.limit(self.limit.unwrap_or(u64::MAX))
+        let logs = match (self.unreplayed, self.reverse) {
+            (true, _) => topic.unreplayed().await?,
+            (false, true) => topic.revrange((from, to)),
+            (false, false) => topic.range((from, to)),
+        };
+        Ok(logs.limit(self.limit.unwrap_or(u64::MAX)))
     }
 }
 
