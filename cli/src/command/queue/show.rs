@@ -19,19 +19,31 @@ use super::celery::{self, CeleryQueue};
 use crate::output::{self, show};
 
 /// A table of queues. It has the column PROC only if a queue has a proc of its own choice.
+/// DEAD omits cancelled jobs, which have their own column if there are any.
 pub(crate) fn queues(all: &[QueueStatus]) -> String {
     let has_procs = all.iter().any(|queue| own_proc(queue).is_some());
+    let has_cancelled = all.iter().any(|queue| queue.cancelled > 0);
     let row = |queue: &QueueStatus| {
+        let count =
+            |state| if state == JobState::Dead { failed(queue) } else { queue.counts.of(state) };
         let mut row = vec![show(&queue.name), state(queue.is_paused)];
-        row.extend(JobState::ALL.map(|state| queue.counts.of(state).to_string()));
+        row.extend(JobState::ALL.map(|state| count(state).to_string()));
         row.push(or_dash(wait(queue).map(output::span)));
         row.push(queue.schedules.to_string());
         row.extend(has_procs.then(|| show(&queue.proc)));
         row.push(or_dash(queue.workers.map(|count| count.to_string())));
+        row.extend(has_cancelled.then(|| queue.cancelled.to_string()));
         row
     };
     let head = "QUEUE STATE DELAYED WAITING RUNNING RETRYING DEAD COMPLETED WAIT SCHEDULES";
-    table(&format!("{head}{} WORKERS", if has_procs { " PROC" } else { "" }), all.iter().map(row))
+    let proc = if has_procs { " PROC" } else { "" };
+    let cancelled = if has_cancelled { " CANCELLED" } else { "" };
+    table(&format!("{head}{proc} WORKERS{cancelled}"), all.iter().map(row))
+}
+
+/// The number of dead jobs that were not cancelled.
+pub(crate) fn failed(queue: &QueueStatus) -> u64 {
+    queue.counts.dead.saturating_sub(queue.cancelled)
 }
 
 pub(super) fn status(queue: &QueueStatus, shard: GroupId) -> String {
