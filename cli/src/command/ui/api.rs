@@ -1,6 +1,6 @@
 //! The calls that the console's web page makes: `POST /api/read/NAME` and `POST /api/write/NAME`,
 //! each with a JSON object of arguments. The API is private to the page, and may change in any
-//! release.
+//! release. `POST /api/ping` responds without a query to the cluster.
 
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ enum Read {
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 enum Write {
-    Key { partition: String, key: Hex, revision: u64, value: Content },
+    Key { partition: String, key: Hex, revision: u64, value: Content, lenient: Option<bool> },
     PauseQueue { target: Target, paused: bool },
     RetryJob { target: Target, id: String },
     RetryDead { target: Target },
@@ -77,6 +77,7 @@ pub(super) async fn call(console: Arc<Console>, path: &str, body: &[u8]) -> Resu
             Err(Problem::new(StatusCode::FORBIDDEN, text))
         }
         Some(("write", name)) => act(console, parse(name, body)?).await,
+        None if path == "ping" => Ok(json!({})),
         Some(_) | None => Err(Problem::new(StatusCode::NOT_FOUND, "no such call")),
     }
 }
@@ -149,8 +150,8 @@ async fn act(console: Arc<Console>, call: Write) -> Result<Value, Problem> {
 async fn write(console: &Console, call: Write) -> Result<Value, Stop> {
     let node = console.node().await?;
     match call {
-        Write::Key { partition, key, revision, value } => {
-            keys::replace(node, &partition, key, revision, value).await
+        Write::Key { partition, key, revision, value, lenient } => {
+            keys::replace(node, &partition, key, revision, value, lenient.unwrap_or(false)).await
         }
         Write::PauseQueue { target, paused } => jobs::pause(node, target.into(), paused).await,
         Write::RetryJob { target, id } => jobs::retry(node, target.into(), &id).await,

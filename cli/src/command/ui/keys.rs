@@ -1,6 +1,7 @@
 //! Partitions and their keys.
 
 use libring::{Bytes, Expect, Expiry, Node, Range, Revision, ScanError, Ttl};
+use ring_cli_bulk::lines::{is_broken_json, is_json};
 use ring_core::ids::len_u64;
 use serde_json::{Value, json};
 
@@ -81,12 +82,14 @@ pub(super) async fn get(node: &Node, partition: &str, Hex(key): Hex) -> Result<V
 }
 
 /// Replaces the value of a key if the key still has `revision`. The key keeps its expiry.
+/// Unless `is_lenient` is set, broken JSON is not saved, and the reply has its `json_error`.
 pub(super) async fn replace(
     node: &Node,
     partition: &str,
     Hex(key): Hex,
     revision: u64,
     value: Content,
+    is_lenient: bool,
 ) -> Result<Value, Stop> {
     let (partition, revision) = (node.partition(partition), Revision(revision));
     let changed = || {
@@ -101,10 +104,24 @@ pub(super) async fn replace(
         let text = "the value is too long to edit in the console: use `ring kv put`";
         return Err(Stop::new(Code::Refused, text));
     }
+    let value = Bytes::from(value);
+    if !is_lenient && let Some(error) = json_error(&found.value, &value) {
+        return Ok(json!({ "json_error": error }));
+    }
     let expect = Expect::Revision(revision);
-    let set = partition.compare_and_set_with(key, expect, Bytes::from(value), Expiry::Keep).await;
+    let set = partition.compare_and_set_with(key, expect, value, Expiry::Keep).await;
     let set = set.map_err(|e| Stop::call("compare-and-set", &e))?;
     set.swapped.then(|| json!({ "revision": set.revision.0 })).ok_or_else(changed)
+}
+
+/// The syntax error of a new value that was meant as JSON. That is evident from the value itself,
+/// as for `ring kv put`, or because it replaces an object or an array.
+fn json_error(old: &[u8], new: &[u8]) -> Option<String> {
+    let was_json = matches!(old.trim_ascii_start(), [b'{' | b'[', ..]) && is_json(old);
+    let is_broken = is_broken_json(new) || (was_json && !is_json(new));
+    // Skipping a value is faster, but reports a trailing comma less clearly.
+    let error = is_broken.then(|| serde_json::from_slice::<Value>(new).err())??;
+    Some(error.to_string())
 }
 
 /// The length up to which a value is shown whole, and can be edited.

@@ -2,6 +2,7 @@
 //! on the length of the list.
 
 use libring::diagnostics::GroupId;
+use libring::errors::TopicError;
 use libring::raw::{Action, Reply};
 use libring::{Error, Failure, Node, Refused};
 use serde_json::{Value, json};
@@ -62,6 +63,14 @@ impl<T> Listing<T> {
 /// The error of a listing of `what`.
 pub(super) fn failed(what: &str) -> impl Fn(Error) -> Stop {
     move |error| Stop::call(&format!("list of {what}"), &error)
+}
+
+/// Turns the error for an absent topic or proc into `None`.
+pub(super) fn if_exists<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Err(Error::Topic(TopicError::NoTopic | TopicError::NoProc)) => Ok(None),
+        result => result.map(Some),
+    }
 }
 
 /// A page of keys or records ends once this many bytes of values have been read for it.

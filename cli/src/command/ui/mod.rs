@@ -8,6 +8,7 @@
 //! | `api` | the calls of the page, and their errors |
 //! | `overview` | health, members, shards and the hash ring |
 //! | `keys`, `jobs`, `topics`, `locks` | the views of data, and their actions |
+//! | `letters` | dead letters, and what replays have done with them |
 //! | `tasks` | Celery's tasks in jobs |
 //! | `listing` | one sorted page from all shards |
 //! | `shown` | bytes in JSON |
@@ -18,6 +19,7 @@ mod api;
 mod guard;
 mod jobs;
 mod keys;
+mod letters;
 mod listing;
 mod locks;
 mod overview;

@@ -105,12 +105,13 @@ fn respond(result: Result<(&'static str, Bytes), Problem>) -> Response<Full<Byte
 }
 
 /// The page's files, by path. They contain no data, so they need no token.
-const FILES: [(&str, &str, &str); 19] = [
+const FILES: [(&str, &str, &str); 20] = [
     ("/", "text/html; charset=utf-8", include_str!("assets/index.html")),
     ("/icon.svg", "image/svg+xml", include_str!("assets/icon.svg")),
     ("/style.css", "text/css; charset=utf-8", include_str!("assets/style.css")),
     ("/api.js", SCRIPT, include_str!("assets/api.js")),
     ("/app.js", SCRIPT, include_str!("assets/app.js")),
+    ("/binary.js", SCRIPT, include_str!("assets/binary.js")),
     ("/charts.js", SCRIPT, include_str!("assets/charts.js")),
     ("/clicks.js", SCRIPT, include_str!("assets/clicks.js")),
     ("/dom.js", SCRIPT, include_str!("assets/dom.js")),

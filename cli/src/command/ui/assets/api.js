@@ -25,9 +25,10 @@
  *   shards: Shard[], placement: Placed[], moves: string[], directory: {moving: number} | null,
  *   ring: (number | null)[], allows_writes: boolean, zones: {summary: string} | null,
  *   probe: {median_ms: number | null, failure: string | null}, counters: Counters[],
- *   queues: {count: number, waiting: number, dead: number, unanswered_shards: number[]} | null,
+ *   queues: {count: number, waiting: number, dead: number, cancelled: number,
+ *     unanswered_shards: number[]} | null,
  *   dev: {states: Record<string, string>, is_durable: boolean} | null,
- *   transfers: Transfer[]}} Overview
+ *   transfers: Transfer[], notes?: string[]}} Overview
  * @typedef {{key: string, label: string, value: Content, revision: number}} KeyRow
  * @typedef {{label: string, value: Content | null, revision: number, expires: string,
  *   is_evictable: boolean}} Key
@@ -36,7 +37,9 @@
  * @typedef {{topic: string, length: number, bytes: number, last: string,
  *   scheduled: number}} Topic
  * @typedef {[name: string, value: Content]} Header
- * @typedef {{id: string, ms: number, body: Content, headers: Header[]}} TopicRecord
+ * @typedef {{state: 'waiting' | 'replayed' | 'copied' | 'passed', copy?: string}} Replay
+ * @typedef {{id: string, ms: number, body: Content, headers: Header[],
+ *   replay: Replay | null}} TopicRecord
  * @typedef {{topic: string, name: string, status: string, shared: boolean, lag: number,
  *   pending: number, retries: number, reclaims: number, oldest_age_ms: number | null,
  *   dead_letter: string | null, dead_letters: number | null, has_more_letters: boolean,
@@ -125,6 +128,15 @@ const REFRESH_MS = { overview: 800, other: 2000, slow: 10_000 };
 const READ_TIMEOUT_MS = 20_000;
 /** The search for a task reads many jobs, so it waits until the user has stopped typing. */
 const SEARCH_DELAY_MS = 300;
+const TICK_MS = 200;
+/**
+ * After how many ticks without a response the page pings the server, and warns. A read may be slow
+ * because of the cluster, but a ping only because of the server. Unlike the clock, ticks do not
+ * advance while the page itself is suspended.
+ */
+const SILENT_TICKS = { ping: 7, warning: 20 };
+let silentTicks = 0;
+let isPinging = false;
 let draw = () => {};
 let token = '';
 
@@ -160,8 +172,14 @@ export function store(name, value) {
 export function start(render) {
   draw = render;
   redraw();
-  setInterval(load, 200);
+  setInterval(() => {
+    load();
+    watchServer();
+  }, TICK_MS);
 }
+
+/** Whether the server leaves requests unanswered, as a suspended process does. */
+export const isServerSilent = () => silentTicks >= SILENT_TICKS.warning;
 
 /** Renders the page, and then loads the data that its views have requested. */
 export function redraw() {
@@ -216,6 +234,16 @@ function load() {
   }
 }
 
+async function watchServer() {
+  if (document.hidden) return;
+  if (++silentTicks === SILENT_TICKS.warning) redraw();
+  if (silentTicks < SILENT_TICKS.ping || isPinging) return;
+  isPinging = true;
+  await call('ping', '{}', AbortSignal.timeout(READ_TIMEOUT_MS)).catch(() => null);
+  isPinging = false;
+  redraw();
+}
+
 /** @param {string} name @param {Slot} slot */
 async function refresh(name, slot) {
   const [body, began] = [slot.body, performance.now()];
@@ -249,6 +277,8 @@ async function call(path, body, signal) {
   } catch {
     const outcome = signal ? '' : ', so the action may or may not have taken effect';
     throw new Failure(0, `the console does not respond${outcome}`);
+  } finally {
+    if (!signal?.aborted) silentTicks = 0;
   }
   if (!response.ok) throw new Failure(response.status, value.error);
   return value;

@@ -1,7 +1,7 @@
 // @ts-check
 // The frame of the page: navigation, the state of the connection, messages and dialogs.
 
-import { read, redraw, start, store, stored, takeToken } from './api.js';
+import { isServerSilent, read, redraw, start, store, stored, takeToken } from './api.js';
 import { guardClicks, guarded } from './clicks.js';
 import { h, patch } from './dom.js';
 import { keys } from './keys.js';
@@ -45,7 +45,7 @@ function render() {
   patch(root, [
     button('Skip to the content', () => (feedback.focus = 'title'), { class: 'skip' }),
     sidebar(name, status),
-    h('main', { class: status.error ? 'stale' : '' },
+    h('main', { class: status.error || isServerSilent() ? 'stale' : '' },
       h('h1', { id: 'title', tabindex: -1 }, isLockedOut ? 'This page needs its token' : title),
       h('div', { role: 'alert' }, !isLockedOut && banner(name, status)),
       h('div.view', { key: name }, isLockedOut ? empty(NO_TOKEN) : view())),
@@ -78,6 +78,8 @@ function onNavigation(/** @type {HashChangeEvent} */ { oldURL, newURL }) {
 
 const NO_SERVER = 'If `ring ui` or `ring dev` was restarted, open the new address that it '
   + 'printed. Otherwise start it again.';
+const SILENT_SERVER = 'If `ring ui` or `ring dev` is suspended, as by Ctrl-Z, resume it with `fg`. '
+  + 'If you forward its port, check that connection.';
 const NO_TOKEN = 'Open the whole address that `ring ui` or `ring dev` printed, including the part '
   + 'after the # sign. The token changes each time the command starts.';
 
@@ -90,13 +92,14 @@ function sidebar(current, { data, error }) {
     theme = THEMES[(THEMES.indexOf(theme) + 1) % THEMES.length];
     store('theme', theme);
   };
-  const state = error ? 'not connected' : data?.state ?? 'connecting';
+  const isCutOff = Boolean(error) || isServerSilent();
+  const state = isCutOff ? 'not connected' : data?.state ?? 'connecting';
   return h('aside', {},
     h('div.brand', {}, h('img', { src: '/icon.svg', alt: '' }),
       h('div', {}, h('strong', {}, 'libring'), h('span', {}, data && `cluster ${data.cluster}`))),
     h('nav', { 'aria-label': 'Views' }, links),
     h('footer', {},
-      h('p.state', { role: 'status', class: data && !error ? TONES[data.state] : '' }, state),
+      h('p.state', { role: 'status', class: data && !isCutOff ? TONES[data.state] : '' }, state),
       h('p', {}, data && (data.allows_writes ? 'Writes allowed' : 'Read-only')),
       button(`Theme: ${theme}`, nextTheme, { class: 'small' })));
 }
@@ -104,8 +107,12 @@ function sidebar(current, { data, error }) {
 /** @param {string} view @param {Result<Overview>} status */
 function banner(view, { data, error }) {
   /** @param {string} title @param {string} text */
-  const notice = (title, text) => h('p.banner', {}, h('strong', {}, title), ' ', prose(text));
+  const notice = (title, text, kind = '') => (
+    h('p.banner', { class: kind }, h('strong', {}, title), ' ', prose(text)));
   const age = data ? ` The page shows the state at ${clock(data.at_ms)}.` : '';
+  if (isServerSilent()) {
+    return notice('The console does not respond.', SILENT_SERVER + age, 'floating');
+  }
   if (error?.status === 0) {
     return notice('The console does not respond.', NO_SERVER + age);
   }

@@ -2,6 +2,7 @@
 // The editor of a value, and the drafts that have not been saved.
 
 import { readOnce, redraw, write } from './api.js';
+import { dump } from './binary.js';
 import { h } from './dom.js';
 import { announce, button, feedback, href, note, number, route, textOf } from './parts.js';
 
@@ -9,9 +10,11 @@ import { announce, button, feedback, href, note, number, route, textOf } from '.
 
 /**
  * An edit in progress. `revision` is the revision that the user saw; a refresh does not alter it.
- * `inDoubt` has the texts whose save has an unknown outcome.
+ * `inDoubt` has the texts whose save has an unknown outcome. `broken` is the latest text that was
+ * not saved because it is not valid JSON.
  * @typedef {{partition: string, key: string, label: string, revision: number, isHex: boolean,
- *   original: string, text: string, inDoubt: Set<string>, error: string, isSaving: boolean}} Draft
+ *   original: string, text: string, inDoubt: Set<string>, error: string, isSaving: boolean,
+ *   broken: {text: string, error: string} | null}} Draft
  * @type {Set<Draft>}
  */
 const drafts = new Set();
@@ -37,7 +40,7 @@ export function edit(partition, key, { label, value, revision }) {
   const text = textOf({ ...value, escaped: undefined });
   drafts.add({
     partition, key, label, revision, isHex: value.hex !== undefined, original: text, text,
-    inDoubt: new Set(), error: '', isSaving: false,
+    inDoubt: new Set(), error: '', isSaving: false, broken: null,
   });
   feedback.focus = 'editor';
 }
@@ -56,18 +59,33 @@ export function unsavedEdits() {
 export function editor(draft, current) {
   const { revision, text, error, isSaving } = draft;
   /** @param {{target: HTMLTextAreaElement}} event */
-  const oninput = ({ target }) => (draft.text = target.value);
+  const oninput = ({ target }) => {
+    draft.text = target.value;
+    redraw();
+  };
+  const { hex = '' } = encode(draft, text);
   const isOvertaken = current && current.revision > revision && !isSaving && !error;
   // The key gives each draft its own field, and so its own undo history.
   return h('div.editor', { key: JSON.stringify([draft.partition, draft.key]) },
-    h('div', { role: 'alert' }, error && note(error, 'bad'),
+    h('div', { role: 'alert' }, error && note(error, 'bad'), brokenJson(draft),
       isOvertaken && note('The key has changed since this edit began.', 'warn')),
     h('label', { for: 'editor' }, draft.isHex ? 'New value, in hexadecimal' : 'New value'),
     h('textarea', { id: 'editor', rows: 10, spellcheck: 'false', value: text, oninput }),
+    /^([\da-f]{2})+$/.test(hex)
+      && h('pre.value', { tabindex: 0, role: 'region', 'aria-label': 'Preview' }, dump(hex)),
     h('div.buttons', {},
       h('p.hint', {}, `Saved only if the key is still at revision ${number(revision)}.`),
       button('Cancel', () => close(draft)),
       button('Save', () => save(draft), { class: 'primary', isBusy: isSaving })));
+}
+
+/** The warning stays while the user corrects the text. @param {Draft} draft */
+function brokenJson(draft) {
+  const { broken, text, isSaving } = draft;
+  const props = { class: 'small', isBusy: isSaving || broken?.text !== text };
+  return broken && h('p.note.warn', {},
+    `Not saved, because the value is not valid JSON: ${broken.error}. `,
+    button('Save anyway', () => save(draft, true), props));
 }
 
 /** @param {Draft} draft */
@@ -82,13 +100,18 @@ function close(draft) {
 }
 
 /** @param {Draft} draft */
-async function save(draft) {
+async function save(draft, lenient = false) {
   const { partition, key, revision, text } = draft;
-  Object.assign(draft, { isSaving: true, error: '' });
+  Object.assign(draft, { isSaving: true, error: '', broken: null });
   try {
-    const saved = await write('key', { partition, key, revision, value: encode(draft, text) });
-    announce(`Saved at revision ${number(saved.revision)}.`);
-    onSaved(draft, text, saved.revision);
+    const value = encode(draft, text);
+    const reply = await write('key', { partition, key, revision, value, lenient });
+    if (reply.json_error) {
+      draft.broken = { text, error: reply.json_error };
+    } else {
+      announce(`Saved at revision ${number(reply.revision)}.`);
+      onSaved(draft, text, reply.revision);
+    }
   } catch (error) {
     const { status, isInDoubt, message } = /** @type {Failure} */ (error);
     if (isInDoubt) {

@@ -6,11 +6,14 @@ import { h } from './dom.js';
 import { draftOf, edit, editor, unsavedEdits } from './editor.js';
 import { indented } from './json.js';
 import {
-  absent, allowsWrites, button, card, choice, closer, empty, facts, hexOf, href, hrefWith, loaded,
-  note, notation, notationBadge, number, paged, pages, route, search, size, table, textOf,
+  absent, allowsWrites, button, card, choice, closer, empty, facts, hexOf, href, hrefWith, inline,
+  loaded, note, notation, number, paged, pages, route, search, size, table, verbatim,
 } from './parts.js';
 
 /** @import {Budget, Content, Key} from './api.js' */
+
+/** A binary value of up to this size may be a number. A longer one is known by its text. */
+const NUMBER_BYTES = 8;
 
 export function keys() {
   const { partitions: prefix = '', partition, key } = route().params;
@@ -39,8 +42,6 @@ function list(partition) {
   const result = read('keys', { partition }, { prefix: hexOf(prefix), from: positions.at(-1) });
   const none = prefix ? 'No key has this prefix.' : 'This partition has no keys.';
   const isShort = result.data && result.data.next !== null && result.data.rows.length < 50;
-  /** @param {Content} value */
-  const preview = (value) => [notationBadge(value), textOf(value)];
   // The leader reads every key to count them, so the page does not request that by default.
   const toggle = h('a', { href: hrefWith({ show: show === 'usage' ? 'keys' : 'usage' }) },
     show === 'usage' ? 'Hide size and budget' : 'Show size and budget');
@@ -49,7 +50,8 @@ function list(partition) {
     show === 'usage' && usage(partition),
     paged(result, positions, none, (rows) => table(rows, (row) => row.key, [
       ['Key', 'mono whole', (row) => choice(row.label || '(empty key)', 'key', row.key)],
-      ['Value', 'mono wide soft', (row) => preview(row.value)],
+      ['Value', 'mono wide soft',
+        ({ value }) => inline(value, value.bytes > NUMBER_BYTES ? 2 : Infinity)],
       ['Size', 'number', (row) => size(row.value.bytes)],
     ])),
     isShort && h('p.caption', {}, 'Large keys or values make this page shorter.'));
@@ -106,5 +108,5 @@ function contents({ revision, expires, is_evictable: isEvictable }, value) {
     ]),
     value.is_cut && note(cut, 'warn'),
     h('pre.value', { tabindex: 0, role: 'region', 'aria-label': 'Value' },
-      isIndented ? json : textOf(value)));
+      isIndented ? json : verbatim(value)));
 }

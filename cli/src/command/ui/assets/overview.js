@@ -15,6 +15,8 @@ export const TONES = { healthy: 'good', 'at risk': 'warn', 'not working': 'bad' 
 /** The time for which a change stays highlighted. */
 const RECENT_MS = 5000;
 const CHANGES_MAX = 6;
+/** The longest IPv4 address with a port. A longer address gets only the width that is left. */
+const ADDRESS_CHARS_MAX = 21;
 
 /** @type {Overview | undefined} */
 let last;
@@ -109,7 +111,7 @@ export function overview() {
 }
 
 /** @param {Overview} overview */
-function health({ state, summary, problems, problems_omitted: omitted, zones, queues }) {
+function health({ state, summary, problems, problems_omitted: omitted, zones, queues, notes }) {
   const items = [...problems, ...(omitted ? [`and ${omitted} more: see \`ring status\``] : [])];
   return h('section.health', { class: TONES[state], 'aria-label': 'Health' },
     h('p', {}, h('strong.state', {}, state), prose(summary.slice(state.length))),
@@ -117,14 +119,17 @@ function health({ state, summary, problems, problems_omitted: omitted, zones, qu
     queues && queues.count > 0 && jobs(queues),
     items.length > 0 && h('details', {},
       h('summary', {}, count(problems.length + omitted, 'problem')),
-      h('ul', {}, items.map((text) => h('li', {}, prose(text))))));
+      h('ul', {}, items.map((text) => h('li', {}, prose(text))))),
+    notes?.map((text) => h('p.remark', {}, prose(text))));
 }
 
 /** @param {NonNullable<Overview['queues']>} sums */
-function jobs({ count: queues, waiting, dead, unanswered_shards: silent }) {
+function jobs({ count: queues, waiting, dead, cancelled, unanswered_shards: silent }) {
+  const failed = dead - cancelled;
   return h('p.jobs', {}, h('a', { href: href('queues') }, count(queues, 'queue')),
     `: ${count(waiting, 'waiting job')}, `,
-    h('span', { class: dead > 0 && 'alarm' }, count(dead, 'dead job')),
+    h('span', { class: failed > 0 && 'alarm' }, count(failed, 'dead job')),
+    cancelled > 0 && `, ${count(cancelled, 'cancelled job')}`,
     silent.length > 0 && `, without ${count(silent.length, 'shard')} that did not respond`);
 }
 
@@ -162,7 +167,7 @@ function nameOf({ id, name, up }) {
 }
 
 /** @param {Overview} overview */
-function members({ members: all, dev }) {
+function members({ members: all, dev, state: level }) {
   /** @param {number | null | undefined} value @param {(value: number) => string} format */
   const known = (value, format = number) => (value == null ? '–' : format(value));
   /** @param {Member} member */
@@ -178,7 +183,8 @@ function members({ members: all, dev }) {
   /** @param {Member} member */
   const control = ({ name, up }) => {
     if (!up && !(dev && Object.hasOwn(dev.states, name))) {
-      return action({
+      // Only working shards can move the member's replicas.
+      return level !== 'not working' && action({
         verb: 'Remove', label: `Remove ${name}`, call: 'remove', args: { name },
         question: 'This moves the replicas of this member to the other members. '
           + 'Keep its data until it is no longer listed.',
@@ -196,12 +202,14 @@ function members({ members: all, dev }) {
   };
   const hint = dev?.is_durable ? 'Stop a member to watch a failover.'
     : dev && 'To stop and start members here, run `ring dev` without `--memory`.';
+  const isLong = all.some(({ address }) => address.length > ADDRESS_CHARS_MAX);
   const tools = hint && h('p.hint', {}, prose(hint));
   return card('Members', tools, sliced('members', all, 30, (rows) => h('div.dense', {},
     table(rows, (member) => member.id, [
       ['Name', '', nameOf],
       ['State', 'status', state],
-      ['Address', 'mono', (member) => member.address],
+      ['Address', isLong ? 'mono wide' : 'mono',
+        ({ address }) => h('span', { title: address }, address)],
       ['Zone', '', (member) => member.zone ?? '–'],
       ['Uptime', 'number', (member) => known(member.uptime_ms, span)],
       ['Leads', 'number', (member) => known(member.leads)],

@@ -2,6 +2,7 @@
 // What the views share: page addresses, formats, tables, paging and actions.
 
 import { read, readOnce, redraw, write } from './api.js';
+import { dump, printable, spaced } from './binary.js';
 import { REACTION_MS } from './clicks.js';
 import { h } from './dom.js';
 import { indented } from './json.js';
@@ -63,7 +64,19 @@ export function prose(text) {
 
 /** The text of a value, or its bytes in hexadecimal. @param {Content} content */
 export function textOf({ text, escaped, hex }) {
-  return text ?? escaped ?? (hex ?? '').replace(/..(?!$)/g, '$& ');
+  return text ?? escaped ?? spaced(hex ?? '');
+}
+
+/**
+ * A value within a line. Binary data is followed by its text.
+ * @param {Content} content @param {number} hexBytesMax How many bytes are shown in hexadecimal.
+ */
+export function inline(content, hexBytesMax = Infinity) {
+  if (notation(content) !== 'hex') return h('span', {}, notationBadge(content), textOf(content));
+  const { hex = '' } = content;
+  const start = hex.slice(0, 2 * hexBytesMax);
+  return h('span', {}, notationBadge(content), spaced(start), start !== hex && '…', ' ',
+    h('span.printable', {}, printable(hex)));
 }
 
 /**
@@ -81,14 +94,19 @@ export function hexOf(text) {
   });
 }
 
-/** Like `textOf`, but with a long line of JSON indented. @param {Content} content */
-export const readable = (content) => indented(content.text) ?? textOf(content);
+/** The content of a `pre` that shows a value as it is stored. @param {Content} content */
+export function verbatim(content) {
+  return notation(content) === 'hex' ? dump(content.hex ?? '') : textOf(content);
+}
+
+/** Like `verbatim`, but with a long line of JSON indented. @param {Content} content */
+export const readable = (content) => indented(content.text) ?? verbatim(content);
 
 /** @param {Header[]} headers */
 export function headerList(headers) {
   return headers.length > 0 && h('ul.headers', { 'aria-label': 'Headers' },
     headers.map(([name, value]) => h('li', { class: name === 'dead.error' && 'error alarm' },
-      h('span', {}, name), ' ', notationBadge(value), textOf(value))));
+      h('span.soft', {}, name), ' ', inline(value))));
 }
 
 /** How `textOf` shows a value. @param {Content} content */

@@ -30,6 +30,9 @@ function stateOf(queue, isPaused = queue.paused) {
   return lacksWorkers(queue) ? badge('no workers', 'bad') : badge('active', 'good');
 }
 
+/** Cancelled jobs have the state `dead` too, but need no attention. @param {Queue} queue */
+const failedJobs = ({ counts, cancelled }) => counts.dead - cancelled;
+
 /** The queue's proc, unless it has the default name. @param {Queue} queue */
 const ownProc = ({ queue, proc }) => (proc === `queue:${queue}` ? null : proc);
 
@@ -50,14 +53,21 @@ function all() {
   const none = prefix ? 'No queue has this prefix.'
     : 'There are no queues yet. Create one with `ring queue add mails hello`.';
   /** @param {Queue} row @param {string} text @param {Record<string, string>} params */
-  const link = (row, text, params = {}) => {
+  const link = (row, text, params = {}, tone = '') => {
     const proc = ownProc(row);
     const address = href('queues', { queue: row.queue, ...(proc && { proc }), ...params });
-    return h('a', { href: address, class: params.tab === 'dead' && 'alarm' }, text);
+    return h('a', { href: address, class: tone }, text);
   };
+  /** @param {Queue} row @param {JobState} tab @param {number} jobs */
+  const amount = (row, tab, jobs, tone = '') => (
+    jobs ? link(row, number(jobs), { tab }, tone) : h('span.soft', {}, 0));
   /** @type {[string, string, (row: Queue) => Child][]} */
   const counts = STATES.map((tab) => [capital(tab), 'number', (row) => (
-    row.counts[tab] ? link(row, number(row.counts[tab]), { tab }) : h('span.soft', {}, 0))]);
+    tab === 'dead' ? amount(row, tab, failedJobs(row), 'alarm') : amount(row, tab, row.counts[tab])
+  )]);
+  if (result.data?.rows.some((row) => row.cancelled > 0)) {
+    counts.push(['Cancelled', 'number', (row) => amount(row, 'dead', row.cancelled)]);
+  }
   return card('Job queues', search('prefix', 'Queue prefix'),
     paged(result, positions, none, (rows) => (
       table(rows, (row) => JSON.stringify([row.queue, row.proc]), [
@@ -82,7 +92,7 @@ function pause(queue) {
 
 /** @param {Queue} queue */
 function retryDead(queue) {
-  const dead = queue.counts.dead - queue.cancelled;
+  const dead = failedJobs(queue);
   return dead > 0 && action({
     verb: 'Retry dead jobs', label: `Retry dead jobs of ${titleOf(queue)}`, call: 'retry_dead',
     args: { target: [queue.queue, queue.proc] },
@@ -138,10 +148,12 @@ function contents(target, queue) {
   const names = [...STATES, 'keys', 'schedules'];
   const tab = names.includes(given) ? given : 'waiting';
   /** @type {Record<string, number>} */
-  const counts = { ...queue.counts, schedules: queue.schedules };
+  const counts = { ...queue.counts, dead: failedJobs(queue), schedules: queue.schedules };
+  const cancelled = queue.cancelled > 0 && h('span', {}, ` + ${number(queue.cancelled)} cancelled`);
   const tabs = h('nav.tabs', { 'aria-label': 'Contents' }, names.map((name) => (
     h('a', { href: hrefWith({ tab: name, id: '' }), 'aria-current': !id && name === tab },
-      capital(name), name in counts && h('span', {}, ` ${number(counts[name])}`)))));
+      capital(name), name in counts && h('span', {}, ` ${number(counts[name])}`),
+      name === 'dead' && cancelled))));
   const list = () => {
     if (id) return oneJob(target, id, queue);
     if (tab === 'keys') return keys(target, queue);

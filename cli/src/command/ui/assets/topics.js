@@ -8,7 +8,15 @@ import {
   number, paged, pages, readable, route, search, size, span, table,
 } from './parts.js';
 
-/** @import {Proc, TopicRecord} from './api.js' */
+/** @import {Proc, Replay, TopicRecord} from './api.js' */
+
+/** The label and the tone of a dead letter. @type {Record<Replay['state'], [string, string]>} */
+const REPLAYS = {
+  waiting: ['not replayed', 'warn'],
+  replayed: ['replayed', 'good'],
+  copied: ['superseded', ''],
+  passed: ['replayed or superseded', ''],
+};
 
 export function topics() {
   const { topic } = route().params;
@@ -30,7 +38,7 @@ function records(topic) {
   const result = read('records', { topic }, { before: positions.at(-1) });
   const { topic: info, dead_letters: dead } = result.data ?? {};
   const tools = h('div.buttons', {},
-    dead ? replay({ topic }, count(dead, 'dead letter')) : null,
+    dead ? replayButton({ topic }, count(dead, 'dead letter')) : null,
     h('a', { href: href('procs', { topic }) }, 'Show its procs'));
   return card(h('span.name', {}, topic), tools,
     info && facts([
@@ -52,11 +60,17 @@ function optional(name, value) {
 }
 
 /** @param {string} topic @param {TopicRecord} record */
-function record(topic, { id, ms, body, headers }) {
+function record(topic, { id, ms, body, headers, replay }) {
   const seq = Number(id.split('-')[1]);
+  const title = [
+    replay && badge(...REPLAYS[replay.state]), h('time', {}, date(ms)), h('span.mono', {}, id),
+  ];
+  if (replay?.copy) {
+    return h('li', { key: id }, h('p', {}, title),
+      h('p', {}, `The replay of another proc kept this letter as ${replay.copy}.`));
+  }
   return h('li', { key: id },
-    h('p', {}, h('time', {}, date(ms)), h('span.mono', {}, id), h('span', {}, size(body.bytes)),
-      notationBadge(body),
+    h('p', {}, title, h('span', {}, size(body.bytes)), notationBadge(body),
       body.is_cut && badge('only the start is shown', 'warn'),
       body.is_cut && h('span.buttons', {}, download('Download', id, 'record', { topic, seq }))),
     h('pre', {}, readable(body)),
@@ -64,11 +78,14 @@ function record(topic, { id, ms, body, headers }) {
 }
 
 /** @param {{topic: string, proc?: string}} args @param {string} letters */
-function replay(args, letters) {
+function replayButton(args, letters) {
+  const { topic, proc } = args;
+  const label = proc ? `Replay the dead letters of ${proc}` : `Replay ${topic}`;
+  const others = proc ? ` The letters of other procs stay in ${topic}, and may get new ids.` : '';
   return action({
-    verb: 'Replay', label: `Replay ${args.topic}`, call: 'replay', args,
+    verb: 'Replay', label, call: 'replay', args,
     question: `This moves ${letters} back to the source topics. `
-      + 'Every proc of those topics receives them as new records.',
+      + `Every proc of those topics receives them as new records.${others}`,
     done: ({ moved }) => `Replayed ${count(moved, 'dead letter')}.`,
   });
 }
@@ -119,7 +136,7 @@ function procTable(rows) {
       verb: 'Resume', label: `Resume ${name}`, call: 'resume', args: { topic, proc: name },
       done: () => `${name} is active again.`,
     }),
-    deadTopic && letters ? replay({ topic: deadTopic, proc: name },
+    deadTopic && letters ? replayButton({ topic: deadTopic, proc: name },
       `${hasMore ? 'at least ' : ''}${count(letters, 'dead letter')}`) : null,
   ];
   return table(rows, (proc) => JSON.stringify([proc.topic, proc.name]), [
