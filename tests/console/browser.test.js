@@ -98,7 +98,7 @@ async function aProcResumesAndDeadLettersAreReplayed(page) {
   await press(page, 'link', 'Procs');
   await press(page, 'button', 'Resume send');
   await page.getByRole('row', { name: 'send mail active' }).waitFor();
-  await press(page, 'button', 'Replay dead');
+  await press(page, 'button', 'Replay the dead letters of work');
   await press(page, 'button', 'Replay');
   await page.getByText('Replayed 1 dead letter.').waitFor();
   await press(page, 'link', 'jobs');

@@ -1,6 +1,5 @@
 // @ts-check
-// Celery's tasks in the console, with a real worker. RING_PYTHON names a Python with the package
-// and its extra `test`.
+// Celery's tasks in the console, with a real worker.
 
 import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
@@ -10,15 +9,13 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
-import { RING, downloaded, launch, options, press, ring, startCluster } from './fixture.js';
+import { PYTHON, RING, downloaded, launch, options, press, ring, startCluster } from './fixture.js';
 
 /**
  * @import {TestContext} from 'node:test'
  * @import {Page} from 'playwright-core'
  */
 
-const PYTHON =
-  process.env.RING_PYTHON ?? assert.fail('set RING_PYTHON, or run `.ci/languages console`');
 const MARKUP = '<img src=x onerror=alert(1)>';
 const APPLICATION = `
 import os

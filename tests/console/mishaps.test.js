@@ -4,7 +4,10 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { test } from 'node:test';
-import { TRACEBACK, failOnce, launch, press, ring, serve, startCluster } from './fixture.js';
+import {
+  TRACEBACK, assertInView, failOnce, inNewTab, launch, press, ring, serve, startCluster, stopTime,
+  visit,
+} from './fixture.js';
 
 /** @import {Locator, Page} from 'playwright-core' */
 
@@ -27,8 +30,6 @@ const INDENTED = `{
 const button = (page, name) => page.getByRole('button', { name, exact: true });
 /** @param {Page} page @param {string} name */
 const link = (page, name) => page.getByRole('link', { name, exact: true });
-/** @param {Page} page @param {string} place */
-const visit = (page, place) => page.evaluate((place) => (location.hash = `#/${place}`), place);
 /** @param {string} queue */
 const statusOf = async (queue) => JSON.parse(await ring('queue', 'status', queue, '--json'));
 
@@ -38,11 +39,6 @@ function recordActions(page) {
   const sent = [];
   page.on('request', (request) => sent.push(...request.url().split('/api/write/').slice(1)));
   return sent;
-}
-
-/** Stops the page's time, so that a slow machine stretches no double click. @param {Page} page */
-async function stopTime(page) {
-  await page.clock.pauseAt(await page.evaluate(() => Date.now() + 10_000));
 }
 
 /** Lets the page's time pass until `target` appears. @param {Page} page @param {Locator} target */
@@ -67,15 +63,6 @@ async function clickTwice(target, effect) {
   await effect.waitFor();
   await page.clock.runFor(350);
   await page.mouse.click(x + 2, y);
-}
-
-/** Asserts that nothing cuts or covers an element, without scrolling. @param {Locator} target */
-async function assertInView(target) {
-  const isInView = await target.evaluate((element) => (
-    [...element.getClientRects()].every(({ left, right, top, bottom }) => (
-      [left + 3, right - 3].every((x) => (
-        element.contains(document.elementFromPoint(x, (top + bottom) / 2))))))));
-  assert.ok(isInView, `${target} is not in view`);
 }
 
 /** @param {Page} page */
@@ -398,24 +385,6 @@ test('the console survives mishaps', { timeout: 280_000 }, async (t) => {
   const browser = await launch(t);
   const puts = KEYS.flatMap((key) => ['--put', key, PROFILE]);
   await ring('kv', 'batch', '--partition', 'shop', ...puts);
-  /** @param {string} name @param {(page: Page) => Promise<void>} steps */
-  const inNewTab = (name, steps) => t.test(name, async () => {
-    const viewport = { width: 1280, height: 800 };
-    const context = await browser.newContext({ viewport, reducedMotion: 'reduce' });
-    /** @type {Error[]} */
-    const errors = [];
-    context.on('weberror', (error) => errors.push(error.error()));
-    try {
-      await context.clock.install();
-      const page = await context.newPage();
-      await page.goto(url);
-      await page.getByText('Writes allowed').waitFor();
-      await steps(page);
-      assert.deepEqual(errors, []);
-    } finally {
-      await context.close();
-    }
-  });
 
   for (const steps of [
     aDoubleClickRunsOneJob, aRepeatedPressDoesNotUndoAToggle, aDoubleClickDoesNotPassThroughADialog,
@@ -423,9 +392,9 @@ test('the console survives mishaps', { timeout: 280_000 }, async (t) => {
     aSaveWithALostReplyIsNotDenied, longNamesAndJsonAreReadable, errorsAreShownWhole,
     buttonsStayInView, aValueOpensInView, aPageStartsAtItsTopAndSurvivesAReload,
     aPartialListIsNotCalledEmpty, withoutAMajorityNothingIsCalledEmpty,
-  ]) await inNewTab(steps.name, steps);
+  ]) await inNewTab(t, browser, url, steps);
 
-  await inNewTab('aRestartLeadsToTheNewAddress', async (page) => {
+  await inNewTab(t, browser, url, async function aRestartLeadsToTheNewAddress(page) {
     dev.kill('SIGKILL');
     await once(dev, 'exit');
     const restarted = await serve(t, 'dev') ?? assert.fail('`ring dev` does not restart');
