@@ -12,6 +12,7 @@ use super::problem::{
 };
 use super::{Absence, Procs, Queues, Survey};
 use crate::node::view::Member;
+use crate::options::address::unix_path;
 use crate::verdict::Level;
 
 impl Survey {
@@ -77,7 +78,8 @@ impl Survey {
         };
         let (silent, lost) = (names(false), names(true));
         if !silent.is_empty() {
-            Some(Cause::Silent(silent))
+            let are_local = self.silent().all(|member| unix_path(&member.address).is_some());
+            Some(if are_local { Cause::Stopped(silent) } else { Cause::Silent(silent) })
         } else if lost.is_empty() {
             self.cause_among_answering()
         } else if !self.broken().is_empty() {
@@ -160,7 +162,11 @@ impl Survey {
             }
             (Err(why), Standing::Lost) => Some(MemberProblem::Lost(why)),
             (Err(why), Standing::Active | Standing::Leaving) => {
-                Some(MemberProblem::Unreachable(why))
+                let is_running = matches!(why, Absence::Rejected(_));
+                Some(match unix_path(&member.address) {
+                    Some(_) if !is_running => MemberProblem::Stopped(why),
+                    Some(_) | None => MemberProblem::Unreachable(why),
+                })
             }
             (Ok(_), Standing::Lost) => Some(MemberProblem::Returned),
             (Ok(status), Standing::Active | Standing::Leaving) => {

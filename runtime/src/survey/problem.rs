@@ -29,6 +29,8 @@ pub(super) enum MemberProblem<'a> {
     Replaced,
     Lost(&'a Absence),
     Unreachable(&'a Absence),
+    /// It does not answer on its Unix socket, so no network is involved.
+    Stopped(&'a Absence),
     /// It answers, although the registry still lists it as lost.
     Returned,
     /// It has no connection to these members, which answer.
@@ -89,6 +91,8 @@ pub(super) enum Cause<'a> {
     Rejection(Rejection<'a>),
     /// These members do not answer, and are not lost yet.
     Silent(Vec<&'a str>),
+    /// Like `Silent`, for members on Unix sockets.
+    Stopped(Vec<&'a str>),
     Lost(Vec<&'a str>),
     /// A shard has no majority without these lost members, so they cannot be replaced.
     MajorityLost(Vec<&'a str>),

@@ -310,3 +310,12 @@ fn another_cluster_of_the_same_name_precedes_the_advice_to_grow() {
     let summary = survey.summary();
     assert!(summary.contains("m2 has met another cluster of the same name (cluster-7, at a:1)"));
 }
+
+#[test]
+fn the_remedy_for_a_member_on_a_unix_socket_involves_no_network() {
+    let mut local = survey(&[1, 2], Standing::Active);
+    local.members[2].0.address = String::from("unix:/data/LIBRING.sock");
+    let remedy = "start the service, or resume it if it is suspended";
+    assert!(local.summary().ends_with(&format!("; m3 does not answer: {remedy}")));
+    assert_eq!(local.problems()[0], format!("m3 is unreachable: no answer within 3.0s; {remedy}"));
+}

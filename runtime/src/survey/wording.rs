@@ -117,6 +117,10 @@ impl Display for Cause<'_> {
                     write!(f, "{} do not answer: start them, or check their network", all_of(names))
                 }
             },
+            Self::Stopped(names) => {
+                let verb = if names.len() == 1 { "does" } else { "do" };
+                write!(f, "{} {verb} not answer: {START_SERVICE}", all_of(names))
+            }
             Self::Lost(names) => match names[..] {
                 [one] => write!(f, "{one} is lost: start it, or another member in its place"),
                 _ => write!(f, "{} are lost: start them, or others in their place", all_of(names)),
@@ -163,6 +167,7 @@ fn describe_member(name: &str, problem: &MemberProblem<'_>) -> String {
         MemberProblem::Unreachable(why) => {
             format!("{name} is unreachable: {why}; start it, or check its network")
         }
+        MemberProblem::Stopped(why) => format!("{name} is unreachable: {why}; {START_SERVICE}"),
         MemberProblem::Returned => format!("{name} was lost and is back: it gets replicas again"),
         MemberProblem::Disconnected(peers) => {
             let peers = peers.join(", ");
@@ -312,6 +317,8 @@ impl Display for Shortage {
 /// The remedy for a permanently lost majority.
 pub const RECOVER: &str = "if the majority is gone for good, `ring recover DIR… --data NEW` \
                                   restores a new cluster from the surviving data directories";
+
+const START_SERVICE: &str = "start the service, or resume it if it is suspended";
 
 const WRITES_WAIT: &str = "writes wait for a replica that is damaged or receives a snapshot: start \
                            the members that are missing, and follow the advice for damaged data";
