@@ -8,7 +8,7 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import {
-  PYTHON, assertInView, inNewTab, launch, options, randomPort, serve, startCluster, stopTime,
+  PYTHON, assertInView, inNewTab, launch, options, randomPort, ring, serve, startCluster, stopTime,
 } from './fixture.js';
 
 /**
@@ -108,6 +108,7 @@ test('the console of a shared member', { timeout: 200_000 }, async (t) => {
     await page.setViewportSize({ width: 1280, height: 1200 });
     await assertInView(page.getByRole('columnheader', { name: 'Free' }));
     await assertInView(free.nth(1));
+    assert.match(await ring('--data', data, 'status'), / unix:\/\.\.\.\/LIBRING\.sock +up /);
   });
 
   await inNewTab(t, browser, url, async function aStoppedServiceIsToBeStarted(page) {

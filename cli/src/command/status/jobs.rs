@@ -35,6 +35,7 @@ pub(crate) fn json_of_sums(queues: &Queues) -> Value {
         "count": queues.all.len(),
         "waiting": counts().map(|counts| counts.waiting).sum::<u64>(),
         "dead": counts().map(|counts| counts.dead).sum::<u64>(),
+        "cancelled": queues.all.iter().map(|queue| queue.cancelled).sum::<u64>(),
         "unanswered_shards": queues.unanswered.iter().map(|shard| shard.0).collect::<Value>(),
     })
 }
@@ -46,11 +47,11 @@ pub(super) fn json(queues: &Queues) -> Value {
 }
 
 /// The queues that have waiting, running, retrying or dead jobs: most dead jobs first, then
-/// most waiting jobs.
+/// most waiting jobs. Cancelled jobs do not count.
 fn busy(queues: &Queues) -> Vec<&QueueStatus> {
-    let is_busy = |queue: &&QueueStatus| is_behind(queue) || queue.counts.dead > 0;
+    let is_busy = |queue: &&QueueStatus| is_behind(queue) || show::failed(queue) > 0;
     let mut busy: Vec<_> = queues.all.iter().filter(is_busy).collect();
-    busy.order_by_key(|queue| Reverse((queue.counts.dead, queue.counts.waiting)));
+    busy.order_by_key(|queue| Reverse((show::failed(queue), queue.counts.waiting)));
     busy
 }
 

@@ -170,7 +170,7 @@ impl Report {
             let mut row = vec![
                 registered.name.clone(),
                 registered.id.to_string(),
-                registered.address.clone(),
+                short_address(&registered.address),
             ];
             match status {
                 Ok(status) => row.extend([
@@ -380,6 +380,14 @@ impl Report {
         }
         let names: Vec<String> = members.iter().map(|m| self.names.name(*m)).collect();
         names.join(",")
+    }
+}
+
+/// Omits the directory of a Unix socket, which could be wider than the rest of its row.
+fn short_address(address: &str) -> String {
+    match address.strip_prefix("unix:/").and_then(|path| path.rsplit_once('/')) {
+        Some((_, file)) => format!("unix:/.../{file}"),
+        None => String::from(address),
     }
 }
 
