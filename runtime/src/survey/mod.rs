@@ -8,11 +8,13 @@
 //! | `problem` | the results of that diagnosis |
 //! | `wording` | their sentences, with the remedies |
 //! | `notes` | the advice that does not affect the level |
+//! | `growth` | the notes for a service that grows or shrinks |
 //! | `integrity`, `transfers` | damage and repairs; the replicas that are catching up |
 //! | `procs`, `queues` | disabled and full procs; overdue schedules |
 //! | `zones`, `replacement` | the loss of a zone; members that have replaced themselves |
 
 mod diagnosis;
+mod growth;
 mod integrity;
 mod notes;
 mod problem;
@@ -41,7 +43,7 @@ pub use self::wording::{RECOVER, describe_damage, describe_stuck_leave};
 use crate::error::Error;
 use crate::node::activity::Activity;
 use crate::node::compaction::DiskUsage;
-use crate::node::report::{IntegrityReport, Replacement};
+use crate::node::report::{IntegrityReport, Replacement, SharingReport};
 use crate::node::view::Member;
 use crate::text::Names;
 
@@ -68,6 +70,8 @@ pub struct Survey {
     pub replacements: OrdMap<MemberId, Replacement>,
     /// Another cluster of the same name, for each member that has had contact with one.
     pub other_clusters: OrdMap<MemberId, String>,
+    /// The host and the clients of each shared member.
+    pub sharing: OrdMap<MemberId, SharingReport>,
     pub zones: Arc<Zones>,
     pub format: u8,
     /// The newest format that all members support.
@@ -131,6 +135,7 @@ impl Survey {
             integrity: OrdMap::new(),
             replacements: OrdMap::new(),
             other_clusters: OrdMap::new(),
+            sharing: OrdMap::new(),
             zones: Arc::default(),
             format: 0,
             format_available: 0,

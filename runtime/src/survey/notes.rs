@@ -19,7 +19,7 @@ impl Survey {
     /// The notes that `ring status` prints right after the problems. It has other places for those
     /// on zones, an upgrade and replacements.
     pub fn advice(&self) -> Vec<String> {
-        Vec::new()
+        self.growth_notes()
     }
 
     /// Two lines about an upgrade that can be finalized.

@@ -63,6 +63,7 @@ impl Survey {
         self.integrity.insert(id, info.integrity);
         self.replacements.extend(info.replacement.map(|replacement| (id, replacement)));
         self.other_clusters.extend(info.other_cluster.map(|other| (id, other)));
+        self.sharing.extend(info.sharing.map(|sharing| (id, sharing)));
     }
 
     async fn of_members(node: &Node, scope: Scope<'_>) -> Self {

@@ -14,6 +14,11 @@
 //!    and only if the kernel names root or the directory's owner as the peer's user.
 //! 2. A node with keys never uses plaintext, because their certificates carry permissions.
 //! 3. A wrong secret fails an open. A shared node that is open continues without it.
+//!
+//! # Limits
+//!
+//! The thread of the sockets reads `HOST`, as it looks up the socket's path. Both are cached, because
+//! the thread `ring-host` reads the file each second.
 
 use std::io;
 use std::path::{Path, PathBuf};
