@@ -93,7 +93,7 @@ async function binaryDataHasAColumnOfText(page) {
 
   await press(page, 'button', 'Edit');
   await page.getByLabel('New value').fill('00 4F 6b');
-  await page.getByRole('region', { name: 'Preview' }).getByText('.Ok', { exact: true }).waitFor();
+  await page.getByRole('region', { name: 'As text' }).getByText('.Ok', { exact: true }).waitFor();
   await press(page, 'button', 'Cancel');
 }
 

@@ -2,7 +2,7 @@
 // The editor of a value, and the drafts that have not been saved.
 
 import { readOnce, redraw, write } from './api.js';
-import { dump } from './binary.js';
+import { printable } from './binary.js';
 import { h } from './dom.js';
 import { announce, button, feedback, href, note, number, route, textOf } from './parts.js';
 
@@ -64,15 +64,16 @@ export function editor(draft, current) {
     redraw();
   };
   const { hex = '' } = encode(draft, text);
+  const rows = draft.isHex ? 6 : 10;
   const isOvertaken = current && current.revision > revision && !isSaving && !error;
   // The key gives each draft its own field, and so its own undo history.
   return h('div.editor', { key: JSON.stringify([draft.partition, draft.key]) },
     h('div', { role: 'alert' }, error && note(error, 'bad'), brokenJson(draft),
       isOvertaken && note('The key has changed since this edit began.', 'warn')),
     h('label', { for: 'editor' }, draft.isHex ? 'New value, in hexadecimal' : 'New value'),
-    h('textarea', { id: 'editor', rows: 10, spellcheck: 'false', value: text, oninput }),
+    h('textarea', { id: 'editor', rows, spellcheck: 'false', value: text, oninput }),
     /^([\da-f]{2})+$/.test(hex)
-      && h('pre.value', { tabindex: 0, role: 'region', 'aria-label': 'Preview' }, dump(hex)),
+      && h('pre.value', { tabindex: 0, role: 'region', 'aria-label': 'As text' }, printable(hex)),
     h('div.buttons', {},
       h('p.hint', {}, `Saved only if the key is still at revision ${number(revision)}.`),
       button('Cancel', () => close(draft)),
