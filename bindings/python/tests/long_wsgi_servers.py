@@ -19,6 +19,7 @@ from typing import Final
 import psutil  # type: ignore[import-untyped]
 import pytest
 from test_replacing_redis import SETTINGS, TIMEOUT, URLS, Server
+from test_startup import APPLICATIONS, CALL_AT_IMPORT, Project, check_workers_host
 
 # The module calls the cache at its import. Each worker records that it has served a request.
 APPLICATION: Final = """
@@ -39,6 +40,7 @@ def application(environ, start_response):
     return django(environ, start_response)
 """
 DATABASE: Final = 'DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db"}}'
+PATCH: Final = "import gevent.monkey; gevent.monkey.patch_all()"
 
 GUNICORN: Final = (
     "{python} -m gunicorn --workers=2 --no-control-socket --timeout=90 --graceful-timeout=90"
@@ -60,6 +62,7 @@ SERVERS: Final = {
     "uwsgi": f"{UWSGI} --lazy-apps",
     "uwsgi-preload": UWSGI,
     "uwsgi-threads-preload": f"{UWSGI} --threads=4",
+    "uwsgi-gevent": f"{UWSGI} --gevent=16 --gevent-early-monkey-patch --lazy-apps",
     "uwsgi-gevent-preload": f"{UWSGI} --gevent=16 --gevent-early-monkey-patch",
 }
 
@@ -84,27 +87,47 @@ def test_the_project_survives_a_reload_and_a_kill_and_stops(name: str, tmp_path:
             time.sleep(0.05)
         second = check_new_workers(first)
 
-        if "uwsgi" in name:  # its master leaves the member to the workers
-            for _ in attempts(lambda: find_host(tmp_path) not in second):
-                time.sleep(0.05)
-        host = find_host(tmp_path)
-        assert host in (second | {master.pid})
-        if host != master.pid:
-            os.kill(host, signal.SIGKILL)
-            check_new_workers({host})
-            stop(master, tmp_path)
-            return
-        os.killpg(master.pid, signal.SIGKILL)  # as a supervisor does after the master's death
-
-    with serve(SERVERS[name], tmp_path) as (server, master):
-        check_new_workers(second)
+        # A master leaves the member to its workers.
+        for _ in attempts(lambda: find_host(tmp_path) not in second):
+            time.sleep(0.05)
+        os.kill(host := find_host(tmp_path), signal.SIGKILL)
+        check_new_workers({host})
         stop(master, tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("name", "has_call"),
+    [(name, False) for name in SERVERS] + [(name, True) for name in SERVERS if "preload" in name],
+)
+def test_the_workers_start_the_member_without_a_request(
+    name: str, has_call: bool, tmp_path: Path
+) -> None:
+    at_import = CALL_AT_IMPORT if has_call else ""
+    (tmp_path / "patch.py").write_text(PATCH)
+    command = re.sub("(workers|processes)=2", r"\1=1", SERVERS[name])
+    check_workers_host(Project(tmp_path, APPLICATIONS["cache"] + at_import), command)
+
+
+@pytest.mark.parametrize(
+    "hook",
+    ["import uwsgidecorators; uwsgidecorators.postfork(hook)", "uwsgi.post_fork_hook = hook"],
+    ids=["decorator", "assignment"],
+)
+@pytest.mark.parametrize("is_first", [True, False])
+def test_the_application_keeps_its_hook_of_uwsgi(hook: str, is_first: bool, tmp_path: Path) -> None:
+    own = f"import uwsgi\nhook = lambda: open('forked', 'w').close()\n{hook}\n"
+    cache = APPLICATIONS["cache"]
+    project = Project(tmp_path, own + cache if is_first else cache + own)
+    with project.run(UWSGI) as master:
+        assert project.wait_for_host() != master.pid
+        for _ in attempts(lambda: not (tmp_path / "forked").exists()):
+            time.sleep(0.05)
 
 
 @contextmanager
 def serve(command: str, folder: Path) -> Iterator[tuple[Server, subprocess.Popen[bytes]]]:
     files = {"settings.py": SETTINGS + DATABASE, "urls.py": URLS, "app.py": APPLICATION}
-    files["patch.py"] = "import gevent.monkey; gevent.monkey.patch_all()"
+    files["patch.py"] = PATCH
     for name, text in files.items():
         (folder / name).write_text(text)
     environment = {**os.environ, "DJANGO_SETTINGS_MODULE": "settings", "SECRET_KEY": "trial"}

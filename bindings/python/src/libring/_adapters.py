@@ -27,7 +27,7 @@ from libring.sync._process_node import this_process
 def select_node(options: Mapping[str, Any]) -> Node:
     """Returns the option `node`, or the handle for `url` and the options of `open`.
 
-    It opens nothing.
+    It opens nothing, except a member with a port, once this process serves.
     """
     options = with_url(options)
     if "node" in options:
@@ -61,7 +61,9 @@ def process_node(options: Mapping[str, Any]) -> ProcessNode:
     """Returns one handle for equal options. Django creates its backends once for each thread."""
     key = repr(sorted((name, normalized(name, it)) for name, it in options.items()))
     kind = ClientHandle if options.get("client") and not options.get("shared") else ProcessNode
-    return handles.get(key) or handles.setdefault(key, kind(**options))
+    if key not in handles:
+        handles.setdefault(key, kind(**options))._open_with_server()
+    return handles[key]
 
 
 def normalized(name: str, value: Any) -> Any:

@@ -24,7 +24,7 @@ from libring.sync import ProcessNode
 def aliases_of(setting: str, backend: type) -> dict[str, Mapping[str, Any]]:
     """The entries of a setting such as `CACHES` that have this backend, or a subclass of it."""
     entries = getattr(settings, setting, {}) if settings.configured else {}
-    return {alias: entry for alias, entry in entries.items() if has_backend(entry, backend)}
+    return {alias: it for alias, it in entries.items() if issubclass(backend_of(it), backend)}
 
 
 @sensitive_variables()  # keeps the secrets out of Django's error reports
@@ -35,12 +35,13 @@ def pairs_on_one_cluster(nodes: Mapping[str, Mapping[str, Any]]) -> Iterator[tup
             yield one, other
 
 
-def has_backend(entry: Mapping[str, Any], backend: type) -> bool:
+def backend_of(entry: Mapping[str, Any]) -> type:
+    """The class of an alias, or `object` if it has none."""
     try:
         found = import_string(entry.get("BACKEND", ""))
     except ImportError:  # Django reports it when that alias is used
-        return False
-    return isinstance(found, type) and issubclass(found, backend)
+        return object
+    return found if isinstance(found, type) else object
 
 
 def places_of(options: Mapping[str, Any]) -> set[object]:

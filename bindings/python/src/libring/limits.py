@@ -35,6 +35,7 @@ from libring._adapters import (
 )
 from libring._errors import RingError
 from libring._native.values import to_text
+from libring._startup import start_with_server
 from libring.sync import Node, Partition
 
 __all__ = ["AsyncRingStorage", "RingStorage"]
@@ -51,8 +52,8 @@ class RingStorage(
     """Stores rate limits in a partition, under keys that begin with `key_prefix`.
 
     `uri` names the node, or `options` holds `node` or the options of `libring.open`. The node opens
-    at its first use in each process. An outage raises a `libring.RingError`, or with
-    `wrap_exceptions` a `limits.errors.StorageError`.
+    at its first use in each process, and a member with a port when its server starts. An outage
+    raises a `libring.RingError`, or with `wrap_exceptions` a `limits.errors.StorageError`.
     """
 
     STORAGE_SCHEME = ["libring"]
@@ -79,7 +80,7 @@ class RingStorage(
 
     @property
     def node(self) -> Node:
-        """This process's node, which opens at its first use. Do not close it."""
+        """This process's node, which it opens if necessary. Do not close it."""
         return opened(self._handle)
 
     @property
@@ -306,3 +307,5 @@ RENEWAL_INTERVAL: Final = 1  # seconds
 # The stored forms: a moving window is a sequence of times and costs.
 HIT: Final = struct.Struct("<dq")
 COUNTERS: Final = struct.Struct("<dqq")
+
+start_with_server()

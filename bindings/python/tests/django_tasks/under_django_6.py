@@ -31,6 +31,7 @@ from django.utils import timezone
 from django.views.debug import ExceptionReporter
 from helpers import CHECKOUT, find_ports
 from replaceable import replaceable
+from test_startup import APP, DJANGO, GUNICORN, Project
 
 import libring.sync
 from libring._adapters import close_clients
@@ -472,6 +473,14 @@ def test_the_settings_of_the_manual(tmp_path: Path) -> None:
         assert info and info.state == "completed"
         status = mails.status()
     assert status and status.options.keep_completed == 86_400
+
+
+def test_a_web_server_starts_the_member_of_its_tasks(tmp_path: Path) -> None:
+    backend = {"BACKEND": "libring.django.RingBackend", "QUEUES": ["default"]}
+    tasks = f"TASKS={{'default': {backend} | {{'OPTIONS': {{'url': URL, 'attempts': 2}}}}}}"
+    project = Project(tmp_path, DJANGO.format(APP + tasks))
+    with project.run(GUNICORN) as master:
+        assert project.wait_for_host() != master.pid
 
 
 def worker(*arguments: str, **options: Any) -> AbstractContextManager[subprocess.Popen[str]]:

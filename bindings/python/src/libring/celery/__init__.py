@@ -13,10 +13,12 @@ if find_spec("celery") is None:
 from celery.signals import celeryd_after_setup, worker_init, worker_process_init, worker_ready
 from kombu.transport import TRANSPORT_ALIASES
 
+from libring._startup import start_with_server
 from libring.celery._backend import Backend
 from libring.celery._children import suspend_recycling, suspend_shrinking
 from libring.celery._memory import exempt_member
 from libring.celery._transport import Transport
+from libring.sync._servers import server
 
 __all__ = ["Backend", "Transport"]
 
@@ -32,3 +34,5 @@ celeryd_after_setup.connect(exempt_member)
 worker_init.connect(_adapt_workers)
 worker_process_init.connect(suspend_recycling)
 worker_ready.connect(suspend_shrinking)
+server.attach_to_celery()
+start_with_server()

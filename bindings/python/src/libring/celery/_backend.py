@@ -56,7 +56,7 @@ class Backend(KeyValueStoreBackend):
 
     @property
     def node(self) -> Node:
-        """This process's node, which opens at its first use. Do not close it."""
+        """This process's node, which it opens if necessary. Do not close it."""
         return opened(self._handle)
 
     @property

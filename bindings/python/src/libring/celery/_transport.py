@@ -58,7 +58,7 @@ class Transport(virtual.Transport):
 
     @property
     def node(self) -> Node:
-        """This process's node, which opens at its first use. Do not close it."""
+        """This process's node, which it opens if necessary. Do not close it."""
         if self._handle is None:
             try:
                 self._handle = select_node({"url": self._url})

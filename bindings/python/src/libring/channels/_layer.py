@@ -78,7 +78,7 @@ class RingChannelLayer(BaseChannelLayer):
     @property
     @sensitive_variables()
     def node(self) -> libring.sync.Node:
-        """This process's node, which opens at its first use. It blocks. Do not close it."""
+        """This process's node, which it opens if necessary. It blocks. Do not close it."""
         return opened(self._handle)
 
     async def new_channel(self, prefix: str = "specific") -> str:
@@ -234,9 +234,15 @@ def with_hosts(options: Mapping[str, Any], hosts: object) -> dict[str, Any]:
     return {**options, "url": hosts[0]}
 
 
+def node_of(config: Mapping[str, Any]) -> dict[str, Any]:
+    """The argument of `select_node` for an alias's `CONFIG`."""
+    own = inspect.signature(RingChannelLayer).parameters.keys()
+    options = {name: it for name, it in config.items() if name not in own}
+    return with_hosts(options, config.get("hosts"))
+
+
 def check_aliases() -> None:
     """Raises `ValueError` if two aliases share the default prefix by accident."""
-    own = inspect.signature(RingChannelLayer).parameters.keys()
     nodes, named = {}, set()
     for alias, entry in aliases_of("CHANNEL_LAYERS", RingChannelLayer).items():
         config = entry.get("CONFIG", {})
@@ -244,8 +250,7 @@ def check_aliases() -> None:
             named.add(alias)
         if config.get("prefix", PREFIX) == PREFIX:
             with suppress(ValueError):  # that layer reports it
-                options = {name: it for name, it in config.items() if name not in own}
-                nodes[alias] = with_hosts(options, config.get("hosts"))
+                nodes[alias] = node_of(config)
     for first, second in pairs_on_one_cluster(nodes):
         if not {first, second} <= named:
             raise ValueError(

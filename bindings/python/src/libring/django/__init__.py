@@ -1,10 +1,13 @@
 """Backends for Django: tasks here, a cache in `cache`, and a session engine in `sessions`.
 
-As an installed app, it provides `manage.py ring_worker`. Only tasks need Django 6.
+As an installed app, it starts a member with its server, and provides `manage.py ring_worker`. Only
+tasks need Django 6.
 """
 
 from importlib.util import find_spec
 from typing import TYPE_CHECKING
+
+from libring._startup import start_with_server
 
 if find_spec("django") is None:
     raise ImportError("libring.django needs Django 5.2 or later: pip install django")
@@ -20,3 +23,5 @@ else:
 
 
 __all__ = ["RingBackend"]
+
+start_with_server()

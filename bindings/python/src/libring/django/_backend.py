@@ -42,7 +42,7 @@ class RingBackend(BaseTaskBackend):
     @property
     @sensitive_variables()  # keeps the secret out of Django's error reports
     def node(self) -> libring.sync.Node:
-        """This process's node, which opens at its first use. Do not close it."""
+        """This process's node, which it opens if necessary. Do not close it."""
         options = without_queue_options(with_url(self.options))
         if not (options.get("shared") or options.get("memory")):
             options["client"] = True

@@ -83,7 +83,7 @@ class RingCache(BaseCache):
     @property
     @sensitive_variables()  # keeps the secret out of Django's error reports
     def node(self) -> libring.sync.Node:
-        """This process's node, which opens at its first use. Do not close it."""
+        """This process's node, which it opens if necessary. Do not close it."""
         return opened(self._handle)
 
     def get(self, key: Any, default: Any = None, version: int | None = None) -> Any:

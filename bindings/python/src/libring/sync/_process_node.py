@@ -7,8 +7,9 @@ import atexit
 import multiprocessing.util
 import os
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, ClassVar, Final, Self, Unpack
+from weakref import WeakSet
 
 import libring
 from libring._errors import error_of
@@ -20,8 +21,9 @@ from libring._native.values import Duration, to_nanos
 from libring._node import TIMEOUT
 from libring._options import NodeOptions, Options
 from libring._ring import lib
-from libring.sync import Node, _uwsgi
+from libring.sync import Node
 from libring.sync._blocking import background
+from libring.sync._servers import has_workers, is_master_before_fork, server
 
 
 class ProcessNode(Node):
@@ -29,6 +31,7 @@ class ProcessNode(Node):
 
     It takes the options of `libring.open`, and has the calls of `Node`. The node opens at the first
     call in a process, including a child of `fork()`. It serves all threads, and closes at exit.
+    A shared one with `listen` or `metrics` also opens when a worker of a web server has started.
 
     An object that a call returns, such as a partition, belongs to the calling process's node. So
     keep only the `ProcessNode` in a global variable, and call `ring.partition(name)` at each use.
@@ -43,6 +46,8 @@ class ProcessNode(Node):
         self._options = options
         self._hosting_pid: int | None = None
         """If set, other processes open the node with `client`: the children of that process."""
+        if options.get("shared") and not server.is_serving:
+            self._open_with_server()
 
     def __repr__(self) -> str:
         node = this_process().slot(self).node
@@ -86,10 +91,25 @@ class ProcessNode(Node):
             return node
         if process := simulated_process():
             process.require_thread("libring.sync needs real threads")
+        slot.yields_to_workers |= bool(self._options.get("shared")) and is_master_before_fork()
+        return background.run(slot.open(self._opening(), wait))
+
+    def _opening(self) -> libring.Opening:
         options = self._options.copy()
         if self._hosting_pid not in (None, os.getpid()):
             options["client"] = True
-        return background.run(slot.open(libring.open(**options), wait))
+        return libring.open(**options)
+
+    def _open_with_server(self) -> None:
+        """Peers and probes need a member with a port even while its machine gets no request."""
+        has_port = self._options.get("listen") or self._options.get("metrics")
+        if not has_port or self._options.get("client") or simulated_process():
+            return
+        if server.is_serving:
+            background.run(this_process().slot(self).start(self._opening))
+        else:
+            awaiting_server.add(self)
+            server.on_start(open_with_server, has_member=True)
 
     if not TYPE_CHECKING:  # a type checker would accept every name
 
@@ -107,7 +127,9 @@ class Slot:
         self.node: Node | None = None
         self._process = process
         self._node_class = handle._node_class
-        self._is_shared = bool(handle._options.get("shared"))
+        self.yields_to_workers = False
+        """Whether this process is a master that has opened a shared node before its forks."""
+        self._starting: asyncio.Task[None] | None = None
         self._opening: asyncio.Task[Node] | None = None
         self._closing: asyncio.Task[None] | None = None
         self._handover: asyncio.Task[None] | None = None
@@ -116,6 +138,22 @@ class Slot:
     @property
     def is_opening(self) -> bool:
         return self.node is None and is_running(self._opening)
+
+    async def start(self, opening: Callable[[], libring.Opening]) -> None:
+        """Opens the node in the background, until that succeeds or the node is closed."""
+        if self.node is None and not is_running(self._starting):
+            self._starting = asyncio.create_task(self._keep_opening(opening))
+
+    async def _keep_opening(self, opening: Callable[[], libring.Opening]) -> None:
+        pause = RETRY_PAUSE_FIRST
+        while self.node is None and not self._process.is_exiting:
+            try:
+                await self.open(opening(), None)
+            except Exception as error:
+                if not self._process.is_exiting:
+                    logger.error("the node did not open; next attempt in %g s: %s", pause, error)
+                await asyncio.sleep(pause)
+                pause = min(pause * 2, RETRY_PAUSE_MAX)
 
     async def open(self, opening: libring.Opening, wait: float | None) -> Node:
         while self._closing is not None and is_running(self._closing):
@@ -141,13 +179,20 @@ class Slot:
         before = private_bytes()
         self.node = self._node_class(await opening)
         self._process.opening_bytes += max(private_bytes() - before, 0)
-        if self._is_shared and _uwsgi.is_master_before_fork():
+        if self.yields_to_workers:
+            self.yields_to_workers = False
             self._handover = asyncio.create_task(self._hand_over(self.node))
         return self.node
 
     async def _hand_over(self, node: Node) -> None:
-        """Leaves the member to uWSGI's workers, unless the master has work or leases of its own."""
-        await _uwsgi.wait_for_workers()
+        """Leaves the member to the workers, unless the master has work or leases of its own.
+
+        A master would keep its options through a reload. That of uWSGI also runs no exit handler,
+        and in a reload closes all descriptors, while the member's threads still run.
+        """
+        while not has_workers():
+            await asyncio.sleep(FORK_INTERVAL)
+        await asyncio.sleep(FORK_INTERVAL)  # for the forks of the other workers
         core = node._node.core
         if self.node is node and not (core.tasks or core.consumers or core.leases):
             await self._join_close(EXIT_TIMEOUT)
@@ -162,7 +207,7 @@ class Slot:
         return True
 
     def close(self, timeout: Duration | None) -> None:
-        if self._opening is not None:  # otherwise the background loop may not exist
+        if self._opening or self._starting:  # otherwise the background loop may not exist
             background.finish(self._join_close(timeout))
 
     async def _join_close(self, timeout: Duration | None) -> None:
@@ -171,6 +216,8 @@ class Slot:
         await asyncio.shield(self._closing)
 
     async def _close(self, timeout: Duration | None) -> None:
+        if self._starting is not None:
+            self._starting.cancel()
         if self._opening is not None and self._opening.cancel():
             await asyncio.wait([self._opening])
         try:
@@ -230,6 +277,11 @@ def this_process() -> Process:
     return real_process if process is None else process.own(real_process, Process)
 
 
+def open_with_server() -> None:
+    for handle in list(awaiting_server):
+        handle._open_with_server()
+
+
 def is_running(task: asyncio.Task[object] | None) -> bool:
     return task is not None and not task.done()
 
@@ -248,7 +300,11 @@ def awaited_threads() -> list[threading.Thread]:
 STARTING: Final = libring.Health("starting", "this process's node is still opening")
 # In seconds. Only daemon threads can still have calls in flight.
 EXIT_TIMEOUT: Final = 5
+FORK_INTERVAL: Final = 0.2  # seconds
+RETRY_PAUSE_FIRST: Final = 0.25  # seconds
+RETRY_PAUSE_MAX: Final = 30  # seconds
 
+awaiting_server: Final[WeakSet[ProcessNode]] = WeakSet()
 real_process: Final = Process()
 reset_after_fork(real_process.reset)
 atexit.register(real_process.exit)

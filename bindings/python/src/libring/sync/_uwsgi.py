@@ -1,31 +1,42 @@
-"""Detects when uWSGI's master has imported the application and forked its workers.
-
-The master must not remain a host. It runs no exit handler, and in a reload it closes all
-descriptors, including the member's files and lock, while the member's threads still run.
-"""
+"""The processes of uWSGI, through the module that it embeds."""
 
 from __future__ import annotations
 
-import asyncio
 import os
 import sys
-from typing import Final
+import weakref
+from collections.abc import Callable
 
 
-def is_master_before_fork() -> bool:
-    masterpid = getattr(sys.modules.get("uwsgi"), "masterpid", None)
-    return masterpid is not None and masterpid() == os.getpid() and not has_workers()
+def is_running() -> bool:
+    return hasattr(sys.modules.get("uwsgi"), "masterpid")
 
 
-async def wait_for_workers() -> None:
-    """uWSGI has no hook in the master for this."""
-    while not has_workers():
-        await asyncio.sleep(INTERVAL)
-    await asyncio.sleep(INTERVAL)  # for the forks of the other workers
+def is_master() -> bool:
+    return bool(sys.modules["uwsgi"].masterpid() == os.getpid())
+
+
+def is_worker() -> bool:
+    return bool(sys.modules["uwsgi"].worker_id() > 0)
 
 
 def has_workers() -> bool:
     return any(worker["pid"] > 0 for worker in sys.modules["uwsgi"].workers())
 
 
-INTERVAL: Final = 0.2  # seconds
+def on_worker_start(start: Callable[[], object]) -> None:
+    """Calls `start` in each worker that this process forks, but not in a mule or a spooler."""
+    uwsgi = sys.modules["uwsgi"]
+    earlier = getattr(uwsgi, "post_fork_hook", None)
+
+    def hook() -> None:
+        replaced.detach()
+        if is_worker():
+            start()
+        if earlier is not None:
+            earlier()
+
+    # There is only one hook, which the application or `uwsgidecorators` may still replace.
+    replaced = weakref.finalize(hook, on_worker_start, start)
+    replaced.atexit = False
+    vars(uwsgi)["post_fork_hook"] = hook

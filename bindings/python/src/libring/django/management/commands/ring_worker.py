@@ -24,6 +24,7 @@ from libring._native.simulated import simulated_process
 from libring.django._backend import RingBackend
 from libring.django._log import LogThread
 from libring.django._runner import TaskRunner
+from libring.sync._servers import server
 
 
 class Command(BaseCommand):
@@ -58,6 +59,7 @@ class Command(BaseCommand):
                 runners = [TaskRunner(backend, queue) for queue in queues]
             except (RingError, TypeError, ValueError) as error:
                 raise CommandError(error) from error
+            server.start()  # for the members of other adapters
             self._announce(f"{backend.node.name} runs the tasks of {', '.join(queues)}")
             cause = self._work(runners, options["concurrency"], options["stop_timeout"])
         if any(runner.threads for runner in runners):
