@@ -6,6 +6,8 @@ const addon = require('../lib/addon.js');
 const check = require('../lib/check.js');
 const { RingError } = require('../lib/error.js');
 const { borrow, isOutdated, keyOf } = require('../lib/once.js');
+const { warn } = require('../lib/warn.js');
+const { followServing } = require('./serving.js');
 
 const { RING_CLOSED, RING_TIMEOUT } = addon.constants;
 
@@ -14,11 +16,17 @@ const { RING_CLOSED, RING_TIMEOUT } = addon.constants;
 
 /** The default `timeout` of a node. */
 const TIMEOUT = 10_000;
+const RETRY_PAUSE_FIRST = 250;
+const RETRY_PAUSE_MAX = 30_000;
 
 /**
  * Options are opened at the first call of `node`, again after a failed open, and for a client also
  * after its cluster was replaced. All sources with the same options share one node, which is also
  * that of `openOnce`.
+ *
+ * Peers and probes need a member with a port even while its machine gets no request. So it also
+ * opens when the process begins to serve, and until that succeeds. An open keeps the process alive,
+ * so the end of serving cancels one that no call has requested.
  */
 class Source {
   /** @type {Options | undefined} */
@@ -35,6 +43,13 @@ class Source {
   #closed;
   /** The calls of `node` that wait, each for at most the timeout. @type {Set<Waiter>} */
   #waiters = new Set();
+  /** Set while the options follow the process's servers. @type {(() => void) | undefined} */
+  #unfollow;
+  #isServing = false;
+  #hasCalls = false;
+  /** @type {NodeJS.Timeout | undefined} */
+  #retry;
+  #retryPause = RETRY_PAUSE_FIRST;
 
   /**
    * Throws a `TypeError` for an invalid source or option.
@@ -59,6 +74,8 @@ class Source {
         throw check.invalid('source: pass the node, not a partition; `prefix` names the partition');
       keyOf(given); // validates the options
       this.#options = { ...given };
+      if ((given.listen || given.metrics) && !given.client)
+        this.#unfollow = followServing((isServing) => this.#onServing(isServing));
     } else {
       throw check.wrong('source', 'a node, a promise of one, or the options of `open`', given);
     }
@@ -71,6 +88,7 @@ class Source {
    */
   async node() {
     if (this.#failure) throw this.#failure;
+    this.#hasCalls = true;
     if (this.#node && this.#options && isOutdated(this.#node, this.#options))
       this.#reopen(this.#options);
     if (this.#node) return this.#node;
@@ -99,7 +117,30 @@ class Source {
   close() {
     this.#failure = new RingError(RING_CLOSED, 'the adapter is closed; nothing happened');
     this.#reject(this.#failure);
+    this.#unfollow?.();
+    clearTimeout(this.#retry);
     return (this.#closed ??= Promise.all([this.#release?.(), this.#retired]).then(() => {}));
+  }
+
+  /** @param {boolean} isServing */
+  #onServing(isServing) {
+    this.#isServing = isServing;
+    clearTimeout(this.#retry);
+    if (this.#node || !this.#options) return;
+    const release = this.#release;
+    if (isServing && !release) {
+      this.#open(this.#options);
+    } else if (!isServing && release && !this.#hasCalls) {
+      this.#release = undefined;
+      this.#retired = Promise.allSettled([release(), this.#retired]);
+    }
+  }
+
+  /** @param {any} error */
+  #retryLater(error) {
+    warn(`the node did not open; next attempt in ${this.#retryPause} ms: ${error?.message}`);
+    this.#retry = setTimeout(() => this.#onServing(true), this.#retryPause).unref();
+    this.#retryPause = Math.min(2 * this.#retryPause, RETRY_PAUSE_MAX);
   }
 
   /** Calls in flight on the old client may still time out. @param {Options} options */
@@ -115,10 +156,13 @@ class Source {
     const { opened, release } = borrow(options);
     this.#release = release;
     opened.then(
-      (node) => this.#resolve(/** @type {any} */ (node)),
+      (node) => this.#release === release && this.#resolve(/** @type {any} */ (node)),
       (error) => {
+        if (this.#release !== release) return; // cancelled
         this.#release = undefined;
         this.#reject(error);
+        clearTimeout(this.#retry);
+        if (this.#isServing && !this.#failure && !options.signal?.aborted) this.#retryLater(error);
       },
     );
   }
