@@ -9,8 +9,8 @@ const path = require('node:path');
 const { test } = require('node:test');
 const { ROOT, run } = require('./manual.js');
 
-/** The programs of these pages need more than that, and docs.test.js runs them. */
-const OTHERS = ['testing.md', 'web-servers.md'];
+/** The programs of these pages need more than that, so other tests run them. */
+const OTHERS = ['growing.md', 'testing.md', 'web-servers.md'];
 
 /** @param {string} block @returns {string} */
 function programOf(block) {

@@ -15,7 +15,7 @@ from helpers import CHECKOUT, run_python
 
 GUIDES = CHECKOUT / "docs/guide"
 # The programs of these pages need more than that, so other tests run them.
-OTHERS = ["replacing-redis.md", "testing.md", "web-servers.md"]
+OTHERS = ["growing.md", "replacing-redis.md", "testing.md", "web-servers.md"]
 
 AROUND_A_FRAGMENT = """
 import asyncio
