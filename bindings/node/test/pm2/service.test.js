@@ -3,85 +3,23 @@
 // The programs of the guides under PM2 in cluster mode. `.ci/languages servers` installs PM2.
 
 const assert = require('node:assert/strict');
-const { execFile } = require('node:child_process');
-const fs = require('node:fs');
-const path = require('node:path');
 const { test } = require('node:test');
-const { setTimeout: sleep } = require('node:timers/promises');
-const { promisify } = require('node:util');
 const { io } = require('socket.io-client');
-const { ROOT, install } = require('../manual.js');
 const { reservePort } = require('../reserve-port.js');
+const { prepare, programOf, until } = require('./daemon.js');
 
-/** @typedef {import('node:test').TestContext} TestContext */
-
-const PM2 = path.join(__dirname, 'node_modules/pm2/bin/pm2');
 const WORKERS = 4;
 
-/** @param {string} page @param {string} marker a text in the program */
-function programOf(page, marker) {
-  const text = fs.readFileSync(path.join(ROOT, 'docs/guide', page), 'utf8');
-  const blocks = [...text.matchAll(/^```js\n(.*?)^```/gms)].map(([, block]) => block);
-  const [program, ...others] = blocks.filter((block) => block.includes(marker));
-  assert.deepEqual([typeof program, others], ['string', []]);
-  return program;
-}
-
-/** PM2 reports events only in its files. @param {() => boolean} isMet */
-async function until(isMet) {
-  const deadline = performance.now() + 60_000;
-  while (!isMet()) {
-    assert.ok(performance.now() < deadline, `timed out waiting for ${isMet}`);
-    await sleep(20);
-  }
-}
-
 /**
- * Starts a program with the options of the guide, under a daemon of its own.
- * @param {TestContext} t
+ * @param {import('node:test').TestContext} t
  * @param {string} program
  * @param {number} count the number of workers
  */
 async function start(t, program, count) {
-  // This hook comes first, so that the daemon ends before its directory is removed.
-  t.after(() => pm2('kill'));
-  const cwd = install(t, program);
   const port = await reservePort();
-  const env = {
-    PATH: process.env.PATH,
-    HOME: cwd,
-    PM2_HOME: path.join(cwd, 'pm2'),
-    // Without these, PM2 contacts the servers of its makers.
-    PM2_DISABLE_VERSION_CHECK: 'true',
-    PM2_DISCRETE_MODE: 'true',
-    PM2_NO_INTERACTION: 'true',
-    PORT: String(port),
-    SESSION_SECRET: 'for tests',
-  };
-  /** @param {string[]} args */
-  function pm2(...args) {
-    return promisify(execFile)(process.execPath, [PM2, ...args], { cwd, env });
-  }
-  /** @param {string} file @param {RegExp} pattern @returns {string[]} its group in each match */
-  function find(file, pattern) {
-    const text = fs.readFileSync(path.join(cwd, file), 'utf8');
-    return [...text.matchAll(pattern)].map(([, group]) => group);
-  }
-  for (const file of ['out.log', 'error.log']) fs.writeFileSync(path.join(cwd, file), '');
-  const logs = ['--merge-logs', '--output', 'out.log', '--error', 'error.log'];
-  await pm2('start', 'quick.mjs', '--instances', String(count), '--kill-timeout', '15000', ...logs);
-
-  /** Stops the workers, and checks that each one so far has exited by itself, unless killed. */
-  async function stop(/** @type {number} */ exits, killed = 0) {
-    await pm2('stop', 'quick');
-    const ends = () => find('pm2/pm2.log', /exited with (code \[\d+\] via signal \[\w+\])/g);
-    await until(() => ends().length >= exits);
-    const unclean = ends().filter((end) => end !== 'code [0] via signal [SIGINT]');
-    assert.deepEqual(unclean, Array(killed).fill('code [0] via signal [SIGKILL]'));
-    assert.equal(ends().length, exits);
-    assert.deepEqual(find('error.log', /^(.*(?:Error|Warning).*)$/gm), []);
-  }
-  return { url: `http://127.0.0.1:${port}`, pm2, find, stop };
+  const daemon = prepare(t, program, port);
+  await daemon.start(count);
+  return { ...daemon, url: `http://127.0.0.1:${port}` };
 }
 
 test('the Express service survives a reload and a kill of its host, and stops', async (t) => {
