@@ -242,6 +242,19 @@ async fn only_a_client_on_the_socket_of_a_shared_member_needs_no_secret() {
     unshared.close().await.unwrap();
 }
 
+/// Like a host of 0.8.0, this member publishes no protection, and closes a connection with TLS.
+#[tokio::test]
+async fn a_process_with_a_secret_uses_and_replaces_a_member_that_publishes_nothing() {
+    let Machines { alone, grown: [one, ..], root: _root } = Machines::new();
+    open(&alone).await.close().await.unwrap();
+    let old = Node::open(Options { listen: Some(socket_of(&alone)), ..alone }).await.unwrap();
+    let new = open(&one).await;
+    assert_eq!((count(&new).await, new.is_host()), (1, false));
+    old.close().await.unwrap();
+    assert_eq!(count(&new).await, 2);
+    new.close().await.unwrap();
+}
+
 #[tokio::test]
 async fn keys_are_needed_on_the_socket_too() {
     let Machines { alone, root: _root, .. } = Machines::new();
