@@ -38,7 +38,7 @@ cross() {
   if [ -n "$std_from_source" ] && [[ $target != x86_64-unknown-linux-gnu* ]]; then
     set -- -Zbuild-std "$@"
   fi
-  # In one build, the library would get the signal handling of the command.
+  # In one build, each would get the features that the other selects in their dependencies.
   local builds=('-p ring-ffi' '-p ring-cli') packages
   [ "$subcommand" != check ] || builds=("${builds[*]}")
   for packages in "${builds[@]}"; do

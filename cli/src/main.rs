@@ -31,6 +31,7 @@
 //! | 0 | `memory` | the allocator, and the return of free memory |
 //! | 0 | `outlet` | output that cannot block a long-running command |
 //! | 0 | `exit` | exit codes, and messages on stderr |
+//! | 1 | `signal` | Unix signals as futures |
 //! | 1 | `flags` | flags that subcommands share, and the parsers of their values |
 //! | 1 | `output` | results, tables and events on stdout; log output |
 //! | 2 | `process` | stop signals, the descriptor limit, keys |
@@ -52,6 +53,7 @@ mod memory;
 mod outlet;
 mod output;
 mod process;
+mod signal;
 mod text;
 
 use std::future::Future;

@@ -5,43 +5,44 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use libring::Keys;
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use rustix::process::Signal;
 
 use crate::child::platform::ignored;
 use crate::exit::{Code, Stop, warn};
+use crate::signal::{Listener, listen};
 
 /// The two stop signals, SIGINT and SIGTERM.
 #[derive(Debug)]
 pub(crate) struct Signals {
-    interrupt: Signal,
-    terminate: Signal,
-    hangup: Option<Signal>,
+    interrupt: Listener,
+    terminate: Listener,
+    hangup: Option<Listener>,
 }
 
 impl Signals {
     /// Catches both signals, so that they no longer end the process.
     pub(crate) fn new() -> Result<Self, Stop> {
         HANDLES_SIGTERM.store(true, Ordering::Relaxed);
-        Ok(Self {
-            interrupt: listen(SignalKind::interrupt())?,
-            terminate: listen(SignalKind::terminate())?,
-            hangup: None,
-        })
+        Ok(Self { interrupt: listen(Signal::INT)?, terminate: listen(Signal::TERM)?, hangup: None })
     }
 
     /// Makes SIGHUP a stop signal too, unless it is ignored, as under `nohup`.
     pub(crate) fn with_hangup(self) -> Result<Self, Stop> {
-        let is_ignored = !ignored(&[rustix::process::Signal::HUP]).is_empty();
-        let hangup = (!is_ignored).then(|| listen(SignalKind::hangup())).transpose()?;
+        let is_ignored = !ignored(&[Signal::HUP]).is_empty();
+        let hangup = (!is_ignored).then(|| listen(Signal::HUP)).transpose()?;
         Ok(Self { hangup, ..self })
     }
 
     /// Resolves at the next stop signal.
     pub(crate) async fn stop(&mut self) {
+        let hangup = async {
+            self.hangup.as_mut()?.recv().await;
+            Some(())
+        };
         tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
-            Some(()) = async { self.hangup.as_mut()?.recv().await } => {}
+            () = self.interrupt.recv() => {}
+            () = self.terminate.recv() => {}
+            Some(()) = hangup => {}
         }
     }
 
@@ -50,12 +51,9 @@ impl Signals {
     /// signal twice, to the process and to its group. A further SIGTERM is always ignored.
     pub(crate) async fn insist(&mut self) {
         let asked = Instant::now();
-        while self.interrupt.recv().await.is_some() {
-            if asked.elapsed() >= SAME_STOP {
-                return;
-            }
+        while asked.elapsed() < SAME_STOP {
+            self.interrupt.recv().await;
         }
-        std::future::pending().await
     }
 
     /// Like [`Signals::insist`], but also resolves on a further SIGTERM.
@@ -73,11 +71,12 @@ pub(crate) fn exit_on_sigterm_as_init(runtime: &tokio::runtime::Runtime) {
     // Listen before the command starts. An earlier signal would be lost.
     let _context = runtime.enter();
     if std::process::id() == 1
-        && let Ok(mut terminate) = listen(SignalKind::terminate())
+        && let Ok(mut terminate) = listen(Signal::TERM)
     {
         runtime.spawn(async move {
-            if terminate.recv().await.is_some() && !HANDLES_SIGTERM.load(Ordering::Relaxed) {
-                std::process::exit(128 + SignalKind::terminate().as_raw_value());
+            terminate.recv().await;
+            if !HANDLES_SIGTERM.load(Ordering::Relaxed) {
+                std::process::exit(128 + Signal::TERM.as_raw());
             }
         });
     }
@@ -85,10 +84,6 @@ pub(crate) fn exit_on_sigterm_as_init(runtime: &tokio::runtime::Runtime) {
 
 /// Whether the command has its own handling of SIGTERM.
 pub(crate) static HANDLES_SIGTERM: AtomicBool = AtomicBool::new(false);
-
-fn listen(kind: SignalKind) -> Result<Signal, Stop> {
-    signal(kind).map_err(|e| Stop::io("cannot listen for signals", &e))
-}
 
 /// Signals within this time of the first one count as duplicates.
 const SAME_STOP: Duration = Duration::from_secs(1);

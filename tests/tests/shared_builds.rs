@@ -23,10 +23,11 @@ fn the_library_shares_the_build_of_the_command() {
 }
 
 /// With that feature, tokio opens a socket pair that it never closes. A program that closes all its
-/// descriptors would then lose the data of those that get the same numbers.
+/// descriptors would then lose the data of those that get the same numbers. The packages
+/// build the library together with the command, so it also gets the command's features.
 #[test]
 fn the_library_does_not_handle_signals() {
-    let tokio = subtree(&tree("-p ring-ffi --edges no-dev"), "tokio");
+    let tokio = subtree(&tree("-p ring-ffi -p ring-cli --edges no-dev"), "tokio");
     assert!(!tokio.iter().any(|package| package.contains("signal")), "{tokio:#?}");
 }
 

@@ -30,12 +30,12 @@ use rustix::process::{
     waitid,
 };
 use rustix::termios::{tcgetpgrp, tcsetpgrp};
-use tokio::signal::unix::{self, SignalKind};
 use tokio::time::{sleep, timeout};
 
 use crate::child::countdown::{Notice, Schedule, ToHolder, now};
 use crate::child::{interpreter, platform};
 use crate::exit::{Code, Stop};
+use crate::signal::{Listener, listen};
 
 /// The program name under which a guard runs.
 pub(crate) const NAME: &str = "ring-guard";
@@ -106,7 +106,7 @@ struct Guard {
     holder: ToHolder,
     schedule: Schedule,
     signals: Signals,
-    changed: unix::Signal,
+    changed: Listener,
     /// The command's process id. It is also a group id if the command has created its own group, as
     /// `timeout` and interactive shells do.
     command: Pid,
@@ -237,7 +237,7 @@ pub(crate) fn hand_terminal(to: Pid) -> bool {
 
 /// The signals that are forwarded to a command under a lock.
 #[derive(Debug)]
-pub(crate) struct Signals(Vec<(Signal, unix::Signal)>);
+pub(crate) struct Signals(Vec<(Signal, Listener)>);
 
 impl Signals {
     /// Catches the terminating signals, so that they no longer end this process.
@@ -262,9 +262,14 @@ impl Signals {
     }
 
     pub(crate) async fn next(&mut self) -> Signal {
+        let mut arrivals: Vec<_> = self
+            .0
+            .iter_mut()
+            .map(|(signal, listener)| (*signal, Box::pin(listener.recv())))
+            .collect();
         poll_fn(|context| {
-            for (signal, stream) in &mut self.0 {
-                if stream.poll_recv(context).is_ready() {
+            for (signal, arrival) in &mut arrivals {
+                if arrival.as_mut().poll(context).is_ready() {
                     return Poll::Ready(*signal);
                 }
             }
@@ -272,12 +277,6 @@ impl Signals {
         })
         .await
     }
-}
-
-/// Returns a stream of a signal, and disables its default action.
-pub(crate) fn listen(signal: Signal) -> Result<unix::Signal, Stop> {
-    let kind = SignalKind::from_raw(signal.as_raw());
-    unix::signal(kind).map_err(|e| Stop::io("cannot listen for signals", &e))
 }
 
 /// The offset that a shell adds to a fatal signal's number to form an exit code.

@@ -25,13 +25,13 @@ use libring::{Error, Lease, Node};
 use rustix::process::{
     Pid, Signal, WaitOptions, getpgrp, kill_current_process_group, kill_process, waitpid,
 };
-use tokio::signal::unix;
 use tokio::time::{sleep, timeout};
 
 use crate::child::countdown::{Notice, Reserve, Schedule, ToGuard, now};
-use crate::child::guard::{BY_SIGNAL, Signals, exit_code, hand_terminal, listen, send};
+use crate::child::guard::{BY_SIGNAL, Signals, exit_code, hand_terminal, send};
 use crate::exit::{Code, Stop, warn};
 use crate::flags::time::parse_wait;
+use crate::signal::{Listener, listen};
 
 /// The `--grace` flag of the subcommands that run a child command.
 #[derive(Debug, Args)]
@@ -193,7 +193,7 @@ impl Running<'_> {
                 }
                 notice = link.notice() => self.on_notice(notice),
                 signal = signals.next() => send(guard, signal),
-                _ = changed.recv() => {
+                () = changed.recv() => {
                     let seen = waitpid(Some(guard), WaitOptions::NOHANG | WaitOptions::UNTRACED);
                     let seen =
                         seen.map_err(|e| Stop::io("cannot wait for the command", &e.into()))?;
@@ -233,7 +233,7 @@ impl Running<'_> {
     }
 
     /// Handles the command's suspension by Ctrl-Z, or by terminal access from the background.
-    async fn on_stopped(&mut self, guard: Pid, signal: Signal, resumed: &mut unix::Signal) {
+    async fn on_stopped(&mut self, guard: Pid, signal: Signal, resumed: &mut Listener) {
         if ![Signal::TSTP, Signal::TTIN, Signal::TTOU].contains(&signal) {
             return; // A deliberate SIGSTOP: its sender is responsible for resuming the command.
         }

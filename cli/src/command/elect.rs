@@ -102,7 +102,7 @@ pub(crate) async fn leader(common: &Common, args: &Leader) -> Result<(), Stop> {
     loop {
         let next = tokio::select! {
             next = observer.next() => next,
-            _ = tokio::signal::ctrl_c() => return Ok(()),
+            () = crate::signal::ctrl_c() => return Ok(()),
         };
         match next {
             Ok(leader) => output::emit(

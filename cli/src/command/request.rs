@@ -143,7 +143,7 @@ async fn follow(mut stream: StreamReader, what: &str) -> Result<(), Stop> {
     loop {
         let next = tokio::select! {
             next = stream.next() => next,
-            _ = tokio::signal::ctrl_c() => return Ok(()),
+            () = crate::signal::ctrl_c() => return Ok(()),
         };
         match next {
             Ok(Some(bytes)) => output::write(&bytes)?,

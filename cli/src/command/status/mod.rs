@@ -70,7 +70,7 @@ pub(crate) async fn run(common: &Common, args: &Status) -> Result<(), Stop> {
         }
         tokio::select! {
             _ = every.tick() => {}
-            _ = tokio::signal::ctrl_c() => return Ok(()),
+            () = crate::signal::ctrl_c() => return Ok(()),
         }
     }
 }

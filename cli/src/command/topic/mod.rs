@@ -193,7 +193,7 @@ pub(crate) async fn run(common: &Common, args: &Topic) -> Result<(), Stop> {
                 tail(&node.topic(topic), *logs, *follow).await.map_err(failed("tail of", topic))?;
             tokio::select! {
                 result = print(topic, logs, *follow, format) => result,
-                _ = tokio::signal::ctrl_c() => Ok(()),
+                () = crate::signal::ctrl_c() => Ok(()),
             }
         }
         Verb::List { topic } => {
