@@ -1,9 +1,10 @@
-"""Builds the extension module that calls libring, and copies the library next to it.
+"""Builds the extension module that calls libring, and packs the library and the command `ring`.
 
-The library is looked up first in RING_LIB_DIR (with the header in RING_INCLUDE_DIR), then in the
-enclosing checkout (where cargo builds it), and finally through pkg-config.
+Those two are looked up first in RING_LIB_DIR (with the header in RING_INCLUDE_DIR), then in the
+enclosing checkout (where cargo builds them), and finally through pkg-config.
 """
 
+import functools
 import json
 import os
 import platform
@@ -16,7 +17,7 @@ from pathlib import Path
 from typing import NamedTuple, NoReturn
 
 from cffi import FFI
-from setuptools import Extension, setup
+from setuptools import Command, Extension, setup
 from setuptools.command.bdist_wheel import bdist_wheel
 from setuptools.command.build_ext import build_ext
 
@@ -43,9 +44,9 @@ class Linux:
         """Removes debug information and symbols."""
         subprocess.run(["strip", str(file)], check=True)
 
-    def tag(self, tag: str, package: Path) -> str:
+    def tag(self, tag: str, binaries: list[Path]) -> str:
         """Adds the oldest supported glibc version to the platform tag, as PyPI requires."""
-        symbols = "".join(self.read_elf("-V", file) for file in package.glob("*.so*"))
+        symbols = "".join(self.read_elf("-V", file) for file in binaries)
         versions = [(int(x), int(y)) for x, y in re.findall(r"GLIBC_(\d+)\.(\d+)", symbols)]
         if not versions or not tag.startswith("linux_"):
             return tag
@@ -78,7 +79,7 @@ class MacOS:
     def strip(self, file: Path) -> None:
         subprocess.run(["strip", "-x", str(file)], check=True)
 
-    def tag(self, tag: str, package: Path) -> str:
+    def tag(self, tag: str, binaries: list[Path]) -> str:
         return tag.replace("universal2", platform.machine())
 
 
@@ -86,10 +87,11 @@ SYSTEM = MacOS() if sys.platform == "darwin" else Linux()
 
 
 class Library(NamedTuple):
-    """The locations of the shared library and its headers."""
+    """The locations of the shared library, its headers and the command."""
 
     file: Path
     include: Path
+    command: Path
 
 
 def fail(text: str) -> NoReturn:
@@ -104,6 +106,7 @@ def check_interpreter() -> None:
         fail("free-threaded builds of Python are not supported: use a build with the GIL")
 
 
+@functools.cache
 def find_library() -> Library:
     include = os.environ.get("RING_INCLUDE_DIR")
     folder = os.environ.get("RING_LIB_DIR")
@@ -113,9 +116,10 @@ def find_library() -> Library:
             fail(f"RING_LIB_DIR: there is no {file}")
         beside = Path(folder).parent / "include"
         own = CHECKOUT / "include"
-        return Library(file, Path(include) if include else own if own.exists() else beside)
+        headers = Path(include) if include else own if own.exists() else beside
+        return Library(file, headers, find_command(file, Path(os.path.abspath(folder)).parent))
     if (CHECKOUT / "ffi" / "Cargo.toml").exists():
-        return Library(build_library(), CHECKOUT / "include")
+        return build_library()
     found = ask_pkg_config()
     if found is None:
         fail(
@@ -125,15 +129,28 @@ def find_library() -> Library:
     return found
 
 
-def build_library() -> Path:
-    """Builds the library of this checkout with cargo, and returns its path."""
+def find_command(library: Path, prefix: Path) -> Path:
+    """Returns the command that belongs to a compiled library: beside it, or in its installation."""
+    beside, installed = library.with_name("ring"), prefix / "bin" / "ring"
+    for file in (beside, installed):
+        if file.is_file():
+            return file
+    fail(
+        f"the package includes the command `ring`, which is not at {beside} or {installed}."
+        " Copy the command of the same version there, or install both with `make install`."
+    )
+
+
+def build_library() -> Library:
+    """Builds the library and the command of this checkout with cargo."""
     cargo = shutil.which("cargo")
     if cargo is None:
         fail(
             "the library must be compiled, but `cargo` was not found. Install Rust 1.100 or later,"
             f" or name the folder of a compiled {SYSTEM.library} in RING_LIB_DIR."
         )
-    command = [cargo, "build", "--release", "--locked", "-p", "ring-ffi"]
+    # One build compiles core and the runtime once for both.
+    command = [cargo, "build", "--release", "--locked", "-p", "ring-ffi", "-p", "ring-cli"]
     command.append("--message-format=json-render-diagnostics")
     built = subprocess.run(command, cwd=CHECKOUT, stdout=subprocess.PIPE, text=True)
     if built.returncode != 0:
@@ -141,7 +158,7 @@ def build_library() -> Path:
     for line in built.stdout.splitlines():
         for name in json.loads(line).get("filenames", []):
             if Path(name).name == SYSTEM.library:
-                return Path(name)
+                return Library(Path(name), CHECKOUT / "include", Path(name).with_name("ring"))
     fail(f"cargo did not build {SYSTEM.library}: only Linux and macOS are supported")
 
 
@@ -151,15 +168,18 @@ def ask_pkg_config() -> Library | None:
         return Path(subprocess.check_output(command, text=True, stderr=subprocess.DEVNULL).strip())
 
     try:
-        return Library(ask("libdir") / SYSTEM.library, ask("includedir"))
+        file = ask("libdir") / SYSTEM.library
+        return Library(file, ask("includedir"), find_command(file, ask("prefix")))
     except (OSError, subprocess.CalledProcessError):
         return None
 
 
-def without_home(library: bytes) -> bytes:
-    """Removes cargo's home directory from the source paths in the library's messages."""
-    home = os.environ.get("CARGO_HOME") or os.path.expanduser("~/.cargo")
-    return library.replace(home.encode() + b"/", b"/cargo".ljust(len(home.encode()), b"/") + b"/")
+def copy_without_home(binary: Path, copy: Path) -> None:
+    """Copies a binary, and removes cargo's home directory from the source paths in its messages."""
+    home = (os.environ.get("CARGO_HOME") or os.path.expanduser("~/.cargo")).encode()
+    neutral = b"/cargo".ljust(len(home), b"/")
+    copy.write_bytes(binary.read_bytes().replace(home + b"/", neutral + b"/"))
+    copy.chmod(0o755)
 
 
 class BuildExt(build_ext):
@@ -184,8 +204,7 @@ class BuildExt(build_ext):
 
         # Link against the name that the library has in the package.
         linked = build / SYSTEM.library
-        linked.write_bytes(without_home(library.file.read_bytes()))
-        linked.chmod(0o755)
+        copy_without_home(library.file, linked)
         name = SYSTEM.prepare(linked)
         [module] = self.extensions
         module.sources = [str(source)]
@@ -222,6 +241,25 @@ class BuildExt(build_ext):
             )
 
 
+class BuildScripts(Command):
+    """Makes the native command a script of the package, which installers put on the PATH."""
+
+    def initialize_options(self) -> None:
+        self.build_dir = ""
+
+    def finalize_options(self) -> None:
+        self.build_dir = self.build_dir or self.get_finalized_command("build").build_scripts
+
+    def run(self) -> None:
+        self.mkpath(self.build_dir)
+        copy = Path(self.build_dir, "ring")
+        copy_without_home(find_library().command, copy)
+        SYSTEM.strip(copy)
+
+    def get_source_files(self) -> list[str]:
+        return []
+
+
 class BdistWheel(bdist_wheel):
     """Builds the wheel anew, and tags it with the platforms that its binaries support."""
 
@@ -234,7 +272,9 @@ class BdistWheel(bdist_wheel):
 
     def get_tag(self) -> tuple[str, str, str]:
         python, abi, tag = super().get_tag()
-        return python, abi, SYSTEM.tag(tag, Path(self.bdist_dir or "", "libring"))
+        files = Path(self.bdist_dir or "")
+        binaries = [*files.glob("libring/*.so*"), *files.glob("*.data/scripts/ring")]
+        return python, abi, SYSTEM.tag(tag, binaries)
 
 
 check_interpreter()
@@ -248,6 +288,7 @@ module = Extension(
 )
 setup(
     ext_modules=[module],
-    cmdclass={"build_ext": BuildExt, "bdist_wheel": BdistWheel},
+    scripts=["ring"],
+    cmdclass={"build_ext": BuildExt, "build_scripts": BuildScripts, "bdist_wheel": BdistWheel},
     options={"bdist_wheel": {"py_limited_api": "cp311"}},
 )
