@@ -2,7 +2,7 @@
 'use strict';
 // Prepares the folders from which `npm pack` makes the packages of a release.
 //
-//     npm.js platform PREFIX FOLDER PLATFORM    the addon, for the C library installed in PREFIX
+//     npm.js platform PREFIX FOLDER PLATFORM    the addon, with the binaries installed in PREFIX
 //     npm.js main FOLDER PLATFORM...            turns a copy of bindings/node into the main package
 //     npm.js registry DIST FOLDER               unpacks the main package of DIST for `npm publish`
 
@@ -29,7 +29,7 @@ function platform([prefix, folder, name]) {
   writeManifest(folder, {
     name: `libring-${name}`,
     version: manifest.version,
-    description: `The compiled library of the package libring, for ${name}`,
+    description: `The compiled library and command of the package libring, for ${name}`,
     license: manifest.license,
     repository: Object(manifest).repository,
     os: [os],

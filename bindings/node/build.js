@@ -1,21 +1,32 @@
 // @ts-check
 'use strict';
-// Builds the addon: finds the C library and copies it next to the addon. Run by npm, or by the
-// first `require`.
+// Builds the addon, and copies the C library and the command `ring` next to it. Run by npm, or by
+// the first `require` after an installation or an update.
 //
-// The library is searched for in RING_LIB_DIR, then in the enclosing checkout (where cargo builds
-// it), then with pkg-config. The Node.js headers are next to the `node` binary, or in the package
-// node-api-headers.
+// The library and the command are searched for in RING_LIB_DIR, then in the enclosing checkout
+// (where cargo builds them), then with pkg-config. The Node.js headers are next to the `node`
+// binary, or in the package node-api-headers.
 
 const fs = require('node:fs');
 const path = require('node:path');
 const { spawnSync } = require('node:child_process');
 const { PLATFORM, system } = require('./lib/platform.js');
+const { findChanged, takeStamp } = require('./lib/stamp.js');
 
 const CHECKOUT = path.resolve(__dirname, '../..');
 const SOURCES = path.join(__dirname, 'src');
 const OUTPUT = path.join(__dirname, 'prebuilds', PLATFORM);
 const ADDON = path.join(OUTPUT, 'libring.node');
+const STAMP = 'stamp';
+/** The sources of a build, in this package and in the rest of a checkout. */
+const OWN_INPUTS = ['build.js', 'lib/platform.js', 'src'];
+const CHECKOUT_INPUTS = [
+  ...['core', 'runtime', 'ffi', 'cli', 'cli/bulk'].flatMap((crate) => [
+    `${crate}/Cargo.toml`,
+    `${crate}/src`,
+  ]),
+  ...['.cargo/config.toml', 'Cargo.lock', 'Cargo.toml', 'deploy', 'include'],
+].map((place) => `../../${place}`);
 
 /**
  * Runs a command and returns its stdout. Its stderr goes to the user.
@@ -45,12 +56,30 @@ function exists(command) {
 
 /** @returns {boolean} whether the library's sources are present */
 function isCheckout() {
-  return fs.existsSync(path.join(CHECKOUT, 'ffi/Cargo.toml'));
+  // Two levels above an installed package is the user's project, which may have its own crates.
+  const isInPlace = __dirname === path.join(CHECKOUT, 'bindings/node');
+  return isInPlace && fs.existsSync(path.join(CHECKOUT, 'ffi/Cargo.toml'));
 }
 
 /**
- * Returns the locations of the library and its header.
- * @returns {{ library: string, include: string }}
+ * Returns the command that belongs to a compiled library: beside it, or in its installation.
+ * @param {string} library
+ * @param {string} prefix
+ * @returns {string}
+ */
+function findCommand(library, prefix) {
+  const places = [path.resolve(library, '../ring'), path.resolve(prefix, 'bin/ring')];
+  const found = places.find((file) => fs.statSync(file, { throwIfNoEntry: false })?.isFile());
+  if (found) return found;
+  throw new Error(
+    `libring: the package includes the command \`ring\`, which is not at ${places.join(' or ')}. ` +
+      'Copy the command of the same version there, or install both with `make install`',
+  );
+}
+
+/**
+ * Returns the locations of the library, its header and the command.
+ * @returns {{ library: string, include: string, command: string }}
  */
 function findLibrary() {
   const { RING_LIB_DIR, RING_INCLUDE_DIR, CARGO_TARGET_DIR } = process.env;
@@ -60,7 +89,11 @@ function findLibrary() {
     const library = path.resolve(RING_LIB_DIR, system.library);
     if (!fs.existsSync(library))
       throw new Error(`libring: RING_LIB_DIR has no ${system.library}: ${RING_LIB_DIR}`);
-    return { library, include: fs.existsSync(path.join(include, 'ring.h')) ? include : beside };
+    return {
+      library,
+      include: fs.existsSync(path.join(include, 'ring.h')) ? include : beside,
+      command: findCommand(library, path.resolve(RING_LIB_DIR, '..')),
+    };
   }
   if (isCheckout()) {
     if (!exists('cargo')) {
@@ -71,24 +104,26 @@ function findLibrary() {
     }
     const target = path.resolve(CHECKOUT, CARGO_TARGET_DIR ?? 'target');
     process.stderr.write(
-      'libring: building the C library with cargo; the first time takes minutes\n',
+      'libring: building the C library and the command with cargo; the first time takes minutes\n',
     );
-    run('cargo', ['build', '--release', '--package', 'ring-ffi', '--target-dir', target], CHECKOUT);
-    return { library: path.join(target, 'release', system.library), include };
+    // One build compiles core and the runtime once for both.
+    const packages = ['-p', 'ring-ffi', '-p', 'ring-cli'];
+    run('cargo', ['build', '--release', '--locked', ...packages, '--target-dir', target], CHECKOUT);
+    const library = path.join(target, 'release', system.library);
+    return { library, include, command: path.join(target, 'release/ring') };
   }
   if (exists('pkg-config') && spawnSync('pkg-config', ['--exists', 'ring']).status === 0) {
     const variable = (/** @type {string} */ name) =>
       run('pkg-config', [`--variable=${name}`, 'ring']);
-    return {
-      library: path.join(variable('libdir'), system.library),
-      include: variable('includedir'),
-    };
+    const library = path.join(variable('libdir'), system.library);
+    const command = findCommand(library, variable('prefix'));
+    return { library, include: variable('includedir'), command };
   }
   throw new Error(
     `libring: there is no compiled library for ${PLATFORM}. If the release has a file for this ` +
       `platform, install libring-${PLATFORM}-VERSION.tgz; from a registry, install libring with ` +
-      'its optional dependencies. Otherwise run `make install` in a checkout of libring, or set ' +
-      'RING_LIB_DIR and RING_INCLUDE_DIR',
+      'its optional dependencies; from git, install it without `--ignore-scripts`. Otherwise run ' +
+      '`make install` in a checkout of libring, or set RING_LIB_DIR and RING_INCLUDE_DIR',
   );
 }
 
@@ -111,30 +146,19 @@ function findNodeHeaders() {
   );
 }
 
-/**
- * Returns the latest modification time of these files, or of the files in these folders.
- * @param {string[]} places
- * @returns {number}
- */
-function newest(places) {
-  let time = 0;
-  for (const place of places) {
-    const stat = fs.statSync(place, { throwIfNoEntry: false });
-    if (!stat) continue;
-    const inside = stat.isDirectory()
-      ? fs.readdirSync(place).map((name) => path.join(place, name))
-      : [];
-    time = Math.max(time, stat.isDirectory() ? newest(inside) : stat.mtimeMs);
+/** @returns {string | undefined} why the existing build does not fit the sources, if it does not */
+function whyOutdated() {
+  // A package manager replaces an installed package as a whole.
+  if (path.basename(path.dirname(__dirname)) === 'node_modules') return undefined;
+  let stamp;
+  try {
+    stamp = JSON.parse(fs.readFileSync(path.join(OUTPUT, STAMP), 'utf8'));
+  } catch {
+    return fs.existsSync(SOURCES) ? 'they have no record of their sources' : undefined;
   }
-  return time;
-}
-
-/** @returns {boolean} whether the addon exists and is up to date with its sources */
-function isFresh() {
-  const library = ['core/src', 'runtime/src', 'ffi/src', 'include', 'Cargo.lock'];
-  const sources = isCheckout() ? library.map((place) => path.join(CHECKOUT, place)) : [];
-  const built = fs.statSync(ADDON, { throwIfNoEntry: false });
-  return built !== undefined && built.mtimeMs >= newest([SOURCES, __filename, ...sources]);
+  const hasCheckout = isCheckout();
+  const changed = findChanged(stamp, (file) => hasCheckout || !file.startsWith('../'));
+  return changed && `${path.join(__dirname, changed)} has changed`;
 }
 
 /**
@@ -157,11 +181,24 @@ function prepareSources(include, folder) {
 }
 
 /**
+ * @param {string} from
+ * @param {string} to
+ * @param {(file: string) => string[][]} prepare returns the commands to run on the copy
+ */
+function copyBinary(from, to, prepare) {
+  fs.copyFileSync(from, to);
+  fs.chmodSync(to, 0o755);
+  for (const [tool, ...args] of prepare(to)) if (exists(tool)) run(tool, args);
+}
+
+/**
  * Builds the addon. Several processes can do so concurrently.
- * @param {string} [output] the folder for the addon and its copy of the library
+ * @param {string} [output] the folder for the addon, and its copies of the library and the command
  */
 function build(output = OUTPUT) {
-  const { library, include } = findLibrary();
+  // Taken first, so that an edit during the build counts as a change.
+  const stamp = takeStamp(isCheckout() ? [...OWN_INPUTS, ...CHECKOUT_INPUTS] : OWN_INPUTS);
+  const { library, include, command } = findLibrary();
   const { CC = 'cc' } = process.env;
   const compiler = CC.includes('/') ? path.resolve(CC) : CC;
   if (!exists(compiler))
@@ -173,15 +210,18 @@ function build(output = OUTPUT) {
   fs.mkdirSync(output, { recursive: true });
   const folder = fs.mkdtempSync(path.join(output, 'new-'));
   try {
-    const [copy, addon] = [path.join(folder, name), path.join(folder, 'libring.node')];
-    fs.copyFileSync(library, copy);
-    fs.chmodSync(copy, 0o755);
-    for (const [tool, ...args] of system.prepare(copy)) if (exists(tool)) run(tool, args);
+    copyBinary(library, path.join(folder, name), system.prepare);
+    copyBinary(command, path.join(folder, 'ring'), system.prepareCommand);
     const sources = prepareSources(include, folder);
     // The addon records the library's name as it is given here, unless the library has a soname.
-    run(compiler, [...sources, name, '-o', addon, ...system.linking], folder);
-    fs.renameSync(copy, path.join(output, name));
-    fs.renameSync(addon, path.join(output, 'libring.node'));
+    run(compiler, [...sources, name, '-o', 'libring.node', ...system.linking], folder);
+    const files = [name, 'ring', 'libring.node'];
+    // The stamp is last, so that an interrupted build is repeated. A release needs none.
+    if (output === OUTPUT) {
+      fs.writeFileSync(path.join(folder, STAMP), JSON.stringify(stamp));
+      files.push(STAMP);
+    }
+    for (const file of files) fs.renameSync(path.join(folder, file), path.join(output, file));
   } finally {
     fs.rmSync(folder, { recursive: true });
   }
@@ -191,10 +231,11 @@ exports.ADDON = ADDON;
 exports.SOURCES = SOURCES;
 exports.build = build;
 exports.prepareSources = prepareSources;
+exports.whyOutdated = whyOutdated;
 
-if (require.main === module && !(process.argv.includes('--if-needed') && isFresh())) {
+if (require.main === module) {
   try {
-    build();
+    if (!process.argv.includes('--if-needed') || !fs.existsSync(ADDON) || whyOutdated()) build();
   } catch (error) {
     process.stderr.write(`${error instanceof Error ? error.message : error}\n`);
     process.exitCode = 1;

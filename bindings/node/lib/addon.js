@@ -1,12 +1,9 @@
 // @ts-check
 'use strict';
-// Loads the compiled addon, either from this package or from the prebuilt package for this
-// platform. If neither has an addon, this module builds one first, because npm does not run the
-// install scripts of every package.
+// Loads the compiled addon.
 
-const fs = require('node:fs');
-const { ADDON, SOURCES, build } = require('../build.js');
-const { PLATFORM } = require('./platform.js');
+const path = require('node:path');
+const { REBUILD, findBinaries } = require('./binaries.js');
 
 /**
  * A completion queue of the addon.
@@ -105,55 +102,17 @@ const { PLATFORM } = require('./platform.js');
  * @property {string} version
  */
 
-const BUNDLED =
-  `libring: the native addon is not at ${ADDON}. A bundler has probably moved the package's ` +
-  'code: mark libring as external (esbuild: --external:libring; webpack: externals), and install ' +
-  'it beside the bundle. With Next.js, also list its files in outputFileTracingIncludes';
-
-/** @returns {string | undefined} the path of the prebuilt addon, if its package is installed */
-function findCompiled() {
-  const name = `libring-${PLATFORM}`;
-  const read = (/** @type {string} */ file) => JSON.parse(fs.readFileSync(file, 'utf8'));
-  // Only a released package lists the prebuilt packages as dependencies, so a checkout never loads
-  // a prebuilt addon.
-  const { optionalDependencies, peerDependencies } = read(`${__dirname}/../package.json`);
-  const required = optionalDependencies?.[name] ?? peerDependencies?.[name];
-  if (!required) return undefined;
-  let file;
-  try {
-    file = require.resolve(`${name}/package.json`);
-  } catch {
-    return undefined;
-  }
-  const { version } = read(file);
-  if (version === required) return file.replace(/package\.json$/, 'libring.node');
-  throw new Error(
-    `libring: ${name} has version ${version}, but ${required} is needed: ` +
-      `install ${name}${optionalDependencies?.[name] ? `@${required}` : `-${required}.tgz`}`,
-  );
-}
-
-/** @returns {string} */
-function findAddon() {
-  if (fs.existsSync(ADDON)) return ADDON;
-  if (!fs.existsSync(`${SOURCES}/addon.h`)) throw new Error(BUNDLED);
-  const compiled = findCompiled();
-  if (compiled) return compiled;
-  build();
-  return ADDON;
-}
-
 /** @returns {Addon} */
 function load() {
   // jest and hot reloaders evaluate this package again, but `require` would return the cached
   // addon. Use `dlopen` instead, which makes an instance with its own state.
   const instance = { exports: /** @type {Addon} */ ({}) };
-  process.dlopen(instance, findAddon());
+  process.dlopen(instance, path.join(findBinaries(), 'libring.node'));
   const addon = instance.exports;
   if (addon.abi !== addon.constants.RING_ABI) {
     throw new Error(
       `libring: the addon was built for ABI ${addon.constants.RING_ABI}, but the C library ` +
-        `has ${addon.abi}: rebuild the addon with \`npm rebuild libring\``,
+        `has ${addon.abi}: to build it again, ${REBUILD}`,
     );
   }
   return addon;

@@ -11,6 +11,7 @@ const fs = require('node:fs');
  *   stored next to the addon
  * @property {(file: string) => string[][]} prepare the commands that make a copy of the library
  *   ready for linking
+ * @property {(file: string) => string[][]} prepareCommand the commands that strip a copy of `ring`
  * @property {string[]} linking the linker flags that make the addon load the library from the
  *   addon's own folder
  */
@@ -21,6 +22,7 @@ const linux = {
   versioned: (abi) => `libring.so.${abi}`,
   // The debug information is five times as large as the rest of the library.
   prepare: (file) => [['strip', '--strip-debug', file]],
+  prepareCommand: (file) => [['strip', file]],
   linking: ['-shared', '-s', '-ldl', '-Wl,-rpath,$ORIGIN'],
 };
 
@@ -32,6 +34,7 @@ const macos = {
     ['install_name_tool', '-id', `@rpath/${file.slice(file.lastIndexOf('/') + 1)}`, file],
     ['strip', '-x', file],
   ],
+  prepareCommand: (file) => [['strip', '-x', file]],
   // The Node-API functions are resolved at load time, from the program that loads the addon.
   linking: ['-bundle', '-undefined', 'dynamic_lookup', '-Wl,-rpath,@loader_path'],
 };

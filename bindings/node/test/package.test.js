@@ -42,4 +42,6 @@ test('a package file installs and runs without a compiler, cargo or any other pa
     execFileSync(process.execPath, ['-e', program], { cwd: folder, env, encoding: 'utf8' }),
     'countess\n',
   );
+  const ring = path.join(folder, 'node_modules/.bin/ring');
+  assert.match(execFileSync(ring, ['--version'], { env, encoding: 'utf8' }), /^ring \d/);
 });
