@@ -50,3 +50,10 @@ step() {
   fi
   echo "ok      $name ($((SECONDS - begin)) s)"
 }
+
+# Puts npm 12 on the path. It runs no install scripts, and refuses git URLs by default.
+use_npm_12() {
+  [ -d "$work/npm-12" ] || npm install --silent --no-audit --no-fund --prefix "$work/npm-12" npm@12
+  PATH=$work/npm-12/node_modules/.bin:$PATH
+  [[ $(npm --version) = 12.* ]]
+}
