@@ -1,4 +1,4 @@
-//! The secret on the socket of a shared member: other users, and the status of a service that grows.
+//! The secret on a shared member's socket: other users, and the status of a service that grows.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, chown};

@@ -17,8 +17,8 @@
 //!
 //! # Limits
 //!
-//! The thread of the sockets reads `HOST`, as it looks up the socket's path. Both are cached, because
-//! the thread `ring-host` reads the file each second.
+//! The thread of the sockets reads `HOST`, as it looks up the socket's path. Both are cached,
+//! because the thread `ring-host` reads the file each second.
 
 use std::io;
 use std::path::{Path, PathBuf};
