@@ -133,21 +133,20 @@ async function aReplayOfOneProcShowsWhichLettersRemain(page) {
   for (const [proc, body] of [['mail', 'mail 1'], ['pay', 'pay 1'], ['mail', 'mail 2']]) {
     await addLetter('dead', proc, body);
   }
+  const passed = ['superseded', 'replayed: pay 1', 'superseded'];
   await replay(page, 'pay');
   await page.getByRole('row', { name: 'mail mail-source' }).getByRole('link', { name: '2' })
     .press('Enter');
-  assert.deepEqual(await labels(page),
-    ['not replayed: mail 1', 'not replayed: mail 2', 'replayed: pay 1', 'superseded']);
+  assert.deepEqual(await labels(page), ['not replayed: mail 2', 'not replayed: mail 1', ...passed]);
   const remaining = (await ring('topic', 'range', 'dead', '--unreplayed')).split('\n')
     .map((line) => line.split('\t'));
-  assert.deepEqual(remaining.map(([, body]) => body), ['mail 2', 'mail 1']);
-  await page.getByText(`kept this letter as ${remaining[1][0]}.`).waitFor();
+  assert.deepEqual(remaining.map(([, body]) => body), ['mail 1', 'mail 2']);
+  for (const [id] of remaining) await page.getByText(`kept this letter as ${id}.`).waitFor();
 
   await press(page, 'button', 'Replay dead');
   await press(page, 'button', 'Replay');
   await page.getByText('not replayed', { exact: true }).first().waitFor({ state: 'detached' });
-  assert.deepEqual(await labels(page),
-    ['replayed: mail 1', 'replayed: mail 2', 'replayed: pay 1', 'superseded']);
+  assert.deepEqual(await labels(page), ['replayed: mail 2', 'replayed: mail 1', ...passed]);
   assert.equal(await ring('topic', 'range', 'dead', '--unreplayed'), '');
 }
 
