@@ -13,7 +13,7 @@ import {
 
 /**
  * @import {TestContext} from 'node:test'
- * @import {Route} from 'playwright-core'
+ * @import {Page, Route} from 'playwright-core'
  */
 
 const SERVICE = `
@@ -46,6 +46,11 @@ async function startService(t, data) {
   };
 }
 
+/** Holds back the next request for the overview. @param {Page} page @returns {Promise<Route>} */
+function holdOverview(page) {
+  return new Promise((resolve) => page.route('**/read/overview', resolve, { times: 1 }));
+}
+
 test('the command of the console', { timeout: 200_000 }, async (t) => {
   let port = '';
   const { dev, url } = await startCluster(t, () => ['--ui-port', port = randomPort()]);
@@ -57,25 +62,24 @@ test('the command of the console', { timeout: 200_000 }, async (t) => {
   });
 
   await inNewTab(t, browser, url, async function aSlowReadIsNotBlamedOnIt(page) {
-    await page.route('**/read/overview', () => {});
-    await page.waitForRequest('**/read/overview');
+    /** @type {Promise<unknown>[]} */
+    const pings = [];
+    page.on('request', (it) => it.url().endsWith('/ping') && pings.push(it.response()));
+    await holdOverview(page);
     await stopTime(page);
-    for (let round = 0; round < 4; round++) {
-      const ping = page.waitForEvent('requestfinished', (it) => it.url().endsWith('/ping'));
-      await page.clock.runFor(1600);
-      await ping;
+    for (let ms = 0; ms < 6000; ms += 400) {
+      await page.clock.runFor(400);
+      await Promise.all(pings);
+      assert.equal(await page.getByText('is suspended').count(), 0);
     }
-    assert.equal(await page.getByText('is suspended').count(), 0);
+    assert.ok(pings.length > 0);
   });
 
   await inNewTab(t, browser, url, async function itsSuspensionIsShownWithinFiveSeconds(page) {
     const warning = page.getByRole('alert').getByText('is suspended, as by Ctrl-Z');
     const state = page.locator('aside').getByRole('status');
     // No response is on its way while this request is held.
-    /** @type {Route} */
-    const held = await new Promise((resolve) => {
-      page.route('**/read/overview', resolve, { times: 1 });
-    });
+    const held = await holdOverview(page);
     dev.kill('SIGSTOP');
     await held.continue();
     await stopTime(page);
