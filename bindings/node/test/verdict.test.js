@@ -42,12 +42,12 @@ test('a signal or a close ends the call', () =>
     const controller = new AbortController();
     const { signal } = controller;
     const aborted = assert.rejects(node.verdict({ signal }), { name: 'AbortError' });
-    const closed = assert.rejects(node.verdict(), { code: 'RING_CLOSED' });
+    const cancelled = assert.rejects(node.verdict(), { code: 'RING_CANCELLED' });
     await sleep(1000);
     controller.abort();
     await aborted;
     await node.close();
-    await closed;
+    await cancelled;
     await assert.rejects(node.verdict(), { code: 'RING_CLOSED' });
   }));
 

@@ -48,9 +48,10 @@ def test_a_cancellation_or_a_close_ends_the_call() -> None:
         interrupted = asyncio.create_task(node.verdict())
         await asyncio.sleep(1)
         await node.close()
-        for call in [interrupted, node.verdict()]:
-            with pytest.raises(libring.RingClosed):
-                await call
+        with pytest.raises(libring.Cancelled):
+            await interrupted
+        with pytest.raises(libring.RingClosed):
+            await node.verdict()
 
     simulate(scenario, seeds=1)
 
