@@ -1,5 +1,5 @@
-/* libring.h: the verdict on a cluster whose three members stop one by one. argv[1] to argv[3]: their
- * addresses. */
+/* libring.h: the verdict on a cluster whose three members stop one by one. argv[1] to argv[3]:
+ * their addresses. */
 #include "typed_check.h"
 
 enum { MEMBERS = 3 };
