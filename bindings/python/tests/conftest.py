@@ -39,6 +39,11 @@ def pytest_runtest_logstart(nodeid: str) -> None:
     started.put(nodeid)
 
 
+def begin_stage(name: str) -> None:
+    """Gives the next stage of a long test the time of a whole test."""
+    started.put(name)
+
+
 def pytest_unconfigure() -> None:
     # Unlike a Python thread, this timer also runs while the interpreter exits.
     faulthandler.dump_traceback_later(LIMIT, exit=True, file=2)

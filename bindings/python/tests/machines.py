@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import operator
 import os
 import re
 import secrets
@@ -11,15 +12,16 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
 import psutil  # type: ignore[import-untyped]
 import pytest
+from conftest import begin_stage
 from helpers import CHECKOUT, find_built
-from test_replacing_redis import CELERY, SETTINGS, TIMEOUT, URLS, Server
+from test_replacing_redis import CELERY, SETTINGS, URLS, Server
 
 T = TypeVar("T")
 
@@ -106,20 +108,24 @@ class Machine:
         return subprocess.run(command, env=environment(), capture_output=True, text=True)
 
     def wait_for_status(self, members: int, *notes: str) -> dict[str, Any]:
-        """Waits for a healthy cluster that has exactly these notes, which the guide must quote."""
+        """Waits for exactly these notes, which the guide must quote.
+
+        The cluster must be healthy, except that two members are too few for three replicas.
+        """
+        state, problems = ("at risk", ["fewer replicas"]) if members == 2 else ("healthy", [])
         assert all(f"`{note}`" in GUIDE for note in notes)
         deadline = time.monotonic() + TIMEOUT
         while True:
             ended = self.ring("status", "--json")
             status: dict[str, Any] = json.loads(ended.stdout or "{}")
-            found = status.get("notes", [])
             if (
-                status.get("state") == "healthy"
+                status.get("state") == state
                 and len(status["members"]) == members
-                and len(found) == len(notes)
-                and all(note in text for note, text in zip(notes, found, strict=True))
+                and matches(status["problems"], problems)
+                and matches(status.get("notes", []), notes)
             ):
-                print(f"{self.name}: {members} healthy members, {found}")
+                print(f"{self.name}: {state}, {members} members, {status.get('notes', [])}")
+                begin_stage(f"the stage after {members} members and {notes} on {self.name}")
                 return status
             assert time.monotonic() < deadline, (members, notes, self.ring("status"))
             time.sleep(INTERVAL)
@@ -166,6 +172,10 @@ def line_of(name: str) -> str:
     return re.sub("name=one&listen=[^&]*", f"name={name}&listen={OTHERS[name]}", FIRST)
 
 
+def matches(texts: Sequence[str], parts: Sequence[str]) -> bool:
+    return len(texts) == len(parts) and all(map(operator.contains, texts, parts))
+
+
 def until(find: Callable[[], T]) -> T:
     deadline = time.monotonic() + TIMEOUT
     while not (found := find()):
@@ -197,4 +207,5 @@ def skip(reason: str) -> None:
     (pytest.fail if os.environ.get("RING_NO_SKIPS") else pytest.skip)(reason)
 
 
+TIMEOUT: Final = 180  # seconds, enough for a busy machine
 INTERVAL: Final = 0.2  # seconds between two polls

@@ -71,15 +71,20 @@ function prepare(t, program, port, prefix = []) {
     await pm2('start', 'quick.mjs', '--instances', String(count), ...timeouts, ...logs);
   }
 
-  /** Stops the workers, and checks that each one so far has exited by itself, unless killed. */
-  async function stop(/** @type {number} */ exits, killed = 0) {
+  /**
+   * Stops the workers, and checks that each one so far has exited by itself, unless killed. With
+   * peers, a node may have warned of those that were down.
+   */
+  async function stop(/** @type {number} */ exits, { killed = 0, hasPeers = false } = {}) {
     await pm2('stop', 'quick');
     const ends = () => find('pm2/pm2.log', /exited with (code \[\d+\] via signal \[\w+\])/g);
     await until(() => ends().length >= exits);
     const unclean = ends().filter((end) => end !== 'code [0] via signal [SIGINT]');
     assert.deepEqual(unclean, Array(killed).fill('code [0] via signal [SIGKILL]'));
     assert.equal(ends().length, exits);
-    assert.deepEqual(find('error.log', /^(.*(?:Error|Warning).*)$/gm), []);
+    const reports = find('error.log', /^(.*(?:Error|Warning).*)$/gm);
+    const isAboutPeers = (/** @type {string} */ line) => hasPeers && line.includes('RingWarning');
+    assert.deepEqual(reports.filter((line) => !isAboutPeers(line)), []);
   }
   return { cwd, pm2, find, start, stop };
 }

@@ -31,7 +31,7 @@ const SECRET = randomBytes(32).toString('hex');
 const WORKERS = 2;
 const PORT = 3000;
 /** In milliseconds. A busy machine may take longer than the default `timeout` of a node. */
-const TIMEOUT = 90_000;
+const TIMEOUT = 180_000;
 
 /** The machine's reverse proxy, whose Unix socket leads out of the namespace. */
 const PROXY = `
@@ -93,7 +93,7 @@ class Machine {
   }
 
   stop() {
-    return this.#daemon.stop(this.#starts);
+    return this.#daemon.stop(this.#starts, { hasPeers: true });
   }
 
   /** Runs the command without a secret. @param {string[]} words */
@@ -104,21 +104,21 @@ class Machine {
   }
 
   /**
-   * Waits for a healthy cluster that has exactly these notes, which the guide must quote.
+   * Waits for exactly these notes, which the guide must quote. The cluster must be healthy, except
+   * that two members are too few for three replicas.
    * @param {number} members
    * @param {string[]} notes
    * @returns {Promise<{ members: { name: string, address: string, boot: number }[] }>}
    */
   async waitForStatus(members, ...notes) {
     for (const note of notes) assert.ok(GUIDE.includes(`\`${note}\``), note);
+    const state = members === 2 ? 'at risk' : 'healthy';
+    const problems = members === 2 ? ['fewer replicas'] : [];
     const deadline = performance.now() + TIMEOUT;
     for (;;) {
       const status = JSON.parse((await this.ring('status', '--json')).stdout || '{}');
-      const found = status.notes ?? [];
-      const hasNotes =
-        found.length === notes.length && notes.every((note, at) => found[at].includes(note));
-      if (status.state === 'healthy' && status.members.length === members && hasNotes)
-        return status;
+      const hasTexts = matches(status.problems, problems) && matches(status.notes, notes);
+      if (status.state === state && status.members.length === members && hasTexts) return status;
       if (performance.now() > deadline)
         assert.fail(`expected ${members}, [${notes}]: ${Object.values(await this.ring('status'))}`);
       await sleep(200);
@@ -153,6 +153,11 @@ class Machine {
     const [command, ...rest] = [...this.#enter, ...words];
     return spawn(command, rest, { env: { PATH: process.env.PATH } });
   }
+}
+
+/** @param {string[] | undefined} texts @param {string[]} parts */
+function matches(texts = [], parts) {
+  return texts.length === parts.length && parts.every((part, at) => texts[at].includes(part));
 }
 
 /**

@@ -68,7 +68,7 @@ test('the Express service survives a reload and a kill of its host, and stops', 
   await until(() => listening() === 2 * WORKERS + 1);
   await use();
 
-  await stop(2 * WORKERS + 1, 1);
+  await stop(2 * WORKERS + 1, { killed: 1 });
   assert.equal(find('out.log', /^(closed)$/gm).length, 2 * WORKERS);
   const starts = find('out.log', /^start (\d+)$/gm).map(Number);
   assert.deepEqual(starts.sort(), Array.from({ length: 2 * WORKERS + 1 }, (_, n) => n + 1));
