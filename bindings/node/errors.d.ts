@@ -66,6 +66,11 @@ export class RingError extends Error {
   /** RING_HANDLER_ERROR: the handler's code. */
   readonly handlerCode: number | undefined;
   /**
+   * RING_HANDLER_ERROR: the `code` of the `RingError` that the handler has thrown, if any. It
+   * describes the handler's call, so it is no reason to repeat the request.
+   */
+  readonly handlerKind?: ErrorCode;
+  /**
    * RING_INTERRUPTED: the key at which to resume. Pass it as `from`, or as `to` in a reverse scan.
    */
   readonly resume: Buffer | undefined;

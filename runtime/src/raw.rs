@@ -33,6 +33,8 @@ pub use ring_core::shard::transaction::command::Op;
 #[doc(hidden)]
 pub use crate::data_dir::{holds_member, stray::check_path, wal_end::accept_lost_end};
 #[doc(hidden)]
+pub use crate::error::handler_kind::handler_status;
+#[doc(hidden)]
 pub use crate::error::open::HANDLES_WHILE_SHARED;
 pub use crate::error::operation::Operation;
 pub use crate::error::proc_warnings::{explain_disabled, explain_ignored_offset};

@@ -36,8 +36,31 @@ fn the_text_of_an_error_has_each_cause_once() {
     assert_eq!(JobError::permanent(error()), JobError::permanent(text));
 
     let quoting = || OpenError::System(io::Error::other("no threads"));
-    assert_eq!(HandlerError::from(quoting()).text, quoting().to_string());
-    assert_eq!(HandlerError::from(disk_full()).text, disk_full().to_string());
+    assert_eq!(HandlerError::from(quoting()).text, format!("RING_IO: {}", quoting()));
+    assert_eq!(HandlerError::from(disk_full()).text, format!("RING_DISK_FULL: {}", disk_full()));
+}
+
+#[test]
+fn the_kind_of_a_handlers_error_reaches_the_caller_through_any_wrapper() {
+    let received = |HandlerError { code, text }| {
+        let error = Error::Request(libring::errors::RequestFailure::Handler { code, text });
+        assert!(error.kind() == ErrorKind::HandlerError && !error.is_retryable());
+        error.handler_kind()
+    };
+    let timeout = || Error::from(Failure::Deadline);
+    for error in [
+        HandlerError::from(timeout()),
+        HandlerError::from(Boxed::from(timeout())),
+        HandlerError::from(io::Error::other(timeout())),
+        HandlerError::from(anyhow!(timeout())),
+        HandlerError::from(anyhow!(timeout()).context("saving")),
+        HandlerError::from(MirrorError::Call(timeout())),
+    ] {
+        assert_eq!((error.code, received(error)), (0, Some(ErrorKind::Timeout)));
+    }
+    assert!(std::error::Error::source(&timeout()).is_none());
+    assert_eq!(received(HandlerError::from(anyhow!("refused"))), None);
+    assert_eq!(received(HandlerError::new(7, "RING_TIMEOUT: by the application")), None);
 }
 
 #[test]

@@ -5,6 +5,7 @@ const { Writable, pipeline } = require('node:stream');
 const addon = require('./addon.js');
 const { Call } = require('./calls.js');
 const check = require('./check.js');
+const { RingError } = require('./error.js');
 const { toHeaders } = require('./fields.js');
 const { checkStreams, toBody, toWays } = require('./message.js');
 const { RingStream } = require('./stream.js');
@@ -75,7 +76,8 @@ class Answer extends Writable {
 
   /**
    * Responds with an error.
-   * @param {unknown} error the caller receives its message, and its `code` if that is an integer
+   * @param {unknown} error the caller receives its message, and its `code` if that is an integer.
+   * The `code` of a `RingError` precedes the message, and becomes the caller's `handlerKind`
    */
   fail(error) {
     if (this.sent) {
@@ -83,7 +85,8 @@ class Answer extends Writable {
       return;
     }
     const code = error instanceof Error && 'code' in error ? error.code : 0;
-    const text = error instanceof Error ? error.message : String(error);
+    const message = error instanceof Error ? error.message : String(error);
+    const text = error instanceof RingError ? `${error.code}: ${message}` : message;
     const isOwn = typeof code === 'number' && Number.isInteger(code) && code >= 0 && code < CODES;
     this.#respond(RING_ERROR, text, { code: isOwn ? code : 0 }, () => {});
     for (const { stream } of this.#added.values()) stream.destroy();

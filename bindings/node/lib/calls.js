@@ -148,7 +148,10 @@ function errorOf(record, call) {
   if (status === RING_INTERRUPTED)
     return Object.assign(new RingError(status, undefined, call), { resume: record.bytes() });
   const error = new RingError(status, record.text());
-  if (status === RING_HANDLER_ERROR) Object.assign(error, { handlerCode: record.a });
+  if (status === RING_HANDLER_ERROR) {
+    Object.assign(error, { handlerCode: record.a });
+    if (record.b !== 0) Object.assign(error, { handlerKind: addon.statusName(-record.b) });
+  }
   if (status === RING_COMPACTED) Object.assign(error, { first: record.b });
   if (status === RING_CONFLICT && record.a !== 0) Object.assign(error, { permits: record.a });
   return error;

@@ -80,6 +80,20 @@ test('a handler sees the request and its sender', async (t) => {
   assert.ok(seen.some((request) => request.oneWay));
 });
 
+test("the kind of a handler's failed call reaches the caller", async (t) => {
+  const { client, member } = await openTwo(t);
+  await member.partition('p').put('k', 'text');
+  member.handle('count', () => member.partition('p').increment('k', 1));
+  member.handle('own', () => Promise.reject(new HandlerError(7, 'RING_TIMEOUT: mine')));
+  await assert.rejects(client.request('ada', 'count'), {
+    code: 'RING_HANDLER_ERROR',
+    handlerCode: 0,
+    handlerKind: 'RING_NOT_INTEGER',
+    message: /^RING_NOT_INTEGER: /,
+  });
+  await assert.rejects(client.request('ada', 'own'), (error) => !('handlerKind' in error));
+});
+
 test('a handler that throws responds with its error, and the process continues', async (t) => {
   const { client, member } = await openTwo(t);
   member.handle('fail', (request) => {

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import copy
 import gc
 import re
 from collections.abc import AsyncIterator
@@ -75,6 +76,27 @@ async def test_errors_of_a_handler_reach_the_caller(caplog: pytest.LogCaptureFix
         assert "the handler of route 'breaks' failed" in caplog.text
         with pytest.raises(NoHandler):
             await node.request("k", "unknown")
+
+
+async def test_the_kind_of_a_handlers_failed_call_reaches_the_caller() -> None:
+    async with one() as node, node.lock("turn"):
+
+        @node.handle("waits")
+        async def waits(request: Request) -> None:
+            await node.lock("turn").acquire(timeout=0.01)
+
+        @node.handle("refuses")
+        def refuses(request: Request) -> None:
+            raise HandlerError(7, "RING_TAKEN: by the application")
+
+        with pytest.raises(HandlerError) as failed:
+            await node.request("k", "waits")
+        assert not isinstance(failed.value, RingTimeout)
+        for error in (failed.value, copy.copy(failed.value)):
+            assert (error.code, error.name, error.kind) == (0, "RING_HANDLER_ERROR", "RING_TAKEN")
+        with pytest.raises(HandlerError) as refused:
+            await node.request("k", "refuses")
+        assert refused.value.kind is None
 
 
 async def test_a_handler_that_never_responds_ends_with_its_request() -> None:

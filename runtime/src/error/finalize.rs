@@ -49,4 +49,9 @@ impl fmt::Display for FinalizeError {
     }
 }
 
-impl std::error::Error for FinalizeError {}
+impl std::error::Error for FinalizeError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        super::handler_kind::reveal(self.error().kind());
+        None
+    }
+}

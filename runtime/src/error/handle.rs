@@ -38,7 +38,12 @@ impl fmt::Display for HandleError {
     }
 }
 
-impl std::error::Error for HandleError {}
+impl std::error::Error for HandleError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        super::handler_kind::reveal(self.kind());
+        None
+    }
+}
 
 impl From<HandleError> for Error {
     fn from(error: HandleError) -> Self {

@@ -90,6 +90,7 @@ impl fmt::Display for MirrorError {
 
 impl std::error::Error for MirrorError {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        super::handler_kind::reveal(self.kind());
         if let Self::Call(error) = self { error.source() } else { None }
     }
 }

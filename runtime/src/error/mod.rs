@@ -5,6 +5,7 @@ pub(crate) mod early_time;
 pub(crate) mod failed_open;
 pub(crate) mod finalize;
 pub(crate) mod handle;
+pub(crate) mod handler_kind;
 pub(crate) mod hint;
 pub(crate) mod incomplete;
 pub(crate) mod input;
@@ -322,6 +323,7 @@ impl fmt::Display for Error {
 
 impl std::error::Error for Error {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        handler_kind::reveal(self.kind());
         if let Self::Open(error) = self {
             return error.source();
         }

@@ -411,6 +411,7 @@ pub const HANDLES_WHILE_SHARED: &str = "a shared node cannot handle requests, be
 
 impl std::error::Error for OpenError {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        super::handler_kind::reveal(self.kind());
         match self {
             Self::Config(error) | Self::HasPeers(error) => Some(error),
             Self::Listen { source, .. }

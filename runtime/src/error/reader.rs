@@ -56,7 +56,12 @@ impl fmt::Display for ScanError {
     }
 }
 
-impl std::error::Error for ScanError {}
+impl std::error::Error for ScanError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        super::handler_kind::reveal(self.kind());
+        None
+    }
+}
 
 /// An interruption becomes [`Failure::Interrupted`], without the key at which to resume.
 impl From<ScanError> for Error {
@@ -115,7 +120,12 @@ impl fmt::Display for WatchError {
     }
 }
 
-impl std::error::Error for WatchError {}
+impl std::error::Error for WatchError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        super::handler_kind::reveal(self.kind());
+        None
+    }
+}
 
 impl From<WatchError> for Error {
     fn from(error: WatchError) -> Self {

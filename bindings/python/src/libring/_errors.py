@@ -263,6 +263,10 @@ class HandlerError(RingError):
     an exception that the handler did not catch.
     """
 
+    kind: str | None = None
+    """The `name` of the `RingError` that the handler did not catch, such as "RING_CONFLICT". It
+    describes the handler's call, so it is no reason to repeat the request."""
+
     def __init__(self, code: int, text: str = "") -> None:
         if type(code) is not int:
             raise TypeError(f"code: expected a number, not {type(code).__name__}")
@@ -280,8 +284,8 @@ class HandlerError(RingError):
     def __str__(self) -> str:
         return f"{self.text} (code {self.code})"
 
-    def __reduce__(self) -> tuple[type[HandlerError], tuple[int, str]]:
-        return type(self), (self.code, self.text)
+    def __reduce__(self) -> tuple[type[HandlerError], tuple[int, str], dict[str, object]]:
+        return type(self), (self.code, self.text), vars(self)
 
 
 # `make header` writes this table.

@@ -631,7 +631,7 @@ class Node(Topics, Queues):
 
         A handler returns a body or a `libring.Response`, or calls `await request.respond(...)` and
         keeps running. Its task is cancelled at the request's deadline. An exception other than
-        `HandlerError` is logged, and reaches the caller with code 0.
+        `HandlerError` is logged, and reaches the caller with code 0; a `RingError` with its `kind`.
         """
         if handler is None:
             return lambda handler: self.handle(route, handler)

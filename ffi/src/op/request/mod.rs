@@ -24,6 +24,7 @@ use self::fields::Fields;
 use self::stream::{End, Stream};
 use crate::error::Fault;
 use crate::header::status;
+use crate::header::status_table::STATUSES;
 use crate::header::types::{RING_DOWN, RING_UP};
 use crate::node::Handle;
 use crate::node::event::failed;
@@ -182,5 +183,8 @@ fn responded(
 
 /// The DONE of a request whose handler has failed.
 pub(crate) fn handler_error(tag: u64, id: u64, code: u32, text: String) -> Event {
-    Event { a: code.into(), ..failed(tag, id, &Fault::new(status::RING_HANDLER_ERROR, text)) }
+    let name = libring::raw::handler_status(code, &text);
+    let cause = STATUSES.iter().find(|it| it.code < 0 && it.symbol.strip_suffix('\0') == name);
+    let b = cause.map_or(0, |cause| cause.code.unsigned_abs().into());
+    Event { a: code.into(), b, ..failed(tag, id, &Fault::new(status::RING_HANDLER_ERROR, text)) }
 }

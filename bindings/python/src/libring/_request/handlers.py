@@ -152,10 +152,12 @@ def fail(request: Request, error: BaseException) -> None:
 
 
 def describe(error: BaseException) -> str:
+    """The text for the caller. A status at its start becomes the caller's `kind`."""
+    name = error.name if isinstance(error, RingError) and error.code < 0 else type(error).__name__
     try:
-        return f"{type(error).__name__}: {error}"
+        return f"{name}: {error}"
     except Exception:  # its `__str__` has failed
-        return type(error).__name__
+        return name
 
 
 def refuse(request: Request) -> Body:

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterable, Generator, Mapping
 from contextlib import suppress
 from typing import Any
 
-from libring._errors import HandlerError, RingError, error_of
+from libring._errors import HandlerError, RingError, error_of, status_name
 from libring._native.core import REFUSED, SPLIT, Answer, Calls, Core
 from libring._native.streams import End, Stream
 from libring._native.values import Body, Data, Duration, Json, Op, to_body, to_nanos, to_text
@@ -151,9 +151,11 @@ async def send_all(stream: Stream, chunks: AsyncIterable[Data]) -> None:
 
 
 def to_response(answer: Answer) -> Response:
-    status, code, _, data, fields = answer
+    status, code, cause, data, fields = answer
     if status == lib.RING_HANDLER_ERROR:
-        raise HandlerError(code, data.decode(errors="replace"))
+        error = HandlerError(code, data.decode(errors="replace"))
+        error.kind = status_name(-cause) if cause else None
+        raise error
     if status:
         raise error_of(status, data)
     return Response.of(fields, data)
