@@ -194,3 +194,43 @@ def test_takeovers_and_a_crash_in_a_simulation() -> None:
             sim.cluster(1, shared=True)
 
     simulate(scenario, seeds=3)
+
+
+@pytest.mark.skipif(not Path("/proc/self/fd").exists(), reason="needs /proc")
+def test_a_forked_child_keeps_only_the_applications_files(tmp_path: Path) -> None:
+    # With few descriptors, the store closes tables, and reads open them again.
+    script = f"""
+import os, pathlib, resource, libring.sync
+resource.setrlimit(resource.RLIMIT_NOFILE, (128, 128))
+data = pathlib.Path({str(tmp_path)!r})
+
+def held():
+    links = {{int(it.name): os.path.realpath(it) for it in pathlib.Path("/proc/self/fd").iterdir()}}
+    return {{fd for fd, path in links.items() if str(data) in path or "memfd:libring" in path}}
+
+def write(number):
+    with libring.sync.open(data=data, shared=True, shards=1) as node:
+        node.partition("pages").put(str(number), os.urandom(1 << 20))
+
+for number in range(24):
+    write(number)
+node = libring.sync.open(data=data, shared=True)
+pages = node.partition("pages")
+assert all(pages.get(str(number)) for number in range(24))
+tables = list((data / "store" / "tables").iterdir())
+assert len(tables) > 16, "the store could keep all tables open"
+own = {{os.open(path, os.O_RDONLY) for path in (data, data / "LOCK", *tables[:20])}}
+assert len(held() - own) > 8
+
+def is_clean():
+    if not (child := os.fork()):
+        os._exit(held() != own or "memfd:libring" in open("/proc/self/maps").read())
+    return os.waitpid(child, 0)[1] == 0
+
+# A fork may coincide with a brief open, such as that of HOST.
+assert any(is_clean() for _ in range(50))
+assert pages.get("0") and pages.put("new", "page")
+node.close()
+"""
+    done = run_python(script)
+    assert done.returncode == 0, done.stderr

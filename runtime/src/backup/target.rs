@@ -11,6 +11,7 @@ use super::error::SYNC_DIRECTORY;
 use super::read::Input;
 use super::{BackupError, Source};
 use crate::data_dir::sync_directory;
+use crate::sys::fork::ExclusiveFile;
 use crate::sys::platform;
 
 /// Where a backup is written. A path converts into this type.
@@ -36,7 +37,7 @@ pub(super) enum Output {
 
 /// A partial backup file. Dropping this value before the backup is finished removes the file.
 pub(super) struct Part {
-    file: File,
+    file: ExclusiveFile,
     path: PathBuf,
     /// The final path, or `None` once the file has been renamed.
     place: Option<PathBuf>,
@@ -87,7 +88,7 @@ impl Part {
         };
         remove_leftover(&path).map_err(|error| failed("replace", error))?;
         let file = create(&path).map_err(|error| failed("create", error))?;
-        let part = Self { file, path, place: Some(place), cached: 0 };
+        let part = Self { file: file.into(), path, place: Some(place), cached: 0 };
         // If the directory cannot be synced, fail now, before the earlier backup is replaced.
         let dir = part.directory();
         sync_directory(dir).map_err(BackupError::io(dir, SYNC_DIRECTORY))?;
@@ -112,7 +113,7 @@ impl Part {
             // now.
             platform::start_writeback(&self.file);
         }
-        self.file.write_all(bytes)
+        (&*self.file).write_all(bytes)
     }
 
     fn finish(&mut self) -> Result<(), BackupError> {

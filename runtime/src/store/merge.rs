@@ -12,6 +12,7 @@ use super::output::Output;
 use super::table::{Table, blame};
 use super::tables::Tables;
 use super::version::{Run, Version};
+use crate::sys::fork::Exclusive;
 
 /// Tables that are merged into one level.
 pub(super) struct Merge {
@@ -128,12 +129,16 @@ impl Merge {
 
 /// Reads all entries of a table, bypassing the block cache.
 pub(super) fn read_through(table: &Table) -> impl Iterator<Item = lsm_tree::Result<InternalValue>> {
-    let (entries, error) = match table.scan() {
+    let (exclusive, scanner) = Exclusive::of_hidden(&table.path, || table.scan());
+    let (entries, error) = match scanner {
         Ok(entries) => (Some(entries), None),
         Err(error) => (None, Some(Err(error))),
     };
     let all = error.into_iter().chain(entries.into_iter().flatten());
-    all.map(|entry| entry.map_err(|e| blame(table.id(), e)))
+    all.map(move |entry| {
+        let _until_dropped = &exclusive;
+        entry.map_err(|e| blame(table.id(), e))
+    })
 }
 
 pub(super) fn overlapping<'a>(

@@ -28,6 +28,7 @@
 //! | `table`, `sizes` | one table, and its size with and without compression; each shard's size |
 //! | `tables` | all changes to the list of tables; removed and foreign files; repairs |
 //! | `version` | an immutable list of tables, and reads of it |
+//! | `descriptor` | keeps the cached descriptor of a table from forked children |
 //! | `manifest` | the list of tables on disk, and the check of the store's directory |
 //! | `examine`, `findings` | locating the damage in one table; the known damage of all tables |
 //! | `scrub`, `uncached` | the thread that checks all files; reads that bypass the page cache |
@@ -52,6 +53,7 @@
 mod archive;
 mod compactor;
 mod damaged;
+mod descriptor;
 mod disk;
 mod examine;
 mod findings;

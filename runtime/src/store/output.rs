@@ -24,10 +24,12 @@ use lsm_tree::{
 };
 use ring_core::ids::len_u64;
 
+use super::descriptor::Descriptor;
 use super::manifest::{Identity, Listed, TABLES};
 use super::sizes::Sizes;
 use super::table::{Table, identity};
 use crate::sys::fd_limit::Shares;
+use crate::sys::fork::Exclusive;
 
 /// Creates and opens the table files of a store.
 pub(super) struct Files {
@@ -84,10 +86,11 @@ impl Files {
             return Err(io::Error::new(ErrorKind::InvalidData, problem).into());
         }
         let file = fs::File::open(&*table.path)?;
-        let table = Table::new(table, &file, sizes)?;
+        let descriptor = Arc::new(Descriptor::new(Arc::clone(&self.descriptors), id));
+        let table = Table::new(table, &file, Arc::clone(&descriptor), sizes)?;
         // An open table stays readable after its file is removed, so a backup can still save it.
         if self.pins {
-            self.descriptors.insert_for_table((0, id).into(), Arc::new(file));
+            descriptor.insert(file);
         }
         Ok(table)
     }
@@ -97,9 +100,15 @@ impl Files {
         let path = self.dir.join(id.to_string());
         let compresses = self.compresses.load(Ordering::Relaxed);
         let compression = if compresses { CompressionType::Lz4 } else { CompressionType::None };
-        let writer =
-            Some(Writer::new(path.clone(), id, 0)?.use_data_block_compression(compression));
-        Ok(Unfinished { writer, path: Some(path), bytes: 0, sizes: Sizes::default() })
+        let (exclusive, writer) = Exclusive::of_hidden(&path, || Writer::new(path.clone(), id, 0));
+        let writer = Some(writer?.use_data_block_compression(compression));
+        Ok(Unfinished {
+            exclusive: Some(exclusive),
+            writer,
+            path: Some(path),
+            bytes: 0,
+            sizes: Sizes::default(),
+        })
     }
 }
 
@@ -289,6 +298,8 @@ impl<'a> Output<'a> {
 
 /// A table that is being written. Its file is removed when it is dropped.
 struct Unfinished {
+    /// The mark of the writer's file.
+    exclusive: Option<Exclusive>,
     writer: Option<Writer>,
     path: Option<PathBuf>,
     /// The uncompressed size.
@@ -335,9 +346,9 @@ impl Unfinished {
     }
 
     fn finish(mut self, files: &Files) -> lsm_tree::Result<Option<Table>> {
-        let Some((id, checksum)) = self.writer.take().map_or(Ok(None), Writer::finish)? else {
-            return Ok(None);
-        };
+        let finished = self.writer.take().map_or(Ok(None), Writer::finish);
+        self.exclusive = None;
+        let Some((id, checksum)) = finished? else { return Ok(None) };
         let listed = Listed { id, checksum: checksum.into_u128(), seqno_offset: 0 };
         let table = files.open(listed, Some(std::mem::take(&mut self.sizes)))?;
         table.is_deleted.store(true, Ordering::Release);

@@ -14,6 +14,7 @@ use lsm_tree::{CompressionType, InternalValue, SeqNo, TableId, UserKey};
 use ring_core::store::KeyRange;
 
 use super::archive::HEADER_LEN;
+use super::descriptor::{Descriptor, Reading};
 use super::long;
 use super::manifest::Identity;
 use super::sizes::Sizes;
@@ -26,6 +27,7 @@ pub(super) struct Table {
     /// The uncompressed length of the data blocks, without their headers.
     data_bytes: u64,
     pub(super) sizes: Arc<Sizes>,
+    descriptor: Arc<Descriptor>,
 }
 
 impl Table {
@@ -33,6 +35,7 @@ impl Table {
     pub(super) fn new(
         inner: lsm_tree::Table,
         file: &File,
+        descriptor: Arc<Descriptor>,
         sizes: Option<Sizes>,
     ) -> lsm_tree::Result<Self> {
         let metadata = Block::from_file(file, inner.regions.metadata, CompressionType::None)?;
@@ -43,7 +46,7 @@ impl Table {
         let index = || read_index(&inner, file).unwrap_or_default();
         let mut sizes = sizes.unwrap_or_else(|| Sizes::estimate(&inner, data_bytes, index));
         sizes.shrink_to_fit();
-        Ok(Self { inner, data_bytes, sizes: Arc::new(sizes) })
+        Ok(Self { inner, data_bytes, sizes: Arc::new(sizes), descriptor })
     }
 
     pub(super) fn id(&self) -> TableId {
@@ -78,12 +81,22 @@ impl Table {
         KeyRange::new(keys.min().to_vec(), long::after(keys.max()))
     }
 
+    /// The entry of a key, whose hash for the filter is `hash`.
+    pub(super) fn get(&self, key: &[u8], hash: u64) -> lsm_tree::Result<Option<InternalValue>> {
+        let found = self.inner.get(key, SeqNo::MAX, hash);
+        self.descriptor.mark();
+        found.map_err(|e| blame(self.id(), e))
+    }
+
     pub(super) fn range<R: RangeBounds<UserKey> + Send>(
         &self,
         range: R,
     ) -> impl DoubleEndedIterator<Item = lsm_tree::Result<InternalValue>> + use<R> {
-        let id = self.id();
-        self.inner.range(range).map(move |entry| entry.map_err(|e| blame(id, e)))
+        let (id, reading) = (self.id(), Reading(Arc::clone(&self.descriptor)));
+        self.inner.range(range).map(move |entry| {
+            let _until_dropped = &reading;
+            entry.map_err(|e| blame(id, e))
+        })
     }
 }
 

@@ -9,11 +9,12 @@ use std::path::Path;
 use ring_core::ids::{len_u64, len_usize};
 use rustix::io::Errno;
 
+use crate::sys::fork::ExclusiveFile;
 use crate::sys::platform::set_direct;
 
 /// A buffered reader. It returns `EIO` only for a page that has failed twice.
 pub(super) struct Uncached {
-    file: File,
+    file: ExclusiveFile,
     position: u64,
     buffer: Vec<u8>,
     /// The first aligned index of the buffer, and the bytes of the file that begin there.
@@ -28,7 +29,7 @@ pub(super) struct Uncached {
 
 impl Uncached {
     pub(super) fn open(path: &Path) -> io::Result<Self> {
-        let file = File::open(path)?;
+        let file = ExclusiveFile::from(File::open(path)?);
         // Not every file system has direct I/O.
         let _: io::Result<()> = set_direct(&file, true);
         let buffer = vec![0; WINDOW + PAGE];

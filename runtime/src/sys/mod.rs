@@ -14,7 +14,7 @@
 //! | `node_thread` | the marker of threads that belong to a node |
 //! | `panics` | containment of panics |
 //! | `platform` | everything that differs between operating systems |
-//! | `shared_table` | the memory that a member shares with its readers; the only `unsafe` code |
+//! | `shared_table` | the memory that a member shares with its clients; the only `unsafe` code |
 //! | `fork` | the descriptors that a forked child must close |
 //! | `fd_limit` | the file descriptor limit, divided between clients, members and files |
 //! | `fd_retry` | retries of operations that fail for lack of file descriptors |

@@ -11,6 +11,9 @@
 
 #![allow(unsafe_code, reason = "shared memory and a robust mutex have no safe interface")]
 
+mod words;
+
+use std::ffi::c_void;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::ptr::{NonNull, null_mut};
@@ -20,11 +23,20 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering, fence};
 use ring_core::key_hash::{COUNTERS, KeyHash};
 use rustix::mm::{MapFlags, ProtFlags, mmap, mmap_anonymous, munmap};
 
+pub(crate) use self::words::Words;
+use super::fork::Exclusive;
+
 /// The member's side of a table.
 pub(crate) struct TableWriter {
     mapping: Arc<Mapping>,
     /// Set if the table is shared.
-    file: Option<Arc<OwnedFd>>,
+    file: Option<MemoryFile>,
+}
+
+/// A file without a name, which a forked child closes.
+struct MemoryFile {
+    _exclusive: Exclusive,
+    descriptor: Arc<OwnedFd>,
 }
 
 /// A reader's side of a table.
@@ -68,17 +80,17 @@ impl TableWriter {
 
     /// Creates a table that other processes can map, but neither write nor resize.
     pub(crate) fn shared() -> io::Result<Self> {
-        let file = system::create_file()?;
+        let file = system::create_file("libring-read-cache", BYTES)?;
         let mapping = Mapping::of(&file, WRITABLE)?;
-        system::seal(&file)?;
+        system::seal(&file, ProtFlags::READ)?;
         mapping.layout().owner_word.store(system::OWNER_WORD, Ordering::Relaxed);
         mapping.layout().number.store(LAYOUT, Ordering::Release);
-        Ok(Self { mapping, file: Some(Arc::new(file)) })
+        Ok(Self { mapping, file: Some(file.into()) })
     }
 
     /// The file for [`TableReader::map`], if the table is shared.
     pub(crate) fn file(&self) -> Option<Arc<OwnedFd>> {
-        self.file.clone()
+        self.file.as_ref().map(|file| Arc::clone(&file.descriptor))
     }
 
     pub(crate) fn reader(&self) -> TableReader {
@@ -115,7 +127,7 @@ impl TableWriter {
 impl TableReader {
     /// Maps the file of a member's table. It fails if the layout is not that of this release.
     pub(crate) fn map(file: &OwnedFd) -> io::Result<Self> {
-        system::check_file(file)?;
+        system::check_file(file, BYTES)?;
         let mapping = Mapping::of(file, ProtFlags::READ)?;
         if mapping.layout().number.load(Ordering::Relaxed) != LAYOUT {
             return Err(io::Error::other("the table has another layout"));
@@ -164,8 +176,7 @@ impl Drop for Owner {
 impl Mapping {
     /// Maps a file of [`BYTES`] bytes that no other process can shrink.
     fn of(file: impl AsFd, access: ProtFlags) -> io::Result<Arc<Self>> {
-        // SAFETY: The system chooses the address, so no other mapping is replaced.
-        Self::at(unsafe { mmap(null_mut(), BYTES, access, MapFlags::SHARED, file, 0) }?.cast())
+        Self::at(map_file(file, BYTES, access)?.cast())
     }
 
     fn at(address: *mut Layout) -> io::Result<Arc<Self>> {
@@ -186,6 +197,23 @@ impl Drop for Mapping {
     }
 }
 
+impl From<OwnedFd> for MemoryFile {
+    fn from(file: OwnedFd) -> Self {
+        Self { _exclusive: Exclusive::new(&file), descriptor: Arc::new(file) }
+    }
+}
+
+/// Maps a file for this process alone. A forked child would keep its memory in use.
+fn map_file(file: impl AsFd, bytes: usize, access: ProtFlags) -> io::Result<*mut c_void> {
+    // SAFETY: The system chooses the address, so no other mapping is replaced.
+    let at = unsafe { mmap(null_mut(), bytes, access, MapFlags::SHARED, file, 0) }?;
+    #[cfg(target_os = "linux")]
+    // SAFETY: This is the whole mapping. A child neither uses nor drops its parent's nodes.
+    let _: rustix::io::Result<()> =
+        unsafe { rustix::mm::madvise(at, bytes, rustix::mm::Advice::LinuxDontFork) };
+    Ok(at)
+}
+
 #[cfg(target_os = "linux")]
 mod system {
     use std::io;
@@ -195,27 +223,29 @@ mod system {
     use ring_core::ids::len_u64;
     use rustix::fs::{self, MemfdFlags, SealFlags};
 
-    use super::{BYTES, Layout};
+    use super::{Layout, ProtFlags};
 
     /// The position of the futex in a `pthread_mutex_t`.
     pub(super) const OWNER_WORD: u32 = if cfg!(target_env = "musl") { 1 } else { 0 };
 
-    pub(super) fn create_file() -> io::Result<OwnedFd> {
+    pub(super) fn create_file(name: &str, bytes: usize) -> io::Result<OwnedFd> {
         let flags = MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING;
-        let file = fs::memfd_create("libring-read-cache", flags)?;
-        fs::ftruncate(&file, len_u64(BYTES))?;
+        let file = fs::memfd_create(name, flags)?;
+        fs::ftruncate(&file, len_u64(bytes))?;
         Ok(file)
     }
 
-    pub(super) fn seal(file: &OwnedFd) -> io::Result<()> {
-        let size = SealFlags::SHRINK | SealFlags::GROW;
-        Ok(fs::fcntl_add_seals(file, size | SealFlags::FUTURE_WRITE | SealFlags::SEAL)?)
+    /// Fixes the size of a file, and the access of later mappings.
+    pub(super) fn seal(file: &OwnedFd, access: ProtFlags) -> io::Result<()> {
+        let mut seals = SealFlags::SHRINK | SealFlags::GROW | SealFlags::SEAL;
+        seals.set(SealFlags::FUTURE_WRITE, !access.contains(ProtFlags::WRITE));
+        Ok(fs::fcntl_add_seals(file, seals)?)
     }
 
     /// Fails unless a whole mapping of the file stays readable.
-    pub(super) fn check_file(file: &OwnedFd) -> io::Result<()> {
+    pub(super) fn check_file(file: &OwnedFd, bytes: usize) -> io::Result<()> {
         let is_whole = fs::fcntl_get_seals(file)?.contains(SealFlags::SHRINK)
-            && usize::try_from(fs::fstat(file)?.st_size) == Ok(BYTES);
+            && usize::try_from(fs::fstat(file)?.st_size) == Ok(bytes);
         if is_whole { Ok(()) } else { Err(io::Error::other("the file is not a sealed table")) }
     }
 
@@ -273,19 +303,19 @@ mod system {
     use std::io::{self, ErrorKind};
     use std::os::fd::OwnedFd;
 
-    use super::Layout;
+    use super::{Layout, ProtFlags};
 
     pub(super) const OWNER_WORD: u32 = 0;
 
-    pub(super) fn create_file() -> io::Result<OwnedFd> {
+    pub(super) fn create_file(_: &str, _: usize) -> io::Result<OwnedFd> {
         Err(ErrorKind::Unsupported.into())
     }
 
-    pub(super) fn seal(_: &OwnedFd) -> io::Result<()> {
+    pub(super) fn seal(_: &OwnedFd, _: ProtFlags) -> io::Result<()> {
         Err(ErrorKind::Unsupported.into())
     }
 
-    pub(super) fn check_file(_: &OwnedFd) -> io::Result<()> {
+    pub(super) fn check_file(_: &OwnedFd, _: usize) -> io::Result<()> {
         Err(ErrorKind::Unsupported.into())
     }
 
@@ -380,9 +410,9 @@ mod tests {
         assert!(rustix::fs::ftruncate(&file, 0).is_err());
         assert!(rustix::io::write(&file, b"x").is_err());
 
-        let other = system::create_file().unwrap();
+        let other = system::create_file("other", BYTES).unwrap();
         assert!(TableReader::map(&other).is_err(), "it could shrink");
-        system::seal(&other).unwrap();
+        system::seal(&other, ProtFlags::READ).unwrap();
         assert!(TableReader::map(&other).is_err(), "it has no layout number");
     }
 }

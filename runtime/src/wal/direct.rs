@@ -6,12 +6,13 @@ use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
 
+use crate::sys::fork::ExclusiveFile;
 use crate::sys::platform::set_direct;
 
 /// A segment's open file.
 #[derive(Debug)]
 pub(crate) struct DirectFile {
-    pub(super) file: File,
+    pub(super) file: ExclusiveFile,
     is_direct: bool,
 }
 
@@ -20,7 +21,7 @@ impl DirectFile {
     /// `open` would create the file even when it rejects the flag.
     pub(super) fn new(file: File) -> Self {
         let is_direct = set_direct(&file, true).is_ok();
-        Self { file, is_direct }
+        Self { file: file.into(), is_direct }
     }
 
     pub(super) fn write(&mut self, bytes: &[u8], offset: u64) -> io::Result<()> {

@@ -11,6 +11,7 @@ use ring_core::wal::{EndMark, MarkSchedule};
 use crate::error::open::OpenError;
 use crate::logger::Logger;
 use crate::sys::clock::Clock;
+use crate::sys::fork::ExclusiveFile;
 use crate::sys::time;
 
 /// The WAL thread's side. Dropping it waits for the marks that it has sent.
@@ -27,6 +28,7 @@ struct Joined(Option<JoinHandle<()>>);
 
 impl Marker {
     pub(crate) fn start(file: File, logger: Logger) -> Result<Self, OpenError> {
+        let file = ExclusiveFile::from(file);
         let (marks, received) = mpsc::sync_channel(1);
         let thread = thread::Builder::new().name("ring-mark".into());
         let started = thread.spawn(move || logger.run(|| write_marks(&file, &received)));

@@ -45,6 +45,7 @@ use crate::error::open::OpenError;
 use crate::state::Shared;
 use crate::state::inbox::Item;
 use crate::sys::fd_retry::FdRetry;
+use crate::sys::fork::ExclusiveFile;
 use crate::sys::mailbox::{Closed, Mailbox, Taken};
 use crate::sys::panics::{catch, panic_text};
 use crate::sys::time;
@@ -325,7 +326,7 @@ pub(crate) struct Files {
     fd_retry: FdRetry,
     unlinked: Unlinked,
     /// The path of the data directory, and `dir` as an open file.
-    home: Option<(PathBuf, File)>,
+    home: Option<(PathBuf, ExclusiveFile)>,
     /// The segments that must exist.
     pub(crate) durable: Arc<Durable>,
 }
@@ -341,7 +342,7 @@ impl Files {
         let handle = File::open(&self.dir).map_err(OpenError::read(&self.dir))?;
         let valid = tail.segments.iter().filter(|(_, len)| *len > 0);
         valid.for_each(|(id, len)| self.durable.set(*id, *len));
-        Ok(Self { home: Some((root.into(), handle)), ..self })
+        Ok(Self { home: Some((root.into(), handle.into())), ..self })
     }
 
     /// Makes the recovered bytes durable. A killed process can leave bytes that are readable but

@@ -10,11 +10,13 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use crate::sys::fork::ExclusiveFile;
+
 /// Open files without a name. Dropping one frees its remaining blocks.
 #[derive(Default)]
 pub(super) struct Unlinked {
     /// Each file with its length.
-    files: Vec<(File, u64)>,
+    files: Vec<(ExclusiveFile, u64)>,
     next_step: Option<Instant>,
 }
 
@@ -30,7 +32,7 @@ impl Unlinked {
             && metadata.nlink() == 0
             && self.files.len() < FILES_MAX
         {
-            self.files.push((file, metadata.len()));
+            self.files.push((file.into(), metadata.len()));
         }
         Ok(())
     }
