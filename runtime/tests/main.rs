@@ -38,6 +38,7 @@ mod reshard;
 mod ring;
 mod secret;
 mod semaphore;
+mod shared_losses;
 mod shared_members;
 mod shared_procs;
 mod simulation;

@@ -39,6 +39,8 @@ pub(crate) struct HostFile {
     /// `None` if the host's release does not publish it. A host writes it before it binds the
     /// socket.
     pub(crate) protection: Option<Protection>,
+    /// Whether files of the running member were removed or replaced.
+    pub(crate) has_lost_files: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -188,6 +190,7 @@ impl HostFile {
         if let Some((_, name)) = PROTECTIONS.iter().find(|it| Some(it.0) == self.protection) {
             line("protection", name);
         }
+        line("lost", &self.has_lost_files.to_string());
         format!("{text}checksum {:08x}\n", crc32fast::hash(text.as_bytes()))
     }
 
@@ -219,6 +222,7 @@ impl HostFile {
                 .iter()
                 .find(|it| Some(it.1) == value("protection"))
                 .map(|it| it.0),
+            has_lost_files: value("lost") == Some("true"),
         })
     }
 }
@@ -260,6 +264,7 @@ mod tests {
             has_terminal: true,
             metrics: Some("127.0.0.1:9701".into()),
             protection: Some(Protection::Secret),
+            has_lost_files: true,
         }
     }
 

@@ -23,7 +23,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::runtime::Handle;
 use tokio::time::Sleep;
 
-use crate::data_dir::SOCKET;
+use crate::data_dir::{METRICS_SOCKET, SOCKET};
 use crate::sys::fork::Exclusive;
 use crate::sys::locks::Mutex;
 use crate::sys::platform::{self, DirectoryAlias};
@@ -92,7 +92,7 @@ impl Listener {
             bound => bound?,
         }
         // No connection is possible before `listen`.
-        if path.ends_with(SOCKET) {
+        if is_in_data_dir(path) {
             fs::set_permissions(path, Permissions::from_mode(0o600))?;
         }
         socket.listen(BACKLOG)?;
@@ -324,10 +324,20 @@ pub(crate) fn check_length(path: &Path) -> io::Result<()> {
 
 /// Connects to a socket without blocking, and closes the connection.
 pub(crate) fn probe(path: &Path) -> io::Result<()> {
+    connect(path).map(drop)
+}
+
+/// Returns a connection that never blocks.
+pub(crate) fn connect(path: &Path) -> io::Result<socket2::Socket> {
     let short = ShortPath::of(path)?;
     let socket = socket2::Socket::new(Domain::UNIX, Type::STREAM, None)?;
     socket.set_nonblocking(true)?;
-    socket.connect(&SockAddr::unix(&short.path)?)
+    socket.connect(&SockAddr::unix(&short.path)?)?;
+    Ok(socket)
+}
+
+fn is_in_data_dir(socket: &Path) -> bool {
+    socket.ends_with(SOCKET) || socket.ends_with(METRICS_SOCKET)
 }
 
 /// Fails unless a file is a socket without a listener, or the empty file that some programs make of
@@ -337,7 +347,7 @@ fn check_abandoned(path: &Path, in_use: io::Error) -> io::Result<()> {
     if file.file_type().is_socket() {
         let is_refused = probe(path).is_err_and(|it| it.kind() == ErrorKind::ConnectionRefused);
         if is_refused { Ok(()) } else { Err(in_use) }
-    } else if path.ends_with(SOCKET) && file.is_file() && file.len() == 0 {
+    } else if is_in_data_dir(path) && file.is_file() && file.len() == 0 {
         Ok(())
     } else {
         Err(io::Error::new(ErrorKind::AlreadyExists, "a file that is not a socket has that name"))

@@ -1,6 +1,8 @@
 //! Metrics: a snapshot, and the Prometheus text format.
 
+pub(super) mod collector;
 mod jobs;
+pub(super) mod reporter;
 
 use std::fmt::{Display, Write as _};
 use std::time::Duration;
@@ -33,6 +35,7 @@ use crate::state::inbox::Item;
 use crate::state::last_turn::LastTurn;
 use crate::state::meters::Histogram;
 use crate::state::replaced::{OldFiles, Replaced};
+use crate::state::tally::CallTotals;
 use crate::sys::clock::Clock;
 use crate::sys::coop::on_any_executor;
 
@@ -137,9 +140,15 @@ pub(super) async fn with_core<T: Send + 'static>(
     on_any_executor(answered).await.map_err(|_| closed())
 }
 
-/// Returns all metrics in the Prometheus text format.
+/// Returns all metrics in the Prometheus text format. Those of calls and handlers include the
+/// processes that share the member.
 pub(super) async fn scrape(shared: &Shared) -> Result<String, Error> {
-    let metrics = measure(shared).await?;
+    let (calls, job_runs) = match &shared.ledger {
+        Some(ledger) => ledger.collect(),
+        None => (shared.calls.totals(), shared.tally.job_runs()),
+    };
+    let CallTotals { counts, reads: read_calls, writes: write_calls, requests_waiting } = calls;
+    let metrics = Metrics { calls: counts, requests_waiting, ..measure(shared).await? };
     let mut text = Text(metrics.to_prometheus());
     let integrity = Integrity::of(shared).await?;
     text.integrity(&integrity);
@@ -150,7 +159,7 @@ pub(super) async fn scrape(shared: &Shared) -> Result<String, Error> {
         text.gauge("ring_scrub_age_seconds", help, age);
         text.replacement(disk.replaced.lock().as_ref());
     }
-    text.activity(&Activity::of(shared).await?);
+    text.activity(&Activity { read_calls, write_calls, ..Activity::of(shared).await? });
     text.0.push_str(&look(shared, |view, _| transfer_metrics(view)).await?);
     let (topics, procs) = look(shared, |view, _| view.fullest_shards()).await?;
     let help = "Topics of the fullest shard that this member leads; 65,536 are allowed";
@@ -160,7 +169,7 @@ pub(super) async fn scrape(shared: &Shared) -> Result<String, Error> {
     let shards = look(shared, |view, _| view.led_queue_shards().collect()).await?;
     let queues = jobs::list(shared, shards).await;
     text.queues(&queues, look(shared, |view, _| view.wall_ms()).await?);
-    text.job_runs(&shared.meters);
+    text.job_runs(&job_runs);
     let help = "Members that are not alive, except those of weight 0 without replicas";
     text.gauge("ring_members_down", help, look(shared, |view, _| count_down(view)).await?);
     let at = shared.meters.last_backup_ms.load(std::sync::atomic::Ordering::Relaxed) / 1000;
@@ -242,7 +251,7 @@ pub(crate) async fn measure(shared: &Shared) -> Result<Metrics, Error> {
         connections: shared.counters.read(),
         datagrams: shared.datagrams.as_ref().map(|datagrams| datagrams.counts()),
         gossip,
-        calls: shared.calls.counts(),
+        calls: shared.calls.totals().counts,
         requests_waiting: len_u64(requests.0),
         requests_handled: len_u64(requests.1),
         peer_faults,
@@ -438,7 +447,7 @@ impl Text {
         self.head(name, "histogram", "Time from a leader's append to its commit");
         self.histogram(name, "", &activity.commit);
         let name = "ring_call_duration_seconds";
-        self.head(name, "histogram", "Duration of this node's own reads and writes");
+        self.head(name, "histogram", "Duration of the program's reads and writes");
         self.histogram(name, "kind=\"read\"", &activity.read_calls);
         self.histogram(name, "kind=\"write\"", &activity.write_calls);
         let served = [("read", activity.reads_served), ("write", activity.writes_served)];
@@ -495,7 +504,7 @@ impl Text {
         let bounds = Histogram::BOUNDS.iter().map(|bound| bound.as_secs_f64().to_string());
         let mut below = 0;
         for (bound, count) in bounds.chain([String::from("+Inf")]).zip(histogram.counts()) {
-            below += count;
+            below = count.saturating_add(below);
             self.sample(name, &format!("_bucket{{{before}le=\"{bound}\"}}"), below);
         }
         let sum = format!("{:.9}", histogram.sum().as_secs_f64());

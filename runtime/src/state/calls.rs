@@ -7,7 +7,8 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use ring_core::call::{
-    Action, Call, Failure, KeyAction, KeyRead, Reply, SemaphoreAction, TopicAction, WrittenKeys,
+    Action, Call, Failure, KeyAction, KeyRead, Reply, SemaphoreAction, TopicAction,
+    TransactionAction, WrittenKeys,
 };
 use ring_core::config::Limits;
 use ring_core::error::Refused;
@@ -26,9 +27,9 @@ use tokio::sync::{Notify, oneshot};
 
 use super::inbox::{Inbox, Item};
 use super::leases::Leases;
-use super::meters::Histogram;
 use super::observer::{Observed, Observer};
 use super::read_cache::Cache;
+use super::tally::{CallTotals, Tally};
 use crate::error::operation::Operation;
 use crate::error::{Error, SemaphoreError, early_time};
 use crate::sys::clock::Clock;
@@ -46,6 +47,8 @@ pub(crate) struct Calls {
     /// The maximum total size of the keys and values of the calls in flight, in bytes.
     bytes_max: usize,
     table: Mutex<Table>,
+    /// Calls are counted under the lock of `table`.
+    tally: Arc<Tally>,
     /// The number of request ids that were given out.
     requests: AtomicU64,
     pub(crate) cache: Option<Arc<Cache>>,
@@ -77,16 +80,12 @@ struct Table {
     /// The number of waiting *quick* calls. A quick call is one of the common kinds of call that
     /// complete in one round trip.
     quick: usize,
-    /// The numbers of calls that have succeeded and failed since startup.
-    answered: u64,
-    failed: u64,
-    /// The durations of the timed calls.
-    reads: Histogram,
-    writes: Histogram,
     /// When a call was last refused because its claim had ended.
     fenced_at: Option<Instant>,
     /// The error for new calls, set once the node accepts no more.
     ended: Option<Error>,
+    /// See [`Calls::refuse_all_but_backups`].
+    superseded: Option<Error>,
 }
 
 struct Waiting {
@@ -157,6 +156,7 @@ impl Calls {
         limits: &Limits,
         observer: Option<Arc<Observer>>,
         cache: Option<Arc<Cache>>,
+        tally: Arc<Tally>,
     ) -> Self {
         let (calls_max, bytes_max) = (limits.calls, limits.calls_bytes);
         Self {
@@ -166,6 +166,7 @@ impl Calls {
             calls_max,
             bytes_max,
             table: Mutex::default(),
+            tally,
             requests: AtomicU64::new(0),
             cache,
             holds: AtomicBool::new(false),
@@ -378,6 +379,7 @@ impl Calls {
             written: written.unwrap_or_default(),
         };
         table.waiting.insert(request, waiting);
+        self.publish_open(&table);
         drop(table);
         if matches!(concurrency, Concurrency::None) {
             self.began.notify_one();
@@ -399,6 +401,10 @@ impl Calls {
         if let Some(error) = &table.ended {
             return Err(error.clone());
         }
+        if let Some(error) = table.superseded.as_ref().filter(|_| !serves_backup(action)) {
+            self.tally.count_failed(1);
+            return Err(error.clone());
+        }
         if table.waiting.len() >= self.calls_max * times {
             let limit = len_u64(self.calls_max);
             return Err(Refused::Full { what: "the call table", limit }.into());
@@ -408,6 +414,13 @@ impl Calls {
             return Err(Refused::Full { what: "the call buffer", limit }.into());
         }
         Ok(())
+    }
+
+    /// Rejects future calls with `error`, because the member's data is outdated. A backup can still
+    /// save that data.
+    pub(crate) fn refuse_all_but_backups(&self, error: Error) {
+        self.table.lock().superseded = Some(error);
+        self.cache.iter().for_each(|cache| cache.detach_if(|_| true));
     }
 
     /// Whether the node may hold a lease or a claim.
@@ -493,10 +506,10 @@ impl Calls {
                     answer = observed.end(request, answer);
                 }
                 match &answer {
-                    Ok(_) => table.answered += 1,
+                    Ok(_) => self.tally.count_answered(),
                     Err(Error::Failed(Failure::Deadline)) if waiting.awaits_job => {}
                     Err(_) if waiting.origin == Origin::Monitor => {}
-                    Err(_) => table.failed += 1,
+                    Err(_) => self.tally.count_failed(1),
                 }
                 if let Some(error) = error_in(&answer) {
                     if matches!(error, Error::Topic(TopicError::Fenced)) {
@@ -512,6 +525,7 @@ impl Calls {
                 ready.push((None, request, answer));
             }
         }
+        self.publish_open(&table);
         drop(table); // A waker may run arbitrary code.
         for (caller, request, answer) in ready {
             match caller {
@@ -522,27 +536,9 @@ impl Calls {
         failures
     }
 
-    pub(crate) fn counts(&self) -> CallCounts {
-        let (table, cache_hits) = (self.table.lock(), self.cache_hits());
-        CallCounts {
-            open: len_u64(table.waiting.len()),
-            open_bytes: len_u64(table.bytes),
-            answered: table.answered + cache_hits,
-            cache_hits,
-            failed: table.failed,
-        }
-    }
-
-    fn cache_hits(&self) -> u64 {
-        self.cache.as_ref().map_or(0, |cache| cache.hits())
-    }
-
-    /// The durations of the timed reads, and of the timed writes. A hit counts as taking no time.
-    pub(crate) fn latencies(&self) -> (Histogram, Histogram) {
-        let table = self.table.lock();
-        let mut reads = table.reads;
-        reads.counts[0] += self.cache_hits();
-        (reads, table.writes)
+    pub(crate) fn totals(&self) -> CallTotals {
+        let _consistent = self.table.lock();
+        self.tally.calls()
     }
 
     pub(crate) fn fenced_at(&self) -> Option<Instant> {
@@ -567,10 +563,11 @@ impl Calls {
         let mut late: Vec<(RequestId, Waiting)> =
             table.waiting.extract_if(|_, waiting| waiting.guard < checked).collect();
         late.order_by_key(|(request, _)| *request);
-        table.failed += len_u64(late.len());
+        self.tally.count_failed(len_u64(late.len()));
         for (_, waiting) in &late {
             self.on_ended(&mut table, waiting, now);
         }
+        self.publish_open(&table);
         drop(table);
         if !late.is_empty() {
             tracing::error!(calls = late.len(), "the core thread does not answer: calls cancelled");
@@ -591,6 +588,7 @@ impl Calls {
         table.ended.get_or_insert(later);
         (table.bytes, table.quick) = (0, 0);
         let waiting = std::mem::take(&mut table.waiting);
+        self.publish_open(&table);
         drop(table);
         let mut waiting: Vec<(RequestId, Waiting)> = waiting.into_iter().collect();
         waiting.order_by_key(|(request, _)| *request); // in the order in which they began
@@ -607,9 +605,12 @@ impl Calls {
         table.quick -= usize::from(call.quick);
         self.cache.iter().for_each(|cache| cache.end_write(&call.written));
         if let Some(began) = call.began {
-            let durations = if call.write { &mut table.writes } else { &mut table.reads };
-            durations.record(now.since(began));
+            self.tally.record_call(call.write, now.since(began));
         }
+    }
+
+    fn publish_open(&self, table: &Table) {
+        self.tally.set_open_calls(table.waiting.len(), table.bytes);
     }
 }
 
@@ -646,6 +647,16 @@ pub(super) fn is_lookup(action: &Action) -> bool {
             | TopicQuery::Job { .. }
             | TopicQuery::Proc { .. }
             | TopicQuery::Inspect { .. }
+    )
+}
+
+fn serves_backup(action: &Action) -> bool {
+    matches!(
+        action,
+        Action::Backup { .. }
+            | Action::Status { .. }
+            | Action::Replication
+            | Action::Transaction(TransactionAction::Open { .. })
     )
 }
 

@@ -17,8 +17,8 @@ use crate::sys::watched::{self, Watched};
 pub(crate) struct Health {
     pub(super) phase: Watched<Phase>,
     checks: Mutex<Checks>,
-    /// Whether this process hosts a shared member whose lock was removed or replaced.
-    has_lost_lock: AtomicBool,
+    /// Set on a shared member whose files were removed or replaced, and on its clients.
+    has_lost_directory: AtomicBool,
     changed: Notify,
     clock: Clock,
     election_max: Duration,
@@ -29,7 +29,7 @@ impl Health {
         Self {
             phase: Watched::new(Phase::Opening { refused: None }),
             checks: Mutex::new(Checks::STARTING),
-            has_lost_lock: AtomicBool::new(false),
+            has_lost_directory: AtomicBool::new(false),
             changed: Notify::new(),
             clock,
             election_max,
@@ -39,7 +39,7 @@ impl Health {
     /// See [`crate::Node::readiness`].
     pub(crate) fn readiness(&self) -> Result<(), Unready> {
         self.liveness()?;
-        if self.has_lost_lock.load(Ordering::Relaxed) {
+        if self.has_lost_directory.load(Ordering::Relaxed) {
             return Err(Unready::Stalled);
         }
         self.checks.lock().readiness
@@ -82,8 +82,8 @@ impl Health {
         self.notify();
     }
 
-    pub(crate) fn set_lost_lock(&self, is_lost: bool) {
-        self.has_lost_lock.store(is_lost, Ordering::Relaxed);
+    pub(crate) fn set_lost_directory(&self, is_lost: bool) {
+        self.has_lost_directory.store(is_lost, Ordering::Relaxed);
     }
 
     /// Waits until `check` returns a result. It runs after each of core's health checks, when a

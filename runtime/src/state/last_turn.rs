@@ -13,6 +13,7 @@ use crate::sys::locks::Mutex;
 pub(crate) struct LastTurn {
     format: AtomicU8,
     is_replaced: AtomicBool,
+    has_lost_directory: AtomicBool,
     /// The disk that keeps this node's writes from ending.
     pub(crate) blocking_disk: Mutex<Option<DiskFull>>,
     /// A replica whose damage makes calls time out until a person acts, with the remedy.
@@ -32,6 +33,7 @@ impl LastTurn {
         Self {
             format: AtomicU8::new(Self::FIRST_FORMAT),
             is_replaced: AtomicBool::new(false),
+            has_lost_directory: AtomicBool::new(false),
             blocking_disk: Mutex::default(),
             lasting_damage: Mutex::default(),
             reported_damage: Mutex::default(),
@@ -43,6 +45,15 @@ impl LastTurn {
     pub(crate) fn set_cluster(&self, format: u8, is_replaced: bool) {
         self.format.store(format, Ordering::Relaxed);
         self.is_replaced.store(is_replaced, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_lost_directory(&self) {
+        self.has_lost_directory.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether files of this member were removed or replaced.
+    pub(crate) fn has_lost_directory(&self) -> bool {
+        self.has_lost_directory.load(Ordering::Relaxed)
     }
 
     /// The cluster's data format.

@@ -1,11 +1,8 @@
 //! Latency histograms, and the counters that a node's threads update for
 //! [`crate::diagnostics::Activity`].
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
-
-use ring_core::ordered::OrdMap;
 
 use crate::sys::locks::Mutex;
 
@@ -19,17 +16,6 @@ pub(crate) struct Meters {
     pub(crate) writes_served: AtomicU64,
     /// The wall-clock time of the last notice of a complete backup, or 0.
     pub(crate) last_backup_ms: AtomicU64,
-    /// The run times of this node's handlers, by queue. Each is updated once per job.
-    pub(crate) job_runs: Mutex<OrdMap<String, Arc<Mutex<Histogram>>>>,
-}
-
-impl Meters {
-    /// The histogram of a queue's run times, unless too many queues have one.
-    pub(crate) fn job_runs_of(&self, queue: &str) -> Option<Arc<Mutex<Histogram>>> {
-        let mut all = self.job_runs.lock();
-        let has_room = all.len() < LABELLED_QUEUES_MAX || all.contains_key(queue);
-        has_room.then(|| Arc::clone(all.entry(queue.into()).or_default()))
-    }
 }
 
 /// Durations, counted in fixed buckets.
@@ -80,8 +66,12 @@ impl Histogram {
     }
 
     pub(crate) fn record(&mut self, duration: Duration) {
-        self.counts[Self::BOUNDS.partition_point(|bound| *bound < duration)] += 1;
+        self.counts[Self::bucket_of(duration)] += 1;
         self.sum = self.sum.saturating_add(duration);
+    }
+
+    pub(crate) fn bucket_of(duration: Duration) -> usize {
+        Self::BOUNDS.partition_point(|bound| *bound < duration)
     }
 }
 

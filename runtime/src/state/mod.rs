@@ -22,6 +22,7 @@
 //! | `client_ids`, `rejections` | client ids bound to certificates; recent rejected connections |
 //! | `other_cluster` | the last contact with another cluster of the same name |
 //! | `meters` | latency histograms and throughput counters |
+//! | `tally`, `ledger` | the measurements of its own calls; their sum over a member's processes |
 //! | `disk`, `replaced` | the data directory; its last replacement |
 //! | `store_control` | the store's size and full compaction |
 //! | `shard_sizes` | queries to the store thread for the size of each replica |
@@ -37,6 +38,7 @@ pub(crate) mod host_status;
 pub(crate) mod inbox;
 pub(crate) mod last_turn;
 pub(crate) mod leases;
+pub(crate) mod ledger;
 pub(crate) mod meters;
 pub(crate) mod observer;
 mod obstacles;
@@ -51,6 +53,7 @@ pub(crate) mod shutdown;
 pub(crate) mod store_control;
 pub(crate) mod stream_state;
 pub(crate) mod takers;
+pub(crate) mod tally;
 pub(crate) mod tracks;
 
 use std::hash::{BuildHasher, RandomState};
@@ -74,6 +77,7 @@ use self::host_status::HostStatus;
 use self::inbox::Inbox;
 use self::last_turn::LastTurn;
 use self::leases::holders::Holders;
+use self::ledger::Ledger;
 use self::meters::Meters;
 use self::observer::{IS_DISABLED, Observer};
 use self::read_cache::Cache;
@@ -82,6 +86,7 @@ use self::shard_sizes::ShardSizes;
 use self::shutdown::Shutdown;
 use self::store_control::StoreControl;
 use self::takers::Takers;
+use self::tally::Tally;
 use crate::error::Error;
 use crate::logger::Logger;
 use crate::net::counters::Counters;
@@ -117,6 +122,9 @@ pub(crate) struct Shared {
     pub(crate) lane: Option<Arc<Lane>>,
     /// The table of the read cache, on a real member.
     pub(crate) table: Option<TableWriter>,
+    pub(crate) tally: Arc<Tally>,
+    /// Set on a member that collects the metrics of the processes that share it.
+    pub(crate) ledger: Option<Arc<Ledger>>,
 
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) calls: Calls,
@@ -159,6 +167,8 @@ pub(crate) struct Setup {
     pub(crate) clients: Option<Clients>,
     pub(crate) lane: Option<Arc<Lane>>,
     pub(crate) table: Option<TableWriter>,
+    pub(crate) tally: Arc<Tally>,
+    pub(crate) ledger: Option<Arc<Ledger>>,
 }
 
 /// The rate limits of repeated log output.
@@ -193,17 +203,36 @@ impl Base {
 impl Shared {
     pub(crate) fn new(base: Base, setup: Setup) -> Self {
         let Base { options, logger, clock, inbox, tasks, health, shutdown, start } = base;
-        let Setup { me, advertised, metrics_address, datagrams, disk, host, clients, lane, table } =
-            setup;
+        let Setup {
+            me,
+            advertised,
+            metrics_address,
+            datagrams,
+            disk,
+            host,
+            clients,
+            lane,
+            table,
+            tally,
+            ledger,
+        } = setup;
         let observed = lane.clone().filter(|_| !IS_DISABLED.load(Ordering::Relaxed));
         let observer = observed.map(|lane| Observer::new(lane, clock.clone()));
         // On a simulated host every read is a call, which takes time and appears on the timeline.
-        let cache = Cache::new(&options.limits, clock.clone()).filter(|_| lane.is_none());
+        let cache = Cache::new(&options.limits, clock.clone(), Arc::clone(&tally));
+        let cache = cache.filter(|_| lane.is_none());
         if let (Some(cache), Some(table)) = (&cache, &table) {
             cache.attach(table.reader(), None);
         }
         Self {
-            calls: Calls::new(Arc::clone(&inbox), clock.clone(), &options.limits, observer, cache),
+            calls: Calls::new(
+                Arc::clone(&inbox),
+                clock.clone(),
+                &options.limits,
+                observer,
+                cache,
+                Arc::clone(&tally),
+            ),
             holders: Holders::new(&options.name, start),
             takers: Takers::default(),
             events: Publisher::new(Arc::clone(&health)),
@@ -227,6 +256,8 @@ impl Shared {
             clients,
             lane,
             table,
+            tally,
+            ledger,
             inbox,
             health,
             shutdown,

@@ -13,6 +13,7 @@ use ring_core::ids::{ConnId, len_u64};
 use ring_core::key_hash::KeyHash;
 use ring_core::read_cache::{Entries, Entry, Miss, ReadCache, Table};
 
+use super::tally::Tally;
 use crate::sys::clock::Clock;
 use crate::sys::locks::Mutex;
 use crate::sys::shared_table::TableReader;
@@ -21,7 +22,7 @@ pub(crate) struct Cache {
     reader: ReadCache<Map>,
     clock: Clock,
     table: Mutex<Option<Attachment>>,
-    hits: AtomicU64,
+    tally: Arc<Tally>,
     /// The number of hits after which the next read is sent to the member.
     pause_at: AtomicU64,
 }
@@ -45,7 +46,7 @@ struct Weight;
 
 impl Cache {
     /// Returns `None` if the limits turn the cache off.
-    pub(crate) fn new(limits: &Limits, clock: Clock) -> Option<Arc<Self>> {
+    pub(crate) fn new(limits: &Limits, clock: Clock, tally: Arc<Tally>) -> Option<Arc<Self>> {
         if limits.cache_bytes == 0 {
             return None;
         }
@@ -61,7 +62,7 @@ impl Cache {
             reader: ReadCache::new(map, limits),
             clock,
             table: Mutex::new(None),
-            hits: AtomicU64::new(0),
+            tally,
             pause_at: AtomicU64::new(HITS_IN_A_ROW),
         }))
     }
@@ -79,10 +80,6 @@ impl Cache {
         self.reader.entries().0.clear();
     }
 
-    pub(crate) fn hits(&self) -> u64 {
-        self.hits.load(Ordering::Relaxed)
-    }
-
     /// Answers a read if it hits. After a run of hits, nothing does until a read is sent. A loop
     /// that polls a key therefore waits now and then, and lets its event loop run.
     pub(crate) fn lookup<K: AsRef<[u8]>>(
@@ -94,12 +91,12 @@ impl Cache {
             return None;
         }
         let reply = self.reader.lookup(partition, read, || self.clock.now())?;
-        self.hits.fetch_add(1, Ordering::Relaxed);
+        self.tally.count_hit();
         Some(reply)
     }
 
     fn must_pause(&self) -> bool {
-        self.hits() >= self.pause_at.load(Ordering::Relaxed)
+        self.tally.hits() >= self.pause_at.load(Ordering::Relaxed)
     }
 
     /// See [`ReadCache::begin_read`].
@@ -110,7 +107,7 @@ impl Cache {
     ) -> Option<Miss<Attachment>> {
         KeyRead::of(action)?;
         if self.must_pause() {
-            self.pause_at.store(self.hits() + HITS_IN_A_ROW, Ordering::Relaxed);
+            self.pause_at.store(self.tally.hits() + HITS_IN_A_ROW, Ordering::Relaxed);
         }
         let table = self.table.lock().clone()?;
         self.reader.begin_read(table, (partition.as_bytes(), action), self.clock.now())

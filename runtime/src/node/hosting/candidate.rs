@@ -13,6 +13,7 @@ use tokio::sync::oneshot;
 
 use super::Stop;
 use super::handover::{HEAD_START, Handover, STAMP_INTERVAL};
+use super::loss::Loss;
 use super::place::{Lock, Place};
 use super::rehearsal::check_listen;
 use super::roles::{Conditions, Roles, has_peers_error};
@@ -23,6 +24,7 @@ use super::tenure::Tenure;
 use crate::data_dir::affiliation::Affiliation;
 use crate::data_dir::host_file::{HostFile, HostState, HostedMember, Protection};
 use crate::error::open::{OpenError, UnreachableCause};
+use crate::node::metrics::reporter::Reporter;
 use crate::node::opening::has_peers;
 use crate::node::replacement::OnCheck;
 use crate::node::threads::Startup;
@@ -53,6 +55,8 @@ pub(super) struct Candidate {
     /// Whether the open has tried `listen`.
     has_rehearsed: bool,
     is_removal_logged: bool,
+    loss: Loss,
+    reporter: Reporter,
     /// The member is dropped before the lock.
     hosted: Option<(Tenure, Lock)>,
 }
@@ -76,6 +80,8 @@ impl Candidate {
         Self {
             takeover: Takeover::new(time::now(), settings, file.as_ref()),
             file: file.unwrap_or_default(),
+            loss: Loss::default(),
+            reporter: Reporter::new(Arc::clone(&client.tally), place.path()),
             client,
             place,
             roles,
@@ -123,6 +129,8 @@ impl Candidate {
             let lock = self.stop_member(Stop::AtOnce).await;
             self.on_failed(lock.as_ref(), error)?;
         }
+        self.loss.check(&self.client, &mut self.place, &self.file);
+        self.reporter.check(time::now(), is_linked);
         self.status().set_obstacle((!is_linked).then(|| self.describe_obstacle()));
         let is_client_up = *self.client.events.phase().borrow() == Phase::Up;
         // A link to the member shows its cluster too, and may precede the write of its WAL.
@@ -329,9 +337,11 @@ impl Candidate {
         }
         let (is_local, has_left) = (self.roles.is_local(), self.place.has_left());
         let conditions = Conditions { is_local, has_left, awaits_peers };
+        let last_host = self.place.host_file().map(|file| file.process);
+        let inheritance = self.reporter.inherit(last_host.as_deref());
         self.publish(&lock, HostState::Starting, String::new());
         let (has_previous_format, on_check) = (self.has_previous_format, Some(self.on_check()));
-        let startup = Startup { has_previous_format, on_check, ..Startup::default() };
+        let startup = Startup { has_previous_format, on_check, inheritance, ..Startup::default() };
         let options = self.roles.member(&member.name);
         let started = Tenure::start(options, (&lock, conditions), startup, &self.mailbox);
         if self.status().is_decided() {
@@ -400,8 +410,10 @@ impl Candidate {
                 self.place.publish(lock, &self.file, found.is_none());
             }
             tenure.record_leave(&self.place);
+        } else {
+            // The directory may have been moved back, but the member still takes no writes.
+            self.place.publish(lock, &self.file, false);
         }
-        self.client.health.set_lost_lock(has_lost_lock);
         Ok(())
     }
 
@@ -413,7 +425,6 @@ impl Candidate {
         }
         let has_ended = tenure.stop(stop).await;
         self.status().is_host.store(false, Ordering::Relaxed);
-        self.client.health.set_lost_lock(false);
         if !has_ended {
             self.status().is_stuck.store(true, Ordering::Relaxed);
             let problem = format!("its disk hangs, and process {} keeps the lock", process_name());
@@ -448,6 +459,7 @@ impl Candidate {
     fn publish(&mut self, lock: &Lock, state: HostState, problem: String) {
         let (process, settings) = (process_name(), self.roles.hash(self.handover.has_terminal()));
         self.file = HostFile { process, state, problem, settings, ..self.file.clone() };
+        self.file.has_lost_files = false;
         self.file.has_terminal = self.handover.has_terminal();
         self.file.cluster_id = self.cluster;
         self.file.protection = Some(Protection::of(self.roles.options()));

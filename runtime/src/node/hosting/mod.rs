@@ -21,6 +21,7 @@
 //! | `handover` | those that keep the member away from a terminal |
 //! | `candidate` | the thread `ring-host`, which carries them out |
 //! | `tenure` | the member, while this process runs it |
+//! | `loss` | the readiness and the calls of a process whose directory is lost |
 //! | `roles` | the options of the client and of the member |
 //! | `rehearsal` | tries `listen` before the first takeover |
 //! | `place` | the directory's lock and files, real or simulated |
@@ -29,6 +30,7 @@
 mod candidate;
 mod handover;
 pub(crate) mod locate;
+mod loss;
 mod place;
 mod rehearsal;
 mod roles;

@@ -12,10 +12,13 @@ use rustix::fs::{Timespec, Timestamps, UTIME_NOW, futimens};
 use super::handover::Stamp;
 use crate::data_dir::affiliation::Affiliation;
 use crate::data_dir::host_file::HostFile;
-use crate::data_dir::{self, Directory, LOCK, MARKER, SOCKET, STORE, is_displaced, is_gone};
+use crate::data_dir::{
+    self, Directory, LOCK, MARKER, SOCKET, STORE, WAL_DIR, is_displaced, is_gone,
+};
 use crate::error::open::OpenError;
 use crate::net::unix;
 use crate::options::address::UNIX;
+use crate::sys::fork::ExclusiveFile;
 use crate::sys::world::{self, Process};
 
 pub(super) struct Place {
@@ -24,7 +27,9 @@ pub(super) struct Place {
     simulated: Option<Process>,
     /// The directory and its file `LOCK`, as this process first found them. They stay open, so that
     /// no other file gets their inodes.
-    originals: Vec<(File, PathBuf)>,
+    originals: Vec<(ExclusiveFile, PathBuf)>,
+    /// The WAL's directory, in the same way. A damaged member replaces it, and may still be hosted.
+    wal: Option<ExclusiveFile>,
 }
 
 /// The right to run the member. On a simulated host the member itself mounts the volume, in the
@@ -35,14 +40,14 @@ impl Place {
     /// Creates the directory if it is missing, and this process may host.
     pub(super) fn find(path: &Path, may_host: bool) -> Result<Self, OpenError> {
         if let simulated @ Some(_) = world::current() {
-            return Ok(Self { path: path.into(), simulated, originals: Vec::new() });
+            return Ok(Self { path: path.into(), simulated, originals: Vec::new(), wal: None });
         }
         let path = match may_host {
             true => data_dir::create(path)?,
             false => path.canonicalize().map_err(OpenError::directory(path, "find"))?,
         };
         let dir = File::open(&path).map_err(OpenError::read(&path))?;
-        Ok(Self { originals: vec![(dir, path.clone())], path, simulated: None })
+        Ok(Self { originals: vec![(dir.into(), path.clone())], path, simulated: None, wal: None })
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -105,9 +110,8 @@ impl Place {
     /// Why this process may not host, if the directory was removed or emptied. A member in the new
     /// one could start a second cluster.
     pub(super) fn check_presence(&self, may_be_empty: bool) -> Option<ConfigError> {
-        let is_replaced = self.originals.iter().any(|(file, path)| is_displaced(file, path));
         let is_empty = || self.simulated.is_none() && is_gone(&self.path.join(MARKER));
-        (is_replaced || (!may_be_empty && is_empty())).then(|| ConfigError {
+        (self.is_displaced() || (!may_be_empty && is_empty())).then(|| ConfigError {
             field: "data",
             problem: format!(
                 "{} was removed or replaced, so this process cannot host its member: restart all \
@@ -117,16 +121,39 @@ impl Place {
         })
     }
 
+    /// Whether the directory or its file `LOCK` was removed or replaced.
+    pub(super) fn is_displaced(&self) -> bool {
+        self.originals.iter().any(|(file, path)| is_displaced(file, path))
+    }
+
+    /// Whether other data has taken this path, and is in use. A new `LOCK` alone is no such sign:
+    /// it also results from a restart of the host.
+    pub(super) fn has_successor(&self) -> bool {
+        let has_other_data = match (&self.wal, self.originals.first()) {
+            (Some(wal), _) => is_displaced(wal, &self.path.join(WAL_DIR)),
+            (None, dir) => dir.is_some_and(|(dir, path)| is_displaced(dir, path)),
+        };
+        has_other_data && self.is_displaced() && self.is_locked().unwrap_or(false)
+    }
+
+    /// Remembers the file `LOCK` and the WAL's directory, once they exist.
+    pub(super) fn note_files(&mut self) {
+        if self.wal.is_none() && self.simulated.is_none() && !self.is_displaced() {
+            self.wal = File::open(self.path.join(WAL_DIR)).ok().map(ExclusiveFile::from);
+        }
+        if self.originals.len() == 1 {
+            let path = self.path.join(LOCK);
+            self.originals.extend(File::open(&path).map(|file| (file.into(), path)));
+        }
+    }
+
     /// Takes the lock, or returns `None` if another process has it.
     pub(super) fn lock(&mut self) -> Result<Option<Lock>, OpenError> {
         if self.simulated.is_some() {
             return Ok((!self.is_locked()?).then_some(Lock(None)));
         }
         let opened = Directory::open(&self.path);
-        if self.originals.len() == 1 {
-            let path = self.path.join(LOCK);
-            self.originals.extend(File::open(&path).map(|file| (file, path)));
-        }
+        self.note_files();
         match opened {
             Err(OpenError::InUse { .. }) => Ok(None),
             opened => Ok(Some(Lock(Some(Arc::new(opened?))))),
@@ -217,7 +244,7 @@ impl Place {
     }
 
     fn lock_file(&self) -> Option<&File> {
-        self.originals.get(1).map(|(file, _)| file)
+        self.originals.get(1).map(|(file, _)| &**file)
     }
 
     /// `None` on a simulated host, which has no users.

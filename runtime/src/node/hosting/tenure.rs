@@ -102,12 +102,15 @@ impl Tenure {
         }
     }
 
-    /// Updates the state, the problem and the peers in `file`.
+    /// Updates the state, the problems and the peers in `file`. A member that has lost files
+    /// becomes unready.
     ///
     /// # Errors
     /// The member has halted.
     pub(super) fn describe(&self, file: &mut HostFile) -> Result<(), OpenError> {
         let shared = &self.member.inner.shared;
+        file.has_lost_files = shared.last_turn.has_lost_directory();
+        shared.health.set_lost_directory(file.has_lost_files);
         let phase = shared.events.phase().borrow().clone();
         (file.state, file.problem) = match phase {
             Phase::Opening { .. } => (HostState::Waiting, reason_of_wait(shared)),

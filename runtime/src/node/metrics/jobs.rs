@@ -13,7 +13,7 @@ use ring_core::shard::topic::query::{TopicAnswer, TopicQuery};
 
 use super::Text;
 use crate::state::Shared;
-use crate::state::meters::{LABELLED_QUEUES_MAX, Meters};
+use crate::state::meters::{Histogram, LABELLED_QUEUES_MAX};
 use crate::sys::coop::on_any_executor;
 
 /// Lists up to `LABELLED_QUEUES_MAX` queues of these shards. A shard that fails to respond within
@@ -98,13 +98,11 @@ impl Text {
         });
     }
 
-    pub(super) fn job_runs(&mut self, meters: &Meters) {
+    pub(super) fn job_runs(&mut self, all: &[(String, Histogram)]) {
         let name = "ring_job_run_seconds";
-        self.head(name, "histogram", "Run time of this node's job handlers");
-        let all = meters.job_runs.lock().clone();
+        self.head(name, "histogram", "Run time of the job handlers");
         for (queue, times) in all {
-            let times = *times.lock();
-            self.histogram(name, &label("queue", &queue), &times);
+            self.histogram(name, &label("queue", queue), times);
         }
     }
 }

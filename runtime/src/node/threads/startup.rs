@@ -33,6 +33,8 @@ use crate::security::{Keys, follow};
 use crate::state::clients::Clients;
 use crate::state::events::{Events, Listener};
 use crate::state::host_status::HostStatus;
+use crate::state::ledger::{Inheritance, Ledger};
+use crate::state::tally::Tally;
 use crate::state::{Base, Setup, Shared};
 use crate::sys::clock::Clock;
 use crate::sys::mailbox::Mailbox;
@@ -55,6 +57,7 @@ pub(crate) struct Startup {
     /// The only cluster that a client may use.
     pub(crate) cluster: Option<ClusterId>,
     pub(crate) on_check: Option<OnCheck>,
+    pub(crate) inheritance: Option<Inheritance>,
 }
 
 /// The part that a node has in [sharing a member](crate::node::hosting).
@@ -126,8 +129,23 @@ fn start_logged(base: Base, startup: Startup) -> Result<Started, OpenError> {
     let table = has_table.then(|| new_table(conditions.is_some())).transpose()?;
     let clients = (has_table && conditions.is_some())
         .then(|| Clients::new(time::now(), options.timers.redial_max, had_peers));
-    let setup =
-        Setup { me, advertised, metrics_address, datagrams, disk, host, clients, lane, table };
+    // Without shared memory, the client still counts for itself.
+    let tally = (host.is_some() && lane.is_none()).then(Tally::shared).and_then(Result::ok);
+    let tally = Arc::new(tally.unwrap_or_default());
+    let ledger = start_ledger(options, &resources, &tally, startup.inheritance);
+    let setup = Setup {
+        me,
+        advertised,
+        metrics_address,
+        datagrams,
+        disk,
+        host,
+        clients,
+        lane,
+        table,
+        tally,
+        ledger,
+    };
     let shared = Arc::new(Shared::new(base, setup));
     endpoint.attach(&shared);
     configure_core(&mut node, &shared);
@@ -199,6 +217,20 @@ fn new_table(is_shared: bool) -> Result<TableWriter, OpenError> {
         None => {}
     }
     TableWriter::private().map_err(OpenError::System)
+}
+
+/// Collects the metrics of the processes that may share this member, if it serves any.
+fn start_ledger(
+    options: &Options,
+    resources: &Resources,
+    tally: &Arc<Tally>,
+    inheritance: Option<Inheritance>,
+) -> Option<Arc<Ledger>> {
+    let (directory, executor) = resources.directory.as_ref().zip(resources.executor())?;
+    options.metrics.as_ref().and(options.listen_address())?;
+    let ledger = Arc::new(Ledger::new(Arc::clone(tally), inheritance).ok()?);
+    metrics::collector::start(&executor, Arc::clone(&ledger), directory, options.limits.clients);
+    Some(ledger)
 }
 
 fn configure_core(node: &mut Node, shared: &Shared) {

@@ -8,7 +8,7 @@ const DEADLINE: Duration = Duration::from_secs(10);
 
 fn calls(calls: usize, calls_bytes: usize) -> Calls {
     let limits = Limits { calls, calls_bytes, ..Limits::default() };
-    Calls::new(Arc::new(Inbox::new()), Clock::start(), &limits, None, None)
+    Calls::new(Arc::new(Inbox::new()), Clock::start(), &limits, None, None, Arc::default())
 }
 
 fn put(bytes: usize) -> Action {
