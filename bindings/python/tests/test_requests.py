@@ -83,7 +83,7 @@ async def test_the_kind_of_a_handlers_failed_call_reaches_the_caller() -> None:
 
         @node.handle("waits")
         async def waits(request: Request) -> None:
-            await node.lock("turn").acquire(timeout=0.01)
+            await node.lock("turn", wait=0.01).acquire()
 
         @node.handle("refuses")
         def refuses(request: Request) -> None:
