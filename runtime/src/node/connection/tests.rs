@@ -8,7 +8,7 @@ use ring_core::wire::Encoder;
 use ring_core::wire::message::{Hello, Identity, VERSION_MAX, VERSION_MIN, Welcome};
 use ring_core::wire::request::{Part, StreamOf};
 use ring_core::wire::tunnel::Tunneled;
-use tokio::io::DuplexStream;
+use tokio::io::{AsyncWriteExt, DuplexStream};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use super::*;
