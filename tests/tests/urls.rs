@@ -47,7 +47,7 @@ fn with_variable(name: &str, url: &str, words: &[&str]) -> Command {
 #[track_caller]
 fn run(command: Command) -> Exit {
     let exit = Program::spawn(command).wait_exit();
-    assert!(!format!("{exit:?}").contains(SECRET), "{exit:?}");
+    assert!(!exit.stdout.contains(SECRET) && !exit.stderr.contains(SECRET), "{exit:?}");
     exit
 }
 
