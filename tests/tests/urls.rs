@@ -147,7 +147,7 @@ fn a_mistake_is_refused_without_the_secret_and_creates_nothing() {
     let client = format!("libring://:{SECRET}@{}", service.ports.address(0));
     let (ampersand, quoted) = (format!("{local}&timeout=3"), format!("\"{local}\""));
     let unexpanded = format!("{local}?cluster=$CLUSTER");
-    let mistakes: [(&[&str], &str); 19] = [
+    let mistakes: [(&[&str], &str); 22] = [
         (&["status", "--data", &url, "--cluster", "c"], "cluster, which conflicts with --cluster"),
         (&["status", "--connect", &url, "--secret-file", "s"], "conflicts with --secret-file"),
         (&["status", "--connect", &url, "--keys", "k"], "secret, which conflicts with --keys"),
@@ -163,7 +163,10 @@ fn a_mistake_is_refused_without_the_secret_and_creates_nothing() {
         (&["serve", "--data", &ampersand], "one ? begins the options"),
         (&["serve", "--data", &unexpanded], "option 'cluster' includes a variable"),
         (&["serve", "--memory", "--connect", &url], "takes a URL in --data"),
-        (&["serve", "--config", &url], "libring://**"),
+        (&["serve", "--memory", "--member", &format!("a={url}")], "takes a URL in --data"),
+        (&["serve", "--config", &url], "expected a path"),
+        (&["backup", &url], "backup: expected a path, not a URL"),
+        (&["keys", "new", &url, "--member", "a"], "expected a path"),
         (&["restore", "file", "--data", &url, "--name", "b"], "conflicts with --name"),
         (&["fsck", &client], "needs a data directory"),
         (&["dev", "--data", &url], "use `ring serve`"),

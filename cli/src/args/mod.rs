@@ -152,6 +152,7 @@ pub(crate) fn parse_in(
     let cli_of = |matches: &ArgMatches| Cli::from_arg_matches(matches).map_err(|e| refusal(&e));
     let typed = matches(words.clone())?;
     topic::typos::check(&typed)?;
+    url::check_paths(&typed)?;
     let has_addresses = typed.value_source("connect") == Some(ValueSource::CommandLine);
     let Some(typed_serve) = typed.subcommand_matches("serve") else {
         let mut cli = cli_of(&typed)?;

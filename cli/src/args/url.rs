@@ -56,6 +56,22 @@ pub(super) fn resolve(
     Ok(())
 }
 
+/// Refuses a URL in place of any other path, which would put its secret into the name of a file.
+pub(super) fn check_paths(typed: &ArgMatches) -> Result<(), Stop> {
+    let Some((name, typed)) = typed.subcommand() else { return Ok(()) };
+    let takes_url = |id: &str| match id {
+        "dir" | "dirs" => ["accept-loss", "fsck", "recover"].contains(&name),
+        id => id == "data",
+    };
+    let ids = typed.ids().map(clap::Id::as_str).filter(|id| !takes_url(id));
+    let mut paths = ids.filter_map(|id| typed.try_get_many::<PathBuf>(id).ok()?).flatten();
+    if paths.any(|path| as_url(path).is_some()) {
+        let text = "expected a path, not a URL: give the URL in RING_CONNECT, or to --data";
+        return Err(wrong(name, text));
+    }
+    check_paths(typed)
+}
+
 /// Takes the place and the credentials. They override variables, which may be meant for another
 /// cluster.
 fn for_client(
@@ -97,8 +113,11 @@ pub(super) fn for_member(
     typed: &ArgMatches,
 ) -> Result<(), Stop> {
     let mut flags = Flags { typed, origins: serve.origins.clone() };
-    if flags.is_typed("connect") && NodeUrl::is_meant(&common.connect.join(",")) {
-        return Err(wrong("--connect", "`ring serve` takes a URL in --data or RING_DATA"));
+    let connect = common.connect.first().filter(|_| flags.is_typed("connect"));
+    let members = serve.members.iter().map(|(_, address)| address);
+    if connect.into_iter().chain(&serve.join).chain(members).any(|it| NodeUrl::is_meant(it)) {
+        let text = "expected an address: `ring serve` takes a URL in --data or RING_DATA";
+        return Err(Stop::new(Code::Usage, text));
     }
     if typed.value_source("keys") == Some(ValueSource::EnvVariable) {
         flags.origins.0.push(("keys".into(), "RING_KEYS".into()));

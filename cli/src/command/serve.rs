@@ -137,7 +137,7 @@ pub(crate) async fn run(common: &Common, args: &Serve) -> Result<(), Stop> {
     raise_descriptor_limit();
     let options = options(common, args)?;
     let mut signals = Signals::new()?;
-    let node_name = options.name.clone();
+    let (node_name, is_shared) = (options.name.clone(), options.shared);
     // Errors are ignored here, because opening the node reports any problem with the listen
     // address.
     let listening = tokio::select! {
@@ -152,11 +152,14 @@ pub(crate) async fn run(common: &Common, args: &Serve) -> Result<(), Stop> {
         return Ok(());
     };
     let (node, events) = node.map_err(|e| args.origins.place_open(&e, Stop::open(&what, &e)))?;
+    // A shared node is a client of its member, with an id and events of its own.
+    let member = node.members().into_iter().find(|member| is_shared && member.name == node_name);
+    let observer = if is_shared { "this process" } else { &node_name };
     report.line(
         "up",
         format!(
             "{node_name} is up: {} of {}",
-            node.whoami(),
+            member.map_or(node.whoami(), |member| member.id),
             output::count(node.members().len(), "member")
         ),
     );
@@ -169,7 +172,7 @@ pub(crate) async fn run(common: &Common, args: &Serve) -> Result<(), Stop> {
     }
 
     let ended = tokio::select! {
-        ended = follow_one(&node, events, &node_name, &mut report) => ended,
+        ended = follow_one(&node, events, observer, &mut report) => ended,
         () = signals.stop() => None,
     };
     if let Some(halt) = ended {
