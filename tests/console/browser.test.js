@@ -319,7 +319,7 @@ async function anotherOriginIsRefused(page, url = '') {
   }
 }
 
-test('the console of `ring dev`', { timeout: 180_000 }, async (t) => {
+test('the console of `ring dev`', async (t) => {
   const { dev, url } = await startCluster(t);
   const browser = await launch(t);
   const page = await browser.newPage({ reducedMotion: 'reduce' });

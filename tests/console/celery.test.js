@@ -263,7 +263,7 @@ async function aTaskThatHasRaisedIsOnlyAcknowledged(page, worker) {
   await page.getByText('count as completed when a worker acknowledges them').waitFor();
 }
 
-test('the tasks of Celery', { timeout: 280_000 }, async (t) => {
+test('the tasks of Celery', async (t) => {
   const { url } = await startCluster(t);
   const [{ address }] = JSON.parse(await ring('--json', 'members')).members;
   env.BROKER = `libring://${address}`;

@@ -191,7 +191,7 @@ async function cancelledJobsRaiseNoAlarm(page) {
   assert.match(await ring('status'), /DEAD .* CANCELLED\norders +active +0 +0 +0 +0 +1 .* 2$/m);
 }
 
-test('the data in the console', { timeout: 280_000 }, async (t) => {
+test('the data in the console', async (t) => {
   const { url } = await startCluster(t);
   const browser = await launch(t);
   for (const steps of [

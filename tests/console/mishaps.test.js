@@ -68,6 +68,8 @@ async function clickTwice(target, effect) {
 /** @param {Page} page */
 async function aDoubleClickRunsOneJob(page) {
   const ids = (await ring('queue', 'add', 'later', 'a', 'b', 'c', '--delay', '2h')).split('\n');
+  // The warning of a queue without workers would move the buttons.
+  await ring('queue', 'pause', 'later');
   const sent = recordActions(page);
   const first = page.getByRole('button', { name: 'Run now' }).first();
   /** @param {number} at */
@@ -380,7 +382,7 @@ async function withoutAMajorityNothingIsCalledEmpty(page) {
   }
 }
 
-test('the console survives mishaps', { timeout: 280_000 }, async (t) => {
+test('the console survives mishaps', async (t) => {
   const { dev, url } = await startCluster(t);
   const browser = await launch(t);
   const puts = KEYS.flatMap((key) => ['--put', key, PROFILE]);

@@ -51,7 +51,7 @@ function holdOverview(page) {
   return new Promise((resolve) => page.route('**/read/overview', resolve, { times: 1 }));
 }
 
-test('the command of the console', { timeout: 200_000 }, async (t) => {
+test('the command of the console', async (t) => {
   let port = '';
   const { dev, url } = await startCluster(t, () => ['--ui-port', port = randomPort()]);
   const browser = await launch(t);
@@ -97,7 +97,7 @@ test('the command of the console', { timeout: 200_000 }, async (t) => {
   });
 });
 
-test('the console of a shared member', { timeout: 200_000 }, async (t) => {
+test('the console of a shared member', async (t) => {
   const data = join(options.cwd, 'srv/paperless-ngx/releases/2027-01-09/var/lib'.repeat(2), 'ring');
   mkdirSync(data, { recursive: true, mode: 0o700 });
   const stop = await startService(t, data);
