@@ -89,6 +89,10 @@ fn a_resize_admits_waiters_and_takes_no_permit_away() {
     assert_eq!(members.run(&["sem", "create", "pool", "2"]).ok(), "pool: 1 permit\n");
 
     members.run(&["sem", "resize", "pool", "0"]).refused(2, &["PERMITS"]);
+    for signed in ["+1", "-1"] {
+        members.run(&["sem", "resize", "pool", signed]).refused(2, &["give the new total"]);
+        members.run(&["replicas", signed]).refused(2, &["give the new total"]);
+    }
     members.run(&["sem", "create", "pool", "3"]).refused(5, &["resize"]);
     let holder = start(&members, &["lock", "l", "--", "sh", "-c", "echo held; exec sleep 1000"]);
     drop(holder.wait_line("held"));

@@ -14,13 +14,15 @@ use crate::command::members::{LOOK, away, here, names};
 use crate::connect::connect_as_admin;
 use crate::exit::{Code, Stop};
 use crate::flags::Common;
+use crate::flags::absolute::Absolute;
 use crate::output;
 
 /// `ring replicas`.
 #[derive(Debug, Args)]
 pub(crate) struct Replicas {
     /// Set the number of replicas, 1 to 9, and wait until the replicas have moved
-    #[arg(value_name = "N", value_parser = clap::value_parser!(u32).range(1..=9))]
+    #[arg(value_name = "N", allow_negative_numbers = true)]
+    #[arg(value_parser = Absolute(clap::value_parser!(u32).range(1..=9)))]
     number: Option<u32>,
 }
 

@@ -14,6 +14,7 @@ use crate::child::guard::Signals;
 use crate::child::{self, Conflict, LeaseTarget};
 use crate::connect::{connect, this_process};
 use crate::exit::{self, Code, Stop};
+use crate::flags::absolute::Absolute;
 use crate::flags::time::parse_lease;
 use crate::flags::{Common, DEADLINE, Times, parse_permits};
 use crate::output;
@@ -42,7 +43,7 @@ enum Verb {
         /// The semaphore
         name: String,
         /// The new maximum number of concurrent holders
-        #[arg(value_parser = parse_permits())]
+        #[arg(value_parser = Absolute(parse_permits()), allow_negative_numbers = true)]
         permits: u32,
     },
     /// Acquire a permit without automatic renewal, and print its token and holder

@@ -2,6 +2,7 @@
 //!
 //! | module | contents |
 //! |---|---|
+//! | `absolute` | numbers without a sign |
 //! | `suggest` | the closest known name for a misspelled one |
 //! | `time` | durations |
 //! | `lenient` | `--lenient` |
@@ -9,6 +10,7 @@
 //! | `secret` | `--secret-file`, `--accept-secret-file` and their variables |
 //! | `write` | the TTL of a key; the headers and the schedule of a record |
 
+pub(crate) mod absolute;
 pub(crate) mod lenient;
 pub(crate) mod limits;
 pub(crate) mod secret;
