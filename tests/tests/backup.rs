@@ -227,3 +227,15 @@ fn a_backup_to_a_redirected_stdout_is_synced() {
     let calls = fs::read_to_string(&log).expect("the call log exists");
     assert!(calls.lines().last().is_some_and(|call| call.contains("sync")), "{calls}");
 }
+
+#[test]
+fn a_file_that_is_no_backup_is_refused() {
+    let members = Members::new(1, 1);
+    let (file, data) = (members.dir().join("notes"), members.data(0));
+    fs::write(&file, "no backup\n".repeat(100)).expect("the directory is writable");
+    for words in
+        [&["fsck"][..], &["backup", "list"], &["restore", "--name", "a", "--data", text(&data)]]
+    {
+        run_ring(&[words, &[text(&file)]].concat()).refused(5, &["not a backup"]);
+    }
+}

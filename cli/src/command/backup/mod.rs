@@ -14,7 +14,9 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 use libring::Options;
-use libring::backup::{self, BackupError, Control, Listing, Size, Source, Summary, Target};
+use libring::backup::{
+    self, BackupError, Control, FileError, Listing, Size, Source, Summary, Target,
+};
 use ring_cli_bulk::escape::json_text;
 use ring_core::ids::len_usize;
 use ring_core::ordered::OrdMap;
@@ -217,6 +219,7 @@ async fn watched<T, F: Future<Output = Result<T, BackupError>>>(
 fn stop(what: &str, error: &BackupError) -> Stop {
     let code = match error {
         BackupError::Call(error) => return Stop::call(what, error),
+        BackupError::File(FileError::NoBackup | FileError::Later { .. }) => Code::Refused,
         BackupError::File(_) | BackupError::NoPartition(_) => Code::No,
         BackupError::Partly(_) | BackupError::PartlyMerged(_) => Code::Unknown,
         BackupError::Take(_) => Code::Unreachable,
