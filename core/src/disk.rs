@@ -82,7 +82,9 @@ impl DiskSpace {
 
     /// The free space that writes of large and of small evictable keys need. Small ones need less,
     /// so that the pages of a cache cause no refusal of its locks and counters.
-    pub(crate) fn evictable_floors(self) -> [u64; 2] {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn evictable_floors(self) -> [u64; 2] {
         [2 * self.reserve_bytes(), self.reserve_bytes() * 3 / 2]
     }
 
