@@ -186,11 +186,12 @@ pub const DELAYS_KEEP_PLACES: u8 = 12;
 pub const MARKS_DELIVERIES: u8 = 12;
 /// `SemaphoreCommand::Resize`, and the earlier numbers of permits in a semaphore's row.
 pub const RESIZES: u8 = 12;
-/// `KeyCommand::Expire` and `Op::Expire`.
+/// `KeyCommand::Expire` and `Op::Expire`, and an entry's `RewriteLimit`.
 pub const CHANGES_EXPIRIES: u8 = 12;
 /// Eviction skips small keys while they take at most half of their budget.
 pub const SPARES_SMALL_KEYS: u8 = 12;
-/// `Answer::Budgeted` and `KeyAnswer::EvictableTtl`. They need only a peer that decodes them.
+/// `Answer::Budgeted` and `KeyAnswer::EvictableTtl`, which need only a peer that decodes them, and
+/// the fields of `ExpiringAnswer`.
 pub const REPORTS_BUDGETS: u8 = 12;
 
 /// Whether `format` exists, and is not newer than `newest`.

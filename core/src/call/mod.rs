@@ -27,7 +27,7 @@ use crate::shard::backup::command::BackupStep;
 use crate::shard::command::{Change, Changed, Expect, Page, PartitionInfo, WatchLimit};
 use crate::shard::expiries::Expiries;
 use crate::shard::kv::command::{KeyCommand, KeyError};
-use crate::shard::kv::query::Lifetime;
+use crate::shard::kv::query::{BudgetUse, Lifetime};
 use crate::shard::semaphore::command::{SemaphoreAnswer, SemaphoreOutcome, Want};
 use crate::shard::topic::command::{Ending, ProcOp, TopicOutcome};
 use crate::shard::topic::id::LogId;
@@ -481,6 +481,8 @@ pub enum Reply {
         expiries: Box<Expiries>,
         /// The positions of the evictable keys, in ascending order.
         evictable: Vec<u64>,
+        /// The use of the partition's budget, if it has one and the call has no keys.
+        budget: Option<Box<BudgetUse>>,
     },
 }
 

@@ -4,6 +4,8 @@ use alloc::string::ToString;
 use alloc::vec;
 use alloc::vec::Vec;
 
+use bytes::Bytes;
+
 use super::cluster::Cluster;
 use super::link::Links;
 use super::peers::{Members, Peers};
@@ -50,17 +52,22 @@ pub(super) enum Is {
 impl Fixture {
     /// Member 1 leads, and all replicas have caught up. `states` describes the members 1 to 3.
     pub(super) fn leader(states: [Is; 3]) -> Self {
-        Self::led_by(&[1], states)
+        Self::leader_with(states, &[])
+    }
+
+    /// As `leader`, which has committed entries with this data after its no-op.
+    pub(super) fn leader_with(states: [Is; 3], entries: &[Bytes]) -> Self {
+        Self::led_by(&[1], states, entries)
     }
 
     /// Member 1 leads after member 2, whose entry it has not applied.
     pub(super) fn successor(states: [Is; 3]) -> Self {
-        Self::led_by(&[2, 1], states)
+        Self::led_by(&[2, 1], states, &[])
     }
 
     /// Member 2 leads.
     pub(super) fn follower(states: [Is; 3]) -> Self {
-        Self::led_by(&[2], states)
+        Self::led_by(&[2], states, &[])
     }
 
     pub(super) fn members(&self) -> Members<'_> {
@@ -83,9 +90,9 @@ impl Fixture {
         self.group().raft.membership().on_member(MemberId(member)).unwrap()
     }
 
-    fn led_by(leaders: &[usize], states: [Is; 3]) -> Self {
+    fn led_by(leaders: &[usize], states: [Is; 3], entries: &[Bytes]) -> Self {
         let config = Config::default();
-        let (now, mut all) = elect(leaders, &config);
+        let (now, mut all) = elect(leaders, entries, &config);
         let replicas = all.swap_remove(0);
         let names = (1..=3).map(|id| (MemberId(id), (id.to_string(), id.to_string()))).collect();
         let links = Links::new(config.timers.clone(), 8, 8);
@@ -153,8 +160,9 @@ pub(super) fn disk(free_mib: u64) -> DiskSpace {
     DiskSpace::new(free_mib * MIB, 100_000 * MIB)
 }
 
-/// The replicas of three members, after each of `leaders` has won an election, and the time then.
-fn elect(leaders: &[usize], config: &Config) -> (Instant, Vec<Replicas>) {
+/// The replicas of three members, after each of `leaders` has won an election and committed
+/// `entries`, and the time then.
+fn elect(leaders: &[usize], entries: &[Bytes], config: &Config) -> (Instant, Vec<Replicas>) {
     let genesis = genesis();
     let mut all: Vec<Replicas> = (1..=3).map(|id| empty(MemberId(id), &genesis, config)).collect();
     let mut network: Vec<(usize, MemberId, Message)> = Vec::new();
@@ -164,6 +172,11 @@ fn elect(leaders: &[usize], config: &Config) -> (Instant, Vec<Replicas>) {
         let mut fx = Effects::default();
         match input {
             Some((from, message)) => raft.on_message(now, from, message, &mut fx),
+            None if raft.is_leader() => {
+                for data in entries {
+                    raft.propose(data.clone(), &mut fx).unwrap();
+                }
+            }
             None => raft.on_wakeup(now, &mut fx),
         }
         raft.flush(&mut fx);
@@ -180,10 +193,13 @@ fn elect(leaders: &[usize], config: &Config) -> (Instant, Vec<Replicas>) {
     let mut now = Instant(0);
     for &leader in leaders {
         now = now + config.timers.election_max * 2;
-        network.extend(step(now, leader, None));
-        while !network.is_empty() {
-            let (to, from, message) = network.remove(0);
-            network.extend(step(now, to, Some((from, message))));
+        // The first step campaigns, and the second proposes.
+        for _ in 0..2 {
+            network.extend(step(now, leader, None));
+            while !network.is_empty() {
+                let (to, from, message) = network.remove(0);
+                network.extend(step(now, to, Some((from, message))));
+            }
         }
     }
     let leader = leaders.last().unwrap();

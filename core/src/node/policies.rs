@@ -55,10 +55,18 @@ impl Node {
         self.space.on_granted(now, (id, index), &self.config.timers);
     }
 
+    /// Drives the shards that get the room which other entries have held for their rewrites.
+    pub(super) fn resume_rewrites(&mut self, now: Instant) {
+        for id in self.space.resume_rewrites(now, &self.replicas, &self.wal) {
+            self.replicas.mark_dirty(id);
+        }
+    }
+
     pub(super) fn disk_tick(&mut self, now: Instant) {
         self.wal.repeat_partial_compaction(|| self.space.has_room_for_copies(&self.replicas));
         self.peers.expire_disk_reports(now);
         self.space.forget_dropped(&self.replicas);
+        self.resume_rewrites(now);
         if self.space.is_report_due(now) {
             self.report_disk(now);
         }

@@ -63,6 +63,7 @@ fn empty_store(membership: Membership) -> StoreState {
         digest: 0,
         epoch: crate::ids::Epoch(0),
         version: 1,
+        has_prepared_rewrites: false,
         is_damaged: false,
     }
 }

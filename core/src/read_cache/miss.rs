@@ -68,7 +68,7 @@ impl<T: Table> Miss<T> {
                 keep(stamp.hash, Entry { table: table.clone(), stamp, state, end, is_evictable });
             }
         };
-        let mut values = if let Reply::Expiring { values, expiries, evictable } = reply {
+        let mut values = if let Reply::Expiring { values, expiries, evictable, .. } = reply {
             for (position, (stamp, found)) in stamps.into_iter().zip(&values).enumerate() {
                 let state = match found {
                     None => KeyState::Absent,

@@ -65,7 +65,7 @@ fn fill(cache: &ReadCache<Map>, value: Bytes, expiries: Expiries, ended: Now) {
     assert_eq!(get, Action::Key(KeyAction::GetExpiring { keys: vec!["k".into()] }));
     let found = Some((value, Revision(7)));
     let (values, expiries) = (vec![found.clone()], Box::new(expiries));
-    let reply = Reply::Expiring { values, expiries, evictable: vec![] };
+    let reply = Reply::Expiring { values, expiries, evictable: vec![], budget: None };
     assert_eq!(cache.end_read(miss, reply, ended), Reply::Value(found));
 }
 
@@ -132,7 +132,7 @@ fn a_get_and_a_read_of_a_ttl_both_keep_whether_the_key_is_evictable() {
     let left = |ms| lasts(Ttl::Left(Duration::from_millis(ms)), true);
     let expiries = in_a_second(ShardClocks { is_leader: true, ..ShardClocks::default() }).into();
     let values = vec![Some(("v".into(), Revision(7)))];
-    let got = Reply::Expiring { values, expiries, evictable: vec![0] };
+    let got = Reply::Expiring { values, expiries, evictable: vec![0], budget: None };
     let get = KeyAction::GetMany { keys: vec!["k".into()] };
     for (read, reply) in [(get, got), (KeyAction::Ttl { key: "k".into() }, left(1000))] {
         let (cache, mut read) = (cache(), Action::Key(read));

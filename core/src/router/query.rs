@@ -310,10 +310,10 @@ impl Router {
         kind: &QueryKind,
         answer: ExpiringAnswer,
     ) -> Reply {
-        let evictable = answer.evictable();
+        let (evictable, budget) = (answer.evictable(), answer.budget().map(Box::new));
         let expiries = Box::new(answer.expiries);
         match answer.keys {
-            ExpiringKeys::Values(values) => Reply::Expiring { values, expiries, evictable },
+            ExpiringKeys::Values(values) => Reply::Expiring { values, expiries, evictable, budget },
             ExpiringKeys::Page(page) => {
                 let cursor = self.note_cursor(now, from, kind, &page);
                 Reply::Page { page, cursor, age: None, expiries: Some(expiries) }

@@ -37,8 +37,8 @@ pub struct SpaceNews {
     pub(crate) excess_bytes: u64,
     /// The bytes that background work has written, and the values that were rewritten.
     pub(crate) background_bytes: u64,
-    /// Whether an entry has rewritten a value to change its expiry.
-    pub(crate) has_rewritten: bool,
+    /// Whether a prepared participant changes an expiry, after the entries.
+    pub(crate) has_prepared_rewrites: bool,
     /// The size of the prepared transactions after the entries.
     pub(crate) prepared_bytes: u64,
     /// Whether work was left for lack of an allowance.

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::command::{Answer, Changed, Page};
 use super::expiry_row::ExpiryRow;
 use super::key;
-use super::kv::query::{KeyAnswer, MANY_KEYS_MAX};
+use super::kv::query::{BudgetUse, KeyAnswer, MANY_KEYS_MAX};
 use super::state::State;
 use super::transaction::is_name;
 use super::ttl::End;
@@ -69,6 +69,7 @@ pub struct StoredExpiries {
     /// The shard time of that entry.
     stamp: u64,
     evictable: Positions,
+    budget: Option<BudgetUse>,
 }
 
 /// Ascending positions in the response to a get.
@@ -108,10 +109,17 @@ pub enum ExpiringKeys {
 
 impl ExpiringAnswer {
     const EVICTABLE: Field<Positions> = Field::new(0, format::REPORTS_BUDGETS);
+    const BUDGET: Field<Option<BudgetUse>> = Field::new(1, format::REPORTS_BUDGETS);
 
     /// The positions of the evictable keys of a get. A member of version 11 reports none.
     pub(crate) fn evictable(&self) -> Vec<u64> {
         self.extensions.get(&Self::EVICTABLE).unwrap_or_default().0
+    }
+
+    /// The use of the partition's budget, after a get without keys. A member of version 11 reports
+    /// none.
+    pub(crate) fn budget(&self) -> Option<BudgetUse> {
+        self.extensions.get(&Self::BUDGET).flatten()
     }
 }
 
@@ -126,12 +134,16 @@ impl Expiries {
 
 impl StoredExpiries {
     /// The expiries of a get. An empty list is reported too, because the caller needs the clocks.
+    /// A get without keys also has the use of the budget.
     pub(super) fn of_values(
         state: &State,
         (partition, keys): (&[u8], &[Bytes]),
         values: &[Option<(Bytes, Revision)>],
     ) -> Box<Self> {
         let mut stored = Self::new(state, Vec::new());
+        if keys.is_empty() && is_name(partition) {
+            stored.budget = state.endings.evictables.use_of(&key::name(partition, &[]));
+        }
         for ((at, key), _) in (0..).zip(keys).zip(values).filter(|(_, value)| value.is_some()) {
             let Some(row) = state.row_of(partition, key) else { continue };
             stored.expiries.ends.push((at, row.end().into()));
@@ -160,7 +172,7 @@ impl StoredExpiries {
     /// Adds the expiries to their response. `leading` is the replica's term and the current shard
     /// time, if it is the leader.
     pub(crate) fn join(self, answer: Answer, wall_ms: u64, leading: Option<(Term, u64)>) -> Answer {
-        let Self { mut expiries, stamp, evictable } = self;
+        let Self { mut expiries, stamp, evictable, budget } = self;
         let clocks = &mut expiries.clocks;
         clocks.wall_ms = wall_ms;
         if let Some((_, now)) = leading.filter(|&(term, _)| term == clocks.term) {
@@ -178,7 +190,9 @@ impl StoredExpiries {
         } else {
             unreachable!("the store reports the expiries of no other response")
         };
-        let extensions = Extensions::default().with(&ExpiringAnswer::EVICTABLE, &evictable);
+        let extensions = Extensions::default()
+            .with(&ExpiringAnswer::EVICTABLE, &evictable)
+            .with(&ExpiringAnswer::BUDGET, &budget);
         Answer::Expiring(Box::new(ExpiringAnswer { keys, expiries, extensions }))
     }
 
@@ -190,7 +204,12 @@ impl StoredExpiries {
             ..ShardClocks::default()
         };
         let expiries = Expiries { ends, revision: state.meta.revision, clocks };
-        Box::new(Self { expiries, stamp: state.meta.stamp, evictable: Positions::default() })
+        Box::new(Self {
+            expiries,
+            stamp: state.meta.stamp,
+            evictable: Positions::default(),
+            budget: None,
+        })
     }
 }
 

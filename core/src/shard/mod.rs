@@ -44,6 +44,7 @@
 //! | `waits`, `wave` | queries that wait for a change; how many workers a job wakes |
 //! | `history`, `watches` | recent changes; the watched ranges and their backlogs |
 //! | `growth`, `allowance` | for a full disk: which commands add data; limits of background work |
+//! | `rewrites` | bounds the values that an entry rewrites to change their expiries |
 //! | `last_changes` | a durable bound on each partition's last change |
 //! | `transfer` | sends a group's state to another replica, and installs it |
 //! | `hashing` | hashes a replica's rows, to compare it with the others |
@@ -103,6 +104,7 @@ mod partition;
 mod pending;
 mod read;
 mod records;
+mod rewrites;
 mod session;
 mod size;
 mod state;
@@ -122,4 +124,5 @@ pub(crate) use growth::{Growth, failure_without_details};
 pub(crate) use hashing::HASH_VERSION;
 pub use hashing::{HashProgress, RowHashes};
 pub use partition::{KEY_BYTES_MAX, NAME_BYTES_MAX, VALUE_BYTES_MAX};
+pub use rewrites::RewriteLimit;
 pub use worker::Worker;

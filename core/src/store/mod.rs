@@ -215,6 +215,8 @@ pub struct StoreState {
     pub epoch: Epoch,
     /// The greatest entry version among the applied entries.
     pub version: u8,
+    /// Whether a prepared transaction changes an expiry, so that its commit needs disk space.
+    pub has_prepared_rewrites: bool,
     /// Whether this stands for a state that cannot be loaded; see [`StoreState::damaged`].
     pub is_damaged: bool,
 }

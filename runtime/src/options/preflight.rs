@@ -193,6 +193,7 @@ mod tests {
             digest: 0,
             epoch: Default::default(),
             version: 1,
+            has_prepared_rewrites: false,
             is_damaged: false,
         };
         assert_eq!(fits(&log(0), &[]), Ok(()));

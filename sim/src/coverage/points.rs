@@ -270,6 +270,8 @@ coverage_points! {
     HeirClaims: "new cluster: open claims of a shared proc became retries",
     HeirSchedule: "new cluster: scheduled records were restored",
     HeirEvictable: "new cluster: evictable keys were restored",
+    EvictableRefused: "disk: an evictable write was refused above the reserve",
+    RewriteRefused: "disk: a value was too large for a change of its expiry",
     ScheduleDeferred: "disk: a scheduled record waited for an allowance",
     JobsDeferred: "disk: the background work of a queue waited for an allowance",
     JobsRestored: "new cluster: jobs were restored",

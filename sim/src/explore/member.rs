@@ -146,6 +146,7 @@ impl Member {
             digest: 0,
             epoch: Epoch(0),
             version: 1,
+            has_prepared_rewrites: false,
             is_damaged: false,
         };
         let mut fx = Effects::default();

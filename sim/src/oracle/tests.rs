@@ -325,6 +325,7 @@ fn once_sees_a_store_that_forgot_what_it_had_synced() {
         digest: 7,
         epoch: ring_core::ids::Epoch(1),
         version: 1,
+        has_prepared_rewrites: false,
         is_damaged: false,
     };
     for found in [vec![], vec![state(0)]] {
@@ -487,6 +488,7 @@ fn once_sees_an_older_snapshot_installed() {
             digest: 1,
             epoch: ring_core::ids::Epoch(1),
             version: 1,
+            has_prepared_rewrites: false,
             is_damaged: false,
         };
         oracle.on_done(

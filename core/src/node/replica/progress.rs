@@ -36,7 +36,11 @@ impl Group {
 
     /// Whether entries may write more than their admission has counted.
     pub(crate) fn has_background_work(&self) -> bool {
-        self.has_background_work || self.has_rewritten
+        self.has_background_work
+    }
+
+    pub(crate) fn has_prepared_rewrites(&self) -> bool {
+        self.has_prepared_rewrites
     }
 
     /// Notes the WAL batch that has taken the replica's latest records.
@@ -56,10 +60,14 @@ impl Group {
             && self.raft.log().bytes() < bytes_max
     }
 
-    /// Begins an apply task, if there are committed entries. Returns them, and whether a caller
-    /// waits for any of their outcomes.
-    pub(crate) fn begin_applying(&mut self, bytes_max: usize) -> Option<(Vec<Entry>, bool)> {
-        let entries = self.raft.take_committed(bytes_max);
+    /// Begins an apply task, if there are committed entries up to `cleared`. Returns them, and
+    /// whether a caller waits for any of their outcomes.
+    pub(crate) fn begin_applying(
+        &mut self,
+        cleared: LogIndex,
+        bytes_max: usize,
+    ) -> Option<(Vec<Entry>, bool)> {
+        let entries = self.raft.take_committed_upto(cleared, bytes_max);
         let last = entries.last()?.index;
         self.applying += 1;
         Some((entries, self.proposed.front().is_some_and(|proposed| proposed.index <= last)))
@@ -75,6 +83,7 @@ impl Group {
         self.version = self.version.max(state.version);
         self.digest = state.digest;
         self.has_background_work = true;
+        self.has_prepared_rewrites = state.has_prepared_rewrites;
         self.on_persisted(state.index);
         self.raft.on_installed(state, fx);
         let has_replaced = is_news && !self.raft.is_damaged();

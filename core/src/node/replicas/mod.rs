@@ -440,11 +440,11 @@ impl Replicas {
         self.touched.iter().chain(self.dirty.iter()).filter_map(|id| self.groups.get(&id))
     }
 
-    /// Hands a group's committed entries to the store.
+    /// Hands a group's committed entries up to `cleared` to the store.
     pub(super) fn apply_committed(
         &mut self,
         id: GroupId,
-        pace: ApplyPace,
+        (pace, cleared): (ApplyPace, LogIndex),
         limits: &Limits,
         out: &mut Vec<Output>,
     ) {
@@ -456,8 +456,8 @@ impl Replicas {
         let group = self.groups.get_mut(&id).expect("the caller has driven the group");
         let waits = group.may_apply_later(log_memory_max(limits)) && self.rounds.holds(id);
         while !waits && !self.caps.is_reached(Cap::ApplyTasks, group.applying(), tasks_max) {
-            let Some((entries, answers)) = group.begin_applying(bytes_max) else { break };
-            self.caps.note(Cap::ApplyBytes, group.raft.handed() < group.raft.commit());
+            let Some((entries, answers)) = group.begin_applying(cleared, bytes_max) else { break };
+            self.caps.note(Cap::ApplyBytes, group.raft.handed() < cleared);
             out.push(Output::Store(StoreTask::Apply { group: id, entries, answers }));
         }
     }
@@ -613,6 +613,7 @@ fn empty_state(group: GroupId, membership: Membership) -> StoreState {
         digest: 0,
         epoch: Epoch(0),
         version: format::BASE,
+        has_prepared_rewrites: false,
         is_damaged: false,
     }
 }

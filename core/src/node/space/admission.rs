@@ -106,7 +106,8 @@ impl Space {
         // The snapshot of an emptied shard is how a member without room learns of the deletions.
         let (bytes, is_whole) = (len_u64(data.len()), *chunk == 0 && *last);
         let has_room = self.level() < DiskLevel::Exhausted
-            && self.headroom(wal) >= self.share(shares::SNAPSHOT_FLOOR) + bytes;
+            && self.headroom(wal)
+                >= self.share(shares::SNAPSHOT_FLOOR) + self.rewrites.held_bytes() + bytes;
         let fits = has_room || (is_whole && self.has_room_for_entries(wal, bytes));
         if fits {
             self.owe(bytes);
@@ -235,7 +236,8 @@ impl Space {
     }
 
     fn has_room_for_entries(&self, wal: &Wal, bytes: u64) -> bool {
-        self.room_for_entries(wal) >= self.room_needed(self.admitted_bytes + bytes)
+        self.room_for_entries(wal)
+            >= self.room_needed(self.admitted_bytes + bytes) + self.rewrites.held_bytes()
     }
 
     /// The space that entries of this size need, in the WAL and then in the store.

@@ -27,6 +27,7 @@
 //! |---|---|
 //! | `admission.rs` | decides which commands, entries and snapshots are stored |
 //! | `allowance.rs` | limits the work that no command pays for |
+//! | `rewrites.rs` | holds room for the values that changes of expiries write again |
 //! | `shares.rs` | the thresholds, as shares of the reserve |
 //!
 //! # Limits
@@ -35,12 +36,12 @@
 //! program takes the last bytes. A write with `Expiry::Keep` counts as ordinary data, because only
 //! the store knows whether its key is evictable.
 //!
-//! A change of an expiry is admitted by the size of its command, and its value is owed only once it
-//! is applied. A leader's calls in flight, and a replica's tasks up to its first such change, are
-//! therefore not paced. They can fill a disk if their values exceed its free space.
+//! A leader lowers the bound on rewrites only for the disks that it knows. A member that was absent
+//! then, and has a much smaller disk than the others, may wait for a snapshot before such an entry.
 
 mod admission;
 mod allowance;
+mod rewrites;
 mod shares;
 #[cfg(test)]
 mod tests;
@@ -50,6 +51,8 @@ use core::mem;
 
 pub(super) use self::admission::{Verdict, exhausted_disk, flows};
 use self::allowance::Allowances;
+use self::rewrites::Rewrites;
+pub(super) use self::rewrites::rewrite_limit;
 use self::shares::Share;
 use super::peers::{Members, Peers};
 use super::replica::Group;
@@ -91,6 +94,7 @@ pub(super) struct Space {
     /// The last disk that a leader has named (rule 7), and when it is forgotten.
     notice: Option<(Box<DiskFull>, Instant)>,
     allowances: Allowances,
+    rewrites: Rewrites,
 }
 
 /// Accounting.
@@ -138,6 +142,7 @@ impl Space {
     pub(super) fn forget_dropped(&mut self, replicas: &Replicas) {
         self.prepared.retain(|id, _| replicas.contains_key(id));
         self.prepared_bytes = self.prepared.values().sum();
+        self.rewrites.release_abandoned(replicas);
     }
 
     /// The turn's records have gone to the WAL, which accounts for them from now on.
@@ -173,7 +178,9 @@ impl Space {
 
     /// The bytes that the store may have to write for the entries that this member has stored.
     pub(super) fn owed_bytes(&self, wal: &Wal) -> u64 {
-        wal.bytes() + self.unlogged_bytes + self.prepared_bytes
+        // More is held only on a disk with much room, where it must not keep merges from running.
+        let rewrites = self.rewrites.held_bytes().min(RESERVE_BYTES_MAX);
+        wal.bytes() + self.unlogged_bytes + self.prepared_bytes + rewrites
     }
 
     pub(super) fn headroom(&self, wal: &Wal) -> u64 {

@@ -23,6 +23,8 @@ pub(super) const CLAIM_FLOOR: Share = Share(1, 4);
 pub(super) const FAILURE_FLOOR: Share = Share(3, 16);
 /// A caller may need a lock in order to delete. The rest is for the deletions.
 pub(super) const LEASE_FLOOR: Share = Share(1, 8);
+/// A change of an expiry that was committed waits before it takes the room for deletions.
+pub(super) const REWRITE_FLOOR: Share = Share(1, 8);
 /// No entry is stored below this, so that votes and checkpoints still fit.
 pub(super) const ENTRY_FLOOR: Share = Share(1, 32);
 /// How far the headroom may be below a floor. The free space can then reach the floor, where
@@ -39,6 +41,8 @@ pub(super) const CATCH_UP_ENTRIES: Share = Share(1, 16);
 
 /// Proposals in flight are stored before a follower's report of a full disk can take effect.
 pub(super) const PROPOSALS_MAX: Share = Share(1, 8);
+/// The values that one command rewrites. Its entry then fits on any disk that is not critical.
+pub(super) const REWRITE_MAX: Share = Share(1, 4);
 /// The allowance of an ordinary entry. It is small, because many entries are in flight.
 pub(super) const ENTRY_ALLOWANCE: Share = Share(1, 1024);
 /// The growth of the WAL between two compactions within the reserve. Each writes a checkpoint, so

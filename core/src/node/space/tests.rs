@@ -1,18 +1,21 @@
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
 
 use super::*;
 use crate::encoding::encode;
-use crate::ids::{LogIndex, MemberId};
+use crate::ids::{LogIndex, MemberId, Seq, SessionId};
 use crate::node::fixture::Is::{Absent, Defective, Free, Sound};
 use crate::node::fixture::{Fixture, Is, MIB, SHARD, disk};
 use crate::node::replicas::ApplyPace;
 use crate::raft::Flow;
-use crate::shard::command::Command;
+use crate::shard::command::{Command, Item, Payload};
 use crate::shard::kv::command::{Expiry, KeyCommand};
+use crate::shard::task::News;
 use crate::shard::topic::job::command::{JobCommand, JobTarget};
-use crate::shard::{Allowance, SpaceNews};
+use crate::shard::transaction::command::{Op, TransactionCommand, TxnId};
+use crate::shard::{Allowance, PAYLOAD_VERSION, RewriteLimit, SpaceNews};
 use crate::wire::health::Defect;
 
 fn space_of(fixture: &Fixture) -> Space {
@@ -217,5 +220,156 @@ fn a_leader_with_a_tight_disk_paces_only_the_entries_of_earlier_terms() {
         let view = (members, &fixture.wal, &fixture.replicas);
         space.on_applied(fixture.now, (SHARD, LogIndex(1)), news, view);
         assert_eq!([without_debt, pace(&space)], expected);
+    }
+}
+
+/// A leader with this many MiB free. After its no-op, it has committed an entry for each command.
+fn with_entries(free_mib: u64, commands: &[Command<Bytes>], limit: RewriteLimit) -> Fixture {
+    let entry = |command: &Command<Bytes>| {
+        let (session, seq, command) = (SessionId(1), Seq(1), Bytes::from(encode(command)));
+        let items = Vec::from([Item::Command { session, seq, first: seq, command }]);
+        Payload { version: PAYLOAD_VERSION, stamp: 0, items }.encode_with_limits(0, None, limit)
+    };
+    let entries = Vec::from_iter(commands.iter().map(entry));
+    Fixture::leader_with([Free(free_mib), Sound, Sound], &entries)
+}
+
+/// The number of the fixture's commands that a shard may apply.
+fn cleared(space: &mut Space, fixture: &Fixture, id: GroupId) -> u64 {
+    space.clear_entries(fixture.now, (id, fixture.group()), ApplyPace::Batches, &fixture.wal).0 - 1
+}
+
+/// Applies the commands up to `count`, which write `news`. Returns the shards that resume.
+fn apply(space: &mut Space, fixture: &mut Fixture, count: u64, news: SpaceNews) -> Vec<GroupId> {
+    let index = LogIndex(count + 1);
+    fixture.replicas.get_mut(&SHARD).unwrap().begin_applying(index, usize::MAX).unwrap();
+    let view = (fixture.members(), &fixture.wal, &fixture.replicas);
+    space.on_applied(fixture.now, (SHARD, index), news, view);
+    space.resume_rewrites(fixture.now, &fixture.replicas, &fixture.wal)
+}
+
+fn expire() -> Command<Bytes> {
+    Command::Key {
+        partition: "p".into(),
+        command: KeyCommand::expire("k".into(), None, Expiry::Never),
+    }
+}
+
+fn delete() -> Command<Bytes> {
+    Command::Delete { partition: "p".into(), key: "k".into() }
+}
+
+#[test]
+fn changes_of_expiries_are_applied_only_as_far_as_their_values_must_fit() {
+    // An entry may rewrite 24 MiB. The reserve is 256 MiB, and the floor 32 MiB.
+    for (free, count) in
+        [(90_000, 100), (2656, 100), (2655, 99), (304, 2), (303, 1), (56, 1), (55, 0)]
+    {
+        let fixture = with_entries(free, &alloc::vec![expire(); 100], RewriteLimit::NONE);
+        assert_eq!(cleared(&mut space_of(&fixture), &fixture, SHARD), count, "{free} MiB");
+    }
+}
+
+#[test]
+fn other_entries_need_no_room_for_rewrites() {
+    let fixture = with_entries(10, &[delete(), delete(), expire(), delete()], RewriteLimit::NONE);
+    assert_eq!(cleared(&mut space_of(&fixture), &fixture, SHARD), 2);
+}
+
+#[test]
+fn a_burst_of_rewrites_pauses_until_the_store_has_freed_the_old_values() {
+    let mut fixture = with_entries(100, &alloc::vec![expire(); 3], RewriteLimit::NONE);
+    let mut space = space_of(&fixture);
+    let large = SpaceNews { excess_bytes: 24 * MIB, ..SpaceNews::default() };
+    assert_eq!(cleared(&mut space, &fixture, SHARD), 1);
+    assert_eq!(apply(&mut space, &mut fixture, 1, large), [SHARD]);
+    assert_eq!(cleared(&mut space, &fixture, SHARD), 2);
+    assert_eq!(apply(&mut space, &mut fixture, 2, large), []);
+    assert_eq!(cleared(&mut space, &fixture, SHARD), 2);
+
+    space.on_sync_begun();
+    space.on_synced(&fixture.wal);
+    assert_eq!(cleared(&mut space, &fixture, SHARD), 2);
+    space.on_measured(disk(100), &fixture.wal);
+    assert_eq!(cleared(&mut space, &fixture, SHARD), 3);
+}
+
+#[test]
+fn only_large_rewrites_slow_a_replica_with_a_full_disk() {
+    for (background_bytes, resumed) in [(4096, &[SHARD][..]), (24 * MIB, &[])] {
+        let mut fixture = with_entries(200, &[expire(), expire()], RewriteLimit::NONE);
+        let mut space = space_of(&fixture);
+        assert_eq!(cleared(&mut space, &fixture, SHARD), 1);
+        let news = SpaceNews { background_bytes, ..SpaceNews::default() };
+        assert_eq!(apply(&mut space, &mut fixture, 1, news), resumed);
+
+        fixture.now = fixture.now + Duration::from_secs(1);
+        assert_eq!(cleared(&mut space, &fixture, SHARD), 2);
+    }
+}
+
+#[test]
+fn shards_share_the_room_for_rewrites_in_turn() {
+    let (fixture, other) = (with_entries(200, &[expire()], RewriteLimit::NONE), GroupId(2));
+    let view = (fixture.members(), &fixture.wal, &fixture.replicas);
+    let releases: [&dyn Fn(&mut Space); 2] = [
+        &|space| space.on_applied(fixture.now, (other, LogIndex(2)), SpaceNews::default(), view),
+        &|space| space.forget_dropped(&fixture.replicas),
+    ];
+    for release in releases {
+        let mut space = space_of(&fixture);
+        assert_eq!([other, SHARD].map(|id| cleared(&mut space, &fixture, id)), [1, 0]);
+
+        release(&mut space);
+        assert_eq!(space.resume_rewrites(fixture.now, &fixture.replicas, &fixture.wal), [SHARD]);
+        assert_eq!([other, SHARD].map(|id| cleared(&mut space, &fixture, id)), [0, 1]);
+    }
+}
+
+#[test]
+fn a_commit_needs_room_only_if_a_prepared_participant_changes_an_expiry() {
+    let txn = TxnId { group: GroupId(2), session: SessionId(1), number: 1 };
+    let resolve = |commits| Command::Transaction(TransactionCommand::Resolve { txn, commits });
+    let prepare = |op| {
+        Command::Transaction(TransactionCommand::Prepare { txn, patience: 1, ops: Vec::from([op]) })
+    };
+    let deletes = prepare(Op::Delete { partition: "p".into(), key: "k".into() });
+    let expires = prepare(Op::expire(("p".into(), "k".into()), Expiry::Never));
+    for (commands, count) in [
+        ([deletes, resolve(true)], 2),
+        ([expires.clone(), resolve(false)], 2),
+        ([expires, resolve(true)], 1),
+    ] {
+        let fixture = with_entries(200, &commands, RewriteLimit::NONE);
+        assert_eq!(cleared(&mut space_of(&fixture), &fixture, SHARD), count, "{commands:?}");
+    }
+
+    for (has_prepared_rewrites, count) in [(false, 1), (true, 0)] {
+        let mut fixture = with_entries(40, &[resolve(true)], RewriteLimit::NONE);
+        let group = fixture.replicas.get_mut(&SHARD).unwrap();
+        group.begin_applying(LogIndex(1), usize::MAX).unwrap();
+        let space = SpaceNews { has_prepared_rewrites, ..SpaceNews::default() };
+        let report = (0, 0, News { space, ..News::default() });
+        group.on_applied(fixture.now, SHARD, LogIndex(1), Vec::new(), report, &mut Vec::new());
+        assert_eq!(cleared(&mut space_of(&fixture), &fixture, SHARD), count);
+    }
+}
+
+#[test]
+fn a_leader_limits_rewrites_to_what_the_smallest_disk_can_apply() {
+    let mut fixture = Fixture::leader([Free(10), Sound, Sound]);
+    assert_eq!(rewrite_limit(fixture.members(), fixture.group()), RewriteLimit::NONE);
+
+    // Member 3 has a reserve of 16 MiB, and is about to become critical.
+    let small = DiskSpace::new(8 * MIB, 96 * MIB);
+    let timers = &fixture.config.timers;
+    fixture.peers.on_disk_report(fixture.now, MemberId(3), (small, DiskLevel::Full), timers);
+    let limit = rewrite_limit(fixture.members(), fixture.group());
+    assert_eq!(limit, RewriteLimit(4 * MIB));
+
+    for (limit, count) in [(limit, 1), (RewriteLimit::NONE, 0)] {
+        let (fixture, mut space) = (with_entries(0, &[expire()], limit), Space::default());
+        space.on_measured(small, &fixture.wal);
+        assert_eq!(cleared(&mut space, &fixture, SHARD), count);
     }
 }

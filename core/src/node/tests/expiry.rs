@@ -65,6 +65,10 @@ fn each_member_reports_an_evictable_key_and_its_budget() {
         let Ok(Reply::Info { info, .. }) = reply else { panic!("{reply:?}") };
         let budget = BudgetUse { max_bytes: 5000, bytes: 1024, keys: 1, evictions: 0 };
         assert_eq!((info.keys, info.budget), (2, Some(budget)));
+
+        let reply = cluster.call(member, Action::Key(KeyAction::GetExpiring { keys: Vec::new() }));
+        let Ok(Reply::Expiring { budget: alone, .. }) = reply else { panic!("{reply:?}") };
+        assert_eq!(alone.as_deref(), Some(&budget));
     }
 }
 

@@ -14,6 +14,7 @@ pub(super) fn state(index: u64, term: u64) -> StoreState {
         digest: 0,
         epoch: crate::ids::Epoch(1),
         version: 1,
+        has_prepared_rewrites: false,
         is_damaged: false,
     }
 }

@@ -72,7 +72,8 @@ impl Fixture {
 
     fn timed(&mut self, clocks: ShardClocks) {
         let expiries = Box::new(Expiries { clocks, ..Expiries::default() });
-        let reply = Reply::Expiring { values: Vec::new(), expiries, evictable: Vec::new() };
+        let reply =
+            Reply::Expiring { values: Vec::new(), expiries, evictable: Vec::new(), budget: None };
         self.reader.on_reply(self.now, self.timing, reply).unwrap();
     }
 

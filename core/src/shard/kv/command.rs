@@ -115,7 +115,11 @@ impl Expiry {
 
 impl Evictable {
     /// Refuses a write that alone exceeds the budget. An increment has no value.
-    pub(crate) fn check_size(self, key: &[u8], value: Option<&[u8]>) -> Result<(), Refused> {
+    ///
+    /// # Errors
+    /// [`Refused::OverBudget`].
+    #[doc(hidden)]
+    pub fn check_size(self, key: &[u8], value: Option<&[u8]>) -> Result<(), Refused> {
         let len = counted_bytes(key.len() + value.map_or(INTEGER_BYTES_MAX, <[u8]>::len));
         if len > self.max_bytes {
             return Err(Refused::OverBudget { len, max_bytes: self.max_bytes });
@@ -125,7 +129,8 @@ impl Evictable {
 }
 
 /// What an evictable key counts towards its budget, given the size of the key and its value.
-pub(in crate::shard) fn counted_bytes(bytes: usize) -> u64 {
+#[must_use]
+pub fn counted_bytes(bytes: usize) -> u64 {
     len_u64(bytes).max(KEY_BYTES_MIN)
 }
 
@@ -267,7 +272,8 @@ pub enum KeyError {
     /// The result of an increment does not fit in a signed 64-bit integer.
     Overflow,
     /// The values that a call reads, or whose expiries a transaction changes in one shard, total
-    /// more than [`MANY_BYTES_MAX`].
+    /// more than [`MANY_BYTES_MAX`]. A change of expiries is also limited to a 24th of the smallest
+    /// disk among the shard's replicas.
     TooLarge,
     /// The result of an increment in a transaction is outside its bounds.
     OutOfBounds,
@@ -295,8 +301,8 @@ impl fmt::Display for KeyError {
             }
             Self::TooLarge => write!(
                 f,
-                "the values total more than {} MiB: get or expire fewer keys in one call, or read \
-                 them with a scan",
+                "the values total more than {} MiB, or for `expire` a 24th of a member's disk: get \
+                 or expire fewer keys in one call, read them with a scan, or put the key again",
                 MANY_BYTES_MAX >> 20
             ),
         }

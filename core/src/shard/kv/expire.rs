@@ -11,16 +11,17 @@
 //! 3. Once consecutive entries have rewritten that much, the worker writes its batch and trims the
 //!    history before it continues.
 //!
-//! No admission has counted these bytes, so a tight disk paces them like background work
-//! (`node/space/allowance.rs`).
+//! For a small disk, an entry states a lower limit for rules 1 and 2 (`shard/rewrites.rs`). A single
+//! value above that limit is refused too.
 
-use super::command::{Expiry, KeyCommand};
+use super::command::{Expiry, KeyCommand, KeyError};
 use crate::caps::Cap;
 use crate::ids::{Revision, len_u64};
 use crate::ordered::OrdMap;
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::command::{Command, Outcome};
 use crate::shard::key;
+use crate::shard::rewrites::{REWRITTEN_BYTES_MAX, changes_expiries};
 use crate::shard::transaction::command::Op;
 
 impl Applier<'_> {
@@ -37,6 +38,9 @@ impl Applier<'_> {
         if expected.is_some_and(|expected| expected != revision) {
             return Ok(Outcome::Compared { swapped: false, revision });
         }
+        if !self.rewrite_limit.admits(value.len()) {
+            return Ok(Outcome::KeyRefused(KeyError::TooLarge));
+        }
         if let Err(refusal) = self.check_expiries([(partition, key, expiry)]) {
             return Ok(Outcome::Semaphore(refusal.into()));
         }
@@ -51,7 +55,7 @@ impl Applier<'_> {
         &mut self,
         ops: &[Op<&[u8]>],
     ) -> Result<bool, Stop> {
-        if !ops.iter().any(|op| matches!(op, Op::Expire { .. })) {
+        if !changes_expiries(ops) {
             return Ok(true);
         }
         let mut written = OrdMap::new();
@@ -69,7 +73,8 @@ impl Applier<'_> {
                 };
             }
         }
-        Ok(!self.state.caps.is_exceeded(Cap::RewrittenBytes, bytes, REWRITTEN_BYTES_MAX))
+        Ok(self.rewrite_limit.admits(bytes)
+            && !self.state.caps.is_exceeded(Cap::RewrittenBytes, bytes, REWRITTEN_BYTES_MAX))
     }
 
     /// Applies an [`Op::Expire`] at the participant's `revision`, which its first change takes.
@@ -92,7 +97,8 @@ impl Applier<'_> {
         matches!(
             command,
             Command::Key { command: KeyCommand::Expire { .. }, .. } | Command::Transaction(_)
-        ) && self.is_rewrite_limit(self.rewritten_bytes)
+        ) && (self.is_rewrite_limit(self.rewritten_bytes)
+            || self.rewrite_limit.ends_entry(self.rewritten_bytes))
     }
 
     /// Whether rewrites of this total size have reached the limit.
@@ -116,12 +122,7 @@ impl Applier<'_> {
             None => expiry.plain(),
         };
         self.rewritten_bytes += value.len();
-        let news = &mut self.state.topics.space;
-        news.background_bytes += len_u64(value.len());
-        news.has_rewritten = true;
+        self.state.topics.space.background_bytes += len_u64(value.len());
         self.write_expiring(partition, key, Some(value), expiry, revision);
     }
 }
-
-/// The largest value that a node accepts. Frozen, because it decides the outcomes of commands.
-const REWRITTEN_BYTES_MAX: usize = 12 << 20;

@@ -52,7 +52,7 @@ pub enum KeyQuery {
     /// As `Many`, with the keys' expiries and the shard's clocks. Only the leader responds, with
     /// [`Answer::Expiring`](crate::shard::command::Answer::Expiring). Since version 11.
     Expiring {
-        /// The keys. Without any, the query reads only the clocks.
+        /// The keys. Without any, the query reads only the clocks and the use of the budget.
         #[serde(deserialize_with = "bounded::list::<MANY_KEYS_MAX, _, _>")]
         keys: Vec<Bytes>,
         /// Later fields.

@@ -7,9 +7,9 @@ use super::timed::{START_MS, Timed, put_with, seconds};
 use super::*;
 use crate::encoding::encode;
 use crate::ids::Token;
-use crate::shard::Growth;
-use crate::shard::kv::command::{Expiry, KeyCommand};
+use crate::shard::kv::command::{Expiry, KeyCommand, KeyError};
 use crate::shard::transaction::command::{Op, TransactionCommand, TransactionOutcome};
+use crate::shard::{Allowance, Growth, RewriteLimit};
 
 const KIB: u64 = 1024;
 /// Three such values exceed the limit of rewrites, and two do not.
@@ -199,8 +199,68 @@ fn an_entry_that_has_rewritten_too_much_has_the_rest_resent_at_once() {
     let [StoreDone::Applied { outcomes, news, .. }] = &applied[..] else { panic!("{applied:?}") };
     assert_eq!(outcomes[0][2..], [ItemOutcome::Done(done(4)), ItemOutcome::Gap { next: Seq(5) }]);
     assert!(news.transactions.freed);
-    assert_eq!((news.space.has_rewritten, news.space.background_bytes), (true, 15 << 20));
+    assert_eq!(news.space.background_bytes, 15 << 20);
     assert_eq!(shard.command(5, &touch), ItemOutcome::Done(done(5)));
+}
+
+#[test]
+fn the_limit_of_an_entry_refuses_larger_commands_and_ends_its_rewrites_early() {
+    let mut shard = Shard { version: 12, ..Shard::with_limits(&Limits::default()) };
+    for (seq, (key, len)) in (1..).zip([("small", 200), ("fits", 1000), ("large", 1001)]) {
+        assert_eq!(shard.command(seq, &put_with(key, len, Expiry::Never)), written(seq));
+    }
+    let ops = vec![op("small", seconds(9)), op("fits", seconds(9))];
+    let mut commands = vec![Command::Transaction(TransactionCommand::Transact { ops })];
+    commands.extend(["large", "small", "fits", "small"].map(|key| expire(key, seconds(9))));
+    let items = (4..).zip(&commands).map(|(seq, command)| item(1, seq, 1, command)).collect();
+    let limit = RewriteLimit(1000);
+    let data = Payload { version: 12, stamp: 0, items }.encode_with_limits(0, None, limit);
+
+    let applied = run(&mut shard.worker, [apply(&[entry(shard.last + 1, EntryBody::Data(data))])]);
+    let [StoreDone::Applied { outcomes, news, .. }] = &applied[..] else { panic!("{applied:?}") };
+    let expected = [
+        ItemOutcome::Done(Outcome::Transaction(TransactionOutcome::TooLarge)),
+        ItemOutcome::Done(Outcome::KeyRefused(KeyError::TooLarge)),
+        ItemOutcome::Done(done(4)),
+        ItemOutcome::Done(done(5)),
+        ItemOutcome::Gap { next: Seq(8) },
+    ];
+    assert_eq!(outcomes[0], expected);
+    assert_eq!((news.space.background_bytes, limit.entry_bytes_max()), (1200, 1250));
+}
+
+#[test]
+fn a_shard_reports_whether_a_prepared_participant_changes_an_expiry() {
+    let deletion = Op::Delete { partition: bytes("p"), key: bytes("a") };
+    for (op, expected) in [(op("a", seconds(9)), true), (deletion, false)] {
+        let mut timed = Timed::new(12);
+        let reports = |timed: &Timed| {
+            [timed.news.space.has_prepared_rewrites, timed.shard.state().has_prepared_rewrites]
+        };
+        prepare(&mut timed, vec![op]);
+        assert_eq!(reports(&timed), [expected; 2]);
+        commit(&mut timed);
+        assert_eq!(reports(&timed), [false; 2]);
+    }
+}
+
+#[test]
+fn only_an_entry_that_may_rewrite_states_a_limit() {
+    let (allowance, limit) = (Some(Allowance::new(5, false)), RewriteLimit(7));
+    let payload = |command| Payload { version: 12, stamp: 0, items: vec![item(1, 1, 1, &command)] };
+    let plain = payload(put("k", "v"));
+    assert_eq!(plain.encode_with_limits(3, allowance, limit), plain.encode_with(3, allowance));
+
+    for (allowance, end) in [(None, &[3, 7, 2][..]), (allowance, &[3, 7, 2, 5, 0])] {
+        let mut data =
+            payload(expire("k", Expiry::Never)).encode_with_limits(3, allowance, limit).to_vec();
+        assert!(data.ends_with(end), "{data:?}");
+        let (_, wall_ms, found, stated) = Payload::decode_with_limits(&data).unwrap();
+        assert_eq!((wall_ms, found, stated), (3, allowance, limit));
+
+        data[0] = 11;
+        assert_eq!(Payload::decode(&data), None);
+    }
 }
 
 /// The worker pauses after the third entry, and the history then loses the first change.

@@ -267,6 +267,7 @@ impl Applier<'_> {
         let command = evaluated.unwrap_or_else(|| Bytes::copy_from_slice(encoded));
         let part = Part { since: self.state.meta.stamp, command };
         self.state.transactions.lock(txn, &part, timeout, claims.into_iter());
+        self.state.transactions.note_rewrites(txn, ops);
         self.state.transactions.parts.insert(txn, part);
         Ok(TransactionOutcome::Prepared)
     }

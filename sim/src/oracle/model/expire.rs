@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use ring_core::caps::Cap;
-use ring_core::ids::Revision;
+use ring_core::ids::{Revision, len_u64};
 use ring_core::shard::command::{Command, Outcome};
-use ring_core::shard::kv::command::{Expiry, KeyCommand};
+use ring_core::shard::kv::command::{Expiry, KeyCommand, KeyError};
 use ring_core::shard::semaphore::command::SemaphoreOutcome;
 use ring_core::shard::transaction::command::Op;
 
@@ -28,6 +28,11 @@ impl Turn<'_> {
             content.parts.reached.add_if(CoveragePoint::ExpiryMismatch, revision.0 > 0);
             return Outcome::Compared { swapped: false, revision };
         }
+        let len = content.current(partition, key).map_or(0, |(value, _)| value.len());
+        if len_u64(len) > content.stated_limit {
+            content.parts.reached.add(CoveragePoint::RewriteRefused);
+            return Outcome::KeyRefused(KeyError::TooLarge);
+        }
         if content.lacks_room([(&partition[..], &key[..], expiry)]) {
             return Outcome::Semaphore(SemaphoreOutcome::Full);
         }
@@ -49,7 +54,7 @@ impl Turn<'_> {
             };
             bytes += value.map_or(0, |value| value.len());
         }
-        bytes > content.rewrite_limit()
+        bytes > content.rewrite_limit() || len_u64(bytes) > content.stated_limit
     }
 
     /// Gives a key the current revision and an expiry, if it exists. Its value repeats, so only the
@@ -82,7 +87,8 @@ impl Content {
             command,
             Command::Transaction(_) | Command::Key { command: KeyCommand::Expire { .. }, .. }
         );
-        may_rewrite && self.rewritten_bytes >= self.rewrite_limit()
+        let has_reached_stated = len_u64(self.rewritten_bytes) >= (self.stated_limit / 4).max(1);
+        may_rewrite && (has_reached_stated || self.rewritten_bytes >= self.rewrite_limit())
     }
 
     /// Whether an operation changes a key, unless an earlier one has removed it.

@@ -1,6 +1,8 @@
 //! The expiries that responses must report.
 
+use bytes::Bytes;
 use ring_core::shard::expiries::KeyEnd;
+use ring_core::shard::kv::query::BudgetUse;
 
 use super::summary::Summary;
 use super::{End, Shard};
@@ -33,6 +35,17 @@ impl Shard {
         revision: u64,
     ) -> Option<bool> {
         Some(self.summary_of((partition, key), revision)?.evictables.has(partition, key))
+    }
+
+    /// Whether this is the use of a partition's budget after the entry that reached a revision.
+    pub(in crate::oracle) fn fits_budget_at(
+        &self,
+        partition: &Bytes,
+        revision: u64,
+        reported: Option<BudgetUse>,
+    ) -> bool {
+        let summary = self.summaries.get(self.revisions.partition_point(|after| *after < revision));
+        summary.is_some_and(|summary| summary.evictables.fits_use(partition, reported))
     }
 
     /// The summary that describes a key at a revision. The model records one after each entry, so

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use ring_core::call::{Action, KeyAction, Reply};
 use ring_core::ids::{Revision, len_u64};
 use ring_core::shard::expiries::{Expiries, KeyEnd};
+use ring_core::shard::kv::query::BudgetUse;
 
 use super::{Found, OpenCall, Oracle, require, unchecked};
 
@@ -30,6 +31,19 @@ impl Oracle {
             require(due != Some(!evictable.contains(&place)), "the evictable keys are wrong")?;
         }
         self.check_ends(open, found.collect(), expiries, |_| true)
+    }
+
+    /// A get without keys has the use of the budget, unless a member of an earlier release serves it.
+    pub(super) fn check_budget(
+        &self,
+        open: &OpenCall,
+        budget: Option<BudgetUse>,
+        expiries: &Expiries,
+    ) -> Found {
+        let is_requested = matches!(&open.call.action, Action::Key(KeyAction::GetExpiring { keys }) if keys.is_empty());
+        let (shard, partition) = (self.answers.shard_or_empty(open.group), &open.call.partition);
+        let fits = || shard.fits_budget_at(&partition.clone().into(), expiries.revision.0, budget);
+        require(budget.is_none() || (is_requested && fits()), "the use of the budget is wrong")
     }
 
     /// `keys` has each key of a page or of changes, and the revision at which its expiry counts.

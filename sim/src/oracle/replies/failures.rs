@@ -2,12 +2,14 @@
 
 use bytes::Bytes;
 use ring_core::call::{Action, Failure, SemaphoreAction, TopicAction};
+use ring_core::disk::DiskSpace;
 use ring_core::ids::GroupId;
 use ring_core::shard::command::Command;
 use ring_core::shard::topic::command::TopicCommand;
 use ring_core::shard::topic::job::command::JobCommand;
 use ring_core::shard::transaction::command::{Op, TransactionOutcome};
 
+use super::floors::EvictableFloor;
 use super::{Expected, Found, OpenCall, Oracle, require};
 use crate::coverage::CoveragePoint;
 use crate::oracle::model::kv::changes_expiry;
@@ -64,7 +66,11 @@ impl Oracle {
                     .add_if(CoveragePoint::ResultRefused, has_result(&open.call.action));
                 let mut groups = self.groups_of(open).into_iter();
                 let is_short = groups.any(|it| self.has_shortage_since(it, open.submitted_at));
-                ((needs_room && is_short) || self.may_drop_progress(open), true)
+                let is_stopped = self.stops_evictables(open, full.disk);
+                self.replies
+                    .reached
+                    .add_if(CoveragePoint::EvictableRefused, is_stopped && !is_below(17));
+                ((needs_room && is_short) || is_stopped || self.may_drop_progress(open), true)
             }
             // The caller is too old to learn why its command was skipped, or the reason was lost.
             Failure::Locked if self.was_skipped_for_space(open) => (true, true),
@@ -99,6 +105,12 @@ impl Oracle {
         self.replies.last_low_headroom.extend(groups.map(|group| (group, now)));
     }
 
+    /// Whether `disk` is a reason to refuse the call for its evictable writes.
+    fn stops_evictables(&self, open: &OpenCall, disk: DiskSpace) -> bool {
+        EvictableFloor::of(&open.call.action).is_some_and(|floor| floor.is_above(disk))
+            && self.groups_of(open).into_iter().any(|group| self.was_below_floor(open, group))
+    }
+
     /// Progress is refused where other commands wait for a compaction, even if no disk is full.
     fn may_drop_progress(&self, open: &OpenCall) -> bool {
         let last = self.replies.last_low_headroom.get(&open.group);
@@ -119,7 +131,11 @@ impl Oracle {
     fn was_skipped_for_space(&self, open: &OpenCall) -> bool {
         let mut groups = self.groups_of(open);
         let may_drop = self.may_drop_progress(open);
-        groups.retain(|group| may_drop || self.has_shortage_since(*group, open.submitted_at));
+        groups.retain(|group| {
+            may_drop
+                || self.has_shortage_since(*group, open.submitted_at)
+                || self.was_below_floor(open, *group)
+        });
         let mut skips = self.replies.during(open).iter().filter(|it| it.command == Command::Skip);
         let action = &open.call.action;
         let adds_row = fails_job(action)
@@ -219,4 +235,4 @@ impl Expected {
 }
 
 /// How long a peer's report of a full disk may be in flight and then in effect.
-const REPORT_AGE_MAX: Nanos = 10_000_000_000;
+pub(super) const REPORT_AGE_MAX: Nanos = 10_000_000_000;

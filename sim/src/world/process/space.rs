@@ -39,12 +39,13 @@ impl Process {
         Some(disk)
     }
 
-    /// Informs the oracle if the node regards its disk as full, or if the entries that it has
-    /// stored would leave less than half of the reserve.
+    /// Informs the oracle if the node regards its disk as full or as too full for evictable writes,
+    /// or if the entries that it has stored would leave less than half of the reserve.
     pub(super) fn record_shortage(&self) {
         let view = self.node.view();
         let Some((disk, level)) = view.disk() else { return };
         let groups = || view.groups().map(|(group, _)| group);
+        self.world.sim.oracle(|oracle| oracle.on_disk(groups(), disk, self.world.now));
         if level != DiskLevel::Normal {
             self.world.sim.oracle(|oracle| oracle.on_shortage(groups(), self.world.now));
         }

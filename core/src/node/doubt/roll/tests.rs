@@ -41,6 +41,7 @@ fn raft_of(membership: Membership) -> Raft {
         digest: 0,
         epoch: Epoch(0),
         version: 1,
+        has_prepared_rewrites: false,
         is_damaged: false,
     };
     let (commit, cut_index, cut_term, entries) = (index, index, term, Vec::new());
