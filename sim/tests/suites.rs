@@ -27,6 +27,7 @@ suites! {
     damage: Damage,
     deployments: Deployments,
     first_member: FirstMember,
+    full_caches: FullCaches,
     leases: Leases,
     mixed: Mixed,
     production: Production,

@@ -140,6 +140,9 @@ struct SuiteFlags {
     /// Run plans with evictable keys, and with TTLs that must count stops and takeovers
     #[arg(long, group = "suite")]
     caches: bool,
+    /// Run plans with floods of evictable writes and of changes of expiries, on small disks
+    #[arg(long, group = "suite", conflicts_with_all = ["small_limits", "queues"])]
+    full_caches: bool,
     /// Run plans with read caches, in which a cluster grows from one member and shrinks again
     #[arg(long, group = "suite", conflicts_with = "small_limits")]
     read_cache: bool,
@@ -173,6 +176,7 @@ impl SuiteFlags {
             (self.shrinkage, Suite::Shrinkage),
             (self.first_member, Suite::FirstMember),
             (self.caches, Suite::Caches),
+            (self.full_caches, Suite::FullCaches),
             (self.read_cache, Suite::ReadCache),
             (self.clocks, Suite::Clocks),
             (self.takers, Suite::Takers),

@@ -1,13 +1,15 @@
-//! Plans with evictable keys, and with stops and takeovers that TTLs must count.
+//! Plans with evictable keys, and with full disks, or stops and takeovers that TTLs must count.
 
 use std::time::Duration;
 
 use ring_core::caps::Cap;
+use ring_core::config::Limits;
 use ring_core::ids::{len_u64, len_usize};
 use ring_core::ordered::Order as _;
 use ring_core::rng::Rng;
 
 use super::faults::a_group;
+use super::production::shortages;
 use super::{Fault, MS, Plan, SECOND, Scheduled, Target, pick};
 use crate::rng::RngStream;
 use crate::world::net::nanos;
@@ -31,6 +33,32 @@ impl Plan {
         }
         plan.add_takeovers(rng);
         plan.set_clocks(rng);
+        plan.faults.order_by_key(|fault| fault.at);
+        plan
+    }
+
+    /// A plan with all workloads and with caches, on small disks that another program fills.
+    #[must_use]
+    pub fn full_caches(seed: u64) -> Self {
+        let rng = &mut RngStream::CachesPlan.of(seed);
+        let mut plan = Self::mixed(seed);
+        (plan.workload.cache_users, plan.workload.operators) = (3, 0);
+        plan.disk_bytes = Some(6 * (256 << 10));
+        // A chunk is a small part of any real reserve.
+        plan.limits =
+            Limits { moves: plan.limits.moves, chunk_bytes: 32 << 10, ..Limits::default() };
+        plan.pace.window_bytes = plan.pace.window_bytes.max(1 << 20);
+        let mut shortages = shortages(&plan, rng);
+        for shortage in &mut shortages {
+            // Between the floors of evictable writes, below both, or just above the reserve.
+            if let Fault::Shortage(_, percent, _) = &mut shortage.fault
+                && rng.chance(2, 3)
+            {
+                *percent = *pick(rng, &[190, 140, 115, 115]);
+            }
+        }
+        let end = nanos(plan.chaos);
+        plan.faults.extend(shortages.into_iter().filter(|shortage| shortage.at < end));
         plan.faults.order_by_key(|fault| fault.at);
         plan
     }

@@ -45,6 +45,8 @@ pub enum Suite {
     FirstMember,
     /// [`Plan::caches`].
     Caches,
+    /// [`Plan::full_caches`].
+    FullCaches,
     /// [`Plan::read_cache`].
     ReadCache,
     /// [`Plan::clocks`].
@@ -55,7 +57,7 @@ pub enum Suite {
 
 impl Suite {
     /// The `swarm` flag of each suite.
-    pub(super) const FLAGS: [(Self, &str); 22] = [
+    pub(super) const FLAGS: [(Self, &str); 23] = [
         (Self::Any, ""),
         (Self::Churn, " --churn"),
         (Self::Replicas, " --replicas"),
@@ -75,6 +77,7 @@ impl Suite {
         (Self::Shrinkage, " --shrinkage"),
         (Self::FirstMember, " --first-member"),
         (Self::Caches, " --caches"),
+        (Self::FullCaches, " --full-caches"),
         (Self::ReadCache, " --read-cache"),
         (Self::Clocks, " --clocks"),
         (Self::Takers, " --takers"),
@@ -123,6 +126,7 @@ impl Suite {
             Self::Deployments => return Plan::deployment(seed),
             Self::Shrinkage => return Plan::shrinkage(seed),
             Self::FirstMember => return Plan::first_member(seed),
+            Self::FullCaches => return Plan::full_caches(seed),
             Self::ReadCache => return Plan::read_cache(seed),
             Self::Clocks => return Plan::clocks(seed),
             Self::Takers => return Plan::takers(seed),

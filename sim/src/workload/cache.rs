@@ -6,6 +6,8 @@
 //! 3. In the end, the *pages*, which are only ever written with a budget, fit into the last budget,
 //!    and include the newest.
 
+pub(crate) mod flood;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -293,6 +295,9 @@ impl CacheUser {
         let (key, _) = self.key_and_expiry();
         let action = match self.rng.below(6) {
             0 => KeyAction::Ttl { key },
+            4 if self.can_expire && !self.has_older_clients && self.rng.chance(1, 2) => {
+                KeyAction::GetExpiring { keys: Vec::new() }
+            }
             1 | 2 => {
                 let keys = PAGES.into_iter().chain(OTHERS).chain(COUNTERS);
                 KeyAction::GetMany { keys: keys.map(Bytes::from).collect() }

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`kv`] | key-value operations, one at a time |
 //! | `keys` | writes with an expiry, increments, TTL queries and listings |
-//! | `cache` | evictable writes, beside keys that must stay |
+//! | `cache` | evictable writes, beside keys that must stay; floods on limited disks |
 //! | `stale_read` | local reads from replicas, in bursts |
 //! | `watch` | watches of key ranges |
 //! | `reader` | drivers of core's readers: scans, watches, mirrors, records and leaders |

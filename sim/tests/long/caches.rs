@@ -27,3 +27,13 @@ fn evictions_and_missed_time_meet_every_rule() {
     ];
     pass_until_reached((0..100).map(Plan::caches), 8, &required);
 }
+
+#[test]
+fn floods_and_bursts_of_rewrites_fill_no_disk() {
+    let required = [
+        CoveragePoint::EvictableRefused,
+        CoveragePoint::RewriteRefused,
+        CoveragePoint::ExpiryResolved,
+    ];
+    pass_until_reached((0..100).map(Plan::full_caches), 8, &required);
+}

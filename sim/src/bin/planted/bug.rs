@@ -212,7 +212,7 @@ fn file_name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-const SUITES: [(&str, Suite); 27] = [
+const SUITES: [(&str, Suite); 28] = [
     ("steady", Suite::Swarm("--steady")),
     ("churn", Suite::Swarm("--churn")),
     ("replicas", Suite::Swarm("--replicas")),
@@ -231,6 +231,7 @@ const SUITES: [(&str, Suite); 27] = [
     ("shrinkage", Suite::Swarm("--shrinkage")),
     ("first-member", Suite::Swarm("--first-member")),
     ("caches", Suite::Swarm("--caches")),
+    ("full-caches", Suite::Swarm("--full-caches")),
     ("read-cache", Suite::Swarm("--read-cache")),
     ("clocks", Suite::Swarm("--clocks")),
     ("takers", Suite::Swarm("--takers")),

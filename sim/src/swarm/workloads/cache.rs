@@ -1,5 +1,6 @@
 //! The clients that use partitions as caches.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use madsim::task::JoinHandle;
@@ -8,6 +9,8 @@ use super::wait::{all_ended, clients_linked};
 use super::{Run, Workload};
 use crate::swarm::Failure;
 use crate::workload::cache::CacheUser;
+use crate::workload::cache::flood::Flooder;
+use crate::world::Sim;
 use crate::world::clock::Nanos;
 use crate::world::net::nanos;
 
@@ -17,7 +20,9 @@ pub(super) struct CacheUsers {
 
 impl Workload for CacheUsers {
     fn start(run: &Run) -> Self {
-        Self { tasks: work(run, run.faults_end) }
+        let mut tasks = work(run, run.faults_end);
+        tasks.extend(flooder(run).map(|flooder| run.spawn(flooder.work(run.faults_end))));
+        Self { tasks }
     }
 
     async fn ended(&self, run: &Run) -> Result<(), Failure> {
@@ -33,6 +38,11 @@ impl Workload for CacheUsers {
         if self.tasks.is_empty() {
             return Ok(());
         }
+        if let Some(flooder) = flooder(run) {
+            self.tasks =
+                vec![run.spawn(flooder.clear()), run.spawn(has_room(Arc::clone(run.sim())))];
+            all_ended(&run.cluster, &self.tasks, "waits for room for caches", ENDED_MAX).await?;
+        }
         self.tasks = work(run, run.sim().now() + nanos(QUIET_WORK));
         self.ended(run).await?;
         let auditor = CacheUser::new(run.sim(), run.plan(), self.tasks.len());
@@ -44,6 +54,18 @@ impl Workload for CacheUsers {
 fn work(run: &Run, end: Nanos) -> Vec<JoinHandle<()>> {
     let start = |number| run.spawn(CacheUser::new(run.sim(), run.plan(), number).work(end));
     (0..run.plan().workload.cache_users).map(start).collect()
+}
+
+fn flooder(run: &Run) -> Option<Flooder> {
+    let number = run.plan().workload.cache_users + 1;
+    Flooder::new(CacheUser::new(run.sim(), run.plan(), number), run.plan())
+}
+
+/// Ends once every leader knows that the disks have room for evictable writes.
+async fn has_room(sim: Arc<Sim>) {
+    while sim.oracle(|oracle| oracle.may_refuse_evictables_since(sim.now())) {
+        sim.time.sleep(Duration::from_millis(100)).await;
+    }
 }
 
 /// How long the clients may take to finish in a cluster that has settled.
