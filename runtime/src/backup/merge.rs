@@ -13,7 +13,7 @@ use ring_core::backup::Piece;
 use ring_core::call::{Action, Reply, TransactionAction};
 use ring_core::ids::len_u64;
 use ring_core::shard::command::Expect;
-use ring_core::shard::kv::command::{Expiry, KEY_BYTES_MIN, KeyError};
+use ring_core::shard::kv::command::{Expiry, KeyError, counted_bytes};
 use ring_core::shard::transaction::command::{OPS_MAX, Op};
 use tokio::task::JoinSet;
 
@@ -74,7 +74,7 @@ fn merge(
     let mut input = reopener(path)?;
     let executor = executor()?;
     let ends = survey(input()?, name, &into.shared().options.limits, job)?;
-    let room = Arc::new(Room::new(executor.block_on(into.info())?.budget));
+    let room = Arc::new(Room::new(executor.block_on(into.budget())?));
     let mut merge = Merge {
         into,
         name,
@@ -125,7 +125,7 @@ impl Saved {
     /// What the key counts towards a budget.
     fn counted_bytes(&self) -> u64 {
         let Expiry::Evictable(_) = self.expiry else { return 0 };
-        len_u64(self.key.len() + self.value.len()).max(KEY_BYTES_MIN)
+        counted_bytes(self.key.len() + self.value.len())
     }
 }
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ring_core::call::{Action, Consistency, Reply};
+use ring_core::call::{Action, Consistency, KeyAction, Reply};
 use ring_core::ids::{GroupId, LogIndex, MemberId, Revision, Term};
 use ring_core::shard::command::{Change, Expect};
 use ring_core::shard::kv::command::Expiry;
@@ -135,6 +135,12 @@ pub struct Budget {
     /// The number of keys that the queried replica has evicted. It restarts at 0 with that replica,
     /// and when the partition has no evictable key left.
     pub evictions: u64,
+}
+
+impl Budget {
+    fn of(BudgetUse { max_bytes, bytes, keys, evictions }: BudgetUse) -> Self {
+        Self { max_bytes, bytes, keys, evictions }
+    }
 }
 
 impl Value {
@@ -367,13 +373,20 @@ impl Partition {
             revision: info.revision,
             applied: info.applied,
             applied_term: info.applied_term,
-            budget: info.budget.map(|BudgetUse { max_bytes, bytes, keys, evictions }| Budget {
-                max_bytes,
-                bytes,
-                keys,
-                evictions,
-            }),
+            budget: info.budget.map(Budget::of),
         })
+    }
+
+    /// Returns [`Info::budget`] alone. Unlike [`Partition::info`], this is fast on a partition of
+    /// any size.
+    ///
+    /// # Errors
+    /// See [`Partition`].
+    #[doc(hidden)]
+    pub async fn budget(&self) -> Result<Option<Budget>, Error> {
+        let reply = self.call(Action::Key(KeyAction::GetExpiring { keys: Vec::new() })).await?;
+        let Reply::Expiring { budget, .. } = reply else { return wrong(&reply) };
+        Ok(budget.map(|budget| Budget::of(*budget)))
     }
 
     /// Submits a call and returns the receiver for its result.

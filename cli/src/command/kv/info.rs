@@ -26,7 +26,6 @@ pub(super) fn text(name: &str, info: &Info, names: &Names) -> String {
 }
 
 pub(crate) fn json(name: &str, info: &Info, names: &Names) -> Value {
-    let budget = |Budget { max_bytes, bytes, keys, evictions, .. }| json!({ "max_bytes": max_bytes, "bytes": bytes, "keys": keys, "evictions": evictions });
     json!({
         "partition": name,
         "shard": info.shard.0,
@@ -37,8 +36,12 @@ pub(crate) fn json(name: &str, info: &Info, names: &Names) -> Value {
         "bytes": info.bytes,
         "revision": info.revision.0,
         "applied": info.applied.0,
-        "budget": info.budget.map(budget),
+        "budget": info.budget.map(json_of_budget),
     })
+}
+
+pub(crate) fn json_of_budget(Budget { max_bytes, bytes, keys, evictions, .. }: Budget) -> Value {
+    json!({ "max_bytes": max_bytes, "bytes": bytes, "keys": keys, "evictions": evictions })
 }
 
 fn budget_table(budget: Budget) -> String {

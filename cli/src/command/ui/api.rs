@@ -24,6 +24,7 @@ enum Read {
     Load {},
     Partitions { prefix: String, after: Option<String> },
     Partition { partition: String },
+    Budget { partition: String },
     Keys { partition: String, prefix: Hex, from: Option<Hex> },
     Key { partition: String, key: Hex },
     Queues { prefix: String, from: Option<usize> },
@@ -98,6 +99,7 @@ async fn read(console: &Console, call: Read) -> Result<Value, Stop> {
         }
         Read::Partitions { prefix, after } => keys::partitions(node, &prefix, after).await,
         Read::Partition { partition } => keys::partition(node, &partition).await,
+        Read::Budget { partition } => keys::budget(node, &partition).await,
         Read::Keys { partition, prefix, from } => keys::list(node, &partition, prefix, from).await,
         Read::Key { partition, key } => keys::get(node, &partition, key).await,
         Read::Queues { prefix, from } => {

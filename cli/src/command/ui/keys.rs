@@ -25,7 +25,14 @@ pub(super) async fn partitions(
     Ok(json!({ "rows": names, "next": next }))
 }
 
-/// The size of a partition, and the use of its budget. Its leader counts every key.
+/// The use of a partition's budget.
+pub(super) async fn budget(node: &Node, name: &str) -> Result<Value, Stop> {
+    let found = node.partition(name).budget().await;
+    let found = found.map_err(|e| Stop::call("read of a budget", &e))?;
+    Ok(json!({ "budget": found.map(info::json_of_budget) }))
+}
+
+/// The size of a partition. Its leader counts every key.
 pub(super) async fn partition(node: &Node, name: &str) -> Result<Value, Stop> {
     let found = node.partition(name).info().await.map_err(|e| Stop::call("count of keys", &e))?;
     Ok(info::json(name, &found, &Names::of(&node.members())))

@@ -33,7 +33,7 @@
  * @typedef {{label: string, value: Content | null, revision: number, expires: string,
  *   is_evictable: boolean}} Key
  * @typedef {{max_bytes: number, bytes: number, keys: number, evictions: number}} Budget
- * @typedef {{shard: number, keys: number, bytes: number, budget: Budget | null}} Partition
+ * @typedef {{shard: number, keys: number, bytes: number}} Partition
  * @typedef {{topic: string, length: number, bytes: number, last: string,
  *   scheduled: number}} Topic
  * @typedef {[name: string, value: Content]} Header
@@ -92,6 +92,7 @@
  *   task_jobs: Page<Job> & {examined: number, opaque: number},
  *   payload: {hex: string}, record: {hex: string},
  *   children: Page<ChildJob>, queue_keys: Page<QueueKey>, schedules: Page<Schedule>,
+ *   budget: {budget: Budget | null},
  *   partition: Partition, locks: Page<Lock>, lock: Lock | null,
  *   load: {shards: ShardLoad[], unanswered_members: string[]},
  *   transactions: Page<LockedKey> & {in_doubt: InDoubt[], prepared: number}}} Reads

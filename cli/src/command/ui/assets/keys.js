@@ -59,10 +59,12 @@ function list(partition) {
 
 /** @param {string} partition */
 function usage(partition) {
-  return loaded(read('partition', { partition }), ({ shard, keys, bytes, budget }) => [
-    facts([['Keys', number(keys)], ['Size', size(bytes)], ['Shard', String(shard)]]),
-    budget ? budgetFacts(budget) : facts([['Budget', 'none: no key is evictable']]),
-  ]);
+  // Two reads, so that the budget does not wait for the count of keys.
+  return h('div', {},
+    loaded(read('partition', { partition }), ({ shard, keys, bytes }) => (
+      facts([['Keys', number(keys)], ['Size', size(bytes)], ['Shard', String(shard)]]))),
+    loaded(read('budget', { partition }), ({ budget }) => (
+      budget ? budgetFacts(budget) : facts([['Budget', 'none: no key is evictable']]))));
 }
 
 /** @param {Budget} budget */
