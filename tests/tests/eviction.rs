@@ -174,6 +174,21 @@ fn expire_and_persist_change_only_the_expiry() {
 }
 
 #[test]
+fn expire_refuses_a_budget_that_is_smaller_than_the_value() {
+    let members = start(1);
+    let cache = Cache(&members, "cache");
+    cache.put("page", 3, "");
+
+    let in_transaction = ["txn", "-e", "expire cache page --ttl 1h --max-bytes 2KiB"];
+    cache.kv("expire page --ttl 1h --max-bytes 2KiB").refused(5, &["budget"]);
+    members.run(&in_transaction).refused(5, &["budget"]);
+    assert_eq!(cache.kv("ttl page").ok(), "never\n");
+
+    cache.kv("expire page --ttl 1h --max-bytes 3KiB").ok();
+    assert_eq!(cache.json("ttl page")["evictable"], true);
+}
+
+#[test]
 fn a_merge_keeps_newer_keys_and_warns_that_deleted_ones_return() {
     let members = start(1);
     let (sessions, file) = (Cache(&members, "sessions"), members.dir().join("file"));

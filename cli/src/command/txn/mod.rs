@@ -134,7 +134,19 @@ async fn carry_out(t: &Transaction, lines: &[Line]) -> Result<Vec<Option<Bytes>>
             Verb::Get => found.push(t.get(name, key).await?),
             Verb::Put(value, expiry) => t.put_with(name, key, value.clone(), *expiry),
             Verb::Delete => t.delete(name, key),
-            Verb::Expire(expiry) => t.expire(name, key, *expiry),
+            Verb::Expire(expiry) => {
+                // As in `ring kv expire`. A counter cannot be read here, and fits any valid budget.
+                let increments = |it: &Line| {
+                    matches!(it.verb, Verb::Increment(..)) && it.name == *name && it.key == key
+                };
+                if let Expiry::Evictable(evictable) = expiry
+                    && !lines.iter().any(increments)
+                    && let Some(value) = t.get(name, key.clone()).await?
+                {
+                    evictable.check_size(&key, Some(&value))?;
+                }
+                t.expire(name, key, *expiry);
+            }
             Verb::Expect(expect) => t.expect(name, key, expect.clone()),
             Verb::Increment(by, bounds, expiry) => {
                 t.increment_with(name, key, *by, bounds.clone(), *expiry);
