@@ -27,7 +27,9 @@ impl Caller {
     ) -> Result<(), Refused> {
         let limits = &cx.config.limits;
         let bytes = check_call(&call, limits)?;
-        let needs_room = !call.action.frees() || self.router.len() >= limits.calls * 2;
+        // An outage fills the table, and must not prevent the queries that diagnose it.
+        let is_urgent = call.action.frees() || matches!(call.action, Action::Status { .. });
+        let needs_room = !is_urgent || self.router.len() >= limits.calls * 2;
         if needs_room && let Some((what, limit)) = self.router.full(bytes) {
             return Err(Refused::Full { what, limit: crate::ids::len_u64(limit) });
         }
