@@ -10,6 +10,7 @@
 //! | `notes` | the advice that does not affect the level |
 //! | `growth` | the notes for a service that grows or shrinks |
 //! | `integrity`, `transfers` | damage and repairs; the replicas that are catching up |
+//! | `space` | disks that are too full for evictable keys |
 //! | `procs`, `queues` | disabled and full procs; overdue schedules |
 //! | `zones`, `replacement` | the loss of a zone; members that have replaced themselves |
 
@@ -22,6 +23,7 @@ mod procs;
 mod queries;
 mod queues;
 mod replacement;
+mod space;
 mod transfers;
 mod wording;
 mod zones;

@@ -19,7 +19,9 @@ impl Survey {
     /// The notes that `ring status` prints right after the problems. It has other places for those
     /// on zones, an upgrade and replacements.
     pub fn advice(&self) -> Vec<String> {
-        self.growth_notes()
+        let mut advice = self.growth_notes();
+        advice.extend(self.evictable_refusals());
+        advice
     }
 
     /// Two lines about an upgrade that can be finalized.
