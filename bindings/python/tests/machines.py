@@ -145,7 +145,7 @@ class Machine:
                 stdout=log,
                 stderr=log,
                 pass_fds=[self._listener.fileno()],
-                process_group=0,
+                start_new_session=True,
             )
         self._cleanup.callback(kill, process)
         return process

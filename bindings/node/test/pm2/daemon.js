@@ -80,7 +80,8 @@ function prepare(t, program, port, prefix = []) {
     const ends = () => find('pm2/pm2.log', /exited with (code \[\d+\] via signal \[\w+\])/g);
     await until(() => ends().length >= exits);
     const unclean = ends().filter((end) => end !== 'code [0] via signal [SIGINT]');
-    assert.deepEqual(unclean, Array(killed).fill('code [0] via signal [SIGKILL]'));
+    const output = `${unclean}\n${find('error.log', /^(.+)$/gm).join('\n')}`;
+    assert.deepEqual(unclean, Array(killed).fill('code [0] via signal [SIGKILL]'), output);
     assert.equal(ends().length, exits);
     const reports = find('error.log', /^(.*(?:Error|Warning).*)$/gm);
     const isAboutPeers = (/** @type {string} */ line) => hasPeers && line.includes('RingWarning');
