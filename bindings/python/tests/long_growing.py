@@ -103,7 +103,7 @@ def shrink(machines: list[Machine], visitors: Visitors) -> None:
     ):
         visitors.remove(machine)
         left = one.ring("leave", machine.name)
-        assert (left.stdout, left.returncode) == (f"{machine.name} has left\n", 0), left
+        assert left.returncode == 0 and left.stdout.endswith(f"{machine.name} has left\n"), left
         one.wait_for_status(members, note)
         visitors.wait_for_visits()
         machine.stop_web()

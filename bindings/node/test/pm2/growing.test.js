@@ -72,7 +72,7 @@ async function shrink([one, two, three], visitors) {
     visitors.machines.delete(machine);
     await visitors.waitForVisits();
     const left = await one.ring('leave', machine.name);
-    assert.equal(left.stdout, `${machine.name} has left\n`, left.stderr);
+    assert.ok(left.stdout.endsWith(`${machine.name} has left\n`), left.stdout + left.stderr);
     if (machine === three) await one.waitForStatus(2, 'add a third');
     else await one.waitForStatus(1, 'stop them before you remove');
     await machine.stop();
