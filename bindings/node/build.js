@@ -65,21 +65,16 @@ function isCheckout() {
  * Returns the command that belongs to a compiled library: beside it, or in its installation.
  * @param {string} library
  * @param {string} prefix
- * @returns {string}
+ * @returns {string | undefined}
  */
 function findCommand(library, prefix) {
   const places = [path.resolve(library, '../ring'), path.resolve(prefix, 'bin/ring')];
-  const found = places.find((file) => fs.statSync(file, { throwIfNoEntry: false })?.isFile());
-  if (found) return found;
-  throw new Error(
-    `libring: the package includes the command \`ring\`, which is not at ${places.join(' or ')}. ` +
-      'Copy the command of the same version there, or install both with `make install`',
-  );
+  return places.find((file) => fs.statSync(file, { throwIfNoEntry: false })?.isFile());
 }
 
 /**
  * Returns the locations of the library, its header and the command.
- * @returns {{ library: string, include: string, command: string }}
+ * @returns {{ library: string, include: string, command: string | undefined }}
  */
 function findLibrary() {
   const { RING_LIB_DIR, RING_INCLUDE_DIR, CARGO_TARGET_DIR } = process.env;
@@ -211,11 +206,12 @@ function build(output = OUTPUT) {
   const folder = fs.mkdtempSync(path.join(output, 'new-'));
   try {
     copyBinary(library, path.join(folder, name), system.prepare);
-    copyBinary(command, path.join(folder, 'ring'), system.prepareCommand);
+    if (command) copyBinary(command, path.join(folder, 'ring'), system.prepareCommand);
+    else fs.rmSync(path.join(output, 'ring'), { force: true });
     const sources = prepareSources(include, folder);
     // The addon records the library's name as it is given here, unless the library has a soname.
     run(compiler, [...sources, name, '-o', 'libring.node', ...system.linking], folder);
-    const files = [name, 'ring', 'libring.node'];
+    const files = [name, ...(command ? ['ring'] : []), 'libring.node'];
     // The stamp is last, so that an interrupted build is repeated. A release needs none.
     if (output === OUTPUT) {
       fs.writeFileSync(path.join(folder, STAMP), JSON.stringify(stamp));

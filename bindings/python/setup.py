@@ -91,7 +91,7 @@ class Library(NamedTuple):
 
     file: Path
     include: Path
-    command: Path
+    command: Path | None
 
 
 def fail(text: str) -> NoReturn:
@@ -129,16 +129,9 @@ def find_library() -> Library:
     return found
 
 
-def find_command(library: Path, prefix: Path) -> Path:
+def find_command(library: Path, prefix: Path) -> Path | None:
     """Returns the command that belongs to a compiled library: beside it, or in its installation."""
-    beside, installed = library.with_name("ring"), prefix / "bin" / "ring"
-    for file in (beside, installed):
-        if file.is_file():
-            return file
-    fail(
-        f"the package includes the command `ring`, which is not at {beside} or {installed}."
-        " Copy the command of the same version there, or install both with `make install`."
-    )
+    return next(filter(Path.is_file, (library.with_name("ring"), prefix / "bin" / "ring")), None)
 
 
 def build_library() -> Library:
@@ -253,8 +246,11 @@ class BuildScripts(Command):
     def run(self) -> None:
         self.mkpath(self.build_dir)
         copy = Path(self.build_dir, "ring")
-        copy_without_home(find_library().command, copy)
-        SYSTEM.strip(copy)
+        if command := find_library().command:
+            copy_without_home(command, copy)
+            SYSTEM.strip(copy)
+        else:
+            copy.unlink(missing_ok=True)  # that of an earlier build
 
     def get_source_files(self) -> list[str]:
         return []

@@ -8,13 +8,19 @@
 
 const fs = require('node:fs');
 const path = require('node:path');
-const { findBinaries } = require('../lib/binaries.js');
+const { REBUILD, findBinaries } = require('../lib/binaries.js');
 
 /** The command's exit code for an invalid configuration. */
 const USAGE = 2;
 
 try {
   const command = path.join(findBinaries(), 'ring');
+  if (!fs.existsSync(command)) {
+    throw new Error(
+      'the package was built from a library without the command. Put `ring` of the same version ' +
+        `beside that library, and ${REBUILD}`,
+    );
+  }
   // Node.js aborts if `execve` fails.
   fs.accessSync(command, fs.constants.X_OK);
   if (require.main === module) process.execve?.(command, ['ring', ...process.argv.slice(2)]);

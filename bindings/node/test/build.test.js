@@ -123,8 +123,10 @@ test('with RING_LIB_DIR, the command is beside the library or in its installatio
   const checkout = new Checkout(t);
   checkout.write(`../prefix/lib/${system.library}`, '');
   const run = () => checkout.run('RING_LIB_DIR=prefix/lib "$0"');
-  assert.match(run().stderr, /not at \S+prefix\/lib\/ring or \S+prefix\/bin\/ring\. Copy/);
+  assert.match(run().stderr, /without the command\. Put `ring`.*`node build\.js`/);
+  assert.ok(fs.existsSync(`${checkout.root}/bindings/node/prebuilds/${PLATFORM}/libring.node`));
   checkout.write('../prefix/bin/ring', '#!/bin/sh\necho installed');
+  checkout.run('RING_LIB_DIR=prefix/lib node libring/bindings/node/build.js');
   assert.equal(run().stdout, 'installed\n');
   assert.deepEqual(checkout.builds(), []);
 });
