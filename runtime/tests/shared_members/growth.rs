@@ -173,7 +173,8 @@ async fn a_script_without_the_secret_reaches_every_shard_and_hosts_only_without_
 
     // The remaining machine need not be the first.
     let alone = Options { data: two.data.clone(), ..alone };
-    let script = open(&alone).await;
+    let log = LogCapture::default();
+    let script = open(&Options { logger: Some(log.dispatch()), ..alone.clone() }).await;
     until("it reaches both", LIMIT, async || script.members().iter().all(|it| it.connected)).await;
     for partition in 0..16 {
         script.partition(&format!("p{partition}")).put("k", "v").await.unwrap();
@@ -182,6 +183,14 @@ async fn a_script_without_the_secret_reaches_every_shard_and_hosts_only_without_
     let text = refusal(&alone).await;
     assert!(text.contains("has peers") && text.contains("`ring leave`"), "{text}");
     assert!(!script.is_host());
+    let file = dir_of(&two).join("HOST");
+    let has_secret =
+        async || std::fs::read_to_string(&file).is_ok_and(|it| it.contains("protection secret"));
+    until("the file still names the secret", LIMIT, has_secret).await;
+    let skips_tcp =
+        async || log.lines("cannot connect").iter().any(|it| it.contains("without the secret"));
+    until("it gives up a dial", LIMIT, skips_tcp).await;
+    assert_eq!(log.lines("not connected: it speaks TLS"), Vec::<String>::new());
 
     let second = open(&two).await;
     remove(&script, "one").await;

@@ -14,6 +14,8 @@
 //!    and only if the kernel names root or the directory's owner as the peer's user.
 //! 2. A node with keys never uses plaintext, because their certificates carry permissions.
 //! 3. A wrong secret fails an open. A shared node that is open continues without it.
+//! 4. A client that lacks its host's secret dials no TCP address. No member would admit it there,
+//!    and it could not tell a member from a stranger who responds instead.
 //!
 //! # Limits
 //!
@@ -22,6 +24,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 
 use tokio::io::AsyncWriteExt;
 
@@ -62,6 +65,9 @@ impl Net {
             if connected.is_ok() || needs_socket() {
                 return connected;
             }
+        }
+        if self.lacks_secret.load(Ordering::Relaxed) && unix_path(target).is_none() {
+            return Err(io::Error::other(NEEDS_SECRET));
         }
         Socket::connect(target, earlier, options).await
     }
@@ -112,7 +118,13 @@ impl Net {
             return Ok(Mode::Usual);
         };
         let host = HostFile::read(dir).unwrap_or_default();
-        match (self.protection(), host.protection) {
+        let protections = (self.protection(), host.protection);
+        let lacks_secret = protections == (Protection::Plain, Some(Protection::Secret));
+        // A host without the secret may only be starting, and stops once it finds the peers.
+        if lacks_secret || !host.has_peers() {
+            self.lacks_secret.store(lacks_secret, Ordering::Relaxed);
+        }
+        match protections {
             (Protection::Plain, Some(Protection::Secret)) => {
                 self.use_gateway();
                 Ok(Mode::Plain)
@@ -168,3 +180,5 @@ fn protection_of(dir: &Path) -> Option<Protection> {
 /// Announces that the client has a secret, so that `ring status` can name those that have none.
 /// Neither a frame nor a TLS record begins with these bytes.
 const HAS_SECRET: [u8; 4] = [0xff; 4];
+const NEEDS_SECRET: &str = "without the secret, this process reaches only the member of its \
+                            directory: start that one, or give this process the secret";

@@ -339,6 +339,7 @@ impl Candidate {
         let conditions = Conditions { is_local, has_left, awaits_peers };
         let last_host = self.place.host_file().map(|file| file.process);
         let inheritance = self.reporter.inherit(last_host.as_deref());
+        let last_protection = self.file.protection;
         self.publish(&lock, HostState::Starting, String::new());
         let (has_previous_format, on_check) = (self.has_previous_format, Some(self.on_check()));
         let startup = Startup { has_previous_format, on_check, inheritance, ..Startup::default() };
@@ -351,7 +352,8 @@ impl Candidate {
             Ok(tenure) => tenure,
             Err(OpenError::HasPeers(_)) => {
                 self.has_found_peers = true;
-                self.publish(&lock, HostState::Stopped, String::new());
+                // The member has not run here, so it still has its secret.
+                self.publish_with(&lock, HostState::Stopped, String::new(), last_protection);
                 return Ok(());
             }
             Err(OpenError::Closed) => {
@@ -457,12 +459,22 @@ impl Candidate {
     }
 
     fn publish(&mut self, lock: &Lock, state: HostState, problem: String) {
+        self.publish_with(lock, state, problem, Some(Protection::of(self.roles.options())));
+    }
+
+    fn publish_with(
+        &mut self,
+        lock: &Lock,
+        state: HostState,
+        problem: String,
+        protection: Option<Protection>,
+    ) {
         let (process, settings) = (process_name(), self.roles.hash(self.handover.has_terminal()));
         self.file = HostFile { process, state, problem, settings, ..self.file.clone() };
         self.file.has_lost_files = false;
         self.file.has_terminal = self.handover.has_terminal();
         self.file.cluster_id = self.cluster;
-        self.file.protection = Some(Protection::of(self.roles.options()));
+        self.file.protection = protection;
         self.file.metrics.clone_from(&self.roles.options().metrics);
         self.place.publish(lock, &self.file, false);
     }

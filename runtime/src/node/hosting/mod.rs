@@ -13,7 +13,8 @@
 //! 8. A process with a terminal hosts only until a candidate without one requests the member.
 //! 9. The client uses only the directory's cluster. While a new directory has none, the client
 //!    accepts any, and halts if the member then joins another.
-//! 10. A process without a secret never serves a member at `listen` in place of a host with one.
+//! 10. A process with `listen` and no secret cannot open beside a host with a secret. If it is
+//!     already open, it replaces such a host only while the member has no peers.
 //!
 //! | module | contents |
 //! |---|---|
