@@ -107,11 +107,11 @@ impl Collector {
     }
 }
 
-/// Lets the directory's group connect, if it may read the directory. Its processes can then share
-/// a member with `listen`.
+/// Lets the directory's group connect, if it may write to the directory, and so is trusted. A
+/// process that connects can change the counters.
 fn admit_group(dir: &Path, socket: &Path) -> io::Result<()> {
     let dir = fs::metadata(dir)?;
-    if dir.mode() & 0o040 == 0 {
+    if dir.mode() & 0o020 == 0 {
         return Ok(());
     }
     lchown(socket, None, Some(dir.gid()))?;
