@@ -56,8 +56,8 @@ impl Node {
     }
 
     /// Drives the shards that get the room which other entries have held for their rewrites.
-    pub(super) fn resume_rewrites(&mut self, now: Instant) {
-        for id in self.space.resume_rewrites(now, &self.replicas, &self.wal) {
+    pub(super) fn resume_rewrites(&mut self) {
+        for id in self.space.resume_rewrites(&self.replicas, &self.wal) {
             self.replicas.mark_dirty(id);
         }
     }
@@ -66,7 +66,7 @@ impl Node {
         self.wal.repeat_partial_compaction(|| self.space.has_room_for_copies(&self.replicas));
         self.peers.expire_disk_reports(now);
         self.space.forget_dropped(&self.replicas);
-        self.resume_rewrites(now);
+        self.resume_rewrites();
         if self.space.is_report_due(now) {
             self.report_disk(now);
         }

@@ -35,7 +35,7 @@ impl Allowance {
 pub struct SpaceNews {
     /// The bytes by which the entries' writes exceed the entries.
     pub(crate) excess_bytes: u64,
-    /// The bytes that background work has written, and the values that were rewritten.
+    /// The bytes that background work has written.
     pub(crate) background_bytes: u64,
     /// Whether a prepared participant changes an expiry, after the entries.
     pub(crate) has_prepared_rewrites: bool,

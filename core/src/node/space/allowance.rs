@@ -165,7 +165,7 @@ impl Space {
         if !(is_inherited || self.lacks_room_for_work(wal)) {
             ApplyPace::Batches
         } else if group.applying() > 0
-            || (is_inherited && self.is_deep_in_debt(now))
+            || (is_inherited && self.allowances.debt_ends > now + DEBT_MAX / 2)
             || self.may_overfill_disk(id, group, members, wal)
         {
             ApplyPace::Paused
@@ -207,10 +207,6 @@ impl Space {
                     && (!raft.is_leader() || has_successor())
             }
         }
-    }
-
-    pub(super) fn is_deep_in_debt(&self, now: Instant) -> bool {
-        self.allowances.debt_ends > now + DEBT_MAX / 2
     }
 
     fn lacks_room_for_work(&self, wal: &Wal) -> bool {

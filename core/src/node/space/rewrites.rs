@@ -6,11 +6,12 @@
 //! 2. A replica applies only *cleared* entries. To clear one, it holds room for its bound until the
 //!    store has reported what it wrote.
 //! 3. That room comes from the headroom above the reserve. Without such room, a member clears one
-//!    entry at a time, while it is not deep in debt and [`shares::REWRITE_FLOOR`] remains.
+//!    entry at a time, while [`shares::REWRITE_FLOOR`] remains.
 //! 4. Shards that wait for each other's room get it in turn.
 //!
 //! A rewrite adds no live data, so the store's merges return the room that a replica waits for.
-//! Meanwhile the leader refuses further calls, because the disks are full.
+//! Meanwhile the leader refuses further calls, because the disks are full. Rewrites cause no debt
+//! (`allowance.rs`), which would delay expiries and transactions although there is room.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -26,7 +27,6 @@ use crate::ordered::OrdMap;
 use crate::raft::message::EntryBody;
 use crate::shard::RewriteLimit;
 use crate::shard::command::Payload;
-use crate::time::Instant;
 
 /// The room that this member holds for the rewrites of cleared entries.
 ///
@@ -54,7 +54,6 @@ impl Space {
     /// last index that the store may apply.
     pub(in crate::node) fn clear_entries(
         &mut self,
-        now: Instant,
         (id, group): (GroupId, &Group),
         pace: ApplyPace,
         wal: &Wal,
@@ -77,7 +76,7 @@ impl Space {
         }
         while self.rewrites.last_cleared(id, group) < last {
             let has_turn = self.rewrites.waiting.is_empty();
-            match self.clear_next(now, (id, group), has_turn, wal) {
+            match self.clear_next((id, group), has_turn, wal) {
                 Clearance::Cleared => continue,
                 Clearance::Queued if !self.rewrites.waiting.contains(&id) => {
                     self.rewrites.waiting.push_back(id);
@@ -92,7 +91,6 @@ impl Space {
     /// Passes released room to the shards that wait for it (rule 4). Returns those to be driven.
     pub(in crate::node) fn resume_rewrites(
         &mut self,
-        now: Instant,
         replicas: &Replicas,
         wal: &Wal,
     ) -> Vec<GroupId> {
@@ -101,7 +99,7 @@ impl Space {
             if let Some(group) = replicas.get(&id)
                 && self.rewrites.last_cleared(id, group) < group.raft.commit()
             {
-                match self.clear_next(now, (id, group), true, wal) {
+                match self.clear_next((id, group), true, wal) {
                     Clearance::Cleared => resumed.push(id),
                     Clearance::Queued => break,
                     Clearance::Paused => {}
@@ -114,7 +112,6 @@ impl Space {
 
     fn clear_next(
         &mut self,
-        now: Instant,
         (id, group): (GroupId, &Group),
         has_turn: bool,
         wal: &Wal,
@@ -125,9 +122,7 @@ impl Space {
             Clearance::Cleared
         } else if self.rewrites.held_bytes > 0 {
             Clearance::Queued
-        } else if self.headroom(wal) < self.share(shares::REWRITE_FLOOR) + bytes
-            || self.is_deep_in_debt(now)
-        {
+        } else if self.headroom(wal) < self.share(shares::REWRITE_FLOOR) + bytes {
             Clearance::Paused
         } else {
             Clearance::Cleared
@@ -204,5 +199,5 @@ pub(in crate::node) fn rewrite_limit(members: Members<'_>, group: &Group) -> Rew
     least.map_or(RewriteLimit::NONE, RewriteLimit)
 }
 
-/// The most entries of a shard that are cleared and not applied, so that a backlog is decoded in steps.
+/// The most entries of a shard that are cleared and not applied. A backlog is decoded in steps.
 const CLEARED_MAX: u64 = 4096;

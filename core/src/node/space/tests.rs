@@ -236,7 +236,7 @@ fn with_entries(free_mib: u64, commands: &[Command<Bytes>], limit: RewriteLimit)
 
 /// The number of the fixture's commands that a shard may apply.
 fn cleared(space: &mut Space, fixture: &Fixture, id: GroupId) -> u64 {
-    space.clear_entries(fixture.now, (id, fixture.group()), ApplyPace::Batches, &fixture.wal).0 - 1
+    space.clear_entries((id, fixture.group()), ApplyPace::Batches, &fixture.wal).0 - 1
 }
 
 /// Applies the commands up to `count`, which write `news`. Returns the shards that resume.
@@ -245,7 +245,7 @@ fn apply(space: &mut Space, fixture: &mut Fixture, count: u64, news: SpaceNews) 
     fixture.replicas.get_mut(&SHARD).unwrap().begin_applying(index, usize::MAX).unwrap();
     let view = (fixture.members(), &fixture.wal, &fixture.replicas);
     space.on_applied(fixture.now, (SHARD, index), news, view);
-    space.resume_rewrites(fixture.now, &fixture.replicas, &fixture.wal)
+    space.resume_rewrites(&fixture.replicas, &fixture.wal)
 }
 
 fn expire() -> Command<Bytes> {
@@ -295,20 +295,6 @@ fn a_burst_of_rewrites_pauses_until_the_store_has_freed_the_old_values() {
 }
 
 #[test]
-fn only_large_rewrites_slow_a_replica_with_a_full_disk() {
-    for (background_bytes, resumed) in [(4096, &[SHARD][..]), (24 * MIB, &[])] {
-        let mut fixture = with_entries(200, &[expire(), expire()], RewriteLimit::NONE);
-        let mut space = space_of(&fixture);
-        assert_eq!(cleared(&mut space, &fixture, SHARD), 1);
-        let news = SpaceNews { background_bytes, ..SpaceNews::default() };
-        assert_eq!(apply(&mut space, &mut fixture, 1, news), resumed);
-
-        fixture.now = fixture.now + Duration::from_secs(1);
-        assert_eq!(cleared(&mut space, &fixture, SHARD), 2);
-    }
-}
-
-#[test]
 fn shards_share_the_room_for_rewrites_in_turn() {
     let (fixture, other) = (with_entries(200, &[expire()], RewriteLimit::NONE), GroupId(2));
     let view = (fixture.members(), &fixture.wal, &fixture.replicas);
@@ -321,7 +307,7 @@ fn shards_share_the_room_for_rewrites_in_turn() {
         assert_eq!([other, SHARD].map(|id| cleared(&mut space, &fixture, id)), [1, 0]);
 
         release(&mut space);
-        assert_eq!(space.resume_rewrites(fixture.now, &fixture.replicas, &fixture.wal), [SHARD]);
+        assert_eq!(space.resume_rewrites(&fixture.replicas, &fixture.wal), [SHARD]);
         assert_eq!([other, SHARD].map(|id| cleared(&mut space, &fixture, id)), [0, 1]);
     }
 }

@@ -16,7 +16,7 @@
 
 use super::command::{Expiry, KeyCommand, KeyError};
 use crate::caps::Cap;
-use crate::ids::{Revision, len_u64};
+use crate::ids::Revision;
 use crate::ordered::OrdMap;
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::command::{Command, Outcome};
@@ -122,7 +122,6 @@ impl Applier<'_> {
             None => expiry.plain(),
         };
         self.rewritten_bytes += value.len();
-        self.state.topics.space.background_bytes += len_u64(value.len());
         self.write_expiring(partition, key, Some(value), expiry, revision);
     }
 }

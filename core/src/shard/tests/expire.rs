@@ -199,7 +199,7 @@ fn an_entry_that_has_rewritten_too_much_has_the_rest_resent_at_once() {
     let [StoreDone::Applied { outcomes, news, .. }] = &applied[..] else { panic!("{applied:?}") };
     assert_eq!(outcomes[0][2..], [ItemOutcome::Done(done(4)), ItemOutcome::Gap { next: Seq(5) }]);
     assert!(news.transactions.freed);
-    assert_eq!(news.space.background_bytes, 15 << 20);
+    assert!(news.space.excess_bytes > 14 << 20, "{:?}", news.space);
     assert_eq!(shard.command(5, &touch), ItemOutcome::Done(done(5)));
 }
 
@@ -226,7 +226,7 @@ fn the_limit_of_an_entry_refuses_larger_commands_and_ends_its_rewrites_early() {
         ItemOutcome::Gap { next: Seq(8) },
     ];
     assert_eq!(outcomes[0], expected);
-    assert_eq!((news.space.background_bytes, limit.entry_bytes_max()), (1200, 1250));
+    assert_eq!((news.space.background_bytes, limit.entry_bytes_max()), (0, 1250));
 }
 
 #[test]
