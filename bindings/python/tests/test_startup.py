@@ -199,6 +199,14 @@ def test_a_malformed_url_is_logged(tmp_path: Path) -> None:
         until(lambda: re.search("correct its settings: .*lisen", project.log()))
 
 
+def test_the_url_of_another_service_is_no_mistake(tmp_path: Path) -> None:
+    other = "\napp.conf.broker_url = 'redis://:password@127.0.0.1:1/0'"  # it is read first
+    project = Project(tmp_path, APPLICATIONS["results"] + other)
+    with project.run(GUNICORN):
+        project.wait_for_host()
+    assert "correct its settings" not in project.log()
+
+
 def test_a_server_stops_while_its_member_waits_for_peers(tmp_path: Path) -> None:
     program = "URL += '&expect=3&join=' + URL.partition('=')[2]\n" + APPLICATIONS["cache"]
     project = Project(tmp_path, program)

@@ -13,7 +13,6 @@ from typing import Any
 
 from libring._adapters import handles, normalized, select_node, with_url
 from libring._native.reports import guarded, logger
-from libring._url import is_url
 from libring.sync._servers import server
 
 
@@ -59,7 +58,7 @@ def celery_apps() -> Iterator[Mapping[str, Any]]:
     if "libring.celery" in sys.modules:
         for app in list(sys.modules["celery._state"]._get_active_apps()):
             urls = app.conf.broker_read_url, app.conf.broker_write_url, app.conf.result_backend
-            yield from ({"url": url} for url in urls if is_url(url))
+            yield from ({"url": url} for url in urls if has_own_scheme(url))
 
 
 def other_settings() -> Iterator[Mapping[str, Any]]:
@@ -69,12 +68,17 @@ def other_settings() -> Iterator[Mapping[str, Any]]:
     """
     settings = django_settings()
     for name in filter(str.isupper, dir(settings)):
-        if type(url := getattr(settings, name)) is str and is_url(url):  # evaluates no lazy value
+        if has_own_scheme(url := getattr(settings, name)):
             with suppress(ValueError):
                 options = with_url({"url": url})
                 known = [directory_of(it._options) for it in handles.copy().values()]
                 if directory_of(options) not in [None, *known]:
                     yield options
+
+
+def has_own_scheme(value: object) -> bool:
+    """It is false for the URLs of other services, and evaluates no lazy value."""
+    return type(value) is str and value.lstrip().startswith("libring://")
 
 
 def directory_of(options: Mapping[str, Any]) -> object:
