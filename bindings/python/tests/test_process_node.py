@@ -110,6 +110,20 @@ async def test_a_close_cancels_an_open_that_waits_for_peers(tmp_path: Path) -> N
     assert "state stopped" in (tmp_path / "HOST").read_text()
 
 
+def test_an_open_that_waits_for_peers_is_a_verdict(tmp_path: Path) -> None:
+    ring = sync.ProcessNode(**without_peers(tmp_path))
+    verdict = ring.verdict(timeout=0.1)
+    ring.close()
+    assert verdict.level == "not working" and "still opening" in verdict.problems[0]
+
+
+def test_the_verdict_opens_the_node() -> None:
+    ring = sync.ProcessNode(memory=True, shards=1)
+    verdict = ring.verdict(timeout=60)
+    ring.close()
+    assert "1 member" in verdict.summary
+
+
 def test_an_exit_does_not_wait_for_an_open(tmp_path: Path) -> None:
     ended = run_python(
         textwrap.dedent(f"""

@@ -39,6 +39,10 @@ class Handlers:
         # The id of the library's handler for each route; "" stands for all other routes.
         self._ids: dict[str, int] = {}
 
+    @property
+    def has_any(self) -> bool:
+        return bool(self._ids)
+
     def add(self, selector: str | Pattern, handler: Handler) -> None:
         if isinstance(selector, Mapping):
             for name in selector:

@@ -78,6 +78,15 @@ class ProcessNode(Node):
         """As `Node.liveness`. It passes while another thread opens the node."""
         return libring.Health() if this_process().slot(self).is_opening else super().liveness()
 
+    def verdict(self, *, timeout: Duration | None = None) -> libring.Verdict:
+        """As `Node.verdict`. It is "not working" if the node does not open within `timeout`."""
+        try:
+            node = self._open(to_nanos(timeout) / 1e9 or TIMEOUT)
+        except libring.RingTimeout as error:
+            summary = "not working: this process's node has not opened"
+            return libring.Verdict("not working", summary, [str(error)], [])
+        return node.verdict(timeout=timeout)
+
     def _open_within_timeout(self) -> Node:
         """As `open`, but raises `RingTimeout` after `timeout`. The attempt then keeps running."""
         is_plain_client = self._options.get("client") and not self._options.get("shared")
@@ -194,7 +203,8 @@ class Slot:
             await asyncio.sleep(FORK_INTERVAL)
         await asyncio.sleep(FORK_INTERVAL)  # for the forks of the other workers
         core = node._node.core
-        if self.node is node and not (core.tasks or core.consumers or core.leases):
+        has_work = core.tasks or core.consumers or node._node._handlers.has_any
+        if self.node is node and not (has_work or core.leases):
             await self._join_close(EXIT_TIMEOUT)
 
     async def retire(self, node: Node) -> bool:
