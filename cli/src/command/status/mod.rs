@@ -15,7 +15,7 @@ use std::time::Duration;
 use clap::Args;
 use libring::diagnostics::{Assignment, DiskUsage, GroupId, Replica, Sickness, Standing};
 use libring::survey::{Shard, await_registry};
-use libring::{MemberId, SLOTS};
+use libring::{MemberId, Node, SLOTS};
 use ring_cli_bulk::escape::escape_lines;
 use serde_json::{Value, json};
 
@@ -47,13 +47,26 @@ pub(crate) async fn run(common: &Common, args: &Status) -> Result<(), Stop> {
     let time_limit = common.timeout_or(Duration::from_secs(3));
     let node = connect_as_admin(common, time_limit).await?;
     await_registry(&node, time_limit).await;
+    // Ctrl-C also ends a report, which takes all of its time limit while a member is down.
+    tokio::select! {
+        shown = show(&node, common, args, time_limit) => shown,
+        () = crate::signal::ctrl_c(), if args.watch => Ok(()),
+    }
+}
+
+async fn show(
+    node: &Node,
+    common: &Common,
+    args: &Status,
+    time_limit: Duration,
+) -> Result<(), Stop> {
     let mut every = tokio::time::interval(Duration::from_secs(1));
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
-        let mut report = Report::of(&node, time_limit, args.all || common.json, |_| true).await;
-        report.add_info(&node, time_limit).await;
+        let mut report = Report::of(node, time_limit, args.all || common.json, |_| true).await;
+        report.add_info(node, time_limit).await;
         if args.load {
-            report.load = Some(Load::of(&node, &report, time_limit).await);
+            report.load = Some(Load::of(node, &report, time_limit).await);
         }
         if common.json {
             output::json(&report.json())?;
@@ -68,10 +81,7 @@ pub(crate) async fn run(common: &Common, args: &Status) -> Result<(), Stop> {
         if !common.json {
             output::line("")?;
         }
-        tokio::select! {
-            _ = every.tick() => {}
-            () = crate::signal::ctrl_c() => return Ok(()),
-        }
+        every.tick().await;
     }
 }
 
