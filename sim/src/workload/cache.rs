@@ -414,12 +414,16 @@ impl CacheUser {
         self.sim.machines[self.home].inbox.call(ask)
     }
 
-    /// Waits for the end of a call, which must succeed in a healthy cluster.
+    /// Waits for the end of a call, which must succeed in a healthy cluster that has room.
     async fn end(&self, pending: Pending, is_supported: bool) -> Ended {
         let ended = pending.await;
         let is_excused = match &ended {
             Ended::Answered(Ok(_)) | Ended::Refused(Refused::OverBudget { .. }) => true,
             Ended::Answered(Err(Failure::Older)) => !is_supported,
+            // Live data can take a small disk below the floors. The oracle checks each such reply.
+            Ended::Answered(Err(Failure::DiskFull(_))) if self.is_quiet => {
+                self.sim.oracle(|oracle| oracle.may_refuse_evictables_since(self.sim.now()))
+            }
             Ended::Answered(Err(_)) | Ended::Refused(_) | Ended::Lost { .. } => !self.is_quiet,
         };
         if !is_excused {
