@@ -439,13 +439,13 @@ impl libring_result_t {
         self.json = arena.text(json);
         let json: Value = serde_json::from_slice(json).unwrap_or_default();
         let [(problems, problem_count), (notes, note_count)] = ["problems", "notes"].map(|name| {
-            let lines = json[name].as_array().into_iter().flatten().filter_map(Value::as_str);
-            let lines: Vec<_> = lines.map(|line| arena.text(line)).collect();
+            let lines = json.get(name).and_then(Value::as_array).into_iter().flatten();
+            let lines: Vec<_> = lines.filter_map(Value::as_str).map(|it| arena.text(it)).collect();
             let count = lines.len();
             (arena.array(lines), count)
         });
         let level = u32::try_from(level).unwrap_or(RING_VERDICT_NOT_WORKING);
-        let summary = arena.optional(json["summary"].as_str());
+        let summary = arena.optional(json.get("summary").and_then(Value::as_str));
         let verdict =
             libring_verdict_t { level, summary, problems, problem_count, notes, note_count };
         self.verdict = arena.keep(verdict);
