@@ -91,7 +91,10 @@ test("the kind of a handler's failed call reaches the caller", async (t) => {
     handlerKind: 'RING_NOT_INTEGER',
     message: /^RING_NOT_INTEGER: /,
   });
-  await assert.rejects(client.request('ada', 'own'), (error) => !('handlerKind' in error));
+  await assert.rejects(
+    client.request('ada', 'own'),
+    (error) => error instanceof Error && !('handlerKind' in error),
+  );
 });
 
 test('a handler that throws responds with its error, and the process continues', async (t) => {
