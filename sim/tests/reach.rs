@@ -70,6 +70,7 @@ const UNUSED_METHODS: Exemptions = &[
     ("on_resolved", "the simulated network has no host names; `node/tests/names.rs` has"),
     ("refill_replica_for", "it is `refill_replica` with a line of log output"),
     ("set_gossip_address", "simulated addresses are fixed; `node/tests/membership.rs` changes one"),
+    ("use_gateway", "simulated clients have no secret to lack; `node/tests/tunnel.rs` calls it"),
 ];
 
 /// The code that calls a node on behalf of a client. The simulator drives the last two.
