@@ -45,8 +45,9 @@ pub(crate) fn handler_text(error: &dyn std::error::Error) -> String {
     }
 }
 
-/// Each error with a kind calls this from `source`. A downcast could not find it: `?` accepts errors
-/// that are not `'static`, and wrappers such as `anyhow::Error` hide the type, but forward `source`.
+/// Each error with a kind calls this from `source`. A downcast could not find it: `?` accepts
+/// errors that are not `'static`, and wrappers such as `anyhow::Error` hide the type, but forward
+/// `source`.
 pub(super) fn reveal(kind: ErrorKind) {
     FIRST_KIND.set(FIRST_KIND.get().or(Some(kind)));
 }

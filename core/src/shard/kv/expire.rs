@@ -11,8 +11,8 @@
 //! 3. Once consecutive entries have rewritten that much, the worker writes its batch and trims the
 //!    history before it continues.
 //!
-//! For a small disk, an entry states a lower limit for rules 1 and 2 (`shard/rewrites.rs`). A single
-//! value above that limit is refused too.
+//! For a small disk, an entry states a lower limit for rules 1 and 2 (`shard/rewrites.rs`). A
+//! single value above that limit is refused too.
 
 use super::command::{Expiry, KeyCommand, KeyError};
 use crate::caps::Cap;

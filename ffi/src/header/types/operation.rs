@@ -235,8 +235,8 @@ pub const RING_OP_LEAVE: u16 = 10;
 /// - RING_OK: `data` holds fields (headers, and the streams that the response opens), then the body
 ///   from byte `a`.
 /// - RING_HANDLER_ERROR: the handler returned an error; `a` is its code, `data` its message.
-///   If one of the handler's own calls has failed, `a` is 0, and the message begins with the name of
-///   that call's status and ": ". `b` is then the negated status, and otherwise 0.
+///   If one of the handler's own calls has failed, `a` is 0, and the message begins with the name
+///   of that call's status and ": ". `b` is then the negated status, and otherwise 0.
 /// - RING_NO_HANDLER, RING_TIMEOUT, RING_CANCELLED: the request was certainly not handled.
 /// - RING_OUTCOME_UNKNOWN: the request may have been handled.
 ///

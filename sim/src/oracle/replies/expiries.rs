@@ -33,7 +33,7 @@ impl Oracle {
         self.check_ends(open, found.collect(), expiries, |_| true)
     }
 
-    /// A get without keys has the use of the budget, unless a member of an earlier release serves it.
+    /// A get without keys has the use of the budget, unless an earlier release serves it.
     pub(super) fn check_budget(
         &self,
         open: &OpenCall,
