@@ -177,7 +177,7 @@ fn expire_and_persist_change_only_the_expiry() {
 fn expire_refuses_a_budget_that_is_smaller_than_the_value() {
     let members = start(1);
     let cache = Cache(&members, "cache");
-    cache.put("page", 3, "");
+    cache.put("page", 3, "--timeout 60s");
 
     let in_transaction = ["txn", "-e", "expire cache page --ttl 1h --max-bytes 2KiB"];
     cache.kv("expire page --ttl 1h --max-bytes 2KiB").refused(5, &["budget"]);

@@ -95,6 +95,8 @@ fn one_url_serves_backs_up_checks_and_restores() {
 
     run_words(&["fsck", &url]).ok();
     fs::remove_dir_all(service.path("m0")).expect("it is writable");
+    // A restored cluster has no fixed list of members.
+    let url = url.split("&members.").next().expect("a part").to_owned();
     assert!(run_words(&["restore", &backup, "--data", &url]).ok().contains("URL in RING_DATA"));
     let config = service.path("ring.toml");
     fs::write(&config, format!("data = {url:?}\n")).expect("it is writable");
