@@ -10,7 +10,7 @@ use crate::ids::len_u64;
 use crate::{encoding, format};
 
 /// The most bytes that one command of an entry may rewrite. A leader states it for small disks, on
-/// which [`REWRITTEN_BYTES_MAX`] would never fit. Since entry version 12.
+/// which `REWRITTEN_BYTES_MAX` would never fit. Since entry version 12.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RewriteLimit(pub u64);
 
