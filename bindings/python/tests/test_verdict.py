@@ -62,7 +62,8 @@ def test_a_blocking_shared_node_agrees_with_the_command(tmp_path: Path) -> None:
         proc.create(timeout=60)
         proc.disable(timeout=60)
         verdict = node.verdict(timeout=60)
-        command = [find_built("ring"), "status", "--json", "--timeout=30s", f"--data={tmp_path}"]
+        ring = str(find_built("ring"))
+        command = [ring, "status", "--json", "--timeout=30s", f"--data={tmp_path}"]
         status = json.loads(subprocess.run(command, capture_output=True, check=True).stdout)
 
     assert verdict.level == "at risk"
@@ -73,7 +74,8 @@ def test_a_blocking_shared_node_agrees_with_the_command(tmp_path: Path) -> None:
 
 def test_the_permission_to_read_suffices(tmp_path: Path) -> None:
     keys, address = tmp_path / "keys", f"127.0.0.1:{find_ports(1)}"
-    command = [find_built("ring"), "keys", "new", keys, "--member=a", "--client=x", "--right=read"]
+    ring = str(find_built("ring"))
+    command = [ring, "keys", "new", str(keys), "--member=a", "--client=x", "--right=read"]
     subprocess.run(command, capture_output=True, check=True)
     with (
         sync.open(memory=True, shards=1, name="a", listen=address, keys=keys / "members/a") as node,
