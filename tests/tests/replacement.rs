@@ -47,7 +47,17 @@ fn a_replacement_is_reported_and_happens_once_a_day() {
     assert!(status.ok().contains("current is gone); its old files are deleted\n"), "{status:?}");
     assert_eq!(
         names_in(&dir),
-        [".gitignore", "END", "LIBRING", "LOCK", "NEWEST", "REPLACED", "log", "store"]
+        [
+            ".gitignore",
+            "END",
+            "LIBRING",
+            "LOCK",
+            "METRICS.sock",
+            "NEWEST",
+            "REPLACED",
+            "log",
+            "store"
+        ]
     );
 
     // A crash during the deletion leaves this folder.
