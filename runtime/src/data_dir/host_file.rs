@@ -162,6 +162,13 @@ impl HostFile {
         Ok(())
     }
 
+    /// Whether a member runs, and needs no secret at its address. The protection of a member that
+    /// does not run proves nothing: a process without the secret may have tried to start it.
+    pub(crate) fn serves_plain(&self) -> bool {
+        matches!(self.state, HostState::Waiting | HostState::Up)
+            && self.protection != Some(Protection::Secret)
+    }
+
     /// A member that is not shared removes the file, which would name a wrong address.
     pub(crate) fn remove(dir: &Path) {
         let _: io::Result<()> = std::fs::remove_file(dir.join(FILE)); // Usually there is none.

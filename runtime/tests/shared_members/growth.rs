@@ -200,6 +200,24 @@ async fn a_script_without_the_secret_reaches_every_shard_and_hosts_only_without_
 }
 
 #[tokio::test]
+async fn a_script_without_the_secret_does_not_dial_the_port_of_a_member_that_is_down() {
+    let Machines { alone, grown: [one, two, _], root: _root } = Machines::new();
+    open(&alone).await.close().await.unwrap();
+    let (first, second) = (open(&one).await, open(&two).await);
+    settle(&first, 2).await;
+    close(vec![first, second]).await;
+    let stranger = std::net::TcpListener::bind(one.listen.unwrap()).unwrap();
+    stranger.set_nonblocking(true).unwrap();
+
+    // Each open tries to start the member, and meanwhile publishes that it has no secret.
+    for _ in 0..10 {
+        assert!(refusal(&alone).await.contains("has peers"));
+    }
+
+    assert_eq!(stranger.accept().unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
+}
+
+#[tokio::test]
 async fn the_wal_overrules_peers_in_the_file_host() {
     let Machines { alone, grown: [_, two, _], root: _root } = Machines::new();
     let waiting = Options { open_timeout: Some(LIMIT), ..two.clone() };
