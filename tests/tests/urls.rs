@@ -95,9 +95,9 @@ fn one_url_serves_backs_up_checks_and_restores() {
 
     run_words(&["fsck", &url]).ok();
     fs::remove_dir_all(service.path("m0")).expect("it is writable");
-    // A restored cluster has no fixed list of members.
+    let advice = run_words(&["restore", &backup, "--data", &url]).ok().to_owned();
+    assert!(advice.contains("replace `members.NAME`") && advice.contains("RING_DATA"), "{advice}");
     let url = url.split("&members.").next().expect("a part").to_owned();
-    assert!(run_words(&["restore", &backup, "--data", &url]).ok().contains("URL in RING_DATA"));
     let config = service.path("ring.toml");
     fs::write(&config, format!("data = {url:?}\n")).expect("it is writable");
     let member = Program::spawn(with_variable("RING_CONFIG", &config, &["serve"]));
@@ -139,6 +139,23 @@ fn a_client_uses_the_peers_of_a_stopped_member_and_never_runs_it() {
     assert_eq!(get.ok(), "v\n");
     assert!(get.stderr.contains("the addresses in the URL instead"), "{get:?}");
     assert_eq!(host(), before);
+}
+
+#[test]
+fn a_status_without_the_secret_does_not_blame_the_cluster_for_its_own_member() {
+    let service = Service::new();
+    let members = [0, 1, 2].map(|k| serve(&service.url(k, 3)));
+    for member in &members {
+        drop(member.wait_line("is up"));
+    }
+    let mut watch = ring();
+    watch.args(["--data", &service.path("m0"), "status", "--watch"]);
+    let watch = Program::spawn(watch);
+    drop(watch.wait_line("healthy: 3 members"));
+
+    members[0].kill();
+
+    drop(watch.wait_line("without the secret this process reaches no other"));
 }
 
 #[test]

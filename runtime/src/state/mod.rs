@@ -59,7 +59,7 @@ pub(crate) mod tracks;
 use std::hash::{BuildHasher, RandomState};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use ring_core::call::Failure;
 use ring_core::error::Refused;
@@ -135,6 +135,8 @@ pub(crate) struct Shared {
     pub(crate) shutdown: Arc<Shutdown>,
     pub(crate) last_turn: LastTurn,
     pub(crate) access: Access,
+    /// Whether this client has found on a shared member's socket that it lacks the secret.
+    pub(crate) lacks_secret: AtomicBool,
     pub(crate) rejections: Rejections,
     pub(crate) counters: Counters,
     pub(crate) meters: Meters,
@@ -238,6 +240,7 @@ impl Shared {
             events: Publisher::new(Arc::clone(&health)),
             last_turn: LastTurn::new(),
             access: Access::new(options.keys.clone(), datagrams.clone(), clock.clone()),
+            lacks_secret: AtomicBool::new(false),
             rejections: Rejections::new(options.timers.redial_max),
             counters: Counters::default(),
             meters: Meters::default(),

@@ -41,7 +41,7 @@ pub use self::diagnosis::holders;
 pub use self::procs::{Procs, is_full};
 pub use self::queries::{Scope, await_registry, statuses};
 pub use self::queues::Queues;
-pub use self::wording::{RECOVER, describe_damage, describe_stuck_leave};
+pub use self::wording::{BLIND, RECOVER, describe_damage, describe_stuck_leave};
 use crate::error::Error;
 use crate::node::activity::Activity;
 use crate::node::compaction::DiskUsage;
@@ -53,6 +53,9 @@ use crate::text::Names;
 #[derive(Debug)]
 pub struct Survey {
     pub vantage: Vantage,
+    /// Whether this node lacks the secret, and has lost the member through which it reaches the
+    /// others. The survey then says nothing about them.
+    pub is_blind: bool,
     pub members: Vec<(Member, Result<MemberStatus, Absence>)>,
     pub directory: Option<Arc<Table>>,
     /// The hash ring, as this node sees it.
@@ -123,6 +126,7 @@ impl Survey {
         shards.retain(|shard| shard.group != GroupId::DIRECTORY);
         Self {
             vantage,
+            is_blind: false,
             names: Names(members.iter().map(|(it, _)| (it.id, it.name.clone())).collect()),
             members,
             directory: None,

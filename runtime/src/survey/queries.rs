@@ -1,5 +1,6 @@
 //! The queries that fill a survey.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ring_core::call::{Action, Failure, Reply};
@@ -92,6 +93,7 @@ impl Survey {
             format: node.format(),
             ..Self::new(scope.vantage, node.ring(), listed.into_iter().map(answer).collect())
         };
+        survey.is_blind = is_blind(node, &survey);
         survey.behind = behind(node, &survey, scope).await;
         // The query has no deadline of its own, and a stalled core thread would never answer it.
         survey.format_available = tokio::select! {
@@ -154,6 +156,15 @@ async fn ask(
         }));
     }
     statuses
+}
+
+/// See [`Survey::is_blind`]. The member may have responded just before it stopped.
+fn is_blind(node: &Node, survey: &Survey) -> bool {
+    let is_alone = || !node.members().iter().any(|member| member.connected);
+    node.inner.shared.lacks_secret.load(Ordering::Relaxed)
+        && survey.members.len() > 1
+        && survey.silent().next().is_some()
+        && (survey.answering().next().is_none() || is_alone())
 }
 
 /// Finds the members that do not keep up, and the shards in which they lag.

@@ -49,6 +49,7 @@ impl Survey {
             moving => format!("{moving} on the move"),
         };
         let cause = match self.cause() {
+            _ if self.is_blind => format!("; {BLIND}"),
             None => String::new(),
             Some(Cause::Rejection(rejection)) => format!("; {rejection}"),
             Some(cause) if self.is_cut_off() => {
@@ -337,3 +338,7 @@ pub(super) fn describe_cut_off(vantage: Vantage) -> &'static str {
         Vantage::Member => "other members reach them, so check the network of this machine",
     }
 }
+
+/// The cause if [`Survey::is_blind`].
+pub const BLIND: &str = "the member of this machine does not respond, and without the secret this \
+                         process reaches no other: try again, or use another machine or the secret";

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use clap::Args;
 use libring::diagnostics::{Assignment, DiskUsage, GroupId, Replica, Sickness, Standing};
-use libring::survey::{Shard, await_registry};
+use libring::survey::{BLIND, Shard, await_registry};
 use libring::{MemberId, Node, SLOTS};
 use ring_cli_bulk::escape::escape_lines;
 use serde_json::{Value, json};
@@ -24,7 +24,7 @@ use crate::command::sem;
 use crate::command::status::in_doubt::Open;
 use crate::command::status::load::Load;
 use crate::connect::connect_as_admin;
-use crate::exit::{Code, Stop};
+use crate::exit::{Code, Stop, warn};
 use crate::flags::Common;
 use crate::output::{self, events};
 
@@ -63,7 +63,15 @@ async fn show(
     let mut every = tokio::time::interval(Duration::from_secs(1));
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
+        every.tick().await;
         let mut report = Report::of(node, time_limit, args.all || common.json, |_| true).await;
+        if report.is_blind {
+            if !args.watch {
+                return Err(Stop::new(Code::Unreachable, BLIND));
+            }
+            warn(BLIND);
+            continue;
+        }
         report.add_info(node, time_limit).await;
         if args.load {
             report.load = Some(Load::of(node, &report, time_limit).await);
@@ -81,7 +89,6 @@ async fn show(
         if !common.json {
             output::line("")?;
         }
-        every.tick().await;
     }
 }
 

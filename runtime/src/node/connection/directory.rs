@@ -15,7 +15,8 @@
 //! 2. A node with keys never uses plaintext, because their certificates carry permissions.
 //! 3. A wrong secret fails an open. A shared node that is open continues without it.
 //! 4. A client that lacks its host's secret dials no TCP address. No member would admit it there,
-//!    and it could not tell a member from a stranger who responds instead.
+//!    and it could not tell a member from a stranger who responds instead. Without a secret, it
+//!    therefore dials its own member's port only while `HOST` says that this serves plaintext.
 //!
 //! # Limits
 //!
@@ -57,16 +58,15 @@ impl Net {
         let options = &self.shared.options;
         if let Some(shortcut) = self.shared.host.as_ref().and_then(|host| host.shortcut(target)) {
             let connected = Socket::connect(shortcut, 0, options).await;
-            // A host binds its port first, and would refuse this client there.
             let needs_socket = || {
-                let host = unix_path(shortcut).and_then(Path::parent).and_then(protection_of);
-                self.protection() == Protection::Plain && host == Some(Protection::Secret)
+                let host = unix_path(shortcut).and_then(Path::parent).and_then(HostFile::read);
+                self.protection() == Protection::Plain && host.is_some_and(|it| !it.serves_plain())
             };
             if connected.is_ok() || needs_socket() {
                 return connected;
             }
         }
-        if self.lacks_secret.load(Ordering::Relaxed) && unix_path(target).is_none() {
+        if self.shared.lacks_secret.load(Ordering::Relaxed) && unix_path(target).is_none() {
             return Err(io::Error::other(NEEDS_SECRET));
         }
         Socket::connect(target, earlier, options).await
@@ -122,7 +122,7 @@ impl Net {
         let lacks_secret = protections == (Protection::Plain, Some(Protection::Secret));
         // A host without the secret may only be starting, and stops once it finds the peers.
         if lacks_secret || !host.has_peers() {
-            self.lacks_secret.store(lacks_secret, Ordering::Relaxed);
+            self.shared.lacks_secret.store(lacks_secret, Ordering::Relaxed);
         }
         match protections {
             (Protection::Plain, Some(Protection::Secret)) => {
@@ -171,10 +171,6 @@ impl Net {
     fn protection(&self) -> Protection {
         Protection::of(&self.shared.options)
     }
-}
-
-fn protection_of(dir: &Path) -> Option<Protection> {
-    HostFile::read(dir)?.protection
 }
 
 /// Announces that the client has a secret, so that `ring status` can name those that have none.
