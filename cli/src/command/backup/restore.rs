@@ -229,8 +229,14 @@ fn how_to_start(common: &Common, cluster: &str, member: &NewMember) -> String {
             true => "",
             false => ", and then the other members with empty directories and without `expect`",
         };
+        // A restored cluster has no fixed list of members.
+        let first = match url.settings().iter().any(|setting| setting.option == "members") {
+            true => "replace `members.NAME` in every URL by `listen` and `join`, then ",
+            false => "",
+        };
         return format!(
-            "start the service with this URL, or `ring serve` with the URL in RING_DATA{others}"
+            "{first}start the service with this URL, or `ring serve` with the URL in \
+             RING_DATA{others}"
         );
     }
     let data = member.data.to_string_lossy();
