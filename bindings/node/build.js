@@ -11,7 +11,7 @@ const fs = require('node:fs');
 const path = require('node:path');
 const { spawnSync } = require('node:child_process');
 const { PLATFORM, system } = require('./lib/platform.js');
-const { findChanged, takeStamp } = require('./lib/stamp.js');
+const { LIB_DIR, findChanged, locate, takeStamp } = require('./lib/stamp.js');
 
 const CHECKOUT = path.resolve(__dirname, '../..');
 const SOURCES = path.join(__dirname, 'src');
@@ -153,7 +153,7 @@ function whyOutdated() {
   }
   const hasCheckout = isCheckout();
   const changed = findChanged(stamp, (file) => hasCheckout || !file.startsWith('../'));
-  return changed && `${path.join(__dirname, changed)} has changed`;
+  return changed && `${locate(changed)} has changed`;
 }
 
 /**
@@ -194,6 +194,7 @@ function build(output = OUTPUT) {
   // Taken first, so that an edit during the build counts as a change.
   const stamp = takeStamp(isCheckout() ? [...OWN_INPUTS, ...CHECKOUT_INPUTS] : OWN_INPUTS);
   const { library, include, command } = findLibrary();
+  Object.assign(stamp, takeStamp([system.library, 'ring'].map((name) => LIB_DIR + name)));
   const { CC = 'cc' } = process.env;
   const compiler = CC.includes('/') ? path.resolve(CC) : CC;
   if (!exists(compiler))

@@ -15,6 +15,19 @@ const path = require('node:path');
  */
 
 const PACKAGE = path.dirname(__dirname);
+/** Begins the path of a file in the folder that this variable names at the time. */
+const LIB_DIR = '$RING_LIB_DIR/';
+
+/**
+ * @param {string} file as in a stamp
+ * @returns {string} a path that does not exist, if the variable is not set
+ */
+function locate(file) {
+  const { RING_LIB_DIR } = process.env;
+  return RING_LIB_DIR && file.startsWith(LIB_DIR)
+    ? path.resolve(RING_LIB_DIR, file.slice(LIB_DIR.length))
+    : path.join(PACKAGE, file);
+}
 
 /**
  * @param {string[]} places files and folders, relative to the package
@@ -48,9 +61,9 @@ function findChanged(stamp, isRelevant) {
  * @returns {string[]}
  */
 function listFiles(place) {
-  const stat = fs.statSync(path.join(PACKAGE, place), { throwIfNoEntry: false });
+  const stat = fs.statSync(locate(place), { throwIfNoEntry: false });
   if (!stat?.isDirectory()) return stat ? [place] : [];
-  const names = fs.readdirSync(path.join(PACKAGE, place));
+  const names = fs.readdirSync(locate(place));
   const sources = names.filter((name) => !/^\.|^tests(\.rs)?$/.test(name));
   return sources.flatMap((name) => listFiles(`${place}/${name}`));
 }
@@ -60,7 +73,7 @@ function listFiles(place) {
  * @param {string} file
  */
 function metadataOf(file) {
-  const { size, ctimeMs } = fs.statSync(path.join(PACKAGE, file));
+  const { size, ctimeMs } = fs.statSync(locate(file));
   return `${size} ${ctimeMs}`;
 }
 
@@ -68,8 +81,10 @@ function metadataOf(file) {
 function digestOf(file) {
   // Loading this module takes as long as checking the metadata of all files.
   const { hash } = require('node:crypto');
-  return hash('sha256', fs.readFileSync(path.join(PACKAGE, file)), 'base64url');
+  return hash('sha256', fs.readFileSync(locate(file)), 'base64url');
 }
 
+exports.LIB_DIR = LIB_DIR;
 exports.findChanged = findChanged;
+exports.locate = locate;
 exports.takeStamp = takeStamp;

@@ -131,6 +131,18 @@ test('with RING_LIB_DIR, the command is beside the library or in its installatio
   assert.deepEqual(checkout.builds(), []);
 });
 
+test('a newer file in RING_LIB_DIR is copied, as long as the variable is set', (t) => {
+  const checkout = new Checkout(t);
+  const run = () => checkout.run('RING_LIB_DIR=built "$0"').stdout;
+  checkout.write(`../built/${system.library}`, '');
+  checkout.write('../built/ring', '#!/bin/sh\necho first');
+  assert.equal(run(), 'first\n');
+  checkout.write('../built/ring', '#!/bin/sh\necho second');
+  assert.equal(checkout.run().stdout, 'first\n');
+  assert.equal(run(), 'second\n');
+  assert.deepEqual(checkout.builds(), []);
+});
+
 test("the command gets the caller's process, ignored signals, descriptors and bytes", (t) => {
   const checkout = new Checkout(t);
   checkout.writeCommand('kill -HUP $$; read a; read b <&9; echo "$$ $a $b $1"; exit 7');
