@@ -42,6 +42,22 @@ fn an_error_at_any_call_loses_nothing() {
     assert!(report.contains_key("halted"), "no error was injected: {report:?}");
 }
 
+/// The file is only a hint, and a new directory does not have it.
+#[test]
+fn an_error_at_the_marker_of_a_clean_shutdown_prevents_no_start() {
+    const NAME: &str = "an_error_at_the_marker_of_a_clean_shutdown_prevents_no_start";
+    let Some(faults) = native::faults() else {
+        return skip(NAME, "needs Linux and a C compiler");
+    };
+    let life = Scenario { count: 1, ..Scenario::life() };
+    let clean = Run::of(&life);
+    clean.go(&faults, None).expect("the process exits").ok();
+    let at = clean.calls().iter().position(|call| call.path == "/CLOSED").expect("it is read") + 1;
+
+    let runtime = Runtime::new().expect("worker threads can be started");
+    assert_eq!(run_one(&runtime, &faults, &life, Kind::Eio, at), Ok("went on"));
+}
+
 /// Running out of file descriptors is not a disk error. A running member waits, and a starting
 /// member fails with an error that names the limit.
 #[test]

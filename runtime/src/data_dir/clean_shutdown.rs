@@ -12,7 +12,7 @@ use ring_core::ids::SegmentId;
 use ring_core::wal::{self, Tail};
 
 use super::hint::Hint;
-use super::{segment_ids, sync_directory, write_synced};
+use super::{remove_synced, segment_ids, sync_directory, write_synced};
 use crate::error::open::OpenError;
 
 /// How the marker compares with the recovered end of the WAL.
@@ -39,8 +39,8 @@ pub(crate) fn mark(dir: &Path, log: &Path) -> io::Result<()> {
 pub(crate) fn take(dir: &Path, log: &Tail) -> Result<bool, OpenError> {
     let (found, path) = (compare(dir, log)?, dir.join(MARK));
     if !matches!(found, Mark::Missing) {
-        fs::remove_file(&path).map_err(OpenError::directory(&path, "remove"))?;
-        sync_directory(dir).map_err(OpenError::directory(dir, "sync"))?;
+        // A failed open does not show that the file exists.
+        remove_synced(dir, MARK).map_err(OpenError::directory(&path, "remove"))?;
     }
     Ok(matches!(found, Mark::Matches))
 }

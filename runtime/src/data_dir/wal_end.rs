@@ -3,15 +3,17 @@
 //! `END` holds the [`EndMark`]. A missing, damaged or foreign one proves nothing, and prevents no
 //! start. `DOUBT` is empty, and exists from a sign of loss until the member's doubt has ended.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, ErrorKind};
+use std::fs::{File, OpenOptions};
+use std::io;
 use std::path::Path;
 
 use ring_core::store::StoreState;
 use ring_core::wal::{self, EndMark, LostEnd, Recovered};
 
 use super::hint::Hint;
-use super::{Segments, WAL_DIR, is_gone, lock_to_read, sync_directory, write_synced};
+use super::{
+    Segments, WAL_DIR, is_gone, lock_to_read, remove_synced, sync_directory, write_synced,
+};
 use crate::error::open::OpenError;
 
 /// Returns whether the WAL shows a sign of loss. Fails with [`OpenError::Torn`] if the member must
@@ -36,7 +38,7 @@ pub(crate) fn begin_doubt(dir: &Path) -> Result<(), OpenError> {
         write_synced(&doubt, &[]).map_err(OpenError::directory(&doubt, "write"))?;
     }
     sync_directory(dir).map_err(OpenError::directory(dir, "sync"))?;
-    remove(dir, MARK).map_err(OpenError::directory(&mark, "remove"))
+    remove_synced(dir, MARK).map_err(OpenError::directory(&mark, "remove"))
 }
 
 /// Whether `DOUBT` exists, or cannot be looked up.
@@ -45,7 +47,7 @@ pub(crate) fn is_in_doubt(dir: &Path) -> bool {
 }
 
 pub(crate) fn end_doubt(dir: &Path) -> io::Result<()> {
-    remove(dir, DOUBT)
+    remove_synced(dir, DOUBT)
 }
 
 /// Opens or creates `END`. Its name becomes durable with that of the next `NEWEST`.
@@ -71,13 +73,6 @@ fn read_mark(dir: &Path, log: &Recovered) -> Result<Option<EndMark>, OpenError> 
         Hint::Text(bytes) => EndMark::decode(&bytes, log.birth),
         Hint::Missing | Hint::Unreadable(_) => None,
     })
-}
-
-fn remove(dir: &Path, name: &str) -> io::Result<()> {
-    match fs::remove_file(dir.join(name)) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed.and_then(|()| sync_directory(dir)),
-    }
 }
 
 pub(super) const MARK: &str = "END";
