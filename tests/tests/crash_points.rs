@@ -256,6 +256,8 @@ impl Kind {
 /// A system call on a data file.
 #[derive(Clone, Debug)]
 struct Call {
+    /// Its place among the calls of all threads, from 1.
+    number: usize,
     name: String,
     /// The file's path, relative to the data directory.
     path: String,
@@ -313,8 +315,9 @@ impl Scenario {
                 return None;
             }
             assert_eq!(exit.code, None, "{exit:?}");
-            // Other threads may still make calls until the process is gone.
-            let late = run.calls().split_off(torn - 1);
+            // Other threads may still make calls until the process is gone, or die before they have
+            // logged an earlier one.
+            let late = Vec::from_iter(run.calls().into_iter().filter(|call| call.number >= torn));
             assert_eq!(late.iter().filter(|call| is_write(call)).count(), 1, "{late:?}");
             let last = late.iter().rfind(|call| call.in_log());
             assert!(last.is_some_and(is_write), "the torn call is no WAL write: {late:?}");
@@ -441,18 +444,18 @@ impl<'a> Run<'a> {
     /// The calls that the run made, including the one at which it ended.
     fn calls(&self) -> Vec<Call> {
         let text = fs::read_to_string(self.dir.path().join("calls")).unwrap_or_default();
-        let mut calls: Vec<(usize, Call)> = text
+        let mut calls: Vec<Call> = text
             .lines()
             .map(|line| {
                 let words: Vec<&str> = line.splitn(3, ' ').collect();
                 let [number, name, path] = words[..] else { panic!("{line}") };
                 let number = number.parse().expect("calls are numbered");
-                (number, Call { name: name.to_owned(), path: path.to_owned() })
+                Call { number, name: name.to_owned(), path: path.to_owned() }
             })
             .collect();
         // A thread takes its number before it writes its line, so lines can be out of order.
-        calls.sort_by_key(|(number, _)| *number);
-        calls.into_iter().map(|(_, call)| call).collect()
+        calls.sort_by_key(|call| call.number);
+        calls
     }
 }
 
@@ -523,7 +526,8 @@ fn run_one(
     let run = Run::of(scenario);
     let exit = run.go(faults, Some((kind, at)));
     let calls = run.calls();
-    let call = calls.get(at - 1).map(|call| format!("{} {}", call.name, call.path));
+    let call = calls.iter().find(|call| call.number == at);
+    let call = call.map(|call| format!("{} {}", call.name, call.path));
     let what = format!("{} {}@{at} ({})", scenario.name, kind.name(), call.unwrap_or_default());
     run.check(runtime, kind, exit, &what)
 }
