@@ -194,7 +194,8 @@ function build(output = OUTPUT) {
   // Taken first, so that an edit during the build counts as a change.
   const stamp = takeStamp(isCheckout() ? [...OWN_INPUTS, ...CHECKOUT_INPUTS] : OWN_INPUTS);
   const { library, include, command } = findLibrary();
-  Object.assign(stamp, takeStamp([system.library, 'ring'].map((name) => LIB_DIR + name)));
+  const compiled = [system.library, 'ring', '../bin/ring'].map((name) => LIB_DIR + name);
+  Object.assign(stamp, takeStamp(compiled));
   const { CC = 'cc' } = process.env;
   const compiler = CC.includes('/') ? path.resolve(CC) : CC;
   if (!exists(compiler))

@@ -155,7 +155,8 @@ fn a_status_without_the_secret_does_not_blame_the_cluster_for_its_own_member() {
 
     members[0].kill();
 
-    drop(watch.wait_line("without the secret this process reaches no other"));
+    let line = watch.wait_line("without the secret this process reaches no other");
+    assert!(line.starts_with("ring: "), "{line}");
 }
 
 #[test]

@@ -16,7 +16,7 @@
 //! 3. A wrong secret fails an open. A shared node that is open continues without it.
 //! 4. A client that lacks its host's secret dials no TCP address. No member would admit it there,
 //!    and it could not tell a member from a stranger who responds instead. Without a secret, it
-//!    therefore dials its own member's port only while `HOST` says that this serves plaintext.
+//!    therefore skips its own member's port if `HOST` shows a secret, or no running member.
 //!
 //! # Limits
 //!
