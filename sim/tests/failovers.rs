@@ -1,6 +1,7 @@
 //! Scripted failovers and restarts, with bounds on what a caller notices. Random plans do not check
 //! such bounds, because their faults overlap.
 
+mod boundaries;
 mod catch_up;
 mod comparison;
 mod health;

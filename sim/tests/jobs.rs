@@ -3,6 +3,7 @@
 
 mod cluster;
 mod families;
+mod leftovers;
 mod lists;
 mod places;
 mod rates;

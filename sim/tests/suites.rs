@@ -54,6 +54,8 @@ fn passes(suite: Suite) {
     let totals = every_seed_passes(suite, 2);
     let has_run_jobs = totals.coverage.missed().all(|point| point != CoveragePoint::JobDelivered);
     assert_eq!(has_run_jobs, suite.has_queues(), "whether {suite:?} has run jobs");
-    // The safety checks alone would pass if no request were ever answered.
+    // The safety checks alone would pass if no read ever hit, or no request were answered.
+    let has_hit = totals.coverage.missed().all(|point| point != CoveragePoint::CacheHit);
+    assert!(has_hit || suite != Suite::ReadCache, "no read has hit its cache");
     assert!(totals.requests == 0 || totals.answered_requests > 0);
 }

@@ -28,6 +28,9 @@ impl fmt::Display for Plan {
         if self.single_connection {
             writeln!(f, "  each client node has a single connection")?;
         }
+        if self.recovers_without_leader {
+            writeln!(f, "  a leader dies when the faults end")?;
+        }
         if let Some(shards) = self.restored_shards {
             writeln!(f, "  a backup is restored with {shards} shards")?;
         }

@@ -82,6 +82,7 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
         chaos: Duration::from_secs(*pick(&mut RngStream::ChaosTime.of(seed), &CHAOS)),
         faults: Vec::new(),
         drills: Vec::new(),
+        recovers_without_leader: false,
     };
     fit_workload(&mut plan, theme);
     let mut targeted_faults = Vec::new();

@@ -373,6 +373,11 @@ async fn live(plan: Plan, options: Options, state: Arc<Mutex<RunState>>) -> Resu
     passed.map_err(broken)?;
 
     chaos.end(&mut run.cluster);
+    if plan.recovers_without_leader {
+        let recovered = run.cluster.recover_without_leader().await;
+        recovered
+            .map_err(|why| run.cluster.sim.violation(None).map_or_else(|| stuck(why), broken))?;
+    }
     run.cluster.founded(SETTLE_MAX).await.map_err(stuck)?;
     workloads.enter(Phase::BeforeRecovery, &mut run).await?;
     recovered(&mut run.cluster).await?;

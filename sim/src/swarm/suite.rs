@@ -131,7 +131,9 @@ impl Suite {
             Self::Clocks => return Plan::clocks(seed),
             Self::Takers => return Plan::takers(seed),
         };
-        let plan = plan.with_drops();
+        let mut plan = plan.with_drops();
+        plan.recovers_without_leader =
+            matches!(self, Self::Any | Self::Steady | Self::Leases | Self::Transactions);
         let has_queues = options.queues || (seed % 2 == 1 && !options.small_limits);
         let plan = match self.has_queues() && has_queues {
             true => plan.with_jobs(),

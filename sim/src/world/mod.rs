@@ -9,6 +9,7 @@
 //! | [`wal`] | group commit of the WAL on the simulated disk |
 //! | `host` | the implementation of core's `World` |
 //! | `reads`, `requests` | checks of store reads; requests between nodes |
+//! | `member_events` | checks of the events about other members |
 //! | `read_cache` | the table and the reader of a machine's read cache |
 //! | [`message_kind`] | the kinds of message that a fault can drop |
 //! | `limits` | the lowered limits of a run |
@@ -28,6 +29,7 @@ pub mod inbox;
 pub(crate) mod leaks;
 mod limits;
 pub mod machine;
+mod member_events;
 pub mod message_kind;
 pub mod net;
 pub mod process;

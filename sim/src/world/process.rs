@@ -220,6 +220,7 @@ impl Process {
         self.on_effects(now);
         self.watch_memberships();
         self.watch_view();
+        self.check_member_events();
         let reported = self.machine().config.watch_ring.then_some(self.world.placement.as_deref());
         let (me, node) = (self.world.me, (&self.node, self.lifecycle.is_shutting_down()));
         self.world.sim.oracle(|oracle| oracle.check_derived(me, node, reported));

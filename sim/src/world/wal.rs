@@ -7,13 +7,13 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use ring_core::ids::{LogSeq, SegmentId, len_u64};
+use ring_core::ids::{LogSeq, SegmentId, len_u64, len_usize};
 use ring_core::rng::Rng;
 use ring_core::store::StoreState;
 use ring_core::wal::record::Batch;
 use ring_core::wal::{
     EndMark, Recovered, SegmentSource, check_end, check_newest, encode_batch, parse_segment_name,
-    recover, segment_name,
+    recover, segment_name, unsure_from,
 };
 
 use crate::coverage::CoveragePoint;
@@ -252,6 +252,18 @@ pub(crate) fn judge_end(
     sim.tracker(|tracker| tracker.reach(point));
     (end.is_in_doubt, end.mark) = (true, None);
     Ok(true)
+}
+
+/// Check RECOVER: the runtime rewrites only the end of a WAL, so the rest must be durable.
+pub(crate) fn check_unsure_end(disk: &Disk, log: &Recovered) -> Result<(), String> {
+    let Some(last) = log.tail.last else { return Ok(()) };
+    let name = segment_name(last);
+    let Ok(bytes) = disk.read(&name) else { return Ok(()) };
+    let sure = len_usize(unsure_from(&bytes, last, log.tail.last_len));
+    if !disk.durable(&name).starts_with(&bytes[..sure]) {
+        return Err(format!("the first {sure} B of {name} count as durable, but are not"));
+    }
+    Ok(())
 }
 
 /// Syncs everything that recovery has read, so that nothing depends on data that is only cached.

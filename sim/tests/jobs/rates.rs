@@ -1,5 +1,7 @@
 //! Starts count through every change of a rate, wherever the rate is set.
 
+use ring_core::format::SEEK_KEEPS_STATE;
+
 use super::*;
 
 #[test]
@@ -36,6 +38,20 @@ fn a_rate_outlasts_a_clear_and_a_seek() {
             next_starts_after(&mut queue, 30);
         }
     }
+}
+
+/// A replica replays the entries of format 7 by the rules of that format.
+#[test]
+fn a_seek_of_format_7_resets_a_rate() {
+    let mut queue = Queue::new();
+    queue.0.shard.version = SEEK_KEEPS_STATE - 1;
+    queue.run(SETTERS[0](Rate::new(1, seconds(30))));
+    queue.add(&["a"; 2]);
+    assert_eq!(queue.drain().len(), 1);
+
+    assert!(queue.seek(Offset::Live));
+    queue.add(&["a"]);
+    assert_eq!(queue.drain().len(), 1);
 }
 
 #[test]

@@ -238,6 +238,19 @@ fn a_stray_join_of_another_sole_member_stops_nothing() {
 }
 
 #[test]
+fn a_client_soon_knows_that_another_cluster_has_the_addresses_of_its_members() {
+    let mut cluster = Cluster::alone();
+    let client = cluster.client("m0", settings());
+    cluster.run(Duration::from_secs(2));
+    assert!(!cluster.members[client].node.is_replaced(cluster.now.instant));
+
+    cluster.start_first_unnoticed(first());
+    cluster.run(Duration::from_secs(5));
+
+    assert!(cluster.members[client].node.is_replaced(cluster.now.instant));
+}
+
+#[test]
 fn a_client_that_expects_a_cluster_accepts_no_other() {
     let mut cluster = Cluster::alone();
     let found = cluster.members[0].node.cluster.genesis().unwrap().cluster;

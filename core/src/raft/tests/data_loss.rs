@@ -84,6 +84,19 @@ fn a_leader_that_counts_lost_entries_gets_no_response_for_a_while() {
     assert_eq!(step(&mut raft, at(2020), from(3, 3, beat(0, 1))).sends.len(), 1);
 }
 
+/// Rule 2: the claim that has caused a silence does not cause another, so a probe gets its answer.
+#[test]
+fn a_probe_for_a_lost_entry_is_rejected_after_one_silence() {
+    let mut raft = three(2, &[1, 1, 1]);
+    step(&mut raft, at(0), from(2, 2, beat(3, 1)));
+    let probe = || from(2, 2, append((3, 2), 3, vec![]));
+    assert_eq!(step(&mut raft, at(0), probe()).sends, []);
+
+    let (prev_index, hint_index, hint_term) = (LogIndex(3), LogIndex(3), Term(1));
+    let rejected = to(2, 2, Body::Rejected { prev_index, hint_index, hint_term });
+    assert_eq!(step(&mut raft, at(2000), probe()).sends, [rejected]);
+}
+
 /// Rule 2: a heartbeat does not commit stale entries that have reappeared in place of the
 /// acknowledged entries.
 #[test]

@@ -152,7 +152,7 @@ fn table_sees_two_tables_of_one_version_and_one_that_goes_back() {
     assert_eq!(oracle.violation(), None, "a new process may start from an older table");
 }
 
-/// A replica id that is assigned to two members is a violation (bug D4 in `sim/planted`).
+/// A replica id that is assigned to two members is a violation.
 #[test]
 fn table_sees_a_replica_id_of_two_members() {
     let mut oracle = cluster();
@@ -165,8 +165,7 @@ fn table_sees_a_replica_id_of_two_members() {
     assert_eq!(check(&oracle), Some("TABLE"));
 }
 
-/// A table that no longer names a voter of the membership in force is a violation (planted bugs D1
-/// and D3).
+/// A table that no longer names a voter of the membership in force is a violation.
 #[test]
 fn order_sees_a_voter_that_the_table_does_not_name() {
     let mut oracle = cluster();
@@ -190,8 +189,7 @@ fn order_sees_a_voter_that_the_table_does_not_name() {
     }
 }
 
-/// A membership of an older order must not be applied after a membership of a newer order (planted
-/// bug D2).
+/// A membership of an older order must not be applied after a membership of a newer order.
 #[test]
 fn order_sees_an_older_order_after_a_newer_one() {
     let mut oracle = cluster();
@@ -210,8 +208,7 @@ fn order_sees_an_older_order_after_a_newer_one() {
     assert_eq!(check(&oracle), Some("ORDER"));
 }
 
-/// A voter of the committed membership must not be dropped, and its member must not leave (planted
-/// bug D5).
+/// A voter of the committed membership must not be dropped, and its member must not leave.
 #[test]
 fn order_sees_a_voter_dropped_and_one_that_leaves() {
     let mut oracle = cluster();
@@ -254,7 +251,7 @@ fn order_sees_a_replica_made_twice() {
     assert_eq!(check(&oracle), Some("ORDER"));
 }
 
-/// A new voter must hold the entries that were already applied (planted bug D6).
+/// A new voter must hold the entries that were already applied.
 #[test]
 fn ready_sees_a_voter_that_lacks_what_was_applied() {
     for (has, found) in [(false, Some("READY")), (true, None)] {
@@ -281,7 +278,7 @@ fn ready_sees_a_voter_that_lacks_what_was_applied() {
     }
 }
 
-/// A replica that was dropped, or never created, must not acknowledge anything (planted bug D7).
+/// A replica that was dropped, or never created, must not acknowledge anything.
 #[test]
 fn r22_sees_an_ack_of_a_missing_replica() {
     let mut oracle = cluster();

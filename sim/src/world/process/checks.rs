@@ -155,6 +155,16 @@ impl Process {
         self.world.sim.oracle(|oracle| oracle.on_view(me, view.me(), alive, view.gossip()));
     }
 
+    pub(super) fn check_member_events(&mut self) {
+        let view = self.node.view();
+        if !view.is_halted()
+            && let Err(problem) = self.world.member_events.on_turn(view.peers())
+        {
+            let problem = format!("{}: {problem}", member_id(self.world.me));
+            self.world.sim.oracle(|oracle| oracle.fail("EVENT", problem));
+        }
+    }
+
     /// Checks that, in a healthy cluster, the member's ring consists of the live members.
     pub(super) fn watch_ring(&mut self) {
         let (version, me) = (self.node.view().alive_version(), self.world.me);

@@ -23,7 +23,7 @@ use crate::world::host::SimWorld;
 use crate::world::reads::StoreReads;
 use crate::world::requests::Traffic;
 use crate::world::store::SimStore;
-use crate::world::wal::{judge_end, recover_disk, settle_disk};
+use crate::world::wal::{check_unsure_end, judge_end, recover_disk, settle_disk};
 use crate::world::{Sim, member_id, net};
 
 /// Reads the durable state. Returns `None` if the data directory is unusable; the machine's state
@@ -52,6 +52,10 @@ pub(super) async fn boot(
             return None;
         }
     };
+    let checked = check_unsure_end(&lock(&machine.disk), &log);
+    if let Err(problem) = checked {
+        sim.oracle(|oracle| oracle.fail("RECOVER", format!("{}: {problem}", member_id(me))));
+    }
     sim.time.sleep(reading).await;
     if let Err(error) = settle_disk(&mut lock(&machine.disk), rng) {
         give_up(sim, me, error.to_string());
