@@ -8,91 +8,142 @@ use std::path::{Path, PathBuf};
 use sim::plan::Plan;
 use sim::swarm::{Options, commands, run_plans};
 
-use crate::common::seeds::Totals;
+/// Defines a test for each plan, and the list of those plans. A file has `-` in place of `_`.
+macro_rules! plans {
+    ($($(#[$comment:meta])* $test:ident,)*) => {
+        const TESTED: &[&str] = &[$(stringify!($test)),*];
 
-/// Each bug that one of these plans has found also has its own test in core.
-#[test]
-fn steady() {
-    every_plan_passes("steady");
+        $($(#[$comment])*
+        #[test]
+        fn $test() {
+            passes(&file_of(stringify!($test)));
+        })*
+    };
 }
 
-/// - 26: a new leader of the registry reads too early, and misses its predecessor's write.
-/// - 7, 14: initial members that were removed while away can never rejoin; 78: they return without
-///   an address.
-/// - 60: a joining member bootstraps a cluster of its own.
-/// - 29, 41, 65: a member leaves while another is lost, so the majority is gone; 88: a member
-///   leaves before another's loss is detected.
-/// - 100: a replica's state is dropped before the WAL records the drop.
-/// - 1016: a replica keeps a partly received snapshot after entries have overtaken it.
-/// - 2000123, 2000634: requests are lost if they arrive while the peer's start counter (its number
-///   of process starts) is being stored.
-/// - 4000048: a cluster is announced before it is durable.
-#[test]
-fn churn() {
-    every_plan_passes("churn");
-}
-
-/// - 824: a commit that waits for a lock uses up a busy leader's capacity, and so blocks the
-///   transaction steps behind it.
-/// - 10: a worker gets no records from a recreated proc, although the proc has some.
-#[test]
-fn topics() {
-    every_plan_passes("topics");
-}
-
-/// - `delayed`: the copies of delayed jobs fill the disks, without any call.
-/// - `failing`: the errors of failed jobs use up the reserve.
-/// - 137: a follower that was paused accepts more entries in one turn than it has room for, and
-///   copies a part of them into the room that its sync has used.
-/// - 141, 435: a replica with a full disk applies an old entry with a large allowance. In 141 it
-///   also stores entries that it cannot apply yet, and whose rows are larger than they are.
-/// - 239: the commit of a prepared transaction fills a disk.
-/// - 71019: a job's progress is refused for lack of headroom, although no disk is full.
-/// - `restored`: a recovery commits a transaction whose job fell due while it was prepared.
-#[test]
-fn queues() {
-    every_plan_passes("queues");
-}
-
-/// - 1140287: a compaction copies a damaged replica's log into the room that its sync has used.
-#[test]
-fn damage() {
-    every_plan_passes("damage");
+plans! {
+    /// Initial members that were removed while away can never rejoin.
+    churn_7,
+    /// Initial members that were removed while away can never rejoin.
+    churn_14,
+    /// A new leader of the registry reads too early, and misses its predecessor's write.
+    churn_26,
+    /// A member leaves while another is lost, so the majority is gone.
+    churn_29,
+    /// A member leaves while another is lost, so the majority is gone.
+    churn_41,
+    /// A joining member bootstraps a cluster of its own.
+    churn_60,
+    /// A member leaves while another is lost, so the majority is gone.
+    churn_65,
+    /// Initial members that were removed while away return without an address.
+    churn_78,
+    /// A member leaves before another's loss is detected.
+    churn_88,
+    /// A replica's state is dropped before the WAL records the drop.
+    churn_100,
+    /// A replica keeps a partly received snapshot after entries have overtaken it.
+    churn_1016,
+    /// Requests are lost if they arrive while the number of the peer's starts is being stored.
+    churn_2000123,
+    /// Requests are lost if they arrive while the number of the peer's starts is being stored.
+    churn_2000634,
+    /// A cluster is announced before it is durable.
+    churn_4000048,
+    churn_4000224,
+    churn_production_874,
+    /// Detects planted bugs in the correction of clocks.
+    clocks_3,
+    /// A compaction copies a damaged replica's log into the room that its sync has used.
+    damage_1140287,
+    /// A follower that was paused accepts more entries in one turn than it has room for, and copies
+    /// a part of them into the room that its sync has used.
+    queues_137,
+    /// A replica with a full disk applies an old entry with a large allowance. It also stores
+    /// entries that it cannot apply yet, and whose rows are larger than they are.
+    queues_141,
+    /// The commit of a prepared transaction fills a disk.
+    queues_239,
+    /// A replica with a full disk applies an old entry with a large allowance.
+    queues_435,
+    /// A job's progress is refused for lack of headroom, although no disk is full.
+    queues_71019,
+    /// The copies of delayed jobs fill the disks, without any call.
+    queues_delayed,
+    /// The errors of failed jobs use up the reserve.
+    queues_failing,
+    /// A recovery commits a transaction whose job fell due while it was prepared.
+    queues_restored,
+    // Each bug that one of the plans of `steady` has found also has its own test in core.
+    steady_2,
+    steady_4,
+    steady_7,
+    steady_57,
+    steady_73,
+    steady_89,
+    steady_103,
+    steady_112,
+    steady_115,
+    steady_132,
+    steady_143,
+    steady_151,
+    steady_158,
+    steady_163,
+    steady_172,
+    steady_184,
+    steady_185,
+    steady_206,
+    steady_227,
+    steady_246,
+    steady_247,
+    steady_262,
+    steady_279,
+    steady_289,
+    steady_320,
+    steady_348,
+    steady_349,
+    steady_372,
+    steady_382,
+    steady_1086,
+    steady_10141,
+    steady_10183,
+    steady_10258,
+    steady_10370,
+    steady_10707,
+    steady_10797,
+    steady_30260,
+    steady_2100433,
+    steady_stops_30,
+    /// Detects planted bugs in the rules for a WAL that has lost its end.
+    tails_10,
+    /// A worker gets no records from a recreated proc, although the proc has some.
+    topics_10,
+    /// A commit that waits for a lock uses up a busy leader's capacity, and so blocks the
+    /// transaction steps behind it.
+    topics_824,
 }
 
 #[test]
 fn every_plan_has_a_test() {
-    let tested = ["steady", "churn", "topics", "queues", "damage"].map(files).concat();
-    let missing: Vec<PathBuf> = files("").into_iter().filter(|it| !tested.contains(it)).collect();
-    assert!(missing.is_empty(), "no test replays {missing:?}");
+    let tested: Vec<PathBuf> = TESTED.iter().copied().map(file_of).collect();
+    let entries = fs::read_dir(FOLDER).expect("the folder is part of the sources");
+    let files = entries.map(|entry| entry.expect("the folder can be listed").path());
+    let missing: Vec<PathBuf> = files.filter(|file| !tested.contains(file)).collect();
+    assert!(missing.is_empty(), "add {missing:?} to `plans!`");
 }
 
-fn every_plan_passes(kind: &str) {
-    let load = |path: PathBuf| {
-        let text = fs::read_to_string(&path).expect("the plan file can be read");
-        let plan = Plan::parse(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-        (path, plan)
-    };
-    let saved: Vec<(PathBuf, Plan)> = files(kind).into_iter().map(load).collect();
-    assert!(!saved.is_empty(), "no plan is for {kind}");
-    let mut totals = Totals::default();
-    run_plans(saved.iter().map(|(_, plan)| plan.clone()), 2, &Options::default(), |report| {
-        let (path, _) = saved.iter().find(|(_, plan)| *plan == report.plan).expect("it was saved");
-        let replay = commands(&format!("--plan-file {}", path.display()), report.plan.seed);
+fn passes(path: &Path) {
+    let text = fs::read_to_string(path).expect("the plan file can be read");
+    let plan = Plan::parse(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+    let replay = commands(&format!("--plan-file {}", path.display()), plan.seed);
+    run_plans(std::iter::once(plan), 1, &Options::default(), |report| {
         assert!(report.passed() && report.unchecked.is_empty(), "{report}\n{replay}");
-        totals.add(&report);
         true
     });
-    totals.print(&format!("saved {kind}"), &format!("{} plans", saved.len()));
 }
 
-/// The plan files whose names begin with `kind`.
-fn files(kind: &str) -> Vec<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/plans");
-    let entries = fs::read_dir(folder).expect("the folder is part of the sources");
-    let entries = entries.map(|entry| entry.expect("the folder can be listed"));
-    let of_kind = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(kind));
-    let mut files: Vec<PathBuf> = of_kind.map(|entry| entry.path()).collect();
-    files.sort();
-    files
+fn file_of(test: &str) -> PathBuf {
+    Path::new(FOLDER).join(test.replace('_', "-")).with_extension("json")
 }
+
+const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/plans");
