@@ -5,7 +5,7 @@ N ?= 100
 MINUTES ?= 60
 TARGET := $(abspath $(or $(CARGO_TARGET_DIR),target))
 
-.PHONY: verify quick fix sim swarm planted soak header docs install packages dist dist-check
+.PHONY: verify quick fix sim swarm planted mutants soak header docs install packages dist dist-check
 
 verify:
 	.ci/run --all
@@ -38,8 +38,13 @@ swarm:
 # Checks that the planted bugs are detected, all or some: make planted BUGS="R2 W6"
 # Selecting a test enables the dev-dependencies, so that the build of `cargo test` is reused.
 planted:
-	cargo build --workspace --bin planted --test public_paths
-	$(TARGET)/debug/planted $(BUGS)
+	cargo build --workspace --bin mutation --test public_paths
+	$(TARGET)/debug/mutation planted $(BUGS)
+
+# Draws random mutants of core, and prints those that the tests miss: make mutants ARGS="--since main"
+mutants:
+	cargo build --workspace --bin mutation --test public_paths
+	$(TARGET)/debug/mutation random $(ARGS)
 
 # Runs five members under load and faults, without an operator: make soak SEED=42 MINUTES=60
 soak:

@@ -1,8 +1,8 @@
 //! The RNG streams of a run.
 //!
 //! Each part of a plan and each workload draws from a stream of its own, so that one more draw in
-//! one part leaves all others unchanged. Never change a number: the recorded seeds of planted bugs
-//! and the saved plans would no longer reproduce their runs.
+//! one part leaves all others unchanged. Never change a number: the saved plans would no longer
+//! reproduce their runs.
 
 use ring_core::ids::len_u64;
 use ring_core::rng::Rng;

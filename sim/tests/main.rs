@@ -13,7 +13,6 @@ mod guards;
 mod jobs;
 mod manual;
 mod plans;
-mod planted;
 mod reach;
 mod replay;
 mod suites;

@@ -109,8 +109,8 @@ impl Raft {
             return false;
         }
         if self.is_stale_snapshot(index) {
-            // A stale snapshot must not replace newer committed entries (mutation R19 in
-            // `sim/planted`).
+            // A stale snapshot must not replace newer committed entries, because the leader may
+            // have counted them.
             self.send_when_durable(sender, Body::Accepted { index: self.commit }, fx);
             return false;
         }

@@ -1,5 +1,4 @@
 //! One test per rule: each sets up a replica, gives it one input, and checks the exact effects.
-//! "Mutation R2" and similar labels name the deliberate bugs in `sim/planted`.
 
 mod catch_up;
 mod data_loss;
@@ -186,7 +185,7 @@ fn proposals_of_one_turn_share_one_wal_record() {
     assert_eq!(raft.log().stored(), LogIndex(5));
 }
 
-/// Section 3.6.1; mutation R2: a vote is written to the WAL, and is sent only once it is durable.
+/// Section 3.6.1: a vote is written to the WAL, and is sent only once it is durable.
 #[test]
 fn a_vote_is_granted_after_its_wal_record() {
     let mut raft = three(1, &[1]);
@@ -199,14 +198,14 @@ fn a_vote_is_granted_after_its_wal_record() {
     };
     assert_eq!(fx, expected);
 
-    // A replica votes once per term, but the same candidate may ask again (mutation R3).
+    // A replica votes once per term, but the same candidate may ask again.
     let fx = step(&mut raft, at(0), from(3, 2, vote.clone()));
     assert_eq!(fx.sends, [to(3, 2, Body::VoteAnswer { granted: false })]);
     let fx = step(&mut raft, at(0), from(2, 2, vote));
     assert_eq!((fx.records, fx.promises.len()), (vec![], 1));
 }
 
-/// Mutation R3: learning of a leader does not allow a second vote in the same term.
+/// Learning of a leader does not allow a second vote in the same term.
 #[test]
 fn a_known_leader_does_not_free_the_vote() {
     let mut raft = three(1, &[1]);
@@ -217,7 +216,7 @@ fn a_known_leader_does_not_free_the_vote() {
     assert_eq!(fx.sends, [to(3, 2, Body::VoteAnswer { granted: false })]);
 }
 
-/// Mutation R17: logs are compared by last term first, then by length.
+/// Logs are compared by last term first, then by length.
 #[test]
 fn a_longer_log_of_an_older_term_gets_no_vote() {
     let mut raft = three(3, &[1, 3]);
@@ -329,7 +328,7 @@ fn an_append_behind_a_gap_is_rejected_with_a_hint() {
     assert_eq!(fx.sends, [to(2, 3, rejected)]);
 }
 
-/// Mutation R6: a delayed, shorter append does not remove matching entries.
+/// A delayed, shorter append does not remove matching entries.
 #[test]
 fn a_late_append_truncates_nothing() {
     let mut raft = three(1, &[1, 1, 1]);
@@ -381,7 +380,7 @@ fn a_deposed_leader_is_sent_the_current_term() {
     assert_eq!(fx, Effects { sends: vec![to(2, 5, answer)], ..Effects::default() });
 }
 
-/// Section 3.6.2, figure 3.7; mutation R1: an entry of an earlier term commits only together with
+/// Section 3.6.2, figure 3.7: an entry of an earlier term commits only together with
 /// an entry of the current term.
 #[test]
 fn a_majority_of_an_old_entry_commits_nothing() {
@@ -392,7 +391,7 @@ fn a_majority_of_an_old_entry_commits_nothing() {
     assert_eq!(raft.commit(), LogIndex(3));
 }
 
-/// Mutation R7: the leader's own copy of an entry counts only once it is durable, even if the
+/// The leader's own copy of an entry counts only once it is durable, even if the
 /// leader is the only voter.
 #[test]
 fn the_own_copy_counts_when_stored() {
@@ -469,7 +468,7 @@ fn an_append_unacknowledged_for_a_tick_triggers_a_probe() {
     assert_eq!(step(&mut raft, at(1), from(2, 2, answer)).sends, []);
 }
 
-/// Section 6.4; mutation R8: a read needs a committed entry of the current term, and heartbeat
+/// Section 6.4: a read needs a committed entry of the current term, and heartbeat
 /// responses from a quorum.
 #[test]
 fn a_read_waits_for_the_terms_first_commit_and_a_quorum() {
@@ -549,7 +548,7 @@ fn a_change_of_voters_is_joint_and_is_left_when_committed() {
     let mut fx = Effects::default();
     let voters = vec![replica(1), replica(4), replica(5)];
     let early = raft.change_membership(at(0), voters.clone(), vec![], 0, &mut fx);
-    assert_eq!(early, Err(ProposeRefused::NoCommitInTerm), "mutation R14");
+    assert_eq!(early, Err(ProposeRefused::NoCommitInTerm));
     step(&mut raft, at(0), from(2, 2, accepted(1)));
     raft.change_membership(at(0), voters.clone(), vec![], 0, &mut fx).unwrap();
     let again = raft.change_membership(at(0), voters, vec![], 0, &mut fx);

@@ -86,7 +86,7 @@ fn an_unfinished_snapshot_is_forgotten_once_entries_overtake_it() {
     assert!(raft.receiving.is_none());
 }
 
-/// A stale snapshot does not replace newer committed entries (mutation R19 in `sim/planted`).
+/// A stale snapshot does not replace newer committed entries.
 #[test]
 fn a_late_snapshot_is_not_installed() {
     let mut raft = three(2, &[1, 1, 1, 2, 2, 2, 2]);
@@ -95,7 +95,7 @@ fn a_late_snapshot_is_not_installed() {
     assert_eq!((fx.installs.len(), fx.promises), (0, vec![to(2, 2, accepted(6))]));
 }
 
-/// Mutation R15: if the log conflicts with the snapshot, the log's later entries are discarded,
+/// If the log conflicts with the snapshot, the log's later entries are discarded,
 /// including membership entries.
 #[test]
 fn a_snapshot_replaces_a_log_that_conflicts() {
@@ -143,7 +143,7 @@ fn a_follower_behind_the_compaction_point_gets_a_snapshot() {
     assert!(fx.sends.iter().any(|(member, _)| *member == MemberId(3)));
 }
 
-/// Mutation R20: a store that is ahead of the log, or conflicts with it, takes precedence.
+/// A store that is ahead of the log, or conflicts with it, takes precedence.
 #[test]
 fn a_store_ahead_of_the_log_takes_its_place() {
     let durable = Durable {

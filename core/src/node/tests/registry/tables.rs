@@ -408,8 +408,7 @@ fn unregistered_members_are_bounded() {
 }
 
 /// A removed replica that returns with its old state gets no vote and deposes no leader. A new
-/// replica is accepted before the table that lists it arrives. This test detects mutation R22 in
-/// `sim/planted`.
+/// replica is accepted before the table that lists it arrives.
 #[test]
 fn a_removed_replica_is_not_listened_to() {
     use crate::ids::ReplicaId;
