@@ -165,8 +165,11 @@ impl HostFile {
     /// Whether a member runs, and needs no secret at its address. The protection of a member that
     /// does not run proves nothing: a process without the secret may have tried to start it.
     pub(crate) fn serves_plain(&self) -> bool {
+        self.is_running() && self.protection != Some(Protection::Secret)
+    }
+
+    pub(crate) fn is_running(&self) -> bool {
         matches!(self.state, HostState::Waiting | HostState::Up)
-            && self.protection != Some(Protection::Secret)
     }
 
     /// A member that is not shared removes the file, which would name a wrong address.

@@ -287,8 +287,7 @@ impl Candidate {
 
     fn on_held(&mut self) -> Result<(), OpenError> {
         self.handover.on_held();
-        let is_running = matches!(self.file.state, HostState::Waiting | HostState::Up);
-        if let Some(hosted) = self.file.member.clone().filter(|_| is_running) {
+        if let Some(hosted) = self.file.member.clone().filter(|_| self.file.is_running()) {
             if self.takeover.is_opening() {
                 self.roles.compare(&hosted).map_err(OpenError::Config)?;
                 self.roles.compare_protection(&self.file).map_err(OpenError::Config)?;

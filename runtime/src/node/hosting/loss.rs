@@ -9,7 +9,7 @@ use ring_core::disk::DirectoryLost;
 use ring_core::remedy::Remedy;
 
 use super::place::Place;
-use crate::data_dir::host_file::{HostFile, HostState};
+use crate::data_dir::host_file::HostFile;
 use crate::state::Shared;
 
 #[derive(Default)]
@@ -23,7 +23,7 @@ impl Loss {
     /// `file` adds what only the member notices.
     pub(super) fn check(&mut self, client: &Shared, place: &mut Place, file: &HostFile) {
         place.note_files();
-        let is_running = matches!(file.state, HostState::Waiting | HostState::Up);
+        let is_running = file.is_running();
         let is_lost =
             self.is_superseded || place.is_displaced() || (is_running && file.has_lost_files);
         if !std::mem::replace(&mut self.is_lost, is_lost) && is_lost {
