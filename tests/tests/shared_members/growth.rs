@@ -23,6 +23,7 @@ fn the_status_names_each_next_step_and_needs_no_secret() {
         status["notes"].as_array().cloned().unwrap_or_default()
     };
     let old = start(0, &[]);
+    wait_status(&data, &[], "healthy: 1 member, 2 shards");
     assert!(notes().is_empty());
 
     let new = start(0, &fixture.with_peers(0));
@@ -49,6 +50,7 @@ fn the_status_names_each_next_step_and_needs_no_secret() {
     let mut last = start(0, &[]);
     new.end().ok();
     assert_eq!((last.call("increment"), last.is_host()), (visits + 1, true));
+    wait_status(&data, &[], "healthy: 1 member, 2 shards");
     assert!(notes().is_empty());
 }
 
