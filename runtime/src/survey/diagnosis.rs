@@ -59,8 +59,10 @@ impl Survey {
             Leaderless::CutOff(self.vantage)
         } else if self.silent().count() * 2 >= self.storing().count() {
             Leaderless::MajorityAbsent
-        } else {
+        } else if self.silent().next().is_some() {
             Leaderless::MembersAbsent
+        } else {
+            Leaderless::Election
         };
         Some(Outage::Leaderless(leaderless, reason))
     }

@@ -125,6 +125,8 @@ pub(super) enum Leaderless<'a> {
     /// At least half of the storing members do not answer.
     MajorityAbsent,
     MembersAbsent,
+    /// All storing members answer.
+    Election,
 }
 
 /// A member that runs, but with which this node cannot connect.

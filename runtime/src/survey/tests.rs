@@ -210,6 +210,7 @@ fn the_summary_gives_the_state_and_the_remedy() {
     elects.shards[0].leader = None;
     assert!(elects.summary().ends_with("a leader is being elected: check again in a few seconds"));
     assert!(elects.summary().starts_with("not working: 3 members, 1 of 2 shards"));
+    assert!(matches!(elects.outage(), Some(Outage::Leaderless(_, Leaderless::Election))));
 
     let mut few = survey(&[1, 2, 3], Standing::Active);
     few.replication = 5;

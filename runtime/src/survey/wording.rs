@@ -103,6 +103,9 @@ fn describe_outage(outage: &Outage<'_>) -> String {
                 Leaderless::CutOff(vantage) => format!("{line}; {}", describe_cut_off(*vantage)),
                 Leaderless::MajorityAbsent => format!("{line}; {RECOVER}"),
                 Leaderless::MembersAbsent => line,
+                Leaderless::Election => {
+                    format!("{shards} without a leader: check again in a few seconds")
+                }
             }
         }
     }
