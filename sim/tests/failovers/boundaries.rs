@@ -42,6 +42,9 @@ async fn a_follower_that_diverges_at_the_compaction_point_gets_a_snapshot() {
 
     let has_snapshot = |sim: &Sim| !sim.machines[old - 1].state().catch_up.snapshots.is_empty();
     cluster.until(secs(10), has_snapshot).await;
+    let machines = cluster.sim().machines.iter();
+    let rejections: usize = machines.map(|machine| machine.state().catch_up.rejections).sum();
+    assert!(rejections <= 5, "the leader has probed in vain {rejections} times");
     cluster.settle().await;
 }
 

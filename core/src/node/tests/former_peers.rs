@@ -182,6 +182,24 @@ fn a_restored_cluster_keeps_serving_beside_old_members() {
 }
 
 #[test]
+fn a_member_that_has_joined_a_restored_cluster_dials_join() {
+    let mut cluster = grown();
+    let mut log = cluster.log_of(1);
+    let founder = &mut log.genesis.as_mut().unwrap().members[0];
+    (founder.id, founder.birth, founder.address) = (MemberId::joiner(7), 7, String::new());
+    let (name, address) = ("m1".to_string(), "m1".to_string());
+    let join = alloc::vec!["elsewhere".to_string()];
+    let config = Config { name, address, join, gossip: Some(datagram_address(1)), ..settings() };
+
+    cluster.net.isolated.insert(1);
+    let member = cluster.restored_member(config, log);
+    cluster.replace(1, member);
+    cluster.run(Duration::from_secs(1));
+
+    assert!(cluster.net.dials.contains_key("elsewhere"), "{:?}", cluster.net.dials);
+}
+
+#[test]
 fn a_member_without_a_known_address_bootstraps_at_once() {
     let mut cluster = Cluster::start(1);
     cluster.start_first(settings(), Recovered::default());

@@ -20,6 +20,8 @@ impl Process {
                 record.chunk_bytes += data.len();
             } else if let Body::Append { entries, .. } = &raft.body {
                 record.entry_bytes += entries.iter().map(|entry| entry.body.size()).sum::<usize>();
+            } else if let Body::Rejected { .. } = &raft.body {
+                record.rejections += 1;
             }
         }
     }
