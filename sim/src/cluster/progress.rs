@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use ring_core::call::{Action, Reply};
+use ring_core::call::Reply;
 use ring_core::ids::{GroupId, len_u64};
 use ring_core::raft::message::Role;
 use ring_core::wire::message::GroupStatus;
 
-use super::{Cluster, Stuck, secs};
-use crate::world::call::{Ask, Ended};
+use super::{Cluster, Stuck};
+use crate::world::call::Ended;
 use crate::world::net::nanos;
 
 impl Cluster {
@@ -57,12 +57,8 @@ impl Cluster {
 
     async fn running_replicas(&self) -> Vec<GroupStatus> {
         let mut replicas = Vec::new();
-        for (m, machine) in self.sim.machines[..self.plan.members].iter().enumerate() {
-            let action = Action::Status { member: self.sim.oracle(|oracle| oracle.id_of(m)) };
-            let ask = Ask { timeout: secs(1), partition: String::new(), action };
-            if let Ended::Answered(Ok(Reply::Status(status))) =
-                machine.inbox.call_unrecorded(ask).await
-            {
+        for m in 0..self.plan.members {
+            if let Ended::Answered(Ok(Reply::Status(status))) = self.ask_status(m).await {
                 replicas.extend(status.groups);
             }
         }

@@ -46,7 +46,10 @@ pub(crate) fn every_seed_passes(suite: Suite, count: u64) -> Totals {
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
     assert_eq!(totals.runs, seeds.end - seeds.start);
     let name = format!("{suite:?}").to_lowercase();
-    totals.print(&name, &format!("seeds {} to {}", seeds.start, seeds.end - 1));
+    let runs = format!("seeds {} to {}", seeds.start, seeds.end - 1);
+    // `eprintln!` would go to the test harness, which hides the output of a test that passes.
+    let line = format!("{name:>18}  {runs:<16}{totals}\n");
+    io::stderr().write_all(line.as_bytes()).expect("standard error can be written");
     totals
 }
 
@@ -61,12 +64,6 @@ impl Totals {
         self.answered_requests += report.requests.answered;
         self.ended_streams += report.streams.1;
         self.watched_changes += report.watches.1;
-    }
-
-    /// Writes one line past the test harness, which would hide the output of a test that passes.
-    pub(crate) fn print(&self, name: &str, runs: &str) {
-        let line = format!("{name:>18}  {runs:<16}{self}\n");
-        io::stderr().write_all(line.as_bytes()).expect("standard error can be written");
     }
 }
 
