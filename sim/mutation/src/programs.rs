@@ -50,15 +50,22 @@ impl Program {
 
     /// Runs a test without mutants, which it must pass.
     pub(crate) fn control(&self, test: &str) -> Result<Run, Error> {
-        let run = self.run(test, &[], CPU_MAX)?;
+        let run = self.run(test, &[], None, CPU_MAX)?;
         if !run.has_passed {
             return Err(format!("{test} fails without a mutant:\n{}", run.output).into());
         }
         Ok(run)
     }
 
-    /// A test also fails if it exceeds its CPU time or its memory, because a mutant may loop.
-    pub(crate) fn run(&self, test: &str, mutants: &[&str], cpu: Duration) -> Result<Run, Error> {
+    /// A test also fails if it exceeds its CPU time or its memory, because a mutant may loop. With
+    /// a `check`, the oracle ignores all others.
+    pub(crate) fn run(
+        &self,
+        test: &str,
+        mutants: &[&str],
+        check: Option<&str>,
+        cpu: Duration,
+    ) -> Result<Run, Error> {
         let limited = format!(
             r#"ulimit -c 0; ulimit -d {MEMORY_KIB}; ulimit -t {}; exec "$0" --exact "$1""#,
             cpu.as_secs()
@@ -70,6 +77,7 @@ impl Program {
             .arg(test)
             .current_dir(&self.directory)
             .env(switch::VARIABLE, mutants.join(","))
+            .envs(check.map(|name| ("SIM_CHECK", name)))
             .envs([("MADSIM_TEST_SEED", "1"), ("MADSIM_TEST_NUM", "20"), ("RUST_BACKTRACE", "0")])
             // The control must get the same inputs. Any failing input is enough, so it is neither
             // shrunk nor saved.
@@ -83,15 +91,16 @@ impl Program {
 }
 
 impl Run {
-    /// The name of the first check of the simulator that has failed, such as `MATCH`.
-    pub(crate) fn check(&self) -> Option<&str> {
+    /// The names of the simulator's checks that have failed, such as `MATCH`.
+    pub(crate) fn checks(&self) -> impl Iterator<Item = &str> {
         let is_name = |word: &&str| {
             word.len() > 2
                 && *word != "FAILED"
                 && word.starts_with(|first: char| first.is_ascii_uppercase())
                 && word.bytes().all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit())
         };
-        self.output.split([' ', '\n', '"']).filter_map(|word| word.strip_suffix(':')).find(is_name)
+        let words = self.output.split([' ', '\n', '"']);
+        words.filter_map(|word| word.strip_suffix(':')).filter(is_name)
     }
 }
 
@@ -124,7 +133,7 @@ mod tests {
             ("seed 7 FAILED: crash: panicked at core/src/a.rs:5:9:\n123: 4", None),
         ] {
             let run = Run { has_passed: false, output: output.into(), time: Duration::ZERO };
-            assert_eq!(run.check(), check, "{output}");
+            assert_eq!(run.checks().next(), check, "{output}");
         }
     }
 }

@@ -84,13 +84,15 @@ impl Programs {
         let others = others.into_iter().filter(|_| record).map(|test| (&self.suites, test));
 
         for (program, test) in own.into_iter().chain(others) {
-            let run = program.run(test, &[&bug.id], CPU_MAX)?;
-            let result = if run.has_passed { "passes" } else { run.check().unwrap_or("fails") };
+            let expected = bug.check.as_deref();
+            let run = program.run(test, &[&bug.id], expected, CPU_MAX)?;
+            let check = run.checks().find(|it| Some(*it) == expected).or(run.checks().next());
+            let result = if run.has_passed { "passes" } else { check.unwrap_or("fails") };
             let is_recorded = bug.has_recorded(test);
             if is_recorded || !run.has_passed {
                 writeln!(io::stdout(), "{:5} {}: {test}: {result}", bug.id, bug.name)?;
             }
-            if !run.has_passed && (bug.check.is_none() || bug.check.as_deref() == run.check()) {
+            if !run.has_passed && (expected.is_none() || check == expected) {
                 if !is_recorded {
                     bug.record(test)?;
                 }

@@ -43,6 +43,9 @@ pub(super) fn run(program: &Program, names: &[&str]) -> Result<Vec<Fate>, Error>
     for mutant in baselines.iter().flat_map(|baseline| &baseline.differing) {
         fates[*mutant] = Fate::Survived;
     }
+    for (name, _) in names.iter().zip(&fates).filter(|(_, fate)| **fate == Fate::Unreached) {
+        eprintln!("{name} changes no decision");
+    }
     let fates = Mutex::new(fates);
     parallel::map(&baselines, |baseline| try_test(program, baseline, names, &fates))?;
     Ok(lock(&fates).clone())
@@ -59,9 +62,10 @@ fn try_test(
     let alive: Vec<usize> = differing.iter().copied().filter(is_alive).collect();
     bisect(&alive, false, &|mutants| {
         let on: Vec<&str> = mutants.iter().map(|mutant| names[*mutant]).collect();
-        let run = program.run(test, &on, *time * SLOWDOWN_MAX + CPU_MIN)?;
+        let run = program.run(test, &on, None, *time * SLOWDOWN_MAX + CPU_MIN)?;
         if let ([mutant], false) = (mutants, run.has_passed) {
-            let by = run.check().map_or(String::from(*test), |check| format!("{test} ({check})"));
+            let check = run.checks().next();
+            let by = check.map_or(String::from(*test), |check| format!("{test} ({check})"));
             eprintln!("{} is detected by {by}", names[*mutant]);
             lock(fates)[*mutant] = Fate::Detected(by);
         }
