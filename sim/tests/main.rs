@@ -16,3 +16,4 @@ mod plans;
 mod reach;
 mod replay;
 mod suites;
+mod variants;
