@@ -42,6 +42,11 @@ fn tuned() {
 }
 
 #[test]
+fn rolling_restart() {
+    first_passes(Suite::Steady, Plan::has_checked_restart);
+}
+
+#[test]
 fn topics_with_readers() {
     first_passes(Suite::Topics, |plan| plan.workload.reader_drivers > 0);
 }
