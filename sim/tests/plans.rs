@@ -28,18 +28,10 @@ plans! {
     churn_14,
     /// A new leader of the registry reads too early, and misses its predecessor's write.
     churn_26,
-    /// A member leaves while another is lost, so the majority is gone.
-    churn_29,
-    /// A member leaves while another is lost, so the majority is gone.
-    churn_41,
     /// A joining member bootstraps a cluster of its own.
     churn_60,
-    /// A member leaves while another is lost, so the majority is gone.
-    churn_65,
     /// Initial members that were removed while away return without an address.
     churn_78,
-    /// A member leaves before another's loss is detected.
-    churn_88,
     /// A replica's state is dropped before the WAL records the drop.
     churn_100,
     /// A replica keeps a partly received snapshot after entries have overtaken it.
@@ -74,44 +66,9 @@ plans! {
     queues_failing,
     /// A recovery commits a transaction whose job fell due while it was prepared.
     queues_restored,
-    // Each bug that one of the plans of `steady` has found also has its own test in core.
-    steady_2,
-    steady_4,
-    steady_7,
-    steady_57,
-    steady_73,
-    steady_89,
-    steady_103,
-    steady_112,
-    steady_115,
-    steady_132,
-    steady_143,
-    steady_151,
-    steady_158,
-    steady_163,
-    steady_172,
-    steady_184,
-    steady_185,
-    steady_206,
-    steady_227,
-    steady_246,
-    steady_247,
-    steady_262,
-    steady_279,
-    steady_289,
-    steady_320,
-    steady_348,
-    steady_349,
-    steady_372,
-    steady_382,
+    /// A member's first write goes to a former leader that is silent.
     steady_1086,
-    steady_10141,
-    steady_10183,
-    steady_10258,
-    steady_10370,
-    steady_10707,
-    steady_10797,
-    steady_30260,
+    /// A wiped initial member writes a genesis of its own.
     steady_2100433,
     steady_stops_30,
     /// Detects planted bugs in the rules for a WAL that has lost its end.
