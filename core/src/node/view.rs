@@ -406,6 +406,9 @@ impl<'a> View<'a> {
         let all = &mut outstanding;
         all.add("comparisons", node.comparisons.pending());
         all.add("doubts about the WAL", node.doubt.iter().count());
+        let defects = node.repairs.damaged().chain(node.repairs.diverged());
+        let dropped = defects.filter(|id| node.replicas.get(id).is_none());
+        all.add("defects of dropped replicas", dropped.count());
         node.wal.count_outstanding(all);
         node.caller.count_outstanding(all);
         node.reads.count_outstanding(all);

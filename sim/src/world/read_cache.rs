@@ -1,6 +1,7 @@
 //! The read cache of a machine: the table of its process, and a reader that outlives the process,
 //! as the other processes of a shared member do.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use ring_core::call::{KeyRead, Reply};
@@ -18,13 +19,14 @@ use crate::world::call::{Ask, Ended};
 pub(crate) struct MachineCache {
     table: Mutex<SimTable>,
     reader: OnceLock<ReadCache<SimEntries>>,
+    open_calls: AtomicUsize,
 }
 
 /// The table of one process.
 #[derive(Clone, Default)]
 struct SimTable(Arc<Mutex<Numbers>>);
 
-#[derive(Default)]
+#[derive(Clone, Default, PartialEq)]
 struct Numbers {
     is_alive: bool,
     generation: u64,
@@ -74,10 +76,13 @@ impl Sim {
             Some(reply) => Err(reply),
             None => {
                 let table = lock(&self.machines[machine].cache.table).clone();
-                let read = (partition, &mut ask.action);
-                let miss = may_hit.then(|| reader.begin_read(table, read, self.clocks_of(machine)));
+                let (read, before) = ((partition, &mut ask.action), lock(&table.0).clone());
+                let miss = may_hit
+                    .then(|| reader.begin_read(table.clone(), read, self.clocks_of(machine)));
                 let written = reader.begin_write(partition, &asked.action);
-                Ok((self.machines[machine].inbox.call_unrecorded(ask), miss.flatten(), written))
+                self.machines[machine].cache.open_calls.fetch_add(1, Ordering::Relaxed);
+                let pending = self.machines[machine].inbox.call_unrecorded(ask);
+                Ok((pending, miss.flatten().zip(Some((table, before))), written))
             }
         };
         async move {
@@ -88,13 +93,30 @@ impl Sim {
             let ended = pending.await;
             let (reader, now) = (sim.reader_of(machine), sim.clocks_of(machine));
             reader.end_write(&written);
+            let cache = &sim.machines[machine].cache;
+            let is_last_call = cache.open_calls.fetch_sub(1, Ordering::Relaxed) == 1;
             let Ended::Answered(Ok(mut reply)) = ended else { return ended };
-            if let Some(miss) = miss {
+            if let Some((miss, (table, before))) = miss {
                 sim.oracle(|oracle| oracle.hits.on_fill(machine, &asked, &reply, now));
+                let never_expires = matches!(&reply, Reply::Expiring { values, expiries, .. }
+                    if values.len() == 1 && expiries.of(0).is_none());
                 reply = reader.end_read(miss, reply, now);
+                if never_expires && is_last_call && before.is_alive && before == *lock(&table.0) {
+                    sim.check_kept(machine, &asked);
+                }
             }
             sim.oracle(|oracle| oracle.hits.on_reply(begun, &asked, &reply));
             Ended::Answered(Ok(reply))
+        }
+    }
+
+    /// A read must hit directly after it has missed, if nothing has changed and no write is open.
+    fn check_kept(&self, machine: usize, ask: &Ask) {
+        let (reader, now) = (self.reader_of(machine), self.clocks_of(machine));
+        let read = KeyRead::of(&ask.action).expect("only a read can miss");
+        if reader.lookup(ask.partition.as_bytes(), &read, || now).is_none() {
+            let problem = format!("machine {machine}: {ask:?} misses again");
+            self.oracle(|oracle| oracle.fail("CACHE", problem));
         }
     }
 

@@ -532,6 +532,7 @@ impl Replicas {
         }
         assert_eq!(self.memory_bytes, in_memory, "3: bytes of entries");
         assert_eq!(self.proposal_bytes, proposed, "3: bytes of proposals");
+        self.transfers.check();
     }
 
     pub(super) fn count_outstanding(&self, all: &mut Outstanding) {

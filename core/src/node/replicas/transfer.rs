@@ -187,6 +187,10 @@ impl Transfers {
         waits.then(|| self.budget.free_at())
     }
 
+    pub(super) fn check(&self) {
+        assert!(self.chunks.keys().all(|it| self.open.contains_key(it)), "a chunk has a snapshot");
+    }
+
     pub(super) fn count_outstanding(&self, all: &mut Outstanding) {
         all.add("outgoing snapshots", self.open.len() + self.waiting.len());
         all.add("chunks to read", self.chunks.len() + usize::from(self.reading.is_some()));
@@ -299,6 +303,7 @@ mod tests {
             transfers.on_loaded(Instant(0), 1);
         }
         assert_eq!(read, [2, 3, 4, 5, 6, 7, 8, 9]);
+        assert_eq!(transfers.deadline(), None);
         assert_eq!(transfers.end_group(GroupId(1)).len(), 8);
         assert_eq!(transfers.group_of(SnapshotId(9)), None);
     }

@@ -95,6 +95,34 @@ fn an_open_scan_ends_and_a_waiting_watch_moves() {
     assert!(cluster.call(leader, Action::ScanNext { cursor, limit: 1 }).is_err());
 }
 
+#[test]
+fn a_local_read_that_awaits_its_bound_leaves_nothing_behind() {
+    let mut cluster = filled(3);
+    let follower = (cluster.leaders(shard())[0] + 1) % 3;
+    cluster.net.isolated.insert(follower);
+    cluster.submit(follower, "p", Action::Get { key: "k".into(), consistency: Consistency::Local });
+    cluster.settle();
+    assert_eq!(cluster.members[follower].node.reads.len(), 1);
+
+    cluster.judge(follower, true);
+
+    assert!(cluster.members[follower].node.replicas[&shard()].confirming().is_empty());
+}
+
+#[test]
+fn the_verdict_ends_with_its_replica() {
+    let mut cluster = filled(3);
+    let follower = (cluster.leaders(shard())[0] + 1) % 3;
+    cluster.judge(follower, true);
+
+    cluster.call(0, Action::SetReplication { replicas: 1 }).unwrap();
+    cluster.run(SECOND * 20);
+
+    let node = &cluster.members[follower].node;
+    assert!(node.replicas.get(&shard()).is_none());
+    assert_eq!(node.repairs.diverged().count(), 0);
+}
+
 /// It may have the longest log, and must then pass that on.
 #[test]
 fn a_shard_continues_with_a_diverged_replica_in_its_majority() {
