@@ -20,6 +20,7 @@ struct Fixture {
     /// The calls that have no result: long polls, and those on a queue that is down.
     open: Vec<(u64, usize, TopicAction)>,
     calls: usize,
+    rounds: usize,
     last_take: u64,
     ended: Vec<Result<String, TakeError>>,
 }
@@ -48,6 +49,7 @@ impl Fixture {
             queues: queues.iter().map(|_| Model::default()).collect(),
             open: Vec::new(),
             calls: 0,
+            rounds: 0,
             last_take: 0,
             ended: Vec::new(),
         };
@@ -108,6 +110,8 @@ impl Fixture {
         match step {
             TakerStep::Call { id, topic, action: Action::Topic(action), .. } => {
                 self.calls += 1;
+                self.rounds +=
+                    usize::from(matches!(action, TopicAction::ClaimWith { ahead: 0, .. }));
                 self.open.push((id, str::from_utf8(&topic).unwrap().parse().unwrap(), action));
             }
             TakerStep::End { result, .. } => {
@@ -266,9 +270,10 @@ fn a_waiting_take_claims_only_the_job_that_has_woken_it() {
 }
 
 #[test]
-fn a_large_take_makes_few_claims_that_find_nothing() {
+fn a_large_take_makes_few_rounds_and_few_claims_that_find_nothing() {
     let mut it = Fixture::new(NEW, &[&[0; 100]]);
     assert_eq!(it.take(COUNT_MAX).split(' ').count(), 100);
+    assert!(it.rounds <= 3, "{}", it.rounds);
     assert!(it.calls < 400, "{}", it.calls);
 }
 
@@ -353,6 +358,25 @@ fn no_job_of_a_round_overtakes_one_that_was_returned() {
     it.queues[0].is_down = false;
     it.run();
     assert_eq!(it.ended, ["a2", "a3"].map(|job| Ok(job.into())));
+}
+
+#[test]
+fn a_returned_job_restores_the_priority_of_its_queue() {
+    let mut it = Fixture::new(NEW, &[&[5, 5, 0, 0], &[3]]);
+    assert_eq!(it.take(1), "a1");
+    it.queues[0].is_down = true;
+    it.begin(3, LONG);
+    for (priority, number) in [(5, 2), (0, 3)] {
+        let (call, ..) = it.open.remove(0);
+        it.queues[0].waiting.pop_first();
+        it.taker.on_reply(it.now, call, Ok(claim(priority, number)));
+    }
+
+    assert!(it.taker.cancel(it.now, it.last_take));
+    it.queues[0].is_down = false;
+    it.run();
+
+    assert_eq!([it.take(1), it.take(1)], ["a2", "b1"]);
 }
 
 #[test]

@@ -6,11 +6,14 @@ use super::timed::{START_MS, Timed, put_with, seconds};
 use super::*;
 use crate::encoding::encode;
 use crate::ids::Epoch;
+use crate::shard::expiry_row::{ExpiryRow, Usage};
 use crate::shard::key;
 use crate::shard::kv::command::{Expiry, KeyCommand};
 use crate::shard::kv::query::{BudgetUse, KeyAnswer, KeyQuery};
 use crate::shard::task::BudgetTotals;
 use crate::shard::transaction::command::{Op, TransactionCommand, TransactionOutcome, TxnId};
+use crate::shard::transfer::{Checker, encode_pair};
+use crate::shard::ttl::End;
 use crate::store::View;
 
 const KIB: u64 = 1024;
@@ -106,6 +109,23 @@ fn only_a_key_whose_last_write_was_evictable_counts_or_goes() {
     timed.apply(put_with("never", 1, Expiry::Never.evictable(2 * KIB)));
     timed.apply_all(&["a", "b", "c"].map(|key| cache(key, 2)));
     assert_eq!(keys(&mut timed), ["b", "c", "lasting", "never", "session"]);
+}
+
+#[test]
+fn a_snapshot_of_an_earlier_format_is_refused_if_it_has_an_evictable_key() {
+    let row = ExpiryRow::new(End::At(SECOND), (b"p", b"k"), None);
+    let usage = encode(&Usage { order: Revision(1), bytes: 1024, max_bytes: KIB });
+    for (version, value, is_sound) in [(9, &[][..], true), (9, &usage, false), (11, &usage, true)] {
+        let mut timed = Timed::new(version);
+        timed.apply(put("k", "v"));
+        let meta = timed.shard.worker.state(GROUP).unwrap().meta.encode();
+        let mut pairs = Vec::new();
+        encode_pair(&mut pairs, &[key::META], &meta);
+        encode_pair(&mut pairs, row.suffix(), value);
+
+        let checked = Checker::begin(GROUP, &pairs).unwrap().accept(&pairs, |_, _| {});
+        assert_eq!(checked.is_ok(), is_sound, "{version}: {checked:?}");
+    }
 }
 
 #[test]

@@ -279,6 +279,21 @@ fn a_task_that_rewrites_much_applies_all_its_entries_and_wakes_a_watch_afterward
     assert_eq!(first, (Revision(2), Some(LARGE)));
 }
 
+/// An empty entry halts the worker, which shows the history as it is in the middle of the task.
+#[test]
+fn the_history_is_bounded_during_a_task_that_rewrites_much() {
+    let mut shard = with_large_value();
+    let touch = |seq| data_of(12, 0, vec![item(1, seq, 1, &expire("k", seconds(9)))]);
+    let mut entries = Vec::from_iter((2..=7).map(|seq| entry(seq + 1, touch(seq))));
+    entries.push(entry(9, EntryBody::Data(Bytes::new())));
+    run(&mut shard.worker, [apply(&entries)]);
+
+    let history = &shard.worker.state(GROUP).unwrap().history;
+    let retained = Vec::from_iter(history.after(Revision(0)).map(|past| past.revision.0));
+    assert_eq!(retained.last(), Some(&7));
+    assert!(retained.len() * LARGE <= Limits::default().history_bytes.max(LARGE), "{retained:?}");
+}
+
 #[test]
 fn an_older_entry_or_another_kind_of_expiry_is_malformed() {
     let others = [Expiry::Keep, Expiry::WhileUp, Expiry::Lease(Token(1)), seconds(0)];

@@ -221,6 +221,32 @@ fn postponed_jobs_get_every_second_start() {
 }
 
 #[test]
+fn an_empty_grant_gives_postponed_jobs_no_further_turn() {
+    let mut bench = Bench::with_jobs(format::DELAYS_KEEP_PLACES, vec![new_job("", 0)]);
+    for now in [0, SECOND] {
+        bench.tick(now);
+        let (claim, ..) = bench.take_job();
+        bench.finish(claim, JobFailure::Postponed(SECOND));
+    }
+
+    assert_eq!(bench.take_seqs(1), []);
+    bench.add_jobs(vec![new_job("", 0)]);
+    bench.tick(2 * SECOND);
+
+    assert_eq!(bench.take_seqs(2), [1, 0]);
+}
+
+#[test]
+fn jobs_in_a_line_alternate_with_plain_jobs() {
+    let jobs = [vec![delayed(0, 10); 3], vec![new_job("", 0); 3]].concat();
+    let mut bench = Bench::with_jobs(format::PREVIOUS, jobs);
+
+    bench.wall_ms += 10;
+
+    assert_eq!(bench.take_seqs(6), [0, 3, 1, 4, 2, 5]);
+}
+
+#[test]
 fn an_earlier_format_keeps_its_order() {
     let jobs = vec![delayed(2, 10), new_job("", 2), new_job("", 2), new_job("", 2)];
     let mut bench = Bench::with_jobs(format::PREVIOUS, jobs);

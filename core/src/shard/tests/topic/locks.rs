@@ -73,7 +73,9 @@ fn prepared_records_lock_the_end_of_their_topic_and_keep_their_ids() {
 fn queries_about_the_end_wait_for_earlier_participants_only() {
     let (from, to) = (Bound::Unbounded, Bound::Unbounded);
     let range = TopicQuery::Page { from, to, reverse: true, limit: 1 };
-    for query in [range, TopicQuery::Info, next("p", 1, None), inspect("p", false)] {
+    let to = Bound::Included(Position::Seq(0));
+    let prepared = TopicQuery::Page { from, to, reverse: false, limit: 1 };
+    for query in [range, prepared, TopicQuery::Info, next("p", 1, None), inspect("p", false)] {
         let mut bench = Bench::new();
         bench.change(make(Offset::All)).unwrap();
         bench.one(prepare(vec![append("t", &["a"])]));
