@@ -119,3 +119,22 @@ impl Isolation {
 
 /// The lifetime of a report, in election timeouts.
 const REPORT_TIMEOUTS: u32 = 3;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::fixture::Fixture;
+    use crate::node::fixture::Is::{Absent, Sound};
+
+    #[test]
+    fn an_isolated_member_reports_once_per_election_timeout() {
+        let Fixture { now, config, mut peers, .. } = Fixture::follower([Sound, Sound, Absent]);
+        let mut isolation = Isolation::default();
+        let reports = [0, 1, 2, 3, 4, 5].map(|halves| {
+            let (now, mut out) = (now + config.timers.election_max / 2 * halves, Vec::new());
+            isolation.review(now, (false, &config.timers), &mut peers, &mut out);
+            out.len()
+        });
+        assert_eq!(reports, [0, 0, 1, 0, 1, 0]);
+    }
+}

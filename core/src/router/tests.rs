@@ -1,10 +1,11 @@
-//! When a route keeps its session, and when it opens another.
+//! When a route keeps its session, when it opens another, and when it pauses.
 
 use alloc::vec;
 
 use super::*;
-use crate::ids::{Revision, SessionId};
+use crate::ids::{Revision, Seq, SessionId};
 use crate::shard::command::{ItemOutcome, Outcome};
+use crate::shard::semaphore::command::SemaphoreCommand;
 use crate::wire::message::Message;
 
 pub(super) struct OneMember;
@@ -138,4 +139,31 @@ fn a_command_whose_reply_the_shard_has_forgotten_has_an_unknown_outcome() {
         "{replies:?}"
     );
     assert_eq!(sent, []);
+}
+
+/// `Busy` names no lane. A lease must not be delayed because plain writes have been rejected.
+#[test]
+fn a_busy_leader_pauses_only_the_lane_that_awaits_a_response() {
+    let mut router = Router::new(Timers::default(), &Limits::default(), Rng::new(1));
+    let (now, group, leader) = (Instant(1), GroupId(1), MemberId(1));
+    let drive = |router: &mut Router| {
+        let mut sent = Vec::new();
+        router.drive(now, &OneMember, &mut sent, &mut Vec::new());
+        sent
+    };
+    let deadline = now + Duration::from_secs(10);
+    let urgent = Command::Semaphore(SemaphoreCommand::Keep { tokens: Vec::new() });
+    for (id, command) in [(1, &urgent), (2, &put())] {
+        router.write(now, RequestId(id), deadline, group, command);
+        let [(_, Message::Open { nonce, .. })] = drive(&mut router)[..] else { panic!() };
+        router.on_opened(now, leader, group, nonce, SessionId(id));
+        assert_eq!(drive(&mut router).len(), 1);
+    }
+    let done = vec![(Seq(1), ItemOutcome::Done(Outcome::Malformed))];
+    router.on_proposed(now, leader, group, SessionId(1), done, &mut Vec::new());
+
+    router.on_busy(now, leader, group);
+    router.write(now, RequestId(3), deadline, group, &urgent);
+    let sent = drive(&mut router);
+    assert!(matches!(sent[..], [(_, Message::Propose { session: SessionId(1), .. })]), "{sent:?}");
 }

@@ -1,8 +1,9 @@
-//! Tests of which addresses a node dials.
+//! Tests of which addresses a node dials, and of the order of the handshake.
 
 use super::targets::FRUITLESS;
 use super::*;
 use crate::ids::ClusterId;
+use crate::wire::message::Refusal;
 use alloc::string::ToString;
 
 const A_MINUTE: Duration = Duration::from_secs(60);
@@ -346,4 +347,41 @@ fn a_handshake_under_way_does_not_outlive_its_address() {
     assert_eq!(links.set_up(MemberId::joiner(1), ConnId(1), here), None);
     now = now + A_MINUTE;
     assert_eq!(dialled(&mut links, now), ["b"]);
+}
+
+/// A second connection would replace the member's link.
+#[test]
+fn the_seed_of_a_connected_member_is_not_redialled_when_the_member_moves() {
+    let mut links = Links::new(Timers::default(), 8, 8);
+    let (member, now) = (MemberId::joiner(3), Instant(0));
+    links.add_target(now, None, "seed".to_string());
+    links.add_target(now, Some(member), "a".to_string());
+    let [seed, named] = dials(&mut links, now)[..] else { panic!("both dials are due") };
+    answered(&mut links, now, (seed, 1), member);
+    answered(&mut links, now, (named, 2), member);
+    links.readdress(now, member, Some(&"b".to_string()));
+    assert_eq!(dials(&mut links, now + A_MINUTE), []);
+}
+
+#[test]
+fn a_seed_outlives_the_member_that_was_registered_at_its_address() {
+    let mut links = Links::new(Timers::default(), 8, 8);
+    let (member, now) = (MemberId::joiner(3), Instant(0));
+    links.add_target(now, Some(member), "a".to_string());
+    links.add_target(now, None, "a".to_string());
+    links.readdress(now, member, None);
+    assert_eq!(dialled(&mut links, now), ["a"]);
+}
+
+/// The peer would get a link without having validated this node.
+#[test]
+fn a_welcome_on_a_connection_that_was_not_dialled_is_refused() {
+    let mut links = Links::new(Timers::default(), 8, 8);
+    links.on_connected(Instant(0), ConnId(1), None, &me(), &mut Vec::new());
+    let who = Identity { member: MemberId::joiner(2), ..me() };
+    let welcome = Message::Welcome(Box::new(Welcome { version: VERSION_MAX, who, genesis: None }));
+    let (members, boots, former) = (&OrdMap::new(), &OrdMap::new(), &OrdSet::new());
+    let state = HandshakeState { me: &me(), members, boots, former, version: 0, held: None };
+    let refused = Handshake::Refused { peer: None, reason: Refusal::Stranger };
+    assert_eq!(links.on_handshake(ConnId(1), &welcome, &state), Some(refused));
 }

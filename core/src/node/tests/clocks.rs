@@ -95,6 +95,16 @@ fn members_of_the_previous_release_get_no_request_and_agree() {
     assert_eq!(errors_in_days(&cluster), [None; 3]);
 }
 
+/// The client would count the request as a fault of the member.
+#[test]
+fn a_client_gets_no_request() {
+    let (mut cluster, _) = start();
+    let client = cluster.client("m0", Config::default());
+    cluster.run(SECOND * 2);
+    let node = &cluster.members[client].node;
+    assert_eq!((node.peers.links().connected().count(), node.view().peer_faults()), (3, 0));
+}
+
 /// Members that have just registered are witnesses before they get a replica.
 #[test]
 fn a_changed_correction_changes_the_generation_of_the_read_cache() {

@@ -47,6 +47,20 @@ fn ttl(cluster: &mut Cluster, member: usize) -> Option<Ttl> {
 }
 
 #[test]
+fn a_ttl_must_be_above_zero_and_at_most_ten_years() {
+    let mut cluster = Cluster::start(1);
+    cluster.run(SECOND * 3);
+    let (now, ten_years) = (cluster.now, SECOND * 86_400 * 3650);
+    let table = [(Duration::ZERO, false), (ten_years, true), (ten_years + SECOND, false)];
+    for (request, (ttl, is_valid)) in (1..).zip(table) {
+        let action = put_action("k".into(), "v".into(), Expiry::After(ttl));
+        let call = Call { deadline: now.instant + SECOND, partition: "p".into(), action };
+        let result = cluster.members[0].node.submit(now, RequestId(request), call);
+        assert_eq!(result.is_ok(), is_valid, "{ttl:?}: {result:?}");
+    }
+}
+
+#[test]
 fn each_member_reports_an_evictable_key_and_its_budget() {
     let (mut cluster, leader) = start();
     let (key, expiry) = (Bytes::from("k"), Expiry::After(SECOND * 3600).evictable(5000));

@@ -107,6 +107,23 @@ fn former_peers_that_arrive_late_halt_the_second_cluster() {
     }
 }
 
+/// A member with a slow disk would otherwise serve the second cluster while the dials continue.
+#[test]
+fn further_dials_do_not_postpone_the_halt() {
+    let mut cluster = grown();
+    cluster.start_first_unnoticed(first());
+    cluster.members[0].disk_stalls = true;
+    cluster.run(Duration::from_secs(3));
+
+    let is_of_dial = |record: &Record| matches!(record, Record::PeerBoot { .. });
+    let Member { appended, inputs, .. } = &mut cluster.members[0];
+    let batch = appended.iter().find(|batch| batch.records.iter().any(is_of_dial)).unwrap();
+    inputs.push_back(Input::Stored { upto: batch.seq });
+    cluster.settle();
+
+    assert_eq!(cluster.members[0].halt, cluster.halt_for_old_cluster());
+}
+
 #[test]
 fn a_restart_after_the_halt_does_not_come_up_beside_the_old_members() {
     let mut cluster = grown();
@@ -268,6 +285,24 @@ fn a_client_soon_knows_that_another_cluster_has_the_addresses_of_its_members() {
     assert!(cluster.members[client].node.is_replaced(cluster.now.instant));
 }
 
+/// The address is not a seed, and the other two members may return.
+#[test]
+fn another_cluster_at_one_of_three_addresses_is_not_a_replacement() {
+    let mut cluster = grown();
+    let client = cluster.client("m0", settings());
+    cluster.run(Duration::from_secs(2));
+
+    cluster.net.isolated.extend([0, 1]);
+    let config = Config { name: "m2".into(), address: "m2".into(), ..settings() };
+    let other = cluster.restored_member(config, Recovered::default());
+    cluster.replace(2, other);
+    cluster.run(Duration::from_secs(30));
+
+    let Member { node, events, .. } = &cluster.members[client];
+    assert!(events.iter().any(|event| matches!(event, Event::PeerRefused { .. })));
+    assert!(!node.is_replaced(cluster.now.instant));
+}
+
 #[test]
 fn a_client_that_expects_a_cluster_accepts_no_other() {
     let mut cluster = Cluster::alone();
@@ -285,6 +320,15 @@ fn a_client_that_expects_a_cluster_accepts_no_other() {
     cluster.members[client].node.expect_cluster(expected);
     cluster.settle();
     assert_eq!(cluster.members[client].halt, Some(Halt::WrongCluster { expected, found }));
+}
+
+#[test]
+fn a_member_ignores_an_expected_cluster() {
+    let mut cluster = Cluster::alone();
+    let own = cluster.members[0].node.cluster.genesis().unwrap().cluster;
+    cluster.members[0].node.expect_cluster(crate::ids::ClusterId(own.0 ^ 1));
+    cluster.settle();
+    assert_eq!(cluster.members[0].halt, None);
 }
 
 /// The settings of one of the initial members `m0` and `m1`, by a list or by peer discovery.

@@ -36,6 +36,13 @@ fn a_response_to_a_future_round_is_dropped() {
 }
 
 #[test]
+fn a_message_with_the_receivers_own_id_is_dropped() {
+    let (_, message) = from(1, 3, append((1, 1), 2, vec![entry(2, 3)]));
+    let fx = step(&mut follower(), at(0), (MemberId(2), message));
+    assert_eq!(fx, fault(2, "a raft message for another replica"));
+}
+
+#[test]
 fn a_second_leader_of_a_term_is_not_followed() {
     for mut raft in [follower(), leader(membership(&[1, 2, 3], &[]), &[1])] {
         let fx = step(&mut raft, at(0), from(3, 2, append((1, 1), 2, vec![entry(2, 2)])));
