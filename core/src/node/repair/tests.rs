@@ -126,8 +126,9 @@ fn a_diverged_replica_yields_unless_it_is_the_last_source_of_a_refill() {
 fn a_divergence_is_tied_only_if_it_includes_all_voters() {
     let table = [(DIVERGED, Some(RepairObstacle::Tied)), (Sound, None), (Absent, None)];
     for (third, expected) in table {
+        // This member has yet to report its own divergence.
         let (fixture, mut repairs) =
-            (Fixture::leader([DIVERGED, DIVERGED, third]), Repairs::default());
+            (Fixture::leader([Sound, DIVERGED, third]), Repairs::default());
         repairs.set_diverged(SHARD, true);
         let (now, members, replicas) = (fixture.now, fixture.members(), &fixture.replicas);
         let sources = Sources { now, members, replicas, format: format::REPAIRS, headroom: 0 };

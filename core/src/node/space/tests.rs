@@ -5,17 +5,18 @@ use bytes::Bytes;
 
 use super::*;
 use crate::encoding::encode;
-use crate::ids::{LogIndex, MemberId, Seq, SessionId};
+use crate::ids::{LogIndex, MemberId, SegmentId, Seq, SessionId};
 use crate::node::fixture::Is::{Absent, Defective, Free, Sound};
 use crate::node::fixture::{Fixture, Is, MIB, SHARD, disk};
 use crate::node::replicas::ApplyPace;
-use crate::raft::Flow;
+use crate::raft::{Effects, Flow};
 use crate::shard::command::{Command, Item, Payload};
 use crate::shard::kv::command::{Expiry, KeyCommand};
 use crate::shard::task::News;
 use crate::shard::topic::job::command::{JobCommand, JobTarget};
 use crate::shard::transaction::command::{Op, TransactionCommand, TxnId};
 use crate::shard::{Allowance, PAYLOAD_VERSION, RewriteLimit, SpaceNews};
+use crate::wal::Tail;
 use crate::wire::health::Defect;
 
 fn space_of(fixture: &Fixture) -> Space {
@@ -24,6 +25,10 @@ fn space_of(fixture: &Fixture) -> Space {
         space.on_measured(disk, &fixture.wal);
     }
     space
+}
+
+fn wal_of(mib: u64) -> Wal {
+    Wal::new(&Tail { segments: Vec::from([(SegmentId(1), mib * MIB)]), ..Tail::default() }, MIB)
 }
 
 fn refused(member: &str, free_mib: u64) -> Verdict {
@@ -92,6 +97,21 @@ fn large_evictable_keys_stop_before_small_ones_and_those_before_other_data() {
 }
 
 #[test]
+fn evictable_keys_wait_only_for_a_compaction_that_frees_needed_room() {
+    // The free space and the size of the WAL, in MiB. The lower floor is 384 MiB.
+    let table =
+        [(400, 100, Verdict::Delay), (900, 100, Verdict::Accept), (390, 10, Verdict::Accept)];
+    for (free, wal_mib, expected) in table {
+        let mut fixture = Fixture::leader([Free(free), Sound, Sound]);
+        fixture.wal = wal_of(wal_mib);
+        fixture.wal.request_compaction(0);
+        let view = (fixture.members(), &fixture.wal, &fixture.replicas);
+        let found = space_of(&fixture).admit(SHARD, &mut evictable_put(200), view).0;
+        assert_eq!(found, expected, "{free} MiB free, {wal_mib} MiB in the WAL");
+    }
+}
+
+#[test]
 fn a_disk_is_reported_at_once_when_it_passes_a_floor_of_evictable_keys() {
     let (fixture, mut space) = (Fixture::leader([Sound; 3]), Space::default());
     let reports = [512, 511, 384, 383, 300, 384, 512, 900].map(|free| {
@@ -142,6 +162,30 @@ fn compactions_come_earlier_as_the_disk_fills() {
         let fixture = Fixture::leader([Free(free), Sound, Sound]);
         let turn = Turn { compaction_bytes_min: step * MIB, has_new_level: free < 512 };
         assert_eq!(space_of(&fixture).on_turn(&fixture.wal), Some(turn), "{free}");
+    }
+}
+
+/// A copy that cannot fit would otherwise cause a compaction after each measurement.
+#[test]
+fn a_compaction_is_repeated_for_the_log_of_a_damaged_replica_only_if_its_copy_may_fit() {
+    // The log has 1 MiB of applied entries, and the sync may have written 40 MiB.
+    let mut fixture = Fixture::leader_with([Sound; 3], &[alloc::vec![0; 1 << 20].into()]);
+    fixture.wal = wal_of(40);
+    let group = fixture.replicas.get_mut(&SHARD).unwrap();
+    group.begin_applying(LogIndex(2), usize::MAX).unwrap();
+    let report = (0, 0, News::default());
+    group.on_applied(fixture.now, SHARD, LogIndex(2), Vec::new(), report, &mut Vec::new());
+    group.raft.on_damaged(&mut Effects::default());
+    for (free, is_repeated) in [(20, true), (1, false)] {
+        let mut space = Space::default();
+        space.on_measured(disk(free), &fixture.wal);
+        space.on_turn(&fixture.wal);
+        space.on_synced(&fixture.wal);
+        assert_eq!(space.plan_copies(&fixture.replicas), 0);
+
+        space.on_measured(disk(free), &fixture.wal);
+        let turn = space.on_turn(&fixture.wal).unwrap();
+        assert_eq!(turn.compaction_bytes_min == 0, is_repeated, "{free} MiB");
     }
 }
 

@@ -2,9 +2,12 @@
 
 use super::*;
 use crate::extensions::Extensions;
-use crate::ids::LogIndex;
+use crate::ids::{Epoch, LogIndex, SnapshotId};
+use crate::raft::Effects;
+use crate::raft::message::{Body, Message as RaftMessage};
 use crate::ring::shard_of;
 use crate::shard::HASH_VERSION;
+use crate::store::StoreState;
 use crate::wire::comparison::{ComparisonMessage, ComparisonStep};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -137,6 +140,37 @@ fn a_shard_continues_with_a_diverged_replica_in_its_majority() {
     cluster.cut_off(leader);
     cluster.assert_reads(diverged, "w");
     assert_eq!(cluster.leaders(shard()), [behind]);
+}
+
+/// For a duplicate chunk of an earlier snapshot, the store reports the state that it already has.
+#[test]
+fn a_snapshot_that_replaces_no_rows_leaves_a_replica_diverged() {
+    let mut cluster = filled(3);
+    let follower = (cluster.leaders(shard())[0] + 1) % 3;
+    cluster.judge(follower, true);
+    let node = &mut cluster.members[follower].node;
+    let group = &node.replicas[&shard()];
+    let state = StoreState {
+        group: shard(),
+        index: group.applied(),
+        term: group.raft.term(),
+        membership: group.raft.membership().clone(),
+        stamp: 0,
+        digest: group.digest(),
+        epoch: Epoch(0),
+        version: 1,
+        has_prepared_rewrites: false,
+        is_damaged: false,
+    };
+    let (leader, term, index) = (group.raft.leader().unwrap(), state.term, LogIndex(100));
+    let (id, data) = (SnapshotId(1), Bytes::new());
+    let body = Body::Snapshot { id, index, last_term: term, chunk: 0, data, last: true };
+    let chunk = RaftMessage { group: shard(), from: leader.id, to: group.raft.id(), term, body };
+    let raft = &mut node.replicas.get_mut(&shard()).unwrap().raft;
+    raft.on_message(cluster.now.instant, leader.member, chunk, &mut Effects::default());
+
+    node.on_installed(cluster.now.instant, &state);
+    assert!(node.replicas[&shard()].is_diverged);
 }
 
 /// Also the state after a restart, which a stale mark can give to a sole replica.

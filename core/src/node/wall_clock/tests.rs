@@ -170,6 +170,16 @@ fn requests_are_repeated_soon_without_a_reading_and_at_once_after_a_jump() {
     assert_eq!([1201, 1202].map(|ms| bench.requests_after(ms, HOUR)), [2, 0]);
 }
 
+/// The peer drops the first request if its end of the link is not up yet.
+#[test]
+fn the_request_on_a_new_link_is_repeated_soon() {
+    let mut bench = Bench::new(0);
+    [2, 3].into_iter().for_each(|peer| bench.read(peer, 0));
+    assert_eq!(bench.requests_after(100, 0), 2);
+    assert_eq!(bench.step(|clock, cx| clock.on_linked(cx, MemberId(3))).len(), 1);
+    assert_eq!([199, 200].map(|ms| bench.requests_after(ms, 0)), [0, 2]);
+}
+
 #[test]
 fn a_reading_outlasts_its_link_but_not_the_replacement_of_its_member() {
     let mut bench = Bench::new(-HOUR);
@@ -222,6 +232,15 @@ fn after_its_own_jump_a_leader_awaits_new_readings_for_a_limited_time() {
         assert!(bench.clock.may_stamp(bench.fixture.group()));
         assert_eq!(bench.clock.error_ms().map(|ms| ms / 1000), Some(HOUR / 1000));
     }
+}
+
+/// The witnesses may have read their clocks just before all clocks were set.
+#[test]
+fn responses_to_requests_from_before_a_jump_do_not_end_the_wait() {
+    let mut bench = Bench::new(0);
+    assert_eq!(bench.requests_after(1, HOUR), 2);
+    [2, 3].into_iter().for_each(|peer| bench.read(peer, 0));
+    assert!(!bench.clock.may_stamp(bench.fixture.group()));
 }
 
 #[test]

@@ -222,6 +222,18 @@ fn a_batch_is_valid_only_in_its_place() {
     assert_eq!(beyond, Err(BatchError::Broken(Flaw::Short)));
 }
 
+#[test]
+fn an_empty_or_unpadded_body_is_no_batch_whatever_its_checksum() {
+    for len in [0, 9] {
+        let mut bytes = encode(&batch(0, Some(Opening::default()), vec![Record::Founded]));
+        bytes.truncate(HEADER + usize::from(len));
+        bytes[12] = len;
+        seal(&mut bytes);
+        let decoded = decode_batch(&bytes, SegmentId(0x33), 0);
+        assert_eq!(decoded, Err(BatchError::Broken(Flaw::Length)), "{len}");
+    }
+}
+
 type Change = fn(&mut Vec<u8>);
 
 #[test]

@@ -119,6 +119,21 @@ fn a_voter_in_doubt_is_no_part_of_that_majority() {
     assert_eq!(floor(&roll, FIVE, Some(3)), None);
 }
 
+/// Replica 5 may never return, and no other could then reach its last entry.
+#[test]
+fn the_floor_comes_only_from_that_majority() {
+    let mut roll = Roll::new();
+    answer(&mut roll, &[1], &[report(5, 9, FIVE)]);
+    answer(&mut roll, &[3], &[2, 3, 4].map(|id| report(id, id, FIVE)));
+    assert_eq!(floor(&roll, FIVE, Some(3)), Some(4));
+}
+
+#[test]
+fn a_voter_in_both_halves_of_a_joint_membership_is_awaited_once() {
+    let joint = Membership { outgoing: membership(&[1, 2, 3]).voters, ..membership(&[1, 2, 4]) };
+    assert_eq!(Roll::new().asked(&raft_of(joint)), membership(&[2, 3, 4]).voters);
+}
+
 #[test]
 fn the_voters_are_those_of_the_most_up_to_date_log() {
     let (mut roll, old, new) = (Roll::new(), &[1, 2, 3], &[1, 3, 4]);
