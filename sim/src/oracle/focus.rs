@@ -14,11 +14,11 @@ pub(super) struct Focus {
 
 impl Focus {
     /// Reports the first violation of each check that it ignores, even if the test passes.
-    pub(super) fn admits(&mut self, check: &'static str) -> bool {
+    pub(super) fn admits(&mut self, check: &'static str, problem: &str) -> bool {
         static SELECTED: LazyLock<Option<String>> = LazyLock::new(|| env::var("SIM_CHECK").ok());
         let is_admitted = SELECTED.as_deref().is_none_or(|selected| selected == check);
         if !is_admitted && self.ignored.insert(check) {
-            let line = format!("SIM_CHECK ignores a violation of {check}\n");
+            let line = format!("SIM_CHECK ignores a violation of {check} ({problem})\n");
             io::stderr().write_all(line.as_bytes()).expect("standard error can be written");
         }
         is_admitted

@@ -9,7 +9,7 @@
 //! | [`wal`] | group commit of the WAL on the simulated disk |
 //! | `host` | the implementation of core's `World` |
 //! | `reads`, `requests` | checks of store reads; requests between nodes |
-//! | `member_events` | checks of the events about other members |
+//! | `member_events`, `state_events` | checks of the events about other members, and about a node's own state |
 //! | `read_cache` | the table and the reader of a machine's read cache |
 //! | [`message_kind`] | the kinds of message that a fault can drop |
 //! | `limits` | the lowered limits of a run |
@@ -38,6 +38,7 @@ pub(crate) mod read_cache;
 pub(crate) mod reads;
 pub mod release;
 pub(crate) mod requests;
+mod state_events;
 pub mod store;
 pub mod timeline;
 pub mod trace;
