@@ -47,11 +47,11 @@ impl Clock {
         if reading.lacks_missed_time {
             // A lower estimate would revive keys that the leader is about to remove.
             self.real = self.real.max(real_min);
-        } else if reading.is_leader {
-            (self.term, self.real) = (reading.term, self.real.clamp(real_min, real_max));
         } else if reading.term > self.term {
             // The shard may not have counted the time without a leader.
             (self.term, self.real) = (reading.term, real_min);
+        } else if reading.is_leader {
+            self.real = self.real.clamp(real_min, real_max);
         } else {
             self.real = self.real.max(real_min);
         }

@@ -378,6 +378,15 @@ fn a_key_of_a_new_term_is_not_hidden_by_the_time_of_the_old_one() {
 }
 
 #[test]
+fn a_long_poll_that_a_new_leader_answers_keeps_no_uncounted_time() {
+    let mut mirror = Fixture::with_expiring(ttl_until(900), leader(1, 100));
+    mirror.now = mirror.now + SECOND * 4;
+    let ends = [(0, ttl_until(103))];
+    mirror.watched(expiring(changes(&[("b", 3)], 3), &ends, 3, leader(2, 101))).unwrap();
+    assert_eq!(mirror.hidden_at(), Some(6));
+}
+
+#[test]
 fn the_wall_clock_of_a_follower_counts_only_if_the_leader_is_silent() {
     let mut mirror = Fixture::with_expiring(KeyEnd::WallClock(130_000), follower(1, 9000));
     assert_eq!(mirror.hidden_at(), Some(1));
