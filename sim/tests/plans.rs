@@ -43,6 +43,8 @@ plans! {
     /// A cluster is announced before it is durable.
     churn_4000048,
     churn_4000224,
+    /// A new member reports a peer's fault, because a message has overtaken its first table.
+    churn_7100004,
     churn_production_874,
     /// Detects planted bugs in the correction of clocks.
     clocks_3,
