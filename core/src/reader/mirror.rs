@@ -353,7 +353,7 @@ impl MirrorReader {
     }
 
     fn on_clocks(&mut self, reading: ShardClocks, sent: Instant, now: Instant) {
-        if !reading.is_leader && self.clock.is_none_or(|clock| clock.term() < reading.term) {
+        if self.clock.map_or(!reading.is_leader, |clock| clock.term() < reading.term) {
             self.timing.pause = None;
         }
         self.clock.get_or_insert(Clock::new(reading, now)).on_reading(reading, sent, now);

@@ -3,7 +3,8 @@
 //! A reading was taken between the start and the end of its call. Counted from the end, it is a
 //! lower bound, so no delay can hide a key early. Counted from the start, the leader's reading is
 //! an upper bound too. The estimate runs with this node's monotonic clock, and each reading moves
-//! it only as far as its bounds require. This node's wall clock is not used.
+//! it only as far as its bounds require. A new term begins at its lower bound. This node's wall
+//! clock is not used.
 
 use core::time::Duration;
 

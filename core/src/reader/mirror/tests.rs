@@ -380,10 +380,12 @@ fn a_key_of_a_new_term_is_not_hidden_by_the_time_of_the_old_one() {
 #[test]
 fn a_long_poll_that_a_new_leader_answers_keeps_no_uncounted_time() {
     let mut mirror = Fixture::with_expiring(ttl_until(900), leader(1, 100));
+    mirror.timed(leader(1, 100));
     mirror.now = mirror.now + SECOND * 4;
     let ends = [(0, ttl_until(103))];
     mirror.watched(expiring(changes(&[("b", 3)], 3), &ends, 3, leader(2, 101))).unwrap();
     assert_eq!(mirror.hidden_at(), Some(6));
+    assert!(mirror.calls().contains(&"clocks".into()), "the reply may have been late");
 }
 
 #[test]
