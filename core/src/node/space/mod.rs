@@ -22,6 +22,7 @@
 //!    writes without end, so it would otherwise fill the disk whenever the store falls behind in
 //!    dropping evicted values. A member reports at once when its free space passes such a floor.
 //!    They also wait for a compaction of the leader's WAL while the headroom is below both floors.
+//! 9. After a snapshot has lacked room, a member receives one at a time.
 //!
 //! | file | what it does |
 //! |---|---|
@@ -29,6 +30,7 @@
 //! | `allowance.rs` | limits the work that no command pays for |
 //! | `rewrites.rs` | holds room for the values that changes of expiries write again |
 //! | `shares.rs` | the thresholds, as shares of the reserve |
+//! | `snapshot_turns.rs` | selects the one snapshot that is received |
 //!
 //! # Limits
 //!
@@ -43,6 +45,7 @@ mod admission;
 mod allowance;
 mod rewrites;
 mod shares;
+mod snapshot_turns;
 #[cfg(test)]
 mod tests;
 
@@ -54,6 +57,7 @@ use self::allowance::Allowances;
 use self::rewrites::Rewrites;
 pub(super) use self::rewrites::rewrite_limit;
 use self::shares::Share;
+use self::snapshot_turns::SnapshotTurns;
 use super::peers::{Members, Peers};
 use super::replica::Group;
 use super::replicas::Replicas;
@@ -95,6 +99,7 @@ pub(super) struct Space {
     notice: Option<(Box<DiskFull>, Instant)>,
     allowances: Allowances,
     rewrites: Rewrites,
+    pub(super) snapshot_turns: SnapshotTurns,
 }
 
 /// Accounting.
