@@ -11,6 +11,7 @@ use bytes::Bytes;
 use ring_core::call::{
     Action, Consistency, Failure, KeyAction, Reply, TransactionAction, put_action,
 };
+use ring_core::format::CHANGES_EXPIRIES;
 use ring_core::ids::len_u64;
 use ring_core::rng::Rng;
 use ring_core::shard::command::{Change, Command};
@@ -96,7 +97,9 @@ impl Poller {
         let expiry = if self.rng.chance(1, 4) { Expiry::Never } else { Expiry::After(time) };
         let command = KeyCommand::expire(key.clone(), None, expiry);
         let ended = self.call_anywhere(partition, Action::Key(KeyAction::Write(command))).await;
-        if matches!(ended, Ended::Answered(Err(Failure::Older))) {
+        // A cluster that has crashed before its first entry awaits a finalization.
+        let is_supported = self.sim.oracle(|oracle| oracle.cluster_format() >= CHANGES_EXPIRIES);
+        if is_supported && matches!(ended, Ended::Answered(Err(Failure::Older))) {
             self.fail(format!("{partition} {key:?}: a change of the expiry ends with {ended:?}"));
         }
         self.read(partition, get(key)).await;

@@ -9,7 +9,7 @@
 //! | [`wal`] | group commit of the WAL on the simulated disk |
 //! | `host` | the implementation of core's `World` |
 //! | `reads`, `requests` | checks of store reads; requests between nodes |
-//! | `member_events`, `state_events` | checks of the events about other members, and about a node's own state |
+//! | `member_events`, `state_events` | checks of a node's events |
 //! | `read_cache` | the table and the reader of a machine's read cache |
 //! | [`message_kind`] | the kinds of message that a fault can drop |
 //! | `limits` | the lowered limits of a run |

@@ -34,7 +34,7 @@ impl Subject {
     #[expect(clippy::wildcard_enum_match_arm, reason = "other events may repeat")]
     fn of(event: &Event) -> Option<Self> {
         Some(match event {
-            Event::Up { .. } | Event::Left | Event::Halted { .. } => Self::Life,
+            Event::Up { .. } | Event::Halted { .. } => Self::Life,
             Event::Ready | Event::NotReady => Self::Readiness,
             Event::DirectoryChanged { .. } => Self::Table,
             Event::ReplicationChanged { .. } => Self::Replication,

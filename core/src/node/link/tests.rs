@@ -378,8 +378,9 @@ fn a_seed_outlives_the_member_that_was_registered_at_its_address() {
 fn a_welcome_on_a_connection_that_was_not_dialled_is_refused() {
     let mut links = Links::new(Timers::default(), 8, 8);
     links.on_connected(Instant(0), ConnId(1), None, &me(), &mut Vec::new());
-    let who = Identity { member: MemberId::joiner(2), ..me() };
-    let welcome = Message::Welcome(Box::new(Welcome { version: VERSION_MAX, who, genesis: None }));
+    let peer = Identity { member: MemberId::joiner(2), ..me() };
+    let welcome = Welcome { version: VERSION_MAX, who: peer, genesis: None };
+    let welcome = Message::Welcome(Box::new(welcome));
     let (members, boots, former) = (&OrdMap::new(), &OrdMap::new(), &OrdSet::new());
     let state = HandshakeState { me: &me(), members, boots, former, version: 0, held: None };
     let refused = Handshake::Refused { peer: None, reason: Refusal::Stranger };
