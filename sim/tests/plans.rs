@@ -50,6 +50,8 @@ plans! {
     clocks_3,
     /// A compaction copies a damaged replica's log into the room that its sync has used.
     damage_1140287,
+    /// Two snapshots that would each fit fill a follower's disk together, again and again.
+    full_caches_7100005,
     /// A follower that was paused accepts more entries in one turn than it has room for, and copies
     /// a part of them into the room that its sync has used.
     queues_137,

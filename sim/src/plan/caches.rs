@@ -43,7 +43,7 @@ impl Plan {
         let rng = &mut RngStream::CachesPlan.of(seed);
         let mut plan = Self::mixed(seed);
         (plan.workload.cache_users, plan.workload.operators) = (3, 0);
-        plan.disk_bytes = Some(6 * (256 << 10));
+        (plan.disk_bytes, plan.enlarges_disks) = (Some(6 * (256 << 10)), true);
         // A chunk is a small part of any real reserve.
         plan.limits =
             Limits { moves: plan.limits.moves, chunk_bytes: 32 << 10, ..Limits::default() };

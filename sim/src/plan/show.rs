@@ -28,6 +28,9 @@ impl fmt::Display for Plan {
         if self.single_connection {
             writeln!(f, "  each client node has a single connection")?;
         }
+        if self.enlarges_disks {
+            writeln!(f, "  the disks grow if a replica cannot catch up")?;
+        }
         if self.recovers_without_leader {
             writeln!(f, "  a leader dies when the faults end")?;
         }

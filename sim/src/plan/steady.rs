@@ -83,6 +83,7 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
         faults: Vec::new(),
         drills: Vec::new(),
         recovers_without_leader: false,
+        enlarges_disks: false,
     };
     fit_workload(&mut plan, theme);
     let mut targeted_faults = Vec::new();

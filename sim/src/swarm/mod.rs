@@ -380,6 +380,9 @@ async fn live(plan: Plan, options: Options, state: Arc<Mutex<RunState>>) -> Resu
     }
     run.cluster.founded(SETTLE_MAX).await.map_err(stuck)?;
     workloads.enter(Phase::BeforeRecovery, &mut run).await?;
+    if plan.enlarges_disks && run.cluster.settled(SETTLE_MAX).await.is_err() {
+        run.cluster.enlarge_disks();
+    }
     recovered(&mut run.cluster).await?;
     workloads.enter(Phase::Unblock, &mut run).await?;
     workloads.enter(Phase::Ended, &mut run).await?;

@@ -7,7 +7,6 @@ use madsim::task::JoinHandle;
 
 use super::wait::{all_ended, clients_linked};
 use super::{Run, Workload};
-use crate::cluster::Cluster;
 use crate::lock;
 use crate::plan::JobLoad;
 use crate::swarm::Failure;
@@ -44,13 +43,13 @@ impl Workload for JobUsers {
             return Ok(());
         }
         if run.plan().may_outgrow_disks() {
-            enlarge_disks(&run.cluster);
+            run.cluster.enlarge_disks();
         }
         all_ended(&run.cluster, &self.tasks, "SPACE: calls on full disks", ENDED_MAX).await?;
         self.tasks.push(run.spawn(self.user(run, 0).clear_heavy_queues()));
         all_ended(&run.cluster, &self.tasks, "SPACE: deletions", ENDED_MAX).await?;
         // A full member that has missed the deletions may have no room for a snapshot.
-        enlarge_disks(&run.cluster);
+        run.cluster.enlarge_disks();
         Ok(())
     }
 
@@ -100,15 +99,6 @@ impl JobUsers {
 
     fn user(&self, run: &Run, number: usize) -> JobUser {
         JobUser::new(run.sim(), &self.scene, run.plan(), number)
-    }
-}
-
-/// Gives each disk room for two copies of all data.
-fn enlarge_disks(cluster: &Cluster) {
-    for machine in &cluster.sim.machines {
-        let mut state = lock(&machine.state);
-        state.added_bytes = 3 * cluster.plan().disk_bytes.unwrap_or(0);
-        state.may_be_too_small = false;
     }
 }
 
