@@ -25,15 +25,12 @@ impl fmt::Display for Plan {
             Duration::from_nanos(self.pace.sync),
             Duration::from_nanos(self.pace.store),
         )?;
-        if self.single_connection {
-            writeln!(f, "  each client node has a single connection")?;
-        }
-        if self.enlarges_disks {
-            writeln!(f, "  the disks grow if a replica cannot catch up")?;
-        }
-        if self.recovers_without_leader {
-            writeln!(f, "  a leader dies when the faults end")?;
-        }
+        let flags = [
+            (self.single_connection, "each client node has a single connection"),
+            (self.enlarges_disks, "the disks grow if a replica cannot catch up"),
+            (self.recovers_without_leader, "a leader dies when the faults end"),
+        ];
+        flags.iter().filter(|(is_set, _)| *is_set).try_for_each(|it| writeln!(f, "  {}", it.1))?;
         if let Some(shards) = self.restored_shards {
             writeln!(f, "  a backup is restored with {shards} shards")?;
         }
