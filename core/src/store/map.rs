@@ -737,6 +737,17 @@ mod tests {
     }
 
     #[test]
+    fn a_new_first_key_may_lack_the_common_prefix() {
+        let mut map = Map::new();
+        for number in 0..200_u8 {
+            map.insert(vec![7, number].into(), number);
+        }
+        map.insert(vec![6, 255].into(), 255);
+        map.check();
+        assert_eq!(map.get(&[6, 255]), Some(&255));
+    }
+
+    #[test]
     fn rising_keys_fill_their_nodes() {
         let mut map = Map::new();
         for number in 0..10_000_u32 {

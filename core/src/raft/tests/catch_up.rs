@@ -67,6 +67,40 @@ fn the_spool_and_the_log_together_match_as_the_whole_log_does() {
     }
 }
 
+/// A catch-up would take a share of the window that the peer's other catch-ups need.
+#[test]
+fn a_backlog_begins_a_catch_up_only_once_it_is_committed() {
+    let (mut raft, mut fx) = (with_three_applied(), Effects::default());
+    step(&mut raft, at(0), from(3, 2, accepted(3)));
+    let data = Bytes::from(vec![0; settings().append_bytes]);
+    for _ in 0..10 {
+        raft.propose(data.clone(), &mut fx).unwrap();
+    }
+    store(&mut raft, at(0));
+    flush(&mut raft);
+    raft.on_beat_due(at(0), &mut fx);
+    assert_eq!(raft.catch_ups().count(), 0);
+
+    for index in 4..=13 {
+        step(&mut raft, at(0), from(2, 2, accepted(index)));
+        flush(&mut raft);
+    }
+    raft.on_beat_due(at(0), &mut fx);
+    assert_eq!(Vec::from_iter(raft.catch_ups()), [(MemberId(3), false)]);
+}
+
+#[test]
+fn a_replica_counts_as_absent_for_the_spool_until_it_acknowledges_an_entry() {
+    for has_acknowledged in [false, true] {
+        let mut raft = with_three_applied();
+        if has_acknowledged {
+            step(&mut raft, at(0), from(3, 2, accepted(1)));
+        }
+        raft.spool_up_to(at(0), LogIndex(3), Duration::ZERO, &mut Effects::default());
+        assert_eq!(raft.spooled_bytes() > 0, has_acknowledged);
+    }
+}
+
 #[test]
 fn a_compaction_that_spools_nothing_drops_the_spool() {
     let (mut raft, mut fx) = (with_three_applied(), Effects::default());

@@ -229,6 +229,24 @@ fn the_limit_of_an_entry_refuses_larger_commands_and_ends_its_rewrites_early() {
     assert_eq!((news.space.background_bytes, limit.entry_bytes_max()), (0, 1250));
 }
 
+/// Replicas of two releases would diverge if this boundary moved.
+#[test]
+fn an_entry_ends_its_rewrites_at_exactly_a_quarter_of_its_limit() {
+    for (len, second) in
+        [(249, ItemOutcome::Done(done(3))), (250, ItemOutcome::Gap { next: Seq(3) })]
+    {
+        let mut shard = Shard { version: 12, ..Shard::with_limits(&Limits::default()) };
+        shard.command(1, &put_with("k", len, Expiry::Never));
+        let items = [2, 3].map(|seq| item(1, seq, 1, &expire("k", seconds(9)))).into();
+        let payload = Payload { version: 12, stamp: 0, items };
+        let body = EntryBody::Data(payload.encode_with_limits(0, None, RewriteLimit(1000)));
+
+        let applied = run(&mut shard.worker, [apply(&[entry(shard.last + 1, body)])]);
+        let [StoreDone::Applied { outcomes, .. }] = &applied[..] else { panic!("{applied:?}") };
+        assert_eq!(outcomes[0], [ItemOutcome::Done(done(2)), second]);
+    }
+}
+
 #[test]
 fn a_shard_reports_whether_a_prepared_participant_changes_an_expiry() {
     let deletion = Op::Delete { partition: bytes("p"), key: bytes("a") };

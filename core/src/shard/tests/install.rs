@@ -319,6 +319,14 @@ fn the_contents_of_a_hostile_snapshot_are_validated() {
 }
 
 #[test]
+fn a_snapshot_with_a_damaged_session_is_refused() {
+    let mut data = chunks(&mut Shard::with_limits(&Limits::default()).worker, 1)[0].to_vec();
+    *data.last_mut().unwrap() = 0xff; // The session is the last row.
+    let reason = refused(&mut Shard::new().worker, install(1, 0, &Bytes::from(data), true));
+    assert!(reason.contains("a damaged session"), "{reason}");
+}
+
+#[test]
 fn a_snapshot_with_an_oversized_key_or_value_is_refused() {
     let (mut big, _) = Worker::new(sender().worker.store().clone(), &Limits::default()).unwrap();
     let whole = &chunks(&mut big, 1)[0];

@@ -15,6 +15,7 @@ mod install;
 mod kv;
 mod model;
 mod real_time;
+mod remnant;
 mod restored_time;
 mod scan;
 mod semaphore;

@@ -200,6 +200,17 @@ fn a_get_waits_for_one_participant_only() {
 }
 
 #[test]
+fn a_blocked_read_that_is_closed_does_not_run_when_the_lock_is_released() {
+    let mut bench = Bench::new();
+    bench.step(prepare(1, set("k", "v")));
+    bench.begin_locked(Query::Get { partition: bytes("p"), key: bytes("k") });
+    let close = StoreTask::CloseLocked { read: ReadId(7), group: GROUP, answers: false };
+    assert_eq!(run(&mut bench.shard.worker, [close]), []);
+    bench.step(resolve(1));
+    assert_eq!(bench.reads, []);
+}
+
+#[test]
 fn a_scan_waits_for_a_moment_without_locks_and_reserves_one() {
     let mut bench = Bench::new();
     bench.step(prepare(1, set("a", "1")));

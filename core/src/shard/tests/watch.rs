@@ -259,6 +259,17 @@ fn a_scan_retains_the_changes_of_its_range_until_it_is_closed() {
     }
 }
 
+/// Such a scan has no cursor whose closing would release them.
+#[test]
+fn a_scan_of_one_page_retains_no_changes() {
+    let mut shard = Shard::with_limits(&Limits { history_bytes: 0, ..Limits::default() });
+    shard.command(1, &put("k1", "a"));
+    ask(&mut shard.worker, scan_of("k", None, false, 9, 7));
+    shard.command(2, &put("k1", "new"));
+    shard.command(3, &put("a", "elsewhere"));
+    assert_eq!(revisions(&mut shard, 2, Some(1)), Err(3));
+}
+
 #[test]
 fn the_changes_of_a_scan_are_shed_before_those_of_a_watch() {
     let mut shard = shard_with_scan(10 << 10);

@@ -110,6 +110,26 @@ fn claims_that_were_read_ahead_need_no_round_trip_and_are_released_without_an_at
     assert_eq!((&job.logs[0].body[..], job.reclaims), (&b"c"[..], 0));
 }
 
+#[test]
+fn a_call_for_two_procs_takes_no_claim_from_the_one_that_it_has_not_reached() {
+    let claim = |shards: &[u32], wait| {
+        let given = vec![GivenOptions { shared: Some(true), ..Default::default() }; shards.len()];
+        TopicAction::ClaimWith { wish: claim_request(shards, wait), given, ahead: 0 }
+    };
+    let mut cluster = Cluster::with_caller();
+    cluster.run(SECOND * 10);
+    for (shard, bodies) in [(1, ["a", "b"]), (2, ["x", "y"])] {
+        assert_eq!(cluster.on_topic(CALLER, shard, claim(&[shard], ZERO)), Reply::Unclaimed);
+        cluster.on_topic(0, shard, logs(&bodies));
+    }
+    let calls = [claim(&[1], SECOND), claim(&[2, 1], SECOND)];
+    let calls = calls.map(|action| cluster.submit(CALLER, "", Action::Topic(action)));
+
+    let bodies = calls.map(|request| cluster.job(MOMENT, CALLER, request).logs[0].body.clone());
+    assert_eq!(bodies, ["a", "x"]);
+    assert_eq!(cluster.load(), (1, 0));
+}
+
 /// The call arrives in the turn in which the node notices that its stock has expired.
 #[test]
 fn a_take_does_not_overtake_a_claim_that_a_stalled_node_returns() {
