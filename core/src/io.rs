@@ -331,3 +331,18 @@ pub enum Timer {
     /// The failure detector's next probe, suspicion timeout or state sync.
     Membership,
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_reads_after_a_transfer_are_not_progress() {
+        let mut meter = ProgressMeter::default();
+        assert!(meter.on_read(PROGRESS_BYTES, || Instant(0)));
+
+        let later = || Instant(0) + PROGRESS_INTERVAL;
+        assert!(!meter.on_read(100, later));
+        assert!(meter.on_read(PROGRESS_BYTES, later));
+    }
+}

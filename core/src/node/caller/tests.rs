@@ -5,6 +5,8 @@ use crate::call::{Action, Call};
 use crate::format;
 use crate::node::fixture::Fixture;
 use crate::node::fixture::Is::Sound;
+use crate::shard::kv::command::Expiry;
+use crate::shard::transaction::command::Op;
 
 const REQUEST: RequestId = RequestId(1);
 
@@ -73,5 +75,16 @@ fn a_waiting_call_ends_at_its_deadline_with_an_older_member_or_with_a_halt() {
         setup.fixture.now = setup.caller.deadline().unwrap();
         assert_eq!(setup.run(end), failed(failure));
         assert_eq!(setup.caller.deadline(), None);
+    }
+}
+
+#[test]
+fn the_bounds_of_an_increment_may_be_equal_but_not_reversed() {
+    for expiry in [Expiry::Never, Expiry::After(Duration::from_secs(1))] {
+        for (min, is_valid) in [(4, true), (5, true), (6, false)] {
+            let op = Op::increment(("p".into(), "k".into()), 1, (Some(min), Some(5)), expiry);
+            let result = transaction::check(&[op], &Config::default().limits);
+            assert_eq!(result.is_ok(), is_valid, "{min} {expiry:?}");
+        }
     }
 }

@@ -46,6 +46,14 @@ fn the_catch_ups_of_a_peer_share_one_window() {
 }
 
 #[test]
+fn catch_ups_from_memory_take_no_turns_and_all_share_the_window() {
+    let window = Window { is_linked: true, flight_bytes: 0, bytes_max: 1600 };
+    let catch_ups = (1..=40).map(|id| (GroupId(id), false)).collect();
+    let paces = window.share(Instant(0), catch_ups, &Config::default());
+    assert!(paces.iter().all(|(_, pace)| pace.window_bytes_max == 40), "{paces:?}");
+}
+
+#[test]
 fn spools_take_turns() {
     let (config, mut read) = (Config::default(), [false; 40]);
     let window = Window { is_linked: true, flight_bytes: 0, bytes_max: usize::MAX };

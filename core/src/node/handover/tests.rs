@@ -53,6 +53,15 @@ fn the_first_reason_that_a_voter_meets_wins() {
 }
 
 #[test]
+fn a_silent_voter_is_no_successor_of_a_full_leader() {
+    let mut fixture = Fixture::leader([Free(200), Sound, Free(200)]);
+    assert_eq!(lead(&fixture).successor_with_room(), Some(fixture.voter(2)));
+
+    fixture.now = fixture.now + fixture.config.timers.election_max;
+    assert_eq!(lead(&fixture).successor_with_room(), None);
+}
+
+#[test]
 fn a_stopping_leader_chooses_among_all_responses() {
     let table = [
         ([Ready, Behind], true, Some(2)),

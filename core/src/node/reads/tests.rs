@@ -68,6 +68,21 @@ fn a_read_without_its_index_ends_with_its_leader_its_replica_or_its_time() {
 }
 
 #[test]
+fn a_sick_member_redirects_its_pending_reads_once_and_only_as_a_follower() {
+    let table = [
+        (Fixture::follower([Sound; 3]), failed(AskError::Locked { leader: MemberId(2) })),
+        (Fixture::leader([Sound; 3]), Vec::new()),
+    ];
+    for (mut fixture, expected) in table {
+        let mut reads = Reads::new(Instant(0), &mut Rng::new(1));
+        let (admitted, _) = get((&mut reads, &mut fixture), SHARD, true);
+        assert!(matches!(admitted, Some(Admitted::Linearizable(_))));
+        assert_eq!(run(&mut fixture, |cx| reads.redirect_all(cx)).1, expected);
+        assert_eq!(run(&mut fixture, |cx| reads.redirect_all(cx)).1, []);
+    }
+}
+
+#[test]
 fn a_deferred_watch_or_later_page_outlasts_a_longer_silence_of_its_caller() {
     let retry = Config::default().timers.retry;
     let (partition, from) = (Bytes::from("p"), Bytes::new());

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::call::TopicAction;
-use crate::shard::topic::command::TopicCommand;
+use crate::shard::topic::command::{ProcOp, TopicCommand};
 
 /// The calls that any member has noted.
 fn noted(cluster: &mut Cluster) -> Vec<String> {
@@ -23,6 +23,16 @@ fn each_call_is_noted_once_however_often_it_is_retried() {
     }
     cluster.run(Duration::from_secs(5));
     assert_eq!(noted(&mut cluster), [r#"client: delete the topic "t""#; 2]);
+}
+
+#[test]
+fn the_end_of_a_proc_is_noted_unless_it_is_a_subscription() {
+    let mut cluster = Cluster::start(1);
+    for name in ["~temporary", "durable"] {
+        let destroy = TopicAction::Proc { name: name.into(), op: ProcOp::Destroy };
+        cluster.call(0, Action::Topic(destroy)).unwrap();
+    }
+    assert_eq!(noted(&mut cluster), [r#"m0: destroy the proc "durable" of the topic "p""#]);
 }
 
 #[test]

@@ -139,6 +139,27 @@ fn a_copy_at_a_dead_members_address_does_not_halt_the_original() {
     assert!(refused_for_long(&mut cluster, dead));
 }
 
+/// The refusals from before a member was known to be dead may have come from a copy too.
+#[test]
+fn an_ignored_rejection_restarts_the_time_until_the_halt() {
+    let mut cluster = Cluster::start(3);
+    let dead = cluster.members[1].node.me();
+    let halts_at = |cluster: &mut Cluster, second: u64| {
+        let now = Instant(0) + Duration::from_secs(1_000 + second);
+        cluster.members[0].node.is_rejected_for_too_long(now, Some(dead))
+    };
+    cluster.run(Duration::from_secs(5));
+    assert!(!halts_at(&mut cluster, 0));
+
+    cluster.net.isolated.insert(1);
+    cluster.run(Duration::from_secs(60));
+    assert!(!halts_at(&mut cluster, 5));
+
+    cluster.net.cut = true;
+    cluster.run(Duration::from_secs(5));
+    assert_eq!((6..20).find(|&second| halts_at(&mut cluster, second)), Some(16));
+}
+
 /// When a member is refused as a duplicate, the refusal counts only if it is known to come from
 /// another member. Otherwise the member's own copy, running at a seed address, could halt it.
 #[test]

@@ -432,6 +432,22 @@ fn late_former_peers_halt_the_cluster_of_a_list_only_while_it_is_new() {
 }
 
 #[test]
+fn a_listed_member_that_restarts_after_the_halt_halts_again() {
+    let mut cluster = Cluster::grown_from_two(false);
+    cluster.net.aside.extend([0, 1]);
+    (0..2).for_each(|place| cluster.start_of_two(place, false));
+    cluster.run(Duration::from_secs(5));
+    cluster.net.aside.clear();
+    cluster.run(Duration::from_secs(3));
+    assert!(cluster.has_yielded(0));
+
+    cluster.start_first(of_two(0, false), cluster.first_log());
+    cluster.members[0].node.expect_former_peers(true);
+    cluster.run(Duration::from_secs(3));
+    assert!(cluster.has_yielded(0) && !cluster.has_come_up(0));
+}
+
+#[test]
 fn a_list_bootstraps_once_the_former_peers_have_stopped() {
     let mut cluster = Cluster::grown_from_two(false);
     cluster.cut_off(1);

@@ -48,6 +48,21 @@ fn a_watch_returns_a_change_at_once_and_ends_empty_without_one() {
     assert!(cluster.members[1].replies.contains_key(&written));
 }
 
+#[test]
+fn a_member_that_ends_its_waits_answers_a_watch_at_once() {
+    let mut cluster = Cluster::start(1);
+    cluster.call(0, put("k", "1")).unwrap();
+    let waiting = cluster.submit(0, "p", watch(1));
+    cluster.settle();
+    assert_eq!(answer(&mut cluster, 0, waiting), None);
+
+    cluster.members[0].node.end_waits();
+    assert!(cluster.members[0].node.is_ending_waits());
+    cluster.settle();
+    assert_eq!(answer(&mut cluster, 0, waiting), Some((Vec::new(), Revision(1))));
+    assert!(!cluster.members[0].node.is_ending_waits());
+}
+
 /// The leader is isolated just before a watch begins, and returns later. The watch misses no
 /// change.
 #[test]
