@@ -275,10 +275,11 @@ pub(crate) fn a_want(name: &str, rng: &mut Rng) -> Want {
 }
 
 /// Checks all leases and transactions periodically, forever.
-pub(crate) async fn watch(sim: Arc<Sim>, election: Nanos) {
+pub(crate) async fn watch(sim: Arc<Sim>, election: Nanos, changes_voters: bool) {
     loop {
         sim.time.sleep(LOOK_EVERY).await;
-        let health = Health { well: is_healthy(&sim), runs: sim.running(), election };
+        let health =
+            Health { well: is_healthy(&sim, changes_voters), runs: sim.running(), election };
         let now = sim.now();
         let wall_ms =
             |machine: usize| crate::lock(&sim.machines[machine].clock).corrected(now).wall_ms;
@@ -292,14 +293,16 @@ pub(crate) async fn watch(sim: Arc<Sim>, election: Nanos) {
 }
 
 /// Whether the cluster is healthy: every member that should be up runs at normal speed and can
-/// reach all others.
-fn is_healthy(sim: &Sim) -> bool {
+/// reach all others. A plan that changes voters can make a majority need any member, so no other
+/// program may be taking its disk space.
+fn is_healthy(sim: &Sim, changes_voters: bool) -> bool {
     let is_fit = |machine: &crate::world::machine::Machine| {
         let state = machine.state();
         let is_out = state.idle || state.lost || state.gone || state.left;
         let is_slow = state.slow > 1 || state.slow_store > 1 || sim.now() < state.stalled_until;
         let is_sound = state.repairs.defects.is_empty();
-        is_out || (machine.inbox.runs() && !is_slow && is_sound && !state.may_be_too_small)
+        let lacks_room = state.may_be_too_small || (changes_voters && state.foreign_bytes > 0);
+        is_out || (machine.inbox.runs() && !is_slow && is_sound && !lacks_room)
     };
     sim.net.is_healthy() && sim.machines[..sim.members].iter().all(is_fit)
 }

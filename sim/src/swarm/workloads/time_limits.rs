@@ -13,7 +13,8 @@ impl Workload for TimeLimits {
     fn start(run: &Run) -> Self {
         if run.plan().workload.has_time_limits() {
             run.sim().oracle(|oracle| oracle.watches.expect_news());
-            run.spawn(watch(Arc::clone(run.sim()), nanos(run.plan().timers.election_max)));
+            let election = nanos(run.plan().timers.election_max);
+            run.spawn(watch(Arc::clone(run.sim()), election, run.plan().changes_voters()));
         }
         Self
     }
