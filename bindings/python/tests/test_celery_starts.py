@@ -111,7 +111,10 @@ def test_a_worker_starts_no_further_task_during_a_stall(tmp_path: Path, pool: st
         block(shop)
         send(shop, "first", "later")
         send(shop, "second")
-        until(lambda: (it := status(shop)).totals.completed == 1 and it.counts.running == 2)
+        until(lambda: status(shop).totals.completed == 1)
+        # A job counts as running before the host has sent it to its worker.
+        inspect = shop.app.control.inspect(["w1@shop"], timeout=TIMEOUT)
+        until(lambda: len(inspect.reserved()["w1@shop"]) == 2)
 
         os.killpg(host.pid, signal.SIGSTOP)
         (tmp_path / "go").touch()
